@@ -9,6 +9,7 @@ pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2>=1.52)
 pkg_check_modules(PROTOBUF_C REQUIRED IMPORTED_TARGET libprotobuf-c>=1.4)
 pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET zlib>=1.2.11)
 pkg_check_modules(EXPAT REQUIRED IMPORTED_TARGET expat>=2.5)
+pkg_check_modules(LUA REQUIRED IMPORTED_TARGET lua5.1-cjson lua5.1-bitop lua5.1)
 
 goblin_room(proto base)
 include(${CMAKE_CURRENT_LIST_DIR}/protobuf.cmake)
@@ -17,7 +18,7 @@ goblin_room(client base goblin_rpc PkgConfig::NGHTTP2 PkgConfig::GNUTLS Threads:
 include(${CMAKE_CURRENT_LIST_DIR}/llhttp.cmake)
 goblin_room(server goblin_proto goblin_backup PkgConfig::UV PkgConfig::SYSTEMD goblin_llhttp
     PkgConfig::GNUTLS PkgConfig::CURL goblin_rpc PkgConfig::NGHTTP2 PkgConfig::ZLIB
-    PkgConfig::EXPAT)
+    PkgConfig::EXPAT PkgConfig::LUA)
 goblin_embed(server http/admin/status.html gb_http_page)
 
 # The guards in src/cluster are written for this one version; older ones lose acknowledged writes.

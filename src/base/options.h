@@ -102,7 +102,7 @@ struct gb_option_group {
     void *settings;
 };
 
-#define GB_OPTIONS_MAX 96u
+#define GB_OPTIONS_MAX 128u
 
 enum gb_option_problem {
     GB_PROBLEM_UNKNOWN, /* or an ambiguous abbreviation */

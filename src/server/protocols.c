@@ -5,13 +5,11 @@
 #include "server/http/http.h"
 #include "server/loop/protocol.h"
 #include "server/memcache/memcache.h"
+#include "server/redis/redis.h"
 
 /* Help and start-up messages list the protocols in this order. NULL ends the list. */
 static const struct gb_protocol *const protocols[] = {
-    &gb_memcache_protocol,
-    &gb_http_protocol,
-    &gb_grpc_protocol,
-    NULL,
+    &gb_memcache_protocol, &gb_http_protocol, &gb_grpc_protocol, &gb_redis_protocol, NULL,
 };
 
 const struct gb_protocol *gb_protocols_find(const char *name)

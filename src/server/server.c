@@ -105,6 +105,9 @@ int gb_server_check(const struct gb_server_options *options, struct goblin_error
 
 const char *gb_server_listener_name(const struct gb_listener *listener)
 {
+    if (listener->tls && listener->protocol->tls_name != NULL) {
+        return listener->protocol->tls_name;
+    }
     return listener->admin ? "admin" : listener->protocol->name;
 }
 

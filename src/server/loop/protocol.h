@@ -21,7 +21,8 @@ struct gb_loop;
 struct gb_listener;
 
 struct gb_protocol {
-    const char *name; /* such as "memcache" or "http"; used in logs, metrics, options */
+    const char *name;     /* such as "memcache" or "http"; used in logs, metrics, options */
+    const char *tls_name; /* of its TLS listeners, as in the port file; NULL: the same */
 
     /* An example client command, printed when the server starts. The words ADDRESS, HOST and PORT
      * are replaced with the listener's values. */

@@ -1,0 +1,38 @@
+/* The tables of this folder's commands, and the few functions that several of its files need. */
+#ifndef GB_SERVER_REDIS_COMMANDS_H
+#define GB_SERVER_REDIS_COMMANDS_H
+
+#include "server/redis/core/redis_reply.h"
+
+/* Values of gb_redis_command.keys. */
+/* clang-format off */
+#define GB_REDIS_NO_KEY   {0, 0, 0, 0}
+#define GB_REDIS_ONE_KEY  {1, 1, 1, 0}
+#define GB_REDIS_TWO_KEYS {1, 2, 1, 0}
+#define GB_REDIS_ALL_KEYS {1, -1, 1, 0}
+/* clang-format on */
+
+extern const struct gb_redis_command gb_redis_client_commands[];
+extern const struct gb_redis_command gb_redis_counter_commands[];
+extern const struct gb_redis_command gb_redis_describe_commands[];
+extern const struct gb_redis_command gb_redis_hash_commands[];
+extern const struct gb_redis_command gb_redis_info_commands[];
+extern const struct gb_redis_command gb_redis_key_commands[];
+extern const struct gb_redis_command gb_redis_member_commands[];
+extern const struct gb_redis_command gb_redis_multi_commands[];
+extern const struct gb_redis_command gb_redis_range_commands[];
+extern const struct gb_redis_command gb_redis_scan_commands[];
+extern const struct gb_redis_command gb_redis_set_commands[];
+extern const struct gb_redis_command gb_redis_string_commands[];
+extern const struct gb_redis_command gb_redis_zset_commands[];
+
+/* Returns the state of a new connection. */
+struct gb_redis_client gb_redis_client_initial(const struct gb_redis *redis);
+
+/* Refuses, queues or runs a command that a client has sent. */
+void gb_redis_multi_submit(struct gb_redis_call *call);
+/* Updates a MULTI after a command, which may be NULL, was refused or its transaction failed. */
+void gb_redis_multi_note_failure(struct gb_redis_client *client,
+                                 const struct gb_redis_command *command);
+
+#endif

@@ -1,0 +1,308 @@
+/* The commands that report on the server. */
+#include <ctype.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <sys/resource.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "proto/redis/glob.h"
+#include "server/conn/conn.h"
+#include "server/redis/commands/commands.h"
+
+#define REPORT_BYTES (32 * GB_KIB)
+
+struct report {
+    struct gb_redis_call *call;
+    struct gb_loop *loop;
+    struct goblin_stats stats;
+    struct gb_server_gauges gauges;
+    size_t len;
+    char text[REPORT_BYTES];
+};
+
+__attribute__((format(printf, 2, 3))) static void print(struct report *report, const char *format,
+                                                        ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    int len = vsnprintf(report->text + report->len, REPORT_BYTES - report->len, format, arguments);
+    va_end(arguments);
+    report->len = gb_min(report->len + (size_t)len, REPORT_BYTES - 1);
+}
+
+static void print_number(struct report *report, const char *name, uint64_t number)
+{
+    print(report, "%s:%" PRIu64 "\r\n", name, number);
+}
+
+static void print_size(struct report *report, const char *name, uint64_t bytes)
+{
+    print_number(report, name, bytes);
+    print(report, "%s_human:%.2f%c\r\n", name,
+          (double)bytes / (double)(bytes < GB_GIB ? GB_MIB : GB_GIB), bytes < GB_GIB ? 'M' : 'G');
+}
+
+static void print_counter(struct report *report, const char *name, enum gb_metrics_counter counter)
+{
+    const struct gb_context *context = report->loop->context;
+    uint64_t sum = 0;
+    for (unsigned i = 0; i < context->loop_count; i++) {
+        sum += gb_metrics_get(context->loops[i]->metrics, counter);
+    }
+    print_number(report, name, sum);
+}
+
+static const char *policy_of(const struct gb_loop *loop)
+{
+    return loop->context->mode == GOBLIN_MODE_CACHE ? "allkeys-lru" : "noeviction";
+}
+
+static void print_server(struct report *report)
+{
+    const struct gb_listener *listener = gb_conn_listener(report->call->peer->conn);
+    uint64_t uptime_s = (uint64_t)gb_context_uptime_ms(report->loop->context) / 1000;
+    print(report, "redis_version:" GB_REDIS_VERSION "\r\nserver_name:goblin\r\n");
+    print(report,
+          "goblin_version:" GOBLIN_VERSION_STRING "\r\nredis_mode:standalone\r\nos:Linux\r\n");
+    print_number(report, "arch_bits", 8 * sizeof(void *));
+    print_number(report, "process_id", (uint64_t)getpid());
+    print(report, "tcp_port%s\r\n", listener->is_unix ? ":0" : strrchr(listener->address, ':'));
+    print_number(report, "uptime_in_seconds", uptime_s);
+    print_number(report, "uptime_in_days", uptime_s / 86400);
+}
+
+static void print_clients(struct report *report)
+{
+    print_number(report, "connected_clients", report->gauges.connections);
+    print_number(report, "maxclients", report->gauges.connections_limit);
+    print_number(report, "blocked_clients", 0);
+}
+
+static void print_memory(struct report *report)
+{
+    /* The store counts what the pool has borrowed. */
+    uint64_t pool_bytes =
+        gb_min(report->gauges.network_bytes, report->loop->limits->set.network_bytes);
+    print_size(report, "used_memory", report->stats.memory_used_bytes + pool_bytes);
+    print_size(report, "maxmemory", report->loop->context->memory_bytes);
+    print(report, "maxmemory_policy:%s\r\n", policy_of(report->loop));
+}
+
+static void print_persistence(struct report *report)
+{
+    print(report, "loading:0\r\nasync_loading:0\r\nrdb_bgsave_in_progress:0\r\naof_enabled:0\r\n");
+    print_size(report, "used_disk", report->stats.disk_used_bytes);
+    print_size(report, "maxdisk", report->stats.disk_bytes);
+}
+
+static void print_stats(struct report *report)
+{
+    const struct goblin_stats *stats = &report->stats;
+    print_counter(report, "total_connections_received", GB_METRICS_accepted);
+    print_counter(report, "total_commands_processed", GB_METRICS_requests);
+    print_counter(report, "total_net_input_bytes", GB_METRICS_bytes_in);
+    print_counter(report, "total_net_output_bytes", GB_METRICS_bytes_out);
+    print_counter(report, "rejected_connections", GB_METRICS_rejected);
+    print_number(report, "expired_keys", stats->left_expired);
+    print_number(report, "evicted_keys",
+                 stats->left_disk + stats->left_ram + stats->left_admission);
+    print_number(report, "keyspace_hits", stats->hits);
+    print_number(report, "keyspace_misses", stats->misses);
+}
+
+static void print_replication(struct report *report)
+{
+    print(report, "role:master\r\nconnected_slaves:0\r\n");
+}
+
+static void print_cpu(struct report *report)
+{
+    struct rusage usage = {0};
+    (void)getrusage(RUSAGE_SELF, &usage);
+    print(report, "used_cpu_sys:%ld.%06ld\r\nused_cpu_user:%ld.%06ld\r\n", usage.ru_stime.tv_sec,
+          usage.ru_stime.tv_usec, usage.ru_utime.tv_sec, usage.ru_utime.tv_usec);
+}
+
+static void print_commands(struct report *report)
+{
+    const struct gb_redis *redis = report->call->redis;
+    for (size_t i = 0; i < redis->command_count; i++) {
+        uint64_t calls = 0;
+        uint64_t failed = 0;
+        uint64_t total_ns = 0;
+        for (const struct gb_redis_loop *loop = redis->loops; loop != NULL; loop = loop->next) {
+            calls += atomic_load_explicit(&loop->stats[i].calls, memory_order_relaxed);
+            failed += atomic_load_explicit(&loop->stats[i].failed, memory_order_relaxed);
+            total_ns += atomic_load_explicit(&loop->stats[i].total_ns, memory_order_relaxed);
+        }
+        if (calls > 0) {
+            print(report,
+                  "cmdstat_%s:calls=%" PRIu64 ",usec=%" PRIu64
+                  ",usec_per_call=%.2f,rejected_calls=0,failed_calls=%" PRIu64 "\r\n",
+                  redis->commands[i].name, calls, total_ns / 1000,
+                  (double)total_ns / 1000 / (double)calls, failed);
+        }
+    }
+}
+
+static void print_cluster(struct report *report)
+{
+    print_number(report, "cluster_enabled", 0);
+}
+
+static void print_keyspace(struct report *report)
+{
+    for (unsigned i = 0; i < GOBLIN_GROUPS; i++) {
+        uint64_t expiring = 0;
+        uint64_t count = gb_redis_count_keys(report->loop->store, i, &expiring);
+        if (count > 0) {
+            print(report, "db%u:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=0\r\n", i, count,
+                  expiring);
+        }
+    }
+}
+
+static bool is_named(const struct gb_redis_call *call, const char *section)
+{
+    for (size_t i = 1; i < call->argc; i++) {
+        if (gb_redis_arg_is(call, i, section)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void run_info(struct gb_redis_call *call)
+{
+    static const struct {
+        const char *name;
+        void (*print)(struct report *report);
+    } sections[] = {{"Server", print_server},   {"Clients", print_clients},
+                    {"Memory", print_memory},   {"Persistence", print_persistence},
+                    {"Stats", print_stats},     {"Replication", print_replication},
+                    {"CPU", print_cpu},         {"Commandstats", print_commands},
+                    {"Cluster", print_cluster}, {"Keyspace", print_keyspace}};
+    struct report *report = gb_txn_alloc(call->txn, &call->heap, sizeof(*report));
+    if (report == NULL) {
+        return;
+    }
+    report->call = call;
+    report->loop = call->txn->loop;
+    report->len = 0;
+    gb_backend_stats(report->loop, &report->stats);
+    report->loop->context->read_gauges(report->loop->context->server, &report->gauges);
+    bool wants_all = is_named(call, "all") || is_named(call, "everything");
+    bool wants_usual = call->argc == 1 || is_named(call, "default");
+    for (size_t i = 0; i < GB_ARRAY_LEN(sections); i++) {
+        if (wants_all || (wants_usual && sections[i].print != print_commands) ||
+            is_named(call, sections[i].name)) {
+            print(report, "%s# %s\r\n", report->len > 0 ? "\r\n" : "", sections[i].name);
+            sections[i].print(report);
+        }
+    }
+    gb_reply_verbatim(call, "txt", (struct goblin_slice){report->text, report->len});
+}
+
+/* ---- CONFIG GET ----------------------------------------------------------------------------- */
+
+static bool is_requested(const struct gb_redis_call *call, const char *name)
+{
+    for (size_t i = 2; i < call->argc; i++) {
+        char lower[64];
+        size_t len = call->argv[i].len <= sizeof(lower) ? call->argv[i].len : 0;
+        for (size_t at = 0; at < len; at++) {
+            lower[at] = (char)tolower(((const unsigned char *)call->argv[i].data)[at]);
+        }
+        if (gb_glob_match((struct goblin_slice){lower, len},
+                          (struct goblin_slice){name, strlen(name)})) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void run_config_get(struct gb_redis_call *call)
+{
+    const struct gb_loop *loop = call->txn->loop;
+    const struct {
+        const char *name;
+        const char *text; /* NULL: the number */
+        int64_t number;
+    } settings[] = {
+        {"appendonly", "no", 0},
+        {"databases", NULL, GOBLIN_GROUPS},
+        {"maxclients", NULL, loop->limits->set.connections},
+        {"maxmemory", NULL, (int64_t)loop->context->memory_bytes},
+        {"maxmemory-policy", policy_of(loop), 0},
+        {"save", "", 0},
+        {"timeout", NULL, (gb_conn_listener(call->peer->conn)->idle_ms + 999) / 1000},
+    };
+    size_t count = 0;
+    for (size_t i = 0; i < GB_ARRAY_LEN(settings); i++) {
+        count += is_requested(call, settings[i].name);
+    }
+    gb_reply_map(call, count);
+    for (size_t i = 0; i < GB_ARRAY_LEN(settings); i++) {
+        if (!is_requested(call, settings[i].name)) {
+            continue;
+        }
+        gb_reply_text(call, settings[i].name);
+        if (settings[i].text != NULL) {
+            gb_reply_text(call, settings[i].text);
+        } else {
+            gb_reply_digits(call, settings[i].number);
+        }
+    }
+}
+
+/* ---- others --------------------------------------------------------------------------------- */
+
+static void run_time(struct gb_redis_call *call)
+{
+    struct timespec now;
+    (void)clock_gettime(CLOCK_REALTIME, &now);
+    gb_reply_array(call, 2);
+    gb_reply_digits(call, now.tv_sec);
+    gb_reply_digits(call, now.tv_nsec / 1000);
+}
+
+static void run_cluster(struct gb_redis_call *call)
+{
+    gb_reply_error(call, "ERR This instance has cluster support disabled");
+}
+
+/* Monitoring tools ask for these reports. They are empty, as in a Redis that has them turned off. */
+static void run_no_entries(struct gb_redis_call *call)
+{
+    gb_reply_array(call, 0);
+}
+
+static void run_no_histograms(struct gb_redis_call *call)
+{
+    gb_reply_map(call, 0);
+}
+
+static void run_zero(struct gb_redis_call *call)
+{
+    gb_reply_integer(call, 0);
+}
+
+const struct gb_redis_command gb_redis_info_commands[] = {
+    {"cluster", run_cluster, -2, 0, GB_REDIS_NO_KEY, 0},
+    {"config", NULL, -2, 0, GB_REDIS_NO_KEY, 0},
+    {"config|get", run_config_get, -3, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
+    {"info", run_info, -1, 0, GB_REDIS_NO_KEY, 0},
+    {"latency", NULL, -2, 0, GB_REDIS_NO_KEY, 0},
+    {"latency|histogram", run_no_histograms, -2, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
+    {"latency|history", run_no_entries, 3, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
+    {"latency|latest", run_no_entries, 2, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
+    {"latency|reset", run_zero, -2, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
+    {"slowlog", NULL, -2, 0, GB_REDIS_NO_KEY, 0},
+    {"slowlog|get", run_no_entries, -2, 0, GB_REDIS_NO_KEY, 0},
+    {"slowlog|len", run_zero, 2, 0, GB_REDIS_NO_KEY, 0},
+    {"slowlog|reset", gb_reply_ok, 2, 0, GB_REDIS_NO_KEY, 0},
+    {"time", run_time, 1, 0, GB_REDIS_NO_KEY, 0},
+    {0},
+};

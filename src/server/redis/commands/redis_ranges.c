@@ -1,0 +1,178 @@
+/* The commands that list, count or remove a range of a sorted set. */
+#include "server/redis/commands/commands.h"
+#include "server/redis/core/collection.h"
+
+/* The variant of a command. Only ZRANGE takes the first three as options. */
+enum { BY_RANK = 0, BY_SCORE = 1, BY_NAME = 2, REVERSED = 4, TAKES_OPTIONS = 8 };
+
+struct bound {
+    int64_t rank;
+    double score;
+    struct goblin_slice name;
+    char prefix; /* ( excludes the bound; before a name also [, or alone - and + */
+};
+
+struct range {
+    int kind;
+    bool with_scores;
+    int64_t skip;
+    int64_t limit; /* negative: none */
+    struct gb_collection zset;
+    size_t start; /* positions */
+    size_t end;
+};
+
+static bool parse_options(struct gb_redis_call *call, struct range *range)
+{
+    static const char *const words[] = {"byscore", "bylex", "rev", NULL};
+    for (size_t i = 4; i < call->argc; i++) {
+        int found = (range->kind & TAKES_OPTIONS) != 0 ? gb_redis_arg_among(call, i, words) : -1;
+        if (found >= 0 && (range->kind & (found < 2 ? BY_SCORE | BY_NAME : REVERSED)) == 0) {
+            range->kind |= 1 << found;
+        } else if (gb_redis_arg_is(call, i, "withscores")) {
+            range->with_scores = true;
+        } else if (!gb_redis_arg_is(call, i, "limit") || (i += 2) >= call->argc) {
+            return gb_reply_error(call, GB_REDIS_SYNTAX);
+        } else if (!gb_redis_arg_integer(call, i - 1, &range->skip) ||
+                   !gb_redis_arg_integer(call, i, &range->limit)) {
+            return false;
+        }
+    }
+    if ((range->kind & (BY_SCORE | BY_NAME)) == 0) {
+        range->skip = 0;
+        return range->limit == -1 ||
+               gb_reply_error(
+                   call, GB_REDIS_SYNTAX
+                   ", LIMIT is only supported in combination with either BYSCORE or BYLEX");
+    }
+    return !range->with_scores || (range->kind & BY_NAME) == 0 ||
+           gb_reply_error(call,
+                          GB_REDIS_SYNTAX ", WITHSCORES not supported in combination with BYLEX");
+}
+
+static bool parse_bound(struct gb_redis_call *call, size_t i, int kind, struct bound *out)
+{
+    const struct goblin_slice text = gb_redis_arg(call, i);
+    *out = (struct bound){.name = text};
+    if (text.len > 0) {
+        out->prefix = *(const char *)text.data;
+        out->name = (struct goblin_slice){(const char *)text.data + 1, text.len - 1};
+    }
+    if ((kind & BY_SCORE) != 0) {
+        return gb_resp_parse_bound(out->prefix == '(' ? out->name : text, &out->score) ||
+               gb_reply_error(call, "ERR min or max is not a float");
+    }
+    if ((kind & BY_NAME) != 0) {
+        return out->prefix == '(' || out->prefix == '[' ||
+               (text.len == 1 && (out->prefix == '-' || out->prefix == '+')) ||
+               gb_reply_error(call, "ERR min or max not valid string range item");
+    }
+    return gb_redis_arg_integer(call, i, &out->rank);
+}
+
+/* Returns a negative number if a member is below the bound, and 0 if it is at it. */
+static int compare(const struct range *range, size_t position, const struct bound *bound)
+{
+    if ((range->kind & BY_SCORE) != 0) {
+        double score = gb_collection_score(&range->zset, position);
+        return (score > bound->score) - (score < bound->score);
+    }
+    if (bound->prefix == '-' || bound->prefix == '+') {
+        return bound->prefix == '-' ? 1 : -1;
+    }
+    return gb_collection_compare(gb_collection_at(&range->zset, position).name, bound->name);
+}
+
+static void select_by_rank(struct range *range, int64_t first, int64_t last)
+{
+    const size_t count = range->zset.count;
+    first += first < 0 ? (int64_t)count : 0;
+    last += last < 0 ? (int64_t)count : 0;
+    size_t end = last < 0 ? 0 : gb_min((uint64_t)last + 1, count);
+    size_t start = first < 0 ? 0 : gb_min((uint64_t)first, end);
+    range->start = (range->kind & REVERSED) != 0 ? count - end : start;
+    range->end = range->start + (end - start);
+}
+
+static bool select_range(struct gb_redis_call *call, struct range *range)
+{
+    struct bound bounds[2];
+    *range = (struct range){.kind = call->command->variant, .limit = -1};
+    if (!parse_options(call, range) || !parse_bound(call, 2, range->kind, &bounds[0]) ||
+        !parse_bound(call, 3, range->kind, &bounds[1]) ||
+        !gb_collection_open(&range->zset, call, 1, GB_REDIS_ZSET)) {
+        return false;
+    }
+    if ((range->kind & (BY_SCORE | BY_NAME)) == 0) {
+        select_by_rank(range, bounds[0].rank, bounds[1].rank);
+        return true;
+    }
+    const struct bound *min = &bounds[(range->kind & REVERSED) != 0];
+    const struct bound *max = &bounds[(range->kind & REVERSED) == 0];
+    while (range->start < range->zset.count &&
+           compare(range, range->start, min) < (min->prefix == '(')) {
+        range->start++;
+    }
+    range->end = range->start;
+    while (range->end < range->zset.count &&
+           compare(range, range->end, max) < (max->prefix != '(')) {
+        range->end++;
+    }
+    return true;
+}
+
+static void run_list(struct gb_redis_call *call)
+{
+    struct range range;
+    if (!select_range(call, &range)) {
+        return;
+    }
+    /* A negative number skips all, or sets no limit. */
+    size_t skip = gb_min((uint64_t)range.skip, range.end - range.start);
+    size_t count = gb_min((uint64_t)range.limit, range.end - range.start - skip);
+    bool in_pairs = range.with_scores && call->client->protocol == 3;
+    gb_reply_array(call, range.with_scores && !in_pairs ? 2 * count : count);
+    for (size_t i = skip; i < skip + count; i++) {
+        size_t position = (range.kind & REVERSED) != 0 ? range.end - 1 - i : range.start + i;
+        if (in_pairs) {
+            gb_reply_array(call, 2);
+        }
+        gb_reply_bulk(call, gb_collection_at(&range.zset, position).name);
+        if (range.with_scores) {
+            gb_reply_score(call, gb_collection_score(&range.zset, position));
+        }
+    }
+}
+
+static void run_count(struct gb_redis_call *call)
+{
+    struct range range;
+    if (select_range(call, &range)) {
+        gb_reply_integer(call, (int64_t)(range.end - range.start));
+    }
+}
+
+static void run_remove(struct gb_redis_call *call)
+{
+    struct range range;
+    if (!select_range(call, &range)) {
+        return;
+    }
+    for (size_t i = range.start; i < range.end; i++) {
+        gb_collection_remove(&range.zset, i);
+    }
+    if (gb_collection_save(&range.zset)) {
+        gb_reply_integer(call, (int64_t)(range.end - range.start));
+    }
+}
+
+const struct gb_redis_command gb_redis_range_commands[] = {
+    {"zcount", run_count, 4, GB_REDIS_READS, GB_REDIS_ONE_KEY, BY_SCORE},
+    {"zrange", run_list, -4, GB_REDIS_READS, GB_REDIS_ONE_KEY, TAKES_OPTIONS},
+    {"zrangebyscore", run_list, -4, GB_REDIS_READS, GB_REDIS_ONE_KEY, BY_SCORE},
+    {"zremrangebyrank", run_remove, 4, GB_REDIS_WRITES, GB_REDIS_ONE_KEY, BY_RANK},
+    {"zremrangebyscore", run_remove, 4, GB_REDIS_WRITES, GB_REDIS_ONE_KEY, BY_SCORE},
+    {"zrevrange", run_list, -4, GB_REDIS_READS, GB_REDIS_ONE_KEY, REVERSED},
+    {"zrevrangebyscore", run_list, -4, GB_REDIS_READS, GB_REDIS_ONE_KEY, BY_SCORE | REVERSED},
+    {0},
+};

@@ -1,0 +1,314 @@
+/* The commands for all keys of a database, and the scans of collections. */
+#include <stdlib.h>
+
+#include "base/clock.h"
+#include "base/rng.h"
+#include "proto/redis/glob.h"
+#include "server/backend/backend_local.h"
+#include "server/redis/commands/commands.h"
+#include "server/redis/core/collection.h"
+#include "server/redis/core/cursors.h"
+#include "server/redis/core/redis_walk.h"
+
+#define PATTERN_MAX      (2 * (size_t)GOBLIN_KEY_MAX) /* every byte of a key may be escaped */
+#define RANDOM_STEP_MAX  100u
+#define LOOP_MATCH_STEPS (4 * GB_MIB)
+
+/* A client's own walk takes no locks, so that it delays no other. Within a transaction it must see
+ * that transaction's writes, and no later ones. */
+static bool begin_walk(struct gb_redis_call *call)
+{
+    return gb_txn_require(call->txn, GB_TXN_ON_LONG_WORKER) &&
+           (call->origin == GB_REDIS_FROM_CLIENT || gb_txn_publish(call->txn));
+}
+
+/* ---- listings ------------------------------------------------------------------------------- */
+
+struct listing {
+    struct gb_redis_walk walk;
+    struct goblin_slice pattern;
+    size_t type_at; /* the argument with the type; 0: any */
+    bool omits_values;
+    uint64_t found;
+};
+
+static bool parse_pattern(struct listing *listing, size_t i)
+{
+    listing->pattern = gb_redis_arg(listing->walk.call, i);
+    return listing->pattern.len <= PATTERN_MAX ||
+           gb_reply_error(listing->walk.call, "ERR pattern is too long: the limit is %zu bytes",
+                          PATTERN_MAX);
+}
+
+static bool parse_cursor(struct listing *listing, struct gb_redis_call *call, size_t i)
+{
+    char text[GB_RESP_NUMBER_MAX] = "";
+    char *end = NULL;
+    size_t len = call->argv[i].len;
+    *listing =
+        (struct listing){.walk = {.call = call, .count = 10}, .pattern = GOBLIN_LITERAL("*")};
+    memcpy(text, call->argv[i].data, gb_min(len, sizeof(text) - 1));
+    errno = 0;
+    listing->walk.cursor = strtoull(text, &end, 10);
+    bool is_negative =
+        text[0] == '-' && gb_resp_parse_integer(gb_redis_arg(call, i), &(int64_t){0});
+    return (len > 0 && (size_t)(end - text) == len && errno == 0 && !is_negative) ||
+           gb_reply_error(call, "ERR invalid cursor");
+}
+
+static bool parse_value(struct listing *listing, size_t i)
+{
+    static const char *const types[] = {"string", "hash", "set", "zset", "list", "stream", NULL};
+    struct gb_redis_call *call = listing->walk.call;
+    int64_t count = 0;
+    if (gb_redis_arg_is(call, i - 1, "match")) {
+        return parse_pattern(listing, i);
+    }
+    if (gb_redis_arg_is(call, i - 1, "type") && call->command->variant == GB_REDIS_STRING) {
+        listing->type_at = i;
+        return gb_redis_arg_among(call, i, types) >= 0 ||
+               gb_reply_error(call, "ERR unknown type name '%.*s'", GB_REDIS_QUOTE(call, i));
+    }
+    if (gb_redis_arg_is(call, i - 1, "count") && !gb_redis_arg_integer(call, i, &count)) {
+        return false;
+    }
+    listing->walk.count = (uint64_t)count;
+    return count > 0 || gb_reply_error(call, GB_REDIS_SYNTAX);
+}
+
+static bool parse_options(struct listing *listing, size_t first)
+{
+    struct gb_redis_call *call = listing->walk.call;
+    bool is_valid = true;
+    for (size_t i = first; is_valid && i < call->argc; i++) {
+        if (gb_redis_arg_is(call, i, "novalues")) {
+            listing->omits_values = true;
+            is_valid = call->command->variant == GB_REDIS_HASH ||
+                       gb_reply_error(call, "ERR NOVALUES option can only be used in HSCAN");
+        } else if (gb_redis_arg_is(call, i, "noscores")) {
+            listing->omits_values = true;
+            is_valid = call->command->variant == GB_REDIS_ZSET ||
+                       gb_reply_error(call, "ERR NOSCORES option can only be used in ZSCAN");
+        } else {
+            is_valid =
+                ++i < call->argc ? parse_value(listing, i) : gb_reply_error(call, GB_REDIS_SYNTAX);
+        }
+    }
+    return is_valid;
+}
+
+static void list_key(struct gb_redis_walk *walk, struct goblin_slice key,
+                     const struct goblin_info *info)
+{
+    struct listing *listing = GB_CONTAINER_OF(walk, struct listing, walk);
+    if ((listing->type_at == 0 ||
+         gb_redis_arg_is(walk->call, listing->type_at, gb_redis_type_name(info->marks))) &&
+        gb_glob_match(listing->pattern, key)) {
+        gb_reply_bulk(walk->call, key);
+        listing->found++;
+    }
+}
+
+/* The keys are collected aside, because their number and the cursor come first. */
+static void list_keys(struct listing *listing, bool with_cursor)
+{
+    struct gb_redis_call *call = listing->walk.call;
+    struct gb_redis_reply *reply = call->reply;
+    struct gb_redis_reply aside = {.text.loop = call->txn->loop};
+    listing->walk.visit = list_key;
+    listing->walk.prefix =
+        (struct goblin_slice){listing->pattern.data, gb_glob_prefix_len(listing->pattern)};
+    call->reply = &aside;
+    bool is_known = begin_walk(call) && gb_redis_walk(&listing->walk);
+    call->reply = reply;
+    if (!is_known) {
+        gb_reply_error(call, "ERR invalid cursor");
+        return;
+    }
+    if (with_cursor) {
+        gb_reply_array(call, 2);
+        gb_reply_digits(call, (int64_t)listing->walk.cursor);
+    }
+    gb_reply_array(call, listing->found);
+    const struct gb_bytes keys = {
+        .kind = GB_BYTES_SPOOLED, .buffer = &aside.text, .len = gb_spoolbuf_len(&aside.text)};
+    char window[8192];
+    for (uint64_t at = 0; at < keys.len; at += sizeof(window)) {
+        size_t len = gb_min(keys.len - at, sizeof(window));
+        gb_txn_copy(call->txn, &keys, at, window, len);
+        gb_reply_raw(call, (struct goblin_slice){window, len});
+    }
+    gb_reply_clear(&aside);
+}
+
+static void run_scan(struct gb_redis_call *call)
+{
+    struct listing listing;
+    if (parse_cursor(&listing, call, 1) && parse_options(&listing, 2)) {
+        list_keys(&listing, true);
+    }
+}
+
+static void run_keys(struct gb_redis_call *call)
+{
+    struct listing listing = {.walk = {.call = call, .count = INT64_MAX}};
+    if (parse_pattern(&listing, 1)) {
+        list_keys(&listing, false);
+    }
+}
+
+/* Returns all members at once, as Redis does for small collections. */
+static void run_scan_members(struct gb_redis_call *call)
+{
+    const enum gb_redis_type type = (enum gb_redis_type)call->command->variant;
+    struct listing listing;
+    struct gb_collection members;
+    if (!parse_cursor(&listing, call, 2) || !gb_collection_open(&members, call, 1, type) ||
+        (members.count > 0 && !parse_options(&listing, 3)) ||
+        (members.len * listing.pattern.len > LOOP_MATCH_STEPS &&
+         !gb_txn_require(call->txn, GB_TXN_ON_LONG_WORKER))) {
+        return;
+    }
+    for (size_t i = 0; i < members.positions; i++) {
+        if (!gb_glob_match(listing.pattern, gb_collection_at(&members, i).name)) {
+            gb_collection_remove(&members, i);
+        }
+    }
+    bool has_values = type != GB_REDIS_SET && !listing.omits_values;
+    gb_reply_array(call, 2);
+    gb_reply_digits(call, 0);
+    gb_reply_array(call, has_values ? 2 * members.count : members.count);
+    for (size_t i = 0; i < members.positions; i++) {
+        char score[GB_RESP_NUMBER_MAX];
+        struct gb_pair pair = gb_collection_at(&members, i);
+        if (pair.name.data == NULL) {
+            continue;
+        }
+        gb_reply_bulk(call, pair.name);
+        if (type == GB_REDIS_ZSET) {
+            pair.value = (struct goblin_slice){
+                score, gb_resp_format_score(score, gb_collection_score(&members, i))};
+        }
+        if (has_values) {
+            gb_reply_bulk(call, pair.value);
+        }
+    }
+}
+
+/* ---- RANDOMKEY and DBSIZE ------------------------------------------------------------------- */
+
+struct draw {
+    struct gb_redis_walk walk;
+    struct gb_rng rng;
+    uint64_t seen;
+    size_t len;
+    unsigned char key[GOBLIN_KEY_MAX];
+};
+
+static void draw_key(struct gb_redis_walk *walk, struct goblin_slice key,
+                     const struct goblin_info *info)
+{
+    (void)info;
+    struct draw *draw = GB_CONTAINER_OF(walk, struct draw, walk);
+    if (gb_rng_below(&draw->rng, ++draw->seen) == 0) {
+        draw->len = key.len;
+        memcpy(draw->key, key.data, key.len);
+    }
+}
+
+/* Draws from the next few keys of a scan that all clients share. */
+static void run_randomkey(struct gb_redis_call *call)
+{
+    _Atomic uint64_t *shared = gb_cursors_random(call->redis->cursors, call->client->database);
+    struct draw draw = {.walk = {.call = call,
+                                 .cursor = atomic_load(shared),
+                                 .count = RANDOM_STEP_MAX,
+                                 .visit = draw_key}};
+    gb_rng_init(&draw.rng, gb_clock_ns());
+    for (unsigned ends = draw.walk.cursor == 0; draw.seen == 0 && ends < 2 && begin_walk(call);) {
+        draw.walk.cursor = gb_redis_walk(&draw.walk) ? draw.walk.cursor : 0;
+        ends += draw.walk.cursor == 0;
+        atomic_store(shared, draw.walk.cursor);
+    }
+    if (draw.seen > 0) {
+        gb_reply_bulk(call, (struct goblin_slice){draw.key, draw.len});
+    } else {
+        gb_reply_null(call);
+    }
+}
+
+static void run_dbsize(struct gb_redis_call *call)
+{
+    if (gb_txn_publish(call->txn)) {
+        gb_reply_integer(call, (int64_t)gb_redis_count_keys(call->txn->loop->store,
+                                                            call->client->database, NULL));
+    }
+}
+
+/* ---- flushes -------------------------------------------------------------------------------- */
+
+enum { ONE_DATABASE, ALL_DATABASES };
+
+static bool may_clear(const struct gb_redis_call *call)
+{
+    for (unsigned i = 0; call->command->variant == ONE_DATABASE && i < GOBLIN_GROUPS; i++) {
+        if (i != call->client->database &&
+            goblin_group_count(call->txn->loop->store, i, NULL) > 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void delete_key(struct gb_redis_walk *walk, struct goblin_slice key,
+                       const struct goblin_info *info)
+{
+    (void)info;
+    unsigned char buffer[GOBLIN_KEY_MAX];
+    const struct goblin_put_options options = {.durability = GOBLIN_DURABILITY_NONE};
+    int rc =
+        goblin_delete(walk->call->txn->loop->store,
+                      gb_redis_encode_key(walk->call->client->database, key, buffer), &options);
+    if (rc < 0) {
+        gb_txn_fail(walk->call->txn, rc);
+    }
+}
+
+static void run_flush(struct gb_redis_call *call)
+{
+    struct gb_loop *loop = call->txn->loop;
+    if (call->argc > 2 || (call->argc == 2 && !gb_redis_arg_is(call, 1, "sync") &&
+                           !gb_redis_arg_is(call, 1, "async"))) {
+        gb_reply_error(call, GB_REDIS_SYNTAX);
+        return;
+    }
+    bool locks = may_clear(call) || call->origin != GB_REDIS_FROM_CLIENT;
+    if (!(locks ? gb_txn_write_through(call->txn) : begin_walk(call))) {
+        return;
+    }
+    int rc = 0;
+    if (locks && may_clear(call)) {
+        rc = gb_local_clear(gb_local_of(loop->backend), 0);
+    } else {
+        gb_redis_walk(
+            &(struct gb_redis_walk){.call = call, .count = INT64_MAX, .visit = delete_key});
+        rc = goblin_sync(loop->store);
+    }
+    if (rc < 0) {
+        gb_txn_fail(call->txn, rc);
+    }
+    gb_reply_ok(call);
+}
+
+const struct gb_redis_command gb_redis_scan_commands[] = {
+    {"dbsize", run_dbsize, 1, GB_REDIS_READS, GB_REDIS_NO_KEY, 0},
+    {"flushall", run_flush, -1, GB_REDIS_WRITES, GB_REDIS_NO_KEY, ALL_DATABASES},
+    {"flushdb", run_flush, -1, GB_REDIS_WRITES, GB_REDIS_NO_KEY, ONE_DATABASE},
+    {"hscan", run_scan_members, -3, GB_REDIS_READS, GB_REDIS_ONE_KEY, GB_REDIS_HASH},
+    {"keys", run_keys, 2, GB_REDIS_READS, GB_REDIS_NO_KEY, 0},
+    {"randomkey", run_randomkey, 1, GB_REDIS_READS, GB_REDIS_NO_KEY, 0},
+    {"scan", run_scan, -2, GB_REDIS_READS, GB_REDIS_NO_KEY, GB_REDIS_STRING},
+    {"sscan", run_scan_members, -3, GB_REDIS_READS, GB_REDIS_ONE_KEY, GB_REDIS_SET},
+    {"zscan", run_scan_members, -3, GB_REDIS_READS, GB_REDIS_ONE_KEY, GB_REDIS_ZSET},
+    {0},
+};

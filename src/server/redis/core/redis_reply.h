@@ -1,0 +1,90 @@
+/*
+ * The reply of a command, in the client's version of the protocol. It is kept aside until the
+ * transaction has committed. Stored values that are long or on disk are not copied into its text:
+ * they are pinned, and the connection sends them later.
+ */
+#ifndef GB_SERVER_REDIS_REPLY_H
+#define GB_SERVER_REDIS_REPLY_H
+
+#include "server/redis/core/redis_call.h"
+
+#define GB_REPLY_ERROR_MAX 500u
+
+/* The errors with which a script's transaction fails. */
+#define GB_SCRIPT_ETIME   (-ETIMEDOUT)
+#define GB_SCRIPT_EMEMORY (-EMSGSIZE)
+
+/* A bulk string that belongs before `text_offset`. */
+struct gb_reply_value {
+    struct gb_reply_value *next;
+    uint64_t text_offset;
+    struct goblin_pin *pin;
+    struct gb_txn_range range; /* empty: the value has been withdrawn */
+    uint64_t charge;
+    size_t key_len;
+    unsigned char key[];
+};
+
+struct gb_redis_reply {
+    struct gb_spoolbuf text;
+    struct gb_reply_value *first;
+    struct gb_reply_value *last;
+    struct gb_reply_reads {
+        uint64_t count;
+        uint64_t bytes;
+        enum gb_metrics_tier tier; /* the worst */
+    } reads;                       /* of the values from which it is made, for the metrics */
+};
+
+struct gb_reply_mark {
+    uint64_t text_len;
+    struct gb_reply_value *last;
+};
+
+static inline struct gb_reply_mark gb_reply_mark(const struct gb_redis_reply *reply)
+{
+    return (struct gb_reply_mark){gb_spoolbuf_len(&reply->text), reply->last};
+}
+void gb_reply_truncate(struct gb_redis_reply *reply, struct gb_reply_mark mark);
+/* These free the first value, and everything. Threads: the loop, if there are values. */
+void gb_reply_drop_value(struct gb_redis_reply *reply);
+void gb_reply_clear(struct gb_redis_reply *reply);
+
+/* Returns the error reply for an error of a transaction, or NULL if it has no special text. */
+const char *gb_reply_explain(int error);
+
+void gb_reply_raw(struct gb_redis_call *call, struct goblin_slice bytes);
+/* Writes a type byte and a text, with blanks for its line breaks. */
+void gb_reply_line(struct gb_redis_call *call, char type, struct goblin_slice text);
+/* The text starts with a code such as ERR. Returns false. */
+__attribute__((format(printf, 2, 3))) bool gb_reply_error(struct gb_redis_call *call,
+                                                          const char *format, ...);
+bool gb_reply_wrong_arity(struct gb_redis_call *call);
+void gb_reply_status(struct gb_redis_call *call, const char *text);
+void gb_reply_ok(struct gb_redis_call *call);
+void gb_reply_integer(struct gb_redis_call *call, int64_t number);
+void gb_reply_null(struct gb_redis_call *call);
+void gb_reply_null_array(struct gb_redis_call *call);
+void gb_reply_bulk(struct gb_redis_call *call, struct goblin_slice bytes);
+void gb_reply_text(struct gb_redis_call *call, const char *text);
+void gb_reply_digits(struct gb_redis_call *call, int64_t number); /* as a bulk string */
+void gb_reply_score(struct gb_redis_call *call, double score);
+/* `format` has three letters, such as "txt". */
+void gb_reply_verbatim(struct gb_redis_call *call, const char *format, struct goblin_slice text);
+/* The elements, or the pairs of a map, must follow. */
+void gb_reply_array(struct gb_redis_call *call, uint64_t count);
+void gb_reply_set(struct gb_redis_call *call, uint64_t count);
+void gb_reply_map(struct gb_redis_call *call, uint64_t count);
+
+void gb_reply_note_read(struct gb_redis_reply *reply, const struct gb_txn_object *object,
+                        uint64_t bytes);
+/* Part of an existing value; all of it, or null for an absent key. */
+void gb_reply_range(struct gb_redis_call *call, const struct gb_redis_key *key, uint64_t offset,
+                    uint64_t len);
+void gb_reply_value(struct gb_redis_call *call, const struct gb_redis_key *key);
+
+/* Writes a line such as $5\r\n, and returns its length. */
+#define GB_REPLY_HEADER_MAX (GB_RESP_NUMBER_MAX + 3)
+size_t gb_reply_format_header(char to[GB_REPLY_HEADER_MAX], char type, int64_t number);
+
+#endif

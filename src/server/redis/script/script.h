@@ -1,0 +1,71 @@
+/*
+ * Lua scripts. Each run has a state of its own, on the worker that runs its transaction.
+ *
+ *   script_commands.c  EVAL and SCRIPT          script_api.c     the table `redis`
+ *   script_cache.c     scripts by their SHA-1   script_values.c  replies to Lua values, and back
+ *   script_run.c       one run and its limits   script_guards.c  bounds on the libraries' functions
+ *
+ * Lua reports errors by longjmp. Commands therefore never call Lua, and whatever must be freed is
+ * in struct gb_script.
+ */
+#ifndef GB_SERVER_SCRIPT_H
+#define GB_SERVER_SCRIPT_H
+
+#include "server/redis/core/redis_reply.h"
+
+#define GB_SCRIPT_SHA_BYTES 41u /* in hexadecimal, with a NUL */
+#define GB_SCRIPT_MAX_BYTES (512 * GB_KIB)
+
+struct lua_State;
+
+struct gb_script {
+    struct gb_redis_call *call;
+    struct goblin_slice source;
+    char sha[GB_SCRIPT_SHA_BYTES];
+    enum { GB_SCRIPT_COMPILES, GB_SCRIPT_READS, GB_SCRIPT_WRITES } purpose;
+    bool is_valid; /* out: it compiles */
+
+    int64_t deadline_ms;
+    struct gb_script_memory {
+        uint64_t used;
+        uint64_t charged; /* to the transaction */
+        uint64_t limit;
+    } memory;
+    /* The call of the script's current command, with a client and a reply of its own. */
+    struct gb_redis_call inner;
+    struct gb_redis_client client;
+    struct gb_redis_reply reply;
+};
+
+extern const struct gb_redis_command gb_redis_script_commands[];
+
+/* The cache holds the most recently used scripts. Threads: any. */
+struct gb_redis_scripts *gb_script_cache_create(void); /* NULL: no memory */
+void gb_script_cache_destroy(struct gb_redis_scripts *cache);
+void gb_script_cache_clear(struct gb_redis_scripts *cache);
+bool gb_script_cache_add(struct gb_redis_scripts *cache, const char *sha,
+                         struct goblin_slice source);
+/* Returns the length of a script, or -1. Copies it unless `to` is NULL or the length exceeds `len`. */
+int64_t gb_script_cache_find(struct gb_redis_scripts *cache, const char *sha, void *to, size_t len);
+void gb_script_hash(struct goblin_slice bytes, char sha[GB_SCRIPT_SHA_BYTES]);
+
+/* Compiles a script and, unless that is all its purpose, runs it. Writes its result or its error. */
+void gb_script_run(struct gb_script *script);
+struct gb_script *gb_script_of(struct lua_State *lua);
+/* Raises an error that the script cannot outlast, if its time is over or its attempt has ended. */
+void gb_script_check(struct lua_State *lua);
+/* Ensures that `bytes` more can be allocated, by Lua or outside it, or else stops the script. */
+void gb_script_reserve(struct lua_State *lua, uint64_t bytes);
+
+/* These set up the globals of a new state. */
+void gb_script_guards_open(struct lua_State *lua);
+void gb_script_api_open(struct lua_State *lua);
+
+/* Pushes the first value of an encoded reply, and removes it from *reply. */
+void gb_script_push_reply(struct lua_State *lua, struct goblin_slice *reply);
+/* Replaces the top value with a table that has it under `name`. */
+void gb_script_wrap(struct lua_State *lua, const char *name);
+/* Writes the top value as the script's reply, and pops it. */
+void gb_script_write_reply(struct lua_State *lua, unsigned depth);
+
+#endif

@@ -1,0 +1,142 @@
+/* Registers Redis as a protocol of the server, and manages its shared and per-loop state. */
+#include <stdlib.h>
+
+#include "base/explain.h"
+#include "server/conn/passwords.h"
+#include "server/redis/commands/commands.h"
+#include "server/redis/core/cursors.h"
+#include "server/redis/script/script.h"
+#include "server/redis/session/redis_session.h"
+
+static int fail_no_memory(struct goblin_error *error)
+{
+    return gb_explain_fail(error, -ENOMEM, "redis: %s", goblin_strerror(-ENOMEM));
+}
+
+int gb_redis_create(struct gb_redis **out, const struct gb_redis_options *options,
+                    struct goblin_error *error)
+{
+    static const struct gb_redis_command *const tables[] = {
+        gb_redis_client_commands, gb_redis_counter_commands, gb_redis_describe_commands,
+        gb_redis_hash_commands,   gb_redis_info_commands,    gb_redis_key_commands,
+        gb_redis_member_commands, gb_redis_multi_commands,   gb_redis_range_commands,
+        gb_redis_scan_commands,   gb_redis_script_commands,  gb_redis_set_commands,
+        gb_redis_string_commands, gb_redis_zset_commands,    NULL};
+    struct gb_redis *redis = calloc(1, sizeof(*redis));
+    if (redis == NULL) {
+        return fail_no_memory(error);
+    }
+    redis->options = *options;
+    redis->options.value_max_bytes =
+        options->value_max_bytes != 0 ? options->value_max_bytes : GB_GIB;
+    gb_txns_init(&redis->txns);
+    gb_redis_table_build(redis, tables);
+    (void)pthread_mutex_init(&redis->passwords_lock, NULL);
+    redis->cursors = gb_cursors_create();
+    redis->scripts = gb_script_cache_create();
+    int result =
+        redis->cursors != NULL && redis->scripts != NULL ? GOBLIN_OK : fail_no_memory(error);
+    if (result >= 0 && options->auth_file != NULL) {
+        result = gb_passwords_load(&redis->passwords, options->auth_file, error);
+    }
+    if (result < 0) {
+        gb_redis_destroy(redis);
+        return result;
+    }
+    *out = redis;
+    return GOBLIN_OK;
+}
+
+void gb_redis_destroy(struct gb_redis *redis)
+{
+    if (redis == NULL) {
+        return;
+    }
+    while (redis->loops != NULL) {
+        struct gb_redis_loop *redis_loop = redis->loops;
+        redis->loops = redis_loop->next;
+        gb_tls_unref(redis_loop->tls);
+        free(redis_loop);
+    }
+    gb_passwords_free(redis->passwords);
+    gb_script_cache_destroy(redis->scripts);
+    gb_cursors_destroy(redis->cursors);
+    (void)pthread_mutex_destroy(&redis->passwords_lock);
+    gb_txns_fini(&redis->txns);
+    free(redis);
+}
+
+/* Keeps the old certificates if the files cannot be loaded. */
+static int load_tls(struct gb_loop *loop, struct gb_redis_loop *redis_loop,
+                    struct goblin_error *error)
+{
+    struct gb_tls_options options = redis_loop->redis->options.tls;
+    struct gb_tls *tls = NULL;
+    options.ticket_key = loop->context->ticket_key;
+    int result = options.certificate_count > 0 ? gb_tls_load(&tls, &options, error) : GOBLIN_OK;
+    if (result >= 0) {
+        gb_tls_unref(redis_loop->tls);
+        redis_loop->tls = tls;
+    }
+    return result;
+}
+
+/* The state lasts until gb_redis_destroy, because INFO on any loop reads it. */
+static int start_loop(struct gb_loop *loop, const void *options, void **state,
+                      struct goblin_error *error)
+{
+    struct gb_redis *redis = (struct gb_redis *)(uintptr_t)options;
+    struct gb_redis_loop *redis_loop = calloc(1, sizeof(*redis_loop));
+    if (redis_loop == NULL) {
+        return fail_no_memory(error);
+    }
+    struct goblin_stats stats;
+    goblin_stats(loop->store, &stats);
+    redis->is_packed = stats.packed_index != 0;
+    redis_loop->redis = redis;
+    redis_loop->next = redis->loops;
+    *state = redis->loops = redis_loop;
+    return load_tls(loop, redis_loop, error);
+}
+
+static void accept_socket(struct gb_loop *loop, void *state, const struct gb_listener *listener,
+                          int fd)
+{
+    const struct gb_redis_loop *redis_loop = state;
+    int result = gb_conn_open(loop, listener, fd, listener->tls ? redis_loop->tls : NULL);
+    if (result < 0) {
+        const struct gb_log_field fields[] = {GB_LOG_TEXT("error", goblin_strerror(result))};
+        gb_log_event(loop->log, GOBLIN_LOG_WARN, "connection_refused", fields, 1);
+    }
+}
+
+static void reload_files(struct gb_loop *loop, void *state)
+{
+    struct gb_redis_loop *redis_loop = state;
+    struct gb_redis *redis = redis_loop->redis;
+    struct goblin_error error = {{0}};
+    if (loop->number == 0) {
+        (void)pthread_mutex_lock(&redis->passwords_lock);
+        gb_passwords_reload(&redis->passwords, redis->options.auth_file, loop->log,
+                            GB_PASSWORDS_AT_SIGNAL);
+        (void)pthread_mutex_unlock(&redis->passwords_lock);
+    }
+    if (load_tls(loop, redis_loop, &error) < 0) {
+        const struct gb_log_field fields[] = {GB_LOG_TEXT("error", error.text)};
+        gb_log_event(loop->log, GOBLIN_LOG_ERROR, "certificates kept as they were", fields, 1);
+    }
+}
+
+/* Clients know only this text, whatever the limit. */
+#define REFUSAL "-ERR max number of clients reached\r\n"
+
+const struct gb_protocol gb_redis_protocol = {
+    .name = "redis",
+    .tls_name = "redis-tls",
+    .example = "redis-cli -h HOST -p PORT set k hello",
+    .session = &gb_redis_session_ops,
+    .refusals = {REFUSAL, REFUSAL, REFUSAL},
+    .start = start_loop,
+    .accept = accept_socket,
+    .reload = reload_files,
+};

@@ -1,0 +1,208 @@
+/* Passes a reply to the connection, a part at a time, and records the command. */
+#include <stdio.h>
+
+#include "base/clock.h"
+#include "server/redis/session/redis_session.h"
+
+#define WITHHOLD_BYTES GB_MIB /* in store mode, so that a failed read gets an error reply */
+
+/* The tags of a send. It has a command if it is that command's whole reply. */
+enum { TAG_LEN, TAG_COMMAND, TAG_BEGUN_NS, TAG_PROTOCOL, TAG_RESULT };
+
+/* ---- records -------------------------------------------------------------------------------- */
+
+static enum gb_metrics_op operation_of(const struct gb_redis_record *record)
+{
+    const struct gb_redis_command *command = record->command;
+    if (command == NULL || record->outcome == GB_REDIS_QUEUED ||
+        (command->keys.first != 1 && record->tier == GB_METRICS_TIER_none)) {
+        return GB_METRICS_OP_other;
+    }
+    if (record->tier != GB_METRICS_TIER_none) {
+        return GB_METRICS_OP_get;
+    }
+    if ((command->flags & GB_REDIS_CREATES) == GB_REDIS_CREATES) {
+        return command->keys.value != 0 ? GB_METRICS_OP_put : GB_METRICS_OP_edit;
+    }
+    bool deletes = (command->flags & GB_REDIS_WRITES) != 0 && command->keys.last < 0;
+    return deletes ? GB_METRICS_OP_delete : GB_METRICS_OP_touch;
+}
+
+static void add(_Atomic uint64_t *counter, uint64_t amount)
+{
+    atomic_store_explicit(counter, atomic_load_explicit(counter, memory_order_relaxed) + amount,
+                          memory_order_relaxed);
+}
+
+static void record_command(struct gb_redis_session *session, const struct gb_redis_record *record)
+{
+    static const char *const outcomes[] = {"OK", "QUEUED", "ERROR"};
+    struct gb_loop *loop = session->txn.loop;
+    const uint64_t duration_ns = gb_clock_ns() - record->begun_ns;
+    gb_metrics_add(loop->metrics, GB_METRICS_requests, 1);
+    gb_metrics_add(loop->metrics, GB_METRICS_bad_requests, record->outcome == GB_REDIS_REFUSED);
+    gb_metrics_time(loop->metrics, operation_of(record), record->tier, duration_ns);
+    if (record->command != NULL) {
+        struct gb_redis_stats *stats =
+            &session->redis_loop->stats[record->command - session->redis_loop->redis->commands];
+        add(&stats->calls, 1);
+        add(&stats->failed, record->outcome == GB_REDIS_REFUSED);
+        add(&stats->total_ns, duration_ns);
+    }
+    if (gb_log_wants_access(loop->log, duration_ns)) {
+        const struct gb_log_access access = {
+            .protocol = gb_redis_protocol.name,
+            .peer = gb_conn_peer(session->peer.conn),
+            .command = record->command != NULL ? record->command->name : "unknown",
+            .status = outcomes[record->outcome],
+            .key = record->key,
+            .bytes_in = record->bytes_in,
+            .bytes_out = record->bytes_out,
+            .tier = record->tier,
+            .duration_ns = duration_ns,
+        };
+        gb_log_access(loop, &access);
+    }
+}
+
+/* ---- pinned values -------------------------------------------------------------------------- */
+
+static enum gb_send_answer on_head(struct gb_send *send, int result, const struct goblin_info *info,
+                                   struct goblin_slice meta)
+{
+    (void)info;
+    (void)meta;
+    const struct gb_loop *loop = gb_conn_loop(gb_send_conn(send));
+    char text[GB_BACKEND_TEXT_MAX + 16];
+    char reason[GB_BACKEND_TEXT_MAX];
+    gb_send_tag(send)[TAG_RESULT] = (uint64_t)result;
+    if (result == GOBLIN_OK) {
+        gb_send_append(send, text,
+                       gb_reply_format_header(text, '$', (int64_t)gb_send_tag(send)[TAG_LEN]));
+        return GB_SEND_BODY;
+    }
+    /* A cache reports an unreadable value as a miss. */
+    if (result == GOBLIN_MISS && loop->context->mode == GOBLIN_MODE_CACHE) {
+        bool is_resp3 = gb_send_tag(send)[TAG_PROTOCOL] == 3;
+        (void)snprintf(text, sizeof(text), is_resp3 ? "_\r\n" : "$-1\r\n");
+    } else if (result == GOBLIN_MISS) {
+        (void)snprintf(text, sizeof(text),
+                       "-TRYAGAIN the value was replaced before it was sent\r\n");
+    } else {
+        (void)snprintf(text, sizeof(text), "-ERR %s\r\n",
+                       gb_backend_explain_read(loop->backend, result, reason));
+    }
+    gb_send_append(send, text, strlen(text));
+    return GB_SEND_NO_BODY;
+}
+
+static void on_body(struct gb_send *send, bool from_ram)
+{
+    const uint64_t *tag = gb_send_tag(send);
+    struct gb_redis_record record = {
+        .command = (const struct gb_redis_command *)(uintptr_t)tag[TAG_COMMAND],
+        .begun_ns = tag[TAG_BEGUN_NS],
+        .key = gb_send_key(send),
+        .tier = GB_METRICS_TIER_miss};
+    if (tag[TAG_RESULT] == GOBLIN_OK) {
+        record.tier = from_ram ? GB_METRICS_TIER_ram : GB_METRICS_TIER_disk;
+        record.bytes_out = tag[TAG_LEN];
+        gb_send_append(send, "\r\n", 2);
+    }
+    if (record.command != NULL) {
+        (void)gb_redis_decode_key(&record.key);
+        record_command(gb_conn_state(gb_send_conn(send)), &record);
+    }
+}
+
+static void send_value(struct gb_redis_session *session, struct gb_reply_value *value)
+{
+    const struct gb_context *context = session->txn.loop->context;
+    const bool is_whole_reply = gb_spoolbuf_len(&session->reply.text) == 0;
+    struct gb_send_request request = {
+        .key = {value->key, value->key_len},
+        .pin = value->pin,
+        .offset = value->range.offset,
+        .length = value->range.len,
+        .continues = !is_whole_reply,
+        .withhold_bytes = context->mode == GOBLIN_MODE_STORE ? WITHHOLD_BYTES : 0,
+        .on_head = on_head,
+        .on_body = on_body,
+        .tag = {[TAG_LEN] = value->range.len,
+                [TAG_COMMAND] = is_whole_reply ? (uintptr_t)session->record.command : 0,
+                [TAG_BEGUN_NS] = session->record.begun_ns,
+                [TAG_PROTOCOL] = session->client.protocol},
+    };
+    if (gb_suspects_find(context->suspects, request.key, &(uint64_t){0})) {
+        request.withhold_bytes = UINT64_MAX;
+    }
+    value->pin = NULL;
+    gb_conn_send(session->peer.conn, &request);
+}
+
+/* ---- text ----------------------------------------------------------------------------------- */
+
+static void on_filled(struct gb_spoolbuf_reader *reader)
+{
+    struct gb_conn *conn = GB_CONTAINER_OF(reader, struct gb_redis_session, reader)->peer.conn;
+    if (reader->result < 0) {
+        gb_conn_abort(conn, GB_CONN_END_broken);
+    }
+    gb_conn_resume(conn);
+}
+
+static void send_text(struct gb_redis_session *session, uint64_t len)
+{
+    struct gb_conn *conn = session->peer.conn;
+    const struct goblin_slice next = gb_spoolbuf_next(&session->reader);
+    if (next.len == 0) {
+        gb_conn_pause(conn);
+        gb_spoolbuf_fill(&session->reader);
+        return;
+    }
+    len = gb_min(gb_min(len, next.len), GB_CONN_RESERVE_MAX);
+    if (len > GB_CONN_REPLY_BYTES && gb_conn_is_short_of_memory(conn)) {
+        len = GB_CONN_REPLY_BYTES;
+    }
+    gb_conn_append(conn, next.data, len);
+    session->reader.offset += len;
+}
+
+void gb_redis_output_begin(struct gb_redis_session *session)
+{
+    struct gb_redis_record *record = &session->record;
+    const unsigned char *text = gb_spoolbuf_peek(&session->reply.text, 0);
+    session->reader.buffer = &session->reply.text;
+    session->reader.on_filled = on_filled;
+    session->phase = GB_REDIS_REPLYING;
+    if (gb_spoolbuf_len(&session->reply.text) == 0 && session->reply.first != NULL) {
+        return; /* on_body records it */
+    }
+    if (text != NULL && session->reply.text.tail_len > 0 && text[0] == '-') {
+        record->outcome = GB_REDIS_REFUSED;
+    }
+    record->tier =
+        session->reply.reads.count > 0 ? session->reply.reads.tier : GB_METRICS_TIER_none;
+    record->bytes_out = session->reply.reads.bytes;
+    record_command(session, record);
+}
+
+bool gb_redis_output_continue(struct gb_redis_session *session)
+{
+    struct gb_redis_reply *reply = &session->reply;
+    uint64_t end = reply->first != NULL ? reply->first->text_offset : gb_spoolbuf_len(&reply->text);
+    if (session->reader.offset < end) {
+        send_text(session, end - session->reader.offset);
+    } else if (reply->first != NULL) {
+        if (reply->first->range.len > 0) {
+            send_value(session, reply->first);
+        }
+        gb_reply_drop_value(reply);
+    }
+    if (reply->first != NULL || session->reader.offset < gb_spoolbuf_len(&reply->text)) {
+        return false;
+    }
+    gb_spoolbuf_rewind(&session->reader);
+    gb_reply_clear(reply);
+    return true;
+}

@@ -1,0 +1,175 @@
+/* Runs each command of a connection as a transaction: see redis_session.h. */
+#include "server/redis/session/redis_session.h"
+
+#include <stdio.h>
+
+#include "base/clock.h"
+#include "server/redis/commands/commands.h"
+
+static struct gb_redis_session *session_of(struct gb_txn *txn)
+{
+    return GB_CONTAINER_OF(txn, struct gb_redis_session, txn);
+}
+
+/* Keeps what the record needs of the arguments. */
+static void note_call(struct gb_redis_session *session, const struct gb_redis_call *call)
+{
+    const struct gb_redis_command *command = session->record.command = call->command;
+    size_t first = command != NULL ? (size_t)command->keys.first : 0;
+    if (first > 0 && first + (size_t)command->keys.value < call->argc &&
+        gb_redis_table_keys_end(call) > first) {
+        session->record.key.len = gb_min(call->argv[first].len, sizeof(session->logged_key));
+        memcpy(session->logged_key, call->argv[first].data, session->record.key.len);
+        session->record.bytes_in =
+            command->keys.value > 0 ? call->argv[first + (size_t)command->keys.value].len : 0;
+    }
+}
+
+static void run_body(struct gb_txn *txn)
+{
+    struct gb_redis_session *session = session_of(txn);
+    const struct gb_redis_client before = session->client;
+    struct gb_redis_call call = {.redis = session->redis_loop->redis,
+                                 .peer = &session->peer,
+                                 .client = &session->client,
+                                 .txn = txn,
+                                 .reply = &session->reply,
+                                 .argc = session->incoming.argc,
+                                 .argv = session->argv};
+    if (session->incoming.error < 0) {
+        gb_txn_fail(txn, session->incoming.error);
+    } else if (call.argc > 0 || gb_redis_load(&call, &(uint64_t){before.multi.queued_bytes})) {
+        gb_redis_multi_submit(&call);
+        note_call(session, &call);
+    }
+    gb_txn_free_heap(txn, &call.heap);
+    if (!gb_txn_commit(txn)) {
+        session->client = before;
+    }
+    session->record.outcome =
+        session->client.multi.count > before.multi.count ? GB_REDIS_QUEUED : GB_REDIS_ANSWERED;
+}
+
+static void undo_attempt(struct gb_txn *txn)
+{
+    gb_reply_clear(&session_of(txn)->reply);
+}
+
+static void reply_failure(struct gb_redis_session *session)
+{
+    const struct gb_txn *txn = &session->txn;
+    const char *special = gb_reply_explain(txn->error);
+    char text[GB_REPLY_ERROR_MAX];
+    int len = snprintf(text, sizeof(text), "-%s%s%s\r\n", special != NULL ? "" : "ERR ",
+                       special != NULL ? special : goblin_strerror(txn->error),
+                       txn->mode == GB_TXN_IN_PIECES ? " (some of its writes were made)" : "");
+    gb_redis_multi_note_failure(&session->client, session->record.command);
+    if (!gb_spoolbuf_try_append(&session->reply.text, text, (size_t)len)) {
+        gb_conn_abort(session->peer.conn, GB_CONN_END_session);
+    }
+}
+
+static void end_command(struct gb_redis_session *session)
+{
+    const struct gb_redis_command *command = session->record.command;
+    if (!gb_txn_is_running(&session->txn)) {
+        reply_failure(session);
+    } else if (session->txn.place == GB_TXN_ON_LOOP && command != NULL &&
+               (command->flags & (GB_REDIS_WRITES | GB_REDIS_NOT_QUEUED)) != 0) {
+        gb_conn_await_listing(session->peer.conn);
+    }
+    gb_redis_input_reset(session);
+    gb_redis_output_begin(session);
+}
+
+static void on_txn_done(struct gb_txn *txn)
+{
+    struct gb_redis_session *session = session_of(txn);
+    end_command(session);
+    gb_conn_resume(session->peer.conn);
+}
+
+/* Runs the received command, or continues its reply. Returns true when both are complete. */
+static bool advance(struct gb_redis_session *session)
+{
+    if (session->phase == GB_REDIS_RECEIVED) {
+        session->record =
+            (struct gb_redis_record){.begun_ns = gb_clock_ns(), .key = {session->logged_key, 0}};
+        if (!gb_txn_start(&session->txn)) {
+            gb_conn_pause(session->peer.conn);
+            return false;
+        }
+        end_command(session);
+    }
+    if (!gb_redis_output_continue(session)) {
+        return false;
+    }
+    session->phase = GB_REDIS_RECEIVING;
+    if (session->client.access == GB_REDIS_LEAVING) {
+        gb_conn_finish(session->peer.conn);
+    }
+    return true;
+}
+
+static ptrdiff_t on_bytes(struct gb_conn *conn, const unsigned char *data, size_t len)
+{
+    struct gb_redis_session *session = gb_conn_state(conn);
+    if (session->phase != GB_REDIS_RECEIVING) {
+        return advance(session) ? 1 : GB_CONN_AGAIN;
+    }
+    size_t used = gb_redis_input_receive(session, (struct goblin_slice){data, len});
+    /* A collected command runs in the next call, since a job may still be storing its end. */
+    bool is_pending =
+        session->phase == GB_REDIS_RECEIVED && (session->incoming.argc == 0 || !advance(session));
+    return (ptrdiff_t)used - is_pending;
+}
+
+static int on_open(struct gb_conn *conn)
+{
+    struct gb_redis_session *session = gb_conn_state(conn);
+    struct gb_loop *loop = gb_conn_loop(conn);
+    session->redis_loop = gb_loop_protocol_state(loop, &gb_redis_protocol);
+    struct gb_redis *redis = session->redis_loop->redis;
+    session->peer = (struct gb_redis_peer){.conn = conn,
+                                           .id = atomic_fetch_add(&redis->last_client_id, 1) + 1,
+                                           .opened_ms = loop->wall_ms,
+                                           .input.loop = loop,
+                                           .watches.loop = loop};
+    session->client = gb_redis_client_initial(redis);
+    session->txn = (struct gb_txn){.txns = &redis->txns,
+                                   .loop = loop,
+                                   .body = run_body,
+                                   .undo = undo_attempt,
+                                   .done = on_txn_done};
+    session->reply.text.loop = loop;
+    return GOBLIN_OK;
+}
+
+static void on_cut(struct gb_conn *conn, enum gb_conn_end why)
+{
+    const struct gb_redis_session *session = gb_conn_state(conn);
+    static const char text[] = "-TRYAGAIN the server is short of memory\r\n";
+    if (why == GB_CONN_END_memory && session->phase == GB_REDIS_RECEIVING) {
+        gb_conn_append(conn, text, sizeof(text) - 1);
+    }
+}
+
+static void on_free(struct gb_conn *conn)
+{
+    struct gb_redis_session *session = gb_conn_state(conn);
+    session->client.multi = (struct gb_redis_multi){0};
+    gb_redis_input_reset(session);
+    gb_spoolbuf_rewind(&session->reader);
+    gb_reply_clear(&session->reply);
+}
+
+const struct gb_conn_ops gb_redis_session_ops = {
+    .state_bytes = sizeof(struct gb_redis_session),
+    /* Its input, its watches, a reply with its reader, and the backlog with its reader. */
+    .library_bytes = 6 * (size_t)GB_SPOOLBUF_PAID_BYTES,
+    .has_backlog = true,
+    .on_open = on_open,
+    .on_bytes = on_bytes,
+    .on_cut = on_cut,
+    .on_free = on_free,
+};

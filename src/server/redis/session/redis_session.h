@@ -1,0 +1,67 @@
+/*
+ * A Redis connection. It receives one command (redis_input.c), runs it as a transaction
+ * (redis_session.c), and passes its reply to the connection (redis_output.c).
+ *
+ * The last byte of a command stays unconsumed until its reply has been passed on. The connection
+ * therefore calls on_bytes again whenever it can take more output, and keeps the command's price.
+ *
+ * Threads: the loop. While a transaction or a job is pending, the connection is paused, and a worker
+ * may use the session.
+ */
+#ifndef GB_SERVER_REDIS_SESSION_H
+#define GB_SERVER_REDIS_SESSION_H
+
+#include "proto/redis/resp.h"
+#include "server/conn/conn.h"
+#include "server/redis/core/redis_reply.h"
+
+/* A command, for the metrics and the access log. */
+struct gb_redis_record {
+    const struct gb_redis_command *command; /* NULL: unknown */
+    uint64_t begun_ns;
+    struct goblin_slice key;
+    uint64_t bytes_in;
+    uint64_t bytes_out;
+    enum gb_metrics_tier tier;
+    enum { GB_REDIS_ANSWERED, GB_REDIS_QUEUED, GB_REDIS_REFUSED } outcome;
+};
+
+/* The command that is arriving or running. */
+struct gb_redis_incoming {
+    struct gb_resp_scanner scanner;
+    int error;   /* why its bytes are being discarded; 0: they are not */
+    size_t argc; /* 0: it is in gb_redis_peer.input */
+};
+
+struct gb_redis_session {
+    struct gb_redis_loop *redis_loop;
+    enum { GB_REDIS_RECEIVING, GB_REDIS_RECEIVED, GB_REDIS_REPLYING } phase;
+    struct gb_redis_peer peer;
+    struct gb_redis_client client;
+
+    struct gb_redis_incoming incoming;
+    struct gb_bytes argv[GB_RESP_WORDS]; /* of a command in the connection's buffer */
+    struct gb_job spool_job;
+    struct goblin_slice spool_bytes; /* that the job appends to the input */
+
+    struct gb_txn txn;
+    struct gb_redis_reply reply;
+    struct gb_spoolbuf_reader reader; /* of the reply's text */
+    struct gb_redis_record record;
+    char logged_key[250];
+};
+
+extern const struct gb_conn_ops gb_redis_session_ops;
+
+/* Returns as on_bytes does. With the end of a command, the phase becomes GB_REDIS_RECEIVED; the
+ * connection may then be paused. */
+size_t gb_redis_input_receive(struct gb_redis_session *session, struct goblin_slice input);
+/* Forgets the current command. */
+void gb_redis_input_reset(struct gb_redis_session *session);
+
+/* Prepares to pass on a complete reply. */
+void gb_redis_output_begin(struct gb_redis_session *session);
+/* Passes on its next part, or pauses the connection. Returns true after the last. */
+bool gb_redis_output_continue(struct gb_redis_session *session);
+
+#endif
