@@ -73,7 +73,7 @@ bool gb_resp_parse_bound(struct goblin_slice text, double *out)
         return false;
     }
     *out = strtod(copy, &end);
-    return end == copy + text.len && !isnan(*out);
+    return end == copy + text.len && !isnan(*out) && strpbrk(copy, "xX") == NULL;
 }
 
 bool gb_resp_parse_score(struct goblin_slice text, double *out)

@@ -141,8 +141,8 @@ static void run_getex(struct gb_redis_call *call)
     struct gb_redis_key key;
     int64_t at_ms = 0;
     if (!parse_options(call, 2, ((1u << KEEPTTL) - 1) | 1u << PERSIST, &options) ||
-        !gb_redis_find_typed(call, 1, GB_REDIS_STRING, &key) ||
-        (key.object.exists && !parse_time(call, &options, &at_ms))) {
+        !parse_time(call, &options, &at_ms) ||
+        !gb_redis_find_typed(call, 1, GB_REDIS_STRING, &key)) {
         return;
     }
     gb_reply_value(call, &key);

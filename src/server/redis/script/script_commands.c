@@ -5,8 +5,6 @@
 #include "server/redis/commands/commands.h"
 #include "server/redis/script/script.h"
 
-#define NO_SCRIPT "NOSCRIPT No matching script. Please use EVAL."
-
 /* A discarded attempt cannot undo a change of the cache, so none is made on the loop. */
 static bool begin(struct gb_redis_call *call)
 {
@@ -137,7 +135,7 @@ static void run_evalsha(struct gb_redis_call *call)
     script.source = (struct goblin_slice){source, (size_t)len};
     if (source == NULL ||
         gb_script_cache_find(call->redis->scripts, script.sha, source, (size_t)len) != len) {
-        gb_reply_error(call, NO_SCRIPT);
+        gb_reply_error(call, "NOSCRIPT No matching script.");
     } else if (parse_shebang(&script)) {
         gb_script_run(&script);
     }

@@ -157,9 +157,9 @@ static int describe_error(lua_State *lua)
          level++) {
         (void)lua_getinfo(lua, "Sl", &frame);
     }
-    lua_pushfstring(lua, "%s script: %s, on %s:%d.",
+    lua_pushfstring(lua, "%s script: on %s:%d.",
                     lua_isstring(lua, -1) ? lua_tostring(lua, -1) : "ERR unknown error",
-                    gb_script_of(lua)->sha, frame.source, frame.currentline);
+                    frame.source, frame.currentline);
     return 1;
 }
 
