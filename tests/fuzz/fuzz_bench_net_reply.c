@@ -90,6 +90,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         return 0;
     }
     enum gb_net_protocol protocol = data[0] % 2 == 0 ? GB_NET_MEMCACHE : GB_NET_HTTP;
+    protocol = data[0] == 'R' ? GB_NET_REDIS : protocol;
     struct sense whole = take_all(protocol, data + 1, size - 1, size);
     struct sense pieces = take_all(protocol, data + 1, size - 1, (size_t)data[0] / 2 + 1);
     GB_ASSERT(whole.sum == pieces.sum && whole.bad == pieces.bad);

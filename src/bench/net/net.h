@@ -41,10 +41,11 @@
 #include "bench/util/net_server.h"
 #include "goblin/error.h"
 
-enum { GB_NET_CASES_MAX = 16, GB_NET_PEERS_MAX = 8, GB_NET_ROWS_MAX = 512 };
+enum { GB_NET_CASES_MAX = 24, GB_NET_PEERS_MAX = 8, GB_NET_ROWS_MAX = 512 };
 
 /* The external programs that peers and helpers run, as an X macro. */
-#define GB_NET_PROGRAMS(X) X(goblin) X(baseline) X(memcached) X(nginx) X(varnishd) X(fio) X(wrk)
+#define GB_NET_PROGRAMS(X)                                                                         \
+    X(goblin) X(baseline) X(memcached) X(nginx) X(varnishd) X(fio) X(wrk) X(valkey) X(kvrocks)
 
 enum gb_net_program {
 #define GB_X(name) GB_NET_PROGRAM_##name,
@@ -74,6 +75,10 @@ int gb_net_case_link_model(struct gb_net *net, struct goblin_error *error);
 int gb_net_case_disk(struct gb_net *net, struct goblin_error *error);
 int gb_net_case_proxy(struct gb_net *net, struct goblin_error *error);
 int gb_net_case_ranges(struct gb_net *net, struct goblin_error *error);
+int gb_net_case_redis(struct gb_net *net, struct goblin_error *error);
+int gb_net_case_redis_1k(struct gb_net *net, struct goblin_error *error);
+int gb_net_case_redis_100k(struct gb_net *net, struct goblin_error *error);
+int gb_net_case_redis_4m(struct gb_net *net, struct goblin_error *error);
 
 struct gb_net_options {
     const struct gb_net_case *cases[GB_NET_CASES_MAX];

@@ -250,6 +250,10 @@ static const struct gb_net_case cases[] = {
     {"proxy", "hits, misses and uncacheable responses of a proxy, beside nginx", gb_net_case_proxy},
     {"ranges", "ranges of 8 GiB through a proxy, beside nginx's slices and fio",
      gb_net_case_ranges},
+    {"redis", "values of 1 KiB in RAM over the Redis protocol, beside Valkey", gb_net_case_redis},
+    {"redis-1k", "1.5 GiB of such values on the drive, beside Kvrocks", gb_net_case_redis_1k},
+    {"redis-100k", "the same with values of 100 KiB", gb_net_case_redis_100k},
+    {"redis-4m", "the same with values of 4 MiB", gb_net_case_redis_4m},
 };
 
 const struct gb_net_case *gb_net_cases(size_t *count)

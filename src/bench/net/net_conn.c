@@ -190,6 +190,23 @@ static void append_binary_request(struct gb_net_conn *conn, uint64_t object, boo
     append_bytes(conn, key, key_len);
 }
 
+static void append_redis_request(struct gb_net_conn *conn, uint64_t object, bool is_set,
+                                 uint64_t size)
+{
+    char key[GB_CORPUS_KEY_MAX];
+    char length[HEAD_SPACE];
+    size_t key_len = gb_corpus_key(&conn->thread->load->set->corpus, object, key);
+    append_text(conn, is_set ? "*3\r\n$3\r\nSET\r\n" : "*2\r\n$3\r\nGET\r\n");
+    snprintf(length, sizeof(length), "$%zu\r\n", key_len);
+    append_text(conn, length);
+    append_bytes(conn, key, key_len);
+    append_text(conn, "\r\n");
+    if (is_set) {
+        snprintf(length, sizeof(length), "$%" PRIu64 "\r\n", size);
+        append_text(conn, length);
+    }
+}
+
 /* The part of an object that a get requests. */
 struct expected_value {
     const struct gb_net_set *set;
@@ -249,9 +266,10 @@ static int append_get(struct gb_net_conn *conn, const struct gb_net_request *req
         append_http_get(conn, request);
         return 0;
     }
-    if (thread->load->protocol == GB_NET_BINARY) {
+    if (thread->load->protocol != GB_NET_MEMCACHE) {
         GB_ASSERT(request->keys == 1);
-        append_binary_request(conn, gb_net_thread_object(thread, request->position), false, 0);
+        (thread->load->protocol == GB_NET_REDIS ? append_redis_request : append_binary_request)(
+            conn, gb_net_thread_object(thread, request->position), false, 0);
         return 0;
     }
     append_text(conn, "get");
@@ -271,14 +289,16 @@ static int append_set(struct gb_net_conn *conn, const struct gb_net_request *req
     uint64_t object = gb_net_thread_object(thread, request->position);
     uint64_t size = thread->load->set->corpus.sizes[object];
     bool is_http = thread->load->protocol == GB_NET_HTTP;
-    bool is_text = thread->load->protocol == GB_NET_MEMCACHE;
+    bool is_text = !is_http && thread->load->protocol != GB_NET_BINARY;
     char numbers[HEAD_SPACE];
     int rc =
         reserve_output(conn, 2 * HEAD_SPACE + KEY_SPACE + (size <= SMALL_BYTES ? (size_t)size : 0));
     if (rc < 0) {
         return rc;
     }
-    if (is_text || is_http) {
+    if (thread->load->protocol == GB_NET_REDIS) {
+        append_redis_request(conn, object, true, size);
+    } else if (is_text || is_http) {
         snprintf(numbers, sizeof(numbers),
                  is_http ? " HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: %llu\r\n\r\n"
                          : " 0 0 %llu\r\n",

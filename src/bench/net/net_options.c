@@ -56,10 +56,11 @@ static int parse_peers(void *target, const char *text, struct goblin_error *erro
         size_t len = strcspn(at, ",");
         snprintf(name, sizeof(name), "%.*s", (int)len, at);
         if (!gb_net_peer_find(name)) {
-            gb_explain_set(error,
-                           "\"%s\" is not a valid peer: choose from goblin, goblin-ram, memcached, "
-                           "extstore, nginx, nginx-cached, varnish, fio, rocksdb and null",
-                           name);
+            gb_explain_set(
+                error,
+                "\"%s\" is not a valid peer: choose from goblin, goblin-ram, memcached, "
+                "extstore, valkey, kvrocks, nginx, nginx-cached, varnish, fio, rocksdb and null",
+                name);
             return -EINVAL;
         }
     }
@@ -77,9 +78,10 @@ static const struct gb_option net_flags[] = {
     ROW(NAME, "json", json, "FILE", "write the results as JSON"),
     GB_FLAG_CUSTOM("cases", parse_cases, "A,B,...", "cases to run (default: all)"),
     ROW(FLAG, "list", list, NULL, "list the cases and exit"),
-    GB_FLAG_CUSTOM("peers", parse_peers, "A,B,...",
-                   "run only these servers: goblin, goblin-ram, memcached, extstore, nginx, "
-                   "nginx-cached, varnish, fio, rocksdb, null"),
+    GB_FLAG_CUSTOM(
+        "peers", parse_peers, "A,B,...",
+        "run only these servers: goblin, goblin-ram, memcached, extstore, valkey, kvrocks, nginx, "
+        "nginx-cached, varnish, fio, rocksdb, null"),
     LIMITED(REAL, "scale", scale, 0.001, 100, "X",
             "scales objects and memory; 1 needs 10 GiB of disk, 23 for ranges (default: 1)"),
     LIMITED(REAL, "zipf", zipf, 0, 3, "X", "Zipf exponent; 0 is uniform (default: 0.9)"),
@@ -109,6 +111,10 @@ static const struct gb_option net_flags[] = {
         "varnishd program (default: from PATH)"),
     ROW(NAME, "fio", programs[GB_NET_PROGRAM_fio], "PATH", "fio program (default: from PATH)"),
     ROW(NAME, "wrk", programs[GB_NET_PROGRAM_wrk], "PATH", "wrk program (default: from PATH)"),
+    ROW(NAME, "valkey", programs[GB_NET_PROGRAM_valkey], "PATH",
+        "valkey-server program (default: from PATH)"),
+    ROW(NAME, "kvrocks", programs[GB_NET_PROGRAM_kvrocks], "PATH",
+        "kvrocks program (default: from PATH)"),
     GB_FLAG_KEEP(gb_net_options),
     {.name = NULL},
 };
@@ -160,7 +166,9 @@ int gb_net_options_parse(struct gb_net_options *options, int argc, char **argv,
                      [GB_NET_PROGRAM_nginx] = "nginx",
                      [GB_NET_PROGRAM_varnishd] = "varnishd",
                      [GB_NET_PROGRAM_fio] = "fio",
-                     [GB_NET_PROGRAM_wrk] = "wrk"},
+                     [GB_NET_PROGRAM_wrk] = "wrk",
+                     [GB_NET_PROGRAM_valkey] = "valkey-server",
+                     [GB_NET_PROGRAM_kvrocks] = "kvrocks"},
         .scale = 1,
         .zipf = 0.9,
         .rounds = 5,

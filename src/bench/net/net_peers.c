@@ -22,6 +22,10 @@ uint64_t gb_net_memory_within(uint64_t cap_bytes)
 static int goblin_command(const struct gb_net_plan *plan, const struct gb_net_server *server,
                           struct gb_net_argv *argv, struct goblin_error *error)
 {
+    static const char *const listeners[] = {[GB_NET_MEMCACHE] = "--memcache",
+                                            [GB_NET_HTTP] = "--http",
+                                            [GB_NET_BINARY] = "--memcache",
+                                            [GB_NET_REDIS] = "--redis"};
     (void)error;
     gb_net_argv_add(argv, "serve");
     gb_net_argv_add(argv, "--store");
@@ -32,7 +36,7 @@ static int goblin_command(const struct gb_net_plan *plan, const struct gb_net_se
     gb_net_argv_add(argv, "%llu", (unsigned long long)plan->memory_bytes);
     gb_net_argv_add(argv, "--threads");
     gb_net_argv_add(argv, "%u", plan->threads);
-    gb_net_argv_add(argv, plan->protocol == GB_NET_HTTP ? "--http" : "--memcache");
+    gb_net_argv_add(argv, "%s", listeners[plan->protocol]);
     gb_net_argv_add(argv, "%s:%u", gb_net_server_host(server), server->port);
     if (plan->link_rate_bps) {
         gb_net_argv_add(argv, "--link-rate");
@@ -110,6 +114,47 @@ static int extstore_command(const struct gb_net_plan *plan, const struct gb_net_
         gb_net_argv_add(argv, "%s", plan->tuning);
     }
     return rc;
+}
+
+/* ---- Valkey and Kvrocks --------------------------------------------------------------------- */
+
+static void add_setting(struct gb_net_argv *argv, const char *name, const char *value)
+{
+    gb_net_argv_add(argv, "--%s", name);
+    gb_net_argv_add(argv, "%s", value);
+}
+
+static void add_place(struct gb_net_argv *argv, const struct gb_net_server *server)
+{
+    add_setting(argv, "bind", gb_net_server_host(server));
+    add_setting(argv, "dir", server->dir);
+    gb_net_argv_add(argv, "--port");
+    gb_net_argv_add(argv, "%u", server->port);
+}
+
+static int valkey_command(const struct gb_net_plan *plan, const struct gb_net_server *server,
+                          struct gb_net_argv *argv, struct goblin_error *error)
+{
+    (void)plan;
+    (void)error;
+    add_place(argv, server);
+    add_setting(argv, "save", "");
+    return 0;
+}
+
+/* Its workers block on reads, so it gets several. The rest of its cgroup is page cache. */
+static int kvrocks_command(const struct gb_net_plan *plan, const struct gb_net_server *server,
+                           struct gb_net_argv *argv, struct goblin_error *error)
+{
+    (void)error;
+    add_place(argv, server);
+    add_setting(argv, "workers", "4");
+    add_setting(argv, "rocksdb.block_cache_size", "96");
+    add_setting(argv, "rocksdb.write_buffer_size", "16");
+    add_setting(argv, "rocksdb.max_write_buffer_number", "3");
+    add_setting(argv, "rocksdb.compression", "no");
+    add_setting(argv, "rocksdb.enable_blob_files", plan->value_bytes > 4 * GB_KIB ? "yes" : "no");
+    return 0;
 }
 
 /* ---- nginx --------------------------------------------------------------------------------- */
@@ -233,6 +278,8 @@ static const struct gb_net_peer peers[] = {
     {"baseline", GB_NET_PROGRAM_baseline, goblin_command, NULL},
     {"memcached", GB_NET_PROGRAM_memcached, memcached_command, NULL},
     {"extstore", GB_NET_PROGRAM_memcached, extstore_command, NULL},
+    {"valkey", GB_NET_PROGRAM_valkey, valkey_command, NULL},
+    {"kvrocks", GB_NET_PROGRAM_kvrocks, kvrocks_command, NULL},
     {"nginx", GB_NET_PROGRAM_nginx, nginx_command, NULL},
     {"nginx-cached", GB_NET_PROGRAM_nginx, nginx_command, NULL}, /* without a memory limit */
     {"varnish", GB_NET_PROGRAM_varnishd, varnish_command, NULL},

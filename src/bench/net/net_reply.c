@@ -1,4 +1,4 @@
-/* Parses server replies with one state machine for all three protocols: see net_reply.h. */
+/* Parses server replies with one state machine for all protocols: see net_reply.h. */
 #include "bench/net/net_reply.h"
 
 #include "base/bits.h"
@@ -10,8 +10,8 @@
 #include <strings.h>
 
 enum {
-    AT_LINE,       /* memcached: a reply line */
-    AT_VALUE_END,  /* memcached: the CRLF after a value */
+    AT_LINE,       /* memcached, Redis: a reply line */
+    AT_VALUE_END,  /* memcached, Redis: the CRLF after a value */
     AT_PACKET,     /* binary: a header and extras */
     AT_STATUS,     /* HTTP: the status line */
     AT_HEADER,     /* HTTP: a header line */
@@ -340,18 +340,39 @@ static size_t consume_body(struct gb_net_reply *reply, const unsigned char *data
 {
     size_t piece = (size_t)gb_min(len, reply->left);
     reply->left -= piece;
-    bool is_memcache = reply->protocol == GB_NET_MEMCACHE;
-    if (piece > 0 && (is_memcache || reply->is_value)) {
+    bool ends_in_crlf = reply->protocol == GB_NET_MEMCACHE || reply->protocol == GB_NET_REDIS;
+    if (piece > 0 && (ends_in_crlf || reply->is_value)) {
         event->kind = GB_NET_BODY;
         event->data = data;
         event->len = piece;
     }
-    if (reply->left == 0 && is_memcache) {
+    if (reply->left == 0 && ends_in_crlf) {
         reply->state = AT_VALUE_END;
     } else if (reply->left == 0) {
         reply->state = reply->state == AT_CHUNK_BODY ? AT_CHUNK_END : AT_END;
     }
     return piece;
+}
+
+static void parse_redis_line(struct gb_net_reply *reply, const struct line *line,
+                             struct gb_net_event *event)
+{
+    *event = (struct gb_net_event){.kind = GB_NET_REPLY, .status = GB_NET_DONE};
+    if (reply->state == AT_VALUE_END) {
+        event->kind = line->len == 0 ? GB_NET_REPLY : GB_NET_BAD;
+        reply->state = AT_LINE;
+    } else if (begins_with(line, "$") &&
+               parse_number(line->text + 1, line->len - 1, 10, &reply->left)) {
+        event->kind = GB_NET_VALUE;
+        event->bytes = reply->left;
+        reply->state = reply->left > 0 ? AT_BODY : AT_VALUE_END;
+    } else if (begins_with(line, "$-1")) {
+        event->status = GB_NET_MISSING;
+    } else if (begins_with(line, "-")) {
+        event->status = begins_with(line, "-ERR") ? GB_NET_ERROR : GB_NET_REFUSED;
+    } else if (!begins_with(line, "+OK")) {
+        event->kind = GB_NET_BAD;
+    }
 }
 
 /* Parses a complete line according to the current state. */
@@ -411,6 +432,8 @@ size_t gb_net_reply_next(struct gb_net_reply *reply, const unsigned char *data, 
         total += used;
         if (bad) {
             event->kind = GB_NET_BAD;
+        } else if (whole && reply->protocol == GB_NET_REDIS) {
+            parse_redis_line(reply, &line, event);
         } else if (whole) {
             parse_line(reply, &line, event);
         }

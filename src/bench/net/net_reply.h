@@ -1,6 +1,6 @@
 /*
  * An incremental parser of server replies: to get and set in memcached's text and binary protocols,
- * and to GET and PUT in HTTP/1.1. It accepts input in pieces of any size and produces events. It
+ * to GET and SET in Redis, and to GET and PUT in HTTP/1.1. It accepts input in pieces of any size and produces events. It
  * does no I/O and allocates nothing; value bytes are returned as pointers into the input.
  *
  *     do {
@@ -22,6 +22,7 @@ enum gb_net_protocol {
     GB_NET_MEMCACHE,
     GB_NET_HTTP,
     GB_NET_BINARY, /* memcached's binary protocol; one key per get */
+    GB_NET_REDIS,  /* RESP2; one key per get */
 };
 
 /* The kinds of events. Each comment lists the fields of struct gb_net_event that are set. */

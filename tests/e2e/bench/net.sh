@@ -299,6 +299,13 @@ if ! grep -q __asan_init "$GOBLIN_BENCH"; then
     else
         above flash 'get, uniform' fio values_s 0
     fi
+    measure --cases redis,redis-4m --scale 0.02 --valkey redis-server ||
+        fail "the Redis cases ended with $?: $(cat err)"
+    nothing_left
+    all_zero wrong errors unanswered broken
+    above redis 'get, pipelined' valkey values_s 0
+    above redis set goblin values_s 0
+    above redis-4m check goblin hit_ratio 0.99
 fi
 for fio in ./nosuch "$(command -v false)"; do
     net --cases flash --scale 0.001 --peers extstore,fio --fio "$fio" >out 2>err ||
@@ -360,7 +367,7 @@ nothing_left
 [ $? -eq 2 ] || fail 'no --dir is not refused'
 holds err '--dir is missing'
 "$GOBLIN_BENCH" net --list >out 2>err || fail "--list ended with $?"
-[ "$(wc -l <out)" -eq 15 ] || fail "--list does not name fifteen cases: $(cat out)"
+[ "$(wc -l <out)" -eq 19 ] || fail "--list does not name nineteen cases: $(cat out)"
 
 # ---- ended from outside --------------------------------------------------------------------------
 "$GOBLIN_BENCH" net --dir scratch --scale 0.02 --cases small --peers memcached --duration 100 \

@@ -1,0 +1,85 @@
+/* The cases of the Redis protocol: values in RAM beside Valkey, and on the drive beside Kvrocks. */
+#include "bench/net/net.h"
+
+#include <string.h>
+
+#include "base/bits.h"
+
+#define MEMORY_BYTES (256 * GB_MIB)
+#define CAP_BYTES    (320 * GB_MIB)
+#define IN_RAM_BYTES (50000 * GB_KIB)
+#define DRIVE_BYTES  (1536 * GB_MIB)
+
+/* Releases before 0.5 have no Redis listener, so --baseline must not end the run. */
+static void drop_baseline(struct gb_net_fixture *fixture)
+{
+    struct gb_net_instance *baseline = gb_net_fixture_find(fixture, "baseline");
+    if (baseline != NULL) {
+        baseline->peer = fixture->instances[--fixture->count].peer;
+    }
+}
+
+static int compare(struct gb_net *net, const char *name, const char *peer, uint64_t value_bytes,
+                   struct goblin_error *error)
+{
+    const bool in_ram = strcmp(peer, "valkey") == 0;
+    const uint64_t total_bytes =
+        (uint64_t)((double)(in_ram ? IN_RAM_BYTES : DRIVE_BYTES) * net->options.scale);
+    const struct gb_net_set_options set = {.count = gb_max(total_bytes / value_bytes, 16),
+                                           .least_bytes = value_bytes,
+                                           .most_bytes = value_bytes,
+                                           .seed = net->options.seed};
+    const struct gb_net_plan plan = {.protocol = GB_NET_REDIS,
+                                     .memory_bytes = MEMORY_BYTES,
+                                     .store_bytes = gb_max(2 * total_bytes, 512 * GB_MIB),
+                                     .value_bytes = value_bytes,
+                                     .cap_bytes = CAP_BYTES,
+                                     .threads = (unsigned)net->options.server_threads};
+    /* One connection, because Kvrocks holds whole values in memory and could be killed for many. */
+    const struct gb_net_workload fill = {.name = "fill",
+                                         .connections = 1,
+                                         .depth = (unsigned)gb_max(128 * GB_KIB / value_bytes, 1),
+                                         .set_share = 1,
+                                         .each_object_once = true,
+                                         .is_setup = true,
+                                         .syncs = true};
+    const struct gb_net_workload workloads[] = {
+        {.name = "get"},
+        {.name = "get, pipelined", .depth = (unsigned)net->options.depth},
+        {.name = "set", .set_share = 1},
+    };
+    struct gb_net_fixture fixture;
+    int rc = gb_net_fixture_open(&fixture, net, name, (const char *const[]){"goblin", peer, NULL},
+                                 error);
+    drop_baseline(&fixture);
+    fixture.check_connections = value_bytes > GB_MIB ? 1 : 0;
+    rc = rc < 0 ? rc : gb_net_set_init(&fixture.set, &set, error);
+    rc = rc < 0 ? rc : gb_net_fixture_start_all(&fixture, &plan, error);
+    rc = rc < 0 ? rc : gb_net_fixture_run_each(&fixture, &fill, error);
+    for (size_t i = 0; i < fixture.count && rc == 0; i++) {
+        rc = gb_net_fixture_check(&fixture, &fixture.instances[i], error);
+    }
+    rc = rc < 0 ? rc : gb_net_fixture_run_rounds(&fixture, workloads, in_ram ? 3 : 1, error);
+    gb_net_fixture_close(&fixture);
+    return rc;
+}
+
+int gb_net_case_redis(struct gb_net *net, struct goblin_error *error)
+{
+    return compare(net, "redis", "valkey", GB_KIB, error);
+}
+
+int gb_net_case_redis_1k(struct gb_net *net, struct goblin_error *error)
+{
+    return compare(net, "redis-1k", "kvrocks", GB_KIB, error);
+}
+
+int gb_net_case_redis_100k(struct gb_net *net, struct goblin_error *error)
+{
+    return compare(net, "redis-100k", "kvrocks", 100 * GB_KIB, error);
+}
+
+int gb_net_case_redis_4m(struct gb_net *net, struct goblin_error *error)
+{
+    return compare(net, "redis-4m", "kvrocks", 4 * GB_MIB, error);
+}
