@@ -28,7 +28,7 @@ export JOBS FUZZ_SECONDS
 .PHONY: cluster cluster-sim cluster-chaos netmany jitter pressure throttled clients format install clean
 .PHONY: cache-tests proxy-traffic need-build need-demo need-format need-check need-test need-test-all need-clients
 .PHONY: sanitizer-builds newest s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
-.PHONY: test-arm64 need-arm64 overload
+.PHONY: test-arm64 need-arm64 overload valkey
 .PHONY: recipes need-recipes test-container need-container
 
 help: ## print this menu
@@ -164,6 +164,13 @@ differences: need-test-all ## compare with memcached on DIFFER_SEEDS (300) rando
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_DIFFER_SEEDS=$(DIFFER_SEEDS) \
 	    $(SOAK) tests/e2e/memcache/memcache_differences.sh
 
+valkey: need-test ## compare with conda-forge's Valkey on DIFFER_SEEDS (300) random sessions; SEED=
+	@scripts/build dev goblin
+	test -x build/valkey/bin/valkey-server || \
+	    micromamba create -y -p $(CURDIR)/build/valkey -c conda-forge 'valkey-server=9.1'
+	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_DIFFER_SEEDS=$(DIFFER_SEEDS) \
+	    REDIS_PEER=$(CURDIR)/build/valkey/bin/valkey-server $(SOAK) tests/e2e/redis/redis_differences.sh
+
 cache-tests: need-clients build ## the public HTTP caching suite, compared with nginx and Varnish
 	scripts/cache-tests build/release/goblin
 
@@ -200,6 +207,8 @@ overload: need-test ## OVERLOAD_ROUNDS (60) mixes of slow clients and origins in
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(OVERLOAD_ROUNDS) \
 	    $(SOAK) bash tests/e2e/overload/overload.sh
 	GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/overload/overload_scenarios.sh
+	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$$(($(OVERLOAD_ROUNDS) / 3 + 1)) \
+	    $(SOAK) bash tests/e2e/overload/overload_redis.sh
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$$(($(OVERLOAD_ROUNDS) / 5 + 1)) \
 	    $(SOAK) bash tests/e2e/overload/overload_cluster.sh
 
@@ -246,7 +255,7 @@ test-container: need-container ## build the Containerfile with buildah, and run 
 
 clean: ## remove the build outputs
 	rm -rf build/deb build/dev build/release build/asan build/tsan build/fuzz build/coverage \
-	    build/s3 build/arm64 build/newest build/results build/recipes build/container
+	    build/s3 build/arm64 build/newest build/results build/recipes build/container build/valkey
 
 need-build need-demo need-format need-check need-test-all need-clients need-coverage need-deb \
     need-test-deb need-arm64 need-recipes need-container:

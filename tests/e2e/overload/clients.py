@@ -61,6 +61,38 @@ class Memcached(Protocol):
         return "served"
 
 
+class Redis(Protocol):
+    def command(self, *words):
+        """Returns the parts of a request, without a copy of its values."""
+        parts = [b"*%d\r\n" % len(words)]
+        for word in (word.encode() if isinstance(word, str) else word for word in words):
+            parts[-1] += b"$%d\r\n" % len(word)
+            parts[-1:] = [parts[-1] + word + b"\r\n"] if len(word) < 1000 else [parts[-1], word, b"\r\n"]
+        return parts
+
+    def get(self, key, _padding=0):
+        return self.command("GET", key)[0]
+
+    def put(self, key, size):
+        return self.command("SET", key, content(size))
+
+    def outcome(self, data, size):
+        line, end, _ = bytes(data[:300]).partition(b"\r\n")
+        if not end:
+            return None
+        if re.match(rb"-ERR max number of clients|-OOM .* spool$|-TRYAGAIN the server is short of memory", line):
+            return "refused"
+        if size is None:
+            assert re.match(rb"\+OK$|:\d+$|-ERR Script stopped", line), line
+            return "served"
+        assert line == b"$%d" % size, line
+        start = len(line) + 2
+        if len(data) < start + size + 2:
+            return None
+        assert data[start:start + size] == content(size), "wrong bytes"
+        return "served"
+
+
 class Http(Protocol):
     def fields(self, _method, _path):
         return {}

@@ -22,7 +22,7 @@ import time
 import urllib.request
 
 sys.path.append(os.path.join(os.path.dirname(__file__), "../lib"))
-from clients import ACCESS_KEY, CONTENT_BYTES, TIMEOUT_S, S3, SECRET_KEY, Client, Http, Memcached, content
+from clients import ACCESS_KEY, CONTENT_BYTES, TIMEOUT_S, S3, SECRET_KEY, Client, Http, Memcached, Redis, content
 from container import MIB, Container, Unavailable
 from launch import Process, metric_in, scratch, until
 
@@ -230,10 +230,10 @@ def request(protocol, parts, size=None):
 
 
 def waits_for_memory(site, client):
-    """memcached has no 503 for a command, so one that finds the pool full waits in turn."""
+    """memcached and Redis have no 503 for a command, so one that finds the pool full waits in turn."""
     def is_full():
         return site.metric("network_bytes") > site.metric("network_budget_bytes") * 27 / 32
-    if not isinstance(client.protocol, Memcached):
+    if not isinstance(client.protocol, (Memcached, Redis)):
         return False
     until(lambda: client.step() or client.received or client.ended or is_full(), "a response", TIMEOUT_S)
     return not client.received and not client.ended
@@ -323,9 +323,9 @@ def print_peaks(site):
           f"with --memory {site.memory_mib}M", flush=True)
 
 
-def run_round(seed, number):
+def run_round(seed, number, kind=None):
     rng = random.Random(f"{seed}/{number}")
-    kind = DEPLOYMENTS[number % len(DEPLOYMENTS)]
+    kind = kind or DEPLOYMENTS[number % len(DEPLOYMENTS)]
     mib, store = rng.choice((32, 32, 48, 64, 128)), rng.choice(list(STORES))
     with contextlib.ExitStack() as stack:
         directory = stack.enter_context(scratch("overload"))

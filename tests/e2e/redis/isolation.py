@@ -1,0 +1,189 @@
+"""Histories of concurrent Redis clients on several loops, with other protocols' writers and kills.
+
+A transaction appends its own token to some keys and reads others, so each key's last value gives the order
+of its writes. The history is strictly serializable if those orders, the reads and real time form no cycle.
+"""
+import bisect
+import collections
+import contextlib
+import dataclasses
+import functools
+import graphlib
+import http.client
+import itertools
+import math
+import os
+import random
+import time
+import urllib.error
+
+from resp import Error, expect, in_parallel, run_tests
+from launch import until
+
+SEED = os.environ.get("GOBLIN_SEED", "1")
+KEYS = ["a", "b", "c", "d", "e"]
+OPERATIONS = 150
+APPEND_ALL = """
+local seen = {}
+for i = 3, #ARGV do
+    seen[i - 2] = redis.call('GET', ARGV[i]) or ''
+    if i - 2 <= tonumber(ARGV[2]) then redis.call('SET', ARGV[i], seen[i - 2] .. ARGV[1]) end
+end
+return seen"""
+
+
+@dataclasses.dataclass
+class Operation:
+    token: bytes
+    writes: list
+    begun: float
+    ended: float = math.inf  # no reply: it may or may not have taken effect
+    reads: dict = dataclasses.field(default_factory=dict)
+
+
+def check(history, final):
+    before = collections.defaultdict(set)
+    for tokens in final.values():
+        assert len(set(tokens)) == len(tokens), "a write was repeated"
+        for earlier, later in itertools.pairwise(tokens):
+            before[later].add(earlier)
+    ends = sorted(operation.ended for operation in history)
+    for earlier, later in itertools.pairwise(sorted(set(ends))):
+        before[later].add(earlier)
+    for operation in history:
+        written = {key for key, tokens in final.items() if operation.token in tokens}
+        assert written == set(operation.writes) or (operation.ended == math.inf and not written), \
+            f"{operation.token} of {operation.writes} is in {written}"
+        for key, seen in operation.reads.items():
+            assert seen == final[key][:len(seen)], f"{operation.token} read a value that was not committed"
+            before[operation.token].update(seen[-1:])
+            for later in set(final[key][len(seen):len(seen) + 1]) - {operation.token}:
+                before[later].add(operation.token)
+        before[operation.ended].add(operation.token)
+        before[operation.token].update(ends[:bisect.bisect_left(ends, operation.begun)][-1:])
+    graphlib.TopologicalSorter(before).prepare()
+
+
+def transact(client, rng, operation, keys, ballast):
+    """Returns the values before the operation, in one of the ways that clients have."""
+    token, writes = operation.token + b" ", operation.writes
+    way = rng.choice(("multi", "script", "watch") if writes else ("multi", "script", "plain", "plain"))
+    if way == "plain":
+        return client("MGET", *keys) if len(keys) > 1 else [client("GET", keys[0])]
+    if way == "script":
+        declared = keys[:rng.randint(0, len(keys))]
+        return client("EVAL", APPEND_ALL, len(declared), *declared, token, len(writes), *keys)
+    if way == "multi":
+        extra = [rng.choice(ballast)] if ballast and rng.random() < 0.3 else []
+        changes = [command for key in writes for command in (["APPEND", key, token], *extra)]
+        return client.multi(["MGET", *keys], *changes)[0]
+    seen = client.pipeline(["WATCH", *keys], ["MGET", *keys])[1]
+    if client.multi(*(["SET", key, (old or b"") + token] for key, old in zip(writes, seen))) is None:
+        operation.writes = []
+    return seen
+
+
+def run_client(site, name, history, ballast=()):
+    rng = random.Random(f"{SEED}/{name}")
+    with contextlib.closing(site.connect()) as client:
+        for number in range(OPERATIONS):
+            keys = rng.sample(KEYS, rng.randint(1, 3))
+            operation = Operation(f"{name}.{number}".encode(), keys[:rng.randint(0, len(keys))], time.monotonic())
+            history.append(operation)
+            seen = transact(client, rng, operation, keys, ballast)
+            assert not isinstance(seen, (Error, str)), seen
+            operation.reads = {key: (value or b"").split() for key, value in zip(keys, seen)}
+            operation.ended = time.monotonic()
+
+
+def read_all(site):
+    return {key: (value or b"").split() for key, value in zip(KEYS, site.redis("MGET", *KEYS))}
+
+
+def test_the_checker_finds_write_skew_and_stale_reads(_site):
+    skew = [Operation(b"1", ["a"], 0, 5, {"b": []}), Operation(b"2", ["b"], 0, 6, {"a": []})]
+    stale = [Operation(b"1", ["a"], 0, 1), Operation(b"2", ["b"], 2, 3, {"a": []})]
+    for history in skew, stale:
+        with contextlib.suppress(graphlib.CycleError):
+            check(history, {"a": [b"1"], "b": [b"2"]})
+            raise AssertionError("an anomaly passed")
+
+
+def test_histories_are_strictly_serializable_also_in_pieces(site):
+    site.start("--threads", "4", "--store-mode", "store")
+    ballast = [["DBSIZE"], ["DBSIZE"], ["SET", "ballast", bytes(1100000)]]
+    history = []
+    in_parallel(*(functools.partial(run_client, site, n, history, ballast * (n < 2)) for n in range(8)))
+    check(history, read_all(site))
+
+
+def append_by_memcached(site, name, history):
+    exchange = site.memcached()
+    for number in range(OPERATIONS):
+        key, token = KEYS[number % len(KEYS)], f"{name}.{number}"
+        history.append(operation := Operation(token.encode(), [key], time.monotonic()))
+        expect(exchange(f"append {key} 0 0 {len(token) + 1}\r\n{token} ".encode()), b"STORED")
+        operation.ended = time.monotonic()
+
+
+def append_by_http(site, name, history):
+    for number in range(OPERATIONS // 3):
+        key = KEYS[number % len(KEYS)]
+        history.append(operation := Operation(f"{name}.{number}".encode(), [key], time.monotonic()))
+        old = site.http(key)
+        try:
+            site.http(key, method="PUT", data=old.read() + operation.token + b" ", headers={"If-Match": old.headers["ETag"]})
+        except urllib.error.HTTPError as error:
+            expect(error.code, 412)
+            operation.writes = []
+        operation.ended = time.monotonic()
+
+
+def test_no_write_is_lost_or_torn_by_other_protocols_and_kills(site):
+    """Only the reads of written keys are checked: other protocols take no locks, and a read can see a
+    write that is not yet durable."""
+    options = "--threads", "4", "--store-mode", "store", "--durability", "written"
+    site.start(*options)("MSET", *(word for key in KEYS for word in (key, "")))
+    history = []
+
+    def until_killed(run, name):
+        try:
+            run(site, name, history)
+        except (OSError, http.client.HTTPException):
+            expect(site.process.wait(10), -9)
+
+    for life in range(4):
+        def kill(goal=len(history) + 150 + 70 * life):
+            until(lambda: len(history) > goal, "the clients", pause_s=0.001)
+            site.process.end()
+        runs = [run_client] * 5 + [append_by_memcached, append_by_http]
+        in_parallel(kill, *(functools.partial(until_killed, run, f"{life}.{n}") for n, run in enumerate(runs)))
+        site.start(*options)
+    for operation in history:
+        operation.reads = {key: seen for key, seen in operation.reads.items() if key in operation.writes}
+    check(history, read_all(site))
+
+
+def test_increments_undo_no_expiry_of_either_protocol(site):
+    redis = site.start("--threads", "4")
+    memcached, finished = site.memcached(), []
+    redis("SET", "n", 0)
+
+    def increment():
+        client, count = site.connect(), 0
+        while not finished:
+            count += len(client.pipeline(*[["INCR", "n"]] * 50))
+        return count
+
+    def expire():
+        try:
+            for at in range(int(time.time()) + 10**6, int(time.time()) + 10**6 + 600):
+                expect(redis("EXPIREAT", "n", at) if at % 2 else memcached(b"touch n %d" % at), 1 if at % 2 else b"TOUCHED")
+                expect(redis("EXPIRETIME", "n"), at)
+        finally:
+            finished.append(True)
+        return 0
+    expect(sum(in_parallel(increment, increment, expire)), int(redis("GET", "n")))
+
+
+run_tests(globals())

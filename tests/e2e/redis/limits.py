@@ -1,0 +1,118 @@
+"""Redis commands that exceed a buffer, a batch, the memory or the store."""
+import pathlib
+import random
+
+from resp import FAR_MS, MIB, Error, encode, expect, expect_error, in_parallel, run_tests
+from launch import until
+
+NOISE = random.Random(1).randbytes(20 * MIB)
+
+
+def test_long_values_obey_the_options_that_follow_them(site):
+    redis, new = site.start("--memory", "16M", size="512M"), NOISE[5:MIB]
+    expect(redis.pipeline(["SET", "k", NOISE, "PXAT", FAR_MS], ["SET", "k", new, "NX"], ["SET", "none", new, "XX"],
+                          ["SET", "k", new, "KEEPTTL", "GET"], ["APPEND", "k", new], ["SETRANGE", "k", 3 * MIB, "end"],
+                          ["RENAME", "k", "moved"], ["PEXPIRETIME", "moved"], ["GETDEL", "moved"], ["DBSIZE"]),
+           ["OK", None, None, NOISE, 2 * len(new), 3 * MIB + 3, "OK", FAR_MS, (2 * new).ljust(3 * MIB, b"\0") + b"end", 0])
+    expect_error(redis("SET", "k", new, "EX", "soon"), "ERR value is not an integer")
+    request = encode(["SETNX", "k", new])
+    redis.socket.sendall(request[:-9])
+    expect(site.connect()("SETNX", "k", "first"), 1)
+    redis.socket.sendall(request[-9:])
+    expect((redis.read(), redis("GET", "k")), (0, b"first"))
+
+
+def test_more_uploads_than_writers_all_succeed(site):
+    site.start("--uploads", "2")
+    clients = [site.connect() for _ in range(8)]
+    for i, client in enumerate(clients):
+        client.socket.sendall(encode(["SET", i, NOISE[i:MIB], "NX"])[:-2])
+    for i, client in reversed(list(enumerate(clients))):
+        client.socket.sendall(b"\r\n")
+        expect((client.read(), client("GET", i)), ("OK", NOISE[i:MIB]))
+
+
+def test_a_slow_reader_gets_the_values_of_its_moment(site):
+    redis = site.start("--memory", "16M", size="512M")
+    redis("MSET", "a", NOISE, "b", NOISE[:MIB], "c", "short")
+    redis.send(["MGET", "a", "b", "c"])
+    redis.input.peek(1)
+    expect(site.connect().pipeline(["MSET", "a", 1, "c", 1], ["DEL", "b"]), ["OK", 1])
+    expect(redis.read(), [NOISE, NOISE[:MIB], b"short"])
+
+
+def test_a_pipeline_may_be_sent_whole_up_to_the_spool(site):
+    redis = site.start("--memory", "16M", size="128M")
+    values = [NOISE[i:i + 10000] for i in range(2500)]
+    expect(redis.pipeline(*(command for value in values for command in (["SET", "k", value], ["GET", "k"]))),
+           [reply for value in values for reply in ("OK", value)])
+    try:
+        for _ in range(400):
+            redis.send(*[["ECHO", values[0]]] * 100)
+        raise AssertionError("the server took 400 MB")
+    except ConnectionError:
+        until(lambda: "pipeline_closed" in pathlib.Path(site.directory, "log").read_text())
+    expect(site.connect()("GET", "k"), values[-1])
+
+
+def test_transactions_may_exceed_a_batch_and_the_memory(site):
+    redis, keys = site.start("--memory", "16M"), range(9000)
+    expect(redis.multi(*(c for i in keys for c in (["SET", i, NOISE[i:i + 3000]], ["EXPIRE", i, 900]))), ["OK", 1] * 9000)
+    expect(redis("MGET", *keys), [NOISE[i:i + 3000] for i in keys])
+    expect(redis("WATCH", *keys), "OK")
+    expect(redis.multi(*(["APPEND", i, "x"] for i in keys[:2000]), *(["PERSIST", i] for i in keys)), [3001] * 2000 + [1] * 9000)
+    expect(redis("DEL", *keys, 0, "none"), 9000)
+
+
+def test_input_beyond_a_limit_is_refused_whole(site):
+    redis = site.start("--memory", "16M", "--max-value", "2M", size="64M")
+    redis("SET", "k", "kept")
+    expect_error(redis("SET", "k", NOISE[:3 * MIB]), "ERR value is too large")
+    expect_error(redis("SETRANGE", "k", 2 * MIB, "x"), "ERR string exceeds")
+    expect_error(redis("MSET", *["k", NOISE[:MIB]] * 20), "OOM")
+    expect_error(redis("DEL", *["k"] * 300000), "OOM")
+    expect_error(redis.multi(["DEL", "k"], *[["SET", "k", NOISE[:MIB]]] * 20), "EXECABORT")
+    expect(redis.pipeline(*(["SADD", "set", *range(i, i + 25000)] for i in range(0, 125000, 25000))), [25000] * 5)
+    expect_error(redis("SADD", "set", *range(-30000, 0)), "ERR the set would exceed")
+    expect(redis("SADD", "from", NOISE[:500000]), 1)
+    expect_error(redis("SMOVE", "from", "set", NOISE[:500000]), "ERR the set would exceed")
+    expect(redis.pipeline(["SCARD", "set"], ["SCARD", "from"], ["GET", "k"]), [125000, 1, b"kept"])
+
+
+def test_large_collections_take_turns_in_a_small_pool(site):
+    site.start("--memory", "32M", "--network-memory", "5M")
+
+    def work(key):
+        client = site.connect()
+        expect(client.pipeline(*(["HSET", key, i, NOISE[:200000]] for i in range(5))), [1] * 5)
+        expect(client("HVALS", key), [NOISE[:200000]] * 5)
+    in_parallel(*(lambda key=key: work(key) for key in range(12)))
+
+
+def test_a_full_store_refuses_writes_and_still_deletes(site):
+    redis = site.start("--store-mode", "store", size="64M")
+    count = next(i for i in range(9999) if isinstance(redis("SET", i, NOISE[i:i + 50000]), Error))
+    expect_error(redis("SET", 0, NOISE), "OOM")
+    expect_error(redis.multi(["DEL", 1], ["SET", 0, NOISE[:8 * MIB]]), "OOM")
+    expect(redis("MGET", *range(count)), [NOISE[i:i + 50000] for i in range(count)])
+    expect(redis("DEL", *range(count)), count)
+    until(lambda: redis("SET", 0, NOISE[:MIB]) == "OK")
+
+
+def test_a_damaged_value_is_never_served_or_retried_forever(site):
+    for mode in "cache", "store":
+        site.start("--store-mode", mode, size="64M", store=mode)("HSET", "h", "a", NOISE[:900000])
+        site.process.stop()
+        damaged = 0
+        for path in pathlib.Path(site.directory, mode).rglob("*"):
+            if path.is_file() and (at := path.read_bytes().find(NOISE[800000:800032])) >= 0:
+                with path.open("r+b") as file:
+                    file.seek(at)
+                    damaged += file.write(b"damage")
+        assert damaged
+        reply = site.start(size="64M", store=mode)("HSTRLEN", "h", "a")
+        assert (mode == "cache" and reply == 0) or reply.startswith("ERR"), reply
+        site.process.stop()
+
+
+run_tests(globals())

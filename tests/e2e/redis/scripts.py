@@ -1,0 +1,82 @@
+"""A script stays within its time, its memory and its commands. differ.py checks what scripts return."""
+from resp import expect, expect_error, in_parallel, run_tests
+
+ENDLESS = [
+    "while true do pcall(function() while true do end end) end",
+    "local function spin() while true do end end while true do xpcall(spin, spin) end",
+    "while true do coroutine.resume(coroutine.create(function() while true do end end)) end",
+    "while true do redis.call('INCR', KEYS[1] .. 'n') end",
+    "while true do string.rep('', 2^31 - 1) end",
+    "string.find(('a'):rep(9999), '.-.-.-.-b')",
+    "for _ in ('a'):rep(99):gmatch(('a?'):rep(50) .. 'b') do end",
+    "string.match(('a'):rep(300000), ('a?'):rep(300000))",
+    "table.insert({}, -2^31 + 1, 1)",
+]
+GREEDY = [
+    "local t = {} while true do pcall(function() t[#t + 1] = ('x'):rep(9999) .. #t end) end",
+    "local t = {('x'):rep(1000)} for i = 1, 40 do t = {t, t} end return cjson.encode(t)",
+    "return cjson.decode('[' .. ('[],'):rep(200000) .. '1]')",
+    "return ('x'):rep(2^30)",
+]
+
+
+def expect_stopped(site, scripts, reason):
+    def run(key, script):
+        client = site.connect()
+        client("SET", key, "before")
+        expect_error(client("EVAL", "redis.call('SET', KEYS[1], 'half') " + script, 1, key), reason)
+        expect(client.pipeline(["MGET", key, f"{key}n"], ["EVAL", "return 1", 0]), [[b"before", None], 1])
+    in_parallel(*(lambda pair=pair: run(*pair) for pair in enumerate(scripts)))
+
+
+def test_a_script_that_does_not_end_is_stopped_and_changes_nothing(site):
+    site.start("--workers", "64")
+    expect_stopped(site, ENDLESS, "ERR Script stopped: it exceeded its time")
+
+
+def test_a_script_that_needs_too_much_memory_is_stopped(site):
+    redis = site.start("--memory", "32M")
+    expect_stopped(site, GREEDY, "ERR Script stopped: it exceeded its memory")
+    expect(redis("EVAL", "local s = ('x'):rep(50000) for i = 1, 2000 do local t = s .. i end return 1", 0), 1)
+
+
+def test_a_script_reaches_nothing_outside_its_run(site):
+    redis = site.start()
+    for name in "io os debug package require dofile loadfile load print newproxy getfenv setfenv".split():
+        assert "nonexistent global" in redis("EVAL", "return " + name, 0), name
+    bytecode = redis("EVAL", "return string.dump(function() return 1 end)", 0)
+    expect_error(redis("EVAL", bytecode, 0), "ERR Error compiling")
+    expect(redis("EVAL", "return loadstring(ARGV[1]) == nil", 0, bytecode), 1)
+    expect(redis("EVAL", "string.len = nil rawset(_G, 'left', 1) return redis.call('SELECT', 1)", 0), "OK")
+    expect(redis("EVAL", "return {string.len('a'), rawget(_G, 'left')}", 0), [1])
+    assert b" db=0 " in redis("CLIENT", "INFO")
+    for command in "AUTH a", "MULTI", "HELLO 3", "EVAL return 0", "SCRIPT FLUSH", "CONFIG GET *", "QUIT":
+        assert "not allowed from script" in redis("EVAL", "return redis.call(unpack(ARGV))", 0, *command.split())
+
+
+def test_known_crashes_of_the_libraries_are_errors_or_results(site):
+    redis = site.start()
+    expect(redis("EVAL", "return {bit.tohex(255, -2^31), #bit.tohex(255, 2^31), #bit.tohex(1, '-2147483648')}", 0),
+           [b"000000FF", 8, 8])
+    for script in "unpack({}, 0, 2^31 - 1)", "unpack({}, -2^31, 2^31 - 1)", "cjson.decode(('['):rep(5000))", \
+            "local function f() return 1 + f() end f()", "return " + "(" * 5000:
+        expect_error(redis("EVAL", script, 0), "ERR")
+    assert "stack limit" in str(redis("EVAL", "local t = {} t[1] = t return t", 0))
+
+
+def test_a_script_keeps_its_writes_after_its_own_error_and_beyond_a_batch(site):
+    redis = site.start()
+    expect_error(redis("EVAL", "for i = 1, 9000 do redis.call('SET', i, i) end error('late')", 0), "ERR user_script:1: late")
+    expect(redis("EVAL", "redis.call('DEL', 1) return {#redis.call('KEYS', '*'), redis.call('GET', 9000)}", 0),
+           [8999, b"9000"])
+
+
+def test_the_cache_of_scripts_forgets_the_least_recently_used(site):
+    redis = site.start()
+    used, unused = (redis("SCRIPT", "LOAD", f"return {i}") for i in range(2))
+    for i in range(12):
+        expect(redis.pipeline(["EVAL", f"return {i}" + " " * 100000, 0], ["EVALSHA", used, 0]), [i, 0])
+    expect_error(redis("EVALSHA", unused, 0), "NOSCRIPT")
+
+
+run_tests(globals())

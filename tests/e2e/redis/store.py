@@ -1,0 +1,174 @@
+"""Redis clients share one store with the other protocols, and the server's logins, logs and draining."""
+import os
+import pathlib
+import random
+import socket
+import ssl
+import subprocess
+
+from resp import ANY_PORT, FAR_MS, MIB, Client, encode, expect, expect_error, run_tests
+from launch import metric_in, until
+
+ODD_KEYS = [b"", b"k", b"\0", b"\xff", b"\xff\xff", b"\xffgb/clear-at", b"\xffrd\x01k", b"\xffrd", b"x" * 4092]
+
+
+def goblin(*arguments):
+    return subprocess.run([os.environ["GOBLIN"], *arguments], capture_output=True, text=True, timeout=120)
+
+
+def scan(redis, *options):
+    cursor, found = 0, []
+    while cursor != b"0":
+        redis("SCAN", cursor, *options)  # as if its reply were lost
+        cursor, keys = redis("SCAN", cursor, *options)
+        assert int(cursor) < 2**53, cursor
+        found += keys
+    return sorted(found)
+
+
+def test_values_are_shared_with_http_and_memcached(site):
+    redis, value = site.start(), random.Random(1).randbytes(3 * MIB)
+    memcached = site.memcached()
+    expect(redis.pipeline(["SET", "large", value], ["SET", "n", 41], ["HSET", "h", "a", 1]), ["OK", "OK", 1])
+    expect(site.http("large", headers={"Range": "bytes=2000000-2000009"}).read(), value[2000000:2000010])
+    expect(memcached(b"incr n 1"), b"42")
+    expect(memcached(b"append h 0 0 1\r\nx"), b"STORED")
+    expect(redis.pipeline(["GET", "n"], ["TYPE", "h"], ["GET", "h"]), [b"42", "string", b"\1\1\1a1x"])
+    site.http("page", method="PUT", data=b"text", headers={"Content-Type": "text/x-test"})
+    expect(memcached(b"set flagged 7 0 1\r\n1"), b"STORED")
+    expect(redis.multi(["EXPIRE", "page", 900], ["EXPIRE", "flagged", 900], ["GETRANGE", "page", 1, 2]), [1, 1, b"ex"])
+    expect(site.http("page").headers["Content-Type"], "text/x-test")
+    expect(memcached(b"get flagged", 3), b"VALUE flagged 7 1\r\n1\r\nEND")
+    expect(memcached(b"flush_all 1000"), b"OK")
+    expect((redis("DBSIZE"), len(redis("KEYS", "*"))), (5, 5))
+
+
+def test_databases_are_separate_and_counted_with_either_index(site):
+    many = sorted(b"user:%d" % i for i in range(3000))
+    for index in "hashed", "packed":
+        redis = site.start("--index", index, "--durability", "written", store=index)
+        for database in 15, 1, 0:
+            redis("SELECT", database)
+            expect(redis("MSETNX", *(word for key in ODD_KEYS + many for word in (key, database))), 1)
+            expect(scan(redis, "COUNT", 300), sorted(ODD_KEYS + many))
+            expect(scan(redis, "MATCH", b"\xff*", "COUNT", 999), sorted(k for k in ODD_KEYS if k[:1] == b"\xff"))
+            expect(sorted(redis("KEYS", "user:29?")), [b"user:29%d" % i for i in range(10)])
+            redis.pipeline(["EXPIRE", "k", 900], ["SETEX", "user:1", 900, 1], ["EXPIRE", "", 900], ["PERSIST", ""])
+        assert len(set(redis.pipeline(*[["RANDOMKEY"]] * 30))) > 10
+        expect(redis.pipeline(["SELECT", 1], ["FLUSHDB"], ["RANDOMKEY"]), ["OK", "OK", None])
+        wanted = b"# Keyspace\r\ndb0:keys=3009,expires=2,avg_ttl=0\r\ndb15:keys=3009,expires=2,avg_ttl=0\r\n"
+        expect(redis("INFO", "keyspace"), wanted)
+        for ending in "end", "stop":
+            getattr(site.process, ending)()
+            expect(site.start("--index", index, store=index)("INFO", "keyspace"), wanted)
+        expect(site.redis.pipeline(["FLUSHALL"], ["INFO", "keyspace"]), ["OK", b"# Keyspace\r\n"])
+        site.process.stop()
+
+
+def test_a_quick_scan_does_not_end_a_slow_one(site):
+    redis = site.start("--index", "packed")
+    redis("MSET", *(word for i in range(4500) for word in (i, "")))
+    slow, cursor = redis("SCAN", 0)[0], 0
+    while cursor != b"0":
+        cursor = redis("SCAN", cursor, "COUNT", 1)[0]
+    expect(len(redis("SCAN", slow)[1]), 10)
+    expect_error(redis("SCAN", 12345), "ERR invalid cursor")
+
+
+def test_a_backup_keeps_types_databases_and_expiry(site):
+    site.start().pipeline(["SELECT", 3], ["HSET", "h", "a", 1], ["SADD", "s", "x"], ["ZADD", "z", 1.5, "m"],
+                          ["PEXPIREAT", "z", FAR_MS])
+    site.process.stop()
+    d = site.directory
+    for command in ["backup", d + "/store", d + "/backup"], ["restore", d + "/backup", d + "/copy", "--size", "256M"]:
+        done = goblin(*command)
+        assert done.returncode == 0, done.stderr
+    expect(site.start(store="copy").pipeline(["DBSIZE"], ["SELECT", 3], ["HGETALL", "h"], ["SMEMBERS", "s"],
+                                             ["ZSCORE", "z", "m"], ["PEXPIRETIME", "z"]),
+           [0, "OK", [b"a", b"1"], [b"x"], b"1.5", FAR_MS])
+
+
+def test_logins_over_tls_follow_the_file(site):
+    d = pathlib.Path(site.directory)
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                    "-subj", "/CN=localhost", "-keyout", d / "key", "-out", d / "pem"], check=True, capture_output=True)
+    (d / "users").write_text("default:dummy-one\napp:dummy:two\n")
+    anonymous = site.start("--auth-file", d / "users", "--redis-tls", ANY_PORT, "--certificate", f"{d}/pem:{d}/key",
+                           "--access-log", d / "access")
+    redis = Client(site.process.ports["redis-tls"], ssl.create_default_context(cafile=d / "pem"))
+    for command in "GET k", "MULTI", "HELLO 3", "EVAL return 0":
+        expect_error(redis(*command.split()), "NOAUTH")
+    for login in ["dummy:two"], ["app:dummy", "two"], ["", ""]:
+        expect_error(redis("AUTH", *login), "WRONGPASS")
+    expect(redis.pipeline(["AUTH", "app", "dummy:two"], ["ACL", "WHOAMI"]), ["OK", b"app"])
+    value = bytes(100000)
+    expect(redis.pipeline(*[["SET", "k", value], ["GET", "k"]] * 200), ["OK", value] * 200)
+    (d / "users").write_text("default:dummy-new\n")
+    expect([reply[:6] for reply in redis.pipeline(["RESET"], ["PING"], ["AUTH", "dummy-one"], ["AUTH", "dummy-new"])],
+           ["RESET", "NOAUTH", "WRONGP", "OK"])
+    anonymous.socket.sendall(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$900000\r\n")
+    expect_error(anonymous.read(), "ERR Protocol error: unauthenticated bulk length")
+    site.process.stop()
+    assert "dummy" not in (d / "access").read_text()
+
+
+def test_commands_are_counted_and_logged(site):
+    redis = site.start("--access-log", site.directory + "/access")
+    redis.pipeline(["SET", "a\nb", 1], ["GET", "a\nb"], ["SET", "long", bytes(9000)], ["GET", "long"])
+    redis.pipeline(["GET", "none"], ["INCR", "long"])
+    info = dict(line.split(":", 1) for line in redis("INFO", "all").decode().splitlines() if ":" in line)
+    expect((info["keyspace_hits"], info["keyspace_misses"], info["total_commands_processed"]), ("2", "1", "6"))
+    assert info["cmdstat_get"].startswith("calls=3,") and info["cmdstat_incr"].endswith("failed_calls=1"), info
+    expect(metric_in(site.http("metrics").read().decode(), "goblin_server_bad_requests_total"), 1)
+    site.process.stop()
+    lines = [line for line in open(site.directory + "/access") if "protocol=redis" in line]
+    expect([line.split("command=")[1].split()[0] for line in lines], ["set", "get", "set", "get", "get", "incr", "info"])
+    assert "key=long" in lines[3] and "9000" in lines[3], lines[3]
+
+
+def test_draining_completes_a_command_that_has_begun(site):
+    redis, request = site.start(), encode(["SET", "k", bytes(2 * MIB), "EX", 900])
+    idle = site.connect()
+    idle("PING")
+    redis.socket.sendall(request[:-5])
+    until(lambda: metric_in(site.http("metrics").read().decode(), "goblin_server_uploads_total") == 1)
+    site.process.terminate()
+    expect(idle.input.read(), b"")
+    redis.socket.sendall(request[-5:])
+    expect((redis.read(), site.process.wait(60)), ("OK", 0))
+    expect(site.start()("STRLEN", "k"), 2 * MIB)
+
+
+def test_bad_input_gets_an_error_and_changes_nothing(site):
+    redis = site.start()
+    for byte in b'\r\n*0\r\nSET k "a\\x00 b"\n' + encode(["MGET", *["k"] * 20]):
+        redis.socket.sendall(bytes([byte]))
+    expect((redis.read(), redis.read()), ("OK", [b"a\0 b"] * 20))
+    for bad in b"*1\r\n$-5\r\n", b"*1\r\n:1\r\n", b"*" + b"9" * 30, b'DEL "k\r\n', b"*2\r\n$3\r\nDEL\r\n$1\r\nkey\r\n", \
+            b"DEL k " + b"x" * 70000, b"*1\r\n$99999999999\r\n":
+        client = site.connect()
+        client.socket.sendall(bad)
+        expect_error(client.read(), "ERR Protocol error")
+        expect(client.input.read(), b"")
+    for cut in b"POST / HTTP/1.1\r\nDEL k\r\n", encode(["SET", "k", bytes(MIB)])[:-1], encode(["DEL", *["k"] * 99])[:-1]:
+        client = site.connect()
+        client.socket.sendall(cut)
+        client.socket.shutdown(socket.SHUT_WR)
+        expect(client.input.read(), b"")
+    for command in ["x\r\n+OK"], ["LPUSH", "k", bytes(MIB)], ["SUBSCRIBE", "c"], ["CONFIG", "SET", "a", "b"]:
+        assert "does not support" in redis(*command)
+    expect_error(redis("MSET", "k", 1, "x" * 4093, 1), "ERR key is too long")
+    expect(redis.pipeline(["GET", "x" * 5000], ["DEL", "x" * 5000], ["GET", "k"]), [None, 0, b"a\0 b"])
+    expect(redis.pipeline(["SET", "a" * 4000, 1], ["KEYS", "a*" * 2000 + "b"]), ["OK", []])
+
+
+def test_options_that_cannot_work_are_refused(site):
+    for options, reason in ((["--redis-tls", ANY_PORT, "--store", site.directory], "needs a --certificate"),
+                            (["--redis", ANY_PORT, "--cluster", site.directory], "cluster"),
+                            (["--redis", ANY_PORT, "--store", site.directory, "--s3", "http://127.0.0.1:1"], "with --s3")):
+        done = goblin("serve", "--check-config", *options)
+        assert done.returncode != 0 and reason in done.stderr, done.stderr
+    expect_error(site.start("--no-redis-scripts")("EVAL", "return 1", 0), "ERR scripts are disabled")
+
+
+run_tests(globals())
