@@ -8,7 +8,7 @@
  * The replicated backend (replicated.h, src/cluster) passes them to a cluster. Protocols therefore
  * never call goblin_put or the other write functions themselves. They call only read-only functions
  * directly: goblin_stats, goblin_hint, and, from a job of server/loop/work.h, goblin_iterate and
- * goblin_scan.
+ * goblin_scan. Transactions (server/txn) extend the local backend, and write to its store.
  *
  * Owns: the caller allocates, zeroes and fills in a change, edit or stream. The backend borrows the
  * struct, and all memory that it points to, until the operation has finished.
