@@ -81,6 +81,7 @@ struct gb_redis_loop {
     struct gb_redis *redis;
     struct gb_redis_loop *next;
     struct gb_tls *tls;
+    struct gb_spoolbuf spare_text; /* empty; saves an allocation for each short reply */
     /* By position in gb_redis.commands. Only the loop writes them; relaxed. */
     struct gb_redis_stats {
         _Atomic uint64_t calls;

@@ -9,6 +9,7 @@
 #include "server/redis/session/redis_session.h"
 
 #define SHORT_LINE_BYTES 2048u
+#define HINTED_KEYS      16u
 
 /* ---- the spool buffer ----------------------------------------------------------------------- */
 
@@ -140,12 +141,35 @@ static bool await_rest(struct gb_redis_session *session, size_t used)
     return true;
 }
 
+/* Lets the store prefetch for the next commands of a pipeline together. Most have their key first. */
+static void hint_keys(struct gb_redis_session *session, struct goblin_slice input)
+{
+    struct goblin_slice keys[HINTED_KEYS];
+    unsigned char names[2 * GOBLIN_KEY_MAX];
+    struct gb_resp_scan scan = {.bulk_max = input.len};
+    size_t count = 0;
+    for (size_t used = 0; count < HINTED_KEYS && used <= GOBLIN_KEY_MAX;
+         used += keys[count++].len) {
+        struct gb_resp_scanner scanner = {0};
+        if (gb_resp_scan(&scanner, input, &scan) != GB_RESP_DONE || scanner.begun < 2) {
+            break;
+        }
+        keys[count] = gb_redis_encode_key(session->client.database, scan.words[1], names + used);
+        input = (struct goblin_slice){(const char *)input.data + scan.used, input.len - scan.used};
+        session->hinted_bytes += scan.used;
+    }
+    goblin_hint(session->txn.loop->store, keys, count);
+}
+
 /* Handles a command that starts in this input, is not queued and has few arguments. Returns false
  * if it must be collected. */
 static bool receive_directly(struct gb_redis_session *session, struct goblin_slice input,
                              struct gb_resp_scan *scan)
 {
     if (session->phase == GB_REDIS_RECEIVED) {
+        if (session->hinted_bytes == 0 && scan->used < input.len) {
+            hint_keys(session, input);
+        }
         session->incoming.argc = session->incoming.scanner.count;
         for (size_t i = 0; i < session->incoming.argc; i++) {
             session->argv[i] =
@@ -188,6 +212,7 @@ size_t gb_redis_input_receive(struct gb_redis_session *session, struct goblin_sl
         !receive_directly(session, input, &scan)) {
         collect(session, (struct goblin_slice){input.data, scan.used});
     }
+    session->hinted_bytes -= gb_min(session->hinted_bytes, scan.used);
     gb_conn_set_stage(conn, status == GB_RESP_MORE && scan.used > 0 ? GB_CONN_RECEIVING
                                                                     : GB_CONN_BETWEEN);
     return scan.used;

@@ -199,10 +199,5 @@ bool gb_redis_output_continue(struct gb_redis_session *session)
         }
         gb_reply_drop_value(reply);
     }
-    if (reply->first != NULL || session->reader.offset < gb_spoolbuf_len(&reply->text)) {
-        return false;
-    }
-    gb_spoolbuf_rewind(&session->reader);
-    gb_reply_clear(reply);
-    return true;
+    return reply->first == NULL && session->reader.offset == gb_spoolbuf_len(&reply->text);
 }

@@ -6,6 +6,8 @@
 #include "base/clock.h"
 #include "server/redis/commands/commands.h"
 
+#define SPARE_MAX_BYTES 4096u
+
 static struct gb_redis_session *session_of(struct gb_txn *txn)
 {
     return GB_CONTAINER_OF(txn, struct gb_redis_session, txn);
@@ -89,12 +91,31 @@ static void on_txn_done(struct gb_txn *txn)
     gb_conn_resume(session->peer.conn);
 }
 
+static void swap_with_spare(struct gb_redis_session *session)
+{
+    const struct gb_spoolbuf spare = session->redis_loop->spare_text;
+    session->redis_loop->spare_text = session->reply.text;
+    session->reply.text = spare;
+}
+
+static void release_reply(struct gb_redis_session *session)
+{
+    struct gb_spoolbuf *text = &session->reply.text;
+    if (text->spooled.slots == NULL && text->capacity <= SPARE_MAX_BYTES) {
+        text->tail_len = 0;
+        swap_with_spare(session);
+    }
+    gb_spoolbuf_rewind(&session->reader);
+    gb_reply_clear(&session->reply);
+}
+
 /* Runs the received command, or continues its reply. Returns true when both are complete. */
 static bool advance(struct gb_redis_session *session)
 {
     if (session->phase == GB_REDIS_RECEIVED) {
         session->record =
             (struct gb_redis_record){.begun_ns = gb_clock_ns(), .key = {session->logged_key, 0}};
+        swap_with_spare(session);
         if (!gb_txn_start(&session->txn)) {
             gb_conn_pause(session->peer.conn);
             return false;
@@ -104,6 +125,7 @@ static bool advance(struct gb_redis_session *session)
     if (!gb_redis_output_continue(session)) {
         return false;
     }
+    release_reply(session);
     session->phase = GB_REDIS_RECEIVING;
     if (session->client.access == GB_REDIS_LEAVING) {
         gb_conn_finish(session->peer.conn);
@@ -159,8 +181,8 @@ static void on_free(struct gb_conn *conn)
     struct gb_redis_session *session = gb_conn_state(conn);
     session->client.multi = (struct gb_redis_multi){0};
     gb_redis_input_reset(session);
-    gb_spoolbuf_rewind(&session->reader);
-    gb_reply_clear(&session->reply);
+    release_reply(session);
+    gb_spoolbuf_clear(&session->redis_loop->spare_text);
 }
 
 const struct gb_conn_ops gb_redis_session_ops = {

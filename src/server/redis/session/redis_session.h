@@ -41,6 +41,7 @@ struct gb_redis_session {
 
     struct gb_redis_incoming incoming;
     struct gb_bytes argv[GB_RESP_WORDS]; /* of a command in the connection's buffer */
+    size_t hinted_bytes;                 /* of further input, whose keys have been prefetched */
     struct gb_job spool_job;
     struct goblin_slice spool_bytes; /* that the job appends to the input */
 
