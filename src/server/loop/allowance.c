@@ -6,7 +6,8 @@
  *
  * Method: Each direction of a connection has an *allowance*. It starts at `min_bytes`,
  * which the connection's slot pays for, and grows from the budget's spare part. A transfer that has
- * shown its speed may take more of that than one that has not. Once a second, an allowance shrinks
+ * shown its speed may take more of that than one that has not. Fast outputs share most of it
+ * equally, so that the first do not starve later ones or uploads. Once a second, an allowance shrinks
  * to what the transfer has used. Output is limited by writing no more than the allowance leaves.
  * Input is limited by watching the receive buffer, which the kernel enlarges only when it is read.
  * The kernel sizes a send buffer until the budget refuses; only then is it set. A receive buffer
@@ -34,6 +35,7 @@
  * does not read. */
 #define FAST_BYTES        (256 * GB_KIB)
 #define UNKNOWN_MAX_BYTES (512 * GB_KIB) /* the largest allowance of any other transfer */
+#define FAST_EIGHTHS      5u             /* of the spare memory, for all fast outputs together */
 #define FAST_MAX_BYTES    (64 * GB_MIB)
 /* A buffer has space for this many packets. A peer would wait 200 ms before each one that the
  * receive window does not admit whole. */
@@ -176,6 +178,42 @@ static void block_output(struct gb_allowance *socket)
     }
 }
 
+/* Counts the output as fast, or no longer, by the bytes that it has delivered in a period. */
+static void set_pace(struct gb_allowance *socket, int64_t moved)
+{
+    _Atomic unsigned *count = &socket->loop->limits->fast_outputs;
+    if (moved >= (int64_t)FAST_BYTES && socket->out.pace == GB_ALLOWANCE_SLOW) {
+        socket->out.pace = GB_ALLOWANCE_FAST;
+        atomic_fetch_add_explicit(count, 1, memory_order_relaxed);
+        begin_period(socket);
+    } else if (moved < (int64_t)FAST_BYTES && socket->out.pace == GB_ALLOWANCE_FAST) {
+        socket->out.pace = GB_ALLOWANCE_SLOW;
+        atomic_fetch_sub_explicit(count, 1, memory_order_relaxed);
+    }
+}
+
+/* Sizes the allowance for `len` more bytes. A fast output has more than its equal share only while
+ * the others do not use theirs. */
+static void resize_output(struct gb_allowance *socket, uint64_t queued, size_t len)
+{
+    struct gb_allowance_flow *out = &socket->out;
+    const struct gb_limits *limits = socket->loop->limits;
+    uint64_t share = UINT64_MAX;
+    if (out->pace == GB_ALLOWANCE_SLOW) {
+        set_pace(socket, out->checked_bytes - out->period_bytes);
+    }
+    uint64_t used = atomic_load_explicit(&limits->socket_extra_bytes, memory_order_relaxed);
+    if (out->pace == GB_ALLOWANCE_FAST) {
+        uint64_t common = limits->set.socket_spare_bytes / 8 * FAST_EIGHTHS;
+        uint64_t equal = socket->min_bytes +
+                         common / atomic_load_explicit(&limits->fast_outputs, memory_order_relaxed);
+        share = gb_max(equal,
+                       out->allowance_bytes + common - gb_min(used, out->allowance_bytes + common));
+        shrink(socket, out, gb_max(share, queued));
+    }
+    grow(socket, out, gb_min(allowance_for(socket, queued + len), share), 1);
+}
+
 size_t gb_allowance_space(struct gb_allowance *socket, size_t len)
 {
     struct gb_allowance_flow *out = &socket->out;
@@ -187,7 +225,7 @@ size_t gb_allowance_space(struct gb_allowance *socket, size_t len)
     uint32_t before = out->allowance_bytes;
     socket->needed_bytes =
         (uint32_t)gb_min(gb_max(socket->needed_bytes, queued + len), FAST_MAX_BYTES);
-    grow(socket, out, allowance_for(socket, queued + len), 1);
+    resize_output(socket, queued, len);
     /* The listener's small limit on unsent output would wake the loop too often for a fast peer. */
     if (out->allowance_bytes > gb_max(before, UNKNOWN_MAX_BYTES)) {
         const int bytes = (int)out->allowance_bytes / 2;
@@ -296,10 +334,12 @@ static void on_period(struct gb_deadline *deadline)
         shrink(socket, out,
                gb_max(queued, gb_min(moved, allowance_for(socket, socket->needed_bytes))));
     }
+    set_pace(socket, out->checked_bytes - out->period_bytes);
     socket->needed_bytes = 0;
     out->period_bytes = out->checked_bytes;
     shrink_input(socket);
-    if (out->allowance_bytes > min_bytes || socket->in.allowance_bytes > min_bytes) {
+    if (out->pace == GB_ALLOWANCE_FAST || out->allowance_bytes > min_bytes ||
+        socket->in.allowance_bytes > min_bytes) {
         begin_period(socket);
     }
 }
@@ -317,6 +357,7 @@ void gb_allowance_init(struct gb_allowance *socket)
 void gb_allowance_fini(struct gb_allowance *socket)
 {
     gb_wheel_drop(&socket->loop->wheel, &socket->period);
+    set_pace(socket, 0);
     shrink(socket, &socket->out, 0);
     shrink(socket, &socket->in, 0);
 }

@@ -17,6 +17,7 @@ struct gb_allowance_flow {
      * began. */
     int64_t checked_bytes;
     int64_t period_bytes;
+    enum { GB_ALLOWANCE_SLOW, GB_ALLOWANCE_FAST } pace; /* fast: counted in limits.fast_outputs */
 };
 
 /* Embedded in its owner, which sets the first three fields and both `total_bytes`. */

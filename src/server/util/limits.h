@@ -125,6 +125,7 @@ struct gb_limits {
     _Atomic uint64_t peak_bytes;
     _Atomic int64_t resident_check_ms;   /* when to compare with set.resident_bytes again */
     _Atomic uint64_t socket_extra_bytes; /* the part of set.socket_spare_bytes that is in use */
+    _Atomic unsigned fast_outputs;       /* sockets that share it equally; see loop/allowance.c */
     /* Waiters for memory in all loops' queues. Giving bytes back wakes the loops only if there are
      * any. */
     _Atomic unsigned waiters;

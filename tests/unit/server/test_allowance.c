@@ -271,6 +271,34 @@ static void allowance__lets_only_distant_output_exceed_the_cap(void **state)
     close_socket();
 }
 
+static void allowance__is_shared_by_fast_downloads_and_a_later_upload(void **state)
+{
+    (void)state;
+    static struct gb_allowance others[16];
+    uint64_t sent[16] = {0};
+    const uint64_t received = 0;
+    open_socket(8 * GB_MIB, (struct kernel){.round_trip_ms = 0});
+    for (unsigned count = 1; count <= 16; count++) {
+        others[count - 1] = (struct gb_allowance){.loop = &loop,
+                                                  .min_bytes = MIN_BYTES,
+                                                  .out.total_bytes = &sent[count - 1],
+                                                  .in.total_bytes = &received};
+        gb_allowance_init(&others[count - 1]);
+        for (unsigned i = 0; i < 200 * count; i++) {
+            sent[i % count] += gb_allowance_space(&others[i % count], 4 * GB_MIB);
+        }
+    }
+    for (unsigned i = 0; i < 5; i++) {
+        (void)upload(1, 1);
+    }
+    assert_in_range(allowance.in.allowance_bytes, 128 * GB_KIB, GB_MIB);
+    for (unsigned i = 0; i < 16; i++) {
+        assert_in_range(others[i].out.allowance_bytes, 256 * GB_KIB, GB_MIB);
+        gb_allowance_fini(&others[i]);
+    }
+    close_socket();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -282,6 +310,7 @@ int main(void)
         cmocka_unit_test(allowance__enlarges_the_receive_buffer_at_any_distance),
         cmocka_unit_test(allowance__keeps_the_receive_buffer_of_a_slow_peer_small),
         cmocka_unit_test(allowance__lets_only_distant_output_exceed_the_cap),
+        cmocka_unit_test(allowance__is_shared_by_fast_downloads_and_a_later_upload),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
