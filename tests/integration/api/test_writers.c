@@ -214,6 +214,26 @@ static void amend__replaces_what_the_value_was_begun_with(void **state)
     gb_fixture_expect(fixture, 0, GB_MIB, 1);
 }
 
+static void condition__can_be_set_after_the_value(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    uint64_t version = 0;
+    gb_fixture_open(fixture);
+    assert_int_equal(gb_fixture_put(fixture, 0, 30000, 1), GOBLIN_OK);
+    for (unsigned i = 0; i < 2; i++) {
+        struct goblin_writer *writer = begin(fixture, 0, GB_MIB, NULL);
+        assert_int_equal(write_pattern(writer, 0, GB_MIB, 2), GOBLIN_OK);
+        assert_int_equal(goblin_writer_set_condition(
+                             writer, i == 0 ? GOBLIN_IF_ABSENT : GOBLIN_IF_VERSION, version),
+                         GOBLIN_OK);
+        assert_int_equal(goblin_writer_set_condition(writer, (enum goblin_condition)9, 0), -EINVAL);
+        gb_fixture_expect(fixture, 0, 30000, 1);
+        assert_int_equal(goblin_writer_commit(writer, &version),
+                         i == 0 ? GOBLIN_EXISTS : GOBLIN_OK);
+    }
+    gb_fixture_expect(fixture, 0, GB_MIB, 2);
+}
+
 static void uncommitted_values__are_not_seen(void **state)
 {
     struct gb_fixture *fixture = *state;
@@ -399,6 +419,7 @@ int main(void)
         GB_ON_BOTH_PATHS(commit__judges_conditions_at_the_end),
         GB_ON_BOTH_PATHS(commit__takes_version_and_metadata_along),
         GB_ON_BOTH_PATHS(amend__replaces_what_the_value_was_begun_with),
+        GB_ON_BOTH_PATHS(condition__can_be_set_after_the_value),
         GB_ON_BOTH_PATHS(uncommitted_values__are_not_seen),
         GB_ON_BOTH_PATHS(writers__may_be_many_at_once),
         GB_ON_BOTH_PATHS(writers__are_refused_when_memory_has_no_block_left),

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include <goblin/groups.h>
 #include <goblin/scan.h>
 #include <goblin/stats.h>
 
@@ -284,6 +285,13 @@ bool simcheck_counters(struct simrun *run)
     run->written_later = stats.admission_written;
     run->rescued = stats.streams_rescued;
     run->returned = stats.drive_returns;
+    uint64_t expiring = 0;
+    uint64_t counted = goblin_group_count(run->store, 0, &expiring);
+    if (counted != stats.objects || expiring > counted) {
+        return simrun_fail(run, "the group has %llu of %llu objects, %llu with an expiry",
+                           (unsigned long long)counted, (unsigned long long)stats.objects,
+                           (unsigned long long)expiring);
+    }
     if (simrun_dark(run)) {
         return true;
     }
