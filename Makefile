@@ -235,6 +235,7 @@ throttled: need-test-all ## p99 of RAM hits and stats while the drive serves onl
 clients: need-clients ## all third-party clients and tools against the server; a few minutes
 	@scripts/build dev goblin
 	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/memcache/clients.sh
+	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/redis/redis_applications.sh
 	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/http/http_tools.sh
 	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/http/http_caches.sh
 
