@@ -1,6 +1,7 @@
 /* Anonymous mappings and their huge pages: see mapping.h. */
 #include "base/mapping.h"
 
+#include <malloc.h>
 #include <stdint.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
@@ -56,4 +57,11 @@ void gb_mapping_restrict_process(void)
     if (prctl(PR_GET_THP_DISABLE, 0ul, 0ul, 0ul, 0ul) == 0) {
         (void)prctl(PR_SET_THP_DISABLE, 1ul, EXCEPT_ADVISED, 0ul, 0ul);
     }
+}
+
+void gb_mapping_limit_heaps(unsigned heaps)
+{
+    (void)mallopt(M_ARENA_MAX, (int)heaps);
+    (void)mallopt(M_MMAP_THRESHOLD, 128 * GB_KIB);
+    (void)mallopt(M_TRIM_THRESHOLD, GB_MIB);
 }

@@ -33,4 +33,8 @@ bool gb_mapping_discard(void *at, size_t bytes);
  * the heap. Does nothing before Linux 6.18. For programs; a library must not call it. */
 void gb_mapping_restrict_process(void);
 
+/* Limits the freed memory that malloc keeps outside any budget. By default each thread has a heap,
+ * which stays as large as it ever was. For programs whose workers allocate large blocks. */
+void gb_mapping_limit_heaps(unsigned heaps);
+
 #endif

@@ -6,7 +6,6 @@
 #include "server/origin/origin.h"
 
 #include <inttypes.h>
-#include <malloc.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -17,6 +16,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/mapping.h"
 #include "base/rng.h"
 #include "proto/cache/origin_url.h"
 #include "server/origin/origin_head_price.h"
@@ -220,13 +220,8 @@ int gb_origin_create(struct gb_origin **out, const struct gb_origin_options *opt
         gb_origin_destroy(origin);
         return rc;
     }
-    /* Limit malloc's heaps. Otherwise every worker that has stored a page keeps a heap of its own
-     * outside the memory budget, and each heap retains the memory of as many windows as it has ever
-     * held. */
     if (origin->options.page_bytes > 0) {
-        (void)mallopt(M_ARENA_MAX, (int)loops + 1);
-        (void)mallopt(M_MMAP_THRESHOLD, 128 * GB_KIB);
-        (void)mallopt(M_TRIM_THRESHOLD, GB_MIB);
+        gb_mapping_limit_heaps(loops + 1); /* workers store the pages */
     }
     *out = origin;
     return GOBLIN_OK;
