@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "base/bits.h"
@@ -121,23 +122,41 @@ void gb_spool_truncate(struct gb_spool *spool, struct gb_spooled *bytes, uint64_
     bytes->len = len;
 }
 
-void gb_spool_drop(struct gb_spool *spool, struct gb_spooled *bytes)
+/* Frees the first `count` slots, which hold `len` bytes. */
+static void free_slots(struct gb_spool *spool, struct gb_spooled *bytes, uint32_t count,
+                       uint64_t len)
 {
-    if (bytes->slots == NULL) {
-        return;
-    }
     /* Return the disk space. If the file system cannot punch holes, the slots keep their space for
      * the next upload. */
-    for (uint32_t i = 0; i < bytes->count; i++) {
+    for (uint32_t i = 0; i < count; i++) {
         (void)fallocate(spool->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
                         file_offset(bytes, i * SLOT_BYTES), (off_t)SLOT_BYTES);
     }
     (void)pthread_mutex_lock(&spool->lock);
-    for (uint32_t i = 0; i < bytes->count; i++) {
+    for (uint32_t i = 0; i < count; i++) {
         spool->free[spool->free_count++] = bytes->slots[i];
     }
-    spool->used_bytes -= bytes->len;
+    spool->used_bytes -= len;
     (void)pthread_mutex_unlock(&spool->lock);
-    free(bytes->slots);
-    *bytes = (struct gb_spooled){0};
+    bytes->count -= count;
+    bytes->len -= len;
+    memmove(bytes->slots, bytes->slots + count, bytes->count * sizeof(*bytes->slots));
+}
+
+uint64_t gb_spool_drop_front(struct gb_spool *spool, struct gb_spooled *bytes, uint64_t len)
+{
+    uint32_t count = (uint32_t)(gb_min(len, bytes->len) / SLOT_BYTES);
+    if (count > 0) {
+        free_slots(spool, bytes, count, count * SLOT_BYTES);
+    }
+    return count * SLOT_BYTES;
+}
+
+void gb_spool_drop(struct gb_spool *spool, struct gb_spooled *bytes)
+{
+    if (bytes->slots != NULL) {
+        free_slots(spool, bytes, bytes->count, bytes->len);
+        free(bytes->slots);
+        bytes->slots = NULL;
+    }
 }

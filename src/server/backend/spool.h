@@ -49,6 +49,8 @@ int gb_spool_read(const struct gb_spool *spool, const struct gb_spooled *bytes, 
                   void *to, size_t len);
 /* Shortens an upload to `len` bytes, and keeps its slots. Does not block. */
 void gb_spool_truncate(struct gb_spool *spool, struct gb_spooled *bytes, uint64_t len);
+/* Removes up to `len` bytes from the start, in whole slots. Returns their number. */
+uint64_t gb_spool_drop_front(struct gb_spool *spool, struct gb_spooled *bytes, uint64_t len);
 /* Frees the slots of an upload and makes it empty. */
 void gb_spool_drop(struct gb_spool *spool, struct gb_spooled *bytes);
 

@@ -68,12 +68,16 @@ int gb_spoolbuf_flush(struct gb_spoolbuf *buffer)
     return 0;
 }
 
+int gb_spoolbuf_write(struct gb_spoolbuf *buffer, const void *data, size_t len)
+{
+    bool appended = gb_spoolbuf_flush(buffer) == 0 &&
+                    gb_spool_append(spool_of(buffer->loop), &buffer->spooled, data, len);
+    return appended ? 0 : GB_SPOOLBUF_EFULL;
+}
+
 int gb_spoolbuf_append(struct gb_spoolbuf *buffer, const void *data, size_t len)
 {
-    bool appended = gb_spoolbuf_try_append(buffer, data, len) ||
-                    (gb_spoolbuf_flush(buffer) == 0 &&
-                     gb_spool_append(spool_of(buffer->loop), &buffer->spooled, data, len));
-    return appended ? 0 : GB_SPOOLBUF_EFULL;
+    return gb_spoolbuf_try_append(buffer, data, len) ? 0 : gb_spoolbuf_write(buffer, data, len);
 }
 
 int gb_spoolbuf_read(const struct gb_spoolbuf *buffer, uint64_t offset, void *to, size_t len)
@@ -131,6 +135,12 @@ void gb_spoolbuf_clear(struct gb_spoolbuf *buffer)
         gb_loop_give_bytes(loop, charge_of(buffer->capacity));
     }
     *buffer = (struct gb_spoolbuf){.loop = loop};
+}
+
+void gb_spoolbuf_drop(struct gb_spoolbuf *buffer)
+{
+    gb_spool_drop(spool_of(buffer->loop), &buffer->spooled);
+    gb_spoolbuf_clear(buffer);
 }
 
 /* ---- readers -------------------------------------------------------------------------------- */
@@ -192,4 +202,10 @@ void gb_spoolbuf_rewind(struct gb_spoolbuf_reader *reader)
 {
     free_window(reader);
     reader->offset = 0;
+}
+
+void gb_spoolbuf_drop_read(struct gb_spoolbuf *buffer, struct gb_spoolbuf_reader *reader)
+{
+    free_window(reader);
+    reader->offset -= gb_spool_drop_front(spool_of(buffer->loop), &buffer->spooled, reader->offset);
 }

@@ -42,14 +42,18 @@ static inline const unsigned char *gb_spoolbuf_peek(const struct gb_spoolbuf *bu
 unsigned char *gb_spoolbuf_reserve(struct gb_spoolbuf *buffer, size_t len);
 /* Appends bytes if they fit in RAM. */
 bool gb_spoolbuf_try_append(struct gb_spoolbuf *buffer, const void *data, size_t len);
-/* These block, and return 0 or GB_SPOOLBUF_EFULL. A flush moves the tail to the spool. */
+/* These block, and return 0 or GB_SPOOLBUF_EFULL. A flush moves the tail to the spool, and a write
+ * appends without using RAM. */
 int gb_spoolbuf_append(struct gb_spoolbuf *buffer, const void *data, size_t len);
+int gb_spoolbuf_write(struct gb_spoolbuf *buffer, const void *data, size_t len);
 int gb_spoolbuf_flush(struct gb_spoolbuf *buffer);
 /* Blocks unless the range is in RAM. Returns 0 or a negative errno. */
 int gb_spoolbuf_read(const struct gb_spoolbuf *buffer, uint64_t offset, void *to, size_t len);
 void gb_spoolbuf_truncate(struct gb_spoolbuf *buffer, uint64_t len);
 /* Empties the buffer and frees its memory. A job frees its part of the spool. */
 void gb_spoolbuf_clear(struct gb_spoolbuf *buffer);
+/* The same without a job. Blocks. */
+void gb_spoolbuf_drop(struct gb_spoolbuf *buffer);
 
 /* Reads a buffer in order on its loop. The owner sets `buffer` and `on_filled`. */
 struct gb_spoolbuf_reader {
@@ -64,11 +68,14 @@ struct gb_spoolbuf_reader {
     size_t window_len;
 };
 
-/* Returns the next bytes that are in RAM. If there are none before the end, call gb_spoolbuf_fill. */
+/* Returns the next bytes that are in RAM. If there are none before the end, call
+ * gb_spoolbuf_fill. */
 struct goblin_slice gb_spoolbuf_next(const struct gb_spoolbuf_reader *reader);
 /* Reads ahead on a worker. The buffer must not change until on_filled is called. */
 void gb_spoolbuf_fill(struct gb_spoolbuf_reader *reader);
 /* Frees the reader's memory, and returns it to the start. */
 void gb_spoolbuf_rewind(struct gb_spoolbuf_reader *reader);
+/* Frees the spool's space for most of the bytes that the reader has passed. Blocks. */
+void gb_spoolbuf_drop_read(struct gb_spoolbuf *buffer, struct gb_spoolbuf_reader *reader);
 
 #endif

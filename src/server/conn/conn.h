@@ -97,9 +97,9 @@ struct gb_conn_ops {
 
     /* Processes one command, or one self-contained part of a command. `data` is all unconsumed
      * input, at least one byte. Returns the number of bytes consumed, 0 to wait for more input (see
-     * gb_conn_want), GB_CONN_AGAIN or GB_CONN_CLOSE. The bytes, consumed or not, stay in place until the next
-     * on_bytes call or until gb_conn_resume returns, so a paused session may keep pointers to keys
-     * and values in them. */
+     * gb_conn_want), GB_CONN_AGAIN or GB_CONN_CLOSE. The bytes, consumed or not, stay in place
+     * until the next on_bytes call or until gb_conn_resume returns, so a paused session may keep
+     * pointers to keys and values in them. */
     ptrdiff_t (*on_bytes)(struct gb_conn *conn, const unsigned char *data, size_t len);
 
     /* Called when unsent output falls below half its limit after gb_conn_full returned true. */

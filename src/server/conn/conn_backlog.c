@@ -60,6 +60,7 @@ static void on_filled(struct gb_spoolbuf_reader *reader)
 static void run_flush(struct gb_job *job)
 {
     struct gb_backlog *backlog = GB_CONTAINER_OF(job, struct gb_backlog, flush);
+    gb_spoolbuf_drop_read(&backlog->buffer, &backlog->reader);
     bool fits =
         backlog->buffer.tail_len > 0 && gb_spoolbuf_len(&backlog->buffer) <= BACKLOG_MAX_BYTES;
     backlog->flush_result = fits ? gb_spoolbuf_flush(&backlog->buffer) : GB_SPOOLBUF_EFULL;

@@ -4,8 +4,8 @@
  * Problem: Many clients send a whole pipeline before they read a response. If back-pressure stopped
  * their input, each side would wait for the other.
  *
- * Method: When output has made no progress for limits.hold_ms, further input goes to a spool buffer.
- * Once commands are processed again, they come from that buffer until it is empty.
+ * Method: When output has made no progress for limits.hold_ms, further input goes to a spool
+ * buffer. Once commands are processed again, they come from that buffer until it is empty.
  *
  * Invariants: The socket's input follows the backlog's. While a job uses the buffer, the connection
  * reads neither.
