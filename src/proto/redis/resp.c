@@ -104,6 +104,13 @@ enum gb_resp_status gb_resp_read_header(struct goblin_slice input, int64_t *numb
     return valid ? GB_RESP_DONE : GB_RESP_BAD;
 }
 
+static enum gb_resp_status refuse_header(struct gb_resp_scan *scan, const char *header, size_t len,
+                                         const char *text)
+{
+    bool lacks_newline = len <= GB_RESP_HEADER_MAX && header[len - 1] != '\n';
+    return refuse(scan, lacks_newline ? "invalid CRLF in request" : text);
+}
+
 static enum gb_resp_status scan_count(struct gb_resp_scanner *scanner, struct goblin_slice input,
                                       struct gb_resp_scan *scan)
 {
@@ -111,7 +118,7 @@ static enum gb_resp_status scan_count(struct gb_resp_scanner *scanner, struct go
     size_t len = 0;
     enum gb_resp_status status = gb_resp_read_header(input, &count, &len);
     if (status == GB_RESP_BAD || count > INT32_MAX) {
-        return refuse(scan, "invalid multibulk length");
+        return refuse_header(scan, input.data, len, "invalid multibulk length");
     }
     if (scan->is_restricted && count > RESTRICTED_COUNT) {
         return refuse(scan, "unauthenticated multibulk length");
@@ -134,7 +141,7 @@ static enum gb_resp_status scan_length(struct gb_resp_scanner *scanner, struct g
     size_t len = 0;
     enum gb_resp_status status = gb_resp_read_header(rest, &bytes, &len);
     if (status == GB_RESP_BAD || bytes < 0 || (uint64_t)bytes > scan->bulk_max) {
-        return refuse(scan, "invalid bulk length");
+        return refuse_header(scan, text, len, "invalid bulk length");
     }
     if (scan->is_restricted && bytes > RESTRICTED_BYTES) {
         return refuse(scan, "unauthenticated bulk length");

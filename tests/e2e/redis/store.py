@@ -150,6 +150,10 @@ def test_bad_input_gets_an_error_and_changes_nothing(site):
         client.socket.sendall(bad)
         expect_error(client.read(), "ERR Protocol error")
         expect(client.input.read(), b"")
+    for bad in b"*1\rx", b"*1\r\n$1\rx", b"*1\r\n$1\r\nk\rx":
+        client = site.connect()
+        client.socket.sendall(bad)
+        expect(client.read(), "ERR Protocol error: invalid CRLF in request")
     for cut in b"POST / HTTP/1.1\r\nDEL k\r\n", encode(["SET", "k", bytes(MIB)])[:-1], encode(["DEL", *["k"] * 99])[:-1]:
         client = site.connect()
         client.socket.sendall(cut)
