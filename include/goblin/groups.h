@@ -16,9 +16,9 @@ extern "C" {
 #define GOBLIN_GROUP_PREFIX "\xffrd"
 #define GOBLIN_GROUPS       16u
 
-/* Returns the number of a group's objects, including expired ones that have not been removed. Unless
- * `expiring` is NULL, it receives how many of them have an expiry. An unknown group is empty.
- * Blocks:  never. */
+/* Returns the number of a group's objects, including expired ones that have not been removed.
+ * Unless `expiring` is NULL, it receives how many of them have an expiry. An unknown group is
+ * empty. Blocks:  never. */
 uint64_t goblin_group_count(const struct goblin *store, unsigned group, uint64_t *expiring);
 
 #ifdef __cplusplus

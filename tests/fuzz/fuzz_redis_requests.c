@@ -1,5 +1,5 @@
-/* Fuzz: Redis requests and their numbers. Commands end at the same bytes however the input is split,
- * and a score that was read can be written and read again. */
+/* Fuzz: Redis requests and their numbers. Commands end at the same bytes however the input is
+ * split, and a score that was read can be written and read again. */
 #include "fuzz/fuzz.h"
 #include "proto/redis/resp.h"
 #include "proto/redis/resp_number.h"

@@ -1,7 +1,8 @@
 /*
  * An incremental parser of server replies: to get and set in memcached's text and binary protocols,
- * to GET and SET in Redis, and to GET and PUT in HTTP/1.1. It accepts input in pieces of any size and produces events. It
- * does no I/O and allocates nothing; value bytes are returned as pointers into the input.
+ * to GET and SET in Redis, and to GET and PUT in HTTP/1.1. It accepts input in pieces of any size
+ * and produces events. It does no I/O and allocates nothing; value bytes are returned as pointers
+ * into the input.
  *
  *     do {
  *         used = gb_net_reply_next(&reply, data, len, &event);

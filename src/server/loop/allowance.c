@@ -7,12 +7,12 @@
  * Method: Each direction of a connection has an *allowance*. It starts at `min_bytes`,
  * which the connection's slot pays for, and grows from the budget's spare part. A transfer that has
  * shown its speed may take more of that than one that has not. Fast outputs share most of it
- * equally, so that the first do not starve later ones or uploads. Once a second, an allowance shrinks
- * to what the transfer has used. Output is limited by writing no more than the allowance leaves.
- * Input is limited by watching the receive buffer, which the kernel enlarges only when it is read.
- * The kernel sizes a send buffer until the budget refuses; only then is it set. A receive buffer
- * starts set, and is left to the kernel only once it is large, because a peer that has seen a
- * large window stalls at a small one.
+ * equally, so that the first do not starve later ones or uploads. Once a second, an allowance
+ * shrinks to what the transfer has used. Output is limited by writing no more than the allowance
+ * leaves. Input is limited by watching the receive buffer, which the kernel enlarges only when it
+ * is read. The kernel sizes a send buffer until the budget refuses; only then is it set. A receive
+ * buffer starts set, and is left to the kernel only once it is large, because a peer that has seen
+ * a large window stalls at a small one.
  *
  * Invariants: An allowance is at least `min_bytes`, and the excess is counted in
  * limits.socket_extra_bytes. The send queue is no longer than its allowance.

@@ -37,7 +37,8 @@ struct gb_collection {
     unsigned searches;
 };
 
-/* Reads the collection at argument `i`; an absent one is empty. After false, the reply is written. */
+/* Reads the collection at argument `i`; an absent one is empty. After false, the reply is
+ * written. */
 bool gb_collection_open(struct gb_collection *out, struct gb_redis_call *call, size_t i,
                         enum gb_redis_type type);
 /* Frees its memory before the end of the command. */

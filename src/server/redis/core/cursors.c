@@ -52,7 +52,8 @@ void gb_cursors_destroy(struct gb_redis_cursors *cursors)
     }
 }
 
-/* Returns an empty slot once `len` more bytes fit. Forgets the lowest of every few that it passes. */
+/* Returns an empty slot once `len` more bytes fit. Forgets the lowest of every few that it
+ * passes. */
 static unsigned find_slot_locked(struct gb_redis_cursors *cursors, size_t len)
 {
     for (unsigned candidates = 0, lowest = 0;;) {

@@ -1,7 +1,7 @@
 /*
- * The cursors of SCAN with the packed index. A client needs a number below 2^53, but a scan continues
- * after a key, so a table of limited size has the keys. A cursor can be used again. Those that have
- * been used are forgotten first, so that a quick scan does not end a slow one.
+ * The cursors of SCAN with the packed index. A client needs a number below 2^53, but a scan
+ * continues after a key, so a table of limited size has the keys. A cursor can be used again. Those
+ * that have been used are forgotten first, so that a quick scan does not end a slow one.
  *
  * Threads: any.
  */
