@@ -1,5 +1,5 @@
-/* Fuzz: a pattern, a NUL and a text. As a glob it matches like fnmatch, where their rules agree. As a
- * Lua pattern, its trial finds as many matches as Lua does. */
+/* Fuzz: a pattern, a NUL and a text. As a glob it matches like fnmatch, where their rules agree. As
+ * a Lua pattern, its trial finds as many matches as Lua does. */
 #include <fnmatch.h>
 
 #include <lauxlib.h>
@@ -12,7 +12,7 @@
 static void check_glob(struct goblin_slice pattern, struct goblin_slice text)
 {
     char copy[256] = "";
-    bool matches = gb_glob_match(pattern, text);
+    bool matches = gb_glob_match(pattern, text, &(int64_t){INT64_MAX});
     size_t prefix_len = gb_glob_prefix_len(pattern);
     GB_ASSERT(!matches ||
               (text.len >= prefix_len && memcmp(text.data, pattern.data, prefix_len) == 0));

@@ -40,7 +40,7 @@ static bool match_element(const unsigned char **at, const unsigned char *end, un
     return first == '?' || first == byte;
 }
 
-bool gb_glob_match(struct goblin_slice pattern, struct goblin_slice text)
+bool gb_glob_match(struct goblin_slice pattern, struct goblin_slice text, int64_t *steps)
 {
     const unsigned char *at = pattern.data;
     const unsigned char *end = at + pattern.len;
@@ -56,7 +56,8 @@ bool gb_glob_match(struct goblin_slice pattern, struct goblin_slice text)
         } else if (at < end && i < text.len &&
                    match_element(&at, end, ((const unsigned char *)text.data)[i])) {
             i++;
-        } else if (after_star != NULL && i < text.len) {
+        } else if (after_star != NULL && i < text.len && *steps >= 0) {
+            *steps -= at - after_star;
             at = after_star;
             i = ++star_end;
         } else {

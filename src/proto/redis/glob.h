@@ -4,10 +4,10 @@
 
 #include <stdbool.h>
 
-#include <goblin/slice.h>
+#include <goblin/goblin.h>
 
-/* Takes at most the product of the two lengths in steps. */
-bool gb_glob_match(struct goblin_slice pattern, struct goblin_slice text);
+/* Subtracts the steps of failed tries from *steps. Once that is negative, the result is void. */
+bool gb_glob_match(struct goblin_slice pattern, struct goblin_slice text, int64_t *steps);
 /* Returns the length of the pattern's start that every match starts with too. */
 size_t gb_glob_prefix_len(struct goblin_slice pattern);
 

@@ -11,7 +11,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <goblin/slice.h>
+#include <goblin/goblin.h>
 
 #define GB_PAIRS_VERSION   1u
 #define GB_PAIRS_MAX_BYTES (1u << 20)

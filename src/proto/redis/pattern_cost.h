@@ -13,7 +13,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <goblin/slice.h>
+#include <goblin/goblin.h>
 
 struct gb_pattern_search {
     const char *pattern; /* without a leading ^; ends at its first NUL, as in Lua */

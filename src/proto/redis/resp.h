@@ -12,7 +12,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <goblin/slice.h>
+#include <goblin/goblin.h>
 
 #define GB_RESP_INLINE_MAX 65536u
 #define GB_RESP_HEADER_MAX 24u /* bytes of a line such as $123\r\n */

@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <goblin/slice.h>
+#include <goblin/goblin.h>
 
 #define GB_RESP_NUMBER_MAX  40u   /* bytes of an integer or a score */
 #define GB_RESP_DECIMAL_MAX 5120u /* bytes of a decimal, which has no exponent */

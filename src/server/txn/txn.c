@@ -13,6 +13,11 @@ void gb_txns_init(struct gb_txns *txns)
     (void)sem_init(&txns->writers, 0, WRITERS);
 }
 
+void gb_txns_cancel(struct gb_txns *txns)
+{
+    atomic_store(&txns->is_cancelled, true);
+}
+
 void gb_txns_fini(struct gb_txns *txns)
 {
     gb_locks_fini(&txns->locks);
@@ -29,6 +34,17 @@ bool gb_txn_fail(struct gb_txn *txn, int error)
 {
     txn->error = gb_txn_is_running(txn) ? error : txn->error;
     return gb_txn_stop(txn, GB_TXN_FAILED);
+}
+
+bool gb_txn_check(struct gb_txn *txn)
+{
+    if (txn->limit_ms != 0 && gb_clock_read_ms(CLOCK_MONOTONIC_COARSE) > txn->limit_ms) {
+        return gb_txn_fail(txn, GB_TXN_ETIME);
+    }
+    if (txn->mode != GB_TXN_IN_PIECES && atomic_load(&txn->txns->is_cancelled)) {
+        return gb_txn_fail(txn, -ECANCELED);
+    }
+    return gb_txn_is_running(txn);
 }
 
 bool gb_txn_require(struct gb_txn *txn, enum gb_txn_place place)
@@ -198,7 +214,7 @@ bool gb_txn_start(struct gb_txn *txn)
     txn->place = GB_TXN_ON_LOOP;
     txn->lock_waits = 0;
     txn->deadline_ms = 0;
-    txn->scratch.loop = txn->locks.loop = txn->loop;
+    txn->old_reads.loop = txn->locks.loop = txn->loop;
     txn->locks.wanted = (struct gb_lock_set){{0}};
     txn->locks.granted.run = on_granted;
     txn->job.run = run_job;

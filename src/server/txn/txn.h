@@ -26,8 +26,9 @@
 #include "server/txn/locks.h"
 
 /* The errors of a transaction, besides those of the store and GB_SPOOLBUF_EFULL. */
-#define GB_TXN_EBUSY     (-EBUSY) /* conflicts, or a lack of memory, lasted for ten seconds */
-#define GB_TXN_ETOOLARGE (-E2BIG) /* it needs more memory than a transaction may have */
+#define GB_TXN_EBUSY     (-EBUSY)     /* conflicts, or a lack of memory, lasted for ten seconds */
+#define GB_TXN_ETOOLARGE (-E2BIG)     /* it needs more memory than a transaction may have */
+#define GB_TXN_ETIME     (-ETIMEDOUT) /* its body has passed gb_txn.limit_ms */
 
 /* What the transactions of one server share. */
 struct gb_txns {
@@ -37,6 +38,7 @@ struct gb_txns {
     _Atomic uint64_t pieces_ended;
     _Atomic(struct gb_txn *) privileged; /* the one that may wait for memory while it holds some */
     sem_t writers;                       /* limits their use of the engine's write blocks */
+    _Atomic bool is_cancelled;
 };
 
 enum gb_txn_status {
@@ -90,11 +92,12 @@ struct gb_txn {
     enum gb_txn_status status;
     enum gb_txn_place place;
     enum gb_txn_mode mode;
-    int error;      /* with GB_TXN_FAILED */
-    int64_t now_ms; /* the store's clock at the start of the attempt */
+    int error;        /* with GB_TXN_FAILED */
+    int64_t now_ms;   /* the store's clock at the start of the attempt */
+    int64_t limit_ms; /* of CLOCK_MONOTONIC_COARSE, which the body may set; 0: none */
 
     struct gb_txn_attempt attempt; /* this and the following members are private */
-    struct gb_spoolbuf scratch;    /* long values that the attempt has computed */
+    struct gb_spoolbuf old_reads;  /* what the attempt saw of the keys that it has freed */
     struct gb_lock_request locks;
     unsigned lock_waits;
     struct {
@@ -114,11 +117,13 @@ struct gb_bytes {
         GB_BYTES_TEMPORARY, /* `data` must be copied to be kept */
         GB_BYTES_OWNED,     /* `data` is from gb_txn_alloc, and passes to the key */
         GB_BYTES_SPOOLED,
+        GB_BYTES_PATCHED,  /* all of `patched`, which passes to the key */
         GB_BYTES_UPLOADED, /* all bytes of an open stream for the same key; only for gb_txn_put */
     } kind;
     union {
         const void *data;
         const struct gb_spoolbuf *buffer;
+        struct gb_spoolbuf *patched;
         struct gb_stream *stream;
     };
     uint64_t offset; /* in the spool buffer */
@@ -138,13 +143,15 @@ struct gb_txn_object {
 };
 
 void gb_txns_init(struct gb_txns *txns);
+/* Makes gb_txn_check fail from now on, unless that would tear a transaction. For a shutdown. */
+void gb_txns_cancel(struct gb_txns *txns);
 void gb_txns_fini(struct gb_txns *txns);
 
 /* ---- attempts (txn.c) ----------------------------------------------------------------------- */
 
 /* Runs a transaction. Set the first five members and zero the others; the struct can then be used
- * again. Returns true if it has ended, and otherwise calls `done` later. If it ends on the loop, the
- * caller must await the listing of its changes (gb_conn_await_listing). */
+ * again. Returns true if it has ended, and otherwise calls `done` later. If it ends on the loop,
+ * the caller must await the listing of its changes (gb_conn_await_listing). */
 bool gb_txn_start(struct gb_txn *txn);
 
 static inline bool gb_txn_is_running(const struct gb_txn *txn)
@@ -155,6 +162,8 @@ static inline bool gb_txn_is_running(const struct gb_txn *txn)
 /* These end the attempt, unless it has ended already. They return false. */
 bool gb_txn_stop(struct gb_txn *txn, enum gb_txn_status status);
 bool gb_txn_fail(struct gb_txn *txn, int error);
+/* Fails the transaction if it is cancelled or out of time. Returns gb_txn_is_running. */
+bool gb_txn_check(struct gb_txn *txn);
 /* Returns whether the attempt runs at that place or a later one. If not, the next attempt does. */
 bool gb_txn_require(struct gb_txn *txn, enum gb_txn_place place);
 
@@ -211,14 +220,14 @@ struct goblin_pin *gb_txn_pin(struct gb_txn *txn, struct gb_txn_key *key);
 /* Counts a get of the key, which may be absent, without reading its value. */
 void gb_txn_count_get(struct gb_txn *txn, struct gb_txn_key *key);
 /* Returns, for one gb_txn_put, the key's value with `patch` written at `offset`. Any gap is filled
- * with zeros. The key may be absent. */
+ * with zeros. The key may be absent. Unless the patch is empty, the put must be to this key. */
 struct gb_bytes gb_txn_patch(struct gb_txn *txn, struct gb_txn_key *key, uint64_t offset,
                              const struct gb_bytes *patch);
 
 /* ---- commits (txn_commit.c); each returns gb_txn_is_running --------------------------------- */
 
 bool gb_txn_commit(struct gb_txn *txn);
-/* Bounds the memory of a long body, by a piece if necessary. Call between its steps. */
+/* Bounds the time of a long body, and its memory by a piece if necessary. Call between steps. */
 bool gb_txn_trim(struct gb_txn *txn);
 /* Takes all locks and commits the writes so far, so that the store itself can be read. */
 bool gb_txn_publish(struct gb_txn *txn);

@@ -18,7 +18,7 @@
 #include "server/txn/txn_internal.h"
 
 #define REWRITE_MAX_BYTES (64 * GB_KIB)
-#define KEYS_MAX          4096u /* reads that an attempt remembers, and writes that it keeps aside */
+#define KEYS_MAX          4096u /* reads that an attempt keeps in memory, and as many writes */
 #define VALUES_MAX_BYTES  (2 * GB_TXN_BATCH_BYTES)
 
 /* The writes that remain. */
@@ -27,36 +27,6 @@ struct plan {
     size_t count;
     uint64_t member_max; /* the highest cost of a member of a batch */
 };
-
-/* Returns whether the key is as the attempt saw it. One that has expired since then counts as
- * unchanged, or a long transaction might never find all its keys alive. */
-static bool is_unchanged(struct gb_txn *txn, struct gb_txn_key *key)
-{
-    struct goblin_info now;
-    if (key->seen == GB_TXN_UNSEEN) {
-        return true;
-    }
-    if (goblin_stat(txn->loop->store, gb_txn_name(key), &now) == GOBLIN_OK) {
-        return key->seen == GB_TXN_PRESENT && now.version == key->info.version &&
-               now.size == key->info.size && now.expires_ms == key->info.expires_ms;
-    }
-    bool has_expired =
-        key->info.expires_ms != 0 && key->info.expires_ms <= gb_txn_clock_ms(txn) + 1;
-    if (has_expired && key->write != GB_TXN_EXPIRY) {
-        key->seen = GB_TXN_ABSENT;
-    }
-    return key->seen == GB_TXN_ABSENT;
-}
-
-static bool validate(struct gb_txn *txn)
-{
-    for (struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
-        if (txn->mode != GB_TXN_IN_PIECES && !is_unchanged(txn, key)) {
-            return gb_txn_stop(txn, GB_TXN_CONFLICT);
-        }
-    }
-    return true;
-}
 
 static void begin_pieces(struct gb_txn *txn)
 {
@@ -175,8 +145,7 @@ static bool write_all(struct gb_txn *txn)
     size_t writes = txn->attempt.write_count;
     bool blocks =
         writes > 1 || gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE;
-    if ((blocks && !gb_txn_require(txn, GB_TXN_ON_WORKER)) ||
-        (txn->attempt.key_count > 1 && !validate(txn))) {
+    if ((blocks && !gb_txn_require(txn, GB_TXN_ON_WORKER)) || !gb_txn_validate(txn)) {
         return false;
     }
     struct gb_txn_key *one = NULL;
@@ -215,7 +184,7 @@ bool gb_txn_publish(struct gb_txn *txn)
         begin_pieces(txn);
         if (write_all(txn)) {
             gb_txn_forget_reads(txn);
-            gb_spoolbuf_truncate(&txn->scratch, 0);
+            gb_spoolbuf_clear(&txn->old_reads);
         }
     }
     return gb_txn_is_running(txn);
@@ -235,9 +204,10 @@ bool gb_txn_trim(struct gb_txn *txn)
 {
     const struct gb_txn_attempt *attempt = &txn->attempt;
     if (attempt->key_count - attempt->write_count > KEYS_MAX) {
+        gb_txn_save_reads(txn);
         gb_txn_forget_reads(txn);
     }
     bool is_large = attempt->write_count > KEYS_MAX ||
                     (attempt->write_count > 1 && attempt->value_bytes > VALUES_MAX_BYTES);
-    return is_large ? gb_txn_publish(txn) : gb_txn_is_running(txn);
+    return gb_txn_check(txn) && (!is_large || gb_txn_publish(txn));
 }

@@ -36,6 +36,11 @@ void gb_txn_set_write(struct gb_txn *txn, struct gb_txn_key *key, enum gb_txn_wr
 void gb_txn_forget_reads(struct gb_txn *txn);
 void gb_txn_free_attempt(struct gb_txn *txn);
 
+/* Keeps the versions of the keys that gb_txn_forget_reads would free, for gb_txn_validate. */
+void gb_txn_save_reads(struct gb_txn *txn);
+/* Ends the attempt and returns false if a key that it has read has changed. */
+bool gb_txn_validate(struct gb_txn *txn);
+
 /* Returns the options of a key's write, with the condition that the transaction's mode needs. */
 struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct gb_txn_key *key);
 /* Makes one key's write. Returns the result of the store. */

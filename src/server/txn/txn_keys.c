@@ -125,11 +125,21 @@ struct gb_txn_object gb_txn_stat(struct gb_txn *txn, struct gb_txn_key *key)
     return key->object;
 }
 
+static void free_value(struct gb_txn *txn, const struct gb_bytes *value)
+{
+    if (value->kind == GB_BYTES_PATCHED) {
+        gb_spoolbuf_drop(value->patched);
+        gb_txn_free(txn, value->patched);
+    } else if (value->kind == GB_BYTES_OWNED) {
+        gb_txn_free(txn, value->data);
+    }
+}
+
 void gb_txn_set_write(struct gb_txn *txn, struct gb_txn_key *key, enum gb_txn_write write)
 {
-    if (key->write == GB_TXN_PUT && key->value.kind == GB_BYTES_OWNED) {
-        txn->attempt.value_bytes -= key->value.len;
-        gb_txn_free(txn, key->value.data);
+    if (key->write == GB_TXN_PUT) {
+        txn->attempt.value_bytes -= key->value.kind == GB_BYTES_OWNED ? key->value.len : 0;
+        free_value(txn, &key->value);
     }
     txn->attempt.write_count -= key->write != GB_TXN_NO_WRITE;
     txn->attempt.write_count += write != GB_TXN_NO_WRITE;
@@ -145,6 +155,7 @@ void gb_txn_put(struct gb_txn *txn, struct gb_txn_key *key, struct gb_bytes valu
         value = (struct gb_bytes){.kind = GB_BYTES_OWNED, .data = copy, .len = value.len};
     }
     if (key == NULL || !gb_txn_is_running(txn)) {
+        free_value(txn, &value);
         gb_txn_fail(txn, GOBLIN_EKEY);
         return;
     }
@@ -169,12 +180,30 @@ void gb_txn_delete(struct gb_txn *txn, struct gb_txn_key *key)
     }
 }
 
+/* In pieces the attempt cannot be repeated if the object expires before the commit. */
+static void write_expiry_now(struct gb_txn *txn, struct gb_txn_key *key)
+{
+    int rc = gb_txn_write_key(txn, key);
+    gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
+    gb_txn_look_up(txn, key);
+    if (rc < 0) {
+        gb_txn_fail(txn, rc);
+    } else if (!key->object.exists) {
+        gb_txn_stop(txn, GB_TXN_CONFLICT);
+    }
+}
+
 void gb_txn_set_expiry(struct gb_txn *txn, struct gb_txn_key *key, int64_t expires_ms)
 {
-    if (gb_txn_stat(txn, key).exists) {
-        if (key->write == GB_TXN_NO_WRITE) {
-            gb_txn_set_write(txn, key, GB_TXN_EXPIRY);
+    if (!gb_txn_stat(txn, key).exists) {
+        return;
+    }
+    key->object.expires_ms = expires_ms;
+    if (key->write == GB_TXN_NO_WRITE) {
+        gb_txn_set_write(txn, key, GB_TXN_EXPIRY);
+        if (txn->mode == GB_TXN_IN_PIECES && key->info.expires_ms != 0 &&
+            (expires_ms == 0 || expires_ms > key->info.expires_ms)) {
+            write_expiry_now(txn, key);
         }
-        key->object.expires_ms = expires_ms;
     }
 }

@@ -129,9 +129,12 @@ void gb_txn_free_heap(struct gb_txn *txn, struct gb_txn_heap *heap)
 
 void gb_txn_free_attempt(struct gb_txn *txn)
 {
+    for (struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
+    }
     gb_txn_free_heap(txn, &txn->attempt.heap);
     if (txn->place != GB_TXN_ON_LOOP) {
-        gb_spoolbuf_clear(&txn->scratch);
+        gb_spoolbuf_clear(&txn->old_reads);
         gb_loop_give_bytes(txn->loop, txn->attempt.charged_bytes);
         struct gb_txn *holder = txn;
         (void)atomic_compare_exchange_strong(&txn->txns->privileged, &holder, NULL);

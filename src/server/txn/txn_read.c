@@ -183,6 +183,22 @@ static bool fill_window(struct gb_txn *txn, const struct patching *patching, uin
                                      window + (from - start), to - from);
 }
 
+/* Returns a buffer for a long result. An append continues in that of the key's pending value. */
+static struct gb_spoolbuf *buffer_for(struct gb_txn *txn, const struct patching *patching)
+{
+    struct gb_txn_key *key = patching->key;
+    if (key != NULL && key->write == GB_TXN_PUT && key->value.kind == GB_BYTES_PATCHED &&
+        patching->patch->len > 0 && patching->offset >= patching->old_size) {
+        key->value.kind = GB_BYTES_SPOOLED;
+        return key->value.patched;
+    }
+    struct gb_spoolbuf *buffer = gb_txn_alloc(txn, NULL, sizeof(*buffer));
+    if (buffer != NULL) {
+        *buffer = (struct gb_spoolbuf){.loop = txn->loop};
+    }
+    return buffer;
+}
+
 struct gb_bytes gb_txn_patch(struct gb_txn *txn, struct gb_txn_key *key, uint64_t offset,
                              const struct gb_bytes *patch)
 {
@@ -197,15 +213,18 @@ struct gb_bytes gb_txn_patch(struct gb_txn *txn, struct gb_txn_key *key, uint64_
         fill_window(txn, &patching, 0, window, size);
         return (struct gb_bytes){.kind = GB_BYTES_OWNED, .data = window, .len = size};
     }
-    const struct gb_bytes result = {.kind = GB_BYTES_SPOOLED,
-                                    .buffer = &txn->scratch,
-                                    .offset = gb_spoolbuf_len(&txn->scratch),
-                                    .len = size};
-    for (uint64_t at = 0; at < size && gb_txn_is_running(txn); at += GB_TXN_WINDOW_BYTES) {
+    struct gb_spoolbuf *buffer = buffer_for(txn, &patching);
+    if (buffer == NULL) {
+        return (struct gb_bytes){0};
+    }
+    for (uint64_t at = gb_spoolbuf_len(buffer); at < size && gb_txn_check(txn);
+         at += GB_TXN_WINDOW_BYTES) {
         size_t len = gb_min(size - at, GB_TXN_WINDOW_BYTES);
-        fill_window(txn, &patching, at, window, len);
-        gb_txn_append(txn, &txn->scratch, window, len);
+        if (fill_window(txn, &patching, at, window, len) &&
+            gb_spoolbuf_write(buffer, window, len) < 0) {
+            gb_txn_fail(txn, GB_SPOOLBUF_EFULL);
+        }
     }
     gb_txn_free(txn, window);
-    return result;
+    return (struct gb_bytes){.kind = GB_BYTES_PATCHED, .patched = buffer, .len = size};
 }

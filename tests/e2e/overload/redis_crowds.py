@@ -1,11 +1,17 @@
 """The rounds of overload.py with Redis clients, which also send huge pipelines and runaway scripts."""
+import concurrent.futures
+import contextlib
 import functools
 import os
+import random
 import sys
 
 sys.path.append(os.path.join(os.path.dirname(__file__), "../lib"))
 from clients import CONTENT_BYTES, Client, Redis, content
-from overload import ANY_PORT, FAST, READS, SLOW, STILL, WRITES, Deployment, main, run_round, run_rounds
+from container import Container
+from launch import scratch
+from overload import ANY_PORT, FAST, READS, SLOW, STILL, WRITES, Deployment, check_memory, main, print_peaks, \
+    request, run_round, run_rounds
 
 
 def huge_pipeline(site, protocol, number):
@@ -44,5 +50,28 @@ class RedisServer(Deployment):
         return READS + WRITES + [huge_pipeline, open_transaction, slow_mset, large_hash, runaway_script] * 2
 
 
+def churn_hashes():
+    """Every worker allocates and frees large blocks of many sizes. Its heap must not keep them."""
+    with contextlib.ExitStack() as stack:
+        directory = stack.enter_context(scratch("overload"))
+        site = RedisServer(stack, directory, stack.enter_context(contextlib.closing(Container(128))))
+        site.prepare(2000)
+        site.container.watch(site.process.pid)
+        protocol = site.protocols()[0]
+
+        def change(seed):
+            draw = random.Random(seed).randrange
+            return request(protocol, protocol.command("HSET", f"h{draw(100)}", str(draw(3)), content(draw(300_000))))
+        with concurrent.futures.ThreadPoolExecutor(40) as pool:
+            assert set(pool.map(change, range(2000))) == {"served"}
+        print_peaks(site)
+        check_memory(site)
+
+
+def run():
+    churn_hashes()
+    run_rounds(functools.partial(run_round, kind=RedisServer), 3)
+
+
 if __name__ == "__main__":
-    sys.exit(main(lambda: run_rounds(functools.partial(run_round, kind=RedisServer), 3)))
+    sys.exit(main(run))

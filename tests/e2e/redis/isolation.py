@@ -13,6 +13,7 @@ import http.client
 import itertools
 import math
 import os
+import pathlib
 import random
 import time
 import urllib.error
@@ -184,6 +185,28 @@ def test_increments_undo_no_expiry_of_either_protocol(site):
             finished.append(True)
         return 0
     expect(sum(in_parallel(increment, increment, expire)), int(redis("GET", "n")))
+
+
+def test_a_transaction_of_many_reads_loses_no_write_of_another_protocol(site):
+    redis, memcached = site.start(size="1G"), site.memcached()
+    redis("SET", "n", 0)
+    redis.send(["EVAL", """
+        local n = redis.call('GET', 'n')
+        redis.log(redis.LOG_WARNING, 'has read n')
+        repeat for i = 1, 4200 do redis.call('EXISTS', i) end until redis.call('EXISTS', 'go') == 1
+        redis.call('SET', 'n', n + 1)""", 0])
+    until(lambda: "has read n" in pathlib.Path(site.directory, "log").read_text())
+    expect(memcached(b"incr n 100\r\nset go 0 0 0\r\n", 2), b"100\r\nSTORED")
+    expect((redis.read(), redis("GET", "n")), (None, b"101"))
+
+
+def test_an_expiry_that_is_extended_in_pieces_keeps_its_key(site):
+    extended, exists = site.start().pipeline(["SET", "k", 1, "PX", 100], ["EVAL", """
+        redis.call('SET', 'piece', 1) redis.call('DBSIZE')
+        local extended = redis.call('EXPIRE', 'k', 9000)
+        for i = 1, 4e7 do end
+        return extended""", 0], ["EXISTS", "k"])[1:]
+    expect(exists, extended)
 
 
 run_tests(globals())

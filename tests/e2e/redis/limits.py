@@ -55,6 +55,39 @@ def test_a_pipeline_may_be_sent_whole_up_to_the_spool(site):
     expect(site.connect()("GET", "k"), values[-1])
 
 
+def test_only_unprocessed_input_counts_against_the_spool(site):
+    redis, commands = site.start(size="128M"), [["ECHO", NOISE[:8192]]] * 512
+    redis.send(*commands * 5)
+    for _ in range(16):
+        expect(redis.pipeline(*commands), [NOISE[:8192]] * 512)
+    redis.close()
+
+
+def test_a_multi_can_be_ended_while_the_spool_is_full(site):
+    redis = site.start(size="64M")
+    start = [["MULTI"], *[["SET", "k", NOISE[:MIB]]] * 15, ["SET", "k", NOISE[:MIB - 9000]]]
+    for end in "EXEC", "DISCARD":
+        redis.pipeline(*start)
+        fitting = next(i for i in range(99999) if redis("PING") != "QUEUED")
+        expect(redis.pipeline([end], ["PING"])[-1], "PONG")
+        expect(redis.pipeline(*start, *[["PING"]] * fitting, [end], ["PING"])[-1], "PONG")
+
+
+def test_a_transaction_keeps_only_the_latest_value_of_a_key(site):
+    redis = site.start(size="64M")
+    expect(redis.multi(*(["APPEND", key, NOISE[i:i + 1000]] for i in range(0, 10**6, 1000) for key in "ab"),
+                       ["COPY", "a", "c"], *[["SETRANGE", "b", 0, "x"]] * 40, ["APPEND", "a", "!"])[-1], 10**6 + 1)
+    expect(redis("MGET", *"abc"), [NOISE[:10**6] + b"!", b"x" + NOISE[1:10**6], NOISE[:10**6]])
+
+
+def test_a_pattern_that_takes_too_long_is_refused(site):
+    redis, pattern = site.start(), "*" + "a" * 2000 + "b"
+    redis.pipeline(["SADD", "set", "a" * 500000], *(["SET", "a" * 4000 + str(i), 1] for i in range(200)))
+    for command in ["SSCAN", "set", 0, "MATCH", pattern], ["KEYS", pattern]:
+        expect_error(redis(*command), "ERR the pattern takes too many steps")
+    expect(redis("KEYS", "*aaaa[0-9]99"), [b"a" * 4000 + b"199"])
+
+
 def test_transactions_may_exceed_a_batch_and_the_memory(site):
     redis, keys = site.start("--memory", "16M"), range(9000)
     expect(redis.multi(*(c for i in keys for c in (["SET", i, NOISE[i:i + 3000]], ["EXPIRE", i, 900]))), ["OK", 1] * 9000)

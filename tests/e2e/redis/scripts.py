@@ -1,5 +1,8 @@
 """A script stays within its time, its memory and its commands. differ.py checks what scripts return."""
+import pathlib
+
 from resp import expect, expect_error, in_parallel, run_tests
+from launch import until
 
 ENDLESS = [
     "while true do pcall(function() while true do end end) end",
@@ -7,10 +10,15 @@ ENDLESS = [
     "while true do coroutine.resume(coroutine.create(function() while true do end end)) end",
     "while true do redis.call('INCR', KEYS[1] .. 'n') end",
     "while true do string.rep('', 2^31 - 1) end",
+    "loadstring('local a ' .. ('if a' .. (' or a'):rep(150000) .. ' then end '):rep(2))",
+    "redis.call('SADD', 'set', ('x'):rep(1e6)) local keys = {} for i = 1, 7000 do keys[i] = 'set' end "
+    "while true do redis.call('SDIFF', unpack(keys)) end",
+    "table.insert({}, -2^31 + 1, 1)",
+]
+SEARCHES = [
     "string.find(('a'):rep(9999), '.-.-.-.-b')",
     "for _ in ('a'):rep(99):gmatch(('a?'):rep(50) .. 'b') do end",
     "string.match(('a'):rep(300000), ('a?'):rep(300000))",
-    "table.insert({}, -2^31 + 1, 1)",
 ]
 GREEDY = [
     "local t = {} while true do pcall(function() t[#t + 1] = ('x'):rep(9999) .. #t end) end",
@@ -32,6 +40,17 @@ def expect_stopped(site, scripts, reason):
 def test_a_script_that_does_not_end_is_stopped_and_changes_nothing(site):
     site.start("--workers", "64")
     expect_stopped(site, ENDLESS, "ERR Script stopped: it exceeded its time")
+    expect_stopped(site, SEARCHES, "ERR the pattern takes too many steps")
+
+
+def test_scripts_do_not_outlast_the_drain(site):
+    site.start("--drain-timeout", "100ms")
+    clients, log = [site.connect() for _ in range(5)], pathlib.Path(site.directory, "log")
+    for client in clients:
+        client.send(["EVAL", "redis.log(redis.LOG_WARNING, 'spinning') while true do end", 1, "k"])
+    until(lambda: "spinning" in log.read_text())
+    site.process.stop()
+    expect(log.read_text().count("spinning"), 1)
 
 
 def test_a_script_that_needs_too_much_memory_is_stopped(site):
@@ -47,10 +66,10 @@ def test_a_script_reaches_nothing_outside_its_run(site):
     bytecode = redis("EVAL", "return string.dump(function() return 1 end)", 0)
     expect_error(redis("EVAL", bytecode, 0), "ERR Error compiling")
     expect(redis("EVAL", "return loadstring(ARGV[1]) == nil", 0, bytecode), 1)
-    expect(redis("EVAL", "string.len = nil rawset(_G, 'left', 1) return redis.call('SELECT', 1)", 0), "OK")
-    expect(redis("EVAL", "return {string.len('a'), rawget(_G, 'left')}", 0), [1])
+    expect(redis("EVAL", "string.len = nil math.left = 1 return redis.call('SELECT', 1)", 0), "OK")
+    expect(redis("EVAL", "return {string.len('a'), math.left}", 0), [1])
     assert b" db=0 " in redis("CLIENT", "INFO")
-    for command in "AUTH a", "MULTI", "HELLO 3", "EVAL return 0", "SCRIPT FLUSH", "CONFIG GET *", "QUIT":
+    for command in "AUTH a", "MULTI", "HELLO 3", "EVAL return 0", "SCRIPT FLUSH", "CONFIG GET *", "QUIT", "CLUSTER RESET":
         assert "not allowed from script" in redis("EVAL", "return redis.call(unpack(ARGV))", 0, *command.split())
 
 

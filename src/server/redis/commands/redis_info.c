@@ -216,7 +216,7 @@ static bool is_requested(const struct gb_redis_call *call, const char *name)
             lower[at] = (char)tolower(((const unsigned char *)call->argv[i].data)[at]);
         }
         if (gb_glob_match((struct goblin_slice){lower, len},
-                          (struct goblin_slice){name, strlen(name)})) {
+                          (struct goblin_slice){name, strlen(name)}, &(int64_t){INT64_MAX})) {
             return true;
         }
     }
@@ -261,11 +261,13 @@ static void run_config_get(struct gb_redis_call *call)
 
 static void run_time(struct gb_redis_call *call)
 {
-    struct timespec now;
-    (void)clock_gettime(CLOCK_REALTIME, &now);
+    struct timespec *now = &call->peer->time;
+    if (now->tv_sec == 0) {
+        (void)clock_gettime(CLOCK_REALTIME, now);
+    }
     gb_reply_array(call, 2);
-    gb_reply_digits(call, now.tv_sec);
-    gb_reply_digits(call, now.tv_nsec / 1000);
+    gb_reply_digits(call, now->tv_sec);
+    gb_reply_digits(call, now->tv_nsec / 1000);
 }
 
 static void run_cluster(struct gb_redis_call *call)
@@ -273,10 +275,27 @@ static void run_cluster(struct gb_redis_call *call)
     gb_reply_error(call, "ERR This instance has cluster support disabled");
 }
 
-/* Monitoring tools ask for these reports. They are empty, as in a Redis that has them turned off. */
+/* Monitoring tools ask for these reports. They are empty, as in a Redis that has them turned
+ * off. */
 static void run_no_entries(struct gb_redis_call *call)
 {
     gb_reply_array(call, 0);
+}
+
+static void run_slowlog_get(struct gb_redis_call *call)
+{
+    int64_t count = 0;
+    if (call->argc > 3) {
+        gb_reply_error(
+            call,
+            "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try SLOWLOG HELP.",
+            GB_REDIS_QUOTE(call, 1));
+    } else if (call->argc == 3 &&
+               (!gb_resp_parse_integer(gb_redis_arg(call, 2), &count) || count < -1)) {
+        gb_reply_error(call, "ERR count should be greater than or equal to -1");
+    } else {
+        run_no_entries(call);
+    }
 }
 
 static void run_no_histograms(struct gb_redis_call *call)
@@ -290,7 +309,7 @@ static void run_zero(struct gb_redis_call *call)
 }
 
 const struct gb_redis_command gb_redis_info_commands[] = {
-    {"cluster", run_cluster, -2, 0, GB_REDIS_NO_KEY, 0},
+    {"cluster", run_cluster, -2, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
     {"config", NULL, -2, 0, GB_REDIS_NO_KEY, 0},
     {"config|get", run_config_get, -3, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
     {"info", run_info, -1, 0, GB_REDIS_NO_KEY, 0},
@@ -300,7 +319,7 @@ const struct gb_redis_command gb_redis_info_commands[] = {
     {"latency|latest", run_no_entries, 2, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
     {"latency|reset", run_zero, -2, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
     {"slowlog", NULL, -2, 0, GB_REDIS_NO_KEY, 0},
-    {"slowlog|get", run_no_entries, -2, 0, GB_REDIS_NO_KEY, 0},
+    {"slowlog|get", run_slowlog_get, -2, 0, GB_REDIS_NO_KEY, 0},
     {"slowlog|len", run_zero, 2, 0, GB_REDIS_NO_KEY, 0},
     {"slowlog|reset", gb_reply_ok, 2, 0, GB_REDIS_NO_KEY, 0},
     {"time", run_time, 1, 0, GB_REDIS_NO_KEY, 0},

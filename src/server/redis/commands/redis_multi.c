@@ -127,6 +127,7 @@ void gb_redis_multi_note_failure(struct gb_redis_client *client,
         client->multi = (struct gb_redis_multi){0};
     } else if (client->multi.state == GB_REDIS_MULTI_OPEN) {
         client->multi.state = GB_REDIS_MULTI_SPOILED;
+        client->multi.queued_bytes = 0;
     }
 }
 

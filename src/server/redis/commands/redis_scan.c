@@ -13,6 +13,8 @@
 #define PATTERN_MAX      (2 * (size_t)GOBLIN_KEY_MAX) /* every byte of a key may be escaped */
 #define RANDOM_STEP_MAX  100u
 #define LOOP_MATCH_STEPS (4 * GB_MIB)
+#define MATCH_STEPS      100000000 /* for one command, besides those for each byte of a name */
+#define BYTE_STEPS       64
 
 /* A client's own walk takes no locks, so that it delays no other. Within a transaction it must see
  * that transaction's writes, and no later ones. */
@@ -30,11 +32,13 @@ struct listing {
     size_t type_at; /* the argument with the type; 0: any */
     bool omits_values;
     uint64_t found;
+    int64_t steps; /* that are left for the pattern */
 };
 
 static bool parse_pattern(struct listing *listing, size_t i)
 {
     listing->pattern = gb_redis_arg(listing->walk.call, i);
+    listing->steps = MATCH_STEPS;
     return listing->pattern.len <= PATTERN_MAX ||
            gb_reply_error(listing->walk.call, "ERR pattern is too long: the limit is %zu bytes",
                           PATTERN_MAX);
@@ -97,13 +101,20 @@ static bool parse_options(struct listing *listing, size_t first)
     return is_valid;
 }
 
+static bool matches(struct listing *listing, struct goblin_slice name)
+{
+    listing->steps += BYTE_STEPS * (int64_t)name.len;
+    bool is_match = gb_glob_match(listing->pattern, name, &listing->steps);
+    return listing->steps >= 0 ? is_match : gb_txn_fail(listing->walk.call->txn, GB_REDIS_EPATTERN);
+}
+
 static void list_key(struct gb_redis_walk *walk, struct goblin_slice key,
                      const struct goblin_info *info)
 {
     struct listing *listing = GB_CONTAINER_OF(walk, struct listing, walk);
     if ((listing->type_at == 0 ||
          gb_redis_arg_is(walk->call, listing->type_at, gb_redis_type_name(info->marks))) &&
-        gb_glob_match(listing->pattern, key)) {
+        matches(listing, key)) {
         gb_reply_bulk(walk->call, key);
         listing->found++;
     }
@@ -169,8 +180,8 @@ static void run_scan_members(struct gb_redis_call *call)
          !gb_txn_require(call->txn, GB_TXN_ON_LONG_WORKER))) {
         return;
     }
-    for (size_t i = 0; i < members.positions; i++) {
-        if (!gb_glob_match(listing.pattern, gb_collection_at(&members, i).name)) {
+    for (size_t i = 0; i < members.positions && gb_txn_check(call->txn); i++) {
+        if (!matches(&listing, gb_collection_at(&members, i).name)) {
             gb_collection_remove(&members, i);
         }
     }

@@ -112,6 +112,7 @@ struct gb_redis_peer {
     struct gb_conn *conn;
     uint64_t id;
     int64_t opened_ms;
+    struct timespec time; /* the answer to TIME in the current attempt; 0 before the first */
     /* The commands of an open MULTI as they arrived, and then the current one, unless that is still
      * in the connection's buffer. */
     struct gb_spoolbuf input;

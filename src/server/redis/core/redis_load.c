@@ -6,7 +6,8 @@
 #include "proto/redis/resp.h"
 #include "server/redis/core/redis_call.h"
 
-/* Returns up to `len` bytes of input, copied to `buffer` unless they are in RAM; none on failure. */
+/* Returns up to `len` bytes of input, copied to `buffer` unless they are in RAM; none on
+ * failure. */
 static struct goblin_slice view(struct gb_redis_call *call, uint64_t offset, void *buffer,
                                 size_t len)
 {

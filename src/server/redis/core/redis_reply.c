@@ -56,7 +56,9 @@ const char *gb_reply_explain(int error)
         return "TRYAGAIN the server is short of memory, or other writers changed the keys";
     case GOBLIN_ETOOBIG:
         return "ERR value is too large for --max-value or for the store";
-    case GB_SCRIPT_ETIME:
+    case GB_REDIS_EPATTERN:
+        return "ERR the pattern takes too many steps to match";
+    case GB_TXN_ETIME:
         return "ERR Script stopped: it exceeded its time limit of 5 seconds";
     case GB_SCRIPT_EMEMORY:
         return "ERR Script stopped: it exceeded its memory limit";

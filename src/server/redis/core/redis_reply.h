@@ -11,7 +11,7 @@
 #define GB_REPLY_ERROR_MAX 500u
 
 /* The errors with which a script's transaction fails. */
-#define GB_SCRIPT_ETIME   (-ETIMEDOUT)
+#define GB_REDIS_EPATTERN (-ELOOP)
 #define GB_SCRIPT_EMEMORY (-EMSGSIZE)
 
 /* A bulk string that belongs before `text_offset`. */

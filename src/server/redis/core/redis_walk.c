@@ -29,7 +29,7 @@ static int visit_any(void *arg, struct goblin_slice key, const struct goblin_inf
         step->own++;
         step->walk->visit(step->walk, key, info);
     }
-    return gb_txn_is_running(step->walk->call->txn) ? 0 : STOP;
+    return gb_txn_check(step->walk->call->txn) ? 0 : STOP;
 }
 
 /* Between buckets, the engine's cursor has only high bits. */

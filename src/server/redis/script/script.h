@@ -11,6 +11,8 @@
 #ifndef GB_SERVER_SCRIPT_H
 #define GB_SERVER_SCRIPT_H
 
+#include <stdlib.h>
+
 #include "server/redis/core/redis_reply.h"
 
 #define GB_SCRIPT_SHA_BYTES 41u /* in hexadecimal, with a NUL */
@@ -25,7 +27,7 @@ struct gb_script {
     enum { GB_SCRIPT_COMPILES, GB_SCRIPT_READS, GB_SCRIPT_WRITES } purpose;
     bool is_valid; /* out: it compiles */
 
-    int64_t deadline_ms;
+    struct drand48_data random;
     struct gb_script_memory {
         uint64_t used;
         uint64_t charged; /* to the transaction */
@@ -45,17 +47,22 @@ void gb_script_cache_destroy(struct gb_redis_scripts *cache);
 void gb_script_cache_clear(struct gb_redis_scripts *cache);
 bool gb_script_cache_add(struct gb_redis_scripts *cache, const char *sha,
                          struct goblin_slice source);
-/* Returns the length of a script, or -1. Copies it unless `to` is NULL or the length exceeds `len`. */
+/* Returns the length of a script, or -1. Copies it unless `to` is NULL or the length exceeds
+ * `len`. */
 int64_t gb_script_cache_find(struct gb_redis_scripts *cache, const char *sha, void *to, size_t len);
 void gb_script_hash(struct goblin_slice bytes, char sha[GB_SCRIPT_SHA_BYTES]);
 
-/* Compiles a script and, unless that is all its purpose, runs it. Writes its result or its error. */
+/* Compiles a script and, unless that is all its purpose, runs it. Writes its result or its
+ * error. */
 void gb_script_run(struct gb_script *script);
 struct gb_script *gb_script_of(struct lua_State *lua);
 /* Raises an error that the script cannot outlast, if its time is over or its attempt has ended. */
 void gb_script_check(struct lua_State *lua);
 /* Ensures that `bytes` more can be allocated, by Lua or outside it, or else stops the script. */
 void gb_script_reserve(struct lua_State *lua, uint64_t bytes);
+
+/* As luaL_loadbuffer, within the time limit. */
+int gb_script_load(struct lua_State *lua, struct goblin_slice text, const char *name);
 
 /* These set up the globals of a new state. */
 void gb_script_guards_open(struct lua_State *lua);

@@ -132,6 +132,12 @@ static int api_error_reply(lua_State *lua)
     }
     const char *text = lua_tostring(lua, 1);
     text += text[0] == '-';
+    size_t len = strlen(text);
+    while (len > 0 && (text[len - 1] == '\r' || text[len - 1] == '\n')) {
+        len--;
+    }
+    lua_pushlstring(lua, text, len);
+    text = lua_tostring(lua, -1);
     return push_error(lua, strchr(text, ' ') != NULL ? text : lua_pushfstring(lua, "ERR %s", text));
 }
 

@@ -1,4 +1,5 @@
-/* Keeps scripts by their SHA-1, the most recently used first. Clients send a forgotten one again. */
+/* Keeps scripts by their SHA-1, the most recently used first. Clients send a forgotten one
+ * again. */
 #include <stdlib.h>
 
 #include <gnutls/crypto.h>

@@ -55,8 +55,9 @@ static bool parse_shebang(struct gb_script *script)
     }
     struct goblin_slice line = {text, (size_t)(end - text)};
     script->source = (struct goblin_slice){end, script->source.len - line.len};
+    enum gb_resp_status status;
     for (size_t i = 0, len = 0;
-         gb_resp_next_word(&line, (unsigned char *)word, &len) != GB_RESP_DONE; i++) {
+         (status = gb_resp_next_word(&line, (unsigned char *)word, &len)) == GB_RESP_MORE; i++) {
         word[len] = '\0';
         if (i == 0 && strcasecmp(word, "#!lua") != 0) {
             return gb_reply_error(script->call, "ERR Could not find scripting engine '%s'",
@@ -69,7 +70,8 @@ static bool parse_shebang(struct gb_script *script)
             return false;
         }
     }
-    return true;
+    return status == GB_RESP_DONE ||
+           gb_reply_error(script->call, "ERR Invalid engine in script shebang");
 }
 
 /* Runs the script in argument `i`, and caches it if it compiles. */

@@ -45,7 +45,7 @@ static int search_within_limits(lua_State *lua, bool may_anchor, lua_Integer sta
     int64_t matches = gb_pattern_cost_try(&search);
     size_t replacement_len = lua_type(lua, 3) == LUA_TSTRING ? lua_objlen(lua, 3) : 0;
     if (matches < 0 || (uint64_t)matches * replacement_len > PATTERN_STEPS_MAX) {
-        stop_script(lua, GB_SCRIPT_ETIME);
+        stop_script(lua, GB_REDIS_EPATTERN);
     }
     return call_original(lua);
 }
@@ -100,19 +100,67 @@ static int guard_rep(lua_State *lua)
 
 static int guard_loadstring(lua_State *lua)
 {
-    const char *text = luaL_checkstring(lua, 1);
+    size_t len = 0;
+    const char *text = luaL_checklstring(lua, 1, &len);
     const char *name = luaL_optstring(lua, 2, text);
     lua_settop(lua, 2);
     lua_pushstring(lua, name); /* as the parser will see it, to keep that from being collected */
-    if (text[0] != LUA_SIGNATURE[0]) {
-        return call_original(lua);
+    if (text[0] == LUA_SIGNATURE[0]) {
+        lua_pushliteral(lua, "bytecode cannot be loaded");
+    } else if (gb_script_load(lua, (struct goblin_slice){text, len}, name) == 0) {
+        return 1;
     }
     lua_pushnil(lua);
-    lua_pushliteral(lua, "bytecode cannot be loaded");
+    lua_insert(lua, -2);
     return 2;
 }
 
 /* ---- tables and numbers --------------------------------------------------------------------- */
+
+/* For rawset and setmetatable. */
+static int guard_globals(lua_State *lua)
+{
+    if (lua_rawequal(lua, 1, LUA_GLOBALSINDEX)) {
+        lua_pushliteral(lua, "Attempt to modify a readonly table");
+        return lua_error(lua);
+    }
+    return call_original(lua);
+}
+
+/* The globals that a script sees are an empty table in front of the real ones. */
+static int guard_rawget(lua_State *lua)
+{
+    if (lua_rawequal(lua, 1, LUA_GLOBALSINDEX) && luaL_getmetafield(lua, 1, "__index")) {
+        lua_replace(lua, 1);
+    }
+    return call_original(lua);
+}
+
+/* Lua's own generator is shared by all threads. A seed gives the same numbers as in Redis. */
+static int draw_random(lua_State *lua)
+{
+    const int count = lua_gettop(lua);
+    long bits = 0;
+    (void)lrand48_r(&gb_script_of(lua)->random, &bits);
+    double number = (double)(bits % INT32_MAX) / INT32_MAX;
+    if (count > 2) {
+        return luaL_error(lua, "wrong number of arguments");
+    }
+    if (count > 0) {
+        double low = count == 2 ? luaL_checkint(lua, 1) : 1;
+        double high = luaL_checkint(lua, count);
+        luaL_argcheck(lua, low <= high, count, "interval is empty");
+        number = low + (double)(int64_t)(number * (high - low + 1));
+    }
+    lua_pushnumber(lua, number);
+    return 1;
+}
+
+static int seed_random(lua_State *lua)
+{
+    (void)srand48_r(luaL_checkint(lua, 1), &gb_script_of(lua)->random);
+    return 0;
+}
 
 static int is_less(lua_State *lua)
 {
@@ -135,7 +183,7 @@ static int guard_shift(lua_State *lua)
 {
     bool is_far = lua_gettop(lua) == 3 && luaL_checkint(lua, 2) < -INDEX_MAX;
     if (lua_istable(lua, 1) && (is_far || lua_objlen(lua, 1) > INDEX_MAX)) {
-        stop_script(lua, GB_SCRIPT_ETIME);
+        stop_script(lua, GB_TXN_ETIME);
     }
     return call_original(lua);
 }
@@ -212,7 +260,13 @@ static int guard_decode(lua_State *lua)
     for (size_t i = 0; i < len; i++) {
         bytes += text[i] == '{' || text[i] == '[' ? 112 : 0;
         bytes += text[i] == ':' ? 88 : 0;
-        bytes += text[i] == ',' || text[i] == '"' ? 32 : 0;
+        bytes += text[i] == ',' ? 32 : 0;
+        if (text[i] == '"') {
+            bytes += 64;
+            for (i++; i < len && text[i] != '"'; i++) {
+                i += text[i] == '\\';
+            }
+        }
     }
     gb_script_reserve(lua, bytes);
     return call_original(lua);
@@ -256,11 +310,14 @@ void gb_script_guards_open(lua_State *lua)
     static const struct {
         const char *name;
         lua_CFunction open;
-        luaL_Reg guards[10];
+        luaL_Reg guards[13];
     } libraries[] = {
         {"_G",
          luaopen_base,
          {{"loadstring", guard_loadstring},
+          {"rawget", guard_rawget},
+          {"rawset", guard_globals},
+          {"setmetatable", guard_globals},
           {"unpack", guard_unpack},
           {"dofile", NULL},
           {"getfenv", NULL},
@@ -280,7 +337,7 @@ void gb_script_guards_open(lua_State *lua)
         {"table",
          luaopen_table,
          {{"insert", guard_shift}, {"remove", guard_shift}, {"sort", guard_sort}}},
-        {"math", luaopen_math, {{0}}},
+        {"math", luaopen_math, {{"random", draw_random}, {"randomseed", seed_random}}},
         {"bit", luaopen_bit, {{"tohex", guard_tohex}}},
         {"cjson",
          luaopen_cjson,

@@ -20,6 +20,7 @@
 #define MEMORY_SHARE      16u
 #define MEMORY_MIN_BYTES  (2 * GB_MIB)
 #define BLOCK_BYTES       16u /* the allocator's own, for each block */
+#define PART_BYTES        256u
 #define CHUNK_NAME        "@user_script"
 
 struct gb_script *gb_script_of(lua_State *lua)
@@ -70,11 +71,7 @@ static void on_hook(lua_State *lua, lua_Debug *event)
 
 void gb_script_check(lua_State *lua)
 {
-    struct gb_script *script = gb_script_of(lua);
-    if (gb_clock_read_ms(CLOCK_MONOTONIC_COARSE) > script->deadline_ms) {
-        gb_txn_fail(script->call->txn, GB_SCRIPT_ETIME);
-    }
-    if (!gb_txn_is_running(script->call->txn)) {
+    if (!gb_txn_check(gb_script_of(lua)->call->txn)) {
         (void)lua_sethook(lua, on_hook, LUA_MASKCALL | LUA_MASKCOUNT, 1);
         lua_newtable(lua);
     }
@@ -92,6 +89,23 @@ void gb_script_reserve(lua_State *lua, uint64_t bytes)
     }
     charge_up_to(script, memory->used + bytes);
     gb_script_check(lua);
+}
+
+/* No hook runs in the parser, whose time can be quadratic, so it gets the text in parts. */
+static const char *read_part(lua_State *lua, void *arg, size_t *len)
+{
+    struct goblin_slice *rest = arg;
+    const char *part = rest->data;
+    *len = gb_txn_check(gb_script_of(lua)->call->txn) ? gb_min(rest->len, PART_BYTES) : 0;
+    *rest = (struct goblin_slice){part + *len, rest->len - *len};
+    return part;
+}
+
+int gb_script_load(lua_State *lua, struct goblin_slice text, const char *name)
+{
+    int rc = lua_load(lua, read_part, &text, name);
+    gb_script_check(lua);
+    return rc;
 }
 
 /* ---- globals -------------------------------------------------------------------------------- */
@@ -129,6 +143,8 @@ static void protect_globals(lua_State *lua)
     lua_setfield(lua, -2, "__index");
     lua_pushcfunction(lua, refuse_write);
     lua_setfield(lua, -2, "__newindex");
+    lua_pushvalue(lua, -2);
+    lua_setfield(lua, -2, "__metatable");
     (void)lua_setmetatable(lua, -2);
 
     lua_newtable(lua);
@@ -153,7 +169,7 @@ static int describe_error(lua_State *lua)
                         lua_isstring(lua, 1) ? lua_tostring(lua, 1) : luaL_typename(lua, 1));
     }
     lua_Debug frame = {.source = CHUNK_NAME};
-    for (int level = 1; level <= 2 && frame.currentline <= 0 && lua_getstack(lua, level, &frame);
+    for (int level = 1; level <= 3 && frame.currentline <= 0 && lua_getstack(lua, level, &frame);
          level++) {
         (void)lua_getinfo(lua, "Sl", &frame);
     }
@@ -170,7 +186,7 @@ static bool compile(lua_State *lua, const struct gb_script *script)
     lua_pushliteral(lua, CHUNK_NAME);
     if (script->source.len > 0 && text[0] == LUA_SIGNATURE[0]) {
         lua_pushliteral(lua, "user_script:1: unexpected symbol near 'char(27)'");
-    } else if (luaL_loadbuffer(lua, text, script->source.len, CHUNK_NAME) == 0) {
+    } else if (gb_script_load(lua, script->source, CHUNK_NAME) == 0) {
         return true;
     }
     return gb_reply_error(script->call, "ERR Error compiling script (new function): %s",
@@ -216,7 +232,8 @@ void gb_script_run(struct gb_script *script)
 {
     struct gb_redis_call *call = script->call;
     struct gb_txn *txn = call->txn;
-    script->deadline_ms = gb_clock_read_ms(CLOCK_MONOTONIC_COARSE) + TIME_LIMIT_MS;
+    (void)srand48_r((long)gb_clock_ns(), &script->random);
+    txn->limit_ms = gb_clock_read_ms(CLOCK_MONOTONIC_COARSE) + TIME_LIMIT_MS;
     script->memory.limit =
         gb_max(txn->loop->context->memory_bytes / MEMORY_SHARE, MEMORY_MIN_BYTES);
     script->client = (struct gb_redis_client){.database = call->client->database, .protocol = 2};
@@ -234,6 +251,7 @@ void gb_script_run(struct gb_script *script)
         }
         lua_close(lua);
     }
+    txn->limit_ms = 0;
     gb_txn_refund(txn, script->memory.charged);
     gb_txn_free_heap(txn, &script->inner.heap);
     gb_reply_clear(&script->reply);

@@ -150,6 +150,7 @@ static void write_table(lua_State *lua, struct gb_redis_call *call, int table, u
         if (call->client->protocol == 3) {
             gb_reply_line(call, '(', top_string(lua));
         } else {
+            (void)luaL_gsub(lua, luaL_gsub(lua, lua_tostring(lua, -1), "\r", " "), "\n", " ");
             gb_reply_bulk(call, top_string(lua));
         }
     } else if (push_field(lua, table, "verbatim_string", LUA_TTABLE) &&

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "base/explain.h"
+#include "base/mapping.h"
 #include "server/conn/passwords.h"
 #include "server/redis/commands/commands.h"
 #include "server/redis/core/cursors.h"
@@ -90,6 +91,7 @@ static int start_loop(struct gb_loop *loop, const void *options, void **state,
     if (redis_loop == NULL) {
         return fail_no_memory(error);
     }
+    gb_mapping_limit_heaps(loop->context->loop_count + 1);
     struct goblin_stats stats;
     goblin_stats(loop->store, &stats);
     redis->is_packed = stats.packed_index != 0;
@@ -128,6 +130,13 @@ static void reload_files(struct gb_loop *loop, void *state)
     }
 }
 
+static void stop_loop(struct gb_loop *loop, void *state)
+{
+    (void)loop;
+    const struct gb_redis_loop *redis_loop = state;
+    gb_txns_cancel(&redis_loop->redis->txns);
+}
+
 /* Clients know only this text, whatever the limit. */
 #define REFUSAL "-ERR max number of clients reached\r\n"
 
@@ -140,4 +149,5 @@ const struct gb_protocol gb_redis_protocol = {
     .start = start_loop,
     .accept = accept_socket,
     .reload = reload_files,
+    .stop = stop_loop,
 };

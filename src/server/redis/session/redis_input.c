@@ -141,7 +141,8 @@ static bool await_rest(struct gb_redis_session *session, size_t used)
     return true;
 }
 
-/* Lets the store prefetch for the next commands of a pipeline together. Most have their key first. */
+/* Lets the store prefetch for the next commands of a pipeline together. Most have their key
+ * first. */
 static void hint_keys(struct gb_redis_session *session, struct goblin_slice input)
 {
     struct goblin_slice keys[HINTED_KEYS];

@@ -7,6 +7,7 @@
 #include "server/redis/commands/commands.h"
 
 #define SPARE_MAX_BYTES 4096u
+#define END_BYTES       32u /* for the command that ends a MULTI */
 
 static struct gb_redis_session *session_of(struct gb_txn *txn)
 {
@@ -27,6 +28,16 @@ static void note_call(struct gb_redis_session *session, const struct gb_redis_ca
     }
 }
 
+/* Keeps RAM for EXEC or DISCARD, which must be received even if the spool is full. */
+static void reserve_end(struct gb_redis_session *session)
+{
+    struct gb_spoolbuf *input = &session->peer.input;
+    if (gb_spoolbuf_reserve(input, END_BYTES) == NULL &&
+        gb_txn_require(&session->txn, GB_TXN_ON_WORKER) && gb_spoolbuf_flush(input) < 0) {
+        gb_txn_fail(&session->txn, GB_SPOOLBUF_EFULL);
+    }
+}
+
 static void run_body(struct gb_txn *txn)
 {
     struct gb_redis_session *session = session_of(txn);
@@ -38,6 +49,7 @@ static void run_body(struct gb_txn *txn)
                                  .reply = &session->reply,
                                  .argc = session->incoming.argc,
                                  .argv = session->argv};
+    session->peer.time.tv_sec = 0;
     if (session->incoming.error < 0) {
         gb_txn_fail(txn, session->incoming.error);
     } else if (call.argc > 0 || gb_redis_load(&call, &(uint64_t){before.multi.queued_bytes})) {
@@ -45,6 +57,9 @@ static void run_body(struct gb_txn *txn)
         note_call(session, &call);
     }
     gb_txn_free_heap(txn, &call.heap);
+    if (session->client.multi.queued_bytes > before.multi.queued_bytes) {
+        reserve_end(session);
+    }
     if (!gb_txn_commit(txn)) {
         session->client = before;
     }

@@ -5,8 +5,8 @@
  * The last byte of a command stays unconsumed until its reply has been passed on. The connection
  * therefore calls on_bytes again whenever it can take more output, and keeps the command's price.
  *
- * Threads: the loop. While a transaction or a job is pending, the connection is paused, and a worker
- * may use the session.
+ * Threads: the loop. While a transaction or a job is pending, the connection is paused, and a
+ * worker may use the session.
  */
 #ifndef GB_SERVER_REDIS_SESSION_H
 #define GB_SERVER_REDIS_SESSION_H
