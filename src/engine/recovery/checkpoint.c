@@ -366,8 +366,11 @@ static int end_copies(struct output *output)
                          copy->drive->dir, goblin_strerror(copy->error));
         }
     }
-    remove_older_copies(output);
-    return check_copies(output);
+    int rc = check_copies(output);
+    if (rc >= 0) {
+        remove_older_copies(output);
+    }
+    return rc;
 }
 
 /* Writes a checkpoint. The caller holds `checkpoint_lock`. */
