@@ -493,18 +493,22 @@ static bool may_be_torn(struct gb_segment_reader *reader, uint64_t offset,
                         const struct gb_layout *layout)
 {
     unsigned bad = 0;
+    bool is_last_bad = false;
     for (uint64_t at = 0; at < layout->payload_len && bad < 2; at += GB_UNIT) {
         const struct gb_part unit = {layout->payload_offset, layout->payload_len, at,
                                      gb_min(at + GB_UNIT, layout->payload_len), true};
-        bad += gb_segment_reader_part(reader, &unit, NULL) < 0;
+        is_last_bad = gb_segment_reader_part(reader, &unit, NULL) < 0;
+        bad += is_last_bad;
     }
-    /* Either loss spoils at least two units of a payload that has several. A record within one
-     * device block (GB_BLOCK) cannot be torn. */
-    if (layout->payload_len > GB_UNIT || is_in_one_block(offset, layout->end)) {
+    /* Either loss spoils at least two units of a payload that has several, unless the last checksum
+     * is alone in its device block (GB_BLOCK). A record within one such block cannot be torn. */
+    bool lacks_last_sum = bad == 1 && is_last_bad && layout->end % GB_BLOCK == GB_SUM_SIZE;
+    if ((layout->payload_len > GB_UNIT && !lacks_last_sum) ||
+        is_in_one_block(offset, layout->end)) {
         return bad > 1;
     }
-    /* The record has one unit and crosses a block boundary. If a valid record follows in its last
-     * block, that block was written, so the record is damaged rather than torn. */
+    /* The loss of the record's last block would explain its one bad unit. If a valid record follows
+     * in that block, it was written, so the record is damaged rather than torn. */
     struct gb_entry next;
     struct gb_layout next_layout;
     unsigned char key[4096];
