@@ -261,6 +261,16 @@ uint64_t gb_victim_min_gain(const struct goblin *store)
     return store->segments.segment_bytes / (cache ? CACHE_GARBAGE_SHARE : STORE_GARBAGE_SHARE);
 }
 
+/* Returns whether the segment is the oldest of a lane that has accumulated too many tombstones.
+ * Tombstones can be dropped only by collecting the oldest segments of their lane. */
+static bool holds_up_tombstones(const struct overview *overview, const struct gb_segment *segment)
+{
+    const struct lane_overview *lane = &overview->lanes[segment->lane];
+    return is_oldest(overview, segment) &&
+           lane->kept_bytes > overview->store->segments.segment_bytes &&
+           lane->kept_bytes > lane->log_bytes / TOMBSTONE_SHARE;
+}
+
 /* Returns space gained × age ÷ (segment size + bytes to move), or a negative number if the segment
  * is not worth collecting. Urgent, dead and failing segments rank above all others. */
 static double score_segment(const struct goblin *store, const struct overview *overview,
@@ -286,8 +296,11 @@ static double score_segment(const struct goblin *store, const struct overview *o
         return -1;
     }
     uint64_t gain = yield.gain;
-    bool worth = gain >= gb_victim_min_gain(store) && (store->options.mode == GOBLIN_MODE_STORE ||
-                                                       move_bytes <= whole / CACHE_LIVE_SHARE);
+    /* Otherwise a cache would evict while tombstones take its space. */
+    uint64_t min_gain = holds_up_tombstones(overview, segment) ? whole / STORE_GARBAGE_SHARE
+                                                               : gb_victim_min_gain(store);
+    bool worth = gain >= min_gain && (store->options.mode == GOBLIN_MODE_STORE ||
+                                      move_bytes <= whole / CACHE_LIVE_SHARE);
     /* An unwritten end justifies copying more live data than a cache otherwise would: each restart
      * leaves only one such segment per lane. */
     if (!worth && yield.unwritten == 0) {
@@ -392,15 +405,9 @@ static bool choose_for_deletes(void *arg, struct gb_segment *segment)
     return false;
 }
 
-/* Returns whether the segment is the oldest of a lane that has accumulated too many tombstones.
- * Tombstones can be dropped only by collecting the oldest segments of their lane. */
-static bool holds_up_tombstones(void *arg, struct gb_segment *segment)
+static bool frees_tombstones(void *arg, struct gb_segment *segment)
 {
-    const struct overview *overview = arg;
-    const struct lane_overview *lane = &overview->lanes[segment->lane];
-    return is_oldest(overview, segment) && is_available(overview, segment, false) &&
-           lane->kept_bytes > overview->store->segments.segment_bytes &&
-           lane->kept_bytes > lane->log_bytes / TOMBSTONE_SHARE;
+    return holds_up_tombstones(arg, segment) && is_available(arg, segment, false);
 }
 
 static bool end_wait_for_space(void *arg, struct gb_segment *segment)
@@ -478,7 +485,7 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
     /* Moving an old segment that is completely full may take more than one free segment. */
     bool spare = overview.free_count > 1;
     if (!cache && store->cleaning.prefer_tombstones && spare && effort != GB_EFFORT_RESCUE) {
-        choice.best = gb_segments_visit(segments, 0, holds_up_tombstones, &overview);
+        choice.best = gb_segments_visit(segments, 0, frees_tombstones, &overview);
     }
     if (choice.best == NULL && effort != GB_EFFORT_EVICT) {
         (void)gb_segments_visit(segments, 0, choose_best, &choice);
