@@ -211,6 +211,14 @@ static const uint64_t defect_seeds[] = {
     SIMRUN_FULL + 1057,
     /* A write that a power cut had torn within a block counted as damage. */
     SIMRUN_FULL + 1065,
+    /* A kill lost only the last checksum of a value, and that counted as damage. */
+    562950345871595,
+    /* A checkpoint failed on two drives, and still removed the only older one from the third. */
+    281475369163825,
+    /* A cache with long keys evicted while most of its disk held tombstones. */
+    562950345879931,
+    /* A power cut undid a batch with a delete, and the key missed because of a later, lost put. */
+    564049857505724,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)

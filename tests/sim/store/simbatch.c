@@ -179,6 +179,12 @@ static enum side look(struct simrun *run, unsigned key, uint32_t write, enum sim
     if (may_be(run, model, behind, model->count, seen) || before == now) {
         return UNKNOWN;
     }
+    /* If a power cut undoes a delete, the loss of a later change still makes the key miss. */
+    for (size_t i = behind; now && !there && crash == SIMCRASH_POWER && i < model->count; i++) {
+        if (model->states[i].listed) {
+            return UNKNOWN;
+        }
+    }
     return now ? TAKEN_PLACE : NOT_TAKEN_PLACE;
 }
 

@@ -115,6 +115,8 @@ void simloss_acknowledge(struct simrun *run, unsigned key, const struct simstate
     }
     bool was_ram_only = simkey_current(model)->ram_only;
     simkey_append(model, state, durability);
+    model->states[model->count - 1].listed =
+        durability == GOBLIN_DURABILITY_NONE && simloss_has_change_list(run);
     /* An amendment does not make a value durable that was written since it was stored. */
     if (!was_ram_only || durability > GOBLIN_DURABILITY_NONE ||
         write_of(state) != write_of(&model->states[model->count - 2])) {

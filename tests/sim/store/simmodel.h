@@ -34,6 +34,7 @@ struct simstate {
     uint64_t size;
     uint64_t version; /* 0: not known, its operation never returned */
     int64_t expires_ms;
+    bool listed; /* the change was put on the change list */
 };
 
 struct simkey {
