@@ -241,7 +241,7 @@ static void uncommitted_values__are_not_seen(void **state)
     assert_int_equal(gb_fixture_put(fixture, 0, 30000, 1), GOBLIN_OK);
     struct goblin_writer *over = begin(fixture, 0, 5 * GB_MIB, NULL);
     struct goblin_writer *fresh = begin(fixture, 1, GOBLIN_SIZE_UNKNOWN, NULL);
-    for (unsigned i = 0; i < 10; i++) {
+    for (uint64_t i = 0; i < 10; i++) {
         uint64_t from = i * 5 * GB_MIB / 10;
         uint64_t to = (i + 1) * 5 * GB_MIB / 10;
         assert_int_equal(write_pattern(over, from, to, 2), GOBLIN_OK);
