@@ -639,6 +639,7 @@ static void on_cut(struct gb_conn *conn, enum gb_conn_end why)
 
 const struct gb_conn_ops gb_mc_session_ops = {
     .state_bytes = sizeof(struct gb_mc_session),
+    .lingers = true,
     .on_open = on_open,
     .on_bytes = on_bytes,
     .on_drained = on_drained,

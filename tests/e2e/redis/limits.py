@@ -73,6 +73,15 @@ def test_a_multi_can_be_ended_while_the_spool_is_full(site):
         expect(redis.pipeline(*start, *[["PING"]] * fitting, [end], ["PING"])[-1], "PONG")
 
 
+def test_an_idle_client_does_not_keep_the_spool(site):
+    redis = site.start("--request-timeout", "2s", size="64M")
+    expect(redis.pipeline(*[["WATCH", "k" * 4000]] * 5000, ["MULTI"]), ["OK"] * 5001)
+    queuing, watching = site.connect(), site.connect()
+    queuing.pipeline(["MULTI"], ["SET", "k", NOISE[:MIB]])
+    watching("WATCH", *range(20000))
+    expect((queuing.input.read(), watching.input.read(), redis("EXEC")), (b"", b"", []))
+
+
 def test_a_transaction_keeps_only_the_latest_value_of_a_key(site):
     redis = site.start(size="64M")
     expect(redis.multi(*(["APPEND", key, NOISE[i:i + 1000]] for i in range(0, 10**6, 1000) for key in "ab"),

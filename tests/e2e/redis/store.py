@@ -5,6 +5,7 @@ import random
 import socket
 import ssl
 import subprocess
+import time
 
 from resp import ANY_PORT, FAR_MS, MIB, Client, encode, expect, expect_error, run_tests
 from launch import metric_in, until
@@ -137,6 +138,26 @@ def test_draining_completes_a_command_that_has_begun(site):
     redis.socket.sendall(request[-5:])
     expect((redis.read(), site.process.wait(60)), ("OK", 0))
     expect(site.start()("STRLEN", "k"), 2 * MIB)
+
+
+def test_draining_completes_an_open_multi_and_a_reply_before_further_input(site):
+    redis = site.start()
+    idle, readers = site.connect(), [site.connect(), Client(site.process.ports["memcache"])]
+    idle("SET", "long", bytes(3 * MIB))
+    redis.pipeline(["MULTI"], ["SET", "k", 1])
+    for reader in readers:
+        reader.socket.sendall(b"get long\r\n")
+        reader.input.readline()
+    site.process.terminate()
+    expect((idle.input.read(), redis("EXEC")), (b"", ["OK"]))
+    for reader in readers:
+        for step in range(96):
+            expect(len(reader.input.read(MIB // 32)), MIB // 32)
+            time.sleep(0.005)
+            if step == 86:
+                reader.socket.sendall(b"get none\r\n")
+        reader.close()
+    expect(site.process.wait(60), 0)
 
 
 def test_bad_input_gets_an_error_and_changes_nothing(site):

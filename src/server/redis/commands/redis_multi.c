@@ -4,7 +4,8 @@
 #include "base/assert.h"
 #include "server/redis/commands/commands.h"
 
-#define QUOTE_MAX 128
+#define QUOTE_MAX        128
+#define SEARCHED_WATCHES 128u
 
 /* A record in gb_redis_peer.watches. The store's key follows. */
 struct watch {
@@ -27,6 +28,23 @@ static bool refuse_in_multi(struct gb_redis_call *call)
                           call->command->name);
 }
 
+/* Searches the first watches, if they are in RAM. A repeated one costs only space. */
+static bool is_watched(const struct gb_spoolbuf *watches, struct goblin_slice name)
+{
+    const unsigned char *records = gb_spoolbuf_peek(watches, 0);
+    struct watch watch;
+    for (size_t i = 0, at = 0;
+         records != NULL && i < SEARCHED_WATCHES && at < gb_spoolbuf_len(watches); i++) {
+        memcpy(&watch, records + at, sizeof(watch));
+        at += sizeof(watch);
+        if (watch.key_len == name.len && memcmp(records + at, name.data, name.len) == 0) {
+            return true;
+        }
+        at += watch.key_len;
+    }
+    return false;
+}
+
 static void run_watch(struct gb_redis_call *call)
 {
     struct gb_spoolbuf *watches = &call->peer->watches;
@@ -37,7 +55,7 @@ static void run_watch(struct gb_redis_call *call)
     gb_spoolbuf_truncate(watches, call->client->multi.watched_bytes);
     for (size_t i = 1; i < call->argc && gb_txn_trim(call->txn); i++) {
         struct gb_txn_key *key = gb_redis_open(call, i);
-        if (key != NULL) {
+        if (key != NULL && !is_watched(watches, gb_txn_name(key))) {
             const struct watch watch = describe(call->txn, key);
             gb_txn_append(call->txn, watches, &watch, sizeof(watch));
             gb_txn_append(call->txn, watches, gb_txn_name(key).data, watch.key_len);

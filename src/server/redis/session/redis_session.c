@@ -7,6 +7,7 @@
 #include "server/redis/commands/commands.h"
 
 #define SPARE_MAX_BYTES 4096u
+#define IDLE_MAX_BYTES  (64 * GB_KIB)
 #define END_BYTES       32u /* for the command that ends a MULTI */
 
 static struct gb_redis_session *session_of(struct gb_txn *txn)
@@ -142,6 +143,11 @@ static bool advance(struct gb_redis_session *session)
     }
     release_reply(session);
     session->phase = GB_REDIS_RECEIVING;
+    /* A long transaction takes the spool from others, so the request timeout applies to it. */
+    const struct gb_redis_multi *multi = &session->client.multi;
+    if (multi->queued_bytes + multi->watched_bytes > IDLE_MAX_BYTES) {
+        gb_conn_set_stage(session->peer.conn, GB_CONN_RECEIVING);
+    }
     if (session->client.access == GB_REDIS_LEAVING) {
         gb_conn_finish(session->peer.conn);
     }
@@ -182,6 +188,13 @@ static int on_open(struct gb_conn *conn)
     return GOBLIN_OK;
 }
 
+/* A shutdown waits for an open MULTI. At other times its client counts as idle. */
+static bool is_busy(const struct gb_conn *conn)
+{
+    const struct gb_redis_session *session = gb_conn_state((struct gb_conn *)(uintptr_t)conn);
+    return session->txn.loop->draining && session->client.multi.state == GB_REDIS_MULTI_OPEN;
+}
+
 static void on_cut(struct gb_conn *conn, enum gb_conn_end why)
 {
     const struct gb_redis_session *session = gb_conn_state(conn);
@@ -204,9 +217,11 @@ const struct gb_conn_ops gb_redis_session_ops = {
     .state_bytes = sizeof(struct gb_redis_session),
     /* Its input, its watches, a reply with its reader, and the backlog with its reader. */
     .library_bytes = 6 * (size_t)GB_SPOOLBUF_PAID_BYTES,
+    .lingers = true,
     .has_backlog = true,
     .on_open = on_open,
     .on_bytes = on_bytes,
+    .is_busy = is_busy,
     .on_cut = on_cut,
     .on_free = on_free,
 };
