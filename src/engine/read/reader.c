@@ -353,11 +353,27 @@ static void advance_each(struct goblin_reader *reader)
     }
 }
 
+/* Free buffers go to the newest gets, so that a short read need not wait. The oldest has the first
+ * choice, or a steady supply of new ones would starve it. */
+static void advance_oldest(struct goblin_reader *reader)
+{
+    struct gb_get *get = reader->active;
+    while (get != NULL && get->next != NULL) {
+        get = get->next;
+    }
+    if (get != NULL && !get->dormant) {
+        (void)gb_get_advance(get);
+    }
+}
+
 /* Advances all gets, and repeats while one of them lacks a buffer although another has freed one.
  * Such a get may have no read in flight, so no completion event would wake it. */
 static void advance_until_stable(struct goblin_reader *reader)
 {
     do {
+        if (reader->starved && reader->buffers_free > 0) {
+            advance_oldest(reader);
+        }
         reader->starved = false;
         advance_each(reader);
     } while (reader->starved && reader->buffers_free > 0);

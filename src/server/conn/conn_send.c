@@ -320,6 +320,11 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
         send->next_offset += chunk->len;
         return conn->closed ? GOBLIN_CHUNK_STOP : GOBLIN_CHUNK_DONE;
     }
+    if (gb_loop_ends_turn(conn->loop, &send->request, chunk)) {
+        send->window = GB_CONN_WINDOW_MAX;
+        send->parked = true;
+        return GOBLIN_CHUNK_STOP;
+    }
     if (is_first(send)) {
         return deliver_held(send, chunk);
     }
@@ -380,7 +385,7 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
     } else if (send->next_offset == send->end_offset) {
         complete_send(send);
     } else if (result == GOBLIN_OK) { /* one window is complete; double the next */
-        send->window = send->window >= GB_CONN_WINDOW_MAX ? 0 : send->window * 2;
+        send->window = gb_min(2 * send->window, GB_CONN_WINDOW_MAX);
         send->parked = true;
         gb_conn_mark_dirty(conn);
     } else if (result == GOBLIN_MISS) {

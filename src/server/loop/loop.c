@@ -14,6 +14,7 @@
 #include <time.h>
 
 #include "base/assert.h"
+#include "base/bits.h"
 #include "base/clock.h"
 #include "base/explain.h"
 #include "base/thread.h"
@@ -29,6 +30,7 @@
 #define FLUSH_ROUNDS_MAX 4
 #define REREADS_MAX      4u
 #define SLOW_CLIENTS_MS  1000
+#define TURN_BYTES       (8 * GB_MIB) /* of one download while others wait */
 #define READ_AHEAD       3u /* tail chunks that any client may have in the reader's buffers */
 
 void gb_loop_update_time(struct gb_loop *loop)
@@ -176,10 +178,24 @@ bool gb_loop_has_reads(const struct gb_loop *loop)
     return loop->internal->reads > 0 || loop->internal->poll_due;
 }
 
+/* Returns how many downloads the reader's buffers can keep at full speed. */
+static unsigned downloads_max(const struct gb_loop *loop)
+{
+    return (unsigned)gb_max(loop->internal->options.reader.buffers / READ_AHEAD, 1);
+}
+
+bool gb_loop_ends_turn(const struct gb_loop *loop, const struct goblin_request *request,
+                       const struct goblin_chunk *chunk)
+{
+    return chunk->offset >= request->offset + TURN_BYTES && !chunk->last &&
+           (loop->internal->reads > (int)downloads_max(loop) ||
+            loop->reread_queue.head.next != &loop->reread_queue.head);
+}
+
 bool gb_loop_begin_reread(struct gb_loop *loop, struct gb_waiter *waiter)
 {
-    bool others_wait = loop->reread_queue.head.next != &loop->reread_queue.head;
-    if (loop->internal->rereads >= REREADS_MAX && (others_wait || gb_loop_has_slow_clients(loop))) {
+    if (loop->internal->rereads >=
+        (gb_loop_has_slow_clients(loop) ? REREADS_MAX : gb_max(downloads_max(loop), REREADS_MAX))) {
         gb_loop_wait(&loop->reread_queue, waiter);
         return false;
     }

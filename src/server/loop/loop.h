@@ -197,9 +197,14 @@ bool gb_loop_has_slow_clients(const struct gb_loop *loop);
 void gb_loop_set_read_ahead(const struct gb_loop *loop, struct goblin_request *request,
                             bool is_new_client);
 
-/* Limits concurrent rereads while the loop has slow clients, so that new requests do not queue
- * behind many of them. Returns true if the read may start; call gb_loop_end_reread when it ends.
- * Returns false if the waiter was put in reread_queue. */
+/* Returns whether a long download must refuse this chunk and continue by rereads, because other
+ * reads may be waiting for the reader's buffers or request slots. */
+bool gb_loop_ends_turn(const struct gb_loop *loop, const struct goblin_request *request,
+                       const struct goblin_chunk *chunk);
+
+/* Limits concurrent rereads, most of all while the loop has slow clients, so that new requests do
+ * not queue behind many of them. Returns true if the read may start; call gb_loop_end_reread when
+ * it ends. Returns false if the waiter was put in reread_queue. */
 bool gb_loop_begin_reread(struct gb_loop *loop, struct gb_waiter *waiter);
 void gb_loop_end_reread(struct gb_loop *loop);
 

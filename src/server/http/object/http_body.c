@@ -292,8 +292,10 @@ int gb_http_body_chunk(void *arg, const struct goblin_chunk *chunk)
         goblin_pin(loop->reader, body->active, &body->pin) < 0) {
         body->pin = NULL; /* reread by key, which works unless the value changes */
     }
-    if (body->count == GB_HTTP_HELD_MAX) {
-        body->cancelled = true; /* the ring is full: read again once it is empty */
+    bool ends_turn = gb_loop_ends_turn(loop, body->active, chunk);
+    body->window = ends_turn ? WINDOW_MAX : body->window;
+    if (body->count == GB_HTTP_HELD_MAX || ends_turn) {
+        body->cancelled = true; /* read again once the ring is empty */
         return GOBLIN_CHUNK_STOP;
     }
     body->read_offset = chunk_end;
