@@ -61,7 +61,9 @@ void gb_mapping_restrict_process(void)
 
 void gb_mapping_limit_heaps(unsigned heaps)
 {
-    (void)mallopt(M_ARENA_MAX, (int)heaps);
+    static _Atomic unsigned lowest = UINT32_MAX;
+    lowest = (unsigned)gb_min(lowest, heaps);
+    (void)mallopt(M_ARENA_MAX, (int)lowest);
     (void)mallopt(M_MMAP_THRESHOLD, 128 * GB_KIB);
     (void)mallopt(M_TRIM_THRESHOLD, GB_MIB);
 }

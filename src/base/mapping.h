@@ -34,7 +34,8 @@ bool gb_mapping_discard(void *at, size_t bytes);
 void gb_mapping_restrict_process(void);
 
 /* Limits the freed memory that malloc keeps outside any budget. By default each thread has a heap,
- * which stays as large as it ever was. For programs whose workers allocate large blocks. */
+ * which stays as large as it ever was. For programs whose workers allocate large blocks. The
+ * lowest number of all calls applies. */
 void gb_mapping_limit_heaps(unsigned heaps);
 
 #endif

@@ -13,6 +13,9 @@ from launch import scratch
 from overload import ANY_PORT, FAST, READS, SLOW, STILL, WRITES, Deployment, check_memory, main, print_peaks, \
     request, run_round, run_rounds
 
+SCRIPTS = ["local t = {} for i = 1, ARGV[1] * 350 do t[i] = {i} end return 1",
+           "local t, s = {}, ('x'):rep(200000) for i = 1, ARGV[1] / 5 do t[i] = i .. s end return 1"]
+
 
 def huge_pipeline(site, protocol, number):
     """Keeps sending behind a reply that it does not read. All of them together fit the spool."""
@@ -50,26 +53,30 @@ class RedisServer(Deployment):
         return READS + WRITES + [huge_pipeline, open_transaction, slow_mset, large_hash, runaway_script] * 2
 
 
-def churn_hashes():
+def churn_heaps(mib):
     """Every worker allocates and frees large blocks of many sizes. Its heap must not keep them."""
     with contextlib.ExitStack() as stack:
         directory = stack.enter_context(scratch("overload"))
-        site = RedisServer(stack, directory, stack.enter_context(contextlib.closing(Container(128))))
-        site.prepare(2000)
+        site = RedisServer(stack, directory, stack.enter_context(contextlib.closing(Container(mib))))
+        site.start(*site.options(), "--threads", "8")
+        site.fill(2000)
         site.container.watch(site.process.pid)
         protocol = site.protocols()[0]
 
         def change(seed):
             draw = random.Random(seed).randrange
+            if seed % 8 < len(SCRIPTS):
+                return request(protocol, protocol.command("EVAL", SCRIPTS[seed % 8], "0", str(draw(site.memory_mib))))
             return request(protocol, protocol.command("HSET", f"h{draw(100)}", str(draw(3)), content(draw(300_000))))
         with concurrent.futures.ThreadPoolExecutor(40) as pool:
-            assert set(pool.map(change, range(2000))) == {"served"}
+            assert set(pool.map(change, range(3000))) == {"served"}
         print_peaks(site)
         check_memory(site)
 
 
 def run():
-    churn_hashes()
+    churn_heaps(128)
+    churn_heaps(512)
     run_rounds(functools.partial(run_round, kind=RedisServer), 3)
 
 

@@ -7,6 +7,7 @@
  * Method: To stop a script, end its attempt. The allocator then refuses all memory, and a hook asks
  * for some at every instruction. Lua calls no handler for that error.
  */
+#include <malloc.h>
 #include <stdlib.h>
 
 #include <lauxlib.h>
@@ -20,6 +21,7 @@
 #define MEMORY_SHARE      16u
 #define MEMORY_MIN_BYTES  (2 * GB_MIB)
 #define BLOCK_BYTES       16u /* the allocator's own, for each block */
+#define TRIM_BYTES        GB_MIB
 #define PART_BYTES        256u
 #define CHUNK_NAME        "@user_script"
 
@@ -252,6 +254,10 @@ void gb_script_run(struct gb_script *script)
         lua_close(lua);
     }
     txn->limit_ms = 0;
+    /* The heap would keep Lua's small blocks, while the next user of this memory maps new pages. */
+    if (script->memory.charged > TRIM_BYTES) {
+        (void)malloc_trim(0);
+    }
     gb_txn_refund(txn, script->memory.charged);
     gb_txn_free_heap(txn, &script->inner.heap);
     gb_reply_clear(&script->reply);

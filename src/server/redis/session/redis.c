@@ -9,6 +9,8 @@
 #include "server/redis/script/script.h"
 #include "server/redis/session/redis_session.h"
 
+#define HEAPS 2u /* each keeps some megabytes of what scripts have freed */
+
 static int fail_no_memory(struct goblin_error *error)
 {
     return gb_explain_fail(error, -ENOMEM, "redis: %s", goblin_strerror(-ENOMEM));
@@ -30,6 +32,7 @@ int gb_redis_create(struct gb_redis **out, const struct gb_redis_options *option
     redis->options = *options;
     redis->options.value_max_bytes =
         options->value_max_bytes != 0 ? options->value_max_bytes : GB_GIB;
+    gb_mapping_limit_heaps(HEAPS);
     gb_txns_init(&redis->txns);
     gb_redis_table_build(redis, tables);
     (void)pthread_mutex_init(&redis->passwords_lock, NULL);
@@ -91,7 +94,6 @@ static int start_loop(struct gb_loop *loop, const void *options, void **state,
     if (redis_loop == NULL) {
         return fail_no_memory(error);
     }
-    gb_mapping_limit_heaps(loop->context->loop_count + 1);
     struct goblin_stats stats;
     goblin_stats(loop->store, &stats);
     redis->is_packed = stats.packed_index != 0;
