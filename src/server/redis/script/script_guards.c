@@ -185,7 +185,7 @@ static int guard_shift(lua_State *lua)
     if (lua_istable(lua, 1) && (is_far || lua_objlen(lua, 1) > INDEX_MAX)) {
         stop_script(lua, GB_TXN_ETIME);
     }
-    return call_original(lua);
+    return guard_globals(lua);
 }
 
 /* The number of results can overflow. */
