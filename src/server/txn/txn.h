@@ -30,6 +30,8 @@
 #define GB_TXN_ETOOLARGE (-E2BIG)     /* it needs more memory than a transaction may have */
 #define GB_TXN_ETIME     (-ETIMEDOUT) /* its body has passed gb_txn.limit_ms */
 
+#define GB_TXN_PINNED_WORDS 8u
+
 /* What the transactions of one server share. */
 struct gb_txns {
     struct gb_locks locks;
@@ -78,8 +80,9 @@ struct gb_txn_attempt {
     struct gb_txn_key **buckets; /* NULL while there are few keys */
     uint32_t key_count;
     uint32_t write_count;
-    uint64_t value_bytes;  /* of written values in the heap */
-    uint64_t pieces_ended; /* of gb_txns, when a single read began */
+    uint64_t value_bytes;                 /* of written values in the heap */
+    uint64_t pinned[GB_TXN_PINNED_WORDS]; /* a bit, by its hash, for each key with a pinned value */
+    uint64_t pieces_ended;                /* of gb_txns, when a single read began */
 };
 
 struct gb_txn {
@@ -100,6 +103,7 @@ struct gb_txn {
     struct gb_spoolbuf old_reads;  /* what the attempt saw of the keys that it has freed */
     struct gb_lock_request locks;
     unsigned lock_waits;
+    enum { GB_TXN_PINS_VALUES, GB_TXN_COPIES_VALUES } delivery;
     struct {
         int64_t wall_ms;
         int64_t monotonic_ns;
@@ -215,6 +219,9 @@ struct gb_txn_range {
 };
 
 bool gb_txn_read(struct gb_txn *txn, struct gb_txn_key *key, struct gb_txn_range range, void *to);
+/* A pin can lose a value that has been replaced. An attempt that replaces one is therefore
+ * repeated, and this then returns true for all but the longest values. */
+bool gb_txn_must_copy(const struct gb_txn *txn, const struct gb_txn_key *key);
 /* Returns a pin of the loop's reader, or NULL if the attempt has ended. */
 struct goblin_pin *gb_txn_pin(struct gb_txn *txn, struct gb_txn_key *key);
 /* Counts a get of the key, which may be absent, without reading its value. */

@@ -36,6 +36,11 @@ void gb_txn_set_write(struct gb_txn *txn, struct gb_txn_key *key, enum gb_txn_wr
 void gb_txn_forget_reads(struct gb_txn *txn);
 void gb_txn_free_attempt(struct gb_txn *txn);
 
+/* Call before a key's value is replaced or deleted: see gb_txn_must_copy. */
+void gb_txn_protect_pin(struct gb_txn *txn, const struct gb_txn_key *key);
+/* Protects an object from eviction as a get does, without counting a hit. */
+void gb_txn_count_use(struct gb_txn *txn, const struct gb_txn_key *key);
+
 /* Keeps the versions of the keys that gb_txn_forget_reads would free, for gb_txn_validate. */
 void gb_txn_save_reads(struct gb_txn *txn);
 /* Ends the attempt and returns false if a key that it has read has changed. */

@@ -137,6 +137,9 @@ static void free_value(struct gb_txn *txn, const struct gb_bytes *value)
 
 void gb_txn_set_write(struct gb_txn *txn, struct gb_txn_key *key, enum gb_txn_write write)
 {
+    if (write == GB_TXN_PUT || write == GB_TXN_DELETE) {
+        gb_txn_protect_pin(txn, key);
+    }
     if (key->write == GB_TXN_PUT) {
         txn->attempt.value_bytes -= key->value.kind == GB_BYTES_OWNED ? key->value.len : 0;
         free_value(txn, &key->value);
@@ -200,6 +203,7 @@ void gb_txn_set_expiry(struct gb_txn *txn, struct gb_txn_key *key, int64_t expir
     }
     key->object.expires_ms = expires_ms;
     if (key->write == GB_TXN_NO_WRITE) {
+        gb_txn_count_use(txn, key);
         gb_txn_set_write(txn, key, GB_TXN_EXPIRY);
         if (txn->mode == GB_TXN_IN_PIECES && key->info.expires_ms != 0 &&
             (expires_ms == 0 || expires_ms > key->info.expires_ms)) {

@@ -8,6 +8,8 @@
 #include "base/macros.h"
 #include "server/txn/txn_internal.h"
 
+#define COPY_MAX_BYTES GB_MIB
+
 struct read {
     struct gb_loop *loop;
     const struct goblin_info *expected;
@@ -138,12 +140,34 @@ bool gb_txn_read(struct gb_txn *txn, struct gb_txn_key *key, struct gb_txn_range
            stop_after(txn, key, read.result);
 }
 
+bool gb_txn_must_copy(const struct gb_txn *txn, const struct gb_txn_key *key)
+{
+    return txn->delivery == GB_TXN_COPIES_VALUES && key->info.size <= COPY_MAX_BYTES;
+}
+
+static uint64_t *pinned_word(struct gb_txn *txn, const struct gb_txn_key *key)
+{
+    return &txn->attempt.pinned[key->hash / 64 % GB_TXN_PINNED_WORDS];
+}
+
+void gb_txn_protect_pin(struct gb_txn *txn, const struct gb_txn_key *key)
+{
+    if ((*pinned_word(txn, key) >> key->hash % 64 & 1) != 0 &&
+        txn->delivery == GB_TXN_PINS_VALUES) {
+        txn->delivery = GB_TXN_COPIES_VALUES;
+        if (txn->mode != GB_TXN_IN_PIECES) {
+            gb_txn_stop(txn, GB_TXN_CONFLICT);
+        }
+    }
+}
+
 struct goblin_pin *gb_txn_pin(struct gb_txn *txn, struct gb_txn_key *key)
 {
     struct read read = {
         .request = {.offset = UINT64_MAX, .flags = GOBLIN_GET_PIN | GOBLIN_GET_QUIET}};
     if (gb_txn_is_running(txn)) {
         run_read(txn, key, &read);
+        *pinned_word(txn, key) |= (uint64_t)(key->info.size <= COPY_MAX_BYTES) << key->hash % 64;
         if (read.pin == NULL) {
             stop_after(txn, key, read.result);
         }
@@ -155,6 +179,15 @@ void gb_txn_count_get(struct gb_txn *txn, struct gb_txn_key *key)
 {
     struct read read = {.request = {.offset = UINT64_MAX, .flags = GOBLIN_GET_RESIDENT}};
     if (key != NULL && gb_txn_is_running(txn)) {
+        run_read(txn, key, &read);
+    }
+}
+
+void gb_txn_count_use(struct gb_txn *txn, const struct gb_txn_key *key)
+{
+    struct read read = {
+        .request = {.offset = UINT64_MAX, .flags = GOBLIN_GET_RESIDENT | GOBLIN_GET_AUXILIARY}};
+    if (txn->loop->context->mode == GOBLIN_MODE_CACHE) {
         run_read(txn, key, &read);
     }
 }

@@ -187,6 +187,16 @@ def test_increments_undo_no_expiry_of_either_protocol(site):
     expect(sum(in_parallel(increment, increment, expire)), int(redis("GET", "n")))
 
 
+def test_store_mode_keeps_each_batch_through_a_kill_at_any_durability(site):
+    """Otherwise a batch could outlast an earlier one that it has read, and so keep half of that."""
+    redis, rng, keys = site.start("--store-mode", "store", "--flush", "1m"), random.Random(SEED), range(50)
+    for _ in range(200):
+        redis.multi(["INCR", rng.choice(keys)], ["DECR", rng.choice(keys)], ["SET", "note", bytes(5000)])
+    before = redis("MGET", *keys)
+    site.process.end()
+    expect(site.start()("MGET", *keys), before)
+
+
 def test_a_transaction_of_many_reads_loses_no_write_of_another_protocol(site):
     redis, memcached = site.start(size="1G"), site.memcached()
     redis("SET", "n", 0)

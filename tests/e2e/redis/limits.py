@@ -1,8 +1,9 @@
 """Redis commands that exceed a buffer, a batch, the memory or the store."""
 import pathlib
 import random
+import selectors
 
-from resp import FAR_MS, MIB, Error, encode, expect, expect_error, in_parallel, run_tests
+from resp import FAR_MS, MIB, Client, Error, encode, expect, expect_error, in_parallel, run_tests
 from launch import until
 
 NOISE = random.Random(1).randbytes(20 * MIB)
@@ -39,6 +40,49 @@ def test_a_slow_reader_gets_the_values_of_its_moment(site):
     redis.input.peek(1)
     expect(site.connect().pipeline(["MSET", "a", 1, "c", 1], ["DEL", "b"]), ["OK", 1])
     expect(redis.read(), [NOISE, NOISE[:MIB], b"short"])
+
+
+def test_values_that_a_transaction_deletes_are_still_delivered(site):
+    redis, keys = site.start("--store-mode", "store", "--memory", "64M", size="128M"), range(0, 500, 5)
+    redis.pipeline(*(["SET", i, NOISE[i:i + 100000]] for i in range(500)))
+    reader = site.connect()
+    reader.pipeline(["MULTI"], *(["GETDEL", key] for key in keys))
+    reader.send(["EXEC"])
+    reader.input.peek(1)
+    for i in range(2500):
+        expect(redis("SET", i % 100 * 5 + 1 + i // 100 % 4, NOISE[:100000]), "OK")
+    expect(reader.read(), [NOISE[i:i + 100000] for i in keys])
+
+
+def test_values_in_ram_only_are_delivered_after_their_deletion(site):
+    redis, keys = site.start("--memory", "64M", "--admit", "second"), range(1000)
+    redis.pipeline(*(["SET", i, NOISE[:10000]] for i in keys))
+    expect(redis.multi(["MGET", *keys], ["DEL", *keys]), [[NOISE[:10000]] * 1000, 1000])
+
+
+def test_more_fast_downloads_than_read_buffers_take_turns(site):
+    redis, buffer = site.start("--memory", "16M", "--threads", "1", size="512M"), bytearray(MIB)
+    redis("SET", "k", NOISE * 8)
+    for protocol, request in ("redis", b"GET k\r\n"), ("http", b"GET /k HTTP/1.1\r\nHost: a\r\n\r\n"):
+        received = {Client(site.process.ports[protocol]): 0 for _ in range(40)}
+        with selectors.DefaultSelector() as selector:
+            for client in received:
+                client.socket.sendall(request)
+                selector.register(client.socket, selectors.EVENT_READ, client)
+            while min(received.values()) < 2 * MIB:
+                assert max(received.values()) < 8 * len(NOISE), (protocol, sorted(received.values()))
+                for key, _ in selector.select():
+                    received[key.data] += key.fileobj.recv_into(buffer)
+        for client in received:
+            client.close()
+
+
+def test_a_key_whose_expiry_is_renewed_outlives_unused_ones(site):
+    redis = site.start(size="64M")
+    redis("SET", "lease", 1)
+    for step in range(150):
+        redis.pipeline(*(["SET", f"{step}.{i}", NOISE[:10000]] for i in range(100)))
+        expect(redis("EXPIRE", "lease", 9000), 1)
 
 
 def test_a_pipeline_may_be_sent_whole_up_to_the_spool(site):
@@ -135,7 +179,7 @@ def test_a_full_store_refuses_writes_and_still_deletes(site):
     redis = site.start("--store-mode", "store", size="64M")
     count = next(i for i in range(9999) if isinstance(redis("SET", i, NOISE[i:i + 50000]), Error))
     expect_error(redis("SET", 0, NOISE), "OOM")
-    expect_error(redis.multi(["DEL", 1], ["SET", 0, NOISE[:8 * MIB]]), "OOM")
+    expect([reply[:3] for reply in redis.multi(*[["DEL", 1]] * 3000, ["SET", 0, NOISE[:8 * MIB]])], ["OOM"] * 3001)
     expect(redis("MGET", *range(count)), [NOISE[i:i + 50000] for i in range(count)])
     expect(redis("DEL", *range(count)), count)
     until(lambda: redis("SET", 0, NOISE[:MIB]) == "OK")

@@ -281,6 +281,7 @@ void gb_reply_range(struct gb_redis_call *call, const struct gb_redis_key *key, 
     bool is_short =
         len <= (gb_spoolbuf_len(text) < SHORT_TEXT_BYTES ? SHORT_VALUE_BYTES : PIN_BYTES);
     bool copies = len == 0 || !key->object.is_stored || call->origin == GB_REDIS_FROM_SCRIPT ||
+                  gb_txn_must_copy(call->txn, key->handle) ||
                   (is_short && offset + len <= key->object.resident &&
                    gb_spoolbuf_reserve(text, GB_REPLY_HEADER_MAX + len) != NULL);
     gb_reply_note_read(call->reply, &key->object, len);

@@ -199,5 +199,9 @@ bool gb_redis_output_continue(struct gb_redis_session *session)
         }
         gb_reply_drop_value(reply);
     }
+    if (session->repeats.count > 0 && session->reader.offset == end) {
+        session->repeats.count--;
+        session->reader.offset = session->repeats.offset;
+    }
     return reply->first == NULL && session->reader.offset == gb_spoolbuf_len(&reply->text);
 }

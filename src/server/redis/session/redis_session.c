@@ -81,7 +81,16 @@ static void reply_failure(struct gb_redis_session *session)
     int len = snprintf(text, sizeof(text), "-%s%s%s\r\n", special != NULL ? "" : "ERR ",
                        special != NULL ? special : goblin_strerror(txn->error),
                        txn->mode == GB_TXN_IN_PIECES ? " (some of its writes were made)" : "");
+    const uint64_t queued = session->client.multi.count;
     gb_redis_multi_note_failure(&session->client, session->record.command);
+    /* After commands were queued without an error, some clients expect a reply for each. */
+    if (queued > 0 && session->client.multi.state == GB_REDIS_MULTI_NONE) {
+        session->repeats = (struct gb_redis_repeats){.count = queued - 1};
+        char header[GB_REPLY_HEADER_MAX];
+        session->repeats.offset = gb_reply_format_header(header, '*', (int64_t)queued);
+        (void)gb_spoolbuf_try_append(&session->reply.text, header, session->repeats.offset);
+    }
+    session->record.outcome = GB_REDIS_REFUSED;
     if (!gb_spoolbuf_try_append(&session->reply.text, text, (size_t)len)) {
         gb_conn_abort(session->peer.conn, GB_CONN_END_session);
     }

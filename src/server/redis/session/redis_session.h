@@ -48,6 +48,11 @@ struct gb_redis_session {
     struct gb_txn txn;
     struct gb_redis_reply reply;
     struct gb_spoolbuf_reader reader; /* of the reply's text */
+    /* The text from `offset` on is sent so many more times. */
+    struct gb_redis_repeats {
+        uint64_t count;
+        size_t offset;
+    } repeats;
     struct gb_redis_record record;
     char logged_key[250];
 };
