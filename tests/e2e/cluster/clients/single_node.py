@@ -48,9 +48,9 @@ class Node:
     def metric(self, name):
         return metric_in(self.page('metrics'), 'goblin_server_' + name)
 
-    def channel(self):
+    def channel(self, *options):
         return self.stack.enter_context(grpc.insecure_channel(
-            self.address, [('grpc.enable_http_proxy', 0), ('grpc.use_local_subchannel_pool', 1)]))
+            self.address, [('grpc.enable_http_proxy', 0), ('grpc.use_local_subchannel_pool', 1), *options]))
 
     def connect(self, port):
         return self.stack.enter_context(socket.create_connection(('127.0.0.1', port), TIMEOUT_S))
@@ -58,9 +58,9 @@ class Node:
     def put(self, key, size):
         assert is_ok(unary(self.port, KV + 'Put', field(2, entry(key, size)))), (key, size)
 
-    def watch(self, is_prefix):
+    def watch(self, is_prefix, *options):
         path, request = watch_of('config', is_prefix)
-        responses = self.channel().unary_stream(path)(request)
+        responses = self.channel(*options).unary_stream(path)(request)
         assert is_ok(first_events(lambda: next(responses)))
         return responses
 

@@ -37,7 +37,8 @@ def default_memory_holds_2000_of_a_library(stack):
     node = Node(stack, '256M')
     old = node.channel().unary_unary(KV + 'Put')
     assert is_ok(old(field(2, entry('other', 1))))
-    watchers = [node.watch(number % 2) for number in range(2000)]
+    # By default each call has a polling thread, and so many starve the interpreter for minutes.
+    watchers = [node.watch(number % 2, ('SingleThreadedUnaryStream', 1)) for number in range(2000)]
     print(2000 + len(node.fill_with_watchers()), 'watchers take', node.metric('network_bytes'), 'bytes')
     until(lambda: is_refused(node, Status.RESOURCE_EXHAUSTED, 'network memory')
           and 'refuses' in json.loads(node.page('_cluster'))['reason'], 'the verdict')
