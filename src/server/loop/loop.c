@@ -33,6 +33,13 @@
 #define TURN_BYTES       (8 * GB_MIB) /* of one download while others wait */
 #define READ_AHEAD       3u /* tail chunks that any client may have in the reader's buffers */
 
+int64_t gb_loop_read_wall_ms(const struct gb_loop *loop)
+{
+    const struct gb_loop_options *options = &loop->internal->options;
+    return options->wall_clock != NULL ? options->wall_clock(options->wall_clock_arg)
+                                       : gb_wall_ms();
+}
+
 void gb_loop_update_time(struct gb_loop *loop)
 {
     const struct gb_loop_options *options = &loop->internal->options;
@@ -45,8 +52,7 @@ void gb_loop_update_time(struct gb_loop *loop)
     }
     loop->internal->clocks_read_ms = uv_ms;
     loop->now_ms = now_ms;
-    loop->wall_ms =
-        options->wall_clock != NULL ? options->wall_clock(options->wall_clock_arg) : gb_wall_ms();
+    loop->wall_ms = gb_loop_read_wall_ms(loop);
 }
 
 /* ---- wait queues ---------------------------------------------------------------------------- */

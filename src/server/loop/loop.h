@@ -262,6 +262,9 @@ struct gb_loop_options {
     void *wall_clock_arg;
 };
 
+/* Reads the store's clock; gb_loop.wall_ms lags behind it on a busy loop. Threads: any. */
+int64_t gb_loop_read_wall_ms(const struct gb_loop *loop);
+
 /* Creates a loop without starting it. Errors: -ENOMEM, those of goblin_reader_create and libuv. */
 int gb_loop_create(struct gb_loop **out, const struct gb_loop_options *options,
                    struct goblin_error *error);

@@ -83,16 +83,16 @@ bool gb_txn_resume(struct gb_txn *txn)
 
 /* ---- attempts ------------------------------------------------------------------------------- */
 
-int64_t gb_txn_clock_ms(const struct gb_txn *txn)
+int64_t gb_txn_now_ms(struct gb_txn *txn)
 {
-    return txn->place == GB_TXN_ON_LOOP
-               ? txn->loop->wall_ms
-               : (gb_now_ns() - txn->submitted.monotonic_ns) / 1000000 + txn->submitted.wall_ms;
+    if (txn->attempt.now_ms == 0) {
+        txn->attempt.now_ms = gb_loop_read_wall_ms(txn->loop);
+    }
+    return txn->attempt.now_ms;
 }
 
 static void run_body(struct gb_txn *txn)
 {
-    txn->now_ms = gb_txn_clock_ms(txn);
     txn->status = GB_TXN_RUNNING;
     txn->mode = GB_TXN_LOCKING;
     txn->body(txn);
@@ -173,8 +173,6 @@ static bool attempt(struct gb_txn *txn)
         return conclude(txn);
     }
     gb_metrics_add(txn->loop->metrics, GB_METRICS_to_workers, 1);
-    txn->submitted.wall_ms = txn->loop->wall_ms;
-    txn->submitted.monotonic_ns = gb_now_ns();
     txn->job.kind = txn->place == GB_TXN_ON_LONG_WORKER ? GB_JOB_WALK : GB_JOB_SHORT;
     gb_work_submit(txn->loop->work, txn->loop, &txn->job);
     return false;

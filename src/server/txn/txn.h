@@ -83,6 +83,7 @@ struct gb_txn_attempt {
     uint64_t value_bytes;                 /* of written values in the heap */
     uint64_t pinned[GB_TXN_PINNED_WORDS]; /* a bit, by its hash, for each key with a pinned value */
     uint64_t pieces_ended;                /* of gb_txns, when a single read began */
+    int64_t now_ms;                       /* 0 before gb_txn_now_ms */
 };
 
 struct gb_txn {
@@ -96,7 +97,6 @@ struct gb_txn {
     enum gb_txn_place place;
     enum gb_txn_mode mode;
     int error;        /* with GB_TXN_FAILED */
-    int64_t now_ms;   /* the store's clock at the start of the attempt */
     int64_t limit_ms; /* of CLOCK_MONOTONIC_COARSE, which the body may set; 0: none */
 
     struct gb_txn_attempt attempt; /* this and the following members are private */
@@ -104,10 +104,6 @@ struct gb_txn {
     struct gb_lock_request locks;
     unsigned lock_waits;
     enum { GB_TXN_PINS_VALUES, GB_TXN_COPIES_VALUES } delivery;
-    struct {
-        int64_t wall_ms;
-        int64_t monotonic_ns;
-    } submitted;         /* to a worker, which cannot read the loop's clock */
     int64_t deadline_ms; /* for retries; 0 before the first */
     struct gb_job job;
     struct gb_waiter reader_waiter;
@@ -170,6 +166,9 @@ bool gb_txn_fail(struct gb_txn *txn, int error);
 bool gb_txn_check(struct gb_txn *txn);
 /* Returns whether the attempt runs at that place or a later one. If not, the next attempt does. */
 bool gb_txn_require(struct gb_txn *txn, enum gb_txn_place place);
+
+/* Returns the store's clock as it was at the attempt's first call. */
+int64_t gb_txn_now_ms(struct gb_txn *txn);
 
 /* Promises that the body only reads one key. */
 void gb_txn_expect_single_read(struct gb_txn *txn);

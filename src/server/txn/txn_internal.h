@@ -25,9 +25,6 @@ struct gb_txn_key {
     unsigned char name[];
 };
 
-/* Returns the store's clock now. */
-int64_t gb_txn_clock_ms(const struct gb_txn *txn);
-
 /* Looks the key up again, and keeps a new expiry if the object still exists. */
 void gb_txn_look_up(struct gb_txn *txn, struct gb_txn_key *key);
 /* Changes the key's pending write, and frees the value of an earlier one. */

@@ -30,7 +30,8 @@ static enum verdict compare(const struct gb_txn *txn, struct observation then, c
     if (!then.existed) {
         return UNCHANGED;
     }
-    return then.expires_ms != 0 && then.expires_ms <= gb_txn_clock_ms(txn) + 1 ? EXPIRED : CHANGED;
+    return then.expires_ms != 0 && then.expires_ms <= gb_loop_read_wall_ms(txn->loop) ? EXPIRED
+                                                                                      : CHANGED;
 }
 
 void gb_txn_save_reads(struct gb_txn *txn)

@@ -123,7 +123,7 @@ static void run_info(struct gb_redis_call *call)
         "sub=0 psub=0 ssub=0 multi=-1 qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 obl=0 oll=0 omem=0 "
         "tot-mem=0 events=r cmd=client|info user=%s redir=-1 resp=%u lib-name=%s lib-ver=%s\n",
         call->peer->id, gb_conn_peer(conn), gb_conn_listener(conn)->address, gb_conn_fd(conn),
-        client->name, (call->txn->now_ms - call->peer->opened_ms) / 1000, client->database,
+        client->name, (gb_txn_now_ms(call->txn) - call->peer->opened_ms) / 1000, client->database,
         client->user, client->protocol, client->library, client->library_version);
     gb_reply_verbatim(call, "txt", (struct goblin_slice){text, strlen(text)});
 }

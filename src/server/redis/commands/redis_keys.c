@@ -102,7 +102,7 @@ static void run_ttl(struct gb_redis_call *call)
 {
     const struct gb_txn_object object = gb_redis_find(call, 1).object;
     const int unit = call->command->variant;
-    int64_t ms = object.expires_ms - (unit >= GB_REDIS_AT_S ? 0 : call->txn->now_ms);
+    int64_t ms = object.expires_ms - (unit >= GB_REDIS_AT_S ? 0 : gb_txn_now_ms(call->txn));
     ms = ms > 0 ? ms : 0;
     if (object.expires_ms == 0) {
         gb_reply_integer(call, object.exists ? -1 : -2);

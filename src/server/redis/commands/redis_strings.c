@@ -60,7 +60,7 @@ static void set_string(struct gb_redis_call *call, const struct options *options
         key.handle = gb_redis_open(call, 1);
     }
     bool stores = options->condition != (key.object.exists ? NX : XX);
-    if (stores && like.expires_ms != 0 && like.expires_ms <= call->txn->now_ms) {
+    if (stores && like.expires_ms != 0 && like.expires_ms <= gb_txn_now_ms(call->txn)) {
         gb_txn_delete(call->txn, key.handle);
     } else if (stores) {
         like.expires_ms = options->expiry == KEEPTTL ? key.object.expires_ms : like.expires_ms;

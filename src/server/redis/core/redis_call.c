@@ -52,7 +52,7 @@ bool gb_redis_arg_expiry(struct gb_redis_call *call, size_t i, enum gb_redis_tim
     }
     if (time < min ||
         __builtin_mul_overflow(time, (unit & GB_REDIS_IN_MS) != 0 ? 1 : 1000, &time) ||
-        __builtin_add_overflow(time, unit >= GB_REDIS_AT_S ? 0 : call->txn->now_ms, at_ms)) {
+        __builtin_add_overflow(time, unit >= GB_REDIS_AT_S ? 0 : gb_txn_now_ms(call->txn), at_ms)) {
         return gb_reply_error(call, "ERR invalid expire time in '%s' command", call->command->name);
     }
     return true;
@@ -128,7 +128,7 @@ bool gb_redis_find_typed(struct gb_redis_call *call, size_t i, enum gb_redis_typ
 
 void gb_redis_expire(struct gb_redis_call *call, struct gb_txn_key *key, int64_t at_ms)
 {
-    if (at_ms <= call->txn->now_ms) {
+    if (at_ms <= gb_txn_now_ms(call->txn)) {
         gb_txn_delete(call->txn, key);
     } else {
         gb_txn_set_expiry(call->txn, key, at_ms);

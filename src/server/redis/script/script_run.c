@@ -235,6 +235,7 @@ void gb_script_run(struct gb_script *script)
     struct gb_redis_call *call = script->call;
     struct gb_txn *txn = call->txn;
     (void)srand48_r((long)gb_clock_ns(), &script->random);
+    (void)gb_txn_now_ms(txn); /* its TTLs count from here */
     txn->limit_ms = gb_clock_read_ms(CLOCK_MONOTONIC_COARSE) + TIME_LIMIT_MS;
     script->memory.limit =
         gb_max(txn->loop->context->memory_bytes / MEMORY_SHARE, MEMORY_MIN_BYTES);
