@@ -254,6 +254,12 @@ static ssize_t pull(gnutls_transport_ptr_t arg, void *to, size_t capacity)
         gnutls_transport_set_errno(session->gnutls, errno);
     } else if (session->handshake_left != SIZE_MAX) {
         session->handshake_left -= (size_t)n;
+    } else if (n == 0) {
+        /* Many clients end their input without close_notify. That is safe, since an incomplete
+         * command has no effect, but GnuTLS would then refuse to send the remaining responses. */
+        session->input_ended = true;
+        gnutls_transport_set_errno(session->gnutls, EAGAIN);
+        return -1;
     }
     return n;
 }
@@ -356,9 +362,8 @@ static ssize_t receive_record(struct gb_tls_session *session, unsigned char *to,
     if (n >= 0) {
         return n;
     }
-    if (n == GNUTLS_E_PREMATURE_TERMINATION) {
-        /* Treat a close without close_notify as a normal end, because many clients close that way.
-         * This is safe: an incomplete command or value has no effect. */
+    if (session->input_ended) {
+        session->input_ended = false; /* the caller reports it */
         return 0;
     }
     /* A request for renegotiation counts as a fatal error. */
