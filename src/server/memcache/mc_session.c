@@ -21,6 +21,7 @@
 
 #include "base/bits.h"
 #include "base/clock.h"
+#include "base/macros.h"
 #include "server/memcache/mc_auth.h"
 #include "server/memcache/mc_command.h"
 #include "server/memcache/mc_watch.h"
@@ -149,6 +150,39 @@ static void on_change_done(struct gb_change *change)
     gb_conn_resume(conn);
 }
 
+/* Keeps an origin's fetches in progress from undoing a delete or a flush. Returns false if the
+ * change must wait for one that is writing already. */
+static bool stop_fetches(struct gb_mc_session *session)
+{
+    struct gb_origin *origin = session->mc_loop->loop->context->origin;
+    const struct gb_change *change = &session->change;
+    const bool deletes = change->kind == GB_CHANGE_DELETE;
+    return origin == NULL || (!deletes && change->kind != GB_CHANGE_CLEAR) ||
+           gb_origin_purge_fills(origin, deletes ? change->key : GOBLIN_LITERAL(""), deletes,
+                                 &session->purge.cutoff);
+}
+
+static void on_pause_done(struct gb_job *job);
+
+static int start_change(struct gb_mc_session *session)
+{
+    struct gb_loop *loop = session->mc_loop->loop;
+    if (stop_fetches(session)) {
+        return gb_backend_change(loop, &session->change);
+    }
+    session->purge.pause = (struct gb_job){.run = gb_origin_purge_pause, .done = on_pause_done};
+    gb_work_submit(loop->work, loop, &session->purge.pause);
+    return GB_PENDING;
+}
+
+static void on_pause_done(struct gb_job *job)
+{
+    struct gb_mc_session *session = GB_CONTAINER_OF(job, struct gb_mc_session, purge.pause);
+    if (start_change(session) != GB_PENDING) {
+        on_change_done(&session->change);
+    }
+}
+
 void gb_mc_session_change(struct gb_mc_session *session, gb_mc_step *step)
 {
     session->change.awaits_listing = true;
@@ -158,7 +192,8 @@ void gb_mc_session_change(struct gb_mc_session *session, gb_mc_step *step)
     if (session->batch != NULL && gb_mc_batch_change(session)) {
         return;
     }
-    int result = gb_backend_change(session->mc_loop->loop, &session->change);
+    session->purge.cutoff = (struct gb_origin_cutoff){0};
+    int result = start_change(session);
     if (result == GB_PENDING) {
         gb_conn_pause(session->conn);
     } else {

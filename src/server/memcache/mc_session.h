@@ -36,6 +36,7 @@
 #include "server/loop/log.h"
 #include "server/memcache/mc_count.h"
 #include "server/memcache/memcache.h"
+#include "server/origin/origin_keys.h"
 #include "server/util/metrics.h"
 
 /* The object marks (GOBLIN_MARKS) that the meta protocol uses. When mg finds an object stale,
@@ -134,6 +135,10 @@ struct gb_mc_session {
         struct gb_change change;
         struct gb_edit edit;
     };
+    struct {
+        struct gb_origin_cutoff cutoff;
+        struct gb_job pause;
+    } purge;                       /* of an origin's fetches, before the change */
     struct goblin_info info;       /* the object, as an earlier step found it */
     struct goblin_slice piece;     /* the bytes that append or prepend adds */
     char number[GB_MC_NUMBER_MAX]; /* incr, decr, ma: the new value in decimal */

@@ -138,7 +138,8 @@ static bool conclude(struct gb_txn *txn)
     if (txn->status == GB_TXN_CONFLICT && txn->deadline_ms != 0 && txn->place == GB_TXN_ON_LOOP) {
         txn->place = GB_TXN_ON_WORKER;
     }
-    if ((txn->status == GB_TXN_CONFLICT || txn->status == GB_TXN_NEEDS_MEMORY) &&
+    if ((txn->status == GB_TXN_CONFLICT || txn->status == GB_TXN_NEEDS_MEMORY ||
+         txn->status == GB_TXN_NEEDS_PAUSE) &&
         has_timed_out(txn)) {
         txn->status = GB_TXN_FAILED;
         txn->error = GB_TXN_EBUSY;
@@ -156,6 +157,8 @@ static bool conclude(struct gb_txn *txn)
         return false;
     case GB_TXN_NEEDS_MEMORY:
         gb_loop_report_limit(loop, GB_LIMITS_MEMORY);
+        __attribute__((fallthrough));
+    case GB_TXN_NEEDS_PAUSE:
         gb_loop_arm(loop, &txn->retry_timer, loop->now_ms + GB_TXN_RETRY_MS);
         return false;
     case GB_TXN_FAILED:

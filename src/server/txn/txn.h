@@ -49,6 +49,7 @@ enum gb_txn_status {
     GB_TXN_NEEDS_LOCKS,
     GB_TXN_NEEDS_READER,
     GB_TXN_NEEDS_MEMORY,
+    GB_TXN_NEEDS_PAUSE, /* for something that the body checks itself */
     GB_TXN_CONFLICT,
     GB_TXN_FAILED,
 };

@@ -1,13 +1,15 @@
 """Redis clients share one store with the other protocols, and the server's logins, logs and draining."""
+import http.server
 import os
 import pathlib
 import random
 import socket
 import ssl
 import subprocess
+import threading
 import time
 
-from resp import ANY_PORT, FAR_MS, MIB, Client, encode, expect, expect_error, run_tests
+from resp import ANY_PORT, FAR_MS, MIB, Client, encode, expect, expect_error, in_parallel, run_tests
 from launch import metric_in, until
 
 ODD_KEYS = [b"", b"k", b"\0", b"\xff", b"\xff\xff", b"\xffgb/clear-at", b"\xffrd\x01k", b"\xffrd", b"x" * 4092]
@@ -15,6 +17,12 @@ ODD_KEYS = [b"", b"k", b"\0", b"\xff", b"\xff\xff", b"\xffgb/clear-at", b"\xffrd
 
 def goblin(*arguments):
     return subprocess.run([os.environ["GOBLIN"], *arguments], capture_output=True, text=True, timeout=120)
+
+
+def tls_options(d):
+    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                    "-subj", "/CN=localhost", "-keyout", d / "key", "-out", d / "pem"], check=True, capture_output=True)
+    return "--redis-tls", ANY_PORT, "--certificate", f"{d}/pem:{d}/key"
 
 
 def scan(redis, *options):
@@ -91,11 +99,8 @@ def test_a_backup_keeps_types_databases_and_expiry(site):
 
 def test_logins_over_tls_follow_the_file(site):
     d = pathlib.Path(site.directory)
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
-                    "-subj", "/CN=localhost", "-keyout", d / "key", "-out", d / "pem"], check=True, capture_output=True)
     (d / "users").write_text("default:dummy-one\napp:dummy:two\n")
-    anonymous = site.start("--auth-file", d / "users", "--redis-tls", ANY_PORT, "--certificate", f"{d}/pem:{d}/key",
-                           "--access-log", d / "access")
+    anonymous = site.start("--auth-file", d / "users", *tls_options(d), "--access-log", d / "access")
     redis = Client(site.process.ports["redis-tls"], ssl.create_default_context(cafile=d / "pem"))
     for command in "GET k", "MULTI", "HELLO 3", "EVAL return 0":
         expect_error(redis(*command.split()), "NOAUTH")
@@ -111,6 +116,52 @@ def test_logins_over_tls_follow_the_file(site):
     expect_error(anonymous.read(), "ERR Protocol error: unauthenticated bulk length")
     site.process.stop()
     assert "dummy" not in (d / "access").read_text()
+
+
+def test_a_tls_client_that_ends_its_input_gets_all_replies(site):
+    d, value = pathlib.Path(site.directory), bytes(20 * MIB)
+    site.start(*tls_options(d))("SET", "long", value)
+    redis = Client(site.process.ports["redis-tls"], ssl.create_default_context(cafile=d / "pem"))
+    redis.send(["GET", "long"], *[["ECHO", b"x" * 1000]] * 9000)
+    socket.socket.shutdown(redis.socket, socket.SHUT_WR)
+    time.sleep(0.3)
+    expect([redis.read() for _ in range(9001)], [value] + [b"x" * 1000] * 9000)
+    expect(redis.input.read(), b"")
+
+
+def test_a_ttl_starts_when_its_command_runs(site):
+    replies = site.start().pipeline(*[["TIME"], ["PSETEX", "k", 900000, 1], ["PEXPIRETIME", "k"]] * 5000)
+    for (seconds, microseconds), expires_ms in zip(replies[::3], replies[2::3]):
+        assert expires_ms - 900000 >= int(seconds) * 1000 + int(microseconds) // 1000
+
+
+def test_a_delete_keeps_a_fetch_in_progress_out_of_the_store(site):
+    bodies, steps = [], threading.Barrier(2, timeout=60)
+
+    class Origin(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            body = bodies.pop()
+            if body == b"old":
+                steps.wait()
+                steps.wait()
+            self.wfile.write(b"HTTP/1.0 200 OK\r\nCache-Control: max-age=900\r\nContent-Length: 3\r\n\r\n" + body)
+
+    origin = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Origin)
+    threading.Thread(target=origin.serve_forever, daemon=True).start()
+    redis = site.start("--origin", f"http://127.0.0.1:{origin.server_port}")
+    memcached = site.memcached()
+    deletes = {"del": lambda: redis("DEL", "del"), "multi": lambda: redis.multi(["SET", "k", 1], ["GETDEL", "multi"]),
+               "script": lambda: redis("EVAL", "redis.call('unlink', 'script')", 0),
+               "flushall": lambda: redis("FLUSHALL"), "flushdb": lambda: redis("FLUSHDB"),
+               "delete": lambda: memcached(b"delete delete"), "md": lambda: memcached(b"md md"),
+               "flush_all": lambda: memcached(b"flush_all"),
+               "other": lambda: redis.pipeline(["SET", "k", 1], ["SELECT", 1], ["DEL", "other"], ["FLUSHDB"])}
+    stale = []
+    for key, delete in deletes.items():
+        bodies[:] = b"new", b"old"
+        in_parallel(lambda: site.http(key).read(), lambda: (steps.wait(), delete(), steps.wait()))
+        stale += [key] * (site.http(key).read() == b"old")
+    expect(stale, ["other"])
 
 
 def test_commands_are_counted_and_logged(site):

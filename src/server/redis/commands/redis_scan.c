@@ -293,6 +293,9 @@ static void run_flush(struct gb_redis_call *call)
         gb_reply_error(call, GB_REDIS_SYNTAX);
         return;
     }
+    if (call->command->variant == ALL_DATABASES || call->client->database == 0) {
+        gb_redis_stop_fetches(call, GOBLIN_LITERAL(""));
+    }
     bool locks = may_clear(call) || call->origin != GB_REDIS_FROM_CLIENT;
     if (!(locks ? gb_txn_write_through(call->txn) : begin_walk(call))) {
         return;

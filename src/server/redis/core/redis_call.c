@@ -97,11 +97,26 @@ int gb_redis_decode_key(struct goblin_slice *key)
     return rest[-1] < GOBLIN_GROUPS && needs_prefix(rest[-1], *key) ? rest[-1] : -1;
 }
 
+void gb_redis_stop_fetches(struct gb_redis_call *call, struct goblin_slice name)
+{
+    struct gb_txn *txn = call->txn;
+    struct gb_origin *origin = txn->loop->context->origin;
+    /* In pieces the attempt cannot be repeated, and the last writer wins. */
+    if (origin != NULL && !gb_origin_purge_fills(origin, name, name.len > 0, &call->peer->cutoff) &&
+        txn->mode != GB_TXN_IN_PIECES) {
+        gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);
+    }
+}
+
 struct gb_txn_key *gb_redis_open(struct gb_redis_call *call, size_t i)
 {
     unsigned char buffer[GOBLIN_KEY_MAX];
-    return gb_txn_open(call->txn,
-                       gb_redis_encode_key(call->client->database, gb_redis_arg(call, i), buffer));
+    const struct goblin_slice name =
+        gb_redis_encode_key(call->client->database, gb_redis_arg(call, i), buffer);
+    if ((call->command->flags & GB_REDIS_WRITES) != 0 && name.len > 0) {
+        gb_redis_stop_fetches(call, name);
+    }
+    return gb_txn_open(call->txn, name);
 }
 
 struct gb_redis_key gb_redis_find(struct gb_redis_call *call, size_t i)

@@ -13,6 +13,7 @@
 #include "base/bits.h"
 #include "base/macros.h"
 #include "proto/redis/resp_number.h"
+#include "server/origin/origin_keys.h"
 #include "server/redis/redis.h"
 #include "server/txn/txn.h"
 
@@ -118,6 +119,7 @@ struct gb_redis_peer {
     struct gb_spoolbuf input;
     struct gb_spoolbuf watches;
     struct gb_stream *upload; /* has the current command's value instead of `input`; or NULL */
+    struct gb_origin_cutoff cutoff; /* of the current command */
 };
 
 struct gb_redis_call {
@@ -146,6 +148,9 @@ static inline struct goblin_slice gb_redis_arg(const struct gb_redis_call *call,
 {
     return (struct goblin_slice){call->argv[i].data, call->argv[i].len};
 }
+
+/* Keeps an origin's fetches in progress from storing a key; with an empty name, any key. */
+void gb_redis_stop_fetches(struct gb_redis_call *call, struct goblin_slice name);
 
 /* The two arguments of printf's %.*s. */
 #define GB_REDIS_QUOTE(call, i)                                                                    \

@@ -140,6 +140,7 @@ static bool advance(struct gb_redis_session *session)
     if (session->phase == GB_REDIS_RECEIVED) {
         session->record =
             (struct gb_redis_record){.begun_ns = gb_clock_ns(), .key = {session->logged_key, 0}};
+        session->peer.cutoff = (struct gb_origin_cutoff){0};
         swap_with_spare(session);
         if (!gb_txn_start(&session->txn)) {
             gb_conn_pause(session->peer.conn);
