@@ -110,7 +110,7 @@ static int change_locked(struct goblin *store, struct gb_locked *locked, struct 
     bool erase = change->amendment == NULL;
     if (item == NULL) {
         /* The log may hold an object that the index has dropped; a delete must cover that too. */
-        if (erase && change->options->condition == GOBLIN_ALWAYS &&
+        if (erase && gb_check_condition(change->options, NULL) == GOBLIN_OK &&
             atomic_load_explicit(&store->log_has_unindexed, memory_order_relaxed)) {
             change->sequence = gb_store_next_sequence(store);
         }
@@ -274,7 +274,8 @@ int gb_native_delete(struct goblin *store, struct goblin_slice key,
                      const struct goblin_put_options *options)
 {
     options = options != NULL ? options : &no_options;
-    int rc = gb_check_put(store, key, 0, options);
+    const struct goblin_put_options plain = gb_delete_options(*options);
+    int rc = gb_check_put(store, key, 0, &plain);
     if (rc == 0 && options->condition == GOBLIN_IF_ABSENT) {
         rc = -EINVAL;
     }

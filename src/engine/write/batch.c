@@ -107,7 +107,8 @@ static uint32_t key_len(const struct member *member)
 
 static int check_change(const struct goblin *store, const struct goblin_change *change)
 {
-    struct goblin_put_options options = *options_of(change);
+    struct goblin_put_options options =
+        change->remove ? gb_delete_options(*options_of(change)) : *options_of(change);
     options.nowait = false;
     options.durability = GOBLIN_DURABILITY_DEFAULT;
     int rc = gb_check_put(store, change->key, change->remove ? 0 : change->value.len, &options);

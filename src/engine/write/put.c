@@ -43,7 +43,7 @@ int gb_check_condition(const struct goblin_put_options *options, const struct gb
     case GOBLIN_IF_VERSION:
     default: /* with further bits */
         if (item == NULL) {
-            return GOBLIN_MISS;
+            return (options->condition & GOBLIN_OR_ABSENT) != 0 ? GOBLIN_OK : GOBLIN_MISS;
         }
         uint64_t version = atomic_load_explicit(&item->version, memory_order_relaxed);
         return version == options->if_version && !is_emptied(options, item) ? GOBLIN_OK

@@ -51,6 +51,15 @@ int gb_put_streamed(struct goblin *store, struct goblin_slice key, struct goblin
  * GOBLIN_OK, GOBLIN_EXISTS, GOBLIN_MISS or GOBLIN_CHANGED. */
 int gb_check_condition(const struct goblin_put_options *options, const struct gb_item *item);
 
+/* Returns the options of a delete in the form that gb_check_put validates. */
+static inline struct goblin_put_options gb_delete_options(struct goblin_put_options options)
+{
+    if (options.condition == (GOBLIN_IF_VERSION | GOBLIN_OR_ABSENT)) {
+        options.condition = GOBLIN_IF_VERSION;
+    }
+    return options;
+}
+
 /* Returns whether a write that has ended with `result` is worth another try: it lacked RAM, and
  * this call has ended the warming or removed some expired objects. *tries counts the calls for one
  * write, from 0. Call with no lock held. */

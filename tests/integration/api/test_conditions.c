@@ -2,6 +2,8 @@
 #include <errno.h>
 #include <string.h>
 
+#include <goblin/batch.h>
+
 #include "lib/fixture.h"
 #include "lib/pattern.h"
 
@@ -197,6 +199,26 @@ static void stat__describes_without_counting(void **state)
 }
 
 /* ---- delete -------------------------------------------------------------------------------- */
+
+static void delete__may_ask_for_a_version_or_an_absent_key(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    gb_fixture_open(fixture);
+    struct goblin *store = fixture->store;
+    struct goblin_put_options options = {.condition = GOBLIN_IF_VERSION | GOBLIN_OR_ABSENT};
+    struct goblin_change change = {.key = KEY, .options = &options};
+    assert_int_equal(goblin_put(store, KEY, VALUE, &options, NULL), -EINVAL);
+    assert_int_equal(goblin_batch_commit(store, &change, 1, 0, NULL), -EINVAL);
+    change.remove = true;
+    assert_int_equal(goblin_delete(store, KEY, &options), GOBLIN_MISS);
+    assert_int_equal(goblin_batch_commit(store, &change, 1, 0, NULL), GOBLIN_OK);
+    assert_int_equal(goblin_put(store, KEY, VALUE, NULL, NULL), GOBLIN_OK);
+    assert_int_equal(goblin_delete(store, KEY, &options), GOBLIN_CHANGED);
+    assert_int_equal(goblin_batch_commit(store, &change, 1, 0, NULL), GOBLIN_CHANGED);
+    options.if_version = change.version;
+    assert_int_equal(goblin_delete(store, KEY, &options), GOBLIN_OK);
+    expect_miss(fixture);
+}
 
 static void delete__may_ask_for_a_version(void **state)
 {
@@ -408,6 +430,7 @@ int main(void)
         GB_ON_BOTH_PATHS(flags__belong_to_the_caller),
         GB_ON_BOTH_PATHS(stat__describes_without_counting),
         GB_ON_BOTH_PATHS(delete__may_ask_for_a_version),
+        GB_ON_BOTH_PATHS(delete__may_ask_for_a_version_or_an_absent_key),
         GB_ON_BOTH_PATHS(delete__outlives_many_of_its_kind),
         GB_ON_BOTH_PATHS(expiry__is_judged_by_the_given_clock),
         GB_ON_BOTH_PATHS(expiry__in_the_past_stores_nothing_visible),
