@@ -214,7 +214,7 @@ bool gb_txn_start(struct gb_txn *txn)
 {
     txn->place = GB_TXN_ON_LOOP;
     txn->lock_waits = 0;
-    txn->delivery = GB_TXN_PINS_VALUES;
+    txn->copied = (struct gb_txn_filter){{0}};
     txn->deadline_ms = 0;
     txn->old_reads.loop = txn->locks.loop = txn->loop;
     txn->locks.wanted = (struct gb_lock_set){{0}};

@@ -30,7 +30,12 @@
 #define GB_TXN_ETOOLARGE (-E2BIG)     /* it needs more memory than a transaction may have */
 #define GB_TXN_ETIME     (-ETIMEDOUT) /* its body has passed gb_txn.limit_ms */
 
-#define GB_TXN_PINNED_WORDS 8u
+#define GB_TXN_FILTER_WORDS 8u
+
+/* A set of keys with false positives: each sets one bit, by its hash. */
+struct gb_txn_filter {
+    uint64_t words[GB_TXN_FILTER_WORDS];
+};
 
 /* What the transactions of one server share. */
 struct gb_txns {
@@ -81,10 +86,11 @@ struct gb_txn_attempt {
     struct gb_txn_key **buckets; /* NULL while there are few keys */
     uint32_t key_count;
     uint32_t write_count;
-    uint64_t value_bytes;                 /* of written values in the heap */
-    uint64_t pinned[GB_TXN_PINNED_WORDS]; /* a bit, by its hash, for each key with a pinned value */
-    uint64_t pieces_ended;                /* of gb_txns, when a single read began */
-    int64_t now_ms;                       /* 0 before gb_txn_now_ms */
+    uint64_t value_bytes;          /* of written values in the heap */
+    struct gb_txn_filter old_pins; /* the freed keys whose values are pinned */
+    uint64_t replaced_pins;
+    uint64_t pieces_ended; /* of gb_txns, when a single read began */
+    int64_t now_ms;        /* 0 before gb_txn_now_ms */
 };
 
 struct gb_txn {
@@ -104,8 +110,8 @@ struct gb_txn {
     struct gb_spoolbuf old_reads;  /* what the attempt saw of the keys that it has freed */
     struct gb_lock_request locks;
     unsigned lock_waits;
-    enum { GB_TXN_PINS_VALUES, GB_TXN_COPIES_VALUES } delivery;
-    int64_t deadline_ms; /* for retries; 0 before the first */
+    struct gb_txn_filter copied; /* see gb_txn_must_copy */
+    int64_t deadline_ms;         /* for retries; 0 before the first */
     struct gb_job job;
     struct gb_waiter reader_waiter;
     struct gb_deadline retry_timer;
@@ -220,7 +226,7 @@ struct gb_txn_range {
 
 bool gb_txn_read(struct gb_txn *txn, struct gb_txn_key *key, struct gb_txn_range range, void *to);
 /* A pin can lose a value that has been replaced. An attempt that replaces one is therefore
- * repeated, and this then returns true for all but the longest values. */
+ * repeated, and this then returns true for that key, unless its value is very long. */
 bool gb_txn_must_copy(const struct gb_txn *txn, const struct gb_txn_key *key);
 /* Returns a pin of the loop's reader, or NULL if the attempt has ended. */
 struct goblin_pin *gb_txn_pin(struct gb_txn *txn, struct gb_txn_key *key);

@@ -9,8 +9,8 @@
  * batch as a copy of its value, if that is short. If the first step leaves writes over, the
  * transaction is in pieces.
  *
- * Invariants: Deletes come last, so that a RENAME in pieces cannot lose its value. Only the first
- * piece has conditions.
+ * Invariants: Deletes come last, and in store mode after a sync of earlier pieces, so that a RENAME
+ * cannot lose its value. Only the first piece has conditions.
  */
 #include <goblin/batch.h>
 
@@ -26,6 +26,7 @@ struct plan {
     struct gb_txn_key **keys;
     size_t count;
     uint64_t member_max; /* the highest cost of a member of a batch */
+    size_t unsynced_puts;
 };
 
 static void begin_pieces(struct gb_txn *txn)
@@ -41,6 +42,7 @@ static void finish_step(struct gb_txn *txn, struct plan *plan, size_t count, int
 {
     if (result == GOBLIN_OK) {
         for (size_t i = 0; i < count; i++) {
+            plan->unsynced_puts += plan->keys[i]->write == GB_TXN_PUT;
             gb_txn_set_write(txn, plan->keys[i], GB_TXN_NO_WRITE);
         }
         plan->keys += count;
@@ -149,6 +151,15 @@ static void list_writes(const struct gb_txn *txn, struct plan *plan)
     }
 }
 
+static void sync_puts(struct gb_txn *txn, struct plan *plan)
+{
+    int rc = txn->loop->context->mode == GOBLIN_MODE_STORE ? goblin_sync(txn->loop->store) : 0;
+    plan->unsynced_puts = 0;
+    if (rc < 0) {
+        gb_txn_fail(txn, rc);
+    }
+}
+
 static bool write_all(struct gb_txn *txn)
 {
     size_t writes = txn->attempt.write_count;
@@ -167,6 +178,8 @@ static bool write_all(struct gb_txn *txn)
         size_t count = plan.count > 1 ? step_len(txn, &plan) : 1;
         if (count < plan.count && txn->mode == GB_TXN_LOCKING) {
             begin_pieces(txn);
+        } else if (plan.unsynced_puts > 0 && plan.keys[count - 1]->write == GB_TXN_DELETE) {
+            sync_puts(txn, &plan);
         } else if (count > 1) {
             write_batch(txn, &plan, count);
         } else {

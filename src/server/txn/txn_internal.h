@@ -19,6 +19,7 @@ struct gb_txn_key {
     enum { GB_TXN_UNSEEN, GB_TXN_ABSENT, GB_TXN_PRESENT } seen;
     struct goblin_info info; /* with GB_TXN_PRESENT */
     enum gb_txn_write write;
+    uint32_t short_pins;         /* of a value that could be copied instead */
     struct gb_txn_object object; /* valid once the key is seen or written */
     struct gb_bytes value;       /* with GB_TXN_PUT */
     size_t name_len;
@@ -35,12 +36,15 @@ void gb_txn_free_attempt(struct gb_txn *txn);
 
 /* Call before a key's value is replaced or deleted: see gb_txn_must_copy. */
 void gb_txn_protect_pin(struct gb_txn *txn, const struct gb_txn_key *key);
+/* Call before a key is freed while the attempt continues. */
+void gb_txn_forget_pin(struct gb_txn *txn, const struct gb_txn_key *key);
 /* Protects an object from eviction as a get does, without counting a hit. */
 void gb_txn_count_use(struct gb_txn *txn, const struct gb_txn_key *key);
 
 /* Keeps the versions of the keys that gb_txn_forget_reads would free, for gb_txn_validate. */
 void gb_txn_save_reads(struct gb_txn *txn);
-/* Ends the attempt and returns false if a key that it has read has changed. */
+/* Ends the attempt and returns false if a key that it has read has changed, or if it has
+ * replaced a value that it should have copied. */
 bool gb_txn_validate(struct gb_txn *txn);
 
 /* Returns the options of a key's write, with the condition that the transaction's mode needs. */

@@ -85,6 +85,7 @@ void gb_txn_forget_reads(struct gb_txn *txn)
             link = &key->next;
         } else {
             *link = key->next;
+            gb_txn_forget_pin(txn, key);
             txn->attempt.key_count--;
             gb_txn_free(txn, key);
         }
@@ -175,10 +176,8 @@ void gb_txn_put(struct gb_txn *txn, struct gb_txn_key *key, struct gb_bytes valu
 void gb_txn_delete(struct gb_txn *txn, struct gb_txn_key *key)
 {
     if (key != NULL && gb_txn_is_running(txn)) {
-        /* A cache's log may still hold an evicted value, which a crash must not bring back. */
-        bool is_needed =
-            key->seen != GB_TXN_ABSENT || txn->loop->context->mode == GOBLIN_MODE_CACHE;
-        gb_txn_set_write(txn, key, is_needed ? GB_TXN_DELETE : GB_TXN_NO_WRITE);
+        /* Also if the key is absent: a crash could undo its eviction or an earlier delete. */
+        gb_txn_set_write(txn, key, GB_TXN_DELETE);
         key->object = (struct gb_txn_object){0};
     }
 }

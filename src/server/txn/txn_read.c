@@ -140,24 +140,33 @@ bool gb_txn_read(struct gb_txn *txn, struct gb_txn_key *key, struct gb_txn_range
            stop_after(txn, key, read.result);
 }
 
-bool gb_txn_must_copy(const struct gb_txn *txn, const struct gb_txn_key *key)
+static bool filter_has(const struct gb_txn_filter *filter, const struct gb_txn_key *key)
 {
-    return txn->delivery == GB_TXN_COPIES_VALUES && key->info.size <= COPY_MAX_BYTES;
+    return (filter->words[key->hash / 64 % GB_TXN_FILTER_WORDS] >> key->hash % 64 & 1) != 0;
 }
 
-static uint64_t *pinned_word(struct gb_txn *txn, const struct gb_txn_key *key)
+static void filter_add(struct gb_txn_filter *filter, const struct gb_txn_key *key)
 {
-    return &txn->attempt.pinned[key->hash / 64 % GB_TXN_PINNED_WORDS];
+    filter->words[key->hash / 64 % GB_TXN_FILTER_WORDS] |= UINT64_C(1) << key->hash % 64;
+}
+
+bool gb_txn_must_copy(const struct gb_txn *txn, const struct gb_txn_key *key)
+{
+    return filter_has(&txn->copied, key) && key->info.size <= COPY_MAX_BYTES;
+}
+
+void gb_txn_forget_pin(struct gb_txn *txn, const struct gb_txn_key *key)
+{
+    if (key->short_pins > 0) {
+        filter_add(&txn->attempt.old_pins, key);
+    }
 }
 
 void gb_txn_protect_pin(struct gb_txn *txn, const struct gb_txn_key *key)
 {
-    if ((*pinned_word(txn, key) >> key->hash % 64 & 1) != 0 &&
-        txn->delivery == GB_TXN_PINS_VALUES) {
-        txn->delivery = GB_TXN_COPIES_VALUES;
-        if (txn->mode != GB_TXN_IN_PIECES) {
-            gb_txn_stop(txn, GB_TXN_CONFLICT);
-        }
+    if (key->short_pins > 0 || filter_has(&txn->attempt.old_pins, key)) {
+        filter_add(&txn->copied, key);
+        txn->attempt.replaced_pins++;
     }
 }
 
@@ -167,7 +176,7 @@ struct goblin_pin *gb_txn_pin(struct gb_txn *txn, struct gb_txn_key *key)
         .request = {.offset = UINT64_MAX, .flags = GOBLIN_GET_PIN | GOBLIN_GET_QUIET}};
     if (gb_txn_is_running(txn)) {
         run_read(txn, key, &read);
-        *pinned_word(txn, key) |= (uint64_t)(key->info.size <= COPY_MAX_BYTES) << key->hash % 64;
+        key->short_pins += key->info.size <= COPY_MAX_BYTES;
         if (read.pin == NULL) {
             stop_after(txn, key, read.result);
         }

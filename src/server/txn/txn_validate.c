@@ -66,6 +66,9 @@ static bool validate_old_reads(struct gb_txn *txn)
 
 bool gb_txn_validate(struct gb_txn *txn)
 {
+    if (txn->attempt.replaced_pins > 0 && txn->mode != GB_TXN_IN_PIECES) {
+        return gb_txn_stop(txn, GB_TXN_CONFLICT);
+    }
     /* The write of a single key has its own condition. */
     if (txn->mode == GB_TXN_IN_PIECES ||
         (txn->attempt.key_count == 1 && gb_spoolbuf_len(&txn->old_reads) == 0)) {

@@ -15,8 +15,9 @@ struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct 
     if (key->seen == GB_TXN_PRESENT) {
         options.condition = GOBLIN_IF_VERSION;
         options.if_version = key->info.version;
-    } else if (key->seen == GB_TXN_ABSENT && key->write == GB_TXN_PUT) {
-        options.condition = GOBLIN_IF_ABSENT;
+    } else if (key->seen == GB_TXN_ABSENT) {
+        options.condition =
+            key->write == GB_TXN_PUT ? GOBLIN_IF_ABSENT : GOBLIN_IF_VERSION | GOBLIN_OR_ABSENT;
     }
     return options;
 }
@@ -114,5 +115,5 @@ int gb_txn_write_key(struct gb_txn *txn, struct gb_txn_key *key)
     int rc = key->write == GB_TXN_DELETE
                  ? goblin_delete(txn->loop->store, gb_txn_name(key), &options)
                  : goblin_amend(txn->loop->store, gb_txn_name(key), &amendment, NULL);
-    return rc == GOBLIN_MISS && options.condition == GOBLIN_ALWAYS ? GOBLIN_OK : rc;
+    return rc == GOBLIN_MISS && options.condition != GOBLIN_IF_VERSION ? GOBLIN_OK : rc;
 }

@@ -197,6 +197,39 @@ def test_store_mode_keeps_each_batch_through_a_kill_at_any_durability(site):
     expect(site.start()("MGET", *keys), before)
 
 
+def test_a_kill_keeps_a_renamed_value_under_one_of_its_names(site):
+    options = "--store-mode", "store", "--flush", "1m"
+    site.start(*options, size="2G").pipeline(*(["SET", f"old{i}", bytes(600000)] for i in range(8)))
+    site.process.stop()
+    for i in range(8):
+        site.start(*options, size="2G").pipeline(["RENAME", f"old{i}", f"new{i}"], ["MSET", f"x{i}", 1, f"y{i}", 1])
+        site.process.end()
+    assert all(site.start(size="2G").pipeline(*(["EXISTS", f"old{i}", f"new{i}"] for i in range(8))))
+
+
+def test_a_kill_keeps_the_delete_of_an_absent_key_with_its_batch(site):
+    options = "--store-mode", "store", "--flush", "1m"
+    redis = site.start(*options, size="2G")
+    for i in range(8):
+        redis.pipeline(["MSET", f"a{i}", 1, f"b{i}", 1], ["DEL", f"a{i}"])
+        redis.multi(["DEL", f"a{i}"], ["SET", f"b{i}", 2])
+        site.process.end()
+        redis = site.start(*options, size="2G")
+        expect(redis("MGET", f"a{i}", f"b{i}"), [None, b"2"])
+
+
+def test_the_delete_of_an_absent_key_loses_no_write_of_another_protocol(site):
+    take = "local v = redis.call('get', 'k') for i = 1, 2e5 do end redis.call('del', unpack(KEYS)) return v"
+    for mode in "cache", "store":
+        redis, memcached = site.start("--store-mode", mode, store=mode), site.memcached()
+        for keys in [["k"], ["k", "other"]] * 100:
+            redis.send(["EVAL", take, len(keys), *keys])
+            time.sleep(0.0005)
+            expect(memcached(b"set k 0 0 1\r\n1"), b"STORED")
+            expect({redis.read(), redis("GETDEL", "k")}, {None, b"1"})
+        site.process.stop()
+
+
 def test_a_transaction_of_many_reads_loses_no_write_of_another_protocol(site):
     redis, memcached = site.start(size="1G"), site.memcached()
     redis("SET", "n", 0)

@@ -54,6 +54,13 @@ def test_values_that_a_transaction_deletes_are_still_delivered(site):
     expect(reader.read(), [NOISE[i:i + 100000] for i in keys])
 
 
+def test_a_transaction_copies_no_values_but_those_that_it_replaces(site):
+    redis, value = site.start(), NOISE[:800000]
+    redis.pipeline(*(["SET", i, value] for i in range(100)))
+    expect(redis.multi(["MGET", *range(100)], ["DEL", 0], *(["INCR", f"n{i}"] for i in range(400))),
+           [[value] * 100] + [1] * 401)
+
+
 def test_values_in_ram_only_are_delivered_after_their_deletion(site):
     redis, keys = site.start("--memory", "64M", "--admit", "second"), range(1000)
     redis.pipeline(*(["SET", i, NOISE[:10000]] for i in keys))
