@@ -37,6 +37,15 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_writer_begin(struct goblin_writer **out
                                                       uint64_t size,
                                                       const struct goblin_put_options *options);
 
+/* Starts a value whose bytes are all at hand, as in a local file, with the default options. Like a
+ * large goblin_put, it needs no block that other writers hold. The thread must end this writer
+ * before it stores any other value or waits for another thread. Since 0.5.
+ * Returns: GOBLIN_OK.
+ * Blocks:  if memory is short, until other such writers and large puts have ended.
+ * Errors:  those of goblin_put, except that space is first taken by goblin_writer_write. */
+GOBLIN_NODISCARD int goblin_writer_begin_copy(struct goblin_writer **out, struct goblin *store,
+                                              struct goblin_slice key, uint64_t size);
+
 /* Appends `len` bytes to the value. A failed device write is not an error if the bytes can be
  * written elsewhere. After an error, the only valid call is goblin_writer_abort.
  * Returns: GOBLIN_OK.

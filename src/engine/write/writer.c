@@ -88,6 +88,7 @@ static void free_writer(struct goblin_writer *writer)
     }
     const struct buffers buffers = {{writer->blocks[0].data, writer->blocks[1].data}};
     give_buffers(store, &buffers);
+    atomic_fetch_sub(&store->pool.puts, writer->kind == GB_WRITER_PUT);
     gb_damaged_units_fini(&writer->damaged);
     free(writer->table);
     free(writer->extents);
@@ -452,7 +453,7 @@ int gb_writer_begin_move(struct goblin_writer **out, struct goblin *store, struc
     if (rc < 0) {
         return rc;
     }
-    (*out)->is_move = true;
+    (*out)->kind = GB_WRITER_MOVE;
     (*out)->claim = GB_CLAIM_MOVE;
     return 0;
 }
@@ -485,25 +486,44 @@ static bool take_buffers_for_put(struct goblin *store, struct buffers *buffers)
     return true;
 }
 
+static int begin_put(struct goblin_writer **out, struct goblin *store, struct goblin_slice key,
+                     uint64_t size, const struct goblin_put_options *options)
+{
+    struct buffers buffers;
+    int rc = take_buffers_for_put(store, &buffers)
+                 ? create_writer(out, store, &buffers, key, size, options)
+                 : -ENOMEM;
+    if (rc < 0) {
+        atomic_fetch_sub(&store->pool.puts, 1);
+    } else {
+        (*out)->kind = GB_WRITER_PUT;
+    }
+    return rc;
+}
+
+int goblin_writer_begin_copy(struct goblin_writer **out, struct goblin *store,
+                             struct goblin_slice key, uint64_t size)
+{
+    static const struct goblin_put_options none;
+    int rc = gb_check_put(store, key, size == GOBLIN_SIZE_UNKNOWN ? 0 : size, &none);
+    return rc < 0 ? rc : begin_put(out, store, key, size, &none);
+}
+
 static int put_streamed_once(struct goblin *store, struct goblin_slice key,
                              struct goblin_slice value, const struct goblin_put_options *options,
                              uint64_t *version)
 {
-    struct buffers buffers;
     struct goblin_writer *writer = NULL;
-    int rc = take_buffers_for_put(store, &buffers)
-                 ? create_writer(&writer, store, &buffers, key, value.len, options)
-                 : -ENOMEM;
-    if (rc >= 0) {
-        rc = goblin_writer_write(writer, value.data, value.len);
-        if (rc < 0) {
-            end_writer(writer);
-        } else {
-            rc = commit_writer(writer, version);
-        }
+    int rc = begin_put(&writer, store, key, value.len, options);
+    if (rc < 0) {
+        return rc;
     }
-    atomic_fetch_sub(&store->pool.puts, 1);
-    return rc;
+    rc = goblin_writer_write(writer, value.data, value.len);
+    if (rc < 0) {
+        end_writer(writer);
+        return rc;
+    }
+    return commit_writer(writer, version);
 }
 
 int gb_put_streamed(struct goblin *store, struct goblin_slice key, struct goblin_slice value,

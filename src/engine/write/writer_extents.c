@@ -29,7 +29,8 @@ static int count_streaming(const struct goblin_writer *writer, uint64_t bytes)
     struct goblin *store = writer->store;
     uint64_t whole = gb_segments_usable_count(&store->segments) * store->segments.segment_bytes;
     uint64_t limit = store->options.maintenance ? whole - whole / 8 : whole / 2;
-    if (atomic_fetch_add(&store->streaming_bytes, bytes) + bytes > limit && !writer->is_move) {
+    if (atomic_fetch_add(&store->streaming_bytes, bytes) + bytes > limit &&
+        writer->kind != GB_WRITER_MOVE) {
         atomic_fetch_sub(&store->streaming_bytes, bytes);
         return -ENOSPC;
     }
@@ -91,7 +92,7 @@ static int open_extent(struct goblin_writer *writer)
 {
     GB_DEV_ASSERT(writer->room.segment == NULL);
     struct goblin *store = writer->store;
-    bool first = writer->queue == NULL && !writer->is_move;
+    bool first = writer->queue == NULL && writer->kind != GB_WRITER_MOVE;
     const struct goblin_slice key = {writer->key, writer->key_len};
     int rc = first ? gb_admission_allow(store, key, writer->options.durability) : 0;
     rc = rc == 0 ? gb_writer_grow_extents(writer, 1) : rc;
@@ -118,7 +119,7 @@ static int open_extent(struct goblin_writer *writer)
     if (rc < 0) {
         return rc;
     }
-    if (!writer->is_move) {
+    if (writer->kind != GB_WRITER_MOVE) {
         gb_throttle_wait(store, min_len);
     }
     gb_lane_lock(writer->lane);

@@ -35,7 +35,11 @@ struct goblin_writer {
     uint64_t stream;
     /* The first error, which later writes and the commit return; 0: none. */
     int error;
-    bool is_move; /* moves bytes that are in the store already */
+    enum {
+        GB_WRITER_STREAM,
+        GB_WRITER_PUT,  /* counts in pool.puts */
+        GB_WRITER_MOVE, /* moves bytes that are in the store already */
+    } kind;
     enum gb_claim claim;
     struct gb_damaged_units damaged; /* numbered from the first byte that this writer received */
 

@@ -107,7 +107,7 @@ static int adopt_extents(struct goblin_writer *writer, struct goblin_writer *car
 static int try_rescue(struct goblin_writer *writer, unsigned char *buffer, bool *lost)
 {
     GB_ASSERT_LOCKED(&writer->store->rescue_lock);
-    GB_DEV_ASSERT(!writer->is_move);
+    GB_DEV_ASSERT(writer->kind != GB_WRITER_MOVE);
     struct goblin_writer *carrier = NULL;
     const struct goblin_slice key = {writer->key, writer->key_len};
     int rc = gb_writer_begin_move(&carrier, writer->store, key, writer->room_used);
@@ -131,7 +131,7 @@ int gb_writer_rescue(struct goblin_writer *writer)
     if (rc < 0) {
         return rc;
     }
-    if (writer->is_move) {
+    if (writer->kind == GB_WRITER_MOVE) {
         const struct gb_segment *segment = writer->room.segment;
         return segment != NULL ? gb_segment_error(segment) : -EIO;
     }

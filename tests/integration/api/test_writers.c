@@ -234,6 +234,32 @@ static void condition__can_be_set_after_the_value(void **state)
     gb_fixture_expect(fixture, 0, GB_MIB, 2);
 }
 
+static void copy__needs_no_block_of_other_writers(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    const struct goblin_slice key = GOBLIN_LITERAL("copy");
+    struct goblin_writer *others[1000];
+    size_t count = 0;
+    gb_fixture_open(fixture);
+    while (goblin_writer_begin(&others[count], fixture->store, key, GB_MIB, NULL) == GOBLIN_OK) {
+        assert_true(++count < 1000);
+    }
+    for (unsigned i = 0; i < 3; i++) {
+        struct goblin_writer *writer = NULL;
+        assert_int_equal(goblin_writer_begin_copy(&writer, fixture->store, key, GB_MIB), GOBLIN_OK);
+        assert_int_equal(write_pattern(writer, 0, GB_MIB, i), GOBLIN_OK);
+        if (i == 0) {
+            goblin_writer_abort(writer);
+        } else {
+            assert_int_equal(goblin_writer_commit(writer, NULL), GOBLIN_OK);
+        }
+        assert_int_equal(goblin_stat(fixture->store, key, NULL), i == 0 ? GOBLIN_MISS : GOBLIN_OK);
+    }
+    while (count > 0) {
+        goblin_writer_abort(others[--count]);
+    }
+}
+
 static void uncommitted_values__are_not_seen(void **state)
 {
     struct gb_fixture *fixture = *state;
@@ -420,6 +446,7 @@ int main(void)
         GB_ON_BOTH_PATHS(commit__takes_version_and_metadata_along),
         GB_ON_BOTH_PATHS(amend__replaces_what_the_value_was_begun_with),
         GB_ON_BOTH_PATHS(condition__can_be_set_after_the_value),
+        GB_ON_BOTH_PATHS(copy__needs_no_block_of_other_writers),
         GB_ON_BOTH_PATHS(uncommitted_values__are_not_seen),
         GB_ON_BOTH_PATHS(writers__may_be_many_at_once),
         GB_ON_BOTH_PATHS(writers__are_refused_when_memory_has_no_block_left),
