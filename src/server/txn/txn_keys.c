@@ -202,7 +202,10 @@ void gb_txn_set_expiry(struct gb_txn *txn, struct gb_txn_key *key, int64_t expir
     }
     key->object.expires_ms = expires_ms;
     if (key->write == GB_TXN_NO_WRITE) {
-        gb_txn_count_use(txn, key);
+        /* A first expiry belongs to the write that made the key. */
+        if (key->info.expires_ms != 0) {
+            gb_txn_count_use(txn, key);
+        }
         gb_txn_set_write(txn, key, GB_TXN_EXPIRY);
         if (txn->mode == GB_TXN_IN_PIECES && key->info.expires_ms != 0 &&
             (expires_ms == 0 || expires_ms > key->info.expires_ms)) {
