@@ -213,7 +213,7 @@ static void on_retry_timer(struct gb_deadline *timer)
 bool gb_txn_start(struct gb_txn *txn)
 {
     txn->place = GB_TXN_ON_LOOP;
-    txn->lock_waits = 0;
+    txn->lock_waits = txn->refused_loans = 0;
     txn->copied = (struct gb_txn_filter){{0}};
     txn->deadline_ms = 0;
     txn->old_reads.loop = txn->locks.loop = txn->loop;

@@ -110,6 +110,7 @@ struct gb_txn {
     struct gb_spoolbuf old_reads;  /* what the attempt saw of the keys that it has freed */
     struct gb_lock_request locks;
     unsigned lock_waits;
+    unsigned refused_loans;
     struct gb_txn_filter copied; /* see gb_txn_must_copy */
     int64_t deadline_ms;         /* for retries; 0 before the first */
     struct gb_job job;

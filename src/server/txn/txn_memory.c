@@ -19,6 +19,7 @@
 
 #define WORKER_BYTES    (16 * GB_KIB) /* covered like the worker's stack */
 #define STEP_BYTES      (32 * GB_KIB)
+#define LOAN_TRIES      20u
 #define LIMIT_MIN_BYTES (8 * GB_MIB)
 
 struct gb_txn_block {
@@ -39,6 +40,12 @@ static bool take_from_pool(struct gb_txn *txn, uint64_t bytes)
 {
     if (gb_loop_take_or_borrow(txn->loop, bytes)) {
         return true;
+    }
+    /* The store lends no more. Waiting with most of the pool would shut other clients out. */
+    if (txn->attempt.charged_bytes + bytes > gb_limits_budget(txn->loop->limits) / 4 * 3 &&
+        txn->mode != GB_TXN_IN_PIECES) {
+        return ++txn->refused_loans < LOAN_TRIES ? gb_txn_stop(txn, GB_TXN_NEEDS_MEMORY)
+                                                 : gb_txn_fail(txn, GB_TXN_ETOOLARGE);
     }
     struct gb_txn *holder = NULL;
     if (!atomic_compare_exchange_strong(&txn->txns->privileged, &holder, txn) && holder != txn &&
