@@ -148,6 +148,7 @@ static void destroy(struct gb_backend *backend)
     struct gb_local *local = gb_local_of(backend);
     GB_ASSERT(local->active == 0 && local->queue.next == &local->queue);
     gb_spool_close(&local->spool);
+    (void)pthread_rwlock_destroy(&local->copying);
     (void)pthread_mutex_destroy(&local->clear.lock);
     (void)pthread_mutex_destroy(&local->lock);
     free(local);
@@ -186,6 +187,7 @@ int gb_backend_create_local(struct gb_backend **out, const struct gb_backend_loc
     local->durability = options->durability == GOBLIN_DURABILITY_DEFAULT ? GOBLIN_DURABILITY_NONE
                                                                          : options->durability;
     local->queue.next = local->queue.prev = &local->queue;
+    local->copying = (pthread_rwlock_t)PTHREAD_RWLOCK_WRITER_NONRECURSIVE_INITIALIZER_NP;
     (void)pthread_mutex_init(&local->lock, NULL);
     (void)pthread_mutex_init(&local->clear.lock, NULL);
     *out = &local->backend;

@@ -194,6 +194,7 @@ struct gb_stream {
     void *to;
     uint64_t offset;
     size_t len;
+    unsigned ended_before; /* local backend: gb_local.ended when it asked for a writer */
     uint8_t state;
     /* This member and the next two are used only by the local backend. `usage` is an enum
      * stream_usage, `resume_state` the state of the call that waits for a writer, and `begun` is

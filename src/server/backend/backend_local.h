@@ -37,12 +37,16 @@ struct gb_local {
     unsigned direct_max; /* limit on `direct` */
     struct gb_spool spool;
     struct gb_local_clear clear;
+    /* Shared by workers while they use write blocks without a stream. A stream that finds no block
+     * takes it exclusively, and so goes before the next of them. */
+    pthread_rwlock_t copying;
 
     /* Guards the following members. Only the lock of gb_work may be taken while it is held. */
     pthread_mutex_t lock;
     unsigned active;        /* streams that have a writer, or are about to get one */
     unsigned direct;        /* active streams that keep their writer while their bytes arrive */
     unsigned waiting;       /* streams that are in the queue, or are collecting in the spool */
+    unsigned ended;         /* streams that have ended with a writer; wraps */
     struct gb_stream queue; /* head of the circular list of streams that wait for a writer */
 };
 

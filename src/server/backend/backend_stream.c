@@ -113,6 +113,7 @@ static void start_locked(struct gb_local *local, struct gb_stream *stream)
     set_usage_locked(local, stream,
                      stream->resume_state == STATE_COMMITTING ? USAGE_COPYING : USAGE_DIRECT);
     stream->state = STATE_BEGINNING;
+    stream->ended_before = local->ended;
     stream->job.run = run_begin;
     stream->job.done = end_begin;
     gb_work_submit(local->work, stream->loop, &stream->job);
@@ -158,6 +159,7 @@ static void finish_stream(struct gb_stream *stream)
     stream->state = STATE_FINISHED;
     set_usage_locked(local, stream, USAGE_NONE);
     if (had_writer) {
+        local->ended += stream->begun;
         start_next_locked(local);
     }
     (void)pthread_mutex_unlock(&local->lock);
@@ -199,13 +201,23 @@ static void run_abort(struct gb_job *job)
     gb_spool_drop(&local_of(stream)->spool, &stream->spooled);
 }
 
+static int open_writer(struct gb_stream *stream)
+{
+    return goblin_writer_begin(&stream->writer, local_of(stream)->store, stream->key, stream->size,
+                               &stream->options);
+}
+
 /* Opens the writer, and moves any spooled bytes into it. */
 static void run_begin(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
     stream->options.condition |= stream->keeps;
-    stream->result = goblin_writer_begin(&stream->writer, local_of(stream)->store, stream->key,
-                                         stream->size, &stream->options);
+    stream->result = open_writer(stream);
+    if (stream->result == -ENOMEM) {
+        (void)pthread_rwlock_wrlock(&local_of(stream)->copying);
+        stream->result = open_writer(stream);
+        (void)pthread_rwlock_unlock(&local_of(stream)->copying);
+    }
     stream->begun = stream->result >= 0;
     if (stream->begun) {
         stream->result = copy_spooled(stream);
@@ -289,6 +301,9 @@ static bool try_requeue(struct gb_local *local, struct gb_stream *stream)
     bool requeued = local->active > 1;
     if (requeued) {
         enqueue_locked(local, stream, true);
+    } else if (local->ended != stream->ended_before) {
+        start_locked(local, stream); /* the last of them has ended since */
+        requeued = true;
     }
     (void)pthread_mutex_unlock(&local->lock);
     return requeued;

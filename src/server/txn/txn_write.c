@@ -1,7 +1,8 @@
 /* Makes the write of one key of a transaction, wherever its value is. */
-#include <unistd.h>
-
+#include "server/backend/backend_local.h"
 #include "server/txn/txn_internal.h"
+
+#define RECORD_BYTES (52 * GB_KIB) /* any store puts such a value without a writer */
 
 struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct gb_txn_key *key)
 {
@@ -22,12 +23,18 @@ struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct 
     return options;
 }
 
+static int set_options(struct goblin_writer *writer, const struct goblin_put_options *options)
+{
+    int rc = goblin_writer_amend(writer, 0, options->expires_ms, options->flags, options->marks);
+    return rc < 0 ? rc
+                  : goblin_writer_set_condition(writer, options->condition, options->if_version);
+}
+
 /* Commits an upload that has its writer. That cannot be repeated after a conflict. */
 static int commit_upload(struct gb_stream *stream, const struct goblin_put_options *options)
 {
     struct goblin_writer *writer = stream->writer;
-    int rc = goblin_writer_amend(writer, 0, options->expires_ms, options->flags, options->marks);
-    rc = rc < 0 ? rc : goblin_writer_set_condition(writer, options->condition, options->if_version);
+    int rc = set_options(writer, options);
     if (rc < 0) {
         return rc;
     }
@@ -41,14 +48,9 @@ static int stream_value(struct gb_txn *txn, const struct gb_txn_key *key,
 {
     const uint64_t size = key->value.len;
     struct goblin_writer *writer = NULL;
-    int rc = 0;
-    for (unsigned waited_ms = 0; waited_ms < GB_TXN_TIMEOUT_MS; waited_ms += GB_TXN_RETRY_MS) {
-        rc = goblin_writer_begin(&writer, txn->loop->store, gb_txn_name(key), size, options);
-        if (rc != -ENOMEM) {
-            break;
-        }
-        (void)usleep(GB_TXN_RETRY_MS * 1000); /* uploads have the write blocks */
-    }
+    /* Uploads that wait for this transaction's locks may hold all ordinary write blocks. */
+    int rc = goblin_writer_begin_copy(&writer, txn->loop->store, gb_txn_name(key), size);
+    rc = rc < 0 ? rc : set_options(writer, options);
     for (uint64_t at = 0; rc >= 0 && at < size; at += GB_TXN_WINDOW_BYTES) {
         size_t len = gb_min(size - at, GB_TXN_WINDOW_BYTES);
         rc = gb_txn_copy(txn, &key->value, at, window, len)
@@ -62,20 +64,44 @@ static int stream_value(struct gb_txn *txn, const struct gb_txn_key *key,
     return goblin_writer_commit(writer, NULL);
 }
 
+static pthread_rwlock_t *copying_lock(const struct gb_txn *txn)
+{
+    return &gb_local_of(txn->loop->backend)->copying;
+}
+
+static int put_whole(struct gb_txn *txn, const struct gb_txn_key *key,
+                     const struct goblin_put_options *options, const void *data)
+{
+    const bool may_stream = !options->nowait && key->value.len > RECORD_BYTES;
+    if (may_stream) {
+        (void)pthread_rwlock_rdlock(copying_lock(txn));
+    }
+    int rc = goblin_put(txn->loop->store, gb_txn_name(key),
+                        (struct goblin_slice){data, key->value.len}, options, NULL);
+    if (may_stream) {
+        (void)pthread_rwlock_unlock(copying_lock(txn));
+    }
+    return rc;
+}
+
 static int put_spooled(struct gb_txn *txn, const struct gb_txn_key *key,
                        const struct goblin_put_options *options)
 {
     const uint64_t size = key->value.len;
     unsigned char *window = gb_txn_alloc(txn, NULL, gb_min(size, GB_TXN_WINDOW_BYTES));
-    int rc = -ENOMEM;
-    if (window != NULL && size > GB_TXN_WINDOW_BYTES) {
+    if (window == NULL) {
+        return -ENOMEM;
+    }
+    int rc = -EIO;
+    if (size > GB_TXN_WINDOW_BYTES) {
         while (sem_wait(&txn->txns->writers) != 0) {
         }
+        (void)pthread_rwlock_rdlock(copying_lock(txn));
         rc = stream_value(txn, key, options, window);
+        (void)pthread_rwlock_unlock(copying_lock(txn));
         (void)sem_post(&txn->txns->writers);
     } else if (gb_txn_copy(txn, &key->value, 0, window, size)) {
-        rc = goblin_put(txn->loop->store, gb_txn_name(key), (struct goblin_slice){window, size},
-                        options, NULL);
+        rc = put_whole(txn, key, options, window);
     }
     gb_txn_free(txn, window);
     return rc;
@@ -90,8 +116,7 @@ static int put_value(struct gb_txn *txn, const struct gb_txn_key *key,
         options->condition |= GOBLIN_KEEP_EXPIRY;
     }
     if (value->kind < GB_BYTES_SPOOLED) {
-        return goblin_put(txn->loop->store, gb_txn_name(key),
-                          (struct goblin_slice){value->data, value->len}, options, NULL);
+        return put_whole(txn, key, options, value->data);
     }
     if (options->nowait) {
         return -EAGAIN;

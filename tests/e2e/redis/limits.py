@@ -4,7 +4,7 @@ import random
 import selectors
 
 from resp import FAR_MS, MIB, Client, Error, encode, expect, expect_error, in_parallel, run_tests
-from launch import until
+from launch import metric_in, until
 
 NOISE = random.Random(1).randbytes(20 * MIB)
 
@@ -90,6 +90,44 @@ def test_a_key_whose_expiry_is_renewed_outlives_unused_ones(site):
     for step in range(150):
         redis.pipeline(*(["SET", f"{step}.{i}", NOISE[:10000]] for i in range(100)))
         expect(redis("EXPIRE", "lease", 9000), 1)
+
+
+def test_a_first_expiry_is_no_use_of_its_key(site):
+    redis = site.start("--admit", "second", "--memory", "32M")
+    for step in range(100):
+        redis.pipeline(*(command for i in range(100)
+                         for command in (["SET", f"{step}.{i}", NOISE[:10000]], ["EXPIRE", f"{step}.{i}", 9000])))
+    written = metric_in(site.http("metrics").read().decode(), "goblin_device_write_bytes_total")
+    assert written < 20 * MIB, written
+
+
+def fill_memory_with_keys(redis, memory_mib):
+    for step in range(8 * memory_mib):
+        redis("MSET", *(word for i in range(500) for word in (f"{step}:{i:0200}", 1)))
+
+
+def test_uploads_of_one_key_all_succeed_when_keys_fill_the_memory(site):
+    redis, value = site.start("--store-mode", "store", "--memory", "64M", size="2G"), NOISE[:900000]
+    redis.pipeline(*(["SET", key, value] for key in ["page", "other", *range(8)]))
+    fill_memory_with_keys(redis, 64)
+
+    def over_redis(*commands):
+        client = site.connect()
+        for _ in range(10):
+            expect([client(*command, value) for command in commands], ["OK"] * len(commands))
+
+    def over_memcached():
+        client = site.memcached()
+        for _ in range(50):
+            expect(client(b"set other 0 0 900000\r\n" + value), b"STORED")
+    in_parallel(over_memcached, *[lambda: over_redis(["SET", "page"], ["MSET", "page"])] * 12)
+    in_parallel(over_memcached, *(lambda i=i: over_redis(*[["MSET", i]] * 3) for i in range(8)))
+
+
+def test_a_command_for_which_the_keys_leave_no_memory_must_be_split(site):
+    redis = site.start("--memory", "32M", size="1G")
+    fill_memory_with_keys(redis, 32)
+    expect_error(redis("DEL", *(f"{i:0200}" for i in range(25600))), "OOM the command needs more memory")
 
 
 def test_a_pipeline_may_be_sent_whole_up_to_the_spool(site):
