@@ -133,8 +133,9 @@ enum goblin_condition {
 #define GOBLIN_KEEP_MARKS   0x400u /* the object's marks are added to the given ones */
 #define GOBLIN_IF_NOT_EMPTY 0x800u /* GOBLIN_CHANGED if the object's value has no bytes */
 
-/* For a delete, also in a batch, OR this alone into GOBLIN_IF_VERSION. An absent key is then deleted
- * as without a condition, so that a crash cannot bring it back. No object has the version 0. */
+/* For a delete, also in a batch, OR this alone into GOBLIN_IF_VERSION. An absent key is then
+ * deleted as without a condition, so that a crash cannot bring it back. No object has the version
+ * 0. */
 #define GOBLIN_OR_ABSENT 0x1000u
 
 struct goblin_put_options {
