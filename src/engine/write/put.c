@@ -131,13 +131,17 @@ struct gb_item *gb_publish_alloc_item(struct goblin *store, struct gb_publicatio
         resident =
             (uint32_t)gb_min(gb_residency_initial(store, publication->object_size), available);
     }
+    /* A first expiry would copy an item with the short header. That halves the time for which
+     * RAM-only values can wait for a get. */
+    bool is_costly_to_copy = publication->ram_only && resident > 4 * GB_HEADER_WIDE_BYTES;
     const struct gb_shape shape = {
         .size = publication->object_size,
         .key_len = record->key_len,
         .side_len = side,
         .resident = resident,
         /* A relocation learns its metadata only when it publishes, so it needs the wide header. */
-        .plain = publication->source_sequence == 0 && gb_record_is_plain(record),
+        .plain =
+            publication->source_sequence == 0 && !is_costly_to_copy && gb_record_is_plain(record),
     };
     struct gb_item *item = alloc_bytes(store, publication, gb_shape_footprint(&shape));
     if (item == NULL) {

@@ -92,13 +92,18 @@ def test_a_key_whose_expiry_is_renewed_outlives_unused_ones(site):
         expect(redis("EXPIRE", "lease", 9000), 1)
 
 
-def test_a_first_expiry_is_no_use_of_its_key(site):
-    redis = site.start("--admit", "second", "--memory", "32M")
-    for step in range(100):
-        redis.pipeline(*(command for i in range(100)
-                         for command in (["SET", f"{step}.{i}", NOISE[:10000]], ["EXPIRE", f"{step}.{i}", 9000])))
-    written = metric_in(site.http("metrics").read().decode(), "goblin_device_write_bytes_total")
-    assert written < 20 * MIB, written
+def test_set_and_expire_are_admitted_and_kept_like_setex(site):
+    value, kept = NOISE[:10000], []
+    for commands in lambda k: [["SETEX", k, 9000, value]], lambda k: [["SET", k, value], ["EXPIRE", k, 9000]]:
+        redis = site.start("--admit", "second", "--memory", "32M", store=f"store{len(kept)}")
+        kept.append(0)
+        for step in range(100):
+            redis.pipeline(*(command for i in range(100) for command in commands(f"{step}.{i}")))
+            kept[-1] += redis("EXISTS", *(f"{step - 12}.{i}" for i in range(100)))
+        written = metric_in(site.http("metrics").read().decode(), "goblin_device_write_bytes_total")
+        assert written < 20 * MIB, written
+        site.process.stop()
+    assert kept[1] > 0.8 * kept[0], kept
 
 
 def fill_memory_with_keys(redis, memory_mib):
