@@ -6,7 +6,8 @@
  *
  * Method: An attempt on the loop frees its memory before anything else runs there, so it is only
  * bounded. One on a worker takes memory from the pool. If that has none to spare, one *privileged*
- * attempt may use the rest of it and wait for more. The others free theirs and start again later.
+ * attempt may use all but the listeners' reserves, and wait for more. The others free theirs and
+ * start again later.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -53,7 +54,7 @@ static bool take_from_pool(struct gb_txn *txn, uint64_t bytes)
         return gb_txn_stop(txn, GB_TXN_NEEDS_MEMORY);
     }
     for (unsigned waited_ms = 0; waited_ms < GB_TXN_TIMEOUT_MS; waited_ms += GB_TXN_RETRY_MS) {
-        if (gb_loop_take_price(txn->loop, bytes, GB_LIMITS_LEVEL_RESERVE)) {
+        if (gb_loop_take_price(txn->loop, bytes, GB_LIMITS_LEVEL_SESSION)) {
             gb_limits_unfix(txn->loop->limits, bytes);
             return true;
         }

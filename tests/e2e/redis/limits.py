@@ -135,6 +135,19 @@ def test_a_command_for_which_the_keys_leave_no_memory_must_be_split(site):
     expect_error(redis("DEL", *(f"{i:0200}" for i in range(25600))), "OOM the command needs more memory")
 
 
+def test_transactions_leave_the_reserves_of_other_listeners(site):
+    site.start("--network-memory", "8M", "--threads", "1")
+    clients = [site.connect(), site.connect()]
+
+    def used_bytes():
+        return metric_in(site.http("metrics").read().decode(), "goblin_server_network_bytes")
+    for client, level in zip(clients, (4.5 * MIB, 7.4 * MIB)):
+        client.send(["EVAL", "local t for i = 1, 42000 do t = {t} end while true do end", 0])
+        until(lambda: used_bytes() > level)
+    assert max(used_bytes() for _ in range(50)) < 7.6 * MIB
+    site.process.end()
+
+
 def test_a_pipeline_may_be_sent_whole_up_to_the_spool(site):
     redis = site.start("--memory", "16M", size="128M")
     values = [NOISE[i:i + 10000] for i in range(2500)]
