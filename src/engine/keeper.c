@@ -96,6 +96,28 @@ static bool resume_if_none_free(struct goblin *store)
            gb_segments_free_soon_count(&store->segments) == 0 && gb_resume_after_errors(store);
 }
 
+/* Waiting for a lane whose rescue has failed retries that at once. Only a cache without a free
+ * segment does so, with pauses, because it would evict next. */
+static bool may_wait_for_lanes(struct goblin *store)
+{
+    struct gb_backoff *backoff = &store->cleaning.rescues;
+    bool has_failed = false;
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        has_failed |= atomic_load(&store->lanes[i].rescue_error) != 0;
+    }
+    if (!has_failed) {
+        *backoff = (struct gb_backoff){0};
+        return true;
+    }
+    bool retries = store->options.mode == GOBLIN_MODE_CACHE &&
+                   gb_segments_free_soon_count(&store->segments) == 0 &&
+                   gb_backoff_is_due(backoff, gb_device_now_ms(store));
+    if (retries) {
+        gb_backoff_extend(backoff, gb_device_now_ms(store));
+    }
+    return retries;
+}
+
 /* The second attempt to free a segment, which may also evict. A segment cannot be collected before
  * it has its footer, so pending footers are written first. Waiting for the device to finish all of
  * them is worthwhile before a cache evicts despite having garbage, and before a store is declared
@@ -103,12 +125,7 @@ static bool resume_if_none_free(struct goblin *store)
 static int seal_and_reclaim(struct goblin *store)
 {
     bool all = store->options.mode == GOBLIN_MODE_STORE || has_garbage(store);
-    for (unsigned i = 0; all && i < store->lane_count; i++) {
-        /* Do not wait if a lane's rescue has failed: waiting would retry it now, without a
-         * pause. */
-        all = atomic_load(&store->lanes[i].rescue_error) == 0;
-    }
-    (void)gb_footers_settle(store, all);
+    (void)gb_footers_settle(store, all && may_wait_for_lanes(store));
     /* Emptied segments may be waiting for the rewrite of a failing segment that was sealed after
      * this round's rewrites. */
     if (atomic_load(&store->segments.failing_count) > 0) {

@@ -63,6 +63,7 @@ struct gb_cleaning {
     struct gb_sparing sparing;
     struct gb_backoff prepare; /* after creating a segment file failed */
     struct gb_backoff records; /* after recording expiries, batches or the file list failed */
+    struct gb_backoff rescues; /* after retrying the lanes' rescues to avoid an eviction */
     int64_t skipped_ms;        /* added to the back-off clock by a close, to skip pauses */
     _Atomic uint32_t failures; /* counts the rounds that found nothing to reclaim */
     _Atomic uint32_t waiting;  /* writers that are waiting for a free segment */

@@ -219,6 +219,10 @@ static const uint64_t defect_seeds[] = {
     562950345879931,
     /* A power cut undid a batch with a delete, and the key missed because of a later, lost put. */
     564049857505724,
+    /* After an outage, a cache evicted before it had sealed the segments that had failed. */
+    281475867369428,
+    /* That sealing must not retry a failed rescue without a pause. */
+    562950089354217,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
