@@ -98,6 +98,19 @@ static void expect(const struct simrun *run, struct draft *draft)
     }
 }
 
+/* As documented for goblin_batch_room. */
+static uint64_t cost_of(const struct draft *draft)
+{
+    uint64_t cost = 0;
+    for (unsigned i = 0; i < draft->count; i++) {
+        uint64_t len = draft->options[i].meta.len + draft->changes[i].value.len;
+        if (!is_overruled(draft, i)) {
+            cost += 2 * draft->changes[i].key.len + len + 512 + (len > 16 * GB_KIB ? 4096 : 0);
+        }
+    }
+    return cost;
+}
+
 static void draw(struct simrun *run, struct draft *draft)
 {
     unsigned count = 1 + (unsigned)simrun_below(run, simrun_chance(run, 15) ? SIMRUN_BATCH_MAX : 6);
@@ -105,6 +118,9 @@ static void draw(struct simrun *run, struct draft *draft)
     draft->bytes = 0;
     while (draft->count < count && draft->bytes < 120 * GB_KIB) {
         draw_change(run, draft);
+    }
+    while (cost_of(draft) > goblin_batch_room(run->store)) {
+        draft->count--;
     }
     draft->durability = simwork_draw_durability(run);
     expect(run, draft);
