@@ -63,6 +63,7 @@ struct overview {
         int64_t now_ms;
         bool unreleased;   /* an emptied segment waits for its copies to become durable */
         bool recent_error; /* a segment was deferred, and its back-off is still short */
+        bool unrescued;    /* a failed segment is not sealed yet, so its blocks may need space */
     } obstacles;           /* filled in only by take_overview_for_cleaner */
 };
 
@@ -76,6 +77,8 @@ static bool find_obstacle(void *arg, struct gb_segment *segment)
     struct obstacles *obstacles = arg;
     int error = atomic_load(&segment->cleaning.error);
     obstacles->unreleased |= is_emptied(segment);
+    obstacles->unrescued |=
+        segment->status == GB_SEGMENT_OPEN && atomic_load(&segment->health.failing);
     obstacles->recent_error |= error < 0 && error != -ENOSPC &&
                                segment->status == GB_SEGMENT_SEALED &&
                                segment->cleaning.collect.pause_ms < GB_BACKOFF_MAX_MS;
@@ -295,6 +298,11 @@ static double score_segment(const struct goblin *store, const struct overview *o
     if (!gains_space(store, segment) || !has_target) {
         return -1;
     }
+    /* A long copy and a rescue may not both fit the last segment, and store mode cannot evict. */
+    if (overview->obstacles.unrescued && overview->free_count <= 1 && move_bytes > whole / 2 &&
+        store->options.mode == GOBLIN_MODE_STORE) {
+        return -1;
+    }
     uint64_t gain = yield.gain;
     /* Otherwise a cache would evict while tombstones take its space. */
     uint64_t min_gain = holds_up_tombstones(overview, segment) ? whole / STORE_GARBAGE_SHARE
@@ -491,12 +499,12 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
         (void)gb_segments_visit(segments, 0, choose_best, &choice);
     }
     /* Writers are waiting, and only the segment reserved for the cleaner is free. */
-    if (choice.best == NULL && !cache && effort == GB_EFFORT_ANY && overview.free_count == 1 &&
-        atomic_load(&store->cleaning.waiting) > 0) {
+    bool may_use_last = !cache && effort == GB_EFFORT_ANY && overview.free_count == 1 &&
+                        !overview.obstacles.unrescued;
+    if (choice.best == NULL && may_use_last && atomic_load(&store->cleaning.waiting) > 0) {
         (void)gb_segments_visit(segments, 0, choose_to_reopen, &choice);
     }
-    if (choice.best == NULL && !cache && effort == GB_EFFORT_ANY && overview.free_count == 1 &&
-        atomic_load(&store->cleaning.waiting_deletes) > 0) {
+    if (choice.best == NULL && may_use_last && atomic_load(&store->cleaning.waiting_deletes) > 0) {
         (void)gb_segments_visit(segments, 0, choose_for_deletes, &choice);
     }
     if (choice.best == NULL && cache && effort >= GB_EFFORT_ANY) {

@@ -223,6 +223,8 @@ static const uint64_t defect_seeds[] = {
     281475867369428,
     /* That sealing must not retry a failed rescue without a pause. */
     562950089354217,
+    /* A rescue and a copy overfilled the last segment, so a full store refused deletes for ever. */
+    564052505751444,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
