@@ -77,7 +77,7 @@ enum gb_keys {
 bool gb_catalog_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum gb_keys keys);
 
 /* Makes the keys fit in the remaining memory (budget.h) plus `change`, for a request of `bytes`. A
- * cache evicts if necessary. Returns false if they do not fit.
+ * cache evicts if necessary, and may stop once it has freed `bytes`. Returns false to refuse.
  * Blocks: as gb_catalog_ensure_memory. Hold no bucket. */
 bool gb_catalog_shrink(struct goblin *store, uint64_t bytes, int64_t change);
 

@@ -514,12 +514,22 @@ int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_by
     return extend_grant(store, bytes + split_bytes, nowait);
 }
 
+/* Returns whether a cache's tree has shrunk by `bytes` from `old_size`, and writers may continue.
+ * Any further excess is due to other grants, whose threads evict for them. */
+static bool has_freed_own_share(const struct goblin *store, uint64_t old_size, uint64_t bytes)
+{
+    return gb_evict_is_enabled(store) && tree_size(store) + bytes <= old_size &&
+           may_overdraw(store, 0);
+}
+
 bool gb_packed_shrink(struct goblin *store, uint64_t bytes, int64_t change)
 {
     const struct gb_keymap *tree = store->packed->tree;
+    uint64_t old_size = tree_size(store);
     for (uint64_t steps = CALLER_STEPS_MIN + bytes / BYTES_PER_STEP;; steps--) {
         uint64_t memory_bytes = gb_budget_remaining_after(store, change);
-        if (gb_packed_keys_fit(store, memory_bytes)) {
+        if (gb_packed_keys_fit(store, memory_bytes) ||
+            has_freed_own_share(store, old_size, bytes)) {
             return true;
         }
         /* Refuse at once if the best possible sweep would not suffice. */

@@ -485,6 +485,26 @@ static void full_cache__evicts_little_more_than_it_needs(void **state)
     }
 }
 
+/* Another thread has announced a reader, and has not evicted for it yet. */
+static void stream_in_a_full_cache__does_not_evict_for_another_grant(void **state)
+{
+    const struct goblin_options kind = {CACHE, PACKED, .memory_bytes = SMALL_MEMORY};
+    const uint64_t announced = 2 * GB_MIB;
+    struct run run = begin_run(state, &kind, NULL);
+    struct goblin *store = run.sim->store;
+    uint64_t evicted = gb_simstore_stats(run.sim).left_ram;
+    uint64_t charged = atomic_load(&store->budget.write);
+    struct goblin_writer *writer = NULL;
+    atomic_fetch_add(&store->budget.incoming, announced);
+    int rc = goblin_writer_begin(&writer, store, key_at(&run, 0), 1, NULL);
+    atomic_fetch_sub(&store->budget.incoming, announced);
+    charged = atomic_load(&store->budget.write) - charged;
+    goblin_writer_abort(writer);
+    assert_int_equal(rc, GOBLIN_OK);
+    assert_in_range(gb_simstore_stats(run.sim).left_ram - evicted, 0, 2 * charged / KEY_BYTES);
+    expect_limit(&run);
+}
+
 /* Expiry frees keys in the order of the hash table, which must not make the table grow. */
 static void smallest_store__holds_as_many_keys_after_they_have_expired(void **state)
 {
@@ -546,6 +566,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(smallest_store__holds_as_many_keys_after_they_have_expired),
         GB_ON_A_SIMULATED_DISK(full_store__grants_two_readers_with_one_buffer),
         GB_ON_A_SIMULATED_DISK(full_cache__evicts_little_more_than_it_needs),
+        GB_ON_A_SIMULATED_DISK(stream_in_a_full_cache__does_not_evict_for_another_grant),
         GB_ON_A_SIMULATED_DISK(hashed_store__does_no_more_work_with_ten_times_the_keys),
         GB_ON_A_SIMULATED_DISK(packed_store__does_no_more_work_with_ten_times_the_keys),
         GB_ON_A_SIMULATED_DISK(hashed_cache__does_no_more_work_with_ten_times_the_keys),
