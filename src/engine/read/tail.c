@@ -13,7 +13,8 @@
  *
  * Invariants: A piece stays within one extent. It begins at a unit boundary or at the end of the
  * resident bytes, which then complete its first unit. Pieces are released in the order of planning.
- * A window is not reused while it is being read or a piece refers to it.
+ * A window is not reused while it is being read or a piece refers to it. It holds only checksums
+ * that were on the device when its read began.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -384,7 +385,9 @@ static int read_piece(struct gb_get *get, const struct extent_view *view, struct
     struct goblin_reader *reader = get->reader;
     uint64_t first_unit = (piece->from - view->start) / GB_UNIT;
     uint64_t unit_end = gb_units(piece->to - view->start);
-    uint64_t table_end = gb_table_offset(view->offset, view->len) + unit_end * GB_SUM_SIZE;
+    /* The device must have the whole table, because a window also serves later pieces. */
+    uint64_t table_end =
+        gb_table_offset(view->offset, view->len) + gb_units(view->len) * GB_SUM_SIZE;
     int rc =
         fetch_unwritten(get, piece, view, gb_align_up(table_end, alignment_of(get, view->segment)));
     if (rc == 0 && !with_checksums) {
