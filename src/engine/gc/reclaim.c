@@ -98,7 +98,7 @@ static int finish_group(struct goblin *store, struct gb_emptied_group *group)
     gb_release_sync(store, group);
     for (unsigned i = 0; i < group->count; i++) {
         struct gb_emptied *entry = &group->entries[i];
-        if (entry->victim.eviction != GB_EVICTION_BY_HORIZON) {
+        if (entry->victim.eviction != GB_EVICTION_BY_HORIZON || entry->error < 0) {
             continue;
         }
         const struct gb_emptying_result result =

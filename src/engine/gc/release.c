@@ -52,6 +52,15 @@ static int sync_lane(struct goblin *store, struct gb_lane *lane)
     return rc;
 }
 
+/* A cache keeps working on a failing device, as long as no older value can return. A victim with
+ * the only durable copies of spared objects is first deferred once, so the drive can recover. */
+static bool may_evict_without_sync(const struct gb_emptied *emptied)
+{
+    const struct gb_victim *victim = &emptied->victim;
+    return victim->eviction != GB_EVICTION_NONE && victim->oldest &&
+           (!emptied->moved || victim->segment->cleaning.failures > 0);
+}
+
 /* A replacement must be as durable as the record that is about to be wiped. All replacements are in
  * the victim's own lane, except for the other members of a batch. */
 void gb_release_sync(struct goblin *store, struct gb_emptied_group *group)
@@ -76,9 +85,7 @@ void gb_release_sync(struct goblin *store, struct gb_emptied_group *group)
         const struct gb_victim *victim = &group->entries[i].victim;
         int rc = errors[victim->segment->lane];
         rc = rc < 0 ? rc : batches;
-        /* A cache keeps working on a failing device, as long as no older value can return. Objects
-         * that it loses count as evicted. */
-        bool evicted = victim->eviction != GB_EVICTION_NONE && victim->oldest;
+        bool evicted = may_evict_without_sync(&group->entries[i]);
         /* A segment that failed before its first record has nothing to wait for, and may be the
          * only space in which its lane can recover. */
         bool unused = atomic_load(&victim->segment->appended_bytes) == 0;

@@ -225,6 +225,8 @@ static const uint64_t defect_seeds[] = {
     562950089354217,
     /* A rescue and a copy overfilled the last segment, so a full store refused deletes for ever. */
     564052505751444,
+    /* After one failed sync, a cache wiped the only durable copy of an object that it spared. */
+    562951978377489,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
