@@ -289,6 +289,7 @@ static void read_one(struct load *load, struct tally *tally, uint64_t key, enum 
         break;
     case FAULT_STALE:
         tally->stale++;
+        fault_model_describe(&load->model, key, seed);
         break;
     case FAULT_WRONG:
         tally->wrong++;

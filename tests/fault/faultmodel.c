@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
@@ -118,6 +119,20 @@ void fault_model_raise(struct fault_model *model, enum fault_level level)
     const struct step step = {.kind = STEP_RAISE, .key = EVERY_KEY, .level = level};
     note(model, step);
     apply(model, &step);
+}
+
+void fault_model_describe(const struct fault_model *model, uint64_t key, uint64_t seed)
+{
+    const struct fault_key *known = &model->keys[key % FAULT_KEYS_MAX];
+    (void)fprintf(stderr,
+                  "key %" PRIu64 " holds change %" PRIu32 " of %" PRIu64 "; its changes:", key,
+                  (uint32_t)seed, model->serial);
+    for (uint32_t i = 0; i < known->count; i++) {
+        const struct fault_state *state = &known->states[i];
+        (void)fprintf(stderr, " %" PRIu32 " (%" PRIu64 " bytes, level %d)", (uint32_t)state->seed,
+                      state->size, (int)state->level);
+    }
+    (void)fputc('\n', stderr);
 }
 
 enum fault_verdict fault_model_judge(const struct fault_model *model, uint64_t key, uint64_t seed,

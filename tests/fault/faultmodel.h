@@ -62,4 +62,7 @@ enum fault_verdict {
 enum fault_verdict fault_model_judge(const struct fault_model *model, uint64_t key, uint64_t seed,
                                      uint64_t size, enum fault_level floor);
 
+/* Prints the history of a key that holds the value of `seed` to stderr. A delete is change 0. */
+void fault_model_describe(const struct fault_model *model, uint64_t key, uint64_t seed);
+
 #endif
