@@ -514,12 +514,14 @@ int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_by
     return extend_grant(store, bytes + split_bytes, nowait);
 }
 
-/* Returns whether a cache's tree has shrunk by `bytes` from `old_size`, and writers may continue.
- * Any further excess is due to other grants, whose threads evict for them. */
-static bool has_freed_own_share(const struct goblin *store, uint64_t old_size, uint64_t bytes)
+/* Returns whether a cache's tree exceeds `memory_bytes` only because of grants other than the one
+ * of `bytes`, and writers may continue. The threads of those grants evict for them. */
+static bool fits_without_other_grants(const struct goblin *store, uint64_t memory_bytes,
+                                      uint64_t bytes)
 {
-    return gb_evict_is_enabled(store) && tree_size(store) + bytes <= old_size &&
-           may_overdraw(store, 0);
+    uint64_t incoming = atomic_load(&store->budget.incoming);
+    return gb_evict_is_enabled(store) && incoming > bytes &&
+           gb_packed_keys_fit(store, memory_bytes + incoming - bytes) && may_overdraw(store, 0);
 }
 
 bool gb_packed_shrink(struct goblin *store, uint64_t bytes, int64_t change)
@@ -528,8 +530,9 @@ bool gb_packed_shrink(struct goblin *store, uint64_t bytes, int64_t change)
     uint64_t old_size = tree_size(store);
     for (uint64_t steps = CALLER_STEPS_MIN + bytes / BYTES_PER_STEP;; steps--) {
         uint64_t memory_bytes = gb_budget_remaining_after(store, change);
+        bool has_freed_share = tree_size(store) + bytes <= old_size;
         if (gb_packed_keys_fit(store, memory_bytes) ||
-            has_freed_own_share(store, old_size, bytes)) {
+            (has_freed_share && fits_without_other_grants(store, memory_bytes, bytes))) {
             return true;
         }
         /* Refuse at once if the best possible sweep would not suffice. */
