@@ -69,6 +69,7 @@ struct gb_segment_cleaning {
     uint64_t clear_sequence;   /* of the record that causes GB_WAIT_FOR_OLDER */
     bool replacements_synced;  /* the records that replaced all of its contents are durable */
     unsigned failures;         /* failed attempts to collect the segment */
+    unsigned sync_failures;    /* those of them in which its replacements could not be synced */
     struct gb_backoff collect; /* delays collection, from the second failure on */
     struct gb_backoff rewrite; /* delays the next rewrite after one has failed */
     _Atomic int error;         /* why the last collection failed; 0: it did not */

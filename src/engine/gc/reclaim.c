@@ -132,7 +132,7 @@ uint32_t gb_reclaim_target(struct goblin *store)
     if (!cache && spare < whole / TIGHT_SHARE) {
         lanes = (uint32_t)gb_min(lanes, lanes / 2 + 1);
     }
-    /* A cache on a small file system would evict much of what it holds. */
+    /* A cache on a small file system would evict much of its contents. */
     if (cache && usable < segments->count) {
         lanes = (uint32_t)gb_min(lanes, gb_max(1, usable / 8));
     }

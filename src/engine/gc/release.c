@@ -58,7 +58,7 @@ static bool may_evict_without_sync(const struct gb_emptied *emptied)
 {
     const struct gb_victim *victim = &emptied->victim;
     return victim->eviction != GB_EVICTION_NONE && victim->oldest &&
-           (!emptied->moved || victim->segment->cleaning.failures > 0);
+           (!emptied->moved || victim->segment->cleaning.sync_failures > 0);
 }
 
 /* A replacement must be as durable as the record that is about to be wiped. All replacements are in
@@ -90,6 +90,7 @@ void gb_release_sync(struct goblin *store, struct gb_emptied_group *group)
          * only space in which its lane can recover. */
         bool unused = atomic_load(&victim->segment->appended_bytes) == 0;
         group->entries[i].error = evicted || unused ? 0 : rc;
+        victim->segment->cleaning.sync_failures += group->entries[i].error < 0;
     }
 }
 

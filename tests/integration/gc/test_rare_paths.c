@@ -1,4 +1,5 @@
 /* Paths that ordinary workloads hardly reach, set up through the internals. */
+#include <errno.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -127,6 +128,30 @@ static void ordered_set__that_was_built_again_is_not_freed_by_an_earlier_drop(vo
     assert_int_not_equal(gb_ordered_bytes(ordered), 0);
 }
 
+/* An earlier failure of another kind must not count as a failed sync. */
+static void eviction__keeps_a_victim_whose_spared_objects_were_not_synced(void **state)
+{
+    enum { OBJECTS = 200, BYTES = 10000 };
+    struct gb_simstore *sim = *state;
+    sim->options.lanes = 1;
+    sim->options.dir_count = 1;
+    gb_simstore_open(sim);
+    gb_simstore_put(sim, 0, BYTES);
+    struct gb_segment *victim = sim->store->lanes[0].segment;
+    for (unsigned i = 1; i < OBJECTS; i++) {
+        gb_simstore_put(sim, i, BYTES);
+        gb_simstore_expect(sim, 0, BYTES, 0);
+    }
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    gb_keeper_round(sim->store);
+    gb_victim_defer(sim->store, victim, -ENOSPC);
+    simdisk_fail_nth(sim->disk, SIMDISK_SYNC, 1);
+    assert_int_equal(gb_reclaim_some(sim->store, GB_EFFORT_EVICT), -EIO);
+    simdisk_power_cut_tearing_all(sim->disk);
+    gb_simstore_crash(sim);
+    gb_simstore_expect(sim, 0, BYTES, 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -135,6 +160,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(index__gives_no_node_the_place_that_a_split_has_reserved),
         GB_ON_A_SIMULATED_DISK(open__ignores_a_summary_that_points_outside_its_segment),
         GB_ON_A_SIMULATED_DISK(reclaim__moves_unlisted_objects_that_share_a_bucket),
+        GB_ON_A_SIMULATED_DISK(eviction__keeps_a_victim_whose_spared_objects_were_not_synced),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
