@@ -123,7 +123,7 @@ struct gb_lane {
     uint32_t summary_len;
     uint32_t summary_count;
     uint32_t piece_bytes;            /* summary bytes that are written together, as one record */
-    bool summary_failed;             /* some record is missing from the summary */
+    bool omits_footer;               /* the summary is incomplete, or the segment must be resumed */
     struct gb_segment_footer footer; /* the open segment's footer so far */
     struct gb_sealing *sealing;      /* closed segments that still need their footer */
 

@@ -449,7 +449,7 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
     lane->footer = (struct gb_segment_footer){.generation = taking.generation};
     lane->summary_len = 0;
     lane->summary_count = 0;
-    lane->summary_failed = false;
+    lane->omits_footer = false;
     /* The first header is written with the first records. */
     unsigned char block[GB_BLOCK];
     gb_headers_encode(&store->segments, lane->segment, block);
@@ -532,7 +532,7 @@ int gb_lane_seal(struct gb_lane *lane)
     }
     segment->used_bytes = lane->position;
     sealing->segment = segment;
-    sealing->summary_complete = rc == 0 && !lane->summary_failed && !failing;
+    sealing->summary_complete = rc == 0 && !lane->omits_footer && !failing;
     sealing->footer = lane->footer;
     sealing->next = lane->sealing;
     lane->sealing = sealing;
@@ -648,7 +648,7 @@ uint64_t gb_lane_commit(struct gb_lane *lane, struct gb_append *append, uint64_t
     uint64_t serial = lane->current != NULL ? lane->current->serial : lane->next_serial - 1;
     /* gb_lane_begin made space for the summary, so an error here comes from the device or from a
      * lack of memory. The segment then gets no footer, and recovery scans it. */
-    lane->summary_failed |= add_to_summary(lane, append) < 0;
+    lane->omits_footer |= add_to_summary(lane, append) < 0;
     return serial;
 }
 
@@ -720,6 +720,6 @@ int gb_lane_reserve(struct gb_lane *lane, struct goblin_slice key, uint64_t stre
     /* Skip the reserved space. */
     lane->position = extent.layout.end;
     gb_segment_count_appended(lane->segment, &extent.record);
-    lane->summary_failed |= add_to_summary(lane, &extent) < 0;
+    lane->omits_footer |= add_to_summary(lane, &extent) < 0;
     return 0;
 }

@@ -145,7 +145,8 @@ uint64_t gb_lane_serial(struct gb_lane *lane);
  * callers share one sync. Return 0 or an error. */
 int gb_lane_written(struct gb_lane *lane, uint64_t serial);
 int gb_lane_synced(struct gb_lane *lane, uint64_t serial);
-/* Closes the open segment for appends, unless it holds no records. Its footer follows later. */
+/* Closes the open segment for appends, unless it holds no records. Its footer follows later. If no
+ * segment is free, it gets none, because the next open must continue in it (recovery/resume.c). */
 int gb_lane_roll(struct gb_lane *lane);
 /* Removes and returns a segment that is ready for its footer: its blocks are written and its
  * streams have ended. Returns NULL if there is none.

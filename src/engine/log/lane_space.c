@@ -135,7 +135,7 @@ bool gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t p
     lane->position = position;
     lane->reserved_for = GB_CLAIM_MOVE;
     lane->footer = (struct gb_segment_footer){.generation = segment->generation};
-    lane->summary_failed = true;
+    lane->omits_footer = true;
     gb_lane_update_written(lane, segment);
     gb_lane_unlock(lane);
     return true;

@@ -329,6 +329,9 @@ int gb_lane_roll(struct gb_lane *lane)
     int rc = 0;
     gb_lane_lock(lane);
     if (lane->segment != NULL && lane->position > GB_SEGMENT_HEADER) {
+        /* Only a footer lets recovery tell known damage from a torn write. */
+        lane->omits_footer |= gb_segments_free_soon_count(&lane->store->segments) == 0 &&
+                              !atomic_load(&lane->segment->health.damaged);
         rc = gb_lane_seal(lane);
     }
     gb_lane_unlock(lane);

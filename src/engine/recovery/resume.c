@@ -4,7 +4,7 @@
  * Problem: The cleaner may copy records into the last free segment. If the process dies during that
  * copy, recovery finds both the source and the destination partly live, with no free segment to
  * copy to. No segment could ever be freed again. The same happens if a failed write or sync closes
- * the destination.
+ * the destination, or if the store is closed after an error has interrupted the copy.
  *
  * Method: Reopen each lane's newest segment if it has no footer, so that the cleaner can append
  * after its last record.

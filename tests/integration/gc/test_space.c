@@ -243,6 +243,36 @@ static void store__recovers_from_them_after_a_clean_close_too(void **state)
     expect_recovery_from_each_write(true);
 }
 
+/* Reads fail from the cleaner's `nth` on, and the store is closed before they work again. Repeats
+ * that until no segment is free, and returns whether that happened. */
+static bool close_while_copying(struct gb_simstore *sim, unsigned nth)
+{
+    restart(sim, false);
+    for (unsigned i = 0; i < 20 && gb_simstore_stats(sim).segments_free > 0; i++) {
+        simdisk_fail_from_nth(sim->disk, SIMDISK_READ, nth);
+        gb_keeper_round(sim->store);
+        gb_simstore_close(sim);
+        simdisk_fail_from_nth(sim->disk, SIMDISK_READ, 0);
+        gb_simstore_open(sim);
+    }
+    return gb_simstore_stats(sim).segments_free == 0;
+}
+
+static void store__recovers_from_a_close_without_a_free_segment(void **state)
+{
+    (void)state;
+    unsigned without_free_segment = 0;
+    for (unsigned nth = 1; nth <= 8; nth++) {
+        void *sim = NULL;
+        assert_int_equal(gb_simstore_setup(&sim), 0);
+        uint64_t end = fill_and_thin_out(sim);
+        without_free_segment += close_while_copying(sim, nth);
+        expect_recovery(sim, end);
+        assert_int_equal(gb_simstore_teardown(&sim), 0);
+    }
+    assert_true(without_free_segment >= 1);
+}
+
 /* While a put waits, garbage collection may free no segment but leave room in the lane's own. */
 static void full_store__takes_overwrites_with_less_than_a_segment_to_win(void **state)
 {
@@ -275,6 +305,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(full_store__takes_overwrites_with_less_than_a_segment_to_win),
         GB_ON_A_SIMULATED_DISK(store__recovers_from_crashes_that_took_its_last_free_segment),
         GB_ON_A_SIMULATED_DISK(store__recovers_from_them_after_a_clean_close_too),
+        cmocka_unit_test(store__recovers_from_a_close_without_a_free_segment),
     };
     return cmocka_run_group_tests_name("space", tests, NULL, NULL);
 }

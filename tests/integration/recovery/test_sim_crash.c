@@ -227,6 +227,10 @@ static const uint64_t defect_seeds[] = {
     564052505751444,
     /* After one failed sync, a cache wiped the only durable copy of an object that it spared. */
     562951978377489,
+    /* The first reader left the excess of a recovered cache for the next put to evict. */
+    844426892726921,
+    /* A close gave the last free segment a footer, and the next open could only evict. */
+    281476899591185,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
