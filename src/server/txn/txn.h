@@ -69,6 +69,13 @@ enum gb_txn_mode {
     GB_TXN_IN_PIECES, /* some writes are committed */
 };
 
+/* The renames among the uncommitted writes, in store mode. */
+enum gb_txn_renames {
+    GB_TXN_NO_RENAME,
+    GB_TXN_RENAMED,
+    GB_TXN_NAME_REUSED, /* a put may have replaced the delete of an old name */
+};
+
 /* Allocations that are freed together. A zeroed struct is empty. */
 struct gb_txn_heap {
     struct gb_txn_block *first;
@@ -89,6 +96,7 @@ struct gb_txn_attempt {
     uint64_t value_bytes;          /* of written values in the heap */
     struct gb_txn_filter old_pins; /* the freed keys whose values are pinned */
     uint64_t replaced_pins;
+    enum gb_txn_renames renames;
     uint64_t pieces_ended; /* of gb_txns, when a single read began */
     int64_t now_ms;        /* 0 before gb_txn_now_ms */
 };
@@ -111,6 +119,7 @@ struct gb_txn {
     struct gb_lock_request locks;
     unsigned lock_waits;
     unsigned refused_loans;
+    enum { GB_TXN_JOINS_RENAMES, GB_TXN_COMMITS_EACH_RENAME } grouping;
     struct gb_txn_filter copied; /* see gb_txn_must_copy */
     int64_t deadline_ms;         /* for retries; 0 before the first */
     struct gb_job job;
@@ -214,6 +223,8 @@ struct gb_txn_object gb_txn_stat(struct gb_txn *txn, struct gb_txn_key *key);
 void gb_txn_put(struct gb_txn *txn, struct gb_txn_key *key, struct gb_bytes value,
                 const struct gb_txn_object *like);
 void gb_txn_delete(struct gb_txn *txn, struct gb_txn_key *key);
+/* Deletes a key whose value has just been put under another name. */
+void gb_txn_delete_renamed(struct gb_txn *txn, struct gb_txn_key *key);
 /* For an object that exists. Gives it a new version. */
 void gb_txn_set_expiry(struct gb_txn *txn, struct gb_txn_key *key, int64_t expires_ms);
 

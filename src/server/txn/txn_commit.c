@@ -10,10 +10,12 @@
  * transaction is in pieces.
  *
  * Invariants: Deletes come last, and in store mode after a sync of earlier pieces, so that a RENAME
- * cannot lose its value. Only the first piece has conditions.
+ * cannot lose its value. For the same reason, a put to the old name is in the rename's batch or
+ * follows its commit. Only the first piece has conditions.
  */
 #include <goblin/batch.h>
 
+#include "base/assert.h"
 #include "server/backend/backend_local.h"
 #include "server/txn/txn_internal.h"
 
@@ -176,7 +178,11 @@ static bool write_all(struct gb_txn *txn)
     }
     while (plan.count > 0 && gb_txn_is_running(txn)) {
         size_t count = plan.count > 1 ? step_len(txn, &plan) : 1;
-        if (count < plan.count && txn->mode == GB_TXN_LOCKING) {
+        if (count < plan.count && txn->attempt.renames == GB_TXN_NAME_REUSED) {
+            GB_DEV_ASSERT(txn->mode != GB_TXN_IN_PIECES);
+            txn->grouping = GB_TXN_COMMITS_EACH_RENAME;
+            gb_txn_stop(txn, GB_TXN_CONFLICT);
+        } else if (count < plan.count && txn->mode == GB_TXN_LOCKING) {
             begin_pieces(txn);
         } else if (plan.unsynced_puts > 0 && plan.keys[count - 1]->write == GB_TXN_DELETE) {
             sync_puts(txn, &plan);
@@ -187,6 +193,7 @@ static bool write_all(struct gb_txn *txn)
         }
     }
     gb_txn_free(txn, list);
+    txn->attempt.renames = plan.count == 0 ? GB_TXN_NO_RENAME : txn->attempt.renames;
     return gb_txn_is_running(txn);
 }
 
@@ -231,5 +238,8 @@ bool gb_txn_trim(struct gb_txn *txn)
     }
     bool is_large = attempt->write_count > KEYS_MAX ||
                     (attempt->write_count > 1 && attempt->value_bytes > VALUES_MAX_BYTES);
-    return gb_txn_check(txn) && (!is_large || gb_txn_publish(txn));
+    bool ends_rename =
+        attempt->renames != GB_TXN_NO_RENAME &&
+        (txn->mode == GB_TXN_IN_PIECES || txn->grouping == GB_TXN_COMMITS_EACH_RENAME);
+    return gb_txn_check(txn) && ((!is_large && !ends_rename) || gb_txn_publish(txn));
 }

@@ -163,6 +163,9 @@ void gb_txn_put(struct gb_txn *txn, struct gb_txn_key *key, struct gb_bytes valu
         gb_txn_fail(txn, GOBLIN_EKEY);
         return;
     }
+    if (key->write == GB_TXN_DELETE && txn->attempt.renames == GB_TXN_RENAMED) {
+        txn->attempt.renames = GB_TXN_NAME_REUSED;
+    }
     gb_txn_set_write(txn, key, GB_TXN_PUT);
     txn->attempt.value_bytes += value.kind == GB_BYTES_OWNED ? value.len : 0;
     key->value = value;
@@ -179,6 +182,15 @@ void gb_txn_delete(struct gb_txn *txn, struct gb_txn_key *key)
         /* Also if the key is absent: a crash could undo its eviction or an earlier delete. */
         gb_txn_set_write(txn, key, GB_TXN_DELETE);
         key->object = (struct gb_txn_object){0};
+    }
+}
+
+void gb_txn_delete_renamed(struct gb_txn *txn, struct gb_txn_key *key)
+{
+    gb_txn_delete(txn, key);
+    if (gb_txn_is_running(txn) && txn->loop->context->mode == GOBLIN_MODE_STORE &&
+        txn->attempt.renames == GB_TXN_NO_RENAME) {
+        txn->attempt.renames = GB_TXN_RENAMED;
     }
 }
 

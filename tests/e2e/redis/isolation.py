@@ -207,6 +207,24 @@ def test_a_kill_keeps_a_renamed_value_under_one_of_its_names(site):
     assert all(site.start(size="2G").pipeline(*(["EXISTS", f"old{i}", f"new{i}"] for i in range(8))))
 
 
+def test_a_kill_keeps_a_renamed_value_whose_old_name_is_used_again(site):
+    options, size = ("--store-mode", "store", "--durability", "synced"), 30 << 20
+    rotate = [["DEL", "old"], ["RENAME", "new", "old"], ["SET", "new", "abc"]]
+    swap = [["RENAME", "new", "tmp"], ["RENAME", "old", "new"], ["RENAME", "tmp", "old"]]
+    for commands in rotate, [["SET", "piece", 1], ["DBSIZE"], *rotate], [["EXISTS", "old"], *swap]:
+        redis, memcached = site.start(*options, size="1G"), site.memcached()
+        redis.pipeline(["SET", "new", bytes(size)], ["SET", "old", "abc"])
+        redis.send(["MULTI"], *commands, ["EXEC"])
+        deadline = time.monotonic() + 120
+        while memcached(b"mg new s") != b"HD s3":
+            assert time.monotonic() < deadline
+        time.sleep(0.005)
+        site.process.end()
+        sizes = site.start(*options, size="1G").pipeline(*(["STRLEN", key] for key in ("new", "old", "tmp")))
+        assert size in sizes, (commands, sizes)
+        site.process.stop()
+
+
 def test_a_kill_keeps_the_delete_of_an_absent_key_with_its_batch(site):
     options = "--store-mode", "store", "--flush", "1m"
     redis = site.start(*options, size="2G")

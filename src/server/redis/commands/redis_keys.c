@@ -130,7 +130,7 @@ static void run_rename(struct gb_redis_call *call)
     bool moves = to != from.handle && !(if_absent && gb_txn_stat(call->txn, to).exists);
     if (moves) {
         copy_object(call->txn, &from, to);
-        gb_txn_delete(call->txn, from.handle);
+        gb_txn_delete_renamed(call->txn, from.handle);
     }
     if (if_absent) {
         gb_reply_integer(call, moves);
