@@ -207,6 +207,20 @@ static void collect_garbage(struct goblin *store)
     gb_throttle_end(store);
 }
 
+/* Moves one old segment that holds up tombstones. Reaching them may take a copy of all live data,
+ * so this begins when less space than that is free. */
+static void collect_ahead(struct goblin *store)
+{
+    struct gb_segments *segments = &store->segments;
+    uint64_t free_bytes = gb_segments_free_count(segments) * segments->segment_bytes;
+    uint64_t target_bytes = gb_reclaim_target(store) * segments->segment_bytes;
+    if (free_bytes >= target_bytes &&
+        free_bytes - target_bytes < gb_segments_live_bytes(segments) &&
+        !atomic_load(&store->stopping) && gb_reclaim_some(store, GB_EFFORT_AHEAD) > 0) {
+        gb_store_wake(store, GB_CLEANER);
+    }
+}
+
 /* Returns how many free segments should have a file: two per lane, and at least the cleaner's
  * target, because a `nowait` write can take only such a segment. Small segments get more, because a
  * store that is being filled for the first time needs them in quick succession. */
@@ -296,6 +310,7 @@ static void maintain_disk(struct goblin *store)
         /* continue with the next segment */
     }
     collect_garbage(store);
+    collect_ahead(store);
     gb_volumes_give_back(store, files_ahead(store));
     gb_checkpoint_reserve_space(store);
     gb_mover_trim(store, IDLE_NS);

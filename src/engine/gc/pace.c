@@ -41,7 +41,8 @@ static void rest(struct gb_pace *pace, struct gb_mover *mover)
     }
     int64_t reserve = gb_lane_reserved_segments(store, GB_CLAIM_PLAIN);
     GB_DEV_ASSERT(pace->target > reserve);
-    int64_t spare = (int64_t)gb_segments_free_count(&store->segments) - reserve;
+    int64_t spare =
+        (int64_t)gb_min(gb_segments_free_count(&store->segments), pace->target) - reserve;
     /* The slack is a percentage: the spare segments as a share of those that the target requires,
      * multiplied by the share of the writers' advance credit that is still unused. */
     int64_t slack = spare * gb_throttle_percent_left(store) / (pace->target - reserve);

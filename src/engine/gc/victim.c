@@ -15,6 +15,9 @@
  * dead. A cache does that only for mostly dead segments, so that overwritten objects do not push
  * out the others. Without such a segment, it evicts the oldest.
  *
+ * Tombstones are dropped only with the oldest segment of their lane. The segments before them may be
+ * all live, and moving those frees nothing, so that begins while writers still have free space.
+ *
  * Invariants: A segment is skipped while its drive has an outage or its back-off lasts. No more
  * data is moved while an emptied segment cannot be freed. A cache does not evict objects that a
  * pause of a few seconds would save.
@@ -25,6 +28,7 @@
 #include "engine/gc/expired_space.h"
 #include "engine/gc/rewrite.h"
 #include "engine/gc/sparing.h"
+#include "engine/write/write_budget.h"
 
 #define STORE_GARBAGE_SHARE  32u /* store mode collects a segment once 1/32 of it can be gained */
 #define CACHE_LIVE_SHARE     2u  /* a cache collects a segment that is at most 1/2 live */
@@ -33,6 +37,7 @@
 #define SEGMENT_OVERHEAD     (32 * GB_KIB) /* headers, footer, and the margin that a lane leaves */
 #define DELETE_GARBAGE_BYTES (8 * GB_KIB)  /* a copy may lose less than this to padding */
 #define TOMBSTONE_SHARE      16u /* a lane has too many tombstones above 1/16 of its log */
+#define MOVES_PER_TOMBSTONE  3u  /* live bytes that are moved ahead to drop one byte of them */
 
 /* Factors that rank three classes of segments above all others, in this order. An ordinary score is
  * at most an age, which is a 64-bit number. */
@@ -44,6 +49,7 @@
 struct lane_overview {
     uint64_t oldest;    /* generation of the oldest segment; UINT64_MAX: none */
     uint64_t log_bytes; /* total size of its segments */
+    uint64_t live_bytes;
     /* Size of its tombstones and other records that move while an older segment exists. */
     uint64_t kept_bytes;
     uint64_t largest_bytes; /* size of the largest record in its sealed segments */
@@ -92,6 +98,7 @@ static bool add_to_overview(void *arg, struct gb_segment *segment)
         struct lane_overview *lane = &overview->lanes[segment->lane];
         lane->oldest = gb_min(lane->oldest, segment->generation);
         lane->log_bytes += overview->store->segments.segment_bytes;
+        lane->live_bytes += atomic_load(&segment->live_bytes);
         lane->kept_bytes += atomic_load(&segment->tombstone_bytes);
         if (segment->generation > overview->newest) {
             overview->newest = segment->generation;
@@ -418,6 +425,37 @@ static bool frees_tombstones(void *arg, struct gb_segment *segment)
     return holds_up_tombstones(arg, segment) && is_available(arg, segment, false);
 }
 
+/* Like frees_tombstones, but only if moving all of the lane's live data would be worth it. */
+static bool frees_tombstones_cheaply(void *arg, struct gb_segment *segment)
+{
+    const struct overview *overview = arg;
+    const struct lane_overview *lane = &overview->lanes[segment->lane];
+    return lane->live_bytes <= lane->kept_bytes * MOVES_PER_TOMBSTONE &&
+           frees_tombstones(arg, segment);
+}
+
+/* Returns the segment to collect for its lane's tombstones, or NULL. While segments are short,
+ * that happens only in every second choice, so that other victims get their share. */
+static struct gb_segment *choose_for_tombstones(struct goblin *store, struct overview *overview,
+                                                enum gb_effort effort)
+{
+    bool ahead = effort == GB_EFFORT_AHEAD;
+    store->cleaning.prefer_tombstones ^= !ahead;
+    /* Moving an old segment that is completely full may take more than one free segment. */
+    if (overview->free_count <= 1 || effort == GB_EFFORT_RESCUE ||
+        (!ahead && !store->cleaning.prefer_tombstones)) {
+        return NULL;
+    }
+    if (!ahead && store->options.mode == GOBLIN_MODE_STORE) {
+        return gb_segments_visit(&store->segments, 0, frees_tombstones, overview);
+    }
+    /* A cache that has fallen behind evicts, so that its writers do not wait for all the moves. */
+    if (effort >= GB_EFFORT_ANY || gb_write_budget_is_spent(store)) {
+        return NULL;
+    }
+    return gb_segments_visit(&store->segments, 0, frees_tombstones_cheaply, overview);
+}
+
 static bool end_wait_for_space(void *arg, struct gb_segment *segment)
 {
     (void)arg;
@@ -487,15 +525,8 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
     bool evict = false;
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
     struct choice choice = {.overview = &overview, .failing = effort == GB_EFFORT_RESCUE};
-    /* Tombstones get priority only in every second choice, so that other victims get their
-     * share. */
-    store->cleaning.prefer_tombstones = !store->cleaning.prefer_tombstones;
-    /* Moving an old segment that is completely full may take more than one free segment. */
-    bool spare = overview.free_count > 1;
-    if (!cache && store->cleaning.prefer_tombstones && spare && effort != GB_EFFORT_RESCUE) {
-        choice.best = gb_segments_visit(segments, 0, frees_tombstones, &overview);
-    }
-    if (choice.best == NULL && effort != GB_EFFORT_EVICT) {
+    choice.best = choose_for_tombstones(store, &overview, effort);
+    if (choice.best == NULL && effort != GB_EFFORT_EVICT && effort != GB_EFFORT_AHEAD) {
         (void)gb_segments_visit(segments, 0, choose_best, &choice);
     }
     /* Writers are waiting, and only the segment reserved for the cleaner is free. */
