@@ -102,7 +102,10 @@ static void empty_object(struct gb_mc_session *session)
     const struct gb_mc_request *request = &session->event.request;
     int found = gb_backend_stat(session->mc_loop->loop, gb_mc_slice(request->key), &session->info);
     bool stale = gb_mc_has(request, 'I');
-    if (found != GOBLIN_OK || (gb_mc_has(request, 'C') && session->info.version != request->cas)) {
+    if (found == GOBLIN_MISS && session->mc_loop->loop->context->origin != NULL) {
+        session->info.version = 0; /* no object has it, so the put only stops a fetch */
+    } else if (found != GOBLIN_OK ||
+               (gb_mc_has(request, 'C') && session->info.version != request->cas)) {
         on_deleted(session, found == GOBLIN_OK ? GOBLIN_CHANGED : found);
         return;
     }

@@ -156,7 +156,8 @@ static bool stop_fetches(struct gb_mc_session *session)
 {
     struct gb_origin *origin = session->mc_loop->loop->context->origin;
     const struct gb_change *change = &session->change;
-    const bool deletes = change->kind == GB_CHANGE_DELETE;
+    const bool deletes =
+        change->kind == GB_CHANGE_DELETE || session->event.request.verb == GB_MC_MD;
     return origin == NULL || (!deletes && change->kind != GB_CHANGE_CLEAR) ||
            gb_origin_purge_fills(origin, deletes ? change->key : GOBLIN_LITERAL(""), deletes,
                                  &session->purge.cutoff);
