@@ -24,6 +24,7 @@
 #include "server/backend/backend.h"
 #include "server/backend/spoolbuf.h"
 #include "server/txn/locks.h"
+#include "server/txn/reader_loan.h"
 
 /* The errors of a transaction, besides those of the store and GB_SPOOLBUF_EFULL. */
 #define GB_TXN_EBUSY     (-EBUSY)     /* conflicts, or a lack of memory, lasted for ten seconds */
@@ -122,6 +123,7 @@ struct gb_txn {
     enum { GB_TXN_JOINS_RENAMES, GB_TXN_COMMITS_EACH_RENAME } grouping;
     struct gb_txn_filter copied; /* see gb_txn_must_copy */
     int64_t deadline_ms;         /* for retries; 0 before the first */
+    struct gb_reader_loan reader_loan;
     struct gb_job job;
     struct gb_waiter reader_waiter;
     struct gb_deadline retry_timer;

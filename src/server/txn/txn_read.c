@@ -1,6 +1,7 @@
 /*
  * Reads values for a transaction, always through the reader of its loop. An attempt on the loop
- * reads only from RAM. One on a worker posts each read to the loop, and waits for it.
+ * reads only from RAM. One on a worker posts each read to the loop, and waits for it, unless
+ * the loop has lent it the reader.
  */
 #include <string.h>
 
@@ -18,7 +19,8 @@ struct read {
     size_t received;
     struct goblin_pin *pin;
     int result;
-    sem_t *ended; /* NULL: the attempt is on the loop */
+    sem_t *ended;                /* NULL: the attempt is on the loop */
+    struct gb_reader_loan *loan; /* NULL: the read needs the device */
     struct gb_post post;
     struct gb_waiter waiter;
 };
@@ -45,7 +47,12 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 
 static void wake_worker(struct gb_post *post)
 {
-    (void)sem_post(GB_CONTAINER_OF(post, struct read, post)->ended);
+    const struct read *read = GB_CONTAINER_OF(post, struct read, post);
+    if (read->loan != NULL) {
+        gb_reader_loan_offer(read->loan, read->ended);
+    } else {
+        (void)sem_post(read->ended);
+    }
 }
 
 static void on_done(void *arg, int result, const struct goblin_info *info)
@@ -79,6 +86,34 @@ static void on_posted(struct gb_post *post)
     submit_for_worker(&GB_CONTAINER_OF(post, struct read, post)->waiter);
 }
 
+static void on_done_with_loan(void *arg, int result, const struct goblin_info *info)
+{
+    (void)info;
+    ((struct read *)arg)->result = result;
+}
+
+/* Returns false if the read must be posted, also if its bytes have just left RAM. */
+static bool read_with_loan(struct read *read)
+{
+    if (!gb_reader_loan_enter(read->loan)) {
+        return false;
+    }
+    struct read direct = *read;
+    direct.request.flags |= read->request.length > 0 ? GOBLIN_GET_RESIDENT : 0;
+    direct.request.on_done = on_done_with_loan;
+    direct.request.arg = &direct;
+    int rc = goblin_submit(read->loop->reader, &direct.request);
+    gb_reader_loan_leave(read->loan);
+    GB_ASSERT(rc < 0 || direct.result != GB_PENDING);
+    if (rc < 0 || direct.received < read->request.length) {
+        return false;
+    }
+    read->received = direct.received;
+    read->pin = direct.pin;
+    read->result = direct.result;
+    return true;
+}
+
 /* On the loop, the request must need no device. */
 static void run_read(struct gb_txn *txn, const struct gb_txn_key *key, struct read *read)
 {
@@ -94,6 +129,13 @@ static void run_read(struct gb_txn *txn, const struct gb_txn_key *key, struct re
         read->result = rc < 0 ? rc : read->result;
         GB_ASSERT(read->result != GB_PENDING);
         return;
+    }
+    if (read->request.length == 0 ||
+        read->request.offset + read->request.length <= key->info.resident) {
+        read->loan = &txn->reader_loan;
+        if (read_with_loan(read)) {
+            return;
+        }
     }
     sem_t ended;
     (void)sem_init(&ended, 0, 0);

@@ -129,6 +129,24 @@ def test_a_tls_client_that_ends_its_input_gets_all_replies(site):
     expect(redis.input.read(), b"")
 
 
+def test_a_large_mget_does_not_wait_for_the_loop_at_each_key(site):
+    redis, keys = site.start("--memory", "256M", size="1G"), range(9000)
+    values = [[None, b"%100d" % i, b"%600d" % i][i % 3] for i in keys]
+    redis.pipeline(*(["SET", i, value] for i, value in enumerate(values) if value))
+
+    def worker_waits():
+        texts = (path.read_text() for path in pathlib.Path(f"/proc/{site.process.pid}/task").glob("*/status"))
+        return sum(int(text.split("\nvoluntary_ctxt_switches:")[1].split()[0]) for text in texts
+                   if "goblin-work" in text)
+
+    def waits_of_mget():
+        before = worker_waits()
+        expect(redis("MGET", *keys), values)
+        return worker_waits() - before
+
+    assert any(0 < waits_of_mget() < len(keys) / 8 for _ in range(20))
+
+
 def test_a_ttl_starts_when_its_command_runs(site):
     replies = site.start().pipeline(*[["TIME"], ["PSETEX", "k", 900000, 1], ["PEXPIRETIME", "k"]] * 5000)
     for (seconds, microseconds), expires_ms in zip(replies[::3], replies[2::3]):
@@ -154,6 +172,7 @@ def test_a_delete_keeps_a_fetch_in_progress_out_of_the_store(site):
                "script": lambda: redis("EVAL", "redis.call('unlink', 'script')", 0),
                "flushall": lambda: redis("FLUSHALL"), "flushdb": lambda: redis("FLUSHDB"),
                "delete": lambda: memcached(b"delete delete"), "md": lambda: memcached(b"md md"),
+               "stale": lambda: memcached(b"md stale I"), "empty": lambda: memcached(b"md empty x"),
                "flush_all": lambda: memcached(b"flush_all"),
                "other": lambda: redis.pipeline(["SET", "k", 1], ["SELECT", 1], ["DEL", "other"], ["FLUSHDB"])}
     stale = []
