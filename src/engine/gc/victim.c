@@ -322,8 +322,12 @@ static double score_segment(const struct goblin *store, const struct overview *o
         return -1;
     }
     /* Without a free segment, a copy that does not fit would use up the last space. */
-    return overview->free_count == 0 ? 1 / (double)move_bytes
-                                     : (double)gain * age / (double)(whole + move_bytes);
+    if (overview->free_count == 0) {
+        return 1 / (double)move_bytes;
+    }
+    /* For the same reason, age is no argument for a copy that nearly fills the last one. */
+    bool barely_fits = overview->free_count == 1 && gain < GB_EXTENT_MIN + SEGMENT_OVERHEAD;
+    return (double)gain * (barely_fits ? 1 : age) / (double)(whole + move_bytes);
 }
 
 struct choice {

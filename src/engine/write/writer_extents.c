@@ -77,11 +77,16 @@ static int grow_table(struct goblin_writer *writer)
 }
 
 /* A cache fills the end of a segment with the shortest extent that the format allows, because
- * unused space costs it hits. Store mode prefers fewer extents, which take memory from its keys. */
+ * unused space costs it hits. Store mode prefers fewer extents, which take memory from its keys. Its
+ * moves pad a short extent as little as possible, since recovery counts that padding as garbage. */
 static uint64_t min_region_bytes(const struct goblin_writer *writer, uint64_t want)
 {
-    return writer->store->options.mode == GOBLIN_MODE_CACHE
-               ? GB_PACKED_MAX + GB_BLOCK
+    const uint64_t shortest = GB_PACKED_MAX + GB_BLOCK;
+    if (writer->store->options.mode == GOBLIN_MODE_CACHE) {
+        return shortest;
+    }
+    return writer->kind == GB_WRITER_MOVE && want < GB_EXTENT_MIN
+               ? gb_max(shortest, want)
                : gb_max(GB_EXTENT_MIN, gb_min(want, gb_align_up(writer->fill, GB_UNIT)));
 }
 
