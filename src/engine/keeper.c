@@ -151,6 +151,23 @@ static int free_pinned_segment(struct goblin *store, bool last_resort)
     return due && gb_segments_free_held(segments, true) > 0;
 }
 
+/* Returns the free segments on drives with an outage of writes. Store mode must free others while
+ * it still has space for the moves, whereas a cache can evict later. */
+static uint32_t count_unwritable(struct goblin *store)
+{
+    struct gb_segments *segments = &store->segments;
+    uint32_t count = 0;
+    for (unsigned d = 0; store->options.mode == GOBLIN_MODE_STORE && d < store->drive_count; d++) {
+        const struct gb_drive *drive = &store->drives[d];
+        const struct gb_segment *first = &segments->table[drive->identity.first_slot];
+        uint32_t slots = gb_outage_error(&drive->write_outage) < 0 ? drive->identity.slot_count : 0;
+        for (uint32_t i = 0; i < slots; i++) {
+            count += gb_segments_status(segments, &first[i]) == GB_SEGMENT_FREE;
+        }
+    }
+    return count;
+}
+
 /* Returns whether fewer segments than the target are free. Emptied segments count as free, but
  * readers can hold them for a long time, so the target rises while writers are stalled. A cache
  * then evicts until readers hold half of it. */
@@ -160,7 +177,7 @@ static bool needs_segments(struct goblin *store)
     bool stalled =
         atomic_load(&store->cleaning.waiting) > 0 &&
         gb_segments_free_count(segments) <= gb_lane_reserved_segments(store, GB_CLAIM_PLAIN);
-    uint64_t target = gb_reclaim_target(store);
+    uint64_t target = gb_reclaim_target(store) + count_unwritable(store);
     if (stalled) {
         bool cache = store->options.mode == GOBLIN_MODE_CACHE;
         target += gb_max(target, cache ? gb_segments_usable_count(segments) / 2 : 0);
