@@ -231,7 +231,7 @@ static const uint64_t defect_seeds[] = {
     844426892726921,
     /* A close gave the last free segment a footer, and the next open could only evict. */
     281476899591185,
-    /* A short extent's unused region seemed to be garbage, and its copy overfilled the last segment. */
+    /* A short extent's padding seemed to be garbage, and its copy overfilled the last segment. */
     562951571239554,
     /* A cache evicted while a retired drive that worked again waited for its scheduled probe. */
     1101129443415,
