@@ -77,8 +77,8 @@ static int grow_table(struct goblin_writer *writer)
 }
 
 /* A cache fills the end of a segment with the shortest extent that the format allows, because
- * unused space costs it hits. Store mode prefers fewer extents, which take memory from its keys. Its
- * moves pad a short extent as little as possible, since recovery counts that padding as garbage. */
+ * unused space costs it hits. Store mode prefers fewer extents, which take memory from its keys.
+ * Its moves pad a short extent as little as possible, since recovery counts padding as garbage. */
 static uint64_t min_region_bytes(const struct goblin_writer *writer, uint64_t want)
 {
     const uint64_t shortest = GB_PACKED_MAX + GB_BLOCK;

@@ -1,8 +1,8 @@
 /*
  * Lends a loop's reader to a worker for a run of reads from RAM.
  *
- * Problem: A read that a worker posts waits for a turn of the loop. On a busy loop, a transaction
- * with thousands of reads would hold its locks for seconds.
+ * Problem: A read that a worker posts waits for an iteration of the loop. On a busy loop, a
+ * transaction with thousands of reads would hold its locks for seconds.
  *
  * Method: After a run of posted reads the loop sleeps, and the worker uses the reader itself. The
  * loop continues after a millisecond, or as soon as the worker stops reading.
