@@ -11,6 +11,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "engine/disk/config.h"
+
 struct gb_seen;
 struct gb_pending;
 
@@ -25,6 +27,19 @@ struct gb_rejects {
     struct gb_reject *list;
     size_t count;
     size_t capacity;
+};
+
+#define GB_BATCH_DELETES 1024u
+
+/* The latest keys that batches have deleted; see log/batch_deletes.h. Each lane has an equal part
+ * of `entries` as a ring, under its lock. */
+struct gb_batch_deletes {
+    struct gb_batch_delete {
+        uint64_t hash;
+        uint64_t batch;
+    } entries[GB_BATCH_DELETES];
+    uint32_t newest[GB_LANES_MAX]; /* position in the lane's ring */
+    _Atomic uint64_t synced;       /* batches up to this one are durable, though not settled */
 };
 
 struct gb_batches {
@@ -42,6 +57,8 @@ struct gb_batches {
     bool file_is_durable; /* under `settling`: this run has synced the file and its name */
     /* Under `settling`: the error, already logged, of the last attempt to write the file. */
     int note_error;
+
+    struct gb_batch_deletes deletes;
 
     pthread_mutex_t rejects_lock;
     struct gb_rejects rejects;

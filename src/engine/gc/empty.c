@@ -288,7 +288,9 @@ static int on_record(void *arg, const struct gb_entry *entry)
     if (gb_batches_needs_member(emptying->store, &entry->record)) {
         mover->member = entry->record;
     }
+    mover->sequence = entry->record.type != GB_RECORD_EXTENT ? entry->record.sequence : 0;
     int rc = collect_record(emptying, entry);
+    mover->sequence = 0;
     rc = rc < 0 ? rc : gb_relocate_write_standin(mover);
     mover->member = (struct gb_record){.sequence = 0};
     emptying->entry_error = rc;

@@ -14,6 +14,7 @@
 #include "engine/gc/damaged.h"
 #include "engine/gc/sparing.h"
 #include "engine/io/iomem.h"
+#include "engine/log/batch_deletes.h"
 #include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/refresh.h"
@@ -678,7 +679,22 @@ int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key)
 
 /* ---- tombstones and metadata updates -------------------------------------------------------- */
 
-int gb_relocate_delete_or_meta(struct gb_mover *mover, const struct gb_entry *entry)
+#define NEEDS_SYNC 1
+
+/* After an error, syncs may work again only once these records have moved. */
+static enum gb_tombstone check_tombstone(const struct gb_mover *mover, struct gb_lane *lane,
+                                         const struct gb_append *append)
+{
+    if (append->record.type != GB_RECORD_DELETE || atomic_load(&mover->segment->health.failing)) {
+        return GB_TOMBSTONE_SAFE;
+    }
+    const struct goblin_slice key = {append->key, append->record.key_len};
+    enum gb_tombstone result = gb_batch_deletes_check(lane, key, mover->sequence);
+    return result == GB_TOMBSTONE_AFTER_SYNC && mover->sync_error < 0 ? GB_TOMBSTONE_SAFE : result;
+}
+
+/* Returns 0, NEEDS_SYNC or an error. */
+static int append_delete_or_meta(struct gb_mover *mover, const struct gb_entry *entry)
 {
     GB_DEV_ASSERT(entry->record.type == GB_RECORD_DELETE || entry->record.type == GB_RECORD_META);
     struct goblin *store = mover->store;
@@ -697,7 +713,10 @@ int gb_relocate_delete_or_meta(struct gb_mover *mover, const struct gb_entry *en
         bool needed = gb_refresh_record(&append.record, item);
         uint64_t sequence = needed ? gb_store_next_sequence(store) : 0;
         gb_catalog_unlock(&lookup);
-        if (needed) {
+        enum gb_tombstone tombstone =
+            needed ? check_tombstone(mover, lane, &append) : GB_TOMBSTONE_UNNEEDED;
+        rc = tombstone == GB_TOMBSTONE_AFTER_SYNC ? NEEDS_SYNC : 0;
+        if (tombstone == GB_TOMBSTONE_SAFE) {
             (void)gb_lane_commit(lane, &append, sequence);
             mover->member_written |= gb_record_is_member(&append.record);
             gb_mover_count(mover, entry->record.key_len, 0);
@@ -706,6 +725,24 @@ int gb_relocate_delete_or_meta(struct gb_mover *mover, const struct gb_entry *en
         }
     }
     gb_lane_unlock(lane);
+    return rc;
+}
+
+int gb_relocate_delete_or_meta(struct gb_mover *mover, const struct gb_entry *entry)
+{
+    int rc = append_delete_or_meta(mover, entry);
+    if (rc == NEEDS_SYNC) {
+        mover->sync_error = gb_batch_deletes_sync(mover->store);
+        rc = append_delete_or_meta(mover, entry);
+    }
+    /* Batches have overtaken the sync, so they must wait for the next. */
+    if (rc == NEEDS_SYNC) {
+        (void)pthread_mutex_lock(&mover->store->batches.lock);
+        mover->sync_error = gb_batch_deletes_sync(mover->store);
+        rc = append_delete_or_meta(mover, entry);
+        (void)pthread_mutex_unlock(&mover->store->batches.lock);
+    }
+    GB_DEV_ASSERT(rc <= 0);
     return rc;
 }
 

@@ -31,6 +31,8 @@ struct gb_mover {
     /* The record being collected, if it is a member of an unsettled batch; else all zero. Only its
      * sequence and membership are used. */
     struct gb_record member;
+    uint64_t sequence; /* of the record being collected; 0: none, or an extent */
+    int sync_error;    /* of the batches, before a tombstone; it is not tried again */
     /* The error of the read that kept the last object from moving; 0: none. See also
      * `payloads.bad_block`. */
     int read_error;

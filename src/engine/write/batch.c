@@ -24,6 +24,7 @@
 #include "base/assert.h"
 #include "engine/core/catalog_inline.h"
 #include "engine/disk/config.h"
+#include "engine/log/batch_deletes.h"
 #include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
@@ -625,6 +626,8 @@ static void publish_delete(struct batch *batch, struct member *member)
         gb_catalog_find_locked(batch->store, &member->locked, member->change->key, &unpacked);
     if (old != NULL) {
         gb_store_forget_locked(batch->store, &member->locked, old);
+        gb_batch_deletes_add(member->lane,
+                             (struct gb_batch_delete){member->locked.hash, member->record.link});
         gb_tally_add(&member->lane->tally, GB_COUNT_deletes, 1);
         gb_tally_add(&member->lane->tally, GB_COUNT_left_deleted, 1);
     } else {

@@ -1,5 +1,11 @@
-/* Tombstones and metadata updates give their space back, also behind segments that are all live. */
+/* Tombstones and metadata updates give their space back, also behind segments that are all live.
+ * Moving them completes no part of a batch. */
+#include <goblin/batch.h>
+
+#include "engine/gc/reclaim.h"
 #include "engine/keeper.h"
+#include "engine/log/footers.h"
+#include "engine/log/lane.h"
 #include "lib/simstore.h"
 
 #define STORE_BYTES (32 * GB_MIB)
@@ -74,6 +80,94 @@ static void store__refuses_no_renewed_expiry(void **state)
     expect_no_loss(sim, 1, renew);
 }
 
+/* ---- batches -------------------------------------------------------------------------------- */
+
+static struct gb_lane *lane_of(struct gb_simstore *sim, uint64_t number)
+{
+    struct gb_key text;
+    const struct goblin_slice key = gb_key_at(&text, number);
+    return gb_store_lane(sim->store, key.data, key.len);
+}
+
+static void delete_pair(struct gb_simstore *sim, uint64_t first, uint64_t second)
+{
+    struct gb_key keys[2];
+    struct goblin_change changes[2] = {{.key = gb_key_at(&keys[0], first), .remove = true},
+                                       {.key = gb_key_at(&keys[1], second), .remove = true}};
+    assert_int_equal(goblin_batch_commit(sim->store, changes, 2, GOBLIN_DURABILITY_NONE, NULL),
+                     GOBLIN_OK);
+}
+
+/* Returns a sealed segment, not the oldest of its lane, with the records of `step` for key 0. */
+static struct gb_segment *make_victim(struct gb_simstore *sim, step_fn step)
+{
+    struct gb_key key;
+    struct gb_lane *lane = lane_of(sim, 0);
+    gb_simstore_put(sim, 0, 1);
+    assert_int_equal(gb_lane_roll(lane), 0);
+    step(sim, gb_key_at(&key, 0));
+    struct gb_segment *victim = lane->segment;
+    assert_int_equal(gb_lane_roll(lane), 0);
+    assert_true(gb_footers_settle(sim->store, true) > 0);
+    return victim;
+}
+
+/* A batch deletes key 0 and one in another lane, and `later` batches delete a key in the lane of 0.
+ * The process dies at the `nth` operation of a collection. Returns whether the batch was undone. */
+static bool kill_while_collecting(struct gb_simstore *sim, step_fn step, unsigned later,
+                                  unsigned nth)
+{
+    sim->options.mode = GOBLIN_MODE_STORE;
+    sim->options.dir_count = 1;
+    sim->options.lanes = 2;
+    gb_simstore_open(sim);
+    uint64_t partner = 1;
+    uint64_t neighbour = 1;
+    for (uint64_t i = 1; i < 64; i++) {
+        *(lane_of(sim, i) == lane_of(sim, 0) ? &neighbour : &partner) = i;
+    }
+    struct gb_segment *victim = make_victim(sim, step);
+    gb_simstore_put(sim, partner, 1);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    delete_pair(sim, 0, partner);
+    for (unsigned i = 0; i < later; i++) {
+        gb_simstore_put(sim, neighbour, 1);
+        delete_pair(sim, neighbour, neighbour);
+    }
+    simdisk_set_cuts_only_kill(sim->disk, true);
+    simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, nth);
+    (void)gb_reclaim_segment(sim->store, victim);
+    simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, 0);
+    gb_simstore_crash(sim);
+    assert_int_equal(gb_simstore_has(sim, 0), gb_simstore_has(sim, partner));
+    return gb_simstore_has(sim, 0);
+}
+
+static void expect_whole_batches(unsigned later)
+{
+    enum { KILLS = 48 };
+    unsigned undone = 0;
+    for (unsigned i = 0; i < KILLS; i++) {
+        void *sim = NULL;
+        assert_int_equal(gb_simstore_setup(&sim), 0);
+        undone += kill_while_collecting(sim, i % 2 == 0 ? delete_and_put : renew, later, 1 + i / 2);
+        assert_int_equal(gb_simstore_teardown(&sim), 0);
+    }
+    assert_in_range(undone, 1, KILLS - 1);
+}
+
+static void collection__repeats_no_delete_of_an_unwritten_batch(void **state)
+{
+    (void)state;
+    expect_whole_batches(0);
+}
+
+static void collection__repeats_none_after_many_more_deletes(void **state)
+{
+    (void)state;
+    expect_whole_batches(1100);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -81,6 +175,8 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(cache__evicts_nothing_for_renewed_expiries),
         GB_ON_A_SIMULATED_DISK(cache__evicts_nothing_for_the_tombstones_of_another_lane),
         GB_ON_A_SIMULATED_DISK(store__refuses_no_renewed_expiry),
+        cmocka_unit_test(collection__repeats_no_delete_of_an_unwritten_batch),
+        cmocka_unit_test(collection__repeats_none_after_many_more_deletes),
     };
     return cmocka_run_group_tests_name("tombstones", tests, NULL, NULL);
 }

@@ -237,6 +237,8 @@ static const uint64_t defect_seeds[] = {
     1101129443415,
     /* All free segments were on a failing drive, and the cleaner freed no others in time. */
     1101129446991,
+    /* A moved tombstone repeated the delete of a batch that a power cut then undid. */
+    282578337761516,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
