@@ -15,8 +15,8 @@
  * dead. A cache does that only for mostly dead segments, so that overwritten objects do not push
  * out the others. Without such a segment, it evicts the oldest.
  *
- * Tombstones are dropped only with the oldest segment of their lane. Those before them may be
- * all live, and moving those frees nothing, so that begins while writers still have free space.
+ * Tombstones are dropped only with the oldest segment of their lane. Moving the live segments
+ * before them frees nothing, so it begins while writers still have free space.
  *
  * Invariants: A segment is skipped while its drive has an outage or its back-off lasts. No more
  * data is moved while an emptied segment cannot be freed. A cache does not evict objects that a
