@@ -103,9 +103,12 @@ static void empty_object(struct gb_mc_session *session)
     int found = gb_backend_stat(session->mc_loop->loop, gb_mc_slice(request->key), &session->info);
     bool stale = gb_mc_has(request, 'I');
     if (found == GOBLIN_MISS && session->mc_loop->loop->context->origin != NULL) {
-        session->info.version = 0; /* no object has it, so the put only stops a fetch */
-    } else if (found != GOBLIN_OK ||
-               (gb_mc_has(request, 'C') && session->info.version != request->cas)) {
+        /* No object has the version 0, so this delete only stops a fetch. */
+        gb_mc_session_new_change(session, GB_CHANGE_DELETE)->options.condition = GOBLIN_IF_VERSION;
+        gb_mc_session_change(session, on_emptied);
+        return;
+    }
+    if (found != GOBLIN_OK || (gb_mc_has(request, 'C') && session->info.version != request->cas)) {
         on_deleted(session, found == GOBLIN_OK ? GOBLIN_CHANGED : found);
         return;
     }

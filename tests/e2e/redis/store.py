@@ -9,7 +9,7 @@ import subprocess
 import threading
 import time
 
-from resp import ANY_PORT, FAR_MS, MIB, Client, encode, expect, expect_error, in_parallel, run_tests
+from resp import ANY_PORT, FAR_MS, MIB, Client, Error, encode, expect, expect_error, in_parallel, run_tests
 from launch import metric_in, until
 
 ODD_KEYS = [b"", b"k", b"\0", b"\xff", b"\xff\xff", b"\xffgb/clear-at", b"\xffrd\x01k", b"\xffrd", b"x" * 4092]
@@ -181,6 +181,16 @@ def test_a_delete_keeps_a_fetch_in_progress_out_of_the_store(site):
         in_parallel(lambda: site.http(key).read(), lambda: (steps.wait(), delete(), steps.wait()))
         stale += [key] * (site.http(key).read() == b"old")
     expect(stale, ["other"])
+
+
+def test_a_full_store_with_an_origin_reports_an_absent_key_to_md(site):
+    with socket.create_server(("127.0.0.1", 0)) as origin:
+        redis = site.start("--store-mode", "store", "--origin", f"http://127.0.0.1:{origin.getsockname()[1]}", size="32M")
+        count = 0
+        for value in bytes(10000), b"x":
+            while not all(isinstance(redis("SET", count + i, value), Error) for i in range(20)):
+                count += 20
+        expect(site.memcached()(b"md absent x"), b"NF")
 
 
 def test_commands_are_counted_and_logged(site):
