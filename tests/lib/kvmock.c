@@ -32,6 +32,12 @@ static void answer(struct gb_post *post)
 
 static const struct goblin_slice *_Atomic next_value;
 static _Atomic uint64_t lent_bytes;
+static _Atomic unsigned watch_count;
+
+unsigned gb_kvmock_watch_count(void)
+{
+    return watch_count;
+}
 
 void gb_kvmock_return_once(const struct goblin_slice *value)
 {
@@ -84,6 +90,7 @@ static int transact(struct gb_loop *loop, struct gb_transaction *transaction)
     if (value != NULL) {
         pending->results[0].value = *value;
     }
+    watch_count += transaction->watch != NULL;
     gb_loop_post(loop, &pending->post);
     return GB_PENDING;
 }
@@ -92,6 +99,7 @@ static void unwatch(struct gb_loop *loop, struct gb_watch *watch)
 {
     (void)loop;
     (void)watch;
+    watch_count--;
 }
 
 static int admin(struct gb_loop *loop, struct gb_admin *request)
@@ -175,6 +183,7 @@ void gb_kvmock_use(struct gb_serve *serve)
 {
     static const struct gb_grpc_options options = {0};
     space_bytes = UINT64_MAX;
+    watch_count = 0;
     serve->options.threads = 1;
     serve->options.create_backend = create;
     serve->options.listen[0].protocol = &gb_grpc_protocol;

@@ -14,6 +14,7 @@ void gb_kvmock_set_space(uint64_t bytes);
 /* Makes the next transaction return this value for its first operation, and lends for it. */
 void gb_kvmock_return_once(const struct goblin_slice *value);
 uint64_t gb_kvmock_lent_bytes(void);
+unsigned gb_kvmock_watch_count(void);
 
 /* ---- a client that writes frames by hand --------------------------------------------------- */
 

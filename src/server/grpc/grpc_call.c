@@ -278,12 +278,12 @@ static void end_watch(struct gb_grpc_call *call)
     gb_loop_give_fixed(call->loop, call->watch_bytes - GB_GRPC_CALL_BYTES);
 }
 
-/* Other calls enlarge a connection for good, mostly through its table of header fields. Counts that
- * in the share, or ends the connection's watches if the share is full. */
-static void count_growth(struct gb_grpc_session *session)
+void gb_grpc_count_growth(struct gb_grpc_session *session)
 {
+    /* Other calls and queued frames, such as the resets of refused streams, hold memory briefly. */
     if (session->h2 == NULL || session->watch_count == 0 ||
-        session->call_count > session->watch_count) {
+        session->call_count > session->watch_count ||
+        nghttp2_session_get_outbound_queue_size(session->h2) > 0) {
         return;
     }
     struct gb_loop *loop = session->loop_state->loop;
@@ -363,7 +363,7 @@ void gb_grpc_release(struct gb_grpc_call *call)
     session->heap.paid_bytes -= GB_GRPC_STREAM_BYTES;
     free(call);
     session->call_count--;
-    count_growth(session);
+    gb_grpc_count_growth(session);
     gb_conn_unref(session->conn);
 }
 

@@ -214,7 +214,9 @@ static int on_frame_received(nghttp2_session *h2, const nghttp2_frame *frame, vo
 /* Tells a client that is still sending to stop, once the response is complete (RFC 9113, 8.1). */
 static int on_frame_sent(nghttp2_session *h2, const nghttp2_frame *frame, void *arg)
 {
-    (void)arg;
+    if (frame->hd.type != NGHTTP2_DATA) {
+        gb_grpc_count_growth(arg);
+    }
     if (ends_stream(frame) &&
         nghttp2_session_get_stream_remote_close(h2, frame->hd.stream_id) == 0 &&
         nghttp2_submit_rst_stream(h2, NGHTTP2_FLAG_NONE, frame->hd.stream_id, NGHTTP2_NO_ERROR) !=

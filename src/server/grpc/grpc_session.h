@@ -112,6 +112,9 @@ void gb_grpc_session_dismiss(struct gb_grpc_session *session);
  * and those whose request has not arrived yet. A call does not remember its token, so every client
  * has to call again and present its own. */
 void gb_grpc_session_revoke(struct gb_grpc_session *session);
+/* Calls enlarge a connection for good, mostly through its table of header fields. Counts that in
+ * the share of watches, or ends the connection's watches if the share is full. */
+void gb_grpc_count_growth(struct gb_grpc_session *session);
 
 /* Processes one request header. */
 void gb_grpc_headers_add(struct gb_grpc_call *call, struct gb_http_text name,

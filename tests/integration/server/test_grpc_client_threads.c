@@ -15,17 +15,22 @@ struct tally {
     unsigned refused;
 };
 
-static struct goblin_client *start(struct gb_serve *serve, uint64_t network_bytes)
+static struct goblin_client *open_client(struct gb_serve *serve)
 {
     struct goblin_client *client = NULL;
-    gb_kvmock_use(serve);
-    serve->options.limits.network_bytes = network_bytes;
-    gb_serve_start(serve);
     const struct goblin_client_options options = {
         .servers = gb_server_listener(serve->server, 0)->address, .attempt_ms = 10000};
     assert_int_equal(goblin_client_open(&client, &options, NULL), GOBLIN_OK);
     client->next_route_ms = INT64_MAX; /* the mock's route names an address that is not ours */
     return client;
+}
+
+static struct goblin_client *start(struct gb_serve *serve, uint64_t network_bytes)
+{
+    gb_kvmock_use(serve);
+    serve->options.limits.network_bytes = network_bytes;
+    gb_serve_start(serve);
+    return open_client(serve);
 }
 
 static void count(void *arg, const struct goblin_client_event *event)
@@ -92,27 +97,67 @@ static void watches__outnumber_the_streams_of_a_connection(void **state)
     goblin_client_close(client);
 }
 
+static void watch_many(struct goblin_client *client, struct tally *tally, unsigned number)
+{
+    for (unsigned i = 0; i < number; i++) {
+        (void)watch(client, tally);
+    }
+    await_events(client, tally, number);
+}
+
 static void watches__are_refused_before_they_fill_the_node(void **state)
 {
-    enum { COUNT = 4000 };
-    struct gb_serve *serve = *state;
-    struct goblin_client *client = start(serve, 4 << 20);
-    struct tally tally = {0};
-    struct goblin_client_watch *first = watch(client, &tally);
-    for (unsigned i = 1; i < COUNT; i++) {
-        (void)watch(client, &tally);
-    }
-    await_events(client, &tally, COUNT);
-    assert_true(tally.served > 1000 && tally.refused > 1000);
+    enum { EARLY = 100, COUNT = 4000 };
+    struct goblin_client *client = start(*state, 4 << 20);
+    struct tally single = {0};
+    struct tally early = {0};
+    struct tally burst = {0};
+    struct goblin_client_watch *first = watch(client, &single);
+    watch_many(client, &early, EARLY);
+    watch_many(client, &burst, COUNT);
+    /* A watch may be ended, and start again, if its connection has outgrown the share. */
+    gb_await(goblin_client_poll(client, 0) == GOBLIN_OK &&
+             gb_kvmock_watch_count() + single.refused + early.refused + burst.refused ==
+                 1 + EARLY + COUNT);
+    assert_true(gb_kvmock_watch_count() > 1000 && burst.refused > 1000);
     assert_non_null(strstr(goblin_client_last_error(client), "watches"));
     expect_served(client);
+    assert_int_equal(early.served + early.refused, EARLY);
 
     goblin_client_unwatch(first);
     expect_served(client);
-    tally = (struct tally){0};
-    (void)watch(client, &tally);
-    await_events(client, &tally, 1);
-    assert_int_equal(tally.served, 1);
+    single = (struct tally){0};
+    watch_many(client, &single, 1);
+    assert_int_equal(single.served, 1);
+    goblin_client_close(client);
+}
+
+/* A call ends while the answers to many pings wait in its connection's memory. */
+static void watches__outlast_queued_frames_in_a_full_share(void **state)
+{
+    enum { EARLY = 20, PINGS = 300 };
+    struct gb_serve *serve = *state;
+    struct goblin_client *client = start(serve, 4 << 20);
+    struct goblin_client *other = open_client(serve);
+    struct tally early = {0};
+    struct tally filling = {0};
+    watch_many(client, &early, EARLY);
+    struct goblin_client_watch *last = watch(client, &early);
+    await_events(client, &early, EARLY + 1);
+    for (unsigned i = 1; filling.refused == 0; i++) {
+        (void)watch(other, &filling);
+        await_events(other, &filling, i);
+    }
+    nghttp2_session *h2 = ((struct gb_client_call *)last)->attempt.connection->h2;
+    for (unsigned i = 0; i < PINGS; i++) {
+        assert_int_equal(nghttp2_submit_ping(h2, NGHTTP2_FLAG_NONE, NULL), 0);
+    }
+    goblin_client_unwatch(last);
+    (void)goblin_client_poll(client, 0);
+    expect_served(client);
+    assert_int_equal(gb_kvmock_watch_count(), EARLY + filling.served);
+    assert_int_equal(early.served, EARLY + 1);
+    goblin_client_close(other);
     goblin_client_close(client);
 }
 
@@ -140,6 +185,7 @@ int main(void)
         TEST(goaway__leaves_the_watch_and_moves_other_calls),
         TEST(watches__outnumber_the_streams_of_a_connection),
         TEST(watches__are_refused_before_they_fill_the_node),
+        TEST(watches__outlast_queued_frames_in_a_full_share),
         TEST(watches__are_refused_at_the_limit_of_a_client),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
