@@ -289,6 +289,28 @@ int gb_native_delete(struct goblin *store, struct goblin_slice key,
     return execute_change(store, key, &change);
 }
 
+/* A miss and a failed condition need no space. Returns that answer, or else -ENOSPC. */
+static int answer_without_space(struct goblin *store, struct goblin_slice key,
+                                const struct change *change)
+{
+    struct gb_lookup lookup;
+    struct goblin_info info = {0};
+    const struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
+    int result = GOBLIN_MISS;
+    if (item != NULL) {
+        gb_item_describe(item, &info);
+        if (!gb_store_expired(store, info.expires_ms)) {
+            result = gb_check_condition(change->options, item);
+        }
+    }
+    gb_catalog_unlock(&lookup);
+    if (result == GOBLIN_CHANGED && change->before != NULL) {
+        *change->before = info;
+        gb_store_export_info(store, change->before);
+    }
+    return result == GOBLIN_OK ? -ENOSPC : result;
+}
+
 int gb_native_amend(struct goblin *store, struct goblin_slice key,
                     const struct goblin_amendment *amendment, struct goblin_info *before)
 {
@@ -325,7 +347,7 @@ int gb_native_amend(struct goblin *store, struct goblin_slice key,
         change = wanted;
         rc = execute_change(store, key, &change);
     } while (change.sequence == 0 && gb_put_purge_for_retry(store, rc, &tries));
-    return rc;
+    return rc == -ENOSPC && change.sequence == 0 ? answer_without_space(store, key, &change) : rc;
 }
 
 int gb_amend_shorten(struct goblin *store, struct goblin_slice key, int64_t by_ms, bool nowait)

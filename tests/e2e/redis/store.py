@@ -190,7 +190,11 @@ def test_a_full_store_with_an_origin_reports_an_absent_key_to_md(site):
         for value in bytes(10000), b"x":
             while not all(isinstance(redis("SET", count + i, value), Error) for i in range(20)):
                 count += 20
-        expect(site.memcached()(b"md absent x"), b"NF")
+        memcached = site.memcached()
+        expect(memcached(b"md absent x"), b"NF")
+        expect(memcached(b"md absent I"), b"NF")
+        expect(memcached(b"touch absent 100"), b"NOT_FOUND")
+        expect(memcached(b"md 0 I C999999999"), b"EX")
 
 
 def test_commands_are_counted_and_logged(site):
