@@ -289,8 +289,8 @@ int gb_native_delete(struct goblin *store, struct goblin_slice key,
     return execute_change(store, key, &change);
 }
 
-/* A miss and a failed condition need no space. Returns that answer, or else -ENOSPC. */
-static int answer_without_space(struct goblin *store, struct goblin_slice key,
+/* A miss and a failed condition need no space. Returns that result, or else -ENOSPC. */
+static int result_without_space(struct goblin *store, struct goblin_slice key,
                                 const struct change *change)
 {
     struct gb_lookup lookup;
@@ -347,7 +347,7 @@ int gb_native_amend(struct goblin *store, struct goblin_slice key,
         change = wanted;
         rc = execute_change(store, key, &change);
     } while (change.sequence == 0 && gb_put_purge_for_retry(store, rc, &tries));
-    return rc == -ENOSPC && change.sequence == 0 ? answer_without_space(store, key, &change) : rc;
+    return rc == -ENOSPC && change.sequence == 0 ? result_without_space(store, key, &change) : rc;
 }
 
 int gb_amend_shorten(struct goblin *store, struct goblin_slice key, int64_t by_ms, bool nowait)
