@@ -1,4 +1,5 @@
-# Goblin: one library target per module (see ARCHITECTURE.md). docs/install.md lists the options.
+# Goblin: one library target per module (see ARCHITECTURE.md).
+# docs/guide/install.md lists the options.
 cmake_minimum_required(VERSION 3.25)
 set(version_header ${CMAKE_CURRENT_SOURCE_DIR}/include/goblin/version.h)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${version_header})

@@ -1,4 +1,4 @@
-# Goblin's server as a container image: see docs/containers.md.
+# Goblin's server as a container image: see docs/guide/containers.md.
 ARG BASE=debian:12-slim
 
 FROM $BASE AS build

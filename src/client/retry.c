@@ -5,11 +5,11 @@
  * Problem: An attempt can fail without showing whether its write was committed, and a request can
  * arrive late. Repeating a write must not apply it twice.
  *
- * Method: A write carries an identity: the client's id, a slot and a serial number (docs/grpc.md).
- * The write holds its slot while it is pending and keeps its serial number through all attempts, so
- * the cluster recognizes a repetition. The next write in that slot has a higher serial number, so
- * the cluster refuses a late copy of the earlier write. Each call has one timer, wake_ms, which
- * ends the current attempt or starts the next.
+ * Method: A write carries an identity: the client's id, a slot and a serial number
+ * (docs/reference/grpc.md). The write holds its slot while it is pending and keeps its serial
+ * number through all attempts, so the cluster recognizes a repetition. The next write in that slot
+ * has a higher serial number, so the cluster refuses a late copy of the earlier write. Each call
+ * has one timer, wake_ms, which ends the current attempt or starts the next.
  *
  * Invariants: A write without an identity is not sent again once it may have been applied. If such
  * an uncertain write fails, with or without an identity, its status is GOBLIN_CLIENT_EUNKNOWN.

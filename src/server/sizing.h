@@ -1,7 +1,7 @@
 /*
  * Fits a server to its host: memory, event loops, read buffers and connections.
  *
- * A pure function of the options and the host's limits. docs/sizing.md gives the rules.
+ * A pure function of the options and the host's limits. docs/reference/limits.md gives the rules.
  */
 #ifndef GB_SERVER_SIZING_H
 #define GB_SERVER_SIZING_H

@@ -14,7 +14,7 @@ from launch import scratch, until
 
 IMAGE = sys.argv[1]
 URL = "http://127.0.0.1:8080/key"
-MANUAL = pathlib.Path(__file__).parent.joinpath("../../docs/containers.md").read_text()
+MANUAL = pathlib.Path(__file__).parent.joinpath("../../docs/guide/containers.md").read_text()
 fetch = urllib.request.build_opener(urllib.request.ProxyHandler({})).open
 
 

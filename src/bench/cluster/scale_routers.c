@@ -1,6 +1,6 @@
 /*
  * The scale case `routers`: memcached sets through HAProxy, and through twemproxy in front of it.
- * Both run in the client's network namespace, configured as in docs/fleet.md.
+ * Both run in the client's network namespace, configured as in docs/guide/fleet.md.
  *
  * twemproxy has one connection, and its rate depends on the node that HAProxy picks for it. So each
  * round starts a new twemproxy, and the direct clients are a multiple of the nodes: HAProxy's round

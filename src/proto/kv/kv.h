@@ -1,7 +1,7 @@
 /*
  * The requests, responses and status of the replicated key-value service, as plain structs. Every
- * protocol translates its commands to these. docs/cluster-guarantees.md states their meaning for
- * clients.
+ * protocol translates its commands to these. docs/reference/cluster-guarantees.md states their
+ * meaning for clients.
  *
  * Threads: pure functions, any thread. Nothing is allocated.
  */

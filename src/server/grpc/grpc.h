@@ -1,7 +1,7 @@
 /*
  * The server's gRPC protocol: the replicated key-value service, server reflection and health
- * checks, on top of nghttp2. It requires a replicated backend. docs/grpc.md describes the services
- * for clients, and grpc_call.h lists the files of this folder.
+ * checks, on top of nghttp2. It requires a replicated backend. docs/reference/grpc.md describes the
+ * services for clients, and grpc_call.h lists the files of this folder.
  */
 #ifndef GB_SERVER_GRPC_H
 #define GB_SERVER_GRPC_H

@@ -1,8 +1,8 @@
 /*
  * Parses and checks the headers of a gRPC request: its method, deadline, encoding, token and retry
  * identity (the client id, slot and serial number by which a cluster recognizes a repeated write;
- * see docs/grpc.md). Headers arrive one at a time. Errors are collected in session->headers, and
- * gb_grpc_headers_end reports the first in its order of precedence.
+ * see docs/reference/grpc.md). Headers arrive one at a time. Errors are collected in
+ * session->headers, and gb_grpc_headers_end reports the first in its order of precedence.
  */
 #include "server/grpc/grpc_session.h"
 

@@ -1,6 +1,6 @@
 /*
  * The options and the protocol table of the HTTP/1.1 server, which serves objects by path and can
- * cache an origin. docs/http.md describes its behaviour for clients.
+ * cache an origin. docs/reference/http.md describes its behaviour for clients.
  */
 #ifndef GB_SERVER_HTTP_H
 #define GB_SERVER_HTTP_H

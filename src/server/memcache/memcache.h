@@ -2,11 +2,11 @@
  * The server's memcached protocols (text, meta and binary), built on server/conn/conn.h.
  * mc_session.h lists the files of the implementation.
  *
- * Responses match those of memcached byte for byte; docs/protocol.md lists the differences. A
- * command for a feature that Goblin lacks (slab classes, LRU queues) is accepted or refused as by a
- * memcached with that feature disabled. The cas is the object's version, the client flags are its
- * flags, and exptime is its expiry. The meta protocol's "stale" and "token sent" bits are two of
- * its marks.
+ * Responses match those of memcached byte for byte; docs/reference/memcached-protocol.md lists the
+ * differences. A command for a feature that Goblin lacks (slab classes, LRU queues) is accepted or
+ * refused as by a memcached with that feature disabled. The cas is the object's version, the client
+ * flags are its flags, and exptime is its expiry. The meta protocol's "stale" and "token sent" bits
+ * are two of its marks.
  *
  * A value with a resident head is sent at once, while its tail is being read. If that read fails,
  * the response cannot be retracted, so the connection is closed. In store mode and in a cluster,

@@ -1,5 +1,5 @@
 /*
- * The Redis protocol of a standalone server (docs/redis.md, docs/adr/0060).
+ * The Redis protocol of a standalone server (docs/guide/redis.md, docs/adr/0060).
  *
  *   session/   receives commands, runs each as a transaction (server/txn), and sends its reply
  *   script/    Lua

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The HAProxy recipes of docs/recipes.md.
+# The HAProxy recipes of docs/guide/recipes.md.
 set -euo pipefail
 # shellcheck source=tests/lib/skip.sh
 . "$(dirname "$0")/../../lib/skip.sh"

@@ -1,4 +1,4 @@
-"""Runs the recipes for build caches in docs/recipes.md, as written, with the real programs.
+"""Runs the recipes for build caches in docs/guide/recipes.md, as written, with the real programs.
 
 Each build has a new home and workspace. Its output is random, so an equal output proves a hit.
 """
@@ -16,7 +16,7 @@ import urllib.request
 sys.path.append(os.path.join(os.path.dirname(__file__), "../lib"))
 from launch import Process, scratch
 
-MANUAL = pathlib.Path(__file__).parent.joinpath("../../../docs/recipes.md").read_text()
+MANUAL = pathlib.Path(__file__).parent.joinpath("../../../docs/guide/recipes.md").read_text()
 MODULES = os.environ["NODE_MODULES"]
 READ_TOKEN = "reader-0123456789abcdef"
 BUILD = "mkdir -p dist && openssl rand -hex 200000 >dist/out"

@@ -3,7 +3,7 @@ counters and contents.
 
     differ.py GOBLIN DIRECTORY FIRST_SEED SEEDS
 
-What is not compared is what docs/protocol.md lists under "Differences from memcached".
+What is not compared is what docs/reference/memcached-protocol.md lists under "Differences from memcached".
 """
 import base64
 import collections

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Other projects can use libgoblin in every way that docs/install.md describes: as a CMake subproject,
+# Other projects can use libgoblin in every way that docs/guide/install.md describes: as a CMake subproject,
 # and installed, through find_package or pkg-config, shared or static. Each runs the README's example.
 set -euo pipefail
 # shellcheck source=tests/lib/script.sh

@@ -85,9 +85,9 @@ try 'hello from disk' 'C, static' gcc -std=c17 "${warn[@]}" "$examples/hello.c" 
 awk '/^```$/ { printing = 0 } printing; /^```c$/ { printing = 1 }' "$GOBLIN_SOURCE/README.md" \
     >"$work/readme.c"
 try 'hello' "the README's example" gcc -std=c17 "${warn[@]}" "$work/readme.c" "${shared[@]}"
-guide() { # language: the blocks of docs/library.md that are marked so
+guide() { # language: the blocks of docs/guide/library.md that are marked so
     awk -v start='```'"$1" '/^```$/ { printing = 0 } printing; $0 == start { printing = 1 }' \
-        "$GOBLIN_SOURCE/docs/library.md"
+        "$GOBLIN_SOURCE/docs/guide/library.md"
 }
 guide c >"$work/guide.c"
 try "$(guide text)" "the library guide" gcc -std=c17 "${warn[@]}" "$work/guide.c" "${shared[@]}"

@@ -3,7 +3,7 @@
  * no damage.
  *
  * An absent key whose history does not explain the absence needs one of the reasons that
- * docs/durability.md gives:
+ * docs/reference/durability.md gives:
  * - its object was reported as evicted, or was evicted by the open, which counts that;
  * - its value was in RAM only when the store ended;
  * - a crash lost its latest change, and `crash_dropped` counts the older object;

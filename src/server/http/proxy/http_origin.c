@@ -1,6 +1,6 @@
 /*
- * Handles a GET or HEAD when the store caches an origin. docs/http-cache-rules.md has the rules
- * from a client's point of view, and http_origin.h the terms.
+ * Handles a GET or HEAD when the store caches an origin. docs/reference/http-cache-rules.md has the
+ * rules from a client's point of view, and http_origin.h the terms.
  *
  * Problem: a request must get a response that a shared cache may give it (RFC 9111), with as few
  * requests to the origin as possible. Concurrent misses should share one fill, but only the

@@ -1,4 +1,4 @@
-"""The section "Several clusters" of docs/fleet.md, as it is written: fleet.py GOBLIN SCRATCH"""
+"""The section "Several clusters" of docs/guide/fleet.md, as it is written: fleet.py GOBLIN SCRATCH"""
 import contextlib
 import itertools
 import json
@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from nodes import (NETWORK_ERRORS, PATIENCE_S, Node, Program, connect, expect, free_ports, settle,
                    until)
 
-PAGE = pathlib.Path(__file__).resolve().parents[4] / 'docs/fleet.md'
+PAGE = pathlib.Path(__file__).resolve().parents[4] / 'docs/guide/fleet.md'
 SECTION = PAGE.read_text(encoding='utf-8').split('## Several clusters')[1]
 LARGE_BYTES = 1 << 20
 

@@ -3,4 +3,4 @@
 set -uo pipefail
 # shellcheck source=tests/e2e/cluster/lib_cluster.sh
 . "$(dirname "$0")/../lib_cluster.sh"
-run_cluster_test membership/founding.py "$programs/../../../docs/cluster-growth.md"
+run_cluster_test membership/founding.py "$programs/../../../docs/guide/cluster-growth.md"

@@ -4,5 +4,5 @@
 set -uo pipefail
 # shellcheck source=tests/e2e/cluster/lib_cluster.sh
 . "$(dirname "$0")/../lib_cluster.sh"
-run_cluster_test membership/operators.py "$programs/../../../docs/cluster-growth.md" "${GOBLIN_SEED:-1}" \
+run_cluster_test membership/operators.py "$programs/../../../docs/guide/cluster-growth.md" "${GOBLIN_SEED:-1}" \
     "${GOBLIN_ROUNDS:-7}"

@@ -1,4 +1,4 @@
-"""The HAProxy recipes of docs/recipes.md, with only their addresses and certificates replaced."""
+"""The HAProxy recipes of docs/guide/recipes.md, with only their addresses and certificates replaced."""
 import pathlib
 import re
 import socket
@@ -9,7 +9,7 @@ import unittest
 
 from rig import Handler, Origin, Rig
 
-RECIPES = pathlib.Path(__file__).resolve().parents[4] / "docs" / "recipes.md"
+RECIPES = pathlib.Path(__file__).resolve().parents[4] / "docs/guide/recipes.md"
 
 
 def answer(o):

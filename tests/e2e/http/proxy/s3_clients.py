@@ -1,4 +1,4 @@
-"""--s3 with stock clients in front of MinIO, set up by the commands of docs/s3.md."""
+"""--s3 with stock clients in front of MinIO, set up by the commands of docs/guide/s3.md."""
 import os
 import pathlib
 import random
@@ -15,7 +15,7 @@ import urllib.request
 from s3_origin import KEYS, REGION, Signer, client, isolate
 from servers import Servers, ask, until
 
-DOCS = pathlib.Path(__file__).resolve().parents[4] / "docs" / "s3.md"
+DOCS = pathlib.Path(__file__).resolve().parents[4] / "docs/guide/s3.md"
 HERE = pathlib.Path(__file__).resolve().parent
 DATA = random.Random(1).randbytes(20_000_000)
 

@@ -1,4 +1,4 @@
-"""Three nodes behind each router of docs/fleet.md, with the configuration that it shows."""
+"""Three nodes behind each router of docs/guide/fleet.md, with the configuration that it shows."""
 import contextlib
 import http.client
 import os
@@ -11,7 +11,7 @@ import unittest
 
 from harness import GOBLIN, Case, Client, Server, find_tool, read, wait_for, write
 
-PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../../docs/fleet.md")
+PAGE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../../../docs/guide/fleet.md")
 KEYS = [f"{i}-key" for i in range(600)]
 
 
