@@ -10,8 +10,8 @@
 
 #include "engine/abi/sizes.h"
 
-_Static_assert(GOBLIN_VERSION_NUMBER < GOBLIN_MAKE_VERSION(0, 6, 0),
-               "0.5 is released: move its symbols to released.c, with fixed sizes");
+_Static_assert(GOBLIN_VERSION_NUMBER < GOBLIN_MAKE_VERSION(0, 7, 0),
+               "0.6 is released: move its symbols to released.c, with fixed sizes");
 
 #define ASSERT_NOT_GROWN(name, size)                                                               \
     _Static_assert(sizeof(struct name) == (size), #name " has grown: use GOBLIN_SYMBOL")
@@ -30,18 +30,5 @@ ASSERT_NOT_GROWN(goblin_check_options, GB_FIRST_CHECK_OPTIONS_SIZE);
 ASSERT_NOT_GROWN(goblin_check_result, GB_FIRST_CHECK_RESULT_SIZE);
 ASSERT_NOT_GROWN(goblin_options, GB_V4_OPTIONS_SIZE);
 ASSERT_NOT_GROWN(goblin_resize_options, GB_V4_RESIZE_OPTIONS_SIZE);
-
-void goblin_stats(struct goblin *store, struct goblin_stats *stats)
-{
-    goblin_stats_sized(store, stats, sizeof(*stats));
-}
-
-const struct goblin_stats_field *goblin_stats_fields(size_t *count)
-{
-    return goblin_stats_fields_sized(count, sizeof(struct goblin_stats));
-}
-
-void goblin_hit_report(struct goblin *store, struct goblin_hit_report *report)
-{
-    goblin_hit_report_sized(store, report, sizeof(*report));
-}
+ASSERT_NOT_GROWN(goblin_stats, GB_V5_STATS_SIZE);
+ASSERT_NOT_GROWN(goblin_hit_report, GB_FIRST_HIT_REPORT_SIZE);

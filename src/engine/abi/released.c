@@ -191,3 +191,20 @@ int goblin_resize_v4(const struct goblin_resize_options *options, struct goblin_
 {
     return goblin_resize_sized(options, error, GB_V4_RESIZE_OPTIONS_SIZE, GB_V4_OPTIONS_SIZE);
 }
+
+/* ---- the symbols of release 0.5 -------------------------------------------------------------- */
+
+void goblin_stats_v5(struct goblin *store, struct goblin_stats *stats)
+{
+    goblin_stats_sized(store, stats, GB_V5_STATS_SIZE);
+}
+
+const struct goblin_stats_field *goblin_stats_fields_v5(size_t *count)
+{
+    return goblin_stats_fields_sized(count, GB_V5_STATS_SIZE);
+}
+
+void goblin_hit_report(struct goblin *store, struct goblin_hit_report *report)
+{
+    goblin_hit_report_sized(store, report, GB_FIRST_HIT_REPORT_SIZE);
+}

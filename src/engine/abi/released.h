@@ -16,4 +16,7 @@ int goblin_check_v4(const struct goblin_check_options *options, struct goblin_ch
                     struct goblin_error *error);
 int goblin_resize_v4(const struct goblin_resize_options *options, struct goblin_error *error);
 
+void goblin_stats_v5(struct goblin *store, struct goblin_stats *stats);
+const struct goblin_stats_field *goblin_stats_fields_v5(size_t *count);
+
 #endif

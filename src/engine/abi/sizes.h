@@ -33,4 +33,8 @@
 #define GB_V4_STATS_SIZE          GB_SIZE_THROUGH(goblin_stats, packed_index, uint64_t)
 #define GB_V4_RESIZE_OPTIONS_SIZE (offsetof(struct goblin_resize_options, result) + sizeof(void *))
 
+/* Sizes for the symbols that release 0.5 introduced. */
+#define GB_V5_STATS_SIZE         GB_SIZE_THROUGH(goblin_stats, memory_fill_permille, uint64_t)
+#define GB_FIRST_HIT_REPORT_SIZE GB_SIZE_THROUGH(goblin_hit_report, reserved, uint64_t)
+
 #endif

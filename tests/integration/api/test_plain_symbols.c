@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include <goblin/backup.h>
+#include <goblin/hit_ratio.h>
 #include <goblin/resize.h>
 
 #include "engine/abi/released.h"
@@ -28,6 +29,12 @@ enum {
     V4_OPTIONS_BYTES = 216,
     V4_RESIZE_OPTIONS_BYTES = 64,
     V4_STATS_BYTES = 728,
+};
+
+/* Those that were new or had grown in release 0.5. */
+enum {
+    V5_STATS_BYTES = 736,
+    HIT_REPORT_BYTES = 112,
 };
 
 struct stream {
@@ -139,6 +146,24 @@ static void v4_symbols__use_exactly_the_fields_of_their_release(void **state)
     assert_int_equal(result.dropped, 0);
 }
 
+static void v5_symbols__use_exactly_the_fields_of_their_release(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    assert_int_equal(goblin_open_v4(&fixture->store, &fixture->options, NULL), GOBLIN_OK);
+    const struct goblin_stats unset = {.memory_fill_permille = UINT64_MAX};
+    struct goblin_stats *stats = copy_to_page_end(&unset, V5_STATS_BYTES);
+    goblin_stats_v5(fixture->store, stats);
+    assert_in_range(stats->memory_fill_permille, 0, 1000);
+    size_t count = 0;
+    assert_non_null(goblin_stats_fields_v5(&count));
+    assert_int_equal(count, V5_STATS_BYTES / sizeof(uint64_t));
+
+    const struct goblin_hit_report stale = {.has_curve = true};
+    struct goblin_hit_report *report = copy_to_page_end(&stale, HIT_REPORT_BYTES);
+    goblin_hit_report(fixture->store, report);
+    assert_false(report->has_curve);
+}
+
 #define ON_A_STORE(test)                                                                           \
     cmocka_unit_test_setup_teardown(test, gb_fixture_setup_sync, gb_fixture_teardown)
 
@@ -148,6 +173,7 @@ int main(void)
         ON_A_STORE(resize__reads_only_the_fields_of_its_release),
         ON_A_STORE(backup_and_restore__use_only_the_fields_of_their_release),
         ON_A_STORE(v4_symbols__use_exactly_the_fields_of_their_release),
+        ON_A_STORE(v5_symbols__use_exactly_the_fields_of_their_release),
     };
     return cmocka_run_group_tests_name("plain_symbols", tests, NULL, NULL);
 }
