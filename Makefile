@@ -1,4 +1,4 @@
-# A menu over CMake and scripts/. `make` alone prints it.
+# A menu over CMake and scripts/. `make` prints the common targets, and `make help-all` all.
 JOBS ?= 2
 PREFIX ?= /usr/local
 FUZZ_SECONDS ?= 60
@@ -22,7 +22,7 @@ export JOBS FUZZ_SECONDS
 
 .DEFAULT_GOAL := help
 .NOTPARALLEL:
-.PHONY: help build demo test test-all check quick full units
+.PHONY: help help-all build demo test test-all check quick full units
 .PHONY: asan tsan tidy fuzz fuzz-brief coverage sim soak crash restarts netkills netfuzz differences
 .PHONY: busy sanitize asan-quick tsan-brief ci-builds tidy-newest
 .PHONY: cluster cluster-sim cluster-chaos netmany jitter pressure throttled clients format install clean
@@ -31,7 +31,12 @@ export JOBS FUZZ_SECONDS
 .PHONY: test-arm64 need-arm64 overload valkey
 .PHONY: recipes need-recipes test-container need-container
 
-help: ## print this menu
+COMMON_TARGETS := help-all|build|demo|cluster|test|install|deb|clean
+
+help: ## list the common targets
+	@$(MAKE) --no-print-directory help-all | grep -E '^  make ($(COMMON_TARGETS)) '
+
+help-all: ## list all targets, with the linters, sanitizers and long tests
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: need-build ## build goblin, goblin-bench and libgoblin into build/release
@@ -43,7 +48,7 @@ demo: need-demo build ## compare with RocksDB on the files in DATA (/usr/share);
 cluster: build ## three nodes on loopback: write, kill the leader, read everything back
 	scripts/cluster-demo build/release/goblin
 
-test: need-test ## library, CLI and server end to end; about 5 minutes, no root
+test: need-test ## library, CLI and server end to end; about 7 minutes, no root
 	@scripts/run-steps quick
 
 test-all: need-test-all ## before a release: all that .ci/run does, with all sanitizer runs, and fuzzing
