@@ -1,5 +1,5 @@
 """Overloads a server that has its default memory in a small container, and checks the promises of
-docs/reference/limits.md:
+docs/guide/sizing.md:
 
 1. The process stays within --memory and a constant, and with its sockets within the container.
 2. A request that was admitted can finish, and a refusal names its resource.

@@ -70,7 +70,7 @@ class Bindings(unittest.TestCase):
         self.assertEqual(self.open(FutureOptions(known=self.options, unknown=1))[0], -errno.E2BIG)
 
     def test_the_example_of_the_guide_runs(self):
-        with open(os.path.join(os.environ["GOBLIN_SOURCE"], "docs/guide/library.md")) as guide:
+        with open(os.path.join(os.environ["GOBLIN_SOURCE"], "docs/reference/building.md")) as guide:
             example = re.search(r"```python\n(.*?)```", guide.read(), re.S)[1]
         printed = subprocess.check_output([sys.executable, "-c", example], cwd=self.work, text=True,
                                           env=dict(os.environ, LD_LIBRARY_PATH=BUILD))

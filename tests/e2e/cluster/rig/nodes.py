@@ -16,7 +16,7 @@ STEADY = '10s'  # an election timeout that no stall of a busy machine reaches
 NETWORK_ERRORS = (OSError, http.client.HTTPException)
 ATTEMPTS_MAX = 10  # of a step that elections interrupt
 
-# The temporary errors of docs/guide/cluster.md. After those in NOT_APPLIED, nothing has been written.
+# The temporary errors of docs/reference/cluster-guarantees.md. After those in NOT_APPLIED, nothing has been written.
 NOT_APPLIED = ('the cluster is unavailable', 'this node is overloaded')
 UNKNOWN_OUTCOME = 'the outcome of the write is unknown'
 
