@@ -251,6 +251,20 @@ static void keymap__holds_what_the_array_holds(void **state)
     }
 }
 
+/*
+ * The fill that churn must leave in a map whose leaves were full, at the same number of keys.
+ *
+ * The fill only falls when a leaf is added. That happens when three neighbours do not fit in three
+ * leaves at 15/16, and they then become four. Those are between 3/4 * 15/16 = 70.3 % and 3/4 full.
+ * Nearly every full leaf soon overflows, so the whole map reaches that range. It stays there: to
+ * split again, three leaves must gain a quarter more keys, which is rare with about 90 in them.
+ *
+ * fill_percent also counts the leaves' headers (8 of 1,024 bytes), the inner nodes (about 16 bytes
+ * for each leaf) and the rest of the last page (4 of 500 KiB): 3 % in all. Without sharing among
+ * neighbours, the same churn leaves less than 50 %.
+ */
+#define CHURNED_FILL_PERCENT ((100 - 3) * 3 * 15 / (4 * 16))
+
 static void leaves__stay_well_filled(void **state)
 {
     (void)state;
@@ -264,7 +278,7 @@ static void leaves__stay_well_filled(void **state)
         struct member *member = &model.members[gb_rng_below(&model.rng, model.count)];
         change(model.map, member, member->value[0] > 0 ? 0 : 20, 1);
     }
-    assert_in_range(fill_percent(model.map), 75, 100);
+    assert_in_range(fill_percent(model.map), CHURNED_FILL_PERCENT, 100);
     for (uint32_t i = 0; i < model.count; i += 3) {
         change(model.map, &model.members[i], 0, 1);
     }
