@@ -13,11 +13,19 @@
 #include "base/units.h"
 #include "server/server_internal.h"
 
-/* RAM per object with a 20-byte key, a TTL and no resident bytes, for each index. */
+/* The capacity is estimated for keys of this length, with a TTL and no resident bytes. */
+#define KEY_BYTES           20u
+/* The RAM that such an object takes with each index, and its disk space besides the value. */
 #define HASHED_BYTES        88u
 #define PACKED_BYTES        52u
-/* The store's memory that can index objects; the rest is buffers and free blocks. */
-#define INDEXED_PERCENT     85u
+#define RECORD_BYTES        (110u + 2 * KEY_BYTES)
+/* The store's memory that cannot index objects: buffers and free blocks. */
+#define BUFFERS_PERCENT     15u
+#define BUFFERS_MIN_BYTES   (5 * GB_MIB)
+/* A cache evicts when its keys take this much of the rest. */
+#define CACHE_KEYS_PERCENT  80u
+/* The part of a full disk that holds live records. */
+#define LIVE_PERCENT        85u
 /* The smallest reader of a loop. */
 #define READER_BUFFERS_MIN  1u
 #define READER_REQUESTS_MIN 16u
@@ -56,16 +64,32 @@ static void log_start(struct gb_server *server, const struct goblin_stats *stats
                   stats->expired_at_open > 0 ? 4 : 3);
 }
 
-/* Logs the number of objects, and an estimate of how many the store's memory can index. */
-static void log_capacity(struct gb_server *server, const struct goblin_stats *stats,
-                         uint64_t memory_bytes)
+/* Returns about how many objects the store's memory can index. */
+static uint64_t estimate_objects(const struct goblin_stats *stats)
 {
-    uint64_t object_bytes = stats->packed_index ? PACKED_BYTES : HASHED_BYTES;
+    const uint64_t memory = stats->memory_budget_bytes;
+    const uint64_t buffers = gb_max(memory / 100 * BUFFERS_PERCENT, BUFFERS_MIN_BYTES);
+    const uint64_t key_memory = memory - gb_min(buffers, memory / 4 * 3);
+    const uint64_t objects = key_memory / (stats->packed_index ? PACKED_BYTES : HASHED_BYTES);
+    return stats->store_mode ? objects : objects * CACHE_KEYS_PERCENT / 100;
+}
+
+/* Logs how many objects fit, and the mean value size from which they would fill the disk. A cluster
+ * is limited by its quota instead, so a node logs this only on request. */
+static void log_capacity(struct gb_server *server, const struct goblin_stats *stats)
+{
+    if (server->options.node_memory_bytes != 0 && !gb_log_wants(server->log, GOBLIN_LOG_INFO)) {
+        return;
+    }
+    const uint64_t objects = estimate_objects(stats);
+    const uint64_t disk_each = stats->disk_bytes / 100 * LIVE_PERCENT / gb_max(objects, 1);
     const struct gb_log_field fields[] = {
         GB_LOG_NUMBER("objects", stats->objects),
-        GB_LOG_NUMBER("memory_indexes_about", memory_bytes / 100 * INDEXED_PERCENT / object_bytes),
+        GB_LOG_NUMBER("memory_indexes_about", objects),
+        GB_LOG_NUMBER("with_key_bytes", KEY_BYTES),
+        GB_LOG_NUMBER("disk_fills_from_value_bytes", disk_each - gb_min(disk_each, RECORD_BYTES)),
     };
-    gb_log_event(server->log, GOBLIN_LOG_INFO, "capacity", fields, 2);
+    gb_log_always(server->log, GOBLIN_LOG_INFO, "capacity", fields, GB_ARRAY_LEN(fields));
 }
 
 static void log_creation(struct gb_server *server, const struct goblin_options *options,
@@ -224,7 +248,7 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
             log_creation(server, &options, &stats);
         }
         log_start(server, &stats);
-        log_capacity(server, &stats, options.memory_bytes);
+        log_capacity(server, &stats);
         if (stats.store_mode != 0 && stats.memory_used_bytes > stats.memory_budget_bytes / 2) {
             fit_readers(server);
         }

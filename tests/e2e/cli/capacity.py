@@ -1,0 +1,71 @@
+"""Fills servers, and compares what they hold with the capacity that they logged at the start."""
+import itertools
+import os
+import pathlib
+import random
+import re
+import sys
+
+sys.path += [os.path.join(os.path.dirname(__file__), folder) for folder in ("../lib", "../redis")]
+from launch import Process, metric_in
+from resp import expect, run_tests
+
+BATCH = 2000
+
+
+def logged(site):
+    """Returns the number of objects and the value size of each start."""
+    lines = re.findall(r"info capacity objects=\d+ memory_indexes_about=(\d+) with_key_bytes=20 "
+                       r"disk_fills_from_value_bytes=(\d+)\n", pathlib.Path(site.directory, "log").read_text())
+    return [tuple(map(int, line)) for line in lines]
+
+
+def fill(site, value_bytes):
+    """Adds objects until one is evicted or refused. Returns their number, and the metrics."""
+    memcached, rng = site.memcached(), random.Random(1)
+    request = b"set user%%016d 0 9999 %d noreply\r\n%b\r\n" % (value_bytes, b"v" * value_bytes)
+    for count in itertools.count(BATCH, BATCH):
+        memcached(b"".join(request % rng.getrandbits(48) for _ in range(BATCH)) + b"version")
+        metrics = site.http("metrics").read().decode()
+        if metric_in(metrics, "goblin_objects") < count:
+            return count, metrics
+
+
+def test_about_as_many_objects_fit(site):
+    for mode, index in itertools.product(("cache", "store"), ("hashed", "packed")):
+        site.start("--memory", "16M", "--threads", "2", "--store-mode", mode, "--index", index, store=mode + index)
+        estimate, count = logged(site)[-1][0], fill(site, 1)[0]
+        print(f"  {mode}, {index}: {count} objects, estimated {estimate}")
+        assert 0.7 < estimate / count < 1.3
+        site.process.stop()
+
+
+def test_values_of_the_logged_size_would_fill_the_disk(site):
+    site.start("--memory", "16M", "--threads", "2", size="64M")
+    estimate, value_bytes = logged(site)[0]
+    count, metrics = fill(site, 2 * value_bytes)
+    print(f"  {count} values of {2 * value_bytes} bytes, estimated {estimate} of half the size")
+    assert metric_in(metrics, "goblin_left_disk_total") > 0 and 0.5 < count / estimate < 0.75
+
+
+def test_every_start_logs_it(site):
+    for level in "warn", "error":
+        site.start("--memory", "256M", "--log", level, size="32M")
+        site.process.stop()
+    first, second = logged(site)
+    expect(second, first)
+    expect(first[1], 0)  # even empty values fill this disk first
+
+
+def test_memcached_logs_it(site):
+    os.chmod(site.directory, 0o777)  # it gives up root
+    ports = site.directory + "/ports"
+    with open(site.directory + "/log", "w") as log:
+        site.process = Process([os.environ["GOBLIN"], "memcached", "-u", "nobody", "-l", "127.0.0.1", "-p", "-1"],
+                               ports, stderr=log, env=dict(os.environ, MEMCACHED_PORT_FILENAME=ports,
+                                                           TMPDIR=site.directory))
+    site.process.stop()
+    expect(len(logged(site)), 1)
+
+
+run_tests(globals())
