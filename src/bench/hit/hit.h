@@ -1,6 +1,6 @@
 /*
- * goblin-bench hit-ratio replays the same requests through Goblin, ideal caches and memcached with
- * extstore. docs/benchmarks/hit-ratio-benchmarks.md describes the method.
+ * goblin-bench hit-ratio replays the same requests through Goblin, ideal caches, memcached and
+ * Valkey. docs/benchmarks/hit-ratio-benchmarks.md describes the method.
  *
  * Threads: one. Errors: a negative code, which `error` explains where there is more to report.
  */
@@ -10,7 +10,11 @@
 #include "bench/hit/hit_trace.h"
 #include "bench/workload/payload.h"
 
-enum { GB_HIT_KEY_BYTES = 16 };
+#include <inttypes.h>
+
+#include <goblin/options.h>
+
+#define GB_HIT_NOTE_FORMAT "%" PRIu64 " evicted for disk, %" PRIu64 " for RAM, %" PRIu64 " refused"
 
 struct gb_hit_options {
     const char *dir;
@@ -27,6 +31,16 @@ struct gb_hit_options {
     const char *memcached_options;
     uint64_t memcached_pause_ms; /* for each MiB put */
     bool no_memcached;
+    const char *valkey;
+};
+
+/* A real cache's own statistics. */
+struct gb_hit_counters {
+    uint64_t objects;
+    uint64_t left_disk; /* evicted for lack of disk */
+    uint64_t left_ram;
+    uint64_t drive_hits; /* in a row, these two leave out the warm-up */
+    uint64_t written_bytes;
 };
 
 /* The result of one cache. Zero it before use. */
@@ -35,15 +49,13 @@ struct gb_hit_row {
     uint64_t get_bytes;
     uint64_t hits;
     uint64_t hit_bytes;
+    uint64_t put_bytes;        /* of keys and values */
+    uint64_t hits_before_kill; /* of the trace's sample */
+    uint64_t hits_after_kill;
+    struct gb_hit_counters counters;
     double live_share;          /* of the store's size; 0: unknown */
     double write_amplification; /* device bytes for each byte put; 0: unknown */
     char note[640];
-};
-
-struct gb_hit_object {
-    uint32_t number;
-    uint64_t size_bytes;
-    char key[GB_HIT_KEY_BYTES + 1];
 };
 
 struct gb_hit_cache {
@@ -51,6 +63,8 @@ struct gb_hit_cache {
     int (*get)(void *arg, const struct gb_hit_object *object);
     /* It is not an error if the cache refuses the value. */
     int (*put)(void *arg, const struct gb_hit_object *object);
+    /* Sets the counters that the cache has. Only gb_hit_replay_part needs it. */
+    int (*count)(void *arg, struct gb_hit_counters *counters);
     void *arg;
 };
 
@@ -64,20 +78,40 @@ enum gb_hit_policy { GB_HIT_FIFO, GB_HIT_LRU, GB_HIT_S3_FIFO };
 int gb_hit_ideal_run(const struct gb_hit_trace *trace, enum gb_hit_policy policy,
                      uint64_t capacity_bytes, struct gb_hit_row *row);
 
+/* A trace with a sample takes two runs in the same directory. */
+enum gb_hit_part {
+    GB_HIT_WHOLE,
+    GB_HIT_BEFORE_KILL, /* the whole trace, and then the cache gets SIGKILL */
+    GB_HIT_AFTER_KILL,  /* the sample again */
+};
+
 /* The inputs for measuring a real cache. */
 struct gb_hit_run {
     const struct gb_hit_options *options;
     const struct gb_hit_trace *trace;
     struct gb_payload_window *values;
-    const char *dir; /* an empty directory, which the caller removes */
+    const char *dir; /* a new directory, which the caller removes */
+    enum gb_hit_part part;
 };
 
-int gb_hit_goblin_run(const struct gb_hit_run *run, struct gb_hit_row *row,
+/* Like gb_hit_replay, for the run's part of the trace. Also fills the row's counters. */
+int gb_hit_replay_part(const struct gb_hit_run *run, const struct gb_hit_cache *cache,
+                       struct gb_hit_row *row);
+
+int gb_hit_goblin_run(const struct gb_hit_run *run, enum goblin_index index, struct gb_hit_row *row,
                       struct goblin_error *error);
 
-/* With `is_eager`, extstore writes values as soon as it can, and not only when RAM is short. If
- * memcached is absent or fails, the row reports that. Errors: -EINTR. */
-int gb_hit_memcached_run(const struct gb_hit_run *run, bool is_eager, struct gb_hit_row *row);
+enum gb_hit_extstore {
+    GB_HIT_EXTSTORE_OFF,
+    GB_HIT_EXTSTORE_LAZY,  /* writes values when RAM is short */
+    GB_HIT_EXTSTORE_EAGER, /* writes them as soon as it can */
+};
+
+/* If the program is absent or fails, the row reports that. Valkey needs a trace with TTLs.
+ * Errors: -EINTR. */
+int gb_hit_memcached_run(const struct gb_hit_run *run, enum gb_hit_extstore extstore,
+                         struct gb_hit_row *row);
+int gb_hit_valkey_run(const struct gb_hit_run *run, struct gb_hit_row *row);
 
 /* Runs the command; argv[0] is "hit-ratio". Returns an exit code. */
 int gb_cmd_hit_ratio(int argc, char **argv);

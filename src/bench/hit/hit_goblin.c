@@ -1,9 +1,16 @@
 /* Replays a trace through the library, with its default options, and verifies every hit. */
 #include "base/explain.h"
 #include "bench/hit/hit.h"
+#include "bench/util/interrupt.h"
 
 #include <errno.h>
 #include <inttypes.h>
+#include <signal.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
 
 #include <goblin/goblin.h>
 #include <goblin/reader.h>
@@ -11,6 +18,7 @@
 
 /* The live bytes are sampled this often while as many bytes are put as the store holds. */
 enum { SAMPLES_PER_FILL = 256 };
+enum { POLL_US = 10000 };
 
 struct cache {
     const struct gb_hit_run *run;
@@ -27,7 +35,7 @@ struct cache {
 static int get(void *arg, const struct gb_hit_object *object)
 {
     struct cache *cache = arg;
-    const struct goblin_slice key = {object->key, GB_HIT_KEY_BYTES};
+    const struct goblin_slice key = {object->key, object->key_len};
     const uint64_t len = object->size_bytes;
     int rc = goblin_load(cache->reader, key, &cache->value, NULL, NULL);
     if (rc == GOBLIN_OK &&
@@ -55,18 +63,34 @@ static int put(void *arg, const struct gb_hit_object *object)
     const uint64_t store_bytes = cache->run->options->size_bytes;
     const uint64_t len = object->size_bytes;
     const void *value = gb_payload_window_prepare(cache->run->values, object->number, len, 0, len);
-    int rc = goblin_put(cache->store, (struct goblin_slice){object->key, GB_HIT_KEY_BYTES},
-                        (struct goblin_slice){value, len}, NULL, NULL);
+    const struct goblin_put_options options = {
+        .expires_ms = object->ttl_s == 0 ? 0 : ((int64_t)time(NULL) + object->ttl_s) * 1000};
+    int rc = goblin_put(cache->store, (struct goblin_slice){object->key, object->key_len},
+                        (struct goblin_slice){value, len}, &options, NULL);
     /* For a smaller value, -ENOSPC means that the file system is full. */
     if (rc == GOBLIN_ETOOBIG || (rc == -ENOSPC && len > store_bytes / 4)) {
         cache->refused++;
         return 0;
     }
-    cache->unsampled_bytes += GB_HIT_KEY_BYTES + len;
+    cache->unsampled_bytes += object->key_len + len;
     if (cache->unsampled_bytes >= store_bytes / SAMPLES_PER_FILL) {
         struct goblin_stats stats;
         sample(cache, &stats);
     }
+    return rc;
+}
+
+static int count(void *arg, struct gb_hit_counters *counters)
+{
+    struct cache *cache = arg;
+    struct goblin_stats stats;
+    int rc = goblin_sync(cache->store); /* so that buffered bytes count as written */
+    goblin_stats(cache->store, &stats);
+    *counters = (struct gb_hit_counters){.objects = stats.objects,
+                                         .left_disk = stats.left_disk,
+                                         .left_ram = stats.left_ram,
+                                         .drive_hits = stats.hits - stats.hits_resident,
+                                         .written_bytes = stats.device_write_bytes};
     return rc;
 }
 
@@ -76,13 +100,13 @@ static void complete_row(struct cache *cache, struct gb_hit_row *row)
     sample(cache, &stats);
     row->live_share = cache->samples > 0 ? cache->live_shares / cache->samples : 0;
     row->write_amplification = (double)stats.write_amplification_permille / 1000;
-    snprintf(row->note, sizeof(row->note),
-             "%" PRIu64 " evicted for disk, %" PRIu64 " for RAM, %" PRIu64 " refused",
-             stats.left_disk, stats.left_ram, cache->refused);
+    snprintf(row->note, sizeof(row->note), GB_HIT_NOTE_FORMAT, stats.left_disk, stats.left_ram,
+             cache->refused);
 }
 
-int gb_hit_goblin_run(const struct gb_hit_run *run, struct gb_hit_row *row,
-                      struct goblin_error *error)
+/* Leaves the store open if a kill follows. */
+static int measure(const struct gb_hit_run *run, enum goblin_index index, struct gb_hit_row *row,
+                   struct goblin_error *error)
 {
     const struct goblin_reader_options one_client = {.buffers = 2, .requests = 2};
     struct goblin_options options = GOBLIN_OPTIONS_INIT;
@@ -91,19 +115,74 @@ int gb_hit_goblin_run(const struct gb_hit_run *run, struct gb_hit_row *row,
     options.create = true;
     options.size_bytes = run->options->size_bytes;
     options.memory_bytes = run->options->memory_bytes;
-    options.index = run->options->index == 0 ? GOBLIN_INDEX_HASHED : GOBLIN_INDEX_PACKED;
+    if (run->part != GB_HIT_WHOLE) {
+        /* Memory decides this comparison, so leave out the part that a server's network takes. */
+        options.memory_bytes -= options.memory_bytes / 8;
+    }
+    options.index = index;
     struct cache cache = {.run = run, .error = error};
     int rc = goblin_open(&cache.store, &options, error);
     if (rc < 0) {
         return rc;
     }
     rc = goblin_reader_create(&cache.reader, cache.store, &one_client);
-    rc = rc < 0 ? rc : gb_hit_replay(run->trace, &(struct gb_hit_cache){get, put, &cache}, row);
-    rc = rc < 0 ? rc : goblin_sync(cache.store); /* so that buffered bytes count as written */
+    rc =
+        rc < 0 ? rc : gb_hit_replay_part(run, &(struct gb_hit_cache){get, put, count, &cache}, row);
     complete_row(&cache, row);
     goblin_buffer_free(&cache.value);
     goblin_reader_destroy(cache.reader);
-    int closed = goblin_close(cache.store);
+    int closed = run->part == GB_HIT_BEFORE_KILL ? 0 : goblin_close(cache.store);
     rc = rc < 0 ? rc : closed;
     return rc < 0 ? rc : 0;
+}
+
+/* Shared with the child, which alone uses it until it has ended. */
+struct outcome {
+    int result;
+    struct gb_hit_row row;
+    struct goblin_error error;
+};
+
+/* Measures in a child process, which then kills itself. */
+static int measure_in_child(const struct gb_hit_run *run, enum goblin_index index,
+                            struct outcome *outcome)
+{
+    outcome->result = -ECHILD;
+    const pid_t child = fork();
+    if (child < 0) {
+        return -errno;
+    }
+    if (child == 0) {
+        prctl(PR_SET_PDEATHSIG, SIGKILL);
+        outcome->result = measure(run, index, &outcome->row, &outcome->error);
+        raise(SIGKILL);
+    }
+    while (waitpid(child, NULL, WNOHANG) == 0) {
+        if (gb_interrupt_seen()) {
+            kill(child, SIGTERM);
+        }
+        usleep(POLL_US);
+    }
+    return outcome->result != -ECHILD ? outcome->result
+                                      : gb_explain_fail(&outcome->error, -ECHILD,
+                                                        "Goblin's process ended during the replay");
+}
+
+int gb_hit_goblin_run(const struct gb_hit_run *run, enum goblin_index index, struct gb_hit_row *row,
+                      struct goblin_error *error)
+{
+    if (run->part == GB_HIT_WHOLE) {
+        return measure(run, index, row, error);
+    }
+    /* The part after the kill gets a child too, so that this process has no threads at a fork. */
+    struct outcome *outcome =
+        mmap(NULL, sizeof(*outcome), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (outcome == MAP_FAILED) {
+        return -ENOMEM;
+    }
+    int rc = measure_in_child(run, index, outcome);
+    *row = outcome->row;
+    *error = outcome->error;
+    munmap(outcome, sizeof(*outcome));
+    return rc;
 }

@@ -1,18 +1,16 @@
 /* The one loop that sends requests to every cache and counts its hits: see hit.h. */
-#include "base/rng.h"
 #include "bench/hit/hit.h"
 #include "bench/util/interrupt.h"
 
 #include <errno.h>
-#include <inttypes.h>
 
-int gb_hit_replay(const struct gb_hit_trace *trace, const struct gb_hit_cache *cache,
-                  struct gb_hit_row *row)
+/* Replays the requests in [first, end). The misses of the sample are not stored. */
+static int replay_range(const struct gb_hit_trace *trace, uint64_t first, uint64_t end,
+                        const struct gb_hit_cache *cache, struct gb_hit_row *row)
 {
-    for (uint64_t i = 0; i < trace->count; i++) {
-        const uint32_t number = trace->requests[i].object;
-        struct gb_hit_object object = {number, trace->objects.corpus.sizes[number], ""};
-        snprintf(object.key, sizeof(object.key), "%016" PRIx64, gb_rng_mix(number));
+    for (uint64_t i = first; i < end; i++) {
+        struct gb_hit_object object;
+        gb_hit_workload_describe(trace, trace->requests[i].object, &object);
         int rc = GOBLIN_MISS;
         if (!trace->requests[i].is_upload) {
             rc = cache->get(cache->arg, &object);
@@ -22,8 +20,9 @@ int gb_hit_replay(const struct gb_hit_trace *trace, const struct gb_hit_cache *c
         if (rc == GOBLIN_OK) {
             row->hits++;
             row->hit_bytes += object.size_bytes;
-        } else if (rc == GOBLIN_MISS) {
+        } else if (rc == GOBLIN_MISS && i < trace->count - trace->sample_count) {
             rc = cache->put(cache->arg, &object);
+            row->put_bytes += object.key_len + object.size_bytes;
         }
         rc = gb_interrupt_seen() ? -EINTR : rc;
         if (rc < 0) {
@@ -31,4 +30,31 @@ int gb_hit_replay(const struct gb_hit_trace *trace, const struct gb_hit_cache *c
         }
     }
     return 0;
+}
+
+int gb_hit_replay(const struct gb_hit_trace *trace, const struct gb_hit_cache *cache,
+                  struct gb_hit_row *row)
+{
+    return replay_range(trace, 0, trace->count, cache, row);
+}
+
+int gb_hit_replay_part(const struct gb_hit_run *run, const struct gb_hit_cache *cache,
+                       struct gb_hit_row *row)
+{
+    const struct gb_hit_trace *trace = run->trace;
+    const uint64_t sample_at = trace->count - trace->sample_count;
+    if (run->part == GB_HIT_AFTER_KILL) {
+        return replay_range(trace, sample_at, trace->count, cache, row);
+    }
+    struct gb_hit_row warm_up = {0};
+    struct gb_hit_row sample = {0};
+    int rc = replay_range(trace, 0, trace->warm_up_count, cache, &warm_up);
+    rc = rc < 0 ? rc : cache->count(cache->arg, &warm_up.counters);
+    rc = rc < 0 ? rc : replay_range(trace, trace->warm_up_count, sample_at, cache, row);
+    rc = rc < 0 ? rc : cache->count(cache->arg, &row->counters);
+    rc = rc < 0 ? rc : replay_range(trace, sample_at, trace->count, cache, &sample);
+    row->counters.drive_hits -= warm_up.counters.drive_hits;
+    row->counters.written_bytes -= warm_up.counters.written_bytes;
+    row->hits_before_kill = sample.hits;
+    return rc;
 }

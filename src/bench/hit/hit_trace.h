@@ -20,6 +20,7 @@
 
 enum {
     GB_HIT_LINE_MAX_BYTES = 8192,
+    GB_HIT_KEY_MAX_BYTES = 84, /* of the keys that the caches get */
     GB_HIT_VALUE_DEFAULT_BYTES = 4096,
     GB_HIT_VALUE_MAX_BYTES = 1 << 30,
     GB_HIT_REQUESTS_MAX = 1000000000,
@@ -36,6 +37,19 @@ struct gb_hit_trace {
     uint64_t count;
     uint64_t capacity;
     uint64_t gets;
+    /* The rest is set only for GB_HIT_SMALL. */
+    uint64_t warm_up_count; /* the first requests, which are not counted */
+    uint64_t sample_count;  /* the last requests: gets that are sent before and after a kill */
+    uint32_t ttl_s;
+    enum { GB_HIT_KEYS_HEX, GB_HIT_KEYS_SHOP } keys;
+};
+
+struct gb_hit_object {
+    uint32_t number;
+    uint32_t ttl_s; /* 0: none */
+    uint64_t size_bytes;
+    size_t key_len;
+    char key[GB_HIT_KEY_MAX_BYTES + 1];
 };
 
 void gb_hit_trace_fini(struct gb_hit_trace *trace);
@@ -57,11 +71,15 @@ int gb_hit_trace_load(struct gb_hit_trace *trace, const char *path, struct gobli
  * then limited to between 16 bytes and just under a sixteenth of the store. */
 void gb_hit_trace_scale(struct gb_hit_trace *trace, uint64_t store_bytes, double percent);
 
-enum gb_hit_workload { GB_HIT_SKEWED, GB_HIT_STABLE, GB_HIT_SCANS, GB_HIT_WORKLOADS };
+enum gb_hit_workload { GB_HIT_SKEWED, GB_HIT_STABLE, GB_HIT_SCANS, GB_HIT_SMALL, GB_HIT_WORKLOADS };
 
-/* Generates a workload, whose sizes the caller must then scale. `scale`, at least 0.05, multiplies
+/* Generates a workload. The caller must then scale its sizes, except for GB_HIT_SMALL. `scale`, at least 0.02, multiplies
  * the numbers of keys and requests. Errors: -ENOMEM. */
 int gb_hit_workload_generate(struct gb_hit_trace *trace, enum gb_hit_workload workload,
                              double scale, uint64_t seed);
+
+/* Fills in an object of any trace as the caches get it. Its key depends only on its number. */
+void gb_hit_workload_describe(const struct gb_hit_trace *trace, uint32_t number,
+                              struct gb_hit_object *object);
 
 #endif

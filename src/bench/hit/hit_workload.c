@@ -17,7 +17,7 @@ static const struct shape {
     unsigned rounds;
     double new_keys; /* in each round */
     bool uploads;    /* the new keys are uploaded, not read */
-} shapes[GB_HIT_WORKLOADS] = {
+} shapes[] = {
     [GB_HIT_SKEWED] = {25000, 100000, 0.9, 256, 1, 0, false},
     [GB_HIT_STABLE] = {200, 15000, 0, 16, 50, 60, true},
     [GB_HIT_SCANS] = {10000, 100000, 1, 4, 10, 3000, false},
@@ -51,9 +51,39 @@ static int add_request(struct gb_hit_trace *trace, const struct shape *shape, st
     return gb_hit_trace_add(trace, key, (uint64_t)bytes, is_upload);
 }
 
+/* Most keys are requested less than once, so exact counts (draw_keys) would never repeat them.
+ * This draws each rank instead, by inverting the integral of Zipf's density. */
+static int generate_small(struct gb_hit_trace *trace, double scale, uint64_t seed)
+{
+    enum { KEYS = 3200000, WARM_UP = 1440000, MEASURED = 480000, SAMPLE = 50000 };
+    enum { MIN_BYTES = 50, MAX_BYTES = 2048, TTL_S = 86400 };
+    const double zipf_exponent = 0.9;
+    const double power = 1 - zipf_exponent;
+    const double low = pow(0.5, power);
+    const double span = pow(KEYS * scale + 0.5, power) - low;
+    trace->warm_up_count = (uint64_t)(WARM_UP * scale);
+    trace->sample_count = (uint64_t)(SAMPLE * scale);
+    trace->ttl_s = TTL_S;
+    trace->keys = GB_HIT_KEYS_SHOP;
+    struct gb_rng rng;
+    gb_rng_init(&rng, seed);
+    int rc = 0;
+    while (rc == 0 && trace->count < (uint64_t)((WARM_UP + MEASURED + SAMPLE) * scale)) {
+        const double rank = pow(low + gb_rng_unit(&rng) * span, 1 / power) + 0.5;
+        const double bytes = MIN_BYTES * pow((double)MAX_BYTES / MIN_BYTES, gb_rng_unit(&rng));
+        char key[24];
+        snprintf(key, sizeof(key), "%" PRIu64, (uint64_t)rank);
+        rc = gb_hit_trace_add(trace, key, (uint64_t)bytes, false);
+    }
+    return rc;
+}
+
 int gb_hit_workload_generate(struct gb_hit_trace *trace, enum gb_hit_workload workload,
                              double scale, uint64_t seed)
 {
+    if (workload == GB_HIT_SMALL) {
+        return generate_small(trace, scale, seed);
+    }
     const struct shape *shape = &shapes[workload];
     const uint64_t round_gets = (uint64_t)(shape->gets * scale / shape->rounds);
     const uint64_t new_keys = (uint64_t)(shape->new_keys * scale);
@@ -72,4 +102,39 @@ int gb_hit_workload_generate(struct gb_hit_trace *trace, enum gb_hit_workload wo
     }
     free(order);
     return rc;
+}
+
+/* Writes a key of a web shop, of 31 to 84 bytes: a profile, a session, a fragment or a page. */
+static int format_shop_key(char *key, size_t size, uint32_t number)
+{
+    const uint64_t hash = gb_rng_mix(number);
+    const uint64_t id = (uint64_t)number * 2654435761u % 9999999967u; /* a prime, so ids differ */
+    switch (hash % 4) {
+    case 0:
+        return snprintf(key, size, "shop:v3:user:%010" PRIu64 ":profile", id);
+    case 1:
+        return snprintf(key, size, "shop:v3:session:%016" PRIx64 "%016" PRIx64, hash,
+                        gb_rng_mix(hash));
+    case 2:
+        return snprintf(key, size, "shop:v3:views/products/%" PRIu64 "-2026%010" PRIu64 "/summary",
+                        id, hash % 10000000000u);
+    default:
+        return snprintf(key, size,
+                        ":1:views.decorators.cache.cache_page..GET.%016" PRIx64 "%016" PRIx64
+                        ".en-us.UTC",
+                        hash, gb_rng_mix(hash));
+    }
+}
+
+void gb_hit_workload_describe(const struct gb_hit_trace *trace, uint32_t number,
+                              struct gb_hit_object *object)
+{
+    const int len =
+        trace->keys == GB_HIT_KEYS_SHOP
+            ? format_shop_key(object->key, sizeof(object->key), number)
+            : snprintf(object->key, sizeof(object->key), "%016" PRIx64, gb_rng_mix(number));
+    object->key_len = (size_t)len;
+    object->number = number;
+    object->ttl_s = trace->ttl_s;
+    object->size_bytes = trace->objects.corpus.sizes[number];
 }

@@ -59,3 +59,5 @@ run 1 --size 100P
 lines 1 'give a smaller --size'
 run 2 --trace trace --workload scans
 run 2 --percent 0
+run 2 --workload small --index packed
+run 2 --workload small --percent 10

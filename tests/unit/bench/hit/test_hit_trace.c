@@ -104,7 +104,7 @@ static void hit_trace_scale__multiplies_and_limits_the_sizes(void **state)
 /* Checks the length of a workload at an eighth of its size, and returns a hash of its requests. */
 static uint64_t hash_workload(enum gb_hit_workload workload, uint64_t seed)
 {
-    static const uint64_t gets[GB_HIT_WORKLOADS] = {12500, 1850, 16250};
+    static const uint64_t gets[GB_HIT_WORKLOADS] = {12500, 1850, 16250, 246250};
     struct gb_hit_trace trace = {0};
     uint64_t hash = 0;
     assert_int_equal(gb_hit_workload_generate(&trace, workload, 0.125, seed), 0);
