@@ -73,8 +73,8 @@ void gb_hit_trace_scale(struct gb_hit_trace *trace, uint64_t store_bytes, double
 
 enum gb_hit_workload { GB_HIT_SKEWED, GB_HIT_STABLE, GB_HIT_SCANS, GB_HIT_SMALL, GB_HIT_WORKLOADS };
 
-/* Generates a workload. The caller must then scale its sizes, except for GB_HIT_SMALL. `scale`, at least 0.02, multiplies
- * the numbers of keys and requests. Errors: -ENOMEM. */
+/* Generates a workload. The caller must then scale its sizes, except for GB_HIT_SMALL. `scale`,
+ * at least 0.02, multiplies the numbers of keys and requests. Errors: -ENOMEM. */
 int gb_hit_workload_generate(struct gb_hit_trace *trace, enum gb_hit_workload workload,
                              double scale, uint64_t seed);
 
