@@ -12,6 +12,7 @@
 #include "engine/disk/file_list.h"
 #include "engine/disk/segment_hold.h"
 #include "engine/gc/catch_up.h"
+#include "engine/gc/evict_keys.h"
 #include "engine/gc/expire.h"
 #include "engine/gc/health_probe.h"
 #include "engine/gc/reclaim.h"
@@ -215,6 +216,7 @@ static void collect_garbage(struct goblin *store)
         rc = rc != 0 ? rc : free_pinned_segment(store, true);
         found = rc > 0 || resume_if_none_free(store);
         freed += found;
+        gb_evict_keys(store); /* its writers must not wait for this loop to end */
     }
     /* Report failure if the loop gave up, or if segments are short and none was freed. */
     if (!found || steps > store->segments.count ||
@@ -310,6 +312,7 @@ static void maintain_disk(struct goblin *store)
     gb_volumes_keep_headroom(store);
     if (!gb_device_can_write(store)) {
         report_no_space(store);
+        gb_evict_keys(store); /* which fails, and so ends the waits */
         return;
     }
     if (atomic_load(&store->segments.failing_count) > 0) {
@@ -327,6 +330,7 @@ static void maintain_disk(struct goblin *store)
         /* continue with the next segment */
     }
     collect_garbage(store);
+    gb_evict_keys(store);
     collect_ahead(store);
     gb_volumes_give_back(store, files_ahead(store));
     gb_checkpoint_reserve_space(store);

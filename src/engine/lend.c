@@ -11,8 +11,8 @@
 
 enum margin { KEEPS_MARGIN, LENDS_MARGIN };
 
-/* Returns whether the arena can give up `bytes`. Objects are evicted once their headers and keys
- * fill half of the arena, so a loan stops short of that. The arena also keeps at least a quarter of
+/* Returns whether the arena can give up `bytes`. A loan must not cause evictions, so it leaves
+ * twice the memory of the headers and keys. The arena also keeps at least a quarter of
  * the budget. */
 static bool can_spare(struct goblin *store, uint64_t bytes, enum margin margin)
 {

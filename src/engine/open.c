@@ -17,6 +17,7 @@
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
 #include "engine/gc/catch_up.h"
+#include "engine/gc/evict_keys.h"
 #include "engine/gc/expire.h"
 #include "engine/gc/relocate.h"
 #include "engine/gc/sparing.h"
@@ -33,6 +34,7 @@
 #include "engine/recovery/epochs.h"
 #include "engine/recovery/heads.h"
 #include "engine/recovery/needed_memory.h"
+#include "engine/recovery/oldest.h"
 #include "engine/recovery/recover.h"
 #include "engine/recovery/run_state.h"
 #include "engine/recovery/unwritten.h"
@@ -361,6 +363,7 @@ static struct goblin *create_store(struct gb_io *io)
     store->forks = gb_forks_depth;
     store->run_round = gb_keeper_round;
     store->purge_expired = gb_expire_for_write;
+    store->evictions.key_limit.take_step = gb_evict_keys_for_caller;
     gb_expire_init(&store->expiry);
     gb_pool_init(&store->pool);
     gb_slabs_init(&store->slabs);
@@ -426,6 +429,7 @@ static void reserve_memory(struct goblin *store)
 {
     if (!store->options.read_only) {
         gb_budget_reserve(store, gb_reader_default_bytes(store), gb_mover_bytes(store));
+        gb_oldest_evict_for_reserves(store);
     }
 }
 

@@ -36,6 +36,7 @@ struct gb_admission {
     _Atomic int64_t left;           /* bytes that may be written now; negative: debt */
     _Atomic int64_t kept_for_moves; /* the part of `left` that puts may not use */
     _Atomic uint64_t objects;       /* number of RAM-only objects */
+    _Atomic uint64_t key_bytes;     /* their keys, with a short header for each */
 
     pthread_mutex_t lock;        /* guards the next four fields */
     _Atomic int64_t refilled_ms; /* when `left` was last refilled */

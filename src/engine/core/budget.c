@@ -10,7 +10,7 @@
  * buffers, one reader and one stream. Values may use a reserve until the budget is *tight*, but
  * keys never. Any other memory is *granted* only if the keys still fit afterwards. The catalog
  * decides that (gb_catalog_keys_fit), and applies a stricter limit to new keys, so a store that
- * they have filled grants the same readers again after a restart.
+ * they have filled grants the same readers again after a restart. A cache evicts for a grant that the keys do not allow (key_limit.h).
  *
  * Invariants: The arena has given up the memory before an account is charged. Meanwhile the bytes
  * count as `incoming`. The memory for keys does not change while the cleaner takes its reserve.
@@ -29,6 +29,7 @@
  * refused falls back on one buffer. */
 #define SMALL_BUDGET   (8 * GB_MIB)
 #define WARMER_POLL_NS 200000
+#define MIN_KEY_BLOCKS 4u
 
 static uint64_t excess(uint64_t a, uint64_t b)
 {
@@ -51,11 +52,6 @@ void gb_budget_reserve(struct goblin *store, uint64_t reader_bytes, uint64_t cle
         .other = atomic_load(&store->budget.other) + cleaner_bytes,
     };
     gb_store_rebudget(store);
-}
-
-static bool has_reserves(const struct goblin *store)
-{
-    return store->budget.reserved.read > 0;
 }
 
 /* One reading of the accounts. */
@@ -109,6 +105,17 @@ uint64_t gb_budget_remaining_bytes(const struct goblin *store)
                   total_of(charges) + unused.lanes + unused.streams + unused.read + unused.other);
 }
 
+uint64_t gb_budget_passing_bytes(const struct goblin *store)
+{
+    const struct gb_budget *budget = &store->budget;
+    const struct charges charges = load_charges(budget);
+    uint64_t streams =
+        excess(charges.write, atomic_load(&budget->lanes) + budget->reserved.streams);
+    uint64_t readers =
+        atomic_load(&store->warming) ? excess(charges.read, budget->reserved.read) : 0;
+    return charges.incoming + streams + readers;
+}
+
 /* ---- the arena's limit ----------------------------------------------------------------------- */
 
 /* Returns the memory that the arena's limit excludes: the catalog and the blocks of the hand. */
@@ -124,17 +131,18 @@ int64_t gb_budget_arena_bytes(const struct goblin *store)
            (int64_t)(gb_budget_charged_bytes(store) + excluded_bytes(store));
 }
 
-/* Updates `tight`, and returns the number of blocks that the arena may use. */
+/* Updates `tight` and the limit on a cache's keys, and returns the number of blocks that the arena may use. */
 static uint32_t arena_share(struct goblin *store)
 {
     uint64_t block_bytes = store->arena.block_bytes;
     uint64_t remaining = gb_budget_remaining_bytes(store);
     uint64_t lane_bytes = (store->lane_count + TIGHT_BLOCKS) * block_bytes;
-    bool tight = has_reserves(store) &&
+    bool tight = gb_budget_has_reserves(store) &&
                  !gb_catalog_keys_fit(store, excess(remaining, lane_bytes), GB_KEYS_GROWING);
     if (tight != gb_budget_is_tight(store)) {
         atomic_store_explicit(&store->budget.tight, tight, memory_order_relaxed);
     }
+    gb_key_limit_update(store);
     uint64_t left = tight ? remaining : excess(store->budget.total, gb_budget_charged_bytes(store));
     uint64_t blocks = gb_max(excess(left, excluded_bytes(store)) / block_bytes, 1);
     return (uint32_t)gb_min(blocks, store->arena.block_count - GB_RESIDENCY_EXTRA);
@@ -164,6 +172,14 @@ enum verdict {
     ALLOWED_AS_LAST_READER,
 };
 
+bool gb_budget_barely_fits(const struct goblin *store, int64_t more)
+{
+    const struct gb_reserves unused = unused_reserves(&store->budget, load_charges(&store->budget));
+    uint64_t needed = gb_catalog_fixed_arena_bytes(store) + unused.lanes + unused.other +
+                      (uint64_t)GB_RESIDENCY_HAND * store->arena.block_bytes;
+    return gb_budget_arena_bytes(store) >= (int64_t)needed + more;
+}
+
 /* Decides whether the keys allow a grant of `bytes`, which count as incoming if `announced`. */
 static enum verdict ask_keys(struct goblin *store, const _Atomic uint64_t *account, uint64_t bytes,
                              bool announced)
@@ -175,25 +191,37 @@ static enum verdict ask_keys(struct goblin *store, const _Atomic uint64_t *accou
                        : account == &budget->write ? unused.streams
                                                    : 0;
     /* A read-only store needs no memory to work in, so it grants all that the arena can free. */
-    if (!has_reserves(store) || gb_catalog_shrink(store, bytes, (int64_t)reserve - more)) {
+    if (!gb_budget_has_reserves(store) ||
+        gb_catalog_shrink(store, bytes, (int64_t)reserve - more)) {
         return ALLOWED;
     }
     /* The keys have taken the reserves, because the store had more memory when they were put. It
      * must still be readable, and should keep enough for deletes and overwrites. */
-    uint64_t needed = gb_catalog_fixed_arena_bytes(store) + unused.lanes +
-                      (uint64_t)GB_RESIDENCY_HAND * store->arena.block_bytes;
-    bool fits = gb_budget_arena_bytes(store) >= (int64_t)needed + more;
+    bool fits = gb_budget_barely_fits(store, more);
+    if (fits && gb_key_limit_is_dormant(&store->evictions.key_limit)) {
+        return ALLOWED;
+    }
     /* The pool's spare blocks are charged, but no stream uses them. */
     reserve += account == &budget->write ? gb_pool_spare_bytes(store) : 0;
     if (bytes > reserve) {
         bool is_small_reader = account == &budget->read && bytes <= GB_SMALL_READER_BYTES;
-        /* The cleaner takes its buffers without asking, so they must fit too. */
-        fits = gb_budget_arena_bytes(store) >= (int64_t)(needed + unused.other) + more;
         return fits && is_small_reader && !atomic_load(&budget->has_last_reader)
                    ? ALLOWED_AS_LAST_READER
                    : REFUSED;
     }
+    fits = gb_budget_barely_fits(store, more - (int64_t)unused.other);
     return fits || bytes <= GB_SMALL_READER_BYTES ? ALLOWED : REFUSED;
+}
+
+/* Returns whether a cache should evict for a grant that its keys do not allow. It does not for a
+ * loan or the warmer, nor if the grant would leave hardly any memory for keys. */
+static bool may_evict_for(const struct goblin *store, const _Atomic uint64_t *account,
+                          uint64_t bytes)
+{
+    return gb_key_limit_applies(&store->evictions.key_limit) && account != &store->budget.other &&
+           !(store->warmer.running && pthread_equal(pthread_self(), store->warmer.thread)) &&
+           gb_catalog_key_capacity(store) >
+               bytes + (uint64_t)MIN_KEY_BLOCKS * store->arena.block_bytes;
 }
 
 bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint64_t bytes,
@@ -205,8 +233,8 @@ bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint6
     /* Incoming bytes make writers fail, so check first. A cache announces them at once, or its
      * writers would refill the memory that it evicts. The second check sees concurrent grants. */
     bool forced = max_bytes == UINT64_MAX;
-    if (!forced && !gb_evict_is_enabled(store) &&
-        ask_keys(store, account, bytes, false) == REFUSED) {
+    bool evicts = !forced && may_evict_for(store, account, bytes);
+    if (!forced && !evicts && ask_keys(store, account, bytes, false) == REFUSED) {
         return false;
     }
     /* Free only these bytes, and leave an earlier deficit to the thread that caused it. */
@@ -218,6 +246,10 @@ bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint6
     atomic_fetch_add(&budget->incoming_reserved, reserved);
     atomic_fetch_add(&budget->incoming, bytes - reserved);
     enum verdict verdict = forced ? ALLOWED : ask_keys(store, account, bytes, true);
+    while (verdict == REFUSED && evicts && may_evict_for(store, account, 0) &&
+           (gb_budget_stop_warmer(store) || gb_key_limit_await(store))) {
+        verdict = ask_keys(store, account, bytes, true);
+    }
     bool granted = verdict != REFUSED;
     if (granted) {
         gb_store_tighten(store);

@@ -15,6 +15,12 @@
  * `cleaner_bytes` those of the cleaner's buffers. */
 void gb_budget_reserve(struct goblin *store, uint64_t reader_bytes, uint64_t cleaner_bytes);
 
+/* Returns whether gb_budget_reserve has been called: the store is recovered and writable. */
+static inline bool gb_budget_has_reserves(const struct goblin *store)
+{
+    return store->budget.reserved.read > 0;
+}
+
 /* Returns the sum of the accounts, including the bytes that are being freed for them. */
 uint64_t gb_budget_charged_bytes(const struct goblin *store);
 
@@ -27,6 +33,13 @@ static inline uint64_t gb_budget_remaining_after(const struct goblin *store, int
     int64_t bytes = (int64_t)gb_budget_remaining_bytes(store) + change;
     return bytes > 0 ? (uint64_t)bytes : 0;
 }
+
+/* Returns the charges beyond the reserves that will end soon: of streams and of the warmer. */
+uint64_t gb_budget_passing_bytes(const struct goblin *store);
+
+/* Returns whether the present keys leave the lanes and the cleaner their buffers, and `more` bytes.
+ * They may then have no slack. */
+bool gb_budget_barely_fits(const struct goblin *store, int64_t more);
 
 /* Returns the bytes that the arena may hold now. Unlike its limit in blocks, this includes reserves
  * that are not in use. Negative if the accounts and the catalog alone exceed the budget. */

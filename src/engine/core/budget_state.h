@@ -14,6 +14,13 @@ struct gb_reserves {
     uint64_t other;
 };
 
+/* How recovery copes with a log that has more keys than fit. Only the open uses this. */
+struct gb_overflow {
+    unsigned sample_bits;         /* see recovery/needed_memory.h */
+    struct gb_renewals *renewals; /* see recovery/renewals.h; NULL until memory is short */
+    uint64_t evicted_sequence;    /* see recovery/oldest.h; 0: nothing was evicted */
+};
+
 /* The memory budget and its uses, in bytes. The catalog counts its own memory,
  * and the arena gets the remainder. */
 struct gb_budget {
@@ -30,7 +37,7 @@ struct gb_budget {
     _Atomic bool warmer_must_stop;
     _Atomic bool has_last_reader; /* see budget.c; until any reader is destroyed */
     _Atomic bool restoring;       /* see gb_budget_is_restoring */
-    unsigned sample_bits;         /* during recovery; see recovery/needed_memory.h */
+    struct gb_overflow overflow;
 };
 
 #endif

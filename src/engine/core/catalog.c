@@ -82,6 +82,17 @@ struct gb_item *gb_catalog_lock(struct goblin *store, const void *key, size_t ke
                                   &lookup->unpacked);
 }
 
+void gb_catalog_prefetch_entries(const struct goblin *store, const struct gb_entry *entries,
+                                 size_t count)
+{
+    uint64_t hashes[GB_INDEX_PREFETCH_MAX] = {0};
+    GB_ASSERT(count <= GB_INDEX_PREFETCH_MAX);
+    for (size_t i = 0; i < count; i++) {
+        hashes[i] = gb_index_hash(store->index, entries[i].key, entries[i].record.key_len);
+    }
+    gb_index_prefetch_many(store->index, hashes, count, true);
+}
+
 /* ---- memory for keys ------------------------------------------------------------------------- */
 
 bool gb_catalog_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum gb_keys keys)
@@ -124,7 +135,9 @@ uint64_t gb_catalog_fixed_arena_bytes(const struct goblin *store)
     if (store->packed != NULL) {
         return atomic_load_explicit(&store->packed->extent_item_bytes, memory_order_relaxed);
     }
-    return atomic_load_explicit(&store->hashed.key_bytes, memory_order_relaxed);
+    uint64_t bytes = atomic_load_explicit(&store->hashed.key_bytes, memory_order_relaxed);
+    return bytes -
+           gb_min(bytes, atomic_load_explicit(&store->admission.key_bytes, memory_order_relaxed));
 }
 
 void gb_catalog_trim(struct goblin *store)
@@ -135,19 +148,39 @@ void gb_catalog_trim(struct goblin *store)
     }
 }
 
+void gb_catalog_compact(struct goblin *store)
+{
+    if (store->packed != NULL) {
+        gb_packed_compact(store);
+    }
+    gb_catalog_trim(store);
+    gb_store_rebudget(store);
+}
+
 uint64_t gb_catalog_key_bytes(const struct goblin *store)
 {
     uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
+    uint64_t count = gb_catalog_count(store);
+    uint64_t ram_only =
+        gb_min(count, atomic_load_explicit(&store->admission.objects, memory_order_relaxed));
     if (store->packed != NULL) {
         uint64_t entries = gb_keymap_entry_bytes(store->packed->tree);
+        entries -= ram_only > 0 ? entries / count * ram_only : 0;
         return entries + entries / NODE_SHARE + fixed + fixed / 4;
     }
-    return fixed + gb_catalog_count(store) * SLOT_BYTES;
+    return fixed + (count - ram_only) * SLOT_BYTES;
+}
+
+uint64_t gb_catalog_key_capacity(const struct goblin *store)
+{
+    return store->packed != NULL ? gb_packed_key_capacity(store) : gb_hashed_key_capacity(store);
 }
 
 double gb_catalog_fill(const struct goblin *store)
 {
-    double fill = store->packed != NULL ? gb_packed_fill(store) : gb_hashed_fill(store);
+    double fill = gb_evict_is_enabled(store) ? gb_key_limit_fill(store)
+                  : store->packed != NULL    ? gb_packed_fill(store)
+                                             : gb_hashed_fill(store);
     return fill < 1 ? fill : 1;
 }
 

@@ -66,6 +66,10 @@ static inline void gb_catalog_unlock(struct gb_lookup *lookup)
     gb_index_unlock(&lookup->locked);
 }
 
+/* Prefetches what the lookups of up to GB_INDEX_PREFETCH_MAX entries need of the hash table. */
+void gb_catalog_prefetch_entries(const struct goblin *store, const struct gb_entry *entries,
+                                 size_t count);
+
 /* ---- memory for keys ------------------------------------------------------------------------- */
 
 enum gb_keys {
@@ -76,8 +80,8 @@ enum gb_keys {
 /* Returns whether the catalog and the arena can work in `memory_bytes`. */
 bool gb_catalog_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum gb_keys keys);
 
-/* Makes the keys fit in the remaining memory (budget.h) plus `change`, for a request of `bytes`. A
- * cache evicts if necessary, and may stop once it has freed `bytes`. Returns false to refuse.
+/* Makes the keys fit in the remaining memory (budget.h) plus `change`, for a request of `bytes`.
+ * Evicts nothing. Returns false to refuse.
  * Blocks: as gb_catalog_ensure_memory. Hold no bucket. */
 bool gb_catalog_shrink(struct goblin *store, uint64_t bytes, int64_t change);
 
@@ -90,14 +94,19 @@ bool gb_catalog_would_grow(const struct goblin *store, const struct gb_item *old
  * budget is next checked. */
 uint64_t gb_catalog_reserved_bytes(const struct goblin *store);
 
-/* Returns the bytes in the arena that only evicting or deleting objects would free. */
+/* Returns the bytes in the arena that the clock hand cannot free. */
 uint64_t gb_catalog_fixed_arena_bytes(const struct goblin *store);
 
 /* Gives up the memory of keys that have been removed. Threads: one, without others. */
 void gb_catalog_trim(struct goblin *store);
 
-/* Estimates the least memory that holds the present keys, with their part of the index. */
+/* Likewise, but first packs the keys that remain. */
+void gb_catalog_compact(struct goblin *store);
+
+/* Estimates the least memory that holds the keys in the log, with their part of the index. */
 uint64_t gb_catalog_key_bytes(const struct goblin *store);
+/* Returns the value of that at which the keys would leave no memory to values. */
+uint64_t gb_catalog_key_capacity(const struct goblin *store);
 
 /* Returns the share of the memory for keys that is in use, from 0 to 1. */
 double gb_catalog_fill(const struct goblin *store);

@@ -73,19 +73,24 @@ static inline unsigned gb_catalog_touch(struct goblin *store, const struct gb_it
     return count;
 }
 
-/* Ensures memory for `keys` new keys of `key_bytes` in all; a cache evicts if necessary. Returns 0,
- * -ENOMEM, or with `nowait` -EAGAIN. After an error, the caller may still make the changes for
- * which gb_catalog_would_grow is false. Deletes and relocations need neither call.
- * Blocks: may wait for an RCU grace period and the file system. Hold no lane or bucket. */
+/* Ensures memory for `keys` new keys of `key_bytes` in all. Returns 0, -ENOMEM, GB_MUST_EVICT, or
+ * with `nowait` -EAGAIN. After an error, the caller may still make the changes for which
+ * gb_catalog_would_grow is false. Deletes and relocations need neither call.
+ * Blocks: may wait for an RCU grace period. Hold no lane or bucket. */
 static inline int gb_catalog_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes,
                                            bool nowait)
 {
+    int rc = 0;
     if (store->packed != NULL) {
-        return gb_packed_ensure_memory(store, keys, key_bytes, nowait);
+        rc = gb_packed_ensure_memory(store, keys, key_bytes, nowait);
+    } else if (keys > 1 || gb_budget_is_tight(store)) {
+        /* The budget becomes tight well before single keys reach the limit. */
+        rc = gb_hashed_ensure_memory(store, keys, key_bytes, nowait);
     }
-    /* The budget becomes tight well before single keys reach the limit. */
-    bool may_reach_limit = keys > 1 || gb_budget_is_tight(store);
-    return may_reach_limit ? gb_hashed_ensure_memory(store, keys, key_bytes, nowait) : 0;
+    if (gb_key_limit_applies(&store->evictions.key_limit)) {
+        rc = gb_key_limit_admit(store, rc, key_bytes + (uint64_t)keys * GB_HEADER_WIDE_BYTES);
+    }
+    return rc == GB_MUST_EVICT && nowait ? -EAGAIN : rc;
 }
 
 #endif

@@ -15,6 +15,7 @@
 #include <goblin/eviction.h>
 
 #include "engine/core/hot_keys.h"
+#include "engine/core/key_limit.h"
 #include "engine/core/key_sample.h"
 #include "engine/core/miss_causes.h"
 #include "engine/index/item.h"
@@ -33,11 +34,7 @@ struct gb_evictions {
     struct gb_hot_keys *hot_keys;
     struct gb_hit_history *history;
     struct gb_miss_causes miss_causes; /* needs no lock */
-    uint64_t old_limits[2];            /* see evict.c; guarded by the residency lock */
-    /* The same lock: the block of the oldest victim in the last sample, and that block if the last
-     * slice had no victim. GB_NO_BLOCK: none. */
-    uint32_t oldest_block;
-    uint32_t wanted_block;
+    struct gb_key_limit key_limit;
     _Atomic bool warned; /* gb_catalog_warn_full has logged its warning */
 };
 
@@ -46,31 +43,6 @@ void gb_evict_fini(struct gb_evictions *evictions);
 
 /* Returns whether the store may evict objects for lack of RAM. */
 bool gb_evict_is_enabled(const struct goblin *store);
-
-/* Returns whether the item's resident bytes are fewer than the header and key that would remain, so
- * that cutting it gains little. Only such items are evicted. */
-static inline bool gb_evict_is_tiny(const struct gb_item *item)
-{
-    return gb_item_resident(item) <= gb_item_footprint(item) / 2;
-}
-
-/* The objects that the clock hand may evict. A caller that gets no memory escalates. */
-enum gb_evict_need {
-    GB_EVICT_OLD_UNREAD,
-    GB_EVICT_READ_TOO,
-    GB_EVICT_ANY,
-};
-
-/* Returns the sequence number to which the horizon (pending_file.h) should be raised before the
- * clock hand evicts from the next `bytes` of its block. */
-uint64_t gb_evict_choose_horizon(struct goblin *store, uint32_t bytes, enum gb_evict_need need);
-
-/* Returns whether the horizon has reached the item, which is required before evicting it. */
-bool gb_evict_is_allowed(const struct goblin *store, const struct gb_item *item);
-
-/* Gives the item a second chance: returns true if it has been read recently, in which case the
- * clock hand keeps it. Halves its access count, so that the item is evicted once the reads stop. */
-bool gb_evict_spare(const struct goblin *store, struct gb_item *item);
 
 /* Records a new value of `bytes`, with its key, for the causes of later misses. */
 static inline void gb_evict_note_put(struct gb_evictions *evictions, uint64_t hash, uint64_t bytes)

@@ -5,8 +5,7 @@
  * many others as there are for each byte that it can free. That number has no bound if keys may
  * fill the arena.
  *
- * Method: The catalog counts the bytes of all headers and keys. Where they cannot be evicted, a
- * *slack* of a twentieth is added, and a write that would pass the budget with it is refused before
+ * Method: The catalog counts the bytes of all headers and keys. A *slack* of a twentieth is added, and a write that would pass the budget with it is refused before
  * the hand moves. Overwrites then copy at most twenty items each, on average. Readers and loans may
  * reduce the slack to 1/32. The ordered set is dropped before either is refused.
  *
@@ -20,7 +19,6 @@
 
 #define GROWING_SLACK_SHARE 20u
 #define PRESENT_SLACK_SHARE 32u
-#define CACHE_SLACK_SHARE   8u /* about what a cache has besides keys when it begins to evict */
 /* Besides the blocks outside the arena's limit: the hand's two open blocks, and a free one. */
 #define WORKING_BLOCKS      (GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN + 3)
 #define SLOT_BYTES          16u /* the hash table's growth for each key */
@@ -32,7 +30,7 @@ static uint64_t active_ordered_bytes(const struct goblin *store)
 
 bool gb_hashed_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum gb_keys keys)
 {
-    uint64_t fixed = gb_evict_is_enabled(store) ? 0 : gb_catalog_fixed_arena_bytes(store);
+    uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
     uint64_t slack = fixed / (keys == GB_KEYS_GROWING ? GROWING_SLACK_SHARE : PRESENT_SLACK_SHARE);
     slack = gb_budget_is_restoring(store) ? 0 : slack; /* a restore overwrites nothing */
     return fixed + slack + gb_index_bytes(store->index) + active_ordered_bytes(store) +
@@ -44,12 +42,22 @@ bool gb_hashed_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum 
 double gb_hashed_fill(const struct goblin *store)
 {
     uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
-    uint64_t slack = fixed / (gb_evict_is_enabled(store) ? CACHE_SLACK_SHARE : GROWING_SLACK_SHARE);
+    uint64_t slack = fixed / GROWING_SLACK_SHARE;
     uint64_t table = gb_min(gb_index_bytes(store->index), gb_catalog_count(store) * 2 * SLOT_BYTES);
     uint64_t unavailable =
         (uint64_t)WORKING_BLOCKS * store->arena.block_bytes + gb_index_bytes(store->index) - table;
     return (double)(fixed + slack + table) /
            (double)gb_max(1, gb_budget_remaining_after(store, -(int64_t)unavailable));
+}
+
+uint64_t gb_hashed_key_capacity(const struct goblin *store)
+{
+    /* The table never shrinks, so it may be much larger than the keys need. */
+    uint64_t slots = gb_catalog_count(store) * SLOT_BYTES;
+    uint64_t other =
+        (uint64_t)WORKING_BLOCKS * store->arena.block_bytes + gb_index_bytes(store->index);
+    other += store->options.ordered == GOBLIN_ORDERED_ALWAYS ? active_ordered_bytes(store) : 0;
+    return gb_budget_remaining_after(store, (int64_t)slots - (int64_t)other);
 }
 
 /* Returns whether the keys fit in `memory_bytes`. Drops the ordered set if only that helps. */
@@ -76,16 +84,14 @@ bool gb_hashed_shrink(struct goblin *store, int64_t change)
 
 int gb_hashed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait)
 {
-    if (gb_evict_is_enabled(store)) {
-        return 0; /* allocating the item evicts */
-    }
     uint64_t bytes = key_bytes + (uint64_t)keys * (GB_HEADER_WIDE_BYTES + SLOT_BYTES);
     uint64_t memory_bytes = gb_budget_remaining_bytes(store);
     memory_bytes -= gb_min(bytes, memory_bytes);
     if (nowait) {
         return gb_hashed_keys_fit(store, memory_bytes, GB_KEYS_GROWING) ? 0 : -EAGAIN;
     }
-    if (gb_budget_is_tight(store) && !gb_ordered_is_active(&store->ordered)) {
+    if (gb_budget_is_tight(store) && !gb_ordered_is_active(&store->ordered) &&
+        !gb_evict_is_enabled(store)) {
         gb_catalog_warn_full(store);
     }
     return fit_or_drop_ordered(store, memory_bytes, GB_KEYS_GROWING) ? 0 : -ENOMEM;

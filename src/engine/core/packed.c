@@ -164,7 +164,7 @@ static bool is_selected(const struct step_keys *keys, struct goblin_slice key,
     }
     const struct gb_stub stub = gb_stub_decode(keys->layout, value);
     int64_t expires_ms = gb_expiry_of(stub.expiry_meta);
-    if (stub.sequence <= filter->max_sequence || gb_expired(expires_ms, filter->now_ms)) {
+    if (gb_expired(expires_ms, filter->now_ms)) {
         return true;
     }
     if (filter->skipped != NULL) {

@@ -21,8 +21,7 @@
 
 enum gb_sweep_phase {
     GB_SWEEP_IDLE,
-    GB_SWEEP_EVICTING,   /* evicting, and compacting the leaves behind that */
-    GB_SWEEP_COMPACTING, /* only compacting */
+    GB_SWEEP_COMPACTING,
 };
 
 struct gb_sweep_policy;
@@ -37,15 +36,8 @@ struct gb_sweep {
      * different. */
     double overhead;
     uint64_t overhead_until;
-    uint64_t horizon; /* unread objects up to this sequence are evicted; 0: none */
-    uint64_t reach;   /* objects up to this sequence are visited; at least the horizon */
-    bool ages;        /* the access counts of those that have been read are halved */
-    uint64_t serial;  /* counts the sweeps that evict */
-    uint64_t evicted;
     uint64_t freed_bytes; /* by compaction */
     uint64_t added_bytes; /* by compaction, which may enlarge leaves */
-    unsigned futile;      /* consecutive sweeps that evicted too little */
-    struct gb_keybuf evict_cursor;
     struct gb_keybuf compact_cursor;
 };
 
@@ -92,10 +84,9 @@ void gb_packed_remove(struct gb_packed *packed, const struct gb_item *item);
 bool gb_packed_would_grow(const struct goblin *store, const struct gb_item *old,
                           const struct gb_record *record);
 
-/* Selects the objects that have expired at `now_ms` or whose sequence is at most `max_sequence`. */
+/* Selects the objects that have expired at `now_ms`. */
 struct gb_packed_filter {
     int64_t now_ms;
-    uint64_t max_sequence;
     struct gb_earliest *skipped; /* if not NULL, gets the expiries of the other objects */
 };
 
@@ -125,9 +116,11 @@ uint64_t gb_packed_reserved_bytes(const struct gb_packed *packed);
 int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait);
 bool gb_packed_keys_fit(const struct goblin *store, uint64_t memory_bytes);
 double gb_packed_fill(const struct goblin *store);
+uint64_t gb_packed_key_capacity(const struct goblin *store);
 bool gb_packed_shrink(struct goblin *store, uint64_t bytes, int64_t change);
 void gb_packed_end_recovery(struct goblin *store);
 void gb_packed_maintain(struct goblin *store);
+void gb_packed_compact(struct goblin *store);
 
 /* Returns the memory that the tree no longer uses to the arena. Threads: one, without others. */
 void gb_packed_reset_grant(struct goblin *store);

@@ -9,31 +9,22 @@
  * The tree may grow up to its *limit*, which leaves the arena and the hash table an eighth of the
  * memory. The arena gives that memory up in *grants*, a little ahead of the growth. Near the limit,
  * the maintenance thread *sweeps* the tree in key order, in short steps. A sweep compacts the
- * leaves. If that would gain too little, a cache's sweep also evicts. It samples the objects,
- * raises the horizon (pending_file.h) over the oldest sixteenth, and evicts those below it that
- * have not been read.
+ * leaves. A cache also evicts from the log before that gains too little (key_limit.h).
  *
  * A writer that finds the tree at its limit takes a few steps of the sweep, in proportion to its
  * bytes, and may then pass the limit by an *overdraft* of 1/64. That is far more than writers add
  * during one sweep. Half of the overdraft also lets new keys replace deleted ones whose space is
  * too scattered to be worth a sweep. A sweep begins when that half is used up.
  *
- * Invariants: The sweep's lock comes after the lanes, and before the buckets and the horizons.
- * An object is evicted only after the horizon has reached it.
+ * Invariants: The sweep's lock comes after the lanes.
  */
 #include <errno.h>
-#include <stdlib.h>
 
-#include "base/assert.h"
 #include "engine/core/budget.h"
 #include "engine/core/packed.h"
 
 #define ARENA_SHARE      8u  /* the arena and the hash table keep 1/8 of the memory */
 #define MARGIN_SHARE     32u /* a sweep begins 1/32 below the limit */
-#define EVICT_SHARE      16u /* a sweep evicts about 1/16 of the objects */
-#define AGING_SWEEPS     16u /* sweeps until access counts are halved */
-#define FUTILE_MAX       5u /* sweeps after which objects are evicted however often they are read */
-#define STEP_STUBS       512u
 #define STEPS_PER_ROUND  64u /* the maintenance thread has other work too */
 #define OVERDRAFT_SHARE  64u
 #define SLACK_SHARE      20u  /* covers the overdraft, and the free nodes that tree_size omits */
@@ -88,11 +79,11 @@ static uint64_t uncharged_bytes(const struct goblin *store)
     return store->budget.total - gb_min(gb_budget_charged_bytes(store), store->budget.total);
 }
 
-/* Items with extents stay in the arena, and must not crowd it (gb_residency_is_crowded). */
+/* Items with extents stay in the arena, and the clock hand needs slack to move them. */
 static uint64_t extent_items_bytes(const struct goblin *store)
 {
     uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
-    return gb_evict_is_enabled(store) ? 2 * fixed : fixed + fixed / 4;
+    return fixed + fixed / 4;
 }
 
 /* Returns the part of `memory_bytes` that is left for the tree if the arena and the hash table keep
@@ -156,10 +147,17 @@ double gb_packed_fill(const struct goblin *store)
     uint64_t limit = tree_limit(store);
     uint64_t size = tree_size(store);
     uint64_t entries = gb_keymap_entry_bytes(store->packed->tree);
-    uint64_t swept = entries + entries / (gb_evict_is_enabled(store) ? 3 : 8);
+    uint64_t swept = entries + entries / 8;
     size = size + limit / OVERDRAFT_SHARE < limit ? gb_min(size, swept) : size;
     uint64_t items = extent_items_bytes(store);
     return (double)(size + items) / (double)(limit + items);
+}
+
+uint64_t gb_packed_key_capacity(const struct goblin *store)
+{
+    return gb_min(
+        tree_limit(store) + extent_items_bytes(store),
+        gb_budget_remaining_after(store, -(int64_t)MINIMUM_BLOCKS * store->arena.block_bytes));
 }
 
 uint64_t gb_packed_reserved_bytes(const struct gb_packed *packed)
@@ -204,132 +202,6 @@ static void adjust_grant(struct goblin *store)
     (void)atomic_compare_exchange_strong(&packed->granted_bytes, &granted, wanted);
 }
 
-/* ---- eviction -------------------------------------------------------------------------------- */
-
-struct sample {
-    uint64_t sequence; /* 0 for an expired object */
-    double weight;
-    bool evictable;
-};
-
-struct samples {
-    const struct goblin *store;
-    double total_weight;
-    unsigned count;
-    struct sample list[GB_CATALOG_SAMPLES];
-};
-
-static bool was_read(const struct goblin *store, const struct gb_item *item)
-{
-    uint32_t epoch = atomic_load_explicit(&store->residency.epoch, memory_order_relaxed);
-    return gb_heat_count(atomic_load_explicit(&item->accesses, memory_order_relaxed), epoch) > 0;
-}
-
-static void add_sample(void *arg, const struct gb_item *item, double weight)
-{
-    struct samples *samples = arg;
-    const struct goblin *store = samples->store;
-    GB_ASSERT(samples->count < GB_CATALOG_SAMPLES);
-    bool expired = gb_store_expired(store, gb_item_expiry(item));
-    samples->list[samples->count++] = (struct sample){
-        .sequence = expired ? 0 : atomic_load_explicit(&item->sequence, memory_order_relaxed),
-        .weight = weight,
-        .evictable = expired || !was_read(store, item) || store->packed->sweep.futile >= FUTILE_MAX,
-    };
-    samples->total_weight += weight;
-}
-
-static int compare_samples(const void *a, const void *b)
-{
-    const struct sample *x = a;
-    const struct sample *y = b;
-    return (x->sequence > y->sequence) - (x->sequence < y->sequence);
-}
-
-/* Chooses how far the sweep reaches: until enough objects can be evicted, but past at most half of
- * those that no earlier sweep has reached. A kill loses everything below the horizon, so that rises
- * only to the last object within reach that will be evicted.
- *
- * An object that is spared stays within reach, so every sweep meets it. Its access count is halved
- * only about once while the cache turns over, or when too few objects are unread.
- *
- * For example, take 160 samples of equal weight with the sequences 1 to 160, and no earlier sweep.
- * A sixteenth is 10 objects.
- * - If only 3 and 7 have been read, reach and horizon are 12. The sweep spares those two.
- * - If 1 to 100 have been read, the reach is 81 and the horizon stays. The sweep evicts nothing,
- *   halves the counts up to 81, and counts as `futile`. The next may pass half of the remaining 79,
- *   and reaches ten unread objects at 110.
- * - If all objects are read again between sweeps, the fifth futile sweep in a row ends the second
- *   chances, and the next evicts the oldest sixteenth. */
-static void plan_eviction(struct goblin *store)
-{
-    struct gb_sweep *sweep = &store->packed->sweep;
-    struct samples samples = {.store = store};
-    gb_packed_sample(store, add_sample, &samples);
-    qsort(samples.list, samples.count, sizeof(samples.list[0]), compare_samples);
-    uint64_t old_reach = gb_max(sweep->reach, atomic_load(&store->pending.horizons.of_all));
-    double to_evict = samples.total_weight / EVICT_SHARE;
-    double above = samples.total_weight; /* the weight after the sample */
-    double min_above = samples.total_weight / 2;
-    sweep->horizon = sweep->reach = 0;
-    for (unsigned i = 0; i < samples.count && to_evict > 0 && above >= min_above; i++) {
-        const struct sample *sample = &samples.list[i];
-        sweep->reach = sample->sequence;
-        sweep->horizon = sample->evictable ? sample->sequence : sweep->horizon;
-        to_evict -= sample->evictable ? sample->weight : 0;
-        above -= sample->weight;
-        min_above = sample->sequence <= old_reach ? above / 2 : min_above;
-    }
-    sweep->ages = ++sweep->serial % AGING_SWEEPS == 0 || to_evict > 0;
-}
-
-/* Returns whether the object gets a second chance, because it has been read recently. */
-static bool spare_if_read(struct goblin *store, struct gb_item *item)
-{
-    const struct gb_sweep *sweep = &store->packed->sweep;
-    bool spared = sweep->futile < FUTILE_MAX && was_read(store, item);
-    if (spared && sweep->ages) {
-        (void)gb_evict_spare(store, item);
-        gb_packed_save_heat(store->packed, item);
-    }
-    return spared;
-}
-
-/* Removes the object if it has expired. Within reach, gives it a second chance, or evicts it if it
- * is below the horizon. */
-static void evict_if_due(void *arg, struct gb_locked *locked, struct gb_item *item)
-{
-    struct goblin *store = arg;
-    struct gb_sweep *sweep = &store->packed->sweep;
-    uint64_t sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
-    if (gb_store_expired(store, gb_item_expiry(item))) {
-        gb_store_note_unindexed(store, item);
-        bool removed = gb_store_forget_locked(store, locked, item);
-        gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, removed);
-        sweep->evicted++;
-    } else if (sequence <= sweep->reach && !spare_if_read(store, item) &&
-               sequence <= sweep->horizon) {
-        GB_DEV_ASSERT(gb_evict_is_allowed(store, item));
-        gb_store_note_unindexed(store, item);
-        gb_evict_locked(store, locked, item,
-                        gb_item_ram_only(item) ? GOBLIN_EVICTION_ADMISSION : GOBLIN_EVICTION_RAM);
-        sweep->evicted++;
-    }
-}
-
-static void evict_step(struct goblin *store)
-{
-    struct gb_sweep *sweep = &store->packed->sweep;
-    const struct gb_packed_filter filter = {.now_ms = gb_store_expiry_now_ms(store),
-                                            .max_sequence = sweep->reach};
-    const struct gb_packed_step step = {STEP_STUBS, &filter, evict_if_due, store};
-    if (!gb_packed_step(store, &sweep->evict_cursor, &step)) {
-        bool futile = sweep->evicted <= gb_catalog_count(store) / EVICT_SHARE / 4;
-        sweep->futile = futile ? sweep->futile + 1 : 0;
-        sweep->phase = GB_SWEEP_COMPACTING;
-    }
-}
-
 /* ---- sweeps ---------------------------------------------------------------------------------- */
 
 /* Returns whether compaction alone would free the policy's share of the tree. The result is
@@ -349,27 +221,8 @@ static bool is_worth_compacting(const struct goblin *store)
     return entry_bytes > 0 && (double)entry_bytes * overhead < (double)max_size;
 }
 
-/* Begins a sweep. Returns false if none would free memory. */
-static bool begin_sweep(struct goblin *store)
-{
-    struct gb_sweep *sweep = &store->packed->sweep;
-    if (is_worth_compacting(store)) {
-        sweep->phase = GB_SWEEP_COMPACTING;
-        return true;
-    }
-    if (!gb_evict_is_enabled(store) || gb_catalog_count(store) == 0) {
-        return false;
-    }
-    gb_catalog_warn_full(store);
-    set_policy(sweep, &loose);
-    plan_eviction(store);
-    gb_pending_file_raise_all(store, sweep->horizon);
-    sweep->phase = GB_SWEEP_EVICTING;
-    return true;
-}
-
-/* Compacts the next leaves, unless eviction has not passed them yet. Returns whether it did. */
-static bool compact_step(struct goblin *store)
+/* Compacts the next leaves. */
+static void compact_step(struct goblin *store)
 {
     struct gb_packed *packed = store->packed;
     struct gb_sweep *sweep = &packed->sweep;
@@ -381,7 +234,7 @@ static bool compact_step(struct goblin *store)
     bool has_grown = sweep->added_bytes > sweep->freed_bytes + before / GROWTH_SHARE;
     uint32_t fill = has_grown ? SPARSE_FILL : sweep->policy->fill;
     enum gb_keymap_progress progress = gb_keymap_compact(packed->tree, &sweep->compact_cursor,
-                                                         gb_keybuf_key(&sweep->evict_cursor), fill);
+                                                         (struct goblin_slice){NULL, 0}, fill);
     uint64_t size = tree_size(store);
     sweep->freed_bytes += before - gb_min(before, size);
     /* Concurrent writers add nodes too, so count only new pages that new nodes do not explain. */
@@ -390,18 +243,15 @@ static bool compact_step(struct goblin *store)
     uint64_t explained = old_bytes + allocated - gb_min(allocated, old_allocated);
     sweep->added_bytes += bytes - gb_min(bytes, explained);
     if (progress != GB_KEYMAP_ENDED) {
-        return progress == GB_KEYMAP_MORE;
+        return;
     }
     /* If compaction has hardly helped, the tree is as small as these keys allow. */
-    if (sweep->evicted == 0 &&
-        sweep->freed_bytes < sweep->added_bytes + size / sweep->policy->gain_share / 2) {
+    if (sweep->freed_bytes < sweep->added_bytes + size / sweep->policy->gain_share / 2) {
         sweep->overhead = (double)size / (double)gb_max(gb_keymap_entry_bytes(packed->tree), 1);
         sweep->overhead_until = atomic_load(&store->sequence) + gb_catalog_count(store) / 4 + 1;
     }
-    sweep->evicted = sweep->freed_bytes = sweep->added_bytes = 0;
-    sweep->evict_cursor.len = 0;
+    sweep->freed_bytes = sweep->added_bytes = 0;
     sweep->phase = GB_SWEEP_IDLE;
-    return true;
 }
 
 /* Takes one step of the current sweep. If there is none, begins one if `bytes` more would bring
@@ -410,14 +260,11 @@ static bool sweep_step(struct goblin *store, uint64_t bytes)
 {
     struct gb_sweep *sweep = &store->packed->sweep;
     (void)pthread_mutex_lock(&sweep->lock);
-    bool sweeping = sweep->phase != GB_SWEEP_IDLE;
-    if (!sweeping && is_near_limit(store, bytes)) {
-        sweeping = begin_sweep(store);
-    }
-    /* An empty eviction cursor is no bound, so eviction takes the first step. */
-    bool evicting = sweep->phase == GB_SWEEP_EVICTING;
-    if (sweeping && ((evicting && sweep->evict_cursor.len == 0) || !compact_step(store))) {
-        evict_step(store);
+    bool sweeping = sweep->phase != GB_SWEEP_IDLE ||
+                    (is_near_limit(store, bytes) && is_worth_compacting(store));
+    if (sweeping) {
+        sweep->phase = GB_SWEEP_COMPACTING;
+        compact_step(store);
     }
     (void)pthread_mutex_unlock(&sweep->lock);
     return sweeping;
@@ -465,7 +312,7 @@ static bool may_overdraw(const struct goblin *store, uint64_t bytes)
 }
 
 /* Takes a writer's steps of the sweep. Returns whether the tree may then grow by `bytes`. A cache
- * and recovery must not fail, so they take as many steps as are necessary. */
+ * and recovery would evict or fail next, so they take as many steps as are necessary. */
 static bool sweep_for_writer(struct goblin *store, uint32_t keys, uint64_t bytes)
 {
     bool serving = store->packed->stage == GB_PACKED_SERVING;
@@ -514,31 +361,16 @@ int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_by
     return extend_grant(store, bytes + split_bytes, nowait);
 }
 
-/* Returns whether a cache's tree exceeds `memory_bytes` only because of grants other than the one
- * of `bytes`, and writers may continue. The threads of those grants evict for them. */
-static bool fits_without_other_grants(const struct goblin *store, uint64_t memory_bytes,
-                                      uint64_t bytes)
-{
-    uint64_t incoming = atomic_load(&store->budget.incoming);
-    return gb_evict_is_enabled(store) && incoming > bytes &&
-           gb_packed_keys_fit(store, memory_bytes + incoming - bytes) && may_overdraw(store, 0);
-}
-
 bool gb_packed_shrink(struct goblin *store, uint64_t bytes, int64_t change)
 {
     const struct gb_keymap *tree = store->packed->tree;
-    uint64_t old_size = tree_size(store);
     for (uint64_t steps = CALLER_STEPS_MIN + bytes / BYTES_PER_STEP;; steps--) {
         uint64_t memory_bytes = gb_budget_remaining_after(store, change);
-        bool has_freed_share = tree_size(store) + bytes <= old_size;
-        if (gb_packed_keys_fit(store, memory_bytes) ||
-            (has_freed_share && fits_without_other_grants(store, memory_bytes, bytes))) {
+        if (gb_packed_keys_fit(store, memory_bytes)) {
             return true;
         }
         /* Refuse at once if the best possible sweep would not suffice. */
-        double min_bytes = gb_evict_is_enabled(store)
-                               ? (double)MIN_TREE_BLOCKS * store->arena.block_bytes
-                               : (double)gb_keymap_entry_bytes(tree) * NODE_OVERHEAD;
+        double min_bytes = (double)gb_keymap_entry_bytes(tree) * NODE_OVERHEAD;
         if (steps == 0 || min_bytes > (double)memory_left(store, memory_bytes, MINIMUM_BLOCKS, 0) ||
             !sweep_step(store, change < 0 ? (uint64_t)-change : 0)) {
             return false;
@@ -554,6 +386,13 @@ static void compact_after_recovery(struct goblin *store)
            (is_near_limit(store, 0) && is_worth_compacting(store))) {
         (void)sweep_step(store, 0);
     }
+}
+
+void gb_packed_compact(struct goblin *store)
+{
+    compact_after_recovery(store); /* so that the next sweep begins at the first key */
+    begin_compaction(store);
+    compact_after_recovery(store);
 }
 
 void gb_packed_reset_grant(struct goblin *store)
@@ -581,7 +420,7 @@ void gb_packed_maintain(struct goblin *store)
     }
     if (steps == STEPS_PER_ROUND) {
         gb_store_wake(store, GB_MAINTENANCE); /* start the next round without a pause */
-    } else if (is_near_limit(store, 0)) {
+    } else if (is_near_limit(store, 0) && !gb_evict_is_enabled(store)) {
         gb_catalog_warn_full(store);
     }
     adjust_grant(store);

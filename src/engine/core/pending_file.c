@@ -80,40 +80,28 @@ void gb_pending_file_raise(struct goblin *store, unsigned lane, uint64_t sequenc
     }
 }
 
-void gb_pending_file_raise_all(struct goblin *store, uint64_t sequence)
-{
-    struct gb_horizons *horizons = &store->pending.horizons;
-    (void)pthread_mutex_lock(&horizons->lock);
-    if (sequence > atomic_load_explicit(&horizons->of_all, memory_order_relaxed)) {
-        for (unsigned lane = 0; lane < store->lane_count; lane++) {
-            raise_locked(store, lane, sequence);
-        }
-        atomic_store_explicit(&horizons->of_all, sequence, memory_order_release);
-    }
-    (void)pthread_mutex_unlock(&horizons->lock);
-}
-
 void gb_pending_file_put_horizons(struct goblin *store)
 {
     /* The file may come from a later state of the store than the log. Limit its horizons, so that
      * they do not cover objects that are stored from now on. */
     uint64_t last_sequence = atomic_load(&store->sequence);
     for (unsigned lane = 0; lane < store->lane_count; lane++) {
+        put_horizon(store, GB_PENDING_REPLAY_HORIZONS + lane,
+                    gb_min(store->pending.horizons.of_replay[lane], last_sequence));
         _Atomic uint64_t *horizon = &store->pending.horizons.of_lane[lane];
         atomic_store(horizon, gb_min(atomic_load(horizon), last_sequence));
         put_horizon(store, lane, atomic_load(horizon));
     }
-    /* The objects that this open has dropped must not return after a power loss. */
-    if (!store->closed_cleanly) {
-        gb_pending_file_sync_horizons(store);
-    }
+    /* A power loss must neither bring back what this open has dropped, nor drop what it has kept. */
+    gb_pending_file_sync_horizons(store);
 }
 
 void gb_pending_file_sync_horizons(struct goblin *store)
 {
     bool any = false;
     for (unsigned lane = 0; lane < store->lane_count; lane++) {
-        any |= atomic_load(&store->pending.horizons.of_lane[lane]) > 0;
+        any |= atomic_load(&store->pending.horizons.of_lane[lane]) > 0 ||
+               store->pending.horizons.of_replay[lane] > 0;
     }
     if (any && store->pending.file != NULL) {
         (void)store->io->ops->file_sync(store->pending.file);

@@ -25,7 +25,8 @@ struct gb_horizons {
     pthread_mutex_t lock; /* held while a horizon is raised */
     /* Each is stored (release) only after it has been written to the file. */
     _Atomic uint64_t of_lane[GB_LANES_MAX];
-    _Atomic uint64_t of_all; /* a lower bound on the horizons of all lanes */
+    /* Horizons that apply to the log, but not to checkpoints (recovery/unwritten.c). Set by the open. */
+    uint64_t of_replay[GB_LANES_MAX];
 };
 
 struct gb_pending_list {
@@ -45,9 +46,8 @@ void gb_pending_file_put(struct goblin *store, uint64_t index, uint64_t hash, ui
 /* Logs that the file cannot be written, on the first call only. */
 void gb_pending_file_warn(struct goblin *store, int error);
 
-/* Raises the horizon of one lane, or of all, to at least `sequence`. */
+/* Raises the horizon of a lane to at least `sequence`. */
 void gb_pending_file_raise(struct goblin *store, unsigned lane, uint64_t sequence);
-void gb_pending_file_raise_all(struct goblin *store, uint64_t sequence);
 
 /* Writes the horizons that recovery found or raised. Called once the file is open. */
 void gb_pending_file_put_horizons(struct goblin *store);

@@ -12,8 +12,8 @@
  * a struct gb_demand decide how much is kept. Access counts have four bits and halve about once per
  * six requests per object. Surviving minimum heads and headers go to *cold* blocks, which are
  * walked mainly when much in them is dead; other survivors go to *hot* blocks. For new objects, the
- * threshold rises while walks free too little, and falls when they free much. If even the highest
- * threshold frees too little because keys fill the memory, a cache evicts objects.
+ * threshold rises while walks free too little, and falls when they free much. The hand never
+ * evicts an object that is in the log; key_limit.h bounds the keys of a cache.
  *
  * Invariants: At most one block is being walked, and only the holder of the residency lock moves
  * the hand. An item is replaced or removed under its bucket lock. A walked block waits in *limbo*
@@ -25,6 +25,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "engine/core/budget.h"
 #include "engine/core/evict.h"
 #include "engine/core/residency_internal.h"
 #include "engine/core/store.h"
@@ -137,7 +138,7 @@ bool gb_residency_begin_walk(struct goblin *store, enum gb_aim aim)
     /* The arena's first bytes hold no item, because place 0 means "none". */
     residency->offset = block == 0 ? 64 : 0;
     residency->prefetch_first = residency->prefetch_end = 0;
-    residency->walked_live = gb_block_live(&store->arena.blocks[block]);
+    residency->walked_fixed = gb_block_fixed_bytes(&store->arena, &store->arena.blocks[block]);
     residency->walked_kept = 0;
     return true;
 }
@@ -171,13 +172,20 @@ uint32_t gb_residency_fit(struct goblin *store, const struct gb_cursor *cursor,
     return gb_shape_footprint(shape);
 }
 
+/* Returns whether the item is in RAM only, and would make a cold block look as if a walk could free
+ * little of it. */
+static bool is_mostly_key_in_ram(const struct gb_item *item)
+{
+    return gb_item_ram_only(item) && gb_item_resident(item) <= gb_item_footprint(item) / 2;
+}
+
 /* Allocates space for the copy of a surviving item, and returns its place or 0. May reduce
  * shape->resident to fit the rest of the current hot block, except for a RAM-only item. */
 static uint64_t allocate_copy(struct goblin *store, const struct gb_item *item,
                               struct gb_shape *shape)
 {
     struct gb_residency *residency = &store->residency;
-    bool hot = shape->resident > min_head_of(store, shape->size);
+    bool hot = shape->resident > min_head_of(store, shape->size) || is_mostly_key_in_ram(item);
     struct gb_cursor *cursor = hot ? &residency->hot : &residency->cold;
     uint32_t bytes = hot && !gb_item_ram_only(item) ? gb_residency_fit(store, cursor, shape)
                                                     : gb_shape_footprint(shape);
@@ -240,7 +248,10 @@ static uint32_t bytes_to_keep(const struct goblin *store, const struct gb_item *
     if (demand->min_heads == GB_MIN_HEADS_CUT_UNREAD) {
         return count > 0 ? min_head : 0;
     }
-    double worth = MIN_HEAD_BONUS * gb_residency_worth(store, count + 1, size, 0, min_head);
+    /* An unread value is rated like the longest of its kind, so every read one outranks it. */
+    uint64_t rated = count == 0 && min_head == size ? store->options.head_bytes : min_head;
+    double worth =
+        MIN_HEAD_BONUS * gb_residency_worth(store, count + 1, gb_max(size, rated), 0, rated);
     return worth > demand->threshold ? min_head : 0;
 }
 
@@ -266,20 +277,19 @@ static uint32_t move_item(struct goblin *store, struct gb_locked *locked,
 /* Removes a live item, or replaces it by a copy with about `keep` payload bytes. The item's bucket
  * must be locked. Returns the bytes that the item now takes, or 0 if it was removed. */
 static uint32_t move_or_remove_item(struct goblin *store, struct gb_locked *locked,
-                                    struct gb_item *item, uint32_t keep, bool spares_none)
+                                    struct gb_item *item, uint32_t keep, bool for_puts)
 {
     GB_DEV_ASSERT(keep <= gb_item_resident(item));
-    struct gb_residency *residency = &store->residency;
-    int64_t expires = gb_item_expiry(item);
-    bool cache = store->options.mode == GOBLIN_MODE_CACHE;
-    if (cache && gb_store_expired(store, expires)) {
+    /* During recovery, a later record may still renew the expiry. */
+    if (store->options.mode == GOBLIN_MODE_CACHE && gb_budget_has_reserves(store) &&
+        gb_store_expired(store, gb_item_expiry(item))) {
         gb_store_note_unindexed(store, item);
         bool removed = gb_store_forget_locked(store, locked, item);
         gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, removed);
         return 0;
     }
     /* A RAM-only value has no copy on disk, so it is evicted instead of being cut. */
-    bool cut = keep < gb_item_size(item) || residency->evicting;
+    bool cut = keep < gb_item_size(item) || (keep == 0 && for_puts);
     if (gb_item_ram_only(item) && cut) {
         gb_evict_locked(store, locked, item, GOBLIN_EVICTION_ADMISSION);
         return 0;
@@ -288,20 +298,6 @@ static uint32_t move_or_remove_item(struct goblin *store, struct gb_locked *lock
     if (!gb_catalog_needs_item(store, &shape) && !gb_item_ram_only(item)) {
         gb_catalog_drop_item_locked(store, locked, item);
         return 0;
-    }
-    /* A cache keeps a tiny item complete if it has been read, and otherwise evicts it if keys fill
-     * the memory. */
-    uint32_t resident = gb_item_resident(item);
-    const struct gb_shape bare = gb_shape_of(item, 0);
-    bool tiny = gb_evict_is_tiny(item) && gb_catalog_needs_item(store, &bare);
-    if (gb_evict_is_enabled(store) && tiny && (residency->evicting || keep < resident)) {
-        if (!spares_none && gb_evict_spare(store, item)) {
-            keep = resident;
-        } else if (residency->evicting && gb_evict_is_allowed(store, item)) {
-            atomic_store_explicit(&store->log_has_unindexed, true, memory_order_relaxed);
-            gb_evict_locked(store, locked, item, GOBLIN_EVICTION_RAM);
-            return 0;
-        }
     }
     return move_item(store, locked, item, keep);
 }
@@ -379,7 +375,7 @@ enum gb_step gb_residency_step(struct goblin *store, const struct gb_demand *dem
     uint32_t keep = bytes_to_keep(store, item, demand);
     /* An item counts as a survivor only if it keeps more than these bytes. */
     uint32_t protected_bytes = for_min_heads ? 0 : min_head_of(store, gb_item_size(item));
-    uint32_t new_bytes = move_or_remove_item(store, &locked, item, keep, demand->spares_none);
+    uint32_t new_bytes = move_or_remove_item(store, &locked, item, keep, demand->for_puts);
     gb_index_unlock(&locked);
     residency->walked_kept += new_bytes;
     residency->last_kept = new_bytes;
@@ -390,42 +386,19 @@ enum gb_step gb_residency_step(struct goblin *store, const struct gb_demand *dem
     return keep == resident && keep > protected_bytes ? GB_STEP_SURVIVED : GB_STEP_CUT;
 }
 
-/* ---- the threshold and eviction ------------------------------------------------------------- */
+/* ---- the threshold -------------------------------------------------------------------------- */
 
-bool gb_residency_is_crowded(struct goblin *store)
-{
-    uint64_t capacity = (uint64_t)atomic_load(&store->arena.allowed) * store->arena.block_bytes;
-    uint64_t max_bytes = store->options.mode == GOBLIN_MODE_CACHE ? capacity / 2 : capacity / 4 * 3;
-    return gb_catalog_fixed_arena_bytes(store) > max_bytes;
-}
-
-/* Returns whether payload is less than a third of the live bytes, so that cutting values would free
- * little. Eviction then continues without a pause, because during a pause the hand would copy the
- * oldest keys past newer ones. */
-static bool holds_few_values(struct goblin *store)
-{
-    uint64_t live = 0;
-    uint64_t resident = 0;
-    gb_arena_count(&store->arena, &live, &resident);
-    return resident < live / 3;
-}
-
-void gb_residency_begin_eviction(struct goblin *store)
-{
-    struct gb_residency *residency = &store->residency;
-    GB_ASSERT_LOCKED(&residency->lock);
-    if (!residency->evicting && gb_evict_is_enabled(store) && gb_residency_is_crowded(store)) {
-        gb_catalog_warn_full(store);
-        residency->threshold = GB_THRESHOLD_MAX;
-        residency->evicting = true;
-    }
-}
-
+/* No threshold frees headers and keys. If they counted, a cache of small values would keep it at its
+ * maximum, and cut its hottest values. Only a tight budget needs that, to make each walk pay. */
 void gb_residency_adjust_threshold(struct goblin *store)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
     struct gb_residency *residency = &store->residency;
-    double kept = (double)residency->walked_kept / store->arena.block_bytes;
+    uint64_t fixed =
+        gb_budget_is_tight(store) ? 0 : gb_min(residency->walked_fixed, residency->walked_kept);
+    double kept =
+        (double)(residency->walked_kept - fixed) /
+        (double)gb_max(1, store->arena.block_bytes - gb_min(fixed, store->arena.block_bytes));
     if (kept > GB_KEPT_MUCH) {
         residency->threshold = residency->threshold * 2 < GB_THRESHOLD_MAX
                                    ? residency->threshold * 2
@@ -433,13 +406,4 @@ void gb_residency_adjust_threshold(struct goblin *store)
     } else if (kept < 0.5 && residency->threshold > THRESHOLD_MIN) {
         residency->threshold *= 0.8;
     }
-    /* Evict only if headers and keys crowd the whole arena. A single block of mere headers frees
-     * little, but does not mean that memory is short while other blocks hold payload. */
-    bool stuck = kept > GB_KEPT_MUCH && residency->threshold >= GB_THRESHOLD_MAX;
-    bool continues = residency->evicting && holds_few_values(store);
-    bool evict = (stuck || continues) && gb_residency_is_crowded(store);
-    if (evict) {
-        gb_catalog_warn_full(store);
-    }
-    residency->evicting = evict && gb_evict_is_enabled(store);
 }

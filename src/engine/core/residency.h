@@ -46,8 +46,7 @@ enum gb_min_heads {
 struct gb_demand {
     double threshold; /* bytes whose worth is no higher than this are cut */
     enum gb_min_heads min_heads;
-    bool for_puts;    /* the memory is for new objects, not for a promotion */
-    bool spares_none; /* a cache that is evicting also evicts objects that have been read */
+    bool for_puts; /* the memory is for new objects, not for a promotion */
 };
 
 /* The request of one hot object that the maintenance thread free memory for it; see claim.c. */
@@ -68,7 +67,6 @@ struct gb_residency {
     struct gb_cursor hot;  /* allocates items that have more than their minimum head */
     struct gb_cursor cold; /* allocates surviving minimum heads and headers */
     uint32_t block;        /* the block being walked; GB_NO_BLOCK: none */
-    uint32_t oldest_cold;  /* the oldest cold block at the time `block` was chosen */
     uint32_t offset;       /* position of the next item in `block` */
     /* [prefetch_first, prefetch_end) holds the key hashes of the next items. */
     uint32_t prefetch_first;
@@ -76,8 +74,7 @@ struct gb_residency {
     uint64_t prefetch_hash[GB_RESIDENCY_PREFETCH];
     int64_t credit;          /* bytes that walks for candidates have freed, not yet spent */
     double threshold;        /* the worth up to which bytes are cut for new objects */
-    bool evicting;           /* headers and keys alone fill memory: a cache evicts cold objects */
-    uint32_t walked_live;    /* live bytes of `block` when its walk began */
+    uint32_t walked_fixed;   /* its headers and keys when the walk of `block` began */
     uint32_t walked_kept;    /* bytes of `block` that have survived so far */
     uint32_t last_kept;      /* bytes kept of the last live item that the hand met */
     int64_t allowance_bytes; /* copying that large candidates may still cause; see promote.c */
@@ -98,10 +95,6 @@ struct gb_residency {
 
 void gb_residency_init(struct gb_residency *residency);
 void gb_residency_fini(struct gb_residency *residency);
-
-/* Returns whether the headers and keys that must stay in the arena take over half of the
- * arena's limit. In store mode, where this only causes a warning, the bound is three quarters. */
-bool gb_residency_is_crowded(struct goblin *store);
 
 /* Blocks that promotions leave free, in addition to spare_target. While it walks a block, the hand
  * may need one hot and one cold block for the survivors. */
@@ -133,7 +126,7 @@ static inline unsigned gb_heat_count(uint8_t heat, uint32_t epoch)
     return (unsigned)(heat >> 4) >> ((epoch - heat) & 15u);
 }
 
-/* Returns the access count without that decay. Eviction from disk uses it (gc/sparing.c), because a
+/* Returns the access count without that decay. Eviction uses it (gc/sparing.c), because a
  * round through the log can take any number of epochs. */
 static inline unsigned gb_heat_stored(uint8_t heat)
 {

@@ -5,10 +5,8 @@
  * work for one put would grow with the arena.
  *
  * Method: A sparsely filled block comes first, and otherwise the oldest. A block is *barren* if it
- * holds hardly anything but headers and keys. The hand skips barren blocks, unless a cache is
- * evicting; it begins to when no other cold block is left. If that finds no object old enough to
- * evict, the block of one that is comes next. When keys that cannot be evicted make
- * the budget tight, the hand takes the block with the fewest of them.
+ * holds hardly anything but headers and keys. The hand skips barren blocks, except for hot ones
+ * that may hold RAM-only objects, which it frees whole. When keys make the budget tight, the hand takes the block with the fewest of them.
  *
  * Invariants: No block is chosen whose walk could free nothing, so the hand of a full store rests.
  */
@@ -24,17 +22,16 @@
 /* The best sealed block by each criterion; GB_NO_BLOCK where none qualifies. */
 struct ranking {
     uint64_t cleared_stamp; /* blocks that were sealed by then count as empty (cleared.h) */
+    bool has_ram_only;
     /* The sparsest block, and its weighted live fraction. */
     uint32_t emptiest;
     double min_live;
     /* The block that can free the most, and that amount. */
     uint32_t richest;
     uint32_t max_gain;
-    uint32_t oldest[2]; /* indexed by enum gb_block_kind; not barren */
-    uint32_t oldest_barren;
+    uint32_t oldest[2];     /* indexed by enum gb_block_kind; not barren */
     uint32_t oldest_filled; /* the oldest block that is more than half live payload */
     uint32_t oldest_pinned; /* pinned by a reader; the other criteria skip such blocks */
-    uint32_t wanted;        /* the block that eviction asks for (evict.h) */
     uint32_t hot;           /* the number of hot blocks; a span counts by its length */
 };
 
@@ -70,7 +67,8 @@ static void note_older(const struct gb_arena *arena, uint32_t *oldest, uint32_t 
 static void rank_block(const struct gb_arena *arena, uint32_t number, struct ranking *best)
 {
     const struct gb_block *block = &arena->blocks[number];
-    uint32_t gain = max_gain(arena, number);
+    uint32_t gain = best->has_ram_only && block->kind == GB_BLOCK_HOT ? arena->block_bytes
+                                                                      : max_gain(arena, number);
     bool barren = gain < arena->block_bytes / BARREN_SHARE;
     best->hot += block->kind == GB_BLOCK_HOT && !barren ? block->length : 0;
     if (atomic_load_explicit(&block->pins, memory_order_relaxed) > 0 && gb_block_live(block) > 0) {
@@ -90,7 +88,9 @@ static void rank_block(const struct gb_arena *arena, uint32_t number, struct ran
         best->max_gain = gain;
         best->richest = number;
     }
-    note_older(arena, barren ? &best->oldest_barren : &best->oldest[block->kind], number);
+    if (!barren) {
+        note_older(arena, &best->oldest[block->kind], number);
+    }
     if (atomic_load_explicit(&block->live, memory_order_relaxed) >> 32 > arena->block_bytes / 2) {
         note_older(arena, &best->oldest_filled, number);
     }
@@ -109,31 +109,21 @@ static void rank_blocks_locked(const struct gb_arena *arena, uint32_t from, uint
     }
 }
 
-static bool can_walk_at_once(const struct gb_block *block)
-{
-    return block->state == GB_BLOCK_SEALED && atomic_load(&block->fillers) == 0 &&
-           atomic_load_explicit(&block->pins, memory_order_relaxed) == 0;
-}
-
 static struct ranking rank_blocks(struct goblin *store)
 {
     struct gb_arena *arena = &store->arena;
-    uint32_t wanted = store->evictions.wanted_block;
     struct ranking best = {.cleared_stamp = atomic_load(&store->cleared.block_stamp),
+                           .has_ram_only = atomic_load(&store->admission.objects) > 0,
                            .emptiest = GB_NO_BLOCK,
                            .min_live = GREEDY_LIVE,
                            .richest = GB_NO_BLOCK,
                            .max_gain = arena->block_bytes / MIN_GAIN_SHARE,
                            .oldest = {GB_NO_BLOCK, GB_NO_BLOCK},
-                           .oldest_barren = GB_NO_BLOCK,
                            .oldest_filled = GB_NO_BLOCK,
                            .oldest_pinned = GB_NO_BLOCK};
     (void)pthread_mutex_lock(&arena->lock);
     rank_blocks_locked(arena, 0, arena->never_used, &best);
     rank_blocks_locked(arena, arena->block_count, atomic_load(&arena->span_end), &best);
-    best.wanted = wanted < arena->never_used && can_walk_at_once(&arena->blocks[wanted])
-                      ? wanted
-                      : GB_NO_BLOCK;
     (void)pthread_mutex_unlock(&arena->lock);
     return best;
 }
@@ -145,30 +135,18 @@ static uint32_t either(uint32_t first, uint32_t second)
 
 uint32_t gb_residency_choose_block(struct goblin *store, enum gb_aim aim)
 {
-    struct gb_residency *residency = &store->residency;
     const struct ranking best = rank_blocks(store);
-    store->evictions.wanted_block = GB_NO_BLOCK;
     uint32_t hot = best.oldest[GB_BLOCK_HOT];
     uint32_t cold = best.oldest[GB_BLOCK_COLD];
     /* Once hot blocks are at most an eighth of the used ones, cold blocks fill the memory. */
     bool prefers_hot = hot != GB_NO_BLOCK && best.hot > atomic_load(&store->arena.used) / 8;
-    bool sparse = best.emptiest != GB_NO_BLOCK;
-    if (aim == GB_AIM_PUTS && !sparse && !prefers_hot && cold == GB_NO_BLOCK &&
-        best.oldest_barren != GB_NO_BLOCK) {
-        gb_residency_begin_eviction(store);
-    }
-    if (residency->evicting && best.oldest_barren != GB_NO_BLOCK) {
-        note_older(&store->arena, &cold, best.oldest_barren);
-    }
-    cold = residency->evicting ? either(best.wanted, cold) : cold;
-    residency->oldest_cold = cold;
-    if (sparse || aim == GB_AIM_DEAD) {
+    if (best.emptiest != GB_NO_BLOCK || aim == GB_AIM_DEAD) {
         return best.emptiest;
     }
     if (aim == GB_AIM_MIN_HEADS && best.oldest_filled != GB_NO_BLOCK) {
         return best.oldest_filled;
     }
-    bool greedy = gb_budget_is_tight(store) && !gb_evict_is_enabled(store);
+    bool greedy = gb_budget_is_tight(store);
     uint32_t by_age = prefers_hot ? hot : either(cold, hot);
     return either(greedy ? best.richest : either(by_age, best.richest), best.oldest_pinned);
 }

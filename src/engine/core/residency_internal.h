@@ -14,11 +14,10 @@
 enum gb_aim {
     GB_AIM_DEAD,      /* none */
     GB_AIM_BYTES,     /* the oldest, preferring hot blocks, which hold more than minimum heads */
-    GB_AIM_PUTS,      /* the same, but a cache may begin to evict */
     GB_AIM_MIN_HEADS, /* the oldest that is more than half payload; else as GB_AIM_BYTES */
 };
 
-/* Returns the next block to walk, or GB_NO_BLOCK, and sets `oldest_cold`. */
+/* Returns the next block to walk, or GB_NO_BLOCK. */
 uint32_t gb_residency_choose_block(struct goblin *store, enum gb_aim aim);
 
 /* Chooses a block and puts the hand at its first item. Returns false if none can be walked. */
@@ -29,11 +28,8 @@ bool gb_residency_begin_walk(struct goblin *store, enum gb_aim aim);
 void gb_residency_finish_block(struct goblin *store, const struct gb_demand *demand);
 
 /* Adapts the threshold after a block was walked for new objects: doubles it if the walk freed too
- * little, and lowers it if the walk freed more than half. Also starts or stops eviction. */
+ * little, and lowers it if the walk freed more than half. */
 void gb_residency_adjust_threshold(struct goblin *store);
-
-/* Starts to evict, if the store may evict and keys crowd the arena. */
-void gb_residency_begin_eviction(struct goblin *store);
 
 /* The result of one step of the clock hand. */
 enum gb_step {

@@ -10,7 +10,7 @@
  * hand. A lane normally allocates from a block of its own. If none is free, or the budget is tight
  * (budget.h), a write takes one slice and allocates from the hand's hot block instead. It takes
  * further slices only until it has freed its own bytes. After FUTILE_SLICES without a gain, a
- * caller cuts values whatever their worth, and later a cache evicts objects that have been read.
+ * caller cuts values whatever their worth.
  *
  * Invariants: The maintenance thread offers the residency lock to callers after each slice. The
  * work of a caller depends on the bytes that it needs and on the share of a block that can be
@@ -57,20 +57,6 @@ static void yield_to_callers(struct gb_residency *residency)
     }
 }
 
-/* If a cache is evicting from its oldest cold block, raises the horizon over the next slice.
- * Releases the residency lock meanwhile, because that may wait for the file system. */
-static void prepare_eviction(struct goblin *store, enum gb_evict_need need)
-{
-    struct gb_residency *residency = &store->residency;
-    if (!residency->evicting || residency->block != residency->oldest_cold) {
-        return;
-    }
-    uint64_t horizon = gb_evict_choose_horizon(store, SLICE_BYTES, need);
-    (void)pthread_mutex_unlock(&residency->lock);
-    gb_pending_file_raise_all(store, horizon);
-    lock_as_caller(residency);
-}
-
 /* Moves the hand over one slice of its block, and ends the walk after the last item. Returns the
  * bytes that were freed. */
 static uint64_t walk_slice(struct goblin *store, const struct gb_demand *demand)
@@ -104,21 +90,16 @@ struct effort {
     unsigned futile; /* the latest consecutive slices that freed next to nothing */
 };
 
-/* Takes one slice for new items. Returns false if no block can be walked. May release the residency
- * lock temporarily. */
+/* Takes one slice for new items. Returns false if no block can be walked. */
 static bool take_slice(struct goblin *store, struct effort *effort)
 {
     struct gb_residency *residency = &store->residency;
     GB_ASSERT_LOCKED(&residency->lock);
-    residency->evicting = residency->evicting && gb_residency_is_crowded(store);
-    if (effort->futile >= FUTILE_SLICES) {
-        gb_residency_begin_eviction(store);
-    }
     if (residency->block == GB_NO_BLOCK) {
         if (atomic_load(&store->arena.used) > atomic_load(&store->arena.allowed)) {
             gb_residency_release(store);
         }
-        if (!gb_residency_begin_walk(store, GB_AIM_PUTS)) {
+        if (!gb_residency_begin_walk(store, GB_AIM_BYTES)) {
             return false;
         }
     }
@@ -126,13 +107,7 @@ static bool take_slice(struct goblin *store, struct effort *effort)
         .threshold = effort->futile < FUTILE_SLICES ? residency->threshold : GB_THRESHOLD_MAX,
         .min_heads = GB_MIN_HEADS_CUT_BY_WORTH,
         .for_puts = true,
-        .spares_none = effort->futile >= 2 * FUTILE_SLICES,
     };
-    enum gb_evict_need need = demand.spares_none ? GB_EVICT_READ_TOO : GB_EVICT_OLD_UNREAD;
-    /* The hand normally turns to the oldest objects after its block. Other threads can divert it,
-     * so objects of any age go only after a whole round: a kill would then drop nearly all. */
-    uint32_t round = atomic_load(&store->arena.used) * (store->arena.block_bytes / SLICE_BYTES);
-    prepare_eviction(store, effort->futile >= 2 * FUTILE_SLICES + round ? GB_EVICT_ANY : need);
     uint64_t freed = walk_slice(store, &demand);
     effort->freed_bytes += freed;
     effort->futile = freed < SLICE_BYTES / FUTILE_SHARE ? effort->futile + 1 : 0;
@@ -344,8 +319,8 @@ bool gb_residency_reclaim(struct goblin *store, uint32_t blocks)
 bool gb_residency_renew(struct goblin *store, struct gb_cursor *cursor)
 {
     struct gb_arena *arena = &store->arena;
-    uint64_t kept = gb_evict_is_enabled(store) ? 0 : GB_SMALL_READER_BYTES;
-    uint32_t reserve = (uint32_t)(gb_align_up(kept, arena->block_bytes) / arena->block_bytes);
+    uint32_t reserve =
+        (uint32_t)(gb_align_up(GB_SMALL_READER_BYTES, arena->block_bytes) / arena->block_bytes);
     gb_store_tighten(store);
     if (gb_cursor_renew(arena, cursor, reserve)) {
         return true;

@@ -100,6 +100,9 @@ void gb_store_disk_add_live(struct goblin *store, const struct gb_item *item)
 {
     if (gb_item_ram_only(item)) {
         atomic_fetch_add_explicit(&store->admission.objects, 1, memory_order_relaxed);
+        atomic_fetch_add_explicit(&store->admission.key_bytes,
+                                  GB_HEADER_SHORT_BYTES + gb_item_key_len(item),
+                                  memory_order_relaxed);
         return;
     }
     for_each_disk_range(store, item, gb_segments_add_live);
@@ -112,6 +115,9 @@ void gb_store_disk_remove_live(struct goblin *store, const struct gb_item *item)
     if (gb_item_ram_only(item)) {
         GB_DEV_ASSERT(atomic_load(&store->admission.objects) > 0);
         atomic_fetch_sub_explicit(&store->admission.objects, 1, memory_order_relaxed);
+        atomic_fetch_sub_explicit(&store->admission.key_bytes,
+                                  GB_HEADER_SHORT_BYTES + gb_item_key_len(item),
+                                  memory_order_relaxed);
         return;
     }
     for_each_disk_range(store, item, gb_segments_sub_live);

@@ -12,6 +12,7 @@
 
 #include "engine/core/catalog.h"
 #include "engine/core/earliest.h"
+#include "engine/disk/config.h"
 #include "engine/io/io.h"
 #include "engine/util/backoff.h"
 
@@ -55,12 +56,22 @@ struct gb_sparing {
     _Atomic uint32_t reserve; /* further free segments that puts leave; a relaxed hint to them */
 };
 
+/* How far evictions for memory have passed through a lane; see gc/evict_keys.c. */
+struct gb_lane_end {
+    uint64_t generation; /* of the segment */
+    uint64_t offset;     /* of the next record in it */
+    uint64_t sequence;   /* of the last record that was passed */
+    struct gb_backoff backoff;
+};
+
 /* The cleaner's state. Writers read `failures` and update `waiting`. */
 struct gb_cleaning {
     struct gb_queue *queue; /* for wiping headers and reading ahead */
     struct gb_moving moving;
     struct gb_shedding shed;
     struct gb_sparing sparing;
+    struct gb_lane_end ends[GB_LANES_MAX];
+    uint64_t expired_at_step;  /* `left_expired` at the last eviction for memory */
     struct gb_backoff prepare; /* after creating a segment file failed */
     struct gb_backoff records; /* after recording expiries, batches or the file list failed */
     struct gb_backoff rescues; /* after retrying the lanes' rescues to avoid an eviction */

@@ -38,6 +38,8 @@
 /* The summaries of tiny records fill much of a segment. Beyond this size, they are read twice. */
 #define KEPT_SUMMARY_BYTES (2 * GB_MIB)
 
+static const struct gb_stretch whole_segment = {.to = UINT64_MAX};
+
 static void init(struct gb_segment_reader *reader, const struct gb_segments *segments,
                  const struct gb_segment *segment)
 {
@@ -256,19 +258,22 @@ static int decode_group(struct gb_entry *group, const unsigned char *entries, ui
     return (int)count;
 }
 
-/* Visits the entries of one SUMMARY record, except those that the `preview` callback has
- * handled. */
+/* Visits the entries of one SUMMARY record that are in the stretch, except those that the
+ * `preview` callback has handled. */
 static int visit_piece(const struct gb_segment_reader *reader, const unsigned char *entries,
-                       uint64_t len, gb_segment_reader_fn visit, void *arg)
+                       uint64_t len, struct gb_stretch stretch, gb_segment_reader_fn visit,
+                       void *arg)
 {
     struct gb_entry group[GB_SEGMENT_READER_PREVIEW];
     uint64_t at = 0;
     while (at < len) {
         int count = decode_group(group, entries, len, &at);
-        bool has_preview = count > 0 && reader->preview != NULL;
+        bool has_preview = count > 0 && reader->preview != NULL &&
+                           group[count - 1].place >= stretch.from && group[0].place < stretch.to;
         uint32_t done = has_preview ? reader->preview(arg, group, (size_t)count) : 0;
         for (int i = 0; i < count; i++) {
-            int rc = (done >> i & 1) != 0 ? 0 : visit(arg, &group[i]);
+            bool is_outside = group[i].place < stretch.from || group[i].place >= stretch.to;
+            int rc = is_outside || (done >> i & 1) != 0 ? 0 : visit(arg, &group[i]);
             if (rc != 0) {
                 return rc;
             }
@@ -417,7 +422,9 @@ static int visit_summaries(struct gb_segment_reader *reader, const struct gb_seg
     int rc = verify_pieces(reader, pieces, count);
     for (uint32_t i = 0; i < count; i++) {
         rc = rc == 0 && pieces[i].entries == NULL ? reload_piece(reader, &pieces[i]) : rc;
-        rc = rc == 0 ? visit_piece(reader, pieces[i].entries, pieces[i].len, visit, arg) : rc;
+        rc = rc == 0
+                 ? visit_piece(reader, pieces[i].entries, pieces[i].len, whole_segment, visit, arg)
+                 : rc;
         unload_piece(&pieces[i]);
     }
     free(pieces);
@@ -451,16 +458,16 @@ static int decode_header_at(struct gb_segment_reader *reader, uint64_t offset,
 }
 
 /* Advances *offset to the next multiple of 8 that holds a record magic, or to the end of the
- * segment. Checking only block boundaries, where flushes begin, is not enough: a lost block may
+ * segment if there is none before `limit`. Checking only block boundaries, where flushes begin, is not enough: a lost block may
  * have held the start of a record that ends in the next block, and further records follow it
  * there. */
-static int find_magic(struct gb_segment_reader *reader, uint64_t *offset)
+static int find_magic(struct gb_segment_reader *reader, uint64_t *offset, uint64_t limit)
 {
     GB_DEV_ASSERT(*offset % 8 == 0);
     for (uint64_t at = *offset + 8;;) {
         uint64_t end = gb_align_down(at, GB_BLOCK) + GB_BLOCK;
         const unsigned char *bytes = NULL;
-        int rc = at + GB_RECORD_HEADER > end_of_records(reader)
+        int rc = at >= limit || at + GB_RECORD_HEADER > end_of_records(reader)
                      ? -ENODATA
                      : gb_segment_reader_at(reader, at, (uint32_t)(end - at), &bytes);
         if (rc < 0) {
@@ -551,15 +558,15 @@ static int report_gap(struct gb_segment_reader *reader, uint64_t offset, uint64_
 }
 
 /* Visits every record that verifies, and reports the others to the `discarded` callback. */
-static int scan_records(struct gb_segment_reader *reader, gb_segment_reader_fn visit, void *arg,
-                        uint64_t *used_bytes)
+static int scan_records(struct gb_segment_reader *reader, struct gb_stretch stretch,
+                        gb_segment_reader_fn visit, void *arg, uint64_t *used_bytes)
 {
     unsigned char key[4096];
-    uint64_t offset = GB_SEGMENT_HEADER;
+    uint64_t offset = gb_max(stretch.from, GB_SEGMENT_HEADER);
     uint64_t expected = offset; /* where the next record should begin */
     uint64_t last_sequence = reader->segment->generation;
     *used_bytes = GB_SEGMENT_HEADER;
-    while (offset + GB_RECORD_HEADER <= end_of_records(reader)) {
+    while (offset < stretch.to && offset + GB_RECORD_HEADER <= end_of_records(reader)) {
         struct gb_entry entry;
         struct gb_layout layout;
         int rc = decode_header_at(reader, offset, &entry, &layout, key);
@@ -589,7 +596,7 @@ static int scan_records(struct gb_segment_reader *reader, gb_segment_reader_fn v
             } else if (reader->discarded != NULL && offset == expected) {
                 rc = report_gap(reader, offset, last_sequence, arg);
             }
-            rc = rc < 0 ? rc : find_magic(reader, &offset);
+            rc = rc < 0 ? rc : find_magic(reader, &offset, stretch.to);
             if (rc < 0) {
                 return rc;
             }
@@ -635,5 +642,40 @@ int gb_segment_reader_records(struct gb_segment_reader *reader, gb_segment_reade
         return rc;
     }
     *sealed = false;
-    return scan_records(reader, visit, arg, used_bytes);
+    return scan_records(reader, whole_segment, visit, arg, used_bytes);
+}
+
+/* Visits the records of the stretch that the summary at `offset` lists, which are those before it.
+ * Returns GOBLIN_ECORRUPT, without a visit, if it is unusable. */
+static int visit_piece_at(struct gb_segment_reader *reader, uint64_t offset,
+                          struct gb_stretch stretch, gb_segment_reader_fn visit, void *arg)
+{
+    struct piece piece = {.offset = offset};
+    int rc = load_piece(reader, &piece);
+    rc = rc < 0 ? rc : check_entries(reader, piece.entries, piece.len);
+    rc = is_unusable(reader, rc) ? GOBLIN_ECORRUPT : rc;
+    rc = rc < 0 ? rc : visit_piece(reader, piece.entries, piece.len, stretch, visit, arg);
+    unload_piece(&piece);
+    return rc;
+}
+
+int gb_segment_reader_stretch(struct gb_segment_reader *reader, struct gb_stretch stretch,
+                              gb_segment_reader_fn visit, void *arg)
+{
+    struct gb_segment_footer stored;
+    const struct gb_segment_footer *footer = stretch.footer != NULL ? stretch.footer : &stored;
+    uint64_t window_bytes = reader->window_bytes;
+    reader->window_bytes = WINDOW_SUMMARY;
+    int rc = stretch.footer != NULL ? 0 : read_footer(reader, &stored);
+    for (uint32_t i = 0; rc == 0 && i < footer->piece_count && stretch.from < stretch.to; i++) {
+        uint64_t offset = (uint64_t)footer->pieces[i] << 3;
+        if (offset > stretch.from) {
+            rc = visit_piece_at(reader, offset, stretch, visit, arg);
+            stretch.from = rc == 0 ? offset : stretch.from;
+        }
+    }
+    reader->window_bytes = window_bytes;
+    uint64_t used_bytes = 0;
+    return rc == 0 || rc == GOBLIN_ECORRUPT ? scan_records(reader, stretch, visit, arg, &used_bytes)
+                                            : rc;
 }

@@ -125,6 +125,7 @@ enum gb_file_requirement {
 struct gb_segment_at_open {
     int header_error; /* negative: neither header was usable, so its contents are unknown */
     enum gb_file_requirement file;
+    uint64_t min_sequence;     /* of the checkpoint's objects in it; 0: none */
     uint32_t missing_objects;  /* objects that should be in it but were not found */
     uint8_t headers_to_repair; /* a bit for each header that must be rewritten or wiped */
     bool in_checkpoint;        /* the checkpoint that was loaded lists this segment */

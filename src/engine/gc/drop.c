@@ -36,6 +36,8 @@ void gb_drop_item_locked(struct goblin *store, struct gb_locked *locked, const s
     }
     if (reason == GB_COUNT_left_disk) {
         gb_evict_locked(store, locked, item, GOBLIN_EVICTION_DISK);
+    } else if (reason == GB_COUNT_left_ram) {
+        gb_evict_locked(store, locked, item, GOBLIN_EVICTION_RAM);
     } else {
         bool removed = gb_evict_forget_locked(store, locked, item, GB_ABSENCE_LOST);
         gb_tally_add_shared(&store->tally, reason, removed);
@@ -100,7 +102,8 @@ int gb_drop_with_tombstone(struct gb_mover *mover, struct goblin_slice key, bool
     return rc;
 }
 
-void gb_drop_below_horizon(struct gb_mover *mover, const struct gb_entry *entry)
+void gb_drop_below_horizon(struct gb_mover *mover, const struct gb_entry *entry,
+                           enum gb_counter reason)
 {
     struct goblin *store = mover->store;
     const struct gb_record *record = &entry->record;
@@ -111,8 +114,7 @@ void gb_drop_below_horizon(struct gb_mover *mover, const struct gb_entry *entry)
     if (item != NULL &&
         atomic_load_explicit(&item->sequence, memory_order_relaxed) == record->sequence) {
         bool expired = gb_store_expired(store, gb_item_expiry(item));
-        gb_drop_item_locked(store, &lookup.locked, item,
-                            expired ? GB_COUNT_left_expired : GB_COUNT_left_disk);
+        gb_drop_item_locked(store, &lookup.locked, item, expired ? GB_COUNT_left_expired : reason);
     }
     gb_catalog_unlock(&lookup);
 }

@@ -24,6 +24,7 @@ int gb_drop_with_tombstone(struct gb_mover *mover, struct goblin_slice key, bool
 
 /* Raises the lane's horizon to a PUT record of the mover's segment, and evicts the record's object.
  * Every earlier record of the lane must be dead, and the copies of those that moved durable. */
-void gb_drop_below_horizon(struct gb_mover *mover, const struct gb_entry *entry);
+void gb_drop_below_horizon(struct gb_mover *mover, const struct gb_entry *entry,
+                           enum gb_counter reason);
 
 #endif

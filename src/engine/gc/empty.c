@@ -49,7 +49,7 @@ struct emptying {
     struct gb_pace pace;
     struct walk_share share;
     enum gb_live_objects live_objects; /* their treatment in the current walk */
-    struct gb_allowance allowance;     /* of an eviction */
+    struct gb_sparing_limits limits;   /* of an eviction */
     enum gb_obstacle obstacle;         /* a bad block does not end the walk; the others do */
     int64_t records;                   /* visited in the current walk, without EXTENT records */
     /* Error of the last record visited; 0: none, so a failed walk failed to read the list. */
@@ -87,7 +87,7 @@ static enum fate decide_fate(struct emptying *emptying, const struct gb_entry *e
         uint64_t expiry = gb_item_expiry_meta(item);
         bool expired = gb_expired(gb_expiry_of(expiry), gb_store_expiry_now_ms(store));
         bool moves = emptying->victim.eviction == GB_EVICTION_NONE ||
-                     gb_sparing_keeps(&emptying->allowance, &emptying->mover, item);
+                     gb_sparing_keeps(&emptying->limits, &emptying->mover, item);
         fate = moves ? FATE_MOVE : FATE_EVICT;
         if (expired) {
             fate = FATE_EXPIRED;
@@ -177,7 +177,7 @@ static int move_or_drop(struct emptying *emptying, struct goblin_slice key, bool
         return rc;
     }
     if (evicted) {
-        emptying->allowance = GB_ALLOWANCE_NONE;
+        gb_sparing_exhaust(&emptying->limits);
         return evict(emptying, key);
     }
     if (rc != GOBLIN_ECORRUPT) {
@@ -229,7 +229,7 @@ static uint32_t on_preview(void *arg, const struct gb_entry *entries, size_t cou
     GB_DEV_ASSERT(!gb_record_is_member(&emptying->mover.member));
     note_progress(emptying, entries[0].place);
     if (emptying->live_objects == GB_LIVE_MOVE_READ &&
-        !gb_sparing_is_ample(&emptying->allowance, &emptying->mover, GB_RELOCATE_GROUP_BYTES)) {
+        !gb_sparing_is_ample(&emptying->limits, &emptying->mover, GB_RELOCATE_GROUP_BYTES)) {
         emptying->live_objects = GB_LIVE_SKIP_UNREAD;
     }
     return gb_relocate_small_objects(&emptying->mover, entries, count, emptying->live_objects);
@@ -320,7 +320,7 @@ static int on_remaining_record(void *arg, const struct gb_entry *entry)
     struct emptying *emptying = arg;
     note_progress(emptying, entry->place);
     if (entry->record.type == GB_RECORD_PUT) {
-        gb_drop_below_horizon(&emptying->mover, entry);
+        gb_drop_below_horizon(&emptying->mover, entry, GB_COUNT_left_disk);
     }
     return 0;
 }
@@ -469,9 +469,10 @@ static int walk_as_needed(struct emptying *emptying)
 static int walk_sparing(struct emptying *emptying)
 {
     emptying->mover.purpose = GB_MOVE_TO_SPARE;
-    emptying->allowance = gb_sparing_begin(emptying->store);
+    uint64_t segment_bytes = emptying->store->segments.segment_bytes;
+    emptying->limits = gb_sparing_begin(emptying->store, segment_bytes);
     int rc = walk_as_needed(emptying);
-    gb_sparing_end(&emptying->mover);
+    gb_sparing_end(&emptying->limits, &emptying->mover, segment_bytes);
     return rc;
 }
 

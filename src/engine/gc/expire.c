@@ -304,8 +304,9 @@ int gb_expire_some(struct goblin *store)
         /* A writer that holds the lock may be waiting for the cleaner. */
         rc = pthread_mutex_trylock(&expiry->lock) == 0 ? expire_and_unlock(store, allowance) : 0;
         more = rc >= (int)CLEANER_STEPS || (rc >= 0 && atomic_load(&expiry->hurried));
-        more =
-            more && atomic_load(&store->cleaning.waiting) == 0; /* writers need a segment first */
+        /* Writers that wait for a segment or for memory come first. */
+        more = more && atomic_load(&store->cleaning.waiting) == 0 &&
+               atomic_load(&store->evictions.key_limit.waiting) == 0;
         removed += rc;
     }
     if (more && atomic_load(&expiry->hurried)) {

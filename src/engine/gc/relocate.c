@@ -190,7 +190,9 @@ static int find_source(struct gb_mover *mover, struct goblin_slice key, struct s
     *source = (struct source){.key = key, .hash = gb_index_hash(store->index, key.data, key.len)};
     struct gb_lookup lookup;
     const struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
-    int rc = item != NULL && gb_relocate_is_in(item, mover->segment->slot);
+    int rc =
+        item != NULL && gb_relocate_is_in(item, mover->segment->slot) &&
+        (mover->purpose != GB_MOVE_PAST_HORIZON || atomic_load(&item->sequence) == mover->sequence);
     if (rc == 1) {
         describe_item(item, source);
         /* A store that was written with larger write blocks has records that exceed the current
@@ -238,7 +240,7 @@ void gb_mover_count(struct gb_mover *mover, uint32_t key_len, uint64_t payload_l
 /* The object has finished a round through the log. Its bucket is locked. */
 static void end_round(const struct gb_mover *mover, struct gb_item *item)
 {
-    if (mover->purpose == GB_MOVE_TO_SPARE) {
+    if (mover->purpose != GB_MOVE_TO_COLLECT) {
         uint8_t heat = atomic_load_explicit(&item->accesses, memory_order_relaxed);
         atomic_store_explicit(&item->accesses, gb_heat_halved(heat), memory_order_relaxed);
     }
@@ -252,7 +254,7 @@ static bool repoint_item(struct gb_mover *mover, const struct source *source, st
                          struct gb_append *append)
 {
     GB_ASSERT_LOCKED(&lane->lock);
-    GB_DEV_ASSERT(lane->segment != mover->segment);
+    GB_DEV_ASSERT(lane->segment != mover->segment || mover->purpose == GB_MOVE_PAST_HORIZON);
     struct goblin *store = mover->store;
     struct gb_lookup lookup;
     struct gb_item *item = gb_catalog_lock(store, source->key.data, source->key.len, &lookup);
@@ -532,7 +534,8 @@ static int copy_extent(struct gb_mover *mover, const struct source *source,
 
 static void end_round_at_last_extent(const struct gb_mover *mover, const struct source *source)
 {
-    if (gb_sparing_is_last_extent(mover, source->extents, source->extent_count)) {
+    if (mover->purpose == GB_MOVE_PAST_HORIZON ||
+        gb_sparing_is_last_extent(mover, source->extents, source->extent_count)) {
         struct gb_lookup lookup;
         struct gb_item *item =
             gb_catalog_lock(mover->store, source->key.data, source->key.len, &lookup);
@@ -581,7 +584,7 @@ static int publish_extents(struct gb_mover *mover, const struct source *source,
     }
     gb_lane_lock(publication.lane);
     int rc = gb_publish(mover->store, &publication);
-    if (rc == GOBLIN_OK && mover->purpose == GB_MOVE_TO_SPARE) {
+    if (rc == GOBLIN_OK && mover->purpose != GB_MOVE_TO_COLLECT) {
         end_round_at_last_extent(mover, source);
     }
     gb_lane_unlock(publication.lane);
@@ -629,7 +632,8 @@ static int move_extents(struct gb_mover *mover, const struct source *source)
     uint32_t runs = 0;
     int rc = writers != NULL ? 0 : -ENOMEM;
     for (uint32_t i = 0; rc == 0 && i < source->extent_count;) {
-        if (gb_place_slot(source->extents[i].place) != mover->segment->slot) {
+        if (gb_place_slot(source->extents[i].place) != mover->segment->slot ||
+            gb_mover_leaves_extents(mover, source->form)) {
             unsigned char same[GB_EXTENT_SIZE];
             gb_extent_encode(&source->extents[i], same);
             rc = add_extents(&list, same, 1);

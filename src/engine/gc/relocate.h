@@ -16,7 +16,8 @@
 
 enum gb_move_purpose {
     GB_MOVE_TO_COLLECT,
-    GB_MOVE_TO_SPARE, /* from eviction, which halves the object's access count (sparing.c) */
+    GB_MOVE_TO_SPARE,     /* from eviction, which halves the object's access count (sparing.c) */
+    GB_MOVE_PAST_HORIZON, /* likewise, but extents stay: only the PUT record has to be newer */
 };
 
 /* The state of moving records out of one segment. */
@@ -38,6 +39,11 @@ struct gb_mover {
     int read_error;
     bool member_written; /* a new record carries the membership of `member` */
 };
+
+static inline bool gb_mover_leaves_extents(const struct gb_mover *mover, enum gb_form form)
+{
+    return mover->purpose == GB_MOVE_PAST_HORIZON && form == GB_FORM_EXTENTS;
+}
 
 /* Prepares to move records out of `segment`. A store has one mover at a time, and keeps the buffers
  * for the next. Returns 0 or a negative error; call gb_mover_fini only after success. */

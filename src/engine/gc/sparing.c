@@ -1,5 +1,5 @@
 /*
- * The eviction policy of a cache's disk, *rounds* (ADR 52).
+ * The eviction policy of a cache, *rounds* (ADR 52).
  *
  * Problem: The log is evicted in the order in which it was written. An object that is being read
  * stays only if it is copied, which wears the drive and frees nothing for the writers.
@@ -13,6 +13,10 @@
  * a run of popular segments pass. An object may overdraw both limits by more the more rounds it has
  * left, so the least popular are dropped first. The same holds while unfinished streams keep most
  * segments from being freed, because moves spread their extents over yet more.
+ *
+ * For example, with segments of 16 MiB and waiting writers, each victim may move 14 MiB. One that
+ * moves all 16 adds 2 MiB to the *arrears*. At 4 MiB, in the third such victim, objects with one
+ * round left are evicted, and at 32 MiB those with four.
  *
  * Invariants: Evictions move at most twice the bytes that are put, plus the store's size. A waiting
  * writer's delay depends on the sizes of a segment and of one value, but not of the store.
@@ -32,17 +36,18 @@
 #define RESERVE_MIN_SEGMENTS 24u          /* a smaller cache cannot afford a reserve */
 #define ROUNDS_MAX           4u           /* of the highest access count */
 
-/* By the rounds that an object has left: its overdraft in quarters of the arrears. */
+/* By the rounds that an object has left: its overdraft in quarters of the arrears. It grows
+ * steeply, because the highest count may stand for any number of reads. */
 static const int64_t wait_overdrafts[ROUNDS_MAX + 1] = {0, 0, 1, 4, 28};
 
-static int64_t max_arrears(const struct goblin *store)
+static int64_t max_arrears(uint64_t victim_bytes)
 {
-    return (int64_t)gb_max(ARREARS_MIN_BYTES, store->segments.segment_bytes / 4);
+    return (int64_t)gb_max(ARREARS_MIN_BYTES, victim_bytes / 4);
 }
 
-static int64_t usual_share(const struct goblin *store)
+static int64_t usual_share(uint64_t victim_bytes)
 {
-    return (int64_t)(store->segments.segment_bytes / FREED_SHARE * (FREED_SHARE - 1));
+    return (int64_t)(victim_bytes / FREED_SHARE * (FREED_SHARE - 1));
 }
 
 /* Returns the size of the records that have been put since the open. */
@@ -97,7 +102,8 @@ void gb_sparing_reserve(struct goblin *store)
                           usable >= RESERVE_MIN_SEGMENTS ? 1u + oldest.is_downloaded : 0,
                           memory_order_relaxed);
     gb_write_budget_keep_for_moves(&store->admission,
-                                   gb_segments_used_count(segments) > usable / 2);
+                                   gb_segments_used_count(segments) > usable / 2 ||
+                                       gb_catalog_fill(store) > 0.5);
 }
 
 void gb_sparing_stop(struct goblin *store)
@@ -118,7 +124,7 @@ static unsigned find_min_rounds(struct gb_segments *segments, uint32_t usable)
     return 2 * streaming <= usable ? 1 : ROUNDS_MAX + (3 * streaming > 2 * usable);
 }
 
-struct gb_allowance gb_sparing_begin(struct goblin *store)
+struct gb_sparing_limits gb_sparing_begin(struct goblin *store, uint64_t victim_bytes)
 {
     struct gb_sparing *sparing = &store->cleaning.sparing;
     struct gb_segments *segments = &store->segments;
@@ -132,35 +138,38 @@ struct gb_allowance gb_sparing_begin(struct goblin *store)
     uint32_t usable = gb_segments_usable_count(segments);
     uint64_t max_credit = usable * segments->segment_bytes / CREDIT_SHARE;
     int64_t credit = (int64_t)max_credit - (int64_t)sparing->spent_bytes;
-    return (struct gb_allowance){
+    return (struct gb_sparing_limits){
         .budget_bytes = gb_write_budget_begin_moves(store),
         .credit_bytes = credit,
         .overdraft_bytes = (int64_t)(max_credit / ROUNDS_MAX),
         .min_rounds = find_min_rounds(segments, usable),
-        .wait_bytes = usual_share(store) + max_arrears(store) - (int64_t)sparing->arrears_bytes,
+        .victim_bytes = victim_bytes,
+        .wait_bytes =
+            usual_share(victim_bytes) + max_arrears(victim_bytes) - (int64_t)sparing->arrears_bytes,
     };
 }
 
-void gb_sparing_end(const struct gb_mover *mover)
+void gb_sparing_end(const struct gb_sparing_limits *limits, const struct gb_mover *mover,
+                    uint64_t passed_bytes)
 {
     struct gb_sparing *sparing = &mover->store->cleaning.sparing;
     gb_write_budget_end_moves(&mover->store->admission, mover->cost_bytes);
     sparing->spent_bytes += mover->moved_bytes;
     uint64_t arrears = sparing->arrears_bytes + mover->cost_bytes;
-    arrears -= gb_min(arrears, (uint64_t)usual_share(mover->store));
+    arrears -= gb_min(arrears, (uint64_t)usual_share(passed_bytes));
     /* Other objects do not pay for the whole of a long value. */
-    int64_t max = max_arrears(mover->store) / 4 * (4 + wait_overdrafts[ROUNDS_MAX]) +
-                  usual_share(mover->store);
+    int64_t max = max_arrears(limits->victim_bytes) / 4 * (4 + wait_overdrafts[ROUNDS_MAX]) +
+                  usual_share(limits->victim_bytes);
     sparing->arrears_bytes = gb_min(arrears, (uint64_t)max);
 }
 
-bool gb_sparing_is_ample(const struct gb_allowance *allowance, const struct gb_mover *mover,
+bool gb_sparing_is_ample(const struct gb_sparing_limits *limits, const struct gb_mover *mover,
                          uint64_t bytes)
 {
-    return allowance->min_rounds == 1 &&
-           (int64_t)(mover->cost_bytes + bytes) <= allowance->budget_bytes &&
-           (int64_t)(mover->moved_bytes + bytes) <= allowance->credit_bytes &&
-           (int64_t)(mover->cost_bytes + bytes) <= allowance->wait_bytes;
+    return limits->min_rounds == 1 &&
+           (int64_t)(mover->cost_bytes + bytes) <= limits->budget_bytes &&
+           (int64_t)(mover->moved_bytes + bytes) <= limits->credit_bytes &&
+           (int64_t)(mover->cost_bytes + bytes) <= limits->wait_bytes;
 }
 
 /* Returns whether the value's first extent has moved to a segment that is newer than the victim. */
@@ -172,23 +181,26 @@ static bool has_begun_to_move(const struct gb_mover *mover, const struct gb_item
            first.generation > mover->segment->generation;
 }
 
-bool gb_sparing_keeps(const struct gb_allowance *allowance, const struct gb_mover *mover,
+bool gb_sparing_keeps(const struct gb_sparing_limits *limits, const struct gb_mover *mover,
                       const struct gb_item *item)
 {
     unsigned count = gb_heat_stored(atomic_load_explicit(&item->accesses, memory_order_relaxed));
     unsigned rounds = count > 0 ? 32 - (unsigned)__builtin_clz(count) : 0;
-    if (rounds < allowance->min_rounds) {
+    if (rounds < limits->min_rounds) {
         return false;
     }
-    int64_t credit = allowance->credit_bytes - (int64_t)mover->moved_bytes;
+    int64_t credit = limits->credit_bytes - (int64_t)mover->moved_bytes;
     if (has_begun_to_move(mover, item)) { /* others have spent credit since */
-        return credit + rounds * allowance->overdraft_bytes >= 0;
+        return credit + rounds * limits->overdraft_bytes >= 0;
     }
-    int64_t bytes = (int64_t)gb_span(gb_item_key_len(item), gb_item_size(item));
+    bool only_list = gb_mover_leaves_extents(mover, gb_item_form(item));
+    int64_t bytes = (int64_t)gb_span(gb_item_key_len(item),
+                                     only_list ? gb_item_side_len(item) : gb_item_size(item));
     int64_t cost = (int64_t)mover->cost_bytes;
-    return cost + bytes <= allowance->budget_bytes &&
-           bytes <= credit + (rounds - (rounds < ROUNDS_MAX)) * allowance->overdraft_bytes &&
-           cost < allowance->wait_bytes + max_arrears(mover->store) / 4 * wait_overdrafts[rounds];
+    return cost + bytes <= limits->budget_bytes &&
+           bytes <= credit + (rounds - (rounds < ROUNDS_MAX)) * limits->overdraft_bytes &&
+           cost <
+               limits->wait_bytes + max_arrears(limits->victim_bytes) / 4 * wait_overdrafts[rounds];
 }
 
 static int compare_generations(const void *a, const void *b)

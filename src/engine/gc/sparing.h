@@ -1,5 +1,5 @@
 /*
- * Decides which objects of an evicted segment are moved instead of dropped. sparing.c describes the
+ * Decides which objects at the end of the log are moved instead of evicted. sparing.c describes the
  * policy.
  *
  * Threads: the cleaner, or the open before it starts.
@@ -10,16 +10,20 @@
 #include "engine/gc/relocate.h"
 
 /* The bytes that one eviction may move. Each may be negative. */
-struct gb_allowance {
+struct gb_sparing_limits {
     int64_t budget_bytes; /* by the write budget */
     int64_t credit_bytes;
     int64_t overdraft_bytes; /* of the credit, for each further round that an object has left */
     int64_t wait_bytes;      /* by the writers that wait */
+    uint64_t victim_bytes;   /* as passed to gb_sparing_begin */
     unsigned min_rounds;     /* that an object must have left; at least 1 */
 };
 
 /* Spares nothing more. */
-#define GB_ALLOWANCE_NONE ((struct gb_allowance){.min_rounds = UINT32_MAX})
+static inline void gb_sparing_exhaust(struct gb_sparing_limits *limits)
+{
+    limits->min_rounds = UINT32_MAX;
+}
 
 /* The copy of a whole segment is a little larger than one, so it can take this many free ones. */
 #define GB_SPARING_SEGMENTS_MAX 2u
@@ -34,17 +38,19 @@ void gb_sparing_reserve(struct goblin *store);
 /* Takes all credit away, for evictions that must shrink the log. */
 void gb_sparing_stop(struct goblin *store);
 
-/* Call these before and after the moves out of each victim of an eviction. */
-struct gb_allowance gb_sparing_begin(struct goblin *store);
-void gb_sparing_end(const struct gb_mover *mover);
+/* Call these before and after the moves of each eviction, which can move up to `victim_bytes`.
+ * `passed_bytes` is the size of all that it has moved or freed. */
+struct gb_sparing_limits gb_sparing_begin(struct goblin *store, uint64_t victim_bytes);
+void gb_sparing_end(const struct gb_sparing_limits *limits, const struct gb_mover *mover,
+                    uint64_t passed_bytes);
 
 /* Returns whether `bytes` more may be moved, whichever objects they belong to. */
-bool gb_sparing_is_ample(const struct gb_allowance *allowance, const struct gb_mover *mover,
+bool gb_sparing_is_ample(const struct gb_sparing_limits *limits, const struct gb_mover *mover,
                          uint64_t bytes);
 
 /* Returns whether a live object with a part in the mover's victim is spared. Its bucket must be
  * locked. */
-bool gb_sparing_keeps(const struct gb_allowance *allowance, const struct gb_mover *mover,
+bool gb_sparing_keeps(const struct gb_sparing_limits *limits, const struct gb_mover *mover,
                       const struct gb_item *item);
 
 /* Returns whether a value with these extents finishes its round by leaving the mover's victim. Uses

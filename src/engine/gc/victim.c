@@ -424,6 +424,12 @@ static bool choose_for_deletes(void *arg, struct gb_segment *segment)
     return false;
 }
 
+static bool is_dead_end(void *arg, struct gb_segment *segment)
+{
+    return is_oldest(arg, segment) && atomic_load(&segment->live_bytes) == 0 &&
+           segment->cleaning.wait != GB_WAIT_FOR_SPACE && is_available(arg, segment, false);
+}
+
 static bool frees_tombstones(void *arg, struct gb_segment *segment)
 {
     return holds_up_tombstones(arg, segment) && is_available(arg, segment, false);
@@ -529,8 +535,10 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
     bool evict = false;
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
     struct choice choice = {.overview = &overview, .failing = effort == GB_EFFORT_RESCUE};
-    choice.best = choose_for_tombstones(store, &overview, effort);
-    if (choice.best == NULL && effort != GB_EFFORT_EVICT && effort != GB_EFFORT_AHEAD) {
+    choice.best = effort == GB_EFFORT_DEAD ? gb_segments_visit(segments, 0, is_dead_end, &overview)
+                                           : choose_for_tombstones(store, &overview, effort);
+    if (choice.best == NULL &&
+        (choice.failing || effort == GB_EFFORT_MOVE || effort == GB_EFFORT_ANY)) {
         (void)gb_segments_visit(segments, 0, choose_best, &choice);
     }
     /* Writers are waiting, and only the segment reserved for the cleaner is free. */

@@ -28,6 +28,7 @@ struct gb_victim {
 /* How far garbage collection may go to free a segment. */
 enum gb_effort {
     GB_EFFORT_RESCUE, /* only empty failing segments */
+    GB_EFFORT_DEAD,   /* only free a lane's oldest segment that has no live records */
     GB_EFFORT_AHEAD,  /* only move an old segment that holds up many tombstones */
     GB_EFFORT_MOVE,   /* move live objects, but evict none */
     GB_EFFORT_ANY,    /* a cache also evicts if no segment is worth moving */

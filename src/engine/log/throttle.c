@@ -75,7 +75,8 @@ void gb_throttle_end(struct goblin *store)
 bool gb_throttle_has_delayed(const struct goblin *store)
 {
     int64_t waited_ns = atomic_load_explicit(&store->throttle.waited_ns, memory_order_relaxed);
-    return gb_now_ns() - waited_ns < RECENT_NS;
+    return gb_now_ns() - waited_ns < RECENT_NS ||
+           atomic_load(&store->evictions.key_limit.waiting) > 0;
 }
 
 unsigned gb_throttle_percent_left(struct goblin *store)

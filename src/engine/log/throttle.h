@@ -51,7 +51,7 @@ static inline void gb_throttle_spend(struct goblin *store, uint64_t bytes)
     }
 }
 
-/* Returns whether a writer is waiting for credit, or has waited recently. */
+/* Returns whether a writer is waiting for credit or an eviction, or has waited recently. */
 bool gb_throttle_has_delayed(const struct goblin *store);
 
 /* Start or update throttling, and end it once enough segments are free again. `free` segments

@@ -162,9 +162,12 @@ static int load_object(struct input *input, struct gb_entry *entry)
     const unsigned char *extents =
         record->extent_count > 0 ? (const unsigned char *)entry->key + record->key_len : NULL;
     count_packing(&input->store->segments, entry, extents);
+    uint64_t *min_sequence =
+        &gb_segment_at(&input->store->segments, entry->place)->at_open.min_sequence;
+    *min_sequence = *min_sequence != 0 ? gb_min(*min_sequence, record->sequence) : record->sequence;
     record->expires_ms =
         gb_run_state_adjust_expiry(input->store, input->head.sequence, record->expires_ms);
-    const struct gb_remaining_log log = {input->covered, input->drive->identity.floor, NULL};
+    const struct gb_remaining_log log = {input->covered, input->drive->identity.floor, 0, NULL};
     int rc = gb_recover_object(input->store, entry, extents, log);
     input->fatal = rc < 0 ? rc : input->fatal;
     return rc;
@@ -184,7 +187,7 @@ static int load_objects(struct input *input, const struct gb_chunk_header *heade
                 return rc;
             }
         }
-        gb_recover_prefetch(input->store, group, count);
+        gb_catalog_prefetch_entries(input->store, group, count);
         for (size_t i = 0; rc == 0 && i < count; i++) {
             rc = load_object(input, &group[i]);
         }

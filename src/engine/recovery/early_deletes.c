@@ -33,9 +33,9 @@ static int apply_if_delete(void *arg, const struct gb_entry *entry)
     return 0;
 }
 
-static int read_segment(struct pass *pass, const struct gb_segment *segment)
+int gb_remaining_log_read(struct goblin *store, const struct gb_segment *segment,
+                          gb_segment_reader_fn visit, void *arg)
 {
-    struct goblin *store = pass->store;
     struct gb_segment_reader reader;
     int rc = gb_segment_reader_open_narrow(&reader, &store->segments, segment);
     if (rc < 0) {
@@ -45,14 +45,21 @@ static int read_segment(struct pass *pass, const struct gb_segment *segment)
     (void)store->io->ops->file_advise_away(segment->file);
     uint64_t used = 0;
     bool sealed = false;
-    pass->lane = segment->lane;
-    rc = gb_segment_reader_records(&reader, apply_if_delete, pass, &used, &sealed);
-    uint64_t before = gb_catalog_count(store);
-    (void)gb_clears_apply(&pass->clears, store);
-    pass->freed_bytes += gb_catalog_count(store) < before ? store->budget.total : 0;
+    rc = gb_segment_reader_records(&reader, visit, arg, &used, &sealed);
     /* The replay decides whether the store may open with a bad block. */
     rc = reader.bad_block ? 0 : rc;
     gb_segment_reader_close(&reader);
+    return rc;
+}
+
+static int read_segment(struct pass *pass, const struct gb_segment *segment)
+{
+    struct goblin *store = pass->store;
+    pass->lane = segment->lane;
+    int rc = gb_remaining_log_read(store, segment, apply_if_delete, pass);
+    uint64_t before = gb_catalog_count(store);
+    (void)gb_clears_apply(&pass->clears, store);
+    pass->freed_bytes += gb_catalog_count(store) < before ? store->budget.total : 0;
     return rc;
 }
 

@@ -16,6 +16,7 @@
 #define GB_ENGINE_EARLY_DELETES_H
 
 #include "engine/core/store.h"
+#include "engine/disk/segment_reader.h"
 #include "engine/recovery/clears.h"
 
 /* The part of the log that has yet to be replayed: the segments from `generation` on that the
@@ -23,8 +24,13 @@
 struct gb_remaining_log {
     const bool *covered; /* by slot */
     uint64_t generation;
+    uint64_t offset; /* of the record that is being replayed, in the segment of that generation */
     struct gb_clears *clears; /* those of the log before it; NULL: none */
 };
+
+/* Visits the records of a segment ahead of the replay. Returns 0 or the error of a read. */
+int gb_remaining_log_read(struct goblin *store, const struct gb_segment *segment,
+                          gb_segment_reader_fn visit, void *arg);
 
 /* Applies deletes from the remaining log until an eighth of the objects is gone. Returns 0 if the
  * caller should try again, GB_RECOVER_KEYS_DO_NOT_FIT if the whole log frees too little, or a read

@@ -24,10 +24,10 @@ static void drop_if_not_sampled(void *arg, struct gb_locked *locked, struct gb_i
 
 bool gb_needed_memory_halve_sample(struct goblin *store)
 {
-    if (store->budget.sample_bits == SAMPLE_BITS_MAX) {
+    if (store->budget.overflow.sample_bits == SAMPLE_BITS_MAX) {
         return false;
     }
-    store->budget.sample_bits++;
+    store->budget.overflow.sample_bits++;
     gb_catalog_walk(store, drop_if_not_sampled, store);
     gb_store_rebudget(store);
     return true;
@@ -59,7 +59,7 @@ static bool suffices(struct goblin *store, uint64_t key_bytes, uint64_t memory_b
 /* Returns a limit, in whole MiB, with which the store opens and takes new keys. */
 static uint64_t needed_bytes(struct goblin *store)
 {
-    uint64_t key_bytes = gb_catalog_key_bytes(store) << store->budget.sample_bits;
+    uint64_t key_bytes = gb_catalog_key_bytes(store) << store->budget.overflow.sample_bits;
     key_bytes += key_bytes / MARGIN_SHARE;
     uint64_t bytes = gb_align_up(gb_max(key_bytes, store->budget.total + 1), GB_MIB);
     while (!suffices(store, key_bytes, bytes)) {
@@ -75,7 +75,7 @@ void gb_needed_memory_explain(struct goblin *store, struct goblin_error *error)
     gb_explain_set(
         error, "the memory is too small for the store's keys, about %s: " GB_EXPLAIN_MEMORY "%s%s",
         gb_units_format_count(keys, sizeof(keys),
-                              gb_catalog_count(store) << store->budget.sample_bits),
+                              gb_catalog_count(store) << store->budget.overflow.sample_bits),
         gb_units_format_size_exact(bytes, sizeof(bytes), needed_bytes(store)),
         gb_catalog_memory_advice(store));
 }

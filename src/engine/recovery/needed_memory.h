@@ -21,7 +21,7 @@
 static inline bool gb_needed_memory_is_sampled(const struct goblin *store, const void *key,
                                                size_t key_len)
 {
-    unsigned bits = store->budget.sample_bits;
+    unsigned bits = store->budget.overflow.sample_bits;
     return bits == 0 || gb_index_hash(store->index, key, key_len) >> (64 - bits) == 0;
 }
 

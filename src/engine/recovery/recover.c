@@ -36,6 +36,8 @@
 #include "engine/recovery/bad_blocks.h"
 #include "engine/recovery/discards.h"
 #include "engine/recovery/needed_memory.h"
+#include "engine/recovery/oldest.h"
+#include "engine/recovery/renewals.h"
 #include "engine/recovery/run_state.h"
 #include "engine/recovery/unwritten.h"
 
@@ -108,16 +110,6 @@ static struct gb_item *make_bare_item(struct goblin *store, const struct gb_entr
     return item;
 }
 
-void gb_recover_prefetch(const struct goblin *store, const struct gb_entry *entries, size_t count)
-{
-    uint64_t hashes[GB_INDEX_PREFETCH_MAX] = {0};
-    GB_ASSERT(count <= GB_INDEX_PREFETCH_MAX);
-    for (size_t i = 0; i < count; i++) {
-        hashes[i] = gb_index_hash(store->index, entries[i].key, entries[i].record.key_len);
-    }
-    gb_index_prefetch_many(store->index, hashes, count, true);
-}
-
 void gb_recover_delete(struct goblin *store, const struct gb_entry *entry)
 {
     const struct gb_record *record = &entry->record;
@@ -155,16 +147,45 @@ static int add_object(struct goblin *store, const struct gb_entry *entry,
     return rc < 0 ? GB_RECOVER_KEYS_DO_NOT_FIT : 0;
 }
 
-/* Frees memory by applying deletes early or, if the keys do not fit, by dropping some of them.
- * Returns 0 if the caller should try again, or an error. */
+/* Frees the memory of objects that the rest of the log shows to be gone. If the live keys do not
+ * fit, a cache evicts, and store mode finds out how much memory it needs. Returns 0 if the caller
+ * should try again, or an error. */
 static int free_memory(struct goblin *store, struct gb_remaining_log log)
 {
     if (log.clears != NULL && gb_clears_apply(log.clears, store)) {
         return 0;
     }
-    int rc = store->budget.sample_bits == 0 ? gb_early_deletes_apply(store, log)
-                                            : GB_RECOVER_KEYS_DO_NOT_FIT;
-    return rc == GB_RECOVER_KEYS_DO_NOT_FIT && gb_needed_memory_halve_sample(store) ? 0 : rc;
+    const struct gb_overflow *overflow = &store->budget.overflow;
+    int rc = GB_RECOVER_KEYS_DO_NOT_FIT;
+    bool may_fit = overflow->sample_bits == 0 && overflow->evicted_sequence == 0;
+    if (may_fit || overflow->renewals == NULL) {
+        rc = gb_renewals_drop_expired(store, log);
+    }
+    if (may_fit && rc == GB_RECOVER_KEYS_DO_NOT_FIT) {
+        rc = gb_early_deletes_apply(store, log);
+    }
+    if (rc == 0 && store->options.mode == GOBLIN_MODE_CACHE) {
+        gb_catalog_compact(store);
+    }
+    if (rc == GB_RECOVER_KEYS_DO_NOT_FIT &&
+        (gb_oldest_evict(store) || gb_needed_memory_halve_sample(store))) {
+        return 0;
+    }
+    return rc;
+}
+
+/* Returns whether the object of a PUT is loaded although memory has been short. If not, counts it,
+ * and removes the key's older object. */
+static bool is_kept(struct goblin *store, const struct gb_entry *entry)
+{
+    const struct gb_record *record = &entry->record;
+    bool expired = gb_renewals_is_final(store, record->sequence, record->expires_ms);
+    if (expired || record->sequence <= store->budget.overflow.evicted_sequence) {
+        gb_tally_add_shared(&store->tally, expired ? GB_COUNT_left_expired : GB_COUNT_left_ram, 1);
+        gb_recover_delete(store, entry);
+        return false;
+    }
+    return gb_needed_memory_is_sampled(store, entry->key, record->key_len);
 }
 
 int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
@@ -182,8 +203,7 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
         return 0;
     }
     int rc = 0;
-    while (rc == 0 && gb_needed_memory_is_sampled(store, entry->key, record->key_len) &&
-           add_object(store, entry, extents) < 0) {
+    while (rc == 0 && is_kept(store, entry) && add_object(store, entry, extents) < 0) {
         rc = free_memory(store, log);
     }
     return rc;
@@ -353,6 +373,11 @@ static int apply_meta(struct goblin *store, const struct gb_entry *entry)
         struct gb_lookup lookup;
         struct gb_item *item = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
         bool applies = item != NULL && atomic_load(&item->sequence) == record->link;
+        if (applies && gb_renewals_is_final(store, record->link, record->expires_ms)) {
+            gb_tally_add_shared(&store->tally, GB_COUNT_left_expired,
+                                gb_store_forget_locked(store, &lookup.locked, item));
+            applies = false;
+        }
         /* Updates are replayed in order, so the last one wins. */
         done = !applies || gb_store_amend_locked(store, &lookup.locked, item, record, cursor);
         if (applies && done) {
@@ -380,6 +405,7 @@ static int replay_entry(void *arg, const struct gb_entry *written)
     adjusted.record.expires_ms = gb_run_state_adjust_expiry(replay->store, written->record.sequence,
                                                             written->record.expires_ms);
     const struct gb_entry *entry = &adjusted;
+    replay->log.offset = entry->place;
     replay->max_sequence = gb_max(replay->max_sequence, entry->record.sequence);
     gb_segment_count_appended(replay->segment, &entry->record);
     gb_clears_note(replay->log.clears, replay->store, replay->segment->lane, &entry->record);
@@ -415,7 +441,7 @@ static int replay_entry(void *arg, const struct gb_entry *written)
 static uint32_t on_preview(void *arg, const struct gb_entry *entries, size_t count)
 {
     const struct replay *replay = arg;
-    gb_recover_prefetch(replay->store, entries, count);
+    gb_catalog_prefetch_entries(replay->store, entries, count);
     return 0;
 }
 
@@ -541,7 +567,7 @@ static int replay_uncovered(struct goblin *store, const bool *covered, uint64_t 
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < count; i++) {
         if (order[i]->generation >= first[order[i]->lane]) {
-            const struct gb_remaining_log log = {covered, order[i]->generation, &clears};
+            const struct gb_remaining_log log = {covered, order[i]->generation, 0, &clears};
             rc = replay_segment(store, order[i], log, discards, &bad_blocks);
         }
     }
@@ -621,7 +647,7 @@ static int recover_all(struct goblin *store, bool *covered, struct goblin_error 
     rc = rc < 0 ? rc : gb_unwritten_load(store);
     struct gb_discards *discards = NULL;
     rc = rc < 0 ? rc : replay_uncovered(store, covered, replay_start, exact, &discards, error);
-    rc = rc >= 0 && store->budget.sample_bits > 0 ? GB_RECOVER_KEYS_DO_NOT_FIT : rc;
+    rc = rc >= 0 && store->budget.overflow.sample_bits > 0 ? GB_RECOVER_KEYS_DO_NOT_FIT : rc;
     rc = rc < 0 ? rc : gb_batches_verify(store, exact);
     /* The replay is final. Count the losses, and drop the objects that may be outdated. */
     if (rc == 0) {
@@ -676,6 +702,7 @@ int gb_recover(struct goblin *store, struct goblin_error *error)
         GB_DEV_ASSERT(count_free_segments(&store->segments) == store->segments.free_count);
         atomic_store(&store->log_has_unindexed, log_may_have_unindexed(store));
     }
+    gb_renewals_free(store);
     free(covered);
     return rc;
 }

@@ -27,13 +27,11 @@ int gb_recover(struct goblin *store, struct goblin_error *error);
 
 /* Adds an object to the index as a bare item, unless the key has a newer object or this one may
  * have been evicted. `entry->place` is the location of the payload, as in an item. `extents` is the
- * encoded extent list of a streamed object, or NULL. If memory is full, applies deletes from `log`,
- * and then continues with a sample (needed_memory.h).
+ * encoded extent list of a streamed object, or NULL. If memory is full, looks in `log` for
+ * objects that are gone, and then evicts (oldest.h) or continues with a sample (needed_memory.h).
  * Returns 0, GB_RECOVER_KEYS_DO_NOT_FIT or another error. */
 int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
                       const unsigned char *extents, struct gb_remaining_log log);
-/* Prefetches what the recovery of up to GB_INDEX_PREFETCH_MAX entries needs of the hash table. */
-void gb_recover_prefetch(const struct goblin *store, const struct gb_entry *entries, size_t count);
 /* Removes the key's object from the index if it is older than the entry. */
 void gb_recover_delete(struct goblin *store, const struct gb_entry *entry);
 

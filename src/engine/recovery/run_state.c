@@ -125,7 +125,7 @@ static uint64_t memory_to_record(struct goblin *store)
 {
     uint64_t last = store->state.memory_bytes;
     bool keep_last = store->keeps_keys && (last != 0 ? store->options.memory_bytes < last
-                                                     : gb_residency_is_crowded(store));
+                                                     : gb_catalog_fill(store) > 0.5);
     return keep_last ? last : store->options.memory_bytes;
 }
 

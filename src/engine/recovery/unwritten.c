@@ -7,8 +7,7 @@
  *
  * Method: The change list (the file PENDING) has a key hash and a sequence for each buffered
  * change, and a horizon for each lane. Its entries are loaded into a hash table before replay.
- * After replay, an object is dropped if the table has a later change of its key, or if the horizon
- * has reached it. An overflow mark in the file means that entries were lost, so all objects are
+ * An object that a horizon has reached is dropped before replay, or skipped by it. After replay, an object is dropped if the table has a later change of its key. An overflow mark in the file means that entries were lost, so all objects are
  * dropped.
  *
  * Invariants: The table keeps only the highest sequence for each key hash. The file is removed only
@@ -165,11 +164,12 @@ static int parse_entries(struct goblin *store, const unsigned char *bytes, size_
         uint64_t hash = gb_load_le64(bytes + at);
         uint64_t sequence = gb_load_le64(bytes + at + 8);
         uint64_t lane = hash - first_horizon;
-        if (lane < store->lane_count) {
-            if (store->options.mode == GOBLIN_MODE_CACHE) {
-                list->horizons[lane] = gb_max(list->horizons[lane], sequence);
-                gb_pending_file_raise(store, (unsigned)lane, sequence);
-            }
+        if (lane < 2 * (uint64_t)GB_PENDING_REPLAY_HORIZONS) {
+            uint64_t *horizon =
+                lane < GB_PENDING_REPLAY_HORIZONS
+                    ? &list->horizons[lane]
+                    : &store->pending.horizons.of_replay[lane - GB_PENDING_REPLAY_HORIZONS];
+            *horizon = store->options.mode == GOBLIN_MODE_CACHE ? gb_max(*horizon, sequence) : 0;
         } else if (!store->closed_cleanly && sequence > store->checkpoint_sequence) {
             list->all |= hash == overflow_hash;
             rc = add_change(list, hash, sequence);
@@ -212,6 +212,41 @@ static int compare_u64(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
+static void drop_if_evicted(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    struct goblin *store = arg;
+    unsigned lane = gb_store_lane(store, gb_item_key(item), gb_item_key_len(item))->number;
+    if (atomic_load(&item->sequence) <= store->unwritten->horizons[lane]) {
+        gb_store_forget_locked(store, locked, item);
+    }
+}
+
+/* Drops the checkpoint's objects that have been evicted since, before they take the memory of newer
+ * ones. An exact checkpoint has none. If a horizon has passed its objects, a release up to 0.5 has
+ * spared them without a move. That horizon becomes a replay horizon, so no later kill drops them. */
+static void apply_horizons(struct goblin *store)
+{
+    uint64_t *horizons = store->unwritten->horizons;
+    uint64_t *of_replay = store->pending.horizons.of_replay;
+    bool has_evicted = false;
+    for (uint32_t i = 0; i < store->segments.count; i++) {
+        const struct gb_segment *segment = &store->segments.table[i];
+        uint64_t min_sequence = segment->at_open.min_sequence;
+        bool is_passed = min_sequence != 0 && min_sequence <= horizons[segment->lane];
+        if (is_passed && store->closed_cleanly) {
+            of_replay[segment->lane] = gb_max(of_replay[segment->lane], horizons[segment->lane]);
+            horizons[segment->lane] = 0;
+        }
+        has_evicted |= is_passed && !store->closed_cleanly;
+    }
+    for (unsigned lane = 0; lane < store->lane_count; lane++) {
+        gb_pending_file_raise(store, lane, horizons[lane]);
+    }
+    if (has_evicted) {
+        gb_catalog_walk(store, drop_if_evicted, store);
+    }
+}
+
 int gb_unwritten_load(struct goblin *store)
 {
     GB_DEV_ASSERT(store->unwritten == NULL);
@@ -240,6 +275,7 @@ int gb_unwritten_load(struct goblin *store)
     if (list->sequences.len > 0) {
         qsort(list->sequences.data, list->sequences.len / 8, 8, compare_u64);
     }
+    apply_horizons(store);
     return 0;
 }
 
@@ -249,8 +285,11 @@ bool gb_unwritten_may_be_evicted(struct goblin *store, const void *key, size_t k
                                  uint64_t sequence)
 {
     const struct gb_unwritten *list = store->unwritten;
-    return list != NULL && list->found &&
-           sequence <= list->horizons[gb_store_lane(store, key, key_len)->number];
+    if (list == NULL || !list->found) {
+        return false;
+    }
+    unsigned lane = gb_store_lane(store, key, key_len)->number;
+    return sequence <= gb_max(list->horizons[lane], store->pending.horizons.of_replay[lane]);
 }
 
 /* An item keeps the sequence of its PUT, so it would look older than a listed metadata update that
@@ -294,18 +333,12 @@ int gb_unwritten_on_void_member(struct goblin *store, const struct gb_record *re
 
 /* ---- dropping ------------------------------------------------------------------------------ */
 
-/* Removes the item if it may have been evicted or has a later listed change. Saves the key in the
- * latter case, because it needs a tombstone. */
+/* Removes the item if it has a later listed change, and saves its key for a tombstone. */
 static void drop_if_outdated(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     struct goblin *store = arg;
     struct gb_unwritten *list = store->unwritten;
     uint16_t len = (uint16_t)gb_item_key_len(item);
-    if (!store->closed_cleanly &&
-        gb_unwritten_may_be_evicted(store, gb_item_key(item), len, atomic_load(&item->sequence))) {
-        gb_store_forget_locked(store, locked, item);
-        return;
-    }
     if (!list->all) {
         const struct change *change = find_change(store, gb_item_key(item), len);
         if (change == NULL || change->sequence <= atomic_load(&item->sequence)) {
@@ -328,7 +361,7 @@ int gb_unwritten_drop(struct goblin *store)
     }
     bool overdue = store->options.mode == GOBLIN_MODE_CACHE && gb_run_state_check_downtime(store);
     list->all |= overdue;
-    if (list->all || (list->found && !store->closed_cleanly)) {
+    if (list->all || list->count > 0) {
         gb_catalog_walk(store, drop_if_outdated, store);
     }
     gb_tally_add_shared(&store->tally, overdue ? GB_COUNT_downtime_dropped : GB_COUNT_crash_dropped,

@@ -12,7 +12,7 @@
 
 #include "engine/core/store.h"
 
-/* Reads the change lists and horizons of all drives. Call it after loading the checkpoint and
+/* Reads the change lists and horizons of all drives, and drops evicted objects. Call it after loading the checkpoint and
  * before replay.
  * Errors: -ENOMEM, resource errors, and read errors other than a bad block. */
 int gb_unwritten_load(struct goblin *store);

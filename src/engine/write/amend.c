@@ -346,7 +346,7 @@ int gb_native_amend(struct goblin *store, struct goblin_slice key,
     do {
         change = wanted;
         rc = execute_change(store, key, &change);
-    } while (change.sequence == 0 && gb_put_purge_for_retry(store, rc, &tries));
+    } while (change.sequence == 0 && gb_put_purge_for_retry(store, &rc, &tries));
     return rc == -ENOSPC && change.sequence == 0 ? result_without_space(store, key, &change) : rc;
 }
 
@@ -362,7 +362,8 @@ int gb_amend_shorten(struct goblin *store, struct goblin_slice key, int64_t by_m
         .shorten_ms = by_ms,
         .append = {.record = {.type = GB_RECORD_META}},
     };
-    return execute_change(store, key, &change);
+    int rc = execute_change(store, key, &change);
+    return rc == GB_MUST_EVICT ? -ENOMEM : rc;
 }
 
 int goblin_touch(struct goblin *store, struct goblin_slice key, int64_t expires_ms,

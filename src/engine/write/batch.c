@@ -749,7 +749,7 @@ static int execute_batch(struct batch *batch, enum goblin_durability durability)
         gb_throttle_wait(store, batch->bytes);
     }
     int result = commit_with_retries(batch);
-    for (unsigned tries = 0; gb_put_purge_for_retry(store, result, &tries);) {
+    for (unsigned tries = 0; gb_put_purge_for_retry(store, &result, &tries);) {
         result = commit_with_retries(batch);
     }
     if (result == GOBLIN_OK) {

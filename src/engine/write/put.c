@@ -107,7 +107,6 @@ static struct gb_item *alloc_bytes(struct goblin *store, struct gb_publication *
     if (publication->holds_block) {
         gb_arena_hold(arena, item, 1);
         gb_residency_release_cursor(store, cursor);
-        atomic_init(&item->sequence, 0); /* eviction reads it even if the item is never published */
     }
     return item;
 }
@@ -332,9 +331,14 @@ int gb_would_wait(struct goblin *store)
     return -EAGAIN;
 }
 
-bool gb_put_purge_for_retry(struct goblin *store, int result, unsigned *tries)
+bool gb_put_purge_for_retry(struct goblin *store, int *result, unsigned *tries)
 {
-    return result == -ENOMEM && (*tries)++ < PURGES_MAX &&
+    if (*result == GB_MUST_EVICT) {
+        /* After a step that has failed, the keys may pass their limit. */
+        *result = -ENOMEM;
+        return gb_key_limit_await(store) || (*tries)++ < PURGES_MAX;
+    }
+    return *result == -ENOMEM && (*tries)++ < PURGES_MAX &&
            (gb_budget_stop_warmer(store) || store->purge_expired(store, *tries > 1));
 }
 
@@ -424,7 +428,7 @@ int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_s
     do {
         rc = put_inline(store, &publication, version);
     } while (rc < 0 && !options->nowait && publication.serial == 0 &&
-             gb_put_purge_for_retry(store, rc, &tries));
+             gb_put_purge_for_retry(store, &rc, &tries));
     return rc;
 }
 

@@ -60,10 +60,10 @@ static inline struct goblin_put_options gb_delete_options(struct goblin_put_opti
     return options;
 }
 
-/* Returns whether a write that has ended with `result` is worth another try: it lacked RAM, and
- * this call has ended the warming or removed some expired objects. *tries counts the calls for one
- * write, from 0. Call with no lock held. */
-bool gb_put_purge_for_retry(struct goblin *store, int result, unsigned *tries);
+/* Returns whether a write that has ended with *result is worth another try: it lacked RAM, and
+ * this call has ended the warming, removed expired objects or waited for an eviction. Turns
+ * GB_MUST_EVICT into -ENOMEM. *tries is 0 at a write's first call. Call with no lock held. */
+bool gb_put_purge_for_retry(struct goblin *store, int *result, unsigned *tries);
 
 /* Subtracts `by_ms`, which is positive, from the key's expiry if that was set before the open
  * (gc/catch_up.h). Returns as goblin_amend. */

@@ -417,7 +417,8 @@ static int commit_writer(struct goblin_writer *writer, uint64_t *version)
         unsigned tries = 0;
         do {
             rc = publish_value(writer, extents, &key_version);
-        } while (key_version == 0 && gb_put_purge_for_retry(writer->store, rc, &tries));
+        } while ((key_version == 0 || rc == GB_MUST_EVICT) &&
+                 gb_put_purge_for_retry(writer->store, &rc, &tries));
         if (version != NULL) {
             *version = key_version;
         }

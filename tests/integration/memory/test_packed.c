@@ -427,11 +427,11 @@ static void full_cache__evicts_the_oldest_unread_objects(void **state)
         }
     }
     struct goblin_stats stats = gb_simstore_stats(sim);
-    assert_in_range(stats.objects, MEMORY / 3 / 120, count / 2);
+    assert_in_range(stats.objects, MEMORY / 3 / 120 / 5 * 4, count / 2); /* a fifth is for values */
     assert_int_equal(stats.objects + stats.left_ram, count);
     assert_int_equal(stats.ordered_keys, stats.objects);
     for (uint64_t i = hot; i < count; i += 61) {
-        bool newer = i >= count - stats.objects / 5 * 4; /* a sweep may be half done */
+        bool newer = i >= count - stats.objects / 5 * 4; /* the lanes evict in turn */
         assert_true(!newer || get(sim->reader, i, false));
         assert_true(i > count - stats.objects / 4 * 5 || !get(sim->reader, i, false));
     }
@@ -514,13 +514,13 @@ static void full_cache__drops_expired_objects_before_older_ones(void **state)
     struct long_key key;
     const struct goblin_put_options expiring = {.expires_ms = sim->now_ms + 1000};
     open_small(sim, GOBLIN_MODE_CACHE, GOBLIN_INDEX_PACKED);
-    for (uint64_t i = 0; i < 45000; i++) {
-        if (i >= 5000 && i < 25000) {
+    for (uint64_t i = 0; i < 36000; i++) {
+        if (i >= 4000 && i < 20000) {
             assert_int_equal(goblin_put(sim->store, key_at(&key, i, false), GOBLIN_LITERAL("v"),
                                         &expiring, NULL),
                              GOBLIN_OK);
         } else {
-            sim->now_ms += i == 25000 ? 2000 : 0;
+            sim->now_ms += i == 20000 ? 2000 : 0;
             assert_int_equal(put(sim->store, i, false), GOBLIN_OK);
         }
     }

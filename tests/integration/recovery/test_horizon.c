@@ -93,6 +93,7 @@ static unsigned kill_after_sync(struct gb_fixture *fixture, unsigned count)
 {
     assert_true(count < GB_ARRAY_LEN(had));
     assert_int_equal(goblin_sync(fixture->store), GOBLIN_OK);
+    gb_keeper_stop(fixture->store); /* or it could evict after the count */
     unsigned present = note_objects(fixture, count);
     fixture->options.memory_bytes = 64 * GB_MIB;
     kill_and_open(fixture);
@@ -100,8 +101,8 @@ static unsigned kill_after_sync(struct gb_fixture *fixture, unsigned count)
 }
 
 /* Puts keys from `first` on until a fifth as many objects have been evicted as the cache holds, and
- * kills it. With `garbage`, the cleaner moves the objects meanwhile. Most must be left. */
-static void expect_most_to_survive(struct gb_fixture *fixture, unsigned first, bool garbage)
+ * kills it. With `garbage`, the cleaner moves the objects meanwhile. All must be left. */
+static void expect_all_to_survive(struct gb_fixture *fixture, unsigned first, bool garbage)
 {
     unsigned count = first;
     for (struct goblin_stats stats = {.objects = 5}; stats.left_ram < stats.objects / 5; count++) {
@@ -111,19 +112,19 @@ static void expect_most_to_survive(struct gb_fixture *fixture, unsigned first, b
             assert_int_equal(gb_fixture_put(fixture, OBJECTS, garbage ? LARGE : 1, 1), GOBLIN_OK);
         }
     }
-    assert_in_range(kill_after_sync(fixture, count), 67, 100);
+    assert_int_equal(kill_after_sync(fixture, count), 100);
 }
 
-static void evicted_from_ram__costs_few_others_after_they_were_moved_on_disk(void **state)
+static void evicted_from_ram__costs_no_others_after_they_were_moved_on_disk(void **state)
 {
     struct gb_fixture *fixture = *state;
     fixture->options.size_bytes = 32 * GB_MIB;
     fixture->options.segment_bytes = GB_MIB;
     open_small_cache(fixture);
-    expect_most_to_survive(fixture, 0, true);
+    expect_all_to_survive(fixture, 0, true);
 }
 
-static void evicted_from_ram__costs_few_others_after_a_restart(void **state)
+static void evicted_from_ram__costs_no_others_after_a_restart(void **state)
 {
     struct gb_fixture *fixture = *state;
     open_small_cache(fixture);
@@ -131,11 +132,11 @@ static void evicted_from_ram__costs_few_others_after_a_restart(void **state)
         assert_int_equal(gb_fixture_put(fixture, i, SMALL, 1), GOBLIN_OK);
     }
     gb_fixture_reopen(fixture);
-    expect_most_to_survive(fixture, OBJECTS / 3, false);
+    expect_all_to_survive(fixture, OBJECTS / 3, false);
 }
 
 /* The only unread objects are then the newest, and evicting one would take the horizon past all. */
-static void evicted_from_ram__costs_at_most_half_after_all_were_read(void **state)
+static void evicted_from_ram__costs_no_others_after_all_were_read(void **state)
 {
     struct gb_fixture *fixture = *state;
     fixture->options.mode = GOBLIN_MODE_CACHE;
@@ -157,7 +158,7 @@ static void evicted_from_ram__costs_at_most_half_after_all_were_read(void **stat
     for (unsigned end = count + count / 64; count < end; count++) {
         assert_int_equal(gb_fixture_put(fixture, count, 0, 1), GOBLIN_OK);
     }
-    assert_in_range(kill_after_sync(fixture, count), 33, 100); /* half, as far as a sample knows */
+    assert_int_equal(kill_after_sync(fixture, count), 100);
 }
 
 static void evicted_from_ram__stays_away_after_a_close_without_the_checkpoint(void **state)
@@ -276,9 +277,9 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         ON_FILES(evicted_from_ram__stays_away_and_most_others_stay),
-        ON_FILES(evicted_from_ram__costs_few_others_after_they_were_moved_on_disk),
-        ON_FILES(evicted_from_ram__costs_few_others_after_a_restart),
-        ON_FILES(evicted_from_ram__costs_at_most_half_after_all_were_read),
+        ON_FILES(evicted_from_ram__costs_no_others_after_they_were_moved_on_disk),
+        ON_FILES(evicted_from_ram__costs_no_others_after_a_restart),
+        ON_FILES(evicted_from_ram__costs_no_others_after_all_were_read),
         ON_FILES(evicted_from_ram__stays_away_after_a_close_without_the_checkpoint),
         ON_FILES(evicted_from_disk__stays_away_before_its_segment_is_wiped),
         ON_FILES(evicted_from_disk__costs_no_other_object_whatever_the_sizes),

@@ -13,6 +13,7 @@
 
 #define MEAN_VALUE_BYTES (72 * GB_KIB) /* of a store that is full of bytes */
 #define PUTS_PER_ROUND   16u
+#define SHORT_LIVED      (3 * SIMRUN_KEYS_MAX) /* about five times as many as the memory holds */
 
 void simfull_init(struct simrun *run)
 {
@@ -32,6 +33,10 @@ void simfull_init(struct simrun *run)
         /* The smaller disks fill up too, with the keys' records and checkpoints. */
         options->size_bytes = (24 + simrun_below(run, 32)) * GB_MIB;
         run->key_count = SIMRUN_KEYS_MAX;
+        if (gb_rng_mix(run->seed) % 4 == 0) {
+            full->short_lived = SHORT_LIVED;
+            options->size_bytes += 64 * GB_MIB; /* so that the log keeps them */
+        }
     } else {
         options->size_bytes = (8 * options->dir_count + simrun_below(run, 10)) * GB_MIB;
         run->key_count = (unsigned)(2 * options->size_bytes / MEAN_VALUE_BYTES);
@@ -89,4 +94,44 @@ bool simfull_fill(struct simrun *run)
         }
     }
     return good;
+}
+
+bool simfull_is_short_lived(struct goblin_slice key)
+{
+    return key.len == SIMRUN_NAME_MAX && memcmp(key.data, "\xff\xff", 2) == 0;
+}
+
+/* Half of the keys get their expiry from a metadata update. */
+static int put_short_lived(struct simrun *run, unsigned number)
+{
+    static unsigned char name[SIMRUN_NAME_MAX] = {0xff, 0xff};
+    const struct goblin_slice key = {name, sizeof(name)};
+    memcpy(name + 2, &number, sizeof(number));
+    bool is_updated = number % 2 == 0 && run->options.mode == GOBLIN_MODE_CACHE;
+    const struct goblin_put_options options = {.expires_ms = is_updated ? 0 : run->now_ms + 1,
+                                               .durability = GOBLIN_DURABILITY_NONE};
+    int rc = goblin_put(run->store, key, GOBLIN_LITERAL("1"), &options, NULL);
+    return rc == GOBLIN_OK && is_updated
+               ? goblin_touch(run->store, key, run->now_ms + 1, GOBLIN_DURABILITY_NONE)
+               : rc;
+}
+
+bool simfull_pass_short_lived(struct simrun *run)
+{
+    struct simfull *full = &run->full;
+    if (full->short_lived == 0 || simrun_dark(run) || simrun_chance(run, 50)) {
+        return true;
+    }
+    bool good = true;
+    while (good && full->short_lived > 0) {
+        int rc = put_short_lived(run, --full->short_lived);
+        good = rc >= 0 || (rc == -ENOMEM ? simlimits_may_lack_memory(run, "put", true)
+                                         : simrun_fail(run, "a short-lived key: %d", rc));
+        if (good && full->short_lived % PUTS_PER_ROUND == 0) {
+            run->now_ms++;
+            gb_keeper_round(run->store);
+            good = simrun_check_step(run);
+        }
+    }
+    return good && (goblin_sync(run->store) == GOBLIN_OK || simrun_fail(run, "a sync has failed"));
 }

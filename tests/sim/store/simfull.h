@@ -19,8 +19,9 @@ struct simfull {
     /* Nothing fails or is damaged; there are only crashes. The store then has its files STATE and
      * PENDING, and every loss must be explained. */
     bool healthy;
-    bool reached;      /* it has evicted or refused since it was last cleared */
-    unsigned next_key; /* that fills it */
+    bool reached;         /* it has evicted or refused since it was last cleared */
+    unsigned next_key;    /* that fills it */
+    unsigned short_lived; /* keys that have yet to be stored and to expire */
 };
 
 /* See simloss.c. */
@@ -32,9 +33,11 @@ struct simloss {
     } reports[SIMRUN_KEYS_MAX];
     unsigned unchecked_count;
     unsigned reports_after_death;
-    uint64_t ram_horizon; /* the highest that a lack of RAM has caused */
-    uint64_t checked_horizon;
-    uint64_t newest_ram_victim; /* the `stored` of the newest object evicted for lack of RAM */
+    bool log_has_evicted; /* an eviction for memory has left its record in the log */
+    struct simconditions {
+        enum goblin_index index;
+        uint64_t cuts;
+    } last_open;
     struct simopening {
         bool checking;    /* what the open has found is being checked */
         bool interrupted; /* an earlier open has died, and taken its counters with it */
@@ -60,6 +63,10 @@ uint64_t simfull_draw_size(struct simrun *run);
 bool simfull_explain(const struct simrun *run, const char *line);
 /* Stores objects until the store evicts or refuses one. */
 bool simfull_fill(struct simrun *run);
+/* In some lives, stores many times more keys than the memory holds, and lets them all expire. The
+ * model does not know those keys. */
+bool simfull_pass_short_lived(struct simrun *run);
+bool simfull_is_short_lived(struct goblin_slice key);
 
 /* ---- simloss.c ----------------------------------------------------------------------------- */
 
@@ -69,8 +76,8 @@ bool simloss_has_change_list(const struct simrun *run);
  * reports damage that nothing has caused. */
 bool simloss_begin_opening(struct simrun *run);
 void simloss_end_opening(struct simrun *run);
-/* The store is about to be closed or abandoned. */
-void simloss_end_life(struct simrun *run);
+/* The store is open, and has no reader yet. Fails the run if recovery has evicted without need. */
+void simloss_check_recovery(struct simrun *run);
 
 /* A change of the key has been acknowledged. */
 void simloss_acknowledge(struct simrun *run, unsigned key, const struct simstate *state,

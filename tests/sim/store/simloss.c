@@ -6,18 +6,12 @@
  * docs/reference/durability.md gives:
  * - its object was reported as evicted, or was evicted by the open, which counts that;
  * - its value was in RAM only when the store ended;
- * - a crash lost its latest change, and `crash_dropped` counts the older object;
- * - keys had filled the memory before a crash, and it was stored before the newest evicted object
- *   or was among the next to go.
+ * - a crash lost its latest change, and `crash_dropped` counts the older object.
  */
 #include <goblin/stats.h>
 
 #include "base/bits.h"
-#include "engine/core/packed.h"
 #include "sim/store/simrun_internal.h"
-
-/* The objects that are next to go for lack of RAM are at most this share of all. */
-#define NEXT_IN_LINE_SHARE 8u
 
 static uint32_t write_of(const struct simstate *state)
 {
@@ -36,6 +30,9 @@ static void on_eviction(void *arg, const struct goblin_eviction *eviction)
 {
     struct simrun *run = arg;
     struct simloss *loss = &run->loss;
+    if (simfull_is_short_lived(eviction->key)) {
+        return;
+    }
     unsigned key = simrun_key(run, eviction->key);
     uint32_t write = eviction->info.flags & SIMSTATE_WRITE;
     simrun_trace(run, "evicted key %u write %x cause %d", key, write, (int)eviction->cause);
@@ -55,9 +52,7 @@ static void on_eviction(void *arg, const struct goblin_eviction *eviction)
         struct simstate *state = &model->states[i];
         if (state->present && write_of(state) == write) {
             state->reported = true;
-            if (eviction->cause != GOBLIN_EVICTION_DISK) {
-                loss->newest_ram_victim = gb_max(loss->newest_ram_victim, state->stored);
-            }
+            loss->log_has_evicted |= eviction->cause == GOBLIN_EVICTION_RAM;
         }
     }
 }
@@ -127,10 +122,9 @@ void simloss_acknowledge(struct simrun *run, unsigned key, const struct simstate
 /* ---- absent keys --------------------------------------------------------------------------- */
 
 /* Returns whether a restart may have taken the state away without a counter. */
-static bool may_vanish(const struct simrun *run, const struct simstate *state, enum simcrash crash)
+static bool may_vanish(const struct simstate *state)
 {
-    return state->present && (state->reported || state->ram_only ||
-                              (crash != SIMCRASH_NONE && state->stored < run->loss.ram_horizon));
+    return state->present && (state->reported || state->ram_only);
 }
 
 static bool has_state_that_may_vanish(const struct simrun *run, unsigned key, enum simcrash crash)
@@ -138,7 +132,7 @@ static bool has_state_that_may_vanish(const struct simrun *run, unsigned key, en
     const struct simkey *model = &run->keys[key];
     bool any = false;
     for (size_t i = simkey_floor(model, crash); i < model->count; i++) {
-        any |= may_vanish(run, &model->states[i], crash);
+        any |= may_vanish(&model->states[i]);
     }
     return any;
 }
@@ -160,7 +154,7 @@ bool simloss_accept_absence(struct simrun *run, unsigned key, enum simcrash cras
         return false;
     }
     run->loss.opening.evicted -= !has_state_that_may_vanish(run, key, crash);
-    make_absent(run, key, run->loss.ram_horizon > 0);
+    make_absent(run, key, run->loss.log_has_evicted);
     return true;
 }
 
@@ -172,8 +166,7 @@ bool simloss_check_counted(struct simrun *run, unsigned key, enum simcrash crash
     bool certain = opening->checking && crash != SIMCRASH_NONE && model->states[0].present;
     for (size_t i = 0; i < model->count; i++) {
         struct simstate *state = &model->states[i];
-        certain &= state->dropped ||
-                   (simstate_visible(state, run->now_ms) && !may_vanish(run, state, crash));
+        certain &= state->dropped || (simstate_visible(state, run->now_ms) && !may_vanish(state));
         state->dropped &= !opening->checking;
     }
     if (!certain || opening->interrupted || opening->evicted > 0 || !simloss_has_change_list(run)) {
@@ -193,6 +186,23 @@ static bool check_no_damage(struct simrun *run, const struct goblin_stats *stats
                        (unsigned long long)stats->damage_at_open, (unsigned long long)lost);
 }
 
+/* A power cut can lose the horizons, so that evicted objects return and must be evicted again. */
+void simloss_check_recovery(struct simrun *run)
+{
+    struct goblin_stats stats;
+    struct simdisk_counts counts;
+    goblin_stats(run->store, &stats);
+    simdisk_counts(run->disk, &counts);
+    struct simconditions *last = &run->loss.last_open;
+    if (stats.left_ram > 0 && last->index == run->options.index && last->cuts == counts.cuts) {
+        (void)simrun_fail(run, "recovery has evicted %llu objects that fitted before",
+                          (unsigned long long)stats.left_ram);
+    }
+    if (!simrun_dark(run)) {
+        *last = (struct simconditions){run->options.index, counts.cuts};
+    }
+}
+
 bool simloss_begin_opening(struct simrun *run)
 {
     struct simloss *loss = &run->loss;
@@ -205,6 +215,7 @@ bool simloss_begin_opening(struct simrun *run)
     loss->opening.checking = true;
     loss->opening.dropped = stats.crash_dropped;
     loss->opening.evicted = stats.left_disk + stats.left_ram;
+    loss->log_has_evicted |= stats.left_ram > 0;
     goblin_watch_evictions(run->store, on_eviction, run);
     return check_no_damage(run, &stats);
 }
@@ -223,37 +234,6 @@ void simloss_end_opening(struct simrun *run)
     }
 }
 
-/* Fails if a crash would cost more than the objects before the newest one that was evicted for lack
- * of RAM, and those that are next to go. */
-static bool check_ram_horizon(struct simrun *run)
-{
-    const struct simloss *loss = &run->loss;
-    unsigned present = 0;
-    unsigned next_in_line = 0;
-    for (unsigned key = 0; key < run->key_count; key++) {
-        const struct simstate *state = simkey_current(&run->keys[key]);
-        present += state->present;
-        next_in_line += state->present && state->stored > loss->newest_ram_victim &&
-                        state->stored < loss->ram_horizon;
-    }
-    return next_in_line <= present / NEXT_IN_LINE_SHARE ||
-           simrun_fail(run,
-                       "a crash would drop %u of %u objects that are newer than any evicted one",
-                       next_in_line, present);
-}
-
-static void note_ram_horizon(struct simrun *run)
-{
-    uint64_t horizon = atomic_load(&run->store->pending.horizons.of_all);
-    run->loss.ram_horizon = gb_max(run->loss.ram_horizon, horizon);
-}
-
-void simloss_end_life(struct simrun *run)
-{
-    note_ram_horizon(run);
-    run->loss.checked_horizon = run->loss.ram_horizon; /* its evictions may never be made */
-}
-
 bool simloss_check(struct simrun *run)
 {
     struct simloss *loss = &run->loss;
@@ -268,11 +248,5 @@ bool simloss_check(struct simrun *run)
     }
     struct goblin_stats stats;
     goblin_stats(run->store, &stats);
-    note_ram_horizon(run);
-    /* A sweep of the packed index raises the horizon first, and then evicts in many steps. */
-    const struct gb_packed *packed = run->store->packed;
-    bool due = loss->ram_horizon > loss->checked_horizon && !simrun_dark(run) &&
-               (packed == NULL || packed->sweep.phase != GB_SWEEP_EVICTING);
-    loss->checked_horizon = due ? loss->ram_horizon : loss->checked_horizon;
-    return check_no_damage(run, &stats) && (!due || check_ram_horizon(run));
+    return check_no_damage(run, &stats);
 }

@@ -27,7 +27,6 @@ struct simstate {
     bool dropped;    /* absent because a crash lost the next change, which the change list names */
     bool reported;   /* present, but later reported as evicted */
     bool ram_only;   /* present, but perhaps not admitted to the disk */
-    uint64_t stored; /* the store's sequence number before the value was stored */
     uint8_t marks;
     uint32_t flags;
     uint32_t meta_len;

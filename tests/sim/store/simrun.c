@@ -219,7 +219,6 @@ static void take_apart(struct simrun *run)
     goblin_reader_destroy(run->reader);
     run->reader = NULL;
     if (run->store != NULL) {
-        simloss_end_life(run);
         gb_store_abandon(run->store);
     }
     run->result->reclaimed += run->reclaimed;
@@ -274,14 +273,14 @@ static int open_once(struct simrun *run, struct goblin_error *error)
             .buffers = (unsigned)simrun_below(run, 4),
             .requests = 1,
         };
-        uint64_t horizon = atomic_load(&run->store->pending.horizons.of_all);
+        simloss_check_recovery(run);
         rc = goblin_reader_create(&run->reader, run->store, &options);
         /* Keys leave the smallest store only the memory for a reader with one buffer. */
         if (rc == -ENOMEM && options.buffers > 1 && run->options.memory_bytes < 15 * GB_MIB) {
             rc = goblin_reader_create(&run->reader, run->store, NULL);
         }
         /* The oracle takes evictions for the reader for those of the open, which are durable. */
-        if (atomic_load(&run->store->pending.horizons.of_all) > horizon) {
+        if (gb_tally_get(&run->store->tally, GB_COUNT_left_ram) > 0) {
             gb_pending_file_sync_horizons(run->store);
         }
     } else {
@@ -359,7 +358,6 @@ static enum simcrash close_store(struct simrun *run)
         simdisk_cut_at_nth(run->disk, SIMDISK_ANY, 1 + simrun_below(run, 40));
     }
     bool given_up = simfaults_given_up(run);
-    simloss_end_life(run);
     struct goblin *store = run->store;
     run->store = NULL;
     uint64_t failures = simrun_failures(run);
@@ -416,7 +414,7 @@ static enum simcrash end_life(struct simrun *run)
 static bool work(struct simrun *run, uint64_t steps_max)
 {
     run->faults.writes_alone = true;
-    if (!simfull_fill(run)) {
+    if (!simfull_fill(run) || !simfull_pass_short_lived(run)) {
         return false;
     }
     if (simrun_chance(run, 40)) {

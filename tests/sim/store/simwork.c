@@ -78,7 +78,6 @@ struct simstate simwork_draw_state(struct simrun *run)
         .present = true,
         .ram_only =
             run->options.admit == GOBLIN_ADMIT_SECOND || run->options.write_budget_day_bytes != 0,
-        .stored = atomic_load(&run->store->sequence),
         .marks = simrun_chance(run, 20) ? (uint8_t)simrun_below(run, GOBLIN_MARKS + 1) : 0,
         .flags = ++run->next_write,
         .size = draw_size(run),
@@ -443,7 +442,6 @@ static bool commit_stream(struct simrun *run, struct simstream *stream)
         .durability = stream->durability,
         .state = stream->state,
     };
-    commit.state.stored = atomic_load(&run->store->sequence);
     uint64_t version = 0;
     simlimits_begin_call(run);
     int rc = goblin_writer_commit(stream->writer, &version);

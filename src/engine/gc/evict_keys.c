@@ -1,0 +1,332 @@
+/*
+ * Evicts for lack of memory, by the same policy as for lack of disk space (sparing.c).
+ *
+ * Problem: One segment can hold more keys than the whole memory, so evicting a segment could empty
+ * the cache. Sealing segments early instead would waste the disk, and a slow stream can keep a
+ * segment open for any time.
+ *
+ * Method: A horizon (drop.c) can stop at any record. So each lane has an *end*, a position that
+ * moves through its segments, open or sealed. A *step* takes the lane with the oldest end, and
+ * walks the next stretch of it twice. The first walk moves the objects that are spared. The second,
+ * after a sync, raises the horizon over the others and evicts them. A segment is freed once the end
+ * has left it without live records.
+ *
+ * Invariants: No live PUT record that can be read is before its lane's end, so a kill drops no
+ * object but the one that is being evicted. The work of a step does not grow with the store.
+ */
+#include "engine/gc/evict_keys.h"
+
+#include "base/assert.h"
+#include "engine/gc/drop.h"
+#include "engine/gc/expire.h"
+#include "engine/gc/health_probe.h"
+#include "engine/gc/reclaim.h"
+#include "engine/gc/sparing.h"
+#include "engine/log/batches.h"
+#include "engine/log/lane.h"
+
+/* A step passes an eighth of one lane's keys or less, so that all lanes evict at a similar age. */
+#define STEPS_PER_LANE   8u
+#define STEPS_MIN        32u
+/* A step also ends at any of these, because writers may be waiting for it. */
+#define STEP_KEY_BYTES   (512 * GB_KIB)
+#define STEP_MOVED_BYTES (4 * GB_MIB)
+#define STEP_RECORDS     65536u
+
+struct step {
+    struct goblin *store;
+    struct gb_mover mover;
+    struct gb_sparing_limits limits;
+    struct gb_stretch stretch; /* the first walk shortens it */
+    struct gb_segment_footer footer;
+    uint64_t max_live;
+    uint64_t sequence; /* of the last record of the stretch */
+    /* Counts of the first walk. */
+    uint64_t records;
+    uint64_t live;
+    uint64_t moved;
+};
+
+/* ---- choosing the stretch ------------------------------------------------------------------- */
+
+struct search {
+    const struct gb_lane_end *ends;
+    struct gb_segment *first[GB_LANES_MAX]; /* with live records after the lane's end */
+};
+
+static bool note_if_first(void *arg, struct gb_segment *segment)
+{
+    struct search *search = arg;
+    if (!gb_segment_is_log(segment) || atomic_load(&segment->live_bytes) == 0) {
+        return false;
+    }
+    const struct gb_lane_end *end = &search->ends[segment->lane];
+    struct gb_segment **first = &search->first[segment->lane];
+    if (segment->generation >= end->generation &&
+        (*first == NULL || segment->generation < (*first)->generation)) {
+        *first = segment;
+    }
+    return false;
+}
+
+/* Returns the segment at the oldest end, or NULL. Skips the lanes in the mask `tried`, and those
+ * that must wait for a back-off or for the rescue of a failing segment. */
+static struct gb_segment *choose_segment(struct goblin *store, uint32_t tried)
+{
+    struct search search = {.ends = store->cleaning.ends};
+    (void)gb_segments_visit(&store->segments, 0, note_if_first, &search);
+    struct gb_segment *best = NULL;
+    uint64_t oldest = UINT64_MAX;
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        struct gb_segment *segment = search.first[i];
+        if (segment != NULL && (tried >> i & 1) == 0 && !atomic_load(&segment->health.failing) &&
+            gb_backoff_is_due(&search.ends[i].backoff, gb_device_now_ms(store)) &&
+            gb_max(search.ends[i].sequence, segment->generation) < oldest) {
+            oldest = gb_max(search.ends[i].sequence, segment->generation);
+            best = segment;
+        }
+    }
+    return best;
+}
+
+/* Extends the stretch to the segment's last record, and waits until that is written. */
+static int find_stretch(struct step *step, struct gb_segment *segment)
+{
+    struct gb_lane *lane = &step->store->lanes[segment->lane];
+    const struct gb_segment_footer *footer = NULL;
+    gb_lane_lock(lane);
+    if (lane->segment == segment && !lane->omits_footer) {
+        footer = &lane->footer;
+    }
+    for (const struct gb_sealing *at = lane->sealing; at != NULL; at = at->next) {
+        footer = at->segment == segment && at->summary_complete ? &at->footer : footer;
+    }
+    if (footer != NULL) {
+        step->footer = *footer;
+        step->stretch.footer = &step->footer;
+    }
+    step->stretch.to = lane->segment == segment ? lane->position : segment->used_bytes;
+    gb_lane_unlock(lane);
+    int rc = atomic_load(&segment->written) < step->stretch.to
+                 ? gb_lane_written(lane, gb_lane_serial(lane))
+                 : 0;
+    return rc >= 0 && atomic_load(&segment->health.failing) ? -EIO : rc;
+}
+
+/* ---- the two walks -------------------------------------------------------------------------- */
+
+/* Counts the object of a PUT record if it is live, and returns whether it is spared. */
+static bool is_spared(struct step *step, const struct gb_entry *entry)
+{
+    struct gb_lookup lookup;
+    const struct gb_item *item =
+        gb_catalog_lock(step->store, entry->key, entry->record.key_len, &lookup);
+    bool live = item != NULL && atomic_load(&item->sequence) == entry->record.sequence;
+    bool spared = live && gb_sparing_keeps(&step->limits, &step->mover, item) &&
+                  !gb_store_expired(step->store, gb_item_expiry(item));
+    gb_catalog_unlock(&lookup);
+    step->live += live;
+    return spared;
+}
+
+/* An object that cannot be moved is evicted, unless the drive has an outage. */
+static int move_object(struct step *step, const struct gb_entry *entry)
+{
+    struct gb_mover *mover = &step->mover;
+    bool is_member = gb_batches_needs_member(step->store, &entry->record);
+    mover->member = is_member ? entry->record : (struct gb_record){.sequence = 0};
+    mover->sequence = entry->record.sequence;
+    int rc = gb_relocate_object(mover, (struct goblin_slice){entry->key, entry->record.key_len});
+    step->moved += rc == 0;
+    if (mover->read_error < 0) {
+        return mover->payloads.bad_block ? gb_health_probe_reads(step->store, mover->segment->drive)
+                                         : rc;
+    }
+    if (rc == -ENOSPC || rc == -ENOMEM) {
+        gb_sparing_exhaust(&step->limits);
+        return 0;
+    }
+    return rc == GOBLIN_ECORRUPT || rc == GOBLIN_ETOOBIG ? 0 : rc;
+}
+
+static int spare_record(void *arg, const struct gb_entry *entry)
+{
+    struct step *step = arg;
+    if (step->live >= step->max_live || step->records++ >= STEP_RECORDS ||
+        step->mover.cost_bytes >= step->limits.victim_bytes) {
+        step->stretch.to = entry->place;
+        return 1;
+    }
+    step->sequence = gb_max(step->sequence, entry->record.sequence);
+    return entry->record.type == GB_RECORD_PUT && is_spared(step, entry) ? move_object(step, entry)
+                                                                         : 0;
+}
+
+static int evict_record(void *arg, const struct gb_entry *entry)
+{
+    struct step *step = arg;
+    if (entry->record.type == GB_RECORD_PUT) {
+        gb_drop_below_horizon(&step->mover, entry, GB_COUNT_left_ram);
+    }
+    return 0;
+}
+
+static uint32_t prefetch_entries(void *arg, const struct gb_entry *entries, size_t count)
+{
+    const struct step *step = arg;
+    gb_catalog_prefetch_entries(step->store, entries, count);
+    return 0;
+}
+
+static int probe_drive(void *arg, const struct gb_segment *segment)
+{
+    return gb_health_probe_reads(arg, segment->drive);
+}
+
+/* The objects in a bad block stay until they are read, or their segment is collected. */
+static int skip_bad_block(void *arg, const struct gb_segment *segment, int error)
+{
+    gb_device_read_failed(arg, gb_place(segment->slot, 0), error);
+    return 0;
+}
+
+static int walk_stretch(struct step *step, gb_segment_reader_fn visit)
+{
+    static const struct gb_segment_reader_losses losses = {probe_drive, skip_bad_block};
+    struct gb_segment_reader reader;
+    int rc = gb_segment_reader_open_narrow(&reader, &step->store->segments, step->mover.segment);
+    if (rc == 0) {
+        reader.preview = prefetch_entries;
+        reader.losses = &losses;
+        reader.losses_arg = step->store;
+        rc = gb_segment_reader_stretch(&reader, step->stretch, visit, step);
+        gb_segment_reader_close(&reader);
+    }
+    return rc < 0 ? rc : 0;
+}
+
+/* Makes all that has replaced a record of the lane durable, before the horizon hides that. */
+static int sync_replacements(struct goblin *store, struct gb_lane *lane)
+{
+    int rc = gb_segments_sync_streams(&store->segments);
+    rc = rc < 0 ? rc : gb_lane_synced(lane, gb_lane_serial(lane));
+    return rc < 0 ? rc : gb_batches_make_durable(store, GOBLIN_DURABILITY_SYNCED);
+}
+
+static int spare_and_evict(struct step *step)
+{
+    struct goblin *store = step->store;
+    struct gb_mover *mover = &step->mover;
+    mover->purpose = GB_MOVE_PAST_HORIZON;
+    /* The moves free no segment, so they must leave most of one to garbage collection. */
+    step->limits =
+        gb_sparing_begin(store, gb_min(STEP_MOVED_BYTES, store->segments.segment_bytes / 4));
+    int rc = walk_stretch(step, spare_record);
+    /* Each key frees as much memory as any other, whatever the size of its value. */
+    gb_sparing_end(&step->limits, mover,
+                   step->moved > 0 ? mover->cost_bytes / step->moved * step->live
+                                   : step->limits.victim_bytes);
+    GB_ASSERT(step->moved <= step->live);
+    if (rc == 0 && step->moved < step->live) {
+        gb_catalog_warn_full(store);
+        atomic_store(&store->log_has_unindexed, true);
+        rc = sync_replacements(store, &store->lanes[mover->segment->lane]);
+        rc = rc < 0 ? rc : walk_stretch(step, evict_record);
+    }
+    return rc;
+}
+
+/* ---- steps ---------------------------------------------------------------------------------- */
+
+static uint64_t objects_per_step(const struct goblin *store)
+{
+    uint64_t steps = gb_max(STEPS_MIN, (uint64_t)STEPS_PER_LANE * store->lane_count);
+    return gb_catalog_count(store) / gb_max(steps, gb_catalog_key_bytes(store) / STEP_KEY_BYTES) +
+           1;
+}
+
+static bool is_newer_in_lane(void *arg, struct gb_segment *segment)
+{
+    const struct gb_segment *older = arg;
+    return gb_segment_is_log(segment) && segment->lane == older->lane &&
+           segment->generation > older->generation;
+}
+
+/* Moves the lane's end through the segment. Returns 1 if it has moved, 0 if it is at the lane's
+ * last record, or an error. */
+static int advance_end(struct goblin *store, struct gb_segment *segment)
+{
+    struct gb_lane_end *end = &store->cleaning.ends[segment->lane];
+    struct step step = {.store = store,
+                        .stretch.from = end->generation == segment->generation ? end->offset : 0,
+                        .max_live = objects_per_step(store),
+                        .sequence = end->sequence};
+    /* A lane's newest segment may still grow, even if it is sealed (recovery/resume.c). */
+    bool is_final = gb_segments_visit(&store->segments, 0, is_newer_in_lane, segment) != NULL;
+    int rc = find_stretch(&step, segment);
+    uint64_t last = step.stretch.to;
+    rc = rc < 0 ? rc : gb_mover_init(&step.mover, store, segment);
+    if (rc < 0) {
+        return rc;
+    }
+    rc = spare_and_evict(&step);
+    gb_mover_fini(&step.mover);
+    if (rc < 0) {
+        return rc;
+    }
+    bool leaves = is_final && step.stretch.to == last;
+    *end =
+        (struct gb_lane_end){.generation = leaves ? segment->generation + 1 : segment->generation,
+                             .offset = leaves ? 0 : step.stretch.to,
+                             .sequence = step.sequence};
+    return leaves || step.records > 0;
+}
+
+/* Returns whether the end of some lane has moved. */
+static bool take_step(struct goblin *store)
+{
+    uint32_t tried = 0;
+    for (struct gb_segment *segment;
+         gb_device_can_write(store) && (segment = choose_segment(store, tried)) != NULL;) {
+        int rc = advance_end(store, segment);
+        if (rc > 0) {
+            return true;
+        }
+        if (rc < 0) {
+            gb_backoff_extend(&store->cleaning.ends[segment->lane].backoff,
+                              gb_device_now_ms(store));
+        }
+        tried |= UINT32_C(1) << segment->lane;
+    }
+    return false;
+}
+
+/* Returns whether so many objects have expired since the last step that this one can be left out.
+ * The cleaner's next round then looks for more of them. */
+static bool has_removed_expired(struct goblin *store)
+{
+    uint64_t before = store->cleaning.expired_at_step;
+    store->cleaning.expired_at_step = gb_tally_get(&store->tally, GB_COUNT_left_expired);
+    return store->cleaning.expired_at_step - before > objects_per_step(store) / STEPS_PER_LANE;
+}
+
+void gb_evict_keys(struct goblin *store)
+{
+    if (!gb_key_limit_needs_step(store)) {
+        return;
+    }
+    uint64_t evicted = gb_tally_get(&store->tally, GB_COUNT_left_ram);
+    bool made_progress = has_removed_expired(store) || take_step(store);
+    gb_key_limit_end_step(store, made_progress,
+                          gb_tally_get(&store->tally, GB_COUNT_left_ram) - evicted);
+    if (made_progress) {
+        (void)gb_reclaim_some(store, GB_EFFORT_DEAD);
+        gb_store_wake(store, GB_CLEANER);
+    }
+}
+
+void gb_evict_keys_for_caller(struct goblin *store)
+{
+    (void)gb_expire_for_write(store, false);
+    gb_evict_keys(store);
+}

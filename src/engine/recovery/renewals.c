@@ -1,0 +1,173 @@
+/* Finds the expired objects that no later record renews. renewals.h describes the method. */
+#include "engine/recovery/renewals.h"
+
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "base/rng.h"
+#include "engine/recovery/recover.h"
+#include "engine/recovery/run_state.h"
+
+/* The filter takes 1/64 of the memory, about 12 bits for each key that fits. The write blocks, which
+ * recovery does not use, take more. */
+#define FILTER_SHARE   64u
+#define MIN_GAIN_SHARE 64u /* of the objects; less is not worth reading the log */
+
+struct gb_renewals {
+    int64_t now_ms;
+    uint64_t seed;
+    uint64_t word_count;
+    uint64_t words[];
+};
+
+/* A sequence sets three bits in one word. */
+struct probe {
+    uint64_t word;
+    uint64_t bits;
+};
+
+static struct probe probe_of(const struct gb_renewals *renewals, uint64_t sequence)
+{
+    uint64_t hash = gb_rng_mix(sequence ^ renewals->seed);
+    const uint64_t one = 1;
+    return (struct probe){(hash >> 18) % renewals->word_count,
+                          one << (hash & 63) | one << (hash >> 6 & 63) | one << (hash >> 12 & 63)};
+}
+
+bool gb_renewals_is_final(const struct goblin *store, uint64_t sequence, int64_t expires_ms)
+{
+    const struct gb_renewals *renewals = store->budget.overflow.renewals;
+    if (renewals == NULL || !gb_expired(expires_ms, renewals->now_ms)) {
+        return false;
+    }
+    const struct probe probe = probe_of(renewals, sequence);
+    return (renewals->words[probe.word] & probe.bits) != probe.bits;
+}
+
+struct reading {
+    struct goblin *store;
+    uint64_t from; /* earlier records of the segment have been replayed */
+};
+
+static int note_if_renewal(void *arg, const struct gb_entry *entry)
+{
+    const struct reading *reading = arg;
+    struct gb_renewals *renewals = reading->store->budget.overflow.renewals;
+    const struct gb_record *record = &entry->record;
+    if (record->type == GB_RECORD_META && entry->place >= reading->from &&
+        !gb_expired(
+            gb_run_state_adjust_expiry(reading->store, record->sequence, record->expires_ms),
+            renewals->now_ms)) {
+        const struct probe probe = probe_of(renewals, record->link);
+        renewals->words[probe.word] |= probe.bits;
+    }
+    return 0;
+}
+
+/* Reads all that the replay has yet to visit: each lane from its first uncovered segment on. */
+static int read_renewals(struct goblin *store, struct gb_remaining_log log)
+{
+    const struct gb_segments *segments = &store->segments;
+    uint64_t first[GB_LANES_MAX];
+    for (unsigned i = 0; i < GB_LANES_MAX; i++) {
+        first[i] = UINT64_MAX;
+    }
+    for (uint32_t i = 0; i < segments->count; i++) {
+        const struct gb_segment *segment = &segments->table[i];
+        if (segment->status == GB_SEGMENT_SEALED && !log.covered[i]) {
+            first[segment->lane] = gb_min(first[segment->lane], segment->generation);
+        }
+    }
+    int rc = 0;
+    for (uint32_t i = 0; rc == 0 && i < segments->count; i++) {
+        const struct gb_segment *segment = &segments->table[i];
+        if (segment->status == GB_SEGMENT_SEALED &&
+            segment->generation >= gb_max(first[segment->lane], log.generation)) {
+            struct reading reading = {store,
+                                      segment->generation == log.generation ? log.offset : 0};
+            rc = gb_remaining_log_read(store, segment, note_if_renewal, &reading);
+        }
+    }
+    return rc;
+}
+
+static int build_filter(struct goblin *store, struct gb_remaining_log log)
+{
+    const struct gb_renewals *old = store->budget.overflow.renewals;
+    uint64_t seed = gb_rng_mix(old != NULL ? old->seed + 1 : 1);
+    gb_renewals_free(store);
+    uint64_t word_count = store->budget.total / FILTER_SHARE / sizeof(uint64_t);
+    struct gb_renewals *renewals = calloc(1, sizeof(*renewals) + word_count * sizeof(uint64_t));
+    if (renewals == NULL) {
+        return -ENOMEM;
+    }
+    *renewals = (struct gb_renewals){gb_store_expiry_now_ms(store), seed, word_count};
+    store->budget.overflow.renewals = renewals;
+    return read_renewals(store, log);
+}
+
+static void drop_item(struct goblin *store, struct gb_locked *locked, const struct gb_item *item)
+{
+    GB_DEV_ASSERT(store->options.mode == GOBLIN_MODE_CACHE);
+    gb_tally_add_shared(&store->tally, GB_COUNT_left_expired,
+                        gb_store_forget_locked(store, locked, item));
+}
+
+static void drop_if_final(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    if (gb_renewals_is_final(arg, atomic_load(&item->sequence), gb_item_expiry(item))) {
+        drop_item(arg, locked, item);
+    }
+}
+
+/* Store mode writes a tombstone for each expired object, which early_deletes.h finds. */
+static bool may_have_expired(struct goblin *store)
+{
+    return store->options.mode == GOBLIN_MODE_CACHE &&
+           gb_earliest_is_due(&store->expiry.earliest, gb_store_expiry_now_ms(store));
+}
+
+int gb_renewals_drop_expired(struct goblin *store, struct gb_remaining_log log)
+{
+    uint64_t count = gb_catalog_count(store);
+    int rc = may_have_expired(store) ? build_filter(store, log) : GB_RECOVER_KEYS_DO_NOT_FIT;
+    if (rc < 0) {
+        return rc;
+    }
+    gb_catalog_walk(store, drop_if_final, store);
+    return gb_catalog_count(store) < count - count / MIN_GAIN_SHARE ? 0
+                                                                    : GB_RECOVER_KEYS_DO_NOT_FIT;
+}
+
+struct last_walk {
+    struct goblin *store;
+    int64_t now_ms;
+};
+
+static void drop_if_expired(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    const struct last_walk *walk = arg;
+    if (gb_expired(gb_item_expiry(item), walk->now_ms)) {
+        drop_item(walk->store, locked, item);
+    } else {
+        gb_earliest_note(&walk->store->expiry.earliest, gb_item_key_slice(item),
+                         gb_item_expiry(item));
+    }
+}
+
+void gb_renewals_finish(struct goblin *store)
+{
+    if (may_have_expired(store)) {
+        struct last_walk walk = {store, gb_store_expiry_now_ms(store)};
+        struct gb_catalog_cursor cursor = {0};
+        gb_earliest_reset(&store->expiry.earliest);
+        while (gb_catalog_step_expired(store, &cursor, walk.now_ms, drop_if_expired, &walk)) {
+        }
+    }
+}
+
+void gb_renewals_free(struct goblin *store)
+{
+    free(store->budget.overflow.renewals);
+    store->budget.overflow.renewals = NULL;
+}

@@ -1,0 +1,33 @@
+/*
+ * Frees memory during the recovery of a cache, by dropping the objects that have finally expired.
+ *
+ * Problem: A cache writes no record when an object expires, so its log can hold many times more
+ * keys than its memory. But an expiry that has passed does not show that the object is gone: a later
+ * META record may renew it.
+ *
+ * Method: When the keys fill the memory, read the remaining log, and note in a Bloom filter each PUT
+ * that an unexpired META record names. Drop the expired objects that the filter lacks, and from then
+ * on skip such records. If its false positives fill the memory again, build another filter with
+ * another seed, so its size limits only the speed.
+ *
+ * Invariants: An object is dropped only if its last record has expired.
+ *
+ * Threads: the one that opens the store.
+ */
+#ifndef GB_ENGINE_RENEWALS_H
+#define GB_ENGINE_RENEWALS_H
+
+#include "engine/recovery/early_deletes.h"
+
+/* Builds a filter for `log` and drops what it allows. Returns 0 if the caller should try again,
+ * GB_RECOVER_KEYS_DO_NOT_FIT if that has freed too little, or another error. */
+int gb_renewals_drop_expired(struct goblin *store, struct gb_remaining_log log);
+
+/* Returns whether the object of the PUT at `sequence` is known to stay expired. */
+bool gb_renewals_is_final(const struct goblin *store, uint64_t sequence, int64_t expires_ms);
+
+/* Drops the expired objects after the last record, so that none takes the memory of a live one. */
+void gb_renewals_finish(struct goblin *store);
+void gb_renewals_free(struct goblin *store);
+
+#endif

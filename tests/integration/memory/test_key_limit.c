@@ -1,0 +1,227 @@
+/* A cache whose keys fill its memory evicts from the end of the log, and recovers what it held. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include <goblin/writer.h>
+
+#include "base/rng.h"
+#include "engine/keeper.h"
+#include "engine/log/pending.h"
+#include "lib/simstore.h"
+#include "sim/store/simshell.h"
+
+#define KEY_WORDS 50u
+#define CAPACITY  UINT64_C(8000) /* roughly, in 8 MiB */
+#define HOT       200u
+
+static uint64_t words[KEY_WORDS];
+static const unsigned char zeros[300000];
+
+static struct goblin_slice key_at(uint64_t number)
+{
+    for (unsigned i = 0; i < KEY_WORDS; i++) {
+        words[i] = gb_rng_mix(number * KEY_WORDS + i);
+    }
+    return (struct goblin_slice){words, sizeof(words)};
+}
+
+static void open_cache(struct gb_simstore *sim)
+{
+    assert_int_equal(
+        gb_store_open(&sim->store, &sim->options, simshell_create_with_state(sim->disk), NULL),
+        GOBLIN_OK);
+    gb_pending_open(sim->store);
+    assert_int_equal(goblin_reader_create(&sim->reader, sim->store, NULL), GOBLIN_OK);
+}
+
+static void kill_and_open(struct gb_simstore *sim)
+{
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    goblin_reader_destroy(sim->reader);
+    gb_store_abandon(sim->store);
+    open_cache(sim);
+    assert_int_equal(gb_simstore_stats(sim).left_ram, 0);
+}
+
+/* One segment holds several times the keys that fit. */
+static int setup_hashed(void **state)
+{
+    int rc = gb_simstore_setup(state);
+    struct goblin_options *options = &((struct gb_simstore *)*state)->options;
+    options->dir_count = 1;
+    options->lanes = 2;
+    options->memory_bytes = 8 * GB_MIB;
+    options->segment_bytes = 16 * GB_MIB;
+    options->size_bytes = 512 * GB_MIB;
+    options->residency = GOBLIN_RESIDENCY_ADAPTIVE;
+    return rc;
+}
+
+static int setup_packed(void **state)
+{
+    int rc = setup_hashed(state);
+    ((struct gb_simstore *)*state)->options.index = GOBLIN_INDEX_PACKED;
+    return rc;
+}
+
+static void put(struct gb_simstore *sim, uint64_t number, size_t size, int64_t ttl_ms)
+{
+    const struct goblin_put_options options = {.expires_ms = ttl_ms > 0 ? sim->now_ms + ttl_ms : 0};
+    assert_int_equal(
+        goblin_put(sim->store, key_at(number), (struct goblin_slice){zeros, size}, &options, NULL),
+        GOBLIN_OK);
+    if (number % 64 == 0) {
+        gb_keeper_round(sim->store);
+    }
+}
+
+static void touch(struct gb_simstore *sim, uint64_t number, int64_t ttl_ms)
+{
+    assert_int_equal(
+        goblin_touch(sim->store, key_at(number), sim->now_ms + ttl_ms, GOBLIN_DURABILITY_NONE),
+        GOBLIN_OK);
+}
+
+static bool get(struct gb_simstore *sim, uint64_t number)
+{
+    struct goblin_buffer value = {.data = NULL};
+    int rc = goblin_load(sim->reader, key_at(number), &value, NULL, NULL);
+    goblin_buffer_free(&value);
+    assert_true(rc >= 0);
+    return rc == GOBLIN_OK;
+}
+
+static void expect_hot_keys(struct gb_simstore *sim)
+{
+    for (unsigned i = 0; i < HOT; i++) {
+        assert_true(get(sim, i));
+    }
+}
+
+/* Puts the keys [from, to) and reads the hot ones meanwhile. */
+static void pass_keys(struct gb_simstore *sim, uint64_t from, uint64_t to)
+{
+    for (uint64_t i = from; i < to; i++) {
+        put(sim, i, i < HOT ? 1000 : 50, 0);
+        if (i >= HOT && i % 256 == 0) {
+            expect_hot_keys(sim);
+        }
+    }
+}
+
+static void hot_keys__stay_in_ram_and_survive_a_kill(void **state)
+{
+    struct gb_simstore *sim = *state;
+    open_cache(sim);
+    pass_keys(sim, 0, 2 * CAPACITY);
+    const struct goblin_stats before = gb_simstore_stats(sim);
+    pass_keys(sim, 2 * CAPACITY, 6 * CAPACITY);
+    const struct goblin_stats after = gb_simstore_stats(sim);
+    uint64_t hits = after.hits - before.hits;
+    assert_in_range(after.hits_resident - before.hits_resident, hits - hits / 20, hits);
+    assert_in_range(after.objects, before.objects / 10 * 9, before.objects / 10 * 11);
+    assert_int_equal(after.objects + after.left_ram, 6 * CAPACITY);
+    assert_true(after.segments_reclaimed > 0);
+    kill_and_open(sim);
+    assert_int_equal(gb_simstore_stats(sim).objects, after.objects);
+    expect_hot_keys(sim);
+    pass_keys(sim, 6 * CAPACITY, 8 * CAPACITY);
+}
+
+static void unfinished_streams__do_not_stop_evictions(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.lanes = 1;
+    open_cache(sim);
+    struct goblin_writer *writer = NULL;
+    const uint64_t large = 10 * CAPACITY;
+    assert_int_equal(
+        goblin_writer_begin(&writer, sim->store, key_at(large), 2 * sizeof(zeros), NULL),
+        GOBLIN_OK);
+    assert_int_equal(goblin_writer_write(writer, zeros, sizeof(zeros)), GOBLIN_OK);
+    pass_keys(sim, 0, 3 * CAPACITY);
+    assert_int_equal(goblin_writer_write(writer, zeros, sizeof(zeros)), GOBLIN_OK);
+    assert_int_equal(goblin_writer_commit(writer, NULL), GOBLIN_OK);
+    /* Sparing the value copies none of its extents. */
+    for (unsigned i = 0; i < HOT; i++) {
+        assert_int_equal(goblin_delete(sim->store, key_at(i), NULL), GOBLIN_OK);
+    }
+    uint64_t moved = gb_simstore_stats(sim).reinserted_bytes;
+    for (uint64_t i = 3 * CAPACITY; i < 6 * CAPACITY; i++) {
+        put(sim, i, 50, 0);
+        assert_true(i % 1024 != 0 || get(sim, large));
+    }
+    assert_in_range(gb_simstore_stats(sim).reinserted_bytes - moved, 1, sizeof(zeros) / 10);
+    kill_and_open(sim);
+    assert_true(get(sim, large));
+}
+
+static void ram_only_keys__do_not_evict_admitted_ones(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.admit = GOBLIN_ADMIT_SECOND;
+    open_cache(sim);
+    for (uint64_t i = 0; i < 4 * CAPACITY; i++) {
+        put(sim, i, i / CAPACITY % 2, 0);
+        assert_true(i >= HOT || get(sim, i));
+    }
+    assert_int_equal(gb_simstore_stats(sim).left_ram, 0);
+    expect_hot_keys(sim);
+}
+
+static void recovery__keeps_renewed_keys_among_many_expired_ones(void **state)
+{
+    struct gb_simstore *sim = *state;
+    open_cache(sim);
+    for (uint64_t i = 0; i < 6 * CAPACITY; i++) {
+        put(sim, i, 10, i < HOT ? 2000 : (int64_t)(i % 3) * 1000000);
+        if (i >= HOT) {
+            touch(sim, i, 1000000); /* a renewal that a later record takes back */
+            touch(sim, i, 100);
+            touch(sim, i % HOT, 2000);
+        }
+        sim->now_ms++;
+    }
+    assert_int_equal(gb_simstore_stats(sim).left_ram, 0);
+    kill_and_open(sim);
+    expect_hot_keys(sim);
+}
+
+/* Releases up to 0.5 raised the horizon over the objects that they spared. */
+static void objects_behind_an_old_horizon__survive_a_later_kill(void **state)
+{
+    struct gb_simstore *sim = *state;
+    open_cache(sim);
+    pass_keys(sim, 0, 1000);
+    for (unsigned lane = 0; lane < sim->store->lane_count; lane++) {
+        gb_pending_file_raise(sim->store, lane, atomic_load(&sim->store->sequence));
+    }
+    gb_simstore_close(sim);
+    open_cache(sim);
+    kill_and_open(sim);
+    assert_int_equal(gb_simstore_stats(sim).objects, 1000);
+    pass_keys(sim, 1000, 2 * CAPACITY);
+    kill_and_open(sim);
+    expect_hot_keys(sim);
+    assert_false(get(sim, HOT));
+}
+
+#define WITH_BOTH_INDEXES(test)                                                                    \
+    cmocka_unit_test_setup_teardown(test, setup_hashed, gb_simstore_teardown),                     \
+        cmocka_unit_test_setup_teardown(test, setup_packed, gb_simstore_teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        WITH_BOTH_INDEXES(hot_keys__stay_in_ram_and_survive_a_kill),
+        WITH_BOTH_INDEXES(unfinished_streams__do_not_stop_evictions),
+        WITH_BOTH_INDEXES(ram_only_keys__do_not_evict_admitted_ones),
+        WITH_BOTH_INDEXES(recovery__keeps_renewed_keys_among_many_expired_ones),
+        WITH_BOTH_INDEXES(objects_behind_an_old_horizon__survive_a_later_kill),
+    };
+    return cmocka_run_group_tests_name("key_limit", tests, NULL, NULL);
+}
