@@ -10,7 +10,8 @@
  * buffers, one reader and one stream. Values may use a reserve until the budget is *tight*, but
  * keys never. Any other memory is *granted* only if the keys still fit afterwards. The catalog
  * decides that (gb_catalog_keys_fit), and applies a stricter limit to new keys, so a store that
- * they have filled grants the same readers again after a restart. A cache evicts for a grant that the keys do not allow (key_limit.h).
+ * they have filled grants the same readers again after a restart. A cache evicts for a grant that
+ * the keys do not allow (key_limit.h).
  *
  * Invariants: The arena has given up the memory before an account is charged. Meanwhile the bytes
  * count as `incoming`. The memory for keys does not change while the cleaner takes its reserve.
@@ -131,7 +132,8 @@ int64_t gb_budget_arena_bytes(const struct goblin *store)
            (int64_t)(gb_budget_charged_bytes(store) + excluded_bytes(store));
 }
 
-/* Updates `tight` and the limit on a cache's keys, and returns the number of blocks that the arena may use. */
+/* Updates `tight` and the limit on a cache's keys, and returns the number of blocks that the arena
+ * may use. */
 static uint32_t arena_share(struct goblin *store)
 {
     uint64_t block_bytes = store->arena.block_bytes;

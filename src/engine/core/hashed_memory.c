@@ -5,9 +5,10 @@
  * many others as there are for each byte that it can free. That number has no bound if keys may
  * fill the arena.
  *
- * Method: The catalog counts the bytes of all headers and keys. A *slack* of a twentieth is added, and a write that would pass the budget with it is refused before
- * the hand moves. Overwrites then copy at most twenty items each, on average. Readers and loans may
- * reduce the slack to 1/32. The ordered set is dropped before either is refused.
+ * Method: The catalog counts the bytes of all headers and keys. A *slack* of a twentieth is added,
+ * and a write that would pass the budget with it is refused before the hand moves. Overwrites then
+ * copy at most twenty items each, on average. Readers and loans may reduce the slack to 1/32. The
+ * ordered set is dropped before either is refused.
  *
  * Invariants: A change for which gb_hashed_would_grow is false is never refused here.
  */

@@ -7,7 +7,9 @@
  * Method: Keys may take a share of the memory that could hold them. The rest is for values, and
  * lets writers continue while the cleaner works. A write that finds the keys above the limit wakes
  * the cleaner. A little higher, or if the catalog has no memory for it, a write that adds a key
- * waits for the cleaner's next step and tries again. So does a reader or stream that does not fit. Writers may refill half of what each step frees, so they only slow down while the keys are far above their limit.
+ * waits for the cleaner's next step and tries again. So does a reader or stream that does not fit.
+ * Writers may refill half of what each step frees, so they only slow down while the keys are far
+ * above their limit.
  *
  * Invariants: Nothing is evicted until a write or a grant has met the limit, so a cache keeps all
  * that it was opened with. No caller waits with a lock, or for more than one step that fails.
@@ -33,7 +35,8 @@ enum gb_key_limit_phase {
 };
 
 struct gb_key_limit {
-    /* Of gb_catalog_key_bytes; a relaxed hint. 0: the store does not evict for memory, or not yet. */
+    /* Of gb_catalog_key_bytes; a relaxed hint. 0: the store does not evict for memory, or not
+     * yet. */
     _Atomic uint64_t bytes;
     void (*take_step)(struct goblin *store); /* for a store without threads; set at open */
     pthread_mutex_t lock;                    /* a leaf; held to change the fields below */

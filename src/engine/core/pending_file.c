@@ -92,7 +92,8 @@ void gb_pending_file_put_horizons(struct goblin *store)
         atomic_store(horizon, gb_min(atomic_load(horizon), last_sequence));
         put_horizon(store, lane, atomic_load(horizon));
     }
-    /* A power loss must neither bring back what this open has dropped, nor drop what it has kept. */
+    /* A power loss must neither bring back what this open has dropped, nor drop what it has
+     * kept. */
     gb_pending_file_sync_horizons(store);
 }
 

@@ -25,7 +25,8 @@ struct gb_horizons {
     pthread_mutex_t lock; /* held while a horizon is raised */
     /* Each is stored (release) only after it has been written to the file. */
     _Atomic uint64_t of_lane[GB_LANES_MAX];
-    /* Horizons that apply to the log, but not to checkpoints (recovery/unwritten.c). Set by the open. */
+    /* Horizons that apply to the log, but not to checkpoints (recovery/unwritten.c). Set by the
+     * open. */
     uint64_t of_replay[GB_LANES_MAX];
 };
 

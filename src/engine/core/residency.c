@@ -388,8 +388,9 @@ enum gb_step gb_residency_step(struct goblin *store, const struct gb_demand *dem
 
 /* ---- the threshold -------------------------------------------------------------------------- */
 
-/* No threshold frees headers and keys. If they counted, a cache of small values would keep it at its
- * maximum, and cut its hottest values. Only a tight budget needs that, to make each walk pay. */
+/* No threshold frees headers and keys. If they counted, a cache of small values would keep it at
+ * its maximum, and cut its hottest values. Only a tight budget needs that, to make each walk
+ * pay. */
 void gb_residency_adjust_threshold(struct goblin *store)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);

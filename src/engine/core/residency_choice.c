@@ -6,7 +6,8 @@
  *
  * Method: A sparsely filled block comes first, and otherwise the oldest. A block is *barren* if it
  * holds hardly anything but headers and keys. The hand skips barren blocks, except for hot ones
- * that may hold RAM-only objects, which it frees whole. When keys make the budget tight, the hand takes the block with the fewest of them.
+ * that may hold RAM-only objects, which it frees whole. When keys make the budget tight, the hand
+ * takes the block with the fewest of them.
  *
  * Invariants: No block is chosen whose walk could free nothing, so the hand of a full store rests.
  */

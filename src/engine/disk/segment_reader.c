@@ -458,9 +458,9 @@ static int decode_header_at(struct gb_segment_reader *reader, uint64_t offset,
 }
 
 /* Advances *offset to the next multiple of 8 that holds a record magic, or to the end of the
- * segment if there is none before `limit`. Checking only block boundaries, where flushes begin, is not enough: a lost block may
- * have held the start of a record that ends in the next block, and further records follow it
- * there. */
+ * segment if there is none before `limit`. Checking only block boundaries, where flushes begin, is
+ * not enough: a lost block may have held the start of a record that ends in the next block, and
+ * further records follow it there. */
 static int find_magic(struct gb_segment_reader *reader, uint64_t *offset, uint64_t limit)
 {
     GB_DEV_ASSERT(*offset % 8 == 0);

@@ -120,8 +120,8 @@ typedef int (*gb_segment_reader_fn)(void *arg, const struct gb_entry *entry);
 int gb_segment_reader_records(struct gb_segment_reader *reader, gb_segment_reader_fn visit,
                               void *arg, uint64_t *used_bytes, bool *sealed);
 
-/* The records that begin in [from, to) of a segment, which may still be open. `from` is 0 or where a
- * record begins or ends. All bytes before `to` have been written. */
+/* The records that begin in [from, to) of a segment, which may still be open. `from` is 0 or where
+ * a record begins or ends. All bytes before `to` have been written. */
 struct gb_stretch {
     uint64_t from;
     uint64_t to;

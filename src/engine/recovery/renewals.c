@@ -8,8 +8,8 @@
 #include "engine/recovery/recover.h"
 #include "engine/recovery/run_state.h"
 
-/* The filter takes 1/64 of the memory, about 12 bits for each key that fits. The write blocks, which
- * recovery does not use, take more. */
+/* The filter takes 1/64 of the memory, about 12 bits for each key that fits. The write blocks,
+ * which recovery does not use, take more. */
 #define FILTER_SHARE   64u
 #define MIN_GAIN_SHARE 64u /* of the objects; less is not worth reading the log */
 

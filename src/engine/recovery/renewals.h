@@ -2,13 +2,13 @@
  * Frees memory during the recovery of a cache, by dropping the objects that have finally expired.
  *
  * Problem: A cache writes no record when an object expires, so its log can hold many times more
- * keys than its memory. But an expiry that has passed does not show that the object is gone: a later
- * META record may renew it.
+ * keys than its memory. But an expiry that has passed does not show that the object is gone: a
+ * later META record may renew it.
  *
- * Method: When the keys fill the memory, read the remaining log, and note in a Bloom filter each PUT
- * that an unexpired META record names. Drop the expired objects that the filter lacks, and from then
- * on skip such records. If its false positives fill the memory again, build another filter with
- * another seed, so its size limits only the speed.
+ * Method: When the keys fill the memory, read the remaining log, and note in a Bloom filter each
+ * PUT that an unexpired META record names. Drop the expired objects that the filter lacks, and from
+ * then on skip such records. If its false positives fill the memory again, build another filter
+ * with another seed, so its size limits only the speed.
  *
  * Invariants: An object is dropped only if its last record has expired.
  *

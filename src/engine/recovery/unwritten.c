@@ -6,9 +6,10 @@
  * and the evicted objects.
  *
  * Method: The change list (the file PENDING) has a key hash and a sequence for each buffered
- * change, and a horizon for each lane. Its entries are loaded into a hash table before replay.
- * An object that a horizon has reached is dropped before replay, or skipped by it. After replay, an object is dropped if the table has a later change of its key. An overflow mark in the file means that entries were lost, so all objects are
- * dropped.
+ * change, and a horizon for each lane. Its entries are loaded into a hash table before replay. An
+ * object that a horizon has reached is dropped before replay, or skipped by it. After replay, an
+ * object is dropped if the table has a later change of its key. An overflow mark in the file means
+ * that entries were lost, so all objects are dropped.
  *
  * Invariants: The table keeps only the highest sequence for each key hash. The file is removed only
  * after the drops have been recorded in the log.
@@ -223,7 +224,8 @@ static void drop_if_evicted(void *arg, struct gb_locked *locked, struct gb_item 
 
 /* Drops the checkpoint's objects that have been evicted since, before they take the memory of newer
  * ones. An exact checkpoint has none. If a horizon has passed its objects, a release up to 0.5 has
- * spared them without a move. That horizon becomes a replay horizon, so no later kill drops them. */
+ * spared them without a move. That horizon becomes a replay horizon, so no later kill drops
+ * them. */
 static void apply_horizons(struct goblin *store)
 {
     uint64_t *horizons = store->unwritten->horizons;

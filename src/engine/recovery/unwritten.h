@@ -12,8 +12,8 @@
 
 #include "engine/core/store.h"
 
-/* Reads the change lists and horizons of all drives, and drops evicted objects. Call it after loading the checkpoint and
- * before replay.
+/* Reads the change lists and horizons of all drives, and drops evicted objects. Call it after
+ * loading the checkpoint and before replay.
  * Errors: -ENOMEM, resource errors, and read errors other than a bad block. */
 int gb_unwritten_load(struct goblin *store);
 
