@@ -34,14 +34,22 @@ struct goblin_range {
  * Returns: GOBLIN_OK, or the callback's nonzero result.
  * Threads: any; the callback runs on the calling one.
  * Blocks:  a store's first scan sorts its keys, at several hundred thousand to a million a second.
- *          So does the first scan after a lack of memory has dropped the order.
+ *          While the order does not fit in memory, every scan reads the whole index instead, once
+ *          for each page of keys, which takes up to 1/32 of the memory. Prefer long scans then.
  * Errors:  GOBLIN_EUNORDERED if the store was opened with `ordered` off;
- *          -ENOMEM if `memory_bytes` is too small to keep this store's keys in order;
+ *          -ENOMEM if the system is out of memory;
  *          GOBLIN_EKEY if a bound is longer than GOBLIN_KEY_MAX.
  *          A scan can also fail after it has visited some objects. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_scan(struct goblin *store,
                                               const struct goblin_range *range,
                                               goblin_iterate_fn visit, void *arg);
+
+/* Puts the keys in order as a first scan does, unless they are. Use it to find out whether short
+ * scans are cheap.
+ * Returns: GOBLIN_OK.
+ * Errors:  GOBLIN_EUNORDERED as goblin_scan; -ENOMEM if `memory_bytes` is too small for the order.
+ *          Later calls then fail at once, until a quarter of the objects are gone. */
+GOBLIN_NODISCARD int goblin_sort_keys(struct goblin *store);
 
 /* Receives one chunk (<goblin/reader.h>) of the value of `key`. The chunks of an object arrive
  * consecutively and in order, resident ones first, and the final one has `last` set. Most small

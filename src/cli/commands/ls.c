@@ -184,12 +184,6 @@ static enum gb_exit list_store(struct gb_session *session, struct listing *listi
     } else {
         result = goblin_scan(session->store, &listing->range, print_object, listing);
     }
-    if (result == -ENOMEM && !listing->settings->unsorted) {
-        return gb_print_error(
-            GB_EXIT_ERROR,
-            "%s: not enough memory to sort the keys; increase --memory or use --unsorted",
-            session->name);
-    }
     return result < 0 ? gb_session_print_error(session, "list", NULL, result) : GB_EXIT_OK;
 }
 

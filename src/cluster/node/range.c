@@ -90,7 +90,9 @@ static int scan_range(struct listing *listing)
         .from = requested->from,   .to = requested->to,           .prefix = requested->prefix,
         .after = requested->after, .reverse = requested->reverse,
     };
-    int rc = goblin_scan(listing->node->data.store, &keys, add_key, listing);
+    /* Without the order, a scan would stop the node's thread for a walk of all keys. */
+    int rc = goblin_sort_keys(listing->node->data.store);
+    rc = rc < 0 ? rc : goblin_scan(listing->node->data.store, &keys, add_key, listing);
     if (rc < 0) {
         return rc == -ENOMEM ? GOBLIN_EUNORDERED : rc;
     }
@@ -120,18 +122,10 @@ void gb_range_list_values(struct gb_node *node, struct gb_call *call, gb_range_v
 
 /* ---- sorting ------------------------------------------------------------------------------- */
 
-static int skip_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
-{
-    (void)arg;
-    (void)key;
-    (void)info;
-    return 0;
-}
-
-/* A store's first scan sorts all its keys. If that fails, the ranges' own scans fail at once. */
+/* If this fails, the ranges fail at once. */
 void gb_range_sort(struct goblin *store)
 {
-    int rc = goblin_scan(store, &(struct goblin_range){.limit = 1}, skip_key, NULL);
+    int rc = goblin_sort_keys(store);
     (void)rc;
 }
 

@@ -121,7 +121,7 @@ static void free_dropped_tree(struct goblin *store)
     }
     ordered->failed_count = gb_catalog_count(store);
     gb_store_log(store, GOBLIN_LOG_WARN,
-                 "memory of %llu bytes is too small to keep %llu keys in order: scans are refused "
+                 "memory of %llu bytes is too small to keep %llu keys in order: scans are slow "
                  "until there are fewer; increase the memory limit%s",
                  (unsigned long long)store->budget.total, (unsigned long long)ordered->failed_count,
                  gb_catalog_memory_advice(store));
@@ -151,6 +151,15 @@ static int begin_build(struct goblin *store)
     return rc;
 }
 
+/* Returns whether a cache would soon drop the set again, instead of evicting for it. */
+static bool crowds_cache(const struct goblin *store)
+{
+    uint64_t bytes = gb_catalog_fixed_arena_bytes(store) + gb_index_bytes(store->index) +
+                     gb_ordered_bytes(&store->ordered);
+    return gb_evict_is_enabled(store) && store->options.ordered != GOBLIN_ORDERED_ALWAYS &&
+           bytes > gb_budget_remaining_bytes(store) / 5 * 4;
+}
+
 /* Shrinks the arena by the memory that the set has gained. No object may be evicted for the set, so
  * the set is dropped instead if headers and keys would fill three quarters of the arena, or
  * leave no space for new keys. */
@@ -160,7 +169,7 @@ static void shrink_arena_or_drop(struct goblin *store)
     struct gb_arena *arena = &store->arena;
     gb_store_rebudget(store);
     uint64_t allowed = (uint64_t)atomic_load(&arena->allowed) * arena->block_bytes;
-    if (gb_catalog_fixed_arena_bytes(store) > allowed / 4 * 3 ||
+    if (gb_catalog_fixed_arena_bytes(store) > allowed / 4 * 3 || crowds_cache(store) ||
         !gb_catalog_keys_fit(store, gb_budget_remaining_bytes(store), GB_KEYS_GROWING)) {
         (void)change_state(&store->ordered, GB_ORDERED_BUILDING, GB_ORDERED_DROPPED);
     } else {

@@ -9,8 +9,8 @@
  * walks the index bucket by bucket and inserts the keys that it finds. Meanwhile every writer that
  * adds or removes a key does the same in the set, under the bucket's lock, and writers keep doing
  * so after the build. The set is dropped completely if it would need more than half of the memory
- * budget, or if it takes memory that headers and keys need. Scans then fail until the number of
- * objects has fallen by a quarter.
+ * budget, or if it takes memory that headers and keys need. Scans then walk the index
+ * (read/scan_page.h), until the number of objects has fallen by a quarter.
  *
  * Invariants: In the state GB_ORDERED_COMPLETE, the set holds exactly the keys of the index. The
  * lock order is building -> bucket -> the set's lock, which is a leaf. That lock is held

@@ -17,14 +17,6 @@ static bool is_valid_bound(struct goblin_slice slice)
     return slice.len <= GOBLIN_KEY_MAX && (slice.len == 0 || slice.data != NULL);
 }
 
-/* Compares two keys in byte order, like memcmp. A prefix sorts before the keys that begin with
- * it. */
-static int compare_keys(struct goblin_slice a, struct goblin_slice b)
-{
-    int order = memcmp(a.data, b.data, a.len < b.len ? a.len : b.len);
-    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
-}
-
 /* Copies the slice's bytes to `buffer`, and points the slice at the copy. */
 static void copy_slice(unsigned char *buffer, struct goblin_slice *slice)
 {
@@ -62,18 +54,18 @@ static void set_bounds(struct gb_scan *scan, const struct goblin_range *range)
     unsigned char buffer[GOBLIN_KEY_MAX];
     scan->exclude_low = false;
     if (range->prefix.len > 0) {
-        if (low.len == 0 || compare_keys(low, range->prefix) < 0) {
+        if (low.len == 0 || gb_scan_compare(low, range->prefix) < 0) {
             low = range->prefix;
         }
         if (find_prefix_end(range->prefix, buffer, &prefix_end) &&
-            (high.len == 0 || compare_keys(prefix_end, high) < 0)) {
+            (high.len == 0 || gb_scan_compare(prefix_end, high) < 0)) {
             high = prefix_end;
         }
     }
     /* `after` is an exclusive bound on the side where the scan starts. */
     if (range->after.len > 0 && range->reverse) {
-        high = high.len == 0 || compare_keys(range->after, high) < 0 ? range->after : high;
-    } else if (range->after.len > 0 && (low.len == 0 || compare_keys(low, range->after) <= 0)) {
+        high = high.len == 0 || gb_scan_compare(range->after, high) < 0 ? range->after : high;
+    } else if (range->after.len > 0 && (low.len == 0 || gb_scan_compare(low, range->after) <= 0)) {
         low = range->after;
         scan->exclude_low = true;
     }
@@ -85,6 +77,7 @@ static void set_bounds(struct gb_scan *scan, const struct goblin_range *range)
 
 int gb_scan_init(struct gb_scan *scan, struct goblin *store, const struct goblin_range *range)
 {
+    gb_scan_page_init(scan, gb_scan_limit(range));
     if (store->options.ordered == GOBLIN_ORDERED_OFF) {
         return GOBLIN_EUNORDERED;
     }
@@ -106,8 +99,8 @@ static uint32_t count_within_range(const struct gb_scan *scan, const struct gb_k
     uint32_t count = batch->count;
     for (; count > 0; count--) {
         struct goblin_slice key = gb_keybatch_key(batch, count - 1);
-        if (scan->reverse ? scan->low.len == 0 || compare_keys(key, scan->low) >= 0
-                          : scan->high.len == 0 || compare_keys(key, scan->high) < 0) {
+        if (scan->reverse ? scan->low.len == 0 || gb_scan_compare(key, scan->low) >= 0
+                          : scan->high.len == 0 || gb_scan_compare(key, scan->high) < 0) {
             break;
         }
     }
@@ -122,7 +115,7 @@ static void advance_bound(struct gb_scan *scan, const struct gb_keybatch *batch)
     unsigned char *bytes = scan->reverse ? scan->high_bytes : scan->low_bytes;
     memcpy(bytes, last.data, last.len);
     *bound = (struct goblin_slice){bytes, last.len};
-    scan->exclude_low = true;
+    scan->exclude_low = !scan->reverse;
 }
 
 int gb_scan_next(struct gb_scan *scan, struct gb_keybatch *batch, size_t max_keys)
@@ -138,7 +131,9 @@ int gb_scan_next(struct gb_scan *scan, struct gb_keybatch *batch, size_t max_key
     if (query.max_keys == 0 || scan->ended) {
         return 0;
     }
-    int rc = gb_catalog_copy_keys(scan->store, &query);
+    /* A scan that has needed one page uses pages to its end. */
+    bool copied = scan->page.charged_bytes == 0 && gb_catalog_copy_keys(scan->store, &query) == 0;
+    int rc = copied ? 0 : gb_scan_page_copy(scan, batch, query.max_keys);
     if (rc < 0) {
         return rc;
     }
@@ -158,6 +153,21 @@ void gb_scan_count_skipped(struct gb_scan *scan)
     if (++scan->skipped == SKIPPED_MAX && atomic_load(&scan->store->expiring)) {
         atomic_store(&scan->store->expiry.hurried, true);
     }
+}
+
+int goblin_sort_keys(struct goblin *store)
+{
+    if (gb_store_is_inherited(store)) {
+        return GOBLIN_EFORKED;
+    }
+    if (store->options.ordered == GOBLIN_ORDERED_OFF) {
+        return GOBLIN_EUNORDERED;
+    }
+    int rc = 0;
+    while (rc == 0 && store->options.index != GOBLIN_INDEX_PACKED) {
+        rc = gb_ordered_build(store);
+    }
+    return rc < 0 ? rc : GOBLIN_OK;
 }
 
 /* ---- goblin_scan: keys with their object information ---------------------------------------- */
@@ -229,6 +239,7 @@ int gb_native_scan(struct goblin *store, const struct goblin_range *range, gobli
         }
         rc = visit_batch(info_scan, visit, arg);
     }
+    gb_scan_page_fini(&info_scan->scan);
     atomic_fetch_sub(&store->budget.other, sizeof(*info_scan));
     free(info_scan);
     return rc != 0 ? rc : GOBLIN_OK;

@@ -495,6 +495,7 @@ int gb_native_scan_values(struct goblin_reader *reader, const struct goblin_rang
     scan->running = true;
     rc = deliver_all(scan);
     cancel_read_ahead(scan);
+    gb_scan_page_fini(&scan->scan);
     scan->running = false;
     /* Report a lost value even if the callback stopped the scan. Otherwise the caller would resume
      * after that value without knowing of it. */

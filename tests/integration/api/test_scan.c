@@ -343,6 +343,7 @@ static void scan__is_refused_where_it_is_switched_off(void **state)
     unsigned count = 0;
     int rc = goblin_scan(fixture->store, NULL, count_key, &count);
     assert_int_equal(rc, GOBLIN_EUNORDERED);
+    assert_int_equal(goblin_sort_keys(fixture->store), GOBLIN_EUNORDERED);
     assert_non_null(strstr(goblin_strerror(rc), "ordered scans are disabled"));
     assert_int_equal(count, 0);
     assert_int_equal(gb_fixture_stats(fixture).memory_ordered_bytes, 0);
@@ -423,7 +424,7 @@ static void ordered__gives_way_before_a_put_fails(void **state)
     assert_int_equal(stats.memory_ordered_bytes, 0);
     assert_true(gb_fixture_logged(fixture, "keys in order"));
     unsigned seen = 0;
-    assert_int_equal(goblin_scan(fixture->store, NULL, count_key, &seen), -ENOMEM);
+    assert_int_equal(goblin_sort_keys(fixture->store), -ENOMEM);
     /* With fewer objects it comes back. */
     char text[512];
     for (uint64_t i = 0; i < count; i++) {
@@ -446,8 +447,8 @@ static void scan__says_when_memory_is_too_small(void **state)
     gb_fixture_open(fixture);
     uint64_t count = fill_with_keys(fixture);
     unsigned seen = 0;
-    assert_int_equal(goblin_scan(fixture->store, NULL, count_key, &seen), -ENOMEM);
-    assert_int_equal(seen, 0);
+    assert_int_equal(goblin_scan(fixture->store, NULL, count_key, &seen), GOBLIN_OK);
+    assert_int_equal(seen, count);
     struct goblin_stats stats = gb_fixture_stats(fixture);
     assert_int_equal(stats.objects, count);
     assert_int_equal(stats.memory_ordered_bytes, 0);

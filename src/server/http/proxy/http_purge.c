@@ -4,7 +4,7 @@
  * For a prefix, a worker thread scans the store for a batch of keys, and the event loop deletes
  * them through the backend. The two alternate until the scan has no more keys. The keys of variants
  * and of separately stored headers begin with their URL's key, so they are deleted too, but not
- * counted.
+ * counted. If the store cannot keep its keys in order, the scan is one walk of all keys.
  *
  * With --preserve-host, keys begin with a site: scheme and host (origin_site.h). A URL is then
  * purged under both schemes, and a bare path is searched for among the keys of all sites.
@@ -25,6 +25,7 @@
 
 #define BATCH_KEYS  256u
 #define BATCH_BYTES (4u * GOBLIN_KEY_MAX)
+#define WALK_KEYS   65536u /* visited for one batch, so that other walks get their turn */
 
 /* The sites under which the request's key is purged. */
 enum sites {
@@ -50,7 +51,8 @@ struct gb_http_purge {
     /* The result of the last scan or delete. An error ends the purge. */
     int result;
     bool running;
-    bool more; /* another scan is needed after this batch */
+    bool more;       /* another scan is needed after this batch */
+    uint64_t cursor; /* of the walk; 0: none is in progress */
     size_t count;
     size_t next; /* index in `keys` of the next key to delete */
     size_t used_bytes;
@@ -91,19 +93,20 @@ static int collect_key(void *arg, struct goblin_slice key, const struct goblin_i
 {
     struct gb_http_purge *purge = arg;
     struct goblin_info shown = *info;
-    if (!gb_backend_is_visible(purge->conn->http->loop->backend, key, &shown) ||
+    const struct goblin_slice prefix = prefix_of(purge);
+    if (key.len < prefix.len ||
+        (prefix.len > 0 && memcmp(key.data, prefix.data, prefix.len) != 0) ||
+        !gb_backend_is_visible(purge->conn->http->loop->backend, key, &shown) ||
         (purge->scope.sites == SITES_ALL && !has_target(purge, key))) {
         return 0;
-    }
-    if (purge->count == BATCH_KEYS || key.len > sizeof(purge->bytes) - purge->used_bytes) {
-        purge->more = true;
-        return GOBLIN_CHANGED; /* any nonzero result ends the scan */
     }
     unsigned char *copy = purge->bytes + purge->used_bytes;
     memcpy(copy, key.data, key.len);
     purge->keys[purge->count++] = (struct goblin_slice){copy, key.len};
     purge->used_bytes += key.len;
-    return 0;
+    purge->more =
+        purge->count == BATCH_KEYS || sizeof(purge->bytes) - purge->used_bytes < GOBLIN_KEY_MAX;
+    return purge->more ? GOBLIN_CHANGED : 0; /* any nonzero result ends the scan */
 }
 
 /* Replaces the batch with the next keys of the scan. */
@@ -119,7 +122,13 @@ static void collect_batch(struct gb_job *job)
     }
     purge->count = purge->next = purge->used_bytes = 0;
     purge->more = false;
-    purge->result = goblin_scan(purge->conn->http->loop->store, &range, collect_key, purge);
+    struct goblin *store = purge->conn->http->loop->store;
+    if (purge->cursor == 0 && goblin_sort_keys(store) == GOBLIN_OK) {
+        purge->result = goblin_scan(store, &range, collect_key, purge);
+    } else {
+        purge->result = goblin_iterate(store, &purge->cursor, WALK_KEYS, collect_key, purge);
+        purge->more = purge->cursor != 0;
+    }
 }
 
 /* ---- on the loop --------------------------------------------------------------------------- */

@@ -1,0 +1,40 @@
+/*
+ * Selects the next keys of a scan when the ordered set (core/ordered.h) does not fit in memory.
+ *
+ * Problem: The hash table has no order, and only a small part of its keys can be copied.
+ *
+ * Method: One walk of the index collects a *page*: the keys of the range that come first. They are
+ * kept in a heap whose root is the last of them. When the page is too large, the root is dropped,
+ * and from then on only keys before the root are added. Each page of a scan may be larger than the
+ * one before, up to a share of the memory, so the number of walks does not grow with the store.
+ *
+ * Invariants: A page has every key of the range up to its own last one, if that key exists
+ * throughout the walk. It is empty only if the range is.
+ */
+#ifndef GB_ENGINE_SCAN_PAGE_H
+#define GB_ENGINE_SCAN_PAGE_H
+
+#include "engine/core/store.h"
+
+struct gb_scan;
+struct gb_page_key;
+
+/* Owned by its scan. */
+struct gb_scan_page {
+    struct gb_page_key **keys; /* a heap during the walk, and then in the order of the scan */
+    size_t count;
+    size_t next;            /* the first key that has not been copied out */
+    size_t wanted;          /* the number of keys for the next walk to select */
+    uint64_t charged_bytes; /* to the budget; 0: the scan has no page */
+    bool is_last;           /* no key of the range follows this page */
+};
+
+/* Prepares for a scan of up to `limit` objects, and allocates nothing. */
+void gb_scan_page_init(struct gb_scan *scan, size_t limit);
+void gb_scan_page_fini(struct gb_scan *scan);
+
+/* Copies the scan's next keys, at least one unless its range has ended. Returns 0, or -ENOMEM if
+ * the system is out of memory. Blocks: for a walk of the index, if the page is used up. */
+int gb_scan_page_copy(struct gb_scan *scan, struct gb_keybatch *batch, uint32_t max_keys);
+
+#endif
