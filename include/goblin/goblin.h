@@ -170,6 +170,7 @@ enum goblin_amend_what {
     GOBLIN_AMEND_EXPIRES = 1u << 0,
     GOBLIN_AMEND_FLAGS = 1u << 1,
     GOBLIN_AMEND_VERSION = 1u << 2,
+    GOBLIN_AMEND_ACCESS = 1u << 3, /* count an access, which delays eviction as a get does */
 };
 
 struct goblin_amendment {
@@ -197,7 +198,7 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_amend(struct goblin *store, struct gobl
                                                const struct goblin_amendment *amendment,
                                                struct goblin_info *before);
 
-/* Sets an object's expiry, like goblin_amend.
+/* Sets an object's expiry and counts an access, like goblin_amend.
  * Returns: GOBLIN_OK or GOBLIN_MISS. */
 GOBLIN_NODISCARD int goblin_touch(struct goblin *store, struct goblin_slice key, int64_t expires_ms,
                                   enum goblin_durability durability);

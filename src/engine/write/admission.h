@@ -53,7 +53,7 @@ int gb_admission_allow(struct goblin *store, struct goblin_slice key,
 int gb_admission_publish(struct goblin *store, struct gb_publication *publication);
 
 /* Queues the key of a RAM-only item that a get has found, for the cleaner to write. Call inside the
- * RCU read-side section; never waits. */
+ * RCU read-side section, or with its bucket locked; never waits. */
 void gb_admission_queue_write(struct goblin *store, struct gb_item *item);
 
 /* Writes the queued objects to the log, as far as the budget and the free segments allow.

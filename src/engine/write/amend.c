@@ -157,6 +157,19 @@ static int begin_append(struct gb_lane *lane, struct gb_append *append)
     return rc == -ENOSPC ? waited : rc;
 }
 
+/* Looks the item up again, because the update may have replaced it. */
+static void count_access(struct goblin *store, struct gb_locked *locked,
+                         const struct gb_append *append)
+{
+    const struct goblin_slice key = {append->key, append->record.key_len};
+    struct gb_unpacked unpacked;
+    struct gb_item *item = gb_catalog_find_locked(store, locked, key, &unpacked);
+    if (item != NULL) {
+        (void)gb_catalog_touch(store, item);
+        gb_admission_queue_write(store, item);
+    }
+}
+
 /* Locks the bucket and performs the change, with as many attempts as its copy of the item needs. */
 static int change_item(struct goblin *store, struct gb_lane *lane, uint64_t hash,
                        struct change *change)
@@ -167,6 +180,10 @@ static int change_item(struct goblin *store, struct gb_lane *lane, uint64_t hash
         struct gb_locked locked;
         gb_index_lock(store->index, hash, &locked);
         int result = change_locked(store, &locked, change);
+        if (result == GOBLIN_OK && change->amendment != NULL &&
+            (change->amendment->what & GOBLIN_AMEND_ACCESS) != 0) {
+            count_access(store, &locked, &change->append);
+        }
         gb_index_unlock(&locked);
         gb_residency_release_cursor(store, change->cursor);
         if (result != NEEDS_BLOCK) {
@@ -314,7 +331,8 @@ static int result_without_space(struct goblin *store, struct goblin_slice key,
 int gb_native_amend(struct goblin *store, struct goblin_slice key,
                     const struct goblin_amendment *amendment, struct goblin_info *before)
 {
-    const unsigned known = GOBLIN_AMEND_EXPIRES | GOBLIN_AMEND_FLAGS | GOBLIN_AMEND_VERSION;
+    const unsigned known =
+        GOBLIN_AMEND_EXPIRES | GOBLIN_AMEND_FLAGS | GOBLIN_AMEND_VERSION | GOBLIN_AMEND_ACCESS;
     const struct goblin_put_options options = {
         .expires_ms = amendment->expires_ms,
         .marks = amendment->marks_set | amendment->marks_clear,
@@ -369,7 +387,8 @@ int gb_amend_shorten(struct goblin *store, struct goblin_slice key, int64_t by_m
 int goblin_touch(struct goblin *store, struct goblin_slice key, int64_t expires_ms,
                  enum goblin_durability durability)
 {
-    const struct goblin_amendment amendment = {
-        .what = GOBLIN_AMEND_EXPIRES, .expires_ms = expires_ms, .durability = durability};
+    const struct goblin_amendment amendment = {.what = GOBLIN_AMEND_EXPIRES | GOBLIN_AMEND_ACCESS,
+                                               .expires_ms = expires_ms,
+                                               .durability = durability};
     return gb_native_amend(store, key, &amendment, NULL);
 }

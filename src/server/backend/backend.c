@@ -24,7 +24,7 @@
 static int touch_object(struct goblin *store, struct gb_change *change)
 {
     const struct goblin_amendment amendment = {
-        .what = GOBLIN_AMEND_EXPIRES,
+        .what = GOBLIN_AMEND_EXPIRES | GOBLIN_AMEND_ACCESS,
         .expires_ms = change->options.expires_ms,
         .durability = change->options.durability,
         .nowait = change->options.nowait,

@@ -58,8 +58,29 @@ static void accesses__tell_of_the_gets_before(void **state)
     }
 }
 
+static void accesses__include_touches_but_no_other_updates(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    struct gb_key text;
+    const struct goblin_slice key = gb_key_at(&text, 0);
+    const struct goblin_amendment update = {.what = GOBLIN_AMEND_FLAGS, .flags = 1};
+    gb_fixture_open(fixture);
+    assert_int_equal(gb_fixture_put(fixture, 0, 10, 0), GOBLIN_OK);
+    /* The first widens the item's header, and the second changes nothing. */
+    for (unsigned i = 1; i <= 2; i++) {
+        assert_int_equal(goblin_touch(fixture->store, key, fixture->now_ms + 1000, 0), GOBLIN_OK);
+        assert_int_equal(accesses(fixture, 0), i);
+    }
+    assert_int_equal(goblin_amend(fixture->store, key, &update, NULL), GOBLIN_OK);
+    assert_int_equal(accesses(fixture, 0), 2);
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {GB_ON_BOTH_PATHS(accesses__tell_of_the_gets_before)};
+    const struct CMUnitTest tests[] = {
+        GB_ON_BOTH_PATHS(accesses__tell_of_the_gets_before),
+        GB_ON_BOTH_PATHS(accesses__include_touches_but_no_other_updates),
+        GB_WITH_PACKED_INDEX(accesses__include_touches_but_no_other_updates),
+    };
     return gb_fixture_run("accesses", tests);
 }

@@ -185,7 +185,7 @@ static void amend__says_what_is_wrong_with_its_arguments(void **state)
     gb_simstore_open(sim);
     gb_simstore_put(sim, 1, 100);
     static const struct goblin_amendment bad[] = {
-        {.what = 1u << 3},
+        {.what = 1u << 4},
         {.marks_set = 0x80},
         {.marks_clear = 0x80},
         {.condition = GOBLIN_IF_ABSENT},
