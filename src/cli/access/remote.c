@@ -570,12 +570,13 @@ int gb_remote_parse_page(struct gb_remote_list *list, const char *page)
 static enum gb_exit fetch_page(struct gb_remote_list *list, int *more)
 {
     struct goblin_error error;
-    char target[2 * TARGET_BYTES + 32];
+    char target[2 * TARGET_BYTES + 48];
     char *page;
     char *end = write_escaped(stpcpy(target, list->details ? "/?details&prefix=" : "/?prefix="),
                               list->prefix, 0);
     if (list->after_len > 0) {
-        end = stpcpy(end, "&after=");
+        /* A long listing takes the largest pages, because each may cost a walk of all keys. */
+        end = stpcpy(end, "&limit=10000&after=");
         (void)write_escaped(end, (struct goblin_slice){list->after, list->after_len}, 0);
     }
     int result = gb_client_fetch(&page, list->remote, target, RESPONSE_MAX, &error);
