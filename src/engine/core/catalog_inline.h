@@ -93,4 +93,12 @@ static inline int gb_catalog_ensure_memory(struct goblin *store, uint32_t keys, 
     return rc == GB_MUST_EVICT && nowait ? -EAGAIN : rc;
 }
 
+/* After -ENOMEM from that call, ensures memory for a change of `keys` objects that adds none, such
+ * as a first expiry. It comes from the slack that new keys must leave. Returns 0 or -ENOMEM. */
+static inline int gb_catalog_overdraw(struct goblin *store, uint32_t keys)
+{
+    return store->packed != NULL ? gb_packed_overdraw(store, keys)
+                                 : gb_hashed_overdraw(store, keys);
+}
+
 #endif

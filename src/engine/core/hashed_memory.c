@@ -98,6 +98,16 @@ int gb_hashed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_by
     return fit_or_drop_ordered(store, memory_bytes, GB_KEYS_GROWING) ? 0 : -ENOMEM;
 }
 
+/* Takes up to half of the slack between the two limits, and leaves the rest to readers. */
+int gb_hashed_overdraw(struct goblin *store, uint32_t keys)
+{
+    uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
+    int64_t overdraft = (int64_t)(fixed / GROWING_SLACK_SHARE - fixed / PRESENT_SLACK_SHARE) / 2;
+    int64_t bytes = (int64_t)keys * (GB_HEADER_WIDE_BYTES - GB_HEADER_SHORT_BYTES);
+    uint64_t memory_bytes = gb_budget_remaining_after(store, overdraft - bytes);
+    return fit_or_drop_ordered(store, memory_bytes, GB_KEYS_GROWING) ? 0 : -ENOMEM;
+}
+
 bool gb_hashed_would_grow(const struct goblin *store, const struct gb_item *old,
                           const struct gb_record *record)
 {

@@ -10,6 +10,7 @@ double gb_hashed_fill(const struct goblin *store);
 uint64_t gb_hashed_key_capacity(const struct goblin *store);
 bool gb_hashed_shrink(struct goblin *store, int64_t change);
 int gb_hashed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait);
+int gb_hashed_overdraw(struct goblin *store, uint32_t keys);
 bool gb_hashed_would_grow(const struct goblin *store, const struct gb_item *old,
                           const struct gb_record *record);
 

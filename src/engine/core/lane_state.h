@@ -88,6 +88,20 @@ struct gb_lane_stall {
     unsigned depth; /* number of nested waits; 0: the lock holder may be changing the lane */
 };
 
+/* An append that waits for space in the reserve. It is on the stack of its thread. */
+struct gb_reserve_waiter {
+    struct gb_reserve_waiter *next;
+    uint64_t need;
+    unsigned claim; /* an enum gb_claim */
+};
+
+/* A lane's use of the reserve (log/lane_reserve.h). The lane's lock guards it. */
+struct gb_lane_reserve {
+    struct gb_reserve_waiter *waiters;
+    uint64_t full_generation; /* of the segment that was open when an append was refused */
+    _Atomic bool supplied;    /* relaxed; other lanes read it without the lock */
+};
+
 struct gb_lane {
     pthread_mutex_t lock;
     struct gb_lane_stall stall;
@@ -99,6 +113,7 @@ struct gb_lane {
     /* An enum gb_claim. If the open segment was one of the last free ones, it is reserved for
      * appends of this priority or higher; other appends may not use it yet. */
     unsigned reserved_for;
+    struct gb_lane_reserve reserve;
     /* Consecutive segments given back because their header write failed. */
     unsigned refused_headers;
     unsigned futile_waits; /* consecutive waits for space while no drive accepted writes */

@@ -114,6 +114,7 @@ uint64_t gb_packed_reserved_bytes(const struct gb_packed *packed);
 
 /* These implement the catalog's calls of the same names. */
 int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait);
+int gb_packed_overdraw(struct goblin *store, uint32_t keys);
 bool gb_packed_keys_fit(const struct goblin *store, uint64_t memory_bytes);
 double gb_packed_fill(const struct goblin *store);
 uint64_t gb_packed_key_capacity(const struct goblin *store);

@@ -425,3 +425,21 @@ void gb_packed_maintain(struct goblin *store)
     }
     adjust_grant(store);
 }
+
+/* Takes twice the overdraft of new keys. A longer stub splits a full leaf, so compaction
+ * gets most of that back. */
+int gb_packed_overdraw(struct goblin *store, uint32_t keys)
+{
+    uint64_t bytes = (uint64_t)keys * USUAL_STUB_BYTES;
+    if (!fits_in_limit(store, bytes, 2)) {
+        begin_compaction(store);
+    }
+    for (unsigned steps = 0; !fits_in_limit(store, bytes, 4) ||
+                             !gb_packed_keys_fit(store, gb_budget_remaining_bytes(store));
+         steps++) {
+        if (steps == KEY_STEPS_MAX || !sweep_step(store, bytes)) {
+            return -ENOMEM;
+        }
+    }
+    return extend_grant(store, bytes + (uint64_t)keys * LEAF_BYTES, false);
+}

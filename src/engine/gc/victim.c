@@ -28,6 +28,7 @@
 #include "engine/gc/expired_space.h"
 #include "engine/gc/rewrite.h"
 #include "engine/gc/sparing.h"
+#include "engine/log/lane_reserve.h"
 #include "engine/write/write_budget.h"
 
 #define STORE_GARBAGE_SHARE  32u /* store mode collects a segment once 1/32 of it can be gained */
@@ -36,6 +37,7 @@
 #define UNUSED_SHARE         16u /* space without records counts from 1/16 of a segment on */
 #define SEGMENT_OVERHEAD     (32 * GB_KIB) /* headers, footer, and the margin that a lane leaves */
 #define DELETE_GARBAGE_BYTES (8 * GB_KIB)  /* a copy may lose less than this to padding */
+#define ENTRY_GROWTH_BYTES   8u            /* a move may lengthen the summary entry of a record */
 #define TOMBSTONE_SHARE      16u /* a lane has too many tombstones above 1/16 of its log */
 #define MOVES_PER_TOMBSTONE  3u  /* live bytes that are moved ahead to drop one byte of them */
 
@@ -430,6 +432,17 @@ static bool is_dead_end(void *arg, struct gb_segment *segment)
            segment->cleaning.wait != GB_WAIT_FOR_SPACE && is_available(arg, segment, false);
 }
 
+/* Like choose_for_deletes, but only if the copy is sure to take no space from deletes. */
+static bool choose_for_shrinking(void *arg, struct gb_segment *segment)
+{
+    const struct overview *overview = ((const struct choice *)arg)->overview;
+    uint64_t loss =
+        DELETE_GARBAGE_BYTES + (uint64_t)atomic_load(&segment->records) * ENTRY_GROWTH_BYTES;
+    return is_available(overview, segment, false) &&
+           yield_of(overview->store, overview, segment).sure_garbage > loss &&
+           choose_for_deletes(arg, segment);
+}
+
 static bool frees_tombstones(void *arg, struct gb_segment *segment)
 {
     return holds_up_tombstones(arg, segment) && is_available(arg, segment, false);
@@ -549,6 +562,11 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
     }
     if (choice.best == NULL && may_use_last && atomic_load(&store->cleaning.waiting_deletes) > 0) {
         (void)gb_segments_visit(segments, 0, choose_for_deletes, &choice);
+    }
+    if (choice.best == NULL && effort == GB_EFFORT_ANY && overview.free_count > 0 &&
+        !overview.obstacles.unrescued && !cache && atomic_load(&store->cleaning.waiting) > 0 &&
+        gb_lane_reserve_is_awaited(store)) {
+        (void)gb_segments_visit(segments, 0, choose_for_shrinking, &choice);
     }
     if (choice.best == NULL && cache && effort >= GB_EFFORT_ANY) {
         (void)gb_segments_visit(segments, 0, choose_oldest, &choice);

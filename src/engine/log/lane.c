@@ -17,6 +17,7 @@
 #include "engine/log/footers.h"
 #include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"
+#include "engine/log/lane_reserve.h"
 #include "engine/log/pending.h"
 #include "engine/util/error_kinds.h"
 #include "engine/util/prefetch.h"
@@ -453,6 +454,7 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
     /* The first header is written with the first records. */
     unsigned char block[GB_BLOCK];
     gb_headers_encode(&store->segments, lane->segment, block);
+    gb_lane_reserve_update(lane);
     start_block(lane, first);
     return append_bytes(lane, block, sizeof(block));
 }
@@ -538,6 +540,7 @@ int gb_lane_seal(struct gb_lane *lane)
     lane->sealing = sealing;
     lane->segment = NULL;
     gb_lane_update_written(lane, segment);
+    gb_lane_reserve_update(lane);
     gb_footers_add_waiting(lane->store);
     return rc;
 }
@@ -649,6 +652,7 @@ uint64_t gb_lane_commit(struct gb_lane *lane, struct gb_append *append, uint64_t
     /* gb_lane_begin made space for the summary, so an error here comes from the device or from a
      * lack of memory. The segment then gets no footer, and recovery scans it. */
     lane->omits_footer |= add_to_summary(lane, append) < 0;
+    gb_lane_reserve_update(lane);
     return serial;
 }
 
@@ -721,5 +725,6 @@ int gb_lane_reserve(struct gb_lane *lane, struct goblin_slice key, uint64_t stre
     lane->position = extent.layout.end;
     gb_segment_count_appended(lane->segment, &extent.record);
     lane->omits_footer |= add_to_summary(lane, &extent) < 0;
+    gb_lane_reserve_update(lane);
     return 0;
 }

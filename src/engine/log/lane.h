@@ -64,9 +64,11 @@ struct gb_cursor *gb_lane_acquire_cursor(struct gb_lane *lane, uint32_t bytes, b
 
 /* The priority of an append, in rising order: how many of the last free segments it may use. */
 enum gb_claim {
-    GB_CLAIM_PLAIN,  /* must leave the reserve: waits for the cleaner, and finally fails */
-    GB_CLAIM_DELETE, /* frees space, so it may use all but the last segment */
-    GB_CLAIM_MOVE,   /* for the cleaner's moves: may use the last segment too */
+    GB_CLAIM_PLAIN,   /* must leave the reserve: waits for the cleaner, and finally fails */
+    GB_CLAIM_SHRINK,  /* adds no live data: may use what deletes can spare (lane_reserve.h) */
+    GB_CLAIM_REWRITE, /* the same for a value in extents, which may use as much as a delete */
+    GB_CLAIM_DELETE,  /* frees space, so it may use all but the last segment */
+    GB_CLAIM_MOVE,    /* for the cleaner's moves: may use the last segment too */
 };
 
 /* One append, from gb_lane_begin to gb_lane_commit or gb_lane_cancel. */
@@ -107,6 +109,10 @@ bool gb_lane_load_fits(struct gb_lane *lane, const struct gb_load *load, enum gb
 
 /* Returns the size of the largest payload that one record may hold. */
 uint32_t gb_lane_inline_max(const struct goblin *store);
+
+/* Returns whether a plain append was refused since the lane got its segment, and none has become
+ * free. Another plain attempt would only wait for the cleaner, which flushes and pads all lanes. */
+bool gb_lane_is_full(const struct gb_lane *lane);
 
 /* Begins an append: copies the payload and its checksums, and leaves the header open. May unlock
  * the lane while it waits for a free segment. Returns 0; -ENOSPC if the store is full; -EAGAIN (see

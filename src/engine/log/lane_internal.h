@@ -110,6 +110,8 @@ bool gb_lane_has_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
  * another error. */
 int gb_lane_ensure_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim);
 
+/* Returns whether the append fits the open segment, or may take a free one. */
+bool gb_lane_can_get_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim);
 /* Unlocks the lane, waits until the cleaner has freed a segment that this claim may use, and locks
  * the lane again. Returns 0, -ENOSPC if the cleaner found nothing to free, or an error of the
  * drives. The cleaner itself must not call it. */

@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "engine/core/store.h"
 #include "engine/log/lane_internal.h"
+#include "engine/log/lane_reserve.h"
 #include "engine/util/error_kinds.h"
 
 #define TEMPORARY_ROUNDS_MAX 250u /* failed rounds of the cleaner, 20 ms or more each */
@@ -20,6 +21,7 @@
 #define HEADER_FAILURES_MAX  3u
 /* Waits of one append on a full file system that found a free segment, but did not get it. */
 #define FULL_WAITS_MAX       64u
+#define RESERVE_WAITS_MAX    4u  /* the same for space in the reserve */
 #define DELETE_RESERVE_SHARE 32u /* puts leave one part in this many of a segment to deletes */
 
 uint32_t gb_lane_reserved_segments(const struct goblin *store, enum gb_claim claim)
@@ -27,7 +29,7 @@ uint32_t gb_lane_reserved_segments(const struct goblin *store, enum gb_claim cla
     if (claim == GB_CLAIM_MOVE) {
         return 0;
     }
-    if (claim == GB_CLAIM_DELETE) {
+    if (claim != GB_CLAIM_PLAIN) {
         return 1;
     }
     if (store->options.mode == GOBLIN_MODE_CACHE) {
@@ -50,6 +52,15 @@ uint64_t gb_lane_summary_space(const struct gb_lane *lane)
     return lane->summary_len + gb_units(lane->summary_len) * GB_SUM_SIZE;
 }
 
+static void seal_all_garbage(struct goblin *store)
+{
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        gb_lane_lock(&store->lanes[i]);
+        gb_lane_reserve_seal_garbage(&store->lanes[i]);
+        gb_lane_unlock(&store->lanes[i]);
+    }
+}
+
 /* Unlocks the lane, waits until more segments are free than `claim` must leave, and locks the lane
  * again. Returns 0, the error that stops the cleaner, or -ENOSPC once several rounds of the cleaner
  * have freed nothing. */
@@ -63,8 +74,13 @@ static int wait_for_free_segment(struct gb_lane *lane, enum gb_claim claim)
         return -ENOSPC;
     }
     gb_lane_unlock(lane);
-    uint32_t failures = atomic_load(&store->cleaning.failures);
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
+    if (!cache && claim != GB_CLAIM_PLAIN) {
+        seal_all_garbage(store);
+    }
+    /* Free segments of the reserve may be those of other lanes, so wait for the cleaner's end. */
+    claim = claim == GB_CLAIM_SHRINK ? GB_CLAIM_PLAIN : claim;
+    uint32_t failures = atomic_load(&store->cleaning.failures);
     int rc = -ENOSPC;
     atomic_fetch_add(&store->cleaning.waiting, 1);
     atomic_fetch_add(&store->cleaning.waiting_deletes, claim == GB_CLAIM_DELETE);
@@ -148,6 +164,9 @@ bool gb_lane_may_switch(struct gb_lane *lane, enum gb_claim claim)
     GB_ASSERT_LOCKED(&lane->lock);
     struct gb_segments *segments = &lane->store->segments;
     uint32_t reserve = gb_lane_reserved_segments(lane->store, claim);
+    if (claim == GB_CLAIM_SHRINK && !gb_lane_reserve_allows(lane, segments->segment_bytes)) {
+        return false;
+    }
     if (lane->segment == NULL || atomic_load(&lane->segment->health.failing)) {
         return true; /* no append can continue in it, whatever its claim */
     }
@@ -175,9 +194,10 @@ static bool may_fill(struct gb_lane *lane, enum gb_claim claim)
 uint64_t gb_lane_delete_reserve(const struct gb_lane *lane, enum gb_claim claim)
 {
     const struct goblin *store = lane->store;
-    bool applies = claim == GB_CLAIM_PLAIN && store->options.mode == GOBLIN_MODE_STORE &&
-                   gb_lane_reserved_segments(store, claim) <= store->lane_count;
-    return applies ? store->segments.segment_bytes / DELETE_RESERVE_SHARE : 0;
+    bool applies = claim < GB_CLAIM_DELETE && store->options.mode == GOBLIN_MODE_STORE &&
+                   gb_lane_reserved_segments(store, GB_CLAIM_PLAIN) <= store->lane_count;
+    uint64_t bytes = applies ? store->segments.segment_bytes / DELETE_RESERVE_SHARE : 0;
+    return claim == GB_CLAIM_PLAIN ? bytes : bytes / 2;
 }
 
 bool gb_lane_has_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
@@ -185,10 +205,44 @@ bool gb_lane_has_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
     GB_ASSERT_LOCKED(&lane->lock);
     return lane->segment != NULL && !atomic_load(&lane->segment->health.failing) &&
            may_fill(lane, claim) &&
+           (claim != GB_CLAIM_SHRINK || gb_lane_reserve_allows(lane, need)) &&
            lane->position + need + gb_lane_summary_space(lane) +
                    gb_lane_delete_reserve(lane, claim) <=
                lane->store->segments.segment_bytes &&
            lane->footer.piece_count + 2 < GB_PIECES_MAX;
+}
+
+bool gb_lane_is_full(const struct gb_lane *lane)
+{
+    return lane->reserve.full_generation == lane->footer.generation && lane->segment != NULL &&
+           gb_segments_free_count(&lane->store->segments) <=
+               gb_lane_reserved_segments(lane->store, GB_CLAIM_PLAIN);
+}
+
+bool gb_lane_can_get_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
+{
+    return gb_lane_has_space(lane, need, claim) ||
+           (gb_lane_may_switch(lane, claim) && gb_segments_free_count(&lane->store->segments) >
+                                                   gb_lane_reserved_segments(lane->store, claim));
+}
+
+/* Waits while the cleaner takes back the space that earlier changes took from the reserve. It stops
+ * once `need` fits, because a whole free segment can cost a copy of the store. Returns 0 if another
+ * attempt may succeed. */
+static int wait_for_reserve(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
+{
+    struct gb_reserve_waiter waiter = {lane->reserve.waiters, need, claim};
+    uint64_t sequence = atomic_load(&lane->store->sequence);
+    lane->reserve.waiters = &waiter;
+    int rc = gb_lane_wait_for_space(lane, claim);
+    struct gb_reserve_waiter **link = &lane->reserve.waiters;
+    while (*link != &waiter) {
+        link = &(*link)->next;
+    }
+    *link = waiter.next;
+    /* Other appends may have been quicker to use the space. */
+    bool has_changed = atomic_load(&lane->store->sequence) != sequence;
+    return rc == -ENOSPC && (has_changed || gb_lane_can_get_space(lane, need, claim)) ? 0 : rc;
 }
 
 int gb_lane_ensure_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
@@ -210,12 +264,17 @@ int gb_lane_ensure_space(struct gb_lane *lane, uint64_t need, enum gb_claim clai
         if (error < 0 && !gb_error_is_resource(error)) {
             return error;
         }
-        if (rc == -ENOSPC && claim == GB_CLAIM_PLAIN && full_waits < FULL_WAITS_MAX) {
-            full_waits += gb_segments_usable_count(&store->segments) < store->segments.count;
-            rc = gb_lane_wait_for_space(lane, claim);
+        bool is_plain = claim == GB_CLAIM_PLAIN;
+        if (rc == -ENOSPC && claim < GB_CLAIM_DELETE &&
+            full_waits < (is_plain ? FULL_WAITS_MAX : RESERVE_WAITS_MAX)) {
+            full_waits +=
+                !is_plain || gb_segments_usable_count(&store->segments) < store->segments.count;
+            rc = is_plain ? gb_lane_wait_for_space(lane, claim)
+                          : wait_for_reserve(lane, need, claim);
             /* The cleaner may have switched the lane to a segment with space, without freeing
              * one. */
             rc = rc == -ENOSPC && gb_lane_has_space(lane, need, claim) ? 0 : rc;
+            lane->reserve.full_generation = rc == -ENOSPC ? lane->footer.generation : 0;
         }
         if (rc < 0) {
             return rc;

@@ -12,6 +12,7 @@
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
 #include "engine/write/admission.h"
+#include "engine/write/growth.h"
 #include "engine/write/put.h"
 
 static const struct goblin_put_options no_options;
@@ -143,11 +144,11 @@ static int change_locked(struct goblin *store, struct gb_locked *locked, struct 
     return result;
 }
 
-/* Calls gb_lane_begin. That does not wait for space on behalf of a delete, so a delete that finds
+/* Begins the append. That does not wait for space on behalf of a delete, so a delete that finds
  * none waits here. */
 static int begin_append(struct gb_lane *lane, struct gb_append *append)
 {
-    int rc = gb_lane_begin(lane, append);
+    int rc = gb_growth_begin_append(lane, append);
     int waited = append->claim == GB_CLAIM_DELETE ? 0 : -ENOSPC;
     while (rc == -ENOSPC && waited == 0) {
         waited = gb_lane_wait_for_space(lane, GB_CLAIM_DELETE);
@@ -259,6 +260,7 @@ static int execute_change(struct goblin *store, struct goblin_slice key, struct 
     change->append.record.key_len = (uint16_t)key.len;
     change->append.nowait = change->options->nowait;
     change->index_memory = erase ? 0 : gb_catalog_ensure_memory(store, 1, 0, change->append.nowait);
+    const struct gb_append unused_append = change->append;
     uint64_t serial = 0;
     if (!change->append.nowait) {
         gb_lane_lock(lane);
@@ -267,6 +269,14 @@ static int execute_change(struct goblin *store, struct goblin_slice key, struct 
     }
     int result = append_change(store, lane, hash, change, &serial);
     gb_lane_unlock(lane);
+    if (result == -ENOMEM && change->index_memory == -ENOMEM &&
+        gb_catalog_overdraw(store, 1) == 0) {
+        change->index_memory = 0;
+        change->append = unused_append;
+        gb_lane_lock(lane);
+        result = append_change(store, lane, hash, change, &serial);
+        gb_lane_unlock(lane);
+    }
     if (change->append.nowait) {
         return result == -EAGAIN ? gb_would_wait(store) : result;
     }

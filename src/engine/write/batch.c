@@ -29,12 +29,13 @@
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
 #include "engine/log/throttle.h"
+#include "engine/write/batch_check.h"
+#include "engine/write/growth.h"
 #include "engine/write/put.h"
 
 /* Each change counts this much against gb_config_batch_bytes, besides its key and payload. */
 #define FIXED_BYTES 512u
 #define TRIES       16u /* attempts, if other writers take the space or a device fails */
-#define NO_CHANGE   SIZE_MAX
 
 static const struct goblin_put_options no_options;
 
@@ -86,13 +87,8 @@ struct batch {
     /* For each lane: the space that its records need, and the write block to wait for. */
     struct gb_load loads[GB_LANES_MAX];
     uint64_t serials[GB_LANES_MAX];
-    size_t which; /* index of the change whose condition failed, or NO_CHANGE */
+    size_t which; /* index of the change whose condition failed, or GB_BATCH_NO_CHANGE */
 };
-
-static const struct goblin_put_options *options_of(const struct goblin_change *change)
-{
-    return change->options != NULL ? change->options : &no_options;
-}
 
 static uint64_t payload_len(const struct member *member)
 {
@@ -104,51 +100,7 @@ static uint32_t key_len(const struct member *member)
     return (uint32_t)member->change->key.len;
 }
 
-/* ---- checking and collecting the changes ---------------------------------------------------- */
-
-static int check_change(const struct goblin *store, const struct goblin_change *change)
-{
-    struct goblin_put_options options =
-        change->remove ? gb_delete_options(*options_of(change)) : *options_of(change);
-    options.nowait = false;
-    options.durability = GOBLIN_DURABILITY_DEFAULT;
-    int rc = gb_check_put(store, change->key, change->remove ? 0 : change->value.len, &options);
-    bool valid = change->remove
-                     ? options.condition != GOBLIN_IF_ABSENT
-                     : gb_slice_is_valid(change->value) && gb_slice_is_valid(options.meta);
-    if (rc == 0 && (!valid || options.condition > GOBLIN_IF_VERSION)) {
-        return -EINVAL;
-    }
-    if (rc == 0 && !change->remove &&
-        options.meta.len + change->value.len > gb_lane_inline_max(store)) {
-        return GOBLIN_ETOOBIG;
-    }
-    return rc;
-}
-
-/* Validates the arguments of a commit. Sets *which to the invalid change, or to NO_CHANGE. */
-static int check_arguments(const struct goblin *store, const struct goblin_change *changes,
-                           size_t count, enum goblin_durability durability, size_t *which)
-{
-    *which = NO_CHANGE;
-    if (gb_store_is_inherited(store)) {
-        return GOBLIN_EFORKED;
-    }
-    if (store->options.read_only) {
-        return -EROFS;
-    }
-    if (count > GOBLIN_BATCH_MAX || (unsigned)durability > GOBLIN_DURABILITY_SYNCED) {
-        return -EINVAL;
-    }
-    for (size_t i = 0; i < count; i++) {
-        int rc = check_change(store, &changes[i]);
-        if (rc < 0) {
-            *which = i;
-            return rc;
-        }
-    }
-    return 0;
-}
+/* ---- collecting the changes ----------------------------------------------------------------- */
 
 uint64_t goblin_batch_room(const struct goblin *store)
 {
@@ -264,7 +216,7 @@ static int build_members(struct batch *batch)
         struct member *member = &batch->members[i];
         struct goblin_change *change = &batch->changes[i];
         member->change = change;
-        member->options = options_of(change);
+        member->options = gb_batch_options(change);
         member->locked.hash = gb_index_hash(batch->store->index, change->key.data, change->key.len);
         member->lane = gb_store_lane(batch->store, change->key.data, change->key.len);
         gb_index_prefetch(batch->store->index, member->locked.hash);
@@ -279,6 +231,17 @@ static void free_batch(struct batch *batch)
     free(batch->members);
     free(batch->locks);
     free(batch->table);
+}
+
+/* Returns whether, in store mode, the batch adds neither objects nor bytes in total. */
+static bool may_use_reserve(const struct batch *batch)
+{
+    struct gb_growth growth = {0};
+    for (uint32_t i = 0; i < batch->count; i++) {
+        gb_growth_add(&growth, batch->store, batch->members[i].change->key,
+                      &batch->members[i].record);
+    }
+    return gb_growth_may_use_reserve(&growth, batch->store);
 }
 
 /* ---- lanes ----------------------------------------------------------------------------------- */
@@ -311,6 +274,9 @@ static struct gb_lane *lock_lanes(struct batch *batch)
             gb_catalog_ensure_memory(store, batch->index.keys, batch->index.key_bytes,
                                      batch->index.source == INDEX_FREE_MEMORY);
     }
+    if (batch->index.result == -ENOMEM && may_use_reserve(batch)) {
+        batch->index.result = gb_catalog_overdraw(store, batch->index.keys);
+    }
     for (unsigned i = 0; i < store->lane_count; i++) {
         if (has_lane(batch, i)) {
             struct gb_lane *lane = &store->lanes[i];
@@ -328,10 +294,15 @@ static int wait_for_space(struct batch *batch, struct gb_lane *lane)
 {
     const struct gb_load *load = &batch->loads[lane->number];
     gb_lane_lock(lane);
-    int rc = gb_lane_make_space(lane, load, batch->claim);
+    bool shrinks = batch->claim == GB_CLAIM_PLAIN && may_use_reserve(batch);
+    int rc =
+        shrinks && gb_lane_is_full(lane) ? -ENOSPC : gb_lane_make_space(lane, load, batch->claim);
     if (rc == -ENOSPC && batch->claim == GB_CLAIM_DELETE) {
         rc = gb_lane_wait_for_space(lane, GB_CLAIM_DELETE);
         rc = rc == 0 || rc == -ENOSPC ? gb_lane_make_space(lane, load, batch->claim) : rc;
+    } else if (rc == -ENOSPC && shrinks) {
+        batch->claim = GB_CLAIM_SHRINK;
+        rc = gb_lane_make_space(lane, load, batch->claim);
     }
     gb_lane_unlock(lane);
     return rc;
@@ -349,7 +320,7 @@ static int evaluate(struct goblin *store, const struct goblin_change *change, ui
     if (old != NULL && gb_store_expired(store, gb_item_expiry(old))) {
         old = NULL;
     }
-    int result = gb_check_condition(options_of(change), old);
+    int result = gb_check_condition(gb_batch_options(change), old);
     gb_catalog_unlock(&lookup);
     return result;
 }
@@ -361,7 +332,7 @@ static int check_conditions(struct batch *batch)
     for (size_t i = 0; i < batch->change_count; i++) {
         struct goblin_change *change = &batch->changes[i];
         uint64_t version = 0;
-        int result = options_of(change)->condition == GOBLIN_ALWAYS
+        int result = gb_batch_options(change)->condition == GOBLIN_ALWAYS
                          ? GOBLIN_OK
                          : evaluate(batch->store, change, &version);
         if (result != GOBLIN_OK) {
@@ -506,7 +477,8 @@ static int append_record(struct batch *batch, struct member *member, uint64_t fi
         .key = member->change->key.data,
         .parts = {put ? options->meta.data : NULL, put ? value.data : NULL},
         .part_len = {put ? options->meta.len : 0, put ? value.len : 0},
-        .claim = batch->claim,
+        /* The whole load has been checked against the part of the reserve that it may use. */
+        .claim = batch->claim == GB_CLAIM_SHRINK ? GB_CLAIM_DELETE : batch->claim,
         .same_segment = true,
     };
     int rc = gb_lane_begin(member->lane, &append);
@@ -763,7 +735,7 @@ int gb_native_batch_commit(struct goblin *store, struct goblin_change *changes, 
 {
     size_t unused = 0;
     which = which != NULL ? which : &unused;
-    int rc = check_arguments(store, changes, count, durability, which);
+    int rc = gb_batch_check(store, changes, count, durability, which);
     if (rc < 0 || count == 0) {
         return rc < 0 ? rc : GOBLIN_OK;
     }
@@ -771,7 +743,7 @@ int gb_native_batch_commit(struct goblin *store, struct goblin_change *changes, 
         .store = store,
         .changes = changes,
         .change_count = count,
-        .which = NO_CHANGE,
+        .which = GB_BATCH_NO_CHANGE,
         .buffered = gb_pending_is_required(store, durability),
     };
     rc = build_members(&batch);

@@ -13,8 +13,11 @@
 
 #include "base/assert.h"
 #include "engine/log/drive_cache.h"
+#include "engine/log/lane_internal.h"
+#include "engine/log/lane_reserve.h"
 #include "engine/log/throttle.h"
 #include "engine/write/admission.h"
+#include "engine/write/growth.h"
 #include "engine/write/writer_internal.h"
 
 #define EXTENT_GROWTH (4 * GB_MIB) /* first region for a value of unknown size; later ones double */
@@ -90,6 +93,36 @@ static uint64_t min_region_bytes(const struct goblin_writer *writer, uint64_t wa
                : gb_max(GB_EXTENT_MIN, gb_min(want, gb_align_up(writer->fill, GB_UNIT)));
 }
 
+/* Only a put may use the reserve, and only if it can fit there. Any other stream could hold that
+ * space for as long as its caller likes. */
+static bool may_use_reserve(const struct goblin_writer *writer, struct goblin_slice key)
+{
+    struct goblin *store = writer->store;
+    uint64_t segments = gb_lane_reserved_segments(store, GB_CLAIM_PLAIN) -
+                        gb_lane_reserved_segments(store, GB_CLAIM_REWRITE);
+    return writer->kind == GB_WRITER_PUT &&
+           writer->expected_len < segments * store->segments.segment_bytes &&
+           gb_growth_put_may_use_reserve(store, key, writer->expected_len);
+}
+
+static int reserve_region(struct goblin_writer *writer, uint64_t want, uint64_t min_len)
+{
+    const struct goblin_slice key = {writer->key, writer->key_len};
+    gb_lane_lock(writer->lane);
+    writer->room.claim = writer->claim;
+    int rc = gb_lane_reserve(writer->lane, key, writer->stream, want, min_len, &writer->room);
+    if (rc == -ENOSPC && may_use_reserve(writer, key)) {
+        writer->room.claim = GB_CLAIM_REWRITE;
+        /* An unfinished extent would keep the cleaner away from the open segment. */
+        if (!gb_lane_has_space(writer->lane, want + min_len, GB_CLAIM_REWRITE)) {
+            gb_lane_reserve_seal_garbage(writer->lane);
+        }
+        rc = gb_lane_reserve(writer->lane, key, writer->stream, want, min_len, &writer->room);
+    }
+    gb_lane_unlock(writer->lane);
+    return rc;
+}
+
 /* Reserves the region for the next extent: for the rest of the value if its size is known. The lane
  * may grant less than `want`, but not less than `min_len`. May wait for space. Returns 0 or an
  * error. */
@@ -127,11 +160,7 @@ static int open_extent(struct goblin_writer *writer)
     if (writer->kind != GB_WRITER_MOVE) {
         gb_throttle_wait(store, min_len);
     }
-    gb_lane_lock(writer->lane);
-    writer->room.claim = writer->claim;
-    rc = gb_lane_reserve(writer->lane, key, writer->stream, gb_max(want, min_len), min_len,
-                         &writer->room);
-    gb_lane_unlock(writer->lane);
+    rc = reserve_region(writer, gb_max(want, min_len), min_len);
     atomic_fetch_sub(&store->streaming_bytes, want);
     if (rc < 0) {
         writer->room.segment = NULL;

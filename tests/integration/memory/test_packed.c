@@ -94,11 +94,10 @@ static void expect_refusals_to_change_nothing(struct gb_simstore *sim, uint64_t 
     const struct goblin_slice absent = key_at(&keys[1], count, false);
     const struct goblin_slice value = GOBLIN_LITERAL("new");
     const struct goblin_put_options expiring = {.expires_ms = sim->now_ms + 1000};
-    struct goblin_change changes[] = {{.key = present, .remove = true},
+    struct goblin_change changes[] = {{.key = present, .value = value},
                                       {.key = absent, .value = value}};
     struct goblin_writer *writer = NULL;
     assert_int_equal(goblin_put(sim->store, present, value, &expiring, NULL), -ENOMEM);
-    assert_int_equal(goblin_touch(sim->store, present, expiring.expires_ms, 0), -ENOMEM);
     assert_int_equal(goblin_batch_commit(sim->store, changes, 2, 0, NULL), -ENOMEM);
     assert_int_equal(
         goblin_put(sim->store, absent, value, &(struct goblin_put_options){.nowait = true}, NULL),

@@ -1,0 +1,31 @@
+/*
+ * Shares the reserve of a full store between deletes and changes that add no live data (ADR 16).
+ *
+ * Problem: Such a change frees no more than it takes. Its garbage may be spread too thinly to
+ * collect, and a metadata update makes none. So these changes could leave deletes without space.
+ *
+ * Method: A lane is *supplied* while half of its open segment is unused. Each other lane needs a
+ * free segment for its deletes. An append with GB_CLAIM_SHRINK waits unless that remains so, and
+ * meanwhile the cleaner also collects segments with little garbage.
+ *
+ * Invariants: Only GB_CLAIM_REWRITE takes the deletes' part. It makes a long value dead, which the
+ * cleaner can collect once no open segment holds it.
+ */
+#ifndef GB_ENGINE_LANE_RESERVE_H
+#define GB_ENGINE_LANE_RESERVE_H
+
+#include "engine/log/lane.h"
+
+/* Publishes whether the locked lane is supplied. Call it after an append or a seal. */
+void gb_lane_reserve_update(struct gb_lane *lane);
+
+/* Returns whether deletes keep their part if `need` bytes are appended to the locked lane. */
+bool gb_lane_reserve_allows(const struct gb_lane *lane, uint64_t need);
+
+/* Closes the locked lane's segment if the cleaner can gain space from it. */
+void gb_lane_reserve_seal_garbage(struct gb_lane *lane);
+
+/* Returns whether a change waits for the reserve, and still lacks space. Hold no lane. */
+bool gb_lane_reserve_is_awaited(struct goblin *store);
+
+#endif

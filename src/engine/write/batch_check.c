@@ -1,0 +1,49 @@
+/* Validates the arguments of a batch. */
+#include "engine/write/batch_check.h"
+
+#include <errno.h>
+
+#include "engine/write/put.h"
+
+static int check_change(const struct goblin *store, const struct goblin_change *change)
+{
+    struct goblin_put_options options =
+        change->remove ? gb_delete_options(*gb_batch_options(change)) : *gb_batch_options(change);
+    options.nowait = false;
+    options.durability = GOBLIN_DURABILITY_DEFAULT;
+    int rc = gb_check_put(store, change->key, change->remove ? 0 : change->value.len, &options);
+    bool valid = change->remove
+                     ? options.condition != GOBLIN_IF_ABSENT
+                     : gb_slice_is_valid(change->value) && gb_slice_is_valid(options.meta);
+    if (rc == 0 && (!valid || options.condition > GOBLIN_IF_VERSION)) {
+        return -EINVAL;
+    }
+    if (rc == 0 && !change->remove &&
+        options.meta.len + change->value.len > gb_lane_inline_max(store)) {
+        return GOBLIN_ETOOBIG;
+    }
+    return rc;
+}
+
+int gb_batch_check(const struct goblin *store, const struct goblin_change *changes, size_t count,
+                   enum goblin_durability durability, size_t *which)
+{
+    *which = GB_BATCH_NO_CHANGE;
+    if (gb_store_is_inherited(store)) {
+        return GOBLIN_EFORKED;
+    }
+    if (store->options.read_only) {
+        return -EROFS;
+    }
+    if (count > GOBLIN_BATCH_MAX || (unsigned)durability > GOBLIN_DURABILITY_SYNCED) {
+        return -EINVAL;
+    }
+    for (size_t i = 0; i < count; i++) {
+        int rc = check_change(store, &changes[i]);
+        if (rc < 0) {
+            *which = i;
+            return rc;
+        }
+    }
+    return 0;
+}

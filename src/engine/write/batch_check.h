@@ -1,0 +1,19 @@
+/* The arguments of goblin_batch_commit: their defaults and their validation. */
+#ifndef GB_ENGINE_BATCH_CHECK_H
+#define GB_ENGINE_BATCH_CHECK_H
+
+#include <goblin/batch.h>
+
+#define GB_BATCH_NO_CHANGE SIZE_MAX
+
+static inline const struct goblin_put_options *gb_batch_options(const struct goblin_change *change)
+{
+    static const struct goblin_put_options none;
+    return change->options != NULL ? change->options : &none;
+}
+
+/* Returns 0 or an error. Sets *which to the invalid change, or to GB_BATCH_NO_CHANGE. */
+int gb_batch_check(const struct goblin *store, const struct goblin_change *changes, size_t count,
+                   enum goblin_durability durability, size_t *which);
+
+#endif

@@ -1,0 +1,55 @@
+/* Measures how changes alter the live data: see growth.h. */
+#include "engine/write/growth.h"
+
+#include <errno.h>
+
+void gb_growth_add(struct gb_growth *growth, struct goblin *store, struct goblin_slice key,
+                   const struct gb_record *record)
+{
+    struct gb_lookup lookup;
+    const struct gb_item *old = gb_catalog_lock(store, key.data, key.len, &lookup);
+    if (old != NULL) {
+        growth->objects--;
+        growth->bytes -= (int64_t)(key.len + gb_item_size(old));
+    }
+    gb_catalog_unlock(&lookup);
+    if (record->type == GB_RECORD_PUT) {
+        growth->objects++;
+        growth->bytes += (int64_t)(key.len + record->size);
+    }
+}
+
+bool gb_growth_may_use_reserve(const struct gb_growth *growth, const struct goblin *store)
+{
+    return store->options.mode == GOBLIN_MODE_STORE && growth->objects <= 0 && growth->bytes <= 0;
+}
+
+bool gb_growth_put_may_use_reserve(struct goblin *store, struct goblin_slice key, uint64_t size)
+{
+    struct gb_growth growth = {0};
+    gb_growth_add(&growth, store, key, &(struct gb_record){.type = GB_RECORD_PUT, .size = size});
+    return gb_growth_may_use_reserve(&growth, store);
+}
+
+static bool raise_claim(struct goblin *store, struct gb_append *append)
+{
+    struct gb_growth growth = {0};
+    if (append->record.type == GB_RECORD_PUT) {
+        const struct goblin_slice key = {append->key, append->record.key_len};
+        gb_growth_add(&growth, store, key, &append->record);
+    }
+    bool raises = append->claim == GB_CLAIM_PLAIN && gb_growth_may_use_reserve(&growth, store);
+    if (raises) {
+        append->claim = append->record.extent_count > 0 ? GB_CLAIM_REWRITE : GB_CLAIM_SHRINK;
+    }
+    return raises;
+}
+
+int gb_growth_begin_append(struct gb_lane *lane, struct gb_append *append)
+{
+    if (gb_lane_is_full(lane)) {
+        (void)raise_claim(lane->store, append);
+    }
+    int rc = gb_lane_begin(lane, append);
+    return rc == -ENOSPC && raise_claim(lane->store, append) ? gb_lane_begin(lane, append) : rc;
+}

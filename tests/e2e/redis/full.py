@@ -1,0 +1,89 @@
+"""A server whose disk or memory is full can be made smaller, listed and purged."""
+import json
+import random
+import urllib.request
+
+from resp import ANY_PORT, FAR_MS, TIMEOUT_S, Error, expect, expect_error, in_parallel, run_tests
+
+MEMBERS = 300
+CLEAN = "redis.call('UNLINK', KEYS[1]) return redis.call('SREM', KEYS[2], ARGV[1])"
+
+
+def fill(redis, key_bytes, *value_sizes):
+    """Stores values of each size in turn, until all lanes refuse them."""
+    rng = random.Random(1)
+    for size in value_sizes:
+        while "OK" in redis.pipeline(*(["SET", rng.randbytes(key_bytes // 2).hex(), bytes(size)] for _ in range(50))):
+            pass
+
+
+def create_objects(redis):
+    pairs = [word for i in range(MEMBERS) for word in (i, i)]
+    replies = redis.pipeline(*(["HSET", f"h{n}", *pairs] for n in range(4)), ["ZADD", "z", *pairs],
+                             ["SADD", "s", *range(MEMBERS)], *(["SET", f"k{i}", "v"] for i in range(12)),
+                             *(["HSET", "large", i, bytes(10000)] for i in range(80)))
+    assert not any(isinstance(reply, Error) for reply in replies), replies
+
+
+def shrink(site):
+    redis, memcached = site.redis, site.memcached()
+    for *command, reply in (
+            ["EXPIRE", "k0", 900, 1], ["PEXPIREAT", "k1", FAR_MS, 1], ["PERSIST", "k1", 1],
+            ["GETEX", "k2", "EX", 900, b"v"], ["GETDEL", "k3", b"v"], ["RENAME", "k4", "n4", "OK"],
+            ["SREM", "s", 0, 1], ["EVAL", CLEAN, 2, "k5", "s", 1, 1], ["ZREM", "z", 0, 1],
+            ["ZREMRANGEBYSCORE", "z", 0, 4, 4], ["ZREMRANGEBYRANK", "z", 0, 1, 2]):
+        expect((command, redis(*command)), (command, reply))
+    expect(redis.multi(["SREM", "s", 2], ["EXPIRE", "k6", 900], ["DEL", "k7"]), [1, 1, 1])
+    assert redis("SPOP", "s").isdigit()
+    expect(memcached(b"touch k8 900"), b"TOUCHED")
+    expect(memcached(b"gat 900 k9", 3), b"VALUE k9 0 1\r\nv\r\nEND")
+
+    def empty_hash(key, count):
+        expect(site.connect().pipeline(*(["HDEL", key, i] for i in range(count))), [1] * count)
+    empty_hash("large", 10)
+    in_parallel(*(lambda n=n: empty_hash(f"h{n}", MEMBERS) for n in range(4)))
+
+
+def test_a_full_disk_takes_commands_that_add_nothing(site):
+    redis = site.start("--store-mode", "store", size="96M")
+    create_objects(redis)
+    fill(redis, 20, 10000, 1)
+    expect_error(redis("SADD", "s", "new"), "OOM")
+    shrink(site)
+
+
+def test_a_memory_full_of_keys_takes_commands_that_add_nothing(site):
+    for index in "hashed", "packed":
+        redis = site.start("--store-mode", "store", "--memory", "32M", "--index", index, store=index)
+        create_objects(redis)
+        fill(redis, 1000, 1)
+        fill(redis, 8, 1)
+        shrink(site)
+        site.process.stop()
+
+
+def test_a_memory_full_of_keys_is_listed_and_purged(site):
+    for mode in "cache", "store":
+        redis = site.start("--store-mode", mode, "--memory", "16M", "--admin", ANY_PORT, store=mode)
+        rng = random.Random(1)
+        redis.pipeline(*(["SET", rng.randbytes(500).hex(), 1] for _ in range(16000)))
+        keys = sorted(key.decode() for key in redis("KEYS", "a*"))
+        assert len(keys) > 256, len(keys)
+        expect([entry["key"] for entry in json.load(site.http("?prefix=a&limit=20"))["objects"]], keys[:20])
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        opener.open(f"http://{site.process.addresses['admin']}/purge?prefix=/a", b"", TIMEOUT_S).close()
+        expect(redis("KEYS", "a*"), [])
+        assert redis("DBSIZE") > 10 * len(keys)
+        site.process.stop()
+
+
+def test_every_kind_of_touch_counts_as_an_access(site):
+    redis, memcached = site.start(), site.memcached()
+    for request, lines in (b"touch k 900", 1), (b"gat 900 k", 3), (b"mg k T900", 1):
+        redis("SET", "k", 1)
+        expect(memcached(b"mg k h u"), b"HD h0")
+        memcached(request, lines)
+        expect((request, memcached(b"mg k h u")), (request, b"HD h1"))
+
+
+run_tests(globals())

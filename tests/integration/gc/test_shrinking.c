@@ -1,0 +1,245 @@
+/*
+ * A store that is full, on disk or of keys, takes the changes that add no live data, many times
+ * over, and still takes deletes afterwards. GOBLIN_SEED replays the choices.
+ */
+#include <errno.h>
+
+#include <goblin/batch.h>
+
+#include "base/rng.h"
+#include "lib/seed.h"
+#include "lib/simstore.h"
+
+#define KEY_WORDS   8u
+#define VALUE_BYTES 3000u
+#define DAY_MS      INT64_C(86400000)
+#define LARGE_KEY   UINT64_C(1000000000)
+#define NEW_KEY     UINT64_C(2000000000)
+
+static const unsigned char zeros[GB_MIB];
+
+struct key {
+    uint64_t words[KEY_WORDS];
+};
+
+struct run {
+    struct gb_simstore *sim;
+    struct gb_rng rng;
+    uint64_t count; /* keys below this number exist */
+};
+
+static struct goblin_slice key_at(struct key *key, uint64_t number)
+{
+    for (unsigned i = 0; i < KEY_WORDS; i++) {
+        key->words[i] = gb_rng_mix(number * KEY_WORDS + i);
+    }
+    return (struct goblin_slice){key, sizeof(*key)};
+}
+
+static int put(const struct run *run, uint64_t number, size_t size)
+{
+    struct key key;
+    return goblin_put(run->sim->store, key_at(&key, number), (struct goblin_slice){zeros, size},
+                      NULL, NULL);
+}
+
+static int touch(const struct run *run, uint64_t number)
+{
+    struct key key;
+    return goblin_touch(run->sim->store, key_at(&key, number), ++run->sim->now_ms + DAY_MS, 0);
+}
+
+static struct goblin_info info_of(const struct run *run, uint64_t number)
+{
+    struct key key;
+    struct goblin_info info;
+    assert_int_equal(goblin_stat(run->sim->store, key_at(&key, number), &info), GOBLIN_OK);
+    return info;
+}
+
+static int rename_key(const struct run *run, uint64_t from, uint64_t to, size_t size)
+{
+    struct key keys[2];
+    struct goblin_change changes[] = {{.key = key_at(&keys[0], to), .value = {zeros, size}},
+                                      {.key = key_at(&keys[1], from), .remove = true}};
+    return goblin_batch_commit(run->sim->store, changes, 2, GOBLIN_DURABILITY_WRITTEN, NULL);
+}
+
+static struct run open_store(void **state)
+{
+    struct run run = {.sim = *state};
+    run.sim->options.mode = GOBLIN_MODE_STORE;
+    gb_rng_init(&run.rng, gb_seed_get());
+    gb_simstore_open(run.sim);
+    return run;
+}
+
+/* Puts values of `size` until `error`, and then empty ones until every lane refuses those too. */
+static void fill(struct run *run, size_t size, int error)
+{
+    while (put(run, run->count, size) == GOBLIN_OK) {
+        run->count++;
+    }
+    for (uint64_t number = NEW_KEY + 1, refused = 0; refused < 64; number++) {
+        int rc = put(run, number, 0);
+        assert_true(rc == GOBLIN_OK || rc == error);
+        refused = rc == error ? refused + 1 : 0;
+    }
+}
+
+static void expect_deletes_to_make_space(const struct run *run)
+{
+    for (uint64_t i = 0; i < run->count; i++) {
+        struct key key;
+        assert_int_equal(
+            goblin_delete(run->sim->store, key_at(&key, i * 1000003 % run->count), NULL),
+            GOBLIN_OK);
+    }
+    assert_int_equal(put(run, NEW_KEY, VALUE_BYTES), GOBLIN_OK);
+}
+
+static void restart(const struct run *run)
+{
+    assert_int_equal(goblin_sync(run->sim->store), GOBLIN_OK);
+    gb_simstore_crash(run->sim);
+}
+
+/* ---- a full disk ----------------------------------------------------------------------------- */
+
+static void full_disk__takes_shorter_values_but_no_longer_ones(void **state)
+{
+    struct run run = open_store(state);
+    fill(&run, VALUE_BYTES, -ENOSPC);
+    assert_int_equal(put(&run, 0, VALUE_BYTES + 1), -ENOSPC);
+    assert_int_equal(rename_key(&run, 0, NEW_KEY, VALUE_BYTES + 1), -ENOSPC);
+    for (unsigned i = 1; i <= 2000; i++) {
+        assert_int_equal(put(&run, 0, VALUE_BYTES - i), GOBLIN_OK);
+    }
+    for (unsigned i = 0; i < 3000; i++) {
+        uint64_t number = gb_rng_below(&run.rng, run.count);
+        assert_int_equal(put(&run, number, info_of(&run, number).size - 1), GOBLIN_OK);
+        if (i % 1000 == 999) {
+            restart(&run);
+        }
+    }
+    expect_deletes_to_make_space(&run);
+}
+
+/* The record of a touch makes no other dead, so it keeps its part of the reserve. */
+static void full_disk__takes_touches_while_deletes_can_spare_the_space(void **state)
+{
+    struct run run = open_store(state);
+    fill(&run, 200, -ENOSPC);
+    for (uint64_t i = 0; i < UINT64_C(1500) * run.sim->options.lanes; i++) {
+        assert_int_equal(touch(&run, i), GOBLIN_OK);
+    }
+    for (unsigned i = 0; i < 16; i++) {
+        for (unsigned j = 0; j < 2000 && touch(&run, i) == GOBLIN_OK; j++) {
+        }
+    }
+    restart(&run);
+    assert_int_not_equal(info_of(&run, 1000).expires_ms, 0);
+    expect_deletes_to_make_space(&run);
+}
+
+static void full_disk__shortens_small_values_all_over_the_log(void **state)
+{
+    struct run run = open_store(state);
+    fill(&run, 200, -ENOSPC);
+    for (unsigned i = 0; i < 8000; i++) {
+        assert_int_equal(put(&run, gb_rng_below(&run.rng, run.count), 199), GOBLIN_OK);
+    }
+    expect_deletes_to_make_space(&run);
+}
+
+static void full_disk__takes_batches_that_add_nothing(void **state)
+{
+    struct run run = open_store(state);
+    fill(&run, VALUE_BYTES, -ENOSPC);
+    for (unsigned i = 0; i < 1000; i++) {
+        uint64_t number = gb_rng_below(&run.rng, run.count);
+        assert_int_equal(rename_key(&run, number, NEW_KEY, VALUE_BYTES), GOBLIN_OK);
+        assert_int_equal(rename_key(&run, NEW_KEY, number, VALUE_BYTES), GOBLIN_OK);
+    }
+    expect_deletes_to_make_space(&run);
+}
+
+static void full_disk__shortens_values_of_a_mebibyte(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.segment_bytes *= sim->options.lanes == 1 ? 2 : 1; /* the reserve must hold one */
+    struct run run = open_store(state);
+    for (unsigned i = 0; i < 6; i++) {
+        assert_int_equal(put(&run, LARGE_KEY + i, GB_MIB >> i % 3), GOBLIN_OK);
+    }
+    fill(&run, VALUE_BYTES, -ENOSPC);
+    for (unsigned i = 0; i < 200; i++) {
+        uint64_t number = LARGE_KEY + gb_rng_below(&run.rng, 6);
+        assert_int_equal(put(&run, number, info_of(&run, number).size - 1), GOBLIN_OK);
+    }
+    expect_deletes_to_make_space(&run);
+}
+
+/* ---- a memory full of keys ------------------------------------------------------------------- */
+
+static void full_memory__takes_first_expiries_and_renames(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.size_bytes = 256 * GB_MIB;
+    struct run run = open_store(state);
+    fill(&run, 1, -ENOMEM);
+    uint64_t touched = 0;
+    for (; touched < 3000; touched++) {
+        assert_int_equal(rename_key(&run, touched, NEW_KEY, 1), GOBLIN_OK);
+        assert_int_equal(rename_key(&run, NEW_KEY, touched, 1), GOBLIN_OK);
+        assert_int_equal(touch(&run, touched), GOBLIN_OK);
+        (void)put(&run, LARGE_KEY + touched, 1); /* must not take the memory for the next */
+    }
+    while (touched < run.count && touch(&run, touched) == GOBLIN_OK) {
+        touched++;
+    }
+    print_message("%u of %u keys got an expiry\n", (unsigned)touched, (unsigned)run.count);
+    assert_in_range(gb_simstore_stats(sim).memory_used_bytes, 0, sim->options.memory_bytes);
+    restart(&run);
+    assert_int_not_equal(info_of(&run, touched - 1).expires_ms, 0);
+    assert_int_equal(touch(&run, 0), GOBLIN_OK);
+    expect_deletes_to_make_space(&run);
+}
+
+static int one_lane(void **state)
+{
+    int rc = gb_simstore_setup(state);
+    struct gb_simstore *sim = *state;
+    sim->options.lanes = 1;
+    sim->options.dir_count = 1;
+    return rc;
+}
+
+static int four_lanes_packed(void **state)
+{
+    int rc = gb_simstore_setup(state);
+    struct gb_simstore *sim = *state;
+    sim->options.lanes = 4;
+    sim->options.size_bytes = 44 * GB_MIB;
+    sim->options.index = GOBLIN_INDEX_PACKED;
+    return rc;
+}
+
+#define WITH(test, setup)                                                                          \
+    {                                                                                              \
+#test " (" #setup ")", test, setup, gb_simstore_teardown, NULL                             \
+    }
+#define IN_BOTH_STORES(test) WITH(test, one_lane), WITH(test, four_lanes_packed)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        IN_BOTH_STORES(full_disk__takes_shorter_values_but_no_longer_ones),
+        IN_BOTH_STORES(full_disk__takes_touches_while_deletes_can_spare_the_space),
+        IN_BOTH_STORES(full_disk__shortens_small_values_all_over_the_log),
+        IN_BOTH_STORES(full_disk__takes_batches_that_add_nothing),
+        IN_BOTH_STORES(full_disk__shortens_values_of_a_mebibyte),
+        IN_BOTH_STORES(full_memory__takes_first_expiries_and_renames),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
