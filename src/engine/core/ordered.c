@@ -194,7 +194,7 @@ static int build_slice(struct goblin *store)
         do {
             gb_index_scan_bucket(store->index, &ordered->cursor, add_item, store);
             buckets++;
-        } while (ordered->cursor != 0 && buckets < SLICE_BUCKETS);
+        } while (ordered->cursor != 0 && buckets < SLICE_BUCKETS && !crowds_cache(store));
         shrink_arena_or_drop(store);
         if (ordered->cursor == 0) {
             (void)change_state(ordered, GB_ORDERED_BUILDING, GB_ORDERED_COMPLETE);
