@@ -22,7 +22,7 @@ extern "C" {
 
 enum goblin_mode {
     GOBLIN_MODE_CACHE = 0, /* when it is full, the oldest unread objects are evicted */
-    GOBLIN_MODE_STORE = 1, /* nothing live is evicted; a full store refuses writes with -ENOSPC */
+    GOBLIN_MODE_STORE = 1, /* nothing live is evicted; a full store refuses to grow: -ENOSPC */
 };
 
 enum goblin_residency {

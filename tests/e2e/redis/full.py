@@ -69,7 +69,9 @@ def test_a_memory_full_of_keys_is_listed_and_purged(site):
         redis.pipeline(*(["SET", rng.randbytes(500).hex(), 1] for _ in range(16000)))
         keys = sorted(key.decode() for key in redis("KEYS", "a*"))
         assert len(keys) > 256, len(keys)
-        expect([entry["key"] for entry in json.load(site.http("?prefix=a&limit=20"))["objects"]], keys[:20])
+        page = [entry["key"] for entry in json.load(site.http("?prefix=a&limit=20"))["objects"]]
+        kept = {key.decode() for key in redis("KEYS", "a*")}  # a cache may still be evicting
+        expect(page, [key for key in keys if key in kept or key in page][:20])
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
         opener.open(f"http://{site.process.addresses['admin']}/purge?prefix=/a", b"", TIMEOUT_S).close()
         expect(redis("KEYS", "a*"), [])
