@@ -154,10 +154,9 @@ static int begin_build(struct goblin *store)
 /* Returns whether a cache would soon drop the set again, instead of evicting for it. */
 static bool crowds_cache(const struct goblin *store)
 {
-    uint64_t bytes = gb_catalog_fixed_arena_bytes(store) + gb_index_bytes(store->index) +
-                     gb_ordered_bytes(&store->ordered);
-    return gb_evict_is_enabled(store) && store->options.ordered != GOBLIN_ORDERED_ALWAYS &&
-           bytes > gb_budget_remaining_bytes(store) / 5 * 4;
+    uint64_t limit = atomic_load_explicit(&store->evictions.key_limit.bytes, memory_order_relaxed);
+    return limit != 0 && store->options.ordered != GOBLIN_ORDERED_ALWAYS &&
+           gb_catalog_key_bytes(store) + gb_ordered_bytes(&store->ordered) > limit;
 }
 
 /* Shrinks the arena by the memory that the set has gained. No object may be evicted for the set, so
