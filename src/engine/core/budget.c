@@ -114,7 +114,7 @@ uint64_t gb_budget_passing_bytes(const struct goblin *store)
         excess(charges.write, atomic_load(&budget->lanes) + budget->reserved.streams);
     uint64_t readers =
         atomic_load(&store->warming) ? excess(charges.read, budget->reserved.read) : 0;
-    return charges.incoming + streams + readers;
+    return charges.incoming + streams + readers + atomic_load(&budget->scans);
 }
 
 /* ---- the arena's limit ----------------------------------------------------------------------- */

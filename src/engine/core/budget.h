@@ -34,7 +34,7 @@ static inline uint64_t gb_budget_remaining_after(const struct goblin *store, int
     return bytes > 0 ? (uint64_t)bytes : 0;
 }
 
-/* Returns the charges beyond the reserves that will end soon: of streams and of the warmer. */
+/* Returns the charges beyond the reserves that will end soon: of streams, scans and the warmer. */
 uint64_t gb_budget_passing_bytes(const struct goblin *store);
 
 /* Returns whether the present keys leave the lanes and the cleaner their buffers, and `more` bytes.

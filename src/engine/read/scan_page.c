@@ -114,13 +114,15 @@ static void select_item(void *arg, struct gb_locked *locked, struct gb_item *ite
 static uint64_t take_memory(struct goblin *store, uint64_t bytes)
 {
     struct gb_budget *budget = &store->budget;
-    for (bytes = gb_min(bytes, budget->total / MEMORY_SHARE); bytes > PAGE_MIN_BYTES; bytes /= 2) {
-        if (gb_store_take_memory(store, &budget->other, bytes, budget->total)) {
+    for (bytes = gb_min(bytes, budget->total / MEMORY_SHARE);; bytes /= 2) {
+        bytes = gb_max(bytes, PAGE_MIN_BYTES);
+        atomic_fetch_add(&budget->scans, bytes); /* first, so that a cache evicts nothing for it */
+        if (gb_store_take_memory(store, &budget->other, bytes,
+                                 bytes > PAGE_MIN_BYTES ? budget->total : UINT64_MAX)) {
             return bytes;
         }
+        atomic_fetch_sub(&budget->scans, bytes);
     }
-    (void)gb_store_take_memory(store, &budget->other, PAGE_MIN_BYTES, UINT64_MAX);
-    return PAGE_MIN_BYTES;
 }
 
 /* Replaces the page by the first keys of the rest of the range. Returns 0 or -ENOMEM. */
@@ -168,6 +170,7 @@ void gb_scan_page_fini(struct gb_scan *scan)
     }
     free(page->keys);
     atomic_fetch_sub(&scan->store->budget.other, page->charged_bytes);
+    atomic_fetch_sub(&scan->store->budget.scans, page->charged_bytes);
     gb_store_rebudget(scan->store);
     *page = (struct gb_scan_page){.wanted = page->wanted};
 }

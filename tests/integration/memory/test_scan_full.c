@@ -7,6 +7,7 @@
 #include <goblin/scan.h>
 
 #include "base/rng.h"
+#include "engine/keeper.h"
 #include "engine/util/steps.h"
 #include "lib/simstore.h"
 
@@ -110,9 +111,24 @@ static void full_store__is_scanned_with_the_longest_keys(void **state)
     expect_scans(*state, fill(*state, GOBLIN_MODE_STORE, GOBLIN_KEY_MAX));
 }
 
+static int run_cleaner(void *store, struct goblin_slice key, const struct goblin_info *info)
+{
+    (void)key;
+    (void)info;
+    gb_keeper_round(store);
+    return GOBLIN_CHANGED;
+}
+
 static void full_cache__is_scanned_and_keeps_its_objects(void **state)
 {
-    expect_scans(*state, fill(*state, GOBLIN_MODE_CACHE, 400));
+    struct gb_simstore *sim = *state;
+    (void)fill(sim, GOBLIN_MODE_CACHE, 400);
+    for (unsigned i = 0; i < 20; i++) {
+        gb_keeper_round(sim->store); /* ends the evictions for the puts */
+    }
+    uint64_t objects = gb_simstore_stats(sim).objects;
+    assert_int_equal(goblin_scan(sim->store, NULL, run_cleaner, sim->store), GOBLIN_CHANGED);
+    expect_scans(sim, objects);
 }
 
 int main(void)
