@@ -29,7 +29,7 @@
 #define STEPS_PER_LANE   8u
 #define STEPS_MIN        32u
 /* A step also ends at any of these, because writers may be waiting for it. */
-#define STEP_KEY_BYTES   (512 * GB_KIB)
+#define STEP_KEY_BYTES   (256 * GB_KIB)
 #define STEP_MOVED_BYTES (4 * GB_MIB)
 #define STEP_RECORDS     65536u
 
