@@ -220,6 +220,14 @@ static uint32_t keep_above_min_head(const struct goblin *store, const struct gb_
     return gb_residency_worth(store, count, size, min_head, keep) > threshold ? keep : 0;
 }
 
+/* Returns the worth of an unread value that fits in a minimum head. It is that of the longest such
+ * value, so that every read one ranks higher. */
+static double unread_worth(const struct goblin *store)
+{
+    uint64_t size = store->options.head_bytes;
+    return MIN_HEAD_BONUS * gb_residency_worth(store, 1, size, 0, size);
+}
+
 /* Returns how many payload bytes of a live item stay resident under `demand`. */
 static uint32_t bytes_to_keep(const struct goblin *store, const struct gb_item *item,
                               const struct gb_demand *demand)
@@ -248,10 +256,9 @@ static uint32_t bytes_to_keep(const struct goblin *store, const struct gb_item *
     if (demand->min_heads == GB_MIN_HEADS_CUT_UNREAD) {
         return count > 0 ? min_head : 0;
     }
-    /* An unread value is rated like the longest of its kind, so every read one outranks it. */
-    uint64_t rated = count == 0 && min_head == size ? store->options.head_bytes : min_head;
-    double worth =
-        MIN_HEAD_BONUS * gb_residency_worth(store, count + 1, gb_max(size, rated), 0, rated);
+    double worth = count == 0 && min_head == size
+                       ? unread_worth(store)
+                       : MIN_HEAD_BONUS * gb_residency_worth(store, count + 1, size, 0, min_head);
     return worth > demand->threshold ? min_head : 0;
 }
 
@@ -280,9 +287,7 @@ static uint32_t move_or_remove_item(struct goblin *store, struct gb_locked *lock
                                     struct gb_item *item, uint32_t keep, bool for_puts)
 {
     GB_DEV_ASSERT(keep <= gb_item_resident(item));
-    /* During recovery, a later record may still renew the expiry. */
-    if (store->options.mode == GOBLIN_MODE_CACHE && gb_budget_has_reserves(store) &&
-        gb_store_expired(store, gb_item_expiry(item))) {
+    if (gb_expired(gb_item_expiry(item), store->residency.prefetch_ms)) {
         gb_store_note_unindexed(store, item);
         bool removed = gb_store_forget_locked(store, locked, item);
         gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, removed);
@@ -324,6 +329,10 @@ static void prefetch_next_items(struct goblin *store, uint64_t base)
             gb_index_hash(store->index, gb_item_key(item), gb_item_key_len(item));
         at += bytes;
     }
+    /* Store mode needs a tombstone. During recovery, a later record may still renew the expiry. */
+    bool expires = store->options.mode == GOBLIN_MODE_CACHE && gb_budget_has_reserves(store) &&
+                   atomic_load_explicit(&store->expiring, memory_order_relaxed);
+    residency->prefetch_ms = expires ? gb_store_expiry_now_ms(store) : INT64_MIN;
     gb_index_prefetch_many(store->index, residency->prefetch_hash, residency->prefetch_end, false);
 }
 
@@ -406,5 +415,9 @@ void gb_residency_adjust_threshold(struct goblin *store)
                                    : GB_THRESHOLD_MAX;
     } else if (kept < 0.5 && residency->threshold > THRESHOLD_MIN) {
         residency->threshold *= 0.8;
+    }
+    /* Among that many keys, an unread value would be copied only to be cut by the next walk. */
+    if (gb_catalog_fill(store) > 0.5 && residency->threshold < unread_worth(store)) {
+        residency->threshold = unread_worth(store);
     }
 }

@@ -72,6 +72,7 @@ struct gb_residency {
     uint32_t prefetch_first;
     uint32_t prefetch_end;
     uint64_t prefetch_hash[GB_RESIDENCY_PREFETCH];
+    int64_t prefetch_ms;     /* those items are removed if they have expired by this time */
     int64_t credit;          /* bytes that walks for candidates have freed, not yet spent */
     double threshold;        /* the worth up to which bytes are cut for new objects */
     uint32_t walked_fixed;   /* its headers and keys when the walk of `block` began */
