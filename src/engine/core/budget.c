@@ -174,10 +174,11 @@ enum verdict {
     ALLOWED_AS_LAST_READER,
 };
 
-bool gb_budget_barely_fits(const struct goblin *store, int64_t more)
+bool gb_budget_barely_fits(const struct goblin *store, enum gb_buffers buffers, int64_t more)
 {
     const struct gb_reserves unused = unused_reserves(&store->budget, load_charges(&store->budget));
-    uint64_t needed = gb_catalog_fixed_arena_bytes(store) + unused.lanes + unused.other +
+    uint64_t needed = gb_catalog_fixed_arena_bytes(store) + unused.lanes +
+                      (buffers == GB_BUFFERS_OF_CLEANER_TOO ? unused.other : 0) +
                       (uint64_t)GB_RESIDENCY_HAND * store->arena.block_bytes;
     return gb_budget_arena_bytes(store) >= (int64_t)needed + more;
 }
@@ -199,19 +200,20 @@ static enum verdict ask_keys(struct goblin *store, const _Atomic uint64_t *accou
     }
     /* The keys have taken the reserves, because the store had more memory when they were put. It
      * must still be readable, and should keep enough for deletes and overwrites. */
-    bool fits = gb_budget_barely_fits(store, more);
-    if (fits && gb_key_limit_is_dormant(&store->evictions.key_limit)) {
+    bool fits = gb_budget_barely_fits(store, GB_BUFFERS_OF_LANES, more);
+    if (fits && gb_key_limit_is_overfull(&store->evictions.key_limit)) {
         return ALLOWED;
     }
     /* The pool's spare blocks are charged, but no stream uses them. */
     reserve += account == &budget->write ? gb_pool_spare_bytes(store) : 0;
     if (bytes > reserve) {
         bool is_small_reader = account == &budget->read && bytes <= GB_SMALL_READER_BYTES;
+        /* The cleaner takes its buffers without asking, so they must fit too. */
+        fits = gb_budget_barely_fits(store, GB_BUFFERS_OF_CLEANER_TOO, more);
         return fits && is_small_reader && !atomic_load(&budget->has_last_reader)
                    ? ALLOWED_AS_LAST_READER
                    : REFUSED;
     }
-    fits = gb_budget_barely_fits(store, more - (int64_t)unused.other);
     return fits || bytes <= GB_SMALL_READER_BYTES ? ALLOWED : REFUSED;
 }
 

@@ -37,9 +37,11 @@ static inline uint64_t gb_budget_remaining_after(const struct goblin *store, int
 /* Returns the charges beyond the reserves that will end soon: of streams, scans and the warmer. */
 uint64_t gb_budget_passing_bytes(const struct goblin *store);
 
-/* Returns whether the present keys leave the lanes and the cleaner their buffers, and `more` bytes.
- * They may then have no slack. */
-bool gb_budget_barely_fits(const struct goblin *store, int64_t more);
+enum gb_buffers { GB_BUFFERS_OF_LANES, GB_BUFFERS_OF_CLEANER_TOO };
+
+/* Returns whether the present keys leave memory for those buffers and for `more` bytes. They may
+ * then have no slack. */
+bool gb_budget_barely_fits(const struct goblin *store, enum gb_buffers buffers, int64_t more);
 
 /* Returns the bytes that the arena may hold now. Unlike its limit in blocks, this includes reserves
  * that are not in use. Negative if the accounts and the catalog alone exceed the budget. */

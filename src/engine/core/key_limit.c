@@ -43,10 +43,22 @@ double gb_key_limit_fill(const struct goblin *store)
     return (double)gb_catalog_key_bytes(store) / (double)compute_limit(store);
 }
 
+void gb_key_limit_start(struct goblin *store)
+{
+    bool is_overfull = gb_key_limit_fill(store) > 1;
+    atomic_store(&store->evictions.key_limit.phase,
+                 is_overfull ? GB_KEY_LIMIT_OVERFULL : GB_KEY_LIMIT_DORMANT);
+}
+
+static bool is_dormant(const struct gb_key_limit *limit)
+{
+    return atomic_load(&limit->phase) < GB_KEY_LIMIT_ACTIVE;
+}
+
 static void activate(struct gb_key_limit *limit)
 {
     (void)pthread_mutex_lock(&limit->lock);
-    if (atomic_load(&limit->phase) == GB_KEY_LIMIT_DORMANT) {
+    if (is_dormant(limit)) {
         atomic_store(&limit->phase, GB_KEY_LIMIT_ACTIVE);
     }
     (void)pthread_mutex_unlock(&limit->lock);
@@ -64,7 +76,7 @@ int gb_key_limit_admit(struct goblin *store, int result, uint64_t bytes)
     if (key_bytes <= max_bytes || atomic_load(&limit->phase) == GB_KEY_LIMIT_STALLED) {
         return result;
     }
-    if (gb_key_limit_is_dormant(limit)) {
+    if (is_dormant(limit)) {
         activate(limit);
     }
     gb_store_wake(store, GB_CLEANER);
@@ -110,8 +122,7 @@ bool gb_key_limit_needs_step(struct goblin *store)
         key_bytes + gb_ordered_bytes(&store->ordered) > max_bytes) {
         gb_ordered_abandon(store);
     }
-    return atomic_load(&limit->waiting) > 0 ||
-           (key_bytes > max_bytes && !gb_key_limit_is_dormant(limit));
+    return atomic_load(&limit->waiting) > 0 || (key_bytes > max_bytes && !is_dormant(limit));
 }
 
 void gb_key_limit_end_step(struct goblin *store, bool made_progress, uint64_t removed_objects)

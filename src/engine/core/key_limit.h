@@ -29,7 +29,8 @@ struct goblin;
 #define GB_MUST_EVICT (-ETOOMANYREFS)
 
 enum gb_key_limit_phase {
-    GB_KEY_LIMIT_DORMANT, /* nothing has met the limit since the open */
+    GB_KEY_LIMIT_DORMANT,  /* nothing has met the limit since the open */
+    GB_KEY_LIMIT_OVERFULL, /* likewise, and the open found the keys above it */
     GB_KEY_LIMIT_ACTIVE,
     GB_KEY_LIMIT_STALLED, /* the last step failed, so keys may take all memory */
 };
@@ -55,10 +56,13 @@ static inline bool gb_key_limit_applies(const struct gb_key_limit *limit)
     return atomic_load_explicit(&limit->bytes, memory_order_relaxed) > 0;
 }
 
-static inline bool gb_key_limit_is_dormant(const struct gb_key_limit *limit)
+static inline bool gb_key_limit_is_overfull(const struct gb_key_limit *limit)
 {
-    return gb_key_limit_applies(limit) && atomic_load(&limit->phase) == GB_KEY_LIMIT_DORMANT;
+    return atomic_load(&limit->phase) == GB_KEY_LIMIT_OVERFULL;
 }
+
+/* Sets the first phase. Call it at the end of a cache's open. */
+void gb_key_limit_start(struct goblin *store);
 
 /* Computes the limit from the budget. */
 void gb_key_limit_update(struct goblin *store);

@@ -470,7 +470,7 @@ static int walk_sparing(struct emptying *emptying)
 {
     emptying->mover.purpose = GB_MOVE_TO_SPARE;
     uint64_t segment_bytes = emptying->store->segments.segment_bytes;
-    emptying->limits = gb_sparing_begin(emptying->store, segment_bytes);
+    emptying->limits = gb_sparing_begin(&emptying->mover, segment_bytes);
     int rc = walk_as_needed(emptying);
     gb_sparing_end(&emptying->limits, &emptying->mover, segment_bytes);
     return rc;

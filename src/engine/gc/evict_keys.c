@@ -17,6 +17,7 @@
 #include "engine/gc/evict_keys.h"
 
 #include "base/assert.h"
+#include "engine/core/budget.h"
 #include "engine/gc/drop.h"
 #include "engine/gc/expire.h"
 #include "engine/gc/health_probe.h"
@@ -213,14 +214,17 @@ static int sync_replacements(struct goblin *store, struct gb_lane *lane)
     return rc < 0 ? rc : gb_batches_make_durable(store, GOBLIN_DURABILITY_SYNCED);
 }
 
-static int spare_and_evict(struct step *step)
+static int spare_and_evict(struct step *step, bool can_move)
 {
     struct goblin *store = step->store;
     struct gb_mover *mover = &step->mover;
     mover->purpose = GB_MOVE_PAST_HORIZON;
     /* The moves free no segment, so they must leave most of one to garbage collection. */
     step->limits =
-        gb_sparing_begin(store, gb_min(STEP_MOVED_BYTES, store->segments.segment_bytes / 4));
+        gb_sparing_begin(mover, gb_min(STEP_MOVED_BYTES, store->segments.segment_bytes / 4));
+    if (!can_move) {
+        gb_sparing_exhaust(&step->limits);
+    }
     int rc = walk_stretch(step, spare_record);
     /* Each key frees as much memory as any other, whatever the size of its value. */
     gb_sparing_end(&step->limits, mover,
@@ -258,6 +262,7 @@ static int advance_end(struct goblin *store, struct gb_segment *segment)
 {
     struct gb_lane_end *end = &store->cleaning.ends[segment->lane];
     struct step step = {.store = store,
+                        .mover = {.store = store, .segment = segment},
                         .stretch.from = end->generation == segment->generation ? end->offset : 0,
                         .max_live = objects_per_step(store),
                         .sequence = end->sequence};
@@ -265,11 +270,15 @@ static int advance_end(struct goblin *store, struct gb_segment *segment)
     bool is_final = gb_segments_visit(&store->segments, 0, is_newer_in_lane, segment) != NULL;
     int rc = find_stretch(&step, segment);
     uint64_t last = step.stretch.to;
-    rc = rc < 0 ? rc : gb_mover_init(&step.mover, store, segment);
+    /* The keys of an overfull cache may have taken the memory of the cleaner's buffers. */
+    bool can_move = store->cleaning.moving.chunks != NULL ||
+                    gb_budget_barely_fits(store, GB_BUFFERS_OF_CLEANER_TOO,
+                                          -(int64_t)atomic_load(&store->budget.incoming));
+    rc = rc >= 0 && can_move ? gb_mover_init(&step.mover, store, segment) : rc;
     if (rc < 0) {
         return rc;
     }
-    rc = spare_and_evict(&step);
+    rc = spare_and_evict(&step, can_move);
     gb_mover_fini(&step.mover);
     if (rc < 0) {
         return rc;

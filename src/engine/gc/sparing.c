@@ -124,8 +124,9 @@ static unsigned find_min_rounds(struct gb_segments *segments, uint32_t usable)
     return 2 * streaming <= usable ? 1 : ROUNDS_MAX + (3 * streaming > 2 * usable);
 }
 
-struct gb_sparing_limits gb_sparing_begin(struct goblin *store, uint64_t victim_bytes)
+struct gb_sparing_limits gb_sparing_begin(const struct gb_mover *mover, uint64_t victim_bytes)
 {
+    struct goblin *store = mover->store;
     struct gb_sparing *sparing = &store->cleaning.sparing;
     struct gb_segments *segments = &store->segments;
     uint64_t put_bytes = count_put_bytes(store);
@@ -136,7 +137,12 @@ struct gb_sparing_limits gb_sparing_begin(struct goblin *store, uint64_t victim_
         sparing->arrears_bytes = 0;
     }
     uint32_t usable = gb_segments_usable_count(segments);
-    uint64_t max_credit = usable * segments->segment_bytes / CREDIT_SHARE;
+    /* If memory is the limit, a round is only as long as the live records. With more credit, one
+     * burst of moves could pass them all and evict what has just been put. */
+    uint64_t round_bytes = mover->purpose == GB_MOVE_PAST_HORIZON
+                               ? gb_segments_live_bytes(segments)
+                               : usable * segments->segment_bytes;
+    uint64_t max_credit = round_bytes / CREDIT_SHARE;
     int64_t credit = (int64_t)max_credit - (int64_t)sparing->spent_bytes;
     return (struct gb_sparing_limits){
         .budget_bytes = gb_write_budget_begin_moves(store),

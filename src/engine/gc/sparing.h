@@ -40,7 +40,7 @@ void gb_sparing_stop(struct goblin *store);
 
 /* Call these before and after the moves of each eviction, which can move up to `victim_bytes`.
  * `passed_bytes` is the size of all that it has moved or freed. */
-struct gb_sparing_limits gb_sparing_begin(struct goblin *store, uint64_t victim_bytes);
+struct gb_sparing_limits gb_sparing_begin(const struct gb_mover *mover, uint64_t victim_bytes);
 void gb_sparing_end(const struct gb_sparing_limits *limits, const struct gb_mover *mover,
                     uint64_t passed_bytes);
 

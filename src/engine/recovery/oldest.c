@@ -61,6 +61,11 @@ bool gb_oldest_evict(struct goblin *store)
     return true;
 }
 
+static bool leaves_buffers(const struct goblin *store)
+{
+    return gb_budget_barely_fits(store, GB_BUFFERS_OF_CLEANER_TOO, 0);
+}
+
 void gb_oldest_evict_for_reserves(struct goblin *store)
 {
     if (!gb_evict_is_enabled(store)) {
@@ -69,12 +74,12 @@ void gb_oldest_evict_for_reserves(struct goblin *store)
     if (gb_key_limit_fill(store) > 1) {
         gb_renewals_finish(store);
     }
-    if (gb_budget_barely_fits(store, GB_SMALL_READER_BYTES)) {
-        return;
+    if (!leaves_buffers(store)) {
+        gb_catalog_compact(store);
+        while (!leaves_buffers(store) && gb_oldest_evict(store)) {
+        }
+        (void)gb_residency_shrink(store, 0, UINT64_MAX);
+        gb_pending_file_sync_horizons(store);
     }
-    gb_catalog_compact(store);
-    while (!gb_budget_barely_fits(store, GB_SMALL_READER_BYTES) && gb_oldest_evict(store)) {
-    }
-    (void)gb_residency_shrink(store, 0, UINT64_MAX);
-    gb_pending_file_sync_horizons(store);
+    gb_key_limit_start(store);
 }

@@ -126,7 +126,7 @@ def list_found(site, manifest):
 def check_full(site, manifest):
     found, count = manifest["found"], manifest["keys"]
     assert len(found) > count / 2
-    for ending in "closed", None:
+    for ending in "killed", "closed", None:
         redis = start(site, manifest)
         until(lambda: statistic(site, "warming") == 0, "the end of the warming")
         lost = set(found) - set(find(redis, range(count)))
