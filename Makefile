@@ -132,6 +132,8 @@ restarts: need-test ## CHURN_S (3600) seconds of churn, then 20 clean and 20 unc
 netkills: need-test ## kill a loaded server KILLS (500) times and verify it each time; SEED= replays
 	@scripts/build dev goblin
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_KILLS=$(KILLS) \
+	    $(SOAK) bash tests/e2e/kills/kills.sh
+	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_KILLS=$(KILLS) \
 	    $(SOAK) bash tests/e2e/cli/restarts.sh
 
 outages: need-test-all ## as root: read and write outages of a real block device below a server

@@ -35,12 +35,11 @@
  * - the device, a free write block, a free segment, or RAM that others must release;
  * - a thread that is waiting for one of these, or its turn during garbage collection;
  * - a step that needs the device at once: a new segment whose file is not ready, the first write
- *   after a pause, a put larger than a write block, or, on the synchronous I/O path, any full
- *   write block.
- * After -EAGAIN, repeat the call without `nowait` on another thread. Retrying with `nowait` may
- * never succeed. `nowait` requires GOBLIN_DURABILITY_NONE; any other durability, given or the
- * store's default, is -EINVAL. In a cache such a call can still wait for a frozen file system,
- * unless `defer_listing` is set.
+ *   after a pause, a put larger than a write block, or, on the synchronous I/O path, any full write
+ *   block. After -EAGAIN, repeat the call without `nowait` on another thread. Retrying with
+ *   `nowait` may never succeed. `nowait` requires GOBLIN_DURABILITY_NONE; any other durability,
+ *   given or the store's default, is -EINVAL. In a cache or with `kill_safe`, such a call can still
+ *   wait for a frozen file system, unless `defer_listing` is set.
  *
  * Unless a call says otherwise:
  *   Returns: GOBLIN_OK, or a negative error (<goblin/error.h>).
@@ -94,7 +93,7 @@ struct goblin;
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_open(struct goblin **out,
                                               const struct goblin_options *options,
                                               struct goblin_error *error)
-    GOBLIN_SYMBOL(goblin_open_v4);
+    GOBLIN_SYMBOL(goblin_open_v6);
 
 /* Writes everything that is buffered, writes a checkpoint, and frees the store, which may be NULL.
  * Its readers and writers must have been destroyed; a remaining reader aborts the program.
@@ -224,9 +223,10 @@ void goblin_hint(const struct goblin *store, const struct goblin_slice *keys, si
 GOBLIN_NODISCARD int goblin_sync(struct goblin *store);
 
 /* With the option `defer_listing`, records the `nowait` changes that returned before this call in
- * the list of buffered changes. Until then a kill can bring back their keys' older values, so
- * acknowledge them only afterwards. With `nowait` it records nothing. Since 0.3.
- * Blocks:  only while the file system is frozen.
+ * the list of buffered changes, or with `kill_safe` saves them. Until then a kill can bring back
+ * their keys' older values, so acknowledge them only afterwards. With `nowait` it records nothing.
+ * Since 0.3.
+ * Blocks:  only while the file system is frozen, or after a failed write.
  * Errors:  -EAGAIN with `nowait`, if there are changes to record. */
 GOBLIN_NODISCARD int goblin_list_changes(struct goblin *store, bool nowait);
 

@@ -201,6 +201,13 @@ struct goblin_options {
      * of the memory and a segment holds 16 such values. Such a put then allows `nowait`. 0:
      * none. */
     uint32_t record_bytes;
+
+    /* Since 0.6. */
+    /* Changes with GOBLIN_DURABILITY_NONE survive the death of the process, though not a power
+     * loss. Each is copied to a file in the page cache, which takes as much memory as the write
+     * blocks. */
+    bool kill_safe;
+    uint8_t spare[7];
 };
 
 #ifdef __cplusplus
@@ -216,14 +223,14 @@ struct goblin_options {
 
 /* Sets every option to its default, like GOBLIN_OPTIONS_INIT. */
 GOBLIN_SIZED void goblin_options_init(struct goblin_options *options)
-    GOBLIN_SYMBOL(goblin_options_init_v4);
+    GOBLIN_SYMBOL(goblin_options_init_v6);
 
 /* Validates the options without touching a disk.
  * Returns: GOBLIN_OK.
  * Errors:  GOBLIN_EOPTION, with the field, its limit and the remedy in `error`. */
 GOBLIN_SIZED int goblin_options_check(const struct goblin_options *options,
                                       struct goblin_error *error)
-    GOBLIN_SYMBOL(goblin_options_check_v4);
+    GOBLIN_SYMBOL(goblin_options_check_v6);
 
 /* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
 

@@ -30,6 +30,7 @@
 #include "engine/log/headers.h"
 #include "engine/log/lane.h"
 #include "engine/log/pending.h"
+#include "engine/log/twins.h"
 #include "engine/read/reader.h"
 #include "engine/recovery/epochs.h"
 #include "engine/recovery/heads.h"
@@ -480,6 +481,7 @@ int gb_native_open(struct goblin **out, const struct goblin_options *options,
         gb_pending_open(*out);
         reserve_memory(*out); /* again, now that samples and change list have their memory */
         gb_needed_memory_warn(*out);
+        gb_twins_open(*out);
         gb_expire_count_at_open(*out);
         gb_catch_up_prepare(*out);
         gb_run_state_start_serving(*out);

@@ -105,8 +105,8 @@ static int open_regular(struct gb_sink *sink, int at_fd, const struct stat *old)
 /* Returns whether `path` has the name of one of a store's files and is in a store's directory. */
 static bool belongs_to_store(const char *path)
 {
-    static const char *const patterns[] = {"GOBLIN",  "CHECKPOINT", "BATCHES",   "STATE",
-                                           "PENDING", "ORIGIN",     "[0-9]*.seg"};
+    static const char *const patterns[] = {"GOBLIN",  "CHECKPOINT", "BATCHES", "STATE",
+                                           "PENDING", "BLOCKS",     "ORIGIN",  "[0-9]*.seg"};
     const char *slash = strrchr(path, '/');
     bool matches = false;
     for (size_t i = 0; i < GB_ARRAY_LEN(patterns); i++) {

@@ -54,8 +54,8 @@ struct listing {
 static int visit_name(void *arg, const char *name)
 {
     static const char *const own[] = {"GOBLIN",      GB_CHECKPOINT_NAME, GB_BATCHES_NAME,
-                                      GB_STATE_NAME, GB_PENDING_NAME,    "HEADS",
-                                      "ORIGIN",      "lost+found"};
+                                      GB_STATE_NAME, GB_PENDING_NAME,    GB_BLOCKS_NAME,
+                                      "HEADS",       "ORIGIN",           "lost+found"};
     const struct listing *listing = arg;
     struct gb_finding finding = {.problem = GB_PROBLEM_FOREIGN_FILE};
     for (size_t i = 0; i < GB_ARRAY_LEN(own); i++) {

@@ -217,13 +217,36 @@ static enum verdict ask_keys(struct goblin *store, const _Atomic uint64_t *accou
     return fits || bytes <= GB_SMALL_READER_BYTES ? ALLOWED : REFUSED;
 }
 
+static bool is_warmer(const struct goblin *store)
+{
+    return store->warmer.running && pthread_equal(pthread_self(), store->warmer.thread);
+}
+
+/* A store that was filled without twins must grant the same readers with them. A program creates
+ * those before its first change. */
+static void unmap_twins_if_needed(struct goblin *store, uint64_t reader_bytes)
+{
+    bool is_unchanged = true;
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        is_unchanged &= gb_tally_get(&store->lanes[i].tally, GB_COUNT_puts) == 0;
+    }
+    const _Atomic uint64_t *account = &store->budget.read;
+    if (is_unchanged && !is_warmer(store) &&
+        ask_keys(store, account, reader_bytes, false) != ALLOWED) {
+        (void)gb_budget_stop_warmer(store);
+        if (ask_keys(store, account, reader_bytes, false) != ALLOWED) {
+            (void)gb_blocks_file_unmap(store);
+        }
+    }
+}
+
 /* Returns whether a cache should evict for a grant that its keys do not allow. It does not for a
  * loan or the warmer, nor if the grant would leave hardly any memory for keys. */
 static bool may_evict_for(const struct goblin *store, const _Atomic uint64_t *account,
                           uint64_t bytes)
 {
     return gb_key_limit_applies(&store->evictions.key_limit) && account != &store->budget.other &&
-           !(store->warmer.running && pthread_equal(pthread_self(), store->warmer.thread)) &&
+           !is_warmer(store) &&
            gb_catalog_key_capacity(store) >
                bytes + (uint64_t)MIN_KEY_BLOCKS * store->arena.block_bytes;
 }
@@ -233,6 +256,9 @@ bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint6
 {
     if (atomic_load(account) + bytes > max_bytes) {
         return false;
+    }
+    if (store->options.kill_safe && account == &store->budget.read) {
+        unmap_twins_if_needed(store, bytes);
     }
     /* Incoming bytes make writers fail, so check first. A cache announces them at once, or its
      * writers would refill the memory that it evicts. The second check sees concurrent grants. */

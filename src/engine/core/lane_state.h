@@ -14,6 +14,7 @@
 #include "engine/disk/config.h"
 #include "engine/disk/segment.h"
 #include "engine/format/format.h"
+#include "engine/format/format_twin.h"
 #include "engine/index/arena.h"
 #include "engine/io/io.h"
 #include "engine/util/counters.h"
@@ -79,6 +80,28 @@ struct gb_deferred {
     _Atomic uint32_t added;   /* stored with release; the thread that writes entries acquires it */
     _Atomic uint32_t written; /* stored with release, under `lock` */
     pthread_mutex_t lock;     /* held while entries are written to the file */
+};
+
+/* The copy of a write block in the file BLOCKS; see log/twins.h. Its three counters never fall:
+ * they add up the bytes of all uses of the block. */
+struct gb_twin {
+    /* Set under the lane's lock, while `saved` equals `wanted`. */
+    struct gb_twin_entry entry; /* without the length */
+    const unsigned char *data;
+    uint64_t serial;
+    uint64_t start;
+
+    _Atomic uint64_t wanted; /* stored with release, under the lane's lock */
+    _Atomic uint64_t saved;  /* stored with release, under the twins' lock */
+    /* The same lock: the bytes that the write budget was charged for, and in which period. */
+    uint64_t charged_bytes;
+    int64_t charged_period;
+};
+
+struct gb_twins {
+    pthread_mutex_t lock; /* held while bytes are copied to the file */
+    struct gb_twin of_block[GB_LANE_BLOCKS_MAX];
+    _Atomic bool suspended; /* changes wait for their writes; cleared under the lane's lock */
 };
 
 /* While the thread that holds the lane's lock waits for the file system, readers may copy from the
@@ -149,6 +172,7 @@ struct gb_lane {
     /* The ring has overwritten entries that still matter, and the file is marked accordingly. */
     bool overflows;
     struct gb_deferred deferred;
+    struct gb_twins twins;
 
     struct gb_cursor cursor; /* allocates this lane's new items in the arena */
     struct gb_tally tally;

@@ -27,26 +27,16 @@ void gb_pending_file_warn(struct goblin *store, int error)
     }
 }
 
-/* Writes through the mapping if there is one, and with a system call if there is none or the
- * mapping has failed. The hash is stored first: if the process is killed between the two stores,
+/* The hash is stored first: if the process is killed between the two stores,
  * the new hash with the old sequence number can only drop the key that is being changed. */
 void gb_pending_file_put(struct goblin *store, uint64_t index, uint64_t hash, uint64_t sequence)
 {
     struct gb_pending_list *pending = &store->pending;
     const uint64_t entry[2] = {htole64(hash), htole64(sequence)};
-    if (pending->mapping.bytes != NULL) {
-        volatile uint64_t *at = (uint64_t *)(void *)pending->mapping.bytes + 2 * index;
-        at[0] = entry[0];
-        at[1] = entry[1];
-        atomic_signal_fence(memory_order_seq_cst);
-        if (!atomic_load_explicit(&pending->mapping.failed, memory_order_relaxed)) {
-            return;
-        }
-    }
-    int64_t n =
-        store->io->ops->file_write(pending->file, entry, sizeof(entry), index * sizeof(entry));
-    if (n < 0) {
-        gb_pending_file_warn(store, (int)n);
+    int rc = gb_io_map_write(&pending->mapping, pending->file, index * sizeof(entry), entry,
+                             sizeof(entry));
+    if (rc < 0) {
+        gb_pending_file_warn(store, rc);
     }
 }
 

@@ -16,6 +16,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "engine/core/blocks_file.h"
 #include "engine/disk/config.h"
 #include "engine/io/io_map.h"
 
@@ -36,6 +37,7 @@ struct gb_pending_list {
     uint32_t ring; /* number of entries in each lane's ring */
     _Atomic bool warned;
     struct gb_horizons horizons;
+    struct gb_blocks_file blocks; /* with `kill_safe`, it takes the changes instead of the rings */
 };
 
 void gb_pending_file_init(struct gb_pending_list *pending);

@@ -108,3 +108,13 @@ int gb_drive_open_file(const struct gb_drive *drive, const char *path, unsigned 
     rc = drive->io->ops->file_open(drive->io, path, flags, file);
     return rc == -ENOENT ? -EAGAIN : rc;
 }
+
+int gb_drive_open_named(const struct gb_drive *drive, const char *name, unsigned flags,
+                        struct gb_file **out)
+{
+    char path[PATH_MAX];
+    if (snprintf(path, sizeof(path), "%s/%s", drive->dir, name) >= (int)sizeof(path)) {
+        return -ENAMETOOLONG;
+    }
+    return gb_drive_open_file(drive, path, flags, out);
+}

@@ -29,4 +29,17 @@ int gb_drive_list(const struct gb_drive *drive, gb_list_fn visit, void *arg);
  * slot. */
 bool gb_drive_parse_segment_name(const struct gb_drive *drive, const char *name, uint32_t *slot);
 
+/* Calls gb_drive_open_file for the file `name` in the drive's directory. */
+int gb_drive_open_named(const struct gb_drive *drive, const char *name, unsigned flags,
+                        struct gb_file **out);
+
+/* An open store has at least one drive that is not missing. */
+static inline const struct gb_drive *gb_drives_first_present(const struct gb_drive *drives)
+{
+    while (drives->missing) {
+        drives++;
+    }
+    return drives;
+}
+
 #endif

@@ -139,7 +139,7 @@ int gb_segment_reader_at(struct gb_segment_reader *reader, uint64_t offset, uint
     if (offset < reader->window_offset ||
         offset + len > reader->window_offset + reader->window_len) {
         reader->window_len = 0;
-        if (reader->ahead != NULL &&
+        if (reader->ahead != NULL && reader->segment->overlay == NULL &&
             gb_readahead_copy(reader->ahead, offset, len, reader->window)) {
             *bytes = reader->window;
             return 0;
@@ -165,6 +165,7 @@ int gb_segment_reader_at(struct gb_segment_reader *reader, uint64_t offset, uint
         }
         /* If a crash has left the file short, the missing bytes read as zeros. */
         memset(reader->window + n, 0, want - (uint64_t)n);
+        gb_overlay_apply(reader->segment->overlay, from, reader->window, want);
         reader->window_offset = from;
         reader->window_len = want;
         if (reader->counters != NULL) {
@@ -455,6 +456,26 @@ static int decode_header_at(struct gb_segment_reader *reader, uint64_t offset,
     entry->heat = 0;
     gb_record_layout(&entry->record, offset, layout);
     return layout->end <= end_of_records(reader) ? 1 : 0;
+}
+
+int gb_segment_reader_verify(struct gb_segment_reader *reader, uint64_t *offset)
+{
+    unsigned char key[4096];
+    struct gb_entry entry;
+    struct gb_layout layout;
+    int rc = decode_header_at(reader, *offset, &entry, &layout, key);
+    if (rc != 1) {
+        return rc < 0 ? rc : GOBLIN_ECORRUPT;
+    }
+    if (entry.record.type == GB_RECORD_EXTENT) {
+        *offset = layout.payload_offset;
+        return 0;
+    }
+    rc = layout.payload_len > 0
+             ? gb_segment_reader_check_complete(reader, layout.payload_offset, layout.payload_len)
+             : 0;
+    *offset = rc == 0 ? layout.end : *offset;
+    return rc;
 }
 
 /* Advances *offset to the next multiple of 8 that holds a record magic, or to the end of the

@@ -92,6 +92,10 @@ int gb_segment_reader_payload(struct gb_segment_reader *reader, uint64_t offset,
 int gb_segment_reader_check_complete(struct gb_segment_reader *reader, uint64_t offset,
                                      uint64_t len);
 
+/* Verifies the record at *offset, and moves *offset past it, but not past the space that an EXTENT
+ * record reserves. Returns 0, GOBLIN_ECORRUPT or a negative errno. */
+int gb_segment_reader_verify(struct gb_segment_reader *reader, uint64_t *offset);
+
 /* Returns 1 if the segment has a valid footer, 0 if it has none, or a negative errno. */
 int gb_segment_reader_has_footer(struct gb_segment_reader *reader);
 

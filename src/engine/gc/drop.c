@@ -93,9 +93,7 @@ int gb_drop_with_tombstone(struct gb_mover *mover, struct goblin_slice key, bool
         gb_lane_cancel(lane, &append);
     }
     if (evicts) {
-        if (store->pending.file != NULL) {
-            gb_pending_add(lane, key.data, key.len, sequence, false);
-        }
+        gb_pending_add_eviction(lane, key, sequence, rc == 0);
         (void)gb_drop_if_in_victim(mover, key, GB_COUNT_left_disk);
     }
     gb_lane_unlock(lane);

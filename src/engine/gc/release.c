@@ -103,7 +103,7 @@ static bool is_drained(struct gb_segments *segments, const struct gb_segment *se
            atomic_load(&segment->readers) == 0 &&
            /* If a write to it failed, `written` stays below `used_bytes` while the lane still keeps
             * that block in RAM (lane_rescue.c). */
-           atomic_load(&segment->written) >= segment->used_bytes;
+           (atomic_load(&segment->written) >= segment->used_bytes || segment->overlay != NULL);
 }
 
 /* Writes a tombstone for the key of a PUT or EXTENT record, unless the key has an object on

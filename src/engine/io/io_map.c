@@ -10,6 +10,7 @@
 #include "engine/io/io_file.h"
 
 #define GUARDED_MAX 64u
+#define KEPT_BYTES  4096u
 
 /* The mappings that the handler protects; NULL is a free entry. */
 static struct gb_mapping *_Atomic guarded[GUARDED_MAX];
@@ -77,6 +78,34 @@ static bool never_raises_sigbus(int fd)
     struct statfs system;
     return fstatfs(fd, &system) == 0 &&
            (system.f_type == EXT4_SUPER_MAGIC || system.f_type == TMPFS_MAGIC);
+}
+
+static int write_zeros(struct gb_file *file, uint64_t from, uint64_t len)
+{
+    static const unsigned char zeros[16 * KEPT_BYTES];
+    for (uint64_t at = from; at < len; at += sizeof(zeros)) {
+        int64_t n = file->io->ops->file_write(
+            file, zeros, len - at < sizeof(zeros) ? len - at : sizeof(zeros), at);
+        if (n < 0) {
+            return (int)n;
+        }
+    }
+    return 0;
+}
+
+int gb_io_map_prepare(struct gb_file *file, uint64_t len)
+{
+    const struct gb_io_ops *ops = file->io->ops;
+    uint64_t size = 0;
+    int rc = ops->file_size(file, &size);
+    if (rc == 0 && size != len) {
+        uint64_t kept = size < KEPT_BYTES ? size : KEPT_BYTES;
+        rc = ops->file_truncate(file, kept);
+        rc = rc < 0 ? rc : write_zeros(file, kept, len);
+        rc = rc < 0 ? rc : ops->file_sync(file);
+    }
+    rc = rc < 0 ? rc : ops->file_allocate(file, len); /* a sparse copy has holes */
+    return rc < 0 ? rc : 0;
 }
 
 int gb_io_map(struct gb_file *file, size_t len, bool catch_sigbus, struct gb_mapping *mapping)

@@ -9,6 +9,7 @@
 #define GB_ENGINE_IO_MAP_H
 
 #include <stdatomic.h>
+#include <string.h>
 
 #include "engine/io/io.h"
 
@@ -18,10 +19,39 @@ struct gb_mapping {
     _Atomic bool failed; /* a SIGBUS occurred; `bytes` is now anonymous memory, not the file */
 };
 
+/* Gives the file a length of `len` and allocates all its blocks, so that a store into a mapping
+ * needs no disk space. If the length changes, only the first 4 KiB are kept. Returns 0 or an
+ * error. */
+int gb_io_map_prepare(struct gb_file *file, uint64_t len);
+
 /* Maps the first `len` bytes of a file. Those bytes must have been written and synced. *mapping
  * must not move until it is unmapped. Returns 0 or a negative errno; -EOPNOTSUPP if the backend has
  * no real files, or a write to the mapping could raise a SIGBUS that is not handled. */
 int gb_io_map(struct gb_file *file, size_t len, bool catch_sigbus, struct gb_mapping *mapping);
+
+/* Writes through the mapping, or with a system call if there is none or it has failed. Up to two
+ * aligned words are stored whole and in order. Returns 0 or a negative errno. */
+static inline int gb_io_map_write(struct gb_mapping *mapping, struct gb_file *file,
+                                  uint64_t position, const void *data, size_t len)
+{
+    if (mapping->bytes != NULL && !atomic_load_explicit(&mapping->failed, memory_order_relaxed)) {
+        if (len > 2 * sizeof(uint64_t) || (position | len) % sizeof(uint64_t) != 0) {
+            memcpy(mapping->bytes + position, data, len);
+        } else {
+            for (size_t at = 0; at < len; at += sizeof(uint64_t)) {
+                uint64_t word = 0;
+                memcpy(&word, (const unsigned char *)data + at, sizeof(word));
+                *(volatile uint64_t *)(void *)(mapping->bytes + position + at) = word;
+            }
+        }
+        atomic_signal_fence(memory_order_seq_cst);
+        if (!atomic_load_explicit(&mapping->failed, memory_order_relaxed)) {
+            return 0;
+        }
+    }
+    int64_t n = file->io->ops->file_write(file, data, len, position);
+    return n < 0 ? (int)n : 0;
+}
 
 /* Removes the mapping. Does nothing if nothing is mapped. */
 void gb_io_unmap(struct gb_mapping *mapping);

@@ -19,6 +19,7 @@
 #include "engine/log/lane_internal.h"
 #include "engine/log/lane_reserve.h"
 #include "engine/log/pending.h"
+#include "engine/log/twins.h"
 #include "engine/util/error_kinds.h"
 #include "engine/util/prefetch.h"
 
@@ -47,6 +48,7 @@ int gb_lane_init(struct gb_lane *lane, struct goblin *store, unsigned number)
     (void)pthread_mutex_init(&lane->lock, NULL);
     (void)pthread_mutex_init(&lane->stall.lock, NULL);
     (void)pthread_mutex_init(&lane->deferred.lock, NULL);
+    (void)pthread_mutex_init(&lane->twins.lock, NULL);
     (void)pthread_mutex_init(&lane->sync_lock, NULL);
     (void)pthread_cond_init(&lane->sync_done, NULL);
     uint64_t share = store->options.memory_bytes / GB_SLABS_SHARE / store->lane_count;
@@ -89,6 +91,7 @@ void gb_lane_fini(struct gb_lane *lane)
     (void)pthread_mutex_destroy(&lane->lock);
     (void)pthread_mutex_destroy(&lane->stall.lock);
     (void)pthread_mutex_destroy(&lane->deferred.lock);
+    (void)pthread_mutex_destroy(&lane->twins.lock);
     (void)pthread_mutex_destroy(&lane->sync_lock);
     (void)pthread_cond_destroy(&lane->sync_done);
     lane->store = NULL;
@@ -100,6 +103,7 @@ void gb_lane_fini(struct gb_lane *lane)
 static void start_block(struct gb_lane *lane, struct gb_write_block *block)
 {
     GB_DEV_ASSERT(block->state == GB_WRITE_FREE && lane->current == NULL);
+    GB_DEV_ASSERT(gb_twins_is_saved(lane, block));
     block->state = GB_WRITE_FILLING;
     block->segment = lane->segment;
     block->offset = lane->position;
@@ -129,7 +133,7 @@ void gb_lane_trim(struct gb_lane *lane, int64_t min_age_ns)
     for (unsigned i = 0; i < lane->block_count; i++) {
         struct gb_write_block *block = &lane->blocks[i];
         if (block->data != NULL && block->state == GB_WRITE_FREE &&
-            now - block->since_ns >= min_age_ns) {
+            now - block->since_ns >= min_age_ns && gb_twins_is_saved(lane, block)) {
             gb_slabs_give(lane->store, block->data);
             block->data = NULL;
         }
@@ -137,13 +141,15 @@ void gb_lane_trim(struct gb_lane *lane, int64_t min_age_ns)
     gb_lane_unlock(lane);
 }
 
-/* Returns a free block, preferably one that has memory, or NULL if none is free. */
+/* Returns a free block, preferably one that can be used at once, or NULL if none is free. */
 static struct gb_write_block *find_free_block(struct gb_lane *lane)
 {
     struct gb_write_block *spare = NULL;
     for (unsigned i = 0; i < lane->block_count; i++) {
         struct gb_write_block *block = &lane->blocks[i];
-        if (block->state == GB_WRITE_FREE && (spare == NULL || spare->data == NULL)) {
+        if (block->state == GB_WRITE_FREE &&
+            (spare == NULL || spare->data == NULL ||
+             (block->data != NULL && !gb_twins_is_saved(lane, spare)))) {
             spare = block;
         }
     }
@@ -161,6 +167,7 @@ static int await_free_block(struct gb_lane *lane, struct gb_write_block **out)
             spare = find_free_block(lane);
         }
         if (spare != NULL && (spare->data != NULL || allocate_block(lane, spare) == 0)) {
+            gb_twins_release(lane, spare);
             *out = spare;
             return 0;
         }
@@ -572,6 +579,7 @@ static int prepare_append(struct gb_lane *lane, const struct gb_append *append)
     uint64_t need = space_needed(append);
     if (append->nowait) {
         bool ready = !gb_lane_rescue_pending(lane, UINT64_MAX) && gb_pending_has_space(lane) &&
+                     !gb_twins_are_suspended(lane) &&
                      (gb_lane_has_space(lane, need, append->claim) ||
                       gb_lane_switch_nowait(lane, append->claim)) &&
                      gb_lane_has_blocks(lane, append);
@@ -621,7 +629,8 @@ static void write_early(struct gb_lane *lane, const struct gb_append *append)
     }
     (void)gb_lane_reap(lane, 0);
     struct gb_write_block *next = find_free_block(lane);
-    if (lane->queue->io->ops->queue_in_flight(lane->queue) > 0 || next == NULL) {
+    if (lane->queue->io->ops->queue_in_flight(lane->queue) > 0 || next == NULL ||
+        !gb_twins_is_saved(lane, next)) {
         return; /* the device is behind, and full blocks are the most efficient */
     }
     if (next->data == NULL && (append->nowait || allocate_block(lane, next) < 0)) {

@@ -22,6 +22,7 @@
 #include "engine/core/store.h"
 #include "engine/io/iomem.h"
 #include "engine/log/lane_internal.h"
+#include "engine/log/twins.h"
 
 #define LOCK_TRIES 200u /* a few microseconds, about the time of an append */
 
@@ -41,7 +42,8 @@ static unsigned count_free_blocks(const struct gb_lane *lane)
     unsigned count = 0;
     for (unsigned i = 0; i < lane->block_count; i++) {
         const struct gb_write_block *block = &lane->blocks[i];
-        count += block->state == GB_WRITE_FREE && block->data != NULL;
+        count +=
+            block->state == GB_WRITE_FREE && block->data != NULL && gb_twins_is_saved(lane, block);
     }
     return count;
 }
@@ -106,6 +108,9 @@ static bool has_header_block(struct gb_lane *lane)
 bool gb_lane_switch_nowait(struct gb_lane *lane, enum gb_claim claim)
 {
     GB_ASSERT_LOCKED(&lane->lock);
+    if (lane->store->options.kill_safe) {
+        return false; /* recovery ignores a twin unless its segment has a header on disk */
+    }
     const struct gb_segment *segment = lane->segment;
     if (lane->queue->io->ops->submit_waits || !gb_lane_may_switch(lane, claim) ||
         (segment != NULL && atomic_load(&segment->health.failing))) {

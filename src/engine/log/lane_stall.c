@@ -70,6 +70,7 @@ static int copy_mixed(const struct gb_lane *lane, const struct gb_segment *segme
     if (rc < 0) {
         return rc;
     }
+    reader.window_bytes = gb_min(reader.window_bytes, gb_align_down(len, GB_BLOCK));
     for (uint32_t done = 0, n = 0; rc == 0 && done < len; done += n) {
         n = (uint32_t)gb_min(len - done, GB_BLOCK - (offset + done) % GB_BLOCK);
         if (!gb_lane_copy_blocks(lane, segment, offset + done, to + done, n)) {

@@ -11,6 +11,7 @@
 #include "engine/core/store.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
+#include "engine/log/twins.h"
 
 #define RESCUES_MAX 8u /* consecutive rescues before a wait for a write fails */
 
@@ -85,6 +86,7 @@ int gb_lane_reap(struct gb_lane *lane, int timeout_ms)
             gb_lane_detach(lane, block);
         } else {
             segment->writing.block_written = true;
+            gb_twins_skip(lane, block);
         }
         block->state = GB_WRITE_FREE;
         gb_lane_mark_dirty(lane, segment);
@@ -208,7 +210,11 @@ static int written_locked(struct gb_lane *lane, uint64_t serial)
 int gb_lane_written(struct gb_lane *lane, uint64_t serial)
 {
     gb_lane_lock(lane);
-    int rc = written_locked(lane, serial);
+    bool resumes = gb_twins_are_suspended(lane);
+    int rc = written_locked(lane, resumes ? lane->next_serial - 1 : serial);
+    if (rc == 0 && resumes) {
+        gb_twins_resume(lane);
+    }
     gb_lane_unlock(lane);
     return rc;
 }
@@ -418,6 +424,10 @@ bool gb_lane_copy_blocks(const struct gb_lane *lane, const struct gb_segment *se
 int gb_lane_fetch(struct gb_lane *lane, struct gb_segment *segment, uint64_t offset, void *to,
                   uint32_t len, uint64_t end)
 {
+    if (segment->overlay != NULL) {
+        return gb_lane_peek(lane, segment, offset, to, len,
+                            end); /* no write will bring those bytes */
+    }
     int rc = GB_PEEKED_NOTHING;
     gb_lane_lock(lane);
     (void)gb_lane_reap(lane, 0);
@@ -453,7 +463,7 @@ int gb_make_durable(struct goblin *store, struct gb_lane *lane, uint64_t serial,
     case GOBLIN_DURABILITY_NONE:
     case GOBLIN_DURABILITY_DEFAULT:
     default:
-        return 0;
+        return gb_twins_are_suspended(lane) ? gb_lane_written(lane, serial) : 0;
     }
 }
 

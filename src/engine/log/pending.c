@@ -4,13 +4,12 @@
  */
 #include "engine/log/pending.h"
 
-#include <limits.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/assert.h"
 #include "engine/disk/drive_files.h"
 #include "engine/format/format_pending.h"
+#include "engine/log/twins.h"
 
 #define SMALLEST_RECORD    (GB_RECORD_HEADER + 8u)
 #define DEFERRED_MAX       4096u /* most deferred entries of a lane */
@@ -88,6 +87,9 @@ int goblin_list_changes(struct goblin *store, bool nowait)
     if (gb_store_is_inherited(store)) {
         return GOBLIN_EFORKED;
     }
+    if (store->options.kill_safe) {
+        return gb_twins_save_all(store, nowait);
+    }
     for (unsigned i = 0; i < store->lane_count; i++) {
         if (!nowait) {
             write_deferred(&store->lanes[i]);
@@ -133,8 +135,8 @@ static void update_overflow_mark(struct gb_lane *lane, uint64_t listed)
     }
 }
 
-void gb_pending_add(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence,
-                    bool nowait)
+static void add_hash(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence,
+                     bool nowait)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     struct goblin *store = lane->store;
@@ -152,6 +154,30 @@ void gb_pending_add(struct gb_lane *lane, const void *key, size_t key_len, uint6
     }
 }
 
+void gb_pending_add(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence,
+                    bool nowait)
+{
+    if (lane->store->options.kill_safe) {
+        gb_twins_add(lane, nowait);
+    } else {
+        add_hash(lane, key, key_len, sequence, nowait);
+    }
+}
+
+void gb_pending_add_eviction(struct gb_lane *lane, struct goblin_slice key, uint64_t sequence,
+                             bool has_tombstone)
+{
+    bool has_twin = has_tombstone && lane->store->pending.blocks.file != NULL;
+    if (has_twin) {
+        gb_twins_add(lane, false);
+    }
+    if (lane->store->pending.file != NULL && (!has_twin || gb_twins_are_suspended(lane))) {
+        gb_lane_stall_begin(lane);
+        add_hash(lane, key.data, key.len, sequence, false);
+        gb_lane_stall_end(lane);
+    }
+}
+
 void gb_pending_update_overflow(struct gb_lane *lane)
 {
     GB_ASSERT_LOCKED(&lane->lock);
@@ -163,54 +189,19 @@ void gb_pending_update_overflow(struct gb_lane *lane)
 
 /* ---- the file ------------------------------------------------------------------------------ */
 
-static int write_zeros(struct gb_file *file, uint64_t from, uint64_t len)
-{
-    static const unsigned char zeros[16 * GB_BLOCK];
-    for (uint64_t at = from; at < len; at += sizeof(zeros)) {
-        int64_t n = file->io->ops->file_write(file, zeros, gb_min(sizeof(zeros), len - at), at);
-        if (n < 0) {
-            return (int)n;
-        }
-    }
-    return 0;
-}
-
-/* Resizes the file, whose present length is `size`, to fit the rings, and maps it. All its blocks
- * are allocated first, so that a store into the mapping never needs disk space. */
-static int map_file(struct goblin *store, uint64_t size)
+/* Resizes the file to fit the rings, which keeps the horizons, and maps it. */
+static int map_file(struct goblin *store)
 {
     struct gb_pending_list *pending = &store->pending;
-    const struct gb_io_ops *ops = store->io->ops;
     uint64_t entries = GB_PENDING_RINGS + (uint64_t)store->lane_count * pending->ring;
     uint64_t len = gb_align_up(entries * GB_PENDING_ENTRY, GB_BLOCK);
-    int rc = 0;
-    if (size != len) {
-        uint64_t kept = gb_min(size, GB_BLOCK); /* keep the block with the horizons */
-        rc = ops->file_truncate(pending->file, kept);
-        rc = rc < 0 ? rc : write_zeros(pending->file, kept, len);
-        rc = rc < 0 ? rc : ops->file_sync(pending->file);
-    }
-    rc = rc < 0 ? rc : ops->file_allocate(pending->file, len); /* a sparse copy has holes */
+    int rc = gb_io_map_prepare(pending->file, len);
     rc =
         rc < 0 ? rc : gb_io_map(pending->file, len, store->options.catch_sigbus, &pending->mapping);
     if (rc == 0) {
         (void)gb_store_take_memory(store, &store->budget.other, len, UINT64_MAX);
     }
     return rc;
-}
-
-/* Opens or creates the file on the first drive that is present. */
-static int open_file(struct goblin *store)
-{
-    const struct gb_drive *drive = store->drives;
-    while (drive->missing) {
-        drive++;
-    }
-    char path[PATH_MAX];
-    if (snprintf(path, sizeof(path), "%s/" GB_PENDING_NAME, drive->dir) >= (int)sizeof(path)) {
-        return -ENAMETOOLONG;
-    }
-    return gb_drive_open_file(drive, path, GB_OPEN_CREATE, &store->pending.file);
 }
 
 /* Allocates the queues of deferred entries. If that fails for a lane, the lane writes its entries
@@ -238,22 +229,22 @@ void gb_pending_open(struct goblin *store)
     }
     uint64_t buffered = (uint64_t)store->lanes[0].block_count * store->options.write_block_bytes;
     pending->ring = (uint32_t)(buffered / SMALLEST_RECORD + 2);
-    uint64_t size = 0;
-    int rc = open_file(store);
-    rc = rc < 0 ? rc : store->io->ops->file_size(pending->file, &size);
+    int rc = gb_drive_open_named(gb_drives_first_present(store->drives), GB_PENDING_NAME,
+                                 GB_OPEN_CREATE, &pending->file);
     if (rc < 0) {
         gb_pending_file_warn(store, rc);
     } else if (!store->options.maintenance) {
-        (void)map_file(store, size); /* without a mapping, each entry costs a write call */
+        (void)map_file(store); /* without a mapping, each entry costs a write call */
     }
     gb_pending_file_put_horizons(store);
-    if (pending->file != NULL && store->options.defer_listing) {
+    if (pending->file != NULL && store->options.defer_listing && !store->options.kill_safe) {
         allocate_deferred_queues(store);
     }
 }
 
 void gb_pending_close(struct goblin *store)
 {
+    gb_blocks_file_close(&store->pending.blocks);
     gb_io_unmap(&store->pending.mapping);
     if (store->pending.file != NULL) {
         store->io->ops->file_close(store->pending.file);

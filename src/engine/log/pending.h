@@ -10,7 +10,8 @@
  * lane's ring in the file. The page cache keeps the file when the process dies, and the next open
  * drops the keys whose listed change is missing from the log (recovery/unwritten.h). A ring has an
  * entry for every record that the lane's write blocks can hold. Writing to the file can block, so
- * with `defer_listing` an event loop queues its entries in memory and writes them later.
+ * with `defer_listing` an event loop queues its entries in memory and writes them later. With
+ * `kill_safe`, the records themselves are saved instead (twins.h).
  *
  * Invariants: An entry is never removed; its sequence shows whether it still matters. Entries reach
  * the file in order. Before the entry of an unwritten record is overwritten, the lane sets its
@@ -36,7 +37,7 @@ void gb_pending_close(struct goblin *store);
 static inline bool gb_pending_is_required(const struct goblin *store,
                                           enum goblin_durability durability)
 {
-    return store->pending.file != NULL &&
+    return (store->pending.file != NULL || store->pending.blocks.file != NULL) &&
            gb_put_durability(store, durability) <= GOBLIN_DURABILITY_NONE;
 }
 
@@ -48,6 +49,10 @@ bool gb_pending_has_space(const struct gb_lane *lane);
  * and the option `defer_listing`, the entry stays in memory until goblin_list_changes. */
 void gb_pending_add(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence,
                     bool nowait);
+
+/* Likewise for an eviction that the horizon cannot describe. */
+void gb_pending_add_eviction(struct gb_lane *lane, struct goblin_slice key, uint64_t sequence,
+                             bool has_tombstone);
 
 /* Clears the lane's overflow mark once the records of the overwritten entries are written, and
  * writes any deferred entries. The lane must be locked. */

@@ -34,6 +34,7 @@
 #include "engine/log/batches.h"
 #include "engine/log/headers.h"
 #include "engine/recovery/bad_blocks.h"
+#include "engine/recovery/completion.h"
 #include "engine/recovery/discards.h"
 #include "engine/recovery/needed_memory.h"
 #include "engine/recovery/oldest.h"
@@ -619,6 +620,10 @@ static int recover_all(struct goblin *store, bool *covered, struct goblin_error 
     if (rc < 0) {
         return gb_explain_fail(error, rc, GB_STATE_NAME ": could not be read: %s",
                                goblin_strerror(rc));
+    }
+    rc = gb_completion_run(store);
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, GB_BLOCKS_NAME ": %s", goblin_strerror(rc));
     }
     /* A store that was never opened has nothing to recover, as if it had an exact checkpoint. */
     bool exact = store->epoch == 0;

@@ -88,7 +88,7 @@ static struct resumption reopen_newest(struct goblin *store, unsigned lane)
     struct gb_segments *segments = &store->segments;
     struct gb_segment *segment = find_newest(segments, lane);
     if (segment == NULL || segment->generation < store->drives[0].identity.floor ||
-        atomic_load(&segment->health.failing)) {
+        atomic_load(&segment->health.failing) || segment->overlay != NULL) {
         return (struct resumption){.end = 0};
     }
     uint64_t end = find_end(segments, segment);

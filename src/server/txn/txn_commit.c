@@ -97,15 +97,6 @@ static struct goblin_slice load_value(struct gb_txn *txn, struct gb_txn_heap *he
     return (struct goblin_slice){copy, size};
 }
 
-/* A kill can keep a buffered batch and lose an earlier one, whose values the later has read and
- * replaced in part. A cache then drops the other keys, but store mode would serve half a batch. */
-static enum goblin_durability batch_durability(const struct gb_loop *loop)
-{
-    bool is_buffered = gb_local_of(loop->backend)->durability <= GOBLIN_DURABILITY_NONE;
-    return is_buffered && loop->context->mode == GOBLIN_MODE_STORE ? GOBLIN_DURABILITY_WRITTEN
-                                                                   : GOBLIN_DURABILITY_DEFAULT;
-}
-
 static void write_batch(struct gb_txn *txn, struct plan *plan, size_t count)
 {
     struct gb_txn_heap heap = {0};
@@ -123,7 +114,7 @@ static void write_batch(struct gb_txn *txn, struct plan *plan, size_t count)
     }
     if (gb_txn_is_running(txn)) {
         size_t which = SIZE_MAX;
-        int rc = goblin_batch_commit(txn->loop->store, changes, count, batch_durability(txn->loop),
+        int rc = goblin_batch_commit(txn->loop->store, changes, count, GOBLIN_DURABILITY_DEFAULT,
                                      &which);
         /* Single writes can use the last space, and in a cache evict for their keys one by one. */
         bool is_short = (rc == -ENOSPC || rc == -ENOMEM) &&

@@ -44,11 +44,13 @@ void simfull_init(struct simrun *run)
     if (full->healthy) {
         options->degraded = options->readd_drives = false;
         options->never_stale = options->mode == GOBLIN_MODE_STORE && simrun_chance(run, 25);
+        options->kill_safe = gb_rng_mix(~run->seed) % 2 == 0;
         run->fails = run->outage.enabled = run->damage.enabled = false;
         run->faults.fails_more = run->faults.fills = run->faults.refuses = false;
     }
-    simrun_trace(run, "full of %s%s%s", full->kind == SIMFULL_OF_KEYS ? "keys" : "bytes",
-                 full->healthy ? ", healthy" : "", options->never_stale ? ", never stale" : "");
+    simrun_trace(run, "full of %s%s%s%s", full->kind == SIMFULL_OF_KEYS ? "keys" : "bytes",
+                 full->healthy ? ", healthy" : "", options->never_stale ? ", never stale" : "",
+                 options->kill_safe ? ", kill-safe" : "");
 }
 
 size_t simfull_name_len(const struct simrun *run, unsigned key)

@@ -10,6 +10,7 @@
 #include <goblin/stats.h>
 
 #include "base/macros.h"
+#include "engine/gc/evict_keys.h"
 #include "engine/keeper.h"
 #include "sim/store/simrun_internal.h"
 
@@ -46,9 +47,21 @@ static void count_round(struct goblin *store)
     gb_keeper_round(store);
 }
 
+/* Also the cleaner's work. test_full_of_keys.c bounds it. */
+static void count_eviction(struct goblin *store)
+{
+    struct simrun *run = store->options.log_arg;
+    const struct gb_steps start = gb_steps_get();
+    gb_evict_keys_for_caller(store);
+    const struct gb_steps work = gb_steps_since(start);
+    run->limits.start.steps += work.steps;
+    run->limits.start.moved_bytes += work.moved_bytes;
+}
+
 void simlimits_watch(struct simrun *run)
 {
     run->store->run_round = count_round;
+    run->store->evictions.key_limit.take_step = count_eviction;
 }
 
 bool simlimits_may_lack_memory(struct simrun *run, const char *what, bool grows)

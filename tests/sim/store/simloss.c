@@ -6,7 +6,8 @@
  * docs/reference/durability.md gives:
  * - its object was reported as evicted, or was evicted by the open, which counts that;
  * - its value was in RAM only when the store ended;
- * - a crash lost its latest change, and `crash_dropped` counts the older object.
+ * - without `kill_safe`, a crash lost its latest change, and `crash_dropped` counts the older
+ *   object.
  */
 #include <goblin/stats.h>
 
@@ -100,8 +101,9 @@ void simloss_acknowledge(struct simrun *run, unsigned key, const struct simstate
                          enum goblin_durability durability)
 {
     struct simkey *model = &run->keys[key];
-    if (durability == GOBLIN_DURABILITY_NONE && simloss_has_change_list(run) &&
-        simkey_current(model)->present) {
+    bool is_listed = durability == GOBLIN_DURABILITY_NONE && simloss_has_change_list(run) &&
+                     !run->options.kill_safe;
+    if (is_listed && simkey_current(model)->present) {
         /* From now on a kill may leave the key absent, but not with an older value. A dead
          * process may or may not have listed the change. */
         const struct simstate dropped = {.dropped = true};
@@ -109,9 +111,10 @@ void simloss_acknowledge(struct simrun *run, unsigned key, const struct simstate
                       simrun_dark(run) ? GOBLIN_DURABILITY_NONE : GOBLIN_DURABILITY_WRITTEN);
     }
     bool was_ram_only = simkey_current(model)->ram_only;
-    simkey_append(model, state, durability);
-    model->states[model->count - 1].listed =
-        durability == GOBLIN_DURABILITY_NONE && simloss_has_change_list(run);
+    bool is_saved =
+        durability == GOBLIN_DURABILITY_NONE && run->options.kill_safe && !simrun_dark(run);
+    simkey_append(model, state, is_saved ? GOBLIN_DURABILITY_WRITTEN : durability);
+    model->states[model->count - 1].listed = is_listed;
     /* An amendment does not make a value durable that was written since it was stored. */
     if (!was_ram_only || durability > GOBLIN_DURABILITY_NONE ||
         write_of(state) != write_of(&model->states[model->count - 2])) {

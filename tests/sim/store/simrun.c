@@ -9,6 +9,7 @@
 
 #include "base/bits.h"
 #include "engine/log/pending.h"
+#include "engine/log/twins.h"
 #include "sim/disk/simpages.h"
 #include "sim/store/simrun_internal.h"
 #include "sim/store/simshell.h"
@@ -262,6 +263,7 @@ static int open_once(struct simrun *run, struct goblin_error *error)
     if (rc == GOBLIN_OK) {
         if (run->full.healthy) {
             gb_pending_open(run->store);
+            gb_twins_open(run->store);
         }
         simlimits_watch(run);
         simdrives_note(run, true);

@@ -1,0 +1,85 @@
+/* Opens, maps and writes the file BLOCKS. */
+#include "engine/core/blocks_file.h"
+
+#include "engine/core/budget.h"
+#include "engine/disk/drive_files.h"
+
+static void warn_once(struct goblin *store, int error)
+{
+    if (!atomic_exchange(&store->pending.blocks.warned, true)) {
+        gb_store_log(store, GOBLIN_LOG_WARN,
+                     "the file " GB_BLOCKS_NAME " cannot be written (%s): changes are slower, "
+                     "because each waits for the drive",
+                     goblin_strerror(error));
+    }
+}
+
+/* The mapping is charged like a loan, so that it is no part of any reserve. */
+static void map_if_keys_fit(struct goblin *store, uint64_t len)
+{
+    struct gb_blocks_file *blocks = &store->pending.blocks;
+    if (!gb_catalog_keys_fit(store, gb_budget_remaining_after(store, -(int64_t)len),
+                             GB_KEYS_PRESENT) ||
+        !gb_store_take_memory(store, &store->budget.other, len, store->budget.total)) {
+        return;
+    }
+    if (gb_io_map(blocks->file, len, store->options.catch_sigbus, &blocks->mapping) == 0) {
+        atomic_fetch_add(&store->budget.lent, len);
+    } else {
+        atomic_fetch_sub(&store->budget.other, len);
+    }
+    gb_store_rebudget(store);
+}
+
+void gb_blocks_file_open(struct goblin *store)
+{
+    struct gb_blocks_file *blocks = &store->pending.blocks;
+    if (blocks->is_retained) {
+        return;
+    }
+    uint64_t twins = (uint64_t)store->lane_count * store->lanes[0].block_count;
+    uint64_t len = GB_BLOCK + twins * store->options.write_block_bytes;
+    int rc = gb_drive_open_named(gb_drives_first_present(store->drives), GB_BLOCKS_NAME,
+                                 GB_OPEN_CREATE, &blocks->file);
+    if (rc < 0) {
+        warn_once(store, rc);
+    } else if (gb_io_map_prepare(blocks->file, len) == 0) {
+        map_if_keys_fit(store, len);
+    }
+}
+
+void gb_blocks_file_close(struct gb_blocks_file *blocks)
+{
+    gb_io_unmap(&blocks->mapping);
+    if (blocks->file != NULL) {
+        blocks->file->io->ops->file_close(blocks->file);
+        blocks->file = NULL;
+    }
+}
+
+bool gb_blocks_file_write(struct goblin *store, uint64_t position, const void *data, size_t len)
+{
+    struct gb_blocks_file *blocks = &store->pending.blocks;
+    int rc = gb_io_map_write(&blocks->mapping, blocks->file, position, data, len);
+    if (rc < 0) {
+        warn_once(store, rc);
+    }
+    return rc == 0;
+}
+
+bool gb_blocks_file_unmap(struct goblin *store)
+{
+    struct gb_mapping *mapping = &store->pending.blocks.mapping;
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        (void)pthread_mutex_lock(&store->lanes[i].twins.lock);
+    }
+    uint64_t len = mapping->bytes != NULL ? mapping->len : 0;
+    gb_io_unmap(mapping);
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        (void)pthread_mutex_unlock(&store->lanes[i].twins.lock);
+    }
+    atomic_fetch_sub(&store->budget.lent, len);
+    atomic_fetch_sub(&store->budget.other, len);
+    gb_store_rebudget(store);
+    return len > 0;
+}

@@ -1,0 +1,33 @@
+/*
+ * Writes the file BLOCKS, which holds the twins of the write blocks (log/twins.h).
+ *
+ * The file is mapped, and then charged to the memory budget. Where that is not possible, or the
+ * keys of an existing store need the memory, each write is a system call.
+ */
+#ifndef GB_ENGINE_BLOCKS_FILE_H
+#define GB_ENGINE_BLOCKS_FILE_H
+
+#include "engine/io/io_map.h"
+
+struct goblin;
+
+struct gb_blocks_file {
+    struct gb_file *file;      /* NULL: the store keeps no twins */
+    struct gb_mapping mapping; /* changes under the twins' locks of all lanes */
+    bool is_retained; /* it has records that the open could not write, so it must not change */
+    _Atomic bool warned;
+};
+
+/* Creates or opens the file, after gb_budget_reserve. A failure is logged, and leaves `file`
+ * NULL. */
+void gb_blocks_file_open(struct goblin *store);
+void gb_blocks_file_close(struct gb_blocks_file *blocks);
+
+/* Returns whether it has written the bytes; a failure is logged. A kill cannot tear a write of one
+ * aligned word, or reorder two writes. Hold the twins' lock of a lane. */
+bool gb_blocks_file_write(struct goblin *store, uint64_t position, const void *data, size_t len);
+
+/* Gives the mapping's memory back to the budget. Returns false if there is none. */
+bool gb_blocks_file_unmap(struct goblin *store);
+
+#endif

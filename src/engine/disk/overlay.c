@@ -1,0 +1,28 @@
+/* Applies and frees the overlay of a segment. */
+#include "engine/disk/overlay.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/bits.h"
+
+void gb_overlay_apply(const struct gb_overlay *overlay, uint64_t offset, unsigned char *to,
+                      uint64_t len)
+{
+    for (; overlay != NULL; overlay = overlay->next) {
+        uint64_t from = gb_max(offset, overlay->offset);
+        uint64_t end = gb_min(offset + len, overlay->offset + overlay->len);
+        if (from < end) {
+            memcpy(to + (from - offset), overlay->bytes + (from - overlay->offset), end - from);
+        }
+    }
+}
+
+void gb_overlay_free(struct gb_overlay **overlay)
+{
+    while (*overlay != NULL) {
+        struct gb_overlay *next = (*overlay)->next;
+        free(*overlay);
+        *overlay = next;
+    }
+}

@@ -1,0 +1,177 @@
+/* Copies the bytes of write blocks to their twins. twins.h describes the method. */
+#include "engine/log/twins.h"
+
+#include <endian.h>
+
+#include "base/assert.h"
+#include "base/clock.h"
+
+#define WRITEBACK_NS INT64_C(30000000000) /* after which Linux writes a dirty page, by default */
+
+_Static_assert(GB_TWINS_MAX / GB_LANES_MAX >= GB_LANE_BLOCKS_MAX, "each block has an entry");
+
+void gb_twins_open(struct goblin *store)
+{
+    if (store->options.kill_safe) {
+        gb_blocks_file_open(store);
+        for (unsigned i = 0; i < store->lane_count; i++) {
+            gb_twins_resume(&store->lanes[i]);
+        }
+    }
+}
+
+static uint64_t number_in_file(const struct gb_lane *lane, unsigned block)
+{
+    return (uint64_t)lane->number * lane->block_count + block;
+}
+
+/* Charges the write budget for the pages that the kernel will write. */
+static void charge_writeback(struct goblin *store, struct gb_twin *twin, uint64_t len)
+{
+    int64_t period = gb_now_ns() / WRITEBACK_NS;
+    uint64_t charged = period == twin->charged_period ? twin->charged_bytes : 0;
+    twin->charged_period = period;
+    twin->charged_bytes = gb_max(charged, gb_align_up(len, GB_BLOCK));
+    gb_admission_charge(&store->admission, twin->charged_bytes - charged);
+}
+
+static bool write_length(struct goblin *store, uint64_t entry_at, uint64_t len)
+{
+    const uint64_t word = htole64(len);
+    return gb_blocks_file_write(store, entry_at + GB_TWIN_LENGTH_AT, &word, sizeof(word));
+}
+
+/* Copies the bytes [from, to) of the block to its twin, and returns whether that has succeeded. */
+static bool write_twin(struct gb_lane *lane, unsigned block, uint64_t from, uint64_t to)
+{
+    struct goblin *store = lane->store;
+    struct gb_twin *twin = &lane->twins.of_block[block];
+    GB_ASSERT(from < to && to <= store->options.write_block_bytes);
+    uint64_t entry_at = number_in_file(lane, block) * GB_TWIN_ENTRY;
+    if (from == 0) {
+        unsigned char entry[GB_TWIN_ENTRY];
+        gb_twin_entry_encode(&twin->entry, entry);
+        if (!write_length(store, entry_at, 0) ||
+            !gb_blocks_file_write(store, entry_at, entry, GB_TWIN_LENGTH_AT)) {
+            return false;
+        }
+    }
+    if (store->admission.day_bytes != 0) {
+        charge_writeback(store, twin, to);
+    }
+    return gb_blocks_file_write(store, twin->entry.position + from, twin->data + from, to - from) &&
+           write_length(store, entry_at, to);
+}
+
+static bool has_unsaved(const struct gb_lane *lane)
+{
+    bool any = false;
+    for (unsigned i = 0; i < lane->block_count; i++) {
+        any |= !gb_twins_is_saved(lane, &lane->blocks[i]);
+    }
+    return any;
+}
+
+/* Saves all wanted bytes, or else suspends the twins. Needs no lock. */
+static void save_lane(struct gb_lane *lane)
+{
+    (void)pthread_mutex_lock(&lane->twins.lock);
+    for (unsigned i = 0; i < lane->block_count; i++) {
+        struct gb_twin *twin = &lane->twins.of_block[i];
+        uint64_t saved = atomic_load_explicit(&twin->saved, memory_order_relaxed);
+        uint64_t wanted = atomic_load_explicit(&twin->wanted, memory_order_acquire);
+        if (saved < wanted && !write_twin(lane, i, saved - twin->start, wanted - twin->start)) {
+            gb_twins_suspend(lane);
+        }
+        atomic_store_explicit(&twin->saved, wanted, memory_order_release);
+    }
+    (void)pthread_mutex_unlock(&lane->twins.lock);
+}
+
+static void save_in_stall(struct gb_lane *lane)
+{
+    gb_lane_stall_begin(lane);
+    save_lane(lane);
+    gb_lane_stall_end(lane);
+}
+
+static void want_block(struct gb_lane *lane, unsigned number)
+{
+    const struct gb_write_block *block = &lane->blocks[number];
+    struct gb_twin *twin = &lane->twins.of_block[number];
+    GB_DEV_ASSERT(block->state != GB_WRITE_HELD);
+    if (twin->serial != block->serial) {
+        GB_ASSERT(gb_twins_is_saved(lane, block));
+        twin->entry = (struct gb_twin_entry){
+            .salt = block->segment->salt,
+            .slot = block->segment->slot,
+            .position =
+                GB_BLOCK + number_in_file(lane, number) * lane->store->options.write_block_bytes,
+            .offset = block->offset,
+            .first_record = block->spills_from != 0 ? block->spills_from : block->first_record,
+        };
+        twin->data = block->data;
+        twin->serial = block->serial;
+        twin->start = atomic_load_explicit(&twin->wanted, memory_order_relaxed);
+    }
+    GB_DEV_ASSERT(twin->start + block->fill >= atomic_load(&twin->wanted));
+    atomic_store_explicit(&twin->wanted, twin->start + block->fill, memory_order_release);
+}
+
+void gb_twins_add(struct gb_lane *lane, bool nowait)
+{
+    GB_ASSERT_LOCKED(&lane->lock);
+    if (gb_twins_are_suspended(lane)) {
+        return;
+    }
+    for (unsigned i = 0; i < lane->block_count; i++) {
+        const struct gb_write_block *block = &lane->blocks[i];
+        if (block->state != GB_WRITE_FREE &&
+            (block->spills_from != 0 || block->first_record != 0)) {
+            want_block(lane, i);
+        }
+    }
+    if (!(nowait && lane->store->options.defer_listing) && has_unsaved(lane)) {
+        save_in_stall(lane);
+    }
+}
+
+int gb_twins_save_all(struct goblin *store, bool nowait)
+{
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        struct gb_lane *lane = &store->lanes[i];
+        if (has_unsaved(lane)) {
+            if (nowait) {
+                return -EAGAIN;
+            }
+            save_lane(lane);
+        }
+        /* This is for the changes that were made just before the suspension. If the drive has
+         * failed too, nothing can protect them. */
+        if (gb_twins_are_suspended(lane) && atomic_load(&lane->rescue_error) == 0) {
+            if (nowait) {
+                return -EAGAIN;
+            }
+            (void)gb_lane_written(lane, 0);
+        }
+    }
+    return GOBLIN_OK;
+}
+
+void gb_twins_release(struct gb_lane *lane, const struct gb_write_block *block)
+{
+    GB_ASSERT_LOCKED(&lane->lock);
+    if (!gb_twins_is_saved(lane, block)) {
+        save_in_stall(lane);
+    }
+}
+
+void gb_twins_skip(struct gb_lane *lane, const struct gb_write_block *block)
+{
+    GB_ASSERT_LOCKED(&lane->lock);
+    struct gb_twin *twin = &lane->twins.of_block[block - lane->blocks];
+    if (!gb_twins_is_saved(lane, block) && pthread_mutex_trylock(&lane->twins.lock) == 0) {
+        atomic_store_explicit(&twin->saved, atomic_load(&twin->wanted), memory_order_release);
+        (void)pthread_mutex_unlock(&lane->twins.lock);
+    }
+}

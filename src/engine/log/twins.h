@@ -1,0 +1,67 @@
+/*
+ * Lets buffered changes survive a kill (ADR 61), with the option `kill_safe`.
+ *
+ * Problem: With durability `none`, a change is acknowledged while its record is in a write block.
+ * Waiting for the drive is too slow, and a mapped write block would make every append wait for a
+ * frozen file system.
+ *
+ * Method: Each write block has a *twin* in the file BLOCKS, which the page cache keeps when the
+ * process dies. A change marks the bytes in all of its lane's unwritten blocks as *wanted*. They
+ * are *saved*, that is copied, before it is acknowledged: at once, or by goblin_list_changes
+ * without the lane's lock. The next open adds them to their segments (recovery/completion.h). After
+ * a failed write of a block or a twin, the lane's twins are *suspended*: they stay as they are, and
+ * changes wait for the drive, until the lane has written everything.
+ *
+ * Invariants:
+ * - A twin is a prefix of its block, so it includes the cleaner's moves, which later records name.
+ * - In the file, a twin's length is zeroed before its reuse, and grows only after its bytes.
+ * - A block with wanted bytes is neither reused nor freed until they are saved.
+ *
+ * Locks: lane -> twins. The caller holds the lane's lock, unless noted.
+ */
+#ifndef GB_ENGINE_TWINS_H
+#define GB_ENGINE_TWINS_H
+
+#include "engine/log/lane.h"
+
+/* Starts to keep twins, if the options call for them. Call it at the end of the open. */
+void gb_twins_open(struct goblin *store);
+
+/* Marks the lane's records as wanted, and saves them unless `nowait` defers that. No append may be
+ * open. */
+void gb_twins_add(struct gb_lane *lane, bool nowait);
+
+/* Implements goblin_list_changes. Hold no lock. */
+int gb_twins_save_all(struct goblin *store, bool nowait);
+
+/* Needs no lock. */
+static inline bool gb_twins_is_saved(const struct gb_lane *lane, const struct gb_write_block *block)
+{
+    const struct gb_twin *twin = &lane->twins.of_block[block - lane->blocks];
+    uint64_t wanted = atomic_load_explicit(&twin->wanted, memory_order_acquire);
+    return atomic_load_explicit(&twin->saved, memory_order_acquire) >= wanted;
+}
+
+/* Makes gb_twins_is_saved true for the block. Blocks: while the file system is frozen. */
+void gb_twins_release(struct gb_lane *lane, const struct gb_write_block *block);
+/* Does the same without a copy or a wait, if it can, because the block has been written. */
+void gb_twins_skip(struct gb_lane *lane, const struct gb_write_block *block);
+
+/* These two need no lock. */
+static inline bool gb_twins_are_suspended(const struct gb_lane *lane)
+{
+    return atomic_load(&lane->twins.suspended);
+}
+
+static inline void gb_twins_suspend(struct gb_lane *lane)
+{
+    atomic_store(&lane->twins.suspended, lane->store->options.kill_safe);
+}
+
+/* Call this once all records of the lane are written. */
+static inline void gb_twins_resume(struct gb_lane *lane)
+{
+    atomic_store(&lane->twins.suspended, lane->store->pending.blocks.file == NULL);
+}
+
+#endif

@@ -1,0 +1,235 @@
+/* Loads the twins, and writes their records to the segments. See completion.h. */
+#include "engine/recovery/completion.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "engine/disk/drive_files.h"
+#include "engine/disk/drive_read.h"
+#include "engine/disk/segment_reader.h"
+#include "engine/io/iomem.h"
+
+static const unsigned char empty_table[GB_BLOCK];
+
+/* ---- loading -------------------------------------------------------------------------------- */
+
+/* The file BLOCKS of one drive. */
+struct source {
+    struct goblin *store;
+    const struct gb_drive *drive;
+    struct gb_file *file;
+};
+
+/* Returns the bytes that were read, 0 for a bad block, or an error. */
+static int64_t read_source(const struct source *source, void *to, size_t len, uint64_t position)
+{
+    bool bad_block = false;
+    int64_t n = gb_drive_read(source->drive, source->file, to, len, position, &bad_block);
+    if (n < 0 && bad_block) {
+        gb_tally_add_shared(&source->store->tally, GB_COUNT_damage_at_open, 1);
+        gb_store_log(source->store, GOBLIN_LOG_WARN,
+                     "%s/" GB_BLOCKS_NAME " cannot be read (%s): keys changed just before a "
+                     "crash may show their older values",
+                     source->drive->dir, goblin_strerror((int)n));
+        return 0;
+    }
+    return n;
+}
+
+/* Adds the twin to the overlay of its segment, without the segment's header. */
+static int load_twin(const struct source *source, const struct gb_twin_entry *entry)
+{
+    struct gb_segments *segments = &source->store->segments;
+    struct gb_segment *segment =
+        entry->slot < segments->count ? &segments->table[entry->slot] : NULL;
+    if (segment == NULL || segment->status != GB_SEGMENT_SEALED || segment->salt != entry->salt) {
+        return 0;
+    }
+    uint64_t skipped = gb_max(entry->offset, entry->first_record) - entry->offset;
+    struct gb_overlay *range = malloc(sizeof(*range) + entry->len - skipped);
+    int64_t n = range != NULL ? read_source(source, range->bytes, entry->len - skipped,
+                                            entry->position + skipped)
+                              : -ENOMEM;
+    if (n <= 0) {
+        free(range);
+        return (int)n;
+    }
+    struct gb_overlay **at = &segment->overlay;
+    while (*at != NULL && (*at)->offset < entry->offset + skipped) {
+        at = &(*at)->next;
+    }
+    *range = (struct gb_overlay){*at, entry->offset + skipped, (uint64_t)n, entry->first_record};
+    *at = range;
+    return 0;
+}
+
+/* Returns 1 if the drive has a table that is not empty, 0 if not, or an error. */
+static int load_twins(struct goblin *store, const struct gb_drive *drive)
+{
+    struct source source = {.store = store, .drive = drive};
+    int rc = gb_drive_open_named(drive, GB_BLOCKS_NAME, GB_OPEN_READ_ONLY, &source.file);
+    if (rc < 0) {
+        return rc == -ENOENT ? 0 : rc;
+    }
+    unsigned char table[GB_BLOCK] = {0};
+    int64_t n = read_source(&source, table, sizeof(table), 0);
+    rc = n < 0 ? (int)n : 0;
+    for (int64_t at = 0; rc == 0 && at + GB_TWIN_ENTRY <= n; at += GB_TWIN_ENTRY) {
+        struct gb_twin_entry entry;
+        if (gb_twin_entry_decode(&entry, table + at, store->segments.segment_bytes)) {
+            rc = load_twin(&source, &entry);
+        }
+    }
+    store->io->ops->file_close(source.file);
+    return rc < 0 ? rc : n == 0 || memcmp(table, empty_table, sizeof(table)) != 0;
+}
+
+/* Cuts the range before its first record that does not verify. */
+static int cut_range(struct gb_segment_reader *reader, struct gb_overlay *range)
+{
+    /* The length in a torn entry may reach into the next range, which would hide those bytes. */
+    if (range->next != NULL) {
+        range->len = gb_min(range->len, range->next->offset - range->offset);
+    }
+    gb_segment_reader_invalidate(reader);
+    uint64_t end = range->first_record;
+    int rc = 0;
+    while (rc == 0 && end < range->offset + range->len) {
+        rc = gb_segment_reader_verify(reader, &end);
+    }
+    range->len = gb_min(range->len, end - gb_min(end, range->offset));
+    return rc == GOBLIN_ECORRUPT || rc == -ENODATA || reader->bad_block ? 0 : rc;
+}
+
+static int verify_overlay(struct goblin *store, struct gb_segment *segment)
+{
+    struct gb_segment_reader reader;
+    int rc = gb_segment_reader_open_narrow(&reader, &store->segments, segment);
+    /* As in the replay, only bytes that are on the device count. */
+    (void)store->io->ops->file_advise_away(segment->file);
+    rc = rc < 0 ? rc : gb_segment_reader_has_footer(&reader);
+    if (rc > 0) {
+        gb_overlay_free(&segment->overlay);
+    }
+    for (struct gb_overlay *range = segment->overlay; rc == 0 && range != NULL;
+         range = range->next) {
+        rc = cut_range(&reader, range);
+    }
+    gb_segment_reader_close(&reader);
+    return rc < 0 ? rc : 0;
+}
+
+/* ---- writing -------------------------------------------------------------------------------- */
+
+/* Makes the segment's file hold the range, and keeps the other bytes of its last page. Returns 0 or
+ * an error, which is -EROFS if a read-only store would have to write. */
+static int merge_range(struct goblin *store, const struct gb_segment *segment,
+                       const struct gb_overlay *range)
+{
+    const struct gb_io_ops *ops = store->io->ops;
+    uint64_t from = gb_align_down(range->offset, GB_BLOCK);
+    uint64_t len = gb_align_up(range->offset + range->len, GB_BLOCK) - from;
+    GB_ASSERT(from >= GB_SEGMENT_HEADER &&
+              from + len <= store->segments.segment_bytes - GB_SEGMENT_TRAILER);
+    const struct gb_iomem_buffer pages = gb_iomem_alloc(len);
+    if (pages.data == NULL) {
+        return -ENOMEM;
+    }
+    memset(pages.data, 0, len);
+    unsigned char *bytes = pages.data + (range->offset - from);
+    int64_t n = ops->file_read(segment->file, pages.data, len, from);
+    gb_store_count_read(store, len);
+    bool differs = n >= 0 && memcmp(bytes, range->bytes, range->len) != 0;
+    if (differs && store->options.read_only) {
+        n = -EROFS;
+    } else if (differs) {
+        memcpy(bytes, range->bytes, range->len);
+        n = ops->file_write(segment->file, pages.data, len, from);
+        gb_store_count_write(store, len, n);
+    }
+    free(pages.allocation);
+    return n < 0 ? (int)n : 0;
+}
+
+/* Returns 0 if the segment needs no overlay any more. Otherwise gets must not read its file. */
+static int merge_overlay(struct goblin *store, struct gb_segment *segment)
+{
+    int rc = 0;
+    for (const struct gb_overlay *range = segment->overlay; rc == 0 && range != NULL;
+         range = range->next) {
+        rc = range->len > 0 ? merge_range(store, segment, range) : 0;
+    }
+    if (rc == 0 && !store->options.read_only) {
+        rc = store->io->ops->file_sync(segment->file);
+        gb_store_count_sync(store);
+    }
+    if (rc == 0) {
+        gb_overlay_free(&segment->overlay);
+    }
+    for (const struct gb_overlay *range = segment->overlay; range != NULL; range = range->next) {
+        atomic_store(&segment->written, gb_min(atomic_load(&segment->written), range->offset));
+        atomic_fetch_add(&store->budget.other, range->len);
+    }
+    return rc;
+}
+
+/* A reopened segment (resume.c) may get other records at the offsets of an old twin. */
+static int empty_file(struct goblin *store, const struct gb_drive *drive)
+{
+    const struct gb_io_ops *ops = store->io->ops;
+    struct gb_file *file = NULL;
+    int rc = gb_drive_open_named(drive, GB_BLOCKS_NAME, 0, &file);
+    if (rc < 0) {
+        return rc == -ENOENT ? 0 : rc;
+    }
+    /* Truncating also works on a full file system that copies on write. */
+    if (ops->file_write(file, empty_table, sizeof(empty_table), 0) < 0) {
+        rc = ops->file_truncate(file, 0);
+    }
+    rc = rc < 0 ? rc : ops->file_sync(file);
+    gb_store_count_sync(store);
+    ops->file_close(file);
+    return rc;
+}
+
+static void finish(struct goblin *store, int error)
+{
+    for (unsigned i = 0; error == 0 && i < store->drive_count; i++) {
+        error = store->drives[i].missing ? 0 : empty_file(store, &store->drives[i]);
+    }
+    if (error < 0) {
+        store->pending.blocks.is_retained = true;
+        gb_store_log(store, GOBLIN_LOG_WARN,
+                     "the last changes before the crash could not be written (%s): they stay in "
+                     "the file " GB_BLOCKS_NAME ", and new changes are slower until the next start",
+                     goblin_strerror(error));
+    }
+}
+
+int gb_completion_run(struct goblin *store)
+{
+    bool found = false;
+    /* A backend without fingerprints has no such file. */
+    for (unsigned i = 0; store->io->ops->file_fingerprint != NULL && i < store->drive_count; i++) {
+        int rc = store->drives[i].missing ? 0 : load_twins(store, &store->drives[i]);
+        if (rc < 0) {
+            return rc;
+        }
+        found |= rc > 0;
+    }
+    int error = 0;
+    for (uint32_t i = 0; found && i < store->segments.count; i++) {
+        struct gb_segment *segment = &store->segments.table[i];
+        int rc = segment->overlay != NULL ? verify_overlay(store, segment) : 0;
+        if (rc < 0) {
+            return rc;
+        }
+        rc = segment->overlay != NULL ? merge_overlay(store, segment) : 0;
+        error = rc < 0 ? rc : error;
+    }
+    if (found && !store->options.read_only) {
+        finish(store, error);
+    }
+    return 0;
+}

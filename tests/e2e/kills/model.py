@@ -1,0 +1,85 @@
+"""The oracle of kills.py: the states that each key may have after a kill.
+
+Method: A write is a function from a key's state to its next. Only one connection writes to a key, so
+its writes take effect in the order in which they were sent. An acknowledgement applies the function.
+Each write without a reply adds one more permitted state. What a restarted server shows is the
+acknowledged state from then on.
+
+Threads: clients share a model, but not keys.
+"""
+import collections
+
+# `value` is bytes, or a frozenset for a set. `expiry` is a Unix time or None.
+State = collections.namedtuple("State", "value expiry")
+ABSENT = State(None, None)
+
+
+def assign(value, expiry=None):
+    return lambda _: State(value, expiry)
+
+
+def delete(_):
+    return ABSENT
+
+
+def expire(expiry):
+    return lambda old: old if old == ABSENT else State(old.value, expiry)
+
+
+def increment(old):
+    return State(b"%d" % (int(old.value or 0) + 1), old.expiry)
+
+
+def add_member(member):
+    return lambda old: State((old.value or frozenset()) | {member}, old.expiry)
+
+
+def describe(state):
+    if state == ABSENT:
+        return "nothing"
+    return f"{state.value!r:.40} (length {len(state.value)}, expiry {state.expiry})"
+
+
+class Model:
+    def __init__(self, may_refuse):
+        self.may_refuse = may_refuse
+        self.acknowledged = {}
+        self.unacknowledged = collections.defaultdict(list)
+        self.recent = set()  # the keys that were written since the last check
+
+    def acknowledge(self, effects):
+        for key, effect in effects:
+            assert key not in self.unacknowledged
+            self.acknowledged[key] = effect(self.acknowledged.get(key, ABSENT))
+            self.recent.add(key)
+
+    def leave_open(self, effects):
+        for key, effect in effects:
+            self.unacknowledged[key].append(effect)
+            self.recent.add(key)
+
+    def permitted(self, key):
+        states = [self.acknowledged.get(key, ABSENT)]
+        for effect in self.unacknowledged.get(key, ()):
+            # A full store may have refused any of the writes before this one.
+            states += map(effect, set(states) if self.may_refuse else states[-1:])
+        return states
+
+    def check(self, found, source, may_miss=lambda key: False, view=lambda state: state):
+        """`found` maps keys to states. `view` reduces a state to the part that `source` can show."""
+        errors = []
+        for key, state in found.items():
+            permitted = self.permitted(key)
+            if state not in map(view, permitted) and not (state == ABSENT and may_miss(key)):
+                errors.append(f"{key:.24} has {describe(state)}, but {describe(permitted[0])} was "
+                              f"acknowledged, and {len(permitted) - 1} later states are permitted")
+        assert not errors, "\n  ".join([f"{len(errors)} of {len(found)} keys are wrong in {source}:", *errors[:8]])
+
+    def settle(self, found):
+        assert self.recent <= found.keys()
+        self.acknowledged.update(found)
+        self.unacknowledged.clear()
+        self.recent.clear()
+
+    def count(self):
+        return sum(state.value is not None for state in self.acknowledged.values())

@@ -1,0 +1,170 @@
+/* With `kill_safe`, buffered changes survive a kill, also for read-only opens and after errors. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "engine/log/pending.h"
+#include "engine/log/twins.h"
+#include "lib/fixture.h"
+#include "lib/simstore.h"
+#include "sim/store/simshell.h"
+
+#define OBJECTS 60u
+
+static size_t size_at(uint64_t number)
+{
+    static const size_t sizes[] = {0, 100, 3000, 20000, 40000, 150000, 10};
+    return sizes[number % 7];
+}
+
+static int try_open(struct gb_simstore *sim)
+{
+    int rc = gb_store_open(&sim->store, &sim->options, simshell_create_with_state(sim->disk), NULL);
+    if (rc != GOBLIN_OK) {
+        sim->store = NULL;
+        return rc;
+    }
+    if (!sim->options.read_only) {
+        gb_pending_open(sim->store);
+        gb_twins_open(sim->store);
+    }
+    return goblin_reader_create(&sim->reader, sim->store, NULL);
+}
+
+static void kill_store(struct gb_simstore *sim)
+{
+    goblin_reader_destroy(sim->reader);
+    sim->reader = NULL;
+    if (sim->store != NULL) {
+        gb_store_abandon(sim->store);
+    }
+    sim->options.create = false;
+}
+
+static void reopen(struct gb_simstore *sim)
+{
+    kill_store(sim);
+    assert_int_equal(try_open(sim), GOBLIN_OK);
+}
+
+static struct gb_simstore *create(void **state)
+{
+    assert_int_equal(gb_simstore_teardown(state), 0);
+    assert_int_equal(gb_simstore_setup(state), 0);
+    struct gb_simstore *sim = *state;
+    sim->options.mode = GOBLIN_MODE_STORE;
+    sim->options.dir_count = 1;
+    sim->options.kill_safe = true;
+    assert_int_equal(try_open(sim), GOBLIN_OK);
+    return sim;
+}
+
+static void put_all(struct gb_simstore *sim, uint64_t from, uint64_t to)
+{
+    for (uint64_t i = from; i < to; i++) {
+        gb_simstore_put(sim, i, size_at(i));
+    }
+}
+
+static void expect_all(struct gb_simstore *sim, uint64_t count)
+{
+    for (uint64_t i = 0; i < count; i++) {
+        gb_simstore_expect(sim, i, size_at(i), i);
+    }
+}
+
+static void read_only_open__sees_the_changes_and_writes_nothing(void **state)
+{
+    for (unsigned count = 1; count < OBJECTS; count += 3) {
+        struct gb_simstore *sim = create(state);
+        put_all(sim, 0, count);
+        sim->options.kill_safe = false;
+        sim->options.read_only = true;
+        reopen(sim);
+        expect_all(sim, count);
+        assert_int_equal(gb_simstore_stats(sim).device_writes, 0);
+        sim->options.read_only = false;
+        reopen(sim);
+        reopen(sim);
+        expect_all(sim, count);
+    }
+}
+
+static void failed_write__of_a_twin_or_a_block_loses_nothing(void **state)
+{
+    for (unsigned nth = 1; nth < 2 * OBJECTS; nth++) {
+        struct gb_simstore *sim = create(state);
+        simdisk_fail_nth(sim->disk, SIMDISK_WRITE, nth);
+        struct simdisk_counts counts = {.failed = 0};
+        unsigned count = 0;
+        for (unsigned more = nth % 4 + 1; more > 0; more -= counts.failed > 0) {
+            gb_simstore_put(sim, count++, 9000);
+            simdisk_counts(sim->disk, &counts);
+        }
+        reopen(sim);
+        while (count-- > 0) {
+            gb_simstore_expect(sim, count, 9000, count);
+        }
+    }
+}
+
+static void failed_completion__serves_and_keeps_the_changes(void **state)
+{
+    struct gb_simstore *sim = create(state);
+    put_all(sim, 0, OBJECTS);
+    kill_store(sim);
+    simdisk_fail_nth(sim->disk, SIMDISK_WRITE, 1);
+    assert_int_equal(try_open(sim), GOBLIN_OK);
+    assert_true(sim->store->pending.blocks.is_retained);
+    expect_all(sim, OBJECTS);
+    put_all(sim, OBJECTS, OBJECTS + 10);
+    reopen(sim);
+    assert_false(sim->store->pending.blocks.is_retained);
+    expect_all(sim, OBJECTS + 10);
+}
+
+static void damaged_twin__does_not_replace_synced_records(void **state)
+{
+    static const unsigned char garbage[100] = {1};
+    for (uint64_t at = 0; at < 3 * (uint64_t)GB_BLOCK; at += at < 32 ? 4 : 500) {
+        struct gb_simstore *sim = create(state);
+        put_all(sim, 0, 5);
+        assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+        assert_true(gb_blocks_file_write(sim->store, at, garbage, at < 32 ? 4 : sizeof(garbage)));
+        reopen(sim);
+        expect_all(sim, 5);
+    }
+}
+
+static void deferred_change__is_saved_when_it_is_listed(void **state)
+{
+    struct gb_simstore *sim = create(state);
+    const struct goblin_put_options nowait = {.nowait = true};
+    struct gb_key key;
+    sim->options.defer_listing = true;
+    reopen(sim);
+    put_all(sim, 0, 2);
+    assert_int_equal(goblin_delete(sim->store, gb_key_at(&key, 0), &nowait), GOBLIN_OK);
+    assert_int_equal(goblin_list_changes(sim->store, true), -EAGAIN);
+    assert_int_equal(goblin_list_changes(sim->store, false), GOBLIN_OK);
+    assert_int_equal(goblin_list_changes(sim->store, true), GOBLIN_OK);
+    assert_int_equal(goblin_delete(sim->store, gb_key_at(&key, 1), &nowait), GOBLIN_OK);
+    reopen(sim);
+    assert_false(gb_simstore_has(sim, 0));
+    assert_true(gb_simstore_has(sim, 1));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        GB_ON_A_SIMULATED_DISK(read_only_open__sees_the_changes_and_writes_nothing),
+        GB_ON_A_SIMULATED_DISK(failed_write__of_a_twin_or_a_block_loses_nothing),
+        GB_ON_A_SIMULATED_DISK(failed_completion__serves_and_keeps_the_changes),
+        GB_ON_A_SIMULATED_DISK(damaged_twin__does_not_replace_synced_records),
+        GB_ON_A_SIMULATED_DISK(deferred_change__is_saved_when_it_is_listed),
+    };
+    return cmocka_run_group_tests_name("twins", tests, NULL, NULL);
+}
