@@ -17,7 +17,7 @@ extern "C" {
 
 enum goblin_eviction_cause {
     GOBLIN_EVICTION_DISK = 0,      /* the disk is full, and the object was among the oldest */
-    GOBLIN_EVICTION_RAM = 1,       /* RAM cannot hold even its key */
+    GOBLIN_EVICTION_RAM = 1,       /* keys fill the memory, and it was among the oldest */
     GOBLIN_EVICTION_ADMISSION = 2, /* it was in RAM only; see "Admission" in <goblin/goblin.h> */
 };
 

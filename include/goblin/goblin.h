@@ -36,10 +36,12 @@
  * - a thread that is waiting for one of these, or its turn during garbage collection;
  * - a step that needs the device at once: a new segment whose file is not ready, the first write
  *   after a pause, a put larger than a write block, or, on the synchronous I/O path, any full write
- *   block. After -EAGAIN, repeat the call without `nowait` on another thread. Retrying with
- *   `nowait` may never succeed. `nowait` requires GOBLIN_DURABILITY_NONE; any other durability,
- *   given or the store's default, is -EINVAL. In a cache or with `kill_safe`, such a call can still
- *   wait for a frozen file system, unless `defer_listing` is set.
+ *   block.
+ *
+ * After -EAGAIN, repeat the call without `nowait` on another thread. Retrying with `nowait` may
+ * never succeed. `nowait` requires GOBLIN_DURABILITY_NONE; any other durability, given or the
+ * store's default, is -EINVAL. In a cache or with `kill_safe`, such a call can still wait for a
+ * frozen file system, unless `defer_listing` is set.
  *
  * Unless a call says otherwise:
  *   Returns: GOBLIN_OK, or a negative error (<goblin/error.h>).
@@ -114,7 +116,7 @@ struct goblin_info {
     uint32_t flags;     /* for the caller's use */
     uint16_t meta_len;
     uint8_t marks;    /* for the caller's use */
-    uint8_t accesses; /* recent gets before this one, up to 15. It decays, so 0 need not be never */
+    uint8_t accesses; /* earlier gets and touches, up to 15. It decays, so 0 need not be never */
 };
 
 enum goblin_condition {

@@ -134,10 +134,10 @@ struct goblin_options {
     enum goblin_durability durability; /* for writes that give none; DEFAULT means NONE */
     uint32_t write_block_bytes;        /* of one device write: a power of two from 64 KiB to 8 MiB;
                                           0: 2 MiB, or less with little memory */
-    /* The loss window of GOBLIN_DURABILITY_NONE. An acknowledged write is submitted to the device
-     * within this many milliseconds. A process crash therefore loses only younger writes, and those
-     * that the device had not completed. A cache then misses those keys instead of serving their
-     * older values. This gives no guarantee against power loss. 0: 1000. */
+    /* A write with GOBLIN_DURABILITY_NONE is submitted to the device within this many milliseconds.
+     * Without `kill_safe`, a process crash loses younger writes, and those that the device had not
+     * completed. A cache then misses those keys instead of serving their older values. This gives
+     * no guarantee against power loss. 0: 1000. */
     uint32_t flush_ms;
     /* Seconds between checkpoints; 0: 300; UINT32_MAX: only at close. A checkpoint is skipped until
      * the log has grown by ten times the checkpoint's size. */
@@ -179,8 +179,8 @@ struct goblin_options {
     /* Store mode treats a kill as a cache does: a key whose buffered change was lost is a miss, and
      * does not show its older value. */
     bool never_stale;
-    /* Changes with `nowait` leave the list of buffered changes to goblin_list_changes, because
-     * writing to it waits while the file system is frozen. */
+    /* Changes with `nowait` leave the list of buffered changes, or the copy for `kill_safe`, to
+     * goblin_list_changes, because writing either waits while the file system is frozen. */
     bool defer_listing;
     /* When `clock` is stepped while the store is open, every expiry moves with it, so that objects
      * keep the time that they had left. Later opens see the moved expiries too. A clock that an
