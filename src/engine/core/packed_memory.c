@@ -233,8 +233,7 @@ static void compact_step(struct goblin *store)
     uint64_t old_allocated = gb_keymap_allocated_bytes(packed->tree);
     bool has_grown = sweep->added_bytes > sweep->freed_bytes + before / GROWTH_SHARE;
     uint32_t fill = has_grown ? SPARSE_FILL : sweep->policy->fill;
-    enum gb_keymap_progress progress = gb_keymap_compact(packed->tree, &sweep->compact_cursor,
-                                                         (struct goblin_slice){NULL, 0}, fill);
+    bool more = gb_keymap_compact(packed->tree, &sweep->compact_cursor, fill);
     uint64_t size = tree_size(store);
     sweep->freed_bytes += before - gb_min(before, size);
     /* Concurrent writers add nodes too, so count only new pages that new nodes do not explain. */
@@ -242,7 +241,7 @@ static void compact_step(struct goblin *store)
     uint64_t allocated = gb_keymap_allocated_bytes(packed->tree);
     uint64_t explained = old_bytes + allocated - gb_min(allocated, old_allocated);
     sweep->added_bytes += bytes - gb_min(bytes, explained);
-    if (progress != GB_KEYMAP_ENDED) {
+    if (more) {
         return;
     }
     /* If compaction has hardly helped, the tree is as small as these keys allow. */

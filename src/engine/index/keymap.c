@@ -432,12 +432,11 @@ double gb_keymap_sample(struct gb_keymap *map, struct gb_rng *rng, struct gb_key
     return weight;
 }
 
-enum gb_keymap_progress gb_keymap_compact(struct gb_keymap *map, struct gb_keybuf *cursor,
-                                          struct goblin_slice bound, uint32_t fill)
+bool gb_keymap_compact(struct gb_keymap *map, struct gb_keybuf *cursor, uint32_t fill)
 {
     GB_ASSERT(fill > GB_KEYMAP_FULL / 2 && fill <= GB_KEYMAP_FULL);
     lock_exclusive(map);
-    enum gb_keymap_progress progress = gb_keymap_compact_locked(map, cursor, bound, fill);
+    bool more = gb_keymap_compact_locked(map, cursor, fill);
     unlock_exclusive(map);
-    return progress;
+    return more;
 }

@@ -78,15 +78,8 @@ double gb_keymap_sample(struct gb_keymap *map, struct gb_rng *rng, struct gb_key
 /* A leaf's fill is given in sixteenths. */
 #define GB_KEYMAP_FULL 16u
 
-enum gb_keymap_progress {
-    GB_KEYMAP_MORE,     /* the cursor has moved on */
-    GB_KEYMAP_AT_BOUND, /* nothing was done, because the next leaves reach beyond the bound */
-    GB_KEYMAP_ENDED,    /* the last leaves are done, and the cursor is empty */
-};
-
 /* Compacts a few dozen leaves from the key in `cursor` on, to at most `fill`, and moves them to low
- * addresses. Only leaves whose keys are less than `bound` are changed; an empty bound is none. */
-enum gb_keymap_progress gb_keymap_compact(struct gb_keymap *map, struct gb_keybuf *cursor,
-                                          struct goblin_slice bound, uint32_t fill);
+ * addresses. Advances the cursor. After the last leaves, empties it and returns false. */
+bool gb_keymap_compact(struct gb_keymap *map, struct gb_keybuf *cursor, uint32_t fill);
 
 #endif

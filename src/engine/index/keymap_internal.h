@@ -42,8 +42,7 @@ struct gb_keymap {
 bool gb_keymap_put_locked(struct gb_keymap *map, struct goblin_slice key,
                           const unsigned char *value, unsigned char old[GB_KEYMAP_VALUE_MAX]);
 bool gb_keymap_remove_locked(struct gb_keymap *map, struct goblin_slice key);
-enum gb_keymap_progress gb_keymap_compact_locked(struct gb_keymap *map, struct gb_keybuf *cursor,
-                                                 struct goblin_slice bound, uint32_t fill);
+bool gb_keymap_compact_locked(struct gb_keymap *map, struct gb_keybuf *cursor, uint32_t fill);
 
 /* Merges the leaf that covers `key` with its neighbours, if they fit in fewer leaves. Needs the
  * exclusive lock. */

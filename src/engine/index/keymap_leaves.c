@@ -358,16 +358,6 @@ static struct goblin_slice key_after(const struct gb_keymap *map, const struct g
     return (struct goblin_slice){run.bytes + first.key, first.rest};
 }
 
-/* Returns whether `key` is greater than `bound`. An empty one of either is greater than any key. */
-static bool exceeds_bound(struct goblin_slice key, struct goblin_slice bound)
-{
-    if (key.len == 0 || bound.len == 0) {
-        return bound.len > 0;
-    }
-    int order = memcmp(key.data, bound.data, gb_min(key.len, bound.len));
-    return order > 0 || (order == 0 && key.len > bound.len);
-}
-
 static void move_child_lower(struct gb_keytree *tree, struct gb_keyrun *parent, uint32_t at)
 {
     uint32_t number = gb_keyrun_child(parent, at);
@@ -400,19 +390,15 @@ static void select_from_cursor(struct gb_keymap *map, const struct gb_keybuf *cu
     select_window(map, path, at, WINDOW_LEAVES_MAX, window);
 }
 
-enum gb_keymap_progress gb_keymap_compact_locked(struct gb_keymap *map, struct gb_keybuf *cursor,
-                                                 struct goblin_slice bound, uint32_t fill)
+bool gb_keymap_compact_locked(struct gb_keymap *map, struct gb_keybuf *cursor, uint32_t fill)
 {
     if (map->tree.root == GB_KEYPAGES_NONE) {
         cursor->len = 0;
-        return GB_KEYMAP_ENDED;
+        return false;
     }
     struct gb_keypath path;
     struct window window;
     select_from_cursor(map, cursor, &path, &window);
-    if (exceeds_bound(key_after(map, &path, &window), bound)) {
-        return GB_KEYMAP_AT_BOUND;
-    }
     gb_steps_count(window.count, 0);
     move_window_lower(map, &path, &window);
     select_from_cursor(map, cursor, &path, &window); /* the nodes may have new numbers */
@@ -421,5 +407,5 @@ enum gb_keymap_progress gb_keymap_compact_locked(struct gb_keymap *map, struct g
         join_leaves(map, &path, NULL, &window);
         repack(map, &path, &window, 1, fill);
     }
-    return cursor->len > 0 ? GB_KEYMAP_MORE : GB_KEYMAP_ENDED;
+    return cursor->len > 0;
 }

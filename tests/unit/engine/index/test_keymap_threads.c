@@ -205,7 +205,7 @@ static void check_map(struct model *model)
 static void compact(struct gb_keymap *map, uint32_t fill)
 {
     struct gb_keybuf cursor = {.len = 0};
-    while (gb_keymap_compact(map, &cursor, (struct goblin_slice){"", 0}, fill) == GB_KEYMAP_MORE) {
+    while (gb_keymap_compact(map, &cursor, fill)) {
     }
 }
 
@@ -289,26 +289,6 @@ static void leaves__stay_well_filled(void **state)
     model_fini(&model);
 }
 
-static void compaction__stops_before_its_bound(void **state)
-{
-    (void)state;
-    struct model model;
-    model_init(&model, SHAPE_DIGITS, 10000);
-    for (uint32_t i = 0; i < model.count; i++) {
-        change(model.map, &model.members[i], 20, 1);
-    }
-    struct gb_keybuf cursor = {.len = 0};
-    const struct goblin_slice bound = model.members[model.count / 2].key;
-    enum gb_keymap_progress progress = GB_KEYMAP_MORE;
-    while (progress == GB_KEYMAP_MORE) {
-        progress = gb_keymap_compact(model.map, &cursor, bound, GB_KEYMAP_FULL);
-    }
-    assert_int_equal(progress, GB_KEYMAP_AT_BOUND);
-    assert_true(compare_keys(gb_keybuf_key(&cursor), bound) <= 0);
-    assert_true(compare_keys(gb_keybuf_key(&cursor), model.members[model.count / 4].key) > 0);
-    model_fini(&model);
-}
-
 /* Long keys have many more leaves than their number suggests, which the weights must make up
  * for. */
 static void samples__represent_the_keys_by_their_weights(void **state)
@@ -365,7 +345,7 @@ static void *run_owner(void *arg)
             gb_keymap_backward(model->map, model->members[at].key, 60, &owner->batch);
             check_order(&owner->batch, -1);
             (void)gb_keymap_sample(model->map, &rng, &sampled);
-            (void)gb_keymap_compact(model->map, &cursor, (struct goblin_slice){"", 0}, 14);
+            (void)gb_keymap_compact(model->map, &cursor, 14);
         }
     }
     return NULL;
@@ -395,7 +375,6 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(keymap__holds_what_the_array_holds),
         cmocka_unit_test(leaves__stay_well_filled),
-        cmocka_unit_test(compaction__stops_before_its_bound),
         cmocka_unit_test(samples__represent_the_keys_by_their_weights),
         cmocka_unit_test(keymap__keeps_the_changes_of_several_threads),
     };
