@@ -12,6 +12,11 @@
 
 int gb_catalog_open(struct goblin *store)
 {
+    int rc = gb_earliest_init(&store->expiry.earliest, store->budget.total);
+    if (rc < 0) {
+        return rc;
+    }
+    atomic_fetch_add(&store->budget.other, gb_earliest_bytes(&store->expiry.earliest));
     store->arena.holds_all_keys = store->options.index != GOBLIN_INDEX_PACKED;
     return store->arena.holds_all_keys ? 0 : gb_packed_create(store);
 }
@@ -41,6 +46,7 @@ void gb_catalog_close(struct goblin *store)
 {
     gb_packed_destroy(store->packed);
     store->packed = NULL;
+    gb_earliest_fini(&store->expiry.earliest);
 }
 
 void gb_catalog_maintain(struct goblin *store)
@@ -225,10 +231,12 @@ static inline void count_key_bytes(struct goblin *store, const struct gb_item *r
     }
 }
 
+/* The tree of the packed index notes its expiries itself. */
 static inline void note_expiry(struct goblin *store, const struct gb_item *item)
 {
-    if (gb_item_is_wide(item)) {
-        gb_earliest_note(&store->expiry.earliest, gb_item_key_slice(item), gb_item_expiry(item));
+    if (store->packed == NULL && gb_item_expiry(item) != 0) {
+        gb_earliest_note(&store->expiry.earliest, gb_catalog_hashed_region(store, item),
+                         gb_item_expiry(item));
     }
 }
 

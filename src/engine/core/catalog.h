@@ -23,6 +23,7 @@
 #include "engine/core/groups.h"
 #include "engine/core/ordered.h"
 #include "engine/index/arena.h"
+#include "engine/index/earliest.h"
 #include "engine/index/index.h"
 #include "engine/index/stub.h"
 
@@ -159,11 +160,6 @@ struct gb_catalog_cursor {
     struct gb_keybuf key; /* the next key in the tree */
 };
 
-static inline bool gb_catalog_cursor_is_at_start(const struct gb_catalog_cursor *cursor)
-{
-    return cursor->position == 0 && cursor->key.len == 0;
-}
-
 /* Copies a cursor faster than an assignment does. */
 static inline void gb_catalog_cursor_copy(struct gb_catalog_cursor *to,
                                           const struct gb_catalog_cursor *from)
@@ -179,10 +175,14 @@ static inline void gb_catalog_cursor_copy(struct gb_catalog_cursor *to,
 bool gb_catalog_step(struct goblin *store, struct gb_catalog_cursor *cursor,
                      gb_index_visit_fn visit, void *arg);
 
-/* Like gb_catalog_step, but may skip objects that have not expired at `now_ms`. It passes the
- * expiries of those to gb_earliest_note. */
+/* Like gb_catalog_step, but may skip objects that have not expired at `now_ms`. */
 bool gb_catalog_step_expired(struct goblin *store, struct gb_catalog_cursor *cursor, int64_t now_ms,
                              gb_index_visit_fn visit, void *arg);
+
+/* Visits the expired keys of a region (index/earliest.h), and notes the expiries of the others. */
+void gb_catalog_visit_region(struct goblin *store, struct gb_region_visit *visit);
+/* Returns the item's region in the hashed index, where each is an interval of positions. */
+uint32_t gb_catalog_hashed_region(const struct goblin *store, const struct gb_item *item);
 
 /* Takes all steps of a walk. */
 void gb_catalog_walk(struct goblin *store, gb_index_visit_fn visit, void *arg);

@@ -50,11 +50,10 @@ bool gb_catalog_step_expired(struct goblin *store, struct gb_catalog_cursor *cur
     if (store->packed == NULL) {
         return gb_catalog_step(store, cursor, visit, arg);
     }
-    const struct gb_packed_step step = {
-        .max_stubs = STEP_EXPIRED_STUBS,
-        .filter = &(struct gb_packed_filter){.now_ms = now_ms, .skipped = &store->expiry.earliest},
-        .visit = visit,
-        .arg = arg};
+    const struct gb_packed_step step = {.max_stubs = STEP_EXPIRED_STUBS,
+                                        .filter = &(struct gb_packed_filter){.now_ms = now_ms},
+                                        .visit = visit,
+                                        .arg = arg};
     return gb_packed_step(store, &cursor->key, &step);
 }
 
@@ -94,6 +93,56 @@ int gb_catalog_save_cursor(struct goblin *store, const struct gb_catalog_cursor 
     }
     *number = cursor->position;
     return 0;
+}
+
+/* ---- regions --------------------------------------------------------------------------------- */
+
+static uint64_t region_width(const struct goblin *store)
+{
+    return UINT64_MAX / store->expiry.earliest.regions + 1;
+}
+
+uint32_t gb_catalog_hashed_region(const struct goblin *store, const struct gb_item *item)
+{
+    return (uint32_t)(gb_catalog_position(store, gb_item_key_slice(item)) / region_width(store));
+}
+
+struct hashed_visit {
+    struct goblin *store;
+    struct gb_region_visit *visit;
+    int64_t next_ms; /* the earliest expiry that has not passed */
+};
+
+static void visit_in_region(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    struct hashed_visit *hashed = arg;
+    struct gb_region_visit *visit = hashed->visit;
+    int64_t expires_ms = gb_item_expiry(item);
+    visit->seen++;
+    /* A bucket may reach into other regions. */
+    if (expires_ms == 0 || expires_ms >= hashed->next_ms ||
+        gb_catalog_hashed_region(hashed->store, item) != visit->region ||
+        gb_cleared_remove_locked(hashed->store, locked, item)) {
+        return;
+    }
+    if (gb_expired(expires_ms, visit->now_ms)) {
+        visit->found(visit->arg, gb_item_key_slice(item));
+    } else {
+        hashed->next_ms = expires_ms;
+    }
+}
+
+void gb_catalog_visit_region(struct goblin *store, struct gb_region_visit *visit)
+{
+    if (store->packed != NULL) {
+        gb_keymap_visit_region(store->packed->tree, visit);
+        return;
+    }
+    struct hashed_visit hashed = {store, visit, INT64_MAX};
+    uint64_t first = visit->region * region_width(store);
+    uint64_t last = first + gb_min(region_width(store) - 1, UINT64_MAX - first);
+    gb_index_scan_range(store->index, first, last, visit_in_region, &hashed);
+    gb_earliest_note(&store->expiry.earliest, visit->region, hashed.next_ms);
 }
 
 /* ---- samples --------------------------------------------------------------------------------- */

@@ -24,6 +24,8 @@ int gb_packed_create(struct goblin *store)
         return rc;
     }
     packed->layout = gb_stub_layout(store->segments.count, store->segments.segment_bytes);
+    gb_keymap_track_expiries(packed->tree, &store->expiry.earliest, gb_stub_expiry,
+                             &packed->layout);
     gb_packed_sweep_init(&packed->sweep);
     gb_saved_keys_init(&packed->cursors, store->budget.total / CURSOR_SHARE, &store->budget.other);
     atomic_fetch_add(&store->budget.other, sizeof(*packed));
@@ -155,22 +157,10 @@ struct step_keys {
     unsigned char bytes[STEP_KEY_BYTES]; /* each key as a uint16_t length and its bytes */
 };
 
-static bool is_selected(const struct step_keys *keys, struct goblin_slice key,
-                        const unsigned char *value)
+static bool is_selected(const struct step_keys *keys, const unsigned char *value)
 {
     const struct gb_packed_filter *filter = keys->step->filter;
-    if (filter == NULL) {
-        return true;
-    }
-    const struct gb_stub stub = gb_stub_decode(keys->layout, value);
-    int64_t expires_ms = gb_expiry_of(stub.expiry_meta);
-    if (gb_expired(expires_ms, filter->now_ms)) {
-        return true;
-    }
-    if (filter->skipped != NULL) {
-        gb_earliest_note(filter->skipped, key, expires_ms);
-    }
-    return false;
+    return filter == NULL || gb_expired(gb_stub_expiry(keys->layout, value), filter->now_ms);
 }
 
 static bool copy_selected_key(void *arg, struct goblin_slice key, const unsigned char *value)
@@ -181,7 +171,7 @@ static bool copy_selected_key(void *arg, struct goblin_slice key, const unsigned
         return false;
     }
     gb_steps_count(1, 0);
-    if (is_selected(keys, key, value)) {
+    if (is_selected(keys, value)) {
         memcpy(keys->bytes + keys->len, &len, sizeof(len));
         memcpy(keys->bytes + keys->len + sizeof(len), key.data, len);
         keys->len += sizeof(len) + len;

@@ -16,7 +16,6 @@
 #include <pthread.h>
 
 #include "engine/core/catalog.h"
-#include "engine/core/earliest.h"
 #include "engine/core/saved_keys.h"
 
 enum gb_sweep_phase {
@@ -87,7 +86,6 @@ bool gb_packed_would_grow(const struct goblin *store, const struct gb_item *old,
 /* Selects the objects that have expired at `now_ms`. */
 struct gb_packed_filter {
     int64_t now_ms;
-    struct gb_earliest *skipped; /* if not NULL, gets the expiries of the other objects */
 };
 
 struct gb_packed_step {

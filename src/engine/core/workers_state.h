@@ -11,8 +11,8 @@
 #include <stdint.h>
 
 #include "engine/core/catalog.h"
-#include "engine/core/earliest.h"
 #include "engine/disk/config.h"
+#include "engine/index/earliest.h"
 #include "engine/io/io.h"
 #include "engine/util/backoff.h"
 
@@ -85,19 +85,10 @@ struct gb_cleaning {
     bool prefer_tombstones; /* alternates: prefer lanes with many tombstones (gc/victim.c) */
 };
 
-/* One walk of the catalog in search of expired objects. */
-struct gb_expiry_walk {
-    bool active;
-    struct gb_catalog_cursor cursor;
-};
-
-/* The search for expired objects; see gc/expire.c. `lock` guards the two walks, and comes before
- * the lanes' locks. */
+/* The search for expired objects; see gc/expire.c. */
 struct gb_expiry_scan {
-    struct gb_earliest earliest; /* of the objects stored or visited since `pass` began */
-    pthread_mutex_t lock;
-    struct gb_expiry_walk pass;  /* over all objects */
-    struct gb_expiry_walk probe; /* from the earliest object on, while it finds expired ones */
+    struct gb_earliest earliest; /* belongs to the catalog */
+    pthread_mutex_t lock;        /* held during a search; comes before the lanes' locks */
     _Atomic bool hurried;        /* writes or scans suffer, so the cleaner must not pause */
 };
 

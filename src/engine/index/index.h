@@ -119,6 +119,9 @@ void gb_index_remove_locked(struct gb_locked *locked);
 typedef void (*gb_index_visit_fn)(void *arg, struct gb_locked *locked, struct gb_item *item);
 void gb_index_scan_bucket(struct gb_index *index, uint64_t *cursor, gb_index_visit_fn visit,
                           void *arg);
+/* Does the same for all buckets that cover the cursors from `first` to `last`, a short range. */
+void gb_index_scan_range(struct gb_index *index, uint64_t first, uint64_t last,
+                         gb_index_visit_fn visit, void *arg);
 /* Does the same for a bucket that the caller has locked. Afterwards no slot is recorded. */
 void gb_index_visit_locked(struct gb_locked *locked, gb_index_visit_fn visit, void *arg);
 /* Returns the key's position in the scan order. Used as a cursor, it selects the key's bucket. */

@@ -323,8 +323,9 @@ static void prefetch_scan(const struct gb_index *index, uint64_t cursor, uint64_
     }
 }
 
-void gb_index_scan_bucket(struct gb_index *index, uint64_t *cursor, gb_index_visit_fn visit,
-                          void *arg)
+/* Returns the width of the bucket's interval. */
+static uint64_t visit_and_advance(struct gb_index *index, uint64_t *cursor, gb_index_visit_fn visit,
+                                  void *arg)
 {
     struct gb_locked locked;
     gb_index_lock(index, reverse_bits(*cursor), &locked);
@@ -335,7 +336,31 @@ void gb_index_scan_bucket(struct gb_index *index, uint64_t *cursor, gb_index_vis
     uint64_t width = UINT64_C(1) << (64 - gb_index_level(buckets, home));
     *cursor = gb_align_down(*cursor, width) + width;
     gb_index_unlock(&locked);
+    return width;
+}
+
+void gb_index_scan_bucket(struct gb_index *index, uint64_t *cursor, gb_index_visit_fn visit,
+                          void *arg)
+{
+    uint64_t width = visit_and_advance(index, cursor, visit, arg);
     prefetch_scan(index, *cursor, width);
+}
+
+void gb_index_scan_range(struct gb_index *index, uint64_t first, uint64_t last,
+                         gb_index_visit_fn visit, void *arg)
+{
+    uint64_t buckets = atomic_load_explicit(&index->buckets, memory_order_relaxed);
+    unsigned shift = (unsigned)__builtin_clzll(buckets); /* for the narrowest intervals */
+    for (uint64_t i = first >> shift; i <= last >> shift; i++) {
+        __builtin_prefetch(&index->table[gb_index_home(buckets, reverse_bits(i << shift))]);
+    }
+    for (uint64_t i = first >> shift; i <= last >> shift; i++) {
+        prefetch_items(index, &index->table[gb_index_home(buckets, reverse_bits(i << shift))]);
+    }
+    uint64_t cursor = first;
+    do {
+        (void)visit_and_advance(index, &cursor, visit, arg);
+    } while (cursor != 0 && cursor <= last);
 }
 
 /* ---- sizing the table ----------------------------------------------------------------------- */

@@ -280,6 +280,10 @@ bool gb_keymap_put(struct gb_keymap *map, struct goblin_slice key, const unsigne
                    unsigned char old[GB_KEYMAP_VALUE_MAX])
 {
     GB_ASSERT(value[0] > 0 && value[0] <= GB_KEYMAP_VALUE_MAX && key.len > 0);
+    int64_t expires_ms = gb_keymap_expiry_of(map, value);
+    if (expires_ms != 0 && !atomic_load_explicit(&map->expiries.any, memory_order_relaxed)) {
+        atomic_store_explicit(&map->expiries.any, true, memory_order_relaxed);
+    }
     struct location location;
     const unsigned char *found = lock_key(map, key, &location);
     bool fits = false;
@@ -293,6 +297,7 @@ bool gb_keymap_put(struct gb_keymap *map, struct goblin_slice key, const unsigne
     if (fits) {
         gb_keyrun_put_value(&location.run, &location.position, key, value);
         commit_run(&location, found == NULL);
+        gb_keymap_note_expiry(map, location.leaf, expires_ms);
     }
     unlock_key(&location);
     if (fits) {
@@ -399,6 +404,13 @@ bool gb_keymap_visit(struct gb_keymap *map, struct gb_keybuf *cursor, gb_keymap_
     unlock_shared(slot);
     cursor->len = refused ? cursor->len : 0;
     return refused;
+}
+
+void gb_keymap_visit_region(struct gb_keymap *map, struct gb_region_visit *visit)
+{
+    struct gb_keymap_slot *slot = lock_shared(map);
+    gb_keymap_visit_region_shared(map, visit);
+    unlock_shared(slot);
 }
 
 /* Returns the offset of a random one of the run's `count` entries. */

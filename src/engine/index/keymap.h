@@ -16,6 +16,7 @@
 #include <stdint.h>
 
 #include "base/rng.h"
+#include "engine/index/earliest.h"
 #include "engine/index/keytree.h"
 
 #define GB_KEYMAP_VALUE_MAX 56u
@@ -81,5 +82,17 @@ double gb_keymap_sample(struct gb_keymap *map, struct gb_rng *rng, struct gb_key
 /* Compacts a few dozen leaves from the key in `cursor` on, to at most `fill`, and moves them to low
  * addresses. Advances the cursor. After the last leaves, empties it and returns false. */
 bool gb_keymap_compact(struct gb_keymap *map, struct gb_keybuf *cursor, uint32_t fill);
+
+/* ---- expiries ------------------------------------------------------------------------------- */
+
+/* Returns the expiry in a value, or 0 if it has none. */
+typedef int64_t (*gb_keymap_expiry_fn)(const void *arg, const unsigned char *value);
+
+/* Makes a new map note the expiries of its values in `earliest`. */
+void gb_keymap_track_expiries(struct gb_keymap *map, struct gb_earliest *earliest,
+                              gb_keymap_expiry_fn expiry_of, const void *arg);
+
+/* Visits the expired keys of a region, and notes the expiries of the others. */
+void gb_keymap_visit_region(struct gb_keymap *map, struct gb_region_visit *visit);
 
 #endif

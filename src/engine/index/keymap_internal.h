@@ -1,4 +1,4 @@
-/* The state of a key map, and the calls from keymap.c to keymap_leaves.c. */
+/* The state of a key map, and the calls between its files. */
 #ifndef GB_ENGINE_KEYMAP_INTERNAL_H
 #define GB_ENGINE_KEYMAP_INTERNAL_H
 
@@ -26,8 +26,16 @@ struct gb_keymap_slot {
     _Atomic uint64_t entry_bytes;
 };
 
+struct gb_keymap_expiries {
+    struct gb_earliest *earliest; /* NULL: they are not tracked */
+    gb_keymap_expiry_fn expiry_of;
+    const void *arg;
+    _Atomic bool any; /* a value has had an expiry; until then, moved leaves need not be read */
+};
+
 struct gb_keymap {
     struct gb_keytree tree; /* its `count` is not used */
+    struct gb_keymap_expiries expiries;
     struct gb_keymap_slot slots[GB_KEYMAP_SLOTS];
     alignas(64) _Atomic bool exclusive; /* a thread holds the lock exclusively, or waits for it */
     _Atomic uint32_t blocked;           /* threads that wait to share the lock */
@@ -47,6 +55,24 @@ bool gb_keymap_compact_locked(struct gb_keymap *map, struct gb_keybuf *cursor, u
 /* Merges the leaf that covers `key` with its neighbours, if they fit in fewer leaves. Needs the
  * exclusive lock. */
 void gb_keymap_merge_locked(struct gb_keymap *map, struct goblin_slice key);
+
+/* Decodes the entries in [at, end) into `key`, which holds the key before them. Returns their
+ * number. */
+uint32_t gb_keymap_decode_keys(const struct gb_keyrun *run, uint32_t at, uint32_t end,
+                               struct gb_keybuf *key);
+
+static inline int64_t gb_keymap_expiry_of(const struct gb_keymap *map, const unsigned char *value)
+{
+    return map->expiries.earliest != NULL ? map->expiries.expiry_of(map->expiries.arg, value) : 0;
+}
+
+/* Notes an expiry, unless it is 0, in the region of a leaf that the caller has locked. */
+void gb_keymap_note_expiry(struct gb_keymap *map, const struct gb_keynode *leaf,
+                           int64_t expires_ms);
+/* Notes all expiries in a node that was written or moved. Needs the exclusive lock. */
+void gb_keymap_note_node(struct gb_keymap *map, uint32_t number);
+/* gb_keymap_visit_region for a caller that shares the lock. */
+void gb_keymap_visit_region_shared(struct gb_keymap *map, struct gb_region_visit *visit);
 
 /* Adds to the map's totals. The amounts may be negative. */
 static inline void gb_keymap_account(struct gb_keymap_slot *slot, int64_t keys, int64_t bytes)

@@ -102,10 +102,8 @@ static void select_neighbourhood(const struct gb_keymap *map, const struct gb_ke
     select_window(map, path, at, NEIGHBOURHOOD, window);
 }
 
-/* Decodes the entries in [at, end) into `key`, which holds the key before them. Returns their
- * number. */
-static uint32_t decode_keys(const struct gb_keyrun *run, uint32_t at, uint32_t end,
-                            struct gb_keybuf *key)
+uint32_t gb_keymap_decode_keys(const struct gb_keyrun *run, uint32_t at, uint32_t end,
+                               struct gb_keybuf *key)
 {
     uint32_t count = 0;
     for (; at < end; count++) {
@@ -146,7 +144,7 @@ static void join_leaves(struct gb_keymap *map, const struct gb_keypath *path,
             gb_keyrun_common_prefix(map->key.bytes, map->key.len, key.data, first.rest);
         append_entries(&window->run, &run, 0, run.used, key, shared);
         if (i + 1 < window->count) {
-            (void)decode_keys(&run, 0, run.used, &map->key);
+            (void)gb_keymap_decode_keys(&run, 0, run.used, &map->key);
         }
     }
 }
@@ -217,7 +215,7 @@ static void repack(struct gb_keymap *map, struct gb_keypath *path, const struct 
             find_leaf_end(run, at, (run->used - at) / (i < spread ? spread - i : 1), fill);
         struct gb_keyrun_entry first = gb_keyrun_entry(run, at);
         struct gb_keyrun leaf = {.bytes = map->leaf, .payload = GB_KEYRUN_VALUES};
-        (void)decode_keys(run, at, first.next, &map->key);
+        (void)gb_keymap_decode_keys(run, at, first.next, &map->key);
         append_entries(&leaf, run, at, end, gb_keybuf_key(&map->key), 0);
         if (i > 0) {
             /* Reuse an old leaf, so that pages are not returned only to be faulted in again. */
@@ -227,8 +225,9 @@ static void repack(struct gb_keymap *map, struct gb_keypath *path, const struct 
             must_succeed(number != GB_KEYPAGES_NONE &&
                          gb_keytree_add_leaf(tree, path, separator, number) == 0);
         }
-        uint32_t count = 1 + decode_keys(run, first.next, end, &map->key);
+        uint32_t count = 1 + gb_keymap_decode_keys(run, first.next, end, &map->key);
         must_succeed(gb_keytree_rewrite_node(tree, path, path->depth, &leaf, count) == 0);
+        gb_keymap_note_node(map, path->steps[path->depth].number);
         new_bytes += leaf.used;
         at = end;
     }
@@ -254,6 +253,7 @@ static void store_edited(struct gb_keymap *map, struct gb_keypath *path,
 {
     gb_keymap_account(map->slots, 0, (int64_t)edited->used - leaf_of(map, path)->used);
     must_succeed(gb_keytree_rewrite_node(&map->tree, path, path->depth, edited, count) == 0);
+    gb_keymap_note_node(map, path->steps[path->depth].number);
 }
 
 /* Returns the number of a new leaf with one entry. */
@@ -265,6 +265,7 @@ static uint32_t make_leaf(struct gb_keymap *map, struct goblin_slice key,
     uint32_t number = gb_keytree_make_node(&map->tree, &run, 1, 0);
     must_succeed(number != GB_KEYPAGES_NONE);
     gb_keymap_account(map->slots, 0, run.used);
+    gb_keymap_note_node(map, number);
     return number;
 }
 
@@ -358,11 +359,13 @@ static struct goblin_slice key_after(const struct gb_keymap *map, const struct g
     return (struct goblin_slice){run.bytes + first.key, first.rest};
 }
 
-static void move_child_lower(struct gb_keytree *tree, struct gb_keyrun *parent, uint32_t at)
+static void move_child_lower(struct gb_keymap *map, struct gb_keyrun *parent, uint32_t at)
 {
+    struct gb_keytree *tree = &map->tree;
     uint32_t number = gb_keyrun_child(parent, at);
     if (gb_keypages_may_have_lower(&tree->pages, number, gb_keytree_node(tree, number)->units)) {
         gb_keytree_move_lower(tree, parent, at);
+        gb_keymap_note_node(map, gb_keyrun_child(parent, at));
     }
 }
 
@@ -376,7 +379,7 @@ static void move_window_lower(struct gb_keymap *map, const struct gb_keypath *pa
         struct gb_keyrun run = gb_keytree_run(gb_keytree_node(&map->tree, step->number));
         uint32_t last_at = depth == path->depth - 1 ? window->last_at : step->at;
         for (uint32_t at = step->at; at <= last_at; at = gb_keyrun_entry(&run, at).next) {
-            move_child_lower(&map->tree, &run, at);
+            move_child_lower(map, &run, at);
         }
     }
 }

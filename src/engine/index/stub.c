@@ -143,3 +143,14 @@ struct gb_stub gb_stub_decode(const struct gb_stub_layout *layout, const unsigne
         .heat = value[GB_STUB_HEAT_AT],
     };
 }
+
+int64_t gb_stub_expiry(const void *layout, const unsigned char *value)
+{
+    _Static_assert(FIELD_EXPIRY == 0, "no optional field precedes the expiry");
+    unsigned present_at = PLACE_AT + ((const struct gb_stub_layout *)layout)->place_bytes;
+    if (present_at >= value[0] || (value[present_at] & 1u << FIELD_EXPIRY) == 0) {
+        return 0;
+    }
+    unsigned bytes = field_bytes[FIELD_EXPIRY];
+    return (int64_t)number_before(value + present_at + 1 + bytes, bytes);
+}

@@ -65,5 +65,7 @@ struct gb_item *gb_stub_unpack(const struct gb_stub *stub, struct goblin_slice k
 uint32_t gb_stub_encode(const struct gb_stub_layout *layout, const struct gb_stub *stub,
                         unsigned char value[GB_KEYMAP_VALUE_MAX]);
 struct gb_stub gb_stub_decode(const struct gb_stub_layout *layout, const unsigned char *value);
+/* Decodes only the expiry. `layout` is a struct gb_stub_layout; this is a gb_keymap_expiry_fn. */
+int64_t gb_stub_expiry(const void *layout, const unsigned char *value);
 
 #endif

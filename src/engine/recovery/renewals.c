@@ -149,9 +149,6 @@ static void drop_if_expired(void *arg, struct gb_locked *locked, struct gb_item 
     const struct last_walk *walk = arg;
     if (gb_expired(gb_item_expiry(item), walk->now_ms)) {
         drop_item(walk->store, locked, item);
-    } else {
-        gb_earliest_note(&walk->store->expiry.earliest, gb_item_key_slice(item),
-                         gb_item_expiry(item));
     }
 }
 
@@ -160,7 +157,6 @@ void gb_renewals_finish(struct goblin *store)
     if (may_have_expired(store)) {
         struct last_walk walk = {store, gb_store_expiry_now_ms(store)};
         struct gb_catalog_cursor cursor = {0};
-        gb_earliest_reset(&store->expiry.earliest);
         while (gb_catalog_step_expired(store, &cursor, walk.now_ms, drop_if_expired, &walk)) {
         }
     }

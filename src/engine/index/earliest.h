@@ -1,0 +1,56 @@
+/*
+ * The earliest expiry in each *region* of an index, so that the search for expired objects
+ * (gc/expire.h) visits only regions that can have any. The index defines its regions, which hold
+ * some dozens of keys each. A region is *due* once its time has passed. That time may be too early,
+ * because nothing is noted when an object is removed or renewed, but it is never too late.
+ *
+ * Threads: any, without locks, but only one at a time may call gb_earliest_take_due.
+ */
+#ifndef GB_ENGINE_EARLIEST_H
+#define GB_ENGINE_EARLIEST_H
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+#include <goblin/goblin.h>
+
+#include "base/rng.h"
+
+/* There is one region for this much of a store's memory. */
+#define GB_EARLIEST_REGION_BYTES 4096u
+
+struct gb_earliest {
+    _Atomic int64_t *nodes; /* a tree; see earliest.c */
+    uint32_t inner;         /* nodes before that of the first region */
+    uint32_t regions;
+    struct gb_rng rng; /* for gb_earliest_take_due */
+};
+
+/* The visit of one region, which passes the keys that have expired at `now_ms` to `found`. That
+ * runs under the index's locks, so it should only copy. */
+struct gb_region_visit {
+    uint32_t region;
+    int64_t now_ms;
+    void (*found)(void *arg, struct goblin_slice key);
+    void *arg;
+    uint32_t seen; /* result: the number of keys that were examined */
+};
+
+/* Returns 0 or -ENOMEM. gb_earliest_fini is harmless on a zeroed struct. */
+int gb_earliest_init(struct gb_earliest *earliest, uint64_t memory_bytes);
+void gb_earliest_fini(struct gb_earliest *earliest);
+uint64_t gb_earliest_bytes(const struct gb_earliest *earliest);
+
+/* Notes an object's expiry, unless that is 0. Call it once a visit of the region can find the
+ * object: the visit after gb_earliest_take_due then either finds it, or this call counts. */
+void gb_earliest_note(struct gb_earliest *earliest, uint32_t region, int64_t expires_ms);
+
+/* Returns whether any region may be due. Not reliable during gb_earliest_take_due. */
+bool gb_earliest_is_due(const struct gb_earliest *earliest, int64_t now_ms);
+
+/* Chooses one of the due regions at random and clears its time. The caller must note the objects
+ * that remain there. Returns false if no region is due. */
+bool gb_earliest_take_due(struct gb_earliest *earliest, int64_t now_ms, uint32_t *region);
+
+#endif
