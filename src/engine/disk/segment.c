@@ -61,7 +61,7 @@ void gb_segments_fini(struct gb_segments *segments)
         return;
     }
     for (uint32_t i = 0; i < segments->count; i++) {
-        gb_overlay_free(&segments->table[i].overlay);
+        gb_segment_overlay_free(&segments->table[i].overlay);
         if (segments->table[i].file != NULL) {
             segments->io->ops->file_close(segments->table[i].file);
         }
@@ -356,7 +356,7 @@ static void reset_locked(struct gb_segment *segment)
     atomic_store(&segment->health.damaged, false);
     atomic_store(&segment->health.resource_error, 0);
     atomic_store(&segment->written, 0);
-    gb_overlay_free(&segment->overlay);
+    gb_segment_overlay_free(&segment->overlay);
     atomic_store(&segment->live_bytes, 0);
     atomic_store(&segment->appended_bytes, 0);
     atomic_store(&segment->tombstone_bytes, 0);

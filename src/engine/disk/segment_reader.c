@@ -165,7 +165,7 @@ int gb_segment_reader_at(struct gb_segment_reader *reader, uint64_t offset, uint
         }
         /* If a crash has left the file short, the missing bytes read as zeros. */
         memset(reader->window + n, 0, want - (uint64_t)n);
-        gb_overlay_apply(reader->segment->overlay, from, reader->window, want);
+        gb_segment_overlay_apply(reader->segment->overlay, from, reader->window, want);
         reader->window_offset = from;
         reader->window_len = want;
         if (reader->counters != NULL) {

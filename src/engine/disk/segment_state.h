@@ -24,8 +24,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "engine/disk/overlay.h"
 #include "engine/disk/packing.h"
+#include "engine/disk/segment_overlay.h"
 #include "engine/io/io.h"
 #include "engine/util/backoff.h"
 
@@ -142,11 +142,11 @@ struct gb_segment {
     /* Guarded by the lock of the table, and constant while a lane or a reader holds the segment. */
     uint8_t status; /* an enum gb_segment_status; changes at any time */
     uint8_t lane;
-    uint64_t generation;        /* the sequence number drawn when a lane took the segment */
-    uint64_t salt;              /* random seed of the checksums in this generation */
-    struct gb_file *file;       /* NULL: the file has not been created */
-    uint32_t file_serial;       /* the drive's files_created when this file was created */
-    struct gb_overlay *overlay; /* NULL: the file has all records */
+    uint64_t generation;                /* the sequence number drawn when a lane took the segment */
+    uint64_t salt;                      /* random seed of the checksums in this generation */
+    struct gb_file *file;               /* NULL: the file has not been created */
+    uint32_t file_serial;               /* the drive's files_created when this file was created */
+    struct gb_segment_overlay *overlay; /* NULL: the file has all records */
 
     /* Its contents. The lane adds to these under its lock; any thread lowers `live_bytes`. */
     _Atomic uint64_t live_bytes; /* gb_span of the records and extents that the index refers to */

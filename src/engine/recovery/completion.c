@@ -47,7 +47,7 @@ static int load_twin(const struct source *source, const struct gb_twin_entry *en
         return 0;
     }
     uint64_t skipped = gb_max(entry->offset, entry->first_record) - entry->offset;
-    struct gb_overlay *range = malloc(sizeof(*range) + entry->len - skipped);
+    struct gb_segment_overlay *range = malloc(sizeof(*range) + entry->len - skipped);
     int64_t n = range != NULL ? read_source(source, range->bytes, entry->len - skipped,
                                             entry->position + skipped)
                               : -ENOMEM;
@@ -55,11 +55,12 @@ static int load_twin(const struct source *source, const struct gb_twin_entry *en
         free(range);
         return (int)n;
     }
-    struct gb_overlay **at = &segment->overlay;
+    struct gb_segment_overlay **at = &segment->overlay;
     while (*at != NULL && (*at)->offset < entry->offset + skipped) {
         at = &(*at)->next;
     }
-    *range = (struct gb_overlay){*at, entry->offset + skipped, (uint64_t)n, entry->first_record};
+    *range =
+        (struct gb_segment_overlay){*at, entry->offset + skipped, (uint64_t)n, entry->first_record};
     *at = range;
     return 0;
 }
@@ -86,7 +87,7 @@ static int load_twins(struct goblin *store, const struct gb_drive *drive)
 }
 
 /* Cuts the range before its first record that does not verify. */
-static int cut_range(struct gb_segment_reader *reader, struct gb_overlay *range)
+static int cut_range(struct gb_segment_reader *reader, struct gb_segment_overlay *range)
 {
     /* The length in a torn entry may reach into the next range, which would hide those bytes. */
     if (range->next != NULL) {
@@ -110,9 +111,9 @@ static int verify_overlay(struct goblin *store, struct gb_segment *segment)
     (void)store->io->ops->file_advise_away(segment->file);
     rc = rc < 0 ? rc : gb_segment_reader_has_footer(&reader);
     if (rc > 0) {
-        gb_overlay_free(&segment->overlay);
+        gb_segment_overlay_free(&segment->overlay);
     }
-    for (struct gb_overlay *range = segment->overlay; rc == 0 && range != NULL;
+    for (struct gb_segment_overlay *range = segment->overlay; rc == 0 && range != NULL;
          range = range->next) {
         rc = cut_range(&reader, range);
     }
@@ -125,7 +126,7 @@ static int verify_overlay(struct goblin *store, struct gb_segment *segment)
 /* Makes the segment's file hold the range, and keeps the other bytes of its last page. Returns 0 or
  * an error, which is -EROFS if a read-only store would have to write. */
 static int merge_range(struct goblin *store, const struct gb_segment *segment,
-                       const struct gb_overlay *range)
+                       const struct gb_segment_overlay *range)
 {
     const struct gb_io_ops *ops = store->io->ops;
     uint64_t from = gb_align_down(range->offset, GB_BLOCK);
@@ -156,7 +157,7 @@ static int merge_range(struct goblin *store, const struct gb_segment *segment,
 static int merge_overlay(struct goblin *store, struct gb_segment *segment)
 {
     int rc = 0;
-    for (const struct gb_overlay *range = segment->overlay; rc == 0 && range != NULL;
+    for (const struct gb_segment_overlay *range = segment->overlay; rc == 0 && range != NULL;
          range = range->next) {
         rc = range->len > 0 ? merge_range(store, segment, range) : 0;
     }
@@ -165,9 +166,10 @@ static int merge_overlay(struct goblin *store, struct gb_segment *segment)
         gb_store_count_sync(store);
     }
     if (rc == 0) {
-        gb_overlay_free(&segment->overlay);
+        gb_segment_overlay_free(&segment->overlay);
     }
-    for (const struct gb_overlay *range = segment->overlay; range != NULL; range = range->next) {
+    for (const struct gb_segment_overlay *range = segment->overlay; range != NULL;
+         range = range->next) {
         atomic_store(&segment->written, gb_min(atomic_load(&segment->written), range->offset));
         atomic_fetch_add(&store->budget.other, range->len);
     }

@@ -5,9 +5,9 @@
  * have synced records in the same pages. A read-only open must see its records without writing.
  *
  * Method: A twin counts only if the header of its segment has its salt, and the segment has no
- * footer. It becomes a range of the segment's overlay (disk/overlay.h), and is cut before its first
- * record that does not verify. A writable open then merges the overlays into the files, syncs
- * those, and empties the file BLOCKS. If a write fails, overlay and file stay for this run.
+ * footer. It becomes a range of the segment's overlay (disk/segment_overlay.h), and is cut before
+ * its first record that does not verify. A writable open then merges the overlays into the files,
+ * syncs those, and empties the file BLOCKS. If a write fails, overlay and file stay for this run.
  *
  * Invariants: Only bytes of whole, verified records replace bytes of a segment.
  *

@@ -4,14 +4,14 @@
  *
  * Threads: the open builds it, and it is constant until the segment is reused.
  */
-#ifndef GB_ENGINE_OVERLAY_H
-#define GB_ENGINE_OVERLAY_H
+#ifndef GB_ENGINE_SEGMENT_OVERLAY_H
+#define GB_ENGINE_SEGMENT_OVERLAY_H
 
 #include <stdint.h>
 
 /* One range. The list is in the order of the offsets. */
-struct gb_overlay {
-    struct gb_overlay *next;
+struct gb_segment_overlay {
+    struct gb_segment_overlay *next;
     uint64_t offset;
     uint64_t len;
     uint64_t first_record; /* may begin before `offset` */
@@ -19,8 +19,8 @@ struct gb_overlay {
 };
 
 /* Copies the overlay's part of the `len` bytes at `offset` of the segment into `to`. */
-void gb_overlay_apply(const struct gb_overlay *overlay, uint64_t offset, unsigned char *to,
-                      uint64_t len);
-void gb_overlay_free(struct gb_overlay **overlay);
+void gb_segment_overlay_apply(const struct gb_segment_overlay *overlay, uint64_t offset,
+                              unsigned char *to, uint64_t len);
+void gb_segment_overlay_free(struct gb_segment_overlay **overlay);
 
 #endif

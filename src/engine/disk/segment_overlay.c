@@ -1,13 +1,13 @@
 /* Applies and frees the overlay of a segment. */
-#include "engine/disk/overlay.h"
+#include "engine/disk/segment_overlay.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/bits.h"
 
-void gb_overlay_apply(const struct gb_overlay *overlay, uint64_t offset, unsigned char *to,
-                      uint64_t len)
+void gb_segment_overlay_apply(const struct gb_segment_overlay *overlay, uint64_t offset,
+                              unsigned char *to, uint64_t len)
 {
     for (; overlay != NULL; overlay = overlay->next) {
         uint64_t from = gb_max(offset, overlay->offset);
@@ -18,10 +18,10 @@ void gb_overlay_apply(const struct gb_overlay *overlay, uint64_t offset, unsigne
     }
 }
 
-void gb_overlay_free(struct gb_overlay **overlay)
+void gb_segment_overlay_free(struct gb_segment_overlay **overlay)
 {
     while (*overlay != NULL) {
-        struct gb_overlay *next = (*overlay)->next;
+        struct gb_segment_overlay *next = (*overlay)->next;
         free(*overlay);
         *overlay = next;
     }
