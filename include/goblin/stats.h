@@ -143,7 +143,9 @@ struct goblin_stats_field {
 GOBLIN_SIZED const struct goblin_stats_field *goblin_stats_fields(size_t *count)
     GOBLIN_SYMBOL(goblin_stats_fields_v5);
 
-/* The library also exports goblin_stats_v4 and goblin_stats_fields_v4, for bindings of 0.4. */
+/* For bindings of 0.4 and 0.5, the library also exports goblin_stats_v4, goblin_stats_fields_v4,
+ * goblin_options_init_v4, goblin_options_check_v4, goblin_open_v4, goblin_check_v4 and
+ * goblin_resize_v4. */
 
 /* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
 
