@@ -27,7 +27,9 @@ static void flush(struct gb_simstore *sim)
 {
     for (unsigned i = 0; i < sim->store->lane_count; i++) {
         assert_int_equal(gb_lane_flush(&sim->store->lanes[i], 0), 0);
+        gb_lane_lock(&sim->store->lanes[i]);
         assert_true(gb_lane_reap(&sim->store->lanes[i], -1) >= 0);
+        gb_lane_unlock(&sim->store->lanes[i]);
     }
 }
 
