@@ -226,7 +226,7 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
     options.catch_sigbus = true;
     options.defer_listing = true;
     /* A cluster's node, which keeps expired objects, has its journal instead. */
-    options.kill_safe = options.durability <= GOBLIN_DURABILITY_NONE && !options.keep_expired;
+    options.kill_safe = !options.keep_expired;
     options.record_bytes = (uint32_t)server->options.origin.page_bytes;
     /* Expiry times normally follow steps of the clock. Not in tests, which move their clock to make
      * objects expire, or in a cluster, which has its own time. */
