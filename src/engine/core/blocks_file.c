@@ -31,14 +31,19 @@ static void map_if_keys_fit(struct goblin *store, uint64_t len)
     gb_store_rebudget(store);
 }
 
+uint64_t gb_blocks_file_bytes(const struct goblin *store)
+{
+    uint64_t twins = (uint64_t)store->lane_count * store->lanes[0].block_count;
+    return store->options.kill_safe ? GB_BLOCK + twins * store->options.write_block_bytes : 0;
+}
+
 void gb_blocks_file_open(struct goblin *store)
 {
     struct gb_blocks_file *blocks = &store->pending.blocks;
     if (blocks->is_retained) {
         return;
     }
-    uint64_t twins = (uint64_t)store->lane_count * store->lanes[0].block_count;
-    uint64_t len = GB_BLOCK + twins * store->options.write_block_bytes;
+    uint64_t len = gb_blocks_file_bytes(store);
     int rc = gb_drive_open_named(gb_drives_first_present(store->drives), GB_BLOCKS_NAME,
                                  GB_OPEN_CREATE, &blocks->file);
     if (rc < 0) {

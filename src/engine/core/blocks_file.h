@@ -18,6 +18,9 @@ struct gb_blocks_file {
     _Atomic bool warned;
 };
 
+/* Returns the size of the file, or 0 without `kill_safe`. */
+uint64_t gb_blocks_file_bytes(const struct goblin *store);
+
 /* Creates or opens the file, after gb_budget_reserve. A failure is logged, and leaves `file`
  * NULL. */
 void gb_blocks_file_open(struct goblin *store);

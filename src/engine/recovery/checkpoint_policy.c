@@ -67,7 +67,7 @@ static bool is_bounded(const struct goblin *store)
 }
 
 /* Returns how many slots the drive must park for a checkpoint of `copy_bytes`, and for its
- * successor too if that is cheap. */
+ * successor too if that is cheap. The first drive also holds the twins. */
 static uint64_t slots_for(const struct goblin *store, const struct gb_drive *drive,
                           uint64_t copy_bytes)
 {
@@ -75,6 +75,7 @@ static uint64_t slots_for(const struct goblin *store, const struct gb_drive *dri
     uint64_t bytes =
         (2 * copy_bytes <= drive_bytes(store) / CHEAP_DIVISOR ? 2 * copy_bytes : copy_bytes) +
         UINT64_C(8) * GB_BLOCK; /* for the store's small files */
+    bytes += drive == store->drives ? gb_blocks_file_bytes(store) : 0;
     uint64_t missing_bytes = bytes - gb_min(bytes, slack_bytes(store, drive));
     return (missing_bytes + store->segments.segment_bytes - 1) / store->segments.segment_bytes;
 }
