@@ -194,7 +194,8 @@ struct goblin_amendment {
  * read in the same atomic step: of several callers that set a mark, exactly one finds it clear.
  * Returns: GOBLIN_OK or GOBLIN_MISS; with GOBLIN_IF_VERSION also GOBLIN_CHANGED.
  * Errors:  the usual ones; -ENOMEM, because an object's first expiry, flags or marks take some RAM.
- *          A store that refuses new keys still has that for a few percent of its objects. */
+ *          A full store has that for a few percent of its objects, or with `shrink_reserve` for an
+ *          expiry on each. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_amend(struct goblin *store, struct goblin_slice key,
                                                const struct goblin_amendment *amendment,
                                                struct goblin_info *before);

@@ -207,7 +207,11 @@ struct goblin_options {
      * loss. Each is copied to a file in the page cache, which takes as much memory as the write
      * blocks. */
     bool kill_safe;
-    uint8_t spare[7];
+    /* In store mode, new data leaves enough disk space and memory for any number of changes that
+     * add none, such as an expiry for every key. That takes a few percent of the disk, and up to 24
+     * bytes of memory for each key without an expiry. */
+    bool shrink_reserve;
+    uint8_t spare[6];
 };
 
 #ifdef __cplusplus

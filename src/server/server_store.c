@@ -227,6 +227,7 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
     options.defer_listing = true;
     /* A cluster's node, which keeps expired objects, has its journal instead. */
     options.kill_safe = !options.keep_expired;
+    options.shrink_reserve = !options.keep_expired; /* a node has its quota instead */
     options.record_bytes = (uint32_t)server->options.origin.page_bytes;
     /* Expiry times normally follow steps of the clock. Not in tests, which move their clock to make
      * objects expire, or in a cluster, which has its own time. */

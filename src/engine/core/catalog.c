@@ -7,8 +7,9 @@
 #include "engine/core/packed.h"
 #include "engine/core/store.h"
 
-#define SLOT_BYTES 16u /* of the hash table, for each key */
-#define NODE_SHARE 8u  /* a compacted tree is up to 1/8 larger than its entries */
+#define SLOT_BYTES   16u /* of the hash table, for each key */
+#define EXPIRY_BYTES 8u  /* that a first expiry adds to the tree */
+#define NODE_SHARE   8u  /* a compacted tree is up to 1/8 larger than its entries */
 
 int gb_catalog_open(struct goblin *store)
 {
@@ -146,6 +147,16 @@ uint64_t gb_catalog_fixed_arena_bytes(const struct goblin *store)
            gb_min(bytes, atomic_load_explicit(&store->admission.key_bytes, memory_order_relaxed));
 }
 
+uint64_t gb_catalog_expiry_reserve_bytes(const struct goblin *store)
+{
+    if (!gb_budget_has_shrink_reserve(store)) {
+        return 0;
+    }
+    return store->packed != NULL
+               ? gb_groups_count_without_expiry(&store->groups) * EXPIRY_BYTES
+               : atomic_load_explicit(&store->hashed.widening_bytes, memory_order_relaxed);
+}
+
 void gb_catalog_trim(struct goblin *store)
 {
     (void)gb_index_shrink(store->index);
@@ -215,6 +226,14 @@ bool gb_catalog_needs_item(const struct goblin *store, const struct gb_shape *sh
     return store->packed == NULL || shape->resident > 0 || shape->side_len > 0;
 }
 
+static uint64_t widening_of(const struct gb_item *item)
+{
+    if (item == NULL || gb_item_is_wide(item)) {
+        return 0;
+    }
+    return gb_align_up(GB_HEADER_WIDE_BYTES + gb_item_key_len(item), 8) - gb_item_fixed_bytes(item);
+}
+
 /* Counts the header and key of `added` instead of those of `removed`. Either may be NULL. */
 static inline void count_key_bytes(struct goblin *store, const struct gb_item *removed,
                                    const struct gb_item *added)
@@ -228,6 +247,10 @@ static inline void count_key_bytes(struct goblin *store, const struct gb_item *r
     growth -= removed != NULL ? gb_item_fixed_bytes(removed) : 0; /* may wrap around */
     if (growth != 0) {
         atomic_fetch_add_explicit(&store->hashed.key_bytes, growth, memory_order_relaxed);
+    }
+    if (gb_budget_has_shrink_reserve(store)) {
+        atomic_fetch_add_explicit(&store->hashed.widening_bytes,
+                                  widening_of(added) - widening_of(removed), memory_order_relaxed);
     }
 }
 

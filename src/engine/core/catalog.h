@@ -31,6 +31,8 @@
 struct gb_hashed_totals {
     _Atomic uint64_t objects;
     _Atomic uint64_t key_bytes; /* see gb_catalog_fixed_arena_bytes */
+    /* What wide headers for all would add to that. Counted only with `shrink_reserve`. */
+    _Atomic uint64_t widening_bytes;
 };
 
 /* Sets up the index that the options select. The arena, the hash table and the table of segments
@@ -97,6 +99,8 @@ uint64_t gb_catalog_reserved_bytes(const struct goblin *store);
 
 /* Returns the bytes in the arena that the clock hand cannot free. */
 uint64_t gb_catalog_fixed_arena_bytes(const struct goblin *store);
+/* Returns the memory that new keys must leave for first expiries; 0 without `shrink_reserve`. */
+uint64_t gb_catalog_expiry_reserve_bytes(const struct goblin *store);
 
 /* Gives up the memory of keys that have been removed. Threads: one, without others. */
 void gb_catalog_trim(struct goblin *store);

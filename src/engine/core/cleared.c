@@ -70,6 +70,7 @@ void gb_cleared_publish(struct goblin *store, struct gb_keypages *old_tree)
     atomic_store(&cleared->block_stamp, block_stamp);
     atomic_store(&store->hashed.objects, 0);
     atomic_store(&store->hashed.key_bytes, 0);
+    atomic_store(&store->hashed.widening_bytes, 0);
     atomic_store(&store->admission.objects, 0);
     atomic_store(&store->admission.key_bytes, 0);
     gb_groups_reset(&store->groups);

@@ -25,6 +25,16 @@ void gb_groups_add(struct gb_groups *groups, const struct gb_item *item, int obj
     }
 }
 
+uint64_t gb_groups_count_without_expiry(const struct gb_groups *groups)
+{
+    int64_t count = 0;
+    for (unsigned i = 0; i < GOBLIN_GROUPS; i++) {
+        count += atomic_load_explicit(&groups->of[i].objects, memory_order_relaxed) -
+                 atomic_load_explicit(&groups->of[i].expiring, memory_order_relaxed);
+    }
+    return count > 0 ? (uint64_t)count : 0;
+}
+
 void gb_groups_reset(struct gb_groups *groups)
 {
     for (unsigned i = 0; i < GOBLIN_GROUPS; i++) {

@@ -16,6 +16,7 @@ struct gb_groups {
 
 /* Adds -1, 0 or 1 to each count of the item's group. */
 void gb_groups_add(struct gb_groups *groups, const struct gb_item *item, int objects, int expiring);
+uint64_t gb_groups_count_without_expiry(const struct gb_groups *groups);
 void gb_groups_reset(struct gb_groups *groups);
 
 #endif

@@ -8,7 +8,8 @@
  * Method: The catalog counts the bytes of all headers and keys. A *slack* of a twentieth is added,
  * and a write that would pass the budget with it is refused before the hand moves. Overwrites then
  * copy at most twenty items each, on average. Readers and loans may reduce the slack to 1/32. The
- * ordered set is dropped before either is refused.
+ * ordered set is dropped before either is refused. With `shrink_reserve`, the limit on new keys
+ * counts every header as wide.
  *
  * Invariants: A change for which gb_hashed_would_grow is false is never refused here.
  */
@@ -29,10 +30,18 @@ static uint64_t active_ordered_bytes(const struct goblin *store)
     return gb_ordered_is_active(&store->ordered) ? gb_ordered_bytes(&store->ordered) : 0;
 }
 
+/* Returns the memory that new keys must leave for first expiries, including its slack. */
+static uint64_t expiry_reserve_bytes(const struct goblin *store)
+{
+    uint64_t bytes = gb_catalog_expiry_reserve_bytes(store);
+    return bytes + bytes / GROWING_SLACK_SHARE;
+}
+
 bool gb_hashed_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum gb_keys keys)
 {
     uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
     uint64_t slack = fixed / (keys == GB_KEYS_GROWING ? GROWING_SLACK_SHARE : PRESENT_SLACK_SHARE);
+    slack += keys == GB_KEYS_GROWING ? expiry_reserve_bytes(store) : 0;
     slack = gb_budget_is_restoring(store) ? 0 : slack; /* a restore overwrites nothing */
     return fixed + slack + gb_index_bytes(store->index) + active_ordered_bytes(store) +
                (uint64_t)WORKING_BLOCKS * store->arena.block_bytes <=
@@ -43,7 +52,7 @@ bool gb_hashed_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum 
 double gb_hashed_fill(const struct goblin *store)
 {
     uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
-    uint64_t slack = fixed / GROWING_SLACK_SHARE;
+    uint64_t slack = fixed / GROWING_SLACK_SHARE + expiry_reserve_bytes(store);
     uint64_t table = gb_min(gb_index_bytes(store->index), gb_catalog_count(store) * 2 * SLOT_BYTES);
     uint64_t unavailable =
         (uint64_t)WORKING_BLOCKS * store->arena.block_bytes + gb_index_bytes(store->index) - table;
@@ -98,13 +107,14 @@ int gb_hashed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_by
     return fit_or_drop_ordered(store, memory_bytes, GB_KEYS_GROWING) ? 0 : -ENOMEM;
 }
 
-/* Takes up to half of the slack between the two limits, and leaves the rest to readers. */
+/* Takes the reserve for expiries, and half of the slack between the two limits. */
 int gb_hashed_overdraw(struct goblin *store, uint32_t keys)
 {
     uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
     int64_t overdraft = (int64_t)(fixed / GROWING_SLACK_SHARE - fixed / PRESENT_SLACK_SHARE) / 2;
     int64_t bytes = (int64_t)keys * (GB_HEADER_WIDE_BYTES - GB_HEADER_SHORT_BYTES);
-    uint64_t memory_bytes = gb_budget_remaining_after(store, overdraft - bytes);
+    uint64_t memory_bytes =
+        gb_budget_remaining_after(store, overdraft - bytes) + expiry_reserve_bytes(store);
     return fit_or_drop_ordered(store, memory_bytes, GB_KEYS_GROWING) ? 0 : -ENOMEM;
 }
 

@@ -37,6 +37,8 @@
 #define USUAL_STUB_BYTES 32u
 #define NODE_OVERHEAD    1.04 /* for headers and inner nodes */
 #define LEAF_BYTES       1024u
+/* A longer stub can split a leaf, and only one leaf in this many may have space to give back. */
+#define SPLIT_STEPS_MAX  (2 * OVERDRAFT_SHARE)
 
 /* Blocks that the arena needs in addition to two for each lane: four for the cursors of the clock
  * hand, the reserves of residency.h, two for puts and two for the grant. */
@@ -106,7 +108,7 @@ bool gb_packed_keys_fit(const struct goblin *store, uint64_t memory_bytes)
 /* Returns the size to which the tree may grow. The limit is higher during recovery, so that a full
  * store opens again although its keys arrive in another order. The arena's eighth may hold the
  * budget's reserves. */
-static uint64_t tree_limit(const struct goblin *store)
+static uint64_t whole_limit(const struct goblin *store)
 {
     uint64_t uncharged = uncharged_bytes(store);
     uint64_t limit = 0;
@@ -123,6 +125,16 @@ static uint64_t tree_limit(const struct goblin *store)
         limit = memory_left(store, uncharged, RECOVERY_BLOCKS, 0);
     }
     return gb_max(limit, (uint64_t)MIN_TREE_BLOCKS * store->arena.block_bytes);
+}
+
+/* Returns the limit for new keys, which with `shrink_reserve` leave memory for first expiries. */
+static uint64_t tree_limit(const struct goblin *store)
+{
+    uint64_t limit = whole_limit(store);
+    if (store->packed->stage == GB_PACKED_SERVING && !gb_budget_is_restoring(store)) {
+        limit -= gb_min(limit / 2, gb_catalog_expiry_reserve_bytes(store));
+    }
+    return limit;
 }
 
 /* Returns the size that counts against the limit. Free nodes in used pages count only beyond a
@@ -425,18 +437,24 @@ void gb_packed_maintain(struct goblin *store)
     adjust_grant(store);
 }
 
-/* Takes twice the overdraft of new keys. A longer stub splits a full leaf, so compaction
- * gets most of that back. */
+/* Takes the reserve for expiries, and twice the overdraft of new keys. A longer stub splits a full
+ * leaf, so compaction gets most of that back. */
 int gb_packed_overdraw(struct goblin *store, uint32_t keys)
 {
     uint64_t bytes = (uint64_t)keys * USUAL_STUB_BYTES;
-    if (!fits_in_limit(store, bytes, 2)) {
+    uint64_t limit = whole_limit(store);
+    uint64_t overdraft = limit / OVERDRAFT_SHARE;
+    unsigned max_steps = gb_budget_has_shrink_reserve(store) ? SPLIT_STEPS_MAX : KEY_STEPS_MAX;
+    /* Keep pace with the splits, because the sweep may be far from them. */
+    if (tree_size(store) + bytes > limit + overdraft) {
         begin_compaction(store);
+        (void)sweep_step(store, bytes);
     }
-    for (unsigned steps = 0; !fits_in_limit(store, bytes, 4) ||
+    for (unsigned steps = 0; tree_size(store) + bytes > limit + 2 * overdraft ||
                              !gb_packed_keys_fit(store, gb_budget_remaining_bytes(store));
          steps++) {
-        if (steps == KEY_STEPS_MAX || !sweep_step(store, bytes)) {
+        begin_compaction(store);
+        if (steps == max_steps || !sweep_step(store, bytes)) {
             return -ENOMEM;
         }
     }

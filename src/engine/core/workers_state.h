@@ -79,6 +79,8 @@ struct gb_cleaning {
     _Atomic uint32_t failures; /* counts the rounds that found nothing to reclaim */
     _Atomic uint32_t waiting;  /* writers that are waiting for a free segment */
     _Atomic uint32_t waiting_deletes; /* those of them that delete */
+    /* Of the last segment that a writer took from the reserve; relaxed (log/lane_reserve.h). */
+    _Atomic uint64_t borrowed_generation;
     /* Number of objects at the last estimate of the checkpoint's size. */
     uint64_t checkpoint_objects;
     uint64_t checkpoint_estimate_bytes; /* the result of that estimate */

@@ -443,6 +443,49 @@ static bool choose_for_shrinking(void *arg, struct gb_segment *segment)
            choose_for_deletes(arg, segment);
 }
 
+/* What moving all sealed segments of each lane would free, and where that would begin. */
+struct compaction {
+    const struct overview *overview;
+    uint64_t gain_bytes[GB_LANES_MAX];
+    struct gb_segment *oldest[GB_LANES_MAX]; /* NULL: not available */
+};
+
+static bool add_to_compaction(void *arg, struct gb_segment *segment)
+{
+    struct compaction *compaction = arg;
+    const struct overview *overview = compaction->overview;
+    if (segment->status != GB_SEGMENT_SEALED) {
+        return false;
+    }
+    uint64_t *gain = &compaction->gain_bytes[segment->lane];
+    *gain += yield_of(overview->store, overview, segment).sure_garbage;
+    if (!is_oldest(overview, segment)) {
+        *gain += atomic_load(&segment->tombstone_bytes);
+    } else if (is_available(overview, segment, false) && gains_space(overview->store, segment) &&
+               segment->cleaning.wait != GB_WAIT_FOR_SPACE) {
+        compaction->oldest[segment->lane] = segment;
+    }
+    return false;
+}
+
+/* Returns the oldest segment of the lane that gains most from compaction (lane_reserve.h), or NULL
+ * if none is due. */
+static struct gb_segment *choose_to_compact(struct goblin *store, const struct overview *overview)
+{
+    struct compaction compaction = {.overview = overview};
+    (void)gb_segments_visit(&store->segments, 0, add_to_compaction, &compaction);
+    struct gb_segment *best = NULL;
+    uint64_t best_gain = gb_victim_min_gain(store);
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        if (compaction.oldest[i] != NULL && compaction.gain_bytes[i] > best_gain &&
+            overview->lanes[i].oldest < gb_lane_reserve_compaction_end(&store->lanes[i])) {
+            best = compaction.oldest[i];
+            best_gain = compaction.gain_bytes[i];
+        }
+    }
+    return best;
+}
+
 static bool frees_tombstones(void *arg, struct gb_segment *segment)
 {
     return holds_up_tombstones(arg, segment) && is_available(arg, segment, false);
@@ -554,18 +597,20 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
         (choice.failing || effort == GB_EFFORT_MOVE || effort == GB_EFFORT_ANY)) {
         (void)gb_segments_visit(segments, 0, choose_best, &choice);
     }
+    bool is_last_resort = !cache && effort == GB_EFFORT_ANY && !overview.obstacles.unrescued;
+    if (choice.best == NULL && is_last_resort) {
+        choice.best = choose_to_compact(store, &overview);
+    }
     /* Writers are waiting, and only the segment reserved for the cleaner is free. */
-    bool may_use_last = !cache && effort == GB_EFFORT_ANY && overview.free_count == 1 &&
-                        !overview.obstacles.unrescued;
+    bool may_use_last = is_last_resort && overview.free_count == 1;
     if (choice.best == NULL && may_use_last && atomic_load(&store->cleaning.waiting) > 0) {
         (void)gb_segments_visit(segments, 0, choose_to_reopen, &choice);
     }
     if (choice.best == NULL && may_use_last && atomic_load(&store->cleaning.waiting_deletes) > 0) {
         (void)gb_segments_visit(segments, 0, choose_for_deletes, &choice);
     }
-    if (choice.best == NULL && effort == GB_EFFORT_ANY && overview.free_count > 0 &&
-        !overview.obstacles.unrescued && !cache && atomic_load(&store->cleaning.waiting) > 0 &&
-        gb_lane_reserve_is_awaited(store)) {
+    if (choice.best == NULL && is_last_resort && overview.free_count > 0 &&
+        atomic_load(&store->cleaning.waiting) > 0 && gb_lane_reserve_is_awaited(store)) {
         (void)gb_segments_visit(segments, 0, choose_for_shrinking, &choice);
     }
     if (choice.best == NULL && cache && effort >= GB_EFFORT_ANY) {

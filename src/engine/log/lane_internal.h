@@ -118,7 +118,7 @@ bool gb_lane_can_get_space(struct gb_lane *lane, uint64_t need, enum gb_claim cl
 int gb_lane_wait_for_space(struct gb_lane *lane, enum gb_claim claim);
 
 /* Returns the number of free segments that appends with this claim must leave. Needs no lock. */
-uint32_t gb_lane_reserved_segments(const struct goblin *store, enum gb_claim claim);
+uint32_t gb_lane_reserved_segments(struct goblin *store, enum gb_claim claim);
 /* Returns whether the file system has left the store too few files to give each lane a segment. */
 bool gb_lane_lacks_files(struct goblin *store);
 

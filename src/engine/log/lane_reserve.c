@@ -2,10 +2,40 @@
 #include "engine/log/lane_reserve.h"
 
 #include "base/assert.h"
-#include "engine/core/store.h"
+#include "engine/core/budget.h"
 #include "engine/log/lane_internal.h"
 
 #define GARBAGE_SHARE 16u /* twice what makes a segment worth collecting */
+/* A summary entry grows by this much with its first move, and again with its first expiry. */
+#define FIELD_BYTES   6u
+#define RESERVE_SHARE 8u /* each part of the reserve for the lanes is at most 1/8 of the segments */
+
+uint32_t gb_lane_reserve_for_deletes(const struct goblin *store)
+{
+    return (uint32_t)gb_min(gb_max(2, store->segments.count / RESERVE_SHARE),
+                            store->lane_count + 1);
+}
+
+/* Returns what a copy of the log may add to it: longer entries, and the padding of syncs. */
+static uint64_t copy_growth_bytes(struct goblin *store)
+{
+    return gb_catalog_count(store) * FIELD_BYTES +
+           (uint64_t)gb_segments_usable_count(&store->segments) * GB_BLOCK;
+}
+
+/* A copy's growth counts twice: compaction allows for it even after it has happened. */
+uint32_t gb_lane_reserve_for_shrinking(struct goblin *store)
+{
+    if (!gb_budget_has_shrink_reserve(store)) {
+        return 0;
+    }
+    struct gb_segments *segments = &store->segments;
+    uint64_t growth =
+        2 * copy_growth_bytes(store) + gb_groups_count_without_expiry(&store->groups) * FIELD_BYTES;
+    uint64_t open =
+        gb_min(gb_segments_usable_count(segments) / RESERVE_SHARE, store->lane_count + 1);
+    return (uint32_t)(open + (growth + segments->segment_bytes / 2) / segments->segment_bytes);
+}
 
 static bool is_supplied_after(const struct gb_lane *lane, uint64_t bytes)
 {
@@ -17,9 +47,15 @@ void gb_lane_reserve_update(struct gb_lane *lane)
 {
     atomic_store_explicit(&lane->reserve.supplied, is_supplied_after(lane, 0),
                           memory_order_relaxed);
+    if (lane->position == 0 && lane->reserved_for != GB_CLAIM_PLAIN &&
+        lane->reserved_for != GB_CLAIM_MOVE) {
+        atomic_store_explicit(&lane->store->cleaning.borrowed_generation, lane->footer.generation,
+                              memory_order_relaxed);
+    }
 }
 
-bool gb_lane_reserve_allows(const struct gb_lane *lane, uint64_t need)
+/* Returns whether deletes keep their part however full the lane's open segment becomes. */
+static bool has_spare_segment(const struct gb_lane *lane)
 {
     struct goblin *store = lane->store;
     uint32_t supplied = 0;
@@ -27,8 +63,28 @@ bool gb_lane_reserve_allows(const struct gb_lane *lane, uint64_t need)
         supplied += i != lane->number &&
                     atomic_load_explicit(&store->lanes[i].reserve.supplied, memory_order_relaxed);
     }
-    return is_supplied_after(lane, need) || gb_segments_free_count(&store->segments) + supplied >=
-                                                gb_lane_reserved_segments(store, GB_CLAIM_PLAIN);
+    return gb_segments_free_count(&store->segments) + supplied >=
+           gb_lane_reserve_for_deletes(store);
+}
+
+bool gb_lane_reserve_allows(const struct gb_lane *lane, uint64_t need)
+{
+    return is_supplied_after(lane, need) || has_spare_segment(lane);
+}
+
+uint64_t gb_lane_reserve_compaction_end(const struct gb_lane *lane)
+{
+    struct goblin *store = lane->store;
+    if (!gb_budget_has_shrink_reserve(store)) {
+        return 0;
+    }
+    uint32_t free_count = gb_segments_free_count(&store->segments);
+    uint64_t growth = copy_growth_bytes(store) / store->segments.segment_bytes + 1;
+    bool is_due = free_count <= gb_lane_reserve_for_deletes(store) + growth;
+    /* The copy of a full segment may take more than one free segment. */
+    return is_due && free_count > 1 && has_spare_segment(lane)
+               ? atomic_load_explicit(&store->cleaning.borrowed_generation, memory_order_relaxed)
+               : 0;
 }
 
 void gb_lane_reserve_seal_garbage(struct gb_lane *lane)

@@ -8,13 +8,26 @@
  * free segment for its deletes. An append with GB_CLAIM_SHRINK waits unless that remains so, and
  * meanwhile the cleaner also collects segments with little garbage.
  *
+ * With `shrink_reserve`, puts leave further segments. Before those run out, the cleaner *compacts*
+ * a lane: it moves the oldest segments whatever they gain, which folds metadata updates into their
+ * objects and gathers thin garbage. A change that finds a new segment in its lane first waits as a
+ * plain append (write/growth.h), so it cannot outrun the cleaner.
+ *
  * Invariants: Only GB_CLAIM_REWRITE takes the deletes' part. It makes a long value dead, which the
- * cleaner can collect once no open segment holds it.
+ * cleaner can collect once no open segment holds it. Compaction passes over the log at most once
+ * for each segment that a writer takes from the reserve.
  */
 #ifndef GB_ENGINE_LANE_RESERVE_H
 #define GB_ENGINE_LANE_RESERVE_H
 
 #include "engine/log/lane.h"
+
+/* Return the two parts of store mode's reserve, in segments. The first includes the cleaner's. */
+uint32_t gb_lane_reserve_for_deletes(const struct goblin *store);
+uint32_t gb_lane_reserve_for_shrinking(struct goblin *store);
+
+/* Returns the generation below which the lane's segments should be compacted now; 0: none. */
+uint64_t gb_lane_reserve_compaction_end(const struct gb_lane *lane);
 
 /* Publishes whether the locked lane is supplied. Call it after an append or a seal. */
 void gb_lane_reserve_update(struct gb_lane *lane);

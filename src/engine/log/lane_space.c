@@ -24,7 +24,7 @@
 #define RESERVE_WAITS_MAX    4u  /* the same for space in the reserve */
 #define DELETE_RESERVE_SHARE 32u /* puts leave one part in this many of a segment to deletes */
 
-uint32_t gb_lane_reserved_segments(const struct goblin *store, enum gb_claim claim)
+uint32_t gb_lane_reserved_segments(struct goblin *store, enum gb_claim claim)
 {
     if (claim == GB_CLAIM_MOVE) {
         return 0;
@@ -35,9 +35,7 @@ uint32_t gb_lane_reserved_segments(const struct goblin *store, enum gb_claim cla
     if (store->options.mode == GOBLIN_MODE_CACHE) {
         return 1 + atomic_load_explicit(&store->cleaning.sparing.reserve, memory_order_relaxed);
     }
-    /* One segment for the cleaner and one for each lane's deletes, but no more than an eighth of
-     * all segments, and at least two. */
-    return (uint32_t)gb_min(gb_max(2, store->segments.count / 8), store->lane_count + 1);
+    return gb_lane_reserve_for_deletes(store) + gb_lane_reserve_for_shrinking(store);
 }
 
 bool gb_lane_lacks_files(struct goblin *store)
@@ -195,7 +193,7 @@ uint64_t gb_lane_delete_reserve(const struct gb_lane *lane, enum gb_claim claim)
 {
     const struct goblin *store = lane->store;
     bool applies = claim < GB_CLAIM_DELETE && store->options.mode == GOBLIN_MODE_STORE &&
-                   gb_lane_reserved_segments(store, GB_CLAIM_PLAIN) <= store->lane_count;
+                   gb_lane_reserve_for_deletes(store) <= store->lane_count;
     uint64_t bytes = applies ? store->segments.segment_bytes / DELETE_RESERVE_SHARE : 0;
     return claim == GB_CLAIM_PLAIN ? bytes : bytes / 2;
 }

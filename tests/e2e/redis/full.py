@@ -10,18 +10,23 @@ CLEAN = "redis.call('UNLINK', KEYS[1]) return redis.call('SREM', KEYS[2], ARGV[1
 
 
 def fill(redis, key_bytes, *value_sizes):
-    """Stores values of each size in turn, until all lanes refuse them."""
+    """Stores values of each size in turn, until all lanes refuse them. Returns their keys."""
     rng = random.Random(1)
+    stored = []
     for size in value_sizes:
-        while "OK" in redis.pipeline(*(["SET", rng.randbytes(key_bytes // 2).hex(), bytes(size)] for _ in range(50))):
-            pass
+        replies = ["OK"]
+        while "OK" in replies:
+            keys = [rng.randbytes(key_bytes // 2).hex() for _ in range(50)]
+            replies = redis.pipeline(*(["SET", key, bytes(size)] for key in keys))
+            stored += [key for key, reply in zip(keys, replies) if reply == "OK"]
+    return stored
 
 
 def create_objects(redis):
     pairs = [word for i in range(MEMBERS) for word in (i, i)]
     replies = redis.pipeline(*(["HSET", f"h{n}", *pairs] for n in range(4)), ["ZADD", "z", *pairs],
                              ["SADD", "s", *range(MEMBERS)], *(["SET", f"k{i}", "v"] for i in range(12)),
-                             *(["HSET", "large", i, bytes(10000)] for i in range(80)))
+                             *(["HSET", "large", i, bytes(10000)] for i in range(104)))
     assert not any(isinstance(reply, Error) for reply in replies), replies
 
 
@@ -45,11 +50,24 @@ def shrink(site):
 
 
 def test_a_full_disk_takes_commands_that_add_nothing(site):
-    redis = site.start("--store-mode", "store", size="96M")
+    redis = site.start("--store-mode", "store", size="64M")
     create_objects(redis)
     fill(redis, 20, 10000, 1)
     expect_error(redis("SADD", "s", "new"), "OOM")
     shrink(site)
+
+
+def test_every_key_of_a_full_store_takes_an_expiry_repeatedly(site):
+    def expire(keys, at_ms):
+        replies = site.connect().pipeline(*(["PEXPIREAT", key, at_ms] for key in keys))
+        expect([reply for reply in replies if reply != 1][:1], [])
+
+    for index, size, memory in ("hashed", "32M", "64M"), ("hashed", "256M", "16M"), ("packed", "256M", "16M"):
+        redis = site.start("--store-mode", "store", "--memory", memory, "--index", index, size=size, store=index + size)
+        keys = fill(redis, 250, 600)
+        for at_ms in FAR_MS, FAR_MS + 1000:
+            in_parallel(*(lambda part=keys[n::4], at_ms=at_ms: expire(part, at_ms) for n in range(4)))
+        site.process.stop()
 
 
 def test_a_memory_full_of_keys_takes_commands_that_add_nothing(site):

@@ -7,6 +7,7 @@
 #include <goblin/batch.h>
 
 #include "base/rng.h"
+#include "engine/keeper.h"
 #include "lib/seed.h"
 #include "lib/simstore.h"
 
@@ -125,11 +126,61 @@ static void full_disk__takes_shorter_values_but_no_longer_ones(void **state)
     expect_deletes_to_make_space(&run);
 }
 
-/* The record of a touch makes no other dead, so it keeps its part of the reserve. */
-static void full_disk__takes_touches_while_deletes_can_spare_the_space(void **state)
+static void expect_cleaner_to_rest(const struct run *run)
+{
+    gb_keeper_round(run->sim->store);
+    gb_keeper_round(run->sim->store);
+    uint64_t reclaimed = gb_simstore_stats(run->sim).segments_reclaimed;
+    gb_keeper_round(run->sim->store);
+    assert_int_equal(gb_simstore_stats(run->sim).segments_reclaimed, reclaimed);
+}
+
+static void full_disk__takes_touches_of_all_keys_repeatedly(void **state)
 {
     struct run run = open_store(state);
     fill(&run, 200, -ENOSPC);
+    for (uint64_t i = 0; i < 2 * run.count; i++) {
+        assert_int_equal(touch(&run, i * 1000003 % run.count), GOBLIN_OK);
+        if (i % 64 == 0) {
+            (void)put(&run, LARGE_KEY + i, VALUE_BYTES); /* must not take the space for the next */
+        }
+        if (i == run.count) {
+            restart(&run);
+        }
+    }
+    expect_cleaner_to_rest(&run);
+    restart(&run);
+    for (uint64_t i = 0; i < run.count; i++) {
+        assert_int_equal(info_of(&run, i * 1000003 % run.count).expires_ms,
+                         run.sim->now_ms + DAY_MS - (int64_t)(run.count - 1 - i));
+    }
+    expect_deletes_to_make_space(&run);
+}
+
+static void full_disk__takes_touches_of_one_key_among_large_values(void **state)
+{
+    struct run run = open_store(state);
+    fill(&run, 40000, -ENOSPC);
+    for (unsigned i = 0; i < 60000; i++) {
+        assert_int_equal(touch(&run, 0), GOBLIN_OK);
+    }
+    expect_deletes_to_make_space(&run);
+}
+
+static struct run fill_without_reserve(void **state, size_t size, int error)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.shrink_reserve = false;
+    struct run run = open_store(state);
+    fill(&run, size, error);
+    sim->options.shrink_reserve = true;
+    restart(&run);
+    return run;
+}
+
+static void full_disk__filled_without_the_reserve_keeps_space_for_deletes(void **state)
+{
+    struct run run = fill_without_reserve(state, 200, -ENOSPC);
     for (uint64_t i = 0; i < UINT64_C(1500) * run.sim->options.lanes; i++) {
         assert_int_equal(touch(&run, i), GOBLIN_OK);
     }
@@ -147,10 +198,10 @@ static void full_disk__shortens_small_values_all_over_the_log(void **state)
 {
     struct run run = open_store(state);
     fill(&run, 200, -ENOSPC);
-    for (unsigned i = 0; i < 8000; i++) {
-        int rc = put(&run, gb_rng_below(&run.rng, run.count), 199);
-        assert_true(rc == GOBLIN_OK || (rc == -ENOSPC && i >= 1000 * run.sim->options.lanes));
+    for (uint64_t i = 0; i < run.count / 2; i++) {
+        assert_int_equal(put(&run, gb_rng_below(&run.rng, run.count), 199), GOBLIN_OK);
     }
+    expect_cleaner_to_rest(&run);
     expect_deletes_to_make_space(&run);
 }
 
@@ -168,8 +219,6 @@ static void full_disk__takes_batches_that_add_nothing(void **state)
 
 static void full_disk__shortens_values_of_a_mebibyte(void **state)
 {
-    struct gb_simstore *sim = *state;
-    sim->options.segment_bytes *= sim->options.lanes == 1 ? 2 : 1; /* the reserve must hold one */
     struct run run = open_store(state);
     for (unsigned i = 0; i < 6; i++) {
         assert_int_equal(put(&run, LARGE_KEY + i, GB_MIB >> i % 3), GOBLIN_OK);
@@ -197,13 +246,25 @@ static void full_memory__takes_first_expiries_and_renames(void **state)
         assert_int_equal(touch(&run, touched), GOBLIN_OK);
         (void)put(&run, LARGE_KEY + touched, 1); /* must not take the memory for the next */
     }
-    while (touched < run.count && touch(&run, touched) == GOBLIN_OK) {
-        touched++;
+    for (uint64_t i = 0; i < run.count; i++) {
+        assert_int_equal(touch(&run, i), GOBLIN_OK);
+        (void)put(&run, LARGE_KEY + touched + i, 1);
     }
     assert_in_range(gb_simstore_stats(sim).memory_used_bytes, 0, sim->options.memory_bytes);
     restart(&run);
-    assert_int_not_equal(info_of(&run, touched - 1).expires_ms, 0);
+    assert_int_not_equal(info_of(&run, run.count - 1).expires_ms, 0);
     assert_int_equal(touch(&run, 0), GOBLIN_OK);
+    expect_deletes_to_make_space(&run);
+}
+
+static void full_memory__filled_without_the_reserve_opens_whole(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.size_bytes = 256 * GB_MIB;
+    struct run run = fill_without_reserve(state, 1, -ENOMEM);
+    for (uint64_t i = 0; i < 3000; i++) {
+        assert_int_equal(touch(&run, i), GOBLIN_OK);
+    }
     expect_deletes_to_make_space(&run);
 }
 
@@ -212,6 +273,7 @@ static int one_lane(void **state)
     int rc = gb_simstore_setup(state);
     struct gb_simstore *sim = *state;
     sim->options.lanes = 1;
+    sim->options.shrink_reserve = true;
     sim->options.dir_count = 1;
     return rc;
 }
@@ -221,6 +283,7 @@ static int four_lanes_packed(void **state)
     int rc = gb_simstore_setup(state);
     struct gb_simstore *sim = *state;
     sim->options.lanes = 4;
+    sim->options.shrink_reserve = true;
     sim->options.size_bytes = 44 * GB_MIB;
     sim->options.index = GOBLIN_INDEX_PACKED;
     return rc;
@@ -236,11 +299,14 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         IN_BOTH_STORES(full_disk__takes_shorter_values_but_no_longer_ones),
-        IN_BOTH_STORES(full_disk__takes_touches_while_deletes_can_spare_the_space),
+        IN_BOTH_STORES(full_disk__takes_touches_of_all_keys_repeatedly),
+        IN_BOTH_STORES(full_disk__takes_touches_of_one_key_among_large_values),
+        IN_BOTH_STORES(full_disk__filled_without_the_reserve_keeps_space_for_deletes),
         IN_BOTH_STORES(full_disk__shortens_small_values_all_over_the_log),
         IN_BOTH_STORES(full_disk__takes_batches_that_add_nothing),
         IN_BOTH_STORES(full_disk__shortens_values_of_a_mebibyte),
         IN_BOTH_STORES(full_memory__takes_first_expiries_and_renames),
+        IN_BOTH_STORES(full_memory__filled_without_the_reserve_opens_whole),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -99,7 +99,7 @@ static void a_slow_reader__gets_the_values_that_it_began_with(void **state)
 static void a_slow_reader__whose_old_value_exceeds_the_bound_is_closed(void **state)
 {
     struct gb_serve *serve = *state;
-    serve->options.store.size_bytes = 24 * GB_MIB;
+    serve->options.store.size_bytes = 26 * GB_MIB;
     serve->options.store.segment_bytes = GB_MIB;
     serve->options.store.lanes = 1;
     serve->options.store.mode = GOBLIN_MODE_STORE;

@@ -45,6 +45,7 @@ void simfull_init(struct simrun *run)
         options->degraded = options->readd_drives = false;
         options->never_stale = options->mode == GOBLIN_MODE_STORE && simrun_chance(run, 25);
         options->kill_safe = gb_rng_mix(~run->seed) % 2 == 0;
+        options->shrink_reserve = gb_rng_mix(~run->seed) / 2 % 2 == 0;
         run->fails = run->outage.enabled = run->damage.enabled = false;
         run->faults.fails_more = run->faults.fills = run->faults.refuses = false;
     }
