@@ -53,6 +53,7 @@ static bool suffices(struct goblin *store, uint64_t key_bytes, uint64_t memory_b
         other = gb_max(buffers + PACKED_BLOCKS * block,
                        lanes + gb_max(arena, memory_bytes / PACKED_SHARE));
     }
+    other += options.kill_safe ? lanes : 0; /* the twins of the write blocks */
     return key_bytes + tables + other <= memory_bytes && 2 * (lanes + tables) <= memory_bytes;
 }
 
