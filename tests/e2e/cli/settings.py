@@ -150,7 +150,8 @@ class Settings(Case):
         server.wait()
         self.goblin("resize", "s", "--mode", "store")
         os.unlink(f"{self.work}/s/CHECKPOINT")
-        self.assertEqual(self.goblin("ls", "s").stdout, "kept\n")
+        self.assertEqual(self.goblin("ls", "s").stdout, "changed\nkept\n")
+        self.assertEqual(self.goblin("get", "s", "changed").stdout, "new")
 
     def test_memcached_applies_m_and_says_when_it_remains(self):
         for options, evictions in (([], "on"), (["-M"], "off"), ([], "off")):
