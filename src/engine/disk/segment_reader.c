@@ -637,7 +637,7 @@ static int scan_records(struct gb_segment_reader *reader, struct gb_stretch stre
 static int visit_by_footer(struct gb_segment_reader *reader, gb_segment_reader_fn visit, void *arg,
                            uint64_t *used_bytes, bool *sealed)
 {
-    struct gb_segment_footer footer;
+    struct gb_segment_footer footer = {.piece_count = 0};
     int rc = read_footer(reader, &footer);
     if (rc < 0) {
         return rc;

@@ -20,34 +20,29 @@ static size_t size_at(uint64_t number)
     return sizes[number % 7];
 }
 
-static int try_open(struct gb_simstore *sim)
+static void open_store(struct gb_simstore *sim)
 {
     int rc = gb_store_open(&sim->store, &sim->options, simshell_create_with_state(sim->disk), NULL);
-    if (rc != GOBLIN_OK) {
-        sim->store = NULL;
-        return rc;
-    }
+    assert_int_equal(rc, GOBLIN_OK);
     if (!sim->options.read_only) {
         gb_pending_open(sim->store);
         gb_twins_open(sim->store);
     }
-    return goblin_reader_create(&sim->reader, sim->store, NULL);
+    assert_int_equal(goblin_reader_create(&sim->reader, sim->store, NULL), GOBLIN_OK);
 }
 
 static void kill_store(struct gb_simstore *sim)
 {
     goblin_reader_destroy(sim->reader);
     sim->reader = NULL;
-    if (sim->store != NULL) {
-        gb_store_abandon(sim->store);
-    }
+    gb_store_abandon(sim->store);
     sim->options.create = false;
 }
 
 static void reopen(struct gb_simstore *sim)
 {
     kill_store(sim);
-    assert_int_equal(try_open(sim), GOBLIN_OK);
+    open_store(sim);
 }
 
 static struct gb_simstore *create(void **state)
@@ -58,7 +53,7 @@ static struct gb_simstore *create(void **state)
     sim->options.mode = GOBLIN_MODE_STORE;
     sim->options.dir_count = 1;
     sim->options.kill_safe = true;
-    assert_int_equal(try_open(sim), GOBLIN_OK);
+    open_store(sim);
     return sim;
 }
 
@@ -117,7 +112,7 @@ static void failed_completion__serves_and_keeps_the_changes(void **state)
     put_all(sim, 0, OBJECTS);
     kill_store(sim);
     simdisk_fail_nth(sim->disk, SIMDISK_WRITE, 1);
-    assert_int_equal(try_open(sim), GOBLIN_OK);
+    open_store(sim);
     assert_true(sim->store->pending.blocks.is_retained);
     expect_all(sim, OBJECTS);
     put_all(sim, OBJECTS, OBJECTS + 10);
