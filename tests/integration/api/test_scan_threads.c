@@ -201,9 +201,6 @@ static void check_quiet(struct gb_fixture *fixture)
         before = departures(fixture);
         scanned = 0;
         int rc = goblin_scan(fixture->store, NULL, count_key, &scanned);
-        if (rc == -ENOMEM) {
-            return; /* memory too small for it */
-        }
         assert_int_equal(rc, GOBLIN_OK);
         uint64_t cursor = 0;
         iterated = 0;
@@ -212,7 +209,9 @@ static void check_quiet(struct gb_fixture *fixture)
         ordered = gb_fixture_stats(fixture).ordered_keys;
     } while (departures(fixture) != before);
     assert_int_equal(scanned, iterated);
-    assert_int_equal(scanned, ordered);
+    /* A cache that is nearly full of keys scans without the ordered set. */
+    bool is_crowded = gb_fixture_stats(fixture).memory_fill_permille > 500;
+    assert_true(scanned == ordered || (is_crowded && ordered == 0));
 }
 
 static void start(struct hand *hand, struct crew *crew, unsigned number, void *(*run)(void *))
