@@ -217,6 +217,15 @@ static enum verdict ask_keys(struct goblin *store, const _Atomic uint64_t *accou
     return fits || bytes <= GB_SMALL_READER_BYTES ? ALLOWED : REFUSED;
 }
 
+bool gb_budget_is_before_first_put(const struct goblin *store)
+{
+    uint64_t puts = 0;
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        puts += gb_tally_get(&store->lanes[i].tally, GB_COUNT_puts);
+    }
+    return puts == 0;
+}
+
 static bool is_warmer(const struct goblin *store)
 {
     return store->warmer.running && pthread_equal(pthread_self(), store->warmer.thread);
@@ -226,12 +235,8 @@ static bool is_warmer(const struct goblin *store)
  * those before its first change. */
 static void unmap_twins_if_needed(struct goblin *store, uint64_t reader_bytes)
 {
-    bool is_unchanged = true;
-    for (unsigned i = 0; i < store->lane_count; i++) {
-        is_unchanged &= gb_tally_get(&store->lanes[i].tally, GB_COUNT_puts) == 0;
-    }
     const _Atomic uint64_t *account = &store->budget.read;
-    if (is_unchanged && !is_warmer(store) &&
+    if (gb_budget_is_before_first_put(store) && !is_warmer(store) &&
         ask_keys(store, account, reader_bytes, false) != ALLOWED) {
         (void)gb_budget_stop_warmer(store);
         if (ask_keys(store, account, reader_bytes, false) != ALLOWED) {

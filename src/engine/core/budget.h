@@ -21,6 +21,9 @@ static inline bool gb_budget_has_reserves(const struct goblin *store)
     return store->budget.reserved.read > 0;
 }
 
+/* Returns whether nothing has been put since the open. */
+bool gb_budget_is_before_first_put(const struct goblin *store);
+
 /* Returns the sum of the accounts, including the bytes that are being freed for them. */
 uint64_t gb_budget_charged_bytes(const struct goblin *store);
 

@@ -26,6 +26,7 @@
 #define LANE_UNITS_MAX  512u /* most units in a record: those of the largest write block */
 #define SUMMARY_PIECES  512u /* a segment's size divided by this is the size of a SUMMARY record */
 #define PIECE_BYTES_MIN (64 * GB_KIB)
+#define TWINS_SHARE     64u /* of a drive, beyond two blocks for each lane */
 
 /* Returns how many bytes of summary entries are gathered before they are appended as a record. */
 static uint32_t summary_piece_bytes(const struct gb_lane *lane)
@@ -52,6 +53,10 @@ int gb_lane_init(struct gb_lane *lane, struct goblin *store, unsigned number)
     (void)pthread_mutex_init(&lane->sync_lock, NULL);
     (void)pthread_cond_init(&lane->sync_done, NULL);
     uint64_t share = store->options.memory_bytes / GB_SLABS_SHARE / store->lane_count;
+    if (store->options.kill_safe) {
+        uint64_t drive_bytes = store->options.size_bytes / store->drive_count;
+        share = gb_min(share, drive_bytes / TWINS_SHARE / store->lane_count);
+    }
     lane->block_count =
         (unsigned)gb_max(2, gb_min(share / store->options.write_block_bytes, GB_LANE_BLOCKS_MAX));
     lane->piece_bytes = summary_piece_bytes(lane);

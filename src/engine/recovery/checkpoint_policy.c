@@ -3,6 +3,8 @@
  * The space comes from free segment slots, which are *parked*: kept without a file (docs/adr/0029).
  */
 #include "base/assert.h"
+#include "engine/core/budget.h"
+#include "engine/gc/reclaim.h"
 #include "engine/log/lane_internal.h"
 #include "engine/recovery/epochs.h"
 #include "engine/recovery/recover.h"
@@ -105,6 +107,11 @@ void gb_checkpoint_reserve_space(struct goblin *store)
         store->cleaning.checkpoint_objects = objects;
         store->cleaning.checkpoint_estimate_bytes = estimate_bytes(store);
     }
+    /* A cache that was filled without twins must not evict for them until it takes new objects. */
+    bool must_not_evict = store->options.kill_safe && store->options.mode == GOBLIN_MODE_CACHE &&
+                          gb_budget_is_before_first_put(store);
+    uint32_t min_free = must_not_evict ? gb_reclaim_target(store)
+                                       : gb_lane_reserved_segments(store, GB_CLAIM_PLAIN);
     unsigned copies = 0;
     for (unsigned i = 0; i < store->drive_count; i++) {
         const struct gb_drive *drive = &store->drives[i];
@@ -112,7 +119,7 @@ void gb_checkpoint_reserve_space(struct goblin *store)
         uint64_t slots = slots_for(store, drive, store->cleaning.checkpoint_estimate_bytes);
         if (!drive->missing && copies <= GB_CHECKPOINT_COPIES) {
             gb_segments_park(segments, i, (uint32_t)gb_min(slots, drive->identity.slot_count / 2),
-                             gb_lane_reserved_segments(store, GB_CLAIM_PLAIN));
+                             min_free);
         }
     }
 }
