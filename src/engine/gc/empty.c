@@ -28,6 +28,7 @@
 
 #include "base/assert.h"
 #include "engine/gc/drop.h"
+#include "engine/gc/expired_space.h"
 #include "engine/gc/health_probe.h"
 #include "engine/gc/lost_changes.h"
 #include "engine/gc/pace.h"
@@ -77,12 +78,11 @@ static enum fate decide_fate(struct emptying *emptying, const struct gb_entry *e
     const struct gb_item *item = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
     enum fate fate = item == NULL ? FATE_ABSENT : FATE_REPLACED;
     bool extents = item != NULL && gb_item_form(item) == GB_FORM_EXTENTS;
-    /* A PUT is live if the item has its sequence, an EXTENT if the item has any extent here. */
-    bool live =
-        item != NULL &&
-        (record->type == GB_RECORD_EXTENT
-             ? extents && gb_relocate_has_extent_in(item, slot)
-             : atomic_load_explicit(&item->sequence, memory_order_relaxed) == record->sequence);
+    /* A PUT is live if the item has its sequence or its payload, an EXTENT if the item has any
+     * extent here. */
+    bool live = item != NULL && (record->type == GB_RECORD_EXTENT
+                                     ? extents && gb_relocate_has_extent_in(item, slot)
+                                     : gb_expired_space_live_span(entry, item, slot) > 0);
     if (live) {
         uint64_t expiry = gb_item_expiry_meta(item);
         bool expired = gb_expired(gb_expiry_of(expiry), gb_store_expiry_now_ms(store));

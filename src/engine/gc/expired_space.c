@@ -34,14 +34,15 @@ struct measurement {
     } classes[CLASSES];
 };
 
-/* Returns the bytes of the item that the record holds; 0 if the record is dead. */
-static uint64_t live_span(const struct gb_entry *entry, const struct gb_item *item, uint32_t slot)
+uint64_t gb_expired_space_live_span(const struct gb_entry *entry, const struct gb_item *item,
+                                    uint32_t slot)
 {
     const struct gb_record *record = &entry->record;
-    if (record->type == GB_RECORD_PUT) {
-        bool live = atomic_load_explicit(&item->sequence, memory_order_relaxed) == record->sequence;
-        return live ? gb_span(record->key_len, gb_record_inline_len(record)) : 0;
+    if (record->type == GB_RECORD_PUT &&
+        atomic_load_explicit(&item->sequence, memory_order_relaxed) == record->sequence) {
+        return gb_span(record->key_len, gb_record_inline_len(record));
     }
+    /* An older PUT can hold an extent too: see gb_mover_leaves_payload. */
     struct gb_layout layout;
     gb_record_layout(record, entry->place, &layout);
     const unsigned char *side = gb_item_side(item);
@@ -65,7 +66,7 @@ static int measure_record(void *arg, const struct gb_entry *entry)
     struct gb_lookup lookup;
     const struct gb_item *item =
         gb_catalog_lock(measurement->store, entry->key, entry->record.key_len, &lookup);
-    uint64_t span = item != NULL ? live_span(entry, item, measurement->slot) : 0;
+    uint64_t span = item != NULL ? gb_expired_space_live_span(entry, item, measurement->slot) : 0;
     int64_t expires_ms = span > 0 ? gb_item_expiry(item) : 0;
     gb_catalog_unlock(&lookup);
     if (gb_expired(expires_ms, measurement->now_ms)) {

@@ -21,4 +21,8 @@ static inline uint64_t gb_expired_space_unexpired(const struct goblin *store,
                   store->segments.segment_bytes - atomic_load(&segment->expiry.dead_bytes));
 }
 
+/* Returns the bytes of the item that a record in the segment `slot` holds; 0 if it is dead. */
+uint64_t gb_expired_space_live_span(const struct gb_entry *entry, const struct gb_item *item,
+                                    uint32_t slot);
+
 #endif

@@ -197,7 +197,8 @@ static int find_source(struct gb_mover *mover, struct goblin_slice key, struct s
         describe_item(item, source);
         /* A store that was written with larger write blocks has records that exceed the current
          * limit. Those move as extents. */
-        bool whole = source->form == GB_FORM_DIRECT && source->size <= gb_lane_inline_max(store);
+        bool whole = source->form == GB_FORM_DIRECT && source->size <= gb_lane_inline_max(store) &&
+                     !gb_mover_leaves_payload(mover, source->form, source->size);
         int copied = whole ? 0 : copy_extents(store, item, source);
         if (copied == 0 && gb_item_resident(item) > 0 &&
             gb_arena_pin(&store->arena, gb_arena_place(&store->arena, item))) {
@@ -403,7 +404,7 @@ static void classify_entry(struct goblin *store, const struct gb_entry *entry, u
     describe_item(item, source);
     uint64_t expiry = gb_item_expiry_meta(item);
     uint8_t heat = atomic_load_explicit(&item->accesses, memory_order_relaxed);
-    if (!gb_index_unchanged(&lookup)) {
+    if (!gb_index_unchanged(&lookup) || source->form == GB_FORM_EXTENTS) {
         return;
     }
     bool skips =
@@ -633,7 +634,7 @@ static int move_extents(struct gb_mover *mover, const struct source *source)
     int rc = writers != NULL ? 0 : -ENOMEM;
     for (uint32_t i = 0; rc == 0 && i < source->extent_count;) {
         if (gb_place_slot(source->extents[i].place) != mover->segment->slot ||
-            gb_mover_leaves_extents(mover, source->form)) {
+            gb_mover_leaves_payload(mover, source->form, source->size)) {
             unsigned char same[GB_EXTENT_SIZE];
             gb_extent_encode(&source->extents[i], same);
             rc = add_extents(&list, same, 1);

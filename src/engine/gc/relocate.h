@@ -17,7 +17,7 @@
 enum gb_move_purpose {
     GB_MOVE_TO_COLLECT,
     GB_MOVE_TO_SPARE,     /* from eviction, which halves the object's access count (sparing.c) */
-    GB_MOVE_PAST_HORIZON, /* likewise, but extents stay: only the PUT record has to be newer */
+    GB_MOVE_PAST_HORIZON, /* likewise, but only the PUT record has to be newer */
 };
 
 /* The state of moving records out of one segment. */
@@ -40,9 +40,13 @@ struct gb_mover {
     bool member_written; /* a new record carries the membership of `member` */
 };
 
-static inline bool gb_mover_leaves_extents(const struct gb_mover *mover, enum gb_form form)
+/* Returns whether a move leaves a payload of this form and size where it is. A long direct payload
+ * has the layout of an extent, so it becomes one. */
+static inline bool gb_mover_leaves_payload(const struct gb_mover *mover, enum gb_form form,
+                                           uint64_t size)
 {
-    return mover->purpose == GB_MOVE_PAST_HORIZON && form == GB_FORM_EXTENTS;
+    return mover->purpose == GB_MOVE_PAST_HORIZON &&
+           (form == GB_FORM_EXTENTS || size > GB_PACKED_MAX);
 }
 
 /* Prepares to move records out of `segment`. A store has one mover at a time, and keeps the buffers

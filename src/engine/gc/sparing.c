@@ -161,6 +161,12 @@ void gb_sparing_end(const struct gb_sparing_limits *limits, const struct gb_move
     struct gb_sparing *sparing = &mover->store->cleaning.sparing;
     gb_write_budget_end_moves(&mover->store->admission, mover->cost_bytes);
     sparing->spent_bytes += mover->moved_bytes;
+    if (mover->purpose == GB_MOVE_PAST_HORIZON) {
+        /* The overdraft shrinks with the live records. A larger debt would evict even the objects
+         * that new credit can pay for. */
+        sparing->spent_bytes =
+            gb_min(sparing->spent_bytes, gb_segments_live_bytes(&mover->store->segments));
+    }
     uint64_t arrears = sparing->arrears_bytes + mover->cost_bytes;
     arrears -= gb_min(arrears, (uint64_t)usual_share(passed_bytes));
     /* Other objects do not pay for the whole of a long value. */
@@ -199,7 +205,7 @@ bool gb_sparing_keeps(const struct gb_sparing_limits *limits, const struct gb_mo
     if (has_begun_to_move(mover, item)) { /* others have spent credit since */
         return credit + rounds * limits->overdraft_bytes >= 0;
     }
-    bool only_list = gb_mover_leaves_extents(mover, gb_item_form(item));
+    bool only_list = gb_mover_leaves_payload(mover, gb_item_form(item), gb_item_size(item));
     int64_t bytes = (int64_t)gb_span(gb_item_key_len(item),
                                      only_list ? gb_item_side_len(item) : gb_item_size(item));
     int64_t cost = (int64_t)mover->cost_bytes;

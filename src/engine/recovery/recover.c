@@ -215,7 +215,7 @@ int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
 /* State of the replay of one segment. */
 struct replay {
     struct goblin *store;
-    struct gb_segment_reader *reader;
+    struct gb_segment_reader lists; /* for lists of extents; opened at the first */
     struct gb_segment *segment;
     struct gb_remaining_log log; /* this segment and the later ones */
     struct gb_discards **discards;
@@ -228,14 +228,12 @@ struct replay {
  * reader, because the current entry points into the window of the replay's own reader. */
 static int read_payload(struct replay *replay, uint64_t offset, uint64_t len, unsigned char *out)
 {
-    struct gb_segment_reader reader;
-    int rc = gb_segment_reader_open(&reader, &replay->store->segments, replay->segment);
-    if (rc == 0) {
-        gb_bad_blocks_attach(replay->bad_blocks, &reader);
-        rc = gb_segment_reader_payload(&reader, offset, len, out);
-        gb_segment_reader_close(&reader);
-    }
-    return rc;
+    struct gb_segment_reader *reader = &replay->lists;
+    int rc = reader->window == NULL
+                 ? gb_segment_reader_open_narrow(reader, &replay->store->segments, replay->segment)
+                 : 0;
+    gb_bad_blocks_attach(replay->bad_blocks, reader);
+    return rc < 0 ? rc : gb_segment_reader_payload(reader, offset, len, out);
 }
 
 /* Verifies that an extent was written completely. Skips a segment that has a footer, because the
@@ -246,8 +244,8 @@ static int verify_extent(struct replay *replay, const struct gb_extent *extent)
     struct goblin *store = replay->store;
     GB_DEV_ASSERT(gb_segment_at(&store->segments, extent->place)->generation == extent->generation);
     struct gb_segment_reader reader;
-    int rc = gb_segment_reader_open(&reader, &store->segments,
-                                    gb_segment_at(&store->segments, extent->place));
+    int rc = gb_segment_reader_open_narrow(&reader, &store->segments,
+                                           gb_segment_at(&store->segments, extent->place));
     rc = rc < 0 ? rc : gb_segment_reader_has_footer(&reader);
     gb_bad_blocks_attach(replay->bad_blocks, &reader);
     rc = rc != 0 ? rc
@@ -321,6 +319,12 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
     object.place = gb_place(replay->segment->slot, layout.payload_offset);
     if (entry->record.extent_count == 0) {
         return replay_direct(replay, entry, &object);
+    }
+    /* The extents of an evicted object may have been freed. */
+    if (!gb_record_is_member(&entry->record) &&
+        gb_unwritten_may_be_evicted(replay->store, entry->key, entry->record.key_len,
+                                    entry->record.sequence)) {
+        return 0;
     }
     unsigned char *list = malloc(layout.payload_len);
     if (list == NULL) {
@@ -465,7 +469,6 @@ static int replay_segment(struct goblin *store, struct gb_segment *segment,
         return rc;
     }
     struct replay replay = {.store = store,
-                            .reader = &reader,
                             .segment = segment,
                             .log = log,
                             .discards = discards,
@@ -484,6 +487,7 @@ static int replay_segment(struct goblin *store, struct gb_segment *segment,
     segment->used_bytes = gb_align_up(used, GB_BLOCK);
     atomic_store(&store->sequence, gb_max(atomic_load(&store->sequence), replay.max_sequence));
     gb_segment_reader_close(&reader);
+    gb_segment_reader_close(&replay.lists);
     return rc == 0 && !replay.sealed ? sync_unsealed(store, segment) : rc;
 }
 

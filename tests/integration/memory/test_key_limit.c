@@ -3,12 +3,14 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 
 #include <cmocka.h>
 
 #include <goblin/writer.h>
 
 #include "base/rng.h"
+#include "engine/gc/reclaim.h"
 #include "engine/keeper.h"
 #include "engine/log/pending.h"
 #include "lib/simstore.h"
@@ -160,6 +162,39 @@ static void unfinished_streams__do_not_stop_evictions(void **state)
     assert_true(get(sim, large));
 }
 
+static void fail_on_damage(void *arg, enum goblin_log_level level, const char *line)
+{
+    (void)arg;
+    assert_true(level == GOBLIN_LOG_INFO || strstr(line, "too small for the keys") != NULL);
+}
+
+static void large_hot_values__stay_without_being_copied(void **state)
+{
+    struct gb_simstore *sim = *state;
+    const size_t size = 40000;
+    sim->options.log = fail_on_damage;
+    open_cache(sim);
+    for (uint64_t i = 0; i < 3 * CAPACITY; i++) {
+        put(sim, i, i < HOT ? size : 50, 0);
+        if (i % 2048 == HOT) {
+            expect_hot_keys(sim);
+        }
+    }
+    assert_in_range(gb_simstore_stats(sim).reinserted_bytes, 1, HOT * size / 10);
+    kill_and_open(sim);
+    expect_hot_keys(sim);
+    /* Garbage collection finds the values by their first records. */
+    for (uint32_t slot = 0; slot < sim->store->segments.count; slot++) {
+        struct gb_segment *segment = &sim->store->segments.table[slot];
+        if (segment->status == GB_SEGMENT_SEALED) {
+            assert_int_equal(gb_reclaim_segment(sim->store, segment), 0);
+        }
+    }
+    assert_true(gb_simstore_stats(sim).reinserted_bytes > HOT * size);
+    kill_and_open(sim);
+    expect_hot_keys(sim);
+}
+
 static void ram_only_keys__do_not_evict_admitted_ones(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -219,6 +254,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         WITH_BOTH_INDEXES(hot_keys__stay_in_ram_and_survive_a_kill),
         WITH_BOTH_INDEXES(unfinished_streams__do_not_stop_evictions),
+        WITH_BOTH_INDEXES(large_hot_values__stay_without_being_copied),
         WITH_BOTH_INDEXES(ram_only_keys__do_not_evict_admitted_ones),
         WITH_BOTH_INDEXES(recovery__keeps_renewed_keys_among_many_expired_ones),
         WITH_BOTH_INDEXES(objects_behind_an_old_horizon__survive_a_later_kill),
