@@ -17,7 +17,6 @@
 #include "engine/gc/evict_keys.h"
 
 #include "base/assert.h"
-#include "engine/core/budget.h"
 #include "engine/gc/drop.h"
 #include "engine/gc/expire.h"
 #include "engine/gc/health_probe.h"
@@ -214,7 +213,7 @@ static int sync_replacements(struct goblin *store, struct gb_lane *lane)
     return rc < 0 ? rc : gb_batches_make_durable(store, GOBLIN_DURABILITY_SYNCED);
 }
 
-static int spare_and_evict(struct step *step, bool can_move)
+static int spare_and_evict(struct step *step)
 {
     struct goblin *store = step->store;
     struct gb_mover *mover = &step->mover;
@@ -222,9 +221,6 @@ static int spare_and_evict(struct step *step, bool can_move)
     /* The moves free no segment, so they must leave most of one to garbage collection. */
     step->limits =
         gb_sparing_begin(mover, gb_min(STEP_MOVED_BYTES, store->segments.segment_bytes / 4));
-    if (!can_move) {
-        gb_sparing_exhaust(&step->limits);
-    }
     int rc = walk_stretch(step, spare_record);
     /* Each key frees as much memory as any other, whatever the size of its value. */
     gb_sparing_end(&step->limits, mover,
@@ -270,16 +266,16 @@ static int advance_end(struct goblin *store, struct gb_segment *segment)
     bool is_final = gb_segments_visit(&store->segments, 0, is_newer_in_lane, segment) != NULL;
     int rc = find_stretch(&step, segment);
     uint64_t last = step.stretch.to;
-    /* The keys of an overfull cache may have taken the memory of the cleaner's buffers. */
-    bool can_move = store->cleaning.moving.chunks != NULL ||
-                    gb_budget_barely_fits(store, GB_BUFFERS_OF_CLEANER_TOO,
-                                          -(int64_t)atomic_load(&store->budget.incoming));
-    rc = rc >= 0 && can_move ? gb_mover_init(&step.mover, store, segment) : rc;
+    /* It does without the cleaner's buffers, whose memory an overfull cache may lack. */
+    unsigned char buffer[GB_PACKED_MAX];
+    step.mover.buffer = buffer;
+    rc = rc < 0 ? rc
+                : gb_segment_reader_open_narrow(&step.mover.payloads, &store->segments, segment);
     if (rc < 0) {
         return rc;
     }
-    rc = spare_and_evict(&step, can_move);
-    gb_mover_fini(&step.mover);
+    rc = spare_and_evict(&step);
+    gb_segment_reader_close(&step.mover.payloads);
     if (rc < 0) {
         return rc;
     }

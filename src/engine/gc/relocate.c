@@ -78,6 +78,7 @@ int gb_mover_init(struct gb_mover *mover, struct goblin *store, struct gb_segmen
     *mover = (struct gb_mover){
         .store = store,
         .segment = segment,
+        .buffer = store->cleaning.moving.buffer,
         .ahead = {.queue = &store->cleaning.queue,
                   .tally = &store->tally,
                   .memory = store->cleaning.moving.chunks,
@@ -321,7 +322,7 @@ static int read_part(struct gb_mover *mover, const struct source *source,
 {
     struct goblin *store = mover->store;
     GB_DEV_ASSERT(part->from <= part->to && part->to - part->from <= buffer_bytes(store));
-    unsigned char *buffer = store->cleaning.moving.buffer;
+    unsigned char *buffer = mover->buffer;
     uint64_t place = gb_place(mover->segment->slot, part->offset);
     int rc = gb_segment_reader_part(&mover->payloads, part, buffer);
     rc = rc == -ENODATA ? GOBLIN_ECORRUPT : rc;
@@ -346,7 +347,7 @@ static int read_part(struct gb_mover *mover, const struct source *source,
 /* Moves an object that fits in one record. A fully resident payload is not read from disk. */
 static int move_direct(struct gb_mover *mover, struct source *source)
 {
-    unsigned char *buffer = mover->store->cleaning.moving.buffer;
+    unsigned char *buffer = mover->buffer;
     const struct gb_part whole = {
         .offset = gb_place_offset(source->place), .len = source->size, .to = source->size};
     bool resident = source->resident_len == source->size;
@@ -457,7 +458,7 @@ uint32_t gb_relocate_small_objects(struct gb_mover *mover, const struct gb_entry
     gb_index_prefetch_many(store->index, hashes, count, true);
     bool moves = live_objects == GB_LIVE_MOVE_SMALL || live_objects == GB_LIVE_MOVE_READ;
     struct small_group group = {
-        .free = moves ? store->cleaning.moving.buffer : NULL,
+        .free = moves ? mover->buffer : NULL,
         .live_objects = live_objects,
     };
     gb_rcu_read_lock();
@@ -525,8 +526,7 @@ static int copy_extent(struct gb_mover *mover, const struct source *source,
         rc = read_part(mover, source, &part, start + at, &writer->damaged,
                        writer->payload_len / GB_UNIT);
         if (rc == 0) {
-            int wrote = goblin_writer_write(writer, mover->store->cleaning.moving.buffer,
-                                            part.to - part.from);
+            int wrote = goblin_writer_write(writer, mover->buffer, part.to - part.from);
             rc = wrote < 0 ? wrote : 0;
         }
     }

@@ -11,7 +11,6 @@
 #include <goblin/batch.h>
 
 #include "base/rng.h"
-#include "engine/gc/relocate.h"
 #include "engine/keeper.h"
 #include "engine/util/steps.h"
 #include "lib/seed.h"
@@ -175,12 +174,6 @@ static struct run begin_run(void **state, const struct goblin_options *kind,
     options->chunk_bytes = options->first_chunk_bytes = 0;
     gb_rng_init(&run.rng, gb_seed_get());
     assert_int_equal(gb_simstore_try_open(run.sim, NULL), GOBLIN_OK);
-    if (is_cache(&run)) {
-        /* A cleaner thread would allocate its buffers itself. Here the first eviction would. */
-        struct gb_mover mover;
-        assert_int_equal(gb_mover_init(&mover, run.sim->store, run.sim->store->segments.table), 0);
-        gb_mover_fini(&mover);
-    }
     uint64_t min_keys = kind->memory_bytes / KEY_BYTES / 2;
     /* A cache leaves a fifth of that to values. */
     assert_true(fill(&run) > (is_cache(&run) ? min_keys / 5 * 4 : min_keys) ||
