@@ -136,6 +136,9 @@ static int seal_and_reclaim(struct goblin *store)
     if (store->options.mode == GOBLIN_MODE_CACHE && resume_if_none_free(store)) {
         return 1;
     }
+    if (store->options.mode == GOBLIN_MODE_CACHE) {
+        gb_evict_keys_of_streaming_segments(store);
+    }
     return gb_reclaim_some(store, GB_EFFORT_ANY);
 }
 

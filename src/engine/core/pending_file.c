@@ -84,18 +84,20 @@ void gb_pending_file_put_horizons(struct goblin *store)
     }
     /* A power loss must neither bring back what this open has dropped, nor drop what it has
      * kept. */
-    gb_pending_file_sync_horizons(store);
+    (void)gb_pending_file_sync_horizons(store);
 }
 
-void gb_pending_file_sync_horizons(struct goblin *store)
+bool gb_pending_file_sync_horizons(struct goblin *store)
 {
     bool any = false;
     for (unsigned lane = 0; lane < store->lane_count; lane++) {
         any |= atomic_load(&store->pending.horizons.of_lane[lane]) > 0 ||
                store->pending.horizons.of_replay[lane] > 0;
     }
-    if (any && store->pending.file != NULL) {
-        (void)store->io->ops->file_sync(store->pending.file);
-        gb_store_count_sync(store);
+    if (!any || store->pending.file == NULL) {
+        return !any;
     }
+    gb_store_count_sync(store);
+    return store->io->ops->file_sync(store->pending.file) == 0 &&
+           !atomic_load(&store->pending.warned);
 }

@@ -14,4 +14,9 @@ void gb_evict_keys(struct goblin *store);
 /* Does as much of the cleaner's round as a waiting caller needs, in a store without threads. */
 void gb_evict_keys_for_caller(struct goblin *store);
 
+/* An unfinished stream keeps its segment in the log, and all later tombstones of the lane with it.
+ * Once those pile up, this evicts the segment's objects, so that they are not needed any more. Call
+ * it before a cache evicts for disk space. */
+void gb_evict_keys_of_streaming_segments(struct goblin *store);
+
 #endif

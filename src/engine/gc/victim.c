@@ -49,7 +49,7 @@
 
 /* Totals over the segments of one lane. */
 struct lane_overview {
-    uint64_t oldest;    /* generation of the oldest segment; UINT64_MAX: none */
+    uint64_t oldest;    /* generation of the oldest segment that is not hidden; UINT64_MAX: none */
     uint64_t log_bytes; /* total size of its segments */
     uint64_t live_bytes;
     /* Size of its tombstones and other records that move while an older segment exists. */
@@ -98,7 +98,10 @@ static bool add_to_overview(void *arg, struct gb_segment *segment)
     struct overview *overview = arg;
     if (gb_segment_is_log(segment)) {
         struct lane_overview *lane = &overview->lanes[segment->lane];
-        lane->oldest = gb_min(lane->oldest, segment->generation);
+        if (segment->generation >=
+            atomic_load(&overview->store->cleaning.hidden_below[segment->lane])) {
+            lane->oldest = gb_min(lane->oldest, segment->generation);
+        }
         lane->log_bytes += overview->store->segments.segment_bytes;
         lane->live_bytes += atomic_load(&segment->live_bytes);
         lane->kept_bytes += atomic_load(&segment->tombstone_bytes);
@@ -126,7 +129,10 @@ static void take_overview(struct goblin *store, struct overview *overview)
 
 static bool is_oldest(const struct overview *overview, const struct gb_segment *segment)
 {
-    return overview->lanes[segment->lane].oldest == segment->generation;
+    uint64_t oldest = overview->lanes[segment->lane].oldest;
+    return segment->generation == oldest ||
+           segment->generation <
+               atomic_load(&overview->store->cleaning.hidden_below[segment->lane]);
 }
 
 /* Returns whether the segment blocks its lane: after a failed sync or a lost write block, the lane

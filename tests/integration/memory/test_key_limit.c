@@ -162,6 +162,33 @@ static void unfinished_streams__do_not_stop_evictions(void **state)
     assert_true(get(sim, large));
 }
 
+static void paused_stream__does_not_fill_the_disk_with_tombstones(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.lanes = 1;
+    sim->options.segment_bytes = GB_MIB;
+    sim->options.size_bytes = 24 * GB_MIB;
+    sim->options.memory_bytes = 32 * GB_MIB;
+    open_cache(sim);
+    struct goblin_writer *writer = NULL;
+    const uint64_t count = 9 * CAPACITY;
+    assert_int_equal(goblin_writer_begin(&writer, sim->store, key_at(count), sizeof(zeros), NULL),
+                     GOBLIN_OK);
+    assert_int_equal(goblin_writer_write(writer, zeros, sizeof(zeros)), GOBLIN_OK);
+    put(sim, count + 1, 50, 0);
+    pass_keys(sim, 0, CAPACITY);
+    assert_int_equal(goblin_delete(sim->store, key_at(count + 1), NULL), GOBLIN_OK);
+    pass_keys(sim, CAPACITY, count);
+    assert_int_equal(goblin_writer_commit(writer, NULL), GOBLIN_OK);
+    const struct goblin_stats stats = gb_simstore_stats(sim);
+    assert_true(stats.objects > 3 * CAPACITY / 2);
+    assert_int_equal(stats.left_ram, 0);
+    kill_and_open(sim);
+    assert_int_equal(gb_simstore_stats(sim).objects, stats.objects);
+    assert_true(get(sim, count));
+    assert_false(get(sim, count + 1));
+}
+
 static void fail_on_damage(void *arg, enum goblin_log_level level, const char *line)
 {
     (void)arg;
@@ -254,6 +281,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         WITH_BOTH_INDEXES(hot_keys__stay_in_ram_and_survive_a_kill),
         WITH_BOTH_INDEXES(unfinished_streams__do_not_stop_evictions),
+        cmocka_unit_test_setup_teardown(paused_stream__does_not_fill_the_disk_with_tombstones,
+                                        setup_hashed, gb_simstore_teardown),
         WITH_BOTH_INDEXES(large_hot_values__stay_without_being_copied),
         WITH_BOTH_INDEXES(ram_only_keys__do_not_evict_admitted_ones),
         WITH_BOTH_INDEXES(recovery__keeps_renewed_keys_among_many_expired_ones),
