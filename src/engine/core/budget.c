@@ -106,6 +106,12 @@ uint64_t gb_budget_remaining_bytes(const struct goblin *store)
                   total_of(charges) + unused.lanes + unused.streams + unused.read + unused.other);
 }
 
+uint64_t gb_budget_idle_buffer_bytes(const struct goblin *store)
+{
+    const struct gb_reserves unused = unused_reserves(&store->budget, load_charges(&store->budget));
+    return unused.lanes + unused.other;
+}
+
 uint64_t gb_budget_passing_bytes(const struct goblin *store)
 {
     const struct gb_budget *budget = &store->budget;

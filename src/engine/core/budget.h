@@ -40,6 +40,9 @@ static inline uint64_t gb_budget_remaining_after(const struct goblin *store, int
 /* Returns the charges beyond the reserves that will end soon: of streams, scans and the warmer. */
 uint64_t gb_budget_passing_bytes(const struct goblin *store);
 
+/* Returns the memory that the lanes and the cleaner will take again when they have work. */
+uint64_t gb_budget_idle_buffer_bytes(const struct goblin *store);
+
 enum gb_buffers { GB_BUFFERS_OF_LANES, GB_BUFFERS_OF_CLEANER_TOO };
 
 /* Returns whether the present keys leave memory for those buffers and for `more` bytes. They may

@@ -165,10 +165,17 @@ double gb_packed_fill(const struct goblin *store)
     return (double)(size + items) / (double)(limit + items);
 }
 
+/* Idle buffers count, or a cache would evict whenever they are allocated again. */
 uint64_t gb_packed_key_capacity(const struct goblin *store)
 {
+    uint64_t memory_bytes = uncharged_bytes(store);
+    memory_bytes -= gb_min(memory_bytes, gb_budget_idle_buffer_bytes(store));
+    uint64_t busy_limit = memory_left(store, memory_bytes, 2 * store->lane_count + WORKING_BLOCKS,
+                                      store->budget.total / ARENA_SHARE);
     return gb_min(
-        tree_limit(store) + extent_items_bytes(store),
+        gb_min(tree_limit(store),
+               gb_max(busy_limit, (uint64_t)MIN_TREE_BLOCKS * store->arena.block_bytes)) +
+            extent_items_bytes(store),
         gb_budget_remaining_after(store, -(int64_t)MINIMUM_BLOCKS * store->arena.block_bytes));
 }
 
