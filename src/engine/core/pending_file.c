@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "engine/core/store.h"
+#include "engine/disk/drive_files.h"
 #include "engine/format/format_pending.h"
 
 void gb_pending_file_init(struct gb_pending_list *pending)
@@ -84,20 +85,36 @@ void gb_pending_file_put_horizons(struct goblin *store)
     }
     /* A power loss must neither bring back what this open has dropped, nor drop what it has
      * kept. */
-    (void)gb_pending_file_sync_horizons(store);
+    gb_pending_file_sync_horizons(store);
 }
 
-bool gb_pending_file_sync_horizons(struct goblin *store)
+void gb_pending_file_sync_horizons(struct goblin *store)
 {
     bool any = false;
     for (unsigned lane = 0; lane < store->lane_count; lane++) {
         any |= atomic_load(&store->pending.horizons.of_lane[lane]) > 0 ||
                store->pending.horizons.of_replay[lane] > 0;
     }
-    if (!any || store->pending.file == NULL) {
-        return !any;
+    if (any && store->pending.file != NULL) {
+        (void)store->io->ops->file_sync(store->pending.file);
+        gb_store_count_sync(store);
     }
+}
+
+int gb_pending_file_persist_horizon(struct goblin *store, unsigned drive, unsigned lane)
+{
+    const struct gb_io_ops *ops = store->io->ops;
+    struct gb_file *file = NULL;
+    int rc = gb_drive_open_named(&store->drives[drive], GB_PENDING_NAME, GB_OPEN_CREATE, &file);
+    if (rc < 0) {
+        return rc;
+    }
+    const uint64_t entry[2] = {htole64(gb_pending_horizon_hash(store->segments.store_id, lane)),
+                               htole64(atomic_load(&store->pending.horizons.of_lane[lane]))};
+    int64_t n = ops->file_write(file, entry, sizeof(entry),
+                                (GB_PENDING_OVERFLOW_MARKS + lane) * sizeof(entry));
+    rc = n < 0 ? (int)n : ops->file_sync(file);
     gb_store_count_sync(store);
-    return store->io->ops->file_sync(store->pending.file) == 0 &&
-           !atomic_load(&store->pending.warned);
+    ops->file_close(file);
+    return rc < 0 ? rc : ops->sync_dir(store->io, store->drives[drive].dir);
 }

@@ -55,7 +55,11 @@ void gb_pending_file_raise(struct goblin *store, unsigned lane, uint64_t sequenc
 /* Writes the horizons that recovery found or raised. Called once the file is open. */
 void gb_pending_file_put_horizons(struct goblin *store);
 
-/* Makes the horizons survive a power loss, and returns whether it could. */
-bool gb_pending_file_sync_horizons(struct goblin *store);
+/* Makes the horizons survive a power loss, if it can. */
+void gb_pending_file_sync_horizons(struct goblin *store);
+
+/* Makes a lane's horizon durable in the file of one drive, so that the segments there do not depend
+ * on the first drive for it. Returns 0 or an error. Threads: the cleaner. */
+int gb_pending_file_persist_horizon(struct goblin *store, unsigned drive, unsigned lane);
 
 #endif

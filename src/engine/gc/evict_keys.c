@@ -137,6 +137,10 @@ static int move_object(struct step *step, const struct gb_entry *entry)
     bool is_member = gb_batches_needs_member(step->store, &entry->record);
     mover->member = is_member ? entry->record : (struct gb_record){.sequence = 0};
     mover->sequence = entry->record.sequence;
+    /* A payload that stays must be synced before a footer vouches for it, like that of a stream. */
+    if (gb_mover_leaves_payload(mover, GB_FORM_DIRECT, entry->record.size)) {
+        atomic_store(&mover->segment->stream_dirty, true);
+    }
     int rc = gb_relocate_object(mover, (struct goblin_slice){entry->key, entry->record.key_len});
     step->moved += rc == 0;
     if (mover->read_error < 0) {
@@ -390,7 +394,7 @@ static void hide_segment(struct goblin *store, struct gb_segment *segment)
     }
     if (next != 0 && sync_replacements(store, &store->lanes[segment->lane]) >= 0) {
         gb_pending_file_raise(store, segment->lane, next);
-        if (gb_pending_file_sync_horizons(store)) {
+        if (gb_pending_file_persist_horizon(store, segment->drive, segment->lane) == 0) {
             atomic_store(&store->cleaning.hidden_below[segment->lane], segment->generation + 1);
         }
     }

@@ -79,7 +79,7 @@ void gb_oldest_evict_for_reserves(struct goblin *store)
         while (!leaves_buffers(store) && gb_oldest_evict(store)) {
         }
         (void)gb_residency_shrink(store, 0, UINT64_MAX);
-        (void)gb_pending_file_sync_horizons(store);
+        gb_pending_file_sync_horizons(store);
     }
     gb_key_limit_start(store);
 }

@@ -268,10 +268,13 @@ int gb_unwritten_load(struct goblin *store)
             return rc;
         }
         if (rc < 0 && rc != -ENOENT) {
-            gb_store_log(store, GOBLIN_LOG_WARN,
-                         "%s/" GB_PENDING_NAME " cannot be read (%s): keys changed just before "
-                         "the crash may show their older values",
-                         store->drives[i].dir, goblin_strerror(rc));
+            /* A horizon may have taken the place of tombstones (gc/evict_keys.h). */
+            list->all |= store->options.mode == GOBLIN_MODE_CACHE && !store->closed_cleanly;
+            gb_store_log(store, GOBLIN_LOG_WARN, "%s/" GB_PENDING_NAME " cannot be read (%s): %s",
+                         store->drives[i].dir, goblin_strerror(rc),
+                         list->all
+                             ? "all objects are dropped, because they may be out of date"
+                             : "keys changed just before a crash may show their older values");
         }
     }
     if (list->sequences.len > 0) {
