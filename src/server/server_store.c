@@ -19,9 +19,9 @@
 #define HASHED_BYTES        88u
 #define PACKED_BYTES        52u
 #define RECORD_BYTES        (110u + 2 * KEY_BYTES)
-/* The store's memory that cannot index objects: buffers and free blocks. */
-#define BUFFERS_PERCENT     15u
-#define BUFFERS_MIN_BYTES   (5 * GB_MIB)
+/* The store's memory that cannot index objects: buffers, their twins and free blocks. */
+#define BUFFERS_PERCENT     19u
+#define BUFFERS_MIN_BYTES   (6 * GB_MIB)
 /* A cache evicts when its keys take this much of the rest. */
 #define CACHE_KEYS_PERCENT  80u
 /* The part of a full disk that holds live records. */
