@@ -451,7 +451,12 @@ int gb_packed_overdraw(struct goblin *store, uint32_t keys)
     uint64_t bytes = (uint64_t)keys * USUAL_STUB_BYTES;
     uint64_t limit = whole_limit(store);
     uint64_t overdraft = limit / OVERDRAFT_SHARE;
-    unsigned max_steps = gb_budget_has_shrink_reserve(store) ? SPLIT_STEPS_MAX : KEY_STEPS_MAX;
+    /* A step copies more if the keys are longer than a usual leaf. */
+    uint64_t entry_bytes =
+        gb_keymap_entry_bytes(store->packed->tree) / (gb_catalog_count(store) + 1);
+    uint64_t max_steps = gb_budget_has_shrink_reserve(store) && entry_bytes < LEAF_BYTES
+                             ? SPLIT_STEPS_MAX
+                             : KEY_STEPS_MAX;
     /* Keep pace with the splits, because the sweep may be far from them. */
     if (tree_size(store) + bytes > limit + overdraft) {
         begin_compaction(store);
