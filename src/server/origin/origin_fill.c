@@ -148,12 +148,14 @@ int gb_origin_fill_admit(struct gb_origin_fill **out, struct gb_origin_loop *hom
     if (rc < 0) {
         return rc;
     }
+    const struct gb_origin_route route =
+        args->ticket != NULL ? args->ticket->route : (struct gb_origin_route){.number = 0};
     rc = gb_origin_fill_create(out, home, args);
     if (rc < 0) {
-        gb_origin_gate_leave(&home->gate, gb_origin_ticket_route(args->ticket), price);
+        gb_origin_gate_leave(&home->gate, &route, price);
         return rc;
     }
-    (*out)->charge.route = gb_origin_ticket_route(args->ticket);
+    (*out)->charge.route = route;
     /* A ticket's price dates from when it began to wait, so it may differ a little. */
     (*out)->charge.fill = gb_min(own, price - 1);
     (*out)->charge.transfer = price - (*out)->charge.fill;
@@ -635,7 +637,8 @@ static void close_transfer(struct gb_origin_fill *fill)
     if (fill->charge.transfer > 0) {
         gb_origin_share_give(&fill->origin->share, loop, GB_ORIGIN_MEMORY_BUFFERS,
                              fill->charge.buffers);
-        gb_origin_gate_leave(&fill->home->gate, fill->charge.route, fill->charge.transfer);
+        fill->charge.route.is_answered = gb_origin_has_head(fill);
+        gb_origin_gate_leave(&fill->home->gate, &fill->charge.route, fill->charge.transfer);
         fill->charge.transfer = 0;
     }
 }

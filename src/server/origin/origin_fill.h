@@ -90,7 +90,7 @@ struct gb_origin_charge {
     uint64_t buffers;      /* larger buffers of libcurl, and for the request's body */
     uint64_t headers;      /* for response headers beyond the usual size, from the network pool */
     uint64_t header_bytes; /* that have been received */
-    unsigned route;        /* under which the gate counts the transfer */
+    struct gb_origin_route route; /* under which the gate counts the transfer */
 };
 
 /* The HTTP exchange with the origin. Owned by the home loop. */

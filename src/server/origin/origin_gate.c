@@ -12,16 +12,18 @@
  * The end of a transfer calls the next ticket. A timer finds the resources that other loops have
  * freed, and closes the transfers that have been paused longest.
  *
- * A route is *dominant* while it has more than half of the transfers. It leaves an eighth of each
- * resource, which other routes take without waiting for it.
+ * A transfer starts only if the resources would suffice for its *margin* of further ones
+ * (origin_routes.h). The ticket with the smallest margin is called first. So that it starves no
+ * other, the place of a transfer that was not quick goes to the lane whose turn it is.
  *
  * Invariants: The prices of clients and transfers are at most half of the pool. Neither kind can
  * take all of that half, so a queue has space and keeps moving. No new transfer passes a waiting
- * ticket of its lane, and no ticket waits longer than the timeout.
+ * ticket of its loop unless its margin is smaller, and no ticket waits longer than the timeout.
  */
 #include "server/origin/origin_gate.h"
 
 #include <errno.h>
+#include <limits.h>
 
 #include "base/assert.h"
 #include "base/bits.h"
@@ -35,7 +37,7 @@
 #define PAUSE_MIN_MS  1000 /* a shorter pause is not worth a new request */
 #define CALL_MS       250  /* how long a price stays set aside */
 
-#define NO_ROUTE GB_ORIGIN_GATE_ROUTES
+#define RUNNING_PER_RESERVED 7u /* the reserve is an eighth of all transfers */
 
 /* ---- the share ------------------------------------------------------------------------------ */
 
@@ -144,15 +146,29 @@ static void publish_counts(struct gb_origin_gate *gate)
     (void)curl_multi_setopt(gate->multi, CURLMOPT_MAXCONNECTS, (long)gb_max(kept, 1));
 }
 
-/* Returns whether another loop has waiting tickets, and fewer transfers than this one. */
-static bool should_yield(const struct gb_origin_gate *gate)
+/* Returns the smallest margin of a loop's waiting tickets, or UINT_MAX if it has none. */
+static unsigned waiting_margin(const struct gb_origin_share *share, unsigned loop)
+{
+    return atomic_load_explicit(&share->loops[loop].waiting, memory_order_relaxed) > 0
+               ? atomic_load_explicit(&share->loops[loop].margin, memory_order_relaxed)
+               : UINT_MAX;
+}
+
+static void publish_margin(struct gb_origin_gate *gate, unsigned margin)
+{
+    atomic_store_explicit(&gate->share->loops[gate->loop->number].margin, margin,
+                          memory_order_relaxed);
+}
+
+/* Returns whether a loop with fewer transfers has a ticket that waits with at most this margin. */
+static bool should_yield(const struct gb_origin_gate *gate, unsigned margin)
 {
     const struct gb_origin_share *share = gate->share;
     if (atomic_load_explicit(&share->waiting, memory_order_relaxed) == gate->waiting) {
         return false;
     }
     for (unsigned i = 0; i < gate->loop->context->loop_count; i++) {
-        if (atomic_load_explicit(&share->loops[i].waiting, memory_order_relaxed) > 0 &&
+        if (waiting_margin(share, i) <= margin &&
             atomic_load_explicit(&share->loops[i].running, memory_order_relaxed) < gate->running) {
             return true;
         }
@@ -171,36 +187,41 @@ static enum gb_origin_shortage check_connections(const struct gb_origin_gate *ga
                                        : GB_ORIGIN_SHORT_OF_NOTHING;
 }
 
-unsigned gb_origin_ticket_route(const struct gb_origin_ticket *ticket)
+static unsigned count_running(const struct gb_origin_gate *gate)
 {
-    return ticket != NULL ? ticket->lane % GB_ORIGIN_GATE_ROUTES : NO_ROUTE;
-}
-
-/* Returns the dominant route, or NO_ROUTE. */
-static unsigned find_dominant(struct gb_origin_share *share)
-{
-    unsigned route = 0;
-    (void)pthread_mutex_lock(&share->lock);
-    while (route < NO_ROUTE && share->served_by_route[route] <= share->served / 2) {
-        route++;
+    unsigned running = 0;
+    for (unsigned i = 0; i < gate->loop->context->loop_count; i++) {
+        running += atomic_load_explicit(&gate->share->loops[i].running, memory_order_relaxed);
     }
-    (void)pthread_mutex_unlock(&share->lock);
-    return route;
+    return running;
 }
 
-/* Returns the resource of which another transfer of `bytes` would leave less than an eighth. */
+/* Returns the largest margin. */
+static unsigned count_reserve(const struct gb_origin_gate *gate)
+{
+    return count_running(gate) / RUNNING_PER_RESERVED;
+}
+
+static unsigned margin_of(const struct gb_origin_gate *gate, const struct gb_origin_route *route)
+{
+    (void)pthread_mutex_lock(&gate->share->lock);
+    const unsigned margin =
+        gb_origin_routes_margin(&gate->share->routes, route, count_reserve(gate));
+    (void)pthread_mutex_unlock(&gate->share->lock);
+    return margin;
+}
+
+/* Returns the resource that would not suffice for a transfer of `bytes` and `margin` average ones. */
 static enum gb_origin_shortage check_margin_locked(const struct gb_origin_gate *gate,
-                                                   uint64_t bytes)
+                                                   uint64_t bytes, unsigned margin)
 {
     const struct gb_origin_share *share = gate->share;
     const uint64_t transfers = share->bytes[GB_ORIGIN_MEMORY_TRANSFERS];
-    uint64_t running = 0;
-    for (unsigned i = 0; i < gate->loop->context->loop_count; i++) {
-        running += atomic_load_explicit(&share->loops[i].running, memory_order_relaxed);
-    }
-    const enum gb_origin_shortage shortage = check_connections(gate, running * 8 / 7 + 1);
+    const uint64_t running = count_running(gate);
+    const enum gb_origin_shortage shortage = check_connections(gate, running + 1 + margin);
+    const uint64_t each = gb_max(bytes, transfers / gb_max(running, 1));
     const uint64_t pool =
-        pool_for(share->bytes[GB_ORIGIN_MEMORY_CLIENTS], transfers * 8 / 7 + bytes);
+        pool_for(share->bytes[GB_ORIGIN_MEMORY_CLIENTS], transfers + bytes + margin * each);
     return shortage != GB_ORIGIN_SHORT_OF_NOTHING || gb_loop_grow_pool(gate->loop, pool)
                ? shortage
                : GB_ORIGIN_SHORT_OF_MEMORY;
@@ -209,13 +230,12 @@ static enum gb_origin_shortage check_margin_locked(const struct gb_origin_gate *
 /* Pays for a transfer of `bytes`, and for a connection unless an idle one is paid for. Returns the
  * resource that is short, if any. Every loop may have one connection, whatever the limits. */
 static enum gb_origin_shortage pay(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket,
-                                   unsigned dominant, uint64_t bytes)
+                                   unsigned margin, uint64_t bytes)
 {
     struct gb_origin_share *share = gate->share;
     if (gate->running >= gate->terms.running_max) {
         return GB_ORIGIN_SHORT_OF_TRANSFERS;
     }
-    const bool leaves_margin = ticket == NULL || gb_origin_ticket_route(ticket) == dominant;
     const bool connects = gate->running == gate->connections;
     enum gb_origin_shortage shortage = GB_ORIGIN_SHORT_OF_NOTHING;
     bytes += connects && gate->connections >= gate->idle_max ? gate->terms.bytes : 0;
@@ -223,17 +243,16 @@ static enum gb_origin_shortage pay(struct gb_origin_gate *gate, struct gb_origin
     if (connects && gate->connections > 0) {
         shortage = check_connections(gate, share->connections + 1);
     }
-    if (shortage == GB_ORIGIN_SHORT_OF_NOTHING && leaves_margin && gate->connections > 0) {
-        shortage = check_margin_locked(gate, bytes);
+    if (shortage == GB_ORIGIN_SHORT_OF_NOTHING && margin > 0 && gate->connections > 0) {
+        shortage = check_margin_locked(gate, bytes, margin);
     }
     if (shortage == GB_ORIGIN_SHORT_OF_NOTHING &&
-        (((leaves_margin || dominant == NO_ROUTE) && should_yield(gate)) ||
+        (should_yield(gate, margin) ||
          !take_locked(share, gate->loop, GB_ORIGIN_MEMORY_TRANSFERS, bytes, bytes))) {
         shortage = GB_ORIGIN_SHORT_OF_MEMORY;
     }
     if (shortage == GB_ORIGIN_SHORT_OF_NOTHING && ticket != NULL) {
-        share->served++;
-        share->served_by_route[gb_origin_ticket_route(ticket)]++;
+        gb_origin_routes_begin(&share->routes, &ticket->route);
     }
     share->connections += connects && shortage == GB_ORIGIN_SHORT_OF_NOTHING;
     (void)pthread_mutex_unlock(&share->lock);
@@ -289,60 +308,82 @@ static void dequeue(struct gb_origin_ticket *ticket, enum gb_origin_ticket_state
     ticket->state = state;
 }
 
-/* Sets the price aside for the first ticket of each lane in turn, for as long as it can be paid. */
-static void call_tickets(struct gb_origin_gate *gate)
+/* The tickets that may be called next. */
+struct candidates {
+    struct gb_origin_ticket *in_turn;
+    struct gb_origin_ticket *best; /* the first in turn of those with the smallest margin */
+    unsigned margin;
+};
+
+static struct candidates find_candidates(struct gb_origin_gate *gate)
 {
-    unsigned blocked = NO_ROUTE;
-    unsigned lane = gate->next_lane;
-    unsigned passed = 0; /* lanes since the last call */
-    while (gate->waiting > 0 && passed < GB_ORIGIN_GATE_LANES) {
-        struct gb_origin_ticket *ticket = TAILQ_FIRST(&gate->lanes[lane]);
-        lane = (lane + 1) % GB_ORIGIN_GATE_LANES;
-        passed++;
-        if (ticket == NULL || gb_origin_ticket_route(ticket) == blocked) {
-            continue;
+    struct candidates found = {.margin = UINT_MAX};
+    const unsigned reserve = count_reserve(gate);
+    (void)pthread_mutex_lock(&gate->share->lock);
+    for (unsigned i = 0; i < GB_ORIGIN_GATE_LANES; i++) {
+        struct gb_origin_ticket *ticket =
+            TAILQ_FIRST(&gate->lanes[(gate->next_lane + i) % GB_ORIGIN_GATE_LANES]);
+        found.in_turn = found.in_turn != NULL ? found.in_turn : ticket;
+        for (; ticket != NULL && found.margin > 0; ticket = TAILQ_NEXT(ticket, link)) {
+            const unsigned margin =
+                gb_origin_routes_margin(&gate->share->routes, &ticket->route, reserve);
+            if (margin < found.margin) {
+                found.margin = margin;
+                found.best = ticket;
+            }
         }
-        const unsigned dominant = find_dominant(gate->share);
-        const enum gb_origin_shortage shortage = pay(gate, ticket, dominant, ticket->price_bytes);
+    }
+    (void)pthread_mutex_unlock(&gate->share->lock);
+    GB_ASSERT(found.best != NULL && found.in_turn != NULL);
+    return found;
+}
+
+/* Sets the price aside for waiting tickets, for as long as it can be paid. With `by_turn`, the
+ * first place goes to the lane whose turn it is. */
+static void call_tickets(struct gb_origin_gate *gate, bool by_turn)
+{
+    for (; gate->waiting > 0; by_turn = false) {
+        const struct candidates found = find_candidates(gate);
+        struct gb_origin_ticket *ticket = by_turn ? found.in_turn : found.best;
+        publish_margin(gate, found.margin);
+        const enum gb_origin_shortage shortage =
+            pay(gate, ticket, found.margin, ticket->price_bytes);
         if (shortage != GB_ORIGIN_SHORT_OF_NOTHING) {
             gate->shortage = shortage;
-            if (gb_origin_ticket_route(ticket) != dominant) {
-                return;
-            }
-            blocked = dominant;
-            continue;
+            return;
+        }
+        if (ticket == found.in_turn) {
+            gate->next_lane = (ticket->lane + 1) % GB_ORIGIN_GATE_LANES;
         }
         dequeue(ticket, GB_ORIGIN_TICKET_CALLED);
         gb_loop_arm(gate->loop, &ticket->deadline, gate->loop->now_ms + CALL_MS);
         ticket->wake(ticket->arg);
-        gate->next_lane = lane;
-        passed = 0;
     }
 }
 
-void gb_origin_gate_leave(struct gb_origin_gate *gate, unsigned route, uint64_t bytes)
+void gb_origin_gate_leave(struct gb_origin_gate *gate, const struct gb_origin_route *route,
+                          uint64_t bytes)
 {
     GB_ASSERT(gate->running > 0);
-    if (route != NO_ROUTE) {
-        (void)pthread_mutex_lock(&gate->share->lock);
-        gate->share->served--;
-        gate->share->served_by_route[route]--;
-        (void)pthread_mutex_unlock(&gate->share->lock);
-    }
+    (void)pthread_mutex_lock(&gate->share->lock);
+    const bool was_quick = route->number > 0 && gb_origin_routes_end(&gate->share->routes, route);
+    (void)pthread_mutex_unlock(&gate->share->lock);
     gate->running--;
     refund(gate, bytes);
     publish_counts(gate);
-    call_tickets(gate);
+    call_tickets(gate, !was_quick);
 }
 
-/* Returns the longest pause that may be closed, or NULL. A dominant route does not gain at the
- * expense of others. */
+/* Returns the longest pause that may be closed, or NULL. No route gains at the expense of one with a
+ * smaller margin. */
 static struct gb_origin_pause *find_closable(struct gb_origin_gate *gate)
 {
-    const unsigned dominant = find_dominant(gate->share);
+    unsigned margin = count_reserve(gate);
+    for (unsigned i = 0; i < gate->loop->context->loop_count; i++) {
+        margin = (unsigned)gb_min(margin, waiting_margin(gate->share, i));
+    }
     struct gb_origin_pause *pause = TAILQ_FIRST(&gate->paused);
-    while (pause != NULL && dominant != NO_ROUTE && pause->route != dominant &&
-           pause->route != NO_ROUTE) {
+    while (pause != NULL && pause->route->number > 0 && margin_of(gate, pause->route) < margin) {
         pause = TAILQ_NEXT(pause, link);
     }
     return pause != NULL && pause->since_ms + PAUSE_MIN_MS <= gate->loop->now_ms ? pause : NULL;
@@ -352,7 +393,7 @@ static struct gb_origin_pause *find_closable(struct gb_origin_gate *gate)
 static void on_poll(struct gb_deadline *poll)
 {
     struct gb_origin_gate *gate = GB_CONTAINER_OF(poll, struct gb_origin_gate, poll);
-    call_tickets(gate);
+    call_tickets(gate, false);
     const unsigned loops = gate->loop->context->loop_count;
     const unsigned waiting = atomic_load_explicit(&gate->share->waiting, memory_order_relaxed);
     for (unsigned count = (waiting + loops - 1) / loops; count > 0; count--) {
@@ -368,7 +409,8 @@ static void on_poll(struct gb_deadline *poll)
 }
 
 void gb_origin_gate_begin_pause(struct gb_origin_gate *gate, struct gb_origin_pause *pause,
-                                unsigned route, void (*close)(struct gb_origin_pause *pause))
+                                const struct gb_origin_route *route,
+                                void (*close)(struct gb_origin_pause *pause))
 {
     if (pause->close == NULL) {
         pause->close = close;
@@ -460,7 +502,7 @@ static void on_deadline(struct gb_deadline *deadline)
         ticket->wake(ticket->arg);
     } else {
         ticket->state = GB_ORIGIN_TICKET_USED;
-        gb_origin_gate_leave(ticket->gate, gb_origin_ticket_route(ticket), ticket->price_bytes);
+        gb_origin_gate_leave(ticket->gate, &ticket->route, ticket->price_bytes);
     }
 }
 
@@ -469,25 +511,29 @@ static bool is_lane_empty(const struct gb_origin_gate *gate, const struct gb_ori
     return TAILQ_EMPTY(&gate->lanes[ticket->lane % GB_ORIGIN_GATE_LANES]);
 }
 
-/* Returns whether clients have nearly used up their slots or their memory. The rest is for empty
- * lanes, so that one client or route cannot fill the queue for all. */
+/* Returns whether clients have nearly used up their slots or their memory. Half of the rest is for empty
+ * lanes, so that one client or route cannot fill the queue for all. The other half is for requests
+ * that need not wait. */
 static bool is_full(struct gb_origin_gate *gate, const struct gb_origin_ticket *ticket)
 {
     struct gb_origin_share *share = gate->share;
-    if (ticket->state != GB_ORIGIN_TICKET_NEW || is_lane_empty(gate, ticket)) {
+    if (ticket->state != GB_ORIGIN_TICKET_NEW) {
         return false;
     }
+    const unsigned parts = is_lane_empty(gate, ticket) ? 32 : 16;
     (void)pthread_mutex_lock(&share->lock);
-    const unsigned count = share->clients + share->clients / 16;
-    const uint64_t clients = share->bytes[GB_ORIGIN_MEMORY_CLIENTS] / 16 * 17;
-    const uint64_t transfers = share->bytes[GB_ORIGIN_MEMORY_TRANSFERS] / 7 * 8;
+    const unsigned count = share->clients + share->clients / parts;
+    const uint64_t clients = share->bytes[GB_ORIGIN_MEMORY_CLIENTS] / parts * (parts + 1);
+    const uint64_t transfers = share->bytes[GB_ORIGIN_MEMORY_TRANSFERS] / RUNNING_PER_RESERVED *
+                               (RUNNING_PER_RESERVED + 1);
     (void)pthread_mutex_unlock(&share->lock);
     return count > clients_max(gate) ||
            !gb_loop_grow_pool(gate->loop, gb_max(2 * (clients + transfers), pool_for(clients, 0)));
 }
 
 /* Puts the ticket at the end of its lane, unless it is refused. */
-static int enqueue(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket, uint64_t bytes)
+static int enqueue(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket, unsigned margin,
+                   uint64_t bytes)
 {
     if (is_full(gate, ticket)) {
         return -EBUSY;
@@ -499,6 +545,7 @@ static int enqueue(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket,
     ticket->price_bytes = bytes;
     ticket->deadline.fire = on_deadline;
     TAILQ_INSERT_TAIL(&gate->lanes[ticket->lane % GB_ORIGIN_GATE_LANES], ticket, link);
+    publish_margin(gate, (unsigned)gb_min(margin, waiting_margin(gate->share, gate->loop->number)));
     count_waiting(gate, gate->waiting + 1);
     gb_loop_arm(gate->loop, &ticket->deadline, ticket->until_ms);
     arm_poll(gate);
@@ -510,7 +557,7 @@ int gb_origin_gate_enter(struct gb_origin_gate *gate, struct gb_origin_ticket *t
 {
     if (ticket == NULL) {
         return atomic_load_explicit(&gate->share->waiting, memory_order_relaxed) == 0 &&
-                       pay(gate, NULL, NO_ROUTE, *bytes) == GB_ORIGIN_SHORT_OF_NOTHING
+                       pay(gate, NULL, count_reserve(gate), *bytes) == GB_ORIGIN_SHORT_OF_NOTHING
                    ? GOBLIN_OK
                    : -EBUSY;
     }
@@ -523,15 +570,16 @@ int gb_origin_gate_enter(struct gb_origin_gate *gate, struct gb_origin_ticket *t
         gb_wheel_drop(&gate->loop->wheel, &ticket->deadline);
         *bytes = ticket->price_bytes;
     } else if (state != GB_ORIGIN_TICKET_EXPIRED) {
-        const unsigned dominant = find_dominant(gate->share);
-        const bool may_pass = dominant != NO_ROUTE && dominant != gb_origin_ticket_route(ticket) &&
-                              is_lane_empty(gate, ticket);
-        const enum gb_origin_shortage shortage =
-            gate->waiting > 0 && !may_pass ? gate->shortage : pay(gate, ticket, dominant, *bytes);
+        const unsigned margin = margin_of(gate, &ticket->route);
+        enum gb_origin_shortage shortage = gate->shortage;
+        const bool is_first = margin < waiting_margin(gate->share, gate->loop->number);
+        if (is_first) {
+            shortage = pay(gate, ticket, margin, *bytes);
+        }
         if (shortage != GB_ORIGIN_SHORT_OF_NOTHING) {
             gate->shortage = shortage;
             note_shortage(gate, ticket, shortage);
-            return enqueue(gate, ticket, *bytes);
+            return enqueue(gate, ticket, margin, *bytes);
         }
     }
     ticket->state = GB_ORIGIN_TICKET_USED;
@@ -552,7 +600,7 @@ void gb_origin_ticket_cancel(struct gb_origin_ticket *ticket)
     ticket->state = GB_ORIGIN_TICKET_USED;
     ticket->until_ms = 0;
     if (state == GB_ORIGIN_TICKET_CALLED) {
-        gb_origin_gate_leave(ticket->gate, gb_origin_ticket_route(ticket), ticket->price_bytes);
+        gb_origin_gate_leave(ticket->gate, &ticket->route, ticket->price_bytes);
     }
 }
 

@@ -17,9 +17,9 @@
 #include <curl/curl.h>
 
 #include "server/loop/loop.h"
+#include "server/origin/origin_routes.h"
 
-#define GB_ORIGIN_GATE_ROUTES    32u
-#define GB_ORIGIN_GATE_LANES     (16u * GB_ORIGIN_GATE_ROUTES)
+#define GB_ORIGIN_GATE_LANES     512u
 #define GB_ORIGIN_GATE_LOOPS_MAX 64u
 
 /* The resource for which a request waits, or was refused. */
@@ -45,13 +45,13 @@ struct gb_origin_share {
     pthread_mutex_t lock; /* guards the fields that are not atomic */
     uint64_t bytes[GB_ORIGIN_MEMORY_KINDS];
     unsigned clients;
-    unsigned connections; /* to the origin, running or idle */
-    unsigned served;      /* running transfers that had a ticket */
-    unsigned served_by_route[GB_ORIGIN_GATE_ROUTES];
+    unsigned connections;           /* to the origin, running or idle */
+    struct gb_origin_routes routes; /* the transfers that had a ticket */
     /* Each loop writes its own entry. Relaxed: they only make the loops take turns. */
     struct {
         _Atomic unsigned running;
         _Atomic unsigned waiting;
+        _Atomic unsigned margin; /* the smallest of its waiting tickets */
     } loops[GB_ORIGIN_GATE_LOOPS_MAX];
     _Atomic unsigned waiting; /* the sum over the loops */
 };
@@ -64,18 +64,19 @@ enum gb_origin_ticket_state {
     GB_ORIGIN_TICKET_USED, /* it may queue again, even if the queue is full */
 };
 
-/* A request's admission. The request embeds it, zeroed except for the last five fields. */
+/* A request's admission. The request embeds it, zeroed except for the last six fields. */
 struct gb_origin_ticket {
     TAILQ_ENTRY(gb_origin_ticket) link;
     struct gb_origin_gate *gate; /* NULL: the request is not counted as a client */
     enum gb_origin_ticket_state state;
     enum gb_origin_shortage shortage; /* why it last had to wait, or was refused */
     struct gb_deadline deadline;
-    int64_t until_ms;        /* the end of its wait; 0: it is not waiting for a transfer */
-    uint64_t price_bytes;    /* of the transfer that it waits for */
-    uint64_t paid_bytes;     /* what the request and its connection have taken already */
-    uint64_t request_bytes;  /* memory that the request needs in order to use the origin */
-    unsigned lane;           /* lanes take turns; modulo GB_ORIGIN_GATE_ROUTES, the route */
+    int64_t until_ms;       /* the end of its wait; 0: it is not waiting for a transfer */
+    uint64_t price_bytes;   /* of the transfer that it waits for */
+    uint64_t paid_bytes;    /* what the request and its connection have taken already */
+    uint64_t request_bytes; /* memory that the request needs in order to use the origin */
+    struct gb_origin_route route;
+    unsigned lane;           /* lanes take turns */
     void (*wake)(void *arg); /* must not call the gate's functions */
     void *arg;
 };
@@ -84,7 +85,7 @@ struct gb_origin_ticket {
 struct gb_origin_pause {
     TAILQ_ENTRY(gb_origin_pause) link;
     int64_t since_ms;
-    unsigned route;
+    const struct gb_origin_route *route;
     void (*close)(struct gb_origin_pause *pause); /* NULL: not paused */
 };
 
@@ -125,10 +126,10 @@ int gb_origin_gate_admit_client(struct gb_origin_gate *gate, struct gb_origin_ti
  * Errors: -EAGAIN if the ticket waits and will be woken; -EBUSY, with the reason in the ticket. */
 int gb_origin_gate_enter(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket,
                          uint64_t *bytes);
-/* Ends a transfer and returns `bytes` of its price. Return the rest with gb_origin_share_give. */
-void gb_origin_gate_leave(struct gb_origin_gate *gate, unsigned route, uint64_t bytes);
-/* Returns the route for gb_origin_gate_leave. `ticket` may be NULL. */
-unsigned gb_origin_ticket_route(const struct gb_origin_ticket *ticket);
+/* Ends a transfer and returns `bytes` of its price. Return the rest with gb_origin_share_give.
+ * `route` is a copy of the ticket's from after gb_origin_gate_enter, or zero without a ticket. */
+void gb_origin_gate_leave(struct gb_origin_gate *gate, const struct gb_origin_route *route,
+                          uint64_t bytes);
 
 /* Gives up the ticket's place in the queue, or the price that was set aside for it. */
 void gb_origin_ticket_cancel(struct gb_origin_ticket *ticket);
@@ -139,7 +140,8 @@ const char *gb_origin_shortage_text(enum gb_origin_shortage shortage);
 
 /* Lets the gate call `close` while other requests wait. The pause has ended by then. */
 void gb_origin_gate_begin_pause(struct gb_origin_gate *gate, struct gb_origin_pause *pause,
-                                unsigned route, void (*close)(struct gb_origin_pause *pause));
+                                const struct gb_origin_route *route,
+                                void (*close)(struct gb_origin_pause *pause));
 /* Does nothing if the transfer is not paused. */
 void gb_origin_gate_end_pause(struct gb_origin_gate *gate, struct gb_origin_pause *pause);
 

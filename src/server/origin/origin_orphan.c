@@ -71,7 +71,7 @@ void gb_origin_orphan_watch(struct gb_origin_fill *fill)
     }
     if (!is_background(fill)) {
         gb_origin_gate_begin_pause(&fill->home->gate, &fill->transfer.orphan.pause,
-                                   fill->charge.route, on_closed_by_gate);
+                                   &fill->charge.route, on_closed_by_gate);
     }
     fill->transfer.orphan.received = fill->window.received;
     fill->transfer.orphan.deadline.fire = on_deadline;

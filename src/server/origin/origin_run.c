@@ -477,7 +477,7 @@ static void wait_for_readers(struct gb_origin_fill *fill, struct demand demand)
         run->paused_at = demand.paced;
         gb_origin_gate_end_pause(&fill->home->gate, &run->pause);
     }
-    gb_origin_gate_begin_pause(&fill->home->gate, &run->pause, fill->charge.route,
+    gb_origin_gate_begin_pause(&fill->home->gate, &run->pause, &fill->charge.route,
                                on_closed_by_gate);
 }
 

@@ -217,6 +217,8 @@ static void describe_forwarded(const struct gb_http_request *request,
     }
 }
 
+#define LANES_PER_SEGMENT 16u
+
 /* Prepares the request's ticket. Requests take turns by the client's address and by the first
  * segment of the path. */
 static void prepare_ticket(struct gb_http_conn *conn, const struct gb_origin_fetch_args *args)
@@ -224,13 +226,15 @@ static void prepare_ticket(struct gb_http_conn *conn, const struct gb_origin_fet
     struct gb_http_origin *origin = conn->request.origin;
     const char *peer = gb_conn_peer(conn->socket);
     const char *port = strrchr(peer, ':');
+    const struct goblin_slice address = {peer, port != NULL ? (size_t)(port - peer) : 0};
     const size_t segment_len = 1 + strcspn(origin->path + 1, "/?");
-    /* The files of the root are one route. */
-    const size_t route_len = origin->path[segment_len] == '/' ? segment_len : 0;
+    /* The files of the root share their lanes. */
+    const struct goblin_slice segment = {origin->path,
+                                         origin->path[segment_len] == '/' ? segment_len : 0};
     origin->ticket.lane =
-        (unsigned)(gb_origin_hash((struct goblin_slice){origin->path, route_len}) +
-                   GB_ORIGIN_GATE_ROUTES * gb_origin_hash((struct goblin_slice){
-                                               peer, port ? (size_t)(port - peer) : 0}));
+        (unsigned)(gb_origin_hash(segment) + gb_origin_hash(address) % LANES_PER_SEGMENT *
+                                                 (GB_ORIGIN_GATE_LANES / LANES_PER_SEGMENT));
+    origin->ticket.route = gb_origin_routes_name(origin->path);
     origin->ticket.request_bytes = STATE_BYTES + strlen(origin->path) + origin->headers.lines.len +
                                    origin->headers.extra.len + 2 * args->meta.len;
     origin->ticket.paid_bytes = gb_conn_paid_bytes(conn->socket);

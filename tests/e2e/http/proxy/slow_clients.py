@@ -225,6 +225,62 @@ class SlowRoute(Crowd):
         self.until(lambda: self.arrived() == 4, "the other route's requests to reach the origin")
 
 
+def word(number):
+    return "".join(chr(ord("a") + int(digit)) for digit in str(number))
+
+
+class SlowRoutes(Crowd):
+    more = *PATIENT, "--threads", "2"
+
+    def setUp(self):
+        self.stop()  # the gate remembers routes
+        self.start(*self.more)
+        super().setUp()
+        self.path, self.size, self.lines = "/", 10, ["Cache-Control: no-store"]
+
+    def hang(self, count, target):
+        self.silence()
+        hold = self.intercept
+        self.intercept = lambda o, page: o.headers["Slow"] and hold(o, page)
+        return self.admit(count, lambda number: f"POST {target(number)} HTTP/1.0\r\nSlow: 1\r\n\r\n")
+
+    def check(self, slow, quick):
+        self.hang(300, slow)
+        self.assertGreater(self.metric("server_origin_waiting"), 0)
+        with ThreadPoolExecutor(8) as pool:
+            self.assertEqual(set(pool.map(lambda _: self.poll(quick).status, range(8))), {200})
+
+    def test_three_routes_one_after_another(self):
+        self.check(lambda n: f"/{word(max(n // 50, 3))}/{n}", "/static/logo")
+
+    def test_twenty_routes(self):
+        self.check(lambda n: f"/{word(n % 20)}/{word(n)}", "/static/logo")
+
+    def test_numbered_routes(self):
+        self.check(lambda n: f"/shop{n}/cart", "/static/logo")
+
+    def test_deep_paths(self):
+        self.check(lambda n: f"/api/v1/users/{n}/{word(n % 3)}/all", "/api/v1/users/7/picture")
+
+    def test_versions(self):
+        self.check(lambda n: f"/v1/items/{n}", "/v2/items/1")
+
+    def test_queries(self):
+        self.check(lambda n: f"/index.php?do=search&q={word(n)}", "/index.php?do=logo")
+
+    def test_more_routes_than_transfers_and_a_full_queue(self):
+        self.poll("/static/icon")
+        self.assertTrue(self.refused(self.hang(800, lambda n: f"/{word(n % 500)}/all")))
+        self.assertEqual(self.poll("/static/logo").status, 200)
+
+    def test_routes_that_were_quick_before(self):
+        for number in range(400):
+            self.poll(f"/{word(number)}/all")
+        self.hang(100, lambda n: f"/{word(300 + n)}/all")
+        self.poll("/static/icon")
+        self.check(lambda n: f"/{word(n)}/all", "/static/logo")
+
+
 class DownloadDuringSlowRoute(Crowd):
     more = *PATIENT, "--threads", "1", "--origin-ahead", "1"
 
