@@ -47,7 +47,7 @@ GOBLIN_NODISCARD int goblin_writer_begin_copy(struct goblin_writer **out, struct
                                               struct goblin_slice key, uint64_t size);
 
 /* Appends `len` bytes to the value. A failed device write is not an error if the bytes can be
- * written elsewhere. After an error, the only valid call is goblin_writer_abort.
+ * written elsewhere. After an error, only goblin_writer_read and goblin_writer_abort are valid.
  * Returns: GOBLIN_OK.
  * Errors:  GOBLIN_ESIZE for more bytes than the declared size;
  *          -EINVAL if `data` is NULL and `len` is not 0;
@@ -59,10 +59,10 @@ GOBLIN_NODISCARD int goblin_writer_write(struct goblin_writer *writer, const voi
 
 /* Copies `len` bytes that have already been written, starting at `offset` of the value, into
  * `data`. They are verified as in any read. The writer stays usable whatever the result. Since 0.2.
+ * Since 0.6 this also works after a write has failed, for the bytes of the earlier writes.
  * Returns: GOBLIN_OK.
  * Blocks:  on the device.
- * Errors:  -EINVAL for bytes that have not been written; GOBLIN_ECORRUPT; an error of the device;
- *          an earlier error of the writer. */
+ * Errors:  -EINVAL for bytes that have not been written; GOBLIN_ECORRUPT; an error of the device. */
 GOBLIN_NODISCARD int goblin_writer_read(struct goblin_writer *writer, uint64_t offset, void *data,
                                         size_t len);
 
@@ -93,6 +93,10 @@ GOBLIN_NODISCARD int goblin_writer_mark_damaged(struct goblin_writer *writer);
  * Errors:  those of goblin_put and goblin_writer_write;
  *          GOBLIN_ESIZE for fewer bytes than the declared size; nothing is stored. */
 GOBLIN_NODISCARD int goblin_writer_commit(struct goblin_writer *writer, uint64_t *version);
+
+/* Like goblin_writer_commit, but frees the writer only if it returns GOBLIN_OK. Otherwise the value
+ * can still be read with goblin_writer_read, and the caller must abort the writer. Since 0.6. */
+GOBLIN_NODISCARD int goblin_writer_try_commit(struct goblin_writer *writer, uint64_t *version);
 
 /* Discards the value and frees the writer. `writer` may be NULL. */
 void goblin_writer_abort(struct goblin_writer *writer);

@@ -399,8 +399,8 @@ static void end_writer(struct goblin_writer *writer)
     free_writer(writer);
 }
 
-/* Finishes and publishes the value, and frees the writer whatever the result. */
-static int commit_writer(struct goblin_writer *writer, uint64_t *version)
+/* Finishes and publishes the value. */
+static int finish_value(struct goblin_writer *writer, uint64_t *version)
 {
     int rc = writer->error;
     if (rc == 0 && writer->expected_len != GOBLIN_SIZE_UNKNOWN &&
@@ -423,7 +423,25 @@ static int commit_writer(struct goblin_writer *writer, uint64_t *version)
             *version = key_version;
         }
     }
+    return rc;
+}
+
+/* Frees the writer whatever the result. */
+static int commit_writer(struct goblin_writer *writer, uint64_t *version)
+{
+    int rc = finish_value(writer, version);
     end_writer(writer);
+    return rc;
+}
+
+int goblin_writer_try_commit(struct goblin_writer *writer, uint64_t *version)
+{
+    int rc = gb_store_is_inherited(writer->store) ? GOBLIN_EFORKED : finish_value(writer, version);
+    if (rc == GOBLIN_OK) {
+        end_writer(writer);
+    } else {
+        writer->error = rc < 0 ? rc : -EINVAL;
+    }
     return rc;
 }
 

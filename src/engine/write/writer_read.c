@@ -89,9 +89,6 @@ int goblin_writer_read(struct goblin_writer *writer, uint64_t offset, void *data
     if (gb_store_is_inherited(writer->store)) {
         return GOBLIN_EFORKED;
     }
-    if (writer->error < 0) {
-        return writer->error;
-    }
     uint64_t written = writer->payload_len - writer->options.meta.len;
     if (offset > written || len > written - offset) {
         return -EINVAL;

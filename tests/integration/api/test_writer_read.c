@@ -50,9 +50,41 @@ static void any_range__is_read_from_extents_and_blocks(void **state)
     check_reads(fixture, GOBLIN_SIZE_UNKNOWN);
 }
 
+static void refused_value__stays_readable(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    const struct goblin_put_options options = {.condition = GOBLIN_IF_VERSION, .if_version = 9};
+    static unsigned char bytes[PIECE_MOST];
+    struct gb_key key;
+    gb_fixture_open(fixture);
+    /* The condition refuses the first two values, and the store's size the last. */
+    const uint64_t sizes[] = {PIECE_MOST, SIZE, UINT64_MAX};
+    for (unsigned i = 0; i < 3; i++) {
+        struct goblin_writer *writer = NULL;
+        int rc = goblin_writer_begin(&writer, fixture->store, gb_key_at(&key, 1),
+                                     GOBLIN_SIZE_UNKNOWN, &options);
+        uint64_t written = 0;
+        while (rc == GOBLIN_OK && written < sizes[i]) {
+            gb_pattern_fill(bytes, sizeof(bytes), 7, written);
+            rc = goblin_writer_write(writer, bytes, sizeof(bytes));
+            written += rc == GOBLIN_OK ? sizeof(bytes) : 0;
+        }
+        assert_int_equal(rc, sizes[i] == UINT64_MAX ? -ENOSPC : GOBLIN_OK);
+        assert_int_not_equal(goblin_writer_try_commit(writer, NULL), GOBLIN_OK);
+        assert_true(goblin_writer_write(writer, bytes, 1) < 0);
+        for (uint64_t at = 0; at < written; at += sizeof(bytes)) {
+            assert_int_equal(goblin_writer_read(writer, at, bytes, sizeof(bytes)), GOBLIN_OK);
+            assert_true(gb_pattern_holds(bytes, sizeof(bytes), 7, at));
+        }
+        goblin_writer_abort(writer);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        GB_ON_BOTH_PATHS(any_range__is_read_from_extents_and_blocks)};
+        GB_ON_BOTH_PATHS(any_range__is_read_from_extents_and_blocks),
+        GB_ON_BOTH_PATHS(refused_value__stays_readable),
+    };
     return gb_fixture_run("writer_read", tests);
 }
