@@ -184,6 +184,8 @@ int gb_backend_create_local(struct gb_backend **out, const struct gb_backend_loc
     local->streams_max = options->streams;
     local->direct_max = (unsigned)gb_min((options->streams + 1) / 2, affordable);
     gb_spool_open(&local->spool, options->spool_dir, stats.disk_bytes / 4);
+    const bool protects_cache = stats.store_mode == 0 && local->spool.max_bytes > 0;
+    local->unsized_bytes = protects_cache ? stats.disk_bytes / 16 : UINT64_MAX;
     local->durability = options->durability == GOBLIN_DURABILITY_DEFAULT ? GOBLIN_DURABILITY_NONE
                                                                          : options->durability;
     local->queue.next = local->queue.prev = &local->queue;

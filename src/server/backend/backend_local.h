@@ -36,6 +36,8 @@ struct gb_local {
     unsigned streams_max;
     unsigned direct_max; /* limit on `direct` */
     struct gb_spool spool;
+    /* A stream of unknown size writes at most this much to the store before its commit. */
+    uint64_t unsized_bytes;
     struct gb_local_clear clear;
     /* Shared by workers while they use write blocks without a stream. A stream that finds no block
      * takes it exclusively, and so goes before the next of them. */

@@ -12,6 +12,9 @@
  * another uncommitted value, the stream returns to the queue until another stream ends. If no other
  * stream has a writer, the error is reported instead.
  *
+ * A cache evicts for every byte that a writer takes, and a value of unknown size may prove too long
+ * to store. So beyond unsized_bytes such a value *overflows* into the spool until its commit.
+ *
  * Invariants: active <= streams_max and direct <= direct_max. Each stream is counted according to
  * its `usage`, which changes only in set_usage_locked. A stream has at most one job pending. All
  * loops share the queue, so the thread of any loop may start a queued stream.
@@ -48,7 +51,7 @@ enum stream_state {
     /* A write, or a read of written bytes, is pending. */
     STATE_WRITING,
     STATE_COMMITTING,
-    STATE_FAILED, /* a write or read failed; only an abort may follow */
+    STATE_FAILED, /* a call failed; no write or commit may follow */
     STATE_FINISHED,
 };
 
@@ -150,13 +153,14 @@ static void retry_spool(struct gb_local *local)
     (void)pthread_mutex_unlock(&local->lock);
 }
 
-/* Marks the stream as finished. If it had a writer, the next stream in the queue may start. */
-static void finish_stream(struct gb_stream *stream)
+/* Changes the state of a stream that has no writer now. If it had one, the next stream in the queue
+ * may start. */
+static void release_stream(struct gb_stream *stream, enum stream_state state)
 {
     struct gb_local *local = local_of(stream);
     (void)pthread_mutex_lock(&local->lock);
     bool had_writer = stream->usage >= USAGE_DIRECT;
-    stream->state = STATE_FINISHED;
+    stream->state = (uint8_t)state;
     set_usage_locked(local, stream, USAGE_NONE);
     if (had_writer) {
         local->ended += stream->begun;
@@ -207,7 +211,6 @@ static int open_writer(struct gb_stream *stream)
                                &stream->options);
 }
 
-/* Opens the writer, and moves any spooled bytes into it. */
 static void run_begin(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
@@ -219,10 +222,6 @@ static void run_begin(struct gb_job *job)
         (void)pthread_rwlock_unlock(&local_of(stream)->copying);
     }
     stream->begun = stream->result >= 0;
-    if (stream->begun) {
-        stream->result = copy_spooled(stream);
-        gb_spool_drop(&local_of(stream)->spool, &stream->spooled);
-    }
 }
 
 static void run_nothing(struct gb_job *job)
@@ -238,27 +237,84 @@ static void run_spool(struct gb_job *job)
     stream->result = taken ? GOBLIN_OK : -ENOSPC;
 }
 
+static void run_spill(struct gb_job *job)
+{
+    struct gb_stream *stream = stream_of(job);
+    (void)gb_spool_overflow(&local_of(stream)->spool, &stream->spooled);
+    run_spool(job);
+}
+
+/* Passes any spooled bytes and then the new ones to the writer. */
+static int write_through(struct gb_stream *stream)
+{
+    int rc = copy_spooled(stream);
+    if (rc < 0) {
+        return rc;
+    }
+    stream->writer_bytes += stream->spooled.len;
+    gb_spool_drop(&local_of(stream)->spool, &stream->spooled);
+    rc = goblin_writer_write(stream->writer, stream->data, stream->len);
+    stream->writer_bytes += rc == GOBLIN_OK ? stream->len : 0;
+    return rc;
+}
+
+/* The limit of overflows is the store's own for uncommitted values. If the spool's file system is
+ * full before that, the store takes the bytes after all. */
 static void run_write(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
-    stream->result = goblin_writer_write(stream->writer, stream->data, stream->len);
+    struct gb_local *local = local_of(stream);
+    const bool overflows =
+        stream->size == GOBLIN_SIZE_UNKNOWN &&
+        stream->writer_bytes + stream->spooled.len + stream->len > local->unsized_bytes;
+    if (overflows &&
+        stream->writer_bytes + stream->len > gb_spool_overflow(&local->spool, &stream->spooled)) {
+        stream->result = -ENOSPC;
+    } else if (overflows &&
+               gb_spool_append(&local->spool, &stream->spooled, stream->data, stream->len)) {
+        stream->result = GOBLIN_OK;
+    } else {
+        stream->result = write_through(stream);
+    }
 }
 
 static void run_read(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
-    stream->result =
-        stream->writer != NULL
-            ? goblin_writer_read(stream->writer, stream->offset, stream->to, stream->len)
-            : gb_spool_read(&local_of(stream)->spool, &stream->spooled, stream->offset, stream->to,
-                            stream->len);
+    const uint64_t border = gb_max(stream->offset, stream->writer_bytes);
+    const size_t first = (size_t)gb_min(stream->len, border - stream->offset);
+    int rc = first > 0 ? goblin_writer_read(stream->writer, stream->offset, stream->to, first)
+                       : GOBLIN_OK;
+    if (rc == GOBLIN_OK && first < stream->len) {
+        rc =
+            gb_spool_read(&local_of(stream)->spool, &stream->spooled, border - stream->writer_bytes,
+                          (char *)stream->to + first, stream->len - first);
+    }
+    stream->result = rc < 0 ? rc : GOBLIN_OK;
 }
 
+/* Returns whether the stream's commit was refused, and its bytes must remain readable. */
+static bool stays(const struct gb_stream *stream)
+{
+    return stream->resume_state == STATE_COMMITTING && stream->result != GOBLIN_OK &&
+           stream->if_refused == GB_STREAM_STAYS;
+}
+
+/* Without a writer, the result is that of the attempt to open one. */
 static void run_commit(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
-    stream->result = goblin_writer_commit(stream->writer, &stream->version);
-    stream->writer = NULL;
+    int rc = stream->writer != NULL ? copy_spooled(stream) : stream->result;
+    stream->result = rc < 0 ? rc : goblin_writer_try_commit(stream->writer, &stream->version);
+    if (stream->result == GOBLIN_OK) {
+        stream->writer = NULL;
+    }
+    if (!stays(stream)) {
+        run_abort(job);
+    } else if (stream->writer_bytes == 0) {
+        goblin_writer_abort(stream->writer);
+        stream->writer = NULL;
+    }
 }
 
 /* ---- back on the loop ---------------------------------------------------------------------- */
@@ -266,7 +322,7 @@ static void run_commit(struct gb_job *job)
 static void end_abort(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
-    finish_stream(stream);
+    release_stream(stream, STATE_FINISHED);
     stream->gone(stream);
 }
 
@@ -320,7 +376,7 @@ static void end_write(struct gb_job *job)
     stream->done(stream);
 }
 
-/* Ends the stream and reports stream->result. */
+/* Ends the stream, unless it stays, and reports stream->result. */
 static void end_commit(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
@@ -328,7 +384,11 @@ static void end_commit(struct gb_job *job)
         abort_now(stream);
         return;
     }
-    finish_stream(stream);
+    if (stream->writer != NULL) {
+        stream->state = STATE_FAILED;
+    } else {
+        release_stream(stream, stays(stream) ? STATE_FAILED : STATE_FINISHED);
+    }
     stream->done(stream);
 }
 
@@ -345,6 +405,12 @@ static void end_spool(struct gb_job *job)
     }
 }
 
+static void end_first_write(struct gb_job *job)
+{
+    retry_spool(local_of(stream_of(job))); /* its spooled bytes no longer count */
+    end_write(job);
+}
+
 /* Continues after run_begin with the call that needed the writer: a commit, a write, or the
  * stream's begin. */
 static void end_begin(struct gb_job *job)
@@ -355,11 +421,9 @@ static void end_begin(struct gb_job *job)
     } else if (stream->aborted) {
         abort_now(stream);
     } else if (stream->resume_state == STATE_COMMITTING) {
-        /* A commit ends the stream even if the open or the copy failed. */
-        submit_job(stream, stream->result < 0 ? run_abort : run_commit, end_commit);
+        submit_job(stream, run_commit, end_commit);
     } else if (stream->resume_state == STATE_WRITING && stream->result >= 0) {
-        retry_spool(local_of(stream)); /* its spooled bytes are gone */
-        submit_job(stream, run_write, end_write);
+        submit_job(stream, run_write, end_first_write);
     } else if (stream->resume_state == STATE_WRITING || stream->result >= 0) {
         /* Report a write that failed, or a begin that succeeded. */
         end_write(job);
@@ -380,6 +444,7 @@ void gb_local_stream_begin(struct gb_backend *backend, struct gb_loop *loop,
     stream->usage = USAGE_NONE;
     stream->resume_state = STATE_NONE;
     stream->begun = false;
+    stream->writer_bytes = 0;
     stream->job.kind = GB_JOB_SHORT;
     (void)pthread_mutex_lock(&local->lock);
     bool must_wait = !may_start_locked(local, stream) || local->queue.next != &local->queue;
@@ -413,7 +478,7 @@ void gb_local_stream_write(struct gb_backend *backend, struct gb_stream *stream)
 
 void gb_backend_stream_read(struct gb_stream *stream, uint64_t offset, void *to, size_t len)
 {
-    GB_ASSERT(stream->state == STATE_OPEN);
+    GB_ASSERT(stream->state == STATE_OPEN || stream->state == STATE_FAILED);
     stream->state = STATE_WRITING;
     stream->offset = offset;
     stream->to = to;
@@ -421,11 +486,20 @@ void gb_backend_stream_read(struct gb_stream *stream, uint64_t offset, void *to,
     submit_job(stream, run_read, end_write);
 }
 
+void gb_backend_stream_spill(struct gb_stream *stream, const void *data, size_t len)
+{
+    GB_ASSERT(stream->state == STATE_OPEN || stream->state == STATE_FAILED);
+    stream->state = STATE_WRITING;
+    stream->data = data;
+    stream->len = len;
+    submit_job(stream, run_spill, end_write);
+}
+
 void gb_local_stream_commit(struct gb_backend *backend, struct gb_stream *stream)
 {
     (void)backend;
     GB_ASSERT(stream->state == STATE_OPEN);
-    stream->state = STATE_COMMITTING;
+    stream->state = stream->resume_state = STATE_COMMITTING;
     if (stream->writer != NULL) {
         submit_job(stream, run_commit, end_commit);
     } else {

@@ -49,16 +49,32 @@ static bool add_slot_locked(struct gb_spool *spool, struct gb_spooled *bytes)
     return true;
 }
 
+static uint64_t limit_of(const struct gb_spool *spool, const struct gb_spooled *bytes)
+{
+    return bytes->use == GB_SPOOL_OVERFLOW ? 2 * spool->max_bytes : spool->max_bytes;
+}
+
+uint64_t gb_spool_overflow(struct gb_spool *spool, struct gb_spooled *bytes)
+{
+    (void)pthread_mutex_lock(&spool->lock);
+    spool->used_bytes[bytes->use] -= bytes->len;
+    bytes->use = GB_SPOOL_OVERFLOW;
+    spool->used_bytes[bytes->use] += bytes->len;
+    const uint64_t used = spool->used_bytes[bytes->use];
+    (void)pthread_mutex_unlock(&spool->lock);
+    return limit_of(spool, bytes) - gb_min(limit_of(spool, bytes), used);
+}
+
 /* Charges `len` more bytes to the spool, and gives the upload enough slots for them. Returns false
  * if they exceed the limit or there is no memory. */
 static bool reserve(struct gb_spool *spool, struct gb_spooled *bytes, size_t len)
 {
     (void)pthread_mutex_lock(&spool->lock);
-    bool fits = spool->used_bytes + len <= spool->max_bytes;
+    bool fits = spool->used_bytes[bytes->use] + len <= limit_of(spool, bytes);
     while (fits && bytes->count * SLOT_BYTES < bytes->len + len) {
         fits = add_slot_locked(spool, bytes);
     }
-    spool->used_bytes += fits ? len : 0;
+    spool->used_bytes[bytes->use] += fits ? len : 0;
     (void)pthread_mutex_unlock(&spool->lock);
     return fits;
 }
@@ -86,7 +102,7 @@ bool gb_spool_append(struct gb_spool *spool, struct gb_spooled *bytes, const voi
                            file_offset(bytes, at));
         if (n <= 0) {
             (void)pthread_mutex_lock(&spool->lock);
-            spool->used_bytes -= len;
+            spool->used_bytes[bytes->use] -= len;
             (void)pthread_mutex_unlock(&spool->lock);
             return false;
         }
@@ -117,7 +133,7 @@ int gb_spool_read(const struct gb_spool *spool, const struct gb_spooled *bytes, 
 void gb_spool_truncate(struct gb_spool *spool, struct gb_spooled *bytes, uint64_t len)
 {
     (void)pthread_mutex_lock(&spool->lock);
-    spool->used_bytes -= bytes->len - len;
+    spool->used_bytes[bytes->use] -= bytes->len - len;
     (void)pthread_mutex_unlock(&spool->lock);
     bytes->len = len;
 }
@@ -136,7 +152,7 @@ static void free_slots(struct gb_spool *spool, struct gb_spooled *bytes, uint32_
     for (uint32_t i = 0; i < count; i++) {
         spool->free[spool->free_count++] = bytes->slots[i];
     }
-    spool->used_bytes -= len;
+    spool->used_bytes[bytes->use] -= len;
     (void)pthread_mutex_unlock(&spool->lock);
     bytes->count -= count;
     bytes->len -= len;
@@ -159,4 +175,5 @@ void gb_spool_drop(struct gb_spool *spool, struct gb_spooled *bytes)
         free(bytes->slots);
         bytes->slots = NULL;
     }
+    bytes->use = GB_SPOOL_WAITING;
 }

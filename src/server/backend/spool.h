@@ -15,12 +15,19 @@
 #include <stddef.h>
 #include <stdint.h>
 
+/* The uses of the spool. Each has its own limit, so that one long value leaves space to others. */
+enum gb_spool_use {
+    GB_SPOOL_WAITING,  /* up to max_bytes */
+    GB_SPOOL_OVERFLOW, /* values that may be too long for the store; up to twice as much */
+    GB_SPOOL_USES,
+};
+
 struct gb_spool {
     int fd; /* -1: there is no spool */
-    /* Limit on used_bytes; 0 if there is no spool. */
+    /* A quarter of the store; 0 if there is no spool. */
     uint64_t max_bytes;
     pthread_mutex_t lock; /* guards the following members; a leaf lock */
-    uint64_t used_bytes;
+    uint64_t used_bytes[GB_SPOOL_USES];
     uint32_t slot_count;
     uint32_t free_count;
     uint32_t *free; /* stack of free_count free slot numbers, with capacity for all slot_count */
@@ -31,6 +38,7 @@ struct gb_spooled {
     /* The numbers of its `count` slots, in the order of the bytes. */
     uint32_t *slots;
     uint32_t count;
+    enum gb_spool_use use;
     uint64_t len;
 };
 
@@ -43,6 +51,8 @@ void gb_spool_close(struct gb_spool *spool);
  * contents are then unchanged. */
 bool gb_spool_append(struct gb_spool *spool, struct gb_spooled *bytes, const void *data,
                      size_t len);
+/* Counts an upload as GB_SPOOL_OVERFLOW from now on. Returns the space that is left for those. */
+uint64_t gb_spool_overflow(struct gb_spool *spool, struct gb_spooled *bytes);
 /* Reads a range of an upload. Returns 0 or a negative errno; -EINVAL if the range exceeds the
  * upload. */
 int gb_spool_read(const struct gb_spool *spool, const struct gb_spooled *bytes, uint64_t offset,

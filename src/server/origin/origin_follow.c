@@ -521,16 +521,16 @@ struct goblin_pin *gb_origin_stored(struct gb_origin_follower *follower, struct 
 
 /* ---- backlogs ------------------------------------------------------------------------------ */
 
-bool gb_origin_has_slow_follower(struct gb_origin_fill *fill)
+uint64_t gb_origin_slowest_position(struct gb_origin_fill *fill)
 {
+    uint64_t slowest = UINT64_MAX;
     (void)pthread_mutex_lock(&fill->lock);
-    const struct gb_origin_follower *follower = fill->audience.followers;
-    while (follower != NULL &&
-           (follower->dropped || follower->position >= gb_origin_window_start(&fill->window))) {
-        follower = follower->next;
+    for (const struct gb_origin_follower *follower = fill->audience.followers; follower != NULL;
+         follower = follower->next) {
+        slowest = follower->dropped ? slowest : gb_min(slowest, follower->position);
     }
     (void)pthread_mutex_unlock(&fill->lock);
-    return follower != NULL;
+    return slowest;
 }
 
 bool gb_origin_next_slow_follower(struct gb_origin_fill *fill, uint64_t *position)

@@ -23,7 +23,7 @@ static void drop_slow_locked(struct gb_origin_fill *fill)
 }
 
 /* Checks the followers while the window stays full. Followers delay the fill only if it is no
- * longer stored, or has outgrown object_bytes and is about to stop being stored. */
+ * longer stored, or its stream only relays. */
 static void on_deadline(struct gb_deadline *deadline)
 {
     struct gb_origin_fill *fill =
@@ -34,7 +34,7 @@ static void on_deadline(struct gb_deadline *deadline)
     gb_origin_pace_watch(fill);
     (void)pthread_mutex_lock(&fill->lock);
     if (fill->window.mode == GB_ORIGIN_MODE_PASS || fill->window.mode == GB_ORIGIN_MODE_PAGES ||
-        fill->window.received > fill->origin->options.object_bytes) {
+        fill->stream.use != GB_ORIGIN_STREAM_TO_STORE) {
         drop_slow_locked(fill);
         gb_origin_fill_wake_home_locked(fill);
     }

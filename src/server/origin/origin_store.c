@@ -6,8 +6,12 @@
  * full.
  *
  * A stream accepts one call at a time. The fill alternates between writing new bytes and reading
- * old ones back for slow followers, and commits after the last byte. If the store fails, the fill
- * stops storing and only passes the body to its followers.
+ * old ones back for slow followers, and commits after the last byte. 
+ *
+ * If the body proves too long, or the store refuses a write or the commit, slow followers still need
+ * the stream's bytes. The fill then *relays*: it keeps the stream until they have reached the window,
+ * and only then passes the body on. Meanwhile it receives at a fraction of their speed, because an
+ * origin would close a connection that is not read.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -22,6 +26,7 @@
 #define BACKLOG_MIN   GB_LIMITS_BUFFER_MIN_BYTES
 
 #define BACKLOG_RETRY_MS 50
+#define RELAY_SLOWDOWN   4u
 
 void gb_origin_store_maybe_finish(struct gb_origin_fill *fill)
 {
@@ -159,6 +164,22 @@ static void abort_stream(struct gb_origin_fill *fill)
     }
 }
 
+static void doom_fill(struct gb_origin_fill *fill)
+{
+    atomic_store(&fill->entry.doomed, true);
+    gb_origin_leave_table(fill);
+}
+
+static void begin_relay(struct gb_origin_fill *fill)
+{
+    fill->stream.use = GB_ORIGIN_STREAM_TO_RELAY;
+    fill->stream.relay_from = fill->window.stored;
+    doom_fill(fill);
+    (void)pthread_mutex_lock(&fill->lock);
+    gb_origin_wake_followers_locked(fill); /* they may wait in gb_origin_is_finished */
+    (void)pthread_mutex_unlock(&fill->lock);
+}
+
 /* Handles the result of any call on the stream, and starts the next call. */
 static void on_stream_done(struct gb_stream *stream)
 {
@@ -167,9 +188,16 @@ static void on_stream_done(struct gb_stream *stream)
     gb_origin_ref(fill);
     if (gb_origin_stream_end_call(fill)) {
         on_store_result(fill, stream->result, stream->version);
-    } else if (stream->result < 0) {
-        stop_storing(fill);
+    } else if (stream->result < 0 && fill->stream.backlog != NULL) {
+        stop_storing(fill); /* its bytes cannot be read back */
         abort_stream(fill);
+    } else if (stream->result != GOBLIN_OK) {
+        if (fill->stream.use == GB_ORIGIN_STREAM_TO_STORE) {
+            begin_relay(fill);
+        } else {
+            fill->stream.use = GB_ORIGIN_STREAM_TO_DRAIN;
+        }
+        gb_origin_store_pump(fill);
     } else {
         gb_origin_deliver_backlog(fill, fill->stream.backlog);
         fill->stream.backlog = NULL;
@@ -208,6 +236,7 @@ static void begin_stream(struct gb_origin_fill *fill)
         .size = fill->head.length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN ? GOBLIN_SIZE_UNKNOWN
                                                                    : fill->head.length,
         .options = put_options(fill),
+        .if_refused = GB_STREAM_STAYS,
         .done = on_stream_done,
         .gone = on_stream_gone,
         .arg = fill,
@@ -266,40 +295,38 @@ static bool read_stream(struct gb_origin_fill *fill)
     return true;
 }
 
-static void doom_fill(struct gb_origin_fill *fill)
+/* Starts the next call on a stream that relays, or ends it if no follower needs it. */
+static void relay(struct gb_origin_fill *fill)
 {
-    atomic_store(&fill->entry.doomed, true);
-    gb_origin_leave_table(fill);
+    const uint64_t slowest = gb_origin_slowest_position(fill);
+    if (slowest >= gb_origin_window_start(&fill->window)) {
+        stop_storing(fill);
+        abort_stream(fill);
+    } else if (fill->stream.state != GB_ORIGIN_STREAM_IDLE) {
+        return;
+    } else if (fill->stream.use == GB_ORIGIN_STREAM_TO_RELAY &&
+               fill->window.flow == GB_ORIGIN_FLOW_PAUSED &&
+               fill->window.stored < gb_min(fill->window.received,
+                                            fill->stream.relay_from + slowest / RELAY_SLOWDOWN)) {
+        gb_origin_stream_write(fill);
+    } else {
+        (void)read_stream(fill);
+    }
 }
 
-/* Commits the stream after the last byte. A doomed stream is never committed, but stays open for as
- * long as followers may need to read from it. */
+/* Commits the stream after the last byte, unless the fill is doomed. */
 static void end_stream(struct gb_origin_fill *fill)
 {
     GB_DEV_ASSERT(fill->stream.state == GB_ORIGIN_STREAM_IDLE);
     GB_ASSERT(fill->window.flow == GB_ORIGIN_FLOW_COMPLETE &&
               fill->window.stored == fill->window.received);
-    /* Check the commit's condition first: a commit that fails would discard bytes that followers
-     * still need. */
-    if (fill->stream.backend.options.condition != GOBLIN_ALWAYS &&
-        stored_version(fill) != fill->request.old_version) {
-        doom_fill(fill);
-    }
     if (gb_origin_claim_take(fill, GB_ORIGIN_CLAIM_COMMIT)) {
         fill->stream.state = GB_ORIGIN_STREAM_COMMITTING;
         gb_backend_stream_commit(&fill->stream.backend);
         return;
     }
-    (void)pthread_mutex_lock(&fill->lock);
-    bool followed = fill->audience.followers != NULL;
-    gb_origin_wake_followers_locked(fill); /* they may wait in gb_origin_is_finished */
-    (void)pthread_mutex_unlock(&fill->lock);
-    if (followed) {
-        (void)read_stream(fill);
-    } else {
-        stop_storing(fill);
-        abort_stream(fill);
-    }
+    begin_relay(fill);
+    relay(fill);
 }
 
 /* Starts the next call if the stream is idle: a write, a read for a slow follower, or the commit.
@@ -332,22 +359,13 @@ void gb_origin_store_serve_followers(struct gb_origin_fill *fill)
 void gb_origin_store_pump(struct gb_origin_fill *fill)
 {
     /* A body of unknown length has turned out too large to store. */
-    if (fill->window.mode != GB_ORIGIN_MODE_PASS && fill->window.mode != GB_ORIGIN_MODE_PAGES &&
-        fill->window.received > fill->origin->options.object_bytes) {
+    const bool is_too_long = fill->window.received > fill->origin->options.object_bytes;
+    if (is_too_long && fill->window.mode == GB_ORIGIN_MODE_BUFFER) {
         doom_fill(fill);
-        /* Keep the stream until all followers have caught up with the window. Nothing more is
-         * written, so the origin waits meanwhile. */
-        if (fill->stream.state != GB_ORIGIN_STREAM_NONE && gb_origin_has_slow_follower(fill)) {
-            if (fill->stream.state == GB_ORIGIN_STREAM_IDLE) {
-                (void)read_stream(fill);
-            }
-            return;
-        }
         stop_storing(fill);
-        if (fill->stream.state != GB_ORIGIN_STREAM_NONE) {
-            abort_stream(fill);
-            return;
-        }
+    } else if (is_too_long && fill->window.mode == GB_ORIGIN_MODE_STREAM &&
+               fill->stream.use == GB_ORIGIN_STREAM_TO_STORE) {
+        begin_relay(fill);
     }
     switch (fill->window.mode) {
     case GB_ORIGIN_MODE_PASS:
@@ -364,7 +382,7 @@ void gb_origin_store_pump(struct gb_origin_fill *fill)
         }
         break;
     case GB_ORIGIN_MODE_STREAM:
-        pump_stream(fill);
+        (fill->stream.use == GB_ORIGIN_STREAM_TO_STORE ? pump_stream : relay)(fill);
         break;
     case GB_ORIGIN_MODE_PAGES:
         gb_origin_run_advance(fill);

@@ -25,7 +25,9 @@ void gb_origin_stream_write(struct gb_origin_fill *fill)
     window->writing = (size_t)gb_min(unwritten, window->size - offset);
     (void)pthread_mutex_unlock(&fill->lock);
     fill->stream.state = fill->stream.previous = GB_ORIGIN_STREAM_WRITING;
-    gb_backend_stream_write(&fill->stream.backend, window->bytes + offset, window->writing);
+    (fill->stream.use == GB_ORIGIN_STREAM_TO_STORE
+         ? gb_backend_stream_write
+         : gb_backend_stream_spill)(&fill->stream.backend, window->bytes + offset, window->writing);
 }
 
 bool gb_origin_stream_end_call(struct gb_origin_fill *fill)
@@ -37,8 +39,10 @@ bool gb_origin_stream_end_call(struct gb_origin_fill *fill)
     fill->window.stored += has_failed ? 0 : fill->window.writing;
     fill->window.writing = 0;
     (void)pthread_mutex_unlock(&fill->lock);
-    const bool has_ended =
-        call == GB_ORIGIN_STREAM_COMMITTING || (call == GB_ORIGIN_STREAM_OPENING && has_failed);
+    const bool stays = fill->stream.backend.result != GOBLIN_OK &&
+                       fill->stream.backend.if_refused == GB_STREAM_STAYS;
+    const bool has_ended = (call == GB_ORIGIN_STREAM_COMMITTING && !stays) ||
+                           (call == GB_ORIGIN_STREAM_OPENING && has_failed);
     fill->stream.state = has_ended ? GB_ORIGIN_STREAM_NONE : GB_ORIGIN_STREAM_IDLE;
     return has_ended;
 }

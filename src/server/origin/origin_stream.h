@@ -25,8 +25,17 @@ enum gb_origin_stream_state {
     GB_ORIGIN_STREAM_ABORTING, /* only in a run */
 };
 
+/* What a stream is kept for. */
+enum gb_origin_stream_use {
+    GB_ORIGIN_STREAM_TO_STORE,
+    GB_ORIGIN_STREAM_TO_RELAY, /* only slow followers need it; new bytes go to the spool */
+    GB_ORIGIN_STREAM_TO_DRAIN, /* the same, but the spool takes no more */
+};
+
 struct gb_origin_stream {
     struct gb_stream backend;
+    enum gb_origin_stream_use use;
+    uint64_t relay_from; /* its length when it began to relay */
     enum gb_origin_stream_state state;
     enum gb_origin_stream_state previous; /* the last read or write; they alternate */
     struct gb_origin_backlog *backlog;    /* the buffer of the pending read; NULL: none */
@@ -38,7 +47,7 @@ void gb_origin_stream_open(struct gb_origin_fill *fill, void (*on_timeout)(struc
 /* Writes the window's unwritten bytes, up to the end of the ring. The stream is idle. */
 void gb_origin_stream_write(struct gb_origin_fill *fill);
 /* Records the result of a call. Returns true if that has ended the stream, as a commit or a failed
- * open does. After any other error the caller must abort it. */
+ * open does. After any other error, and if it stays after a refused commit, the caller must abort it. */
 bool gb_origin_stream_end_call(struct gb_origin_fill *fill);
 /* Records that an aborted stream no longer uses the window, and wakes the fill. */
 void gb_origin_stream_release(struct gb_origin_fill *fill);
