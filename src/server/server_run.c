@@ -6,7 +6,6 @@
  * node, the disk is not stalled.
  */
 #include <errno.h>
-#include <malloc.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -213,7 +212,7 @@ static void maybe_trim_memory(struct process *process)
         process->peak = now;
     }
     if (process->peak >= MANY_CONNECTIONS && now < process->peak / 4) {
-        (void)malloc_trim(0);
+        gb_mapping_trim_heaps();
         process->peak = now;
     }
 }

@@ -1,6 +1,5 @@
 /* Opens the server's store, resizing a cache first if necessary. */
 #include <errno.h>
-#include <malloc.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -10,6 +9,7 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/macros.h"
+#include "base/mapping.h"
 #include "base/units.h"
 #include "server/server_internal.h"
 
@@ -234,7 +234,7 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
     options.steady_expiry = options.clock == NULL && !options.keep_expired;
     int existed = adapt_store(server, &options, error);
     int rc = existed < 0 ? existed : goblin_open(&server->store, &options, error);
-    (void)malloc_trim(0); /* the allocator would keep what a resize or a recovery has freed */
+    gb_mapping_trim_heaps(); /* the allocator would keep what a resize or a recovery has freed */
     if (rc < 0) {
         gb_server_explain_memory(&server->options, error);
     }

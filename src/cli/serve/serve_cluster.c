@@ -8,6 +8,7 @@
 
 #include "base/explain.h"
 #include "base/macros.h"
+#include "base/mapping.h"
 #include "cli/serve/cluster_support.h"
 #include "server/loop/listen.h"
 #include "server/server.h"
@@ -110,6 +111,7 @@ int gb_serve_cluster_run(struct gb_cluster *cluster, const struct gb_server_opti
         return result < 0 ? result
                           : gb_server_check_addresses(server, peer[0] != '\0' ? peer : NULL, error);
     }
+    gb_mapping_restrict_process();
     int result = gb_cluster_prepare(cluster, error);
     result = result < 0 ? result : gb_server_run(server, error);
     if (result < 0) {

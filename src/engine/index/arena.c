@@ -42,7 +42,7 @@ static int reserve_addresses(struct gb_arena *arena, uint32_t span_slots)
         return -ENOMEM;
     }
     if (mprotect(base, block_range, PROT_READ | PROT_WRITE) != 0) {
-        (void)munmap(base, bytes);
+        gb_mapping_destroy(base, bytes);
         return -ENOMEM;
     }
     arena->base = base;
@@ -87,7 +87,7 @@ int gb_arena_init(struct gb_arena *arena, uint64_t reserve, uint32_t block_bytes
 void gb_arena_fini(struct gb_arena *arena)
 {
     if (arena->base != NULL) {
-        (void)munmap(arena->base, arena->reserved_bytes);
+        gb_mapping_destroy(arena->base, arena->reserved_bytes);
         (void)pthread_mutex_destroy(&arena->lock);
     }
     free(arena->blocks);

@@ -38,7 +38,7 @@ int gb_earliest_init(struct gb_earliest *earliest, uint64_t memory_bytes)
 void gb_earliest_fini(struct gb_earliest *earliest)
 {
     if (earliest->nodes != NULL) {
-        (void)munmap((void *)earliest->nodes, gb_earliest_bytes(earliest));
+        gb_mapping_destroy((void *)earliest->nodes, gb_earliest_bytes(earliest));
         earliest->nodes = NULL;
     }
 }

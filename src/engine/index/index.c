@@ -75,7 +75,7 @@ void gb_index_destroy(struct gb_index *index)
     if (index == NULL) {
         return;
     }
-    (void)munmap(index->table, range_bytes(index));
+    gb_mapping_destroy(index->table, range_bytes(index));
     free(index);
 }
 

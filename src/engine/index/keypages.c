@@ -61,7 +61,7 @@ void gb_keypages_fini(struct gb_keypages *pages)
 {
     if (pages->base != NULL) {
         discard_in_pieces(pages);
-        (void)munmap(pages->base, pages->range_bytes);
+        gb_mapping_destroy(pages->base, pages->range_bytes);
     }
     pages->base = NULL;
     pages->used = NULL;

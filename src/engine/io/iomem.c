@@ -32,7 +32,7 @@ void *gb_iomem_map(size_t size)
 void gb_iomem_unmap(void *memory, size_t size)
 {
     if (memory != NULL) {
-        (void)munmap(memory, size);
+        gb_mapping_destroy(memory, size);
     }
 }
 

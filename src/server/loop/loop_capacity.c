@@ -12,11 +12,10 @@
  *
  * Idle times use libuv's clock, which all loops share and tests do not change.
  */
-#include <malloc.h>
-
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/macros.h"
+#include "base/mapping.h"
 #include "server/loop/loop_internal.h"
 #include "server/util/host.h"
 
@@ -232,7 +231,7 @@ static bool can_return_step(const struct gb_limits *limits, uint64_t budget)
 /* Runs on a worker, because malloc_trim takes some milliseconds. */
 static void run_trim(struct gb_job *job)
 {
-    (void)malloc_trim(0);
+    gb_mapping_trim_heaps();
     uint64_t loan_bytes = GB_CONTAINER_OF(job, struct gb_trim, job)->loan_bytes;
     if (loan_bytes > 0) {
         goblin_return_memory(job->loop->store, loan_bytes);
@@ -295,7 +294,7 @@ static void limit_resident(struct gb_loop *loop)
         return;
     }
     uint64_t start_ns = uv_hrtime();
-    (void)malloc_trim(0);
+    gb_mapping_trim_heaps();
     atomic_fetch_add(&limits->resident_check_ms,
                      (int64_t)((uv_hrtime() - start_ns) * TRIM_TIME_SHARE / 1000000));
 }

@@ -25,7 +25,7 @@ static void use_huge_pages(int fd, size_t bytes)
         gb_mapping_allow_huge(start, bytes, true);
         gb_mapping_collapse(start, bytes);
     }
-    (void)munmap(start, bytes);
+    gb_mapping_destroy(start, bytes);
 }
 
 /* Reserves `size` bytes and a descriptor for a file, and returns whether it could. A file may take

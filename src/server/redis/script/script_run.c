@@ -7,13 +7,13 @@
  * Method: To stop a script, end its attempt. The allocator then refuses all memory, and a hook asks
  * for some at every instruction. Lua calls no handler for that error.
  */
-#include <malloc.h>
 #include <stdlib.h>
 
 #include <lauxlib.h>
 #include <lua.h>
 
 #include "base/clock.h"
+#include "base/mapping.h"
 #include "server/redis/script/script.h"
 
 #define TIME_LIMIT_MS     5000
@@ -257,7 +257,7 @@ void gb_script_run(struct gb_script *script)
     txn->limit_ms = 0;
     /* The heap would keep Lua's small blocks, while the next user of this memory maps new pages. */
     if (script->memory.charged > TRIM_BYTES) {
-        (void)malloc_trim(0);
+        gb_mapping_trim_heaps();
     }
     gb_txn_refund(txn, script->memory.charged);
     gb_txn_free_heap(txn, &script->inner.heap);

@@ -114,6 +114,30 @@ class LittleMemory(Crowd):
         self.until(lambda: self.metric("server_network_budget_bytes") < 10 * MIB, "the memory to be returned")
 
 
+class HugePages(Crowd):
+    more = *PATIENT, "--threads", "2"
+
+    def ranges(self):
+        """Returns the size, resident bytes and flags of each range of anonymous memory."""
+        with open(f"/proc/{self.server.pid}/smaps", encoding="utf-8") as file:
+            found = re.findall(r"rw-p 0+ 00:00 0 .*?Size: +(\d+).*?Rss: +(\d+).*?VmFlags:(.*?)\n", file.read(), re.S)
+        return [(int(size) << 10, int(resident) << 10, set(flags.split())) for size, resident, flags in found]
+
+    def test_the_kernel_may_not_refill_the_heap_after_a_burst(self):
+        """Only advice keeps Linux before 6.18 from completing every huge page."""
+        if not os.path.exists("/sys/kernel/mm/transparent_hugepage"):
+            self.skipTest("the kernel has no huge pages")
+        advised = sum(size for size, _, flags in self.ranges() if "hg" in flags)
+        clients = self.downloads(500)
+        for number, client in enumerate(clients):
+            if number % 50 != 49:
+                client.close()
+        self.until(lambda: self.metric("server_network_budget_bytes") < 40 * MIB, "the pool to shrink")
+        self.until(lambda: sum(size - resident for size, resident, flags in self.ranges()
+                               if size >= 2 * MIB and not flags & {"hg", "nh"}) < MIB, "the heap to be advised")
+        self.assertEqual(any("hg" in flags for _, _, flags in self.ranges()), advised > 0, "buffers keep theirs")
+
+
 class FewTransfers(Crowd):
     more = *PATIENT, "--threads", "2", "--network-memory", "8M"
 
