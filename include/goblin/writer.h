@@ -62,7 +62,8 @@ GOBLIN_NODISCARD int goblin_writer_write(struct goblin_writer *writer, const voi
  * Since 0.6 this also works after a write has failed, for the bytes of the earlier writes.
  * Returns: GOBLIN_OK.
  * Blocks:  on the device.
- * Errors:  -EINVAL for bytes that have not been written; GOBLIN_ECORRUPT; an error of the device. */
+ * Errors:  -EINVAL for bytes that have not been written; GOBLIN_ECORRUPT; an error of the
+ * device. */
 GOBLIN_NODISCARD int goblin_writer_read(struct goblin_writer *writer, uint64_t offset, void *data,
                                         size_t len);
 

@@ -108,8 +108,9 @@ bool gb_mapping_discard(void *at, size_t bytes)
            madvise(at, bytes, ADVICE_DONTNEED_LOCKED) == 0;
 }
 
-/* Forbids huge pages in the range of a line of /proc/self/maps, if it is anonymous and has no owner.
- * That includes the reserved part of a thread's heap, which keeps the advice as the heap grows. */
+/* Forbids huge pages in the range of a line of /proc/self/maps, if it is anonymous and has no
+ * owner. That includes the reserved part of a thread's heap, which keeps the advice as the heap
+ * grows. */
 static void restrict_range(const char *line)
 {
     char *rest = NULL;

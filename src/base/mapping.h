@@ -15,7 +15,8 @@
 #include <stddef.h>
 
 /* Maps `bytes` of private zeros at a multiple of `alignment`, a power of two. `protection` and
- * `flags` are passed on to mmap. Returns NULL on failure. Huge pages need an alignment above the page size. */
+ * `flags` are passed on to mmap. Returns NULL on failure. Huge pages need an alignment above the
+ * page size. */
 void *gb_mapping_create(size_t bytes, size_t alignment, int protection, int flags);
 void gb_mapping_destroy(void *at, size_t bytes);
 
@@ -31,7 +32,8 @@ void gb_mapping_collapse(void *at, size_t bytes);
 bool gb_mapping_discard(void *at, size_t bytes);
 
 /* Forbids huge pages in all of the process's memory that does not allow them explicitly, such as
- * the heap. Before Linux 6.18 that takes effect at each gb_mapping_trim_heaps. For programs, before they create a mapping; a library must not call it. */
+ * the heap. Before Linux 6.18 that takes effect at each gb_mapping_trim_heaps. For programs, before
+ * they create a mapping; a library must not call it. */
 void gb_mapping_restrict_process(void);
 
 /* Returns malloc's free pages to the system, so that the kernel does not refill them. */

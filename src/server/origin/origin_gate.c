@@ -211,7 +211,8 @@ static unsigned margin_of(const struct gb_origin_gate *gate, const struct gb_ori
     return margin;
 }
 
-/* Returns the resource that would not suffice for a transfer of `bytes` and `margin` average ones. */
+/* Returns the resource that would not suffice for a transfer of `bytes` and `margin` average
+ * ones. */
 static enum gb_origin_shortage check_margin_locked(const struct gb_origin_gate *gate,
                                                    uint64_t bytes, unsigned margin)
 {
@@ -374,8 +375,8 @@ void gb_origin_gate_leave(struct gb_origin_gate *gate, const struct gb_origin_ro
     call_tickets(gate, !was_quick);
 }
 
-/* Returns the longest pause that may be closed, or NULL. No route gains at the expense of one with a
- * smaller margin. */
+/* Returns the longest pause that may be closed, or NULL. No route gains at the expense of one with
+ * a smaller margin. */
 static struct gb_origin_pause *find_closable(struct gb_origin_gate *gate)
 {
     unsigned margin = count_reserve(gate);
@@ -511,9 +512,9 @@ static bool is_lane_empty(const struct gb_origin_gate *gate, const struct gb_ori
     return TAILQ_EMPTY(&gate->lanes[ticket->lane % GB_ORIGIN_GATE_LANES]);
 }
 
-/* Returns whether clients have nearly used up their slots or their memory. Half of the rest is for empty
- * lanes, so that one client or route cannot fill the queue for all. The other half is for requests
- * that need not wait. */
+/* Returns whether clients have nearly used up their slots or their memory. Half of the rest is for
+ * empty lanes, so that one client or route cannot fill the queue for all. The other half is for
+ * requests that need not wait. */
 static bool is_full(struct gb_origin_gate *gate, const struct gb_origin_ticket *ticket)
 {
     struct gb_origin_share *share = gate->share;

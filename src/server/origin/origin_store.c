@@ -8,10 +8,10 @@
  * A stream accepts one call at a time. The fill alternates between writing new bytes and reading
  * old ones back for slow followers, and commits after the last byte. 
  *
- * If the body proves too long, or the store refuses a write or the commit, slow followers still need
- * the stream's bytes. The fill then *relays*: it keeps the stream until they have reached the window,
- * and only then passes the body on. Meanwhile it receives at a fraction of their speed, because an
- * origin would close a connection that is not read.
+ * If the body proves too long, or the store refuses a write or the commit, slow followers still
+ * need the stream's bytes. The fill then *relays*: it keeps the stream until they have reached the
+ * window, and only then passes the body on. Meanwhile it receives at a fraction of their speed,
+ * because an origin would close a connection that is not read.
  */
 #include <stdlib.h>
 #include <string.h>

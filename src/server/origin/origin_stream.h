@@ -47,7 +47,8 @@ void gb_origin_stream_open(struct gb_origin_fill *fill, void (*on_timeout)(struc
 /* Writes the window's unwritten bytes, up to the end of the ring. The stream is idle. */
 void gb_origin_stream_write(struct gb_origin_fill *fill);
 /* Records the result of a call. Returns true if that has ended the stream, as a commit or a failed
- * open does. After any other error, and if it stays after a refused commit, the caller must abort it. */
+ * open does. After any other error, and if it stays after a refused commit, the caller must abort
+ * it. */
 bool gb_origin_stream_end_call(struct gb_origin_fill *fill);
 /* Records that an aborted stream no longer uses the window, and wakes the fill. */
 void gb_origin_stream_release(struct gb_origin_fill *fill);
