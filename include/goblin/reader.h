@@ -13,7 +13,8 @@
  * either, unless chunks were already delivered, and drops only a damaged object.
  *
  * Callbacks run on the reader's thread without any lock. They may call into the store. On the same
- * reader they may call only goblin_submit, goblin_cancel, goblin_release and goblin_pin.
+ * reader they may call only goblin_submit, goblin_cancel, goblin_release, goblin_read_until and
+ * goblin_pin.
  *
  * Threads: one thread at a time for each reader.
  */
@@ -99,6 +100,8 @@ enum goblin_get_flags {
     /* Since 0.5. Count as an access of the object, but not as a get, hit or miss; for further reads
      * that serve one request of a client. */
     GOBLIN_GET_AUXILIARY = 1u << 7,
+    /* Since 0.6. Read the device only as far as goblin_read_until allows. */
+    GOBLIN_GET_LIMITED = 1u << 8,
 };
 
 #define GOBLIN_AHEAD_MAX 12u
@@ -143,6 +146,17 @@ GOBLIN_NODISCARD int goblin_reader_eventfd(struct goblin_reader *reader);
 /* Cancels a request. Unless it was already complete, on_done gets GOBLIN_ECANCELED, possibly during
  * this call. Cancelling a request that has ended does nothing. */
 void goblin_cancel(struct goblin_reader *reader, struct goblin_request *request);
+
+/* Raises the limit of a request with GOBLIN_GET_LIMITED to `offset` in the value. Before the end of
+ * its range, that is rounded down by less than 16 KiB. A consumer can thus read only what it has
+ * space for. Call it from on_chunk, or after goblin_submit and before a poll. It does nothing to
+ * any other request, or to one that has ended. Since 0.6.
+ *
+ * The limit starts after the first chunk; with GOBLIN_GET_CONTINUES, only if that is resident. A
+ * request that reaches its limit ends with GOBLIN_OK, but without a `last` chunk. If it is bringing
+ * the object into RAM, it finishes that first. */
+void goblin_read_until(struct goblin_reader *reader, struct goblin_request *request,
+                       uint64_t offset);
 
 /* Releases a held chunk. Requests that were waiting for its buffer continue at the next poll. */
 void goblin_release(struct goblin_reader *reader, uint64_t hold);

@@ -22,6 +22,7 @@
 
 #include "base/assert.h"
 #include "engine/core/catalog_inline.h"
+#include "engine/read/limit.h"
 #include "engine/read/pin.h"
 #include "engine/read/reader_internal.h"
 #include "engine/read/usage.h"
@@ -262,7 +263,9 @@ static void replan_unshared(struct gb_get *get, struct gb_piece *piece)
 static bool deliver_piece(struct gb_get *get)
 {
     struct gb_piece *piece = &get->pieces[get->piece_head];
-    GB_DEV_ASSERT(get->piece_count > 0 && piece->from <= get->deliver_at);
+    GB_DEV_ASSERT(get->piece_count > 0);
+    GB_DEV_ASSERT(piece->from <= get->deliver_at ||
+                  (get->request->flags & GOBLIN_GET_LIMITED) != 0);
     int rc = gb_tail_verify(get, piece);
     if (rc < 0 && piece->shared_read != NULL) {
         replan_unshared(get, piece);
@@ -280,7 +283,8 @@ static bool deliver_piece(struct gb_get *get)
     struct goblin_chunk chunk = {.hold = gb_hold_token(GB_HOLD_BUFFER, buffer)};
     uint64_t before = get->deliver_at;
     unsigned held_before = get->held_buffers;
-    bool continues = deliver_range(get, piece->from, bytes, piece->to - piece->from, &chunk);
+    bool continues = piece->from >= get->limit ||
+                     deliver_range(get, piece->from, bytes, piece->to - piece->from, &chunk);
     bool held = get->deliver_at != before && chunk.hold != UINT64_MAX;
     if (continues) {
         fill_promotion(get, piece, bytes);
@@ -305,8 +309,20 @@ static bool is_piece_ready(const struct gb_get *get)
     return piece->state == GB_PIECE_READY && (piece->window == NULL || !piece->window->reading);
 }
 
+static void try_promote(struct gb_get *get, const struct goblin_request *request);
+
+static bool has_read_all(const struct gb_get *get)
+{
+    return get->piece_count == 0 && get->plan_at >= gb_limit_read_end(get);
+}
+
 bool gb_get_advance(struct gb_get *get)
 {
+    /* A get that has only its head to deliver would end before gb_get_promote_deferred. */
+    if (get->deferred && get->request != NULL && !get->tail_delivered && has_read_all(get)) {
+        get->deferred = false;
+        try_promote(get, get->request);
+    }
     if (get->request != NULL && !get->in_callback && is_piece_ready(get)) {
         gb_tail_keep_drive_busy(get);
     }
@@ -324,8 +340,7 @@ bool gb_get_advance(struct gb_get *get)
         int rc = gb_tail_plan(get);
         if (rc < 0) {
             fail_request(get, NULL, rc);
-        } else if (!get->paused && get->deliver_at >= get->end && get->piece_count == 0 &&
-                   get->plan_at >= get->end && ensure_one_chunk(get)) {
+        } else if (!get->paused && has_read_all(get) && ensure_one_chunk(get)) {
             gb_get_end(get, GOBLIN_OK);
         }
     } while (get->request != NULL && is_piece_ready(get));
@@ -364,7 +379,7 @@ static void set_range(struct gb_get *get, const struct goblin_request *request)
     uint64_t from = gb_min(request->offset, size);
     uint64_t len = request->length == 0 ? size - from : gb_min(request->length, size - from);
     get->start = get->meta_len + from;
-    get->end = get->start + len;
+    get->limit = get->end = get->start + len;
     get->deliver_at = get->start;
     get->want_meta = (request->flags & GOBLIN_GET_META) != 0 && get->meta_len > 0;
 }
@@ -542,7 +557,7 @@ static void read_tail(struct gb_get *get, const struct goblin_request *request)
     }
     bool later = (request->flags & GOBLIN_GET_LATER) != 0;
     /* Return at once, so that the caller can send the head. The next poll plans the reads. */
-    if (later && get->delivered && get->load == NULL) {
+    if (((later && get->delivered) || gb_limit_starts_closed(request)) && get->load == NULL) {
         get->deferred = reader->has_deferred = true;
         return;
     }
@@ -560,7 +575,7 @@ static void read_tail(struct gb_get *get, const struct goblin_request *request)
     }
     submit_reads(reader, later);
     try_promote(get, request);
-    if (is_piece_ready(get)) {
+    if (is_piece_ready(get) || (get->piece_count == 0 && get->plan_at >= get->limit)) {
         (void)gb_get_advance(get);
         submit_reads(reader, later);
     }
@@ -622,6 +637,9 @@ static void serve_request(struct gb_get *get, const struct goblin_request *reque
         gb_get_end(get, rc == GOBLIN_ECANCELED ? GOBLIN_MISS : rc);
         gb_get_recycle(get);
         return;
+    }
+    if ((request->flags & GOBLIN_GET_LIMITED) != 0) {
+        gb_limit_begin(get);
     }
     if (!deliver_head(get)) {
         gb_get_recycle(get);

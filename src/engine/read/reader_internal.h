@@ -110,6 +110,7 @@ struct gb_get {
 
     uint64_t start; /* the requested payload range is [start, end) */
     uint64_t end;
+    uint64_t limit;      /* at most `end`; see limit.h */
     uint64_t deliver_at; /* next payload position to deliver */
     uint64_t plan_at;    /* next payload position to read */
     bool delivered;      /* a chunk has been delivered */

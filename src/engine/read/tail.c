@@ -24,6 +24,7 @@
 #include "engine/disk/drive_read.h"
 #include "engine/log/drive_cache.h"
 #include "engine/log/lane.h"
+#include "engine/read/limit.h"
 #include "engine/read/reader_internal.h"
 #include "engine/util/error_kinds.h"
 
@@ -198,6 +199,15 @@ static int get_window(struct gb_get *get, const struct extent_view *view, uint64
     uint32_t skew = (uint32_t)(table + first * GB_SUM_SIZE - from);
     uint64_t max_count =
         gb_min((GB_WINDOW_BYTES - skew) / GB_SUM_SIZE, gb_units(view->len) - first);
+    /* A limited request often ends after a few units. */
+    if (get->limit < get->end && !get->windows[0].used && !get->windows[1].used) {
+        max_count =
+            gb_min(max_count,
+                   (gb_align_up(skew + (count + gb_units(get->limit - get->start)) * GB_SUM_SIZE,
+                                alignment) -
+                    skew) /
+                       GB_SUM_SIZE);
+    }
     GB_ASSERT(max_count >= count);
     spare->offset = from;
     spare->len = (uint32_t)gb_align_up(skew + max_count * GB_SUM_SIZE, alignment);
@@ -241,11 +251,12 @@ static bool choose_destination(struct gb_get *get, struct gb_piece *piece, uint3
 }
 
 /* Returns the payload position at which the piece that begins at `from` ends. The piece stays
- * within the extent, and within the requested range rounded up to a whole unit. */
+ * within the extent, and within the get's limit or range rounded up to a whole unit. */
 static uint64_t choose_end(const struct gb_get *get, const struct extent_view *view, uint64_t from)
 {
     const struct goblin_options *options = &get->reader->store->options;
-    uint64_t limit = gb_min(view->start + view->len, gb_align_up(get->end, GB_UNIT));
+    uint64_t end = from < get->limit ? get->limit : gb_limit_read_end(get);
+    uint64_t limit = gb_min(view->start + view->len, gb_align_up(end, GB_UNIT));
     bool is_first = !get->first_planned && !get->ahead.is_running;
     uint64_t chunk = is_first ? options->first_chunk_bytes : options->chunk_bytes;
     /* Include a remainder of up to half a chunk, which is not worth another read, if a buffer holds
@@ -443,7 +454,7 @@ static bool may_plan_more(const struct gb_get *get)
 {
     const struct goblin_reader *reader = get->reader;
     unsigned reading = gb_ahead_has_grown(&get->ahead) ? get->in_flight : get->piece_count;
-    return get->plan_at < get->end && reading < reader->depth &&
+    return get->plan_at < gb_limit_read_end(get) && reading < reader->depth &&
            gb_ahead_allows(&get->ahead, get->piece_count + get->held_buffers, reader->buffers_free,
                            reader->buffer_count);
 }

@@ -1,0 +1,39 @@
+/* Sets and raises the limits of gets: see limit.h. */
+#include "engine/read/limit.h"
+
+#include "base/assert.h"
+
+void gb_limit_begin(struct gb_get *get)
+{
+    const uint64_t chunk = get->reader->store->options.first_chunk_bytes;
+    get->ahead.is_running |= gb_limit_starts_closed(get->request);
+    if (get->start < get->resident || gb_limit_starts_closed(get->request)) {
+        get->limit = get->start;
+    } else if (get->end - get->start > chunk + chunk / 2) {
+        get->limit = gb_align_down(get->start + gb_max(chunk, GB_UNIT), GB_UNIT);
+        get->limit = gb_min(get->limit, get->end);
+    }
+}
+
+void goblin_read_until(struct goblin_reader *reader, struct goblin_request *request,
+                       uint64_t offset)
+{
+    if (gb_store_is_inherited(reader->store)) {
+        return;
+    }
+    struct gb_get *get = reader->active;
+    while (get != NULL && get->request != request) {
+        get = get->next;
+    }
+    if (get == NULL || get->limit == get->end) {
+        return;
+    }
+    get->limit = offset >= get->end - get->meta_len
+                     ? get->end
+                     : gb_max(get->limit, gb_align_down(get->meta_len + offset, GB_UNIT));
+    GB_DEV_ASSERT(get->start <= get->limit && get->limit <= get->end);
+    /* An error recurs when the next poll plans the reads. */
+    if (!get->in_callback && (request->flags & GOBLIN_GET_LATER) == 0 && gb_tail_plan(get) == 0) {
+        (void)reader->queue->io->ops->queue_submit(reader->queue);
+    }
+}

@@ -1,0 +1,29 @@
+/*
+ * The limit of a get: the payload position from which its consumer wants no more tail chunks. It is
+ * the end of the range, unless the request has GOBLIN_GET_LIMITED.
+ *
+ * Invariants: The limit only rises. Pieces beyond it are read only for a promotion, and are not
+ * delivered.
+ */
+#ifndef GB_ENGINE_LIMIT_H
+#define GB_ENGINE_LIMIT_H
+
+#include "engine/read/reader_internal.h"
+
+/* Sets the first limit of a get with GOBLIN_GET_LIMITED that has found its item. */
+void gb_limit_begin(struct gb_get *get);
+
+/* Returns the payload position up to which the get must read. */
+static inline uint64_t gb_limit_read_end(const struct gb_get *get)
+{
+    return get->promotion.place != 0 ? gb_max(get->limit, get->promotion.resident) : get->limit;
+}
+
+/* Returns whether the request reads nothing until its limit is raised. */
+static inline bool gb_limit_starts_closed(const struct goblin_request *request)
+{
+    const unsigned flags = GOBLIN_GET_LIMITED | GOBLIN_GET_CONTINUES;
+    return (request->flags & flags) == flags;
+}
+
+#endif
