@@ -154,7 +154,8 @@ target_link_options(engine_page_sizes PRIVATE
 goblin_tests(unit/proto/test_*.c proto unit)
 goblin_tests(unit/server/test_*.c server unit)
 target_link_options(server_allowance PRIVATE
-    LINKER:--wrap=getsockopt,--wrap=setsockopt,--wrap=ioctl,--wrap=gb_loop_arm)
+    LINKER:--wrap=getsockopt,--wrap=setsockopt,--wrap=ioctl,--wrap=gb_loop_arm
+    LINKER:--wrap=gb_tcp_state_read)
 goblin_tests(unit/client/test_*.c client unit)
 goblin_tests(integration/test_*.c integration integration)
 goblin_tests(fault/test_*.c fault fault)

@@ -20,6 +20,7 @@
 #include "base/units.h"
 #include "server/backend/replicated.h"
 #include "server/conn/conn.h"
+#include "server/loop/allowance.h"
 #include "server/loop/listen.h"
 #include "server/loop/loop.h"
 #include "server/loop/work.h"
@@ -164,7 +165,9 @@ static int add_listener(struct gb_server *server, const struct gb_server_listen 
         memcpy(listener->address, places[i].address, sizeof(listener->address));
         server->places[number] = places[i];
         for (unsigned j = 0; j < places[i].fd_count && !places[i].is_unix; j++) {
-            gb_listen_limit_buffers(places[i].fds[j], server->limits.set.socket_bytes);
+            gb_listen_limit_buffers(
+                places[i].fds[j],
+                gb_allowance_first_buffer(&server->limits, server->limits.set.socket_bytes));
         }
         if (listen->exposure_warning != NULL && gb_server_is_exposed(listener)) {
             const struct gb_log_field fields[] = {GB_LOG_TEXT("address", listener->address),

@@ -37,11 +37,9 @@
 #define NODE_COPIES_MIN_BYTES (5 * GB_MIB)
 #define NODE_SOCKETS_BYTES    (16 * GB_MIB) /* for the connections to its peers */
 
-#define SOCKETS_MIN_BYTES     (8 * GB_MIB)
-#define SOCKETS_AMPLE_BYTES   (2 * GB_GIB) /* enough for CONNECTIONS_MAX */
-#define SOCKET_MIN_BYTES      (6 * GB_KIB) /* for each direction */
-/* The kernel charges whole pages, and keeps some bookkeeping with each packet. */
-#define SOCKET_OVERHEAD_BYTES (8 * GB_KIB)
+#define SOCKETS_MIN_BYTES   (8 * GB_MIB)
+#define SOCKETS_AMPLE_BYTES (2 * GB_GIB) /* enough for CONNECTIONS_MAX */
+#define SOCKET_MIN_BYTES    (6 * GB_KIB) /* for each direction */
 
 /* A worker takes about 200 KiB: its stack, its cache of freed blocks and the kernel's state. */
 #define MEMORY_PER_WORKER (2 * GB_MIB)
@@ -269,7 +267,7 @@ static void plan_origin_sockets(struct gb_limits_options *limits, uint64_t bytes
 
 /* Divides the socket budget. Connections to an origin get a quarter. Three eighths of that and a
  * sixth of the rest are for the larger buffers of any socket. The remainder is the smallest buffers
- * of all connections, which limits their number. */
+ * of all connections, which limits their number. What they do not use is lent. */
 static void plan_sockets(struct gb_sizing *sizing, const struct gb_server_options *options,
                          const struct gb_host *host)
 {
@@ -280,7 +278,7 @@ static void plan_sockets(struct gb_sizing *sizing, const struct gb_server_option
     budget -= for_origin;
     uint64_t shared = budget - budget / 6;
     unsigned fitting =
-        (unsigned)gb_min(shared / (2 * SOCKET_MIN_BYTES + SOCKET_OVERHEAD_BYTES), UINT32_MAX);
+        (unsigned)gb_min(shared / (2 * SOCKET_MIN_BYTES + GB_SOCKET_OVERHEAD_BYTES), UINT32_MAX);
     if (limits->connections > fitting && options->limits.connections == 0) {
         limits->connections = fitting;
     } else if (limits->connections > fitting && options->fit_connections == GB_SERVER_FIT_HOST) {
@@ -295,10 +293,11 @@ static void plan_sockets(struct gb_sizing *sizing, const struct gb_server_option
                        limits->connections, fitting);
     }
     /* Beyond their minimum, the connections get no more than half of the budget. */
-    uint64_t each = gb_max(budget / 2 / gb_max(limits->connections, 1), SOCKET_OVERHEAD_BYTES);
+    uint64_t each = gb_max(budget / 2 / gb_max(limits->connections, 1), GB_SOCKET_OVERHEAD_BYTES);
     limits->socket_bytes = (uint32_t)gb_min(
-        gb_max((each - SOCKET_OVERHEAD_BYTES) / 2, SOCKET_MIN_BYTES), GB_LIMITS_SOCKET_BYTES);
-    each = 2 * (uint64_t)limits->socket_bytes + SOCKET_OVERHEAD_BYTES;
+        gb_max((each - GB_SOCKET_OVERHEAD_BYTES) / 2, SOCKET_MIN_BYTES), GB_LIMITS_SOCKET_BYTES);
+    each = 2 * (uint64_t)limits->socket_bytes + GB_SOCKET_OVERHEAD_BYTES;
+    limits->socket_slots = (unsigned)gb_min(limits->connections, shared / each);
     limits->socket_spare_bytes =
         budget + for_origin / 8 * 3 - gb_min(each * limits->connections, shared);
 }

@@ -189,9 +189,7 @@ static void flush_list(struct gb_loop *loop, struct gb_conn_list *list, uint64_t
         conn->is_dirty = false;
         if (!conn->closed) {
             gb_conn_flush(conn);
-            if (gb_loop_has_slow_clients(loop)) {
-                gb_conn_release_holds(conn);
-            }
+            gb_conn_release_holds(conn);
             gb_conn_update_state(conn);
         }
         gb_conn_unref(conn);
@@ -301,7 +299,9 @@ static void start_conn(struct gb_conn *conn)
                                          .min_bytes = conn->loop->limits->set.socket_bytes,
                                          .out.total_bytes = &conn->bytes_out,
                                          .in.total_bytes = &conn->bytes_in};
-    gb_allowance_init(&conn->socket);
+    if (!conn->listener->is_unix) {
+        gb_allowance_begin_input(&conn->socket);
+    }
     conn->refs = 2; /* one is dropped by gb_conn_abort, the other by on_handle_closed */
     conn->poll.data = conn;
     gb_conn_deadline_start(conn);
@@ -394,7 +394,8 @@ static void release_slot(struct gb_conn *conn)
         return;
     }
     (void)close(conn->fd);
-    gb_allowance_fini(&conn->socket);
+    gb_allowance_end_output(&conn->socket);
+    gb_allowance_end_input(&conn->socket);
     gb_conn_end_watching(conn);
     if (conn->slot == GB_CONN_SLOT_REFUSED) {
         gb_limits_end_refusal(conn->loop->limits);
@@ -457,7 +458,7 @@ void gb_conn_abort(struct gb_conn *conn, enum gb_conn_end why)
     gb_metrics_end(loop->metrics, why);
     gb_wheel_drop(&loop->wheel, &conn->input_deadline);
     gb_wheel_drop(&loop->wheel, &conn->stall_deadline);
-    gb_wheel_drop(&loop->wheel, &conn->hold_deadline);
+    gb_wheel_drop(&loop->wheel, &conn->download.timer);
     gb_wheel_drop(&loop->wheel, &conn->buffer_deadline);
     gb_conn_stop_waiting(conn);
     gb_loop_leave_listing(loop, &conn->listing_waiter);

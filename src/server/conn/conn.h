@@ -37,6 +37,7 @@
 #include <goblin/reader.h>
 
 #include "server/backend/backend.h"
+#include "server/conn/conn_download.h"
 #include "server/conn/conn_send.h"
 #include "server/loop/account.h"
 #include "server/loop/loop.h"

@@ -187,7 +187,6 @@ void gb_conn_deadline_start(struct gb_conn *conn)
     int64_t timeout_ms = conn->handshaking ? set->request_ms : conn->listener->idle_ms;
     conn->input_deadline.fire = on_input_deadline;
     conn->stall_deadline.fire = on_stall_deadline;
-    conn->hold_deadline.fire = gb_conn_hold_fired;
     if (timeout_ms > 0) {
         gb_loop_arm(conn->loop, &conn->input_deadline, conn->loop->now_ms + timeout_ms);
     }

@@ -17,9 +17,6 @@
 #define GB_CONN_SCRATCH_MAX      65536u
 #define GB_CONN_BLOCK_BYTES      8192u /* size of an output block */
 #define GB_CONN_COPY_BYTES       4096u /* chunks up to this size are copied rather than held */
-/* Size of the first reread for a slow client; then it doubles. */
-#define GB_CONN_WINDOW_BYTES     65536u
-#define GB_CONN_WINDOW_MAX       8388608u
 /* Partial responses below this size wait for their next object. */
 #define GB_CONN_COALESCE_BYTES   32768u
 #define GB_CONN_IOV              64
@@ -112,9 +109,10 @@ struct gb_conn {
     struct gb_send *sends_last;
     struct gb_send *closed_sends; /* cancelled by gb_conn_abort, and not yet freed */
     struct gb_send *awaited;      /* commands wait until this send has finished; may be NULL */
-    unsigned send_count;
+    struct gb_download download;
     size_t unsent; /* total bytes in `main` and in the lists of all sends */
-    bool blocked;  /* the socket is full; wait for UV_WRITABLE */
+    unsigned send_count;
+    bool blocked; /* the socket is full; wait for UV_WRITABLE */
     bool flushing;
     struct gb_waiter listing_waiter; /* while this is queued, no output is sent */
 
@@ -122,7 +120,6 @@ struct gb_conn {
      * operation. */
     struct gb_deadline input_deadline;
     struct gb_deadline stall_deadline;
-    struct gb_deadline hold_deadline;
     /* Checks that a large input buffer is filling fast enough. */
     struct gb_deadline buffer_deadline;
     uint64_t buffer_bytes_in; /* bytes_in when buffer_deadline was armed */
@@ -131,12 +128,11 @@ struct gb_conn {
     uint64_t progress_bytes;  /* bytes_in at progress_ms */
     int64_t stall_ms;         /* when output last made enough progress, or the time to close */
     int64_t stall_bytes;      /* gb_conn_delivered at stall_ms */
-    uint64_t hold_bytes;      /* bytes_out when hold_deadline was armed */
 
     uint64_t input_bytes_out; /* bytes_out when input last arrived */
     uint64_t bytes_in;
     uint64_t bytes_out;
-    char peer[64];
+    char peer[INET6_ADDRSTRLEN + sizeof("[]:65535")];
     _Alignas(max_align_t) unsigned char state[];
 };
 
@@ -276,16 +272,16 @@ bool gb_conn_put_copy(struct gb_conn *conn, struct gb_pieces *pieces,
 void gb_conn_splice(struct gb_pieces *to, struct gb_pieces *from);
 /* Frees the pieces, releases their held chunks, and returns their total length. */
 size_t gb_conn_drop_pieces(struct gb_conn *conn, struct gb_pieces *pieces);
-/* Copies or drops the held pieces if output cannot be sent, which frees the reader's buffers. */
+/* Starts the wait and the timeouts of a connection whose socket is full. */
+void gb_conn_watch_blocked(struct gb_conn *conn);
+/* Frees the read buffers of the held pieces if the socket is full. */
 void gb_conn_release_holds(struct gb_conn *conn);
-void gb_conn_hold_fired(struct gb_deadline *deadline);
 
 /* ---- conn_send.c --------------------------------------------------------------------------- */
 
-/* Records that a held piece of the first send was written or copied. */
+/* Records that a held piece of the first send was written. */
 void gb_conn_send_hold_released(struct gb_conn *conn);
-/* Stops the first send's read, to resume it later. Its output from `offset` on was dropped;
- * UINT64_MAX means that none was. */
+/* Stops the first send's read, because its output from `offset` on was dropped. */
 void gb_conn_send_dropped(struct gb_conn *conn, uint64_t offset);
 /* Removes completed sends from the front, and resumes the first send if it is parked. */
 void gb_conn_send_advance(struct gb_conn *conn);

@@ -3,9 +3,8 @@
  *
  * An owned piece holds copied bytes and comes from the pool's spare memory. Without that it is a
  * paid piece: no longer than its bytes, and charged to the connection's account. A held piece
- * points into the memory of the loop's store reader, which saves a copy. The reader has few
- * buffers, so a slow client may not keep them: after limits.hold_ms, gb_conn_release_holds copies a
- * short remainder and drops a longer one, which conn_send.c reads again later.
+ * points into the memory of the loop's store reader, which saves a copy. If it stays unsent,
+ * conn_download.c has it copied or dropped, and conn_send.c reads dropped bytes again later.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -20,10 +19,8 @@
 #include "server/conn/conn_internal.h"
 #include "server/util/metrics.h"
 
-/* Bytes per hold_ms that show that a client keeps up. */
-#define HOLD_PROGRESS_BYTES (2 * (uint64_t)65536)
-#define PAID_MIN_BYTES      256u  /* lets the next few appends share a paid piece */
-#define SHORT_OUTPUT_BYTES  1024u /* replaces limits.output_bytes while memory is short */
+#define PAID_MIN_BYTES     256u  /* lets the next few appends share a paid piece */
+#define SHORT_OUTPUT_BYTES 1024u /* replaces limits.output_bytes while memory is short */
 
 /* ---- pieces -------------------------------------------------------------------------------- */
 
@@ -116,7 +113,7 @@ static void release_held(struct gb_conn *conn, struct gb_piece_out *piece)
 
 static void free_piece(struct gb_conn *conn, struct gb_piece_out *piece)
 {
-    if (piece->kind == GB_PIECE_HELD) {
+    if (piece->kind == GB_PIECE_HELD && piece->place != GB_DOWNLOAD_COPY) {
         release_held(conn, piece);
     } else if (piece->kind == GB_PIECE_PAID) {
         gb_account_refund(&conn->account, piece->charge);
@@ -222,6 +219,7 @@ struct gb_piece_out *gb_conn_put_held(struct gb_conn *conn, struct gb_pieces *pi
         .hold = chunk->hold,
         .offset = chunk->offset,
         .kind = GB_PIECE_HELD,
+        .place = chunk->resident ? GB_DOWNLOAD_RESIDENT : GB_DOWNLOAD_BUFFER,
         .in_callback = true,
     };
     append_piece(pieces, piece);
@@ -383,24 +381,26 @@ static bool has_held(const struct gb_conn *conn)
     return conn->sends != NULL && conn->sends->holds > 0;
 }
 
-/* Starts the hold_ms timeout if the output has held pieces and the timeout is not running. */
-static void arm_hold(struct gb_conn *conn)
+static bool vacate_held(struct gb_conn *conn, enum gb_download_place vacated);
+
+static bool holds_buffer(const struct gb_conn *conn)
 {
-    if (has_held(conn) && !gb_wheel_is_armed(&conn->hold_deadline)) {
-        conn->hold_bytes = conn->bytes_out;
-        gb_loop_arm(conn->loop, &conn->hold_deadline,
-                    conn->loop->now_ms + conn->loop->limits->set.hold_ms);
+    const struct gb_piece_out *piece = conn->main.first;
+    while (piece != NULL && (piece->kind != GB_PIECE_HELD || piece->place != GB_DOWNLOAD_BUFFER)) {
+        piece = piece->next;
     }
+    return piece != NULL;
 }
 
-/* Starts the timeouts of a connection whose socket is full. */
-static void watch_blocked(struct gb_conn *conn)
+void gb_conn_watch_blocked(struct gb_conn *conn)
 {
-    struct gb_loop *loop = conn->loop;
+    gb_metrics_add(conn->loop->metrics, GB_METRICS_waits_socket,
+                   conn->download.waited_bytes_out != conn->bytes_out);
+    conn->download.waited_bytes_out = conn->bytes_out;
+    gb_allowance_wait(&conn->socket);
     gb_conn_deadline_watch_output(conn);
     gb_conn_backlog_watch(conn);
-    arm_hold(conn);
-    if (has_held(conn) && gb_loop_has_slow_clients(loop)) {
+    if (has_held(conn) && (!gb_wheel_is_armed(&conn->download.timer) || holds_buffer(conn))) {
         gb_conn_mark_dirty(conn); /* to release the holds outside the reader's callbacks */
     }
 }
@@ -417,15 +417,17 @@ void gb_conn_flush(struct gb_conn *conn)
             gb_conn_send_advance(conn); /* may add output to `main` */
         }
         bool has_output = conn->main.first != NULL || gb_conn_tls_is_unsent(conn);
-        if (conn->closed || !has_output || gb_conn_send_should_coalesce(conn) || !send_some(conn)) {
+        if (conn->closed || conn->blocked || !has_output || gb_conn_send_should_coalesce(conn) ||
+            !send_some(conn)) {
             break;
         }
     }
     conn->flushing = false;
     if (!conn->closed && conn->blocked) {
-        watch_blocked(conn);
-    } else if (!conn->closed && gb_conn_is_awaiting_listing(conn)) {
-        arm_hold(conn);
+        gb_conn_watch_blocked(conn);
+    }
+    if (has_held(conn) && (conn->blocked || gb_conn_is_awaiting_listing(conn))) {
+        gb_download_watch(conn, vacate_held);
     }
     /* Let a session that stopped for gb_conn_full continue. */
     if (!conn->closed && conn->full && conn->unsent < output_limit(conn) / 2) {
@@ -508,76 +510,69 @@ size_t gb_conn_write_file(struct gb_conn *conn, int file, uint64_t offset, size_
     return end_write(conn, sendfile64(conn->fd, file, &from, space), 0, len);
 }
 
-/* ---- slow clients --------------------------------------------------------------------------- */
+/* ---- output that must wait ------------------------------------------------------------------ */
 
-/* Returns an owned copy of a held piece. Returns NULL if the piece and the `before` bytes that
- * precede it are too long to keep for a slow client, or if the budget cannot spare the memory. */
-static struct gb_piece_out *copy_if_short(struct gb_conn *conn, const struct gb_piece_out *piece,
-                                          size_t before)
+/* Returns a held piece itself, a copy that replaces it, or NULL if it must be dropped. */
+static struct gb_piece_out *keep_held(struct gb_conn *conn, struct gb_piece_out *piece,
+                                      enum gb_download_action action)
 {
-    if (before + piece->len >
-        gb_min(conn->loop->limits->set.output_bytes, GB_LIMITS_BUFFER_MIN_BYTES)) {
-        return NULL;
+    if (action != GB_DOWNLOAD_MAKE_COPY) {
+        return action == GB_DOWNLOAD_KEEP ? piece : NULL;
     }
     struct gb_piece_out *copy = alloc_owned(conn, piece->len);
     if (copy != NULL) {
         memcpy(copy->bytes, piece->data, piece->len);
         copy->len = piece->len;
-        copy->space = 0;
+        copy->offset = piece->offset;
+        copy->kind = GB_PIECE_HELD;
+        copy->place = GB_DOWNLOAD_COPY;
+        free_piece(conn, piece);
+        gb_metrics_add(conn->loop->metrics, GB_METRICS_holds_copied, 1);
     }
     return copy;
 }
 
-/* Releases the held pieces if output is still waiting and made too little progress within
- * hold_ms. */
-void gb_conn_hold_fired(struct gb_deadline *deadline)
+/* Rebuilds `main` up to the first held piece that is dropped. */
+static bool vacate_held(struct gb_conn *conn, enum gb_download_place vacated)
 {
-    struct gb_conn *conn = GB_CONTAINER_OF(deadline, struct gb_conn, hold_deadline);
-    if (!conn->blocked && !gb_conn_is_awaiting_listing(conn)) {
-        return;
+    if ((!conn->blocked && !gb_conn_is_awaiting_listing(conn)) || !has_held(conn)) {
+        return false;
     }
-    if (conn->bytes_out - conn->hold_bytes >= HOLD_PROGRESS_BYTES) {
-        arm_hold(conn);
-        return;
+    struct gb_pieces rest = conn->main;
+    conn->main = (struct gb_pieces){0};
+    size_t pending = 0;
+    unsigned holds = 0;
+    while (rest.first != NULL) {
+        struct gb_piece_out *piece = rest.first;
+        struct gb_piece_out *next = piece->next;
+        if (piece->kind == GB_PIECE_HELD) {
+            pending += piece->len;
+            piece =
+                keep_held(conn, piece, gb_download_choose(conn, vacated, piece->place, pending));
+            if (piece == NULL) {
+                break;
+            }
+            holds++;
+        }
+        rest.first = next;
+        append_piece(&conn->main, piece);
     }
-    gb_loop_report_slow_client(conn->loop);
-    gb_conn_release_holds(conn);
-    gb_conn_update_state(conn);
+    conn->sends->holds = holds;
+    /* The remaining pieces are all part of the first send's value, which can be read again. */
+    if (rest.first != NULL) {
+        const uint64_t offset = rest.first->offset;
+        gb_metrics_add(conn->loop->metrics, GB_METRICS_holds_dropped, 1);
+        (void)gb_conn_drop_pieces(conn, &rest);
+        gb_conn_send_dropped(conn, offset);
+    }
+    return holds > 0;
 }
 
 void gb_conn_release_holds(struct gb_conn *conn)
 {
-    if ((!conn->blocked && !gb_conn_is_awaiting_listing(conn)) || !has_held(conn)) {
-        return;
+    if (conn->blocked && has_held(conn)) {
+        gb_download_blocked(conn, vacate_held);
     }
-    /* Rebuild `main`: keep owned pieces and replace held ones with copies, up to the first held
-     * piece that cannot be copied. */
-    struct gb_pieces rest = conn->main;
-    conn->main = (struct gb_pieces){0};
-    size_t before = 0;
-    while (rest.first != NULL) {
-        struct gb_piece_out *piece = rest.first;
-        struct gb_piece_out *keep = piece;
-        if (piece->kind == GB_PIECE_HELD && (keep = copy_if_short(conn, piece, before)) == NULL) {
-            break;
-        }
-        rest.first = piece->next;
-        before += piece->len;
-        append_piece(&conn->main, keep);
-        if (keep != piece) {
-            free_piece(conn, piece);
-            gb_metrics_add(conn->loop->metrics, GB_METRICS_holds_copied, 1);
-            gb_conn_send_hold_released(conn);
-        }
-    }
-    /* The remaining pieces are all part of the first send's value, which can be read again. */
-    uint64_t offset = UINT64_MAX;
-    if (rest.first != NULL) {
-        offset = rest.first->offset;
-        gb_metrics_add(conn->loop->metrics, GB_METRICS_holds_dropped, 1);
-        (void)gb_conn_drop_pieces(conn, &rest);
-    }
-    gb_conn_send_dropped(conn, offset);
 }
 
 /* Sends the output that was waiting for the change list. */

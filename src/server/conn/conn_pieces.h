@@ -15,7 +15,7 @@
 enum gb_piece_kind {
     GB_PIECE_OWNED, /* a block or a copy: the data is in `bytes`, charged to the budget */
     GB_PIECE_PAID,  /* the same, but charged to the connection's account */
-    GB_PIECE_HELD,  /* a chunk that stays in the store reader's memory until it is released */
+    GB_PIECE_HELD,  /* a chunk of the first send, which may be dropped and read again */
 };
 
 /* A piece: one contiguous run of output bytes. */
@@ -29,6 +29,7 @@ struct gb_piece_out {
     size_t space;    /* blocks only: free bytes after the data */
     uint64_t charge; /* bytes charged to the network budget */
     uint8_t kind;
+    uint8_t place;    /* held pieces only: enum gb_download_place */
     bool in_callback; /* on_chunk has not yet returned GOBLIN_CHUNK_HOLD for this piece */
     unsigned char bytes[];
 };
@@ -55,7 +56,6 @@ struct gb_send {
     uint64_t next_offset; /* offset in the value of the next byte to deliver */
     uint64_t end_offset;  /* offset after the last byte; valid once head_called is set */
     uint64_t version;     /* the version that was reported to on_head */
-    uint64_t window;      /* bytes per read request; 0: all remaining bytes */
 
     struct gb_pieces own; /* output collected while this send may not write to `main` */
     /* Text appended by the callbacks while held pieces of the body are unsent. */
@@ -63,7 +63,7 @@ struct gb_send {
     /* Output that the session appended after this send and before the next. */
     struct gb_pieces after;
     enum gb_send_flow flow;
-    unsigned holds; /* its held pieces in `main`, in reader buffers or pinned RAM */
+    unsigned holds; /* its held pieces in `main` */
 
     bool head_called; /* on_head has been called */
     bool body_called; /* on_body has been called */

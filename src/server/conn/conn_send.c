@@ -10,9 +10,9 @@
  * sends copy their chunks into their `own` lists while memory allows, and otherwise are parked:
  * they stop reading until they are first. Output that the session appends after a send waits in
  * that send's `after` list. When the first send has delivered everything and holds no chunk, its
- * `trailer` and `after` move to `main`, and the next send becomes the first. If the client is slow,
- * the held chunks are dropped and the send is parked. Once `main` is empty it rereads from the
- * first dropped byte, in windows that double in size. A reread uses a pin if there is one; if it
+ * `trailer` and `after` move to `main`, and the next send becomes the first. A read ends where the
+ * socket has no more room (conn_download.h), which also parks the send. Once `main` is empty and
+ * there is room, it rereads from the first missing byte. A reread uses a pin if there is one; if it
  * finds another version, the connection is aborted.
  *
  * Invariants: All held pieces are in `main` and belong to the first send. Only bytes of the same
@@ -112,13 +112,41 @@ static void fill_request(struct gb_send *send)
         .arg = send,
     };
     if (send->head_called) { /* a reread: continue at the first missing byte */
-        uint64_t left = send->end_offset - send->next_offset;
         send->request.offset = send->next_offset;
-        send->request.length = send->window != 0 ? gb_min(send->window, left) : left;
+        send->request.length = send->end_offset - send->next_offset;
         send->request.flags =
             (params->flags & ~(unsigned)GOBLIN_GET_META) | GOBLIN_GET_QUIET | GOBLIN_GET_LATER;
     }
-    gb_loop_set_read_ahead(send->conn->loop, &send->request, !send->head_called);
+    gb_download_prepare(&send->request, send->head_called);
+}
+
+/* Returns the unsent bytes that precede the send's next chunk, as far as they have been read. */
+static uint64_t bytes_before(const struct gb_send *send)
+{
+    uint64_t bytes = 0;
+    if (!writes_to_main(send)) {
+        return send->conn->unsent;
+    }
+    for (const struct gb_piece_out *at = send->conn->main.first; at != NULL; at = at->next) {
+        bytes += at->len;
+    }
+    return bytes;
+}
+
+/* Lets the read go on after `chunk`, or after its start if that is NULL. */
+static void allow_more(struct gb_send *send, const struct goblin_chunk *chunk)
+{
+    if (send->flow == GB_SEND_BUFFERING && is_first(send)) {
+        /* Nothing is sent before the end, so the pool sets the limit and not the socket. */
+        const uint64_t spare = gb_limits_spare(send->conn->loop->limits, GB_LIMITS_FOR_COPY);
+        const uint64_t at = send->next_offset + (chunk != NULL ? chunk->len : 0);
+        goblin_read_until(send->conn->loop->reader, &send->request, at + spare);
+    }
+    if (chunk == NULL) {
+        gb_download_submitted(send->conn, &send->request, bytes_before(send));
+    } else if (!chunk->last) {
+        gb_download_on_chunk(send->conn, &send->request, chunk, bytes_before(send));
+    }
 }
 
 static void on_reader_available(struct gb_waiter *waiter);
@@ -131,7 +159,7 @@ static bool submit_read(struct gb_send *send)
     GB_DEV_ASSERT(!send->reading && !send->submitting);
     struct gb_loop *loop = send->conn->loop;
     send->waiter.wake = on_reader_available;
-    if (send->window != 0) {
+    if (send->head_called) {
         send->rereading = gb_loop_begin_reread(loop, &send->waiter);
         if (!send->rereading) {
             return true;
@@ -150,6 +178,7 @@ static bool submit_read(struct gb_send *send)
     } else if (rc < 0) {
         on_done(send, rc, NULL);
     } else if (send->reading) {
+        allow_more(send, NULL);
         gb_loop_schedule_poll(loop); /* reads the tail later, after the head has been sent */
     }
     send->submitting = false;
@@ -307,6 +336,7 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
         gb_conn_abort(conn, GB_CONN_END_changed);
         return GOBLIN_CHUNK_STOP;
     }
+    allow_more(send, chunk);
     /* Collect a buffered value until its last chunk arrives or memory runs short. */
     if (send->flow == GB_SEND_BUFFERING && is_first(send)) {
         if (!chunk->last && gb_conn_put_copy(conn, &send->own, chunk)) {
@@ -320,18 +350,14 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
         send->next_offset += chunk->len;
         return conn->closed ? GOBLIN_CHUNK_STOP : GOBLIN_CHUNK_DONE;
     }
-    if (gb_loop_ends_turn(conn->loop, &send->request, chunk)) {
-        send->window = GB_CONN_WINDOW_MAX;
-        send->parked = true;
-        return GOBLIN_CHUNK_STOP;
-    }
     if (is_first(send)) {
         return deliver_held(send, chunk);
     }
     /* Only the first send may hold reader buffers: if waiting sends held them, the sends ahead
      * could be left without any. Copy the chunk if that is affordable, and otherwise park. */
-    uint64_t max_unsent = gb_loop_has_slow_clients(conn->loop) ? GB_CONN_WINDOW_BYTES : UINT64_MAX;
-    if (!conn->blocked && conn->unsent + chunk->len <= max_unsent &&
+    if (!(conn->blocked && chunk->resident) &&
+        gb_download_choose(conn, GB_DOWNLOAD_BUFFER, GB_DOWNLOAD_BUFFER,
+                           conn->unsent + chunk->len) == GB_DOWNLOAD_MAKE_COPY &&
         gb_conn_put_copy(conn, &send->own, chunk)) {
         send->next_offset += chunk->len;
         return GOBLIN_CHUNK_DONE;
@@ -384,8 +410,7 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
         gb_conn_mark_dirty(conn); /* gb_conn_send_advance resumes it later */
     } else if (send->next_offset == send->end_offset) {
         complete_send(send);
-    } else if (result == GOBLIN_OK) { /* one window is complete; double the next */
-        send->window = gb_min(2 * send->window, GB_CONN_WINDOW_MAX);
+    } else if (result == GOBLIN_OK) { /* the read has reached its limit */
         send->parked = true;
         gb_conn_mark_dirty(conn);
     } else if (result == GOBLIN_MISS) {
@@ -442,7 +467,8 @@ void gb_conn_send_advance(struct gb_conn *conn)
     gb_conn_ref(conn);
     while (!conn->closed && conn->sends != NULL && !conn->sends->submitting) {
         struct gb_send *send = conn->sends;
-        if (send->parked && !send->reading && conn->main.first == NULL) {
+        if (send->parked && !send->reading && conn->main.first == NULL &&
+            !gb_download_await_room(conn, send->end_offset - send->next_offset)) {
             send->parked = false;
             gb_metrics_add(conn->loop->metrics, GB_METRICS_sends_resumed, 1);
             if (!submit_read(send)) {
@@ -480,16 +506,12 @@ void gb_conn_send_hold_released(struct gb_conn *conn)
 void gb_conn_send_dropped(struct gb_conn *conn, uint64_t offset)
 {
     struct gb_send *send = conn->sends;
-    GB_DEV_ASSERT(offset == UINT64_MAX || offset <= send->next_offset);
-    if (offset != UINT64_MAX) {
-        send->next_offset = offset;
-        send->done = false;
-        send->holds = 0;
-    }
+    GB_DEV_ASSERT(offset <= send->next_offset);
+    send->next_offset = offset;
+    send->done = false;
     /* Stop reading ahead for this client, unless the send is already parked or queued. */
-    if (!send->done && !send->parked && send->waiter.next == NULL) {
+    if (!send->parked && send->waiter.next == NULL) {
         send->parked = true;
-        send->window = GB_CONN_WINDOW_BYTES;
         if (send->reading) {
             goblin_cancel(conn->loop->reader, &send->request);
         }

@@ -2,9 +2,8 @@
  * Sends: stored objects that a connection reads and sends for its session. Included by conn.h.
  *
  * A send takes its position in the output when it is requested. The objects of a connection are
- * read concurrently and sent in order, large ones directly from the store reader's buffers. Bytes
- * that the socket does not accept within limits.hold_ms leave those buffers: a short remainder is
- * copied, and a longer one is dropped and read again once the client has caught up. If that read
+ * read concurrently and sent in order, large ones directly from the store reader's buffers and at
+ * the socket's pace (conn_download.h). A long value may therefore take several reads. If one
  * finds another version of the object, the connection is closed (GB_CONN_END_changed).
  *
  * Threads: the thread of the connection's loop.

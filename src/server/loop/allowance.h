@@ -1,5 +1,8 @@
 /*
- * Keeps the kernel's buffers of a socket within the socket budget; see allowance.c.
+ * Keeps the kernel's buffers of a socket within the socket budget (util/socket_budget.h).
+ *
+ * Each direction has an *allowance*: the minimum that the socket's slot pays for, plus its claim on
+ * the budget. allowance_out.c and allowance_in.c size and enforce them.
  *
  * Units: bytes. Threads: the thread of the socket's loop.
  */
@@ -8,43 +11,76 @@
 
 #include "server/loop/loop.h"
 
-/* One direction of a socket. */
-struct gb_allowance_flow {
-    const uint64_t *total_bytes; /* the owner's count of what it has written or read */
-    uint32_t allowance_bytes;    /* the limit on the bytes in the kernel */
-    uint32_t buffer_bytes;       /* the size that the buffer was set to; 0: the kernel chooses it */
-    /* The bytes that had been delivered or received at the last check, and when the current period
-     * began. */
+#define GB_ALLOWANCE_MAX_BYTES         (UINT64_C(64) << 20)
+#define GB_ALLOWANCE_PERIOD_MS         1000 /* between two checks whether a claim is still used */
+/* An allowance should hold this many packets. A peer delays the acknowledgement of a lone one by
+ * 40 ms, and waits 200 ms before it sends into a window that is smaller than one. */
+#define GB_ALLOWANCE_PACKETS           3u
+#define GB_ALLOWANCE_LINK_BYTES_PER_US 1250u /* 10 Gbit/s, to tell near peers from distant ones */
+
+struct gb_allowance_out {
+    const uint64_t *total_bytes; /* the owner's count of what it has written */
+    struct gb_socket_claim claim;
+    /* Values of that count: what had been delivered at the last check and at the last review, and
+     * up to which the socket is known to accept output. */
     int64_t checked_bytes;
-    int64_t period_bytes;
-    enum { GB_ALLOWANCE_SLOW, GB_ALLOWANCE_FAST } pace; /* fast: counted in limits.fast_outputs */
+    int64_t reviewed_bytes;
+    uint64_t room_end;
+    uint32_t recent_bytes;    /* delivered between the last two reviews */
+    uint32_t buffer_bytes;    /* the size that the buffer was set to; 0: the kernel chooses it */
+    uint32_t low_water_bytes; /* TCP_NOTSENT_LOWAT, which is set only while the owner waits */
+    enum { GB_ALLOWANCE_BY_PEER, GB_ALLOWANCE_BY_BUDGET } limited; /* at the last check */
+    struct gb_deadline review; /* armed while there is a claim */
 };
 
-/* Embedded in its owner, which sets the first three fields and both `total_bytes`. */
+struct gb_allowance_in {
+    const uint64_t *total_bytes; /* the owner's count of what it has read */
+    struct gb_socket_claim claim;
+    /* Values of that count: at the last read, and at the last check. */
+    uint64_t seen_bytes;
+    uint64_t checked_bytes;
+    int64_t round_since_ms;
+    uint32_t round_bytes;      /* have arrived since then */
+    uint32_t round_ms;         /* the length of a round: a round trip */
+    uint32_t peak_bytes;       /* the most that has arrived in one round since the last review */
+    uint32_t buffer_bytes;     /* the size that the buffer was set to; 0: the kernel chooses it */
+    struct gb_deadline review; /* armed while there is a claim */
+};
+
+/* Embedded in its owner, which sets the first three fields and both `total_bytes`, and zeroes the
+ * rest. */
 struct gb_allowance {
     struct gb_loop *loop;
     int fd;
     uint32_t min_bytes; /* what the socket's slot has paid for, in each direction */
-    struct gb_allowance_flow out;
-    struct gb_allowance_flow in;
-    uint32_t needed_bytes;     /* the longest send queue that a check of this period has seen */
-    uint32_t slow_periods;     /* in a row, in which less than half the input's allowance arrived */
-    int64_t checked_ms;        /* when the input was last checked */
-    struct gb_deadline period; /* armed while an allowance may have to shrink */
+    struct gb_allowance_out out;
+    struct gb_allowance_in in;
 };
 
-/* The socket is connected, and has been limited to `min_bytes` by gb_listen_limit_buffers. */
-void gb_allowance_init(struct gb_allowance *socket);
-/* Returns the allowances to the budget. Call when the socket is closed. */
-void gb_allowance_fini(struct gb_allowance *socket);
-
-/* Returns how many of `len` bytes may be written now. If those are fewer, the socket counts as
- * full, and becomes writable when more may be written. */
-size_t gb_allowance_space(struct gb_allowance *socket, size_t len);
-/* Adapts the receive buffer of a TCP socket. Call after bytes have been received. */
+/* Returns the receive buffer with which new sockets whose slots pay for `min_bytes` should start.
+ * The handshake announces it, so pass it to gb_listen_limit_buffers before that. */
+uint32_t gb_allowance_first_buffer(const struct gb_limits *limits, uint32_t min_bytes);
+/* Starts to limit the input of a connected TCP socket. A unix socket needs neither this function
+ * nor the next, because its input is charged to the sender. */
+void gb_allowance_begin_input(struct gb_allowance *socket);
+/* Adapts the receive buffer. Call after bytes have been received. */
 void gb_allowance_received(struct gb_allowance *socket);
+
+/* Returns how many of `len` bytes may be written now. If those are fewer, the socket is full. */
+size_t gb_allowance_space(struct gb_allowance *socket, size_t len);
+/* Makes a full socket unwritable until a good part of its output has left. May be repeated. */
+void gb_allowance_wait(struct gb_allowance *socket);
+/* Returns how many bytes the socket is known to accept. Needs no system call. */
+uint64_t gb_allowance_room(const struct gb_allowance *socket);
+/* Tries to raise that room to `len`, and returns it. A socket that is more full than empty gains
+ * none, so that its owner waits and then writes much at once. */
+uint64_t gb_allowance_make_room(struct gb_allowance *socket, uint64_t len);
 /* Makes the close discard the output that the peer has not read, if that is more than `kept_bytes`.
  * The kernel would otherwise keep it for minutes, outside the budget. */
 void gb_allowance_discard(struct gb_allowance *socket, uint64_t kept_bytes);
+
+/* These return the claims to the budget. Call both when the socket is closed. */
+void gb_allowance_end_output(struct gb_allowance *socket);
+void gb_allowance_end_input(struct gb_allowance *socket);
 
 #endif

@@ -17,8 +17,7 @@
 #include "base/explain.h"
 #include "base/macros.h"
 
-/* A socket is full when it holds this much output that the peer's window does not admit yet. */
-#define UNSENT_BYTES 131072
+#define PACKET_BYTES 8960 /* of a jumbo frame */
 
 /* SO_BUF_LOCK and its bits, which the headers of Linux before 5.14 lack. */
 #ifndef SO_BUF_LOCK
@@ -209,11 +208,11 @@ void gb_listen_set_receive_buffer(int fd, uint32_t bytes)
 
 void gb_listen_limit_buffers(int fd, uint32_t receive_bytes)
 {
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){UNSENT_BYTES}, sizeof(int));
+    /* A peer crawls if its packets exceed the window, and those of loopback have 64 KiB. */
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_MAXSEG, &(int){PACKET_BYTES}, sizeof(int));
     /* A listener whose buffer stays set would limit the window of its connections permanently. So
      * the buffer is set only if the kernel can unlock it. */
-    if (gb_listen_buffer_bytes(fd, SO_RCVBUF) > receive_bytes &&
-        gb_listen_unlock_buffer(fd, SO_RCVBUF)) {
+    if (gb_listen_unlock_buffer(fd, SO_RCVBUF)) {
         (void)resize_with(fd, SO_RCVBUF, receive_bytes / 2); /* the kernel doubles the value */
         (void)gb_listen_unlock_buffer(fd, SO_RCVBUF);
     }

@@ -59,8 +59,8 @@ void gb_listen_close(struct gb_listen_place *place);
 /* Removes the path of a unix socket. Call after closing the socket. */
 void gb_listen_remove(const char *address);
 
-/* Limits the buffers of a TCP socket before it connects, or of those that a listener accepts. The
- * receive buffer starts at `receive_bytes` at most, and little output waits for the peer. */
+/* Sets the first receive buffer of a TCP socket before it connects, or of those that a listener
+ * accepts. */
 void gb_listen_limit_buffers(int fd, uint32_t receive_bytes);
 
 /* Returns the size of the buffer that `option` names, SO_SNDBUF or SO_RCVBUF, or 0 on error. */

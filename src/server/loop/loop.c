@@ -28,10 +28,7 @@
 #define TICK_TEST_MS     20 /* for a test's clock, which can jump at any time */
 /* Maximum rounds of polling the reader and flushing output in one iteration. */
 #define FLUSH_ROUNDS_MAX 4
-#define REREADS_MAX      4u
-#define SLOW_CLIENTS_MS  1000
-#define TURN_BYTES       (8 * GB_MIB) /* of one download while others wait */
-#define READ_AHEAD       3u /* tail chunks that any client may have in the reader's buffers */
+#define REREADS_MIN      4u
 
 int64_t gb_loop_read_wall_ms(const struct gb_loop *loop)
 {
@@ -161,24 +158,6 @@ void gb_loop_give_bytes(struct gb_loop *loop, uint64_t bytes)
     }
 }
 
-void gb_loop_report_slow_client(struct gb_loop *loop)
-{
-    loop->internal->slow_until_ms = loop->now_ms + SLOW_CLIENTS_MS;
-}
-
-bool gb_loop_has_slow_clients(const struct gb_loop *loop)
-{
-    return loop->now_ms < loop->internal->slow_until_ms;
-}
-
-void gb_loop_set_read_ahead(const struct gb_loop *loop, struct goblin_request *request,
-                            bool is_new_client)
-{
-    bool is_crowded = gb_loop_has_slow_clients(loop);
-    request->ahead = is_crowded && is_new_client ? 1 : READ_AHEAD;
-    request->flags |= is_crowded ? 0 : (unsigned)GOBLIN_GET_ADAPTIVE;
-}
-
 bool gb_loop_has_reads(const struct gb_loop *loop)
 {
     return loop->internal->reads > 0 || loop->internal->poll_due;
@@ -187,21 +166,21 @@ bool gb_loop_has_reads(const struct gb_loop *loop)
 /* Returns how many downloads the reader's buffers can keep at full speed. */
 static unsigned downloads_max(const struct gb_loop *loop)
 {
-    return (unsigned)gb_max(loop->internal->options.reader.buffers / READ_AHEAD, 1);
+    return (unsigned)gb_max(loop->internal->options.reader.buffers / GB_LOOP_READ_AHEAD, 1);
 }
 
-bool gb_loop_ends_turn(const struct gb_loop *loop, const struct goblin_request *request,
-                       const struct goblin_chunk *chunk)
+bool gb_loop_is_reader_crowded(const struct gb_loop *loop)
 {
-    return chunk->offset >= request->offset + TURN_BYTES && !chunk->last &&
-           (loop->internal->reads > (int)downloads_max(loop) ||
-            loop->reread_queue.head.next != &loop->reread_queue.head);
+    return loop->internal->reads > (int)downloads_max(loop) ||
+           loop->reread_queue.head.next != &loop->reread_queue.head;
 }
 
 bool gb_loop_begin_reread(struct gb_loop *loop, struct gb_waiter *waiter)
 {
-    if (loop->internal->rereads >=
-        (gb_loop_has_slow_clients(loop) ? REREADS_MAX : gb_max(downloads_max(loop), REREADS_MAX))) {
+    const struct gb_wait_queue *queue = &loop->reread_queue;
+    const bool would_overtake = queue->head.next != &queue->head && queue->woken != waiter;
+    if (would_overtake || loop->internal->rereads >= gb_max(downloads_max(loop), REREADS_MIN)) {
+        loop->internal->poll_due |= would_overtake && loop->internal->rereads == 0;
         gb_loop_wait(&loop->reread_queue, waiter);
         return false;
     }
@@ -424,6 +403,7 @@ static void before_sleep(uv_prepare_t *prepare)
     finish_iteration(loop);
     gb_account_settle(loop);
     gb_loop_balance_loan(loop);
+    gb_loop_accept_fit_windows(loop);
     /* A stopping loop ends once nothing can call into it any more. */
     if (internal->stopping && internal->handles == 0 && atomic_load(&internal->jobs) == 0 &&
         !has_posts(internal) && !internal->listing.due && !internal->listing.in_progress) {

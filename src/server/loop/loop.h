@@ -187,24 +187,14 @@ bool gb_loop_grow_pool(struct gb_loop *loop, uint64_t bytes);
 void gb_loop_idle_begin(struct gb_loop *loop, struct gb_idle_entry *entry);
 void gb_loop_idle_end(struct gb_loop *loop, struct gb_idle_entry *entry);
 
-/* Reports that a client has not kept up for limits.hold_ms. For one second afterwards
- * gb_loop_has_slow_clients returns true, and a transfer whose socket is full must release the
- * reader's buffers at once instead of after hold_ms. */
-void gb_loop_report_slow_client(struct gb_loop *loop);
-bool gb_loop_has_slow_clients(const struct gb_loop *loop);
-/* Sets the read-ahead of a request that reads a value for a client. It adapts to the client, unless
- * the loop has slow clients: then it is fixed, and smallest if nothing is known of this one. */
-void gb_loop_set_read_ahead(const struct gb_loop *loop, struct goblin_request *request,
-                            bool is_new_client);
+#define GB_LOOP_READ_AHEAD 3u /* tail chunks that any download may have in the reader's buffers */
 
-/* Returns whether a long download must refuse this chunk and continue by rereads, because other
- * reads may be waiting for the reader's buffers or request slots. */
-bool gb_loop_ends_turn(const struct gb_loop *loop, const struct goblin_request *request,
-                       const struct goblin_chunk *chunk);
+/* Returns whether reads may be waiting for the reader's buffers or request slots. */
+bool gb_loop_is_reader_crowded(const struct gb_loop *loop);
 
-/* Limits concurrent rereads, most of all while the loop has slow clients, so that new requests do
- * not queue behind many of them. Returns true if the read may start; call gb_loop_end_reread when
- * it ends. Returns false if the waiter was put in reread_queue. */
+/* Limits the reads that resume a download, so that new requests do not queue behind many of them.
+ * Returns true if the read may start; call gb_loop_end_reread when it ends. Returns false if the
+ * waiter was put in reread_queue. */
 bool gb_loop_begin_reread(struct gb_loop *loop, struct gb_waiter *waiter);
 void gb_loop_end_reread(struct gb_loop *loop);
 

@@ -20,6 +20,8 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "server/loop/allowance.h"
+#include "server/loop/listen.h"
 #include "server/loop/log.h"
 #include "server/loop/loop_internal.h"
 #include "server/loop/protocol.h"
@@ -202,6 +204,11 @@ static int64_t capacity_wait_ms(const struct gb_acceptor *acceptor, enum gb_limi
         gb_limits_is_at_peak(acceptor->loop->limits)) {
         return PEAK_WAIT_MS;
     }
+    /* Lent slots come back when the transfers have had their reviews (allowance.h). */
+    if (limit == GB_LIMITS_CONNECTIONS && !acceptor->stopped &&
+        gb_socket_budget_lent_slots(&acceptor->loop->limits->sockets) > 0) {
+        return (int64_t)3 * GB_ALLOWANCE_PERIOD_MS;
+    }
     /* Wait for idle connections to age. Also wait before refusing an HTTP or gRPC client, so that
      * the loops can notice clients that have disconnected. */
     bool is_http = acceptor->listener->protocol->refuse != NULL;
@@ -252,6 +259,19 @@ static void refuse_client(struct gb_acceptor *acceptor, int fd, enum gb_limits_k
 }
 
 /* ---- accepting ----------------------------------------------------------------------------- */
+
+void gb_loop_accept_fit_windows(struct gb_loop *loop)
+{
+    struct gb_loop_internal *internal = loop->internal;
+    const uint32_t bytes = gb_allowance_first_buffer(loop->limits, loop->limits->set.socket_bytes);
+    for (unsigned i = 0; bytes != internal->first_buffer_bytes && i < internal->acceptor_count;
+         i++) {
+        if (!internal->acceptors[i].listener->is_unix) {
+            gb_listen_limit_buffers(internal->acceptors[i].fd, bytes);
+        }
+    }
+    internal->first_buffer_bytes = bytes;
+}
 
 /* Takes a slot and the price of a connection. Returns false if another loop was faster. */
 static bool take_slot(const struct gb_acceptor *acceptor)

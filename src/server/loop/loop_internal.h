@@ -111,6 +111,7 @@ struct gb_loop_internal {
     unsigned service_count;
     struct gb_acceptor acceptors[GB_LOOP_LISTENERS_MAX];
     unsigned acceptor_count;
+    uint32_t first_buffer_bytes; /* the receive buffer that they give to new connections */
     int spare_fd; /* closed to accept a client for its refusal when descriptors run out; -1: none */
     _Atomic unsigned load; /* this loop's connections, including sockets in transit to it */
 
@@ -118,8 +119,6 @@ struct gb_loop_internal {
     _Atomic int64_t oldest_idle_ms; /* since_ms of the oldest; INT64_MAX: none (relaxed) */
     struct gb_post evict_post;
     _Atomic int64_t evict_age_ms; /* minimum idle time for evict_post; 0: not posted (acq_rel) */
-    /* gb_loop_has_slow_clients returns true until this time. */
-    int64_t slow_until_ms;
     unsigned rereads;
 
     int64_t tick_ms; /* when the timer will fire; INT64_MAX: it is not set */
@@ -138,6 +137,8 @@ struct gb_loop_internal {
 /* ---- loop_accept.c ------------------------------------------------------------------------- */
 
 int gb_loop_accept_start(struct gb_loop *loop);
+/* Fits the window that new connections are offered to the socket budget. */
+void gb_loop_accept_fit_windows(struct gb_loop *loop);
 /* Closes the listening sockets. Clients in their backlogs are refused. */
 void gb_loop_accept_end(struct gb_loop *loop);
 

@@ -38,7 +38,7 @@ static struct gb_origin_buffers_entry *find_or_add(struct gb_origin_buffers *buf
                                   .min_bytes = buffers->loop->limits->set.origin_socket_bytes,
                                   .out.total_bytes = &entry->sent_bytes,
                                   .in.total_bytes = &entry->received_bytes};
-        gb_allowance_init(&entry->socket);
+        gb_allowance_begin_input(&entry->socket);
         LIST_INSERT_HEAD(&buffers->buckets[(unsigned)fd % GB_ORIGIN_BUFFERS_BUCKETS], entry, link);
     }
     return entry;
@@ -59,7 +59,12 @@ size_t gb_origin_buffers_send(struct gb_origin_buffers *buffers, int fd, size_t 
     if (entry == NULL) {
         return (size_t)gb_min(len, buffers->loop->limits->set.origin_socket_bytes / 2);
     }
-    len = (size_t)gb_max(gb_allowance_space(&entry->socket, len), gb_min(len, SEND_MIN_BYTES));
+    const size_t min_len = (size_t)gb_min(len, SEND_MIN_BYTES);
+    len = gb_allowance_space(&entry->socket, len);
+    if (len < min_len) {
+        gb_allowance_wait(&entry->socket);
+        len = min_len;
+    }
     entry->sent_bytes += len;
     return len;
 }
@@ -69,7 +74,8 @@ void gb_origin_buffers_close(struct gb_origin_buffers *buffers, int fd)
     struct gb_origin_buffers_entry *entry = find(buffers, fd);
     if (entry != NULL) {
         gb_allowance_discard(&entry->socket, ALERT_BYTES);
-        gb_allowance_fini(&entry->socket);
+        gb_allowance_end_output(&entry->socket);
+        gb_allowance_end_input(&entry->socket);
         LIST_REMOVE(entry, link);
         free(entry);
     }

@@ -14,6 +14,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "server/loop/allowance.h"
 #include "server/loop/listen.h"
 #include "server/loop/loop_internal.h"
 #include "server/origin/origin_head_price.h"
@@ -291,7 +292,8 @@ static curl_socket_t create_socket(void *arg, curlsocktype purpose, struct curl_
         return CURL_SOCKET_BAD;
     }
     (void)close(duplicate);
-    gb_listen_limit_buffers(fd, fill->loop->limits->set.origin_socket_bytes);
+    const struct gb_limits *limits = fill->loop->limits;
+    gb_listen_limit_buffers(fd, gb_allowance_first_buffer(limits, limits->set.origin_socket_bytes));
     return fd;
 }
 

@@ -14,7 +14,8 @@
  *
  * Watches never finish, so their memory and their connections have shares, and no reserve.
  *
- * A connection's slot includes its smallest socket buffers, so only larger ones are counted.
+ * A connection's slot includes its smallest socket buffers, and cannot be used while that memory is
+ * lent (socket_budget.c).
  *
  * Invariants: used_bytes includes fixed_bytes, and no take raises it above the budget.
  */
@@ -29,10 +30,6 @@
 /* The maximum reserve of a listener, in connections. */
 #define RESERVE_MAX   32u
 #define RESERVE_BYTES (80 * GB_KIB) /* cost of the most expensive connection */
-
-/* The parts of the free socket memory that one allowance may have. */
-#define NEW_FLOW_DIVISOR  32u
-#define FAST_FLOW_DIVISOR 4u
 
 /* Watches leave this much of a pool that is not small: the longest request, and read buffers. */
 #define WRITER_BYTES (4 * GB_MIB + 256 * GB_KIB)
@@ -82,6 +79,13 @@ void gb_limits_init(struct gb_limits *limits, const struct gb_limits_options *op
     default_ms(&set->hold_ms, 50);
     default_ms(&set->drain_ms, (int64_t)30 * 1000);
     atomic_init(&limits->budget_bytes, set->network_bytes);
+    limits->sockets = (struct gb_socket_budget){
+        .spare_bytes = set->socket_spare_bytes,
+        .slot_bytes = 2 * (uint64_t)set->socket_bytes + GB_SOCKET_OVERHEAD_BYTES,
+        .slots = set->socket_slots,
+        .open_slots = &limits->connections,
+        .lock = PTHREAD_MUTEX_INITIALIZER,
+    };
 }
 
 /* All reserves together are at most a quarter of the connection slots and an eighth of the
@@ -96,6 +100,7 @@ void gb_limits_add_listener(struct gb_limits *limits, unsigned listener, bool is
         uint64_t affordable = gb_max(set->network_bytes / 8 / RESERVE_BYTES / limits->listeners, 1);
         uint64_t slots = set->connections / 4 / limits->listeners;
         limits->reserve = (unsigned)gb_min(gb_min(affordable, slots), RESERVE_MAX);
+        limits->sockets.slots = (unsigned)gb_min(set->socket_slots, gb_limits_shared_slots(limits));
     }
 }
 
@@ -215,39 +220,6 @@ bool gb_limits_is_at_peak(const struct gb_limits *limits)
            gb_limits_budget(limits) / 32 * (GB_LIMITS_LEVEL_CONNECTION - 2);
 }
 
-/* ---- socket buffers ------------------------------------------------------------------------ */
-
-/* An allowance is limited to a part of the memory that is still free, so the first transfers leave
- * some for later ones. */
-uint64_t gb_limits_take_socket(struct gb_limits *limits, uint64_t bytes, uint64_t wanted_bytes,
-                               enum gb_limits_flow flow)
-{
-    uint64_t limit = limits->set.socket_spare_bytes / 4 * flow;
-    uint64_t divisor = flow == GB_LIMITS_FLOW_NEW ? NEW_FLOW_DIVISOR : FAST_FLOW_DIVISOR;
-    uint64_t used = atomic_load_explicit(&limits->socket_extra_bytes, memory_order_relaxed);
-    uint64_t more = 0;
-    do {
-        uint64_t share = limits->set.socket_bytes + (limit - gb_min(limit, used)) / divisor;
-        more = gb_max(gb_min(wanted_bytes, share), bytes) - bytes;
-    } while (more > 0 &&
-             !atomic_compare_exchange_weak_explicit(&limits->socket_extra_bytes, &used, used + more,
-                                                    memory_order_relaxed, memory_order_relaxed));
-    return more;
-}
-
-void gb_limits_give_socket(struct gb_limits *limits, uint64_t bytes)
-{
-    uint64_t used =
-        atomic_fetch_sub_explicit(&limits->socket_extra_bytes, bytes, memory_order_relaxed);
-    GB_ASSERT(used >= bytes);
-}
-
-bool gb_limits_are_sockets_short(const struct gb_limits *limits)
-{
-    return atomic_load_explicit(&limits->socket_extra_bytes, memory_order_relaxed) >
-           limits->set.socket_spare_bytes / 4;
-}
-
 /* ---- connections --------------------------------------------------------------------------- */
 
 unsigned gb_limits_shared_slots(const struct gb_limits *limits)
@@ -277,7 +249,8 @@ enum gb_limits_level gb_limits_request_level(const struct gb_limits *limits, uns
 }
 
 /* Returns the limit on the total number of connections that applies when this listener adds one. A
- * listener that has used up its reserve cannot take the unused reserves of the others. */
+ * listener that has used up its reserve cannot take the unused reserves of the others, nor a slot
+ * whose memory is lent. */
 static unsigned connection_limit(const struct gb_limits *limits, unsigned listener)
 {
     unsigned slots =
@@ -286,6 +259,7 @@ static unsigned connection_limit(const struct gb_limits *limits, unsigned listen
         for (unsigned i = 0; i < limits->listeners; i++) {
             slots -= unused_reserve(limits, i);
         }
+        slots -= (unsigned)gb_min(gb_socket_budget_lent_slots(&limits->sockets), slots);
     }
     return slots + limits->overdrafts[listener];
 }

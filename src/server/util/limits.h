@@ -5,7 +5,7 @@
  * that the store's keys cannot take, and grows by memory that the store has released
  * (loop/loop_capacity.c). All memory is *taken* from the pool before it is allocated, and *given*
  * back afterwards. Every take can be refused. The kernel's socket buffers have a budget of their
- * own. limits.c describes how both are divided; docs/adr/0024 gives the reasons.
+ * own (socket_budget.h). limits.c describes the pool; docs/adr/0024 gives the reasons.
  *
  * Threads: any. The counters are relaxed atomics: each is independent and guards no other data.
  */
@@ -17,6 +17,8 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+
+#include "server/util/socket_budget.h"
 
 /* A client must transfer this many bytes, or finish, within request_ms or stall_ms for that timeout
  * to restart. A trickle of bytes therefore cannot hold a connection indefinitely. */
@@ -45,6 +47,7 @@ struct gb_limits_options {
      * more for all of them together (1 GiB). sizing.h fits both to the host. */
     uint32_t socket_bytes;
     uint64_t socket_spare_bytes;
+    unsigned socket_slots; /* connections whose part exists, and may be lent (none) */
     /* The same for a connection to an origin (128 KiB), and how many of those fit (any number). */
     uint32_t origin_socket_bytes;
     unsigned origin_sockets;
@@ -69,7 +72,7 @@ struct gb_limits_options {
     int64_t idle_ms;    /* timeout between requests (10 minutes); negative: none */
     int64_t request_ms; /* timeout for a partly received request (60 s) */
     int64_t stall_ms;   /* timeout for output that the client does not read (60 s) */
-    int64_t hold_ms;    /* how long unsent bytes may occupy the reader's buffers (50) */
+    int64_t hold_ms;    /* how long unsent bytes may occupy the store's memory (50) */
     int64_t drain_ms;   /* time for pending requests to finish after SIGTERM (30 s) */
 
     /* Behave like memcached: `connections` are guaranteed. Their own state is memory on top of the
@@ -123,9 +126,8 @@ struct gb_limits {
     pthread_mutex_t decode_lock;
     /* The highest used_bytes seen since free memory was last returned to the system. */
     _Atomic uint64_t peak_bytes;
-    _Atomic int64_t resident_check_ms;   /* when to compare with set.resident_bytes again */
-    _Atomic uint64_t socket_extra_bytes; /* the part of set.socket_spare_bytes that is in use */
-    _Atomic unsigned fast_outputs;       /* sockets that share it equally; see loop/allowance.c */
+    _Atomic int64_t resident_check_ms; /* when to compare with set.resident_bytes again */
+    struct gb_socket_budget sockets;
     /* Waiters for memory in all loops' queues. Giving bytes back wakes the loops only if there are
      * any. */
     _Atomic unsigned waiters;
@@ -158,14 +160,6 @@ enum gb_limits_level {
     GB_LIMITS_LEVEL_SESSION = 30, /* what an HTTP/2 session needs to refuse further calls */
     GB_LIMITS_LEVEL_RESERVE = 31, /* anything within a listener's reserve */
     GB_LIMITS_LEVEL_RUNNING = 32, /* a request that has been admitted */
-};
-
-/* The transfer that a larger socket buffer is for. The value is its share of the spare socket
- * memory, in quarters. */
-enum gb_limits_flow {
-    GB_LIMITS_FLOW_NEW = 2, /* not known to be fast */
-    GB_LIMITS_FLOW_IN = 3,  /* a fast upload; receive buffers do not shrink fully */
-    GB_LIMITS_FLOW_OUT = 4,
 };
 
 /* Initializes the limits, with defaults for a server whose total memory is `memory_bytes`. */
@@ -206,14 +200,6 @@ enum gb_limits_level gb_limits_request_level(const struct gb_limits *limits, uns
 /* Returns whether requests hold so much of the pool that new connections will fit when those have
  * finished. */
 bool gb_limits_is_at_peak(const struct gb_limits *limits);
-
-/* Takes spare socket memory to raise an allowance of `bytes` towards `wanted_bytes`. Returns the
- * increase, which may be 0. */
-uint64_t gb_limits_take_socket(struct gb_limits *limits, uint64_t bytes, uint64_t wanted_bytes,
-                               enum gb_limits_flow flow);
-void gb_limits_give_socket(struct gb_limits *limits, uint64_t bytes);
-/* Returns whether so much socket memory is in use that idle transfers should return theirs. */
-bool gb_limits_are_sockets_short(const struct gb_limits *limits);
 
 /* Returns whether a new connection would be served now, based on the latest attempts to accept. */
 bool gb_limits_accepting(const struct gb_limits *limits);

@@ -69,11 +69,11 @@ class Store(Case):
         self.put_large()
         for protocol, text in (("http", b"GET /large HTTP/1.0\r\n\r\n"),
                                ("memcache", b"get large\r\nquit\r\n")):
-            dropped = self.metrics()["server_holds_dropped_total"]
+            waits = self.metrics()["server_waits_socket_total"]
             with counting(self.port, 1) as grown, socket.socket() as slow:
                 slow.connect(("127.0.0.1", self.server.ports[protocol]))
                 slow.sendall(text)
-                self.until(lambda n=dropped: self.metrics()["server_holds_dropped_total"] > n)
+                self.until(lambda n=waits: self.metrics()["server_waits_socket_total"] > n)
                 while slow.recv(MIB):
                     pass
             self.assertEqual((tiers(grown), reads(grown)), ({"disk": 1}, (1, 0)))

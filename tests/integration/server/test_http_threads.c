@@ -261,9 +261,7 @@ static void ranges__in_one_answer_come_in_order(void **state)
 static void wait_for_park(struct gb_serve *serve)
 {
     turn_until(serve, 100, /* more than hold_ms */
-               gb_serve_counter(serve, GB_METRICS_holds_copied) +
-                       gb_serve_counter(serve, GB_METRICS_holds_dropped) >
-                   0);
+               gb_serve_counter(serve, GB_METRICS_waits_socket) > 0);
 }
 
 static void a_client_that_is_slow__gets_all_of_it(void **state)

@@ -52,9 +52,7 @@ static void slow_readers__leave_the_buffers_to_others(void **state)
     for (unsigned i = 0; i < 40; i++) {
         gb_client_get(fd, "other", 3000000, 2);
     }
-    assert_true(gb_serve_counter(serve, GB_METRICS_holds_copied) +
-                    gb_serve_counter(serve, GB_METRICS_holds_dropped) >
-                0);
+    assert_true(gb_serve_counter(serve, GB_METRICS_waits_socket) > 0);
     assert_true(gb_serve_gauges(serve).network_bytes <= 8 * GB_MIB);
     for (unsigned i = 0; i < SLOW; i++) {
         gb_client_expect_value(slow[i], BIG_BYTES, 1, 0); /* every byte, where it went on */
@@ -74,10 +72,7 @@ static int open_overtaken(struct gb_serve *serve)
     store_big(serve);
     int slow = open_slow(serve, "get big\nget other\n");
     gb_await(gb_serve_counter(serve, GB_METRICS_bytes_out) > 1000);
-    gb_await(
-        (gb_serve_advance(serve, 100), gb_serve_counter(serve, GB_METRICS_holds_copied) +
-                                               gb_serve_counter(serve, GB_METRICS_holds_dropped) >
-                                           0));
+    gb_await((gb_serve_advance(serve, 100), gb_serve_counter(serve, GB_METRICS_waits_socket) > 0));
     int fd = gb_client_open(serve);
     gb_client_set(fd, "big", 5, 3);
     gb_client_set(fd, "other", 5, 3);

@@ -50,8 +50,7 @@ static int tear_down(void **state)
 
 static uint64_t count_parked(struct gb_serve *serve)
 {
-    return gb_serve_counter(serve, GB_METRICS_holds_copied) +
-           gb_serve_counter(serve, GB_METRICS_holds_dropped);
+    return gb_serve_counter(serve, GB_METRICS_waits_socket);
 }
 
 static uint64_t count_accepted(struct gb_serve *serve)

@@ -5,14 +5,18 @@
 #include <stdint.h>
 
 #include <cmocka.h>
+#include <linux/sock_diag.h>
+#include <linux/sockios.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #include "base/bits.h"
 #include "server/loop/allowance.h"
 #include "server/loop/listen.h"
+#include "server/util/tcp_state.h"
 
 #define MIN_BYTES  (6 * GB_KIB)
 #define CAP_BYTES  (416 * GB_KIB) /* the largest buffer that can be set */
@@ -28,7 +32,10 @@ static struct kernel {
     uint32_t round_trip_ms;
     uint32_t payload; /* of 256 bytes of a receive buffer; 0: half */
     int low_water_bytes;
-    bool is_real; /* the calls go to the host's kernel, with only the cap added */
+    uint32_t window_bytes; /* of the peer; all of it may be in flight */
+    uint64_t unsent_mark_bytes;
+    uint64_t mark_max_bytes; /* half of the largest receive buffer; 0: no limit */
+    bool is_real;            /* the calls go to the host's kernel, with only the cap added */
 } kernel;
 static struct gb_limits limits;
 static struct gb_loop loop = {.limits = &limits};
@@ -52,13 +59,32 @@ int fake_ioctl(int fd, unsigned long request, int *value) __asm__("__wrap_ioctl"
 void fake_arm(struct gb_loop *owner, struct gb_deadline *deadline,
               int64_t at_ms) __asm__("__wrap_gb_loop_arm");
 
+bool fake_state(struct gb_tcp_state *state, int fd) __asm__("__wrap_gb_tcp_state_read");
+
+static uint32_t unsent_bytes(void)
+{
+    return (uint32_t)(kernel.queued_bytes - gb_min(kernel.queued_bytes, kernel.window_bytes));
+}
+
+bool fake_state(struct gb_tcp_state *state, int fd)
+{
+    (void)fd;
+    *state = (struct gb_tcp_state){.congestion_bytes = 8 * GB_MIB,
+                                   .window_bytes = kernel.window_bytes,
+                                   .unsent_bytes = unsent_bytes(),
+                                   .packet_bytes = 1448,
+                                   .round_trip_us = kernel.round_trip_ms * 1000};
+    return true;
+}
+
 int fake_get(int fd, int level, int name, void *value, socklen_t *len)
 {
     if (kernel.is_real) {
         return real_get(fd, level, name, value, len);
     }
-    if (level == IPPROTO_TCP) {
-        *(struct tcp_info *)value = (struct tcp_info){.tcpi_rtt = kernel.round_trip_ms * 1000};
+    if (name == SO_MEMINFO) {
+        ((uint32_t *)value)[SK_MEMINFO_SNDBUF] = (uint32_t)kernel.buffer_bytes[OUT];
+        ((uint32_t *)value)[SK_MEMINFO_WMEM_QUEUED] = (uint32_t)kernel.queued_bytes;
     } else if (name == SO_SNDBUF || name == SO_RCVBUF) {
         *(int *)value = (int)kernel.buffer_bytes[name == SO_SNDBUF ? OUT : IN];
     } else if (kernel.lacks_buf_lock) {
@@ -81,17 +107,21 @@ int fake_set(int fd, int level, int name, const int *value, socklen_t len)
         kernel.locks |= 1 << direction;
     } else if (level == SOL_SOCKET && name == SO_RCVLOWAT) {
         kernel.low_water_bytes = *value;
-        tune(IN, (uint64_t)*value * 256 / (kernel.payload != 0 ? kernel.payload : 128));
+        const uint64_t max = kernel.mark_max_bytes != 0 ? kernel.mark_max_bytes : UINT64_MAX;
+        tune(IN,
+             gb_min((uint64_t)*value, max) * 256 / (kernel.payload != 0 ? kernel.payload : 128));
     } else if (level == SOL_SOCKET) {
         kernel.locks = *value;
+    } else if (name == TCP_NOTSENT_LOWAT) {
+        kernel.unsent_mark_bytes = (uint64_t)*value;
     }
     return 0;
 }
 
 int fake_ioctl(int fd, unsigned long request, int *value)
 {
-    (void)fd, (void)request;
-    *value = (int)kernel.queued_bytes;
+    (void)fd;
+    *value = request == SIOCOUTQ ? (int)kernel.queued_bytes : 0;
     return 0;
 }
 
@@ -106,21 +136,22 @@ static void open_socket(uint64_t spare_bytes, struct kernel model)
     loop.now_ms = 0;
     kernel.buffer_bytes[OUT] = kernel.buffer_bytes[IN] = MIN_BYTES;
     total_bytes[OUT] = total_bytes[IN] = 0;
-    limits.set.socket_bytes = MIN_BYTES;
-    limits.set.socket_spare_bytes = spare_bytes;
-    limits.socket_extra_bytes = 0;
+    const struct gb_limits_options options = {.socket_bytes = MIN_BYTES,
+                                              .socket_spare_bytes = spare_bytes};
+    gb_limits_init(&limits, &options, 0);
     allowance = (struct gb_allowance){.loop = &loop,
                                       .min_bytes = MIN_BYTES,
                                       .out.total_bytes = &total_bytes[OUT],
                                       .in.total_bytes = &total_bytes[IN]};
-    gb_allowance_init(&allowance);
+    gb_allowance_begin_input(&allowance);
 }
 
 static void close_socket(void)
 {
-    gb_allowance_fini(&allowance);
+    gb_allowance_end_output(&allowance);
+    gb_allowance_end_input(&allowance);
     assert_in_range(kernel.low_water_bytes, 0, 1);
-    assert_int_equal(limits.socket_extra_bytes, 0);
+    assert_int_equal(limits.sockets.claimed_bytes, 0);
 }
 
 /* Receives a third of the buffer after each interval. Each step of the kernel's tuning multiplies
@@ -132,9 +163,10 @@ static bool upload(int64_t interval_ms, uint64_t step)
         uint64_t left = kernel.buffer_bytes[IN] / 3;
         loop.now_ms += interval_ms;
         if (loop.now_ms % 1000 < interval_ms) {
-            allowance.period.fire(&allowance.period);
+            allowance.in.review.fire(&allowance.in.review);
         }
-        tune(IN, gb_min(step * kernel.buffer_bytes[IN], 32 * GB_MIB));
+        tune(IN, gb_min(step * kernel.buffer_bytes[IN],
+                        kernel.mark_max_bytes != 0 ? 2 * kernel.mark_max_bytes : 32 * GB_MIB));
         const uint64_t tuned = kernel.buffer_bytes[IN];
         for (; left > 0; left -= gb_min(left, READ_BYTES)) {
             total_bytes[IN] += gb_min(left, READ_BYTES);
@@ -142,8 +174,8 @@ static bool upload(int64_t interval_ms, uint64_t step)
         }
         was_set_back |= kernel.buffer_bytes[IN] < tuned;
     }
-    assert_in_range(kernel.buffer_bytes[IN], MIN_BYTES, MIN_BYTES + limits.socket_extra_bytes);
-    assert_in_range(limits.socket_extra_bytes, 0, limits.set.socket_spare_bytes / 4 * 3);
+    assert_in_range(kernel.buffer_bytes[IN], MIN_BYTES, MIN_BYTES + limits.sockets.claimed_bytes);
+    assert_in_range(limits.sockets.claimed_bytes, 0, limits.set.socket_spare_bytes / 4 * 3);
     return was_set_back;
 }
 
@@ -154,7 +186,7 @@ static void allowance__gives_a_receive_buffer_its_share_beyond_the_cap(void **st
         for (uint32_t payload = 30; payload < 256; payload += 49) {
             open_socket(spare, (struct kernel){.round_trip_ms = 50, .payload = payload});
             assert_false(upload(50, 4));
-            assert_in_range(kernel.buffer_bytes[IN], spare / 7, spare / 4);
+            assert_in_range(kernel.buffer_bytes[IN], spare / 4, spare / 3);
             close_socket();
         }
     }
@@ -163,7 +195,7 @@ static void allowance__gives_a_receive_buffer_its_share_beyond_the_cap(void **st
 static void allowance__exceeds_the_cap_on_this_kernel(void **state)
 {
     (void)state;
-    open_socket(12 * GB_MIB, (struct kernel){0});
+    open_socket(12 * GB_MIB, (struct kernel){.round_trip_ms = 50});
     kernel.is_real = true;
     allowance.fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (!gb_listen_lock_receive_buffer(allowance.fd)) {
@@ -178,7 +210,7 @@ static void allowance__exceeds_the_cap_on_this_kernel(void **state)
     int bytes = 0;
     (void)real_get(allowance.fd, SOL_SOCKET, SO_RCVBUF, &bytes, &(socklen_t){sizeof(bytes)});
     (void)close(allowance.fd);
-    assert_in_range(bytes, CAP_BYTES + 1, MIN_BYTES + limits.socket_extra_bytes);
+    assert_in_range(bytes, CAP_BYTES + 1, MIN_BYTES + limits.sockets.claimed_bytes);
     close_socket();
 }
 
@@ -186,22 +218,40 @@ static void allowance__grows_when_memory_is_free_again(void **state)
 {
     (void)state;
     open_socket(48 * GB_MIB, (struct kernel){.round_trip_ms = 50});
-    limits.socket_extra_bytes = 22 * GB_MIB;
+    limits.sockets.claimed_bytes = 22 * GB_MIB;
     (void)upload(50, 2);
     const uint64_t before = kernel.buffer_bytes[IN];
-    gb_limits_give_socket(&limits, 22 * GB_MIB);
+    limits.sockets.claimed_bytes -= 22 * GB_MIB;
     (void)upload(50, 2);
     assert_true(kernel.buffer_bytes[IN] > before);
     close_socket();
 }
 
-static void allowance__sets_back_a_tuned_receive_buffer_to_its_share(void **state)
+static void allowance__reaches_the_kernels_largest_receive_buffer_only_within_its_share(
+    void **state)
 {
     (void)state;
-    open_socket(64 * GB_MIB, (struct kernel){.round_trip_ms = 50});
-    assert_true(upload(50, 4));
-    assert_in_range(kernel.buffer_bytes[IN], 8 * GB_MIB, 12 * GB_MIB);
-    close_socket();
+    for (uint64_t spare = 8 * GB_MIB; spare <= 64 * GB_MIB; spare *= 2) {
+        open_socket(spare, (struct kernel){
+                               .round_trip_ms = 50, .payload = 240, .mark_max_bytes = 3 * GB_MIB});
+        assert_false(upload(50, 4));
+        assert_int_equal(kernel.buffer_bytes[IN] == 6 * GB_MIB, spare >= 32 * GB_MIB);
+        close_socket();
+    }
+}
+
+static void allowance__takes_back_an_idle_window_only_while_memory_is_short(void **state)
+{
+    (void)state;
+    for (uint64_t spare = 12 * GB_MIB; spare <= 1200 * GB_MIB; spare *= 100) {
+        open_socket(spare, (struct kernel){.round_trip_ms = 50});
+        (void)upload(50, 2);
+        const uint64_t before = kernel.buffer_bytes[IN];
+        allowance.in.review.fire(&allowance.in.review);
+        allowance.in.review.fire(&allowance.in.review);
+        assert_int_equal(kernel.buffer_bytes[IN], spare > GB_GIB ? before : MIN_BYTES);
+        close_socket();
+    }
 }
 
 static void allowance__limits_a_receive_buffer_without_buf_lock(void **state)
@@ -229,22 +279,34 @@ static void allowance__keeps_the_receive_buffer_of_a_slow_peer_small(void **stat
     (void)state;
     for (uint32_t ms = 0; ms <= 600; ms += 300) {
         open_socket(48 * GB_MIB, (struct kernel){.round_trip_ms = ms});
-        (void)upload(500 + 3 * ms, 2);
-        assert_int_equal(kernel.buffer_bytes[IN], MIN_BYTES);
+        for (int i = 0; i < 1000; i++) {
+            loop.now_ms += ms + 1;
+            total_bytes[IN] += 1448;
+            gb_allowance_received(&allowance);
+        }
+        assert_in_range(kernel.buffer_bytes[IN], MIN_BYTES, 2 * MIN_BYTES);
         close_socket();
     }
 }
 
-/* Writes while poll would report space. */
+static bool is_writable(void)
+{
+    return kernel.queued_bytes < kernel.buffer_bytes[OUT] / 3 * 2 &&
+           (kernel.unsent_mark_bytes == 0 || unsent_bytes() < kernel.unsent_mark_bytes / 2);
+}
+
 static void fill_send_queue(void)
 {
-    while (kernel.queued_bytes < kernel.buffer_bytes[OUT] / 3 * 2) {
-        const uint64_t before = kernel.buffer_bytes[OUT];
+    while (is_writable()) {
         const size_t len = gb_allowance_space(&allowance, 128 * GB_KIB);
-        assert_true(len > 0 || kernel.buffer_bytes[OUT] < before); /* or the loop would spin */
+        assert_int_equal(kernel.unsent_mark_bytes, 0);
         kernel.queued_bytes += len;
         total_bytes[OUT] += len;
-        assert_in_range(kernel.queued_bytes, 0, MIN_BYTES + limits.socket_extra_bytes);
+        if (len < 128 * GB_KIB) {
+            gb_allowance_wait(&allowance);
+        }
+        assert_true(len > 0 || !is_writable()); /* or the loop would spin */
+        assert_in_range(kernel.queued_bytes, 0, MIN_BYTES + limits.sockets.claimed_bytes);
     }
 }
 
@@ -260,15 +322,45 @@ static void download(void)
 static void allowance__lets_only_distant_output_exceed_the_cap(void **state)
 {
     (void)state;
-    open_socket(12 * GB_MIB, (struct kernel){.round_trip_ms = 50});
-    download();
-    assert_in_range(kernel.queued_bytes, 2 * GB_MIB, 3 * GB_MIB);
-    close_socket();
+    for (uint32_t ms = 0; ms <= 50; ms += 50) {
+        open_socket(8 * GB_MIB, (struct kernel){.round_trip_ms = ms, .window_bytes = 8 * GB_MIB});
+        download();
+        assert_in_range(kernel.queued_bytes, ms > 0 ? 2 * GB_MIB : 1, 4 * GB_MIB);
+        assert_int_equal(allowance.out.buffer_bytes == 0, ms > 0);
+        close_socket();
+    }
+}
 
-    open_socket(12 * GB_MIB, (struct kernel){.round_trip_ms = 0});
+static void allowance__leaves_little_with_a_peer_that_pauses_and_nothing_after_the_end(void **state)
+{
+    (void)state;
+    open_socket(12 * GB_MIB, (struct kernel){.round_trip_ms = 50, .window_bytes = 3 * GB_MIB});
     download();
-    assert_in_range(kernel.queued_bytes, 1, CAP_BYTES);
+    assert_true(kernel.queued_bytes > 3 * GB_MIB);
+    kernel.queued_bytes -= kernel.window_bytes;
+    kernel.window_bytes = 0;
+    fill_send_queue();
+    allowance.out.review.fire(&allowance.out.review);
+    assert_in_range(limits.sockets.claimed_bytes, 1, 12 * GB_MIB / 64);
+    assert_int_equal(allowance.out.claim.moving_bytes, 0);
+    kernel.queued_bytes = 0;
+    allowance.out.review.fire(&allowance.out.review);
+    assert_int_equal(limits.sockets.claimed_bytes, 0);
     close_socket();
+}
+
+static void allowance__accepts_the_room_that_it_has_promised(void **state)
+{
+    (void)state;
+    for (uint64_t spare = 64 * GB_KIB; spare <= GB_GIB; spare *= 4) {
+        open_socket(spare, (struct kernel){.round_trip_ms = 50, .window_bytes = 64 * GB_KIB});
+        const uint64_t room = gb_allowance_make_room(&allowance, GB_MIB);
+        assert_in_range(room, gb_min(spare / 3, 64 * GB_KIB), kernel.buffer_bytes[OUT]);
+        assert_int_equal(gb_allowance_space(&allowance, room), room);
+        total_bytes[OUT] = kernel.queued_bytes = room;
+        assert_int_equal(gb_allowance_make_room(&allowance, GB_MIB), 0);
+        close_socket();
+    }
 }
 
 static void allowance__is_shared_by_fast_downloads_and_a_later_upload(void **state)
@@ -277,13 +369,12 @@ static void allowance__is_shared_by_fast_downloads_and_a_later_upload(void **sta
     static struct gb_allowance others[16];
     uint64_t sent[16] = {0};
     const uint64_t received = 0;
-    open_socket(8 * GB_MIB, (struct kernel){.round_trip_ms = 0});
+    open_socket(8 * GB_MIB, (struct kernel){.round_trip_ms = 1, .window_bytes = 8 * GB_MIB});
     for (unsigned count = 1; count <= 16; count++) {
         others[count - 1] = (struct gb_allowance){.loop = &loop,
                                                   .min_bytes = MIN_BYTES,
                                                   .out.total_bytes = &sent[count - 1],
                                                   .in.total_bytes = &received};
-        gb_allowance_init(&others[count - 1]);
         for (unsigned i = 0; i < 200 * count; i++) {
             sent[i % count] += gb_allowance_space(&others[i % count], 4 * GB_MIB);
         }
@@ -291,10 +382,10 @@ static void allowance__is_shared_by_fast_downloads_and_a_later_upload(void **sta
     for (unsigned i = 0; i < 5; i++) {
         (void)upload(1, 1);
     }
-    assert_in_range(allowance.in.allowance_bytes, 128 * GB_KIB, GB_MIB);
+    assert_in_range(kernel.buffer_bytes[IN], 128 * GB_KIB, GB_MIB);
     for (unsigned i = 0; i < 16; i++) {
-        assert_in_range(others[i].out.allowance_bytes, 256 * GB_KIB, GB_MIB);
-        gb_allowance_fini(&others[i]);
+        assert_in_range(gb_socket_claim_bytes(others[i].out.claim), 256 * GB_KIB, GB_MIB);
+        gb_allowance_end_output(&others[i]);
     }
     close_socket();
 }
@@ -305,7 +396,12 @@ int main(void)
         cmocka_unit_test(allowance__gives_a_receive_buffer_its_share_beyond_the_cap),
         cmocka_unit_test(allowance__exceeds_the_cap_on_this_kernel),
         cmocka_unit_test(allowance__grows_when_memory_is_free_again),
-        cmocka_unit_test(allowance__sets_back_a_tuned_receive_buffer_to_its_share),
+        cmocka_unit_test(
+            allowance__reaches_the_kernels_largest_receive_buffer_only_within_its_share),
+        cmocka_unit_test(allowance__takes_back_an_idle_window_only_while_memory_is_short),
+        cmocka_unit_test(
+            allowance__leaves_little_with_a_peer_that_pauses_and_nothing_after_the_end),
+        cmocka_unit_test(allowance__accepts_the_room_that_it_has_promised),
         cmocka_unit_test(allowance__limits_a_receive_buffer_without_buf_lock),
         cmocka_unit_test(allowance__enlarges_the_receive_buffer_at_any_distance),
         cmocka_unit_test(allowance__keeps_the_receive_buffer_of_a_slow_peer_small),

@@ -12,13 +12,13 @@
 #include "proto/http/http_range.h"
 #include "server/backend/backend.h"
 #include "server/backend/feed.h"
+#include "server/conn/conn_download.h"
 #include "server/origin/origin_keys.h"
 
-#define GB_HTTP_ETAG_BYTES  208u   /* an origin's entity tags may be long */
-#define GB_HTTP_BLOCK_BYTES 65536u /* a client is slow if it receives less within hold_ms */
-#define GB_HTTP_COPY_BYTES  4096u  /* data up to this size is copied rather than held */
+#define GB_HTTP_ETAG_BYTES 208u  /* an origin's entity tags may be long */
+#define GB_HTTP_COPY_BYTES 4096u /* data up to this size is copied rather than held */
 /* Chunks of one body that may wait to be sent: the read-ahead, and some that do not count in it. */
-#define GB_HTTP_HELD_MAX    (GOBLIN_AHEAD_MAX + 4u)
+#define GB_HTTP_HELD_MAX   (GOBLIN_AHEAD_MAX + 4u)
 
 struct gb_http_conn;
 struct gb_http_hot_slot;
@@ -30,7 +30,8 @@ struct gb_http_chunk {
     size_t len;
     uint64_t hold; /* the handle for goblin_release, if `copy` is NULL */
     unsigned char *copy;
-    size_t charge; /* the bytes that `copy` takes from the network budget */
+    uint32_t charge; /* the bytes that `copy` takes from the network budget */
+    enum gb_download_place place;
 };
 
 /* A stored value that holds the bytes of a body's object from `start` to `end`. It is the whole
@@ -70,9 +71,8 @@ struct gb_http_body {
     uint64_t send_offset; /* offset in the object of the next byte to send */
     uint64_t counted_end; /* the sources up to this offset have each counted as a get */
     uint64_t size;
-    uint64_t window; /* length limit of the next read, once the client was slow; 0: none */
-    bool multipart;  /* there are several ranges, which are sent as multipart/byteranges */
-    char type[256];  /* the Content-Type of every part */
+    bool multipart; /* there are several ranges, which are sent as multipart/byteranges */
+    char type[256]; /* the Content-Type of every part */
     char boundary[40];
     char text[512]; /* the unsent header of a part, or the closing boundary */
     size_t text_len;
@@ -85,10 +85,6 @@ struct gb_http_body {
     struct goblin_request *active; /* the pending read: `request`, lookup.request or NULL */
     struct goblin_pin *pin;  /* keeps `source` readable, from its first chunk on; may be NULL */
     struct gb_waiter waiter; /* for the loop's reader_queue or reread_queue */
-    /* Fires every hold_ms while chunks are held, to check that the client keeps up. */
-    struct gb_deadline hold_timer;
-    uint64_t seen_send_offset; /* send_offset when hold_timer was armed */
-    int64_t seen_acked;        /* the last result of gb_conn_delivered */
 
     struct gb_http_hot_slot *hot; /* the memory file that is being sent; NULL: none */
     /* The error that ended reading, or 0. -ESTALE: the object changed or vanished. It can also

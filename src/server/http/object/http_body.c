@@ -6,11 +6,9 @@
  * overwritten before the response is complete.
  *
  * Method: The reader delivers chunks, which are held in a ring until the socket has accepted them.
- * A timer checks every limits.hold_ms that the client makes progress. If it does not, the body is
- * *parked*: the read is cancelled and the unsent chunks are dropped, except for a short first one,
- * which is copied. While the loop has slow clients (loop.h), that happens as soon as the socket is
- * full. When the client accepts data again, the rest is reread in windows that start small and
- * double. A pin keeps the value readable for those reads, whatever happens to its key. A hot object
+ * It reads only as far as the socket has room, and the rest is reread when there is more.
+ * conn_download.c decides that, and which of the chunks that stay unsent are copied or
+ * dropped. A pin keeps the value readable for those reads, whatever happens to its key. A hot object
  * bypasses all this, and is sent from a memory file (http_hot.h).
  *
  * An object in pages is read page by page, each with a pin of its own. While the client keeps up,
@@ -38,9 +36,6 @@
 #include "server/http/object/http_object.h"
 #include "server/loop/context.h"
 
-/* The initial and the maximum length of a reread for a slow client. */
-#define WINDOW_MIN      (64 * GB_KIB)
-#define WINDOW_MAX      (8 * GB_MIB)
 /* Keeping a resident body saves its pin, but occupies one of the reader's 16 or more requests. */
 #define KEPT_BODIES_MAX 8u
 
@@ -156,7 +151,12 @@ static void drop_first(struct gb_http_conn *conn)
 static struct gb_http_chunk *add_chunk(struct gb_http_body *body, const struct goblin_chunk *chunk)
 {
     struct gb_http_chunk *entry = &body->chunks[(body->first + body->count) % GB_HTTP_HELD_MAX];
-    *entry = (struct gb_http_chunk){.data = chunk->data, .len = chunk->len, .hold = chunk->hold};
+    *entry = (struct gb_http_chunk){
+        .data = chunk->data,
+        .len = chunk->len,
+        .hold = chunk->hold,
+        .place = chunk->resident ? GB_DOWNLOAD_RESIDENT : GB_DOWNLOAD_BUFFER,
+    };
     body->count++;
     return entry;
 }
@@ -176,92 +176,53 @@ static bool copy_chunk(struct gb_loop *loop, struct gb_http_chunk *chunk, size_t
     memcpy(copy, chunk->data, len);
     chunk->data = chunk->copy = copy;
     chunk->len = len;
-    chunk->charge = len;
+    chunk->charge = (uint32_t)len;
+    chunk->place = GB_DOWNLOAD_COPY;
     return true;
 }
 
-/* Replaces the first chunk with a copy, and releases its hold. Returns whether the chunk is now a
- * copy. */
-static bool copy_first(struct gb_http_conn *conn)
-{
-    struct gb_http_chunk *first = &conn->request.body.chunks[conn->request.body.first];
-    struct gb_loop *loop = conn->http->loop;
-    if (first->copy == NULL && copy_chunk(loop, first, first->len)) {
-        goblin_release(loop->reader, first->hold);
-        gb_loop_schedule_poll(loop);
-    }
-    return first->copy != NULL;
-}
-
-/* Releases all of the reader's memory that a slow client occupies. The dropped bytes are read again
- * when the client accepts more. The ring must not be empty. */
-static void park_body(struct gb_http_conn *conn)
+/* Drops all but the first `count` chunks, which end at `offset`, and stops reading ahead. */
+static void drop_after(struct gb_http_conn *conn, size_t count, uint64_t offset)
 {
     struct gb_http_body *body = &conn->request.body;
     struct gb_loop *loop = conn->http->loop;
+    while (body->count > count) {
+        body->count--;
+        free_chunk(conn, &body->chunks[(body->first + body->count) % GB_HTTP_HELD_MAX]);
+        gb_metrics_add(loop->metrics, GB_METRICS_holds_dropped, 1);
+    }
+    body->read_offset = offset;
     if (body->active != NULL) {
         body->cancelled = true;
         goblin_cancel(loop->reader, body->active);
     }
-    /* Keep the first chunk if it is a copy, or is short enough to become one. Drop all others. */
-    uint64_t kept_end = body->send_offset;
-    struct gb_http_chunk *first = &body->chunks[body->first];
-    if (first->copy == NULL && first->len <= GB_LIMITS_BUFFER_MIN_BYTES) {
-        (void)copy_first(conn);
-        gb_metrics_add(loop->metrics, GB_METRICS_holds_copied, first->copy != NULL);
-    }
-    size_t keep_count = first->copy != NULL ? 1 : 0;
-    kept_end += keep_count == 1 ? first->len : 0;
-    while (body->count > keep_count) {
-        struct gb_http_chunk *last =
-            &body->chunks[(body->first + body->count - 1) % GB_HTTP_HELD_MAX];
-        body->count--;
-        free_chunk(conn, last);
-        gb_metrics_add(loop->metrics, GB_METRICS_holds_dropped, 1);
-    }
-    gb_loop_schedule_poll(loop);
-    body->read_offset = kept_end;
-    body->window = WINDOW_MIN;
 }
 
-/* Returns whether the client has made progress since the last check: the socket has accepted more
- * bytes, or at least GB_HTTP_BLOCK_BYTES of its backlog have reached the client. */
-static bool client_keeps_up(struct gb_http_conn *conn)
+/* A gb_download_vacate_fn. */
+static bool vacate_chunks(struct gb_conn *socket, enum gb_download_place vacated)
 {
+    struct gb_http_conn *conn = gb_conn_state(socket);
     struct gb_http_body *body = &conn->request.body;
-    if (body->send_offset != body->seen_send_offset) {
-        body->seen_send_offset = body->send_offset;
-        return true;
-    }
-    int64_t acked = gb_conn_delivered(conn->socket);
-    bool progressed = acked - body->seen_acked >= GB_HTTP_BLOCK_BYTES;
-    body->seen_acked = acked;
-    return progressed;
-}
-
-/* Checks on a client whose chunks have been held for hold_ms, and parks its body if it is slow. */
-static void on_hold_timer(struct gb_deadline *deadline)
-{
-    struct gb_http_body *body = GB_CONTAINER_OF(deadline, struct gb_http_body, hold_timer);
-    struct gb_http_conn *conn = conn_of(body);
     struct gb_loop *loop = conn->http->loop;
+    uint64_t pending = 0;
     if (body->residence == GB_HTTP_WHOLE_KEPT) {
-        return;
+        return false;
     }
-    if (body->count == 0) {
-        /* Nothing is held, but a client that was parked and still blocks counts as slow. */
-        if (body->window > 0 && gb_conn_is_blocked(conn->socket)) {
-            gb_loop_report_slow_client(loop);
+    for (size_t i = 0; i < body->count; i++) {
+        struct gb_http_chunk *chunk = &body->chunks[(body->first + i) % GB_HTTP_HELD_MAX];
+        const enum gb_download_action action =
+            gb_download_choose(socket, vacated, chunk->place, pending + chunk->len);
+        if (action == GB_DOWNLOAD_MAKE_COPY && copy_chunk(loop, chunk, chunk->len)) {
+            goblin_release(loop->reader, chunk->hold);
+            gb_loop_schedule_poll(loop);
+            gb_metrics_add(loop->metrics, GB_METRICS_holds_copied, 1);
+        } else if (action != GB_DOWNLOAD_KEEP) {
+            drop_after(conn, i, body->send_offset + pending);
+            return i > 0;
         }
-    } else if (client_keeps_up(conn)) {
-        gb_loop_arm(loop, &body->hold_timer, loop->now_ms + loop->limits->set.hold_ms);
-    } else {
-        /* Before the response has begun, the delay is the origin's. */
-        if (conn->request.responded) {
-            gb_loop_report_slow_client(loop);
-        }
-        park_body(conn);
+        pending += chunk->len;
     }
+    return body->count > 0;
 }
 
 /* ---- reading ------------------------------------------------------------------------------- */
@@ -292,12 +253,11 @@ int gb_http_body_chunk(void *arg, const struct goblin_chunk *chunk)
         goblin_pin(loop->reader, body->active, &body->pin) < 0) {
         body->pin = NULL; /* reread by key, which works unless the value changes */
     }
-    bool ends_turn = gb_loop_ends_turn(loop, body->active, chunk);
-    body->window = ends_turn ? WINDOW_MAX : body->window;
-    if (body->count == GB_HTTP_HELD_MAX || ends_turn) {
+    if (body->count == GB_HTTP_HELD_MAX) {
         body->cancelled = true; /* read again once the ring is empty */
         return GOBLIN_CHUNK_STOP;
     }
+    gb_download_on_chunk(conn->socket, body->active, chunk, body->read_offset - body->send_offset);
     body->read_offset = chunk_end;
     body->from_disk = body->from_disk || !chunk->resident;
     gb_http_resume(conn);
@@ -309,10 +269,8 @@ int gb_http_body_chunk(void *arg, const struct goblin_chunk *chunk)
     if (chunk->len <= GB_HTTP_COPY_BYTES && copy_chunk(loop, entry, chunk->len)) {
         return GOBLIN_CHUNK_DONE;
     }
-    if (!is_kept && !gb_wheel_is_armed(&body->hold_timer)) {
-        body->hold_timer.fire = on_hold_timer;
-        body->seen_send_offset = body->send_offset;
-        gb_loop_arm(loop, &body->hold_timer, loop->now_ms + loop->limits->set.hold_ms);
+    if (!is_kept) {
+        gb_download_watch(conn->socket, vacate_chunks);
     }
     return GOBLIN_CHUNK_HOLD;
 }
@@ -376,8 +334,13 @@ static bool may_continue(const struct gb_http_conn *conn)
     const struct gb_http_body *body = &conn->request.body;
     return body->locate != NULL && body->read_offset == body->source.end &&
            body->count <= GB_HTTP_HELD_MAX / 2 && conn->request.responded &&
-           (body->window == 0 || body->window == WINDOW_MAX) && !gb_conn_is_blocked(conn->socket) &&
-           !gb_loop_has_slow_clients(conn->http->loop);
+           gb_download_keeps_up(conn->socket, body->read_offset - body->send_offset);
+}
+
+/* Returns whether an earlier read has stopped within the current range and source. */
+static bool is_reread(const struct gb_http_body *body)
+{
+    return body->read_offset > gb_max(body->ranges[body->range].first, body->source.start);
 }
 
 /* Fills in the request for `len` bytes from read_offset. `continues` is as from may_continue. */
@@ -393,10 +356,10 @@ static void prepare_read(struct gb_http_conn *conn, uint64_t len, bool continues
         .on_done = on_read_done,
         .arg = conn,
     };
-    gb_loop_set_read_ahead(conn->http->loop, &body->request, false);
+    gb_download_prepare(&body->request, continues || is_reread(body));
     /* The chunks of the previous page count against what every client is guaranteed. */
     if (continues) {
-        body->request.flags = GOBLIN_GET_ADAPTIVE | GOBLIN_GET_CONTINUES;
+        body->request.flags &= ~(unsigned)GOBLIN_GET_LATER;
         body->request.ahead -= (unsigned)gb_min(body->count, body->request.ahead - 1);
     }
     /* Further ranges of a value, and rereads for a slow client, are not new gets. */
@@ -416,24 +379,25 @@ static void submit_read(struct gb_http_conn *conn)
         return;
     }
     uint64_t len = gb_min(range_end(body), body->source.end) - body->read_offset;
-    /* For a client that was slow, reread one window, subject to the loop's limit on rereads. */
-    if (body->window > 0) {
+    if (is_reread(body)) {
         body->rereading = gb_loop_begin_reread(loop, &body->waiter);
         if (!body->rereading) {
             body->waiting = true;
             return;
         }
         gb_metrics_add(loop->metrics, GB_METRICS_sends_resumed, 1);
-        len = gb_min(len, body->window);
-        body->window = gb_min(body->window * 2, WINDOW_MAX);
     }
     prepare_read(conn, len, continues);
     body->active = &body->request;
     gb_http_ref(conn);
+    const uint64_t pending = body->read_offset - body->send_offset;
     int rc = body->pin != NULL ? goblin_submit_pinned(loop->reader, &body->request, body->pin)
                                : gb_backend_read(loop, &body->request);
     if (rc == GOBLIN_OK) {
         body->counted_end = gb_max(body->counted_end, body->source.end);
+        if (body->active != NULL) {
+            gb_download_submitted(conn->socket, body->active, pending);
+        }
         gb_loop_schedule_poll(loop);
         return;
     }
@@ -583,10 +547,11 @@ static bool send_range(struct gb_http_conn *conn)
     struct gb_http_body *body = &conn->request.body;
     while (body->send_offset < range_end(body)) {
         if (gb_conn_is_blocked(conn->socket)) {
-            if (body->count > 0 && body->residence != GB_HTTP_WHOLE_KEPT &&
-                gb_loop_has_slow_clients(conn->http->loop)) {
-                park_body(conn);
-            }
+            gb_download_blocked(conn->socket, vacate_chunks);
+            return false;
+        }
+        if (body->count == 0 && body->active == NULL && !body->waiting && body->error == 0 &&
+            gb_download_await_room(conn->socket, range_end(body) - body->send_offset)) {
             return false;
         }
         gb_http_body_read(conn);
@@ -660,7 +625,6 @@ void gb_http_body_clean(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
     struct gb_loop *loop = conn->http->loop;
-    gb_wheel_drop(&loop->wheel, &body->hold_timer);
     gb_loop_leave(&loop->reader_queue, &body->waiter);
     gb_loop_leave(&loop->reread_queue, &body->waiter);
     gb_http_hot_release(&body->hot);

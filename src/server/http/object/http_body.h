@@ -30,7 +30,7 @@ bool gb_http_body_send(struct gb_http_conn *conn);
 /* Like gb_http_body_send, as a gb_http_producer_fn. After a failed read it fetches the remainder
  * from the origin if it can, and otherwise aborts the connection. */
 bool gb_http_body_produce(struct gb_http_conn *conn);
-/* Releases the chunks, the pin and the timer, and cancels any pending read. body.active stays set
+/* Releases the chunks and the pin, and cancels any pending read. body.active stays set
  * until that read has ended. */
 void gb_http_body_clean(struct gb_http_conn *conn);
 /* Discards the chunks, the pin, the ranges and any error, so that the body can be prepared

@@ -182,7 +182,6 @@ static void submit_lookup(struct gb_http_conn *conn)
         .on_done = on_done,
         .arg = conn,
     };
-    gb_loop_set_read_ahead(loop, &lookup->request, true);
     /* For a suspect value, verify the part that failed instead. The body is read separately. */
     if (conn->request.method == GB_HTTP_GET && conn->request.fields.range.at == NULL &&
         gb_suspects_find(loop->context->suspects, lookup->request.key, &lookup->request.offset)) {
@@ -190,12 +189,18 @@ static void submit_lookup(struct gb_http_conn *conn)
         lookup->request.length = VERIFY_BYTES;
         lookup->request.on_chunk = verify_chunk;
     }
+    if (lookup->with_body) {
+        gb_download_prepare(&lookup->request, false);
+    }
     lookup->reading = true;
     conn->request.body.active = lookup->with_body ? &lookup->request : NULL;
     gb_http_ref(conn);
     int rc = gb_backend_read(loop, &lookup->request);
     if (rc == GOBLIN_OK) {
         conn->request.counted |= counting == 0;
+        if (lookup->reading && lookup->with_body) {
+            gb_download_submitted(conn->socket, &lookup->request, 0);
+        }
         if (lookup->reading) {
             gb_loop_schedule_poll(loop);
         }

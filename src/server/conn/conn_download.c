@@ -1,0 +1,158 @@
+/*
+ * Reads stored values at the pace of a connection's socket.
+ *
+ * Problem: A loop has a few read buffers for any number of downloads. One that keeps a buffer while
+ * it waits for its link stops the others. One that drops what it has read multiplies the drive's
+ * work.
+ *
+ * Method: A download reads only what its socket will accept: its *room* (loop/allowance.h). Each
+ * chunk raises the read's limit to that, so a client that keeps up is served by a single request.
+ * Any other request reaches its limit and ends. The download then waits for the socket with nothing
+ * but a pin, and resumes with a new request. The send queue hides the drive's latency.
+ *
+ * If the drive is the bottleneck, the limit stops rising after a *turn*, and resumed reads start in
+ * the order of their arrival.
+ *
+ * Chunks can remain unsent all the same: a resident one has any length, a read is at least one
+ * checksum unit, and the room is an estimate. They leave a read buffer at once, as a copy if the
+ * pool can spare one. They leave the store's RAM if nothing is written for limits.hold_ms, and the
+ * pool if the peer has paused.
+ *
+ * Invariants: A blocked download holds no read buffer when its loop sleeps. Every request delivers
+ * at least one byte, and a download waits for room at most once between two writes.
+ */
+#include "base/assert.h"
+#include "base/bits.h"
+#include "base/macros.h"
+#include "server/conn/conn_internal.h"
+
+#define UNIT_BYTES  (16 * GB_KIB) /* the store verifies, and so reads, this much at a time */
+#define SHORT_BYTES (64 * GB_KIB) /* fits the first window of a client */
+#define TURN_BYTES  GB_MIB        /* also about what a request at full speed reads ahead */
+
+void gb_download_prepare(struct goblin_request *request, bool continues)
+{
+    request->ahead = GB_LOOP_READ_AHEAD;
+    request->flags |= GOBLIN_GET_ADAPTIVE | GOBLIN_GET_LIMITED;
+    request->flags |= continues ? (unsigned)GOBLIN_GET_CONTINUES : 0;
+}
+
+/* Returns the room after `pending`. Asks the kernel only if too little is known for the next of the
+ * `left` bytes. */
+static uint64_t find_room(struct gb_conn *conn, uint64_t pending, uint64_t left)
+{
+    uint64_t room = gb_allowance_room(&conn->socket);
+    if (left > 0 && room < pending + gb_min(left, TURN_BYTES) && !gb_conn_is_blocked(conn)) {
+        room = gb_allowance_make_room(&conn->socket, pending + gb_min(left, 2 * TURN_BYTES));
+    }
+    return room - gb_min(room, pending);
+}
+
+static void read_until(const struct gb_conn *conn, struct goblin_request *request, uint64_t offset)
+{
+    if (gb_loop_is_reader_crowded(conn->loop)) {
+        offset = gb_min(offset, request->offset + TURN_BYTES);
+    }
+    goblin_read_until(conn->loop->reader, request, offset);
+}
+
+void gb_download_submitted(struct gb_conn *conn, struct goblin_request *request, uint64_t pending)
+{
+    GB_DEV_ASSERT((request->flags & GOBLIN_GET_LIMITED) != 0);
+    /* The length of a whole value is not known yet, and most are short. */
+    const bool is_short =
+        request->length <= SHORT_BYTES && (request->flags & GOBLIN_GET_CONTINUES) == 0;
+    const uint64_t room = find_room(conn, pending, is_short ? 0 : request->length);
+    read_until(conn, request, request->offset + gb_max(room, UNIT_BYTES));
+}
+
+void gb_download_on_chunk(struct gb_conn *conn, struct goblin_request *request,
+                          const struct goblin_chunk *chunk, uint64_t pending)
+{
+    if (chunk->last) {
+        return;
+    }
+    const uint64_t at = chunk->offset + chunk->len;
+    const uint64_t rest = chunk->info->size - request->offset;
+    const uint64_t len = request->length == 0 ? rest : gb_min(request->length, rest);
+    GB_DEV_ASSERT(at < request->offset + len);
+    const uint64_t left = request->offset + len - at;
+    const bool is_short = len <= SHORT_BYTES && (request->flags & GOBLIN_GET_CONTINUES) == 0;
+    read_until(conn, request, at + (is_short ? left : find_room(conn, pending + chunk->len, left)));
+}
+
+bool gb_download_keeps_up(struct gb_conn *conn, uint64_t pending)
+{
+    return !gb_loop_is_reader_crowded(conn->loop) &&
+           find_room(conn, pending, 2 * TURN_BYTES) >= TURN_BYTES / 2;
+}
+
+bool gb_download_await_room(struct gb_conn *conn, uint64_t left)
+{
+    if (!gb_conn_is_blocked(conn) && conn->download.waited_bytes_out != conn->bytes_out &&
+        find_room(conn, 0, left) < gb_min(left, UNIT_BYTES)) {
+        conn->blocked = true;
+        gb_conn_watch_blocked(conn);
+        gb_conn_mark_dirty(conn); /* to poll for UV_WRITABLE */
+    }
+    return gb_conn_is_blocked(conn);
+}
+
+/* ---- unsent chunks -------------------------------------------------------------------------- */
+
+static void on_timer(struct gb_deadline *timer)
+{
+    struct gb_conn *conn = GB_CONTAINER_OF(timer, struct gb_conn, download.timer);
+    struct gb_download *download = &conn->download;
+    if (conn->bytes_out != download->timer_bytes_out) {
+        gb_download_watch(conn, download->vacate);
+        return;
+    }
+    const int64_t delivered = gb_conn_delivered(conn);
+    const bool has_paused = conn->blocked && delivered == download->timer_delivered;
+    download->timer_delivered = delivered;
+    if (download->vacate(conn, has_paused ? GB_DOWNLOAD_COPY : GB_DOWNLOAD_RESIDENT) &&
+        !has_paused && !conn->closed) {
+        gb_loop_arm(conn->loop, timer, conn->loop->now_ms + GB_ALLOWANCE_PERIOD_MS);
+    }
+}
+
+void gb_download_watch(struct gb_conn *conn, gb_download_vacate_fn vacate)
+{
+    struct gb_download *download = &conn->download;
+    const int64_t at_ms = conn->loop->now_ms + conn->loop->limits->set.hold_ms;
+    if (!conn->closed && (!gb_wheel_is_armed(&download->timer) || at_ms < download->timer.at_ms)) {
+        download->vacate = vacate;
+        download->timer_bytes_out = conn->bytes_out;
+        download->timer_delivered = INT64_MIN;
+        download->timer.fire = on_timer;
+        gb_loop_arm(conn->loop, &download->timer, at_ms);
+    }
+}
+
+void gb_download_blocked(struct gb_conn *conn, gb_download_vacate_fn vacate)
+{
+    /* A resident chunk may occupy one of the reader's requests. */
+    const struct gb_waiter *waiters = &conn->loop->reader_queue.head;
+    if (vacate(conn, waiters->next != waiters ? GB_DOWNLOAD_RESIDENT : GB_DOWNLOAD_BUFFER)) {
+        gb_download_watch(conn, vacate);
+    }
+}
+
+enum gb_download_action gb_download_choose(const struct gb_conn *conn,
+                                           enum gb_download_place vacated,
+                                           enum gb_download_place place, uint64_t pending)
+{
+    if (place > vacated) {
+        return GB_DOWNLOAD_KEEP;
+    }
+    /* Only a copy of a read buffer saves a read. But the shortest values have no pin. */
+    const uint64_t max_bytes =
+        place == GB_DOWNLOAD_BUFFER
+            ? gb_max(gb_limits_spare(conn->loop->limits, GB_LIMITS_FOR_SPEED), SHORT_BYTES)
+            : GB_CONN_COPY_BYTES;
+    if (pending > max_bytes) {
+        return GB_DOWNLOAD_DROP;
+    }
+    return place == GB_DOWNLOAD_COPY ? GB_DOWNLOAD_KEEP : GB_DOWNLOAD_MAKE_COPY;
+}

@@ -1,0 +1,187 @@
+/*
+ * Keeps a socket's receive buffer within its allowance.
+ *
+ * Problem: A distant upload needs a window of megabytes. The kernel's tuning would grant that to
+ * every socket and never take it back, and one step of it can exceed a small budget.
+ *
+ * Method: The buffer is locked at its allowance. It starts large enough for a sender's first
+ * packets, as *standing* bytes. Time passes in *rounds* of one round trip, and the buffer grows by
+ * *moving* bytes to GROWTH times what has arrived in one. That follows a sender's slow start at any
+ * distance, and stops when the link or the sender sets the pace. While memory is short, a *review*
+ * in each period shrinks the buffer to what the best round of that period needed.
+ *
+ * The kernel tunes a buffer only if the allowance exceeds all that it may choose, or before Linux
+ * 5.14, which cannot unlock one again. The allowance then follows the buffer, which grows only when
+ * it is read.
+ *
+ * Invariants: After each check, the buffer and the bytes in it fit in the allowance.
+ */
+#include <linux/sockios.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
+#include <sys/ioctl.h>
+#include <sys/socket.h>
+
+#include "base/assert.h"
+#include "base/bits.h"
+#include "base/macros.h"
+#include "server/loop/allowance.h"
+#include "server/loop/listen.h"
+#include "server/util/tcp_state.h"
+
+#define FIRST_BUFFER_BYTES (64 * GB_KIB)
+#define PACKET_FACTOR      2u /* packets take up to twice the memory of their contents */
+/* A sender doubles its flight in each round, and learns of a larger buffer one round late. */
+#define GROWTH             (UINT64_C(4) * PACKET_FACTOR)
+
+static uint64_t allowance_of(const struct gb_allowance *socket)
+{
+    return socket->min_bytes + gb_socket_claim_bytes(socket->in.claim);
+}
+
+/* Returns the claim that an allowance of `bytes` needs besides `standing_bytes`. */
+static uint32_t excess(const struct gb_allowance *socket, uint64_t bytes, uint32_t standing_bytes)
+{
+    bytes = gb_min(bytes, GB_ALLOWANCE_MAX_BYTES);
+    return (uint32_t)(bytes - gb_min(bytes, (uint64_t)socket->min_bytes + standing_bytes));
+}
+
+static struct gb_tcp_state get_state(const struct gb_allowance *socket)
+{
+    struct gb_tcp_state tcp;
+    (void)gb_tcp_state_read(&tcp, socket->fd);
+    return tcp;
+}
+
+static void set_buffer(struct gb_allowance *socket)
+{
+    const uint32_t bytes = (uint32_t)allowance_of(socket);
+    socket->in.buffer_bytes = bytes;
+    gb_listen_set_receive_buffer(socket->fd, bytes);
+    (void)setsockopt(socket->fd, IPPROTO_TCP, TCP_WINDOW_CLAMP, &bytes, sizeof(bytes));
+    /* A buffer can be set to half of what the kernel may choose, or more. */
+    if (gb_listen_buffer_bytes(socket->fd, SO_RCVBUF) <= bytes / 2 &&
+        gb_listen_unlock_buffer(socket->fd, SO_RCVBUF)) {
+        socket->in.buffer_bytes = 0;
+    }
+}
+
+/* Changes the claim, and fits the buffer to it. Of the buffer's present `size`, the unread bytes
+ * stay, and at least `kept_bytes`. */
+static void resize(struct gb_allowance *socket, struct gb_socket_claim wanted, uint64_t size,
+                   uint64_t kept_bytes)
+{
+    struct gb_allowance_in *in = &socket->in;
+    int unread = 0;
+    (void)ioctl(socket->fd, SIOCINQ, &unread);
+    kept_bytes = gb_min(gb_max(kept_bytes, PACKET_FACTOR * (uint64_t)unread), size);
+    gb_socket_budget_resize(&socket->loop->limits->sockets, GB_SOCKET_IN, &in->claim, wanted,
+                            excess(socket, kept_bytes, 0));
+    if (in->buffer_bytes != 0 ? allowance_of(socket) != size : allowance_of(socket) < size) {
+        set_buffer(socket);
+    }
+    GB_ASSERT(in->buffer_bytes <= allowance_of(socket));
+    if (gb_socket_claim_bytes(in->claim) > 0 && !gb_wheel_is_armed(&in->review)) {
+        gb_loop_arm(socket->loop, &in->review, socket->loop->now_ms + GB_ALLOWANCE_PERIOD_MS);
+    }
+}
+
+static uint64_t buffer_size(const struct gb_allowance *socket)
+{
+    return socket->in.buffer_bytes != 0 ? socket->in.buffer_bytes
+                                        : gb_listen_buffer_bytes(socket->fd, SO_RCVBUF);
+}
+
+/* Enlarges the buffer for the current round. A large one may also shrink here, to its share. */
+static void check(struct gb_allowance *socket, uint64_t round_bytes)
+{
+    struct gb_allowance_in *in = &socket->in;
+    const struct gb_tcp_state tcp = get_state(socket);
+    const uint64_t packets = (uint64_t)GB_ALLOWANCE_PACKETS * tcp.packet_bytes;
+    const uint64_t size = buffer_size(socket);
+    /* A round of a near peer is many round trips, as the clock counts milliseconds. */
+    const uint64_t useful =
+        (uint64_t)PACKET_FACTOR * tcp.round_trip_us * GB_ALLOWANCE_LINK_BYTES_PER_US + packets +
+        gb_socket_budget_small_share(&socket->loop->limits->sockets);
+    const uint64_t bytes =
+        in->buffer_bytes == 0 ? size : gb_max(size, gb_min(GROWTH * round_bytes, useful));
+    const uint32_t standing = in->claim.standing_bytes;
+    in->round_ms = tcp.round_trip_us / 1000 + 1;
+    in->checked_bytes = in->seen_bytes;
+    if (bytes > allowance_of(socket)) {
+        resize(socket, (struct gb_socket_claim){standing, excess(socket, bytes, standing)}, size,
+               packets);
+    }
+}
+
+void gb_allowance_received(struct gb_allowance *socket)
+{
+    struct gb_allowance_in *in = &socket->in;
+    if (socket->loop->now_ms - in->round_since_ms >= in->round_ms) {
+        in->round_since_ms = socket->loop->now_ms;
+        in->round_bytes = 0;
+    }
+    const uint64_t round_bytes =
+        gb_min(in->round_bytes + *in->total_bytes - in->seen_bytes, GB_ALLOWANCE_MAX_BYTES);
+    in->round_bytes = (uint32_t)round_bytes;
+    in->seen_bytes = *in->total_bytes;
+    in->peak_bytes = (uint32_t)gb_max(in->peak_bytes, round_bytes);
+    /* The second condition keeps a buffer that cannot grow from being checked at every read. */
+    const uint64_t step = allowance_of(socket) / GROWTH;
+    if ((round_bytes > step || in->buffer_bytes == 0) &&
+        in->seen_bytes - in->checked_bytes > step / 2) {
+        check(socket, round_bytes);
+    }
+}
+
+static void on_review(struct gb_deadline *deadline)
+{
+    struct gb_allowance *socket = GB_CONTAINER_OF(deadline, struct gb_allowance, in.review);
+    struct gb_allowance_in *in = &socket->in;
+    const uint64_t needed = gb_min(GROWTH * in->peak_bytes, allowance_of(socket));
+    struct gb_socket_claim wanted =
+        gb_socket_budget_idle_input(&socket->loop->limits->sockets, in->claim);
+    if (gb_socket_claim_bytes(wanted) < gb_socket_claim_bytes(in->claim)) {
+        const uint64_t packets = (uint64_t)GB_ALLOWANCE_PACKETS * get_state(socket).packet_bytes;
+        wanted.moving_bytes =
+            (uint32_t)gb_max(wanted.moving_bytes, excess(socket, needed, wanted.standing_bytes));
+        resize(socket, wanted, buffer_size(socket), gb_min(packets, needed));
+    }
+    in->peak_bytes = 0;
+    if (gb_socket_claim_bytes(in->claim) > 0) {
+        gb_loop_arm(socket->loop, deadline,
+                    socket->loop->now_ms + (int64_t)gb_max(GB_ALLOWANCE_PERIOD_MS, in->round_ms));
+    }
+}
+
+uint32_t gb_allowance_first_buffer(const struct gb_limits *limits, uint32_t min_bytes)
+{
+    const bool is_ample = min_bytes < FIRST_BUFFER_BYTES &&
+                          gb_socket_budget_has_windows(&limits->sockets, FIRST_BUFFER_BYTES);
+    return is_ample ? FIRST_BUFFER_BYTES : min_bytes;
+}
+
+void gb_allowance_begin_input(struct gb_allowance *socket)
+{
+    struct gb_allowance_in *in = &socket->in;
+    const uint32_t size = gb_listen_buffer_bytes(socket->fd, SO_RCVBUF);
+    in->review.fire = on_review;
+    in->round_ms = GB_ALLOWANCE_PERIOD_MS; /* until the first check */
+    in->round_since_ms = socket->loop->now_ms;
+    if (!gb_listen_lock_receive_buffer(socket->fd)) {
+        return;
+    }
+    in->buffer_bytes = size;
+    if (size > socket->min_bytes) {
+        resize(socket, (struct gb_socket_claim){excess(socket, size, 0), 0}, size, 0);
+    }
+}
+
+void gb_allowance_end_input(struct gb_allowance *socket)
+{
+    gb_wheel_drop(&socket->loop->wheel, &socket->in.review);
+    if (gb_socket_claim_bytes(socket->in.claim) > 0) {
+        gb_socket_budget_resize(&socket->loop->limits->sockets, GB_SOCKET_IN, &socket->in.claim,
+                                (struct gb_socket_claim){0}, 0);
+    }
+}

@@ -1,0 +1,117 @@
+/*
+ * Divides the memory for the kernel's socket buffers.
+ *
+ * Problem: A distant transfer needs megabytes, but most of a small budget is promised to connection
+ * slots. Paused and idle peers keep what they were given, and nothing tells them from others in
+ * advance.
+ *
+ * Method: Claims differ by who decides when they end. *Standing* bytes depend on the peer, so they
+ * come only from the spare memory, half of it for each direction. *Moving* bytes come back by
+ * themselves, so they may also borrow the memory of unused slots. A claim is limited to a part of
+ * what the others leave, and is sized again as its transfer proceeds. With a part of 1/2, n busy
+ * transfers converge on 1/(n + 1) each, and a newcomer starts with half of that.
+ *
+ * For example, 19 MiB with 810 slots have 3.2 MiB spare. One download may have 7 MiB in flight. Any
+ * number of paused ones keep 1.6 MiB together, and no slot.
+ *
+ * Invariants: claimed_bytes is the sum of all claims. No claim grows beyond the bytes that the
+ * kernel holds for it, unless all claims and the open slots fit in the budget. Standing bytes never
+ * exceed the spare memory.
+ */
+#include "server/util/socket_budget.h"
+
+#include "base/assert.h"
+#include "base/bits.h"
+
+/* The parts of the free memory that one claim may have. */
+#define MOVING_DIVISOR 2u
+#define SMALL_DIVISOR  32u
+#define BURST_WINDOWS  16u /* connections that may arrive before a listener's window can change */
+
+static uint64_t load(const _Atomic uint64_t *counter)
+{
+    return atomic_load_explicit(counter, memory_order_relaxed);
+}
+
+static uint64_t left_of(uint64_t limit, uint64_t used)
+{
+    return limit - gb_min(limit, used);
+}
+
+/* Returns the limit on all claims. A quarter of what the open slots leave stays free, for new
+ * connections and for the bookkeeping of packets. */
+static uint64_t claims_limit(const struct gb_socket_budget *budget)
+{
+    const unsigned open = atomic_load_explicit(budget->open_slots, memory_order_relaxed);
+    return (budget->spare_bytes + left_of(budget->slots, open) * budget->slot_bytes) / 4 * 3;
+}
+
+static uint64_t standing_limit(const struct gb_socket_budget *budget)
+{
+    return budget->spare_bytes / GB_SOCKET_DIRECTIONS;
+}
+
+void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_direction direction,
+                             struct gb_socket_claim *claim, struct gb_socket_claim wanted,
+                             uint64_t used_bytes)
+{
+    (void)pthread_mutex_lock(&budget->lock);
+    _Atomic uint64_t *all_standing = &budget->standing_bytes[direction];
+    GB_ASSERT(load(&budget->claimed_bytes) >= gb_socket_claim_bytes(*claim));
+    GB_ASSERT(load(all_standing) >= claim->standing_bytes);
+    const uint64_t others = load(&budget->claimed_bytes) - gb_socket_claim_bytes(*claim);
+    const uint64_t others_standing = load(all_standing) - claim->standing_bytes;
+    uint64_t free = left_of(claims_limit(budget), others);
+    /* A first window has been announced, so it is granted whole. */
+    uint64_t standing = gb_min(left_of(standing_limit(budget), others_standing), free);
+    standing = gb_min(direction == GB_SOCKET_IN ? standing : standing / SMALL_DIVISOR,
+                      wanted.standing_bytes);
+    free -= standing;
+    /* Input that the server cannot read yet stays in its window, so it leaves output a quarter. */
+    const uint64_t other_input =
+        budget->input_bytes - (direction == GB_SOCKET_IN ? gb_socket_claim_bytes(*claim) : 0);
+    if (direction == GB_SOCKET_IN) {
+        free = gb_min(free, left_of(claims_limit(budget) / 4 * 3, other_input + standing));
+    }
+    uint64_t moving = gb_min(free / MOVING_DIVISOR, wanted.moving_bytes);
+    standing = gb_max(standing, gb_min(left_of(used_bytes, moving), claim->standing_bytes));
+    moving = gb_max(moving, left_of(used_bytes, standing));
+    GB_ASSERT(others_standing + standing <= standing_limit(budget));
+    *claim = (struct gb_socket_claim){(uint32_t)standing, (uint32_t)moving};
+    budget->input_bytes = other_input + (direction == GB_SOCKET_IN ? standing + moving : 0);
+    atomic_store_explicit(all_standing, others_standing + standing, memory_order_relaxed);
+    atomic_store_explicit(&budget->claimed_bytes, others + standing + moving, memory_order_relaxed);
+    (void)pthread_mutex_unlock(&budget->lock);
+}
+
+uint64_t gb_socket_budget_small_share(const struct gb_socket_budget *budget)
+{
+    return left_of(claims_limit(budget), load(&budget->claimed_bytes)) / SMALL_DIVISOR;
+}
+
+bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget, uint64_t bytes)
+{
+    const uint64_t burst = BURST_WINDOWS * bytes;
+    return load(&budget->standing_bytes[GB_SOCKET_IN]) + burst <= standing_limit(budget) &&
+           load(&budget->claimed_bytes) + burst <= claims_limit(budget);
+}
+
+/* A window that is taken back may cost its peer a retransmission, so idle ones stay until a quarter
+ * of the memory for their kind is claimed. */
+struct gb_socket_claim gb_socket_budget_idle_input(const struct gb_socket_budget *budget,
+                                                   struct gb_socket_claim claim)
+{
+    if (load(&budget->standing_bytes[GB_SOCKET_IN]) > standing_limit(budget) / 4) {
+        claim.standing_bytes = 0;
+    }
+    if (load(&budget->claimed_bytes) > claims_limit(budget) / 4) {
+        claim.moving_bytes = 0;
+    }
+    return claim;
+}
+
+unsigned gb_socket_budget_lent_slots(const struct gb_socket_budget *budget)
+{
+    const uint64_t lent = left_of(load(&budget->claimed_bytes), budget->spare_bytes);
+    return (unsigned)gb_min((lent + budget->slot_bytes - 1) / budget->slot_bytes, budget->slots);
+}

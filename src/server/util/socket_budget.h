@@ -1,0 +1,61 @@
+/*
+ * The budget for the kernel's socket buffers; see socket_budget.c.
+ *
+ * Units: bytes. Threads: any.
+ */
+#ifndef GB_SERVER_SOCKET_BUDGET_H
+#define GB_SERVER_SOCKET_BUDGET_H
+
+#include <pthread.h>
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+/* The kernel charges whole pages, and keeps some bookkeeping with each socket. */
+#define GB_SOCKET_OVERHEAD_BYTES 8192u
+
+enum gb_socket_direction { GB_SOCKET_OUT, GB_SOCKET_IN, GB_SOCKET_DIRECTIONS };
+
+/* What one direction of a socket has beyond the minimum that its slot pays for. */
+struct gb_socket_claim {
+    /* Stays for as long as the peer likes: output beyond the peer's window, or a first window. */
+    uint32_t standing_bytes;
+    /* Comes back without the peer's help: output within its window, or a window that is in use. */
+    uint32_t moving_bytes;
+};
+
+struct gb_socket_budget {
+    /* The owner sets these fields and initializes the lock. They are constant once it is shared. */
+    uint64_t spare_bytes; /* belongs to no slot */
+    uint64_t slot_bytes;
+    unsigned slots;                     /* whose memory may be lent while they are unused */
+    const _Atomic unsigned *open_slots; /* the owner's count of connections */
+
+    pthread_mutex_t lock; /* for changes of the counters, which may be read without; a leaf lock */
+    _Atomic uint64_t claimed_bytes;
+    _Atomic uint64_t standing_bytes[GB_SOCKET_DIRECTIONS]; /* parts of claimed_bytes */
+    uint64_t input_bytes;                                  /* another part; needs the lock */
+};
+
+static inline uint64_t gb_socket_claim_bytes(struct gb_socket_claim claim)
+{
+    return (uint64_t)claim.standing_bytes + claim.moving_bytes;
+}
+
+/* Changes a claim to `wanted`, or to its share of the budget if that is less. It keeps at least
+ * `used_bytes`, which the kernel holds already. */
+void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_direction direction,
+                             struct gb_socket_claim *claim, struct gb_socket_claim wanted,
+                             uint64_t used_bytes);
+
+/* Returns an amount that any number of sockets can claim without using up the budget. */
+uint64_t gb_socket_budget_small_share(const struct gb_socket_budget *budget);
+/* Returns whether a burst of new connections could have first windows of `bytes`. */
+bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget, uint64_t bytes);
+/* Returns the parts of an input's claim that it may keep without using them. */
+struct gb_socket_claim gb_socket_budget_idle_input(const struct gb_socket_budget *budget,
+                                                   struct gb_socket_claim claim);
+/* Returns how many slots cannot be used at this moment, because their memory is lent. */
+unsigned gb_socket_budget_lent_slots(const struct gb_socket_budget *budget);
+
+#endif

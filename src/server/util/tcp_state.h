@@ -1,0 +1,23 @@
+/* What the kernel knows about a TCP connection. Threads: any. */
+#ifndef GB_SERVER_TCP_STATE_H
+#define GB_SERVER_TCP_STATE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#define GB_TCP_STATE_UNKNOWN UINT32_MAX
+
+struct gb_tcp_state {
+    uint64_t congestion_bytes; /* the most that the path may have in flight */
+    /* What the peer has offered to receive, from the first unacknowledged byte on. It is
+     * GB_TCP_STATE_UNKNOWN before Linux 5.4. */
+    uint32_t window_bytes;
+    uint32_t unsent_bytes; /* output that has not been transmitted even once */
+    uint32_t packet_bytes; /* of the peer's full packets */
+    uint32_t round_trip_us;
+};
+
+/* Returns false for any other socket. Its window is then unknown, and the other fields are 0. */
+bool gb_tcp_state_read(struct gb_tcp_state *state, int fd);
+
+#endif

@@ -1,0 +1,103 @@
+/* The division of the socket budget among slots and claims. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "base/bits.h"
+#include "base/rng.h"
+#include "server/util/limits.h"
+
+#define SLOTS        800u
+#define SLOT_BYTES   (20 * GB_KIB)
+#define SPARE_BYTES  (3 * GB_MIB)
+#define BUDGET_BYTES (SPARE_BYTES + SLOTS * SLOT_BYTES)
+#define ANY_BYTES    (64u << 20)
+
+static struct gb_limits limits;
+static struct gb_socket_claim claims[SLOTS][GB_SOCKET_DIRECTIONS];
+
+static int set_up(void **state)
+{
+    (void)state;
+    const struct gb_limits_options options = {.socket_bytes = 6 * GB_KIB,
+                                              .socket_spare_bytes = SPARE_BYTES,
+                                              .socket_slots = SLOTS,
+                                              .connections = SLOTS};
+    gb_limits_init(&limits, &options, 0);
+    for (unsigned i = 0; i < SLOTS; i++) {
+        claims[i][GB_SOCKET_OUT] = claims[i][GB_SOCKET_IN] = (struct gb_socket_claim){0};
+    }
+    return 0;
+}
+
+static uint64_t claim(unsigned slot, enum gb_socket_direction direction, uint32_t standing_bytes,
+                      uint32_t moving_bytes)
+{
+    gb_socket_budget_resize(&limits.sockets, direction, &claims[slot][direction],
+                            (struct gb_socket_claim){standing_bytes, moving_bytes}, 0);
+    assert_in_range(limits.sockets.claimed_bytes + limits.connections * SLOT_BYTES, 0,
+                    BUDGET_BYTES);
+    return gb_socket_claim_bytes(claims[slot][direction]);
+}
+
+static void paused_and_idle_peers__take_no_slot_and_leave_a_transfer_its_memory(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < SLOTS; i++) {
+        assert_true(gb_limits_begin_connection(&limits, 0));
+        assert_true(i > SLOTS / 4 || claim(i, GB_SOCKET_OUT, 0, ANY_BYTES) > 4 * GB_MIB);
+        (void)claim(i, GB_SOCKET_OUT, ANY_BYTES, 0);
+        (void)claim(i, GB_SOCKET_IN, 64 * GB_KIB, 0);
+    }
+}
+
+static void busy_transfers__converge_on_equal_shares(void **state)
+{
+    (void)state;
+    enum { COUNT = 20 };
+    const uint64_t equal = BUDGET_BYTES / 4 * 3 / (COUNT + 1);
+    for (unsigned i = 0; i < 200 * COUNT; i++) {
+        const uint64_t bytes = claim(i % COUNT, i % 2 ? GB_SOCKET_IN : GB_SOCKET_OUT, 0, ANY_BYTES);
+        assert_true(i < 100 * COUNT || (bytes > equal / 10 * 9 && bytes < equal / 10 * 11));
+    }
+}
+
+static void unread_input__leaves_output_a_part(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < 100; i++) {
+        (void)claim(i, GB_SOCKET_IN, 0, ANY_BYTES);
+    }
+    assert_true(claim(0, GB_SOCKET_OUT, 0, ANY_BYTES) > BUDGET_BYTES / 12);
+}
+
+static void claims_and_open_slots__always_fit_the_budget(void **state)
+{
+    (void)state;
+    uint64_t seed = 1;
+    unsigned refusals = 0;
+    for (unsigned i = 0; i < 100000; i++) {
+        const uint64_t roll = gb_rng_split(&seed);
+        refusals += limits.connections < SLOTS && !gb_limits_begin_connection(&limits, 0);
+        (void)claim((unsigned)(roll % limits.connections),
+                    roll >> 63 ? GB_SOCKET_IN : GB_SOCKET_OUT, (uint32_t)(roll >> 16) % 100000,
+                    (uint32_t)(roll >> 32) % ANY_BYTES);
+    }
+    assert_true(refusals > 0);
+    assert_int_equal(limits.connections, SLOTS); /* every loan has come back */
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(paused_and_idle_peers__take_no_slot_and_leave_a_transfer_its_memory,
+                               set_up),
+        cmocka_unit_test_setup(busy_transfers__converge_on_equal_shares, set_up),
+        cmocka_unit_test_setup(unread_input__leaves_output_a_part, set_up),
+        cmocka_unit_test_setup(claims_and_open_slots__always_fit_the_budget, set_up),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
