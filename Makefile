@@ -160,6 +160,8 @@ proxy-traffic: need-test ## TRAFFIC_ROUNDS (1000) rounds of concurrent clients t
 	    $(SOAK) bash tests/e2e/http/http_traffic_pages.sh
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(TRAFFIC_ROUNDS) \
 	    $(SOAK) bash tests/e2e/http/http_traffic_downloads.sh
+	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$$(($(TRAFFIC_ROUNDS) / 5 + 42)) \
+	    $(SOAK) bash tests/e2e/http/http_traffic_distance.sh || [ $$? = 77 ]
 
 netfuzz: need-test ## NET_ROUNDS (2000) rounds of split, mixed and cut network streams; SEED= replays
 	@scripts/build dev integration_netfuzz_threads
@@ -216,6 +218,8 @@ overload: need-test ## OVERLOAD_ROUNDS (60) mixes of slow clients and origins in
 	GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/overload/overload_scenarios.sh
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$$(($(OVERLOAD_ROUNDS) / 3 + 1)) \
 	    $(SOAK) bash tests/e2e/overload/overload_redis.sh
+	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$$(($(OVERLOAD_ROUNDS) / 3 + 1)) \
+	    $(SOAK) bash tests/e2e/overload/overload_distance.sh
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$$(($(OVERLOAD_ROUNDS) / 5 + 1)) \
 	    $(SOAK) bash tests/e2e/overload/overload_cluster.sh
 

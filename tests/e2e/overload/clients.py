@@ -33,8 +33,8 @@ def content(size):
 
 
 class Protocol:
-    def __init__(self, port, tls=False):
-        self.port, self.tls = port, tls
+    def __init__(self, port, tls=False, host="127.0.0.1"):
+        self.port, self.tls, self.host = port, tls, host
 
 
 class Memcached(Protocol):
@@ -159,7 +159,7 @@ class Client:
             self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16384)
             self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, 1400)
         try:
-            self.socket.connect(("127.0.0.1", protocol.port))
+            self.socket.connect((protocol.host, protocol.port))
             if protocol.tls:
                 self.socket = TLS.wrap_socket(self.socket)
             self.socket.setblocking(False)

@@ -2,7 +2,7 @@
 
 /bucket/BEHAVIOUR/SIZE/NAME has the first SIZE bytes of content(). A `silent` one is never answered,
 a `slow` one arrives in small pieces, and a `private` one may not be cached. Nor may a `verbose` one,
-which has long headers.
+which has long headers. An `eager` one is limited only by the link.
 """
 import asyncio
 import contextlib
@@ -17,6 +17,8 @@ from clients import content
 async def respond(head, reader, writer):
     method, target = head.split()[:2]
     behaviour, size = target.split("/")[2], int(target.split("/")[3])
+    if behaviour != "eager":
+        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 65536)
     if behaviour == "silent":
         await reader.read()
         raise EOFError
@@ -40,7 +42,6 @@ async def respond(head, reader, writer):
 
 
 async def serve(reader, writer):
-    writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 65536)
     with contextlib.suppress(OSError, EOFError):
         while True:
             await respond((await reader.readuntil(b"\r\n\r\n")).decode(), reader, writer)

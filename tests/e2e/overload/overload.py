@@ -12,6 +12,7 @@ a class in clients.py; to add a deployment, subclass Deployment, as cluster.py d
 import collections
 import concurrent.futures
 import contextlib
+import functools
 import os
 import random
 import resource
@@ -25,6 +26,7 @@ sys.path.append(os.path.join(os.path.dirname(__file__), "../lib"))
 from clients import ACCESS_KEY, CONTENT_BYTES, TIMEOUT_S, S3, SECRET_KEY, Client, Http, Memcached, Redis, content
 from container import MIB, Container, Unavailable
 from launch import Process, metric_in, scratch, until
+from links import Links, NoLinks
 
 CONSTANT_MIB = 24
 CLIENTS_MAX = 2000
@@ -33,6 +35,7 @@ STEPS, STEP_S = 12, 0.2
 FINISHED = 12  # clients of each behaviour that complete their request
 ANY_PORT = "127.0.0.1:0"
 FAST, SLOW, STILL = 1 << 16, 2000, 0
+links = functools.cache(Links)
 
 
 # ---- behaviours: each opens one client ----------------------------------------------------------
@@ -180,13 +183,15 @@ class Deployment:
 
 class Proxy(Deployment):
     small, large = "bucket/stored/1000/small", f"bucket/stored/{CONTENT_BYTES}/large"
+    origin_host = "127.0.0.1"
 
     def origin(self):
         port_file = self.directory + "/origin"
         origin = Process([sys.executable, "-B", os.path.join(os.path.dirname(__file__), "origin.py"),
                           port_file], port_file)
         self.stack.callback(origin.end)
-        return "http://" + origin.addresses["http"]
+        self.origin_port = origin.ports["http"]
+        return f"http://{self.origin_host}:{self.origin_port}"
 
     def options(self):
         return ["--proxy", self.origin(), "--origin-timeout", "10s", "--memcache", ANY_PORT]
@@ -323,7 +328,8 @@ def print_peaks(site):
           f"with --memory {site.memory_mib}M", flush=True)
 
 
-def run_round(seed, number, kind=None):
+def run_round(seed, number, kind=None, host="127.0.0.1"):
+    """The crowds reach the server at `host`, and so does the server its origin."""
     rng = random.Random(f"{seed}/{number}")
     kind = kind or DEPLOYMENTS[number % len(DEPLOYMENTS)]
     mib, store = rng.choice((32, 32, 48, 64, 128)), rng.choice(list(STORES))
@@ -331,9 +337,12 @@ def run_round(seed, number, kind=None):
         directory = stack.enter_context(scratch("overload"))
         container = stack.enter_context(contextlib.closing(Container(mib)))
         site = kind(stack, directory, container)
+        site.origin_host = host
         site.prepare(STORES[store])
         container.watch(site.process.pid)
         mix = draw_mix(rng, site)
+        for _, protocol, _ in mix:
+            protocol.host = host
         print(f"round {number}: {kind.__name__}, {mib} MiB, {store}:", describe(mix), flush=True)
         try:
             outcomes = overload(rng, site, mix)
@@ -366,7 +375,7 @@ def main(run):
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))  # removes the cgroup and the store
     try:
         run()
-    except Unavailable as reason:
+    except (Unavailable, NoLinks) as reason:
         print("SKIPPED:", reason)
         return 77
     return 0

@@ -4,8 +4,9 @@ GOBLIN_SEED picks each client's requests, GOBLIN_ROUNDS how many rounds they mak
 clients begin on the same few paths, so that they meet in the same fetches. Only the paths below
 /flaky/ may fail. The store evicts, and an evicted page of a former version cannot be fetched again,
 so a response from pages may be cut once its object has changed; traffic_downloads.py has the rounds
-without that excuse. The argument is the page size, or 0 for no pages. Whatever arrives, even in
-part, must be a response that the origin could have given to that request.
+without that excuse. The argument is the page size, or 0 for no pages. A second one is the round trip
+to the clients and to the origin, in ms. Whatever arrives, even in part, must be a response that
+the origin could have given to that request.
 """
 import collections
 import gzip
@@ -20,11 +21,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 sys.path.append(os.path.join(os.path.dirname(__file__), "../../lib"))
 from launch import Process, scratch, until
+from links import Links, NoLinks, far
 from traffic_client import PATIENCE_S, Connection, Cut, Gauges
 from traffic_origin import KINDS, SigningOrigin, body_of, etag_of, kind_of, page_for, page_of
 
 SEED = int(os.environ.get("GOBLIN_SEED", "1"))
 ROUNDS = int(os.environ.get("GOBLIN_ROUNDS", "42"))
+HOST = far(int(sys.argv[2])) if sys.argv[2:] else "127.0.0.1"
 CLIENTS = 36
 USERS = ("", "", "ann", "bob", "cy", "di")
 PATHS_OF_A_KIND = 36
@@ -44,7 +47,7 @@ class Client:
 
     def exchange(self, method, path, fields, body=b""):
         """The response; None if the client hung up, or if the origin may have broken it off."""
-        self.connection = self.connection or Connection(self.site.port)
+        self.connection = self.connection or Connection(self.site.port, host=HOST)
         roll = self.random.random()
         try:
             self.connection.send(method, path, fields, body)
@@ -208,6 +211,12 @@ def check_end(site, gauges):
 
 
 def main(page):
+    try:
+        if sys.argv[2:]:
+            Links()
+    except NoLinks as reason:
+        print("SKIPPED:", reason)
+        return 77
     origin = SigningOrigin(SEED)
     threading.Thread(target=origin.serve_forever, daemon=True).start()
     with scratch("traffic") as work:
@@ -216,7 +225,7 @@ def main(page):
                  "--store-size", "64M", "--memory", "128M", "--threads", "2",
                  "--origin-page", page, *["--origin-object", "1M"] * (page != "0"),
                  "--http", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--port-file", f"{work}/ports",
-                 "--proxy", f"http://127.0.0.1:{origin.server_port}"],
+                 "--proxy", f"http://{HOST}:{origin.server_port}"],
                 f"{work}/ports", PATIENCE_S) as server:
             try:
                 site = Site(origin, server.ports["http"], page != "0")

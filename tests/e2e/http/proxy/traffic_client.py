@@ -17,8 +17,8 @@ class Cut(Exception):
 
 
 class Connection:
-    def __init__(self, port):
-        self.socket = socket.create_connection(("127.0.0.1", port), PATIENCE_S)
+    def __init__(self, port, host="127.0.0.1"):
+        self.socket = socket.create_connection((host, port), PATIENCE_S)
         self.file = self.socket.makefile("rb")
         self.status, self.begun, self.parts = 0, {}, []  # of the response in progress
 

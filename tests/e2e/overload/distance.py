@@ -1,0 +1,189 @@
+"""Distant clients and origins of a server in a small container.
+
+TCP's slow start begins with ten packets and doubles them in each round trip, so that sets the bounds
+here. The checks count round trips and bytes, never seconds.
+"""
+import concurrent.futures
+import contextlib
+import math
+import select
+import socket
+import sys
+import time
+
+import overload
+from clients import CONTENT_BYTES, TIMEOUT_S, Client, Http, Memcached, Redis
+from container import MIB, Container
+from launch import metric_in, scratch, until
+from links import far
+from overload import ANY_PORT, Deployment, Proxy, check_memory, request
+
+FIRST_FLIGHT_BYTES = 10 * 1448
+SLACK_TRIPS = 3  # the client's own window also has to grow
+FAR = far(100)
+
+
+class Server(Deployment):
+    extra = ()
+
+    def options(self):
+        return ["--memcache", ANY_PORT, "--redis", ANY_PORT, "--threads", "2", *self.extra]
+
+    def plain(self, host="127.0.0.1"):
+        ports = self.process.ports
+        return [Http(self.protocols()[0].port, host=host), Memcached(ports["memcache"], host=host),
+                Redis(ports["redis"], host=host)]
+
+    def put(self, key, size):
+        protocol = self.plain()[0]
+        assert request(protocol, protocol.put(key, size)) == "served"
+
+    def connect(self, protocol, parts, size=None):
+        client = Client(protocol, parts, size, narrow=False)
+        client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.stack.callback(client.close)
+        return client
+
+
+class DistantProxy(Proxy):
+    origin_host = FAR
+
+
+@contextlib.contextmanager
+def serving(mib, memory_mib=None, kind=Server):
+    with contextlib.ExitStack() as stack:
+        site = kind(stack, stack.enter_context(scratch("distance")),
+                    stack.enter_context(contextlib.closing(Container(mib))))
+        if memory_mib:
+            site.memory_mib, site.extra = memory_mib, ("--memory", f"{memory_mib}M")
+        site.start(*site.options())
+        site.container.watch(site.process.pid)
+        yield site
+        check_memory(site)
+        assert site.metric("rejected_total") == 0
+
+
+def expect_slow_start(port, size, what):
+    ideal = math.ceil(math.log2(size / FIRST_FLIGHT_BYTES + 1))
+    trips = overload.links().round_trips(port)
+    print(f"    {what} of {size} bytes: {trips} round trips, at best {ideal}", flush=True)
+    assert ideal - 1 <= trips <= ideal + SLACK_TRIPS * (ideal > 1)
+
+
+def finish_together(clients, enough=all):
+    """Moves all clients at full speed, until `enough` of them have been served."""
+    left, poll = {client.socket.fileno(): client for client in clients}, select.poll()
+    for fd in left:
+        poll.register(fd, select.POLLIN | select.POLLOUT)
+    while left and (enough is all or len(left) == len(clients)):
+        events = poll.poll(TIMEOUT_S * 1000)
+        assert events, "all transfers are stuck"
+        for fd, _ in events:
+            client = left[fd]
+            client.send(CONTENT_BYTES)
+            client.receive(CONTENT_BYTES)
+            poll.modify(fd, select.POLLIN | (select.POLLOUT if client.unsent else 0))
+            if client.ended or client.protocol.outcome(client.received, client.size):
+                assert left.pop(fd).finish() == "served"
+                poll.unregister(fd)
+
+
+def expect_full_speed(site, protocols, size):
+    for what in "upload", "download":
+        clients = [site.connect(p, p.put("probe", size)) if what == "upload" else
+                   site.connect(p, [p.get("probe")], size) for p in protocols]
+        finish_together(clients)
+        for client in clients:
+            expect_slow_start(client.socket.getsockname()[1], size, f"{type(client.protocol).__name__} {what}")
+            client.close()
+
+
+def a_short_transfer_takes_one_round_trip():
+    with serving(128) as site:
+        expect_full_speed(site, site.plain(FAR), 12000)
+
+
+def a_tight_container_lends_its_unused_slots():
+    with serving(64 + 27, 64) as site:
+        expect_full_speed(site, site.plain(FAR)[:1], CONTENT_BYTES)
+
+
+def idle_and_paused_connections_slow_nobody():
+    with serving(128) as site:
+        site.put("video", CONTENT_BYTES)
+        for protocol in site.plain() * 22:
+            assert site.connect(protocol, protocol.put("value", 1000000)).finish() == "served"
+        for protocol in site.plain(far(4)) * 22:
+            viewer = site.connect(protocol, [protocol.get("video")], CONTENT_BYTES)
+            until(lambda v=viewer: v.step() or len(v.received) > MIB // 4, "the start of the video", pause_s=0.001)
+        time.sleep(2.5)  # a window counts as idle after two seconds
+        expect_full_speed(site, site.plain(FAR), 12000)
+        expect_full_speed(site, site.plain(FAR), 1000000)
+
+
+def open_crowd(site, requests):
+    with concurrent.futures.ThreadPoolExecutor(50) as pool:
+        return list(pool.map(lambda r: site.connect(*r), requests))
+
+
+def a_crowd_reads_each_byte_about_once():
+    count, size = 150, 400_000
+    with serving(64) as site:
+        for i in range(count):
+            site.put(f"k{i}", size)
+        before = metric_in(site.page("metrics"), "goblin_device_read_bytes_total")
+        protocols = site.plain(far(20, 200)) * count
+        finish_together(open_crowd(site, [(protocols[i], [protocols[i].get(f"k{i}")], size) for i in range(count)]))
+        read = metric_in(site.page("metrics"), "goblin_device_read_bytes_total") - before
+        print(f"    {count * size / read:.2f} bytes sent for each byte read")
+        assert count * size / 2 < read < count * size / 0.85
+
+
+def steady_downloads_advance_together():
+    count = 18
+    with serving(256, 24) as site:
+        for i in range(count):
+            site.put(f"k{i}", CONTENT_BYTES)
+        protocols = [site.plain(far(2, 24, 1 + i))[i % 3] for i in range(count)]
+        clients = open_crowd(site, [(p, [p.get(f"k{i}")], CONTENT_BYTES) for i, p in enumerate(protocols)])
+        finish_together(clients, any)
+        least = min(len(client.received) for client in clients)
+        print(f"    when the first has ended, the last has {least / CONTENT_BYTES:.2f} of its bytes")
+        assert least > CONTENT_BYTES / 2
+
+
+def lent_slots_come_back_for_a_burst():
+    with serving(32) as site:
+        site.put("video", CONTENT_BYTES)
+        site.put("page", 100_000)
+        http = site.plain(far(50))[0]
+        for viewer in open_crowd(site, [(http, [http.get("video")], CONTENT_BYTES)] * 8):
+            until(lambda v=viewer: v.step() or len(v.received) > MIB // 4, "the start of the video", pause_s=0.001)
+        finish_together(open_crowd(site, [(http, [http.get("page")], 100_000), (http, http.put("up", 100_000))] * 145))
+
+
+def a_distant_origin_sends_at_full_speed():
+    with serving(128, kind=DistantProxy) as site:
+        http = site.protocols()[0]
+        assert request(http, [http.get(f"bucket/eager/{CONTENT_BYTES}/a")], CONTENT_BYTES) == "served"
+        expect_slow_start(site.origin_port, CONTENT_BYTES, "a miss")
+
+
+CASES = [a_short_transfer_takes_one_round_trip, a_tight_container_lends_its_unused_slots,
+         idle_and_paused_connections_slow_nobody, a_crowd_reads_each_byte_about_once,
+         steady_downloads_advance_together, lent_slots_come_back_for_a_burst,
+         a_distant_origin_sends_at_full_speed]
+
+
+def run():
+    overload.links()
+    for case in CASES:
+        if case.__name__ in (sys.argv[1:] or [case.__name__]):
+            print(case.__name__.replace("_", " "), flush=True)
+            case()
+    if not sys.argv[1:]:
+        overload.run_rounds(lambda seed, number: overload.run_round(seed, number, host=far(20)), 3)
+
+
+if __name__ == "__main__":
+    sys.exit(overload.main(run))
