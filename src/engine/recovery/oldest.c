@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "engine/core/budget.h"
 #include "engine/recovery/renewals.h"
+#include "engine/util/compare.h"
 
 #define EVICTED_SHARE 8u
 
@@ -21,13 +22,6 @@ static void add_sequence(void *arg, const struct gb_item *item, double weight)
     if (sequences->count < GB_CATALOG_SAMPLES) {
         sequences->list[sequences->count++] = atomic_load(&item->sequence);
     }
-}
-
-static int compare_sequences(const void *a, const void *b)
-{
-    uint64_t x = *(const uint64_t *)a;
-    uint64_t y = *(const uint64_t *)b;
-    return (x > y) - (x < y);
 }
 
 static void evict_if_old(void *arg, struct gb_locked *locked, struct gb_item *item)
@@ -48,7 +42,7 @@ bool gb_oldest_evict(struct goblin *store)
     if (sample.count == 0) {
         return false;
     }
-    qsort(sample.list, sample.count, sizeof(sample.list[0]), compare_sequences);
+    qsort(sample.list, sample.count, sizeof(sample.list[0]), gb_compare_u64);
     uint64_t sequence = sample.list[sample.count / EVICTED_SHARE];
     GB_ASSERT(sequence > store->budget.overflow.evicted_sequence);
     store->budget.overflow.evicted_sequence = sequence;

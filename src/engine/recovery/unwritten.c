@@ -27,6 +27,7 @@
 #include "engine/format/format_pending.h"
 #include "engine/log/pending.h"
 #include "engine/recovery/run_state.h"
+#include "engine/util/compare.h"
 
 #define FILE_MAX  (256 * GB_MIB) /* more than the list for the largest write blocks needs */
 #define READ_STEP 16384
@@ -206,13 +207,6 @@ static int read_file(struct goblin *store, const struct gb_drive *drive, bool *b
     return rc;
 }
 
-static int compare_u64(const void *a, const void *b)
-{
-    uint64_t x = *(const uint64_t *)a;
-    uint64_t y = *(const uint64_t *)b;
-    return (x > y) - (x < y);
-}
-
 static void drop_if_evicted(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     struct goblin *store = arg;
@@ -278,7 +272,7 @@ int gb_unwritten_load(struct goblin *store)
         }
     }
     if (list->sequences.len > 0) {
-        qsort(list->sequences.data, list->sequences.len / 8, 8, compare_u64);
+        qsort(list->sequences.data, list->sequences.len / 8, 8, gb_compare_u64);
     }
     apply_horizons(store);
     return 0;
