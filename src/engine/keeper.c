@@ -15,6 +15,7 @@
 #include "engine/gc/evict_keys.h"
 #include "engine/gc/expire.h"
 #include "engine/gc/health_probe.h"
+#include "engine/gc/hide.h"
 #include "engine/gc/reclaim.h"
 #include "engine/gc/release.h"
 #include "engine/gc/relocate.h"
@@ -137,7 +138,7 @@ static int seal_and_reclaim(struct goblin *store)
         return 1;
     }
     if (store->options.mode == GOBLIN_MODE_CACHE) {
-        gb_evict_keys_of_streaming_segments(store);
+        gb_hide_streaming_segments(store);
     }
     return gb_reclaim_some(store, GB_EFFORT_ANY);
 }

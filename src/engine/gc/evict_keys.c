@@ -210,8 +210,7 @@ static int walk_stretch(struct step *step, gb_segment_reader_fn visit)
     return rc < 0 ? rc : 0;
 }
 
-/* Makes all that has replaced a record of the lane durable, before the horizon hides that. */
-static int sync_replacements(struct goblin *store, struct gb_lane *lane)
+int gb_evict_keys_sync_replacements(struct goblin *store, struct gb_lane *lane)
 {
     int rc = gb_segments_sync_streams(&store->segments);
     rc = rc < 0 ? rc : gb_lane_synced(lane, gb_lane_serial(lane));
@@ -237,7 +236,7 @@ static int spare_and_evict(struct step *step)
             gb_catalog_warn_full(store);
         }
         atomic_store(&store->log_has_unindexed, true);
-        rc = sync_replacements(store, &store->lanes[mover->segment->lane]);
+        rc = gb_evict_keys_sync_replacements(store, &store->lanes[mover->segment->lane]);
         rc = rc < 0 ? rc : walk_stretch(step, evict_record);
     }
     return rc;
@@ -259,9 +258,8 @@ static bool is_newer_in_lane(void *arg, struct gb_segment *segment)
            segment->generation > older->generation;
 }
 
-/* Moves the lane's end through the segment. Returns 1 if it has moved, 0 if it is at the lane's
- * last record, or an error. */
-static int advance_end(struct goblin *store, struct gb_segment *segment, enum gb_counter reason)
+int gb_evict_keys_advance_end(struct goblin *store, struct gb_segment *segment,
+                              enum gb_counter reason)
 {
     struct gb_lane_end *end = &store->cleaning.ends[segment->lane];
     struct step step = {.store = store,
@@ -301,7 +299,7 @@ static bool take_step(struct goblin *store)
     uint32_t tried = 0;
     for (struct gb_segment *segment;
          gb_device_can_write(store) && (segment = choose_segment(store, tried)) != NULL;) {
-        int rc = advance_end(store, segment, GB_COUNT_left_ram);
+        int rc = gb_evict_keys_advance_end(store, segment, GB_COUNT_left_ram);
         if (rc > 0) {
             return true;
         }
@@ -342,76 +340,4 @@ void gb_evict_keys_for_caller(struct goblin *store)
 {
     (void)gb_expire_for_write(store, false);
     gb_evict_keys(store);
-}
-
-/* ---- segments that streams keep in the log
- * ---------------------------------------------------- */
-
-/* The part of one lane that is not hidden. */
-struct visible_log {
-    unsigned lane;
-    uint64_t from_generation;
-    struct gb_segment *oldest;
-    uint64_t generation; /* of that; 0: none */
-    uint64_t tombstone_bytes;
-};
-
-static bool add_if_visible(void *arg, struct gb_segment *segment)
-{
-    struct visible_log *log = arg;
-    if (gb_segment_is_log(segment) && segment->lane == log->lane &&
-        segment->generation >= log->from_generation) {
-        log->tombstone_bytes += atomic_load(&segment->tombstone_bytes);
-        if (log->oldest == NULL || segment->generation < log->oldest->generation) {
-            log->oldest = segment;
-            log->generation = segment->generation;
-        }
-    }
-    return false;
-}
-
-static struct visible_log find_visible(struct goblin *store, unsigned lane,
-                                       uint64_t from_generation)
-{
-    struct visible_log log = {.lane = lane, .from_generation = from_generation};
-    (void)gb_segments_visit(&store->segments, 0, add_if_visible, &log);
-    return log;
-}
-
-/* Moves the lane's end past the segment, and hides its records. Stops early once the moves have
- * taken a part of a free segment; the next call continues. */
-static void hide_segment(struct goblin *store, struct gb_segment *segment)
-{
-    const struct gb_lane_end *end = &store->cleaning.ends[segment->lane];
-    uint64_t next = find_visible(store, segment->lane, segment->generation + 1).generation;
-    uint64_t max_moved =
-        gb_tally_get(&store->tally, GB_COUNT_reinserted_bytes) + store->segments.segment_bytes / 8;
-    while (next != 0 && end->generation <= segment->generation) {
-        if (gb_tally_get(&store->tally, GB_COUNT_reinserted_bytes) > max_moved ||
-            advance_end(store, segment, GB_COUNT_left_disk) <= 0) {
-            return;
-        }
-    }
-    if (next != 0 && sync_replacements(store, &store->lanes[segment->lane]) >= 0) {
-        gb_pending_file_raise(store, segment->lane, next);
-        if (gb_pending_file_persist_horizon(store, segment->drive, segment->lane) == 0) {
-            atomic_store(&store->cleaning.hidden_below[segment->lane], segment->generation + 1);
-        }
-    }
-}
-
-void gb_evict_keys_of_streaming_segments(struct goblin *store)
-{
-    GB_DEV_ASSERT(store->options.mode == GOBLIN_MODE_CACHE);
-    bool can_hide = store->pending.file != NULL &&
-                    atomic_load(&store->segments.failing_count) == 0 &&
-                    !store->cleaning.shed.active;
-    for (unsigned lane = 0; can_hide && lane < store->lane_count; lane++) {
-        const struct visible_log log =
-            find_visible(store, lane, atomic_load(&store->cleaning.hidden_below[lane]));
-        if (log.oldest != NULL && atomic_load(&log.oldest->pending) > 0 &&
-            log.tombstone_bytes > store->segments.segment_bytes / 2) {
-            hide_segment(store, log.oldest);
-        }
-    }
 }

@@ -14,9 +14,12 @@ void gb_evict_keys(struct goblin *store);
 /* Does as much of the cleaner's round as a waiting caller needs, in a store without threads. */
 void gb_evict_keys_for_caller(struct goblin *store);
 
-/* An unfinished stream keeps its segment in the log, and all later tombstones of the lane with it.
- * Once those pile up, this evicts the segment's objects, so that they are not needed any more. Call
- * it before a cache evicts for disk space. */
-void gb_evict_keys_of_streaming_segments(struct goblin *store);
+/* Moves the lane's end through the segment. Returns 1 if it has moved, 0 if it is at the lane's
+ * last record, or an error. */
+int gb_evict_keys_advance_end(struct goblin *store, struct gb_segment *segment,
+                              enum gb_counter reason);
+
+/* Makes all that has replaced a record of the lane durable, before the horizon hides that. */
+int gb_evict_keys_sync_replacements(struct goblin *store, struct gb_lane *lane);
 
 #endif

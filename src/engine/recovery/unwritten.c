@@ -262,7 +262,7 @@ int gb_unwritten_load(struct goblin *store)
             return rc;
         }
         if (rc < 0 && rc != -ENOENT) {
-            /* A horizon may have taken the place of tombstones (gc/evict_keys.h). */
+            /* A horizon may have taken the place of tombstones (gc/hide.c). */
             list->all |= store->options.mode == GOBLIN_MODE_CACHE && !store->closed_cleanly;
             gb_store_log(store, GOBLIN_LOG_WARN, "%s/" GB_PENDING_NAME " cannot be read (%s): %s",
                          store->drives[i].dir, goblin_strerror(rc),

@@ -1,0 +1,82 @@
+/*
+ * Hides the segments that unfinished streams keep in a cache's log.
+ *
+ * Problem: Such a segment cannot be freed, so it stays the oldest of its lane. Every later eviction in the lane then needs a tombstone, and none can be dropped. With small values they fill the disk.
+ *
+ * Method: The lane's end (evict_keys.c) passes the whole segment, and the horizon rises to the next one. Recovery then ignores the segment's objects, so the next segment counts as the oldest.
+ *
+ * Invariants: The horizon is durable on the segment's own drive before a tombstone is dropped for it.
+ */
+#include "engine/gc/hide.h"
+
+#include "base/assert.h"
+#include "engine/gc/evict_keys.h"
+
+/* The part of one lane that is not hidden. */
+struct visible_log {
+    unsigned lane;
+    uint64_t from_generation;
+    struct gb_segment *oldest;
+    uint64_t generation; /* of that; 0: none */
+    uint64_t tombstone_bytes;
+};
+
+static bool add_if_visible(void *arg, struct gb_segment *segment)
+{
+    struct visible_log *log = arg;
+    if (gb_segment_is_log(segment) && segment->lane == log->lane &&
+        segment->generation >= log->from_generation) {
+        log->tombstone_bytes += atomic_load(&segment->tombstone_bytes);
+        if (log->oldest == NULL || segment->generation < log->oldest->generation) {
+            log->oldest = segment;
+            log->generation = segment->generation;
+        }
+    }
+    return false;
+}
+
+static struct visible_log find_visible(struct goblin *store, unsigned lane,
+                                       uint64_t from_generation)
+{
+    struct visible_log log = {.lane = lane, .from_generation = from_generation};
+    (void)gb_segments_visit(&store->segments, 0, add_if_visible, &log);
+    return log;
+}
+
+/* Moves the lane's end past the segment, and hides its records. Stops early once the moves have
+ * taken a part of a free segment; the next call continues. */
+static void hide_segment(struct goblin *store, struct gb_segment *segment)
+{
+    const struct gb_lane_end *end = &store->cleaning.ends[segment->lane];
+    uint64_t next = find_visible(store, segment->lane, segment->generation + 1).generation;
+    uint64_t max_moved =
+        gb_tally_get(&store->tally, GB_COUNT_reinserted_bytes) + store->segments.segment_bytes / 8;
+    while (next != 0 && end->generation <= segment->generation) {
+        if (gb_tally_get(&store->tally, GB_COUNT_reinserted_bytes) > max_moved ||
+            gb_evict_keys_advance_end(store, segment, GB_COUNT_left_disk) <= 0) {
+            return;
+        }
+    }
+    if (next != 0 && gb_evict_keys_sync_replacements(store, &store->lanes[segment->lane]) >= 0) {
+        gb_pending_file_raise(store, segment->lane, next);
+        if (gb_pending_file_persist_horizon(store, segment->drive, segment->lane) == 0) {
+            atomic_store(&store->cleaning.hidden_below[segment->lane], segment->generation + 1);
+        }
+    }
+}
+
+void gb_hide_streaming_segments(struct goblin *store)
+{
+    GB_DEV_ASSERT(store->options.mode == GOBLIN_MODE_CACHE);
+    bool can_hide = store->pending.file != NULL &&
+                    atomic_load(&store->segments.failing_count) == 0 &&
+                    !store->cleaning.shed.active;
+    for (unsigned lane = 0; can_hide && lane < store->lane_count; lane++) {
+        const struct visible_log log =
+            find_visible(store, lane, atomic_load(&store->cleaning.hidden_below[lane]));
+        if (log.oldest != NULL && atomic_load(&log.oldest->pending) > 0 &&
+            log.tombstone_bytes > store->segments.segment_bytes / 2) {
+            hide_segment(store, log.oldest);
+        }
+    }
+}
