@@ -94,6 +94,8 @@ static struct resumption reopen_newest(struct goblin *store, unsigned lane)
     uint64_t end = find_end(segments, segment);
     if (end > 0) {
         GB_DEV_ASSERT(end >= segment->used_bytes && end % GB_BLOCK == 0);
+        /* A power loss may have undone the preallocation. If this fails, writes may still fit. */
+        (void)store->io->ops->file_allocate(segment->file, segments->segment_bytes);
         gb_segments_reopen(segments, segment);
     }
     return (struct resumption){segment, end};

@@ -239,6 +239,8 @@ static const uint64_t defect_seeds[] = {
     1101129446991,
     /* A moved tombstone repeated the delete of a batch that a power cut then undid. */
     282578337761516,
+    /* A reopened segment had lost its preallocation, and others then filled the file system. */
+    1768449969,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
