@@ -269,8 +269,9 @@ static void warn_of_buffering(const struct goblin *store)
 }
 
 /* Writes the corrections that recovery found necessary: repairs segment headers, reopens segments
- * if none is free, and records the keys that were dropped. */
-static int apply_repairs(struct goblin *store, struct goblin_error *error)
+ * if none is free, and records the keys that were dropped or have reverted. */
+static int apply_repairs(struct goblin *store, const struct gb_discards *discards,
+                         struct goblin_error *error)
 {
     int rc = gb_headers_repair(store);
     if (rc < 0) {
@@ -279,7 +280,25 @@ static int apply_repairs(struct goblin *store, struct goblin_error *error)
     gb_resume_if_stalled(store);
     (void)gb_clears_persist(store);
     gb_unwritten_persist_drops(store);
+    gb_discards_persist(store, discards);
     return 0;
+}
+
+/* Recovers the contents, and prepares a writable store for changes. Returns as gb_recover does. */
+static int recover_and_repair(struct goblin *store, const struct gb_refusals *refusals,
+                              struct goblin_error *error)
+{
+    struct gb_discards *discards = NULL;
+    store->epoch = gb_drives_epoch(store->drives, store->drive_count);
+    int rc = gb_recover(store, &discards, error);
+    if (rc == 0 && !store->options.read_only) {
+        gb_volumes_drop_copied_files(store);
+        rc = begin_epoch(store, refusals, error);
+        gb_epochs_advance_sequence(store);
+        rc = rc == 0 ? apply_repairs(store, discards, error) : rc;
+    }
+    gb_discards_free(discards);
+    return rc;
 }
 
 static int preallocate(struct goblin *store, struct goblin_error *error)
@@ -333,18 +352,9 @@ static int build_store(struct goblin *store, const struct goblin_options *option
         rc = build_queues(store, error);
     }
     rc = rc == 0 ? gb_admission_init(store) : rc;
-    if (rc == 0) {
-        store->epoch = gb_drives_epoch(store->drives, store->drive_count);
-        rc = gb_recover(store, error);
-    }
+    rc = rc == 0 ? recover_and_repair(store, refusals, error) : rc;
     if (rc > 0) {
         return OPEN_AGAIN;
-    }
-    if (rc == 0 && !options->read_only) {
-        gb_volumes_drop_copied_files(store);
-        rc = begin_epoch(store, refusals, error);
-        gb_epochs_advance_sequence(store);
-        rc = rc == 0 ? apply_repairs(store, error) : rc;
     }
     if (rc == 0 && options->preallocate && !options->read_only) {
         rc = preallocate(store, error);

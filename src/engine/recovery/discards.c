@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/gc/relocate.h"
+
 #define LINES_MAX 10u /* log lines of each kind for one open */
 
 struct gb_discards {
@@ -92,6 +94,45 @@ void gb_discards_report(struct goblin *store, const struct gb_discards *list)
                      (unsigned long long)count);
     }
     gb_tally_add_shared(&store->tally, GB_COUNT_values_reverted, count);
+}
+
+/* Appends the key's object again if it is older than `entry`. Returns whether it did. */
+static bool supersede(struct goblin *store, const struct gb_entry *entry)
+{
+    const struct goblin_slice key = {entry->key, entry->record.key_len};
+    unsigned char buffer[GB_PACKED_MAX];
+    struct gb_mover mover = {.store = store, .purpose = GB_MOVE_PAST_HORIZON, .buffer = buffer};
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
+    if (item != NULL && atomic_load(&item->sequence) < entry->record.sequence) {
+        mover.sequence = atomic_load(&item->sequence);
+        mover.segment = gb_segment_at(&store->segments, atomic_load(&item->place));
+    }
+    gb_catalog_unlock(&lookup);
+    if (mover.segment != NULL &&
+        gb_segment_reader_open_narrow(&mover.payloads, &store->segments, mover.segment) == 0) {
+        (void)gb_relocate_object(&mover, key);
+        gb_segment_reader_close(&mover.payloads);
+    }
+    return mover.moved_bytes > 0;
+}
+
+void gb_discards_persist(struct goblin *store, const struct gb_discards *list)
+{
+    bool appended = false;
+    for (; list != NULL && store->options.mode == GOBLIN_MODE_CACHE; list = list->next) {
+        const struct gb_entry *entry = &list->discard.entry;
+        if (list->discard.verified && entry->record.extent_count > 0 &&
+            entry->record.expires_ms != 0) {
+            appended |= supersede(store, entry);
+        }
+    }
+    int rc = appended ? goblin_sync(store) : 0;
+    if (rc < 0) {
+        gb_store_log(store, GOBLIN_LOG_WARN,
+                     "recording that values have reverted failed (%s): another crash may drop them",
+                     goblin_strerror(rc));
+    }
 }
 
 void gb_discards_free(struct gb_discards *list)

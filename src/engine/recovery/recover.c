@@ -301,7 +301,8 @@ static int replay_direct(struct replay *replay, const struct gb_entry *entry,
 
 /* Returns whether a PUT's extents may be missing because the object expired. A cache forgets an
  * expired object without a tombstone. Freeing its extents writes one, unless an error has destroyed
- * their EXTENT record. The key's older value must stay hidden even then. */
+ * their EXTENT record. The key's older value must stay hidden even then. If an earlier open
+ * has served that value, it has a newer record by now (gb_discards_persist). */
 static bool may_have_lost_extents_by_expiry(const struct goblin *store,
                                             const struct gb_record *record)
 {
@@ -614,7 +615,8 @@ static int choose_replay_start(struct goblin *store, uint64_t *replay_start,
 }
 
 /* Runs the steps of recovery. Returns as gb_recover does, or GB_RECOVER_KEYS_DO_NOT_FIT. */
-static int recover_all(struct goblin *store, bool *covered, struct goblin_error *error)
+static int recover_all(struct goblin *store, bool *covered, struct gb_discards **discards,
+                       struct goblin_error *error)
 {
     int rc = gb_headers_read(store, error);
     if (rc < 0) {
@@ -654,8 +656,7 @@ static int recover_all(struct goblin *store, bool *covered, struct goblin_error 
     rc = rc < 0 ? rc : gb_headers_check_lost(store, exact, error);
     store->closed_cleanly = exact;
     rc = rc < 0 ? rc : gb_unwritten_load(store);
-    struct gb_discards *discards = NULL;
-    rc = rc < 0 ? rc : replay_uncovered(store, covered, replay_start, exact, &discards, error);
+    rc = rc < 0 ? rc : replay_uncovered(store, covered, replay_start, exact, discards, error);
     rc = rc >= 0 && store->budget.overflow.sample_bits > 0 ? GB_RECOVER_KEYS_DO_NOT_FIT : rc;
     rc = rc < 0 ? rc : gb_batches_verify(store, exact);
     /* The replay is final. Count the losses, and drop the objects that may be outdated. */
@@ -663,9 +664,8 @@ static int recover_all(struct goblin *store, bool *covered, struct goblin_error 
         gb_losses_count_segments(store, exact);
         gb_losses_drop_outdated(store, exact);
         rc = gb_unwritten_drop(store);
-        gb_discards_report(store, discards);
+        gb_discards_report(store, *discards);
     }
-    gb_discards_free(discards);
     return rc;
 }
 
@@ -692,12 +692,12 @@ static uint32_t count_free_segments(const struct gb_segments *segments)
     return count;
 }
 
-int gb_recover(struct goblin *store, struct goblin_error *error)
+int gb_recover(struct goblin *store, struct gb_discards **discards, struct goblin_error *error)
 {
     GB_DEV_ASSERT(gb_catalog_count(store) == 0 && !store->cleaner.running);
     bool *covered = calloc(store->segments.count, sizeof(*covered));
     gb_explain_set(error, "%s", "");
-    int rc = covered != NULL ? recover_all(store, covered, error) : -ENOMEM;
+    int rc = covered != NULL ? recover_all(store, covered, discards, error) : -ENOMEM;
     if (rc == GB_RECOVER_KEYS_DO_NOT_FIT) {
         rc = -ENOMEM;
         gb_needed_memory_explain(store, error);

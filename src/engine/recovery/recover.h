@@ -13,13 +13,15 @@
 
 #include "engine/core/store.h"
 #include "engine/disk/segment_reader.h"
+#include "engine/recovery/discards.h"
 #include "engine/recovery/early_deletes.h"
 
 /* Reads the segment headers, loads a usable checkpoint if there is one, and replays the part of the
  * log that it does not cover. Returns 0; 1 if the open must start again without some incomplete
  * batches (see gb_batches_verify); or an error that is explained in `error`.
+ * Owns: the caller frees *discards, whatever the result.
  * Threads: one, before the background threads start. */
-int gb_recover(struct goblin *store, struct goblin_error *error);
+int gb_recover(struct goblin *store, struct gb_discards **discards, struct goblin_error *error);
 
 /* The store's memory limit is reached, as opposed to -ENOMEM from the system. gb_recover explains
  * this error and returns -ENOMEM for it. */

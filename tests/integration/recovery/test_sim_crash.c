@@ -241,6 +241,8 @@ static const uint64_t defect_seeds[] = {
     282578337761516,
     /* A reopened segment had lost its preallocation, and others then filled the file system. */
     1768449969,
+    /* A torn stream's extents were freed, so the next open took it for one that had expired. */
+    1100325672009,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
