@@ -14,6 +14,7 @@ struct goblin;
 struct gb_blocks_file {
     struct gb_file *file;      /* NULL: the store keeps no twins */
     struct gb_mapping mapping; /* changes under the twins' locks of all lanes */
+    int read_error;            /* of a bad block that the open has skipped; 0: none */
     bool is_retained; /* it has records that the open could not write, so it must not change */
     _Atomic bool warned;
 };

@@ -28,9 +28,10 @@ static int64_t read_source(const struct source *source, void *to, size_t len, ui
     int64_t n = gb_drive_read(source->drive, source->file, to, len, position, &bad_block);
     if (n < 0 && bad_block) {
         gb_tally_add_shared(&source->store->tally, GB_COUNT_damage_at_open, 1);
+        source->store->pending.blocks.read_error = (int)n;
         gb_store_log(source->store, GOBLIN_LOG_WARN,
-                     "%s/" GB_BLOCKS_NAME " cannot be read (%s): keys changed just before a "
-                     "crash may show their older values",
+                     "%s/" GB_BLOCKS_NAME
+                     " cannot be read (%s): changes made just before a crash may be lost",
                      source->drive->dir, goblin_strerror((int)n));
         return 0;
     }

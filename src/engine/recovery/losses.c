@@ -8,10 +8,10 @@
  * Method: An exact checkpoint (one after which nothing was written) lists the current objects, so
  * the losses only have to be counted. Without an exact checkpoint, a cache drops every object in
  * the lanes that may have written to the lost drive or segment. Store mode keeps those objects and
- * logs a warning.
+ * logs a warning. One drive also holds the buffered changes and the horizons of all lanes, so its loss affects them all.
  *
  * Invariants: All records of a key are in one lane, so lanes that never wrote to the affected drive
- * are complete.
+ * have a complete log.
  */
 #include <errno.h>
 #include <limits.h>
@@ -125,6 +125,23 @@ bool gb_losses_affect_lane(const struct goblin *store, unsigned lane)
     return store->drives[home].newly_lost || store->drives[home].lost_segment;
 }
 
+/* Returns whether the drive with the files PENDING and BLOCKS may be lost: the first one that the last run had. The superblocks can disagree about that after an interrupted open. */
+static bool has_lost_buffered_changes(const struct goblin *store)
+{
+    /* A backend without fingerprints has no such files. */
+    bool may_be_next = store->io->ops->file_fingerprint != NULL;
+    for (unsigned i = 0; may_be_next && i < store->drive_count; i++) {
+        if (store->drives[i].newly_lost) {
+            return true;
+        }
+        may_be_next = false;
+        for (unsigned k = 0; k < store->drive_count; k++) {
+            may_be_next |= gb_identity_absent(&store->drives[k].identity, i);
+        }
+    }
+    return false;
+}
+
 /* State of the index scan that drops possibly outdated objects. */
 struct drop_scan {
     struct goblin *store;
@@ -147,7 +164,8 @@ void gb_losses_drop_outdated(struct goblin *store, bool exact)
     struct drop_scan scan = {.store = store};
     unsigned lanes = 0;
     for (unsigned i = 0; i < store->lane_count; i++) {
-        scan.lanes[i] = !exact && gb_losses_affect_lane(store, i);
+        scan.lanes[i] =
+            !exact && (gb_losses_affect_lane(store, i) || has_lost_buffered_changes(store));
         lanes += scan.lanes[i];
     }
     if (lanes == 0) {

@@ -255,6 +255,8 @@ int gb_unwritten_load(struct goblin *store)
         return -ENOMEM;
     }
     store->unwritten = list;
+    bool is_crashed_cache = store->options.mode == GOBLIN_MODE_CACHE && !store->closed_cleanly;
+    list->all = is_crashed_cache && store->pending.blocks.read_error < 0;
     for (unsigned i = 0; i < store->drive_count; i++) {
         bool bad_block = false;
         int rc = store->drives[i].missing ? 0 : read_file(store, &store->drives[i], &bad_block);
@@ -263,7 +265,7 @@ int gb_unwritten_load(struct goblin *store)
         }
         if (rc < 0 && rc != -ENOENT) {
             /* A horizon may have taken the place of tombstones (gc/hide.c). */
-            list->all |= store->options.mode == GOBLIN_MODE_CACHE && !store->closed_cleanly;
+            list->all |= is_crashed_cache;
             gb_store_log(store, GOBLIN_LOG_WARN, "%s/" GB_PENDING_NAME " cannot be read (%s): %s",
                          store->drives[i].dir, goblin_strerror(rc),
                          list->all

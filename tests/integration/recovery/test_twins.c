@@ -152,6 +152,57 @@ static void deferred_change__is_saved_when_it_is_listed(void **state)
     assert_true(gb_simstore_has(sim, 1));
 }
 
+/* Leaves a killed cache in which all objects are synced, and their deletes only buffered. */
+static void delete_all_and_kill(struct gb_simstore *sim)
+{
+    put_all(sim, 0, OBJECTS);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    for (unsigned i = 0; i < OBJECTS; i++) {
+        struct gb_key key;
+        assert_int_equal(goblin_delete(sim->store, gb_key_at(&key, i), NULL), GOBLIN_OK);
+    }
+    kill_store(sim);
+}
+
+static void expect_to_stay_empty(struct gb_simstore *sim)
+{
+    open_store(sim);
+    assert_int_equal(gb_simstore_stats(sim).objects, 0);
+    simdisk_readable(sim->disk);
+    reopen(sim);
+    assert_int_equal(gb_simstore_stats(sim).objects, 0);
+}
+
+static void cache__serves_nothing_stale_without_its_first_drive(void **state)
+{
+    struct gb_simstore *sim = *state;
+    const char *dirs[] = {"/one", "/two", "/three"};
+    sim->options.dirs = dirs;
+    sim->options.dir_count = sim->options.lanes = 3;
+    sim->options.size_bytes = 96 * GB_MIB;
+    sim->options.kill_safe = true;
+    open_store(sim);
+    for (unsigned i = 0; i < 2; i++) {
+        delete_all_and_kill(sim);
+        dirs[i] = i == 0 ? "/lost/one" : "/lost/two";
+        expect_to_stay_empty(sim);
+    }
+}
+
+static void cache__serves_nothing_stale_if_its_changes_cannot_be_read(void **state)
+{
+    struct gb_simstore *sim = *state;
+    for (unsigned kill_safe = 0; kill_safe < 2; kill_safe++) {
+        sim->options.kill_safe = kill_safe;
+        open_store(sim);
+        delete_all_and_kill(sim);
+        const char *path = kill_safe ? "/one/BLOCKS" : "/one/PENDING";
+        assert_int_equal(simdisk_unreadable(sim->disk, path, 0, GB_BLOCK), 0);
+        expect_to_stay_empty(sim);
+        gb_simstore_close(sim);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -160,6 +211,8 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(failed_completion__serves_and_keeps_the_changes),
         GB_ON_A_SIMULATED_DISK(damaged_twin__does_not_replace_synced_records),
         GB_ON_A_SIMULATED_DISK(deferred_change__is_saved_when_it_is_listed),
+        GB_ON_A_SIMULATED_DISK(cache__serves_nothing_stale_without_its_first_drive),
+        GB_ON_A_SIMULATED_DISK(cache__serves_nothing_stale_if_its_changes_cannot_be_read),
     };
     return cmocka_run_group_tests_name("twins", tests, NULL, NULL);
 }
