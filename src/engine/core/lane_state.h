@@ -122,6 +122,7 @@ struct gb_reserve_waiter {
 struct gb_lane_reserve {
     struct gb_reserve_waiter *waiters;
     uint64_t full_generation; /* of the segment that was open when an append was refused */
+    uint64_t move_bytes;      /* at the end of the open segment, held for a compaction; 0: none */
     _Atomic bool supplied;    /* relaxed; other lanes read it without the lock */
 };
 

@@ -14,11 +14,14 @@
 #include "base/bits.h"
 #include "engine/format/format.h"
 
-#define GB_EXTENT_MIN (64 * GB_KIB) /* a shorter extent is not worth an EXTENT record */
+#define GB_EXTENT_MIN          (64 * GB_KIB) /* a shorter extent is not worth an EXTENT record */
+/* A summary entry grows by this much with its first move, and again with its first expiry. */
+#define GB_PACKING_FIELD_BYTES 6u
 
 struct gb_packing {
     uint64_t overhead_bytes; /* summary entries and alignment */
     uint64_t largest_bytes;  /* key and payload of the largest record */
+    uint64_t growth_bytes;   /* that a move adds to the summary entries */
     /* Overhead that appended_bytes may include, if set from a checkpoint. */
     uint64_t uncertain_bytes;
 };
@@ -36,6 +39,12 @@ static inline void gb_packing_add(struct gb_packing *packing, uint32_t key_len,
     }
     packing->overhead_bytes += overhead;
     packing->largest_bytes = gb_max(packing->largest_bytes, key_len + payload_len);
+}
+
+/* An entry omits a version that equals its sequence, which a move changes. */
+static inline void gb_packing_add_growth(struct gb_packing *packing, const struct gb_record *record)
+{
+    packing->growth_bytes += record->version == record->sequence ? GB_PACKING_FIELD_BYTES : 0;
 }
 
 #endif

@@ -24,6 +24,7 @@ static inline void gb_segment_count_appended(struct gb_segment *segment,
     int64_t records = atomic_load_explicit(&segment->records, memory_order_relaxed);
     atomic_store_explicit(&segment->records, records + !extent, memory_order_relaxed);
     gb_packing_add(&segment->packing, record->key_len, payload, extent);
+    gb_packing_add_growth(&segment->packing, record);
     if (gb_record_is_member(record) && atomic_load(&segment->batch) < record->link) {
         atomic_store(&segment->batch, record->link);
     }

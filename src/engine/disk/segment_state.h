@@ -160,7 +160,7 @@ struct gb_segment {
     _Atomic int64_t records;     /* records that it must contain, excluding EXTENT and SUMMARY */
     uint64_t used_bytes;         /* end of the last record; final once sealed */
     struct gb_segment_expiry expiry;
-    struct gb_packing packing; /* final once sealed */
+    struct gb_packing packing; /* once sealed, guarded by the lock of the table */
 
     /* Its users; any thread. */
     _Atomic uint64_t pins;    /* pin count and generation: see segment_hold.c */

@@ -12,9 +12,11 @@
 #include "engine/gc/empty.h"
 #include "engine/gc/expired_space.h"
 #include "engine/gc/health_probe.h"
+#include "engine/gc/recount.h"
 #include "engine/gc/release.h"
 #include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
+#include "engine/log/lane_reserve.h"
 
 #define SPARE_SHARE            20u /* at most 1/20 of the space without live data is kept free */
 #define TIGHT_SHARE            6u /* a store is nearly full if less than 1/6 is without live data */
@@ -79,6 +81,7 @@ static struct gb_emptying_result reclaim_victim(struct goblin *store,
         gb_backoff_extend(backoff, gb_device_now_ms(store));
     }
     struct gb_emptying_result result = gb_empty_victim(store, victim, gb_reclaim_target(store));
+    gb_lane_reserve_end_move(&store->lanes[segment->lane]);
     if (result.obstacle != GB_OBSTACLE_NONE) {
         keep_victim(store, segment, &result);
         return result;
@@ -151,6 +154,18 @@ static bool should_extend_group(struct goblin *store, const struct gb_emptied_gr
             gb_segments_free_soon_count(segments) + group->count < gb_reclaim_target(store));
 }
 
+static bool choose_by_exact_counts(struct goblin *store, enum gb_effort effort,
+                                   struct gb_victim *victim)
+{
+    bool found = gb_victim_choose(store, effort, victim);
+    while (found && gb_recount_if_uncertain(store, victim->segment)) {
+        gb_lane_reserve_end_move(&store->lanes[victim->segment->lane]);
+        gb_segments_set_status(&store->segments, victim->segment, GB_SEGMENT_SEALED);
+        found = !atomic_load(&store->stopping) && gb_victim_choose(store, effort, victim);
+    }
+    return found;
+}
+
 /* Claims the next victim. Probes suspected drives first, so that the choice knows of outages.
  * Before each choice of a segment to move, measures one in which objects may have expired. */
 static bool choose_victim(struct goblin *store, enum gb_effort effort, struct gb_victim *victim)
@@ -162,7 +177,7 @@ static bool choose_victim(struct goblin *store, enum gb_effort effort, struct gb
     while (measured && gb_device_can_write(store)) {
         measured = effort == GB_EFFORT_MOVE && left-- > 0 && !atomic_load(&store->stopping) &&
                    gb_expired_space_measure(store);
-        if (gb_victim_choose(store, effort, victim)) {
+        if (choose_by_exact_counts(store, effort, victim)) {
             return true;
         }
     }

@@ -452,7 +452,9 @@ static bool choose_for_shrinking(void *arg, struct gb_segment *segment)
 /* What moving all sealed segments of each lane would free, and where that would begin. */
 struct compaction {
     const struct overview *overview;
+    uint64_t open_bytes[GB_LANES_MAX]; /* the further gain from the open segment */
     uint64_t gain_bytes[GB_LANES_MAX];
+    uint64_t growth_bytes[GB_LANES_MAX];     /* that the copies add */
     struct gb_segment *oldest[GB_LANES_MAX]; /* NULL: not available */
 };
 
@@ -460,9 +462,15 @@ static bool add_to_compaction(void *arg, struct gb_segment *segment)
 {
     struct compaction *compaction = arg;
     const struct overview *overview = compaction->overview;
+    if (segment->status == GB_SEGMENT_OPEN && atomic_load(&segment->pending) == 0) {
+        compaction->open_bytes[segment->lane] += atomic_load(&segment->tombstone_bytes);
+    }
     if (segment->status != GB_SEGMENT_SEALED) {
         return false;
     }
+    /* A first move also adds the padding of a sync. */
+    uint64_t growth = segment->packing.growth_bytes;
+    compaction->growth_bytes[segment->lane] += growth + gb_min(growth, GB_BLOCK / 2);
     uint64_t *gain = &compaction->gain_bytes[segment->lane];
     *gain += yield_of(overview->store, overview, segment).sure_garbage;
     if (!is_oldest(overview, segment)) {
@@ -487,6 +495,31 @@ static struct gb_segment *choose_to_compact(struct goblin *store, const struct o
             overview->lanes[i].oldest < gb_lane_reserve_compaction_end(&store->lanes[i])) {
             best = compaction.oldest[i];
             best_gain = compaction.gain_bytes[i];
+        }
+    }
+    return best;
+}
+
+/* Like choose_to_compact, but may borrow the space of deletes. */
+static struct gb_segment *choose_to_compact_in_reserve(struct goblin *store,
+                                                       const struct overview *overview)
+{
+    struct compaction compaction = {.overview = overview};
+    (void)gb_segments_visit(&store->segments, 0, add_to_compaction, &compaction);
+    struct gb_segment *best = NULL;
+    uint64_t best_gain = gb_victim_min_gain(store);
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        const struct lane_overview *lane = &overview->lanes[i];
+        uint64_t gain = compaction.gain_bytes[i] + compaction.open_bytes[i];
+        uint64_t growth = compaction.growth_bytes[i];
+        uint64_t gap = gb_min(lane->largest_bytes, store->options.write_block_bytes);
+        if (compaction.oldest[i] != NULL && gain > best_gain + growth &&
+            gb_lane_reserve_begin_move(&store->lanes[i], growth, gap)) {
+            if (best != NULL) {
+                gb_lane_reserve_end_move(&store->lanes[best->lane]);
+            }
+            best = compaction.oldest[i];
+            best_gain = gain - growth;
         }
     }
     return best;
@@ -618,6 +651,9 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
     if (choice.best == NULL && is_last_resort && overview.free_count > 0 &&
         atomic_load(&store->cleaning.waiting) > 0 && gb_lane_reserve_is_awaited(store)) {
         (void)gb_segments_visit(segments, 0, choose_for_shrinking, &choice);
+        if (choice.best == NULL && store->options.shrink_reserve) {
+            choice.best = choose_to_compact_in_reserve(store, &overview);
+        }
     }
     if (choice.best == NULL && cache && effort >= GB_EFFORT_ANY) {
         (void)gb_segments_visit(segments, 0, choose_oldest, &choice);

@@ -6,8 +6,8 @@
 #include "engine/log/lane_internal.h"
 
 #define GARBAGE_SHARE 16u /* twice what makes a segment worth collecting */
-/* A summary entry grows by this much with its first move, and again with its first expiry. */
-#define FIELD_BYTES   6u
+#define GROWTH_SHARE                                                                               \
+    8u /* the copy of a segment is at most 1/8 longer, even with the smallest records */
 #define RESERVE_SHARE 8u /* each part of the reserve for the lanes is at most 1/8 of the segments */
 
 uint32_t gb_lane_reserve_for_deletes(const struct goblin *store)
@@ -19,7 +19,7 @@ uint32_t gb_lane_reserve_for_deletes(const struct goblin *store)
 /* Returns what a copy of the log may add to it: longer entries, and the padding of syncs. */
 static uint64_t copy_growth_bytes(struct goblin *store)
 {
-    return gb_catalog_count(store) * FIELD_BYTES +
+    return gb_catalog_count(store) * GB_PACKING_FIELD_BYTES +
            (uint64_t)gb_segments_usable_count(&store->segments) * GB_BLOCK;
 }
 
@@ -30,8 +30,8 @@ uint32_t gb_lane_reserve_for_shrinking(struct goblin *store)
         return 0;
     }
     struct gb_segments *segments = &store->segments;
-    uint64_t growth =
-        2 * copy_growth_bytes(store) + gb_groups_count_without_expiry(&store->groups) * FIELD_BYTES;
+    uint64_t growth = 2 * copy_growth_bytes(store) +
+                      gb_groups_count_without_expiry(&store->groups) * GB_PACKING_FIELD_BYTES;
     uint64_t open =
         gb_min(gb_segments_usable_count(segments) / RESERVE_SHARE, store->lane_count + 1);
     return (uint32_t)(open + (growth + segments->segment_bytes / 2) / segments->segment_bytes);
@@ -87,12 +87,38 @@ uint64_t gb_lane_reserve_compaction_end(const struct gb_lane *lane)
                : 0;
 }
 
+bool gb_lane_reserve_begin_move(struct gb_lane *lane, uint64_t growth_bytes, uint64_t gap_bytes)
+{
+    struct gb_segments *segments = &lane->store->segments;
+    uint64_t whole = segments->segment_bytes;
+    uint64_t excess = whole / GROWTH_SHARE + gap_bytes;
+    gb_lane_lock(lane);
+    GB_DEV_ASSERT(lane->reserve.move_bytes == 0);
+    uint64_t space = gb_segments_free_count(segments) * whole;
+    if (gb_lane_has_space(lane, 0, GB_CLAIM_MOVE)) {
+        space += whole - lane->position - gb_lane_summary_space(lane);
+    }
+    bool fits = space >= whole + excess + growth_bytes;
+    lane->reserve.move_bytes = fits ? excess : 0;
+    gb_lane_unlock(lane);
+    return fits;
+}
+
+void gb_lane_reserve_end_move(struct gb_lane *lane)
+{
+    if (lane->reserve.move_bytes > 0) { /* only this thread changes it */
+        gb_lane_lock(lane);
+        lane->reserve.move_bytes = 0;
+        gb_lane_unlock(lane);
+    }
+}
+
 void gb_lane_reserve_seal_garbage(struct gb_lane *lane)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     const struct gb_segment *segment = lane->segment;
     struct gb_segments *segments = &lane->store->segments;
-    if (segment == NULL || atomic_load(&segment->pending) > 0 ||
+    if (segment == NULL || atomic_load(&segment->pending) > 0 || lane->reserve.move_bytes > 0 ||
         gb_segments_free_count(segments) == 0) {
         return;
     }

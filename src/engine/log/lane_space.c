@@ -171,7 +171,7 @@ bool gb_lane_may_switch(struct gb_lane *lane, enum gb_claim claim)
     if (claim < lane->reserved_for) {
         return false;
     }
-    return atomic_load(&lane->segment->live_bytes) == 0 ||
+    return (atomic_load(&lane->segment->live_bytes) == 0 && lane->reserve.move_bytes == 0) ||
            gb_segments_free_count(segments) > reserve;
 }
 
@@ -191,6 +191,9 @@ static bool may_fill(struct gb_lane *lane, enum gb_claim claim)
 
 uint64_t gb_lane_delete_reserve(const struct gb_lane *lane, enum gb_claim claim)
 {
+    if (lane->reserve.move_bytes > 0 && claim != GB_CLAIM_MOVE) {
+        return lane->reserve.move_bytes;
+    }
     const struct goblin *store = lane->store;
     bool applies = claim < GB_CLAIM_DELETE && store->options.mode == GOBLIN_MODE_STORE &&
                    gb_lane_reserve_for_deletes(store) <= store->lane_count;

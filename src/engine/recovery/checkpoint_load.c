@@ -122,6 +122,7 @@ static void count_packing(struct gb_segments *segments, const struct gb_entry *e
     const struct gb_record *record = &entry->record;
     add_packing(gb_segment_at(segments, entry->place), record->key_len,
                 gb_record_inline_len(record), false);
+    gb_packing_add_growth(&gb_segment_at(segments, entry->place)->packing, record);
     for (uint32_t i = 0; extents != NULL && i < record->extent_count; i++) {
         struct gb_extent extent;
         if (gb_extent_decode(&extent, extents + (size_t)i * GB_EXTENT_SIZE) == 0 &&

@@ -193,6 +193,61 @@ static void full_disk__filled_without_the_reserve_keeps_space_for_deletes(void *
     expect_deletes_to_make_space(&run);
 }
 
+static void expect_touches(const struct run *run, uint64_t count)
+{
+    for (uint64_t i = 0; i < count; i++) {
+        assert_int_equal(touch(run, i * 1000003 % run->count), GOBLIN_OK);
+        if (i == count / 2) {
+            restart(run);
+        }
+    }
+    expect_cleaner_to_rest(run);
+    expect_deletes_to_make_space(run);
+}
+
+static void full_disk__filled_without_the_reserve_takes_touches_of_all_keys(void **state)
+{
+    struct run run = fill_without_reserve(state, VALUE_BYTES, -ENOSPC);
+    expect_touches(&run, 2 * run.count);
+}
+
+static void full_disk__takes_touches_after_deletes_have_used_the_reserve(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.shrink_reserve = false;
+    struct run run = open_store(state);
+    while (put(&run, LARGE_KEY + run.count, 0) == GOBLIN_OK &&
+           put(&run, run.count, 2 * (size_t)VALUE_BYTES) == GOBLIN_OK) {
+        run.count++;
+    }
+    sim->options.shrink_reserve = true;
+    restart(&run);
+    for (uint64_t i = 0; i < run.count; i++) {
+        struct key key;
+        assert_int_equal(goblin_delete(sim->store, key_at(&key, LARGE_KEY + i), NULL), GOBLIN_OK);
+    }
+    expect_touches(&run, 4 * run.count);
+}
+
+static void smallest_store__takes_touches_of_tiny_objects(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.size_bytes = 8 * GB_MIB;
+    struct run run = open_store(state);
+    fill(&run, 1, -ENOSPC);
+    expect_touches(&run, 2 * run.count);
+}
+
+static void full_disk__is_not_copied_after_a_clean_restart(void **state)
+{
+    struct run run = fill_without_reserve(state, 200, -ENOSPC);
+    gb_simstore_close(run.sim);
+    gb_simstore_open(run.sim);
+    expect_cleaner_to_rest(&run);
+    assert_in_range(gb_simstore_stats(run.sim).segments_reclaimed, 0, run.sim->options.lanes);
+    assert_int_equal(put(&run, 0, 199), GOBLIN_OK);
+}
+
 /* Their garbage can be spread so thinly that a copy would gain nothing. */
 static void full_disk__shortens_small_values_all_over_the_log(void **state)
 {
@@ -302,6 +357,10 @@ int main(void)
         IN_BOTH_STORES(full_disk__takes_touches_of_all_keys_repeatedly),
         IN_BOTH_STORES(full_disk__takes_touches_of_one_key_among_large_values),
         IN_BOTH_STORES(full_disk__filled_without_the_reserve_keeps_space_for_deletes),
+        IN_BOTH_STORES(full_disk__filled_without_the_reserve_takes_touches_of_all_keys),
+        IN_BOTH_STORES(full_disk__takes_touches_after_deletes_have_used_the_reserve),
+        WITH(smallest_store__takes_touches_of_tiny_objects, one_lane),
+        IN_BOTH_STORES(full_disk__is_not_copied_after_a_clean_restart),
         IN_BOTH_STORES(full_disk__shortens_small_values_all_over_the_log),
         IN_BOTH_STORES(full_disk__takes_batches_that_add_nothing),
         IN_BOTH_STORES(full_disk__shortens_values_of_a_mebibyte),

@@ -1,0 +1,46 @@
+/* Counts the records of a segment that recovery has not read. See recount.h. */
+#include "engine/gc/recount.h"
+
+#include "engine/disk/segment_reader.h"
+#include "engine/gc/expired_space.h"
+#include "engine/gc/victim.h"
+
+static bool is_gain_uncertain(const struct goblin *store, const struct gb_segment *segment)
+{
+    uint64_t uncertain = segment->packing.uncertain_bytes;
+    return store->options.mode == GOBLIN_MODE_STORE && uncertain > 0 &&
+           segment->cleaning.failures == 0 &&
+           gb_expired_space_unexpired(store, segment) + uncertain + gb_victim_min_gain(store) >
+               atomic_load(&segment->appended_bytes);
+}
+
+static int count_record(void *arg, const struct gb_entry *entry)
+{
+    gb_segment_count_appended(arg, &entry->record);
+    return 0;
+}
+
+bool gb_recount_if_uncertain(struct goblin *store, struct gb_segment *segment)
+{
+    struct gb_segment_reader reader;
+    if (!is_gain_uncertain(store, segment) ||
+        gb_segment_reader_open_narrow(&reader, &store->segments, segment) < 0) {
+        return false;
+    }
+    struct gb_segment counts = {.slot = segment->slot};
+    uint64_t used = 0;
+    bool sealed = false;
+    int rc = gb_segment_reader_records(&reader, count_record, &counts, &used, &sealed);
+    if (rc < 0) {
+        gb_device_read_failed(store, gb_place(segment->slot, reader.window_offset), rc);
+    } else {
+        (void)pthread_mutex_lock(&store->segments.lock);
+        atomic_store(&segment->appended_bytes, atomic_load(&counts.appended_bytes));
+        atomic_store(&segment->tombstone_bytes, atomic_load(&counts.tombstone_bytes));
+        atomic_store(&segment->records, atomic_load(&counts.records));
+        segment->packing = counts.packing;
+        (void)pthread_mutex_unlock(&store->segments.lock);
+    }
+    gb_segment_reader_close(&reader);
+    return rc >= 0;
+}
