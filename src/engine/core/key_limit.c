@@ -64,6 +64,14 @@ static void activate(struct gb_key_limit *limit)
     (void)pthread_mutex_unlock(&limit->lock);
 }
 
+/* Returns whether a step would lack the write budget to spare objects, while new values stay in RAM only and so add no keys. Steps resume before puts get any budget. */
+static bool is_paused(const struct goblin *store)
+{
+    const struct gb_admission *admission = &store->admission;
+    return admission->day_bytes != 0 && store->options.durability <= GOBLIN_DURABILITY_NONE &&
+           atomic_load(&admission->left) < atomic_load(&admission->kept_for_moves) / 2;
+}
+
 int gb_key_limit_admit(struct goblin *store, int result, uint64_t bytes)
 {
     struct gb_key_limit *limit = &store->evictions.key_limit;
@@ -73,7 +81,8 @@ int gb_key_limit_admit(struct goblin *store, int result, uint64_t bytes)
         return bytes < compute_limit(store) / 2 ? GB_MUST_EVICT : result;
     }
     uint64_t key_bytes = gb_catalog_key_bytes(store);
-    if (key_bytes <= max_bytes || atomic_load(&limit->phase) == GB_KEY_LIMIT_STALLED) {
+    if (key_bytes <= max_bytes || atomic_load(&limit->phase) == GB_KEY_LIMIT_STALLED ||
+        is_paused(store)) {
         return result;
     }
     if (is_dormant(limit)) {
@@ -122,7 +131,8 @@ bool gb_key_limit_needs_step(struct goblin *store)
         key_bytes + gb_ordered_bytes(&store->ordered) > max_bytes) {
         gb_ordered_abandon(store);
     }
-    return atomic_load(&limit->waiting) > 0 || (key_bytes > max_bytes && !is_dormant(limit));
+    return atomic_load(&limit->waiting) > 0 ||
+           (key_bytes > max_bytes && !is_dormant(limit) && !is_paused(store));
 }
 
 void gb_key_limit_end_step(struct goblin *store, bool made_progress, uint64_t removed_objects)

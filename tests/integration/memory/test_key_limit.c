@@ -235,6 +235,27 @@ static void ram_only_keys__do_not_evict_admitted_ones(void **state)
     expect_hot_keys(sim);
 }
 
+static void spent_write_budget__evicts_no_hot_keys(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.memory_bytes += GB_MIB / 4;
+    open_cache(sim);
+    pass_keys(sim, 0, 2 * CAPACITY);
+    sim->options.write_budget_day_bytes = GB_GIB;
+    sim->options.memory_bytes -= GB_MIB / 4; /* so the keys are above their limit */
+    kill_and_open(sim);
+    gb_keeper_round(sim->store);
+    gb_admission_charge(&sim->store->admission, 8 * GB_MIB);
+    for (uint64_t i = 0; i < 2 * CAPACITY; i++) {
+        (void)get(sim, i);
+    }
+    pass_keys(sim, 2 * CAPACITY, 2 * CAPACITY + 500);
+    assert_int_equal(gb_simstore_stats(sim).left_ram, 0);
+    sim->now_ms += 600000;
+    pass_keys(sim, 3 * CAPACITY, 3 * CAPACITY + 200);
+    assert_true(gb_simstore_stats(sim).reinserted_bytes > 0);
+}
+
 static void recovery__keeps_renewed_keys_among_many_expired_ones(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -285,6 +306,7 @@ int main(void)
                                         setup_hashed, gb_simstore_teardown),
         WITH_BOTH_INDEXES(large_hot_values__stay_without_being_copied),
         WITH_BOTH_INDEXES(ram_only_keys__do_not_evict_admitted_ones),
+        WITH_BOTH_INDEXES(spent_write_budget__evicts_no_hot_keys),
         WITH_BOTH_INDEXES(recovery__keeps_renewed_keys_among_many_expired_ones),
         WITH_BOTH_INDEXES(objects_behind_an_old_horizon__survive_a_later_kill),
     };
