@@ -10,8 +10,10 @@
 #include <goblin/writer.h>
 
 #include "base/rng.h"
+#include "engine/gc/evict_keys.h"
 #include "engine/gc/reclaim.h"
 #include "engine/keeper.h"
+#include "engine/log/lane.h"
 #include "engine/log/pending.h"
 #include "lib/simstore.h"
 #include "sim/store/simshell.h"
@@ -189,6 +191,64 @@ static void paused_stream__does_not_fill_the_disk_with_tombstones(void **state)
     assert_false(get(sim, count + 1));
 }
 
+static void cut_power(struct gb_simstore *sim)
+{
+    simdisk_power_cut_tearing_all(sim->disk);
+    goblin_reader_destroy(sim->reader);
+    gb_store_abandon(sim->store);
+    simdisk_restart(sim->disk);
+}
+
+static uint64_t next_in_second_lane(struct gb_simstore *sim, uint64_t number)
+{
+    do {
+        number++;
+    } while (gb_store_lane(sim->store, key_at(number).data, sizeof(words))->number != 1);
+    return number;
+}
+
+static void hidden_segment__has_its_horizon_on_its_own_drive(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.memory_bytes = 32 * GB_MIB;
+    open_cache(sim);
+    const uint64_t deleted = next_in_second_lane(sim, 9 * CAPACITY);
+    put(sim, deleted, 50, 0);
+    struct goblin_writer *writer = NULL;
+    assert_int_equal(goblin_writer_begin(&writer, sim->store,
+                                         key_at(next_in_second_lane(sim, deleted)), sizeof(zeros),
+                                         NULL),
+                     GOBLIN_OK);
+    assert_int_equal(goblin_writer_write(writer, zeros, sizeof(zeros)), GOBLIN_OK);
+    pass_keys(sim, 0, CAPACITY);
+    assert_int_equal(goblin_delete(sim->store, key_at(deleted), NULL), GOBLIN_OK);
+    pass_keys(sim, CAPACITY, 9 * CAPACITY);
+    assert_int_equal(goblin_writer_commit(writer, NULL), GOBLIN_OK);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    cut_power(sim);
+    (void)sim->disk->ops->unlink(sim->disk, "/one/PENDING");
+    open_cache(sim);
+    expect_hot_keys(sim);
+    assert_false(get(sim, deleted));
+}
+
+/* A footer vouches for the extents that its records list, after a sync of the streams. */
+static void payload_that_stays__is_synced_like_a_stream(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.lanes = 1;
+    open_cache(sim);
+    struct gb_lane *lane = &sim->store->lanes[0];
+    put(sim, 1, 40000, 0);
+    assert_true(get(sim, 1));
+    assert_int_equal(gb_evict_keys_advance_end(sim->store, lane->segment, GB_COUNT_left_ram), 1);
+    assert_true(gb_lane_written(lane, gb_lane_serial(lane)) >= 0);
+    assert_int_equal(gb_segments_sync_streams(&sim->store->segments), 0);
+    cut_power(sim);
+    open_cache(sim);
+    assert_true(get(sim, 1));
+}
+
 static void fail_on_damage(void *arg, enum goblin_log_level level, const char *line)
 {
     (void)arg;
@@ -304,6 +364,8 @@ int main(void)
         WITH_BOTH_INDEXES(unfinished_streams__do_not_stop_evictions),
         cmocka_unit_test_setup_teardown(paused_stream__does_not_fill_the_disk_with_tombstones,
                                         setup_hashed, gb_simstore_teardown),
+        GB_ON_A_SIMULATED_DISK(hidden_segment__has_its_horizon_on_its_own_drive),
+        WITH_BOTH_INDEXES(payload_that_stays__is_synced_like_a_stream),
         WITH_BOTH_INDEXES(large_hot_values__stay_without_being_copied),
         WITH_BOTH_INDEXES(ram_only_keys__do_not_evict_admitted_ones),
         WITH_BOTH_INDEXES(spent_write_budget__evicts_no_hot_keys),
