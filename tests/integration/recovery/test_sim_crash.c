@@ -243,6 +243,8 @@ static const uint64_t defect_seeds[] = {
     1768449969,
     /* A torn stream's extents were freed, so the next open took it for one that had expired. */
     1100325672009,
+    /* Evictions for a reader took all free segments, and a cache full of garbage had to evict. */
+    564051104661567,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
