@@ -64,7 +64,8 @@ static void activate(struct gb_key_limit *limit)
     (void)pthread_mutex_unlock(&limit->lock);
 }
 
-/* Returns whether a step would lack the write budget to spare objects, while new values stay in RAM only and so add no keys. Steps resume before puts get any budget. */
+/* Returns whether a step would lack the write budget to spare objects, while new values stay in RAM
+ * only and so add no keys. Steps resume before puts get any budget. */
 static bool is_paused(const struct goblin *store)
 {
     const struct gb_admission *admission = &store->admission;

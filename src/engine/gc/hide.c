@@ -1,11 +1,15 @@
 /*
  * Hides the segments that unfinished streams keep in a cache's log.
  *
- * Problem: Such a segment cannot be freed, so it stays the oldest of its lane. Every later eviction in the lane then needs a tombstone, and none can be dropped. With small values they fill the disk.
+ * Problem: Such a segment cannot be freed, so it stays the oldest of its lane. Every later eviction
+ * in the lane then needs a tombstone, and none can be dropped. With small values they fill the
+ * disk.
  *
- * Method: The lane's end (evict_keys.c) passes the whole segment, and the horizon rises to the next one. Recovery then ignores the segment's objects, so the next segment counts as the oldest.
+ * Method: The lane's end (evict_keys.c) passes the whole segment, and the horizon rises to the next
+ * one. Recovery then ignores the segment's objects, so the next segment counts as the oldest.
  *
- * Invariants: The horizon is durable on the segment's own drive before a tombstone is dropped for it.
+ * Invariants: The horizon is durable on the segment's own drive before a tombstone is dropped for
+ * it.
  */
 #include "engine/gc/hide.h"
 

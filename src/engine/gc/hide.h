@@ -8,7 +8,8 @@
 
 #include "engine/core/store.h"
 
-/* Evicts the objects of such segments once the tombstones of their lanes pile up. Call it before a cache evicts for disk space. */
+/* Evicts the objects of such segments once the tombstones of their lanes pile up. Call it before a
+ * cache evicts for disk space. */
 void gb_hide_streaming_segments(struct goblin *store);
 
 #endif

@@ -1,9 +1,12 @@
 /*
  * Replaces the estimates that a checkpoint gives of a segment's contents by exact counts.
  *
- * Problem: A checkpoint does not say how much of a segment is summaries and padding, so those look like garbage. Finding out by a move would copy a full store after every start. The copies also have longer summaries, which would take the reserve.
+ * Problem: A checkpoint does not say how much of a segment is summaries and padding, so those look
+ * like garbage. Finding out by a move would copy a full store after every start. The copies also
+ * have longer summaries, which would take the reserve.
  *
- * Method: If all of a victim's gain may be such overhead, the cleaner counts the records in its summary, and chooses again.
+ * Method: If all of a victim's gain may be such overhead, the cleaner counts the records in its
+ * summary, and chooses again.
  *
  * Invariants: A segment is recounted at most once.
  */

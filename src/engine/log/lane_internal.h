@@ -100,8 +100,8 @@ uint64_t gb_lane_padded_span(uint32_t key_len, uint64_t payload_len);
  * includes records that other threads appended while the lane was unlocked. */
 uint64_t gb_lane_summary_space(const struct gb_lane *lane);
 /* Returns the bytes at the end of each segment that this claim must leave for deletes. That is 0
- * unless the reserve is too small to hold a segment for each lane. A compaction may hold more for its
- * move (lane_reserve.h). */
+ * unless the reserve is too small to hold a segment for each lane. A compaction may hold more for
+ * its move (lane_reserve.h). */
 uint64_t gb_lane_delete_reserve(const struct gb_lane *lane, enum gb_claim claim);
 /* Returns whether an append with this claim may add `need` bytes to the open segment. */
 bool gb_lane_has_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim);

@@ -13,10 +13,13 @@
  * objects and gathers thin garbage. A change that finds a new segment in its lane first waits as a
  * plain append (write/growth.h), so it cannot outrun the cleaner.
  *
- * Those segments are missing if the store was filled without the option, or deletes have taken them. While a change waits, a compaction then borrows the deletes' part, provided that it has the space to finish and will return more.
+ * Those segments are missing if the store was filled without the option, or deletes have taken
+ * them. While a change waits, a compaction then borrows the deletes' part, provided that it has the
+ * space to finish and will return more.
  *
  * Invariants: Only GB_CLAIM_REWRITE takes the deletes' part. It makes a long value dead, which the
- * cleaner can collect once no open segment holds it. Unless a change waits, compaction passes over the log at most once for each segment that a writer takes from the reserve.
+ * cleaner can collect once no open segment holds it. Unless a change waits, compaction passes over
+ * the log at most once for each segment that a writer takes from the reserve.
  */
 #ifndef GB_ENGINE_LANE_RESERVE_H
 #define GB_ENGINE_LANE_RESERVE_H
@@ -30,7 +33,9 @@ uint32_t gb_lane_reserve_for_shrinking(struct goblin *store);
 /* Returns the generation below which the lane's segments should be compacted now; 0: none. */
 uint64_t gb_lane_reserve_compaction_end(const struct gb_lane *lane);
 
-/* Returns whether a compaction that lengthens the lane's records by `growth_bytes` has the space to finish, if the end of a segment may leave `gap_bytes` unused. If so, holds the space that the next move needs besides the cleaner's segment, until gb_lane_reserve_end_move.
+/* Returns whether a compaction that lengthens the lane's records by `growth_bytes` has the space to
+ * finish, if the end of a segment may leave `gap_bytes` unused. If so, holds the space that the
+ * next move needs besides the cleaner's segment, until gb_lane_reserve_end_move.
  * Threads: the cleaner, holding no lane. */
 bool gb_lane_reserve_begin_move(struct gb_lane *lane, uint64_t growth_bytes, uint64_t gap_bytes);
 void gb_lane_reserve_end_move(struct gb_lane *lane);

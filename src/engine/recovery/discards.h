@@ -22,7 +22,9 @@ int gb_discards_add(struct gb_discards **list, const struct gb_segment *segment,
  * now absent in store mode. */
 void gb_discards_report(struct goblin *store, const struct gb_discards *list);
 
-/* Gives a new record to each value that a cache serves in place of a discarded stream with an expiry. Once that stream's extents are freed, a later open could not tell it from a complete one that has expired, and would drop the value. After an error, it still may. */
+/* Gives a new record to each value that a cache serves in place of a discarded stream with an
+ * expiry. Once that stream's extents are freed, a later open could not tell it from a complete one
+ * that has expired, and would drop the value. After an error, it still may. */
 void gb_discards_persist(struct goblin *store, const struct gb_discards *list);
 
 void gb_discards_free(struct gb_discards *list);

@@ -8,7 +8,8 @@
  * Method: An exact checkpoint (one after which nothing was written) lists the current objects, so
  * the losses only have to be counted. Without an exact checkpoint, a cache drops every object in
  * the lanes that may have written to the lost drive or segment. Store mode keeps those objects and
- * logs a warning. One drive also holds the buffered changes and the horizons of all lanes, so its loss affects them all.
+ * logs a warning. One drive also holds the buffered changes and the horizons of all lanes, so its
+ * loss affects them all.
  *
  * Invariants: All records of a key are in one lane, so lanes that never wrote to the affected drive
  * have a complete log.
@@ -125,7 +126,8 @@ bool gb_losses_affect_lane(const struct goblin *store, unsigned lane)
     return store->drives[home].newly_lost || store->drives[home].lost_segment;
 }
 
-/* Returns whether the drive with the files PENDING and BLOCKS may be lost: the first one that the last run had. The superblocks can disagree about that after an interrupted open. */
+/* Returns whether the drive with the files PENDING and BLOCKS may be lost: the first one that the
+ * last run had. The superblocks can disagree about that after an interrupted open. */
 static bool has_lost_buffered_changes(const struct goblin *store)
 {
     /* A backend without fingerprints has no such files. */
