@@ -1,40 +1,71 @@
 /* Starts named threads with signals blocked: see thread.h. */
 #include "base/thread.h"
 
+#include <errno.h>
 #include <signal.h>
+#include <stdlib.h>
+#include <sys/mman.h>
 
 #include "base/low_fds.h"
 #include "base/mapping.h"
+#include "base/page_size.h"
 
-/* Before Linux 6.7, the few used pages of a stack may become a whole huge page. */
-static void keep_stack_small(pthread_t thread)
+#define CALLS_BYTES (32 * GB_KIB) /* of stack, for the calls of keep_stack_small */
+
+struct start {
+    void *(*work)(void *);
+    void *arg;
+};
+
+/* Before Linux 6.7, the few used pages of a stack may become a whole huge page. That can happen as
+ * early as in pthread_create, so the unused part is also discarded. */
+static void keep_stack_small(void)
 {
     pthread_attr_t attributes;
     void *stack = NULL;
     size_t bytes = 0;
-    if (pthread_getattr_np(thread, &attributes) == 0) {
+    if (pthread_getattr_np(pthread_self(), &attributes) == 0) {
         if (pthread_attr_getstack(&attributes, &stack, &bytes) == 0) {
             gb_mapping_allow_huge(stack, bytes, false);
+            size_t unused = (uintptr_t)__builtin_frame_address(0) - (uintptr_t)stack;
+            if (unused > CALLS_BYTES && unused < bytes) {
+                (void)madvise(stack, gb_align_down(unused - CALLS_BYTES, gb_page_bytes()),
+                              MADV_DONTNEED);
+            }
         }
         (void)pthread_attr_destroy(&attributes);
     }
 }
 
+static void *run_thread(void *arg)
+{
+    const struct start start = *(struct start *)arg;
+    free(arg);
+    keep_stack_small();
+    return start.work(start.arg);
+}
+
 int gb_thread_start(pthread_t *thread, const char *name, void *(*work)(void *), void *arg)
 {
+    struct start *start = malloc(sizeof(*start));
+    if (start == NULL) {
+        return -ENOMEM;
+    }
+    *start = (struct start){work, arg};
     sigset_t all;
     sigset_t before;
     (void)sigfillset(&all);
     /* If SIGBUS were blocked, a bus error would kill the process even if it has a handler. */
     (void)sigdelset(&all, SIGBUS);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    int rc = pthread_create(thread, NULL, work, arg);
+    int rc = pthread_create(thread, NULL, run_thread, start);
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (rc == 0) {
         bool acquired = gb_low_fds_acquire(); /* setting the name opens a file in /proc */
         (void)pthread_setname_np(*thread, name);
         gb_low_fds_release(acquired);
-        keep_stack_small(*thread);
+    } else {
+        free(start);
     }
     return -rc;
 }
