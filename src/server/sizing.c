@@ -142,8 +142,10 @@ static void plan_loops(struct gb_sizing *sizing, const struct gb_server_options 
         {LOOPS_MAX, "the supported maximum"},
         {memory_bytes / 3 / smallest_reader, "limited by memory"},
         {sizing->limits.network_bytes / LOOP_NETWORK_BYTES, "limited by network memory"},
-        {loads_certificates(options) ? FREE_CA_LOOPS + sizing->limits.network_bytes / 4 / CA_BYTES
-                                     : LOOPS_MAX,
+        {loads_certificates(options)
+             ? FREE_CA_LOOPS +
+                   gb_shares_part(GB_SHARE_CERTIFICATES, sizing->limits.network_bytes) / CA_BYTES
+             : LOOPS_MAX,
          "limited by memory for the origin's CA certificates"},
         {host->files / 4 / files_per_loop(options), "limited by the open-file limit"},
     };
@@ -222,7 +224,8 @@ static void plan_node(struct gb_sizing *sizing, const struct gb_server_options *
     sizing->store_memory_bytes -= copies;
     sizing->limits.keys = GB_LIMITS_KEYS_BOUNDED;
     if (options->limits.network_bytes == 0) {
-        sizing->limits.loan_bytes = gb_min(spare - copies, sizing->memory_bytes / 5);
+        sizing->limits.loan_bytes =
+            gb_min(spare - copies, gb_shares_part(GB_SHARE_NODE_LOAN, sizing->memory_bytes));
     }
 }
 

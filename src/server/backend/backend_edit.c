@@ -547,7 +547,8 @@ static void run_attempts(struct gb_edit_work *work)
 int gb_local_edit(struct gb_backend *backend, struct gb_loop *loop, struct gb_edit *edit)
 {
     (void)backend;
-    GB_ASSERT(edit->value_bytes <= gb_max(64 * GB_KIB, loop->limits->set.network_bytes / 4));
+    GB_ASSERT(edit->value_bytes <=
+              gb_max(64 * GB_KIB, gb_limits_share(loop->limits, GB_SHARE_VALUE)));
     struct gb_edit_work *work = calloc(1, sizeof(*work));
     if (work == NULL) {
         edit->result = -ENOMEM;

@@ -45,9 +45,10 @@ static int create_pools(struct gb_loop *loop)
     }
     loop->pools = pools;
     unsigned loops = loop->context->loop_count;
-    uint64_t share = loop->limits->set.network_bytes / 32 / (loops == 0 ? 1 : loops);
-    pools->scratch_bytes = (size_t)gb_min(
-        gb_max(loop->limits->set.network_bytes / 512, GB_CONN_SCRATCH_MIN), GB_CONN_SCRATCH_MAX);
+    uint64_t share = gb_limits_share(loop->limits, GB_SHARE_BLOCKS) / (loops == 0 ? 1 : loops);
+    pools->scratch_bytes =
+        (size_t)gb_min(gb_max(gb_limits_share(loop->limits, GB_SHARE_SCRATCH), GB_CONN_SCRATCH_MIN),
+                       GB_CONN_SCRATCH_MAX);
     pools->blocks_max = (unsigned)gb_min(gb_max(share / GB_CONN_BLOCK_BYTES, 2), 256);
     return 0;
 }

@@ -47,7 +47,7 @@ bool gb_grpc_take_for_message(struct gb_loop *loop, size_t bytes, uint64_t margi
 {
     const struct gb_limits *limits = loop->limits;
     while (!take_with_margin(loop, bytes, margin_bytes)) {
-        uint64_t usable = gb_limits_budget(limits) / 32 * GB_LIMITS_LEVEL_WATCH;
+        uint64_t usable = gb_shares_level(GB_LIMITS_LEVEL_CONNECTION, gb_limits_budget(limits));
         if (bytes <= SHORT_MESSAGE_BYTES || limits->connection_bytes + bytes <= usable ||
             !gb_loop_close_idle(loop)) {
             return false;
@@ -60,7 +60,7 @@ bool gb_grpc_take_for_message(struct gb_loop *loop, size_t bytes, uint64_t margi
 static bool take_for_watch(struct gb_loop *loop, size_t bytes)
 {
     bool holds_little = loop->limits->watch_bytes[GB_LIMITS_WATCH_OUTPUT] + bytes <=
-                        gb_limits_budget(loop->limits) / 32;
+                        gb_limits_share(loop->limits, GB_SHARE_EVENTS);
     return take_with_margin(loop, bytes, holds_little ? 0 : gb_limits_writer_bytes(loop->limits));
 }
 
@@ -246,7 +246,7 @@ bool gb_grpc_admit_watch(struct gb_grpc_call *call, size_t state_bytes)
     if (!gb_loop_begin_watch(loop, counted, GB_LIMITS_WATCH_STATE)) {
         return refuse_watch(call, GB_LIMITS_MEMORY);
     }
-    bool is_paid = gb_loop_take_price(loop, state_bytes, GB_LIMITS_LEVEL_WATCH);
+    bool is_paid = gb_loop_take_price(loop, state_bytes, GB_LIMITS_LEVEL_INPUT);
     if (!is_paid) { /* requests hold the pool, which will pass */
         gb_limits_end_watch(loop->limits, counted, GB_LIMITS_WATCH_STATE);
         gb_grpc_finish_no_memory(call);
@@ -521,7 +521,8 @@ void gb_grpc_send_event(struct gb_grpc_call *call, const ProtobufCMessage *messa
     if (call->finished) {
         return;
     }
-    uint64_t backlog_bytes = gb_min(BACKLOG_BYTES, call->loop->limits->set.network_bytes / 4);
+    uint64_t backlog_bytes =
+        gb_min(BACKLOG_BYTES, gb_limits_share(call->loop->limits, GB_SHARE_VALUE));
     if (call->output != NULL &&
         (holds_spare(call, event) || gb_grpc_output_backlog(call) > backlog_bytes)) {
         gb_grpc_output_truncate(call);
@@ -611,7 +612,7 @@ void gb_grpc_end_event(struct gb_grpc_call *call)
     uint64_t budget = gb_limits_budget(limits);
     /* A few short events wait for more, unless the next one would hardly fit. */
     bool is_bulk = call->output_bytes > GB_GRPC_COPIED_BYTES && call->output != call->output_last;
-    uint64_t margin = is_bulk ? budget / 8 : budget / 64;
+    uint64_t margin = gb_limits_share(limits, is_bulk ? GB_SHARE_WATCH_OUTPUT : GB_SHARE_EVENTS);
     if (!gb_limits_watches_fit(limits, margin, GB_LIMITS_WATCH_OUTPUT, budget) ||
         gb_limits_spare(limits, GB_LIMITS_FOR_LINE) < gb_limits_writer_bytes(limits) + margin) {
         gb_grpc_hold(call);

@@ -94,8 +94,7 @@ static void refuse_too_large(struct gb_grpc_call *call)
  * get one later either. */
 static void refuse_if_it_never_fits(struct gb_grpc_call *call, size_t len)
 {
-    const struct gb_limits_options *set = &call->loop->limits->set;
-    if (len > (set->network_bytes + set->loan_bytes) / 2) {
+    if (len > gb_limits_share(call->loop->limits, GB_SHARE_MESSAGE)) {
         gb_grpc_finish(call, GB_RPC_RESOURCE_EXHAUSTED,
                        "the request is too large for this node's network memory");
     }
@@ -142,9 +141,8 @@ static void begin_message(struct gb_grpc_call *call)
     }
     /* Only a message longer than one window may wait. Limit the number of waiting messages, so that
      * their temporary buffers do not use up the memory that they wait for. */
-    uint64_t budget_bytes = call->loop->limits->set.network_bytes;
-    uint64_t max_waiting =
-        budget_bytes / 8 / GB_GRPC_WINDOW_BYTES / call->loop->context->loop_count;
+    uint64_t max_waiting = gb_limits_share(call->loop->limits, GB_SHARE_UNREAD) /
+                           GB_GRPC_WINDOW_BYTES / call->loop->context->loop_count;
     if (len > GB_GRPC_WINDOW_BYTES && call->session->loop_state->waiting < max_waiting) {
         call->input = gb_grpc_buffer_create(call->loop, GB_GRPC_WINDOW_BYTES);
     }

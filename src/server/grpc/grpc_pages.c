@@ -19,7 +19,6 @@
 
 #define READING_MAX      8u
 #define SHORT_PAGE_BYTES 4096u
-#define EVENT_DIVISOR    40u /* pages leave at least this fraction of the pool for events */
 
 /* How many times the watches' present output must stay free beside a page. So slow clients leave
  * memory for more watches, and do not hold up the watch of a small prefix. */
@@ -56,7 +55,7 @@ void gb_grpc_pages_cancel(struct gb_grpc_page *page)
 static bool reserve(struct gb_grpc_page *page, size_t bytes, enum margin margin)
 {
     struct gb_loop *loop = page->call->loop;
-    uint64_t spare = gb_limits_budget(loop->limits) / EVENT_DIVISOR +
+    uint64_t spare = gb_limits_share(loop->limits, GB_SHARE_EVENTS) +
                      margin * loop->limits->watch_bytes[GB_LIMITS_WATCH_OUTPUT];
     if (!gb_loop_begin_watch(loop, bytes + spare, GB_LIMITS_WATCH_OUTPUT)) {
         return false;

@@ -83,8 +83,8 @@ static void handle_range(struct gb_grpc_call *call, const void *arg, struct gb_r
                  .reverse = message->reverse},
         /* Limit the page to a quarter of the network budget. A response that the budget can never
          * hold would fail at every attempt. */
-        .max_bytes =
-            (uint32_t)gb_min(GB_KV_RANGE_BYTES_MAX, call->loop->limits->set.network_bytes / 4),
+        .max_bytes = (uint32_t)gb_min(GB_KV_RANGE_BYTES_MAX,
+                                      gb_limits_share(call->loop->limits, GB_SHARE_VALUE)),
         .keys_only = message->keys_only,
     };
     call->transaction = (struct gb_transaction){

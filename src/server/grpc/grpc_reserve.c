@@ -44,9 +44,7 @@ static size_t held_bytes(const struct gb_grpc_call *call, size_t bytes)
 
 static bool holds_share(const struct gb_grpc_call *call, size_t bytes)
 {
-    const struct gb_limits_options *set = &call->loop->limits->set;
-    unsigned divisor = length_of(bytes) == GB_GRPC_SHORT ? 8 : 4;
-    return held_bytes(call, bytes) >= (set->network_bytes + set->loan_bytes) / divisor;
+    return held_bytes(call, bytes) >= gb_limits_share(call->loop->limits, GB_SHARE_RESPONSES);
 }
 
 static void set_bytes(struct gb_grpc_call *call, size_t bytes)
@@ -64,7 +62,7 @@ static void set_bytes(struct gb_grpc_call *call, size_t bytes)
 /* Returns the margin for new connections and calls. */
 static uint64_t base_margin(const struct gb_loop *loop)
 {
-    return gb_limits_budget(loop->limits) / 8;
+    return gb_limits_share(loop->limits, GB_SHARE_NEW_CALLS);
 }
 
 /* Takes memory also where long requests cannot, so it works in a pool that they have filled. */
@@ -146,7 +144,7 @@ static uint64_t margin_bytes(const struct gb_grpc_call *call, size_t bytes)
         return margin;
     }
     uint64_t others = length_of(bytes) == GB_GRPC_LONG ? limits->long_response_bytes : 0;
-    return gb_min(margin, is_late ? others / 8 : others);
+    return gb_min(margin, is_late ? gb_shares_part(GB_SHARE_NEW_CALLS, others) : others);
 }
 
 static bool try_reserve(struct gb_grpc_call *call, size_t bytes)
@@ -250,7 +248,8 @@ static void await_pool(struct gb_grpc_call *call)
     if (call->reservation.state == GB_GRPC_AWAITS_POOL) {
         return;
     }
-    if (limits->waiting_request_bytes + call->input->len > gb_limits_budget(limits) / 2) {
+    if (limits->waiting_request_bytes + call->input->len >
+        gb_limits_share(limits, GB_SHARE_WAITING)) {
         refuse(call);
     } else {
         limits->waiting_request_bytes += call->input->len;

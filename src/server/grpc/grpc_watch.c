@@ -188,7 +188,7 @@ static bool must_wait_for_memory(struct gb_grpc_call *call, const struct gb_kv_r
     if (bytes < GB_GRPC_SHORT_BYTES / 4 || limits->watch_bytes[GB_LIMITS_WATCH_OUTPUT] == 0) {
         return false;
     }
-    bytes += gb_limits_budget(limits) / 32; /* for events */
+    bytes += gb_limits_share(limits, GB_SHARE_EVENTS);
     if (gb_grpc_watch_has_space(call, bytes) &&
         gb_limits_watches_fit(limits, bytes, GB_LIMITS_WATCH_OUTPUT, gb_limits_budget(limits))) {
         return false;

@@ -239,7 +239,7 @@ static enum gb_edit_answer create_number(struct gb_edit *edit, struct gb_mc_sess
  * network budget, and within NUMBER_ITEM_BYTES. */
 static bool may_be_number(const struct gb_mc_session *session, const struct goblin_info *info)
 {
-    uint64_t max_bytes = session->mc_loop->loop->limits->set.network_bytes / 4;
+    uint64_t max_bytes = gb_limits_share(session->mc_loop->loop->limits, GB_SHARE_VALUE);
     return info->size > 0 && info->size <= max_bytes &&
            gb_mc_item_bytes(session->edit.key.len, info->flags, info->size) <= NUMBER_ITEM_BYTES;
 }

@@ -41,11 +41,12 @@
 
 /* ---- the share ------------------------------------------------------------------------------ */
 
-/* Returns the smallest pool of which clients and transfers take at most a half together, transfers
- * at most a quarter, and clients at most three eighths. */
+/* Returns the smallest pool whose shares hold these clients and transfers. */
 static uint64_t pool_for(uint64_t clients, uint64_t transfers)
 {
-    return gb_max(2 * (clients + transfers), gb_max(4 * transfers, clients / 3 * 8));
+    return gb_max(gb_shares_whole(GB_SHARE_ORIGIN, clients + transfers),
+                  gb_max(gb_shares_whole(GB_SHARE_ORIGIN_TRANSFERS, transfers),
+                         gb_shares_whole(GB_SHARE_ORIGIN_CLIENTS, clients)));
 }
 
 static uint64_t needed_pool(const struct gb_origin_share *share)
@@ -58,8 +59,10 @@ static uint64_t needed_pool(const struct gb_origin_share *share)
  * their half. Buffers delay no admission, so they can later be in addition to that half. */
 static uint64_t pool_for_buffers(const struct gb_origin_share *share, uint64_t more_bytes)
 {
-    return 2 * (share->bytes[GB_ORIGIN_MEMORY_CLIENTS] + share->bytes[GB_ORIGIN_MEMORY_TRANSFERS]) +
-           6 * (share->bytes[GB_ORIGIN_MEMORY_BUFFERS] + more_bytes);
+    return gb_shares_whole(GB_SHARE_ORIGIN, share->bytes[GB_ORIGIN_MEMORY_CLIENTS] +
+                                                share->bytes[GB_ORIGIN_MEMORY_TRANSFERS]) +
+           gb_shares_whole(GB_SHARE_ORIGIN_BUFFERS,
+                           share->bytes[GB_ORIGIN_MEMORY_BUFFERS] + more_bytes);
 }
 
 /* Keeps the pool from shrinking below what the share needs. */
@@ -99,7 +102,6 @@ bool gb_origin_share_is_awaited(const struct gb_origin_share *share, const struc
            atomic_load_explicit(&loop->limits->waiters, memory_order_relaxed) > 0;
 }
 
-/* For buffers the pool grows to at most three times its floor. */
 bool gb_origin_share_take_buffer(struct gb_origin_share *share, struct gb_loop *loop,
                                  uint64_t bytes)
 {
@@ -108,10 +110,8 @@ bool gb_origin_share_take_buffer(struct gb_origin_share *share, struct gb_loop *
     }
     (void)pthread_mutex_lock(&share->lock);
     const uint64_t pool = pool_for_buffers(share, bytes);
-    const bool taken =
-        pool <= gb_max(gb_limits_budget(loop->limits), 3 * loop->limits->set.network_bytes) &&
-        gb_loop_grow_pool(loop, pool) &&
-        gb_limits_take_spare(loop->limits, bytes, GB_LIMITS_FOR_COPY);
+    const bool taken = gb_loop_grow_pool(loop, pool) &&
+                       gb_limits_take_spare(loop->limits, bytes, GB_LIMITS_FOR_COPY);
     if (taken) {
         share->bytes[GB_ORIGIN_MEMORY_BUFFERS] += bytes;
         hold_pool(share, loop);
@@ -529,7 +529,9 @@ static bool is_full(struct gb_origin_gate *gate, const struct gb_origin_ticket *
                                (RUNNING_PER_RESERVED + 1);
     (void)pthread_mutex_unlock(&share->lock);
     return count > clients_max(gate) ||
-           !gb_loop_grow_pool(gate->loop, gb_max(2 * (clients + transfers), pool_for(clients, 0)));
+           !gb_loop_grow_pool(
+               gate->loop,
+               gb_max(gb_shares_whole(GB_SHARE_ORIGIN, clients + transfers), pool_for(clients, 0)));
 }
 
 /* Puts the ticket at the end of its lane, unless it is refused. */
@@ -628,9 +630,11 @@ void gb_origin_gate_init(struct gb_origin_gate *gate, struct gb_origin_share *sh
                          struct gb_loop *loop, CURLM *multi, struct gb_origin_terms terms)
 {
     const struct gb_limits_options *set = &loop->limits->set;
-    const uint64_t affordable = gb_min(
-        (gb_min(set->network_bytes / 8, IDLE_BYTES_MAX) + set->origin_idle_bytes) / terms.bytes,
-        set->origin_descriptors / 4 / terms.descriptors);
+    const uint64_t affordable =
+        gb_min((gb_min(gb_limits_share(loop->limits, GB_SHARE_ORIGIN_IDLE), IDLE_BYTES_MAX) +
+                set->origin_idle_bytes) /
+                   terms.bytes,
+               set->origin_descriptors / 4 / terms.descriptors);
     GB_ASSERT(loop->context->loop_count <= GB_ORIGIN_GATE_LOOPS_MAX);
     *gate = (struct gb_origin_gate){
         .share = share,

@@ -32,9 +32,9 @@ struct gb_txn_block {
 
 static uint64_t limit_of(const struct gb_loop *loop)
 {
-    const struct gb_limits_options *set = &loop->limits->set;
-    return gb_min(gb_max(loop->context->memory_bytes / 4, LIMIT_MIN_BYTES),
-                  (set->network_bytes + set->loan_bytes) / 4 * 3);
+    return gb_min(
+        gb_max(gb_shares_part(GB_SHARE_TXN_MEMORY, loop->context->memory_bytes), LIMIT_MIN_BYTES),
+        gb_limits_share(loop->limits, GB_SHARE_TXN));
 }
 
 static bool take_from_pool(struct gb_txn *txn, uint64_t bytes)
@@ -43,7 +43,8 @@ static bool take_from_pool(struct gb_txn *txn, uint64_t bytes)
         return true;
     }
     /* The store lends no more. Waiting with most of the pool would shut other clients out. */
-    if (txn->attempt.charged_bytes + bytes > gb_limits_budget(txn->loop->limits) / 4 * 3 &&
+    if (txn->attempt.charged_bytes + bytes >
+            gb_shares_part(GB_SHARE_TXN, gb_limits_budget(txn->loop->limits)) &&
         txn->mode != GB_TXN_IN_PIECES) {
         return ++txn->refused_loans < LOAN_TRIES ? gb_txn_stop(txn, GB_TXN_NEEDS_MEMORY)
                                                  : gb_txn_fail(txn, GB_TXN_ETOOLARGE);
@@ -54,7 +55,7 @@ static bool take_from_pool(struct gb_txn *txn, uint64_t bytes)
         return gb_txn_stop(txn, GB_TXN_NEEDS_MEMORY);
     }
     for (unsigned waited_ms = 0; waited_ms < GB_TXN_TIMEOUT_MS; waited_ms += GB_TXN_RETRY_MS) {
-        if (gb_loop_take_price(txn->loop, bytes, GB_LIMITS_LEVEL_SESSION)) {
+        if (gb_loop_take_price(txn->loop, bytes, GB_LIMITS_LEVEL_INPUT)) {
             gb_limits_unfix(txn->loop->limits, bytes);
             return true;
         }

@@ -57,15 +57,16 @@ void gb_limits_init(struct gb_limits *limits, const struct gb_limits_options *op
     *limits = (struct gb_limits){.set = *options, .decode_lock = PTHREAD_MUTEX_INITIALIZER};
     struct gb_limits_options *set = &limits->set;
     if (set->network_bytes == 0) {
-        default_bytes(&set->loan_bytes, memory_bytes / 8 * 5);
+        default_bytes(&set->loan_bytes, gb_shares_part(GB_SHARE_LOAN, memory_bytes));
     }
-    default_bytes(&set->network_bytes, gb_max(memory_bytes / 8, GB_MIB));
+    default_bytes(&set->network_bytes,
+                  gb_max(gb_shares_part(GB_SHARE_FLOOR, memory_bytes), GB_MIB));
     default_count(&set->origin_socket_bytes, GB_LIMITS_SOCKET_BYTES);
     default_count(&set->origin_sockets, UINT32_MAX);
     default_count(&set->socket_bytes, GB_LIMITS_SOCKET_BYTES);
     default_bytes(&set->socket_spare_bytes, GB_GIB);
     /* Limit one transfer's share, so that a few uploads leave memory for other clients. */
-    uint64_t share = gb_max(set->network_bytes / 16, SHARE_MIN_BYTES);
+    uint64_t share = gb_max(gb_limits_share(limits, GB_SHARE_TRANSFER), SHARE_MIN_BYTES);
     default_bytes(&set->whole_bytes, gb_min(256 * GB_KIB, share));
     default_bytes(&set->upload_bytes, gb_min(512 * GB_KIB, share));
     default_bytes(&set->output_bytes, gb_min(256 * GB_KIB, share));
@@ -97,7 +98,8 @@ void gb_limits_add_listener(struct gb_limits *limits, unsigned listener, bool is
     limits->listeners = (unsigned)gb_max(limits->listeners, listener + 1);
     limits->overdrafts[listener] = is_admin && set->connections_guaranteed ? ADMIN_OVERDRAFT : 0;
     if (limits->listeners > 1 && !set->connections_guaranteed) {
-        uint64_t affordable = gb_max(set->network_bytes / 8 / RESERVE_BYTES / limits->listeners, 1);
+        uint64_t affordable = gb_max(
+            gb_limits_share(limits, GB_SHARE_RESERVES) / RESERVE_BYTES / limits->listeners, 1);
         uint64_t slots = set->connections / 4 / limits->listeners;
         limits->reserve = (unsigned)gb_min(gb_min(affordable, slots), RESERVE_MAX);
         limits->sockets.slots = (unsigned)gb_min(set->socket_slots, gb_limits_shared_slots(limits));
@@ -122,7 +124,8 @@ static uint64_t bulk_limit(const struct gb_limits *limits)
 {
     uint64_t budget = gb_limits_budget(limits);
     uint64_t origin = atomic_load_explicit(&limits->origin_pool_bytes, memory_order_relaxed);
-    return budget / 8 * 7 - gb_min(origin, budget) / 32 * 3;
+    return gb_shares_level(GB_LIMITS_LEVEL_REQUEST, budget) -
+           gb_shares_part(GB_SHARE_HITS, gb_min(origin, budget));
 }
 
 /* Returns the usage up to which bytes are granted for `need`. */
@@ -130,7 +133,7 @@ static uint64_t spare_limit(const struct gb_limits *limits, enum gb_limits_need 
 {
     uint64_t fixed = atomic_load_explicit(&limits->fixed_bytes, memory_order_relaxed);
     uint64_t bulk = bulk_limit(limits);
-    return fixed + (bulk - gb_min(fixed, bulk)) / 3 * need;
+    return fixed + gb_shares_need(need, bulk - gb_min(fixed, bulk));
 }
 
 /* Atomically adds `bytes` to the usage, unless that would exceed `limit`. */
@@ -162,6 +165,24 @@ uint64_t gb_limits_spare(const struct gb_limits *limits, enum gb_limits_need nee
     return limit - gb_min(limit, used_bytes(limits));
 }
 
+uint64_t gb_limits_share(const struct gb_limits *limits, enum gb_share share)
+{
+    const enum gb_share_base base = gb_shares_row(share).base;
+    GB_DEV_ASSERT(base != GB_SHARE_OF_MEMORY);
+    switch (base) {
+    case GB_SHARE_OF_FLOOR:
+        return gb_shares_part(share, limits->set.network_bytes);
+    case GB_SHARE_OF_LARGEST:
+        return gb_shares_part(share, limits->set.network_bytes + limits->set.loan_bytes);
+    case GB_SHARE_OF_ORIGIN:
+        return gb_shares_part(share, gb_min(limits->origin_pool_bytes, gb_limits_budget(limits)));
+    case GB_SHARE_OF_SPARE:
+        return gb_shares_part(share, gb_limits_spare(limits, GB_LIMITS_FOR_SPEED));
+    default:
+        return gb_shares_part(share, gb_limits_budget(limits));
+    }
+}
+
 void gb_limits_give(struct gb_limits *limits, uint64_t bytes)
 {
     uint64_t used = atomic_fetch_sub_explicit(&limits->used_bytes, bytes, memory_order_relaxed);
@@ -174,21 +195,19 @@ void gb_limits_give(struct gb_limits *limits, uint64_t bytes)
 static uint64_t price_limit(const struct gb_limits *limits, enum gb_limits_level level,
                             uint64_t budget_bytes)
 {
-    if (level == GB_LIMITS_LEVEL_WATCH) {
-        return budget_bytes / 32 * GB_LIMITS_LEVEL_INPUT;
-    }
     if (level != GB_LIMITS_LEVEL_CONNECTION) {
-        return budget_bytes / 32 * level;
+        return gb_shares_level(level, budget_bytes);
     }
     uint64_t origin = atomic_load_explicit(&limits->origin_pool_bytes, memory_order_relaxed);
-    return budget_bytes / 32 * GB_LIMITS_LEVEL_REQUEST - gb_min(origin, budget_bytes) / 32;
+    return gb_shares_level(GB_LIMITS_LEVEL_REQUEST, budget_bytes) -
+           gb_shares_part(GB_SHARE_HIT_REQUESTS, gb_min(origin, budget_bytes));
 }
 
 bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, enum gb_limits_level level,
                     uint64_t budget_bytes)
 {
     uint64_t fixed = atomic_load_explicit(&limits->fixed_bytes, memory_order_relaxed);
-    return fixed + bytes <= budget_bytes / 32 * level &&
+    return fixed + bytes <= gb_shares_level(level, budget_bytes) &&
            used_bytes(limits) + bytes <= price_limit(limits, level, budget_bytes);
 }
 
@@ -217,7 +236,7 @@ bool gb_limits_may_read(const struct gb_limits *limits, uint64_t bytes)
 bool gb_limits_is_at_peak(const struct gb_limits *limits)
 {
     return atomic_load_explicit(&limits->connection_bytes, memory_order_relaxed) <=
-           gb_limits_budget(limits) / 32 * (GB_LIMITS_LEVEL_CONNECTION - 2);
+           gb_limits_share(limits, GB_SHARE_IDLE);
 }
 
 /* ---- connections --------------------------------------------------------------------------- */
@@ -347,24 +366,25 @@ void gb_limits_give_descriptor(struct gb_limits *limits)
 
 uint64_t gb_limits_writer_bytes(const struct gb_limits *limits)
 {
-    return gb_min(WRITER_BYTES, (limits->set.network_bytes + limits->set.loan_bytes) / 10 * 3);
+    return gb_min(WRITER_BYTES, gb_limits_share(limits, GB_SHARE_WRITERS));
 }
 
 bool gb_limits_watches_fit(const struct gb_limits *limits, uint64_t bytes, enum gb_limits_watch use,
                            uint64_t budget_bytes)
 {
-    uint64_t level = budget_bytes / 32 * GB_LIMITS_LEVEL_CONNECTION;
+    uint64_t level = gb_shares_level(GB_LIMITS_LEVEL_CONNECTION, budget_bytes);
     uint64_t share = level - gb_min(level, WRITER_BYTES);
     /* A pool that could never hold the longest write beside watches keeps only an eighth. */
     bool is_small = limits->set.network_bytes + limits->set.loan_bytes < 2 * WRITER_BYTES;
-    uint64_t bulk = budget_bytes / 8 * 7;
-    uint64_t half = gb_min(limits->set.network_bytes / 2, bulk - gb_min(bulk, WRITER_BYTES));
-    share = gb_max(share, is_small ? limits->set.network_bytes / 8 * 5 : half);
+    uint64_t bulk = gb_shares_level(GB_LIMITS_LEVEL_REQUEST, budget_bytes);
+    uint64_t half =
+        gb_min(gb_limits_share(limits, GB_SHARE_WATCHES), bulk - gb_min(bulk, WRITER_BYTES));
+    share = gb_max(share, is_small ? gb_limits_share(limits, GB_SHARE_SMALL_WATCHES) : half);
     bytes +=
         atomic_load_explicit(&limits->watch_bytes[GB_LIMITS_WATCH_STATE], memory_order_relaxed);
     if (use == GB_LIMITS_WATCH_OUTPUT) {
         bytes += atomic_load_explicit(&limits->watch_bytes[use], memory_order_relaxed);
-        share += budget_bytes / 8;
+        share += gb_shares_part(GB_SHARE_WATCH_OUTPUT, budget_bytes);
     }
     return bytes <= share;
 }

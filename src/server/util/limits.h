@@ -18,6 +18,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "server/util/shares.h"
 #include "server/util/socket_budget.h"
 
 /* A client must transfer this many bytes, or finish, within request_ms or stall_ms for that timeout
@@ -139,29 +140,6 @@ struct gb_limits {
     _Atomic int64_t refusing_until_ms; /* a client or a watch was refused shortly before this */
 };
 
-/* The purpose of an optional buffer. The value is its share of the headroom (limits.c), in thirds:
- * the bytes are granted only while the usage stays within that share. */
-enum gb_limits_need {
-    GB_LIMITS_FOR_SPEED = 1, /* a large buffer where a small one would do */
-    /* A copy of bytes that would otherwise be read again, and may have changed by then. */
-    GB_LIMITS_FOR_COPY = 2,
-    /* The rest of a long command line, whose client reads no response until it has sent the
-     * line. */
-    GB_LIMITS_FOR_LINE = 3,
-};
-
-/* The kind of a price. The value is how full the pool may become with it, in 32nds. */
-enum gb_limits_level {
-    GB_LIMITS_LEVEL_CONNECTION = 24,
-    GB_LIMITS_LEVEL_WATCH = 25,
-    GB_LIMITS_LEVEL_ORIGIN = 26, /* a request that needs the origin, and its transfer */
-    GB_LIMITS_LEVEL_REQUEST = 28,
-    GB_LIMITS_LEVEL_INPUT = 29,   /* a short head or command, which can then wait for its price */
-    GB_LIMITS_LEVEL_SESSION = 30, /* what an HTTP/2 session needs to refuse further calls */
-    GB_LIMITS_LEVEL_RESERVE = 31, /* anything within a listener's reserve */
-    GB_LIMITS_LEVEL_RUNNING = 32, /* a request that has been admitted */
-};
-
 /* Initializes the limits, with defaults for a server whose total memory is `memory_bytes`. */
 void gb_limits_init(struct gb_limits *limits, const struct gb_limits_options *options,
                     uint64_t memory_bytes);
@@ -171,6 +149,8 @@ void gb_limits_add_listener(struct gb_limits *limits, unsigned listener, bool is
 
 /* Returns the current budget in bytes, including borrowed memory. */
 uint64_t gb_limits_budget(const struct gb_limits *limits);
+/* Returns the size of a share at this moment. Not for those of --memory. */
+uint64_t gb_limits_share(const struct gb_limits *limits, enum gb_share share);
 
 /* Takes bytes from the budget. Returns false, and takes nothing, if they are not available. */
 bool gb_limits_take(struct gb_limits *limits, uint64_t bytes);

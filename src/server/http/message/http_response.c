@@ -8,9 +8,8 @@
 #include "server/http/message/http_conn.h"
 
 /* The most decimal digits in a uint64_t. */
-#define NUMBER_MAX    20u
-#define FRAMING_MAX   128u /* bytes reserved for the fields that gb_http_response_send adds */
-#define SPARE_DIVISOR 16u  /* a slow client's unsent copy may use 1/16 of the spare budget */
+#define NUMBER_MAX  20u
+#define FRAMING_MAX 128u /* bytes reserved for the fields that gb_http_response_send adds */
 
 static const struct {
     int status;
@@ -287,7 +286,7 @@ void gb_http_response_probe(struct gb_http_conn *conn)
 
 size_t gb_http_response_space(const struct gb_http_conn *conn, size_t max_len)
 {
-    uint64_t share = gb_limits_spare(conn->http->loop->limits, GB_LIMITS_FOR_SPEED) / SPARE_DIVISOR;
+    uint64_t share = gb_limits_share(conn->http->loop->limits, GB_SHARE_PIECE);
     /* The request's price covers one short piece with its framing. */
     uint64_t min_len = gb_conn_is_short_of_memory(conn->socket) ? GB_CONN_REPLY_BYTES - NUMBER_MAX
                                                                 : GB_LIMITS_BUFFER_MIN_BYTES;

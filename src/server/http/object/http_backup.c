@@ -232,7 +232,7 @@ static enum gb_http_outcome step_restore(struct gb_http_backup *backup, struct g
 static int create_state(struct gb_http_conn *conn)
 {
     struct gb_limits *limits = conn->http->loop->limits;
-    size_t page_bytes = gb_min(GB_MIB, limits->set.network_bytes / 32);
+    size_t page_bytes = gb_min(GB_MIB, gb_limits_share(limits, GB_SHARE_BLOCKS));
     uint64_t charge = PAGES_HELD * page_bytes;
     struct gb_http_backup *backup = calloc(1, sizeof(*backup));
     if (backup == NULL || !gb_limits_take_spare(limits, charge, GB_LIMITS_FOR_COPY)) {

@@ -32,8 +32,7 @@ static void use_huge_pages(int fd, size_t bytes)
  * at most half of the spare memory, because the buffers of other responses come from there too. */
 static bool reserve_resources(struct gb_limits *limits, size_t size)
 {
-    if (size > gb_limits_spare(limits, GB_LIMITS_FOR_SPEED) / 2 ||
-        !gb_limits_take_descriptor(limits)) {
+    if (size > gb_limits_share(limits, GB_SHARE_HOT_COPY) || !gb_limits_take_descriptor(limits)) {
         return false;
     }
     if (!gb_limits_take_spare(limits, size, GB_LIMITS_FOR_SPEED)) {

@@ -165,7 +165,7 @@ static bool submit_job(struct gb_http_list *list)
 {
     struct gb_http_conn *conn = list->conn;
     struct gb_loop *loop = conn->http->loop;
-    list->page_bytes = gb_min(PAGE_BYTES, loop->limits->set.network_bytes / 16);
+    list->page_bytes = gb_min(PAGE_BYTES, gb_limits_share(loop->limits, GB_SHARE_TRANSFER));
     uint64_t charge = list->page_bytes + ENTRY_BYTES;
     if (!gb_loop_take_or_borrow(loop, charge)) {
         gb_metrics_add(loop->metrics, GB_METRICS_waits_bytes, 1);
