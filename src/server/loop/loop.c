@@ -130,8 +130,7 @@ static void wake_queue(struct gb_wait_queue *queue)
     }
 }
 
-/* Wakes the loop from any thread, unless its async handle has been closed. */
-static void wake_loop(struct gb_loop *loop)
+void gb_loop_wake(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
     (void)pthread_mutex_lock(&internal->posts_lock);
@@ -147,13 +146,14 @@ void gb_loop_give_bytes(struct gb_loop *loop, uint64_t bytes)
         return;
     }
     gb_limits_give(loop->limits, bytes);
+    gb_retry_notify(loop);
     if (atomic_load(&loop->limits->waiters) == 0) {
         return;
     }
     for (unsigned i = 0; i < loop->context->loop_count; i++) {
         struct gb_loop *other = loop->context->loops[i];
         if (!atomic_exchange(&other->internal->wake_bytes, true) && other != loop) {
-            wake_loop(other);
+            gb_loop_wake(other);
         }
     }
 }
@@ -340,6 +340,7 @@ static void finish_iteration(struct gb_loop *loop)
         wake_queue(&loop->input_queue);
         wake_queue(&loop->memory_queue);
     }
+    gb_retry_run(loop);
     /* Writing output frees reader buffers, and polling the reader produces output, so alternate. */
     uint64_t sent_before = gb_metrics_get(loop->metrics, GB_METRICS_bytes_out);
     bool more = internal->options.conns->run_dirty(loop);
@@ -413,6 +414,7 @@ static void before_sleep(uv_prepare_t *prepare)
     /* A due listing needs the iteration to end (gb_loop_run), unless one is already in progress. */
     bool may_sleep = internal->options.conns->is_idle(loop) && !internal->poll_due &&
                      internal->deferred == NULL && !atomic_load(&internal->wake_bytes) &&
+                     !internal->retries.is_due &&
                      (!internal->listing.due || internal->listing.in_progress);
     if (may_sleep) {
         (void)uv_idle_stop(&internal->busy);
@@ -489,6 +491,7 @@ static void init_fields(struct gb_loop *loop, const struct gb_loop_options *opti
     init_queue(&loop->reread_queue, loop, NULL);
     init_queue(&internal->listing.current, loop, NULL);
     init_queue(&internal->listing.next, loop, NULL);
+    TAILQ_INIT(&internal->retries.waiters);
     gb_loop_capacity_init(loop);
     (void)pthread_mutex_init(&internal->posts_lock, NULL);
 }
@@ -599,6 +602,7 @@ static void begin_drain(struct gb_loop *loop)
         return;
     }
     loop->draining = true;
+    gb_retry_notify(loop);
     gb_loop_accept_end(loop);
     for (unsigned i = 0; i < loop->internal->service_count; i++) {
         const struct gb_loop_service *service = &loop->internal->services[i];
@@ -696,7 +700,7 @@ void gb_loop_destroy(struct gb_loop *loop)
         return;
     }
     GB_DEV_ASSERT(!loop->internal->started && atomic_load(&loop->internal->jobs) == 0);
-    GB_DEV_ASSERT(loop->internal->released_bytes == 0);
+    GB_DEV_ASSERT(loop->internal->released_bytes == 0 && loop->internal->retries.count == 0);
     loop->internal->options.conns->destroy(loop);
     goblin_reader_destroy(loop->reader);
     int rc = uv_loop_close(&loop->uv);

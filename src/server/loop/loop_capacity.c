@@ -311,6 +311,7 @@ void gb_loop_balance_loan(struct gb_loop *loop)
         !gb_limits_may_read(limits, 0);
     if (is_short && borrow_step(loop)) {
         atomic_store(&loop->internal->wake_bytes, true);
+        gb_retry_notify(loop);
     }
     limit_resident(loop);
     if (loop->internal->stopping) {

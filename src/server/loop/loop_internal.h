@@ -5,6 +5,7 @@
 #include <pthread.h>
 
 #include "server/loop/loop.h"
+#include "server/loop/retry.h"
 #include "server/loop/work.h"
 
 #define GB_LOOP_SERVICES_MAX 8u
@@ -99,6 +100,7 @@ struct gb_loop_internal {
     /* Waiters for memory are due. Any thread sets this (release); the loop's thread clears it
      * (acquire) before it wakes the queue. */
     _Atomic bool wake_bytes;
+    struct gb_retry_queue retries;
     int64_t clocks_read_ms; /* libuv time when the clocks were last read */
 
     _Atomic unsigned jobs; /* jobs submitted to workers whose `done` has not run */
@@ -167,6 +169,8 @@ void gb_loop_balance_loan(struct gb_loop *loop);
 
 /* ---- loop.c -------------------------------------------------------------------------------- */
 
+/* Wakes the loop from any thread, unless its async handle has been closed. */
+void gb_loop_wake(struct gb_loop *loop);
 /* Updates now_ms and wall_ms. Every callback that wakes the loop calls this first. */
 void gb_loop_update_time(struct gb_loop *loop);
 

@@ -54,7 +54,11 @@ static void default_ms(int64_t *value, int64_t fallback)
 void gb_limits_init(struct gb_limits *limits, const struct gb_limits_options *options,
                     uint64_t memory_bytes)
 {
-    *limits = (struct gb_limits){.set = *options, .decode_lock = PTHREAD_MUTEX_INITIALIZER};
+    *limits = (struct gb_limits){
+        .set = *options,
+        .decode_lock = PTHREAD_MUTEX_INITIALIZER,
+        .retries = {.lock = PTHREAD_MUTEX_INITIALIZER, .notified = PTHREAD_COND_INITIALIZER},
+    };
     struct gb_limits_options *set = &limits->set;
     if (set->network_bytes == 0) {
         default_bytes(&set->loan_bytes, gb_shares_part(GB_SHARE_LOAN, memory_bytes));

@@ -98,6 +98,15 @@ enum gb_limits_watch {
     GB_LIMITS_WATCH_OUTPUT, /* their unsent responses */
 };
 
+/* The waiters of loop/retry.h, on all threads. */
+struct gb_limits_retries {
+    _Atomic unsigned queued;
+    _Atomic unsigned blocked;
+    _Atomic unsigned notifications; /* changes under the lock, while a worker is blocked */
+    pthread_mutex_t lock;           /* a leaf lock */
+    pthread_cond_t notified;
+};
+
 struct gb_limits {
     struct gb_limits_options set;  /* constant after gb_limits_init */
     _Atomic uint64_t budget_bytes; /* set.network_bytes plus borrowed memory */
@@ -132,6 +141,7 @@ struct gb_limits {
     /* Waiters for memory in all loops' queues. Giving bytes back wakes the loops only if there are
      * any. */
     _Atomic unsigned waiters;
+    struct gb_limits_retries retries;
     /* Listening sockets whose latest client could not be admitted. */
     _Atomic unsigned stopped_sockets;
     /* No shortage of that kind is logged before this time. */

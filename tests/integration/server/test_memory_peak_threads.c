@@ -4,6 +4,7 @@
 
 #include "lib/serve.h"
 #include "server/http/http.h"
+#include "server/loop/retry.h"
 #include "server/memcache/memcache.h"
 #include "server/server_internal.h"
 
@@ -124,6 +125,50 @@ static void a_request__is_refused_if_its_price_stays_unavailable(void **state)
     gb_limits_give(&serve->server->limits, bytes);
 }
 
+static struct wish {
+    struct gb_retry retry; /* must be first */
+    uint64_t bytes;
+    _Atomic unsigned checks;
+    _Atomic bool is_granted;
+} wishes[2];
+static struct gb_loop *wishing_loop;
+
+static void check_wish(struct gb_retry *retry)
+{
+    struct wish *wish = (struct wish *)(void *)retry;
+    if (gb_limits_take(wishing_loop->limits, wish->bytes)) {
+        gb_retry_leave(wishing_loop, retry);
+        wish->is_granted = true;
+    }
+    wish->checks++;
+}
+
+static void queue_wishes(struct gb_post *post)
+{
+    (void)post;
+    gb_retry_join(wishing_loop, &wishes[0].retry, check_wish);
+    gb_retry_join(wishing_loop, &wishes[1].retry, check_wish);
+}
+
+static void waiters__need_no_timer_and_do_not_block_each_other(void **state)
+{
+    static struct gb_post post = {.run = queue_wishes};
+    struct gb_serve *serve = *state;
+    serve->options.clock = stopped_clock;
+    const uint64_t bytes = start_memcache_at_peak(serve);
+    wishing_loop = serve->server->context.loops[0];
+    wishes[0].bytes = 8 * GB_MIB;
+    wishes[1].bytes = 3 * GB_MIB;
+    gb_loop_post(wishing_loop, &post);
+    gb_await(wishes[1].checks == 1);
+    gb_loop_give_bytes(wishing_loop, 2 * GB_MIB);
+    gb_await(wishes[1].is_granted);
+    assert_int_equal(wishes[0].checks, 2);
+    gb_loop_give_bytes(wishing_loop, bytes - 2 * GB_MIB);
+    gb_await(wishes[0].is_granted);
+    gb_loop_give_bytes(wishing_loop, wishes[0].bytes + wishes[1].bytes);
+}
+
 int main(void)
 {
 #define ON_SERVER(test) cmocka_unit_test_setup_teardown(test, gb_serve_setup, tear_down)
@@ -132,6 +177,7 @@ int main(void)
         ON_SERVER(an_http_client__waits_for_a_short_peak),
         ON_SERVER(clients__are_refused_if_the_peak_lasts),
         ON_SERVER(a_request__waits_for_its_price),
+        ON_SERVER(waiters__need_no_timer_and_do_not_block_each_other),
         ON_SERVER(a_request__is_refused_if_its_price_stays_unavailable),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
