@@ -36,8 +36,7 @@ struct spool {
 static void release_bytes(struct gb_stream *stream)
 {
     struct spool *spool = stream->spool;
-    GB_DEV_ASSERT(gb_run_cluster_of(stream->loop->backend)->call_bytes >= spool->bytes.len);
-    gb_run_cluster_of(stream->loop->backend)->call_bytes -= spool->bytes.len;
+    gb_run_give_bytes(stream->loop, spool->bytes.len);
     gb_codec_free(&spool->bytes);
 }
 

@@ -21,9 +21,8 @@
 #define PART_BYTES         (512 * GB_KIB)
 /* An upload is not restarted once it is this old. */
 #define RESTART_TIMEOUT_MS 60000
-/* A waiting upload checks the budget more often as its time runs out, so older ones go first. */
-#define CHECK_MIN_MS       2
-#define CHECK_MAX_MS       20
+/* A call takes at most this much besides its value. */
+#define CALL_BYTES         (32 * GB_KIB)
 
 struct upload {
     struct gb_loop *loop;
@@ -33,7 +32,9 @@ struct upload {
     size_t len;               /* the length of the current part */
     int64_t deadline_ms;
     struct gb_local_call *local_call; /* while its bytes are being read */
-    struct gb_deadline check;
+    struct gb_retry retry;
+    struct gb_turn turn;
+    uint64_t awaited_bytes;
     int64_t wait_until_ms;
 };
 
@@ -67,16 +68,22 @@ static int create_call(struct upload *upload)
     return rc;
 }
 
-/* Schedules another try to read the current part. Returns GB_PENDING or an error. */
+static void on_retry(struct gb_retry *retry);
+
+static void end_wait(struct upload *upload)
+{
+    gb_retry_leave(upload->loop, &upload->retry);
+    gb_turn_end(upload->loop, &upload->turn);
+}
+
+/* Queues another try to read the current part. Returns GB_PENDING or an error. */
 static int wait_for_budget(struct upload *upload)
 {
-    int64_t now_ms = upload->loop->now_ms;
-    int64_t left_ms = upload->wait_until_ms - now_ms;
-    if (left_ms <= 0 || upload->loop->draining) {
+    if (upload->loop->now_ms >= upload->wait_until_ms || upload->loop->draining) {
+        end_wait(upload);
         return -EBUSY;
     }
-    gb_loop_arm(upload->loop, &upload->check,
-                now_ms + CHECK_MIN_MS + CHECK_MAX_MS * left_ms / GB_REPLICATED_TIMEOUT_MS);
+    gb_retry_join(upload->loop, &upload->retry, on_retry);
     return GB_PENDING;
 }
 
@@ -90,6 +97,7 @@ static void on_bytes_read(void *arg, int result, struct gb_outbuf *bytes)
     }
     if (result != GB_PENDING) {
         gb_local_call_destroy(upload->local_call);
+        upload->awaited_bytes = gb_max(upload->awaited_bytes, upload->len + CALL_BYTES);
         result = result == -EBUSY ? wait_for_budget(upload) : result;
     }
     if (result != GB_PENDING) {
@@ -101,9 +109,8 @@ static void on_bytes_read(void *arg, int result, struct gb_outbuf *bytes)
 static int read_or_wait(struct upload *upload)
 {
     struct gb_cluster *cluster = gb_run_cluster_of(upload->loop->backend);
-    /* All values longer than a part wait for the same space, or the longest would starve. */
-    uint64_t bytes = upload->len <= PART_BYTES ? upload->len : GB_KV_BYTES_MAX;
-    if (!gb_run_reserve_bytes(cluster, bytes)) {
+    const uint64_t bytes = upload->awaited_bytes;
+    if (!gb_turn_try(upload->loop, &upload->turn, bytes) || !gb_run_reserve_bytes(cluster, bytes)) {
         return wait_for_budget(upload);
     }
     cluster->call_bytes -= bytes - upload->len;
@@ -115,13 +122,14 @@ static int read_or_wait(struct upload *upload)
                            on_bytes_read, upload);
         call->request = (struct gb_outbuf){.data = NULL};
     }
-    cluster->call_bytes -= upload->len; /* the file counts them now */
+    gb_run_give_bytes(upload->loop, upload->len); /* the file counts them now */
+    end_wait(upload);
     return rc < 0 ? rc : GB_PENDING;
 }
 
-static void on_check_due(struct gb_deadline *deadline)
+static void on_retry(struct gb_retry *retry)
 {
-    struct upload *upload = GB_CONTAINER_OF(deadline, struct upload, check);
+    struct upload *upload = GB_CONTAINER_OF(retry, struct upload, retry);
     int rc = read_or_wait(upload);
     if (rc != GB_PENDING) {
         finish_upload(upload, rc);
@@ -133,7 +141,8 @@ static int read_next_part(struct upload *upload, size_t len)
 {
     GB_DEV_ASSERT(upload->part.offset + len <= upload->part.size);
     upload->len = len;
-    upload->check.fire = on_check_due;
+    /* All values longer than a part wait for the same space, or the longest would starve. */
+    upload->awaited_bytes = len <= PART_BYTES ? len : GB_KV_BYTES_MAX;
     upload->wait_until_ms = upload->loop->now_ms + GB_REPLICATED_TIMEOUT_MS;
     return read_or_wait(upload);
 }

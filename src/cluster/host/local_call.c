@@ -41,8 +41,7 @@ struct gb_local_call *gb_local_call_create(struct gb_loop *loop,
 void gb_local_call_destroy(struct gb_local_call *local_call)
 {
     GB_ASSERT(!gb_wheel_is_armed(&local_call->deadline));
-    GB_DEV_ASSERT(local_call->cluster->call_bytes >= local_call->counted_bytes);
-    local_call->cluster->call_bytes -= local_call->counted_bytes;
+    gb_run_give_bytes(local_call->loop, local_call->counted_bytes);
     gb_call_fini(&local_call->call);
     free(local_call);
 }

@@ -107,6 +107,15 @@ bool gb_run_reserve_bytes(struct gb_cluster *cluster, uint64_t bytes)
     return true;
 }
 
+void gb_run_give_bytes(struct gb_loop *loop, uint64_t bytes)
+{
+    if (bytes > 0) {
+        uint64_t used = atomic_fetch_sub(&gb_run_cluster_of(loop->backend)->call_bytes, bytes);
+        GB_ASSERT(used >= bytes);
+        gb_retry_notify(loop);
+    }
+}
+
 /* ---- callbacks of the node (gb_node_host) --------------------------------------------------- */
 
 static bool is_connected(void *arg, uint64_t to)

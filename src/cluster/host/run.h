@@ -24,6 +24,7 @@
 #include "cluster/store/prefixes.h"
 #include "cluster/store/watchers.h"
 #include "server/backend/replicated.h"
+#include "server/backend/turn.h"
 
 /* The state of a local call that has been sent. It leaves the queue under the cluster's lock. After
  * that, the node and the loop's timeout race to move it out of GB_LOCAL_CALL_HELD. */
@@ -170,6 +171,8 @@ bool gb_run_is_busy(void *arg);
 uint64_t gb_run_call_limit(const struct gb_cluster *cluster, uint64_t bytes);
 /* Charges `bytes` to the call budget. Returns false, and charges nothing, if they do not fit. */
 bool gb_run_reserve_bytes(struct gb_cluster *cluster, uint64_t bytes);
+/* Returns bytes to the call budget, and wakes its waiters. Threads: any. */
+void gb_run_give_bytes(struct gb_loop *loop, uint64_t bytes);
 /* Returns whether the data store may be read at once, without sending this fence to the node. */
 bool gb_run_fence_is_satisfied(const struct gb_cluster *cluster, const struct gb_call *fence);
 

@@ -125,6 +125,7 @@ static void append_piece(struct gb_spool_file *file);
 static void on_job_done(struct gb_job *job)
 {
     struct gb_spool_file *file = file_of(job);
+    struct gb_loop *loop = file->loop;
     enum file_state state = file->state;
     struct gb_outbuf bytes = file->bytes;
     GB_DEV_ASSERT(state != FILE_IDLE);
@@ -144,6 +145,7 @@ static void on_job_done(struct gb_job *job)
         file->done(file->arg, file->result, &bytes);
     }
     gb_codec_free(&bytes);
+    gb_retry_notify(loop); /* not earlier: the owner may charge the same bytes again */
 }
 
 /* Submits `run` to a worker, arms the first deadline, and charges the job's buffer to the call

@@ -21,6 +21,7 @@
 #include "base/bits.h"
 #include "base/codec.h"
 #include "server/grpc/grpc_session.h"
+#include "server/loop/retry.h"
 
 #define RESULT_BYTES        32u /* of an operation, without its value and metadata */
 #define SHORT_BYTES         (32 * GB_KIB)
@@ -381,6 +382,7 @@ void gb_grpc_reserve_release(struct gb_grpc_call *call)
     gb_loop_give_bytes(call->loop, call->reservation.bytes - call->reservation.lent_bytes);
     if (call->reservation.lent_bytes > 0) {
         gb_grpc_backend(call)->take_back(call->loop->backend, call->reservation.lent_bytes);
+        gb_retry_notify(call->loop);
     }
     set_bytes(call, 0);
     if (session->h2 != NULL && !TAILQ_EMPTY(&session->reservations.waiting)) {

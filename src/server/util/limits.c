@@ -83,6 +83,7 @@ void gb_limits_init(struct gb_limits *limits, const struct gb_limits_options *op
     default_ms(&set->stall_ms, (int64_t)60 * 1000);
     default_ms(&set->hold_ms, 50);
     default_ms(&set->drain_ms, (int64_t)30 * 1000);
+    TAILQ_INIT(&limits->retries.turns);
     atomic_init(&limits->budget_bytes, set->network_bytes);
     limits->sockets = (struct gb_socket_budget){
         .spare_bytes = set->socket_spare_bytes,

@@ -17,6 +17,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/queue.h>
 
 #include "server/util/shares.h"
 #include "server/util/socket_budget.h"
@@ -105,6 +106,7 @@ struct gb_limits_retries {
     _Atomic unsigned notifications; /* changes under the lock, while a worker is blocked */
     pthread_mutex_t lock;           /* a leaf lock */
     pthread_cond_t notified;
+    TAILQ_HEAD(, gb_turn) turns; /* under the lock; see backend/turn.h */
 };
 
 struct gb_limits {

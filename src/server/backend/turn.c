@@ -1,0 +1,41 @@
+/* The order of the waiters for a call budget. See turn.h. */
+#include "server/backend/turn.h"
+
+#include "base/bits.h"
+#include "server/backend/replicated.h"
+
+static bool fits(struct gb_loop *loop, uint64_t bytes)
+{
+    return loop->backend->ops->replicated->has_space(loop->backend, bytes);
+}
+
+bool gb_turn_try(struct gb_loop *loop, struct gb_turn *turn, uint64_t bytes)
+{
+    struct gb_limits_retries *all = &loop->limits->retries;
+    (void)pthread_mutex_lock(&all->lock);
+    bool has_turn = fits(loop, bytes);
+    for (const struct gb_turn *older = TAILQ_FIRST(&all->turns);
+         has_turn && older != NULL && older != turn; older = TAILQ_NEXT(older, link)) {
+        has_turn = !fits(loop, older->bytes);
+    }
+    if (!has_turn) {
+        if (turn->bytes == 0) {
+            TAILQ_INSERT_TAIL(&all->turns, turn, link);
+        }
+        turn->bytes = gb_max(bytes, 1);
+    }
+    (void)pthread_mutex_unlock(&all->lock);
+    return has_turn;
+}
+
+void gb_turn_end(struct gb_loop *loop, struct gb_turn *turn)
+{
+    struct gb_limits_retries *all = &loop->limits->retries;
+    if (turn->bytes > 0) {
+        (void)pthread_mutex_lock(&all->lock);
+        TAILQ_REMOVE(&all->turns, turn, link);
+        turn->bytes = 0;
+        (void)pthread_mutex_unlock(&all->lock);
+        gb_retry_notify(loop);
+    }
+}
