@@ -10,12 +10,11 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/bits.h"
 #include "base/macros.h"
 #include "cluster/host/run.h"
 
-/* A get whose value exceeds the free call budget waits, in this many pauses at most. */
-#define PAUSE_MS   10
-#define PAUSES_MAX 500u
+#define WAIT_MS 8000 /* of a get whose value exceeds the free call budget */
 
 /* ---- fences -------------------------------------------------------------------------------- */
 
@@ -90,9 +89,13 @@ struct get {
     struct goblin_request request;
     /* Queues the read while the loop's reader has no free request. */
     struct gb_waiter waiter;
-    struct gb_deadline pause;
-    unsigned pauses;
-    uint64_t needed_bytes;
+    struct {
+        struct gb_retry retry;
+        struct gb_turn turn;
+        int64_t until_ms; /* 0: it has not waited */
+        uint64_t needed_bytes;
+        uint64_t reserved_bytes; /* at the end of the wait; the local call counts them */
+    } wait;
     struct gb_transaction *transaction;
     struct gb_kv_result result;
     struct gb_outbuf bytes; /* the metadata, followed by the value */
@@ -162,12 +165,13 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
     if (!get->started) {
         uint64_t bytes = chunk->meta.len + (get->request.offset == 0 ? chunk->info->size : 0);
         bool fits = bytes <= GB_KV_BYTES_MAX + GOBLIN_META_MAX;
-        if (!fits || !gb_run_reserve_bytes(get->local_call->cluster, bytes)) {
-            get->needed_bytes = bytes;
+        uint64_t more = bytes - gb_min(bytes, get->wait.reserved_bytes);
+        if (!fits || (more > 0 && !gb_run_reserve_bytes(get->local_call->cluster, more))) {
+            get->wait.needed_bytes = bytes;
             get->result.result = fits ? -EBUSY : GOBLIN_ETOOBIG;
             return GOBLIN_CHUNK_STOP;
         }
-        get->local_call->counted_bytes += bytes;
+        get->local_call->counted_bytes += more;
         get->started = true;
         get->result.info = *chunk->info;
         get->result.meta.len = chunk->meta.len;
@@ -183,28 +187,41 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 
 static void submit_read(struct gb_waiter *waiter);
 
-static void pause_get(struct get *get)
+static void on_retry(struct gb_retry *retry)
 {
+    struct get *get = GB_CONTAINER_OF(retry, struct get, wait.retry);
     struct gb_loop *loop = get->local_call->loop;
-    gb_loop_hold(loop);
-    gb_loop_arm(loop, &get->pause, loop->now_ms + PAUSE_MS);
+    const uint64_t bytes = get->wait.needed_bytes;
+    const bool gives_up = loop->now_ms >= get->wait.until_ms || loop->draining;
+    if (!gives_up && !(gb_turn_try(loop, &get->wait.turn, bytes) &&
+                       gb_run_reserve_bytes(get->local_call->cluster, bytes))) {
+        return;
+    }
+    gb_retry_leave(loop, retry);
+    gb_turn_end(loop, &get->wait.turn);
+    gb_loop_release(loop);
+    if (gives_up) {
+        finish_get(get, -EBUSY);
+        return;
+    }
+    get->wait.reserved_bytes = bytes;
+    get->local_call->counted_bytes += bytes;
+    get->result.result = GOBLIN_OK;
+    submit_read(&get->waiter);
 }
 
-static void on_pause_end(struct gb_deadline *pause)
+/* A get whose value has grown since its last wait returns that reservation first. */
+static void wait_for_budget(struct get *get)
 {
-    struct get *get = GB_CONTAINER_OF(pause, struct get, pause);
-    const struct gb_cluster *cluster = get->local_call->cluster;
     struct gb_loop *loop = get->local_call->loop;
-    gb_loop_release(loop);
-    if (++get->pauses > PAUSES_MAX || loop->draining) {
-        finish_get(get, -EBUSY);
-    } else if (cluster->call_bytes + get->needed_bytes <=
-               gb_run_call_limit(cluster, get->needed_bytes)) {
-        get->result.result = GOBLIN_OK;
-        submit_read(&get->waiter);
-    } else {
-        pause_get(get);
+    gb_run_give_bytes(loop, get->wait.reserved_bytes);
+    get->local_call->counted_bytes -= get->wait.reserved_bytes;
+    get->wait.reserved_bytes = 0;
+    if (get->wait.until_ms == 0) {
+        get->wait.until_ms = loop->now_ms + WAIT_MS;
     }
+    gb_loop_hold(loop);
+    gb_retry_join(loop, &get->wait.retry, on_retry);
 }
 
 static void on_read_done(void *arg, int result, const struct goblin_info *info)
@@ -214,8 +231,7 @@ static void on_read_done(void *arg, int result, const struct goblin_info *info)
     struct gb_loop *loop = get->local_call->loop;
     gb_loop_request_ended(loop);
     if (get->result.result == -EBUSY && !loop->draining) {
-        get->pause.fire = on_pause_end;
-        pause_get(get);
+        wait_for_budget(get);
         return;
     }
     if (get->result.result < 0 || get->bytes.failed) {
