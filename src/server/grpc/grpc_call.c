@@ -165,8 +165,7 @@ static void reset_stream(struct gb_grpc_call *call, uint32_t code)
 
 bool gb_grpc_call_is_endless(const struct gb_grpc_call *call)
 {
-    return (call->on_tick != NULL && !gb_grpc_reserve_is_waiting(call)) ||
-           (call->method != NULL && call->method->streams);
+    return call->on_tick != NULL || (call->method != NULL && call->method->streams);
 }
 
 void gb_grpc_report_watch_shortage(struct gb_grpc_call *call)

@@ -20,12 +20,11 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/codec.h"
+#include "base/macros.h"
 #include "server/grpc/grpc_session.h"
-#include "server/loop/retry.h"
 
 #define RESULT_BYTES        32u /* of an operation, without its value and metadata */
 #define SHORT_BYTES         (32 * GB_KIB)
-#define POLL_MS             5
 #define WAIT_MS             5000
 #define VALUES_MAX          (GB_KV_BYTES_MAX + GOBLIN_META_MAX) /* in one response */
 /* The backend has a reserve for short requests. Any request may take GROWTH_BYTES more there. */
@@ -158,14 +157,22 @@ static bool try_reserve(struct gb_grpc_call *call, size_t bytes)
     return taken;
 }
 
-/* After WAIT_MS, a full backend refuses the call itself. The caller has begun decoding, so another
- * loop can add only a shorter request meanwhile. */
+/* Returns the space that the call needs in the backend, or 0 if it does not wait for any. After
+ * WAIT_MS, a full backend refuses the call itself. */
+static uint64_t backend_bytes(const struct gb_grpc_call *call)
+{
+    size_t len = call->input->len;
+    return len > SHORT_REQUEST_BYTES && gb_grpc_backend(call)->has_space != NULL &&
+                   waited_ms(call) < WAIT_MS
+               ? len + GROWTH_BYTES + GB_GRPC_LOCKED_BYTES
+               : 0;
+}
+
+/* The caller has begun decoding, so another loop can add only a shorter request meanwhile. */
 static bool awaits_backend(const struct gb_grpc_call *call)
 {
-    const struct gb_replicated_ops *ops = gb_grpc_backend(call);
-    size_t len = call->input->len;
-    return len > SHORT_REQUEST_BYTES && ops->has_space != NULL && waited_ms(call) < WAIT_MS &&
-           !ops->has_space(call->loop->backend, len + GROWTH_BYTES + GB_GRPC_LOCKED_BYTES);
+    const uint64_t bytes = backend_bytes(call);
+    return bytes > 0 && !gb_grpc_backend(call)->has_space(call->loop->backend, bytes);
 }
 
 /* Returns GB_GRPC_ADMITTED, or the reason to wait. */
@@ -188,21 +195,9 @@ static bool has_waited_enough(const struct gb_grpc_call *call)
     return limit_ms > 0 && waited_ms(call) >= limit_ms;
 }
 
-/* Only the first call in a queue polls. Older ones ask the backend more often, and so tend to go
- * first. */
-static void poll_later(struct gb_grpc_reservations *all)
+static void on_retry(struct gb_retry *retry)
 {
-    struct gb_grpc_call *first = TAILQ_FIRST(&all->waiting);
-    if (first != NULL && first->tick_ms == INT64_MAX) {
-        int64_t left_ms = WAIT_MS - waited_ms(first);
-        bool asks_backend = first->reservation.state == GB_GRPC_AWAITS_BACKEND && left_ms > 0;
-        gb_grpc_tick_in(first, asks_backend ? 1 + left_ms / 500 : POLL_MS);
-    }
-}
-
-static void on_poll(struct gb_grpc_call *first)
-{
-    gb_grpc_reserve_admit(first->session);
+    gb_grpc_reserve_admit(GB_CONTAINER_OF(retry, struct gb_grpc_session, reservations.retry));
 }
 
 static void enqueue(struct gb_grpc_call *call)
@@ -216,7 +211,7 @@ static void enqueue(struct gb_grpc_call *call)
         TAILQ_INSERT_TAIL(&all->waiting, call, reservation.link);
     }
     call->reservation.state = GB_GRPC_AWAITS_BACKEND;
-    call->on_tick = on_poll;
+    gb_retry_join(call->loop, &all->retry, on_retry);
 }
 
 void gb_grpc_reserve_end_wait(struct gb_grpc_call *call)
@@ -226,12 +221,16 @@ void gb_grpc_reserve_end_wait(struct gb_grpc_call *call)
         call->loop->limits->waiting_request_bytes -= call->input->len;
     }
     if (gb_grpc_reserve_is_waiting(call)) {
+        if (call == TAILQ_FIRST(&all->waiting)) {
+            gb_retry_leave(call->loop, &all->retry);
+            gb_turn_end(call->loop, &all->turn);
+        }
         TAILQ_REMOVE(&all->waiting, call, reservation.link);
         all->waiting_count[call->effect]--;
         call->reservation.state = GB_GRPC_NEW;
-        call->on_tick = NULL;
-        call->tick_ms = INT64_MAX;
-        poll_later(all);
+        if (!TAILQ_EMPTY(&all->waiting)) {
+            gb_retry_join(call->loop, &all->retry, on_retry);
+        }
     }
 }
 
@@ -261,9 +260,18 @@ static void await_pool(struct gb_grpc_call *call)
 static enum gb_grpc_admission try_resume(struct gb_grpc_call *call)
 {
     size_t len = call->input->len;
+    struct gb_turn *turn = &call->session->reservations.turn;
+    const uint64_t bytes = backend_bytes(call);
+    /* A call that waits for the pool takes no place, or two such calls would wake each other. */
+    if (bytes > 0 && call->reservation.state != GB_GRPC_AWAITS_POOL &&
+        !gb_turn_try(call->loop, turn, bytes)) {
+        return GB_GRPC_AWAITS_BACKEND;
+    }
     gb_grpc_begin_decoding(call->loop, len);
     enum gb_grpc_admission state = try_admit(call);
-    if (state == GB_GRPC_ADMITTED) {
+    if (state == GB_GRPC_AWAITS_POOL) {
+        gb_turn_end(call->loop, turn);
+    } else if (state == GB_GRPC_ADMITTED) {
         gb_grpc_reserve_end_wait(call);
         call->reservation.state = state;
         gb_grpc_input_handle_locked(call);
@@ -290,7 +298,6 @@ void gb_grpc_reserve_admit(struct gb_grpc_session *session)
         next = TAILQ_NEXT(call, reservation.link);
         await_pool(call);
     }
-    poll_later(all);
 }
 
 bool gb_grpc_reserve_may_decode(struct gb_grpc_call *call)
@@ -304,7 +311,6 @@ bool gb_grpc_reserve_may_decode(struct gb_grpc_call *call)
     }
     call->effect = GB_GRPC_WRITES; /* until its handler knows */
     enqueue(call);
-    poll_later(&call->session->reservations);
     return false;
 }
 
@@ -332,7 +338,6 @@ bool gb_grpc_reserve_response(struct gb_grpc_call *call, const struct gb_kv_requ
     if (state == GB_GRPC_AWAITS_POOL) {
         await_pool(call);
     }
-    poll_later(all);
     return false;
 }
 

@@ -9,6 +9,7 @@
 
 #include <nghttp2/nghttp2.h>
 
+#include "server/backend/turn.h"
 #include "server/conn/conn.h"
 #include "server/grpc/grpc.h"
 #include "server/grpc/grpc_call.h"
@@ -66,6 +67,8 @@ struct gb_grpc_reservations {
     size_t bytes[GB_GRPC_LENGTHS];
     TAILQ_HEAD(, gb_grpc_call) waiting;
     unsigned waiting_count[GB_GRPC_EFFECTS];
+    struct gb_retry retry; /* these two are for the first waiting call */
+    struct gb_turn turn;
 };
 
 struct gb_grpc_session {

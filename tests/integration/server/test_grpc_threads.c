@@ -11,6 +11,7 @@
 #include "lib/kvmock.h"
 #include "server/conn/conn.h"
 #include "server/http/http.h"
+#include "server/loop/retry.h"
 #include "server/server_internal.h"
 
 #define GET   "/goblin.proto.KVStore/Get"
@@ -437,7 +438,7 @@ static void writes__stay_behind_one_that_waits_for_the_backend(void **state)
     send_call(fd, 7, GET, ONLY_K, NULL);
     expect_next(fd, 7, RUNS);
     gb_kvmock_set_space(UINT64_MAX);
-    gb_serve_advance(serve, 100);
+    gb_retry_notify(serve->server->context.loops[0]);
     for (uint32_t stream = 1; stream <= 5; stream += 2) {
         expect_next(fd, stream, RUNS);
     }
@@ -457,7 +458,7 @@ static void request_timeout__spares_a_complete_request_that_waits(void **state)
         gb_serve_advance(serve, 1100);
     }
     gb_kvmock_set_space(UINT64_MAX);
-    gb_serve_advance(serve, 100);
+    gb_retry_notify(serve->server->context.loops[0]);
     expect_next(fd, 1, RUNS);
     expect_memory_returned(serve, fd);
 }
@@ -491,7 +492,7 @@ static void requests__may_fill_the_pool_only_while_they_wait_for_the_backend(voi
     send_call(fd, last + 2, MANY, ENTRY_GET("p"), NULL);
     expect_next(fd, last + 2, RUNS);
     gb_kvmock_set_space(UINT64_MAX);
-    gb_serve_advance(serve, 100);
+    gb_retry_notify(serve->server->context.loops[0]);
     expect_next(fd, last, FAILS);
     expect_memory_returned(serve, fd);
 }
