@@ -56,12 +56,16 @@ bool gb_grpc_take_for_message(struct gb_loop *loop, size_t bytes, uint64_t margi
     return true;
 }
 
-/* Takes memory for a watch's output. Once watches hold more than a little, they leave a margin. */
-static bool take_for_watch(struct gb_loop *loop, size_t bytes)
+uint64_t gb_grpc_watch_margin(const struct gb_loop *loop, size_t bytes)
 {
     bool holds_little = loop->limits->watch_bytes[GB_LIMITS_WATCH_OUTPUT] + bytes <=
                         gb_limits_share(loop->limits, GB_SHARE_EVENTS);
-    return take_with_margin(loop, bytes, holds_little ? 0 : gb_limits_writer_bytes(loop->limits));
+    return holds_little ? 0 : gb_limits_writer_bytes(loop->limits);
+}
+
+static bool take_for_watch(struct gb_loop *loop, size_t bytes)
+{
+    return take_with_margin(loop, bytes, gb_grpc_watch_margin(loop, bytes));
 }
 
 bool gb_grpc_watch_has_space(struct gb_grpc_call *call, size_t bytes)

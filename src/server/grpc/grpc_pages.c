@@ -52,11 +52,16 @@ void gb_grpc_pages_cancel(struct gb_grpc_page *page)
 
 /* ---- memory -------------------------------------------------------------------------------- */
 
+static uint64_t spare_bytes(const struct gb_limits *limits, enum margin margin)
+{
+    return gb_limits_share(limits, GB_SHARE_EVENTS) +
+           margin * limits->watch_bytes[GB_LIMITS_WATCH_OUTPUT];
+}
+
 static bool reserve(struct gb_grpc_page *page, size_t bytes, enum margin margin)
 {
     struct gb_loop *loop = page->call->loop;
-    uint64_t spare = gb_limits_share(loop->limits, GB_SHARE_EVENTS) +
-                     margin * loop->limits->watch_bytes[GB_LIMITS_WATCH_OUTPUT];
+    uint64_t spare = spare_bytes(loop->limits, margin);
     if (!gb_loop_begin_watch(loop, bytes + spare, GB_LIMITS_WATCH_OUTPUT)) {
         return false;
     }
@@ -75,6 +80,22 @@ static void release(struct gb_grpc_page *page)
 static bool is_alone(const struct gb_grpc_page *page)
 {
     return page->call->loop->limits->watch_bytes[GB_LIMITS_WATCH_OUTPUT] == page->reserved_bytes;
+}
+
+bool gb_grpc_pages_has_memory(const struct gb_grpc_page *page)
+{
+    const struct gb_loop *loop = page->call->loop;
+    const struct gb_limits *limits = loop->limits;
+    const size_t bytes = gb_max(SHORT_PAGE_BYTES, page->min_bytes);
+    const size_t encoded = bytes + bytes / 8;
+    const uint64_t spare = spare_bytes(limits, page->reads == 0 ? FIRST_MARGIN : SHORT_MARGIN);
+    if (is_alone(page) && bytes > GB_GRPC_PAGE_BYTES && page->call->failed_sends == 0) {
+        return true;
+    }
+    return (is_alone(page) || gb_limits_watches_fit(limits, bytes + spare, GB_LIMITS_WATCH_OUTPUT,
+                                                    gb_limits_budget(limits))) &&
+           gb_limits_spare(limits, GB_LIMITS_FOR_LINE) >=
+               encoded + gb_grpc_watch_margin(loop, encoded);
 }
 
 bool gb_grpc_pages_end(struct gb_grpc_page *page, size_t bytes)

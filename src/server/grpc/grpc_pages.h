@@ -44,6 +44,8 @@ void gb_grpc_pages_admit(struct gb_grpc_call *call);
 /* Makes the request idle after its read. Returns whether there is memory to send `bytes` now. If
  * not, the next request waits for as much. */
 bool gb_grpc_pages_end(struct gb_grpc_page *page, size_t bytes);
+/* Returns whether the pool, at its present size, has memory for a short page. Takes none. */
+bool gb_grpc_pages_has_memory(const struct gb_grpc_page *page);
 /* Removes the request from its queue, if it is in one. */
 void gb_grpc_pages_cancel(struct gb_grpc_page *page);
 

@@ -18,21 +18,26 @@
 #include <errno.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "generated/goblin_coordination.pb-c.h"
 #include "proto/kv/kv_range.h"
 #include "server/grpc/grpc_kv.h"
 #include "server/grpc/grpc_pages.h"
+#include "server/loop/retry.h"
 
-#define PAGE_KEYS 1024u
+#define PAGE_KEYS  1024u
 /* A watch that waits for its first page gets a heartbeat after WAIT_MS, before its client gives the
- * node up. A page that found no memory, or an overloaded node, is requested again after
- * RETRY_MS. */
-#define WAIT_MS   1000
-#define RETRY_MS  50
+ * node up. A node that reports overload, which may be its leader's, is asked again after
+ * BACKOFF_MS. */
+#define WAIT_MS    1000
+#define BACKOFF_MS 50
 
 /* STARTING: the backend's watch is not active yet. LISTING: more pages follow. SYNCED: the last
  * page has arrived. */
 enum phase { STARTING, LISTING, SYNCED };
+
+/* What the request for the next page waits for. Memory includes the client. */
+enum awaited { AWAITS_CLIENT, AWAITS_MEMORY };
 
 /* The state of a call. It is stored in the buffer call->state, which is charged to the network
  * budget. */
@@ -42,6 +47,8 @@ struct watch {
     bool keys_only;
     uint64_t latest_version;
     struct gb_grpc_page page;
+    struct gb_retry retry;
+    enum awaited awaited;
     uint64_t route_version;          /* from the request's header */
     int64_t heartbeat_ms;            /* when the next one is due, until SYNCED */
     struct gb_grpc_buffer *last_key; /* the last key listed so far; NULL unless LISTING */
@@ -173,18 +180,40 @@ static void report_wait(struct gb_grpc_call *call)
     }
 }
 
+static void continue_listing(struct gb_grpc_call *call);
+
+/* Output that has been sent returns memory, so this also runs when the client has read. */
+static void on_retry(struct gb_retry *retry)
+{
+    struct watch *watch = GB_CONTAINER_OF(retry, struct watch, retry);
+    struct gb_grpc_call *call = watch->page.call;
+    if (call->finished) {
+        gb_retry_leave(call->loop, retry);
+    } else if (call->output == NULL &&
+               (watch->awaited == AWAITS_CLIENT || gb_grpc_pages_has_memory(&watch->page))) {
+        continue_listing(call);
+    }
+}
+
+static void wait_for(struct gb_grpc_call *call, enum awaited awaited)
+{
+    watch_of(call)->awaited = awaited;
+    gb_retry_join(call->loop, &watch_of(call)->retry, on_retry);
+}
+
 /* Runs until the last page. Requests the next page once the client has taken all output. */
 static void continue_listing(struct gb_grpc_call *call)
 {
     struct watch *watch = watch_of(call);
     bool is_idle = watch->page.state == GB_GRPC_PAGE_IDLE;
-    /* The longer the client takes, the less often it is checked. */
-    int64_t waited_ms = call->loop->now_ms - (watch->heartbeat_ms - GB_GRPC_HEARTBEAT_MS);
-    int64_t check_ms = 1 + (int64_t)gb_min((uint64_t)waited_ms / 8, RETRY_MS);
-    gb_grpc_tick_in(call, is_idle && call->output != NULL ? check_ms : WAIT_MS);
+    gb_grpc_tick_in(call, WAIT_MS);
     if (call->output != NULL) {
+        if (is_idle) {
+            wait_for(call, AWAITS_CLIENT);
+        }
         return;
     }
+    gb_retry_leave(call->loop, &watch->retry);
     if (call->loop->now_ms >= watch->heartbeat_ms) {
         report_wait(call);
     }
@@ -192,6 +221,17 @@ static void continue_listing(struct gb_grpc_call *call)
         gb_grpc_pages_request(&watch->page);
         gb_grpc_pages_admit(call);
     }
+}
+
+/* Returns about the length of the page's response. */
+static size_t measure_page(const struct gb_kv_response *page)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < page->result_count; i++) {
+        bytes += GB_KV_RANGE_ENTRY_BYTES + gb_kv_range_key(&page->results[i]).len +
+                 page->results[i].value.len;
+    }
+    return bytes;
 }
 
 /* Records how far a page reaches and sends it. Then arranges for the next page to be read, unless
@@ -205,7 +245,8 @@ static void process_page(struct gb_grpc_call *call, const struct gb_kv_response 
     watch->latest_version = page->latest_version;
     if ((last.len > 0 && key == NULL) || !send_page(call, page, last.len == 0)) {
         gb_grpc_buffer_destroy(call->loop, key);
-        gb_grpc_tick_in(call, RETRY_MS);
+        watch->page.min_bytes = measure_page(page);
+        wait_for(call, AWAITS_MEMORY);
         return;
     }
     gb_grpc_buffer_destroy(call->loop, watch->last_key);
@@ -221,19 +262,9 @@ static void process_page(struct gb_grpc_call *call, const struct gb_kv_response 
      * client. */
     if (keeps_up && call->output_bytes <= GB_GRPC_PAGE_BYTES) {
         gb_grpc_pages_request(&watch->page);
+    } else {
+        wait_for(call, AWAITS_CLIENT);
     }
-    gb_grpc_tick_in(call, watch->page.state == GB_GRPC_PAGE_IDLE ? 1 : WAIT_MS);
-}
-
-/* Returns about the length of the page's response. */
-static size_t measure_page(const struct gb_kv_response *page)
-{
-    size_t bytes = 0;
-    for (size_t i = 0; i < page->result_count; i++) {
-        bytes += GB_KV_RANGE_ENTRY_BYTES + gb_kv_range_key(&page->results[i]).len +
-                 page->results[i].value.len;
-    }
-    return bytes;
 }
 
 static void on_page_read(struct gb_transaction *transaction,
@@ -246,9 +277,10 @@ static void on_page_read(struct gb_transaction *transaction,
     if (watch->phase == STARTING && kv_response->status == GOBLIN_OK) {
         watch->phase = LISTING;
     }
-    if (!gb_grpc_pages_end(&watch->page, measure_page(kv_response)) ||
-        kv_response->status == -EBUSY) {
-        gb_grpc_tick_in(call, RETRY_MS);
+    if (!gb_grpc_pages_end(&watch->page, measure_page(kv_response))) {
+        wait_for(call, AWAITS_MEMORY);
+    } else if (kv_response->status == -EBUSY) {
+        gb_grpc_tick_in(call, BACKOFF_MS);
     } else if (gb_grpc_accept_response(call, kv_response, &header, leader)) {
         process_page(call, kv_response);
     }
@@ -277,8 +309,10 @@ static bool read_page(struct gb_grpc_call *call, size_t bytes)
     Goblin__Proto__RequestHeader header = GOBLIN__PROTO__REQUEST_HEADER__INIT;
     header.routeversion = watch->route_version;
     bool is_pending = bytes > 0 && !call->finished && gb_grpc_try_submit(call, &header);
-    if (!is_pending) {
-        gb_grpc_tick_in(call, RETRY_MS);
+    if (bytes == 0) {
+        wait_for(call, AWAITS_MEMORY);
+    } else if (!is_pending) {
+        gb_grpc_tick_in(call, BACKOFF_MS);
     }
     return is_pending;
 }
@@ -288,6 +322,7 @@ static bool read_page(struct gb_grpc_call *call, size_t bytes)
 static void on_free(struct gb_grpc_call *call)
 {
     struct watch *watch = watch_of(call);
+    gb_retry_leave(call->loop, &watch->retry);
     gb_grpc_pages_cancel(&watch->page);
     if (watch->phase != STARTING) {
         gb_grpc_backend(call)->unwatch(call->loop, &watch->watch);

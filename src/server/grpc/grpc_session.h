@@ -195,4 +195,7 @@ void gb_grpc_call_set_stall_timeout(struct gb_grpc_call *call, int64_t within_ms
  * starts again with within_ms. */
 void gb_grpc_call_progress(struct gb_grpc_call *call, size_t bytes, int64_t within_ms);
 
+/* Returns what `bytes` of a watch's output must leave free: nothing while watches hold little. */
+uint64_t gb_grpc_watch_margin(const struct gb_loop *loop, size_t bytes);
+
 #endif
