@@ -126,6 +126,7 @@ static bool has_timed_out(struct gb_txn *txn)
 }
 
 static bool attempt(struct gb_txn *txn);
+static void on_memory_returned(struct gb_retry *retry);
 
 /* Acts on the status of an attempt. Returns whether the transaction has ended. */
 static bool conclude(struct gb_txn *txn)
@@ -157,7 +158,9 @@ static bool conclude(struct gb_txn *txn)
         return false;
     case GB_TXN_NEEDS_MEMORY:
         gb_loop_report_limit(loop, GB_LIMITS_MEMORY);
-        __attribute__((fallthrough));
+        txn->memory_wait.since_ms = loop->now_ms;
+        gb_retry_join(loop, &txn->memory_wait.retry, on_memory_returned);
+        return false;
     case GB_TXN_NEEDS_PAUSE:
         gb_loop_arm(loop, &txn->retry_timer, loop->now_ms + GB_TXN_RETRY_MS);
         return false;
@@ -203,6 +206,24 @@ static void on_granted(struct gb_post *post)
 static void on_reader_available(struct gb_waiter *waiter)
 {
     continue_with(GB_CONTAINER_OF(waiter, struct gb_txn, reader_waiter), attempt);
+}
+
+static bool give_up(struct gb_txn *txn)
+{
+    txn->status = GB_TXN_FAILED;
+    gb_locks_release(&txn->txns->locks, &txn->locks);
+    return true;
+}
+
+static void on_memory_returned(struct gb_retry *retry)
+{
+    struct gb_txn *txn = GB_CONTAINER_OF(retry, struct gb_txn, memory_wait.retry);
+    const int rc = gb_txn_check_memory(txn);
+    if (rc != 0) {
+        gb_retry_leave(txn->loop, retry);
+        txn->error = rc < 0 ? rc : 0;
+        continue_with(txn, rc < 0 ? give_up : attempt);
+    }
 }
 
 static void on_retry_timer(struct gb_deadline *timer)

@@ -23,6 +23,7 @@
 
 #include "server/backend/backend.h"
 #include "server/backend/spoolbuf.h"
+#include "server/loop/retry.h"
 #include "server/txn/locks.h"
 #include "server/txn/reader_loan.h"
 
@@ -127,6 +128,11 @@ struct gb_txn {
     struct gb_job job;
     struct gb_waiter reader_waiter;
     struct gb_deadline retry_timer;
+    struct {
+        struct gb_retry retry;
+        uint64_t bytes; /* that the last attempt needed */
+        int64_t since_ms;
+    } memory_wait;
 };
 
 /* Bytes that need not be in RAM. */

@@ -33,6 +33,9 @@ void gb_txn_set_write(struct gb_txn *txn, struct gb_txn_key *key, enum gb_txn_wr
 /* Frees the keys that have no pending write. Their locks stay. */
 void gb_txn_forget_reads(struct gb_txn *txn);
 void gb_txn_free_attempt(struct gb_txn *txn);
+/* Returns 1 if an attempt after GB_TXN_NEEDS_MEMORY would get further, 0 if not yet, or the error
+ * that ends the wait. Threads: the loop's. */
+int gb_txn_check_memory(struct gb_txn *txn);
 
 /* Call before a key's value is replaced or deleted: see gb_txn_must_copy. */
 void gb_txn_protect_pin(struct gb_txn *txn, const struct gb_txn_key *key);

@@ -7,11 +7,10 @@
  * Method: An attempt on the loop frees its memory before anything else runs there, so it is only
  * bounded. One on a worker takes memory from the pool. If that has none to spare, one *privileged*
  * attempt may use all but the listeners' reserves, and wait for more. The others free theirs and
- * start again later.
+ * wait in the queue of retry.h.
  */
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/assert.h"
 #include "base/macros.h"
@@ -21,6 +20,7 @@
 #define WORKER_BYTES    (16 * GB_KIB) /* covered like the worker's stack */
 #define STEP_BYTES      (32 * GB_KIB)
 #define LOAN_TRIES      20u
+#define LOAN_WAIT_MS    320
 #define LIMIT_MIN_BYTES (8 * GB_MIB)
 
 struct gb_txn_block {
@@ -37,31 +37,57 @@ static uint64_t limit_of(const struct gb_loop *loop)
         gb_limits_share(loop->limits, GB_SHARE_TXN));
 }
 
+/* Returns whether the pool is, or can grow, large enough for an attempt to wait with this much.
+ * With more it would shut other clients out. */
+static bool is_within_share(struct gb_txn *txn)
+{
+    return gb_loop_grow_pool(txn->loop, gb_shares_whole(GB_SHARE_TXN, txn->memory_wait.bytes));
+}
+
+int gb_txn_check_memory(struct gb_txn *txn)
+{
+    const struct gb_loop *loop = txn->loop;
+    if (loop->now_ms > txn->deadline_ms) {
+        return GB_TXN_EBUSY;
+    }
+    if (gb_limits_spare(loop->limits, GB_LIMITS_FOR_LINE) >= txn->memory_wait.bytes) {
+        return 1;
+    }
+    if (!is_within_share(txn)) {
+        return loop->now_ms - txn->memory_wait.since_ms < LOAN_WAIT_MS ? 0 : GB_TXN_ETOOLARGE;
+    }
+    return atomic_load(&txn->txns->privileged) == NULL;
+}
+
+static bool take_privileged(void *arg)
+{
+    struct gb_txn *txn = arg;
+    const uint64_t bytes = txn->memory_wait.bytes - txn->attempt.charged_bytes;
+    if (!gb_loop_take_price(txn->loop, bytes, GB_LIMITS_LEVEL_SESSION)) {
+        return false;
+    }
+    gb_limits_unfix(txn->loop->limits, bytes);
+    return true;
+}
+
 static bool take_from_pool(struct gb_txn *txn, uint64_t bytes)
 {
     if (gb_loop_take_or_borrow(txn->loop, bytes)) {
         return true;
     }
-    /* The store lends no more. Waiting with most of the pool would shut other clients out. */
-    if (txn->attempt.charged_bytes + bytes >
-            gb_shares_part(GB_SHARE_TXN, gb_limits_budget(txn->loop->limits)) &&
-        txn->mode != GB_TXN_IN_PIECES) {
+    txn->memory_wait.bytes = txn->attempt.charged_bytes + bytes;
+    const bool may_restart = txn->mode != GB_TXN_IN_PIECES;
+    if (may_restart && !is_within_share(txn)) {
         return ++txn->refused_loans < LOAN_TRIES ? gb_txn_stop(txn, GB_TXN_NEEDS_MEMORY)
                                                  : gb_txn_fail(txn, GB_TXN_ETOOLARGE);
     }
     struct gb_txn *holder = NULL;
     if (!atomic_compare_exchange_strong(&txn->txns->privileged, &holder, txn) && holder != txn &&
-        txn->mode != GB_TXN_IN_PIECES) {
+        may_restart) {
         return gb_txn_stop(txn, GB_TXN_NEEDS_MEMORY);
     }
-    for (unsigned waited_ms = 0; waited_ms < GB_TXN_TIMEOUT_MS; waited_ms += GB_TXN_RETRY_MS) {
-        if (gb_loop_take_price(txn->loop, bytes, GB_LIMITS_LEVEL_INPUT)) {
-            gb_limits_unfix(txn->loop->limits, bytes);
-            return true;
-        }
-        (void)usleep(GB_TXN_RETRY_MS * 1000);
-    }
-    return gb_txn_fail(txn, GB_TXN_EBUSY);
+    return gb_retry_block(txn->loop, take_privileged, txn, GB_TXN_TIMEOUT_MS) ||
+           gb_txn_fail(txn, GB_TXN_EBUSY);
 }
 
 bool gb_txn_charge(struct gb_txn *txn, uint64_t bytes)
@@ -146,7 +172,9 @@ void gb_txn_free_attempt(struct gb_txn *txn)
         gb_spoolbuf_clear(&txn->old_reads);
         gb_loop_give_bytes(txn->loop, txn->attempt.charged_bytes);
         struct gb_txn *holder = txn;
-        (void)atomic_compare_exchange_strong(&txn->txns->privileged, &holder, NULL);
+        if (atomic_compare_exchange_strong(&txn->txns->privileged, &holder, NULL)) {
+            gb_retry_notify(txn->loop);
+        }
     }
     txn->attempt = (struct gb_txn_attempt){0};
 }
