@@ -9,8 +9,8 @@
  * for its smallest buffers and its connection before anything is allocated. Both succeed only if
  * the network pool is, or can grow, large enough for the shares of needed_pool. A transfer that
  * cannot pay waits in a lane that depends on its client and its route, and the lanes take turns.
- * The end of a transfer calls the next ticket. A timer finds the resources that other loops have
- * freed, and closes the transfers that have been paused longest.
+ * Tickets are called when a transfer ends or memory returns (retry.h). While any wait, a timer
+ * closes the transfers that have been paused longest.
  *
  * A transfer starts only if the resources would suffice for its *margin* of further ones
  * (origin_routes.h). The ticket with the smallest margin is called first. So that it starves no
@@ -32,10 +32,9 @@
 /* Idle connections outlast all requests, so they count as the program's own memory. */
 #define IDLE_BYTES_MAX (4 * GB_MIB)
 
-#define POLL_MS       20
-#define PAUSE_POLL_MS 250
-#define PAUSE_MIN_MS  1000 /* a shorter pause is not worth a new request */
-#define CALL_MS       250  /* how long a price stays set aside */
+#define REVIEW_MS    100
+#define PAUSE_MIN_MS 1000 /* a shorter pause is not worth a new request */
+#define CALL_MS      250  /* how long a price stays set aside */
 
 #define RUNNING_PER_RESERVED 7u /* the reserve is an eighth of all transfers */
 
@@ -282,15 +281,16 @@ static void refund(struct gb_origin_gate *gate, uint64_t bytes)
 
 /* ---- the queue ------------------------------------------------------------------------------ */
 
-static void arm_poll(struct gb_origin_gate *gate)
+static void arm_review(struct gb_origin_gate *gate, int64_t delay_ms)
 {
-    const bool is_awaited = atomic_load_explicit(&gate->share->waiting, memory_order_relaxed) > 0;
-    const int64_t at_ms = gate->loop->now_ms + (is_awaited ? POLL_MS : PAUSE_POLL_MS);
-    if ((gate->waiting > 0 || !TAILQ_EMPTY(&gate->paused)) &&
-        (!gb_wheel_is_armed(&gate->poll) || gate->poll.at_ms > at_ms)) {
-        gb_loop_arm(gate->loop, &gate->poll, at_ms);
+    const int64_t at_ms = gate->loop->now_ms + delay_ms;
+    if (!TAILQ_EMPTY(&gate->paused) &&
+        (!gb_wheel_is_armed(&gate->review) || gate->review.at_ms > at_ms)) {
+        gb_loop_arm(gate->loop, &gate->review, at_ms);
     }
 }
+
+static void on_retry(struct gb_retry *retry);
 
 static void count_waiting(struct gb_origin_gate *gate, unsigned waiting)
 {
@@ -298,6 +298,13 @@ static void count_waiting(struct gb_origin_gate *gate, unsigned waiting)
     atomic_store_explicit(&gate->share->loops[gate->loop->number].waiting, waiting,
                           memory_order_relaxed);
     gate->waiting = waiting;
+    gate->candidates.best = NULL;
+    if (waiting > 0) {
+        gb_retry_join(gate->loop, &gate->retry, on_retry);
+    } else {
+        gb_retry_leave(gate->loop, &gate->retry);
+    }
+    gb_retry_notify(gate->loop); /* another loop may have yielded to this one */
 }
 
 static void dequeue(struct gb_origin_ticket *ticket, enum gb_origin_ticket_state state)
@@ -309,18 +316,16 @@ static void dequeue(struct gb_origin_ticket *ticket, enum gb_origin_ticket_state
     ticket->state = state;
 }
 
-/* The tickets that may be called next. */
-struct candidates {
-    struct gb_origin_ticket *in_turn;
-    struct gb_origin_ticket *best; /* the first in turn of those with the smallest margin */
-    unsigned margin;
-};
-
-static struct candidates find_candidates(struct gb_origin_gate *gate)
+static struct gb_origin_candidates find_candidates(struct gb_origin_gate *gate)
 {
-    struct candidates found = {.margin = UINT_MAX};
+    struct gb_origin_candidates found = {.margin = UINT_MAX};
     const unsigned reserve = count_reserve(gate);
     (void)pthread_mutex_lock(&gate->share->lock);
+    found.changes = 2 * gate->share->routes.started - gate->share->routes.running;
+    if (gate->candidates.best != NULL && gate->candidates.changes == found.changes) {
+        (void)pthread_mutex_unlock(&gate->share->lock);
+        return gate->candidates;
+    }
     for (unsigned i = 0; i < GB_ORIGIN_GATE_LANES; i++) {
         struct gb_origin_ticket *ticket =
             TAILQ_FIRST(&gate->lanes[(gate->next_lane + i) % GB_ORIGIN_GATE_LANES]);
@@ -336,6 +341,7 @@ static struct candidates find_candidates(struct gb_origin_gate *gate)
     }
     (void)pthread_mutex_unlock(&gate->share->lock);
     GB_ASSERT(found.best != NULL && found.in_turn != NULL);
+    gate->candidates = found;
     return found;
 }
 
@@ -344,7 +350,7 @@ static struct candidates find_candidates(struct gb_origin_gate *gate)
 static void call_tickets(struct gb_origin_gate *gate, bool by_turn)
 {
     for (; gate->waiting > 0; by_turn = false) {
-        const struct candidates found = find_candidates(gate);
+        const struct gb_origin_candidates found = find_candidates(gate);
         struct gb_origin_ticket *ticket = by_turn ? found.in_turn : found.best;
         publish_margin(gate, found.margin);
         const enum gb_origin_shortage shortage =
@@ -362,6 +368,11 @@ static void call_tickets(struct gb_origin_gate *gate, bool by_turn)
     }
 }
 
+static void on_retry(struct gb_retry *retry)
+{
+    call_tickets(GB_CONTAINER_OF(retry, struct gb_origin_gate, retry), false);
+}
+
 void gb_origin_gate_leave(struct gb_origin_gate *gate, const struct gb_origin_route *route,
                           uint64_t bytes)
 {
@@ -370,8 +381,10 @@ void gb_origin_gate_leave(struct gb_origin_gate *gate, const struct gb_origin_ro
     const bool was_quick = route->number > 0 && gb_origin_routes_end(&gate->share->routes, route);
     (void)pthread_mutex_unlock(&gate->share->lock);
     gate->running--;
+    gate->candidates.best = NULL;
     refund(gate, bytes);
     publish_counts(gate);
+    gb_retry_notify(gate->loop);
     call_tickets(gate, !was_quick);
 }
 
@@ -390,11 +403,10 @@ static struct gb_origin_pause *find_closable(struct gb_origin_gate *gate)
     return pause != NULL && pause->since_ms + PAUSE_MIN_MS <= gate->loop->now_ms ? pause : NULL;
 }
 
-/* Closes this loop's part of as many paused transfers as tickets wait, and calls tickets. */
-static void on_poll(struct gb_deadline *poll)
+/* Closes this loop's part of as many paused transfers as tickets wait. */
+static void on_review(struct gb_deadline *review)
 {
-    struct gb_origin_gate *gate = GB_CONTAINER_OF(poll, struct gb_origin_gate, poll);
-    call_tickets(gate, false);
+    struct gb_origin_gate *gate = GB_CONTAINER_OF(review, struct gb_origin_gate, review);
     const unsigned loops = gate->loop->context->loop_count;
     const unsigned waiting = atomic_load_explicit(&gate->share->waiting, memory_order_relaxed);
     for (unsigned count = (waiting + loops - 1) / loops; count > 0; count--) {
@@ -406,7 +418,7 @@ static void on_poll(struct gb_deadline *poll)
         gb_origin_gate_end_pause(gate, pause);
         close(pause);
     }
-    arm_poll(gate);
+    arm_review(gate, REVIEW_MS);
 }
 
 void gb_origin_gate_begin_pause(struct gb_origin_gate *gate, struct gb_origin_pause *pause,
@@ -418,7 +430,7 @@ void gb_origin_gate_begin_pause(struct gb_origin_gate *gate, struct gb_origin_pa
         pause->route = route;
         pause->since_ms = gate->loop->now_ms;
         TAILQ_INSERT_TAIL(&gate->paused, pause, link);
-        arm_poll(gate);
+        arm_review(gate, REVIEW_MS);
     }
 }
 
@@ -551,7 +563,7 @@ static int enqueue(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket,
     publish_margin(gate, (unsigned)gb_min(margin, waiting_margin(gate->share, gate->loop->number)));
     count_waiting(gate, gate->waiting + 1);
     gb_loop_arm(gate->loop, &ticket->deadline, ticket->until_ms);
-    arm_poll(gate);
+    arm_review(gate, 0);
     return -EAGAIN;
 }
 
@@ -642,7 +654,7 @@ void gb_origin_gate_init(struct gb_origin_gate *gate, struct gb_origin_share *sh
         .multi = multi,
         .terms = terms,
         .idle_max = (unsigned)gb_max(affordable / loop->context->loop_count, 1),
-        .poll.fire = on_poll,
+        .review.fire = on_review,
     };
     for (unsigned i = 0; i < GB_ORIGIN_GATE_LANES; i++) {
         TAILQ_INIT(&gate->lanes[i]);
@@ -653,5 +665,5 @@ void gb_origin_gate_init(struct gb_origin_gate *gate, struct gb_origin_share *sh
 void gb_origin_gate_fini(struct gb_origin_gate *gate)
 {
     GB_ASSERT(gate->running == 0 && gate->waiting == 0 && TAILQ_EMPTY(&gate->paused));
-    gb_wheel_drop(&gate->loop->wheel, &gate->poll);
+    gb_wheel_drop(&gate->loop->wheel, &gate->review);
 }

@@ -16,7 +16,7 @@
 
 #include <curl/curl.h>
 
-#include "server/loop/loop.h"
+#include "server/loop/retry.h"
 #include "server/origin/origin_routes.h"
 
 #define GB_ORIGIN_GATE_LANES     512u
@@ -97,6 +97,14 @@ struct gb_origin_terms {
     int64_t timeout_ms;   /* of a wait in the queue */
 };
 
+/* The tickets that may be called next. */
+struct gb_origin_candidates {
+    struct gb_origin_ticket *in_turn;
+    struct gb_origin_ticket *best; /* the first in turn of those with the smallest margin */
+    unsigned margin;
+    uint64_t changes; /* starts and ends of transfers, when they were chosen */
+};
+
 struct gb_origin_gate {
     struct gb_origin_share *share;
     struct gb_loop *loop;
@@ -109,8 +117,10 @@ struct gb_origin_gate {
     enum gb_origin_shortage shortage; /* what the waiting tickets lack */
     unsigned next_lane;
     TAILQ_HEAD(, gb_origin_ticket) lanes[GB_ORIGIN_GATE_LANES];
-    TAILQ_HEAD(, gb_origin_pause) paused; /* the longest pause first */
-    struct gb_deadline poll;
+    TAILQ_HEAD(, gb_origin_pause) paused;   /* the longest pause first */
+    struct gb_deadline review;              /* of the pauses */
+    struct gb_retry retry;                  /* queued while tickets wait */
+    struct gb_origin_candidates candidates; /* `best` is NULL if the lanes have changed since */
 };
 
 void gb_origin_gate_init(struct gb_origin_gate *gate, struct gb_origin_share *share,
