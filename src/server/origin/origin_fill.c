@@ -649,6 +649,7 @@ void gb_origin_fill_finish(struct gb_origin_fill *fill)
     GB_DEV_ASSERT(fill->window.writing == 0 && fill->stream.backlog == NULL);
     struct gb_origin_loop *home = fill->home;
     gb_wheel_drop(&fill->loop->wheel, &fill->stream.deadline);
+    gb_retry_leave(fill->loop, &fill->stream.retry);
     gb_origin_leave_table(fill);
     if (fill->prev != NULL) {
         fill->prev->next = fill->next;

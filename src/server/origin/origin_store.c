@@ -25,8 +25,7 @@
 #define BACKLOG_BYTES 262144u
 #define BACKLOG_MIN   GB_LIMITS_BUFFER_MIN_BYTES
 
-#define BACKLOG_RETRY_MS 50
-#define RELAY_SLOWDOWN   4u
+#define RELAY_SLOWDOWN 4u
 
 void gb_origin_store_maybe_finish(struct gb_origin_fill *fill)
 {
@@ -245,9 +244,14 @@ static void begin_stream(struct gb_origin_fill *fill)
 }
 
 /* Lets the followers that got no backlog request one again. */
-static void on_backlog_retry(struct gb_deadline *deadline)
+static void on_backlog_retry(struct gb_retry *retry)
 {
-    struct gb_origin_fill *fill = GB_CONTAINER_OF(deadline, struct gb_origin_fill, stream.deadline);
+    struct gb_origin_fill *fill = GB_CONTAINER_OF(retry, struct gb_origin_fill, stream.retry);
+    if (!gb_loop_take_or_borrow(fill->loop, BACKLOG_MIN)) {
+        return;
+    }
+    gb_retry_leave(fill->loop, retry);
+    gb_loop_give_bytes(fill->loop, BACKLOG_MIN);
     (void)pthread_mutex_lock(&fill->lock);
     gb_origin_wake_followers_locked(fill);
     (void)pthread_mutex_unlock(&fill->lock);
@@ -285,8 +289,7 @@ static bool read_stream(struct gb_origin_fill *fill)
         allocate_backlog(fill->loop, (size_t)gb_min(fill->window.stored - position, BACKLOG_BYTES));
     if (backlog == NULL) {
         gb_origin_deliver_backlog(fill, NULL);
-        fill->stream.deadline.fire = on_backlog_retry;
-        gb_loop_arm(fill->loop, &fill->stream.deadline, fill->loop->now_ms + BACKLOG_RETRY_MS);
+        gb_retry_join(fill->loop, &fill->stream.retry, on_backlog_retry);
         return false;
     }
     backlog->position = position;

@@ -8,7 +8,7 @@
 #define GB_SERVER_ORIGIN_STREAM_H
 
 #include "server/backend/backend.h"
-#include "server/loop/loop.h"
+#include "server/loop/retry.h"
 
 #define GB_ORIGIN_OPEN_MS 1000 /* how long a fill waits for the store to open a stream */
 
@@ -40,6 +40,7 @@ struct gb_origin_stream {
     enum gb_origin_stream_state previous; /* the last read or write; they alternate */
     struct gb_origin_backlog *backlog;    /* the buffer of the pending read; NULL: none */
     struct gb_deadline deadline;          /* limits the wait for the stream to open */
+    struct gb_retry retry;                /* waits for the memory of a backlog */
 };
 
 /* Opens the stream that stream.backend describes. `on_timeout` runs after GB_ORIGIN_OPEN_MS. */
