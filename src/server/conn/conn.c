@@ -10,6 +10,7 @@
  * afterwards; the memory is freed with the last reference.
  */
 #include "server/conn/conn_internal.h"
+#include "server/loop/retry.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -404,6 +405,7 @@ static void release_slot(struct gb_conn *conn)
         gb_limits_end_connection(conn->loop->limits, conn->listener->number);
     }
     conn->slot = GB_CONN_SLOT_RELEASED;
+    gb_retry_notify(conn->loop);
 }
 
 static void on_handle_closed(uv_handle_t *handle)

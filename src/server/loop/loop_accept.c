@@ -4,8 +4,8 @@
  *
  * At a limit (connections, network memory, descriptors) the acceptor first tries to free capacity
  * (loop_capacity.c), and waits briefly if capacity is likely to return. If that fails, the client
- * gets its protocol's refusal. If the protocol has none, the acceptor stops polling for a moment,
- * and the client waits in the kernel's backlog. Both outcomes are logged.
+ * gets its protocol's refusal. If the protocol has none, the acceptor waits in the queue of
+ * retry.h, and the client waits in the kernel's backlog. Both outcomes are logged.
  *
  * A connection pays its price here, so a socket in transit to another loop is already charged.
  * It is counted only after accept() has returned it: a slot reserved for an accept() that
@@ -20,6 +20,7 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/macros.h"
 #include "server/loop/allowance.h"
 #include "server/loop/listen.h"
 #include "server/loop/log.h"
@@ -28,7 +29,8 @@
 #include "server/util/metrics.h"
 
 #define ACCEPTS_PER_ITERATION 16
-/* Retry delays: after a limit or an error, and while capacity is being freed. */
+/* Nothing reports the end of an error or a free descriptor, so those are tried again after a delay.
+ * It is short while connections are being closed. */
 #define RETRY_MS              32
 #define RETRY_SOON_MS         1
 #define CAPACITY_WAIT_MS      64   /* longest wait for connections to age or close */
@@ -110,6 +112,7 @@ static void assign_socket(struct gb_acceptor *acceptor, int fd)
 
 static void on_listener_readable(uv_poll_t *poll, int status, int events);
 static void on_retry_timer(uv_timer_t *timer);
+static void on_capacity(struct gb_retry *retry);
 
 void gb_loop_report_limit(struct gb_loop *loop, enum gb_limits_kind kind)
 {
@@ -156,6 +159,7 @@ static void set_stopped(struct gb_acceptor *acceptor, bool stopped)
 
 static void pause_for(struct gb_acceptor *acceptor, uint64_t ms)
 {
+    gb_retry_leave(acceptor->loop, &acceptor->retry);
     (void)uv_poll_stop(&acceptor->poll);
     (void)uv_timer_start(&acceptor->retry_timer, on_retry_timer, ms, 0);
 }
@@ -166,11 +170,22 @@ static void pause_and_retry(struct gb_acceptor *acceptor)
     pause_for(acceptor, RETRY_MS);
 }
 
+static void await_capacity(struct gb_acceptor *acceptor)
+{
+    (void)uv_poll_stop(&acceptor->poll);
+    gb_retry_join(acceptor->loop, &acceptor->retry, on_capacity);
+}
+
 static void stop_at_limit(struct gb_acceptor *acceptor, enum gb_limits_kind kind)
 {
     gb_loop_report_limit(acceptor->loop, kind);
+    if (kind == GB_LIMITS_FILES) {
+        pause_and_retry(acceptor);
+    } else {
+        gb_metrics_add(acceptor->loop->metrics, GB_METRICS_accept_stops, !acceptor->stopped);
+        await_capacity(acceptor);
+    }
     set_stopped(acceptor, true);
-    pause_and_retry(acceptor);
 }
 
 /* ---- at a limit ---------------------------------------------------------------------------- */
@@ -225,12 +240,19 @@ static enum gb_capacity try_free_capacity(struct gb_acceptor *acceptor, enum gb_
         /* The clients in the backlog share one wait; it restarts when the backlog is empty. */
         acceptor->limit_since_ms =
             acceptor->limit_since_ms != 0 ? acceptor->limit_since_ms : now_ms;
-        int64_t wait_ms = capacity_wait_ms(acceptor, limit, capacity);
-        capacity =
-            now_ms - acceptor->limit_since_ms < wait_ms ? GB_CAPACITY_PENDING : GB_CAPACITY_NONE;
+        const int64_t left_ms =
+            acceptor->limit_since_ms + capacity_wait_ms(acceptor, limit, capacity) - now_ms;
+        int64_t due_ms = capacity == GB_CAPACITY_AGING ? gb_loop_aging_ms(acceptor->loop) : left_ms;
+        due_ms = left_ms > 0 && left_ms < due_ms ? left_ms : due_ms;
+        if (due_ms > 0) {
+            (void)uv_timer_start(&acceptor->retry_timer, on_retry_timer, (uint64_t)due_ms, 0);
+        }
+        capacity = left_ms > 0 ? GB_CAPACITY_PENDING : GB_CAPACITY_NONE;
     }
-    if (capacity == GB_CAPACITY_PENDING) {
+    if (capacity == GB_CAPACITY_PENDING && limit == GB_LIMITS_FILES) {
         pause_for(acceptor, RETRY_SOON_MS);
+    } else if (capacity == GB_CAPACITY_PENDING) {
+        await_capacity(acceptor);
     }
     return capacity;
 }
@@ -244,7 +266,7 @@ static void refuse_client(struct gb_acceptor *acceptor, int fd, enum gb_limits_k
     gb_loop_report_refusal(loop, limit);
     gb_metrics_add(loop->metrics, GB_METRICS_rejected, 1);
     set_stopped(acceptor, true);
-    (void)uv_timer_start(&acceptor->retry_timer, on_retry_timer, RETRY_MS, 0);
+    gb_retry_join(loop, &acceptor->retry, on_capacity);
     if (entry->protocol->refuse != NULL && limit != GB_LIMITS_FILES &&
         entry->protocol->refuse(loop, entry->state, acceptor->listener, fd, limit)) {
         return;
@@ -323,23 +345,51 @@ static bool admit_socket(struct gb_acceptor *acceptor, int fd)
     return true;
 }
 
-/* Ends a pause: retries the pending socket, if any, and polls the listening socket again. */
+/* Returns whether the client for which the acceptor has paused no longer has to wait. */
+static bool may_resume(struct gb_acceptor *acceptor)
+{
+    if (acceptor->pending_fd >= 0) {
+        return admit_socket(acceptor, acceptor->pending_fd);
+    }
+    const enum gb_limits_kind limit = exceeded_limit(acceptor);
+    if (limit == GB_LIMITS_KINDS || can_refuse(acceptor)) {
+        return true;
+    }
+    const enum gb_capacity capacity = try_free_capacity(acceptor, limit);
+    if (capacity == GB_CAPACITY_NONE) {
+        stop_at_limit(acceptor, limit);
+    }
+    return capacity == GB_CAPACITY_FREED;
+}
+
+static void on_capacity(struct gb_retry *retry)
+{
+    struct gb_acceptor *acceptor = GB_CONTAINER_OF(retry, struct gb_acceptor, retry);
+    if (!uv_is_active((uv_handle_t *)&acceptor->poll)) {
+        if (!may_resume(acceptor)) {
+            return;
+        }
+        if (uv_poll_start(&acceptor->poll, UV_READABLE, on_listener_readable) < 0) {
+            pause_and_retry(acceptor);
+            return;
+        }
+    }
+    /* Refused clients do not wait in the backlog, so no accept will show that capacity is back. */
+    if (acceptor->stopped && can_refuse(acceptor) && !acceptor->lacks_files) {
+        if (exceeded_limit(acceptor) != GB_LIMITS_KINDS) {
+            gb_retry_join(acceptor->loop, retry, on_capacity);
+            return;
+        }
+        set_stopped(acceptor, false);
+    }
+    gb_retry_leave(acceptor->loop, retry);
+}
+
 static void on_retry_timer(uv_timer_t *timer)
 {
     struct gb_acceptor *acceptor = timer->data;
     gb_loop_update_time(acceptor->loop);
-    if (acceptor->pending_fd >= 0 && !admit_socket(acceptor, acceptor->pending_fd)) {
-        return;
-    }
-    int rc = uv_poll_start(&acceptor->poll, UV_READABLE, on_listener_readable);
-    if (rc < 0) {
-        pause_and_retry(acceptor);
-    } else if (acceptor->stopped && can_refuse(acceptor) && !acceptor->lacks_files) {
-        /* Refused clients do not wait in the backlog, so no accept will show that capacity is back.
-         * Check the limits periodically instead. */
-        set_stopped(acceptor, exceeded_limit(acceptor) != GB_LIMITS_KINDS);
-        (void)uv_timer_start(&acceptor->retry_timer, on_retry_timer, RETRY_MS, 0);
-    }
+    on_capacity(&acceptor->retry);
 }
 
 /* Opens the loop's spare descriptor, if the acceptor's clients can be refused with it. */
@@ -477,6 +527,7 @@ void gb_loop_accept_end(struct gb_loop *loop)
     struct gb_loop_internal *internal = loop->internal;
     for (unsigned i = 0; i < internal->acceptor_count; i++) {
         struct gb_acceptor *acceptor = &internal->acceptors[i];
+        gb_retry_leave(loop, &acceptor->retry);
         uv_close((uv_handle_t *)&acceptor->retry_timer, NULL);
         if (acceptor->pending_fd >= 0) {
             (void)close(acceptor->pending_fd);

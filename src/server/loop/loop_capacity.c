@@ -94,6 +94,7 @@ static void on_evict_post(struct gb_post *post)
     evict_idle(loop, atomic_load_explicit(&internal->evict_age_ms, memory_order_acquire),
                1 + open / EVICT_SHARE);
     atomic_store_explicit(&internal->evict_age_ms, 0, memory_order_release);
+    gb_retry_notify(loop);
 }
 
 /* Closes an idle connection at once if `owner` is this loop. Otherwise posts a request to `owner`,
@@ -325,6 +326,16 @@ void gb_loop_balance_loan(struct gb_loop *loop)
 }
 
 /* ---- choosing between closing and borrowing ------------------------------------------------- */
+
+int64_t gb_loop_aging_ms(struct gb_loop *loop)
+{
+    const uint64_t now_ms = uv_now(&loop->uv);
+    uint64_t oldest_ms = now_ms;
+    for (unsigned i = 0; i < loop->context->loop_count; i++) {
+        oldest_ms = gb_min(oldest_ms, (uint64_t)oldest_idle_since(loop->context->loops[i]));
+    }
+    return (int64_t)(gb_max(oldest_ms + SHORT_IDLE_MS, now_ms + 1) - now_ms);
+}
 
 enum gb_capacity gb_loop_free_capacity(struct gb_loop *loop, enum gb_limits_kind limit)
 {

@@ -19,7 +19,8 @@ struct gb_loop_service {
 /* One listening socket of a loop. */
 struct gb_acceptor {
     uv_poll_t poll;
-    uv_timer_t retry_timer; /* resumes accepting after a pause */
+    uv_timer_t retry_timer; /* for what only time changes: a deadline, an idle age, an error */
+    struct gb_retry retry;  /* queued while a limit keeps clients out */
     struct gb_loop *loop;
     const struct gb_listener *listener;
     uint64_t price_bytes;   /* of one connection */
@@ -163,6 +164,8 @@ void gb_loop_capacity_init(struct gb_loop *loop);
 /* Tries to relieve `limit` for a new connection, by closing idle connections or borrowing
  * memory. */
 enum gb_capacity gb_loop_free_capacity(struct gb_loop *loop, enum gb_limits_kind limit);
+/* After GB_CAPACITY_AGING, returns how soon an idle connection may be closed. */
+int64_t gb_loop_aging_ms(struct gb_loop *loop);
 /* Borrows memory from the store for transfers in progress, or returns memory that is no longer
  * needed. Call before the loop sleeps. */
 void gb_loop_balance_loan(struct gb_loop *loop);

@@ -46,7 +46,7 @@ static void expect_service_after_peak(struct gb_serve *serve, uint64_t bytes, co
     int fd = gb_client_open(serve);
     gb_client_say(fd, request);
     (void)usleep(100 * 1000);
-    gb_limits_give(&serve->server->limits, bytes);
+    gb_loop_give_bytes(serve->server->context.loops[0], bytes);
     gb_client_expect(fd, response);
     assert_int_equal(gb_serve_counter(serve, GB_METRICS_rejected), 0);
     (void)close(fd);

@@ -347,7 +347,7 @@ static void silent_connections__leave_the_others_room_to_speak(void **state)
     for (unsigned i = 0; i < CLIENTS; i++) {
         fds[i] = gb_client_open(serve); /* most wait in the kernel's queue */
     }
-    gb_await(gb_serve_counter(serve, GB_METRICS_accept_stops) > 10);
+    gb_await(gb_serve_counter(serve, GB_METRICS_accept_stops) > 0);
     assert_true(gb_serve_gauges(serve).connections < CLIENTS);
     gb_client_say(fds[0], "set k 5\nhelloget k\n");
     gb_client_expect(fds[0], "OK\nVALUE 5\nhello\n");
