@@ -216,7 +216,7 @@ static int64_t capacity_wait_ms(const struct gb_acceptor *acceptor, enum gb_limi
     /* A burst of requests can fill the pool for a moment, although the connections fit. Once
      * clients are being refused, the peak has lasted too long to wait for. */
     if (limit == GB_LIMITS_MEMORY && can_refuse(acceptor) && !acceptor->stopped &&
-        gb_limits_is_at_peak(acceptor->loop->limits)) {
+        gb_limits_is_at_peak(acceptor->loop->limits, acceptor->price_bytes)) {
         return PEAK_WAIT_MS;
     }
     /* Lent slots come back when the transfers have had their reviews (allowance.h). */

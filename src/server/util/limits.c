@@ -238,10 +238,10 @@ bool gb_limits_may_read(const struct gb_limits *limits, uint64_t bytes)
     return used_bytes(limits) + bytes <= bulk_limit(limits);
 }
 
-bool gb_limits_is_at_peak(const struct gb_limits *limits)
+bool gb_limits_is_at_peak(const struct gb_limits *limits, uint64_t bytes)
 {
-    return atomic_load_explicit(&limits->connection_bytes, memory_order_relaxed) <=
-           gb_limits_share(limits, GB_SHARE_IDLE);
+    return atomic_load_explicit(&limits->connection_bytes, memory_order_relaxed) + bytes <=
+           gb_shares_level(GB_LIMITS_LEVEL_CONNECTION, gb_limits_budget(limits));
 }
 
 /* ---- connections --------------------------------------------------------------------------- */
@@ -382,9 +382,8 @@ bool gb_limits_watches_fit(const struct gb_limits *limits, uint64_t bytes, enum 
     /* A pool that could never hold the longest write beside watches keeps only an eighth. */
     bool is_small = limits->set.network_bytes + limits->set.loan_bytes < 2 * WRITER_BYTES;
     uint64_t bulk = gb_shares_level(GB_LIMITS_LEVEL_REQUEST, budget_bytes);
-    uint64_t half =
-        gb_min(gb_limits_share(limits, GB_SHARE_WATCHES), bulk - gb_min(bulk, WRITER_BYTES));
-    share = gb_max(share, is_small ? gb_limits_share(limits, GB_SHARE_SMALL_WATCHES) : half);
+    uint64_t assured = gb_limits_share(limits, GB_SHARE_WATCHES);
+    share = gb_max(share, is_small ? assured : gb_min(assured, bulk - gb_min(bulk, WRITER_BYTES)));
     bytes +=
         atomic_load_explicit(&limits->watch_bytes[GB_LIMITS_WATCH_STATE], memory_order_relaxed);
     if (use == GB_LIMITS_WATCH_OUTPUT) {

@@ -189,9 +189,9 @@ bool gb_limits_may_read(const struct gb_limits *limits, uint64_t bytes);
 /* Return the level for a listener's next connection, and for the requests of its connections. */
 enum gb_limits_level gb_limits_connection_level(const struct gb_limits *limits, unsigned listener);
 enum gb_limits_level gb_limits_request_level(const struct gb_limits *limits, unsigned listener);
-/* Returns whether requests hold so much of the pool that new connections will fit when those have
- * finished. */
-bool gb_limits_is_at_peak(const struct gb_limits *limits);
+/* Returns whether requests hold so much of the pool that a new connection of `bytes` will fit when
+ * those have finished. */
+bool gb_limits_is_at_peak(const struct gb_limits *limits, uint64_t bytes);
 
 /* Returns whether a new connection would be served now, based on the latest attempts to accept. */
 bool gb_limits_accepting(const struct gb_limits *limits);

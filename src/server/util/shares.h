@@ -26,7 +26,6 @@ enum gb_share_base {
     X(NODE_LOAN, MEMORY, 1, 5)   /* the same in a cluster */                                       \
     X(CERTIFICATES, FLOOR, 1, 4) /* the loops' CA certificates */                                  \
     X(RESERVES, FLOOR, 1, 8)     /* the listeners' reserves */                                     \
-    X(IDLE, BUDGET, 11, 16)      /* of connections; with more, no peak is awaited */               \
     /* What one user may hold. */                                                                  \
     X(SCRATCH, FLOOR, 1, 512)   /* a loop's buffer for reading */                                  \
     X(BLOCKS, FLOOR, 1, 32)     /* free output blocks; a page of a backup */                       \
@@ -51,8 +50,7 @@ enum gb_share_base {
     X(RESPONSES, LARGEST, 1, 4)   /* a connection's long ones; also its short ones */              \
     X(NEW_CALLS, BUDGET, 1, 8)    /* what responses leave */                                       \
     X(WRITERS, LARGEST, 3, 10)    /* what the output of watches leaves */                          \
-    X(WATCHES, FLOOR, 1, 2)       /* their state may have at least this */                         \
-    X(SMALL_WATCHES, FLOOR, 5, 8) /* the same if no long write fits anyway */                      \
+    X(WATCHES, FLOOR, 5, 8)       /* their state may have at least this */                         \
     X(WATCH_OUTPUT, BUDGET, 1, 8) /* for their output on top */                                    \
     X(EVENTS, BUDGET, 1, 32)      /* the part of it that is kept for events */
 

@@ -50,7 +50,6 @@ static void take_all_spare(struct gb_limits *limits)
 
 static void check_levels(struct gb_limits *limits)
 {
-    assert_true(SHARE(IDLE) < LEVEL(CONNECTION));
     assert_true(gb_limits_take_fixed(limits, LEVEL(CONNECTION), GB_LIMITS_LEVEL_CONNECTION));
     assert_true(SHARE(BLOCKS) + SHARE(TRANSFER) <= gb_limits_spare(limits, GB_LIMITS_FOR_LINE));
     take_all_spare(limits);
