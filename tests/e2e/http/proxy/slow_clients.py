@@ -133,8 +133,9 @@ class HugePages(Crowd):
             if number % 50 != 49:
                 client.close()
         self.until(lambda: self.metric("server_network_budget_bytes") < 40 * MIB, "the pool to shrink")
-        self.until(lambda: sum(size - resident for size, resident, flags in self.ranges()
-                               if size >= 2 * MIB and not flags & {"hg", "nh"}) < MIB, "the heap to be advised")
+        if max(size for size, _, _ in self.ranges()) < 1 << 40:  # a sanitizer has an allocator of its own
+            self.until(lambda: sum(size - resident for size, resident, flags in self.ranges()
+                                   if size >= 2 * MIB and not flags & {"hg", "nh"}) < MIB, "the heap to be advised")
         self.assertEqual(any("hg" in flags for _, _, flags in self.ranges()), advised > 0, "buffers keep theirs")
 
 
