@@ -243,7 +243,7 @@ static void fail_request(struct gb_get *get, const struct gb_piece *piece, int r
     }
     /* A miss cannot follow chunks that the caller has seen. The caller of goblin_load sees none
      * before the call returns. */
-    bool delivered = get->delivered && get->load == NULL;
+    bool delivered = (get->delivered && get->load == NULL) || gb_limit_starts_closed(get->request);
     if (reports_miss && !delivered) {
         gb_usage_count_loss(get);
     }
@@ -273,6 +273,10 @@ static bool deliver_piece(struct gb_get *get)
     }
     if (rc < 0 && rc != GOBLIN_ECORRUPT && gb_tail_retry(get, piece)) {
         return true;
+    }
+    if (rc < 0 && piece->from >= get->limit && get->delivered) {
+        gb_get_end(get, GOBLIN_OK); /* only a promotion needed it */
+        return false;
     }
     if (rc < 0) {
         fail_request(get, piece, rc);
@@ -342,6 +346,8 @@ bool gb_get_advance(struct gb_get *get)
             fail_request(get, NULL, rc);
         } else if (!get->paused && has_read_all(get) && ensure_one_chunk(get)) {
             gb_get_end(get, GOBLIN_OK);
+        } else if (get->promotion.place != 0) {
+            gb_limit_release_consumer(get);
         }
     } while (get->request != NULL && is_piece_ready(get));
     if (get->request == NULL) {

@@ -15,6 +15,27 @@ void gb_limit_begin(struct gb_get *get)
     }
 }
 
+/* Takes the place of a request that has ended. It gets no callbacks, and is never written to. */
+static struct goblin_request no_consumer = {.flags = GOBLIN_GET_LIMITED | GOBLIN_GET_QUIET};
+
+void gb_limit_release_consumer(struct gb_get *get)
+{
+    const struct goblin_reader *reader = get->reader;
+    const struct gb_promotion promotion = get->promotion;
+    /* Waiting for one more round of reads is cheaper than reading those bytes twice. */
+    const uint64_t round_bytes = (uint64_t)reader->depth * reader->store->options.chunk_bytes;
+    if (get->request == &no_consumer || get->result != NULL || !get->delivered ||
+        get->deliver_at < get->limit || promotion.resident - promotion.filled <= round_bytes) {
+        return;
+    }
+    get->promotion.place = 0;
+    get->in_callback = true; /* keeps the get from being recycled */
+    gb_get_end(get, GOBLIN_OK);
+    get->in_callback = false;
+    get->promotion = promotion;
+    get->request = &no_consumer;
+}
+
 void goblin_read_until(struct goblin_reader *reader, struct goblin_request *request,
                        uint64_t offset)
 {

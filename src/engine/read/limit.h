@@ -13,6 +13,10 @@
 /* Sets the first limit of a get with GOBLIN_GET_LIMITED that has found its item. */
 void gb_limit_begin(struct gb_get *get);
 
+/* Ends the request if it has reached its limit and its promotion will take long. The get then
+ * finishes the promotion without a consumer. */
+void gb_limit_release_consumer(struct gb_get *get);
+
 /* Returns the payload position up to which the get must read. */
 static inline uint64_t gb_limit_read_end(const struct gb_get *get)
 {

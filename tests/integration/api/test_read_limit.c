@@ -11,7 +11,9 @@ struct consumer {
     struct gb_key key;
     struct goblin_reader *reader;
     uint64_t next;
-    uint64_t step; /* each chunk allows this much after itself */
+    uint64_t step;              /* each chunk allows this much after itself */
+    struct gb_fixture *fixture; /* for the next field; may be NULL */
+    uint64_t read_bytes_at_end;
     bool saw_last;
     bool done;
 };
@@ -31,7 +33,11 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
 {
     (void)info;
     assert_int_equal(result, GOBLIN_OK);
-    ((struct consumer *)arg)->done = true;
+    struct consumer *consumer = arg;
+    consumer->done = true;
+    if (consumer->fixture != NULL) {
+        consumer->read_bytes_at_end = gb_fixture_stats(consumer->fixture).device_read_bytes;
+    }
 }
 
 /* Reads on from consumer->next, with a limit of `until`. */
@@ -113,12 +119,30 @@ static void limited_reads__still_bring_a_popular_object_into_ram(void **state)
     goblin_reader_destroy(consumer.reader);
 }
 
+static void a_long_promotion__does_not_delay_the_end_of_its_request(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    fixture->options.memory_bytes = 128 * GB_MIB;
+    struct consumer consumer = {.reader = open_with_value(fixture, 6 * GB_MIB), .fixture = fixture};
+    for (unsigned i = 0; i < 50 && !consumer.saw_last; i++) {
+        const uint64_t before = gb_fixture_stats(fixture).device_read_bytes;
+        consumer.next = 0;
+        read_part(&consumer, GOBLIN_GET_LATER, 0);
+        assert_in_range(consumer.read_bytes_at_end - before, 0, 2 * GB_MIB);
+        while (goblin_poll(consumer.reader, -1) > 0) {
+        }
+    }
+    assert_true(consumer.saw_last);
+    goblin_reader_destroy(consumer.reader);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_BOTH_PATHS(limited_reads__end_at_their_limits_and_read_each_byte_once),
         GB_ON_BOTH_PATHS(a_limit_that_keeps_rising__needs_one_request),
         GB_ON_BOTH_PATHS(limited_reads__still_bring_a_popular_object_into_ram),
+        GB_ON_BOTH_PATHS(a_long_promotion__does_not_delay_the_end_of_its_request),
     };
     return gb_fixture_run("read_limit", tests);
 }
