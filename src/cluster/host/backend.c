@@ -229,6 +229,7 @@ const struct gb_backend_ops gb_backend_cluster_ops = {
     .stream_commit = gb_backend_spool_commit,
     .stream_abort = gb_backend_spool_abort,
     .read = gb_backend_cluster_read,
+    .read_pinned = gb_backend_cluster_read_pinned,
     .stat = stat_key,
     .count_streams = count_streams,
     .destroy = destroy,

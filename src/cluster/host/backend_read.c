@@ -80,9 +80,9 @@ static int filter_chunk(void *arg, const struct goblin_chunk *chunk)
             filter->verdict = GB_KV_EUNAVAILABLE;
         }
         filter->has_verdict = true;
-        filter->info = *chunk->info;
-        gb_effect_shift_expiry(&filter->info, filter->view->clock_offset_ms);
     }
+    filter->info = *chunk->info;
+    gb_effect_shift_expiry(&filter->info, filter->view->clock_offset_ms);
     if (filter->verdict != GOBLIN_OK) {
         return GOBLIN_CHUNK_STOP;
     }
@@ -153,6 +153,12 @@ static void filter_done(void *arg, int result, const struct goblin_info *info)
 int gb_backend_cluster_read(struct gb_backend *backend, struct gb_loop *loop,
                             struct goblin_request *request)
 {
+    return gb_backend_cluster_read_pinned(backend, loop, request, NULL);
+}
+
+int gb_backend_cluster_read_pinned(struct gb_backend *backend, struct gb_loop *loop,
+                                   struct goblin_request *request, const struct goblin_pin *pin)
+{
     struct gb_view *view = &gb_run_cluster_of(backend)->view;
     if (gb_stall_is_active(&gb_run_cluster_of(backend)->stall)) {
         return GB_KV_EUNAVAILABLE;
@@ -166,6 +172,7 @@ int gb_backend_cluster_read(struct gb_backend *backend, struct gb_loop *loop,
                               .view = view,
                               .mark = gb_view_mark(view),
                               .internal = gb_kv_is_internal(request->key),
+                              .has_verdict = pin != NULL, /* the read that pinned it has decided */
                               .loop = loop,
                               .check.fire = check_progress,
                               .progress_ms = loop->now_ms,
@@ -178,7 +185,8 @@ int gb_backend_cluster_read(struct gb_backend *backend, struct gb_loop *loop,
     request->on_chunk = filter_chunk;
     request->on_done = filter_done;
     request->arg = filter;
-    int rc = goblin_submit(loop->reader, request);
+    int rc = pin != NULL ? goblin_submit_pinned(loop->reader, request, pin)
+                         : goblin_submit(loop->reader, request);
     if (rc < 0) {
         remove_filter(filter);
     }

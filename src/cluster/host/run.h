@@ -206,6 +206,8 @@ extern const struct gb_backend_ops gb_backend_cluster_ops;
  * server/backend/backend.h and replicated.h describe. Threads: the loop that is passed in. */
 int gb_backend_cluster_read(struct gb_backend *backend, struct gb_loop *loop,
                             struct goblin_request *request);
+int gb_backend_cluster_read_pinned(struct gb_backend *backend, struct gb_loop *loop,
+                                   struct goblin_request *request, const struct goblin_pin *pin);
 int gb_backend_transact(struct gb_loop *loop, struct gb_transaction *transaction);
 int gb_backend_cluster_fence(struct gb_loop *loop, struct gb_fence *fence);
 

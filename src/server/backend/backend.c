@@ -241,6 +241,18 @@ int gb_backend_read(struct gb_loop *loop, struct goblin_request *request)
     return loop->backend->ops->read(loop->backend, loop, request);
 }
 
+int gb_backend_read_pinned(struct gb_loop *loop, struct goblin_request *request,
+                           const struct goblin_pin *pin)
+{
+    if (pin == NULL) {
+        return gb_backend_read(loop, request);
+    }
+    struct gb_backend *backend = loop->backend;
+    return backend->ops->read_pinned != NULL
+               ? backend->ops->read_pinned(backend, loop, request, pin)
+               : goblin_submit_pinned(loop->reader, request, pin);
+}
+
 int gb_backend_stat(struct gb_loop *loop, struct goblin_slice key, struct goblin_info *info)
 {
     return loop->backend->ops->stat(loop->backend, loop, key, info);

@@ -163,6 +163,9 @@ int gb_backend_edit(struct gb_loop *loop, struct gb_edit *edit);
  * again. The request's on_done must call gb_loop_request_ended. gb_conn_send does all of this for
  * its callers. */
 int gb_backend_read(struct gb_loop *loop, struct goblin_request *request);
+/* The same for a value that an earlier read has pinned. Without a pin it is gb_backend_read. */
+int gb_backend_read_pinned(struct gb_loop *loop, struct goblin_request *request,
+                           const struct goblin_pin *pin);
 
 /* The cause of a failed read, as far as it concerns the stored value. */
 enum gb_read_failure {
@@ -199,6 +202,9 @@ struct gb_backend_ops {
     void (*stream_commit)(struct gb_backend *backend, struct gb_stream *stream);
     void (*stream_abort)(struct gb_backend *backend, struct gb_stream *stream);
     int (*read)(struct gb_backend *backend, struct gb_loop *loop, struct goblin_request *request);
+    int (*read_pinned)(struct gb_backend *backend, struct gb_loop *loop,
+                       struct goblin_request *request,
+                       const struct goblin_pin *pin); /* NULL: goblin_submit_pinned */
     int (*stat)(struct gb_backend *backend, struct gb_loop *loop, struct goblin_slice key,
                 struct goblin_info *info);
     void (*count_streams)(struct gb_backend *backend, unsigned *active, unsigned *waiting);

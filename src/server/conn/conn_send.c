@@ -168,8 +168,7 @@ static bool submit_read(struct gb_send *send)
     fill_request(send);
     send->reading = true;
     send->submitting = true;
-    int rc = send->pin != NULL ? goblin_submit_pinned(loop->reader, &send->request, send->pin)
-                               : gb_backend_read(loop, &send->request);
+    int rc = gb_backend_read_pinned(loop, &send->request, send->pin);
     if (rc == -EAGAIN) {
         send->reading = false;
         end_reread(send);

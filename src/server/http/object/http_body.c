@@ -391,8 +391,7 @@ static void submit_read(struct gb_http_conn *conn)
     body->active = &body->request;
     gb_http_ref(conn);
     const uint64_t pending = body->read_offset - body->send_offset;
-    int rc = body->pin != NULL ? goblin_submit_pinned(loop->reader, &body->request, body->pin)
-                               : gb_backend_read(loop, &body->request);
+    int rc = gb_backend_read_pinned(loop, &body->request, body->pin);
     if (rc == GOBLIN_OK) {
         body->counted_end = gb_max(body->counted_end, body->source.end);
         if (body->active != NULL) {
