@@ -36,9 +36,9 @@ struct gb_allowance_out {
 struct gb_allowance_in {
     const uint64_t *total_bytes; /* the owner's count of what it has read */
     struct gb_socket_claim claim;
-    /* Values of that count: at the last read, and at the last check. */
-    uint64_t seen_bytes;
-    uint64_t checked_bytes;
+    uint64_t seen_bytes;      /* that count at the last read */
+    uint32_t unchecked_bytes; /* have arrived since the last check */
+    uint32_t min_bytes;       /* needs no claim */
     int64_t round_since_ms;
     uint32_t round_bytes;      /* have arrived since then */
     uint32_t round_ms;         /* the length of a round: a round trip */

@@ -30,20 +30,21 @@
 #include "server/util/tcp_state.h"
 
 #define FIRST_BUFFER_BYTES (64 * GB_KIB)
+#define OLD_KERNEL_BYTES   (192 * GB_KIB) /* outside the budget, as the manual says */
 #define PACKET_FACTOR      2u /* packets take up to twice the memory of their contents */
 /* A sender doubles its flight in each round, and learns of a larger buffer one round late. */
 #define GROWTH             (UINT64_C(4) * PACKET_FACTOR)
 
 static uint64_t allowance_of(const struct gb_allowance *socket)
 {
-    return socket->min_bytes + gb_socket_claim_bytes(socket->in.claim);
+    return socket->in.min_bytes + gb_socket_claim_bytes(socket->in.claim);
 }
 
 /* Returns the claim that an allowance of `bytes` needs besides `standing_bytes`. */
 static uint32_t excess(const struct gb_allowance *socket, uint64_t bytes, uint32_t standing_bytes)
 {
     bytes = gb_min(bytes, GB_ALLOWANCE_MAX_BYTES);
-    return (uint32_t)(bytes - gb_min(bytes, (uint64_t)socket->min_bytes + standing_bytes));
+    return (uint32_t)(bytes - gb_min(bytes, (uint64_t)socket->in.min_bytes + standing_bytes));
 }
 
 static struct gb_tcp_state get_state(const struct gb_allowance *socket)
@@ -107,7 +108,7 @@ static void check(struct gb_allowance *socket, uint64_t round_bytes)
         in->buffer_bytes == 0 ? size : gb_max(size, gb_min(GROWTH * round_bytes, useful));
     const uint32_t standing = in->claim.standing_bytes;
     in->round_ms = tcp.round_trip_us / 1000 + 1;
-    in->checked_bytes = in->seen_bytes;
+    in->unchecked_bytes = 0;
     if (bytes > allowance_of(socket)) {
         resize(socket, (struct gb_socket_claim){standing, excess(socket, bytes, standing)}, size,
                packets);
@@ -124,12 +125,13 @@ void gb_allowance_received(struct gb_allowance *socket)
     const uint64_t round_bytes =
         gb_min(in->round_bytes + *in->total_bytes - in->seen_bytes, GB_ALLOWANCE_MAX_BYTES);
     in->round_bytes = (uint32_t)round_bytes;
+    in->unchecked_bytes =
+        (uint32_t)gb_min(in->unchecked_bytes + *in->total_bytes - in->seen_bytes, UINT32_MAX);
     in->seen_bytes = *in->total_bytes;
     in->peak_bytes = (uint32_t)gb_max(in->peak_bytes, round_bytes);
     /* The second condition keeps a buffer that cannot grow from being checked at every read. */
     const uint64_t step = allowance_of(socket) / GROWTH;
-    if ((round_bytes > step || in->buffer_bytes == 0) &&
-        in->seen_bytes - in->checked_bytes > step / 2) {
+    if ((round_bytes > step || in->buffer_bytes == 0) && in->unchecked_bytes > step / 2) {
         check(socket, round_bytes);
     }
 }
@@ -141,7 +143,8 @@ static void on_review(struct gb_deadline *deadline)
     const uint64_t needed = gb_min(GROWTH * in->peak_bytes, allowance_of(socket));
     struct gb_socket_claim wanted =
         gb_socket_budget_idle_input(&socket->loop->limits->sockets, in->claim);
-    if (gb_socket_claim_bytes(wanted) < gb_socket_claim_bytes(in->claim)) {
+    if (wanted.standing_bytes < in->claim.standing_bytes ||
+        wanted.moving_bytes < in->claim.moving_bytes) {
         const uint64_t packets = (uint64_t)GB_ALLOWANCE_PACKETS * get_state(socket).packet_bytes;
         wanted.moving_bytes =
             (uint32_t)gb_max(wanted.moving_bytes, excess(socket, needed, wanted.standing_bytes));
@@ -168,11 +171,13 @@ void gb_allowance_begin_input(struct gb_allowance *socket)
     in->review.fire = on_review;
     in->round_ms = GB_ALLOWANCE_PERIOD_MS; /* until the first check */
     in->round_since_ms = socket->loop->now_ms;
+    in->min_bytes = socket->min_bytes;
     if (!gb_listen_lock_receive_buffer(socket->fd)) {
+        in->min_bytes = OLD_KERNEL_BYTES;
         return;
     }
     in->buffer_bytes = size;
-    if (size > socket->min_bytes) {
+    if (size > socket->in.min_bytes) {
         resize(socket, (struct gb_socket_claim){excess(socket, size, 0), 0}, size, 0);
     }
 }

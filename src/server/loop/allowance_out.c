@@ -33,8 +33,7 @@
 #include "server/loop/listen.h"
 #include "server/util/tcp_state.h"
 
-#define BATCH_BYTES      (128 * GB_KIB) /* unsent output that makes a wake-up and a read worthwhile */
-#define PACKET_MAX_BYTES (64 * GB_KIB) /* on loopback */
+#define BATCH_BYTES (128 * GB_KIB) /* unsent output that makes a wake-up and a read worthwhile */
 
 static uint64_t allowance_of(const struct gb_allowance *socket)
 {
@@ -111,12 +110,13 @@ static void unlock_buffer(struct gb_allowance *socket)
     }
 }
 
-/* 0 restores the system's setting. */
+/* 0 removes the mark, whatever the system's setting is. */
 static void set_low_water(struct gb_allowance *socket, uint32_t bytes)
 {
     if (socket->out.low_water_bytes != bytes) {
         socket->out.low_water_bytes = bytes;
-        (void)setsockopt(socket->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &bytes, sizeof(bytes));
+        const int mark = bytes != 0 ? (int)bytes : INT32_MAX;
+        (void)setsockopt(socket->fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &mark, sizeof(mark));
     }
 }
 
@@ -124,6 +124,7 @@ static void set_low_water(struct gb_allowance *socket, uint32_t bytes)
 struct queue {
     uint64_t bytes;
     uint64_t unsent_bytes;
+    uint64_t packet_bytes;
 };
 
 /* Sizes the allowance for `len` more bytes, and as many again, which then need no check. */
@@ -131,14 +132,14 @@ static struct queue check(struct gb_allowance *socket, uint64_t len)
 {
     struct gb_allowance_out *out = &socket->out;
     struct gb_tcp_state tcp;
+    const uint64_t queued = measure_queue(socket); /* first, as the window moves with the queue */
     const bool is_tcp = gb_tcp_state_read(&tcp, socket->fd);
-    const uint64_t queued = measure_queue(socket);
     const uint64_t recent = gb_max(out->recent_bytes, delivered_since_review(out));
     const uint64_t flight = is_tcp ? beyond(queued, tcp.unsent_bytes) : 0;
     const uint64_t congestion = gb_max(tcp.congestion_bytes, flight);
-    const uint64_t window = tcp.window_bytes == GB_TCP_STATE_UNKNOWN
-                                ? 2 * gb_max(flight, recent)
-                                : gb_max(tcp.window_bytes, flight);
+    /* A unix socket has neither: its queue is the peer's buffer. */
+    const uint64_t window =
+        tcp.window_bytes == GB_TCP_STATE_UNKNOWN ? 2 * flight : gb_max(tcp.window_bytes, flight);
     const uint64_t needed =
         gb_min(beyond(2 * (queued + len), socket->min_bytes), GB_ALLOWANCE_MAX_BYTES);
     const uint64_t moving = gb_min(needed, gb_min(window, 2 * congestion + BATCH_BYTES));
@@ -156,7 +157,7 @@ static struct queue check(struct gb_allowance *socket, uint64_t len)
     if (gb_socket_claim_bytes(out->claim) > 0) {
         plan_review(socket, tcp.round_trip_us);
     }
-    return (struct queue){queued, tcp.unsent_bytes};
+    return (struct queue){queued, tcp.unsent_bytes, tcp.own_packet_bytes};
 }
 
 size_t gb_allowance_space(struct gb_allowance *socket, size_t len)
@@ -167,11 +168,11 @@ size_t gb_allowance_space(struct gb_allowance *socket, size_t len)
     if ((int64_t)(*out->total_bytes + len) - out->checked_bytes < (int64_t)allowance_of(socket)) {
         return len;
     }
-    const uint64_t queued = check(socket, len).bytes;
-    const uint64_t space = allowance_of(socket) - queued;
+    const struct queue queue = check(socket, len);
+    const uint64_t space = allowance_of(socket) - queue.bytes;
     const uint64_t packet = allowance_of(socket) / GB_ALLOWANCE_PACKETS;
     /* Output that must wait for acknowledgements does not leave as a lone packet. */
-    if (len >= space && out->limited == GB_ALLOWANCE_BY_BUDGET && packet < PACKET_MAX_BYTES) {
+    if (len >= space && out->limited == GB_ALLOWANCE_BY_BUDGET && packet < queue.packet_bytes) {
         return (size_t)gb_min(space, packet);
     }
     return (size_t)gb_min(space, len);

@@ -14,7 +14,6 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
-#include "server/loop/allowance.h"
 #include "server/loop/listen.h"
 #include "server/loop/loop_internal.h"
 #include "server/origin/origin_head_price.h"
@@ -292,8 +291,9 @@ static curl_socket_t create_socket(void *arg, curlsocktype purpose, struct curl_
         return CURL_SOCKET_BAD;
     }
     (void)close(duplicate);
-    const struct gb_limits *limits = fill->loop->limits;
-    gb_listen_limit_buffers(fd, gb_allowance_first_buffer(limits, limits->set.origin_socket_bytes));
+    /* Until a body makes it claim that (origin_buffers.h), input has the memory of both directions. */
+    const uint64_t slot_bytes = 2 * (uint64_t)fill->loop->limits->set.origin_socket_bytes;
+    gb_listen_limit_buffers(fd, (uint32_t)gb_min(slot_bytes, GB_LIMITS_SOCKET_BYTES));
     return fd;
 }
 

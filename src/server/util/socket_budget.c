@@ -96,15 +96,15 @@ bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget, uint64_
            load(&budget->claimed_bytes) + burst <= claims_limit(budget);
 }
 
-/* A window that is taken back may cost its peer a retransmission, so idle ones stay until a quarter
- * of the memory for their kind is claimed. */
+/* A window that is taken back may cost its peer a retransmission, so idle ones stay until half of
+ * the memory is claimed. A first window becomes moving bytes earlier, to make room for new ones. */
 struct gb_socket_claim gb_socket_budget_idle_input(const struct gb_socket_budget *budget,
                                                    struct gb_socket_claim claim)
 {
     if (load(&budget->standing_bytes[GB_SOCKET_IN]) > standing_limit(budget) / 4) {
-        claim.standing_bytes = 0;
+        claim = (struct gb_socket_claim){0, claim.moving_bytes + claim.standing_bytes};
     }
-    if (load(&budget->claimed_bytes) > claims_limit(budget) / 4) {
+    if (load(&budget->claimed_bytes) > claims_limit(budget) / 2) {
         claim.moving_bytes = 0;
     }
     return claim;

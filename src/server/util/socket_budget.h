@@ -52,7 +52,7 @@ void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_dir
 uint64_t gb_socket_budget_small_share(const struct gb_socket_budget *budget);
 /* Returns whether a burst of new connections could have first windows of `bytes`. */
 bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget, uint64_t bytes);
-/* Returns the parts of an input's claim that it may keep without using them. */
+/* Returns what an input may keep of its claim without using it. */
 struct gb_socket_claim gb_socket_budget_idle_input(const struct gb_socket_budget *budget,
                                                    struct gb_socket_claim claim);
 /* Returns how many slots cannot be used at this moment, because their memory is lent. */

@@ -15,6 +15,7 @@ bool gb_tcp_state_read(struct gb_tcp_state *state, int fd)
         .window_bytes = info.tcpi_snd_wnd,
         .unsent_bytes = info.tcpi_notsent_bytes,
         .packet_bytes = info.tcpi_rcv_mss,
+        .own_packet_bytes = info.tcpi_snd_mss,
         .round_trip_us = info.tcpi_rtt,
     };
     return rc == 0;

@@ -14,6 +14,7 @@ struct gb_tcp_state {
     uint32_t window_bytes;
     uint32_t unsent_bytes; /* output that has not been transmitted even once */
     uint32_t packet_bytes; /* of the peer's full packets */
+    uint32_t own_packet_bytes;
     uint32_t round_trip_us;
 };
 

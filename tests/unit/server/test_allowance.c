@@ -113,7 +113,7 @@ int fake_set(int fd, int level, int name, const int *value, socklen_t len)
     } else if (level == SOL_SOCKET) {
         kernel.locks = *value;
     } else if (name == TCP_NOTSENT_LOWAT) {
-        kernel.unsent_mark_bytes = (uint64_t)*value;
+        kernel.unsent_mark_bytes = *value == INT32_MAX ? 0 : (uint64_t)*value;
     }
     return 0;
 }
@@ -174,7 +174,9 @@ static bool upload(int64_t interval_ms, uint64_t step)
         }
         was_set_back |= kernel.buffer_bytes[IN] < tuned;
     }
-    assert_in_range(kernel.buffer_bytes[IN], MIN_BYTES, MIN_BYTES + limits.sockets.claimed_bytes);
+    assert_in_range(kernel.buffer_bytes[IN], MIN_BYTES,
+                    (kernel.lacks_buf_lock ? 192 * GB_KIB : MIN_BYTES) +
+                        limits.sockets.claimed_bytes);
     assert_in_range(limits.sockets.claimed_bytes, 0, limits.set.socket_spare_bytes / 4 * 3);
     return was_set_back;
 }
@@ -247,8 +249,10 @@ static void allowance__takes_back_an_idle_window_only_while_memory_is_short(void
         open_socket(spare, (struct kernel){.round_trip_ms = 50});
         (void)upload(50, 2);
         const uint64_t before = kernel.buffer_bytes[IN];
+        limits.sockets.claimed_bytes += 3 * GB_MIB;
         allowance.in.review.fire(&allowance.in.review);
         allowance.in.review.fire(&allowance.in.review);
+        limits.sockets.claimed_bytes -= 3 * GB_MIB;
         assert_int_equal(kernel.buffer_bytes[IN], spare > GB_GIB ? before : MIN_BYTES);
         close_socket();
     }
