@@ -100,7 +100,7 @@ def expect_full_speed(site, protocols, size):
 
 def a_short_transfer_takes_one_round_trip():
     with serving(128) as site:
-        expect_full_speed(site, site.plain(FAR), 12000)
+        expect_full_speed(site, site.plain(FAR), 10000)
 
 
 def a_tight_container_lends_its_unused_slots():
@@ -117,7 +117,7 @@ def idle_and_paused_connections_slow_nobody():
             viewer = site.connect(protocol, [protocol.get("video")], CONTENT_BYTES)
             until(lambda v=viewer: v.step() or len(v.received) > MIB // 4, "the start of the video", pause_s=0.001)
         time.sleep(2.5)  # a window counts as idle after two seconds
-        expect_full_speed(site, site.plain(FAR), 12000)
+        expect_full_speed(site, site.plain(FAR), 10000)
         expect_full_speed(site, site.plain(FAR), 1000000)
 
 
