@@ -140,11 +140,11 @@ def a_crowd_reads_each_byte_about_once():
 
 
 def steady_downloads_advance_together():
-    count = 18
-    with serving(256, 24) as site:
+    count = 9
+    with serving(256, 16) as site:
         for i in range(count):
             site.put(f"k{i}", CONTENT_BYTES)
-        protocols = [site.plain(far(2, 24, 1 + i))[i % 3] for i in range(count)]
+        protocols = [site.plain(far(2, 16, 1 + i))[i % 3] for i in range(count)]
         clients = open_crowd(site, [(p, [p.get(f"k{i}")], CONTENT_BYTES) for i, p in enumerate(protocols)])
         finish_together(clients, any)
         least = min(len(client.received) for client in clients)

@@ -279,6 +279,16 @@ def draw_mix(rng, site):
     return mix
 
 
+def finish(clients, outcomes):
+    """Near clients finish one after another. Distant ones would take minutes."""
+    def finish_one(client):
+        with contextlib.closing(client):
+            return client.finish()
+    distant = sum(client.protocol.host != "127.0.0.1" for client in clients)
+    with concurrent.futures.ThreadPoolExecutor(1 + distant) as pool:
+        outcomes.update(pool.map(finish_one, clients))
+
+
 def overload(rng, site, mix):
     """Returns the outcomes of the clients that were finished."""
     arrivals = [kind for kind, (_, _, count) in enumerate(mix) for _ in range(count)]
@@ -305,16 +315,11 @@ def overload(rng, site, mix):
     # Those that have a part of their response finish first, while the crowd is still there.
     outcomes = collections.Counter()
     chosen = [client for crowd in crowds for client in rng.sample(crowd, FINISHED)]
-    for client in chosen:
-        if client.received:
-            outcomes[client.finish()] += 1
-            client.close()
+    finish([client for client in chosen if client.received], outcomes)
     waiting = [client for client in chosen if not client.received]
     for client in (client for crowd in crowds for client in crowd if client not in waiting):
         client.close()
-    for client in waiting + site.waiting:
-        outcomes[client.finish()] += 1
-        client.close()
+    finish(waiting + site.waiting, outcomes)
     return outcomes
 
 
