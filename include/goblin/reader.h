@@ -154,8 +154,8 @@ void goblin_cancel(struct goblin_reader *reader, struct goblin_request *request)
  *
  * The limit starts after the first chunk; with GOBLIN_GET_CONTINUES, only if that is resident. A
  * request that reaches its limit ends with GOBLIN_OK, but without a `last` chunk. If it is bringing
- * the object into RAM, that goes on in further polls. With GOBLIN_GET_CONTINUES, a failed read is an
- * error in a cache too. */
+ * the object into RAM, that goes on in further polls. With GOBLIN_GET_CONTINUES, a failed read is
+ * an error in a cache too. */
 void goblin_read_until(struct goblin_reader *reader, struct goblin_request *request,
                        uint64_t offset);
 

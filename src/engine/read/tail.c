@@ -160,6 +160,17 @@ static int start_piece(struct gb_get *get, struct gb_piece *piece)
     return rc;
 }
 
+/* A limited request often ends after a few units, so its first window is short. */
+static uint64_t choose_window_bytes(const struct gb_get *get, uint64_t min_bytes,
+                                    uint32_t alignment)
+{
+    if (get->limit == get->end || get->windows[0].used || get->windows[1].used) {
+        return GB_WINDOW_BYTES;
+    }
+    uint64_t bytes = min_bytes + gb_units(get->limit - get->start) * GB_SUM_SIZE;
+    return gb_min(gb_align_up(bytes, alignment), GB_WINDOW_BYTES);
+}
+
 /* Sets *out to a window with the checksums of the extent's units [first, first + count), and adds a
  * reference to it. Prepares a read if neither window covers them. Returns 0, -EAGAIN if both
  * windows are in use, -ENOMEM, or an error of the queue. */
@@ -197,17 +208,8 @@ static int get_window(struct gb_get *get, const struct extent_view *view, uint64
     uint64_t table = gb_table_offset(view->offset, view->len);
     uint64_t from = gb_align_down(table + first * GB_SUM_SIZE, alignment);
     uint32_t skew = (uint32_t)(table + first * GB_SUM_SIZE - from);
-    uint64_t max_count =
-        gb_min((GB_WINDOW_BYTES - skew) / GB_SUM_SIZE, gb_units(view->len) - first);
-    /* A limited request often ends after a few units. */
-    if (get->limit < get->end && !get->windows[0].used && !get->windows[1].used) {
-        max_count =
-            gb_min(max_count,
-                   (gb_align_up(skew + (count + gb_units(get->limit - get->start)) * GB_SUM_SIZE,
-                                alignment) -
-                    skew) /
-                       GB_SUM_SIZE);
-    }
+    uint64_t bytes = choose_window_bytes(get, skew + count * GB_SUM_SIZE, alignment);
+    uint64_t max_count = gb_min((bytes - skew) / GB_SUM_SIZE, gb_units(view->len) - first);
     GB_ASSERT(max_count >= count);
     spare->offset = from;
     spare->len = (uint32_t)gb_align_up(skew + max_count * GB_SUM_SIZE, alignment);
