@@ -10,7 +10,6 @@
  * afterwards; the memory is freed with the last reference.
  */
 #include "server/conn/conn_internal.h"
-#include "server/loop/retry.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -25,6 +24,7 @@
 #include "base/macros.h"
 #include "server/loop/loop_internal.h"
 #include "server/loop/protocol.h"
+#include "server/loop/retry.h"
 #include "server/util/metrics.h"
 
 _Static_assert(GB_CONN_END_COUNT <= GB_METRICS_ENDS, "every way to end is counted");

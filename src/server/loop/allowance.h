@@ -9,7 +9,7 @@
 #ifndef GB_SERVER_ALLOWANCE_H
 #define GB_SERVER_ALLOWANCE_H
 
-#include "server/loop/loop.h"
+#include "server/loop/retry.h"
 
 #define GB_ALLOWANCE_MAX_BYTES         (UINT64_C(64) << 20)
 #define GB_ALLOWANCE_PERIOD_MS         1000 /* between two checks whether a claim is still used */
@@ -78,6 +78,21 @@ uint64_t gb_allowance_make_room(struct gb_allowance *socket, uint64_t len);
 /* Makes the close discard the output that the peer has not read, if that is more than `kept_bytes`.
  * The kernel would otherwise keep it for minutes, outside the budget. */
 void gb_allowance_discard(struct gb_allowance *socket, uint64_t kept_bytes);
+
+/* For the two directions: gb_socket_budget_resize, which also wakes those who wait for a slot. */
+static inline void gb_allowance_claim(struct gb_allowance *socket,
+                                      enum gb_socket_direction direction,
+                                      struct gb_socket_claim wanted, uint64_t used_bytes)
+{
+    struct gb_socket_budget *budget = &socket->loop->limits->sockets;
+    const unsigned lent = gb_socket_budget_lent_slots(budget);
+    gb_socket_budget_resize(budget, direction,
+                            direction == GB_SOCKET_IN ? &socket->in.claim : &socket->out.claim,
+                            wanted, used_bytes);
+    if (lent > 0 && gb_socket_budget_lent_slots(budget) < lent) {
+        gb_retry_notify(socket->loop);
+    }
+}
 
 /* These return the claims to the budget. Call both when the socket is closed. */
 void gb_allowance_end_output(struct gb_allowance *socket);

@@ -76,8 +76,7 @@ static void resize(struct gb_allowance *socket, struct gb_socket_claim wanted, u
     int unread = 0;
     (void)ioctl(socket->fd, SIOCINQ, &unread);
     kept_bytes = gb_min(gb_max(kept_bytes, PACKET_FACTOR * (uint64_t)unread), size);
-    gb_socket_budget_resize(&socket->loop->limits->sockets, GB_SOCKET_IN, &in->claim, wanted,
-                            excess(socket, kept_bytes, 0));
+    gb_allowance_claim(socket, GB_SOCKET_IN, wanted, excess(socket, kept_bytes, 0));
     if (in->buffer_bytes != 0 ? allowance_of(socket) != size : allowance_of(socket) < size) {
         set_buffer(socket);
     }
@@ -186,7 +185,6 @@ void gb_allowance_end_input(struct gb_allowance *socket)
 {
     gb_wheel_drop(&socket->loop->wheel, &socket->in.review);
     if (gb_socket_claim_bytes(socket->in.claim) > 0) {
-        gb_socket_budget_resize(&socket->loop->limits->sockets, GB_SOCKET_IN, &socket->in.claim,
-                                (struct gb_socket_claim){0}, 0);
+        gb_allowance_claim(socket, GB_SOCKET_IN, (struct gb_socket_claim){0}, 0);
     }
 }

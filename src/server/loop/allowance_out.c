@@ -60,8 +60,7 @@ static void resize_claim(struct gb_allowance *socket, struct gb_socket_claim wan
                          uint64_t queued)
 {
     struct gb_allowance_out *out = &socket->out;
-    gb_socket_budget_resize(&socket->loop->limits->sockets, GB_SOCKET_OUT, &out->claim, wanted,
-                            beyond(queued, socket->min_bytes));
+    gb_allowance_claim(socket, GB_SOCKET_OUT, wanted, beyond(queued, socket->min_bytes));
     GB_ASSERT(queued <= allowance_of(socket));
     out->room_end = gb_min(out->room_end, *out->total_bytes + allowance_of(socket) - queued);
 }

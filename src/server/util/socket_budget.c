@@ -84,9 +84,15 @@ void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_dir
     (void)pthread_mutex_unlock(&budget->lock);
 }
 
+/* Idle windows stay while the claims are below this. */
+static uint64_t ample_limit(const struct gb_socket_budget *budget)
+{
+    return claims_limit(budget) / 2;
+}
+
 uint64_t gb_socket_budget_small_share(const struct gb_socket_budget *budget)
 {
-    return left_of(claims_limit(budget), load(&budget->claimed_bytes)) / SMALL_DIVISOR;
+    return left_of(ample_limit(budget), load(&budget->claimed_bytes)) / SMALL_DIVISOR;
 }
 
 bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget, uint64_t bytes)
@@ -104,7 +110,7 @@ struct gb_socket_claim gb_socket_budget_idle_input(const struct gb_socket_budget
     if (load(&budget->standing_bytes[GB_SOCKET_IN]) > standing_limit(budget) / 4) {
         claim = (struct gb_socket_claim){0, claim.moving_bytes + claim.standing_bytes};
     }
-    if (load(&budget->claimed_bytes) > claims_limit(budget) / 2) {
+    if (load(&budget->claimed_bytes) > ample_limit(budget)) {
         claim.moving_bytes = 0;
     }
     return claim;

@@ -8,8 +8,8 @@
  * Method: The reader delivers chunks, which are held in a ring until the socket has accepted them.
  * It reads only as far as the socket has room, and the rest is reread when there is more.
  * conn_download.c decides that, and which of the chunks that stay unsent are copied or
- * dropped. A pin keeps the value readable for those reads, whatever happens to its key. A hot object
- * bypasses all this, and is sent from a memory file (http_hot.h).
+ * dropped. A pin keeps the value readable for those reads, whatever happens to its key. A hot
+ * object bypasses all this, and is sent from a memory file (http_hot.h).
  *
  * An object in pages is read page by page, each with a pin of its own. While the client keeps up,
  * the next page is requested before the chunks of the last one are sent.
