@@ -40,10 +40,11 @@ struct gb_allowance_in {
     uint32_t unchecked_bytes; /* have arrived since the last check */
     uint32_t min_bytes;       /* needs no claim */
     int64_t round_since_ms;
-    uint32_t round_bytes;      /* have arrived since then */
-    uint32_t round_ms;         /* the length of a round: a round trip */
-    uint32_t peak_bytes;       /* the most that has arrived in one round since the last review */
-    uint32_t buffer_bytes;     /* the size that the buffer was set to; 0: the kernel chooses it */
+    uint32_t round_bytes;  /* have arrived since then */
+    uint16_t round_ms;     /* the length of a round: a round trip */
+    uint16_t limited_ms;   /* the rounds since the last pause in which the buffer was too small */
+    uint32_t peak_bytes;   /* the most that has arrived in one round since the last review */
+    uint32_t buffer_bytes; /* the size that the buffer was set to; 0: the kernel chooses it */
     struct gb_deadline review; /* armed while there is a claim */
 };
 
@@ -65,6 +66,8 @@ uint32_t gb_allowance_first_buffer(const struct gb_limits *limits, uint32_t min_
 void gb_allowance_begin_input(struct gb_allowance *socket);
 /* Adapts the receive buffer. Call after bytes have been received. */
 void gb_allowance_received(struct gb_allowance *socket);
+/* Returns the claim that only unread bytes keep, beyond the receive buffer. */
+uint64_t gb_allowance_stranded_bytes(const struct gb_allowance *socket);
 
 /* Returns how many of `len` bytes may be written now. If those are fewer, the socket is full. */
 size_t gb_allowance_space(struct gb_allowance *socket, size_t len);

@@ -10,6 +10,10 @@
  * distance, and stops when the link or the sender sets the pace. While memory is short, a *review*
  * in each period shrinks the buffer to what the best round of that period needed.
  *
+ * A near sender overruns a buffer that has shrunk before it can grow again, and then waits 200 ms.
+ * So a small share of the growth is standing, and a transfer takes moving bytes only once its
+ * buffer has cost it PATIENCE_MS. For a distant one, that is its first round.
+ *
  * The kernel tunes a buffer only if the allowance exceeds all that it may choose, or before Linux
  * 5.14, which cannot unlock one again. The allowance then follows the buffer, which grows only when
  * it is read.
@@ -31,6 +35,7 @@
 
 #define FIRST_BUFFER_BYTES (64 * GB_KIB)
 #define OLD_KERNEL_BYTES   (192 * GB_KIB) /* outside the budget, as the manual says */
+#define PATIENCE_MS        16u
 #define PACKET_FACTOR      2u /* packets take up to twice the memory of their contents */
 /* A sender doubles its flight in each round, and learns of a larger buffer one round late. */
 #define GROWTH             (UINT64_C(4) * PACKET_FACTOR)
@@ -54,9 +59,8 @@ static struct gb_tcp_state get_state(const struct gb_allowance *socket)
     return tcp;
 }
 
-static void set_buffer(struct gb_allowance *socket)
+static void set_buffer(struct gb_allowance *socket, uint32_t bytes)
 {
-    const uint32_t bytes = (uint32_t)allowance_of(socket);
     socket->in.buffer_bytes = bytes;
     gb_listen_set_receive_buffer(socket->fd, bytes);
     (void)setsockopt(socket->fd, IPPROTO_TCP, TCP_WINDOW_CLAMP, &bytes, sizeof(bytes));
@@ -67,18 +71,22 @@ static void set_buffer(struct gb_allowance *socket)
     }
 }
 
-/* Changes the claim, and fits the buffer to it. Of the buffer's present `size`, the unread bytes
- * stay, and at least `kept_bytes`. */
+/* Changes the claim, and fits the buffer to it. The buffer keeps `kept_bytes` of its present
+ * `size`, and the claim also covers the unread bytes. */
 static void resize(struct gb_allowance *socket, struct gb_socket_claim wanted, uint64_t size,
                    uint64_t kept_bytes)
 {
     struct gb_allowance_in *in = &socket->in;
     int unread = 0;
     (void)ioctl(socket->fd, SIOCINQ, &unread);
-    kept_bytes = gb_min(gb_max(kept_bytes, PACKET_FACTOR * (uint64_t)unread), size);
-    gb_allowance_claim(socket, GB_SOCKET_IN, wanted, excess(socket, kept_bytes, 0));
-    if (in->buffer_bytes != 0 ? allowance_of(socket) != size : allowance_of(socket) < size) {
-        set_buffer(socket);
+    kept_bytes = gb_min(kept_bytes, size);
+    const uint64_t used =
+        gb_min(PACKET_FACTOR * (uint64_t)unread, gb_max(size, allowance_of(socket)));
+    gb_allowance_claim(socket, GB_SOCKET_IN, wanted, excess(socket, gb_max(kept_bytes, used), 0));
+    const uint64_t bytes = gb_min(gb_max(in->min_bytes + gb_socket_claim_bytes(wanted), kept_bytes),
+                                  allowance_of(socket));
+    if (in->buffer_bytes != 0 ? bytes != size : bytes < size) {
+        set_buffer(socket, (uint32_t)bytes);
     }
     GB_ASSERT(in->buffer_bytes <= allowance_of(socket));
     if (gb_socket_claim_bytes(in->claim) > 0 && !gb_wheel_is_armed(&in->review)) {
@@ -99,16 +107,19 @@ static void check(struct gb_allowance *socket, uint64_t round_bytes)
     const struct gb_tcp_state tcp = get_state(socket);
     const uint64_t packets = (uint64_t)GB_ALLOWANCE_PACKETS * tcp.packet_bytes;
     const uint64_t size = buffer_size(socket);
-    /* A round of a near peer is many round trips, as the clock counts milliseconds. */
-    const uint64_t useful =
-        (uint64_t)PACKET_FACTOR * tcp.round_trip_us * GB_ALLOWANCE_LINK_BYTES_PER_US + packets +
-        gb_socket_budget_small_share(&socket->loop->limits->sockets);
-    const uint64_t bytes =
-        in->buffer_bytes == 0 ? size : gb_max(size, gb_min(GROWTH * round_bytes, useful));
-    const uint32_t standing = in->claim.standing_bytes;
-    in->round_ms = tcp.round_trip_us / 1000 + 1;
+    const uint64_t small = gb_socket_budget_small_share(&socket->loop->limits->sockets);
+    in->round_ms = (uint16_t)gb_min(tcp.round_trip_us / 1000 + 1, UINT16_MAX);
     in->unchecked_bytes = 0;
-    if (bytes > allowance_of(socket)) {
+    uint64_t useful = in->min_bytes + small;
+    if ((unsigned)in->limited_ms + in->round_ms >= PATIENCE_MS) {
+        /* A round of a near peer is many round trips, as the clock counts milliseconds. */
+        useful +=
+            (uint64_t)PACKET_FACTOR * tcp.round_trip_us * GB_ALLOWANCE_LINK_BYTES_PER_US + packets;
+    }
+    const uint64_t bytes = in->buffer_bytes == 0 ? size : gb_min(GROWTH * round_bytes, useful);
+    const uint32_t standing =
+        (uint32_t)gb_max(in->claim.standing_bytes, gb_min(excess(socket, bytes, 0), small));
+    if (bytes > gb_min(size, allowance_of(socket))) {
         resize(socket, (struct gb_socket_claim){standing, excess(socket, bytes, standing)}, size,
                packets);
     }
@@ -117,7 +128,13 @@ static void check(struct gb_allowance *socket, uint64_t round_bytes)
 void gb_allowance_received(struct gb_allowance *socket)
 {
     struct gb_allowance_in *in = &socket->in;
-    if (socket->loop->now_ms - in->round_since_ms >= in->round_ms) {
+    const uint64_t step = (allowance_of(socket) - gb_allowance_stranded_bytes(socket)) / GROWTH;
+    const int64_t elapsed_ms = socket->loop->now_ms - in->round_since_ms;
+    if (elapsed_ms >= in->round_ms) {
+        const uint64_t limited_ms =
+            (uint64_t)in->limited_ms + (in->round_bytes > step ? in->round_ms : 0);
+        in->limited_ms =
+            elapsed_ms > GB_ALLOWANCE_PERIOD_MS ? 0 : (uint16_t)gb_min(limited_ms, PATIENCE_MS);
         in->round_since_ms = socket->loop->now_ms;
         in->round_bytes = 0;
     }
@@ -129,19 +146,27 @@ void gb_allowance_received(struct gb_allowance *socket)
     in->seen_bytes = *in->total_bytes;
     in->peak_bytes = (uint32_t)gb_max(in->peak_bytes, round_bytes);
     /* The second condition keeps a buffer that cannot grow from being checked at every read. */
-    const uint64_t step = allowance_of(socket) / GROWTH;
     if ((round_bytes > step || in->buffer_bytes == 0) && in->unchecked_bytes > step / 2) {
         check(socket, round_bytes);
     }
+}
+
+uint64_t gb_allowance_stranded_bytes(const struct gb_allowance *socket)
+{
+    const uint64_t size = gb_max(socket->in.buffer_bytes, socket->in.min_bytes);
+    return socket->in.buffer_bytes == 0 ? 0 : allowance_of(socket) - size;
 }
 
 static void on_review(struct gb_deadline *deadline)
 {
     struct gb_allowance *socket = GB_CONTAINER_OF(deadline, struct gb_allowance, in.review);
     struct gb_allowance_in *in = &socket->in;
-    const uint64_t needed = gb_min(GROWTH * in->peak_bytes, allowance_of(socket));
-    struct gb_socket_claim wanted =
-        gb_socket_budget_idle_input(&socket->loop->limits->sockets, in->claim);
+    const uint64_t size = allowance_of(socket) - gb_allowance_stranded_bytes(socket);
+    const uint64_t needed = gb_min(GROWTH * in->peak_bytes, size);
+    const uint32_t standing = (uint32_t)gb_min(in->claim.standing_bytes, excess(socket, size, 0));
+    struct gb_socket_claim wanted = gb_socket_budget_idle_input(
+        &socket->loop->limits->sockets,
+        (struct gb_socket_claim){standing, excess(socket, size, standing)});
     if (wanted.standing_bytes < in->claim.standing_bytes ||
         wanted.moving_bytes < in->claim.moving_bytes) {
         const uint64_t packets = (uint64_t)GB_ALLOWANCE_PACKETS * get_state(socket).packet_bytes;

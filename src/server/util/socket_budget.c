@@ -5,18 +5,20 @@
  * slots. Paused and idle peers keep what they were given, and nothing tells them from others in
  * advance.
  *
- * Method: Claims differ by who decides when they end. *Standing* bytes depend on the peer, so they
- * come only from the spare memory, half of it for each direction. *Moving* bytes come back by
- * themselves, so they may also borrow the memory of unused slots. A claim is limited to a part of
- * what the others leave, and is sized again as its transfer proceeds. With a part of 1/2, n busy
- * transfers converge on 1/(n + 1) each, and a newcomer starts with half of that.
+ * Method: Claims differ by who decides when they end. *Standing* bytes stay with an idle peer, so
+ * each socket gets few. Those of output cannot be taken back, and come only from the spare memory.
+ * Windows can, at the price of a retransmission, and are when their slots are needed. *Moving*
+ * bytes come back by themselves, so they borrow the memory of unused slots freely. A claim is
+ * limited to a part of what the others leave, and is sized again as its transfer proceeds. With a
+ * part of 1/2, n busy transfers converge on 1/(n + 1) each, and a newcomer starts with half of
+ * that.
  *
- * For example, 19 MiB with 810 slots have 3.2 MiB spare. One download may have 7 MiB in flight. Any
+ * For example, 19 MiB with 810 slots have 3.2 MiB spare. One download may have 5 MiB in flight. Any
  * number of paused ones keep 1.6 MiB together, and no slot.
  *
  * Invariants: claimed_bytes is the sum of all claims. No claim grows beyond the bytes that the
- * kernel holds for it, unless all claims and the open slots fit in the budget. Standing bytes never
- * exceed the spare memory.
+ * kernel holds for it, unless all claims and the open slots fit in the budget. Standing output
+ * never exceeds half of the spare memory.
  */
 #include "server/util/socket_budget.h"
 
@@ -27,6 +29,16 @@
 #define MOVING_DIVISOR 2u
 #define SMALL_DIVISOR  32u
 #define BURST_WINDOWS  16u /* connections that may arrive before a listener's window can change */
+
+/* Levels, in eighths of the limit on all claims. */
+enum level {
+    LEVEL_GROWING = 2, /* up to which standing windows grow */
+    LEVEL_FIRST = 3,   /* up to which first windows are announced */
+    LEVEL_IDLE = 4,    /* above which unused windows go back */
+    /* Of one direction. Moving bytes stay if a peer vanishes or input cannot be read yet, so beyond
+ * this a claim gets only a small part. */
+    LEVEL_DIRECTION = 6,
+};
 
 static uint64_t load(const _Atomic uint64_t *counter)
 {
@@ -46,9 +58,14 @@ static uint64_t claims_limit(const struct gb_socket_budget *budget)
     return (budget->spare_bytes + left_of(budget->slots, open) * budget->slot_bytes) / 4 * 3;
 }
 
-static uint64_t standing_limit(const struct gb_socket_budget *budget)
+static uint64_t level_of(const struct gb_socket_budget *budget, enum level level)
 {
-    return budget->spare_bytes / GB_SOCKET_DIRECTIONS;
+    return claims_limit(budget) / 8 * level;
+}
+
+static uint64_t standing_output_limit(const struct gb_socket_budget *budget)
+{
+    return budget->spare_bytes / 2;
 }
 
 void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_direction direction,
@@ -62,55 +79,55 @@ void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_dir
     const uint64_t others = load(&budget->claimed_bytes) - gb_socket_claim_bytes(*claim);
     const uint64_t others_standing = load(all_standing) - claim->standing_bytes;
     uint64_t free = left_of(claims_limit(budget), others);
-    /* A first window has been announced, so it is granted whole. */
-    uint64_t standing = gb_min(left_of(standing_limit(budget), others_standing), free);
-    standing = gb_min(direction == GB_SOCKET_IN ? standing : standing / SMALL_DIVISOR,
-                      wanted.standing_bytes);
-    free -= standing;
-    /* Input that the server cannot read yet stays in its window, so it leaves output a quarter. */
+    const bool is_input = direction == GB_SOCKET_IN;
     const uint64_t other_input =
-        budget->input_bytes - (direction == GB_SOCKET_IN ? gb_socket_claim_bytes(*claim) : 0);
-    if (direction == GB_SOCKET_IN) {
-        free = gb_min(free, left_of(claims_limit(budget) / 4 * 3, other_input + standing));
-    }
-    uint64_t moving = gb_min(free / MOVING_DIVISOR, wanted.moving_bytes);
+        budget->input_bytes - (is_input ? gb_socket_claim_bytes(*claim) : 0);
+    /* A standing window has been announced, so it is granted whole. */
+    uint64_t standing =
+        is_input
+            ? gb_max(gb_min(left_of(level_of(budget, LEVEL_IDLE), others_standing), free),
+                     claim->standing_bytes)
+            : gb_min(left_of(standing_output_limit(budget), others_standing), free) / SMALL_DIVISOR;
+    standing = gb_min(standing, wanted.standing_bytes);
+    free = left_of(free, standing);
+    const uint64_t own_free = left_of(level_of(budget, LEVEL_DIRECTION),
+                                      standing + (is_input ? other_input : others - other_input));
+    uint64_t moving = gb_max(gb_min(free, own_free) / MOVING_DIVISOR, free / SMALL_DIVISOR);
+    moving = gb_min(moving, wanted.moving_bytes);
     standing = gb_max(standing, gb_min(left_of(used_bytes, moving), claim->standing_bytes));
     moving = gb_max(moving, left_of(used_bytes, standing));
-    GB_ASSERT(others_standing + standing <= standing_limit(budget));
+    GB_ASSERT(is_input || others_standing + standing <= standing_output_limit(budget));
     *claim = (struct gb_socket_claim){(uint32_t)standing, (uint32_t)moving};
-    budget->input_bytes = other_input + (direction == GB_SOCKET_IN ? standing + moving : 0);
+    budget->input_bytes = other_input + (is_input ? standing + moving : 0);
     atomic_store_explicit(all_standing, others_standing + standing, memory_order_relaxed);
     atomic_store_explicit(&budget->claimed_bytes, others + standing + moving, memory_order_relaxed);
     (void)pthread_mutex_unlock(&budget->lock);
 }
 
-/* Idle windows stay while the claims are below this. */
-static uint64_t ample_limit(const struct gb_socket_budget *budget)
-{
-    return claims_limit(budget) / 2;
-}
-
 uint64_t gb_socket_budget_small_share(const struct gb_socket_budget *budget)
 {
-    return left_of(ample_limit(budget), load(&budget->claimed_bytes)) / SMALL_DIVISOR;
+    return left_of(level_of(budget, LEVEL_GROWING), load(&budget->standing_bytes[GB_SOCKET_IN])) /
+           BURST_WINDOWS;
 }
 
 bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget, uint64_t bytes)
 {
+    /* A burst may fill its windows before it is accepted, so those must not need a slot. */
     const uint64_t burst = BURST_WINDOWS * bytes;
-    return load(&budget->standing_bytes[GB_SOCKET_IN]) + burst <= standing_limit(budget) &&
+    return burst <= budget->spare_bytes - standing_output_limit(budget) &&
+           load(&budget->standing_bytes[GB_SOCKET_IN]) + burst <= level_of(budget, LEVEL_FIRST) &&
            load(&budget->claimed_bytes) + burst <= claims_limit(budget);
 }
 
-/* A window that is taken back may cost its peer a retransmission, so idle ones stay until half of
- * the memory is claimed. A first window becomes moving bytes earlier, to make room for new ones. */
+/* Standing windows pass their level only when that falls, as connections open. */
 struct gb_socket_claim gb_socket_budget_idle_input(const struct gb_socket_budget *budget,
                                                    struct gb_socket_claim claim)
 {
-    if (load(&budget->standing_bytes[GB_SOCKET_IN]) > standing_limit(budget) / 4) {
-        claim = (struct gb_socket_claim){0, claim.moving_bytes + claim.standing_bytes};
+    const uint64_t level = level_of(budget, LEVEL_IDLE);
+    if (load(&budget->standing_bytes[GB_SOCKET_IN]) > level) {
+        claim.standing_bytes = 0;
     }
-    if (load(&budget->claimed_bytes) > ample_limit(budget)) {
+    if (load(&budget->claimed_bytes) > level) {
         claim.moving_bytes = 0;
     }
     return claim;

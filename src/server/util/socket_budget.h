@@ -18,7 +18,7 @@ enum gb_socket_direction { GB_SOCKET_OUT, GB_SOCKET_IN, GB_SOCKET_DIRECTIONS };
 
 /* What one direction of a socket has beyond the minimum that its slot pays for. */
 struct gb_socket_claim {
-    /* Stays for as long as the peer likes: output beyond the peer's window, or a first window. */
+    /* Stays for as long as the peer likes: output beyond the peer's window, or a small window. */
     uint32_t standing_bytes;
     /* Comes back without the peer's help: output within its window, or a window that is in use. */
     uint32_t moving_bytes;
@@ -48,7 +48,7 @@ void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_dir
                              struct gb_socket_claim *claim, struct gb_socket_claim wanted,
                              uint64_t used_bytes);
 
-/* Returns an amount that any number of sockets can claim without using up the budget. */
+/* Returns the size to which a standing window may grow. */
 uint64_t gb_socket_budget_small_share(const struct gb_socket_budget *budget);
 /* Returns whether a burst of new connections could have first windows of `bytes`. */
 bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget, uint64_t bytes);

@@ -6,6 +6,7 @@ here. The checks count round trips and bytes, never seconds.
 import concurrent.futures
 import contextlib
 import math
+import pathlib
 import select
 import socket
 import sys
@@ -121,6 +122,23 @@ def idle_and_paused_connections_slow_nobody():
         expect_full_speed(site, site.plain(FAR), 1000000)
 
 
+def a_pool_that_has_rested_loses_no_packets():
+    def count_drops():
+        names, values = map(str.split, pathlib.Path("/proc/net/netstat").read_text().splitlines()[:2])
+        return int(values[names.index("TCPRcvQDrop")])
+
+    with serving(128) as site:
+        memcached, before = site.plain()[1], count_drops()
+        pool = [site.connect(memcached, []) for _ in range(100)]
+        for rest_s in 0, 2.5:
+            time.sleep(rest_s)
+            for client in pool:
+                client.socket.settimeout(TIMEOUT_S)
+                client.socket.sendall(b"".join(memcached.put("value", 200_000)))
+                assert client.socket.recv(100) == b"STORED\r\n"
+        assert count_drops() == before
+
+
 def open_crowd(site, requests):
     with concurrent.futures.ThreadPoolExecutor(50) as pool:
         return list(pool.map(lambda r: site.connect(*r), requests))
@@ -172,7 +190,7 @@ def a_distant_origin_sends_at_full_speed():
 CASES = [a_short_transfer_takes_one_round_trip, a_tight_container_lends_its_unused_slots,
          idle_and_paused_connections_slow_nobody, a_crowd_reads_each_byte_about_once,
          steady_downloads_advance_together, lent_slots_come_back_for_a_burst,
-         a_distant_origin_sends_at_full_speed]
+         a_pool_that_has_rested_loses_no_packets, a_distant_origin_sends_at_full_speed]
 
 
 def run():

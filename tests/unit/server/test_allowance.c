@@ -253,7 +253,8 @@ static void allowance__takes_back_an_idle_window_only_while_memory_is_short(void
         allowance.in.review.fire(&allowance.in.review);
         allowance.in.review.fire(&allowance.in.review);
         limits.sockets.claimed_bytes -= 3 * GB_MIB;
-        assert_int_equal(kernel.buffer_bytes[IN], spare > GB_GIB ? before : MIN_BYTES);
+        assert_in_range(kernel.buffer_bytes[IN], spare > GB_GIB ? before : MIN_BYTES,
+                        spare > GB_GIB ? before : spare / 64);
         close_socket();
     }
 }

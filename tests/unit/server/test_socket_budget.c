@@ -43,14 +43,26 @@ static uint64_t claim(unsigned slot, enum gb_socket_direction direction, uint32_
     return gb_socket_claim_bytes(claims[slot][direction]);
 }
 
+static void review(unsigned slot)
+{
+    const struct gb_socket_claim kept =
+        gb_socket_budget_idle_input(&limits.sockets, claims[slot][GB_SOCKET_IN]);
+    (void)claim(slot, GB_SOCKET_IN, kept.standing_bytes, kept.moving_bytes);
+}
+
 static void paused_and_idle_peers__take_no_slot_and_leave_a_transfer_its_memory(void **state)
 {
     (void)state;
     for (unsigned i = 0; i < SLOTS; i++) {
         assert_true(gb_limits_begin_connection(&limits, 0));
-        assert_true(i > SLOTS / 4 || claim(i, GB_SOCKET_OUT, 0, ANY_BYTES) > 4 * GB_MIB);
+        assert_true(i > SLOTS / 4 || claim(i, GB_SOCKET_OUT, 0, ANY_BYTES) > 5 * GB_MIB / 2);
         (void)claim(i, GB_SOCKET_OUT, ANY_BYTES, 0);
-        (void)claim(i, GB_SOCKET_IN, 64 * GB_KIB, 0);
+        if (gb_socket_budget_has_windows(&limits.sockets, 64 * GB_KIB)) {
+            (void)claim(i, GB_SOCKET_IN, 64 * GB_KIB, 0);
+        }
+        for (unsigned k = 0; k <= i; k++) {
+            review(k);
+        }
     }
 }
 
@@ -65,13 +77,15 @@ static void busy_transfers__converge_on_equal_shares(void **state)
     }
 }
 
-static void unread_input__leaves_output_a_part(void **state)
+static void claims_that_never_come_back__leave_both_directions_a_part(void **state)
 {
-    (void)state;
-    for (unsigned i = 0; i < 100; i++) {
-        (void)claim(i, GB_SOCKET_IN, 0, ANY_BYTES);
+    for (unsigned stuck = 0; stuck < GB_SOCKET_DIRECTIONS; stuck++) {
+        (void)set_up(state);
+        for (unsigned i = 0; i < 20; i++) {
+            assert_true(claim(i, stuck, 0, ANY_BYTES) > 64 * GB_KIB);
+        }
+        assert_true(claim(0, !stuck, 0, ANY_BYTES) > GB_MIB);
     }
-    assert_true(claim(0, GB_SOCKET_OUT, 0, ANY_BYTES) > BUDGET_BYTES / 12);
 }
 
 static void claims_and_open_slots__always_fit_the_budget(void **state)
@@ -81,6 +95,7 @@ static void claims_and_open_slots__always_fit_the_budget(void **state)
     unsigned refusals = 0;
     for (unsigned i = 0; i < 100000; i++) {
         const uint64_t roll = gb_rng_split(&seed);
+        review(i % SLOTS);
         refusals += limits.connections < SLOTS && !gb_limits_begin_connection(&limits, 0);
         (void)claim((unsigned)(roll % limits.connections),
                     roll >> 63 ? GB_SOCKET_IN : GB_SOCKET_OUT, (uint32_t)(roll >> 16) % 100000,
@@ -96,7 +111,7 @@ int main(void)
         cmocka_unit_test_setup(paused_and_idle_peers__take_no_slot_and_leave_a_transfer_its_memory,
                                set_up),
         cmocka_unit_test_setup(busy_transfers__converge_on_equal_shares, set_up),
-        cmocka_unit_test_setup(unread_input__leaves_output_a_part, set_up),
+        cmocka_unit_test_setup(claims_that_never_come_back__leave_both_directions_a_part, set_up),
         cmocka_unit_test_setup(claims_and_open_slots__always_fit_the_budget, set_up),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
