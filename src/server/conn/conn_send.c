@@ -120,12 +120,16 @@ static void fill_request(struct gb_send *send)
     gb_download_prepare(&send->request, send->head_called);
 }
 
-/* Returns the unsent bytes that precede the send's next chunk, as far as they have been read. */
+/* Returns the unsent bytes that precede the send's next chunk, as far as they are known. */
 static uint64_t bytes_before(const struct gb_send *send)
 {
     uint64_t bytes = 0;
     if (!writes_to_main(send)) {
-        return send->conn->unsent;
+        for (const struct gb_send *at = send->conn->sends; at != NULL && at != send;
+             at = at->next) {
+            bytes += at->end_offset - at->next_offset;
+        }
+        return bytes + send->conn->unsent;
     }
     for (const struct gb_piece_out *at = send->conn->main.first; at != NULL; at = at->next) {
         bytes += at->len;
