@@ -42,7 +42,8 @@ struct gb_allowance_in {
     int64_t round_since_ms;
     uint32_t round_bytes;  /* have arrived since then */
     uint16_t round_ms;     /* the length of a round: a round trip */
-    uint16_t limited_ms;   /* the rounds since the last pause in which the buffer was too small */
+    uint8_t limited_ms;    /* the rounds since the last pause in which the buffer was too small */
+    uint8_t former_bits;   /* the buffer has shrunk from at most 2 to this power; 0: it has not */
     uint32_t peak_bytes;   /* the most that has arrived in one round since the last review */
     uint32_t buffer_bytes; /* the size that the buffer was set to; 0: the kernel chooses it */
     struct gb_deadline review; /* armed while there is a claim */

@@ -14,12 +14,17 @@
  * So a small share of the growth is standing, and a transfer takes moving bytes only once its
  * buffer has cost it PATIENCE_MS. For a distant one, that is its first round.
  *
+ * After such an overrun, Linux ignores the peer's window updates until the lost bytes have arrived.
+ * An owner that reads no more before its output has left would then wait for ever, so a review
+ * restores that socket's buffer.
+ *
  * The kernel tunes a buffer only if the allowance exceeds all that it may choose, or before Linux
  * 5.14, which cannot unlock one again. The allowance then follows the buffer, which grows only when
  * it is read.
  *
  * Invariants: After each check, the buffer and the bytes in it fit in the allowance.
  */
+#include <linux/sock_diag.h>
 #include <linux/sockios.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -71,27 +76,43 @@ static void set_buffer(struct gb_allowance *socket, uint32_t bytes)
     }
 }
 
+static uint64_t count_unread(const struct gb_allowance *socket)
+{
+    int unread = 0;
+    (void)ioctl(socket->fd, SIOCINQ, &unread);
+    return (uint64_t)unread;
+}
+
+static void plan_review(struct gb_allowance *socket)
+{
+    struct gb_allowance_in *in = &socket->in;
+    if (!gb_wheel_is_armed(&in->review)) {
+        gb_loop_arm(socket->loop, &in->review,
+                    socket->loop->now_ms + (int64_t)gb_max(GB_ALLOWANCE_PERIOD_MS, in->round_ms));
+    }
+}
+
 /* Changes the claim, and fits the buffer to it. The buffer keeps `kept_bytes` of its present
  * `size`, and the claim also covers the unread bytes. */
 static void resize(struct gb_allowance *socket, struct gb_socket_claim wanted, uint64_t size,
                    uint64_t kept_bytes)
 {
     struct gb_allowance_in *in = &socket->in;
-    int unread = 0;
-    (void)ioctl(socket->fd, SIOCINQ, &unread);
     kept_bytes = gb_min(kept_bytes, size);
     const uint64_t used =
-        gb_min(PACKET_FACTOR * (uint64_t)unread, gb_max(size, allowance_of(socket)));
+        gb_min(PACKET_FACTOR * count_unread(socket), gb_max(size, allowance_of(socket)));
     gb_allowance_claim(socket, GB_SOCKET_IN, wanted, excess(socket, gb_max(kept_bytes, used), 0));
     const uint64_t bytes = gb_min(gb_max(in->min_bytes + gb_socket_claim_bytes(wanted), kept_bytes),
                                   allowance_of(socket));
     if (in->buffer_bytes != 0 ? bytes != size : bytes < size) {
         set_buffer(socket, (uint32_t)bytes);
     }
-    GB_ASSERT(in->buffer_bytes <= allowance_of(socket));
-    if (gb_socket_claim_bytes(in->claim) > 0 && !gb_wheel_is_armed(&in->review)) {
-        gb_loop_arm(socket->loop, &in->review, socket->loop->now_ms + GB_ALLOWANCE_PERIOD_MS);
+    while (bytes < size && UINT64_C(1) << in->former_bits < size) {
+        in->former_bits++;
     }
+    in->former_bits = bytes >> in->former_bits > 0 ? 0 : in->former_bits;
+    GB_ASSERT(in->buffer_bytes <= allowance_of(socket));
+    plan_review(socket);
 }
 
 static uint64_t buffer_size(const struct gb_allowance *socket)
@@ -134,7 +155,7 @@ void gb_allowance_received(struct gb_allowance *socket)
         const uint64_t limited_ms =
             (uint64_t)in->limited_ms + (in->round_bytes > step ? in->round_ms : 0);
         in->limited_ms =
-            elapsed_ms > GB_ALLOWANCE_PERIOD_MS ? 0 : (uint16_t)gb_min(limited_ms, PATIENCE_MS);
+            elapsed_ms > GB_ALLOWANCE_PERIOD_MS ? 0 : (uint8_t)gb_min(limited_ms, PATIENCE_MS);
         in->round_since_ms = socket->loop->now_ms;
         in->round_bytes = 0;
     }
@@ -145,6 +166,9 @@ void gb_allowance_received(struct gb_allowance *socket)
         (uint32_t)gb_min(in->unchecked_bytes + *in->total_bytes - in->seen_bytes, UINT32_MAX);
     in->seen_bytes = *in->total_bytes;
     in->peak_bytes = (uint32_t)gb_max(in->peak_bytes, round_bytes);
+    if (in->former_bits != 0) {
+        plan_review(socket);
+    }
     /* The second condition keeps a buffer that cannot grow from being checked at every read. */
     if ((round_bytes > step || in->buffer_bytes == 0) && in->unchecked_bytes > step / 2) {
         check(socket, round_bytes);
@@ -157,6 +181,13 @@ uint64_t gb_allowance_stranded_bytes(const struct gb_allowance *socket)
     return socket->in.buffer_bytes == 0 ? 0 : allowance_of(socket) - size;
 }
 
+static bool has_dropped_packets(const struct gb_allowance *socket)
+{
+    uint32_t memory[SK_MEMINFO_VARS] = {0};
+    (void)getsockopt(socket->fd, SOL_SOCKET, SO_MEMINFO, memory, &(socklen_t){sizeof(memory)});
+    return memory[SK_MEMINFO_DROPS] > 0;
+}
+
 static void on_review(struct gb_deadline *deadline)
 {
     struct gb_allowance *socket = GB_CONTAINER_OF(deadline, struct gb_allowance, in.review);
@@ -167,17 +198,25 @@ static void on_review(struct gb_deadline *deadline)
     struct gb_socket_claim wanted = gb_socket_budget_idle_input(
         &socket->loop->limits->sockets,
         (struct gb_socket_claim){standing, excess(socket, size, standing)});
-    if (wanted.standing_bytes < in->claim.standing_bytes ||
-        wanted.moving_bytes < in->claim.moving_bytes) {
-        const uint64_t packets = (uint64_t)GB_ALLOWANCE_PACKETS * get_state(socket).packet_bytes;
+    const bool has_excess = gb_socket_claim_bytes(wanted) < gb_socket_claim_bytes(in->claim);
+    const bool may_change = has_excess || in->former_bits != 0;
+    const struct gb_tcp_state tcp = may_change ? get_state(socket) : (struct gb_tcp_state){0};
+    const bool has_unread = may_change && count_unread(socket) > 0;
+    if (has_unread && tcp.unsent_bytes > 0) {
+        if (in->former_bits != 0 && has_dropped_packets(socket)) {
+            wanted = (struct gb_socket_claim){
+                standing, excess(socket, UINT64_C(1) << in->former_bits, standing)};
+            resize(socket, wanted, buffer_size(socket), size);
+        }
+    } else if (has_excess) {
         wanted.moving_bytes =
             (uint32_t)gb_max(wanted.moving_bytes, excess(socket, needed, wanted.standing_bytes));
-        resize(socket, wanted, buffer_size(socket), gb_min(packets, needed));
+        resize(socket, wanted, buffer_size(socket),
+               gb_min((uint64_t)GB_ALLOWANCE_PACKETS * tcp.packet_bytes, needed));
     }
     in->peak_bytes = 0;
-    if (gb_socket_claim_bytes(in->claim) > 0) {
-        gb_loop_arm(socket->loop, deadline,
-                    socket->loop->now_ms + (int64_t)gb_max(GB_ALLOWANCE_PERIOD_MS, in->round_ms));
+    if (gb_socket_claim_bytes(in->claim) > 0 || has_unread || tcp.unsent_bytes > 0) {
+        plan_review(socket);
     }
 }
 

@@ -200,7 +200,7 @@ def run():
             print(case.__name__.replace("_", " "), flush=True)
             case()
     if not sys.argv[1:]:
-        overload.run_rounds(lambda seed, number: overload.run_round(seed, number, host=far(20)), 3)
+        overload.run_rounds(lambda seed, number: overload.run_round(seed, number, host=far(10)), 3)
 
 
 if __name__ == "__main__":

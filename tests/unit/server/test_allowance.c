@@ -34,6 +34,8 @@ static struct kernel {
     int low_water_bytes;
     uint32_t window_bytes; /* of the peer; all of it may be in flight */
     uint64_t unsent_mark_bytes;
+    int unread_bytes;
+    uint32_t drops;
     uint64_t mark_max_bytes; /* half of the largest receive buffer; 0: no limit */
     bool is_real;            /* the calls go to the host's kernel, with only the cap added */
 } kernel;
@@ -83,6 +85,7 @@ int fake_get(int fd, int level, int name, void *value, socklen_t *len)
         return real_get(fd, level, name, value, len);
     }
     if (name == SO_MEMINFO) {
+        ((uint32_t *)value)[SK_MEMINFO_DROPS] = kernel.drops;
         ((uint32_t *)value)[SK_MEMINFO_SNDBUF] = (uint32_t)kernel.buffer_bytes[OUT];
         ((uint32_t *)value)[SK_MEMINFO_WMEM_QUEUED] = (uint32_t)kernel.queued_bytes;
     } else if (name == SO_SNDBUF || name == SO_RCVBUF) {
@@ -121,7 +124,7 @@ int fake_set(int fd, int level, int name, const int *value, socklen_t len)
 int fake_ioctl(int fd, unsigned long request, int *value)
 {
     (void)fd;
-    *value = request == SIOCOUTQ ? (int)kernel.queued_bytes : 0;
+    *value = request == SIOCOUTQ ? (int)kernel.queued_bytes : kernel.unread_bytes;
     return 0;
 }
 
@@ -257,6 +260,27 @@ static void allowance__takes_back_an_idle_window_only_while_memory_is_short(void
                         spare > GB_GIB ? before : spare / 64);
         close_socket();
     }
+}
+
+static void allowance__restores_an_overrun_window_while_output_waits(void **state)
+{
+    (void)state;
+    open_socket(12 * GB_MIB, (struct kernel){.round_trip_ms = 50});
+    total_bytes[IN] = 100 * GB_KIB;
+    gb_allowance_received(&allowance);
+    const uint64_t before = kernel.buffer_bytes[IN];
+    limits.sockets.claimed_bytes += 5 * GB_MIB;
+    allowance.in.review.fire(&allowance.in.review);
+    allowance.in.review.fire(&allowance.in.review);
+    assert_true(kernel.buffer_bytes[IN] < before / 2);
+    kernel.unread_bytes = 1000;
+    kernel.queued_bytes = kernel.drops = 1;
+    for (int i = 0; i < 3; i++) {
+        allowance.in.review.fire(&allowance.in.review);
+        assert_true(kernel.buffer_bytes[IN] >= before);
+    }
+    limits.sockets.claimed_bytes -= 5 * GB_MIB;
+    close_socket();
 }
 
 static void allowance__limits_a_receive_buffer_without_buf_lock(void **state)
@@ -406,6 +430,7 @@ int main(void)
         cmocka_unit_test(
             allowance__leaves_little_with_a_peer_that_pauses_and_nothing_after_the_end),
         cmocka_unit_test(allowance__accepts_the_room_that_it_has_promised),
+        cmocka_unit_test(allowance__restores_an_overrun_window_while_output_waits),
         cmocka_unit_test(allowance__limits_a_receive_buffer_without_buf_lock),
         cmocka_unit_test(allowance__enlarges_the_receive_buffer_at_any_distance),
         cmocka_unit_test(allowance__keeps_the_receive_buffer_of_a_slow_peer_small),
