@@ -346,12 +346,12 @@ static struct gb_origin_candidates find_candidates(struct gb_origin_gate *gate)
 }
 
 /* Sets the price aside for waiting tickets, for as long as it can be paid. With `by_turn`, the
- * first place goes to the lane whose turn it is. */
+ * first place goes to the lane whose turn it is, unless it may be the last of the reserve. */
 static void call_tickets(struct gb_origin_gate *gate, bool by_turn)
 {
     for (; gate->waiting > 0; by_turn = false) {
         const struct gb_origin_candidates found = find_candidates(gate);
-        struct gb_origin_ticket *ticket = by_turn ? found.in_turn : found.best;
+        struct gb_origin_ticket *ticket = by_turn && found.margin > 0 ? found.in_turn : found.best;
         publish_margin(gate, found.margin);
         const enum gb_origin_shortage shortage =
             pay(gate, ticket, found.margin, ticket->price_bytes);

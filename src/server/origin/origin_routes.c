@@ -8,18 +8,23 @@
  * transfers, the more of the reserve it must leave. It has several names, from coarse to fine, and
  * the one with the smallest margin counts. A name's margin grows with its running transfers. It
  * starts higher for a finer name, since a slow route can have any number of those, and for a name
- * that has never had a response. It starts at zero for a name that *overtakes*: one of its
- * transfers has ended although it began after the average running one.
+ * that is not known to be *quick*: to end, on average, far below the age of the running transfers.
+ * It falls to zero for a quick name that *overtakes*: its last response began after the average
+ * running transfer. Ages and durations are counted in starts of transfers.
+ *
+ * Every word of the target is a name too, but only while it is quick. Its margin falls with its
+ * responses, because a word that selects code, such as .css, is more frequent than one that selects
+ * an object, which a slow route may share.
  *
  * For example, beside 140 transfers for /api/find/WORD and with a reserve of 20:
  *
  *     /api/find/owl   11    only its form is new
  *     /api/logo/owl    8    its directory is new
  *     /static/owl      4    its section is new; 7 for a second request at once
- *     /static/bat      0    once the previous request has ended
+ *     /static/bat      0    once two such requests have ended
  *
- * Invariants: Only a name that overtakes and has no transfer gets the last one of a reserve. No
- * rule depends on a duration.
+ * Invariants: Only a quick name that overtakes and has no transfer gets the last one of a reserve.
+ * No rule depends on a clock.
  */
 #include "server/origin/origin_routes.h"
 
@@ -32,13 +37,36 @@
 #define FNV_BASIS 2166136261u
 #define FNV_PRIME 16777619u
 
-#define RANKS           (2u * GB_ORIGIN_NAMES + 1)
-/* A name that does not overtake leaves this many transfers for each that it has. */
-#define UNPROVEN_WEIGHT 3u
+#define RANKS              (2u * GB_ORIGIN_NAMES + 1)
+/* A name that is no word and does not overtake leaves this many transfers for each that it has. */
+#define UNPROVEN_WEIGHT    3u
+#define QUICK_FACTOR       4.0f
+#define AVERAGED_RESPONSES 8u
+#define RESPONSES_MAX      255u
 
 static uint32_t add_byte(uint32_t hash, char byte)
 {
     return (hash ^ (unsigned char)byte) * FNV_PRIME;
+}
+
+static bool is_in_word(char byte)
+{
+    return isalnum((unsigned char)byte) || byte == '-' || byte == '%';
+}
+
+/* A word includes the character before it. */
+static void add_words(struct gb_origin_route *route, const char *at)
+{
+    const unsigned half = GB_ORIGIN_ROUTES_WORDS / 2;
+    unsigned count = 0;
+    for (; *at != '\0'; count++) {
+        uint32_t hash = FNV_BASIS;
+        do {
+            hash = add_byte(hash, *at++);
+        } while (is_in_word(*at));
+        route->names[GB_ORIGIN_NAMES + (count < half ? count : half + count % half)] = hash;
+    }
+    route->name_count = GB_ORIGIN_NAMES + (uint32_t)gb_min(count, GB_ORIGIN_ROUTES_WORDS);
 }
 
 struct gb_origin_route gb_origin_routes_name(const char *target)
@@ -52,7 +80,7 @@ struct gb_origin_route gb_origin_routes_name(const char *target)
     for (const char *at = target;; at++) {
         uint32_t with_word = hash;
         bool has_digit = false;
-        for (; isalnum((unsigned char)*at) || *at == '-'; at++) {
+        for (; is_in_word(*at); at++) {
             has_digit = has_digit || isdigit((unsigned char)*at);
             with_word = add_byte(with_word, *at);
             exact = add_byte(exact, *at);
@@ -71,6 +99,7 @@ struct gb_origin_route gb_origin_routes_name(const char *target)
         }
         if (*at == '\0') {
             route.names[GB_ORIGIN_NAME_TARGET] = hash;
+            add_words(&route, target);
             return route;
         }
     }
@@ -81,9 +110,20 @@ static unsigned cell_of(uint32_t name)
     return (name ^ name >> 16) % GB_ORIGIN_ROUTES_CELLS;
 }
 
-static bool overtakes(const struct gb_origin_routes *routes, uint64_t number)
+static unsigned row_of(unsigned index)
 {
-    return number * routes->running > routes->number_sum;
+    return (unsigned)gb_min(index, GB_ORIGIN_NAMES);
+}
+
+static float age_of(const struct gb_origin_routes *routes, uint64_t number)
+{
+    return (float)(uint32_t)(routes->started - number);
+}
+
+static float average_age(const struct gb_origin_routes *routes)
+{
+    return (float)(routes->started * routes->running - routes->number_sum) /
+           (float)gb_max(routes->running, 1);
 }
 
 void gb_origin_routes_begin(struct gb_origin_routes *routes, struct gb_origin_route *route)
@@ -91,9 +131,25 @@ void gb_origin_routes_begin(struct gb_origin_routes *routes, struct gb_origin_ro
     route->number = ++routes->started;
     routes->running++;
     routes->number_sum += route->number;
-    for (unsigned i = 0; i < GB_ORIGIN_NAMES; i++) {
-        routes->cells[i][cell_of(route->names[i])].running++;
+    for (unsigned i = 0; i < route->name_count; i++) {
+        routes->cells[row_of(i)][cell_of(route->names[i])].running++;
     }
+}
+
+static void note_response(struct gb_origin_cell *cell, uint32_t name, uint64_t number,
+                          float duration)
+{
+    if (cell->name != name) {
+        cell->responses -= cell->responses > 0;
+        if (cell->responses > 0) {
+            return;
+        }
+        cell->name = name;
+    }
+    cell->responses += cell->responses < RESPONSES_MAX;
+    cell->last_number = (uint32_t)number;
+    cell->duration +=
+        (duration - cell->duration) / (float)gb_min(cell->responses, AVERAGED_RESPONSES);
 }
 
 bool gb_origin_routes_end(struct gb_origin_routes *routes, const struct gb_origin_route *route)
@@ -101,30 +157,40 @@ bool gb_origin_routes_end(struct gb_origin_routes *routes, const struct gb_origi
     GB_ASSERT(route->number > 0 && routes->running > 0);
     routes->running--;
     routes->number_sum -= route->number;
-    for (unsigned i = 0; i < GB_ORIGIN_NAMES; i++) {
-        struct gb_origin_cell *cell = &routes->cells[i][cell_of(route->names[i])];
+    const float age = age_of(routes, route->number);
+    const float average = average_age(routes);
+    for (unsigned i = 0; i < route->name_count; i++) {
+        struct gb_origin_cell *cell = &routes->cells[row_of(i)][cell_of(route->names[i])];
         GB_ASSERT(cell->running > 0);
         cell->running--;
         if (route->is_answered) {
-            cell->ended_name = route->names[i];
-            cell->ended_number = route->number;
+            /* The limit keeps one long download from making its route slow. */
+            note_response(cell, route->names[i], route->number, age < average ? age : average);
         }
     }
-    return overtakes(routes, route->number);
+    return age < average;
 }
 
 unsigned gb_origin_routes_margin(const struct gb_origin_routes *routes,
                                  const struct gb_origin_route *route, unsigned reserve)
 {
+    const float average = average_age(routes);
     unsigned margin = reserve;
-    for (unsigned i = 0; i < GB_ORIGIN_NAMES; i++) {
-        const struct gb_origin_cell *cell = &routes->cells[i][cell_of(route->names[i])];
-        const bool is_known = cell->ended_number > 0 && cell->ended_name == route->names[i];
-        const unsigned rank = 2 * i + (is_known ? 1 : 2);
-        const unsigned start = (reserve * rank + RANKS - 1) / RANKS;
-        margin = (unsigned)gb_min(margin, is_known && overtakes(routes, cell->ended_number)
-                                              ? cell->running
-                                              : start + UNPROVEN_WEIGHT * cell->running);
+    for (unsigned i = 0; i < route->name_count && margin > 0; i++) {
+        const struct gb_origin_cell *cell = &routes->cells[row_of(i)][cell_of(route->names[i])];
+        const bool is_quick = cell->responses > 0 && cell->name == route->names[i] &&
+                              cell->duration * QUICK_FACTOR < average;
+        const bool overtakes = is_quick && age_of(routes, cell->last_number) < average;
+        const bool is_word = i >= GB_ORIGIN_NAMES;
+        if (is_word && !is_quick) {
+            continue;
+        }
+        const unsigned rank = (is_word ? 0 : 2 * i) + (is_quick ? 1 : 2);
+        const unsigned by_rank = (reserve * rank + RANKS - 1) / RANKS;
+        const unsigned doubt = (is_word ? 2 * reserve : by_rank) / (cell->responses + 1);
+        const unsigned start = overtakes ? doubt : (unsigned)gb_max(by_rank, doubt);
+        margin = (unsigned)gb_min(margin, start + (overtakes || is_word ? 1 : UNPROVEN_WEIGHT) *
+                                                      cell->running);
     }
     return margin;
 }

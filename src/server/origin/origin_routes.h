@@ -11,6 +11,7 @@
 #include <stdint.h>
 
 #define GB_ORIGIN_ROUTES_CELLS 2048u
+#define GB_ORIGIN_ROUTES_WORDS 12u /* of a longer target, the first and the last words count */
 
 /* The ways to name the route of a target, such as /api/v2/find?in=books&q=owl. All but the last
  * ignore words with digits, which usually name an object. */
@@ -25,16 +26,20 @@ enum gb_origin_name {
 
 /* The route of a request. It is zero for a transfer that no client waits for. */
 struct gb_origin_route {
-    uint32_t names[GB_ORIGIN_NAMES]; /* hashes */
-    uint64_t number;                 /* of its transfer, in the order of their starts, from 1 */
-    bool is_answered;                /* the origin has responded to that transfer */
+    /* Hashes: the names above, and then the words of the target. */
+    uint32_t names[GB_ORIGIN_NAMES + GB_ORIGIN_ROUTES_WORDS];
+    uint32_t name_count;
+    uint64_t number;  /* of its transfer, in the order of their starts, from 1 */
+    bool is_answered; /* the origin has responded to that transfer */
 };
 
 /* The transfers of the names that share a hash. */
 struct gb_origin_cell {
     uint32_t running;
-    uint32_t ended_name; /* of the last one that ended with a response */
-    uint64_t ended_number;
+    uint32_t name; /* the one that responds most often; the rest is about its responses */
+    uint32_t responses;
+    uint32_t last_number; /* wraps */
+    float duration;       /* a moving average */
 };
 
 /* Zero is the initial state. */
@@ -42,7 +47,8 @@ struct gb_origin_routes {
     uint64_t started;
     uint64_t running;
     uint64_t number_sum; /* of the running transfers */
-    struct gb_origin_cell cells[GB_ORIGIN_NAMES][GB_ORIGIN_ROUTES_CELLS];
+    struct gb_origin_cell cells[GB_ORIGIN_NAMES + 1]
+                               [GB_ORIGIN_ROUTES_CELLS]; /* words share a row */
 };
 
 /* `target` is a path with its query. */

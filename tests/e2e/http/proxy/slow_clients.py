@@ -293,6 +293,17 @@ class SlowRoutes(Crowd):
     def test_queries(self):
         self.check(lambda n: f"/index.php?do=search&q={word(n)}", "/index.php?do=logo")
 
+    def check_word(self, form, slow, quick):
+        for number in range(5):
+            self.poll(form.format(word(number), quick))
+        self.check(lambda n: form.format(word(n), slow), form.format("logo", quick))
+
+    def test_extensions(self):
+        self.check_word("/{}.{}", "pdf", "css")
+
+    def test_a_value_after_the_name_of_an_object(self):
+        self.check_word("/index.php?title={}&action={}", "history", "view")
+
     def test_more_routes_than_transfers_and_a_full_queue(self):
         self.poll("/static/icon")
         self.assertTrue(self.refused(self.hang(800, lambda n: f"/{word(n % 500)}/all")))
