@@ -446,7 +446,8 @@ static bool prepare_to_store(struct gb_origin_fill *fill)
     const struct gb_origin_head *head = &fill->head;
     bool fits = head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN
                     ? !is_event_stream(head)
-                    : head->length <= fill->origin->options.object_bytes;
+                    : head->length <= gb_min(fill->origin->options.object_bytes,
+                                             fill->loop->context->value_limit_bytes);
     bool displaces = fill->head.cache.status >= 500 && fill->request.old.is_object &&
                      fill->request.old.cache.status < 500;
     return !gb_origin_is_unstored(fill) && fits && !displaces &&
