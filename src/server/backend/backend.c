@@ -151,6 +151,7 @@ static void destroy(struct gb_backend *backend)
     (void)pthread_rwlock_destroy(&local->copying);
     (void)pthread_mutex_destroy(&local->clear.lock);
     (void)pthread_mutex_destroy(&local->lock);
+    (void)pthread_mutex_destroy(&local->committing);
     free(local);
 }
 
@@ -185,10 +186,12 @@ int gb_backend_create_local(struct gb_backend **out, const struct gb_backend_loc
     local->direct_max = (unsigned)gb_min((options->streams + 1) / 2, affordable);
     gb_spool_open(&local->spool, options->spool_dir, stats.disk_bytes / 4);
     const bool protects_cache = stats.store_mode == 0 && local->spool.max_bytes > 0;
-    local->unsized_bytes = protects_cache ? stats.disk_bytes / 16 : UINT64_MAX;
+    local->unsized_max_bytes = protects_cache ? stats.disk_bytes / 16 : UINT64_MAX;
     local->durability = options->durability == GOBLIN_DURABILITY_DEFAULT ? GOBLIN_DURABILITY_NONE
                                                                          : options->durability;
     local->queue.next = local->queue.prev = &local->queue;
+    local->blocked.next = local->blocked.prev = &local->blocked;
+    (void)pthread_mutex_init(&local->committing, NULL);
     local->copying = (pthread_rwlock_t)PTHREAD_RWLOCK_WRITER_NONRECURSIVE_INITIALIZER_NP;
     (void)pthread_mutex_init(&local->lock, NULL);
     (void)pthread_mutex_init(&local->clear.lock, NULL);

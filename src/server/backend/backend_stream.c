@@ -13,11 +13,14 @@
  * stream has a writer, the error is reported instead.
  *
  * A cache evicts for every byte that a writer takes, and a value of unknown size may prove too long
- * to store. So beyond unsized_bytes such a value *overflows* into the spool until its commit.
+ * to store. So once such values together have unsized_max_bytes, they *overflow* into the spool
+ * until their commits. If they fill that too, none of them could end. So one, the *finisher*, gets
+ * space for the longest value, and the others are *blocked* until a stream ends.
  *
  * Invariants: active <= streams_max and direct <= direct_max. Each stream is counted according to
  * its `usage`, which changes only in set_usage_locked. A stream has at most one job pending. All
- * loops share the queue, so the thread of any loop may start a queued stream.
+ * loops share the queue, so the thread of any loop may start a queued stream. Streams are blocked
+ * only while there is a finisher, which waits for no other stream.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -28,7 +31,8 @@
 #include "server/backend/backend_local.h"
 #include "server/util/metrics.h"
 
-#define COPY_BYTES (64 * GB_KIB) /* size of the buffer for copying from the spool to a writer */
+#define COPY_BYTES   (64 * GB_KIB) /* size of the buffer for copying from the spool to a writer */
+#define REGION_BYTES (4 * GB_MIB) /* a writer of unknown size reserves at least this much at once */
 
 /* Which counters of struct gb_local include a stream. The last two values count as `active`. */
 enum stream_usage {
@@ -43,7 +47,7 @@ enum stream_usage {
 
 enum stream_state {
     STATE_NONE = 0,
-    /* In the queue for a writer. */
+    /* In the queue for a writer, or blocked. */
     STATE_QUEUED,
     STATE_BEGINNING,
     /* Idle, and ready for the next call. */
@@ -69,6 +73,8 @@ static void run_begin(struct gb_job *job);
 static void end_begin(struct gb_job *job);
 static void run_spool(struct gb_job *job);
 static void end_spool(struct gb_job *job);
+static void run_write(struct gb_job *job);
+static void end_direct_write(struct gb_job *job);
 
 /* ---- the queue for writers ------------------------------------------------------------------ */
 
@@ -84,14 +90,18 @@ static void set_usage_locked(struct gb_local *local, struct gb_stream *stream, u
     local->active += usage >= USAGE_DIRECT;
 }
 
-static void enqueue_locked(struct gb_local *local, struct gb_stream *stream, bool at_front)
+static void insert_locked(struct gb_stream *before, struct gb_stream *stream)
 {
-    struct gb_stream *before = at_front ? &local->queue : local->queue.prev;
     stream->prev = before;
     stream->next = before->next;
     before->next->prev = stream;
     before->next = stream;
     stream->state = STATE_QUEUED;
+}
+
+static void enqueue_locked(struct gb_local *local, struct gb_stream *stream, bool at_front)
+{
+    insert_locked(at_front ? &local->queue : local->queue.prev, stream);
     set_usage_locked(local, stream, USAGE_WAITING);
 }
 
@@ -153,6 +163,25 @@ static void retry_spool(struct gb_local *local)
     (void)pthread_mutex_unlock(&local->lock);
 }
 
+/* Repeats the writes of the blocked streams. */
+static void unblock_locked(struct gb_local *local)
+{
+    while (local->blocked.next != &local->blocked) {
+        struct gb_stream *stream = local->blocked.next;
+        dequeue_locked(stream);
+        stream->state = STATE_WRITING;
+        stream->job.run = run_write;
+        stream->job.done = end_direct_write;
+        gb_work_submit(local->work, stream->loop, &stream->job);
+    }
+}
+
+/* Returns how much of gb_local.unsized_bytes the stream takes with `len` bytes in its writer. */
+static uint64_t unsized_charge(const struct gb_stream *stream, uint64_t len)
+{
+    return stream->size == GOBLIN_SIZE_UNKNOWN ? gb_align_up(len, REGION_BYTES) : 0;
+}
+
 /* Changes the state of a stream that has no writer now. If it had one, the next stream in the queue
  * may start. */
 static void release_stream(struct gb_stream *stream, enum stream_state state)
@@ -164,6 +193,9 @@ static void release_stream(struct gb_stream *stream, enum stream_state state)
     set_usage_locked(local, stream, USAGE_NONE);
     if (had_writer) {
         local->ended += stream->begun;
+        atomic_fetch_sub(&local->unsized_bytes, unsized_charge(stream, stream->writer_bytes));
+        local->finisher = local->finisher == stream ? NULL : local->finisher;
+        unblock_locked(local);
         start_next_locked(local);
     }
     (void)pthread_mutex_unlock(&local->lock);
@@ -240,8 +272,29 @@ static void run_spool(struct gb_job *job)
 static void run_spill(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
-    (void)gb_spool_overflow(&local_of(stream)->spool, &stream->spooled);
-    run_spool(job);
+    const int rc = gb_spool_append_as(&local_of(stream)->spool, &stream->spooled, GB_SPOOL_RELAY,
+                                      stream->data, stream->len);
+    stream->result = rc < 0 ? rc : GOBLIN_OK;
+}
+
+/* Frees the space for overflows of a refused stream that stays, as its readers may take long. */
+static void count_as_relay(struct gb_stream *stream)
+{
+    if (stream->if_refused == GB_STREAM_STAYS && stream->spooled.use == GB_SPOOL_OVERFLOW) {
+        (void)gb_spool_append_as(&local_of(stream)->spool, &stream->spooled, GB_SPOOL_RELAY, NULL,
+                                 0);
+    }
+}
+
+/* Returns the length up to which a stream may overflow: half of the store, like any value. One that
+ * may become a relay gets half of what the relays leave, so that any number of them fit. */
+static uint64_t overflow_max_bytes(const struct gb_stream *stream)
+{
+    struct gb_spool *spool = &local_of(stream)->spool;
+    const uint64_t whole = 4 * spool->max_bytes;
+    const uint64_t relayed =
+        stream->if_refused == GB_STREAM_STAYS ? gb_spool_used_bytes(spool, GB_SPOOL_RELAY) : 0;
+    return (whole - gb_min(whole, relayed)) / 2;
 }
 
 /* Passes any spooled bytes and then the new ones to the writer. */
@@ -258,23 +311,42 @@ static int write_through(struct gb_stream *stream)
     return rc;
 }
 
-/* The limit of overflows is the store's own for uncommitted values. If the spool's file system is
- * full before that, the store takes the bytes after all. */
+/* Writes to the store, or overflows under `use`. Returns -ENOBUFS if other streams have that space.
+ * If the spool's file system is full, the store takes the bytes after all. */
+static int write_or_overflow(struct gb_stream *stream, enum gb_spool_use use)
+{
+    struct gb_local *local = local_of(stream);
+    const uint64_t len = stream->writer_bytes + stream->spooled.len + stream->len;
+    const uint64_t charge = unsized_charge(stream, len);
+    const uint64_t more = charge - unsized_charge(stream, stream->writer_bytes);
+    const uint64_t total = atomic_fetch_add(&local->unsized_bytes, more) + more;
+    int rc = -ENOSPC;
+    if (more == 0 || total <= local->unsized_max_bytes) {
+        rc = write_through(stream);
+    } else if (len <= overflow_max_bytes(stream)) {
+        rc = gb_spool_append_as(&local->spool, &stream->spooled, use, stream->data, stream->len);
+        rc = rc == -EIO ? write_through(stream) : rc;
+    }
+    atomic_fetch_sub(&local->unsized_bytes, charge - unsized_charge(stream, stream->writer_bytes));
+    return rc < 0 ? rc : GOBLIN_OK;
+}
+
+static void run_finisher_write(struct gb_job *job)
+{
+    const int rc = write_or_overflow(stream_of(job), GB_SPOOL_FINISHER);
+    stream_of(job)->result = rc == -ENOBUFS ? -ENOMEM : rc;
+}
+
 static void run_write(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
-    struct gb_local *local = local_of(stream);
-    const bool overflows =
-        stream->size == GOBLIN_SIZE_UNKNOWN &&
-        stream->writer_bytes + stream->spooled.len + stream->len > local->unsized_bytes;
-    if (overflows &&
-        stream->writer_bytes + stream->len > gb_spool_overflow(&local->spool, &stream->spooled)) {
-        stream->result = -ENOSPC;
-    } else if (overflows &&
-               gb_spool_append(&local->spool, &stream->spooled, stream->data, stream->len)) {
-        stream->result = GOBLIN_OK;
+    if (stream->spooled.use == GB_SPOOL_FINISHER) {
+        run_finisher_write(job);
     } else {
-        stream->result = write_through(stream);
+        stream->result = write_or_overflow(stream, GB_SPOOL_OVERFLOW);
+    }
+    if (stream->result < 0) {
+        count_as_relay(stream);
     }
 }
 
@@ -311,10 +383,21 @@ static void run_commit(struct gb_job *job)
     }
     if (!stays(stream)) {
         run_abort(job);
-    } else if (stream->writer_bytes == 0) {
+        return;
+    }
+    count_as_relay(stream);
+    if (stream->writer_bytes == 0) {
         goblin_writer_abort(stream->writer);
         stream->writer = NULL;
     }
+}
+
+static void run_commit_alone(struct gb_job *job)
+{
+    struct gb_local *local = local_of(stream_of(job));
+    (void)pthread_mutex_lock(&local->committing);
+    run_commit(job);
+    (void)pthread_mutex_unlock(&local->committing);
 }
 
 /* ---- back on the loop ---------------------------------------------------------------------- */
@@ -376,6 +459,27 @@ static void end_write(struct gb_job *job)
     stream->done(stream);
 }
 
+/* Reports a write, unless it found no space to overflow. A stream that stays has readers, who must
+ * not wait for another stream. */
+static void end_direct_write(struct gb_job *job)
+{
+    struct gb_stream *stream = stream_of(job);
+    struct gb_local *local = local_of(stream);
+    if (stream->result != -ENOBUFS || stream->aborted || stream->if_refused == GB_STREAM_STAYS) {
+        end_write(job);
+        return;
+    }
+    gb_metrics_add(stream->loop->metrics, GB_METRICS_waits_stream, 1);
+    (void)pthread_mutex_lock(&local->lock);
+    if (local->finisher == NULL || local->finisher == stream) {
+        local->finisher = stream;
+        submit_job(stream, run_finisher_write, end_write);
+    } else {
+        insert_locked(local->blocked.prev, stream);
+    }
+    (void)pthread_mutex_unlock(&local->lock);
+}
+
 /* Ends the stream, unless it stays, and reports stream->result. */
 static void end_commit(struct gb_job *job)
 {
@@ -408,7 +512,7 @@ static void end_spool(struct gb_job *job)
 static void end_first_write(struct gb_job *job)
 {
     retry_spool(local_of(stream_of(job))); /* its spooled bytes no longer count */
-    end_write(job);
+    end_direct_write(job);
 }
 
 /* Continues after run_begin with the call that needed the writer: a commit, a write, or the
@@ -470,7 +574,7 @@ void gb_local_stream_write(struct gb_backend *backend, struct gb_stream *stream)
     GB_ASSERT(stream->state == STATE_OPEN);
     stream->state = STATE_WRITING;
     if (stream->writer != NULL) {
-        submit_job(stream, run_write, end_write);
+        submit_job(stream, run_write, end_direct_write);
     } else {
         submit_job(stream, run_spool, end_spool);
     }
@@ -501,7 +605,8 @@ void gb_local_stream_commit(struct gb_backend *backend, struct gb_stream *stream
     GB_ASSERT(stream->state == STATE_OPEN);
     stream->state = stream->resume_state = STATE_COMMITTING;
     if (stream->writer != NULL) {
-        submit_job(stream, run_commit, end_commit);
+        submit_job(stream, stream->spooled.len > REGION_BYTES ? run_commit_alone : run_commit,
+                   end_commit);
     } else {
         request_writer(stream, STATE_COMMITTING);
     }

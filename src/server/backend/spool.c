@@ -51,25 +51,32 @@ static bool add_slot_locked(struct gb_spool *spool, struct gb_spooled *bytes)
 
 static uint64_t limit_of(const struct gb_spool *spool, const struct gb_spooled *bytes)
 {
-    return bytes->use == GB_SPOOL_OVERFLOW ? 2 * spool->max_bytes : spool->max_bytes;
+    static const unsigned quarters[GB_SPOOL_USES] = {
+        [GB_SPOOL_WAITING] = 1,
+        [GB_SPOOL_OVERFLOW] = 2,
+        [GB_SPOOL_FINISHER] = 2,
+        [GB_SPOOL_RELAY] = 6,
+    };
+    return quarters[bytes->use] * spool->max_bytes;
 }
 
-uint64_t gb_spool_overflow(struct gb_spool *spool, struct gb_spooled *bytes)
+uint64_t gb_spool_used_bytes(struct gb_spool *spool, enum gb_spool_use use)
 {
     (void)pthread_mutex_lock(&spool->lock);
-    spool->used_bytes[bytes->use] -= bytes->len;
-    bytes->use = GB_SPOOL_OVERFLOW;
-    spool->used_bytes[bytes->use] += bytes->len;
-    const uint64_t used = spool->used_bytes[bytes->use];
+    const uint64_t used = spool->used_bytes[use];
     (void)pthread_mutex_unlock(&spool->lock);
-    return limit_of(spool, bytes) - gb_min(limit_of(spool, bytes), used);
+    return used;
 }
 
 /* Charges `len` more bytes to the spool, and gives the upload enough slots for them. Returns false
  * if they exceed the limit or there is no memory. */
-static bool reserve(struct gb_spool *spool, struct gb_spooled *bytes, size_t len)
+static bool reserve(struct gb_spool *spool, struct gb_spooled *bytes, enum gb_spool_use use,
+                    size_t len)
 {
     (void)pthread_mutex_lock(&spool->lock);
+    spool->used_bytes[bytes->use] -= bytes->len;
+    bytes->use = use;
+    spool->used_bytes[use] += bytes->len;
     bool fits = spool->used_bytes[bytes->use] + len <= limit_of(spool, bytes);
     while (fits && bytes->count * SLOT_BYTES < bytes->len + len) {
         fits = add_slot_locked(spool, bytes);
@@ -93,8 +100,14 @@ static size_t within_slot(uint64_t offset, size_t len)
 
 bool gb_spool_append(struct gb_spool *spool, struct gb_spooled *bytes, const void *data, size_t len)
 {
-    if (!reserve(spool, bytes, len)) {
-        return false;
+    return gb_spool_append_as(spool, bytes, bytes->use, data, len) == 0;
+}
+
+int gb_spool_append_as(struct gb_spool *spool, struct gb_spooled *bytes, enum gb_spool_use use,
+                       const void *data, size_t len)
+{
+    if (!reserve(spool, bytes, use, len)) {
+        return -ENOBUFS;
     }
     for (size_t done = 0; done < len;) {
         uint64_t at = bytes->len + done;
@@ -104,12 +117,12 @@ bool gb_spool_append(struct gb_spool *spool, struct gb_spooled *bytes, const voi
             (void)pthread_mutex_lock(&spool->lock);
             spool->used_bytes[bytes->use] -= len;
             (void)pthread_mutex_unlock(&spool->lock);
-            return false;
+            return -EIO;
         }
         done += (size_t)n;
     }
     bytes->len += len;
-    return true;
+    return 0;
 }
 
 int gb_spool_read(const struct gb_spool *spool, const struct gb_spooled *bytes, uint64_t offset,

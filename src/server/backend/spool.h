@@ -19,6 +19,8 @@
 enum gb_spool_use {
     GB_SPOOL_WAITING,  /* up to max_bytes */
     GB_SPOOL_OVERFLOW, /* values that may be too long for the store; up to twice as much */
+    GB_SPOOL_FINISHER, /* one of those, when they have used up their space; as much again */
+    GB_SPOOL_RELAY,    /* refused values that are still being read; up to six times max_bytes */
     GB_SPOOL_USES,
 };
 
@@ -51,8 +53,11 @@ void gb_spool_close(struct gb_spool *spool);
  * contents are then unchanged. */
 bool gb_spool_append(struct gb_spool *spool, struct gb_spooled *bytes, const void *data,
                      size_t len);
-/* Counts an upload as GB_SPOOL_OVERFLOW from now on. Returns the space that is left for those. */
-uint64_t gb_spool_overflow(struct gb_spool *spool, struct gb_spooled *bytes);
+/* The same, but counts the upload under `use` from now on. Returns 0, -ENOBUFS if the limit of that
+ * use is reached, or -EIO. */
+int gb_spool_append_as(struct gb_spool *spool, struct gb_spooled *bytes, enum gb_spool_use use,
+                       const void *data, size_t len);
+uint64_t gb_spool_used_bytes(struct gb_spool *spool, enum gb_spool_use use);
 /* Reads a range of an upload. Returns 0 or a negative errno; -EINVAL if the range exceeds the
  * upload. */
 int gb_spool_read(const struct gb_spool *spool, const struct gb_spooled *bytes, uint64_t offset,

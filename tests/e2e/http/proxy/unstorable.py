@@ -68,6 +68,20 @@ class Cache(Base):
     def test_a_declared_length(self):
         self.download(48 * MIB, is_chunked=False)
 
+    def test_clients_of_a_declared_length_do_not_wait_for_each_other(self):
+        collapsed = self.metric("server_origin_collapsed_total")
+
+        def answer(o):
+            self.until(lambda: self.metric("server_origin_collapsed_total") > collapsed)
+            o.head(200, 48 * MIB, "Cache-Control: max-age=600")
+            o.wfile.write(BODY[:48 * MIB])
+        self.script(answer)
+        with ThreadPoolExecutor() as pool:
+            responses = list(pool.map(self.begin, [self.path] * 2))
+        self.assertEqual(len(self.seen), 2)
+        for response in responses:
+            self.assertTrue(response.read() == BODY[:48 * MIB])
+
     def test_the_origin_is_read_while_the_client_catches_up(self):
         response, = self.fall_behind(80 * MIB)
         before = self.await_standstill()
@@ -78,6 +92,24 @@ class Cache(Base):
 
 class Store(Cache):
     more = *Base.more, "--store-mode", "store"
+
+
+class SlowRelay(Base):
+    def test_the_origin_is_read_until_the_client_has_caught_up(self):
+        response, = self.fall_behind(80 * MIB)
+        for _ in range(5):
+            before = self.await_standstill()
+            response.read(7 * MIB)
+            self.until(lambda: self.metric("server_origin_bytes_total") > before)
+        self.assertTrue(response.read() == BODY[35 * MIB:])
+
+    def test_other_values_are_stored_meanwhile(self):
+        response, = self.fall_behind(48 * MIB)
+        self.assertEqual(self.ask("/fits", {}, "PUT", pieces(12 * MIB)).status, 201)
+        self.path += "other"
+        self.assertTrue(self.fall_behind(12 * MIB)[0].read() == BODY[:12 * MIB])
+        self.assertTrue(self.stored(self.path).body == BODY[:12 * MIB])
+        self.assertTrue(response.read() == BODY[:48 * MIB])
 
 
 class FullDisk(Base):
@@ -131,6 +163,30 @@ class FullCache(Base):
         with self.keeping(0.75):
             self.send("http", b"PUT /a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n" %
                       (len(BODY), BODY))
+
+    def upload_together(self, count, size):
+        """Returns the statuses of chunked uploads that advance in step, as far as the server lets them."""
+        step = threading.Barrier(count)
+
+        def upload(number):
+            with socket.create_connection(("127.0.0.1", self.ports[0]), 120) as client:
+                with contextlib.suppress(ConnectionError):
+                    client.sendall(b"PUT /together%d HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n" % number)
+                    for piece in pieces(size):
+                        client.sendall(b"100000\r\n%s\r\n" % piece)
+                        with contextlib.suppress(threading.BrokenBarrierError):
+                            step.wait(1)
+                    client.sendall(b"0\r\n\r\n")
+                return int(client.recv(100).split()[1])
+        with ThreadPoolExecutor(count) as pool:
+            return set(pool.map(upload, range(count)))
+
+    def test_chunked_uploads_at_once(self):
+        with self.keeping(0.75):
+            self.assertLessEqual(self.upload_together(8, 36 * MIB), {413, 507})
+
+    def test_chunked_uploads_that_fit_only_one_by_one(self):
+        self.assertEqual(self.upload_together(4, 20 * MIB), {201})
 
     def test_a_chunked_response(self):
         with self.keeping(0.75):
