@@ -28,7 +28,8 @@
 
 #define UNIT_BYTES  (16 * GB_KIB) /* the store verifies, and so reads, this much at a time */
 #define SHORT_BYTES (64 * GB_KIB) /* fits the first window of a client */
-#define TURN_BYTES  GB_MIB        /* also about what a request at full speed reads ahead */
+#define TURN_BYTES  GB_MIB
+#define AHEAD_BYTES (3 * GB_MIB) /* what a request at full speed reads ahead */
 
 void gb_download_prepare(struct goblin_request *request, bool continues)
 {
@@ -42,8 +43,8 @@ void gb_download_prepare(struct goblin_request *request, bool continues)
 static uint64_t find_room(struct gb_conn *conn, uint64_t pending, uint64_t left)
 {
     uint64_t room = gb_allowance_room(&conn->socket);
-    if (left > 0 && room < pending + gb_min(left, TURN_BYTES) && !gb_conn_is_blocked(conn)) {
-        room = gb_allowance_make_room(&conn->socket, pending + gb_min(left, 2 * TURN_BYTES));
+    if (left > 0 && room < pending + gb_min(left, AHEAD_BYTES) && !gb_conn_is_blocked(conn)) {
+        room = gb_allowance_make_room(&conn->socket, pending + gb_min(left, AHEAD_BYTES));
     }
     return room - gb_min(room, pending);
 }
@@ -84,7 +85,7 @@ void gb_download_on_chunk(struct gb_conn *conn, struct goblin_request *request,
 bool gb_download_keeps_up(struct gb_conn *conn, uint64_t pending)
 {
     return !gb_loop_is_reader_crowded(conn->loop) &&
-           find_room(conn, pending, 2 * TURN_BYTES) >= TURN_BYTES / 2;
+           find_room(conn, pending, AHEAD_BYTES) >= TURN_BYTES / 2;
 }
 
 bool gb_download_await_room(struct gb_conn *conn, uint64_t left)
