@@ -160,7 +160,7 @@ int gb_backend_cluster_read_pinned(struct gb_backend *backend, struct gb_loop *l
                                    struct goblin_request *request, const struct goblin_pin *pin)
 {
     struct gb_view *view = &gb_run_cluster_of(backend)->view;
-    if (gb_stall_is_active(&gb_run_cluster_of(backend)->stall)) {
+    if (pin == NULL && gb_stall_is_active(&gb_run_cluster_of(backend)->stall)) {
         return GB_KV_EUNAVAILABLE;
     }
     struct filter *filter = malloc(sizeof(*filter) + request->key.len);
