@@ -18,6 +18,11 @@ void gb_limit_begin(struct gb_get *get)
 /* Takes the place of a request that has ended. It gets no callbacks, and is never written to. */
 static struct goblin_request no_consumer = {.flags = GOBLIN_GET_LIMITED | GOBLIN_GET_QUIET};
 
+bool gb_limit_has_consumer(const struct gb_get *get)
+{
+    return get->request != NULL && get->request != &no_consumer;
+}
+
 void gb_limit_release_consumer(struct gb_get *get)
 {
     const struct goblin_reader *reader = get->reader;

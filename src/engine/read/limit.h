@@ -16,6 +16,7 @@ void gb_limit_begin(struct gb_get *get);
 /* Ends the request if it has reached its limit and its promotion will take long. The get then
  * finishes the promotion without a consumer. */
 void gb_limit_release_consumer(struct gb_get *get);
+bool gb_limit_has_consumer(const struct gb_get *get);
 
 /* Returns the payload position up to which the get must read. */
 static inline uint64_t gb_limit_read_end(const struct gb_get *get)

@@ -11,6 +11,7 @@
 #include "base/assert.h"
 #include "engine/core/budget.h"
 #include "engine/io/iomem.h"
+#include "engine/read/limit.h"
 #include "engine/read/pin.h"
 #include "engine/read/reader.h"
 #include "engine/read/reader_internal.h"
@@ -497,7 +498,7 @@ static int check_blocking(struct goblin_reader *reader, const struct goblin_requ
     int rc = check_request(reader, request);
     while (rc == -EAGAIN) {
         const struct gb_get *get = reader->active;
-        while (get != NULL && (get->request != NULL || get->in_flight == 0)) {
+        while (get != NULL && (gb_limit_has_consumer(get) || get->in_flight == 0)) {
             get = get->next;
         }
         if (get == NULL) {
