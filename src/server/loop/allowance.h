@@ -67,8 +67,8 @@ uint32_t gb_allowance_first_buffer(const struct gb_limits *limits, uint32_t min_
 void gb_allowance_begin_input(struct gb_allowance *socket);
 /* Adapts the receive buffer. Call after bytes have been received. */
 void gb_allowance_received(struct gb_allowance *socket);
-/* Returns the claim that only unread bytes keep, beyond the receive buffer. */
-uint64_t gb_allowance_stranded_bytes(const struct gb_allowance *socket);
+/* The same for bytes that are read only as fast as another peer takes them. */
+void gb_allowance_relayed(struct gb_allowance *socket);
 
 /* Returns how many of `len` bytes may be written now. If those are fewer, the socket is full. */
 size_t gb_allowance_space(struct gb_allowance *socket, size_t len);

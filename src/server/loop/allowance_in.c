@@ -50,6 +50,13 @@ static uint64_t allowance_of(const struct gb_allowance *socket)
     return socket->in.min_bytes + gb_socket_claim_bytes(socket->in.claim);
 }
 
+/* Returns the allowance without the part that only unread bytes keep. */
+static uint64_t usable_bytes(const struct gb_allowance *socket)
+{
+    const struct gb_allowance_in *in = &socket->in;
+    return in->buffer_bytes == 0 ? allowance_of(socket) : gb_max(in->buffer_bytes, in->min_bytes);
+}
+
 /* Returns the claim that an allowance of `bytes` needs besides `standing_bytes`. */
 static uint32_t excess(const struct gb_allowance *socket, uint64_t bytes, uint32_t standing_bytes)
 {
@@ -122,7 +129,7 @@ static uint64_t buffer_size(const struct gb_allowance *socket)
 }
 
 /* Enlarges the buffer for the current round. A large one may also shrink here, to its share. */
-static void check(struct gb_allowance *socket, uint64_t round_bytes)
+static void check(struct gb_allowance *socket, uint64_t round_bytes, bool is_relayed)
 {
     struct gb_allowance_in *in = &socket->in;
     const struct gb_tcp_state tcp = get_state(socket);
@@ -137,6 +144,11 @@ static void check(struct gb_allowance *socket, uint64_t round_bytes)
         useful +=
             (uint64_t)PACKET_FACTOR * tcp.round_trip_us * GB_ALLOWANCE_LINK_BYTES_PER_US + packets;
     }
+    if (is_relayed) {
+        useful = gb_min(
+            useful, in->min_bytes + small +
+                        gb_socket_budget_relay_share(&socket->loop->limits->sockets, in->claim));
+    }
     const uint64_t bytes = in->buffer_bytes == 0 ? size : gb_min(GROWTH * round_bytes, useful);
     const uint32_t standing =
         (uint32_t)gb_max(in->claim.standing_bytes, gb_min(excess(socket, bytes, 0), small));
@@ -146,10 +158,10 @@ static void check(struct gb_allowance *socket, uint64_t round_bytes)
     }
 }
 
-void gb_allowance_received(struct gb_allowance *socket)
+static void count_input(struct gb_allowance *socket, bool is_relayed)
 {
     struct gb_allowance_in *in = &socket->in;
-    const uint64_t step = (allowance_of(socket) - gb_allowance_stranded_bytes(socket)) / GROWTH;
+    const uint64_t step = usable_bytes(socket) / GROWTH;
     const int64_t elapsed_ms = socket->loop->now_ms - in->round_since_ms;
     if (elapsed_ms >= in->round_ms) {
         const uint64_t limited_ms =
@@ -171,14 +183,18 @@ void gb_allowance_received(struct gb_allowance *socket)
     }
     /* The second condition keeps a buffer that cannot grow from being checked at every read. */
     if ((round_bytes > step || in->buffer_bytes == 0) && in->unchecked_bytes > step / 2) {
-        check(socket, round_bytes);
+        check(socket, round_bytes, is_relayed);
     }
 }
 
-uint64_t gb_allowance_stranded_bytes(const struct gb_allowance *socket)
+void gb_allowance_received(struct gb_allowance *socket)
 {
-    const uint64_t size = gb_max(socket->in.buffer_bytes, socket->in.min_bytes);
-    return socket->in.buffer_bytes == 0 ? 0 : allowance_of(socket) - size;
+    count_input(socket, false);
+}
+
+void gb_allowance_relayed(struct gb_allowance *socket)
+{
+    count_input(socket, true);
 }
 
 static bool has_dropped_packets(const struct gb_allowance *socket)
@@ -192,7 +208,7 @@ static void on_review(struct gb_deadline *deadline)
 {
     struct gb_allowance *socket = GB_CONTAINER_OF(deadline, struct gb_allowance, in.review);
     struct gb_allowance_in *in = &socket->in;
-    const uint64_t size = allowance_of(socket) - gb_allowance_stranded_bytes(socket);
+    const uint64_t size = usable_bytes(socket);
     const uint64_t needed = gb_min(GROWTH * in->peak_bytes, size);
     const uint32_t standing = (uint32_t)gb_min(in->claim.standing_bytes, excess(socket, size, 0));
     struct gb_socket_claim wanted = gb_socket_budget_idle_input(
@@ -202,8 +218,8 @@ static void on_review(struct gb_deadline *deadline)
     const bool may_change = has_excess || in->former_bits != 0;
     const struct gb_tcp_state tcp = may_change ? get_state(socket) : (struct gb_tcp_state){0};
     const bool has_unread = may_change && count_unread(socket) > 0;
-    if (has_unread && tcp.unsent_bytes > 0) {
-        if (in->former_bits != 0 && has_dropped_packets(socket)) {
+    if (has_unread && tcp.unsent_bytes > 0 && has_dropped_packets(socket)) {
+        if (in->former_bits != 0) {
             wanted = (struct gb_socket_claim){
                 standing, excess(socket, UINT64_C(1) << in->former_bits, standing)};
             resize(socket, wanted, buffer_size(socket), size);

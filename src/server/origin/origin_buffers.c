@@ -44,12 +44,13 @@ static struct gb_origin_buffers_entry *find_or_add(struct gb_origin_buffers *buf
     return entry;
 }
 
-void gb_origin_buffers_received(struct gb_origin_buffers *buffers, int fd, size_t len)
+void gb_origin_buffers_received(struct gb_origin_buffers *buffers, int fd, size_t len,
+                                bool is_relayed)
 {
     struct gb_origin_buffers_entry *entry = find_or_add(buffers, fd);
     if (entry != NULL) {
         entry->received_bytes += len;
-        gb_allowance_received(&entry->socket);
+        (is_relayed ? gb_allowance_relayed : gb_allowance_received)(&entry->socket);
     }
 }
 

@@ -21,8 +21,10 @@ struct gb_origin_buffers {
     LIST_HEAD(, gb_origin_buffers_entry) buckets[GB_ORIGIN_BUFFERS_BUCKETS];
 };
 
-/* Reports that `len` bytes of a body have arrived. `fd` is negative if it is not known. */
-void gb_origin_buffers_received(struct gb_origin_buffers *buffers, int fd, size_t len);
+/* Reports that `len` bytes of a body have arrived. `fd` is negative if it is not known.
+ * `is_relayed`: the body is not stored, so its clients set the pace. */
+void gb_origin_buffers_received(struct gb_origin_buffers *buffers, int fd, size_t len,
+                                bool is_relayed);
 /* Returns how many of `len` bytes libcurl may send now, and counts them as sent. Returns 0 only if
  * `len` is 0. `fd` is negative if it is not known. */
 size_t gb_origin_buffers_send(struct gb_origin_buffers *buffers, int fd, size_t len);

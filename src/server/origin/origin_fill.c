@@ -228,7 +228,8 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
     const struct gb_origin_handle *handle = arg;
     struct gb_origin_fill *fill = handle->fill;
     size_t len = size * count;
-    gb_origin_buffers_received(&fill->home->buffers, handle->polled_fd, len);
+    gb_origin_buffers_received(&fill->home->buffers, handle->polled_fd, len,
+                               fill->window.mode == GB_ORIGIN_MODE_PASS);
     if (!gb_origin_has_head(fill)) {
         return len; /* discard a redirect's body */
     }

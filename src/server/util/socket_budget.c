@@ -110,6 +110,17 @@ uint64_t gb_socket_budget_small_share(const struct gb_socket_budget *budget)
            BURST_WINDOWS;
 }
 
+/* The usual two parts, below lower levels, so that other input always has its large part. */
+uint64_t gb_socket_budget_relay_share(struct gb_socket_budget *budget, struct gb_socket_claim claim)
+{
+    (void)pthread_mutex_lock(&budget->lock);
+    const uint64_t others =
+        budget->input_bytes - claim.moving_bytes - load(&budget->standing_bytes[GB_SOCKET_IN]);
+    (void)pthread_mutex_unlock(&budget->lock);
+    return gb_max(left_of(level_of(budget, LEVEL_GROWING), others) / MOVING_DIVISOR,
+                  left_of(level_of(budget, LEVEL_FIRST), others) / SMALL_DIVISOR);
+}
+
 bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget, uint64_t bytes)
 {
     /* A burst may fill its windows before it is accepted, so those must not need a slot. */

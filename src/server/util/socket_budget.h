@@ -50,6 +50,9 @@ void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_dir
 
 /* Returns the size to which a standing window may grow. */
 uint64_t gb_socket_budget_small_share(const struct gb_socket_budget *budget);
+/* Returns the moving bytes for an input that stays unread whenever another peer pauses. */
+uint64_t gb_socket_budget_relay_share(struct gb_socket_budget *budget,
+                                      struct gb_socket_claim claim);
 /* Returns whether a burst of new connections could have first windows of `bytes`. */
 bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget, uint64_t bytes);
 /* Returns what an input may keep of its claim without using it. */

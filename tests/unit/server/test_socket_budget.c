@@ -88,6 +88,17 @@ static void claims_that_never_come_back__leave_both_directions_a_part(void **sta
     }
 }
 
+static void paused_relays__leave_other_input_a_large_part(void **state)
+{
+    (void)state;
+    for (unsigned i = 1; i < SLOTS; i++) {
+        const uint64_t share =
+            gb_socket_budget_relay_share(&limits.sockets, claims[i][GB_SOCKET_IN]);
+        (void)claim(i, GB_SOCKET_IN, 0, (uint32_t)share);
+    }
+    assert_true(claim(0, GB_SOCKET_IN, 0, ANY_BYTES) > BUDGET_BYTES / 8);
+}
+
 static void claims_and_open_slots__always_fit_the_budget(void **state)
 {
     (void)state;
@@ -112,6 +123,7 @@ int main(void)
                                set_up),
         cmocka_unit_test_setup(busy_transfers__converge_on_equal_shares, set_up),
         cmocka_unit_test_setup(claims_that_never_come_back__leave_both_directions_a_part, set_up),
+        cmocka_unit_test_setup(paused_relays__leave_other_input_a_large_part, set_up),
         cmocka_unit_test_setup(claims_and_open_slots__always_fit_the_budget, set_up),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
