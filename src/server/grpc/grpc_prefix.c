@@ -243,7 +243,9 @@ static void process_page(struct gb_grpc_call *call, const struct gb_kv_response 
     bool keeps_up = call->output == NULL;
     struct gb_grpc_buffer *key = last.len > 0 ? gb_grpc_buffer_create(call->loop, last.len) : NULL;
     watch->latest_version = page->latest_version;
-    if ((last.len > 0 && key == NULL) || !send_page(call, page, last.len == 0)) {
+    const bool lacks_key = last.len > 0 && key == NULL;
+    call->failed_sends += lacks_key; /* so that the next read waits for memory */
+    if (lacks_key || !send_page(call, page, last.len == 0)) {
         gb_grpc_buffer_destroy(call->loop, key);
         watch->page.min_bytes = measure_page(page);
         wait_for(call, AWAITS_MEMORY);
