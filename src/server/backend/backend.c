@@ -151,7 +151,6 @@ static void destroy(struct gb_backend *backend)
     (void)pthread_rwlock_destroy(&local->copying);
     (void)pthread_mutex_destroy(&local->clear.lock);
     (void)pthread_mutex_destroy(&local->lock);
-    (void)pthread_mutex_destroy(&local->committing);
     free(local);
 }
 
@@ -191,7 +190,7 @@ int gb_backend_create_local(struct gb_backend **out, const struct gb_backend_loc
                                                                          : options->durability;
     local->queue.next = local->queue.prev = &local->queue;
     local->blocked.next = local->blocked.prev = &local->blocked;
-    (void)pthread_mutex_init(&local->committing, NULL);
+    local->commits.next = local->commits.prev = &local->commits;
     local->copying = (pthread_rwlock_t)PTHREAD_RWLOCK_WRITER_NONRECURSIVE_INITIALIZER_NP;
     (void)pthread_mutex_init(&local->lock, NULL);
     (void)pthread_mutex_init(&local->clear.lock, NULL);

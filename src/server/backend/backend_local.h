@@ -39,8 +39,6 @@ struct gb_local {
     /* The space that streams of unknown size take in the store before their commits; its limit. */
     _Atomic uint64_t unsized_bytes;
     uint64_t unsized_max_bytes;
-    /* Held while a long overflow is committed. Several might not fit in the store uncommitted. */
-    pthread_mutex_t committing;
     struct gb_local_clear clear;
     /* Shared by workers while they use write blocks without a stream. A stream that finds no block
      * takes it exclusively, and so goes before the next of them. */
@@ -51,10 +49,12 @@ struct gb_local {
     unsigned active;            /* streams that have a writer, or are about to get one */
     unsigned direct;            /* active streams that keep their writer while their bytes arrive */
     unsigned waiting;           /* streams that are in the queue, or are collecting in the spool */
-    unsigned ended;             /* streams that have ended with a writer; wraps */
+    _Atomic unsigned ended;     /* uses of a writer or of overflow space that have ended; wraps */
     struct gb_stream queue;     /* head of the circular list of streams that wait for a writer */
     struct gb_stream blocked;   /* the same for streams that wait for space to overflow */
     struct gb_stream *finisher; /* may use GB_SPOOL_FINISHER; NULL: none */
+    struct gb_stream commits;   /* head of the list of streams that wait for the committer */
+    struct gb_stream *committer; /* is copying a long value from the spool; NULL: none */
 };
 
 static inline struct gb_local *gb_local_of(struct gb_backend *backend)

@@ -15,12 +15,13 @@
  * A cache evicts for every byte that a writer takes, and a value of unknown size may prove too long
  * to store. So once such values together have unsized_max_bytes, they *overflow* into the spool
  * until their commits. If they fill that too, none of them could end. So one, the *finisher*, gets
- * space for the longest value, and the others are *blocked* until a stream ends.
+ * space for the longest value, and the others are *blocked* until space returns. Several long
+ * values might not fit in the store uncommitted, so only one, the *committer*, is copied at a time.
  *
  * Invariants: active <= streams_max and direct <= direct_max. Each stream is counted according to
  * its `usage`, which changes only in set_usage_locked. A stream has at most one job pending. All
  * loops share the queue, so the thread of any loop may start a queued stream. Streams are blocked
- * only while there is a finisher, which waits for no other stream.
+ * only while there is a finisher, which waits only for committers. These wait for no other stream.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -47,7 +48,7 @@ enum stream_usage {
 
 enum stream_state {
     STATE_NONE = 0,
-    /* In the queue for a writer, or blocked. */
+    /* In the queue for a writer, blocked, or waiting for the committer. */
     STATE_QUEUED,
     STATE_BEGINNING,
     /* Idle, and ready for the next call. */
@@ -176,6 +177,18 @@ static void unblock_locked(struct gb_local *local)
     }
 }
 
+/* Call after the spooled bytes, whose use was `before`, may have left the space for overflows. */
+static void unblock_if_moved(struct gb_stream *stream, enum gb_spool_use before)
+{
+    struct gb_local *local = local_of(stream);
+    if (before == GB_SPOOL_OVERFLOW && stream->spooled.use != GB_SPOOL_OVERFLOW) {
+        (void)pthread_mutex_lock(&local->lock);
+        local->ended++;
+        unblock_locked(local);
+        (void)pthread_mutex_unlock(&local->lock);
+    }
+}
+
 /* Returns how much of gb_local.unsized_bytes the stream takes with `len` bytes in its writer. */
 static uint64_t unsized_charge(const struct gb_stream *stream, uint64_t len)
 {
@@ -269,11 +282,19 @@ static void run_spool(struct gb_job *job)
     stream->result = taken ? GOBLIN_OK : -ENOSPC;
 }
 
+static int append_as(struct gb_stream *stream, enum gb_spool_use use, size_t len)
+{
+    const enum gb_spool_use before = stream->spooled.use;
+    const int rc =
+        gb_spool_append_as(&local_of(stream)->spool, &stream->spooled, use, stream->data, len);
+    unblock_if_moved(stream, before);
+    return rc;
+}
+
 static void run_spill(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
-    const int rc = gb_spool_append_as(&local_of(stream)->spool, &stream->spooled, GB_SPOOL_RELAY,
-                                      stream->data, stream->len);
+    const int rc = append_as(stream, GB_SPOOL_RELAY, stream->len);
     stream->result = rc < 0 ? rc : GOBLIN_OK;
 }
 
@@ -281,8 +302,7 @@ static void run_spill(struct gb_job *job)
 static void count_as_relay(struct gb_stream *stream)
 {
     if (stream->if_refused == GB_STREAM_STAYS && stream->spooled.use == GB_SPOOL_OVERFLOW) {
-        (void)gb_spool_append_as(&local_of(stream)->spool, &stream->spooled, GB_SPOOL_RELAY, NULL,
-                                 0);
+        (void)append_as(stream, GB_SPOOL_RELAY, 0);
     }
 }
 
@@ -305,7 +325,9 @@ static int write_through(struct gb_stream *stream)
         return rc;
     }
     stream->writer_bytes += stream->spooled.len;
+    const enum gb_spool_use before = stream->spooled.use;
     gb_spool_drop(&local_of(stream)->spool, &stream->spooled);
+    unblock_if_moved(stream, before);
     rc = goblin_writer_write(stream->writer, stream->data, stream->len);
     stream->writer_bytes += rc == GOBLIN_OK ? stream->len : 0;
     return rc;
@@ -324,7 +346,7 @@ static int write_or_overflow(struct gb_stream *stream, enum gb_spool_use use)
     if (more == 0 || total <= local->unsized_max_bytes) {
         rc = write_through(stream);
     } else if (len <= overflow_max_bytes(stream)) {
-        rc = gb_spool_append_as(&local->spool, &stream->spooled, use, stream->data, stream->len);
+        rc = append_as(stream, use, stream->len);
         rc = rc == -EIO ? write_through(stream) : rc;
     }
     atomic_fetch_sub(&local->unsized_bytes, charge - unsized_charge(stream, stream->writer_bytes));
@@ -340,6 +362,7 @@ static void run_finisher_write(struct gb_job *job)
 static void run_write(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
+    stream->ended_before = local_of(stream)->ended;
     if (stream->spooled.use == GB_SPOOL_FINISHER) {
         run_finisher_write(job);
     } else {
@@ -350,19 +373,43 @@ static void run_write(struct gb_job *job)
     }
 }
 
+static int read_back(struct gb_stream *stream, uint64_t offset, void *to, size_t len)
+{
+    const uint64_t border = gb_max(offset, stream->writer_bytes);
+    const size_t first = (size_t)gb_min(len, border - offset);
+    int rc = first > 0 ? goblin_writer_read(stream->writer, offset, to, first) : GOBLIN_OK;
+    if (rc == GOBLIN_OK && first < len) {
+        rc = gb_spool_read(&local_of(stream)->spool, &stream->spooled,
+                           border - stream->writer_bytes, (char *)to + first, len - first);
+    }
+    return rc < 0 ? rc : GOBLIN_OK;
+}
+
 static void run_read(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
-    const uint64_t border = gb_max(stream->offset, stream->writer_bytes);
-    const size_t first = (size_t)gb_min(stream->len, border - stream->offset);
-    int rc = first > 0 ? goblin_writer_read(stream->writer, stream->offset, stream->to, first)
-                       : GOBLIN_OK;
-    if (rc == GOBLIN_OK && first < stream->len) {
-        rc =
-            gb_spool_read(&local_of(stream)->spool, &stream->spooled, border - stream->writer_bytes,
-                          (char *)stream->to + first, stream->len - first);
+    stream->result = read_back(stream, stream->offset, stream->to, stream->len);
+}
+
+/* Puts the whole value into the spool, so that it needs no writer. Changes nothing on failure. */
+static void move_to_spool(struct gb_stream *stream)
+{
+    struct gb_local *local = local_of(stream);
+    const uint64_t size = stream->writer_bytes + stream->spooled.len;
+    unsigned char bytes[COPY_BYTES];
+    struct gb_spooled whole = {0};
+    while (whole.len < size) {
+        const size_t len = (size_t)gb_min(sizeof(bytes), size - whole.len);
+        if (read_back(stream, whole.len, bytes, len) < 0 ||
+            gb_spool_append_as(&local->spool, &whole, GB_SPOOL_RELAY, bytes, len) < 0) {
+            gb_spool_drop(&local->spool, &whole);
+            return;
+        }
     }
-    stream->result = rc < 0 ? rc : GOBLIN_OK;
+    gb_spool_drop(&local->spool, &stream->spooled);
+    stream->spooled = whole;
+    atomic_fetch_sub(&local->unsized_bytes, unsized_charge(stream, stream->writer_bytes));
+    stream->writer_bytes = 0;
 }
 
 /* Returns whether the stream's commit was refused, and its bytes must remain readable. */
@@ -385,19 +432,14 @@ static void run_commit(struct gb_job *job)
         run_abort(job);
         return;
     }
+    if (stream->writer_bytes > 0 && stream->spooled.len > 0) {
+        move_to_spool(stream); /* the writer now holds more than its part of unsized_bytes */
+    }
     count_as_relay(stream);
     if (stream->writer_bytes == 0) {
         goblin_writer_abort(stream->writer);
         stream->writer = NULL;
     }
-}
-
-static void run_commit_alone(struct gb_job *job)
-{
-    struct gb_local *local = local_of(stream_of(job));
-    (void)pthread_mutex_lock(&local->committing);
-    run_commit(job);
-    (void)pthread_mutex_unlock(&local->committing);
 }
 
 /* ---- back on the loop ---------------------------------------------------------------------- */
@@ -448,11 +490,27 @@ static bool try_requeue(struct gb_local *local, struct gb_stream *stream)
     return requeued;
 }
 
+static void end_discard(struct gb_job *job)
+{
+    struct gb_stream *stream = stream_of(job);
+    if (stream->aborted) {
+        abort_now(stream);
+        return;
+    }
+    release_stream(stream, STATE_FAILED);
+    stream->done(stream);
+}
+
+/* A failed stream without readers frees everything at once, as its abort may come much later. */
 static void end_write(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
     if (stream->aborted) {
         abort_now(stream);
+        return;
+    }
+    if (stream->result < 0 && stream->if_refused == GB_STREAM_ENDS) {
+        submit_job(stream, run_abort, end_discard);
         return;
     }
     stream->state = stream->result < 0 ? STATE_FAILED : STATE_OPEN;
@@ -474,6 +532,8 @@ static void end_direct_write(struct gb_job *job)
     if (local->finisher == NULL || local->finisher == stream) {
         local->finisher = stream;
         submit_job(stream, run_finisher_write, end_write);
+    } else if (local->ended != stream->ended_before) {
+        submit_job(stream, run_write, end_direct_write); /* space has returned since */
     } else {
         insert_locked(local->blocked.prev, stream);
     }
@@ -494,6 +554,42 @@ static void end_commit(struct gb_job *job)
         release_stream(stream, stays(stream) ? STATE_FAILED : STATE_FINISHED);
     }
     stream->done(stream);
+}
+
+static void end_long_commit(struct gb_job *job);
+
+static void start_committer_locked(struct gb_local *local)
+{
+    if (local->committer == NULL && local->commits.next != &local->commits) {
+        local->committer = local->commits.next;
+        dequeue_locked(local->committer);
+        local->committer->state = STATE_COMMITTING;
+        submit_job(local->committer, run_commit, end_long_commit);
+    }
+}
+
+static void end_long_commit(struct gb_job *job)
+{
+    struct gb_local *local = local_of(stream_of(job));
+    (void)pthread_mutex_lock(&local->lock);
+    GB_ASSERT(local->committer == stream_of(job));
+    local->committer = NULL;
+    start_committer_locked(local);
+    (void)pthread_mutex_unlock(&local->lock);
+    end_commit(job);
+}
+
+static void submit_commit(struct gb_stream *stream)
+{
+    struct gb_local *local = local_of(stream);
+    if (stream->spooled.len <= REGION_BYTES) {
+        submit_job(stream, run_commit, end_commit);
+        return;
+    }
+    (void)pthread_mutex_lock(&local->lock);
+    insert_locked(local->commits.prev, stream);
+    start_committer_locked(local);
+    (void)pthread_mutex_unlock(&local->lock);
 }
 
 /* Reports a write to the spool. If the spool refused the bytes, the stream queues for a writer
@@ -525,7 +621,7 @@ static void end_begin(struct gb_job *job)
     } else if (stream->aborted) {
         abort_now(stream);
     } else if (stream->resume_state == STATE_COMMITTING) {
-        submit_job(stream, run_commit, end_commit);
+        submit_commit(stream);
     } else if (stream->resume_state == STATE_WRITING && stream->result >= 0) {
         submit_job(stream, run_write, end_first_write);
     } else if (stream->resume_state == STATE_WRITING || stream->result >= 0) {
@@ -605,8 +701,7 @@ void gb_local_stream_commit(struct gb_backend *backend, struct gb_stream *stream
     GB_ASSERT(stream->state == STATE_OPEN);
     stream->state = stream->resume_state = STATE_COMMITTING;
     if (stream->writer != NULL) {
-        submit_job(stream, stream->spooled.len > REGION_BYTES ? run_commit_alone : run_commit,
-                   end_commit);
+        submit_commit(stream);
     } else {
         request_writer(stream, STATE_COMMITTING);
     }

@@ -31,7 +31,7 @@ class Base(Rig):
             time.sleep(0.3)
         return before
 
-    def fall_behind(self, size, *lines, count=1, is_chunked=True):
+    def fall_behind(self, size, *lines, count=1, is_chunked=True, before_end=lambda: None):
         """Returns responses of which nothing has been read, once the proxy receives no more."""
         joined = threading.Event()
 
@@ -41,6 +41,7 @@ class Base(Rig):
             joined.wait(60)
             for piece in pieces(size):
                 o.wfile.write(b"100000\r\n%s\r\n" % piece if is_chunked else piece)
+            before_end()
             o.wfile.write(b"0\r\n\r\n" * is_chunked)
         self.script(answer)
         responses = [self.begin(self.path) for _ in range(count)]
@@ -110,6 +111,28 @@ class SlowRelay(Base):
         self.assertTrue(self.fall_behind(12 * MIB)[0].read() == BODY[:12 * MIB])
         self.assertTrue(self.stored(self.path).body == BODY[:12 * MIB])
         self.assertTrue(response.read() == BODY[:48 * MIB])
+
+
+class Refused(Base):
+    def test_a_failed_upload_does_not_delay_others(self):
+        with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as client:
+            client.sendall(b"PUT /a HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n%x\r\n%s" %
+                           (len(BODY), BODY[:72 * MIB]))
+            waits = self.metric("server_waits_stream_total")
+            self.assertEqual(self.ask("/fits", {}, "PUT", pieces(20 * MIB)).status, 201)
+            self.assertEqual(self.metric("server_waits_stream_total"), waits)
+
+    def test_a_refused_commit_leaves_the_store_to_others(self):
+        replaced = threading.Event()
+        response, = self.fall_behind(28 * MIB, before_end=lambda: replaced.wait(60))
+        with socket.create_connection(("127.0.0.1", self.server.ports["memcache"]), 60) as client:
+            client.sendall(b"set %s 0 0 1\r\nx\r\n" % self.path[1:].encode())
+            self.assertEqual(client.recv(100), b"STORED\r\n")
+        replaced.set()
+        self.await_standstill()
+        self.assertEqual(self.ask("/long", {}, "PUT", pieces(28 * MIB)).status, 201)
+        self.assertTrue(response.read() == BODY[:28 * MIB])
+        self.assertEqual(self.ask(self.path).body, b"x")
 
 
 class FullDisk(Base):
