@@ -48,7 +48,7 @@ struct gb_stream {
     void *to;
     uint64_t offset;
     size_t len;
-    unsigned ended_before; /* local backend: gb_local.ended when it asked for a writer */
+    unsigned ended_before; /* local backend: gb_local.ended when it last asked for space */
     uint8_t state;
     /* This member and the next two are used only by the local backend. `usage` is an enum
      * stream_usage, `resume_state` the state of the call that waits for a writer, and `begun` is
@@ -62,7 +62,7 @@ struct gb_stream {
 /* Begins a stream. Result: GOBLIN_OK, or an error, which ends the stream as a commit does. */
 void gb_backend_stream_begin(struct gb_loop *loop, struct gb_stream *stream);
 /* Appends `data`, which is borrowed until `done` runs. Result: GOBLIN_OK, or an error, after which
- * only the next two calls and an abort are valid. */
+ * only an abort is valid, and with GB_STREAM_STAYS the next two calls. */
 void gb_backend_stream_write(struct gb_stream *stream, const void *data, size_t len);
 /* Reads back bytes that have been written. Local backend only. Result: as for a write. */
 void gb_backend_stream_read(struct gb_stream *stream, uint64_t offset, void *to, size_t len);
