@@ -23,6 +23,7 @@
 #include "engine/gc/reclaim.h"
 #include "engine/gc/sparing.h"
 #include "engine/log/batches.h"
+#include "engine/log/footers.h"
 #include "engine/log/lane_internal.h"
 
 /* A step passes an eighth of one lane's keys or less, so that all lanes evict at a similar age. */
@@ -338,11 +339,13 @@ void gb_evict_keys(struct goblin *store)
 
 void gb_evict_keys_for_caller(struct goblin *store)
 {
-    /* The moves of many steps in a row would take the segment that garbage collection needs. */
-    if (gb_segments_free_count(&store->segments) <=
-        gb_lane_reserved_segments(store, GB_CLAIM_PLAIN)) {
-        store->run_round(store);
-    }
     (void)gb_expire_for_write(store, false);
     gb_evict_keys(store);
+    /* The moves of many steps in a row would take the segment that garbage collection needs. A
+ * whole round would evict for disk space, if it is only memory that its moves lack. */
+    if (gb_segments_free_count(&store->segments) <=
+        gb_lane_reserved_segments(store, GB_CLAIM_PLAIN)) {
+        (void)gb_footers_settle(store, false);
+        (void)gb_reclaim_some(store, GB_EFFORT_MOVE);
+    }
 }

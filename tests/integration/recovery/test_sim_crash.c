@@ -245,6 +245,8 @@ static const uint64_t defect_seeds[] = {
     1100325672009,
     /* Evictions for a reader took all free segments, and a cache full of garbage had to evict. */
     564051104661567,
+    /* Garbage collection between such steps evicted, because its moves lacked memory. */
+    845526101338577,
 };
 
 static void store__keeps_its_promises_through_crashes_that_broke_them(void **state)
