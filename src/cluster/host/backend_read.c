@@ -172,6 +172,7 @@ int gb_backend_cluster_read_pinned(struct gb_backend *backend, struct gb_loop *l
                               .view = view,
                               .mark = gb_view_mark(view),
                               .internal = gb_kv_is_internal(request->key),
+                              .verdict = GOBLIN_OK,
                               .has_verdict = pin != NULL, /* the read that pinned it has decided */
                               .loop = loop,
                               .check.fire = check_progress,
