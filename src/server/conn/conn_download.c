@@ -5,21 +5,21 @@
  * it waits for its link stops the others. One that drops what it has read multiplies the drive's
  * work.
  *
- * Method: A download reads only what its socket will accept: its *room* (loop/allowance.h). Each
- * chunk raises the read's limit to that, so a client that keeps up is served by a single request.
- * Any other request reaches its limit and ends. The download then waits for the socket with nothing
- * but a pin, and resumes with a new request. The send queue hides the drive's latency.
+ * Method: A download reads only what its socket will accept: its *capacity* (loop/allowance.h).
+ * Each chunk raises the read's limit to that, so a client that keeps up is served by a single
+ * request. Any other request reaches its limit and ends. The download then waits for the socket
+ * with nothing but a pin, and resumes with a new request. The send queue hides the drive's latency.
  *
  * If the drive is the bottleneck, the limit stops rising after a *turn*, and resumed reads start in
  * the order of their arrival.
  *
  * Chunks can remain unsent all the same: a resident one has any length, a read is at least one
- * checksum unit, and the room is an estimate. They leave a read buffer at once, as a copy if the
+ * checksum unit, and the space is an estimate. They leave a read buffer at once, as a copy if the
  * pool can spare one. They leave the store's RAM if nothing is written for limits.hold_ms, and the
  * pool if the peer has paused.
  *
  * Invariants: A blocked download holds no read buffer when its loop sleeps. Every request delivers
- * at least one byte, and a download waits for room at most once between two writes.
+ * at least one byte, and a download waits for space at most once between two writes.
  */
 #include "base/assert.h"
 #include "base/bits.h"
@@ -38,15 +38,15 @@ void gb_download_prepare(struct goblin_request *request, bool continues)
     request->flags |= continues ? (unsigned)GOBLIN_GET_CONTINUES : 0;
 }
 
-/* Returns the room after `pending`. Asks the kernel only if too little is known for the next of the
- * `left` bytes. */
-static uint64_t find_room(struct gb_conn *conn, uint64_t pending, uint64_t left)
+/* Returns the space after `pending`. Asks the kernel only if too little is known for the next of
+ * the `left` bytes. */
+static uint64_t find_space(struct gb_conn *conn, uint64_t pending, uint64_t left)
 {
-    uint64_t room = gb_allowance_room(&conn->socket);
-    if (left > 0 && room < pending + gb_min(left, AHEAD_BYTES) && !gb_conn_is_blocked(conn)) {
-        room = gb_allowance_make_room(&conn->socket, pending + gb_min(left, AHEAD_BYTES));
+    uint64_t space = gb_allowance_capacity(&conn->socket);
+    if (left > 0 && space < pending + gb_min(left, AHEAD_BYTES) && !gb_conn_is_blocked(conn)) {
+        space = gb_allowance_raise_capacity(&conn->socket, pending + gb_min(left, AHEAD_BYTES));
     }
-    return room - gb_min(room, pending);
+    return space - gb_min(space, pending);
 }
 
 static void read_until(const struct gb_conn *conn, struct goblin_request *request, uint64_t offset)
@@ -63,8 +63,8 @@ void gb_download_submitted(struct gb_conn *conn, struct goblin_request *request,
     /* The length of a whole value is not known yet, and most are short. */
     const bool is_short =
         request->length <= SHORT_BYTES && (request->flags & GOBLIN_GET_CONTINUES) == 0;
-    const uint64_t room = find_room(conn, pending, is_short ? 0 : request->length);
-    read_until(conn, request, request->offset + gb_max(room, UNIT_BYTES));
+    const uint64_t space = find_space(conn, pending, is_short ? 0 : request->length);
+    read_until(conn, request, request->offset + gb_max(space, UNIT_BYTES));
 }
 
 void gb_download_on_chunk(struct gb_conn *conn, struct goblin_request *request,
@@ -79,19 +79,20 @@ void gb_download_on_chunk(struct gb_conn *conn, struct goblin_request *request,
     GB_DEV_ASSERT(at < request->offset + len);
     const uint64_t left = request->offset + len - at;
     const bool is_short = len <= SHORT_BYTES && (request->flags & GOBLIN_GET_CONTINUES) == 0;
-    read_until(conn, request, at + (is_short ? left : find_room(conn, pending + chunk->len, left)));
+    read_until(conn, request,
+               at + (is_short ? left : find_space(conn, pending + chunk->len, left)));
 }
 
 bool gb_download_keeps_up(struct gb_conn *conn, uint64_t pending)
 {
     return !gb_loop_is_reader_crowded(conn->loop) &&
-           find_room(conn, pending, AHEAD_BYTES) >= TURN_BYTES / 2;
+           find_space(conn, pending, AHEAD_BYTES) >= TURN_BYTES / 2;
 }
 
-bool gb_download_await_room(struct gb_conn *conn, uint64_t left)
+bool gb_download_await_space(struct gb_conn *conn, uint64_t left)
 {
     if (!gb_conn_is_blocked(conn) && conn->download.waited_bytes_out != conn->bytes_out &&
-        find_room(conn, 0, left) < gb_min(left, UNIT_BYTES)) {
+        find_space(conn, 0, left) < gb_min(left, UNIT_BYTES)) {
         conn->blocked = true;
         gb_conn_watch_blocked(conn);
         gb_conn_mark_dirty(conn); /* to poll for UV_WRITABLE */

@@ -46,11 +46,11 @@ void gb_download_submitted(struct gb_conn *conn, struct goblin_request *request,
 void gb_download_on_chunk(struct gb_conn *conn, struct goblin_request *request,
                           const struct goblin_chunk *chunk, uint64_t pending);
 
-/* Returns whether the socket has room for a full read-ahead after `pending`. */
+/* Returns whether the socket has space for a full read-ahead after `pending`. */
 bool gb_download_keeps_up(struct gb_conn *conn, uint64_t pending);
 /* Call when all chunks have been written and `left` bytes remain to be read. Returns true if the
  * socket is too full for another read; the connection is then blocked. */
-bool gb_download_await_room(struct gb_conn *conn, uint64_t left);
+bool gb_download_await_space(struct gb_conn *conn, uint64_t left);
 
 /* Reports that chunks are unsent. Calls `vacate` later if they stay so. */
 void gb_download_watch(struct gb_conn *conn, gb_download_vacate_fn vacate);

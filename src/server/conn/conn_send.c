@@ -11,9 +11,9 @@
  * they stop reading until they are first. Output that the session appends after a send waits in
  * that send's `after` list. When the first send has delivered everything and holds no chunk, its
  * `trailer` and `after` move to `main`, and the next send becomes the first. A read ends where the
- * socket has no more room (conn_download.h), which also parks the send. Once `main` is empty and
- * there is room, it rereads from the first missing byte. A reread uses a pin if there is one; if it
- * finds another version, the connection is aborted.
+ * socket has no more space (conn_download.h), which also parks the send. Once `main` is empty and
+ * there is space, it rereads from the first missing byte. A reread uses a pin if there is one; if
+ * it finds another version, the connection is aborted.
  *
  * Invariants: All held pieces are in `main` and belong to the first send. Only bytes of the same
  * value follow them, so `main` can be truncated at any held piece. on_body is called once, however
@@ -471,7 +471,7 @@ void gb_conn_send_advance(struct gb_conn *conn)
     while (!conn->closed && conn->sends != NULL && !conn->sends->submitting) {
         struct gb_send *send = conn->sends;
         if (send->parked && !send->reading && conn->main.first == NULL &&
-            !gb_download_await_room(conn, send->end_offset - send->next_offset)) {
+            !gb_download_await_space(conn, send->end_offset - send->next_offset)) {
             send->parked = false;
             gb_metrics_add(conn->loop->metrics, GB_METRICS_sends_resumed, 1);
             if (!submit_read(send)) {

@@ -25,7 +25,7 @@ struct gb_allowance_out {
      * up to which the socket is known to accept output. */
     int64_t checked_bytes;
     int64_t reviewed_bytes;
-    uint64_t room_end;
+    uint64_t capacity_end;
     uint32_t recent_bytes;    /* delivered between the last two reviews */
     uint32_t buffer_bytes;    /* the size that the buffer was set to; 0: the kernel chooses it */
     uint32_t low_water_bytes; /* TCP_NOTSENT_LOWAT, which is set only while the owner waits */
@@ -75,10 +75,10 @@ size_t gb_allowance_space(struct gb_allowance *socket, size_t len);
 /* Makes a full socket unwritable until a good part of its output has left. May be repeated. */
 void gb_allowance_wait(struct gb_allowance *socket);
 /* Returns how many bytes the socket is known to accept. Needs no system call. */
-uint64_t gb_allowance_room(const struct gb_allowance *socket);
-/* Tries to raise that room to `len`, and returns it. A socket that is more full than empty gains
- * none, so that its owner waits and then writes much at once. */
-uint64_t gb_allowance_make_room(struct gb_allowance *socket, uint64_t len);
+uint64_t gb_allowance_capacity(const struct gb_allowance *socket);
+/* Tries to raise that capacity to `len`, and returns it. A socket that is more full than empty
+ * gains none, so that its owner waits and then writes much at once. */
+uint64_t gb_allowance_raise_capacity(struct gb_allowance *socket, uint64_t len);
 /* Makes the close discard the output that the peer has not read, if that is more than `kept_bytes`.
  * The kernel would otherwise keep it for minutes, outside the budget. */
 void gb_allowance_discard(struct gb_allowance *socket, uint64_t kept_bytes);

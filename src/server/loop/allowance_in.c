@@ -12,10 +12,10 @@
  *
  * A near sender overruns a buffer that has shrunk before it can grow again, and then waits 200 ms.
  * So a small share of the growth is standing, and a transfer takes moving bytes only once its
- * buffer has cost it PATIENCE_MS. For a distant one, that is its first round.
+ * buffer has cost it LIMITED_MAX_MS. For a distant one, that is its first round.
  *
  * After such an overrun, Linux ignores the peer's window updates until the lost bytes have arrived.
- * An owner that reads no more before its output has left would then wait for ever, so a review
+ * An owner that reads no more before its output has left would then wait indefinitely, so a review
  * restores that socket's buffer.
  *
  * The kernel tunes a buffer only if the allowance exceeds all that it may choose, or before Linux
@@ -39,8 +39,8 @@
 #include "server/util/tcp_state.h"
 
 #define FIRST_BUFFER_BYTES (64 * GB_KIB)
-#define OLD_KERNEL_BYTES   (192 * GB_KIB) /* outside the budget, as the manual says */
-#define PATIENCE_MS        16u
+#define OLD_KERNEL_BYTES   (192 * GB_KIB) /* outside the budget, as documented */
+#define LIMITED_MAX_MS     16u
 #define PACKET_FACTOR      2u /* packets take up to twice the memory of their contents */
 /* A sender doubles its flight in each round, and learns of a larger buffer one round late. */
 #define GROWTH             (UINT64_C(4) * PACKET_FACTOR)
@@ -139,7 +139,7 @@ static void check(struct gb_allowance *socket, uint64_t round_bytes, bool is_rel
     in->round_ms = (uint16_t)gb_min(tcp.round_trip_us / 1000 + 1, UINT16_MAX);
     in->unchecked_bytes = 0;
     uint64_t useful = in->min_bytes + small;
-    if ((unsigned)in->limited_ms + in->round_ms >= PATIENCE_MS) {
+    if ((unsigned)in->limited_ms + in->round_ms >= LIMITED_MAX_MS) {
         /* A round of a near peer is many round trips, as the clock counts milliseconds. */
         useful +=
             (uint64_t)PACKET_FACTOR * tcp.round_trip_us * GB_ALLOWANCE_LINK_BYTES_PER_US + packets;
@@ -167,7 +167,7 @@ static void count_input(struct gb_allowance *socket, bool is_relayed)
         const uint64_t limited_ms =
             (uint64_t)in->limited_ms + (in->round_bytes > step ? in->round_ms : 0);
         in->limited_ms =
-            elapsed_ms > GB_ALLOWANCE_PERIOD_MS ? 0 : (uint8_t)gb_min(limited_ms, PATIENCE_MS);
+            elapsed_ms > GB_ALLOWANCE_PERIOD_MS ? 0 : (uint8_t)gb_min(limited_ms, LIMITED_MAX_MS);
         in->round_since_ms = socket->loop->now_ms;
         in->round_bytes = 0;
     }

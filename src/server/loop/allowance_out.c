@@ -62,7 +62,8 @@ static void resize_claim(struct gb_allowance *socket, struct gb_socket_claim wan
     struct gb_allowance_out *out = &socket->out;
     gb_allowance_claim(socket, GB_SOCKET_OUT, wanted, beyond(queued, socket->min_bytes));
     GB_ASSERT(queued <= allowance_of(socket));
-    out->room_end = gb_min(out->room_end, *out->total_bytes + allowance_of(socket) - queued);
+    out->capacity_end =
+        gb_min(out->capacity_end, *out->total_bytes + allowance_of(socket) - queued);
 }
 
 static uint32_t delivered_since_review(const struct gb_allowance_out *out)
@@ -182,7 +183,7 @@ void gb_allowance_wait(struct gb_allowance *socket)
     struct gb_allowance_out *out = &socket->out;
     struct gb_tcp_state tcp;
     const uint64_t allowance = allowance_of(socket);
-    out->room_end = 0;
+    out->capacity_end = 0;
     if (out->limited == GB_ALLOWANCE_BY_PEER ? out->low_water_bytes != 0
                                              : out->buffer_bytes == allowance) {
         return;
@@ -202,14 +203,14 @@ void gb_allowance_wait(struct gb_allowance *socket)
     }
 }
 
-uint64_t gb_allowance_room(const struct gb_allowance *socket)
+uint64_t gb_allowance_capacity(const struct gb_allowance *socket)
 {
-    return beyond(socket->out.room_end, *socket->out.total_bytes);
+    return beyond(socket->out.capacity_end, *socket->out.total_bytes);
 }
 
 /* Returns what the kernel's own limit lets the socket accept. On a slow link that is a few packets,
  * so it is raised to hold a batch, if the kernel can tune it again afterwards. */
-static uint64_t room_in_buffer(struct gb_allowance *socket)
+static uint64_t space_in_buffer(struct gb_allowance *socket)
 {
     uint32_t memory[SK_MEMINFO_VARS] = {[SK_MEMINFO_SNDBUF] = UINT32_MAX};
     (void)getsockopt(socket->fd, SOL_SOCKET, SO_MEMINFO, memory, &(socklen_t){sizeof(memory)});
@@ -224,15 +225,15 @@ static uint64_t room_in_buffer(struct gb_allowance *socket)
                   gb_max(memory[SK_MEMINFO_WMEM_QUEUED], memory[SK_MEMINFO_WMEM_ALLOC]));
 }
 
-uint64_t gb_allowance_make_room(struct gb_allowance *socket, uint64_t len)
+uint64_t gb_allowance_raise_capacity(struct gb_allowance *socket, uint64_t len)
 {
     const struct queue queue = check(socket, len);
-    uint64_t room = gb_min(allowance_of(socket) - queue.bytes, room_in_buffer(socket));
-    if (room >= gb_min(len, gb_max(queue.unsent_bytes / 2, queue.bytes / 4))) {
-        room -= room / 32; /* for TLS records and the bookkeeping of packets */
-        socket->out.room_end = *socket->out.total_bytes + room;
+    uint64_t space = gb_min(allowance_of(socket) - queue.bytes, space_in_buffer(socket));
+    if (space >= gb_min(len, gb_max(queue.unsent_bytes / 2, queue.bytes / 4))) {
+        space -= space / 32; /* for TLS records and the bookkeeping of packets */
+        socket->out.capacity_end = *socket->out.total_bytes + space;
     }
-    return gb_allowance_room(socket);
+    return gb_allowance_capacity(socket);
 }
 
 void gb_allowance_discard(struct gb_allowance *socket, uint64_t kept_bytes)

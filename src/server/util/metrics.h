@@ -46,7 +46,7 @@
     X(bad_requests, "requests refused as malformed or not permitted")                              \
     X(uploads, "values that were streamed in")                                                     \
     X(waits_bytes, "times a connection waited for network memory")                                 \
-    X(waits_socket, "times output waited for room in a socket")                                    \
+    X(waits_socket, "times output waited for space in a socket")                                   \
     X(waits_stream, "times an upload waited for a free slot")                                      \
     X(waits_request, "times a read waited for a free slot in the reader")                          \
     X(output_stops, "times input was paused because the client was not reading its responses")     \

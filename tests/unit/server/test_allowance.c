@@ -377,16 +377,16 @@ static void allowance__leaves_little_with_a_peer_that_pauses_and_nothing_after_t
     close_socket();
 }
 
-static void allowance__accepts_the_room_that_it_has_promised(void **state)
+static void allowance__accepts_the_capacity_that_it_has_promised(void **state)
 {
     (void)state;
     for (uint64_t spare = 64 * GB_KIB; spare <= GB_GIB; spare *= 4) {
         open_socket(spare, (struct kernel){.round_trip_ms = 50, .window_bytes = 64 * GB_KIB});
-        const uint64_t room = gb_allowance_make_room(&allowance, GB_MIB);
-        assert_in_range(room, gb_min(spare / 3, 64 * GB_KIB), kernel.buffer_bytes[OUT]);
-        assert_int_equal(gb_allowance_space(&allowance, room), room);
-        total_bytes[OUT] = kernel.queued_bytes = room;
-        assert_int_equal(gb_allowance_make_room(&allowance, GB_MIB), 0);
+        const uint64_t space = gb_allowance_raise_capacity(&allowance, GB_MIB);
+        assert_in_range(space, gb_min(spare / 3, 64 * GB_KIB), kernel.buffer_bytes[OUT]);
+        assert_int_equal(gb_allowance_space(&allowance, space), space);
+        total_bytes[OUT] = kernel.queued_bytes = space;
+        assert_int_equal(gb_allowance_raise_capacity(&allowance, GB_MIB), 0);
         close_socket();
     }
 }
@@ -429,7 +429,7 @@ int main(void)
         cmocka_unit_test(allowance__takes_back_an_idle_window_only_while_memory_is_short),
         cmocka_unit_test(
             allowance__leaves_little_with_a_peer_that_pauses_and_nothing_after_the_end),
-        cmocka_unit_test(allowance__accepts_the_room_that_it_has_promised),
+        cmocka_unit_test(allowance__accepts_the_capacity_that_it_has_promised),
         cmocka_unit_test(allowance__restores_an_overrun_window_while_output_waits),
         cmocka_unit_test(allowance__limits_a_receive_buffer_without_buf_lock),
         cmocka_unit_test(allowance__enlarges_the_receive_buffer_at_any_distance),

@@ -6,7 +6,7 @@
  * overwritten before the response is complete.
  *
  * Method: The reader delivers chunks, which are held in a ring until the socket has accepted them.
- * It reads only as far as the socket has room, and the rest is reread when there is more.
+ * It reads only as far as the socket has space, and the rest is reread when there is more.
  * conn_download.c decides that, and which of the chunks that stay unsent are copied or
  * dropped. A pin keeps the value readable for those reads, whatever happens to its key. A hot
  * object bypasses all this, and is sent from a memory file (http_hot.h).
@@ -550,7 +550,7 @@ static bool send_range(struct gb_http_conn *conn)
             return false;
         }
         if (body->count == 0 && body->active == NULL && !body->waiting && body->error == 0 &&
-            gb_download_await_room(conn->socket, range_end(body) - body->send_offset)) {
+            gb_download_await_space(conn->socket, range_end(body) - body->send_offset)) {
             return false;
         }
         gb_http_body_read(conn);
