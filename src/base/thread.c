@@ -27,9 +27,10 @@ static void keep_stack_small(void)
     if (pthread_getattr_np(pthread_self(), &attributes) == 0) {
         if (pthread_attr_getstack(&attributes, &stack, &bytes) == 0) {
             gb_mapping_allow_huge(stack, bytes, false);
-            size_t unused = (uintptr_t)__builtin_frame_address(0) - (uintptr_t)stack;
+            uintptr_t from = gb_align_up((uintptr_t)stack, gb_page_bytes());
+            size_t unused = (uintptr_t)__builtin_frame_address(0) - from;
             if (unused > CALLS_BYTES && unused < bytes) {
-                (void)madvise(stack, gb_align_down(unused - CALLS_BYTES, gb_page_bytes()),
+                (void)madvise((void *)from, gb_align_down(unused - CALLS_BYTES, gb_page_bytes()),
                               MADV_DONTNEED);
             }
         }
