@@ -67,7 +67,9 @@ void simlimits_watch(struct simrun *run)
 bool simlimits_may_lack_memory(struct simrun *run, const char *what, bool grows)
 {
     bool evicts = run->options.mode == GOBLIN_MODE_CACHE;
-    return !run->full.healthy || (run->full.kind == SIMFULL_OF_KEYS && grows && !evicts) ||
+    /* Nobody sees the result of a call in which the process has died. */
+    return !run->full.healthy || simrun_dark(run) ||
+           (run->full.kind == SIMFULL_OF_KEYS && grows && !evicts) ||
            simrun_fail(run, "a %s is refused for memory", what);
 }
 
