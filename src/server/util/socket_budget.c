@@ -45,9 +45,9 @@ static uint64_t load(const _Atomic uint64_t *counter)
     return atomic_load_explicit(counter, memory_order_relaxed);
 }
 
-static uint64_t left_of(uint64_t limit, uint64_t used)
+static uint64_t left_of(uint64_t whole, uint64_t part)
 {
-    return limit - gb_min(limit, used);
+    return whole - gb_min(whole, part);
 }
 
 /* Returns the limit on all claims. A quarter of what the open slots leave stays free, for new
