@@ -38,12 +38,11 @@
 #include "server/loop/listen.h"
 #include "server/util/tcp_state.h"
 
-#define FIRST_BUFFER_BYTES (64 * GB_KIB)
-#define OLD_KERNEL_BYTES   (192 * GB_KIB) /* outside the budget, as documented */
-#define LIMITED_MAX_MS     16u
-#define PACKET_FACTOR      2u /* packets take up to twice the memory of their contents */
+#define OLD_KERNEL_BYTES (192 * GB_KIB) /* outside the budget, as documented */
+#define LIMITED_MAX_MS   16u
+#define PACKET_FACTOR    2u /* packets take up to twice the memory of their contents */
 /* A sender doubles its flight in each round, and learns of a larger buffer one round late. */
-#define GROWTH             (UINT64_C(4) * PACKET_FACTOR)
+#define GROWTH           (UINT64_C(4) * PACKET_FACTOR)
 
 static uint64_t allowance_of(const struct gb_allowance *socket)
 {
@@ -238,9 +237,9 @@ static void on_review(struct gb_deadline *deadline)
 
 uint32_t gb_allowance_first_buffer(const struct gb_limits *limits, uint32_t min_bytes)
 {
-    const bool is_ample = min_bytes < FIRST_BUFFER_BYTES &&
-                          gb_socket_budget_has_windows(&limits->sockets, FIRST_BUFFER_BYTES);
-    return is_ample ? FIRST_BUFFER_BYTES : min_bytes;
+    const bool is_ample =
+        min_bytes < GB_SOCKET_FIRST_BYTES && gb_socket_budget_has_windows(&limits->sockets);
+    return is_ample ? GB_SOCKET_FIRST_BYTES : min_bytes;
 }
 
 void gb_allowance_begin_input(struct gb_allowance *socket)

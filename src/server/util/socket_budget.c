@@ -7,7 +7,7 @@
  *
  * Method: Claims differ by who decides when they end. *Standing* bytes stay with an idle peer, so
  * each socket gets few. Those of output cannot be taken back, and come only from the spare memory.
- * Windows can, at the price of a retransmission, and are when their slots are needed. *Moving*
+ * Windows can, at the price of a retransmission, and are when newcomers need them. *Moving*
  * bytes come back by themselves, so they borrow the memory of unused slots freely. A claim is
  * limited to a part of what the others leave, and is sized again as its transfer proceeds. With a
  * part of 1/2, n busy transfers converge on 1/(n + 1) each, and a newcomer starts with half of
@@ -33,8 +33,8 @@
 /* Levels, in eighths of the limit on all claims. */
 enum level {
     LEVEL_GROWING = 2, /* up to which standing windows grow */
-    LEVEL_FIRST = 3,   /* up to which first windows are announced */
-    LEVEL_IDLE = 4,    /* above which unused windows go back */
+    LEVEL_RELAY = 3,   /* up to which relayed input grows */
+    LEVEL_IDLE = 4,    /* that unused windows may fill */
     /* Of one direction. Moving bytes stay if a peer vanishes or input cannot be read yet, so beyond
  * this a claim gets only a small part. */
     LEVEL_DIRECTION = 6,
@@ -118,24 +118,31 @@ uint64_t gb_socket_budget_relay_share(struct gb_socket_budget *budget, struct gb
         budget->input_bytes - claim.moving_bytes - load(&budget->standing_bytes[GB_SOCKET_IN]);
     (void)pthread_mutex_unlock(&budget->lock);
     return gb_max(left_of(level_of(budget, LEVEL_GROWING), others) / MOVING_DIVISOR,
-                  left_of(level_of(budget, LEVEL_FIRST), others) / SMALL_DIVISOR);
+                  left_of(level_of(budget, LEVEL_RELAY), others) / SMALL_DIVISOR);
 }
 
-bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget, uint64_t bytes)
+/* Returns the first windows of a burst, or 0 if this budget never announces any. A burst may fill
+ * them before it is accepted, so they must not need a slot. */
+static uint64_t burst_bytes(const struct gb_socket_budget *budget)
 {
-    /* A burst may fill its windows before it is accepted, so those must not need a slot. */
-    const uint64_t burst = BURST_WINDOWS * bytes;
-    return burst <= budget->spare_bytes - standing_output_limit(budget) &&
-           load(&budget->standing_bytes[GB_SOCKET_IN]) + burst <= level_of(budget, LEVEL_FIRST) &&
+    const uint64_t burst = (uint64_t)BURST_WINDOWS * GB_SOCKET_FIRST_BYTES;
+    return burst <= budget->spare_bytes - standing_output_limit(budget) ? burst : 0;
+}
+
+bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget)
+{
+    const uint64_t burst = burst_bytes(budget);
+    return burst > 0 &&
+           load(&budget->standing_bytes[GB_SOCKET_IN]) + burst <= level_of(budget, LEVEL_IDLE) &&
            load(&budget->claimed_bytes) + burst <= claims_limit(budget);
 }
 
-/* Standing windows pass their level only when that falls, as connections open. */
+/* Standing windows go back until listeners would still announce first ones after a burst. */
 struct gb_socket_claim gb_socket_budget_idle_input(const struct gb_socket_budget *budget,
                                                    struct gb_socket_claim claim)
 {
     const uint64_t level = level_of(budget, LEVEL_IDLE);
-    if (load(&budget->standing_bytes[GB_SOCKET_IN]) > level) {
+    if (load(&budget->standing_bytes[GB_SOCKET_IN]) + 2 * burst_bytes(budget) > level) {
         claim.standing_bytes = 0;
     }
     if (load(&budget->claimed_bytes) > level) {

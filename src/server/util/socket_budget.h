@@ -13,6 +13,7 @@
 
 /* The kernel charges whole pages, and keeps some bookkeeping with each socket. */
 #define GB_SOCKET_OVERHEAD_BYTES 8192u
+#define GB_SOCKET_FIRST_BYTES    65536u /* a receive buffer for a sender's first packets */
 
 enum gb_socket_direction { GB_SOCKET_OUT, GB_SOCKET_IN, GB_SOCKET_DIRECTIONS };
 
@@ -53,8 +54,8 @@ uint64_t gb_socket_budget_small_share(const struct gb_socket_budget *budget);
 /* Returns the moving bytes for an input that stays unread whenever another peer pauses. */
 uint64_t gb_socket_budget_relay_share(struct gb_socket_budget *budget,
                                       struct gb_socket_claim claim);
-/* Returns whether a burst of new connections could have first windows of `bytes`. */
-bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget, uint64_t bytes);
+/* Returns whether a burst of new connections could have first windows. */
+bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget);
 /* Returns what an input may keep of its claim without using it. */
 struct gb_socket_claim gb_socket_budget_idle_input(const struct gb_socket_budget *budget,
                                                    struct gb_socket_claim claim);

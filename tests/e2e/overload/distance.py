@@ -117,6 +117,8 @@ def idle_and_paused_connections_slow_nobody():
         for protocol in site.plain(far(4)) * 22:
             viewer = site.connect(protocol, [protocol.get("video")], CONTENT_BYTES)
             until(lambda v=viewer: v.step() or len(v.received) > MIB // 4, "the start of the video", pause_s=0.001)
+        for protocol in site.plain() * 100:  # more than the budget has first windows
+            assert site.connect(protocol, protocol.put("value", 10)).finish() == "served"
         time.sleep(2.5)  # a window counts as idle after two seconds
         expect_full_speed(site, site.plain(FAR), 10000)
         expect_full_speed(site, site.plain(FAR), 1000000)
