@@ -38,11 +38,12 @@
 #include "server/loop/listen.h"
 #include "server/util/tcp_state.h"
 
-#define OLD_KERNEL_BYTES (192 * GB_KIB) /* outside the budget, as documented */
-#define LIMITED_MAX_MS   16u
-#define PACKET_FACTOR    2u /* packets take up to twice the memory of their contents */
+#define OLD_KERNEL_BYTES   (192 * GB_KIB)         /* outside the budget, as documented */
+#define UNCHECKED_ROUND_MS GB_ALLOWANCE_PERIOD_MS /* until enough arrives for a first check */
+#define LIMITED_MAX_MS     16u
+#define PACKET_FACTOR      2u /* packets take up to twice the memory of their contents */
 /* A sender doubles its flight in each round, and learns of a larger buffer one round late. */
-#define GROWTH           (UINT64_C(4) * PACKET_FACTOR)
+#define GROWTH             (UINT64_C(4) * PACKET_FACTOR)
 
 static uint64_t allowance_of(const struct gb_allowance *socket)
 {
@@ -148,7 +149,10 @@ static void check(struct gb_allowance *socket, uint64_t round_bytes, bool is_rel
             useful, in->min_bytes + small +
                         gb_socket_budget_relay_share(&socket->loop->limits->sockets, in->claim));
     }
-    const uint64_t bytes = in->buffer_bytes == 0 ? size : gb_min(GROWTH * round_bytes, useful);
+    /* A sender that has seen a larger window waits 200 ms before each use of a small one. */
+    const uint64_t least = in->former_bits != 0 ? GB_SOCKET_FIRST_BYTES : 0;
+    const uint64_t bytes =
+        in->buffer_bytes == 0 ? size : gb_max(gb_min(GROWTH * round_bytes, useful), least);
     const uint32_t standing =
         (uint32_t)gb_max(in->claim.standing_bytes, gb_min(excess(socket, bytes, 0), small));
     if (bytes > gb_min(size, allowance_of(socket))) {
@@ -212,7 +216,8 @@ static void on_review(struct gb_deadline *deadline)
     const uint32_t standing = (uint32_t)gb_min(in->claim.standing_bytes, excess(socket, size, 0));
     struct gb_socket_claim wanted = gb_socket_budget_idle_input(
         &socket->loop->limits->sockets,
-        (struct gb_socket_claim){standing, excess(socket, size, standing)});
+        (struct gb_socket_claim){standing, excess(socket, size, standing)},
+        in->round_ms != UNCHECKED_ROUND_MS);
     const bool has_excess = gb_socket_claim_bytes(wanted) < gb_socket_claim_bytes(in->claim);
     const bool may_change = has_excess || in->former_bits != 0;
     const struct gb_tcp_state tcp = may_change ? get_state(socket) : (struct gb_tcp_state){0};
@@ -247,7 +252,7 @@ void gb_allowance_begin_input(struct gb_allowance *socket)
     struct gb_allowance_in *in = &socket->in;
     const uint32_t size = gb_listen_buffer_bytes(socket->fd, SO_RCVBUF);
     in->review.fire = on_review;
-    in->round_ms = GB_ALLOWANCE_PERIOD_MS; /* until the first check */
+    in->round_ms = UNCHECKED_ROUND_MS;
     in->round_since_ms = socket->loop->now_ms;
     in->min_bytes = socket->min_bytes;
     if (!gb_listen_lock_receive_buffer(socket->fd)) {

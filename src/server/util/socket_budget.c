@@ -33,8 +33,8 @@
 /* Levels, in eighths of the limit on all claims. */
 enum level {
     LEVEL_GROWING = 2, /* up to which standing windows grow */
-    LEVEL_RELAY = 3,   /* up to which relayed input grows */
-    LEVEL_IDLE = 4,    /* that unused windows may fill */
+    LEVEL_FIRST = 3,   /* up to which first windows are announced */
+    LEVEL_IDLE = 4,    /* above which unused windows go back */
     /* Of one direction. Moving bytes stay if a peer vanishes or input cannot be read yet, so beyond
  * this a claim gets only a small part. */
     LEVEL_DIRECTION = 6,
@@ -118,7 +118,7 @@ uint64_t gb_socket_budget_relay_share(struct gb_socket_budget *budget, struct gb
         budget->input_bytes - claim.moving_bytes - load(&budget->standing_bytes[GB_SOCKET_IN]);
     (void)pthread_mutex_unlock(&budget->lock);
     return gb_max(left_of(level_of(budget, LEVEL_GROWING), others) / MOVING_DIVISOR,
-                  left_of(level_of(budget, LEVEL_RELAY), others) / SMALL_DIVISOR);
+                  left_of(level_of(budget, LEVEL_FIRST), others) / SMALL_DIVISOR);
 }
 
 /* Returns the first windows of a burst, or 0 if this budget never announces any. A burst may fill
@@ -133,16 +133,19 @@ bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget)
 {
     const uint64_t burst = burst_bytes(budget);
     return burst > 0 &&
-           load(&budget->standing_bytes[GB_SOCKET_IN]) + burst <= level_of(budget, LEVEL_IDLE) &&
+           load(&budget->standing_bytes[GB_SOCKET_IN]) + burst <= level_of(budget, LEVEL_FIRST) &&
            load(&budget->claimed_bytes) + burst <= claims_limit(budget);
 }
 
-/* Standing windows go back until listeners would still announce first ones after a burst. */
+/* Windows that were never needed go back until listeners would still announce first ones after a
+ * burst. The others pass their level only when that falls, as connections open. */
 struct gb_socket_claim gb_socket_budget_idle_input(const struct gb_socket_budget *budget,
-                                                   struct gb_socket_claim claim)
+                                                   struct gb_socket_claim claim, bool was_needed)
 {
     const uint64_t level = level_of(budget, LEVEL_IDLE);
-    if (load(&budget->standing_bytes[GB_SOCKET_IN]) + 2 * burst_bytes(budget) > level) {
+    const uint64_t standing_level =
+        was_needed ? level : left_of(level_of(budget, LEVEL_FIRST), 2 * burst_bytes(budget));
+    if (load(&budget->standing_bytes[GB_SOCKET_IN]) > standing_level) {
         claim.standing_bytes = 0;
     }
     if (load(&budget->claimed_bytes) > level) {

@@ -56,9 +56,10 @@ uint64_t gb_socket_budget_relay_share(struct gb_socket_budget *budget,
                                       struct gb_socket_claim claim);
 /* Returns whether a burst of new connections could have first windows. */
 bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget);
-/* Returns what an input may keep of its claim without using it. */
+/* Returns what an input may keep of its claim without using it. `was_needed`: its peer has sent
+ * more than short requests, and may do so again. */
 struct gb_socket_claim gb_socket_budget_idle_input(const struct gb_socket_budget *budget,
-                                                   struct gb_socket_claim claim);
+                                                   struct gb_socket_claim claim, bool was_needed);
 /* Returns how many slots cannot be used at this moment, because their memory is lent. */
 unsigned gb_socket_budget_lent_slots(const struct gb_socket_budget *budget);
 

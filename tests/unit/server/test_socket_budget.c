@@ -46,7 +46,7 @@ static uint64_t claim(unsigned slot, enum gb_socket_direction direction, uint32_
 static void review(unsigned slot)
 {
     const struct gb_socket_claim kept =
-        gb_socket_budget_idle_input(&limits.sockets, claims[slot][GB_SOCKET_IN]);
+        gb_socket_budget_idle_input(&limits.sockets, claims[slot][GB_SOCKET_IN], slot % 64 == 0);
     (void)claim(slot, GB_SOCKET_IN, kept.standing_bytes, kept.moving_bytes);
 }
 
@@ -60,7 +60,7 @@ static void paused_and_idle_peers__take_no_slot_and_leave_a_transfer_its_memory(
         if (gb_socket_budget_has_windows(&limits.sockets)) {
             (void)claim(i, GB_SOCKET_IN, GB_SOCKET_FIRST_BYTES, 0);
         } else {
-            assert_true(i > SLOTS / 10 * 9); /* the slots themselves have taken the memory */
+            assert_true(i > SLOTS / 4 * 3); /* the slots themselves have taken the memory */
         }
         for (unsigned k = 0; k <= i; k++) {
             review(k);
