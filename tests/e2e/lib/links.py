@@ -6,9 +6,11 @@ A relay holds each packet back and then returns it with its addresses swapped, s
 is the kernel's, with the MTU and the buffer limits of a stock Debian.
 
 Round trips are counted, not timed: a packet's depth is one more than that of the deepest packet that
-its sender has received on the connection. A pause of the machine adds none.
+its sender has received on the connection. A pause of the relay adds none. A peer that pauses between
+two writes adds at most one.
 """
 import collections
+import contextlib
 import ctypes
 import fcntl
 import heapq
@@ -27,7 +29,7 @@ IFF_TUN, IFF_NO_PI, IFF_VNET_HDR, TUN_F_CSUM, TUN_F_TSO4 = 0x1, 0x1000, 0x4000, 
 IP_AT, TCP_AT = 10, 30  # after the header that describes a batch of packets
 SYN = 0x02
 SETTINGS = {"tcp_rmem": "4096 131072 6291456", "tcp_wmem": "4096 16384 4194304",
-            "tcp_no_metrics_save": "1", "conf/far/route_localnet": "1"}
+            "tcp_no_metrics_save": "1", "tcp_slow_start_after_idle": "0", "conf/far/route_localnet": "1"}
 
 
 class NoLinks(Exception):
@@ -57,7 +59,8 @@ def relay(device, owner, depths):
             heapq.heappush(in_flight, (
                 free_at[link] + link[3] / 2e3, next(order), (target, source), received[source, target] + 1,
                 packet[:IP_AT + 12] + link + near + packet[TCP_AT:]))
-        while in_flight and in_flight[0][0] <= now:
+        # A packet that still waits to be read is no response to those that are delivered now.
+        while not ready and in_flight and in_flight[0][0] <= now:
             _, _, receiver, depth, packet = heapq.heappop(in_flight)
             depths[receiver[0]] = received[receiver] = max(received[receiver], depth)
             os.write(device, packet)
@@ -83,6 +86,8 @@ class Links:
         ended, self.alive = os.pipe()  # the relay ends with this process
         if os.fork() == 0:
             os.close(self.alive)
+            with contextlib.suppress(PermissionError):
+                os.nice(-20)  # a relay that waits for a CPU makes TCP's timers expire
             relay(device, ended, self.depths)
             os._exit(0)
         os.close(ended)

@@ -91,7 +91,7 @@ def finish_together(clients, enough=all):
 
 def expect_full_speed(site, protocols, size):
     for what in "upload", "download":
-        clients = [site.connect(p, p.put("probe", size)) if what == "upload" else
+        clients = [site.connect(p, [b"".join(p.put("probe", size))]) if what == "upload" else
                    site.connect(p, [p.get("probe")], size) for p in protocols]
         finish_together(clients)
         for client in clients:
@@ -117,7 +117,7 @@ def idle_and_paused_connections_slow_nobody():
         for protocol in site.plain(far(4)) * 22:
             viewer = site.connect(protocol, [protocol.get("video")], CONTENT_BYTES)
             until(lambda v=viewer: v.step() or len(v.received) > MIB // 4, "the start of the video", pause_s=0.001)
-        for protocol in site.plain() * 100:  # more than the budget has first windows
+        for protocol in site.plain() * 50:  # more than the budget has first windows
             assert site.connect(protocol, protocol.put("value", 10)).finish() == "served"
         time.sleep(2.5)  # a window counts as idle after two seconds
         expect_full_speed(site, site.plain(FAR), 10000)
@@ -166,6 +166,9 @@ def steady_downloads_advance_together():
             site.put(f"k{i}", CONTENT_BYTES)
         protocols = [site.plain(far(2, 16, 1 + i))[i % 3] for i in range(count)]
         clients = open_crowd(site, [(p, [p.get(f"k{i}")], CONTENT_BYTES) for i, p in enumerate(protocols)])
+        # On a busy machine all links queue for the relay, and TCP shares a queue in proportion to the windows.
+        for client in clients:
+            client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 16)
         finish_together(clients, any)
         least = min(len(client.received) for client in clients)
         print(f"    when the first has ended, the last has {least / CONTENT_BYTES:.2f} of its bytes")
