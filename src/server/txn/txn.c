@@ -5,7 +5,8 @@
 #include "server/txn/txn_internal.h"
 
 #define WRITERS        4u
-#define LOCK_WAITS_MAX 4u /* a body that keeps finding further keys then gets all locks */
+#define LOOP_NS        500000 /* see gb_txn_begin_limit */
+#define LOCK_WAITS_MAX 4u     /* a body that keeps finding further keys then gets all locks */
 
 void gb_txns_init(struct gb_txns *txns)
 {
@@ -36,9 +37,32 @@ bool gb_txn_fail(struct gb_txn *txn, int error)
     return gb_txn_stop(txn, GB_TXN_FAILED);
 }
 
+void gb_txn_begin_limit(struct gb_txn *txn, int64_t limit_ms)
+{
+    GB_ASSERT(txn->limit_ms == 0);
+    txn->limit_ms = gb_clock_read_ms(CLOCK_MONOTONIC_COARSE) + limit_ms;
+    /* The scripts of one MULTI share their time on the loop. */
+    if (txn->place == GB_TXN_ON_LOOP && txn->attempt.leave_loop_ns == 0) {
+        txn->attempt.leave_loop_ns = gb_now_ns() + LOOP_NS;
+    }
+}
+
+void gb_txn_end_limit(struct gb_txn *txn)
+{
+    txn->limit_ms = 0;
+    /* The next attempt needs that kind of worker anyway. */
+    if (txn->status == GB_TXN_NEEDS_WORKER) {
+        txn->place = GB_TXN_ON_LONG_WORKER;
+    }
+}
+
 bool gb_txn_check(struct gb_txn *txn)
 {
-    if (txn->limit_ms != 0 && gb_clock_read_ms(CLOCK_MONOTONIC_COARSE) > txn->limit_ms) {
+    if (txn->limit_ms != 0 && txn->place == GB_TXN_ON_LOOP) {
+        if (gb_now_ns() > txn->attempt.leave_loop_ns) {
+            return gb_txn_require(txn, GB_TXN_ON_LONG_WORKER);
+        }
+    } else if (txn->limit_ms != 0 && gb_clock_read_ms(CLOCK_MONOTONIC_COARSE) > txn->limit_ms) {
         return gb_txn_fail(txn, GB_TXN_ETIME);
     }
     if (txn->mode != GB_TXN_IN_PIECES && atomic_load(&txn->txns->is_cancelled)) {
@@ -91,11 +115,31 @@ int64_t gb_txn_now_ms(struct gb_txn *txn)
     return txn->attempt.now_ms;
 }
 
+/* Commits. Returns false if only that needs a worker, which then need not repeat the body. */
+static bool commit_here(struct gb_txn *txn)
+{
+    const bool may_move = gb_txn_is_running(txn) && txn->place == GB_TXN_ON_LOOP;
+    if (may_move && gb_txn_commit_blocks(txn) && gb_txn_keep_attempt(txn)) {
+        txn->place = GB_TXN_ON_WORKER;
+        return gb_txn_stop(txn, GB_TXN_NEEDS_COMMIT);
+    }
+    gb_txn_commit(txn);
+    return true;
+}
+
 static void run_body(struct gb_txn *txn)
 {
+    const bool is_kept = txn->status == GB_TXN_NEEDS_COMMIT;
     txn->status = GB_TXN_RUNNING;
-    txn->mode = GB_TXN_LOCKING;
-    txn->body(txn);
+    if (!is_kept) {
+        GB_ASSERT(txn->attempt.keys == NULL && txn->attempt.used_bytes == 0);
+        txn->mode = GB_TXN_LOCKING;
+        txn->body(txn);
+    }
+    GB_ASSERT(txn->limit_ms == 0);
+    if (!commit_here(txn)) {
+        return;
+    }
     if (txn->mode >= GB_TXN_FIRST_PIECE) {
         atomic_fetch_add(&txn->txns->pieces_ended, 1);
     }
@@ -135,6 +179,10 @@ static bool conclude(struct gb_txn *txn)
     if (gb_txn_is_running(txn)) {
         return true;
     }
+    if (txn->status == GB_TXN_NEEDS_COMMIT) {
+        return attempt(txn);
+    }
+    GB_ASSERT(txn->mode != GB_TXN_IN_PIECES || txn->status == GB_TXN_FAILED); /* no repeat */
     txn->undo(txn);
     if (txn->status == GB_TXN_CONFLICT && txn->deadline_ms != 0 && txn->place == GB_TXN_ON_LOOP) {
         txn->place = GB_TXN_ON_WORKER;

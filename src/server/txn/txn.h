@@ -30,7 +30,7 @@
 /* The errors of a transaction, besides those of the store and GB_SPOOLBUF_EFULL. */
 #define GB_TXN_EBUSY     (-EBUSY)     /* conflicts, or a lack of memory, lasted for ten seconds */
 #define GB_TXN_ETOOLARGE (-E2BIG)     /* it needs more memory than a transaction may have */
-#define GB_TXN_ETIME     (-ETIMEDOUT) /* its body has passed gb_txn.limit_ms */
+#define GB_TXN_ETIME     (-ETIMEDOUT) /* see gb_txn_begin_limit */
 
 #define GB_TXN_FILTER_WORDS 8u
 
@@ -53,6 +53,7 @@ struct gb_txns {
 enum gb_txn_status {
     GB_TXN_RUNNING, /* after the commit: finished */
     GB_TXN_NEEDS_WORKER,
+    GB_TXN_NEEDS_COMMIT, /* the attempt is kept, and a worker commits it */
     GB_TXN_NEEDS_LOCKS,
     GB_TXN_NEEDS_READER,
     GB_TXN_NEEDS_MEMORY,
@@ -101,12 +102,13 @@ struct gb_txn_attempt {
     enum gb_txn_renames renames;
     uint64_t pieces_ended; /* of gb_txns, when a single read began */
     int64_t now_ms;        /* 0 before gb_txn_now_ms */
+    int64_t leave_loop_ns; /* 0 on a worker, and before gb_txn_begin_limit */
 };
 
 struct gb_txn {
     struct gb_txns *txns;
     struct gb_loop *loop;
-    void (*body)(struct gb_txn *txn); /* ends with gb_txn_commit */
+    void (*body)(struct gb_txn *txn); /* gb_txn_commit follows it */
     void (*undo)(struct gb_txn *txn); /* after each attempt that has not committed */
     void (*done)(struct gb_txn *txn);
 
@@ -114,7 +116,7 @@ struct gb_txn {
     enum gb_txn_place place;
     enum gb_txn_mode mode;
     int error;        /* with GB_TXN_FAILED */
-    int64_t limit_ms; /* of CLOCK_MONOTONIC_COARSE, which the body may set; 0: none */
+    int64_t limit_ms; /* of CLOCK_MONOTONIC_COARSE, from gb_txn_begin_limit; 0: none */
 
     struct gb_txn_attempt attempt; /* this and the following members are private */
     struct gb_spoolbuf old_reads;  /* what the attempt saw of the keys that it has freed */
@@ -187,6 +189,10 @@ static inline bool gb_txn_is_running(const struct gb_txn *txn)
 /* These end the attempt, unless it has ended already. They return false. */
 bool gb_txn_stop(struct gb_txn *txn, enum gb_txn_status status);
 bool gb_txn_fail(struct gb_txn *txn, int error);
+/* These enclose work of unknown length, which calls gb_txn_check often. On a worker it fails after
+ * `limit_ms`. On the loop, the attempt moves to a worker after half a millisecond. */
+void gb_txn_begin_limit(struct gb_txn *txn, int64_t limit_ms);
+void gb_txn_end_limit(struct gb_txn *txn);
 /* Fails the transaction if it is cancelled or out of time. Returns gb_txn_is_running. */
 bool gb_txn_check(struct gb_txn *txn);
 /* Returns whether the attempt runs at that place or a later one. If not, the next attempt does. */

@@ -33,6 +33,7 @@ struct plan {
 
 static void begin_pieces(struct gb_txn *txn)
 {
+    GB_ASSERT(txn->place != GB_TXN_ON_LOOP);
     if (txn->mode == GB_TXN_LOCKING) {
         atomic_fetch_add(&txn->txns->pieces_begun, 1);
         txn->mode = GB_TXN_FIRST_PIECE;
@@ -99,6 +100,7 @@ static struct goblin_slice load_value(struct gb_txn *txn, struct gb_txn_heap *he
 
 static void write_batch(struct gb_txn *txn, struct plan *plan, size_t count)
 {
+    GB_ASSERT(txn->place != GB_TXN_ON_LOOP);
     struct gb_txn_heap heap = {0};
     struct goblin_change *changes = gb_txn_alloc(txn, &heap, count * sizeof(*changes));
     struct goblin_put_options *options = gb_txn_alloc(txn, &heap, count * sizeof(*options));
@@ -153,12 +155,18 @@ static void sync_puts(struct gb_txn *txn, struct plan *plan)
     }
 }
 
+bool gb_txn_commit_blocks(const struct gb_txn *txn)
+{
+    const bool is_durable = gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE;
+    return txn->attempt.write_count > (is_durable ? 0 : 1);
+}
+
 static bool write_all(struct gb_txn *txn)
 {
     size_t writes = txn->attempt.write_count;
-    bool blocks =
-        writes > 1 || gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE;
-    if ((blocks && !gb_txn_require(txn, GB_TXN_ON_WORKER)) || !gb_txn_validate(txn)) {
+    GB_ASSERT(txn->mode != GB_TXN_SINGLE_READ);
+    if ((gb_txn_commit_blocks(txn) && !gb_txn_require(txn, GB_TXN_ON_WORKER)) ||
+        !gb_txn_validate(txn)) {
         return false;
     }
     struct gb_txn_key *one = NULL;

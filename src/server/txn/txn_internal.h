@@ -33,6 +33,8 @@ void gb_txn_set_write(struct gb_txn *txn, struct gb_txn_key *key, enum gb_txn_wr
 /* Frees the keys that have no pending write. Their locks stay. */
 void gb_txn_forget_reads(struct gb_txn *txn);
 void gb_txn_free_attempt(struct gb_txn *txn);
+/* Charges an attempt on the loop to the pool, so that it can wait. Returns false if that is short. */
+bool gb_txn_keep_attempt(struct gb_txn *txn);
 /* Returns 1 if an attempt after GB_TXN_NEEDS_MEMORY would get further, 0 if not yet, or the error
  * that ends the wait. Threads: the loop's. */
 int gb_txn_check_memory(struct gb_txn *txn);
@@ -50,6 +52,8 @@ void gb_txn_save_reads(struct gb_txn *txn);
  * replaced a value that it should have copied. */
 bool gb_txn_validate(struct gb_txn *txn);
 
+/* Returns whether the pending writes are known to need a worker. */
+bool gb_txn_commit_blocks(const struct gb_txn *txn);
 /* Returns the options of a key's write, with the condition that the transaction's mode needs. */
 struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct gb_txn_key *key);
 /* Makes one key's write. Returns the result of the store. */

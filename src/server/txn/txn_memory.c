@@ -72,6 +72,7 @@ static bool take_privileged(void *arg)
 
 static bool take_from_pool(struct gb_txn *txn, uint64_t bytes)
 {
+    GB_ASSERT(txn->place != GB_TXN_ON_LOOP); /* it may block */
     if (gb_loop_take_or_borrow(txn->loop, bytes)) {
         return true;
     }
@@ -112,6 +113,17 @@ bool gb_txn_charge(struct gb_txn *txn, uint64_t bytes)
         attempt->charged_bytes += more;
     }
     attempt->used_bytes = needed;
+    return true;
+}
+
+bool gb_txn_keep_attempt(struct gb_txn *txn)
+{
+    struct gb_txn_attempt *attempt = &txn->attempt;
+    GB_ASSERT(txn->place == GB_TXN_ON_LOOP && attempt->charged_bytes == 0);
+    if (!gb_limits_take_spare(txn->loop->limits, attempt->used_bytes, GB_LIMITS_FOR_SPEED)) {
+        return false;
+    }
+    attempt->charged_bytes = attempt->used_bytes;
     return true;
 }
 

@@ -26,6 +26,7 @@ enum gb_share_base {
     X(NODE_LOAN, MEMORY, 1, 5)   /* the same in a cluster */                                       \
     X(CERTIFICATES, FLOOR, 1, 4) /* the loops' CA certificates */                                  \
     X(RESERVES, FLOOR, 1, 8)     /* the listeners' reserves */                                     \
+    X(LUA_STATES, FLOOR, 1, 16)  /* those that are kept between scripts */                         \
     /* What one user may hold. */                                                                  \
     X(SCRATCH, FLOOR, 1, 512)   /* a loop's buffer for reading */                                  \
     X(BLOCKS, FLOOR, 1, 32)     /* free output blocks; a page of a backup */                       \

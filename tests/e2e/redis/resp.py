@@ -8,7 +8,7 @@ import sys
 import urllib.request
 
 sys.path.append(os.path.join(os.path.dirname(__file__), "../lib"))
-from launch import Process, scratch
+from launch import Process, metric_in, scratch
 
 ANY_PORT = "127.0.0.1:0"
 MIB = 1 << 20
@@ -110,6 +110,10 @@ class Site:
                 raise ConnectionError(f"closed after {response}")
             return response[:-2]
         return exchange
+
+    def metric(self, name):
+        with self.http("metrics") as response:
+            return metric_in(response.read().decode(), "goblin_" + name)
 
     def http(self, path, **request):
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))

@@ -20,6 +20,36 @@ SEARCHES = [
     "for _ in ('a'):rep(99):gmatch(('a?'):rep(50) .. 'b') do end",
     "string.match(('a'):rep(300000), ('a?'):rep(300000))",
 ]
+LONG = [
+    "for i = 1, 1e7 do end",
+    "coroutine.wrap(function() for i = 1, 1e7 do end end)()",
+    "string.find(('a'):rep(200), '.-.-b')",
+    "table.insert({}, -1e5, 1)",
+    "local t = {1} for i = 1, 15 do t = {t, t} end cjson.encode(t)",
+    "local s = ('x'):rep(1e6)",
+]
+LIBRARIES = "redis server math table cjson bit coroutine string getmetatable('')".split()
+CHANGES = [
+    *(f"{name}.left = 1" for name in LIBRARIES),
+    "redis.call = redis.pcall", "math.pi = 3", "redis.LOG_DEBUG = tonumber('-0')",
+    "local last for name in pairs(bit) do last = name end bit[last] = nil",
+    "rawset(rawget(_G, 'math'), 1, 1)", "table.insert(_G['b' .. 'it'], 1)", "loadstring('table.left = 1')()",
+    "coroutine.wrap(function() math.left = 1 end)()", "setmetatable(math, {})",
+    "getmetatable('').__index.left = 1", "getmetatable('').__index = {}",
+    "KEYS.left = 1 setmetatable(ARGV, {})", "pcall(rawset, _G, 'left', 1)", "redis.setresp(3)",
+    "cjson.encode_number_precision(3)", "cjson.encode_sparse_array(true)", "cjson.encode_max_depth(1)",
+    "cjson.decode_max_depth(1)", "cjson.encode_invalid_numbers(true)", "cjson.decode_invalid_numbers(false)",
+    "collectgarbage('setpause', 900)", "collectgarbage('setstepmul', 1)", "collectgarbage('stop')",
+]
+# Each describes a part of what a script finds. The last makes the server close its Lua state.
+PROBES = [
+    "local all = ('').len('') .. tostring(redis.call == redis.pcall) .. tostring(redis.call('GET', 'absent')) "
+    f"for _, t in ipairs{{_G, KEYS, ARGV, {', '.join(LIBRARIES)}}} do all = all .. type(getmetatable(t)) "
+    "for k, v in pairs(t) do all = all .. k .. (tonumber(v) or type(v)) end end return redis.sha1hex(all)",
+    "return cjson.encode{{1 / 3}, cjson.decode('[[0x1]]'), {pcall(cjson.encode, {[99] = 1})}, {pcall(cjson.encode, 1 / 0)}}",
+    "local weak = setmetatable({{}}, {__mode = 'v'}) while weak[1] do local t = {} end "
+    "return collectgarbage('setpause', 100) .. ' ' .. collectgarbage('setstepmul', 100)",
+]
 GREEDY = [
     "local t = {} while true do pcall(function() t[#t + 1] = ('x'):rep(9999) .. #t end) end",
     "local t = {('x'):rep(1000)} for i = 1, 40 do t = {t, t} end return cjson.encode(t)",
@@ -32,7 +62,8 @@ def expect_stopped(site, scripts, reason):
     def run(key, script):
         client = site.connect()
         client("SET", key, "before")
-        expect_error(client("EVAL", "redis.call('SET', KEYS[1], 'half') " + script, 1, key), reason)
+        sha = client("SCRIPT", "LOAD", "redis.call('SET', KEYS[1], 'half') " + script)  # so that it starts on the loop
+        expect_error(client("EVALSHA", sha, 1, key), reason)
         expect(client.pipeline(["MGET", key, f"{key}n"], ["EVAL", "return 1", 0]), [[b"before", None], 1])
     in_parallel(*(lambda pair=pair: run(*pair) for pair in enumerate(scripts)))
 
@@ -71,6 +102,56 @@ def test_a_script_reaches_nothing_outside_its_run(site):
     assert b" db=0 " in redis("CLIENT", "INFO")
     for command in "AUTH a", "MULTI", "HELLO 3", "EVAL return 0", "SCRIPT FLUSH", "CONFIG GET *", "QUIT", "CLUSTER RESET":
         assert "not allowed from script" in redis("EVAL", "return redis.call(unpack(ARGV))", 0, *command.split())
+
+
+def test_no_change_outlasts_its_script(site):
+    redis = site.start("--threads", "1")
+    new = [redis("EVAL", probe, 0) for probe in PROBES]
+    assert all(isinstance(seen, bytes) for seen in new), new
+    for change in CHANGES:
+        for ending in "", "error('late')", "for i = 1, 1e6 do end":
+            for _ in "worker", "loop":
+                reply = redis("EVAL", f"{change} {ending}", 1, "key", "argument")
+                assert reply is None or "late" in reply, (change, reply)
+                expect((change, redis.pipeline(*(["EVAL", probe, 0] for probe in PROBES))), (change, new))
+    draws = {redis.pipeline(["EVAL", "math.randomseed(1)", 0], ["EVAL", "return math.random(1e9)", 0])[1] for _ in range(9)}
+    assert len(draws) > 1
+    counts = [redis.pipeline(["EVAL", f"return #'{'x' * size}'", 0], ["EVAL", "return gcinfo()", 0])[1] for size in (1, 20000)]
+    assert counts[1] < counts[0] + 19, counts
+
+
+def test_short_scripts_and_transactions_stay_on_the_loop(site):
+    redis = site.start()
+    limiter = "local n = redis.call('INCR', KEYS[1]) redis.call('EXPIRE', KEYS[1], 600) return cjson.decode(math.abs(n))"
+    for i in range(300):
+        expect(redis("EVAL", limiter, 1, "n"), 3 * i + 1)
+        expect(redis.multi(["INCR", "n"], ["EVAL", limiter, 1, "n"], ["GET", "other"]), [3 * i + 2, 3 * i + 3, None])
+    assert site.metric("server_to_workers_total") < 300
+
+
+def test_only_the_commit_of_several_keys_moves_to_a_worker(site):
+    redis = site.start()
+    expect(redis.multi(["GET", "absent"], ["SET", "a", 1], ["SELECT", 1], ["SET", "b", 2]), [None, "OK", "OK", "OK"])
+    expect([site.metric("server_to_workers_total"), site.metric("misses_total"), redis("GET", "b")], [1, 1, b"2"])
+
+
+def test_a_long_script_moves_to_a_worker_and_takes_effect_once(site):
+    redis = site.start()
+    for key, work in enumerate(LONG):
+        sha = redis("SCRIPT", "LOAD", f"local n = redis.call('INCR', KEYS[1]) pcall(function() {work} end) return n")
+        before = site.metric("server_to_workers_total")
+        expect((work, redis("EVALSHA", sha, 1, key), site.metric("server_to_workers_total") - before), (work, 1, 1))
+
+
+def test_the_time_limit_covers_arguments_and_replies(site):
+    """Lua hashes every fourth byte of these strings, and would compare each with all others."""
+    redis = site.start("--memory", "2G", size="1G")
+    similar = [b"x" * 96 + i.to_bytes(3, "big") + b"x" for i in range(400000)]
+    for at in range(0, len(similar), 1000):
+        redis("MSET", *(word for key in similar[at:at + 1000] for word in (key, "")))
+    for reply in in_parallel(lambda: site.connect()("EVAL", "return 1", 0, *similar),
+                             lambda: redis("EVAL", "return #redis.call('KEYS', '*')", 0)):
+        expect_error(reply, "ERR Script stopped: it exceeded its time")
 
 
 def test_known_crashes_of_the_libraries_are_errors_or_results(site):

@@ -73,6 +73,7 @@ struct gb_redis {
     _Atomic uint64_t last_client_id;
     struct gb_redis_cursors *cursors;
     struct gb_redis_scripts *scripts;
+    struct gb_script_states *states;
     struct gb_redis_loop *loops; /* a list, constant while any of them runs */
     pthread_mutex_t passwords_lock;
     struct gb_passwords *passwords; /* NULL: no login */

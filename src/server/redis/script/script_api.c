@@ -189,6 +189,7 @@ static int api_log(lua_State *lua)
     const struct gb_log_field fields[] = {GB_LOG_TEXT("sha", script->sha),
                                           GB_LOG_TEXT("text", text)};
     if (level >= LOG_NOTICE) {
+        gb_script_leave_loop(lua); /* or a long script would log twice */
         gb_log_event(script->call->txn->loop->log,
                      level == LOG_NOTICE ? GOBLIN_LOG_INFO : GOBLIN_LOG_WARN, "script", fields, 2);
     }

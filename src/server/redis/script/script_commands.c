@@ -5,12 +5,20 @@
 #include "server/redis/commands/commands.h"
 #include "server/redis/script/script.h"
 
+/* Off the loop, a script may last for seconds, so it needs one of the workers for long jobs. */
+static bool begin_eval(struct gb_redis_call *call)
+{
+    if (call->redis->options.no_scripts) {
+        return gb_reply_error(call, "ERR scripts are disabled by --no-redis-scripts");
+    }
+    return call->txn->place == GB_TXN_ON_LOOP ? gb_txn_is_running(call->txn)
+                                              : gb_txn_require(call->txn, GB_TXN_ON_LONG_WORKER);
+}
+
 /* A discarded attempt cannot undo a change of the cache, so none is made on the loop. */
 static bool begin(struct gb_redis_call *call)
 {
-    return (!call->redis->options.no_scripts ||
-            gb_reply_error(call, "ERR scripts are disabled by --no-redis-scripts")) &&
-           gb_txn_require(call->txn, GB_TXN_ON_LONG_WORKER);
+    return begin_eval(call) && gb_txn_require(call->txn, GB_TXN_ON_LONG_WORKER);
 }
 
 static bool parse_sha(const struct gb_redis_call *call, size_t i, char sha[GB_SCRIPT_SHA_BYTES])
@@ -84,10 +92,11 @@ static void run_source(struct gb_script *script, size_t i)
         return;
     }
     gb_script_hash(script->source, script->sha);
-    if (parse_shebang(script)) {
+    const bool is_cached = gb_script_cache_find(call->redis->scripts, script->sha, NULL, 0) >= 0;
+    if ((is_cached || begin(call)) && parse_shebang(script)) {
         gb_script_run(script);
     }
-    if (script->is_valid &&
+    if (script->is_valid && !is_cached &&
         !gb_script_cache_add(call->redis->scripts, script->sha, gb_redis_arg(call, i))) {
         gb_txn_fail(call->txn, -ENOMEM);
     }
@@ -121,7 +130,7 @@ static struct gb_script script_for(struct gb_redis_call *call)
 static void run_eval(struct gb_redis_call *call)
 {
     struct gb_script script = script_for(call);
-    if (lock_keys(call) && begin(call)) {
+    if (lock_keys(call) && begin_eval(call)) {
         run_source(&script, 1);
     }
 }
@@ -129,7 +138,7 @@ static void run_eval(struct gb_redis_call *call)
 static void run_evalsha(struct gb_redis_call *call)
 {
     struct gb_script script = script_for(call);
-    if ((parse_sha(call, 1, script.sha) && !lock_keys(call)) || !begin(call)) {
+    if ((parse_sha(call, 1, script.sha) && !lock_keys(call)) || !begin_eval(call)) {
         return;
     }
     int64_t len = gb_script_cache_find(call->redis->scripts, script.sha, NULL, 0);
@@ -170,6 +179,7 @@ static void run_flush(struct gb_redis_call *call)
         gb_reply_error(call, "ERR SCRIPT FLUSH only support SYNC|ASYNC option");
     } else if (begin(call)) {
         gb_script_cache_clear(call->redis->scripts);
+        gb_script_states_clear(call->redis->states, call->txn->loop);
         gb_reply_ok(call);
     }
 }

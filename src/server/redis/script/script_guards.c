@@ -3,6 +3,7 @@
  *
  * No hook runs within a C function, and cjson allocates outside Lua's limit. A function that could
  * run for long, allocate much or crash therefore gets a *guard*, which checks its arguments first.
+ * So does one whose effect could outlast the run (script_state.c).
  */
 #include <lauxlib.h>
 #include <lua.h>
@@ -15,6 +16,7 @@
 #include "server/redis/script/script.h"
 
 #define PATTERN_STEPS_MAX 200000000 /* about a second */
+#define LOOP_STEPS_MAX    50000     /* of one function on the loop */
 #define JSON_DEPTH_MAX    1000      /* as in cjson */
 #define INDEX_MAX         (1 << 26)
 
@@ -22,6 +24,11 @@
 static int call_original(lua_State *lua)
 {
     return lua_tocfunction(lua, lua_upvalueindex(2))(lua);
+}
+
+static bool is_on_loop(lua_State *lua)
+{
+    return gb_script_of(lua)->call->txn->place == GB_TXN_ON_LOOP;
 }
 
 static void stop_script(lua_State *lua, int error)
@@ -35,7 +42,9 @@ static void stop_script(lua_State *lua, int error)
 static int search_within_limits(lua_State *lua, bool may_anchor, lua_Integer start,
                                 int64_t matches_max)
 {
-    struct gb_pattern_search search = {.matches_max = matches_max, .steps_max = PATTERN_STEPS_MAX};
+    struct gb_pattern_search search = {.matches_max = matches_max,
+                                       .steps_max =
+                                           is_on_loop(lua) ? LOOP_STEPS_MAX : PATTERN_STEPS_MAX};
     search.subject.data = luaL_checklstring(lua, 1, &search.subject.len);
     search.pattern = luaL_checkstring(lua, 2);
     search.is_anchored = may_anchor && search.pattern[0] == '^';
@@ -44,7 +53,8 @@ static int search_within_limits(lua_State *lua, bool may_anchor, lua_Integer sta
     search.start = start < 0 ? 0 : gb_min((uint64_t)start, search.subject.len);
     int64_t matches = gb_pattern_cost_try(&search);
     size_t replacement_len = lua_type(lua, 3) == LUA_TSTRING ? lua_objlen(lua, 3) : 0;
-    if (matches < 0 || (uint64_t)matches * replacement_len > PATTERN_STEPS_MAX) {
+    if (matches < 0 || (uint64_t)matches * replacement_len > (uint64_t)search.steps_max) {
+        gb_script_leave_loop(lua);
         stop_script(lua, GB_REDIS_EPATTERN);
     }
     return call_original(lua);
@@ -132,6 +142,29 @@ static int guard_rawget(lua_State *lua)
 {
     if (lua_rawequal(lua, 1, LUA_GLOBALSINDEX) && luaL_getmetafield(lua, 1, "__index")) {
         lua_replace(lua, 1);
+        gb_script_state_reach(lua, 2);
+    }
+    return call_original(lua);
+}
+
+static int guard_getmetatable(lua_State *lua)
+{
+    if (lua_type(lua, 1) == LUA_TSTRING) {
+        gb_script_state_reach_strings(lua);
+    }
+    return call_original(lua);
+}
+
+/* The collector has settings, and its count would show the memory of earlier runs. */
+static int guard_collector(lua_State *lua)
+{
+    struct gb_script *script = gb_script_of(lua);
+    script->state->history = GB_SCRIPT_SPOILED;
+    if (script->memory.inherited > 0) {
+        script->memory.inherited = 0;
+        lua_pushnil(lua);
+        lua_rawseti(lua, LUA_REGISTRYINDEX, GB_SCRIPT_SLOT_COMPILED);
+        (void)lua_gc(lua, LUA_GCCOLLECT, 0);
     }
     return call_original(lua);
 }
@@ -181,8 +214,10 @@ static int guard_sort(lua_State *lua)
 /* For insert and remove. A table with a few scattered keys can have a huge length. */
 static int guard_shift(lua_State *lua)
 {
-    bool is_far = lua_gettop(lua) == 3 && luaL_checkint(lua, 2) < -INDEX_MAX;
-    if (lua_istable(lua, 1) && (is_far || lua_objlen(lua, 1) > INDEX_MAX)) {
+    const int steps_max = is_on_loop(lua) ? LOOP_STEPS_MAX : INDEX_MAX;
+    bool is_far = lua_gettop(lua) == 3 && luaL_checkint(lua, 2) < -steps_max;
+    if (lua_istable(lua, 1) && (is_far || lua_objlen(lua, 1) > (size_t)steps_max)) {
+        gb_script_leave_loop(lua);
         stop_script(lua, GB_TXN_ETIME);
     }
     return guard_globals(lua);
@@ -220,6 +255,7 @@ static bool measure_json(lua_State *lua, uint64_t *bytes, int depth)
         unsigned char byte = (unsigned char)text[i];
         *bytes += byte < ' ' || byte == 127 ? 5 : byte == '"' || byte == '\\' || byte == '/';
     }
+    gb_script_check(lua);
     if (*bytes > gb_script_of(lua)->memory.limit) {
         stop_script(lua, GB_SCRIPT_EMEMORY);
     }
@@ -249,6 +285,10 @@ static int guard_encode(lua_State *lua)
         return luaL_error(lua, "Cannot serialise, excessive nesting (%d)", JSON_DEPTH_MAX + 1);
     }
     gb_script_reserve(lua, 2 * bytes + 4 * GB_KIB);
+    /* cjson keeps its buffer, in which it reserves six bytes for each of a string. */
+    if (6 * bytes >= GB_SCRIPT_JSON_BYTES) {
+        gb_script_of(lua)->state->history = GB_SCRIPT_SPOILED;
+    }
     return call_original(lua);
 }
 
@@ -272,17 +312,23 @@ static int guard_decode(lua_State *lua)
     return call_original(lua);
 }
 
+static int guard_setting(lua_State *lua)
+{
+    gb_script_of(lua)->state->history = GB_SCRIPT_SPOILED;
+    return call_original(lua);
+}
+
 /* The further arguments could make a short table an array of any length. */
 static int guard_sparse(lua_State *lua)
 {
     luaL_argcheck(lua, lua_gettop(lua) <= 1, 2, "not supported by Goblin");
-    return call_original(lua);
+    return guard_setting(lua);
 }
 
 static int guard_depth(lua_State *lua)
 {
     luaL_argcheck(lua, lua_tonumber(lua, 1) <= JSON_DEPTH_MAX, 1, "the limit is 1000");
-    return call_original(lua);
+    return guard_setting(lua);
 }
 
 /* ---- opening -------------------------------------------------------------------------------- */
@@ -305,16 +351,49 @@ static void set_guards(lua_State *lua, const luaL_Reg *guards)
     }
 }
 
+/* The versions of cjson differ in their settings, so any further function counts as one. */
+static lua_CFunction json_guard_of(const char *name)
+{
+    static const luaL_Reg guards[] = {{"decode", guard_decode},
+                                      {"decode_max_depth", guard_depth},
+                                      {"encode", guard_encode},
+                                      {"encode_max_depth", guard_depth},
+                                      {"encode_sparse_array", guard_sparse}};
+    for (size_t i = 0; i < GB_ARRAY_LEN(guards); i++) {
+        if (strcmp(name, guards[i].name) == 0) {
+            return guards[i].func;
+        }
+    }
+    return guard_setting;
+}
+
+static int open_cjson(lua_State *lua)
+{
+    (void)luaopen_cjson(lua);
+    for (lua_pushnil(lua); lua_next(lua, -2) != 0; lua_pop(lua, 1)) {
+        const char *name = lua_tostring(lua, -2);
+        if (lua_isfunction(lua, -1)) {
+            lua_pushvalue(lua, -3);
+            set_guards(lua, (const luaL_Reg[]){{name, json_guard_of(name)}, {NULL, NULL}});
+            lua_pop(lua, 1);
+        }
+    }
+    return 1;
+}
+
 void gb_script_guards_open(lua_State *lua)
 {
     static const struct {
         const char *name;
         lua_CFunction open;
-        luaL_Reg guards[13];
+        luaL_Reg guards[16];
     } libraries[] = {
         {"_G",
          luaopen_base,
-         {{"loadstring", guard_loadstring},
+         {{"collectgarbage", guard_collector},
+          {"gcinfo", guard_collector},
+          {"getmetatable", guard_getmetatable},
+          {"loadstring", guard_loadstring},
           {"rawget", guard_rawget},
           {"rawset", guard_globals},
           {"setmetatable", guard_globals},
@@ -339,14 +418,7 @@ void gb_script_guards_open(lua_State *lua)
          {{"insert", guard_shift}, {"remove", guard_shift}, {"sort", guard_sort}}},
         {"math", luaopen_math, {{"random", draw_random}, {"randomseed", seed_random}}},
         {"bit", luaopen_bit, {{"tohex", guard_tohex}}},
-        {"cjson",
-         luaopen_cjson,
-         {{"decode", guard_decode},
-          {"decode_max_depth", guard_depth},
-          {"encode", guard_encode},
-          {"encode_max_depth", guard_depth},
-          {"encode_sparse_array", guard_sparse},
-          {"new", NULL}}},
+        {"cjson", open_cjson, {{"new", NULL}}},
     };
     for (size_t i = 0; i < GB_ARRAY_LEN(libraries); i++) {
         lua_pushcfunction(lua, libraries[i].open);

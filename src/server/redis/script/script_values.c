@@ -30,6 +30,7 @@ static void push_elements(lua_State *lua, struct goblin_slice *reply, char type,
 {
     lua_createtable(lua, type == '*' ? count : 0, 0);
     for (int i = 1; i <= count; i++) {
+        gb_script_check(lua); /* Lua can need quadratic time for similar strings */
         if (type == '*') {
             lua_pushinteger(lua, i);
         } else {
@@ -103,10 +104,21 @@ static struct goblin_slice top_string(lua_State *lua)
     return (struct goblin_slice){text, len};
 }
 
+/* A collection could empty a weak table between the count of its elements and their output. */
+static void keep_elements(lua_State *lua, int table)
+{
+    if (lua_getmetatable(lua, table)) {
+        lua_pop(lua, 1);
+        (void)lua_gc(lua, LUA_GCSTOP, 0);
+        gb_script_of(lua)->state->history = GB_SCRIPT_SPOILED;
+    }
+}
+
 static void write_entries(lua_State *lua, struct gb_redis_call *call, bool with_values,
                           unsigned depth)
 {
     uint64_t count = 0;
+    keep_elements(lua, -1);
     for (lua_pushnil(lua); lua_next(lua, -2) != 0; lua_pop(lua, 1)) {
         count++;
     }
@@ -126,6 +138,7 @@ static void write_entries(lua_State *lua, struct gb_redis_call *call, bool with_
 static void write_array(lua_State *lua, struct gb_redis_call *call, int table, unsigned depth)
 {
     int count = 0;
+    keep_elements(lua, table);
     for (lua_rawgeti(lua, table, 1); !lua_isnil(lua, -1); lua_rawgeti(lua, table, count + 1)) {
         lua_pop(lua, 1);
         count++;
@@ -183,8 +196,6 @@ void gb_script_write_reply(lua_State *lua, unsigned depth)
     const int top = lua_gettop(lua);
     luaL_checkstack(lua, STACK_SLOTS + 1, "result");
     gb_script_check(lua);
-    /* A collection could empty a weak table between the count of its elements and their output. */
-    (void)lua_gc(lua, LUA_GCSTOP, 0);
     if (depth > DEPTH_MAX) {
         gb_reply_error(call, "ERR reached lua stack limit");
     } else if (lua_type(lua, top) == LUA_TSTRING) {

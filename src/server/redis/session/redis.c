@@ -38,8 +38,10 @@ int gb_redis_create(struct gb_redis **out, const struct gb_redis_options *option
     (void)pthread_mutex_init(&redis->passwords_lock, NULL);
     redis->cursors = gb_cursors_create();
     redis->scripts = gb_script_cache_create();
-    int result =
-        redis->cursors != NULL && redis->scripts != NULL ? GOBLIN_OK : fail_no_memory(error);
+    redis->states = gb_script_states_create();
+    int result = redis->cursors != NULL && redis->scripts != NULL && redis->states != NULL
+                     ? GOBLIN_OK
+                     : fail_no_memory(error);
     if (result >= 0 && options->auth_file != NULL) {
         result = gb_passwords_load(&redis->passwords, options->auth_file, error);
     }
@@ -64,6 +66,7 @@ void gb_redis_destroy(struct gb_redis *redis)
     }
     gb_passwords_free(redis->passwords);
     gb_script_cache_destroy(redis->scripts);
+    gb_script_states_destroy(redis->states);
     gb_cursors_destroy(redis->cursors);
     (void)pthread_mutex_destroy(&redis->passwords_lock);
     gb_txns_fini(&redis->txns);
@@ -134,9 +137,9 @@ static void reload_files(struct gb_loop *loop, void *state)
 
 static void stop_loop(struct gb_loop *loop, void *state)
 {
-    (void)loop;
     const struct gb_redis_loop *redis_loop = state;
     gb_txns_cancel(&redis_loop->redis->txns);
+    gb_script_states_clear(redis_loop->redis->states, loop);
 }
 
 /* Clients know only this text, whatever the limit. */

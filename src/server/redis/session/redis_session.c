@@ -42,7 +42,8 @@ static void reserve_end(struct gb_redis_session *session)
 static void run_body(struct gb_txn *txn)
 {
     struct gb_redis_session *session = session_of(txn);
-    const struct gb_redis_client before = session->client;
+    const struct gb_redis_multi before = session->client.multi;
+    session->client_before = session->client;
     struct gb_redis_call call = {.redis = session->redis_loop->redis,
                                  .peer = &session->peer,
                                  .client = &session->client,
@@ -53,24 +54,23 @@ static void run_body(struct gb_txn *txn)
     session->peer.time.tv_sec = 0;
     if (session->incoming.error < 0) {
         gb_txn_fail(txn, session->incoming.error);
-    } else if (call.argc > 0 || gb_redis_load(&call, &(uint64_t){before.multi.queued_bytes})) {
+    } else if (call.argc > 0 || gb_redis_load(&call, &(uint64_t){before.queued_bytes})) {
         gb_redis_multi_submit(&call);
         note_call(session, &call);
     }
     gb_txn_free_heap(txn, &call.heap);
-    if (session->client.multi.queued_bytes > before.multi.queued_bytes) {
+    if (session->client.multi.queued_bytes > before.queued_bytes) {
         reserve_end(session);
     }
-    if (!gb_txn_commit(txn)) {
-        session->client = before;
-    }
     session->record.outcome =
-        session->client.multi.count > before.multi.count ? GB_REDIS_QUEUED : GB_REDIS_ANSWERED;
+        session->client.multi.count > before.count ? GB_REDIS_QUEUED : GB_REDIS_ANSWERED;
 }
 
 static void undo_attempt(struct gb_txn *txn)
 {
-    gb_reply_clear(&session_of(txn)->reply);
+    struct gb_redis_session *session = session_of(txn);
+    session->client = session->client_before;
+    gb_reply_clear(&session->reply);
 }
 
 static void reply_failure(struct gb_redis_session *session)

@@ -38,6 +38,7 @@ struct gb_redis_session {
     enum { GB_REDIS_RECEIVING, GB_REDIS_RECEIVED, GB_REDIS_REPLYING } phase;
     struct gb_redis_peer peer;
     struct gb_redis_client client;
+    struct gb_redis_client client_before; /* the current attempt */
 
     struct gb_redis_incoming incoming;
     struct gb_bytes argv[GB_RESP_WORDS]; /* of a command in the connection's buffer */

@@ -1,0 +1,309 @@
+/*
+ * Keeps Lua states between runs, with the scripts that they have compiled.
+ *
+ * Problem: A new state costs ten times as much as a short script. But a script may change the
+ * libraries, and no later one may see that.
+ *
+ * Method: Besides its own values, a script can change only the tables of `shared_names` and some
+ * settings. Those tables are missing from the globals until it asks for one, which marks that table
+ * as *reached*. After the run, each reached table is compared with a list of its first contents. A
+ * function that changes a setting *spoils* the state. A changed or spoiled state is closed.
+ *
+ *   _G, always empty  --__index-->  the real globals  --__index-->  read_missing
+ *
+ * Invariants: One run at a time has a state. A kept state has no reached table, and has paid the
+ * network pool for all of its memory. A run charges only the excess to its transaction.
+ */
+#include <math.h>
+
+#include <lauxlib.h>
+#include <lua.h>
+
+#include "base/assert.h"
+#include "server/redis/script/script.h"
+
+#define KEPT_MAX_BYTES (256 * GB_KIB) /* also bounds a collection on the loop */
+#define STEP_BYTES     (16 * GB_KIB)
+
+struct gb_script_states {
+    pthread_mutex_t lock; /* a leaf lock */
+    struct gb_script_state *first;
+    _Atomic uint64_t paid_bytes; /* also by those that are running; guards no other data */
+};
+
+/* The metatable of strings comes last, and has no name. */
+static const char *const shared_names[] = {"redis", "server", "math",      "table",
+                                           "cjson", "bit",    "coroutine", "string"};
+#define NAMED_COUNT ((int)GB_ARRAY_LEN(shared_names))
+
+/* Further slots of the registry: each shared table, and its keys and values in Lua's order. */
+enum { SLOT_TABLES = GB_SCRIPT_SLOT_FREE, SLOT_CONTENTS = SLOT_TABLES + NAMED_COUNT + 1 };
+
+/* ---- shared tables -------------------------------------------------------------------------- */
+
+bool gb_script_state_reach(lua_State *lua, int name)
+{
+    const char *text = lua_type(lua, name) == LUA_TSTRING ? lua_tostring(lua, name) : "";
+    for (int i = 0; i < NAMED_COUNT; i++) {
+        if (strcmp(text, shared_names[i]) == 0 && strlen(text) == lua_objlen(lua, name)) {
+            gb_script_of(lua)->state->reached |= 1u << i;
+            lua_rawgeti(lua, LUA_REGISTRYINDEX, GB_SCRIPT_SLOT_GLOBALS);
+            lua_pushvalue(lua, name);
+            lua_rawgeti(lua, LUA_REGISTRYINDEX, SLOT_TABLES + i);
+            lua_rawset(lua, -3);
+            lua_pop(lua, 1);
+            return true;
+        }
+    }
+    return false;
+}
+
+void gb_script_state_reach_strings(lua_State *lua)
+{
+    gb_script_of(lua)->state->reached |= 1u << NAMED_COUNT | 1u << (NAMED_COUNT - 1);
+}
+
+/* Pops a table, and records it as shared table `i`. */
+static void record_table(lua_State *lua, int i)
+{
+    GB_ASSERT(lua_istable(lua, -1));
+    lua_newtable(lua);
+    lua_pushnil(lua);
+    for (int at = 1; lua_next(lua, -3) != 0; at += 2) {
+        /* Some versions of cjson have tables within theirs, which then always counts as changed. */
+        if (lua_istable(lua, -1) && i < NAMED_COUNT) {
+            lua_pop(lua, 1);
+            lua_pushboolean(lua, false);
+        }
+        lua_rawseti(lua, -3, at + 1);
+        lua_pushvalue(lua, -1);
+        lua_rawseti(lua, -3, at);
+    }
+    lua_rawseti(lua, LUA_REGISTRYINDEX, SLOT_CONTENTS + i);
+    lua_rawseti(lua, LUA_REGISTRYINDEX, SLOT_TABLES + i);
+}
+
+/* Uses the whole stack, and allocates nothing. */
+static bool is_unchanged(lua_State *lua, int i)
+{
+    enum { TABLE = 1, CONTENTS, KEY, VALUE, FIRST_KEY, FIRST_VALUE };
+    int at = 0;
+    lua_settop(lua, 0);
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, SLOT_TABLES + i);
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, SLOT_CONTENTS + i);
+    for (lua_pushnil(lua); lua_next(lua, TABLE) != 0; lua_settop(lua, KEY)) {
+        lua_rawgeti(lua, CONTENTS, ++at);
+        lua_rawgeti(lua, CONTENTS, ++at);
+        /* Lua takes -0 for 0, but prints it differently. */
+        if (!lua_rawequal(lua, KEY, FIRST_KEY) || !lua_rawequal(lua, VALUE, FIRST_VALUE) ||
+            (lua_type(lua, VALUE) == LUA_TNUMBER && signbit(lua_tonumber(lua, VALUE)))) {
+            return false;
+        }
+    }
+    return lua_objlen(lua, CONTENTS) == (size_t)at && !lua_getmetatable(lua, TABLE);
+}
+
+/* Compares the reached tables, and removes them from the globals again. */
+static int check_reached(lua_State *lua)
+{
+    struct gb_script_state *state = lua_touserdata(lua, 1);
+    for (; state->reached != 0; state->reached &= state->reached - 1) {
+        const int i = __builtin_ctz(state->reached);
+        if (!is_unchanged(lua, i)) {
+            state->history = GB_SCRIPT_SPOILED;
+        } else if (i < NAMED_COUNT) {
+            lua_rawgeti(lua, LUA_REGISTRYINDEX, GB_SCRIPT_SLOT_GLOBALS);
+            lua_pushnil(lua);
+            lua_setfield(lua, -2, shared_names[i]);
+        }
+    }
+    lua_pushnil(lua);
+    if (lua_next(lua, LUA_GLOBALSINDEX) != 0) {
+        state->history = GB_SCRIPT_SPOILED;
+    }
+    return 0;
+}
+
+/* ---- new states ----------------------------------------------------------------------------- */
+
+static int read_missing(lua_State *lua)
+{
+    if (!gb_script_state_reach(lua, 2)) {
+        return luaL_error(lua, "Script attempted to access nonexistent global variable '%s'",
+                          luaL_checkstring(lua, 2));
+    }
+    lua_rawget(lua, 1);
+    return 1;
+}
+
+static int refuse_write(lua_State *lua)
+{
+    return luaL_error(lua, "Attempt to modify a readonly table");
+}
+
+/* Makes the globals an empty table that reads from the real ones. */
+static void protect_globals(lua_State *lua)
+{
+    lua_newtable(lua);
+    lua_pushvalue(lua, -1);
+    lua_setglobal(lua, "_G");
+    lua_newtable(lua);
+    lua_pushvalue(lua, LUA_GLOBALSINDEX);
+    lua_setfield(lua, -2, "__index");
+    lua_pushcfunction(lua, refuse_write);
+    lua_setfield(lua, -2, "__newindex");
+    lua_pushvalue(lua, -2);
+    lua_setfield(lua, -2, "__metatable");
+    (void)lua_setmetatable(lua, -2);
+
+    lua_newtable(lua);
+    lua_pushcfunction(lua, read_missing);
+    lua_setfield(lua, -2, "__index");
+    (void)lua_setmetatable(lua, LUA_GLOBALSINDEX);
+    lua_replace(lua, LUA_GLOBALSINDEX);
+}
+
+static int open_libraries(lua_State *lua)
+{
+    (void)lua_gc(lua, LUA_GCSTOP, 0);
+    gb_script_guards_open(lua);
+    gb_script_api_open(lua);
+    lua_pushvalue(lua, LUA_GLOBALSINDEX);
+    lua_rawseti(lua, LUA_REGISTRYINDEX, GB_SCRIPT_SLOT_GLOBALS);
+    lua_newtable(lua);
+    lua_rawseti(lua, LUA_REGISTRYINDEX, GB_SCRIPT_SLOT_COMPILED);
+    for (int i = 0; i < NAMED_COUNT; i++) {
+        lua_getglobal(lua, shared_names[i]);
+        record_table(lua, i);
+        lua_pushnil(lua);
+        lua_setglobal(lua, shared_names[i]);
+    }
+    lua_pushliteral(lua, "");
+    (void)lua_getmetatable(lua, -1);
+    record_table(lua, NAMED_COUNT);
+    /* A library that is missing from shared_names would carry changes to the next run. */
+    for (lua_pushnil(lua); lua_next(lua, LUA_GLOBALSINDEX) != 0; lua_pop(lua, 1)) {
+        GB_ASSERT(!lua_istable(lua, -1) || lua_rawequal(lua, -1, LUA_GLOBALSINDEX));
+    }
+    protect_globals(lua);
+    /* Garbage counts against the limit, so collect it early. */
+    (void)lua_gc(lua, LUA_GCSETPAUSE, 130);
+    (void)lua_gc(lua, LUA_GCSETSTEPMUL, 1000);
+    (void)lua_gc(lua, LUA_GCRESTART, 0);
+    return 0;
+}
+
+static void close_state(struct gb_script_states *states, struct gb_script_state *state,
+                        struct gb_loop *loop)
+{
+    GB_ASSERT(state->script == NULL);
+    if (state->lua != NULL) {
+        lua_close(state->lua);
+    }
+    GB_ASSERT(state->used_bytes == 0);
+    atomic_fetch_sub(&states->paid_bytes, state->paid_bytes);
+    gb_loop_give_bytes(loop, state->paid_bytes);
+    free(state);
+}
+
+struct gb_script_state *gb_script_state_open(struct gb_script_states *states, struct gb_loop *loop)
+{
+    struct gb_script_state *state = calloc(1, sizeof(*state));
+    if (state == NULL) {
+        return NULL;
+    }
+    state->lua = lua_newstate(gb_script_reallocate, state);
+    if (state->lua == NULL || lua_cpcall(state->lua, open_libraries, NULL) != 0) {
+        close_state(states, state, loop);
+        return NULL;
+    }
+    GB_DEV_ASSERT(state->used_bytes <= GB_SCRIPT_STATE_BYTES);
+    return state;
+}
+
+/* ---- kept states ---------------------------------------------------------------------------- */
+
+struct gb_script_states *gb_script_states_create(void)
+{
+    struct gb_script_states *states = calloc(1, sizeof(*states));
+    if (states != NULL) {
+        (void)pthread_mutex_init(&states->lock, NULL);
+    }
+    return states;
+}
+
+void gb_script_states_clear(struct gb_script_states *states, struct gb_loop *loop)
+{
+    for (struct gb_script_state *state = NULL;
+         (state = gb_script_state_acquire(states, loop)) != NULL;) {
+        close_state(states, state, loop);
+    }
+}
+
+void gb_script_states_destroy(struct gb_script_states *states)
+{
+    if (states != NULL) {
+        GB_ASSERT(states->first == NULL && atomic_load(&states->paid_bytes) == 0);
+        (void)pthread_mutex_destroy(&states->lock);
+        free(states);
+    }
+}
+
+/* Prefers the state that this loop used last, which is in its processor's cache. */
+struct gb_script_state *gb_script_state_acquire(struct gb_script_states *states,
+                                                const struct gb_loop *loop)
+{
+    (void)pthread_mutex_lock(&states->lock);
+    struct gb_script_state **link = &states->first;
+    while (*link != NULL && (*link)->loop != loop && (*link)->next != NULL) {
+        link = &(*link)->next;
+    }
+    struct gb_script_state *state = *link;
+    if (state != NULL) {
+        *link = state->next;
+        GB_ASSERT(state->script == NULL && state->reached == 0);
+        GB_ASSERT(state->used_bytes <= state->paid_bytes);
+    }
+    (void)pthread_mutex_unlock(&states->lock);
+    return state;
+}
+
+/* Returns false if the state is too large to keep, or the pool cannot spare its memory. */
+static bool pay_for(struct gb_script_states *states, struct gb_script_state *state,
+                    struct gb_limits *limits)
+{
+    const uint64_t bytes = gb_align_up(state->used_bytes + GB_SCRIPT_JSON_BYTES, STEP_BYTES);
+    if (bytes <= state->paid_bytes) {
+        return true;
+    }
+    const uint64_t more = bytes - state->paid_bytes;
+    if (atomic_fetch_add(&states->paid_bytes, more) + more >
+            gb_limits_share(limits, GB_SHARE_LUA_STATES) ||
+        bytes > KEPT_MAX_BYTES || !gb_limits_take_spare(limits, more, GB_LIMITS_FOR_SPEED)) {
+        atomic_fetch_sub(&states->paid_bytes, more);
+        return false;
+    }
+    state->paid_bytes = bytes;
+    return true;
+}
+
+void gb_script_state_release(struct gb_script_states *states, struct gb_script_state *state,
+                             const struct gb_txn *txn)
+{
+    GB_ASSERT(state->script == NULL && lua_gettop(state->lua) == 0);
+    bool keeps = state->history != GB_SCRIPT_SPOILED &&
+                 lua_cpcall(state->lua, check_reached, state) == 0 &&
+                 state->history != GB_SCRIPT_SPOILED && pay_for(states, state, txn->loop->limits);
+    (void)pthread_mutex_lock(&states->lock);
+    keeps = keeps && !atomic_load(&txn->txns->is_cancelled); /* no clear may follow then */
+    if (keeps) {
+        state->history = GB_SCRIPT_REUSED;
+        state->loop = txn->loop;
+        state->next = states->first;
+        states->first = state;
+    }
+    (void)pthread_mutex_unlock(&states->lock);
+    if (!keeps) {
+        close_state(states, state, txn->loop);
+    }
+}
