@@ -262,6 +262,9 @@ set_target_properties(wrong_clock PROPERTIES COMPILE_OPTIONS -fno-sanitize=all L
 add_library(failing_reads MODULE e2e/cluster/rig/failing_reads.c)
 set_target_properties(failing_reads PROPERTIES COMPILE_OPTIONS -fno-sanitize=all LINK_OPTIONS -fno-sanitize=all)
 add_dependencies(quick failing_reads)
+add_library(failing_writes MODULE e2e/redis/failing_writes.c)
+set_target_properties(failing_writes PROPERTIES COMPILE_OPTIONS -fno-sanitize=all LINK_OPTIONS -fno-sanitize=all)
+add_dependencies(quick failing_writes)
 
 # The same for e2e/http/proxy/runs.py.
 add_library(slow_close MODULE e2e/http/proxy/slow_close.c)
@@ -281,6 +284,7 @@ target_link_libraries(jitter PRIVATE ${CMAKE_DL_LIBS})
 set(script_environment GOBLIN_BUILD=${CMAKE_BINARY_DIR} GOBLIN_SOURCE=${CMAKE_SOURCE_DIR}
     FAULTLOAD=$<TARGET_FILE:faultload> CONFINE=$<TARGET_FILE:confine>
     FAULTDAMAGE=$<TARGET_FILE:faultdamage> GOBLIN_WRONG_CLOCK=$<TARGET_FILE:wrong_clock>
+    GOBLIN_FAILING_WRITES=$<TARGET_FILE:failing_writes>
     GOBLIN_FAILING_READS=$<TARGET_FILE:failing_reads> GOBLIN_SLOW_CLOSE=$<TARGET_FILE:slow_close>
     GOBLIN_FAILING_IO=$<TARGET_FILE:failing_io>)
 if(TARGET goblin)

@@ -224,6 +224,8 @@ void goblin_hint(const struct goblin *store, const struct goblin_slice *keys, si
  * Errors:  the usual ones, if any such operation cannot be made durable. Operations that were
  *          refused earlier do not count. */
 GOBLIN_NODISCARD int goblin_sync(struct goblin *store);
+/* The same for GOBLIN_DURABILITY_WRITTEN. Since 0.6. */
+GOBLIN_NODISCARD int goblin_flush(struct goblin *store);
 
 /* With the option `defer_listing`, records the `nowait` changes that returned before this call in
  * the list of buffered changes, or with `kill_safe` saves them. Until then a kill can bring back

@@ -363,6 +363,7 @@ static void fill_context(struct gb_server *server)
     context->size_flags = server->options.size_flags.memory != NULL
                               ? server->options.size_flags
                               : (struct gb_size_flags){"--memory", "--store-size"};
+    context->write_budget_day_bytes = server->options.store.write_budget_day_bytes;
     context->admit = server->options.store.admit;
     context->backlog = server->options.backlog;
     context->started_ms = monotonic_ms();

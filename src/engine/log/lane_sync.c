@@ -467,6 +467,26 @@ int gb_make_durable(struct goblin *store, struct gb_lane *lane, uint64_t serial,
     }
 }
 
+int goblin_flush(struct goblin *store)
+{
+    if (gb_store_is_inherited(store)) {
+        return GOBLIN_EFORKED;
+    }
+    /* Start the writes of all lanes before waiting for any. */
+    uint64_t serials[GB_LANES_MAX];
+    const unsigned count = store->lane_count;
+    for (unsigned i = 0; i < count; i++) {
+        serials[i] = gb_lane_serial(&store->lanes[i]);
+        (void)gb_lane_flush(&store->lanes[i], 0);
+    }
+    int rc = 0;
+    for (unsigned i = 0; i < count; i++) {
+        int written = gb_lane_written(&store->lanes[i], serials[i]);
+        rc = rc < 0 ? rc : written;
+    }
+    return rc < 0 ? rc : GOBLIN_OK;
+}
+
 int goblin_sync(struct goblin *store)
 {
     if (gb_store_is_inherited(store)) {

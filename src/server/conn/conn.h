@@ -279,6 +279,10 @@ void gb_conn_flush_soon(struct gb_conn *conn);
  * (docs/adr/0031). Call after a change and before appending its response. Commands are still
  * processed, so the changes of a pipeline share one wait. */
 void gb_conn_await_listing(struct gb_conn *conn);
+/* The same for a wait that the session ends, and which must make a listing unnecessary. */
+void gb_conn_hold_output(struct gb_conn *conn);
+void gb_conn_release_output(struct gb_conn *conn);
+bool gb_conn_is_ready(const struct gb_conn *conn); /* it runs again before the loop sleeps */
 
 /* Returns true if too much output is unsent. A session that produces output without further
  * commands (listings, events) must then stop until on_drained. */

@@ -656,6 +656,11 @@ bool gb_conn_should_stream(const struct gb_conn *conn)
     return conn->should_stream;
 }
 
+bool gb_conn_is_ready(const struct gb_conn *conn)
+{
+    return conn->is_ready;
+}
+
 bool gb_conn_is_pipelined(const struct gb_conn *conn)
 {
     return conn->pipelined;

@@ -592,3 +592,21 @@ void gb_conn_await_listing(struct gb_conn *conn)
         (void)gb_loop_await_listing(conn->loop, &conn->listing_waiter);
     }
 }
+
+void gb_conn_hold_output(struct gb_conn *conn)
+{
+    struct gb_waiter *waiter = &conn->listing_waiter;
+    if (!conn->closed) {
+        gb_loop_leave_listing(conn->loop, waiter);
+        waiter->next = waiter->prev = waiter; /* a queue of its own, which no listing wakes */
+    }
+}
+
+void gb_conn_release_output(struct gb_conn *conn)
+{
+    if (!conn->closed) {
+        GB_ASSERT(conn->listing_waiter.next == &conn->listing_waiter);
+        gb_loop_leave_listing(conn->loop, &conn->listing_waiter);
+        on_changes_listed(&conn->listing_waiter);
+    }
+}

@@ -63,6 +63,7 @@ struct gb_context {
     uint64_t disk_bytes;        /* that the store may use */
     struct gb_size_flags size_flags;
     enum goblin_admit admit;
+    uint64_t write_budget_day_bytes;
     int backlog;
     int64_t started_ms;
     /* Shared, so that any loop can resume a TLS session. */

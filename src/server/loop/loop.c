@@ -334,7 +334,6 @@ static void finish_iteration(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
     run_deferred(loop);
-    run_hooks(loop);
     if (atomic_exchange(&internal->wake_bytes, false)) {
         wake_queue(&loop->edit_queue);
         wake_queue(&loop->input_queue);
@@ -354,6 +353,7 @@ static void finish_iteration(struct gb_loop *loop)
         }
         more = internal->options.conns->run_dirty(loop);
     }
+    run_hooks(loop); /* last, because a woken waiter can run commands */
     gb_log_flush(loop);
 }
 

@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "base/assert.h"
+
 void gb_locks_init(struct gb_locks *locks)
 {
     *locks = (struct gb_locks){.last = &locks->first};
@@ -25,6 +27,17 @@ bool gb_locks_want(struct gb_lock_request *request, uint64_t hash)
 void gb_locks_want_all(struct gb_lock_request *request)
 {
     memset(&request->wanted, 0xff, sizeof(request->wanted));
+}
+
+unsigned gb_locks_next_held(const struct gb_lock_request *request, unsigned from)
+{
+    for (; from < GB_LOCKS_COUNT; from += 64 - from % 64) {
+        const uint64_t rest = request->held.words[from / 64] >> from % 64;
+        if (rest != 0) {
+            return from + (unsigned)__builtin_ctzll(rest);
+        }
+    }
+    return GB_LOCKS_COUNT;
 }
 
 static void add_set(struct gb_lock_set *to, const struct gb_lock_set *set)
@@ -59,6 +72,7 @@ bool gb_locks_try(struct gb_locks *locks, struct gb_lock_request *request)
 /* Grants the request, or adds it to the end of the queue. */
 static void submit_locked(struct gb_locks *locks, struct gb_lock_request *request)
 {
+    GB_DEV_ASSERT(gb_locks_next_held(request, 0) == GB_LOCKS_COUNT);
     if (try_locked(locks, request)) {
         gb_loop_post(request->loop, &request->granted);
         return;

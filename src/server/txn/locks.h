@@ -16,7 +16,8 @@
 
 #include "server/loop/loop.h"
 
-#define GB_LOCKS_WORDS 16u
+#define GB_LOCKS_COUNT 1024u
+#define GB_LOCKS_WORDS (GB_LOCKS_COUNT / 64)
 
 struct gb_lock_set {
     uint64_t words[GB_LOCKS_WORDS];
@@ -44,6 +45,9 @@ void gb_locks_fini(struct gb_locks *locks);
 /* Adds a key's lock to the wanted ones. Returns whether the request holds it already. */
 bool gb_locks_want(struct gb_lock_request *request, uint64_t hash);
 void gb_locks_want_all(struct gb_lock_request *request);
+
+/* Returns the first held lock from number `from` on, or GB_LOCKS_COUNT. */
+unsigned gb_locks_next_held(const struct gb_lock_request *request, unsigned from);
 
 /* Takes the wanted locks that are not held yet, if all of them are free. */
 bool gb_locks_try(struct gb_locks *locks, struct gb_lock_request *request);

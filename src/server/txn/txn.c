@@ -140,6 +140,7 @@ static void run_body(struct gb_txn *txn)
     if (!commit_here(txn)) {
         return;
     }
+    gb_txn_settle(txn);
     if (txn->mode >= GB_TXN_FIRST_PIECE) {
         atomic_fetch_add(&txn->txns->pieces_ended, 1);
     }
@@ -157,7 +158,9 @@ static void run_job(struct gb_job *job)
     struct gb_txn *txn = GB_CONTAINER_OF(job, struct gb_txn, job);
     run_body(txn);
     /* The result may depend on a change that is not on the change list yet. */
-    int rc = txn->mode != GB_TXN_SINGLE_READ ? goblin_list_changes(txn->loop->store, false) : 0;
+    int rc = txn->mode != GB_TXN_SINGLE_READ && !txn->awaits_flush
+                 ? goblin_list_changes(txn->loop->store, false)
+                 : 0;
     GB_ASSERT(rc >= 0);
 }
 
@@ -287,6 +290,7 @@ bool gb_txn_start(struct gb_txn *txn)
     txn->grouping = GB_TXN_JOINS_RENAMES;
     txn->copied = (struct gb_txn_filter){{0}};
     txn->deadline_ms = 0;
+    txn->awaits_flush = false;
     txn->old_reads.loop = txn->locks.loop = txn->loop;
     txn->locks.wanted = (struct gb_lock_set){{0}};
     txn->locks.granted.run = on_granted;

@@ -48,6 +48,11 @@ struct gb_txns {
     _Atomic(struct gb_txn *) privileged; /* the one that may wait for memory while it holds some */
     sem_t writers;                       /* limits their use of the engine's write blocks */
     _Atomic bool is_cancelled;
+    struct { /* see txn_flush.c; sequentially consistent */
+        _Atomic uint64_t last;
+        _Atomic uint64_t covered;
+        uint64_t of_lock[GB_LOCKS_COUNT]; /* each guarded by that lock */
+    } stamps;
 };
 
 enum gb_txn_status {
@@ -115,8 +120,9 @@ struct gb_txn {
     enum gb_txn_status status;
     enum gb_txn_place place;
     enum gb_txn_mode mode;
-    int error;        /* with GB_TXN_FAILED */
-    int64_t limit_ms; /* of CLOCK_MONOTONIC_COARSE, from gb_txn_begin_limit; 0: none */
+    int error;         /* with GB_TXN_FAILED */
+    bool awaits_flush; /* at its end: reply only after a later gb_txns_flush has succeeded */
+    int64_t limit_ms;  /* of CLOCK_MONOTONIC_COARSE, from gb_txn_begin_limit; 0: none */
 
     struct gb_txn_attempt attempt; /* this and the following members are private */
     struct gb_spoolbuf old_reads;  /* what the attempt saw of the keys that it has freed */
@@ -173,6 +179,8 @@ void gb_txns_init(struct gb_txns *txns);
 /* Makes gb_txn_check fail from now on, unless that would tear a transaction. For a shutdown. */
 void gb_txns_cancel(struct gb_txns *txns);
 void gb_txns_fini(struct gb_txns *txns);
+/* Gives all earlier writes the server's durability. Blocks. Returns the result of the store. */
+int gb_txns_flush(struct gb_txns *txns, const struct gb_loop *loop);
 
 /* ---- attempts (txn.c) ----------------------------------------------------------------------- */
 

@@ -46,6 +46,7 @@ static void finish_step(struct gb_txn *txn, struct plan *plan, size_t count, int
     if (result == GOBLIN_OK) {
         for (size_t i = 0; i < count; i++) {
             plan->unsynced_puts += plan->keys[i]->write == GB_TXN_PUT;
+            gb_txn_note_write(txn, plan->keys[i]);
             gb_txn_set_write(txn, plan->keys[i], GB_TXN_NO_WRITE);
         }
         plan->keys += count;
@@ -116,8 +117,9 @@ static void write_batch(struct gb_txn *txn, struct plan *plan, size_t count)
     }
     if (gb_txn_is_running(txn)) {
         size_t which = SIZE_MAX;
-        int rc = goblin_batch_commit(txn->loop->store, changes, count, GOBLIN_DURABILITY_DEFAULT,
-                                     &which);
+        const enum goblin_durability durability =
+            gb_txn_defers(txn, NULL) ? GOBLIN_DURABILITY_NONE : GOBLIN_DURABILITY_DEFAULT;
+        int rc = goblin_batch_commit(txn->loop->store, changes, count, durability, &which);
         /* Single writes can use the last space, and in a cache evict for their keys one by one. */
         bool is_short = (rc == -ENOSPC || rc == -ENOMEM) &&
                         (!has_put || txn->loop->context->mode == GOBLIN_MODE_CACHE);
@@ -158,7 +160,8 @@ static void sync_puts(struct gb_txn *txn, struct plan *plan)
 bool gb_txn_commit_blocks(const struct gb_txn *txn)
 {
     const bool is_durable = gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE;
-    return txn->attempt.write_count > (is_durable ? 0 : 1);
+    const uint32_t writes = txn->attempt.write_count;
+    return writes > 1 || (writes == 1 && is_durable && !gb_txn_defers(txn, txn->attempt.keys));
 }
 
 static bool write_all(struct gb_txn *txn)
@@ -166,7 +169,7 @@ static bool write_all(struct gb_txn *txn)
     size_t writes = txn->attempt.write_count;
     GB_ASSERT(txn->mode != GB_TXN_SINGLE_READ);
     if ((gb_txn_commit_blocks(txn) && !gb_txn_require(txn, GB_TXN_ON_WORKER)) ||
-        !gb_txn_validate(txn)) {
+        !gb_txn_flush_sources(txn) || !gb_txn_validate(txn)) {
         return false;
     }
     struct gb_txn_key *one = NULL;

@@ -8,6 +8,7 @@
 #define GB_TXN_TIMEOUT_MS   10000
 #define GB_TXN_RETRY_MS     5
 #define GB_TXN_WINDOW_BYTES (256 * GB_KIB) /* for copying a long value */
+#define GB_TXN_RECORD_BYTES (52 * GB_KIB)  /* any store puts such a value without a writer */
 #define GB_TXN_BATCH_BYTES  GB_MIB         /* unless the store's batches are smaller */
 
 enum gb_txn_write { GB_TXN_NO_WRITE, GB_TXN_EXPIRY, GB_TXN_PUT, GB_TXN_DELETE };
@@ -51,6 +52,15 @@ void gb_txn_save_reads(struct gb_txn *txn);
 /* Ends the attempt and returns false if a key that it has read has changed, or if it has
  * replaced a value that it should have copied. */
 bool gb_txn_validate(struct gb_txn *txn);
+
+/* Returns whether a key's write, or with NULL a batch, leaves its durability to a flush. */
+bool gb_txn_defers(const struct gb_txn *txn, const struct gb_txn_key *key);
+/* Call before any write. Makes durable what it may depend on, or ends the attempt. */
+bool gb_txn_flush_sources(struct gb_txn *txn);
+/* Call after a key's write has been made, and while it still counts as pending. */
+void gb_txn_note_write(struct gb_txn *txn, const struct gb_txn_key *key);
+/* Call at the end of an attempt, before its locks are released. */
+void gb_txn_settle(struct gb_txn *txn);
 
 /* Returns whether the pending writes are known to need a worker. */
 bool gb_txn_commit_blocks(const struct gb_txn *txn);

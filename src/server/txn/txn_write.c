@@ -1,8 +1,7 @@
 /* Makes the write of one key of a transaction, wherever its value is. */
+#include "base/assert.h"
 #include "server/backend/backend_local.h"
 #include "server/txn/txn_internal.h"
-
-#define RECORD_BYTES (52 * GB_KIB) /* any store puts such a value without a writer */
 
 struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct gb_txn_key *key)
 {
@@ -10,6 +9,9 @@ struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct 
                                          .flags = key->object.flags,
                                          .marks = key->object.marks,
                                          .nowait = txn->place == GB_TXN_ON_LOOP};
+    if (gb_txn_defers(txn, key)) {
+        options.durability = GOBLIN_DURABILITY_NONE;
+    }
     if (txn->mode == GB_TXN_IN_PIECES) {
         return options;
     }
@@ -72,7 +74,7 @@ static pthread_rwlock_t *copying_lock(const struct gb_txn *txn)
 static int put_whole(struct gb_txn *txn, const struct gb_txn_key *key,
                      const struct goblin_put_options *options, const void *data)
 {
-    const bool may_stream = !options->nowait && key->value.len > RECORD_BYTES;
+    const bool may_stream = !options->nowait && key->value.len > GB_TXN_RECORD_BYTES;
     if (may_stream) {
         (void)pthread_rwlock_rdlock(copying_lock(txn));
     }
@@ -87,6 +89,7 @@ static int put_whole(struct gb_txn *txn, const struct gb_txn_key *key,
 static int put_spooled(struct gb_txn *txn, const struct gb_txn_key *key,
                        const struct goblin_put_options *options)
 {
+    GB_ASSERT(txn->place != GB_TXN_ON_LOOP);
     const uint64_t size = key->value.len;
     unsigned char *window = gb_txn_alloc(txn, NULL, gb_min(size, GB_TXN_WINDOW_BYTES));
     if (window == NULL) {
@@ -136,6 +139,7 @@ int gb_txn_write_key(struct gb_txn *txn, struct gb_txn_key *key)
                                                .expires_ms = options.expires_ms,
                                                .condition = options.condition,
                                                .if_version = options.if_version,
+                                               .durability = options.durability,
                                                .nowait = options.nowait};
     int rc = key->write == GB_TXN_DELETE
                  ? goblin_delete(txn->loop->store, gb_txn_name(key), &options)

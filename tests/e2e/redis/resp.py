@@ -87,12 +87,12 @@ class Site:
     def __init__(self, directory):
         self.directory, self.process, self.redis = directory, None, None
 
-    def start(self, *options, size="256M", store="store"):
+    def start(self, *options, size="256M", store="store", env=None):
         d = self.directory
         self.process = Process(
             [os.environ["GOBLIN"], "serve", "--quiet", "--store", f"{d}/{store}", "--store-size", size,
              "--redis", ANY_PORT, "--memcache", ANY_PORT, "--http", ANY_PORT, "--port-file", d + "/ports",
-             "--log-file", d + "/log", "--drain-timeout", "20s", *options], d + "/ports")
+             "--log-file", d + "/log", "--drain-timeout", "20s", *options], d + "/ports", env=env)
         self.redis = self.connect()
         return self.redis
 

@@ -129,6 +129,15 @@ def test_short_scripts_and_transactions_stay_on_the_loop(site):
     assert site.metric("server_to_workers_total") < 300
 
 
+def test_a_kill_loses_no_write_of_a_script_on_the_loop(site):
+    redis = site.start()
+    for _ in range(20):
+        redis("EVAL", "return redis.call('INCR', KEYS[1])", 1, "n")
+    site.process.kill()
+    site.process.wait()
+    expect(site.start()("GET", "n"), b"20")
+
+
 def test_only_the_commit_of_several_keys_moves_to_a_worker(site):
     redis = site.start()
     expect(redis.multi(["GET", "absent"], ["SET", "a", 1], ["SELECT", 1], ["SET", "b", 2]), [None, "OK", "OK", "OK"])

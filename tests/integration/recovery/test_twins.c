@@ -152,6 +152,21 @@ static void deferred_change__is_saved_when_it_is_listed(void **state)
     assert_true(gb_simstore_has(sim, 1));
 }
 
+static void flush__keeps_changes_that_were_never_listed(void **state)
+{
+    struct gb_simstore *sim = create(state);
+    const struct goblin_put_options nowait = {.nowait = true};
+    struct gb_key key;
+    sim->options.defer_listing = true;
+    reopen(sim);
+    put_all(sim, 0, 2);
+    assert_int_equal(goblin_delete(sim->store, gb_key_at(&key, 0), &nowait), GOBLIN_OK);
+    assert_int_equal(goblin_flush(sim->store), GOBLIN_OK);
+    reopen(sim);
+    assert_false(gb_simstore_has(sim, 0));
+    assert_true(gb_simstore_has(sim, 1));
+}
+
 /* Leaves a killed cache in which all objects are synced, and their deletes only buffered. */
 static void delete_all_and_kill(struct gb_simstore *sim)
 {
@@ -211,6 +226,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(failed_completion__serves_and_keeps_the_changes),
         GB_ON_A_SIMULATED_DISK(damaged_twin__does_not_replace_synced_records),
         GB_ON_A_SIMULATED_DISK(deferred_change__is_saved_when_it_is_listed),
+        GB_ON_A_SIMULATED_DISK(flush__keeps_changes_that_were_never_listed),
         GB_ON_A_SIMULATED_DISK(cache__serves_nothing_stale_without_its_first_drive),
         GB_ON_A_SIMULATED_DISK(cache__serves_nothing_stale_if_its_changes_cannot_be_read),
     };

@@ -84,6 +84,15 @@ struct gb_redis_loop {
     struct gb_redis_loop *next;
     struct gb_tls *tls;
     struct gb_spoolbuf spare_text; /* empty; saves an allocation for each short reply */
+    /* See session/redis_flush.c. Owned by the loop, but the job sets the result. */
+    struct gb_redis_flush {
+        struct gb_loop *loop;
+        TAILQ_HEAD(, gb_redis_session) sessions;
+        struct gb_hook hook;
+        struct gb_job job;
+        bool is_running;
+        int result;
+    } flush;
     /* By position in gb_redis.commands. Only the loop writes them; relaxed. */
     struct gb_redis_stats {
         _Atomic uint64_t calls;

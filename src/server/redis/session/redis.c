@@ -102,6 +102,7 @@ static int start_loop(struct gb_loop *loop, const void *options, void **state,
     redis->is_packed = stats.packed_index != 0;
     redis_loop->redis = redis;
     redis_loop->spare_text.loop = loop;
+    gb_redis_flush_init(&redis_loop->flush, loop);
     redis_loop->next = redis->loops;
     *state = redis->loops = redis_loop;
     return load_tls(loop, redis_loop, error);

@@ -99,10 +99,16 @@ static void reply_failure(struct gb_redis_session *session)
 static void end_command(struct gb_redis_session *session)
 {
     const struct gb_redis_command *command = session->record.command;
+    /* Any command that is not queued can be an EXEC, and any with counted keys a script. */
+    const unsigned writing = GB_REDIS_WRITES | GB_REDIS_NOT_QUEUED | GB_REDIS_COUNTED_KEYS;
+    const bool needs_listing =
+        session->txn.place == GB_TXN_ON_LOOP && command != NULL && (command->flags & writing) != 0;
     if (!gb_txn_is_running(&session->txn)) {
         reply_failure(session);
-    } else if (session->txn.place == GB_TXN_ON_LOOP && command != NULL &&
-               (command->flags & (GB_REDIS_WRITES | GB_REDIS_NOT_QUEUED)) != 0) {
+    } else if (session->txn.awaits_flush ||
+               (needs_listing && session->flush_state != GB_REDIS_FLUSH_NONE)) {
+        gb_redis_flush_await(session);
+    } else if (needs_listing) {
         gb_conn_await_listing(session->peer.conn);
     }
     gb_redis_input_reset(session);
@@ -217,6 +223,7 @@ static void on_cut(struct gb_conn *conn, enum gb_conn_end why)
 static void on_free(struct gb_conn *conn)
 {
     struct gb_redis_session *session = gb_conn_state(conn);
+    gb_redis_flush_leave(session);
     session->client.multi = (struct gb_redis_multi){0};
     gb_redis_input_reset(session);
     release_reply(session);

@@ -54,6 +54,13 @@ struct gb_redis_session {
         uint64_t count;
         size_t offset;
     } repeats;
+    enum {
+        GB_REDIS_FLUSH_NONE,
+        GB_REDIS_FLUSH_GATHERING,
+        GB_REDIS_FLUSH_FLUSHING,
+        GB_REDIS_FLUSH_OVERTAKEN,
+    } flush_state;
+    TAILQ_ENTRY(gb_redis_session) flush_link;
     struct gb_redis_record record;
     char logged_key[250];
 };
@@ -65,6 +72,11 @@ extern const struct gb_conn_ops gb_redis_session_ops;
 size_t gb_redis_input_receive(struct gb_redis_session *session, struct goblin_slice input);
 /* Forgets the current command. */
 void gb_redis_input_reset(struct gb_redis_session *session);
+
+void gb_redis_flush_init(struct gb_redis_flush *flush, struct gb_loop *loop);
+/* Holds the connection's output until all writes so far are durable. */
+void gb_redis_flush_await(struct gb_redis_session *session);
+void gb_redis_flush_leave(struct gb_redis_session *session);
 
 /* Prepares to pass on a complete reply. */
 void gb_redis_output_begin(struct gb_redis_session *session);

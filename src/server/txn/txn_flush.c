@@ -1,0 +1,102 @@
+/*
+ * Lets writes share their wait for the drive, with the durability `written` or `synced`.
+ *
+ * Problem: A write that waits on its own costs a worker and a block of the drive. One that does not
+ * wait releases its lock before it is durable, so another transaction can build on it.
+ *
+ * Method: A transaction on one key *defers* its durability. It only buffers its write, and stamps
+ * its lock with a rising number. A *flush* makes all earlier writes durable, and so covers the
+ * stamps that existed at its start. A transaction in pieces flushes once, at its end. Any other
+ * waits for its own write or batch.
+ *
+ * Invariants: A transaction that holds a lock with an uncovered stamp is answered only after a
+ * flush. If it has several keys, it also flushes before it writes, so no crash keeps a write and
+ * loses what that was computed from. The writes of one key need no such flush: the log orders them.
+ */
+#include "base/assert.h"
+#include "server/backend/backend_local.h"
+#include "server/txn/txn_internal.h"
+
+int gb_txns_flush(struct gb_txns *txns, const struct gb_loop *loop)
+{
+    const uint64_t stamp = atomic_load(&txns->stamps.last);
+    const bool syncs = gb_local_of(loop->backend)->durability == GOBLIN_DURABILITY_SYNCED;
+    const int rc = syncs ? goblin_sync(loop->store) : goblin_flush(loop->store);
+    /* Also after an error: the values stay readable, and each writer awaits a flush of its own. */
+    uint64_t covered = atomic_load(&txns->stamps.covered);
+    while (covered < stamp &&
+           !atomic_compare_exchange_weak(&txns->stamps.covered, &covered, stamp)) {
+    }
+    return rc;
+}
+
+static bool is_enabled(const struct gb_txn *txn)
+{
+    /* Admission could keep a buffered value in RAM only, where no flush finds it. */
+    const struct gb_context *context = txn->loop->context;
+    return gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE &&
+           context->admit != GOBLIN_ADMIT_SECOND && context->write_budget_day_bytes == 0;
+}
+
+static bool has_one_key(const struct gb_txn *txn)
+{
+    return txn->attempt.key_count == 1 && gb_spoolbuf_len(&txn->old_reads) == 0 &&
+           gb_locks_next_held(&txn->locks, gb_locks_next_held(&txn->locks, 0) + 1) ==
+               GB_LOCKS_COUNT;
+}
+
+bool gb_txn_defers(const struct gb_txn *txn, const struct gb_txn_key *key)
+{
+    /* A streamed value must be synced before its record, and a rename before later writes. */
+    if (!is_enabled(txn) || txn->attempt.renames != GB_TXN_NO_RENAME ||
+        (key != NULL && key->write == GB_TXN_PUT && key->value.len > GB_TXN_RECORD_BYTES)) {
+        return false;
+    }
+    return txn->mode >= GB_TXN_FIRST_PIECE || has_one_key(txn);
+}
+
+static bool holds_uncovered_stamp(const struct gb_txn *txn)
+{
+    const uint64_t covered = atomic_load(&txn->txns->stamps.covered);
+    for (unsigned lock = gb_locks_next_held(&txn->locks, 0); lock < GB_LOCKS_COUNT;
+         lock = gb_locks_next_held(&txn->locks, lock + 1)) {
+        if (txn->txns->stamps.of_lock[lock] > covered) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool flush_now(struct gb_txn *txn)
+{
+    GB_ASSERT(txn->place != GB_TXN_ON_LOOP);
+    const int rc = gb_txns_flush(txn->txns, txn->loop);
+    return rc >= 0 || gb_txn_fail(txn, rc);
+}
+
+bool gb_txn_flush_sources(struct gb_txn *txn)
+{
+    return !is_enabled(txn) || has_one_key(txn) || !holds_uncovered_stamp(txn) || flush_now(txn);
+}
+
+void gb_txn_note_write(struct gb_txn *txn, const struct gb_txn_key *key)
+{
+    if (txn->mode == GB_TXN_LOCKING && gb_txn_defers(txn, key)) {
+        const unsigned lock = gb_locks_next_held(&txn->locks, 0);
+        GB_ASSERT(lock < GB_LOCKS_COUNT);
+        txn->txns->stamps.of_lock[lock] = atomic_fetch_add(&txn->txns->stamps.last, 1) + 1;
+        txn->awaits_flush = true;
+    }
+}
+
+void gb_txn_settle(struct gb_txn *txn)
+{
+    if (!is_enabled(txn)) {
+        return;
+    }
+    if (txn->mode == GB_TXN_IN_PIECES) {
+        flush_now(txn);
+    } else if (gb_txn_is_running(txn) && !txn->awaits_flush) {
+        txn->awaits_flush = holds_uncovered_stamp(txn);
+    }
+}
