@@ -141,6 +141,8 @@ def test_redis_cli(site):
     commands += [["SET", "large", bytes(MIB)], ["HSET", "h", *range(4)], ["SADD", "s", *range(3)], ["ZADD", "z", *range(8)]]
     expect(run(site, *cli, "--pipe", stdin=b"".join(map(encode, commands))).splitlines()[-1], "errors: 0, replies: 2004")
     expect(sorted(run(site, *cli, "--scan", "--pattern", "user:*").split()), keys)
+    expect(site.redis.pipeline(["READONLY"], ["READWRITE"]), ["OK", "OK"])  # valkey-cli starts with the first
+    assert "Sampled 2004 keys" in run(site, *cli, "--memkeys")
     report = run(site, *cli, "--bigkeys")
     assert "Sampled 2004 keys" in report, report
     expect(sorted(re.findall(r"Biggest +(\w+) found \W+(\w+)\W+ has (\d+)", report)),
@@ -158,6 +160,7 @@ def test_redis_benchmark(site):
 @needs("command -v prometheus-redis-exporter")
 def test_prometheus_exporter(site):
     site.start().pipeline(["MSET", "a", 1, "b", 2], ["SETEX", "c", 900, 3], ["GET", "a"], ["SELECT", 3], ["SET", "d", 4])
+    site.redis.pipeline(["EVAL", "return 1", 0], ["NOSUCH"])
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     with reserved_port() as own_port:
         address = f"127.0.0.1:{own_port}"
@@ -166,6 +169,14 @@ def test_prometheus_exporter(site):
     for name, wanted in {"up": 1, 'exporter_last_scrape_error{err=""}': 0, 'db_keys{db="db0"}': 3, 'db_keys{db="db3"}': 1,
                          'db_keys_expiring{db="db0"}': 1, 'commands_total{cmd="get"}': 1}.items():
         expect((name, metric_in(metrics, re.escape("redis_" + name))), (name, wanted))
+    for name in ("memory_used_bytes memory_max_bytes memory_used_rss_bytes memory_used_lua_bytes mem_fragmentation_ratio "
+                 "mem_clients_normal connected_clients config_maxclients commands_processed_total keyspace_hits_total "
+                 "net_input_bytes_total net_output_bytes_total connections_received_total total_error_replies").split():
+        assert metric_in(metrics, "redis_" + name) > 0, name
+    for name in ("blocked_clients tracking_clients connected_slaves master_repl_offset pubsub_channels pubsub_patterns "
+                 "evicted_keys_total expired_keys_total rejected_connections_total slowlog_length latest_fork_seconds "
+                 "aof_rewrite_in_progress cpu_sys_children_seconds_total cpu_user_children_seconds_total").split():
+        expect((name, metric_in(metrics, "redis_" + name)), (name, 0))
 
 
 if CLIENTS_ALL:

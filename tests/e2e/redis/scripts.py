@@ -138,6 +138,21 @@ def test_a_kill_loses_no_write_of_a_script_on_the_loop(site):
     expect(site.start()("GET", "n"), b"20")
 
 
+def test_kept_states_are_charged_and_bounded(site):
+    def kept():
+        return int(redis("INFO", "memory").split(b"used_memory_lua:")[1].split()[0])
+
+    def run(name):
+        client = site.connect()
+        for i in range(200):
+            expect(client("EVAL", f"KEYS.left = ('x'):rep({i * 999}) for i = 1, 1e4 do end return {name}", 0), name)
+    redis = site.start("--memory", "64M")
+    in_parallel(*(lambda name=name: run(name) for name in range(8)))
+    expect([redis("EVAL", "return 1", 0) for _ in range(3)], [1] * 3)
+    assert 0 < kept() <= min(512 << 10, site.metric("server_network_bytes"))
+    expect([redis("SCRIPT", "FLUSH"), kept()], ["OK", 0])
+
+
 def test_only_the_commit_of_several_keys_moves_to_a_worker(site):
     redis = site.start()
     expect(redis.multi(["GET", "absent"], ["SET", "a", 1], ["SELECT", 1], ["SET", "b", 2]), [None, "OK", "OK", "OK"])

@@ -240,6 +240,9 @@ const struct gb_redis_command gb_redis_client_commands[] = {
     {"hello", run_hello, -1, ANYONE, GB_REDIS_NO_KEY, 0},
     {"ping", run_echo, -1, 0, GB_REDIS_NO_KEY, 0},
     {"quit", run_quit, -1, ANYONE | GB_REDIS_NOT_QUEUED, GB_REDIS_NO_KEY, 0},
+    /* Both concern only replicas. */
+    {"readonly", gb_reply_ok, 1, 0, GB_REDIS_NO_KEY, 0},
+    {"readwrite", gb_reply_ok, 1, 0, GB_REDIS_NO_KEY, 0},
     {"reset", run_reset, 1, ANYONE | GB_REDIS_NOT_QUEUED, GB_REDIS_NO_KEY, 0},
     {"select", run_select, 2, 0, GB_REDIS_NO_KEY, 0},
     {0},

@@ -1,4 +1,5 @@
-/* The commands that report on the server. */
+/* The commands that report on the server. INFO has 0 for a feature that Goblin lacks, and leaves out
+ * what it does not measure. */
 #include <ctype.h>
 #include <inttypes.h>
 #include <stdarg.h>
@@ -10,6 +11,7 @@
 #include "proto/redis/glob.h"
 #include "server/conn/conn.h"
 #include "server/redis/commands/commands.h"
+#include "server/util/host.h"
 
 #define REPORT_BYTES (32 * GB_KIB)
 
@@ -78,6 +80,7 @@ static void print_clients(struct report *report)
     print_number(report, "connected_clients", report->gauges.connections);
     print_number(report, "maxclients", report->gauges.connections_limit);
     print_number(report, "blocked_clients", 0);
+    print(report, "tracking_clients:0\r\npubsub_clients:0\r\n");
 }
 
 static void print_memory(struct report *report)
@@ -85,7 +88,19 @@ static void print_memory(struct report *report)
     /* The store counts what the pool has borrowed. */
     uint64_t pool_bytes =
         gb_min(report->gauges.network_bytes, report->loop->limits->set.network_bytes);
-    print_size(report, "used_memory", report->stats.memory_used_bytes + pool_bytes);
+    const uint64_t used_bytes = report->stats.memory_used_bytes + pool_bytes;
+    const uint64_t resident_bytes = gb_host_resident_bytes();
+    const uint64_t lua_bytes = atomic_load(&report->call->redis->lua_bytes); /* part of the pool */
+    print_size(report, "used_memory", used_bytes);
+    if (resident_bytes > 0) {
+        print_size(report, "used_memory_rss", resident_bytes);
+        print(report, "mem_fragmentation_ratio:%.2f\r\nmem_fragmentation_bytes:%" PRId64 "\r\n",
+              (double)resident_bytes / (double)used_bytes,
+              (int64_t)resident_bytes - (int64_t)used_bytes);
+    }
+    print_size(report, "used_memory_lua", lua_bytes);
+    print_number(report, "mem_clients_normal",
+                 gb_max(report->gauges.network_bytes, lua_bytes) - lua_bytes);
     print_size(report, "maxmemory", report->loop->context->memory_bytes);
     print(report, "maxmemory_policy:%s\r\n", policy_of(report->loop));
 }
@@ -93,6 +108,7 @@ static void print_memory(struct report *report)
 static void print_persistence(struct report *report)
 {
     print(report, "loading:0\r\nasync_loading:0\r\nrdb_bgsave_in_progress:0\r\naof_enabled:0\r\n");
+    print_number(report, "aof_rewrite_in_progress", 0);
     print_size(report, "used_disk", report->stats.disk_used_bytes);
     print_size(report, "maxdisk", report->stats.disk_bytes);
 }
@@ -110,11 +126,13 @@ static void print_stats(struct report *report)
                  stats->left_disk + stats->left_ram + stats->left_admission);
     print_number(report, "keyspace_hits", stats->hits);
     print_number(report, "keyspace_misses", stats->misses);
+    print_counter(report, "total_error_replies", GB_METRICS_bad_requests);
+    print(report, "pubsub_channels:0\r\npubsub_patterns:0\r\nlatest_fork_usec:0\r\n");
 }
 
 static void print_replication(struct report *report)
 {
-    print(report, "role:master\r\nconnected_slaves:0\r\n");
+    print(report, "role:master\r\nconnected_slaves:0\r\nmaster_repl_offset:0\r\n");
 }
 
 static void print_cpu(struct report *report)
@@ -123,6 +141,7 @@ static void print_cpu(struct report *report)
     (void)getrusage(RUSAGE_SELF, &usage);
     print(report, "used_cpu_sys:%ld.%06ld\r\nused_cpu_user:%ld.%06ld\r\n", usage.ru_stime.tv_sec,
           usage.ru_stime.tv_usec, usage.ru_utime.tv_sec, usage.ru_utime.tv_usec);
+    print(report, "used_cpu_sys_children:0.000000\r\nused_cpu_user_children:0.000000\r\n");
 }
 
 static void print_commands(struct report *report)

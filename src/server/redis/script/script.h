@@ -73,7 +73,8 @@ int64_t gb_script_cache_find(struct gb_redis_scripts *cache, const char *sha, vo
 void gb_script_hash(struct goblin_slice bytes, char sha[GB_SCRIPT_SHA_BYTES]);
 
 /* The kept states. Threads: any. */
-struct gb_script_states *gb_script_states_create(void); /* NULL: no memory */
+struct gb_script_states *gb_script_states_create(
+    _Atomic uint64_t *paid_bytes); /* NULL: no memory */
 /* Closes those that are not running. Call it after gb_txns_cancel, before the loop ends. */
 void gb_script_states_clear(struct gb_script_states *states, struct gb_loop *loop);
 void gb_script_states_destroy(struct gb_script_states *states);

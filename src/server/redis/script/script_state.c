@@ -28,7 +28,7 @@
 struct gb_script_states {
     pthread_mutex_t lock; /* a leaf lock */
     struct gb_script_state *first;
-    _Atomic uint64_t paid_bytes; /* also by those that are running; guards no other data */
+    _Atomic uint64_t *paid_bytes; /* also by those that are running */
 };
 
 /* The metatable of strings comes last, and has no name. */
@@ -201,7 +201,7 @@ static void close_state(struct gb_script_states *states, struct gb_script_state 
         lua_close(state->lua);
     }
     GB_ASSERT(state->used_bytes == 0);
-    atomic_fetch_sub(&states->paid_bytes, state->paid_bytes);
+    atomic_fetch_sub(states->paid_bytes, state->paid_bytes);
     gb_loop_give_bytes(loop, state->paid_bytes);
     free(state);
 }
@@ -223,10 +223,11 @@ struct gb_script_state *gb_script_state_open(struct gb_script_states *states, st
 
 /* ---- kept states ---------------------------------------------------------------------------- */
 
-struct gb_script_states *gb_script_states_create(void)
+struct gb_script_states *gb_script_states_create(_Atomic uint64_t *paid_bytes)
 {
     struct gb_script_states *states = calloc(1, sizeof(*states));
     if (states != NULL) {
+        states->paid_bytes = paid_bytes;
         (void)pthread_mutex_init(&states->lock, NULL);
     }
     return states;
@@ -243,7 +244,7 @@ void gb_script_states_clear(struct gb_script_states *states, struct gb_loop *loo
 void gb_script_states_destroy(struct gb_script_states *states)
 {
     if (states != NULL) {
-        GB_ASSERT(states->first == NULL && atomic_load(&states->paid_bytes) == 0);
+        GB_ASSERT(states->first == NULL && atomic_load(states->paid_bytes) == 0);
         (void)pthread_mutex_destroy(&states->lock);
         free(states);
     }
@@ -277,10 +278,10 @@ static bool pay_for(struct gb_script_states *states, struct gb_script_state *sta
         return true;
     }
     const uint64_t more = bytes - state->paid_bytes;
-    if (atomic_fetch_add(&states->paid_bytes, more) + more >
+    if (atomic_fetch_add(states->paid_bytes, more) + more >
             gb_limits_share(limits, GB_SHARE_LUA_STATES) ||
         bytes > KEPT_MAX_BYTES || !gb_limits_take_spare(limits, more, GB_LIMITS_FOR_SPEED)) {
-        atomic_fetch_sub(&states->paid_bytes, more);
+        atomic_fetch_sub(states->paid_bytes, more);
         return false;
     }
     state->paid_bytes = bytes;

@@ -38,7 +38,7 @@ int gb_redis_create(struct gb_redis **out, const struct gb_redis_options *option
     (void)pthread_mutex_init(&redis->passwords_lock, NULL);
     redis->cursors = gb_cursors_create();
     redis->scripts = gb_script_cache_create();
-    redis->states = gb_script_states_create();
+    redis->states = gb_script_states_create(&redis->lua_bytes);
     int result = redis->cursors != NULL && redis->scripts != NULL && redis->states != NULL
                      ? GOBLIN_OK
                      : fail_no_memory(error);
