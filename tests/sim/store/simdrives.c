@@ -33,6 +33,17 @@ static bool others_know(const struct simrun *run, unsigned i)
     return false;
 }
 
+void simdrives_hear(struct simrun *run, const char *line)
+{
+    bool failed = run->store == NULL && strstr(line, "checkpoint in ") == line &&
+                  strstr(line, " failed: ") != NULL;
+    for (unsigned i = 0; failed && i < run->options.dir_count; i++) {
+        if (strstr(line, run->drives[i].path) != NULL) {
+            run->drives[i].rank = GB_CHECKPOINT_COPIES;
+        }
+    }
+}
+
 static void take_away(struct simrun *run, unsigned i)
 {
     simrun_trace(run, "drive %u goes", i);

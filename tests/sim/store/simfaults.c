@@ -182,5 +182,6 @@ void simfaults_all_synced(struct simrun *run, bool given_up)
 
 bool simfaults_explain(const struct simrun *run, const char *line)
 {
-    return run->faults.was_full && strstr(line, goblin_strerror(-ENOSPC)) != NULL;
+    return run->faults.was_full && (strstr(line, goblin_strerror(-ENOSPC)) != NULL ||
+                                    strstr(line, "errors keep recurring") != NULL);
 }

@@ -85,6 +85,7 @@ static void listen(void *arg, enum goblin_log_level level, const char *line)
 {
     struct simrun *run = arg;
     simrun_trace(run, "log %d: %s", (int)level, line);
+    simdrives_hear(run, line);
     if (!simoutage_hear(run, line)) {
         (void)simrun_fail(run, "the store says again: %s", line);
     }

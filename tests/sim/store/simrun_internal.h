@@ -183,6 +183,8 @@ void simdrives_draw(struct simrun *run, enum simcrash crash);
 void simdrives_note(struct simrun *run, bool open);
 /* What the store may say about it. */
 bool simdrives_explain(const char *line);
+/* Notes a drive on which the close could not write its checkpoint. */
+void simdrives_hear(struct simrun *run, const char *line);
 
 /* ---- simfaults.c --------------------------------------------------------------------------- */
 
