@@ -110,6 +110,9 @@ void gb_packed_sweep_init(struct gb_sweep *sweep);
 /* Returns the memory to set aside for the tree. */
 uint64_t gb_packed_reserved_bytes(const struct gb_packed *packed);
 
+/* Returns whether the keys of a store have used up half of their overdraft. */
+bool gb_packed_is_overdrawn(const struct goblin *store);
+
 /* These implement the catalog's calls of the same names. */
 int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait);
 int gb_packed_overdraw(struct goblin *store, uint32_t keys);

@@ -295,6 +295,11 @@ static bool fits_in_limit(const struct goblin *store, uint64_t bytes, unsigned h
     return tree_size(store) + bytes <= limit + limit / OVERDRAFT_SHARE / 2 * halves;
 }
 
+bool gb_packed_is_overdrawn(const struct goblin *store)
+{
+    return !gb_evict_is_enabled(store) && !fits_in_limit(store, 0, 1);
+}
+
 /* Returns whether the tree, which is at its limit, has lost entries of at least `bytes` there. */
 static bool has_lost_entries(struct gb_packed *packed, uint64_t bytes)
 {

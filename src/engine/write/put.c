@@ -436,6 +436,12 @@ int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_s
         rc = put_inline(store, &publication, version);
     } while (rc < 0 && !options->nowait && publication.serial == 0 &&
              gb_put_purge_for_retry(store, &rc, &tries));
+    /* The packed index gains from a removal only when a sweep passes it, which is too late once
+     * puts are refused. */
+    if (rc == GOBLIN_OK && tries == 0 && store->packed != NULL && !options->nowait &&
+        atomic_load(&store->expiring) && gb_packed_is_overdrawn(store)) {
+        (void)store->purge_expired(store, true);
+    }
     return rc;
 }
 
