@@ -1,8 +1,8 @@
 /*
- * Counts of objects by group, for callers that divide a store into a few key spaces. Since 0.5.
+ * Groups of objects, for callers that divide a store into a few key spaces. Since 0.5.
  *
  * A key that starts with GOBLIN_GROUP_PREFIX and a byte below GOBLIN_GROUPS is in the group of that
- * number. Every other key is in group 0. Groups affect nothing but these counts.
+ * number. Every other key is in group 0. Groups affect nothing but the calls below.
  */
 #ifndef GOBLIN_GROUPS_H
 #define GOBLIN_GROUPS_H
@@ -20,6 +20,15 @@ extern "C" {
  * Unless `expiring` is NULL, it receives how many of them have an expiry. An unknown group is
  * empty. Blocks:  never. */
 uint64_t goblin_group_count(const struct goblin *store, unsigned group, uint64_t *expiring);
+
+/* Durably deletes every object of a group in one step: a crash leaves all of them or none. A
+ * concurrent operation takes effect either before the clear or after it. The call does not visit
+ * the objects. Their space and memory are freed in the background, and a write that needs them
+ * waits for that. Since 0.6.
+ * Blocks:  on the device, and other writes wait meanwhile.
+ * Errors:  -EINVAL for an unknown group; -EROFS; an error of the device, after which the group may
+ *          be cleared, but not yet durably. */
+GOBLIN_NODISCARD int goblin_group_clear(struct goblin *store, unsigned group);
 
 #ifdef __cplusplus
 }

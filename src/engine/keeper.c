@@ -204,6 +204,8 @@ static void report_no_space(struct goblin *store)
 static void collect_garbage(struct goblin *store)
 {
     gb_sparing_reserve(store);
+    /* The sweep of a cleared group is about to make garbage, so writers must not give up yet. */
+    bool is_sweeping = atomic_load(&store->group_clears.leftovers) > 0;
     uint32_t freed = gb_release_drained(store);
     bool found = true;
     /* Bounds the loop. A collection that gains nothing by itself may be needed once for each
@@ -223,8 +225,10 @@ static void collect_garbage(struct goblin *store)
         gb_evict_keys(store); /* its writers must not wait for this loop to end */
     }
     /* Report failure if the loop gave up, or if segments are short and none was freed. */
-    if (!found || steps > store->segments.count ||
-        (freed == 0 && gb_segments_free_count(&store->segments) < gb_reclaim_target(store))) {
+    bool has_failed =
+        !found || steps > store->segments.count ||
+        (freed == 0 && gb_segments_free_count(&store->segments) < gb_reclaim_target(store));
+    if (has_failed && !is_sweeping) {
         report_no_space(store);
     }
     gb_throttle_end(store);
@@ -274,7 +278,7 @@ static void prepare_segments(struct goblin *store)
     }
 }
 
-/* Does the cleaner's small writes: shortened expiries, a torn clear, removal of expired objects,
+/* Does the cleaner's small writes: shortened expiries, unsaved clears, removal of expired objects,
  * settled batches and the file list. Backs off after an error, or each round would retry them. */
 static void write_housekeeping(struct goblin *store)
 {
@@ -284,10 +288,11 @@ static void write_housekeeping(struct goblin *store)
     }
     gb_catch_up_round(store);
     int cleared = gb_clears_persist(store);
+    int saved = gb_group_clears_persist(store);
     int expired = gb_expire_some(store);
     int settled = gb_batches_settle_if_due(store);
     int listed = gb_file_list_update(&store->segments);
-    if (cleared < 0 || expired < 0 || settled < 0 || listed < 0) {
+    if (cleared < 0 || saved < 0 || expired < 0 || settled < 0 || listed < 0) {
         gb_backoff_extend(backoff, gb_device_now_ms(store));
     } else {
         *backoff = (struct gb_backoff){0};

@@ -159,6 +159,7 @@ static void destroy_store(struct goblin *store)
     }
     gb_catalog_close(store);
     gb_cleared_fini(&store->cleared);
+    gb_group_clears_fini(&store->group_clears);
     gb_ordered_fini(&store->ordered);
     gb_arena_fini(&store->arena);
     gb_pool_fini(store);
@@ -278,6 +279,7 @@ static int apply_repairs(struct goblin *store, const struct gb_discards *discard
         return gb_explain_fail(error, rc, "wiping a segment header: %s", goblin_strerror(rc));
     }
     gb_resume_if_stalled(store);
+    (void)gb_group_clears_persist(store);
     (void)gb_clears_persist(store);
     gb_unwritten_persist_drops(store);
     gb_discards_persist(store, discards);
@@ -379,6 +381,7 @@ static struct goblin *create_store(struct gb_io *io)
     gb_pool_init(&store->pool);
     gb_slabs_init(&store->slabs);
     gb_cleared_init(&store->cleared);
+    gb_group_clears_init(&store->group_clears);
     gb_ordered_init(&store->ordered);
     gb_batches_init(&store->batches);
     gb_evict_init(&store->evictions);
@@ -521,6 +524,7 @@ int goblin_close(struct goblin *store)
         gb_keeper_recover(store);
         gb_catch_up_finish(store);
         gb_admission_round(store);
+        rc = gb_group_clears_persist(store);
         /* So that the checkpoint has no records to append. */
         (void)gb_batches_prepare_settle(store);
         /* Seal every open segment, then write a clean checkpoint. Report the first error. */

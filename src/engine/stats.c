@@ -218,6 +218,7 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
     stats->space_amplification_permille = permille(stats->disk_used_bytes, stats->live_user_bytes);
     struct gb_arena *arena = &store->arena;
     stats->objects = gb_catalog_count(store);
+    stats->objects -= gb_min(stats->objects, atomic_load(&store->group_clears.leftovers));
     stats->ordered_keys = gb_catalog_ordered_count(store);
     stats->ram_only_objects = atomic_load(&store->admission.objects);
     stats->write_budget_left_bytes = gb_write_budget_left(&store->admission);

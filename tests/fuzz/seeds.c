@@ -6,6 +6,7 @@
 
 #include <goblin/options.h>
 
+#include "engine/format/format_clears.h"
 #include "engine/format/format_state.h"
 #include "engine/recovery/heads_codec.h"
 #include "fuzz/fuzz.h"
@@ -219,6 +220,14 @@ static void make_extents(void)
     save("extent", "ones", bytes, sizeof(bytes));
 }
 
+static void make_clears(void)
+{
+    unsigned char block[GB_BLOCK];
+    const struct gb_clears_block clears = {.store_id = "sixteen bytes id", .before = {90}};
+    gb_clears_block_encode(&clears, block);
+    save("clears", "unsealed", block, 40);
+}
+
 static void make_settled(void)
 {
     unsigned char block[GB_BLOCK];
@@ -266,6 +275,7 @@ int main(int argc, char **argv)
     }
     root = argv[1];
     make_heads();
+    make_clears();
     make_settled();
     make_state();
     make_identities();

@@ -105,7 +105,7 @@ static int open_regular(struct gb_sink *sink, int at_fd, const struct stat *old)
 /* Returns whether `path` has the name of one of a store's files and is in a store's directory. */
 static bool belongs_to_store(const char *path)
 {
-    static const char *const patterns[] = {"GOBLIN",  "CHECKPOINT", "BATCHES", "STATE",
+    static const char *const patterns[] = {"GOBLIN",  "CHECKPOINT", "BATCHES", "CLEARS",    "STATE",
                                            "PENDING", "BLOCKS",     "ORIGIN",  "[0-9]*.seg"};
     const char *slash = strrchr(path, '/');
     bool matches = false;

@@ -84,8 +84,8 @@ int gb_directory_ensure_data(const char *path, struct goblin_error *error)
 /* Returns whether a store has files of this name. docs/internals/format.md lists them. */
 static bool is_store_file(const char *name)
 {
-    static const char *const names[] = {"GOBLIN",  "STATE",      "PENDING",       "BLOCKS",
-                                        "BATCHES", "CHECKPOINT", "CHECKPOINT.new"};
+    static const char *const names[] = {"GOBLIN",  "STATE",  "PENDING",    "BLOCKS",
+                                        "BATCHES", "CLEARS", "CHECKPOINT", "CHECKPOINT.new"};
     bool known = strspn(name, "0123456789") == 8 && strcmp(name + 8, ".seg") == 0;
     for (size_t i = 0; i < GB_ARRAY_LEN(names); i++) {
         known |= strcmp(name, names[i]) == 0;

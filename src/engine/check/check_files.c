@@ -13,6 +13,7 @@
 #include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
 #include "engine/disk/segment_reader.h"
+#include "engine/format/format_clears.h"
 #include "engine/format/format_pending.h"
 #include "engine/format/format_state.h"
 #include "engine/log/headers.h"
@@ -53,9 +54,9 @@ struct listing {
 /* Directory visitor: reports foreign files and unfinished checkpoints. */
 static int visit_name(void *arg, const char *name)
 {
-    static const char *const own[] = {"GOBLIN",      GB_CHECKPOINT_NAME, GB_BATCHES_NAME,
-                                      GB_STATE_NAME, GB_PENDING_NAME,    GB_BLOCKS_NAME,
-                                      "HEADS",       "ORIGIN",           "lost+found"};
+    static const char *const own[] = {
+        "GOBLIN",        GB_CHECKPOINT_NAME, GB_BATCHES_NAME, GB_CLEARS_NAME, GB_STATE_NAME,
+        GB_PENDING_NAME, GB_BLOCKS_NAME,     "HEADS",         "ORIGIN",       "lost+found"};
     const struct listing *listing = arg;
     struct gb_finding finding = {.problem = GB_PROBLEM_FOREIGN_FILE};
     for (size_t i = 0; i < GB_ARRAY_LEN(own); i++) {

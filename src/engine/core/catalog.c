@@ -53,6 +53,7 @@ void gb_catalog_close(struct goblin *store)
 void gb_catalog_maintain(struct goblin *store)
 {
     gb_cleared_sweep(store, GB_CLEARED_SLICE_BUCKETS);
+    (void)gb_group_clears_sweep(store);
     if (store->packed != NULL) {
         gb_packed_maintain(store);
     } else {
@@ -263,6 +264,17 @@ static inline void note_expiry(struct goblin *store, const struct gb_item *item)
     }
 }
 
+/* If the item, which is leaving the catalog, is a leftover, counts it off and returns true. */
+static inline bool count_off_leftover(struct goblin *store, const struct gb_item *item)
+{
+    if (!gb_cleared_is_leftover(&store->cleared, item)) {
+        return false;
+    }
+    uint64_t leftovers = atomic_fetch_sub(&store->group_clears.leftovers, 1);
+    GB_ASSERT(leftovers > 0);
+    return true;
+}
+
 /* Updates the tree and the accounts, once the hash table has `item` instead of `old_item`. That is
  * NULL if the key had no item in the arena. Returns whether the key had an object. */
 static bool record_new_item(struct goblin *store, const struct gb_item *old_item,
@@ -280,8 +292,9 @@ static bool record_new_item(struct goblin *store, const struct gb_item *old_item
     }
     GB_DEV_ASSERT(old == NULL || !gb_cleared_has(&store->cleared, old));
     count_key_bytes(store, old_item, item);
-    gb_groups_add(&store->groups, item, old == NULL,
-                  (gb_item_expiry(item) != 0) - (old != NULL && gb_item_expiry(old) != 0));
+    bool existed = old != NULL && !count_off_leftover(store, old);
+    gb_groups_add(&store->groups, item, !existed,
+                  (gb_item_expiry(item) != 0) - (existed && gb_item_expiry(old) != 0));
     note_expiry(store, item);
     if (gb_arena_contains(&store->arena, item)) {
         gb_arena_add_live(&store->arena, item);
@@ -294,7 +307,7 @@ static bool record_new_item(struct goblin *store, const struct gb_item *old_item
     if (old_item != NULL) {
         gb_arena_remove_live(&store->arena, old_item);
     }
-    return old != NULL;
+    return existed;
 }
 
 int gb_catalog_set_locked(struct goblin *store, struct gb_locked *locked,
@@ -319,8 +332,9 @@ bool gb_catalog_adopt_locked(struct goblin *store, const struct gb_item *item)
     return record_new_item(store, NULL, item);
 }
 
-/* Takes the object out of the tree, and of all accounts but the arena's. */
-static void record_removal(struct goblin *store, const struct gb_item *item)
+/* Takes the object out of the tree, and of all accounts but the arena's. Returns false for a
+ * leftover. */
+static bool record_removal(struct goblin *store, const struct gb_item *item)
 {
     if (store->packed != NULL) {
         gb_packed_remove(store->packed, item);
@@ -332,16 +346,17 @@ static void record_removal(struct goblin *store, const struct gb_item *item)
     }
     gb_store_disk_remove_live(store, item);
     count_key_bytes(store, item, NULL);
+    if (count_off_leftover(store, item)) {
+        return false;
+    }
     gb_groups_add(&store->groups, item, -1, -(gb_item_expiry(item) != 0));
+    return true;
 }
 
 bool gb_catalog_remove_locked(struct goblin *store, struct gb_locked *locked,
                               const struct gb_item *item)
 {
-    bool existed = gb_cleared_block(&store->cleared, item);
-    if (existed) {
-        record_removal(store, item);
-    }
+    bool existed = gb_cleared_block(&store->cleared, item) && record_removal(store, item);
     gb_cleared_unblock(&store->cleared);
     if (gb_arena_contains(&store->arena, item)) {
         gb_index_remove_locked(locked);
@@ -352,7 +367,7 @@ bool gb_catalog_remove_locked(struct goblin *store, struct gb_locked *locked,
 
 void gb_catalog_update_locked(struct goblin *store, const struct gb_item *item)
 {
-    GB_DEV_ASSERT(!gb_cleared_has(&store->cleared, item));
+    GB_DEV_ASSERT(!gb_cleared_hides(&store->cleared, item));
     if (store->packed != NULL) {
         gb_packed_update(store->packed, item);
     }

@@ -47,6 +47,7 @@ void gb_catalog_close(struct goblin *store);
 /* Does a short slice of background work. Threads: the maintenance thread, once per round. */
 void gb_catalog_maintain(struct goblin *store);
 
+/* Returns the number of objects, including leftovers (group_clears.h). */
 uint64_t gb_catalog_count(const struct goblin *store);
 /* These return the number of keys that are kept in order, and the memory of their tree. */
 uint64_t gb_catalog_ordered_count(const struct goblin *store);

@@ -34,14 +34,15 @@ static inline const struct gb_item *gb_catalog_find(struct goblin *store, uint64
          * be halfway through a batch. */
         item = gb_packed_find(store->packed, key, unpacked);
     } while (!gb_index_unchanged(lookup));
-    if (item != NULL && gb_cleared_has(&store->cleared, item)) {
+    if (item != NULL && gb_cleared_hides(&store->cleared, item)) {
         gb_miss_causes_record(&store->evictions.miss_causes, hash, GB_MISS_CAUSE_CLEARED);
         return NULL;
     }
     return item;
 }
 
-/* Returns the key's item in the hash table, or NULL. The key's bucket must be locked. */
+/* Returns the key's item in the hash table, or NULL. The key's bucket must be locked. The item may
+ * be a leftover (group_clears.h), so it is good only for being replaced. */
 static inline struct gb_item *gb_catalog_find_item_locked(struct goblin *store,
                                                           struct gb_locked *locked,
                                                           struct goblin_slice key)
@@ -58,8 +59,14 @@ static inline struct gb_item *gb_catalog_find_locked(struct goblin *store, struc
                                                      struct gb_unpacked *unpacked)
 {
     struct gb_item *item = gb_catalog_find_item_locked(store, locked, key);
-    return item != NULL || store->packed == NULL ? item
-                                                 : gb_packed_find(store->packed, key, unpacked);
+    if (item == NULL && store->packed != NULL) {
+        item = gb_packed_find(store->packed, key, unpacked);
+    }
+    if (item != NULL && gb_cleared_is_leftover(&store->cleared, item)) {
+        (void)gb_cleared_remove_locked(store, locked, item);
+        return NULL;
+    }
+    return item;
 }
 
 /* Counts an access to an item from gb_catalog_find, and returns the new count. */

@@ -64,7 +64,8 @@ void gb_cleared_publish(struct goblin *store, struct gb_keypages *old_tree)
     struct gb_cleared *cleared = &store->cleared;
     uint64_t block_stamp = gb_arena_stamp(&store->arena);
     (void)pthread_rwlock_wrlock(&cleared->lock);
-    gb_tally_add_shared(&store->tally, GB_COUNT_left_cleared, gb_catalog_count(store));
+    uint64_t counted = atomic_exchange(&store->group_clears.leftovers, 0);
+    gb_tally_add_shared(&store->tally, GB_COUNT_left_cleared, gb_catalog_count(store) - counted);
     /* This comes first, so that all objects disappear in one step. */
     atomic_store(&cleared->before, gb_store_next_sequence(store));
     atomic_store(&cleared->block_stamp, block_stamp);
@@ -97,6 +98,11 @@ void gb_cleared_finish(struct goblin *store, struct gb_keypages *old_tree)
 bool gb_cleared_remove_locked(struct goblin *store, struct gb_locked *locked,
                               const struct gb_item *item)
 {
+    if (gb_cleared_is_leftover(&store->cleared, item)) {
+        note_departure(store, gb_item_key_slice(item));
+        (void)gb_catalog_remove_locked(store, locked, item);
+        return true;
+    }
     if (!gb_cleared_has(&store->cleared, item)) {
         return false;
     }

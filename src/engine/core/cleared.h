@@ -21,6 +21,8 @@
 
 #include <pthread.h>
 
+#include <goblin/groups.h>
+
 #include "engine/index/index.h"
 #include "engine/index/item.h"
 #include "engine/index/keypages.h"
@@ -43,12 +45,14 @@ struct gb_cleared {
     /* Items with a lower sequence are cleared. Relaxed loads suffice: a thread that must see a
      * clear is ordered after it by a lane, a bucket, `lock` or the application. */
     _Atomic uint64_t before;
-    _Atomic uint64_t swept_before;   /* no item has a lower sequence */
-    _Atomic uint64_t block_stamp;    /* arena blocks that were sealed by then have no live item */
-    _Atomic uint64_t old_tree_bytes; /* of replaced trees that are being freed */
+    _Atomic uint64_t last_group_clear; /* the highest of `group_before` */
+    _Atomic uint64_t swept_before;     /* no item has a lower sequence */
+    _Atomic uint64_t block_stamp;      /* arena blocks that were sealed by then have no live item */
+    _Atomic uint64_t old_tree_bytes;   /* of replaced trees that are being freed */
     /* A later CLEAR is durable in every lane, so those up to this sequence are garbage. */
     _Atomic uint64_t superseded;
-    struct gb_torn_clear torn; /* owned by the open, and then by the cleaner */
+    _Atomic uint64_t group_before[GOBLIN_GROUPS]; /* like `before`; see group_clears.h */
+    struct gb_torn_clear torn;                    /* owned by the open, and then by the cleaner */
     struct gb_cleared_sweep sweep;
     pthread_rwlock_t lock; /* a clear holds it exclusively; between the buckets and the trees */
 };
@@ -60,6 +64,25 @@ static inline bool gb_cleared_has(const struct gb_cleared *cleared, const struct
 {
     return atomic_load_explicit(&item->sequence, memory_order_relaxed) <
            atomic_load_explicit(&cleared->before, memory_order_relaxed);
+}
+
+/* Returns whether the key's group has been cleared since `sequence`. groups.c defines it. */
+bool gb_cleared_group_since(const struct gb_cleared *cleared, struct goblin_slice key,
+                            uint64_t sequence);
+
+/* Returns whether the item is left over from a clear of its group (group_clears.h). */
+static inline bool gb_cleared_is_leftover(const struct gb_cleared *cleared,
+                                          const struct gb_item *item)
+{
+    uint64_t sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
+    return sequence < atomic_load_explicit(&cleared->last_group_clear, memory_order_relaxed) &&
+           gb_cleared_group_since(cleared, gb_item_key_slice(item), sequence);
+}
+
+/* Returns whether a lookup without a lock must ignore the item. */
+static inline bool gb_cleared_hides(const struct gb_cleared *cleared, const struct gb_item *item)
+{
+    return gb_cleared_has(cleared, item) || gb_cleared_is_leftover(cleared, item);
 }
 
 /* Returns whether cleared items may remain. */
@@ -87,7 +110,7 @@ void gb_cleared_publish(struct goblin *store, struct gb_keypages *old_tree);
 /* Frees the old tree, and starts the sweep. */
 void gb_cleared_finish(struct goblin *store, struct gb_keypages *old_tree);
 
-/* Removes a found item if it is cleared. Returns whether it was. */
+/* Removes a found item if it is cleared or a leftover. Returns whether it was. */
 bool gb_cleared_remove_locked(struct goblin *store, struct gb_locked *locked,
                               const struct gb_item *item);
 /* Removes all cleared items of a locked bucket. */

@@ -35,6 +35,14 @@ uint64_t gb_groups_count_without_expiry(const struct gb_groups *groups)
     return count > 0 ? (uint64_t)count : 0;
 }
 
+bool gb_cleared_group_since(const struct gb_cleared *cleared, struct goblin_slice key,
+                            uint64_t sequence)
+{
+    unsigned group = group_of(key);
+    return group < GOBLIN_GROUPS &&
+           sequence < atomic_load_explicit(&cleared->group_before[group], memory_order_relaxed);
+}
+
 void gb_groups_reset(struct gb_groups *groups)
 {
     for (unsigned i = 0; i < GOBLIN_GROUPS; i++) {

@@ -20,6 +20,7 @@
 #include "engine/core/catalog.h"
 #include "engine/core/device.h"
 #include "engine/core/evict.h"
+#include "engine/core/group_clears.h"
 #include "engine/core/lane_state.h"
 #include "engine/core/pending_file.h"
 #include "engine/core/pool.h"
@@ -99,8 +100,7 @@ struct goblin {
     struct gb_worker checkpointer;
     struct gb_worker warmer;
     void (*run_round)(struct goblin *store); /* gb_keeper_round, for a store without threads */
-    /* gb_expire_for_write; both are set at open. */
-    bool (*purge_expired)(struct goblin *store, bool again);
+    bool (*purge_expired)(struct goblin *store, bool again); /* gb_expire_for_write */
     pthread_mutex_t wake_lock;  /* the mutex for the threads' condition variables */
     _Atomic bool stopping;      /* all background threads must exit */
     _Atomic uint32_t wake_bits; /* GB_MAINTENANCE etc.: the threads that have work */
@@ -115,6 +115,7 @@ struct goblin {
     uint64_t heads_salt; /* salt of the heads file that matches the loaded checkpoint; 0: none */
     _Atomic uint64_t checkpoint_bytes; /* size of the checkpoint files on disk */
     _Atomic uint64_t heads_bytes;
+    struct gb_group_clears group_clears;
 };
 
 /* ---- shared helpers ------------------------------------------------------------------------- */
@@ -234,8 +235,7 @@ void gb_store_abandon(struct goblin *store);
 
 /* Sets the arena's limit to the memory that the other accounts leave of the budget. */
 void gb_store_rebudget(struct goblin *store);
-/* Like gb_store_rebudget, but only lowers the arena's limit, so outdated counts cannot release
- * memory that another thread has just reserved. */
+/* Only lowers that limit, so outdated counts cannot release what another thread has reserved. */
 void gb_store_tighten(struct goblin *store);
 
 /* Shrinks the arena and charges `bytes` to `account`. Fails if that would pass max_bytes or take

@@ -19,6 +19,7 @@
 #include "engine/disk/config.h"
 #include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
+#include "engine/format/format_clears.h"
 #include "engine/format/format_pending.h"
 #include "engine/format/format_seal.h"
 #include "engine/format/format_state.h"
@@ -332,6 +333,7 @@ int gb_drive_erase(struct gb_drive *drive)
     rc = rc < 0 ? rc : remove_file(drive, GB_CHECKPOINT_NAME);
     rc = rc < 0 ? rc : remove_file(drive, GB_CHECKPOINT_NAME GB_CHECKPOINT_NEW);
     rc = rc < 0 ? rc : remove_file(drive, GB_BATCHES_NAME);
+    rc = rc < 0 ? rc : remove_file(drive, GB_CLEARS_NAME);
     if (rc >= 0 && drive->io->ops->file_fingerprint != NULL) {
         /* Backends without fingerprints have none of these files. */
         rc = remove_file(drive, GB_STATE_NAME);

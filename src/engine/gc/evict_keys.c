@@ -322,13 +322,21 @@ static bool has_removed_expired(struct goblin *store)
     return store->cleaning.expired_at_step - before > objects_per_step(store) / STEPS_PER_LANE;
 }
 
+/* Sweeps in place of a step, if as many objects are left over from cleared groups. */
+static bool has_swept_leftovers(struct goblin *store)
+{
+    return atomic_load(&store->group_clears.leftovers) > objects_per_step(store) / STEPS_PER_LANE &&
+           gb_group_clears_sweep(store);
+}
+
 void gb_evict_keys(struct goblin *store)
 {
     if (!gb_key_limit_needs_step(store)) {
         return;
     }
     uint64_t evicted = gb_tally_get(&store->tally, GB_COUNT_left_ram);
-    bool made_progress = has_removed_expired(store) || take_step(store);
+    bool made_progress =
+        has_removed_expired(store) || has_swept_leftovers(store) || take_step(store);
     gb_key_limit_end_step(store, made_progress,
                           gb_tally_get(&store->tally, GB_COUNT_left_ram) - evicted);
     if (made_progress) {

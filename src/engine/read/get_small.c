@@ -65,7 +65,7 @@ static GB_ALWAYS_INLINE struct gb_item *find_item(const struct goblin_reader *re
     struct gb_glimpse lookup;
     const struct gb_item *item =
         gb_index_find_inline(store->index, hash, key.data, key.len, &lookup);
-    if (item == NULL || gb_cleared_has(&store->cleared, item)) {
+    if (item == NULL || gb_cleared_hides(&store->cleared, item)) {
         return NULL;
     }
     gb_item_describe(item, info);

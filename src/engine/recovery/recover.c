@@ -189,13 +189,23 @@ static bool is_kept(struct goblin *store, const struct gb_entry *entry)
     return gb_needed_memory_is_sampled(store, entry->key, record->key_len);
 }
 
+/* Returns whether an eviction or a clear of its group has removed the object of a PUT, and with it
+ * all older objects of its key. */
+static bool is_gone(struct goblin *store, const struct gb_entry *entry)
+{
+    const struct gb_record *record = &entry->record;
+    const struct goblin_slice key = {entry->key, record->key_len};
+    return gb_cleared_group_since(&store->cleared, key, record->sequence) ||
+           gb_unwritten_may_be_evicted(store, entry->key, record->key_len, record->sequence);
+}
+
 int gb_recover_object(struct goblin *store, const struct gb_entry *entry,
                       const unsigned char *extents, struct gb_remaining_log log)
 {
     const struct gb_record *record = &entry->record;
     GB_DEV_ASSERT(record->type == GB_RECORD_PUT);
     GB_DEV_ASSERT((extents != NULL) == (record->extent_count > 0));
-    if (gb_unwritten_may_be_evicted(store, entry->key, record->key_len, record->sequence)) {
+    if (is_gone(store, entry)) {
         return 0;
     }
     if (extents != NULL && !extents_exist(store, extents, record->extent_count)) {
@@ -321,10 +331,8 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
     if (entry->record.extent_count == 0) {
         return replay_direct(replay, entry, &object);
     }
-    /* The extents of an evicted object may have been freed. */
-    if (!gb_record_is_member(&entry->record) &&
-        gb_unwritten_may_be_evicted(replay->store, entry->key, entry->record.key_len,
-                                    entry->record.sequence)) {
+    /* The extents of an evicted or cleared object may have been freed. */
+    if (!gb_record_is_member(&entry->record) && is_gone(replay->store, entry)) {
         return 0;
     }
     unsigned char *list = malloc(layout.payload_len);
@@ -619,6 +627,7 @@ static int recover_all(struct goblin *store, bool *covered, struct gb_discards *
                        struct goblin_error *error)
 {
     int rc = gb_headers_read(store, error);
+    rc = rc < 0 ? rc : gb_group_clears_load(store, error);
     if (rc < 0) {
         return rc;
     }
@@ -707,6 +716,9 @@ int gb_recover(struct goblin *store, struct gb_discards **discards, struct gobli
     if (rc < 0) {
         gb_explain_wrap(error, "recovery");
     } else if (rc == 0) {
+        /* The clear of a group draws a sequence that no record has. */
+        uint64_t last_clear = atomic_load(&store->cleared.last_group_clear);
+        atomic_store(&store->sequence, gb_max(atomic_load(&store->sequence), last_clear));
         gb_catalog_end_recovery(store);
         GB_DEV_ASSERT(count_free_segments(&store->segments) == store->segments.free_count);
         atomic_store(&store->log_has_unindexed, log_may_have_unindexed(store));

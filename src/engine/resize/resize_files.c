@@ -9,6 +9,7 @@
 
 #include "base/assert.h"
 #include "base/macros.h"
+#include "engine/format/format_clears.h"
 #include "engine/format/format_pending.h"
 #include "engine/format/format_state.h"
 #include "engine/resize/resize.h"
@@ -146,13 +147,10 @@ struct gb_io *gb_resize_view(struct gb_io *disk, const char *prefix)
 
 static bool is_store_file(const char *name)
 {
-    static const char *const names[] = {"GOBLIN",
-                                        GB_STATE_NAME,
-                                        GB_PENDING_NAME,
-                                        GB_BLOCKS_NAME,
-                                        GB_BATCHES_NAME,
-                                        GB_CHECKPOINT_NAME,
-                                        (GB_CHECKPOINT_NAME GB_CHECKPOINT_NEW)};
+    static const char *const names[] = {"GOBLIN",           GB_STATE_NAME,
+                                        GB_PENDING_NAME,    GB_BLOCKS_NAME,
+                                        GB_BATCHES_NAME,    GB_CLEARS_NAME,
+                                        GB_CHECKPOINT_NAME, (GB_CHECKPOINT_NAME GB_CHECKPOINT_NEW)};
     bool known = strspn(name, "0123456789") == 8 && strcmp(name + 8, ".seg") == 0;
     for (size_t i = 0; i < GB_ARRAY_LEN(names); i++) {
         known |= strcmp(name, names[i]) == 0;

@@ -1,4 +1,5 @@
-/* Implements goblin_clear: appends a CLEAR record to every lane, and empties the catalog. */
+/* Implements goblin_clear, which appends a CLEAR record to every lane and empties the catalog, and
+ * goblin_group_clear (core/group_clears.h). */
 #include <errno.h>
 #include <time.h>
 
@@ -121,4 +122,39 @@ int goblin_clear(struct goblin *store)
     }
     atomic_store(&store->cleared.superseded, earlier);
     return goblin_mark_restoring(store, false);
+}
+
+/* The lanes stay locked while the file is written: a relocation in between would lift an object
+ * above the saved sequence. A failed write may have reached the drive, so the clear is published
+ * even then, and the cleaner repeats the write. */
+static int clear_group_locked(struct goblin *store, unsigned group)
+{
+    gb_group_clears_aim_sweep(store, group);
+    lock_lanes(store);
+    uint64_t sequence = gb_store_next_sequence(store);
+    int rc = gb_group_clears_save_locked(store, group, sequence);
+    gb_group_clears_publish(store, group, sequence);
+    unlock_lanes(store);
+    gb_store_wake(store, GB_MAINTENANCE);
+    return rc;
+}
+
+int goblin_group_clear(struct goblin *store, unsigned group)
+{
+    if (gb_store_is_inherited(store)) {
+        return GOBLIN_EFORKED;
+    }
+    if (group >= GOBLIN_GROUPS) {
+        return -EINVAL;
+    }
+    if (store->options.read_only) {
+        return -EROFS;
+    }
+    struct gb_group_clears *clears = &store->group_clears;
+    (void)pthread_mutex_lock(&clears->lock);
+    /* Create the file first, while an error still leaves the group as it is. */
+    int rc = clears->file == GB_CLEARS_FILE_SAVED ? 0 : gb_group_clears_save_locked(store, 0, 0);
+    rc = rc < 0 ? rc : clear_group_locked(store, group);
+    (void)pthread_mutex_unlock(&clears->lock);
+    return rc < 0 ? rc : GOBLIN_OK;
 }

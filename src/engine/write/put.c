@@ -345,8 +345,14 @@ bool gb_put_purge_for_retry(struct goblin *store, int *result, unsigned *tries)
         *result = -ENOMEM;
         return gb_key_limit_await(store) || (*tries)++ < PURGES_MAX;
     }
+    if (*result == -ENOMEM && gb_group_clears_sweep(store)) {
+        return true;
+    }
+    /* Another thread may have finished that sweep since the attempt. */
+    bool may_be_swept = *tries == 0 && atomic_load(&store->cleared.last_group_clear) != 0;
     return *result == -ENOMEM && (*tries)++ < PURGES_MAX &&
-           (gb_budget_stop_warmer(store) || store->purge_expired(store, *tries > 1));
+           (gb_budget_stop_warmer(store) || store->purge_expired(store, *tries > 1) ||
+            may_be_swept);
 }
 
 /* Applies throttling for a put of `bytes` and locks the lane. With `nowait`, returns false and

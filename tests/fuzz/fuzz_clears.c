@@ -1,0 +1,23 @@
+/* A block of the file CLEARS: as given, and again with a good sum. */
+#include "engine/format/format_clears.h"
+#include "fuzz/fuzz.h"
+
+static void check(const unsigned char *block)
+{
+    struct gb_clears_block clears;
+    if (gb_clears_block_decode(&clears, block) == 0) {
+        unsigned char again[GB_BLOCK];
+        gb_clears_block_encode(&clears, again);
+        GB_ASSERT(memcmp(again, block, GB_BLOCK) == 0);
+    }
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    unsigned char block[GB_BLOCK];
+    fuzz_block(block, data, size);
+    check(block);
+    reseal_block(block, 0);
+    check(block);
+    return 0;
+}
