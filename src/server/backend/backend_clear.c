@@ -14,6 +14,8 @@
  */
 #include <stddef.h>
 
+#include <goblin/groups.h>
+
 #include "base/bits.h"
 #include "base/clear_note.h"
 #include "base/explain.h"
@@ -66,6 +68,18 @@ int gb_local_clear(struct gb_local *local, int64_t at_ms)
 {
     (void)pthread_mutex_lock(&local->clear.lock);
     int result = clear_locked(local, at_ms);
+    (void)pthread_mutex_unlock(&local->clear.lock);
+    return result;
+}
+
+int gb_local_clear_group(struct gb_local *local, unsigned group)
+{
+    (void)pthread_mutex_lock(&local->clear.lock);
+    int result = goblin_group_clear(local->store, group);
+    int64_t at_ms = atomic_load(&local->clear.at_ms);
+    if (at_ms != 0 && read_note(local->store) == 0) {
+        (void)write_note_locked(local, at_ms); /* it was in group 0; each tick retries */
+    }
     (void)pthread_mutex_unlock(&local->clear.lock);
     return result;
 }

@@ -65,6 +65,8 @@ static inline struct gb_local *gb_local_of(struct gb_backend *backend)
 /* Clears the store now if at_ms is 0; otherwise durably records a clear for that time. Threads: a
  * worker. */
 int gb_local_clear(struct gb_local *local, int64_t at_ms);
+/* Clears one group of keys. A delayed clear of the store stays pending. Threads: a worker. */
+int gb_local_clear_group(struct gb_local *local, unsigned group);
 /* Starts the timer of a pending clear on `loop`, unless some loop runs it already. Call after
  * gb_local_clear. Threads: that of `loop`. */
 void gb_local_schedule_clear(struct gb_local *local, struct gb_loop *loop);

@@ -271,6 +271,39 @@ def test_bad_input_gets_an_error_and_changes_nothing(site):
     expect(redis.pipeline(["SET", "a" * 4000, 1], ["KEYS", "a*" * 2000 + "b"]), ["OK", []])
 
 
+def test_flushdb_is_one_step_beside_writers_and_across_a_kill(site):
+    for index, database in ("hashed", 0), ("packed", 1):
+        redis, flushed = site.start("--index", index, store=index), threading.Event()
+        redis.pipeline(["SELECT", 2], ["SET", "session", 1], ["SELECT", database])
+        redis.pipeline(*(["MSET", *(word for i in range(500) for word in (f"old:{k}:{i}", 1))] for k in range(60)))
+        started = threading.Barrier(3, timeout=60)
+
+        def save_tagged(name):
+            client = site.connect()
+            client("SELECT", database)
+            for i in range(5000):
+                is_last = flushed.is_set()
+                expect(client.multi(["SET", f"{name}:{i}", 1], ["SADD", "tag", f"{name}:{i}"]), ["OK", 1])
+                if i == 20:
+                    started.wait()
+                if is_last:
+                    break
+
+        def flush():
+            started.wait()
+            expect(redis("FLUSHDB"), "OK")
+            flushed.set()
+
+        in_parallel(lambda: save_tagged("a"), lambda: save_tagged("b"), flush)
+        keys = sorted(redis("KEYS", "*"))
+        expect([key for key in keys if key != b"tag"], sorted(redis("SMEMBERS", "tag")))
+        site.process.end()
+        redis = site.start("--index", index, store=index)
+        expect(redis.pipeline(["SELECT", 2], ["GET", "session"], ["SELECT", database]), ["OK", b"1", "OK"])
+        expect((sorted(redis("KEYS", "*")), redis("DBSIZE")), (keys, len(keys)))
+        site.process.stop()
+
+
 def test_options_that_cannot_work_are_refused(site):
     for options, reason in ((["--redis-tls", ANY_PORT, "--store", site.directory], "needs a --certificate"),
                             (["--redis", ANY_PORT, "--cluster", site.directory], "cluster"),

@@ -15,6 +15,7 @@
 extern const struct gb_redis_command gb_redis_client_commands[];
 extern const struct gb_redis_command gb_redis_counter_commands[];
 extern const struct gb_redis_command gb_redis_describe_commands[];
+extern const struct gb_redis_command gb_redis_flush_commands[];
 extern const struct gb_redis_command gb_redis_hash_commands[];
 extern const struct gb_redis_command gb_redis_info_commands[];
 extern const struct gb_redis_command gb_redis_key_commands[];

@@ -256,68 +256,8 @@ static void run_dbsize(struct gb_redis_call *call)
     }
 }
 
-/* ---- flushes -------------------------------------------------------------------------------- */
-
-enum { ONE_DATABASE, ALL_DATABASES };
-
-static bool may_clear(const struct gb_redis_call *call)
-{
-    for (unsigned i = 0; call->command->variant == ONE_DATABASE && i < GOBLIN_GROUPS; i++) {
-        if (i != call->client->database &&
-            goblin_group_count(call->txn->loop->store, i, NULL) > 0) {
-            return false;
-        }
-    }
-    return true;
-}
-
-static void delete_key(struct gb_redis_walk *walk, struct goblin_slice key,
-                       const struct goblin_info *info)
-{
-    (void)info;
-    unsigned char buffer[GOBLIN_KEY_MAX];
-    const struct goblin_put_options options = {.durability = GOBLIN_DURABILITY_NONE};
-    int rc =
-        goblin_delete(walk->call->txn->loop->store,
-                      gb_redis_encode_key(walk->call->client->database, key, buffer), &options);
-    if (rc < 0) {
-        gb_txn_fail(walk->call->txn, rc);
-    }
-}
-
-static void run_flush(struct gb_redis_call *call)
-{
-    struct gb_loop *loop = call->txn->loop;
-    if (call->argc > 2 || (call->argc == 2 && !gb_redis_arg_is(call, 1, "sync") &&
-                           !gb_redis_arg_is(call, 1, "async"))) {
-        gb_reply_error(call, GB_REDIS_SYNTAX);
-        return;
-    }
-    if (call->command->variant == ALL_DATABASES || call->client->database == 0) {
-        gb_redis_stop_fetches(call, GOBLIN_LITERAL(""));
-    }
-    bool locks = may_clear(call) || call->origin != GB_REDIS_FROM_CLIENT;
-    if (!(locks ? gb_txn_write_through(call->txn) : begin_walk(call))) {
-        return;
-    }
-    int rc = 0;
-    if (locks && may_clear(call)) {
-        rc = gb_local_clear(gb_local_of(loop->backend), 0);
-    } else {
-        gb_redis_walk(
-            &(struct gb_redis_walk){.call = call, .count = INT64_MAX, .visit = delete_key});
-        rc = goblin_sync(loop->store);
-    }
-    if (rc < 0) {
-        gb_txn_fail(call->txn, rc);
-    }
-    gb_reply_ok(call);
-}
-
 const struct gb_redis_command gb_redis_scan_commands[] = {
     {"dbsize", run_dbsize, 1, GB_REDIS_READS, GB_REDIS_NO_KEY, 0},
-    {"flushall", run_flush, -1, GB_REDIS_WRITES, GB_REDIS_NO_KEY, ALL_DATABASES},
-    {"flushdb", run_flush, -1, GB_REDIS_WRITES, GB_REDIS_NO_KEY, ONE_DATABASE},
     {"hscan", run_scan_members, -3, GB_REDIS_READS, GB_REDIS_ONE_KEY, GB_REDIS_HASH},
     {"keys", run_keys, 2, GB_REDIS_READS, GB_REDIS_NO_KEY, 0},
     {"randomkey", run_randomkey, 1, GB_REDIS_READS, GB_REDIS_NO_KEY, 0},

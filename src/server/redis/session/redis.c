@@ -20,11 +20,14 @@ int gb_redis_create(struct gb_redis **out, const struct gb_redis_options *option
                     struct goblin_error *error)
 {
     static const struct gb_redis_command *const tables[] = {
-        gb_redis_client_commands, gb_redis_counter_commands, gb_redis_describe_commands,
-        gb_redis_hash_commands,   gb_redis_info_commands,    gb_redis_key_commands,
-        gb_redis_member_commands, gb_redis_multi_commands,   gb_redis_range_commands,
-        gb_redis_scan_commands,   gb_redis_script_commands,  gb_redis_set_commands,
-        gb_redis_string_commands, gb_redis_zset_commands,    NULL};
+        gb_redis_client_commands,   gb_redis_counter_commands,
+        gb_redis_describe_commands, gb_redis_flush_commands,
+        gb_redis_hash_commands,     gb_redis_info_commands,
+        gb_redis_key_commands,      gb_redis_member_commands,
+        gb_redis_multi_commands,    gb_redis_range_commands,
+        gb_redis_scan_commands,     gb_redis_script_commands,
+        gb_redis_set_commands,      gb_redis_string_commands,
+        gb_redis_zset_commands,     NULL};
     struct gb_redis *redis = calloc(1, sizeof(*redis));
     if (redis == NULL) {
         return fail_no_memory(error);

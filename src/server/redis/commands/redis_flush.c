@@ -1,0 +1,49 @@
+/*
+ * FLUSHDB and FLUSHALL. Each is one clear of the engine, which visits no key and is atomic across a
+ * crash (ADR 59). It runs under all locks, so no transaction reads before it and writes after it.
+ */
+#include <goblin/groups.h>
+
+#include "server/backend/backend_local.h"
+#include "server/redis/commands/commands.h"
+
+enum { ONE_DATABASE, ALL_DATABASES };
+
+/* Returns whether the whole store may be cleared, which frees its space without a sweep. Other
+ * protocols write to database 0 without the locks, so that one never counts as empty. */
+static bool covers_store(const struct gb_redis_call *call)
+{
+    bool is_alone = call->client->database == 0;
+    for (unsigned i = 1; is_alone && i < GOBLIN_GROUPS; i++) {
+        is_alone = goblin_group_count(call->txn->loop->store, i, NULL) == 0;
+    }
+    return is_alone || call->command->variant == ALL_DATABASES;
+}
+
+static void run_flush(struct gb_redis_call *call)
+{
+    if (call->argc > 2 || (call->argc == 2 && !gb_redis_arg_is(call, 1, "sync") &&
+                           !gb_redis_arg_is(call, 1, "async"))) {
+        gb_reply_error(call, GB_REDIS_SYNTAX);
+        return;
+    }
+    if (call->command->variant == ALL_DATABASES || call->client->database == 0) {
+        gb_redis_stop_fetches(call, GOBLIN_LITERAL(""));
+    }
+    if (!gb_txn_write_through(call->txn)) {
+        return;
+    }
+    struct gb_local *local = gb_local_of(call->txn->loop->backend);
+    int rc = covers_store(call) ? gb_local_clear(local, 0)
+                                : gb_local_clear_group(local, call->client->database);
+    if (rc < 0) {
+        gb_txn_fail(call->txn, rc);
+    }
+    gb_reply_ok(call);
+}
+
+const struct gb_redis_command gb_redis_flush_commands[] = {
+    {"flushall", run_flush, -1, GB_REDIS_WRITES, GB_REDIS_NO_KEY, ALL_DATABASES},
+    {"flushdb", run_flush, -1, GB_REDIS_WRITES, GB_REDIS_NO_KEY, ONE_DATABASE},
+    {0},
+};
