@@ -81,6 +81,12 @@ GOBLIN_NODISCARD int goblin_writer_set_condition(struct goblin_writer *writer,
                                                  enum goblin_condition condition,
                                                  uint64_t if_version);
 
+/* For a writer from goblin_writer_begin_copy whose value replaces other objects, which the caller
+ * then deletes: a full store treats it as a change that adds no data. Since 0.6.
+ * Returns: GOBLIN_OK.
+ * Errors:  -EINVAL for any other writer. */
+GOBLIN_NODISCARD int goblin_writer_use_reserve(struct goblin_writer *writer);
+
 /* For a replica of an object that is damaged at its source: the bytes of this writer, its metadata
  * included, will fail every read as damaged ones do. Since 0.4.
  * Returns: GOBLIN_OK.

@@ -1,4 +1,4 @@
-/* A quick hash of short byte strings, for tables in memory. */
+/* A quick hash of short byte strings. Large collections store it, so it must not change. */
 #ifndef GB_BASE_HASH_H
 #define GB_BASE_HASH_H
 

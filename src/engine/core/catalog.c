@@ -292,6 +292,10 @@ static bool record_new_item(struct goblin *store, const struct gb_item *old_item
     }
     GB_DEV_ASSERT(old == NULL || !gb_cleared_has(&store->cleared, old));
     count_key_bytes(store, old_item, item);
+    gb_groups_weigh_part(&store->groups, item, 1);
+    if (old != NULL) {
+        gb_groups_weigh_part(&store->groups, old, -1);
+    }
     bool existed = old != NULL && !count_off_leftover(store, old);
     gb_groups_add(&store->groups, item, !existed,
                   (gb_item_expiry(item) != 0) - (existed && gb_item_expiry(old) != 0));
@@ -346,6 +350,7 @@ static bool record_removal(struct goblin *store, const struct gb_item *item)
     }
     gb_store_disk_remove_live(store, item);
     count_key_bytes(store, item, NULL);
+    gb_groups_weigh_part(&store->groups, item, -1);
     if (count_off_leftover(store, item)) {
         return false;
     }

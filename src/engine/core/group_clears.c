@@ -40,8 +40,7 @@ void gb_group_clears_publish(struct goblin *store, unsigned group, uint64_t sequ
     (void)pthread_rwlock_wrlock(&cleared->lock);
     atomic_store(&cleared->last_group_clear, sequence);
     atomic_store(&cleared->group_before[group], sequence); /* all objects disappear here */
-    uint64_t objects = (uint64_t)atomic_exchange(&store->groups.of[group].objects, 0);
-    atomic_store(&store->groups.of[group].expiring, 0);
+    uint64_t objects = gb_groups_clear(&store->groups, group);
     atomic_fetch_add(&store->group_clears.leftovers, objects);
     GB_DEV_ASSERT(atomic_load(&store->group_clears.leftovers) <= gb_catalog_count(store));
     (void)pthread_rwlock_unlock(&cleared->lock);

@@ -32,6 +32,9 @@ uint32_t gb_lane_reserve_for_shrinking(struct goblin *store)
     struct gb_segments *segments = &store->segments;
     uint64_t growth = 2 * copy_growth_bytes(store) +
                       gb_groups_count_without_expiry(&store->groups) * GB_PACKING_FIELD_BYTES;
+    /* A value with parts (base/parts.h) frees space only by being rewritten. */
+    growth += gb_min(gb_groups_largest_part_bound(&store->groups),
+                     gb_segments_usable_count(segments) / 2 * segments->segment_bytes);
     uint64_t open =
         gb_min(gb_segments_usable_count(segments) / RESERVE_SHARE, store->lane_count + 1);
     return (uint32_t)(open + (growth + segments->segment_bytes / 2) / segments->segment_bytes);

@@ -438,6 +438,7 @@ static int look_up(struct gb_get *get, const struct goblin_request *request, uin
 {
     struct goblin *store = get->reader->store;
     const struct goblin_slice key = request->key;
+    const struct gb_usage usage = gb_usage_of(get->reader, request->flags);
     int rc = GOBLIN_ECANCELED;
     gb_rcu_read_lock();
     for (;;) {
@@ -446,7 +447,7 @@ static int look_up(struct gb_get *get, const struct goblin_request *request, uin
         const struct gb_item *item = gb_catalog_find(store, hash, key, &lookup, &unpacked);
         if (item == NULL) {
             if (match == NULL) {
-                gb_usage_count_miss(get->reader, request, hash, false);
+                gb_usage_count_miss(usage, key, hash, false);
             }
             break;
         }
@@ -460,7 +461,7 @@ static int look_up(struct gb_get *get, const struct goblin_request *request, uin
         if (match != NULL ? !gb_pin_matches(match->pin, get, match->exactly)
                           : gb_store_expired(store, get->info.expires_ms)) {
             if (match == NULL) {
-                gb_usage_count_miss(get->reader, request, hash, true);
+                gb_usage_count_miss(usage, key, hash, true);
             }
             break;
         }
@@ -470,7 +471,7 @@ static int look_up(struct gb_get *get, const struct goblin_request *request, uin
         get->resident = gb_item_resident(item);
         set_range(get, request);
         if ((request->flags & GOBLIN_GET_QUIET) == 0) {
-            get->accesses = gb_usage_count_hit(get->reader, request->flags, item, hash);
+            get->accesses = gb_usage_count_hit(usage, item, hash);
         }
         rc = hold_item(get, item, request);
         break;

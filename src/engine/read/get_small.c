@@ -41,7 +41,7 @@ static GB_ALWAYS_INLINE void count_access(struct goblin_reader *reader, unsigned
                              gb_key_sample_wants_hit(&store->evictions.sample, hash) ||
                              gb_item_ram_only(item),
                          0)) {
-        gb_usage_record_hit(reader, flags, item, hash);
+        gb_usage_record_hit(gb_usage_of(reader, flags), item, hash);
     }
 }
 

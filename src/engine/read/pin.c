@@ -54,6 +54,28 @@ static void refund_memory(struct goblin *store, uint32_t bytes)
     }
 }
 
+int gb_pin_create(struct goblin_pin **out, struct goblin *store, const struct goblin_pin *state,
+                  const struct gb_item *item)
+{
+    bool on_disk = state->place > GB_PLACE_RAM_READ;
+    uint32_t copied = on_disk ? 0 : charge_memory(store, gb_item_resident(item));
+    const struct gb_shape shape = gb_shape_of(item, copied);
+    struct goblin_pin *pin = malloc(sizeof(*pin) + gb_shape_footprint(&shape));
+    if (pin == NULL) {
+        refund_memory(store, copied);
+        return -ENOMEM;
+    }
+    *pin = *state;
+    pin->copied_bytes = copied;
+    pin->on_disk = on_disk;
+    pin->item = (struct gb_item *)(void *)(pin + 1);
+    gb_item_copy(pin->item, item, &shape);
+    atomic_init(&pin->item->place, state->place);
+    count_pin(store, pin, true);
+    *out = pin;
+    return GOBLIN_OK;
+}
+
 int goblin_pin(struct goblin_reader *reader, const struct goblin_request *request,
                struct goblin_pin **out)
 {
@@ -65,30 +87,14 @@ int goblin_pin(struct goblin_reader *reader, const struct goblin_request *reques
     if (get == NULL) {
         return -EINVAL;
     }
-    struct goblin *store = reader->store;
-    bool on_disk = get->place > GB_PLACE_RAM_READ;
-    uint32_t copied = on_disk ? 0 : charge_memory(store, get->resident);
-    const struct gb_shape shape = gb_shape_of(get->item, copied);
-    struct goblin_pin *pin = malloc(sizeof(*pin) + gb_shape_footprint(&shape));
-    if (pin == NULL) {
-        refund_memory(store, copied);
-        return -ENOMEM;
-    }
-    *pin = (struct goblin_pin){
+    const struct goblin_pin state = {
         .info = get->info,
         .place = get->place,
         .sequence = get->sequence,
         .generation = get->generation,
         .extent_count = get->extent_count,
-        .copied_bytes = copied,
-        .on_disk = on_disk,
-        .item = (struct gb_item *)(void *)(pin + 1),
     };
-    gb_item_copy(pin->item, get->item, &shape);
-    atomic_init(&pin->item->place, get->place);
-    count_pin(store, pin, true);
-    *out = pin;
-    return GOBLIN_OK;
+    return gb_pin_create(out, reader->store, &state, get->item);
 }
 
 void goblin_unpin(struct goblin_reader *reader, struct goblin_pin *pin)

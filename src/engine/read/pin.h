@@ -19,6 +19,10 @@ struct goblin_pin {
     struct gb_item *item; /* copy of header, key and extents, in the same allocation */
 };
 
+/* Creates a pin of `item` with the first five members of `state`. Returns GOBLIN_OK or -ENOMEM. */
+int gb_pin_create(struct goblin_pin **out, struct goblin *store, const struct goblin_pin *state,
+                  const struct gb_item *item);
+
 /* Returns whether the item that `get` has found in the index is the pinned value. With `exactly` it
  * must be the same record. Otherwise equal version and sizes suffice, as for a value that garbage
  * collection has moved. */

@@ -4,44 +4,43 @@
 #include "engine/core/catalog_inline.h"
 #include "engine/write/admission.h"
 
-void gb_usage_record_hit(struct goblin_reader *reader, unsigned flags, const struct gb_item *item,
-                         uint64_t hash)
+void gb_usage_record_hit(struct gb_usage usage, const struct gb_item *item, uint64_t hash)
 {
-    struct goblin *store = reader->store;
+    struct goblin *store = usage.store;
     struct gb_key_sample *sample = &store->evictions.sample;
-    if (gb_hot_keys_is_due(&reader->hot)) {
-        gb_hot_keys_count(store, &reader->hot, gb_item_key_slice(item), hash);
+    if (gb_hot_keys_is_due(usage.hot)) {
+        gb_hot_keys_count(store, usage.hot, gb_item_key_slice(item), hash);
     }
     if (gb_key_sample_wants_hit(sample, hash)) {
-        gb_key_sample_hit(sample, hash, item, gb_usage_is_get(flags));
+        gb_key_sample_hit(sample, hash, item, gb_usage_is_get(usage.flags));
     }
     if (gb_item_ram_only(item)) {
         gb_admission_queue_write(store, (struct gb_item *)(uintptr_t)item);
     }
 }
 
-unsigned gb_usage_count_hit(struct goblin_reader *reader, unsigned flags,
-                            const struct gb_item *item, uint64_t hash)
+unsigned gb_usage_count_hit(struct gb_usage usage, const struct gb_item *item, uint64_t hash)
 {
-    (void)gb_hot_keys_advance(&reader->hot);
-    gb_usage_record_hit(reader, flags, item, hash);
-    return gb_catalog_touch(reader->store, item);
+    (void)gb_hot_keys_advance(usage.hot);
+    gb_usage_record_hit(usage, item, hash);
+    return gb_catalog_touch(usage.store, item);
 }
 
-void gb_usage_count_miss(struct goblin_reader *reader, const struct goblin_request *request,
-                         uint64_t hash, bool expired)
+void gb_usage_count_miss(struct gb_usage usage, struct goblin_slice key, uint64_t hash,
+                         bool expired)
 {
-    if (!gb_usage_is_get(request->flags)) {
+    if (!gb_usage_is_get(usage.flags)) {
         return;
     }
-    struct gb_evictions *evictions = &reader->store->evictions;
+    struct gb_evictions *evictions = &usage.store->evictions;
     const struct gb_miss miss = gb_miss_causes_take(&evictions->miss_causes, hash, expired);
-    gb_tally_add(&reader->counters, GB_COUNT_misses_expired,
-                 miss.is_first && miss.cause == GB_MISS_CAUSE_EXPIRED);
-    gb_tally_add(&reader->counters, GB_COUNT_misses_cleared,
-                 miss.is_first && miss.cause == GB_MISS_CAUSE_CLEARED);
-    if (gb_hot_keys_advance(&reader->hot)) {
-        gb_hot_keys_count(reader->store, &reader->hot, request->key, hash);
+    if (miss.is_first && miss.cause == GB_MISS_CAUSE_EXPIRED) {
+        gb_tally_add_shared(&usage.store->tally, GB_COUNT_misses_expired, 1);
+    } else if (miss.is_first && miss.cause == GB_MISS_CAUSE_CLEARED) {
+        gb_tally_add_shared(&usage.store->tally, GB_COUNT_misses_cleared, 1);
+    }
+    if (gb_hot_keys_advance(usage.hot)) {
+        gb_hot_keys_count(usage.store, usage.hot, key, hash);
     }
     /* The sample estimates only the misses whose cause is not known exactly. */
     if (miss.cause == GB_MISS_CAUSE_NONE && gb_key_sample_has(&evictions->sample, hash)) {

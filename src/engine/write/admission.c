@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/parts.h"
 #include "engine/core/catalog_inline.h"
 #include "engine/log/lane_internal.h"
 #include "engine/util/rcu.h"
@@ -62,6 +63,9 @@ int gb_admission_allow(struct goblin *store, struct goblin_slice key,
 /* Returns whether the key is on disk, or is RAM-only and has been read. */
 static bool is_known(struct goblin *store, uint64_t hash, const void *key, size_t len)
 {
+    if (gb_parts_slot_of((struct goblin_slice){key, len}) >= 0) {
+        return true; /* it replaces parts that may be on disk */
+    }
     gb_rcu_read_lock();
     struct gb_glimpse lookup;
     struct gb_unpacked unpacked;

@@ -329,6 +329,12 @@ static int publish_value(struct goblin_writer *writer, bool extents, uint64_t *v
         .resident_len = {extents || writer->damaged.bits != NULL ? writer->head_len
                                                                  : writer->payload_len},
     };
+    if (writer->replaces == GB_WRITER_REPLACES_OTHERS) {
+        publication.append.claim = extents ? GB_CLAIM_REWRITE : GB_CLAIM_SHRINK;
+        if (publication.index_memory == -ENOMEM) {
+            publication.index_memory = gb_catalog_overdraw(store, 1);
+        }
+    }
     gb_lane_lock(lane);
     int result =
         extents ? gb_publish(store, &publication) : gb_admission_publish(store, &publication);
@@ -375,6 +381,17 @@ int goblin_writer_set_condition(struct goblin_writer *writer, enum goblin_condit
     options.condition = condition;
     options.if_version = if_version;
     return replace_options(writer, &options);
+}
+
+int goblin_writer_use_reserve(struct goblin_writer *writer)
+{
+    if (writer->kind != GB_WRITER_PUT) {
+        return -EINVAL;
+    }
+    if (writer->store->options.mode == GOBLIN_MODE_STORE) {
+        writer->replaces = GB_WRITER_REPLACES_OTHERS;
+    }
+    return GOBLIN_OK;
 }
 
 int goblin_writer_mark_damaged(struct goblin_writer *writer)

@@ -102,7 +102,8 @@ static bool may_use_reserve(const struct goblin_writer *writer, struct goblin_sl
                         gb_lane_reserved_segments(store, GB_CLAIM_REWRITE);
     return writer->kind == GB_WRITER_PUT &&
            writer->expected_len < segments * store->segments.segment_bytes &&
-           gb_growth_put_may_use_reserve(store, key, writer->expected_len);
+           (writer->replaces == GB_WRITER_REPLACES_OTHERS ||
+            gb_growth_put_may_use_reserve(store, key, writer->expected_len));
 }
 
 static int reserve_region(struct goblin_writer *writer, uint64_t want, uint64_t min_len)
