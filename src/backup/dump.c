@@ -8,7 +8,7 @@
  * becomes a PUT. Read every other object with one streaming request that stays active across pages;
  * a value longer than a page becomes PIECEs. Holding the request's chunks pauses it while a page's
  * worth of bytes is buffered. A failed object is read again from its start, and is left out after
- * ATTEMPTS failures of one version.
+ * ATTEMPTS failures of one version. A value with parts is read as one object (joined.h).
  *
  * Invariants: The effect that completes a value is written only after its request has succeeded, so
  * a restore never commits a partly read value. The totals in the last page count exactly the
@@ -23,6 +23,7 @@
 #include <goblin/reader.h>
 #include <goblin/stats.h>
 
+#include "backup/joined.h"
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/clear_note.h"
@@ -41,6 +42,7 @@ struct reading {
     struct goblin_request request;
     struct goblin_info info; /* valid once `started` */
     uint64_t offset;         /* of dump->value within the whole value */
+    uint64_t request_offset; /* at which the request's object begins */
     int result;
     bool active;  /* the object is neither completely in the pages nor given up */
     bool started; /* the first chunk has arrived */
@@ -71,6 +73,7 @@ struct gb_dump {
     struct gb_inbuf waiting; /* the unread part of `keys` */
 
     struct reading reading;
+    struct gb_joined joined;
     unsigned failures; /* consecutive failed reads of `failed_version` of the current object */
     uint64_t failed_version;
     uint64_t holds[HOLDS_MAX]; /* chunks that are held to pause the request */
@@ -150,6 +153,7 @@ void gb_dump_destroy(struct gb_dump *dump)
         goblin_cancel(dump->reader, &dump->reading.request);
     }
     release_holds(dump);
+    gb_joined_close(&dump->joined, dump->reader);
     goblin_reader_destroy(dump->reader);
     for (unsigned i = 0; i < SMALL_AT_ONCE; i++) {
         gb_codec_free(&dump->small[i].bytes);
@@ -171,10 +175,11 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct gb_dump *dump = arg;
     GB_DEV_ASSERT(!dump->reading.done);
-    GB_DEV_ASSERT(chunk->len == 0 || chunk->offset == dump->reading.offset + dump->value.len);
+    GB_DEV_ASSERT(chunk->len == 0 || dump->reading.request_offset + chunk->offset ==
+                                         dump->reading.offset + dump->value.len);
     if (!dump->reading.started) {
         dump->reading.started = true;
-        dump->reading.info = *chunk->info;
+        dump->reading.info = dump->joined.count > 0 ? dump->joined.info : *chunk->info;
         gb_codec_put_raw(&dump->meta, chunk->meta);
     }
     gb_codec_put_raw(&dump->value, (struct goblin_slice){chunk->data, chunk->len});
@@ -199,10 +204,23 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
     dump->reading.result = result == GOBLIN_ECANCELED ? -ENOMEM : result;
 }
 
+/* Starts the request for the object, or for its next part. */
+static int submit_request(struct gb_dump *dump)
+{
+    struct reading *reading = &dump->reading;
+    release_holds(dump);
+    reading->request_offset = reading->offset + dump->value.len;
+    reading->done = false;
+    int rc = dump->joined.count > 0
+                 ? gb_joined_submit(&dump->joined, dump->reader, &reading->request)
+                 : goblin_submit(dump->reader, &reading->request);
+    reading->active = rc >= 0;
+    return rc;
+}
+
 static int begin_object(struct gb_dump *dump, struct goblin_slice key)
 {
     GB_DEV_ASSERT(!dump->reading.active);
-    release_holds(dump);
     dump->meta.len = 0;
     dump->value.len = 0;
     dump->reading = (struct reading){
@@ -212,9 +230,8 @@ static int begin_object(struct gb_dump *dump, struct goblin_slice key)
                     .on_chunk = on_chunk,
                     .on_done = on_done,
                     .arg = dump}};
-    int rc = goblin_submit(dump->reader, &dump->reading.request);
-    dump->reading.active = rc >= 0;
-    return rc;
+    int rc = gb_joined_open(&dump->joined, dump->store, dump->reader, key);
+    return rc < 0 ? rc : submit_request(dump);
 }
 
 /* Handles a read that ended in a miss or in corruption: the object was deleted, was replaced and
@@ -232,6 +249,9 @@ static int retry_object(struct gb_dump *dump)
         dump->page.unreadable += was_bad;
         dump->left_bad += was_bad;
         return 0;
+    }
+    if (dump->joined.submitted > 0) {
+        info.version = dump->joined.objects[dump->joined.submitted - 1].version; /* which failed */
     }
     dump->failures = info.version == dump->failed_version ? dump->failures + 1 : 1;
     dump->failed_version = info.version;
@@ -295,6 +315,13 @@ static int continue_object(struct gb_dump *dump)
         bool is_object_error = reading->result == GOBLIN_MISS || reading->result == GOBLIN_ECORRUPT;
         return is_object_error ? retry_object(dump) : reading->result;
     }
+    if (reading->done && dump->value.len < dump->page_bytes && gb_joined_has_next(&dump->joined)) {
+        return submit_request(dump);
+    }
+    if (reading->done && gb_parts_slots(reading->info.marks, reading->info.flags) != 0 &&
+        reading->info.version != dump->joined.info.version) {
+        return retry_object(dump); /* it has got its parts since gb_joined_open */
+    }
     flush_value(dump);
     return 0;
 }
@@ -334,7 +361,8 @@ static int read_small_objects(struct gb_dump *dump)
     for (size_t i = 0; rc >= 0 && i < count; i++) {
         const struct small *small = &dump->small[i];
         const struct goblin_info *info = &small->info;
-        if (results[i] != GOBLIN_OK || small->bytes.failed || info->size > SMALL_BYTES) {
+        if (results[i] != GOBLIN_OK || small->bytes.failed || info->size > SMALL_BYTES ||
+            gb_parts_slots(info->marks, info->flags) != 0) {
             gb_codec_put_sized(&dump->keys, requests[i].key);
             continue;
         }
@@ -351,12 +379,13 @@ static int read_small_objects(struct gb_dump *dump)
 
 /* ---- all objects --------------------------------------------------------------------------- */
 
-/* Queues a key by the size of its object. Skips the server's note of a delayed clear
+/* Queues a key by the size of its object. Skips parts, and the server's note of a delayed clear
  * (base/clear_note.h). */
 static int queue_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     struct gb_dump *dump = arg;
-    if (!gb_clear_note_matches(key.data, key.len, info->marks)) {
+    if (!gb_clear_note_matches(key.data, key.len, info->marks) &&
+        !gb_parts_is_part(key, info->marks, info->flags)) {
         gb_codec_put_sized(info->size <= SMALL_BYTES ? &dump->small_keys : &dump->keys, key);
     }
     return 0;
@@ -383,6 +412,7 @@ static int advance_dump(struct gb_dump *dump)
     if (dump->reading.active) {
         return continue_object(dump);
     }
+    gb_joined_close(&dump->joined, dump->reader);
     if (dump->small_waiting.left == 0 && dump->waiting.left > 0) {
         dump->failures = 0;
         return begin_object(dump, gb_codec_get_sized(&dump->waiting));

@@ -13,6 +13,7 @@
 #include <goblin/stats.h>
 
 #include "backup/dump.h"
+#include "backup/joined.h"
 #include "base/clear_note.h"
 #include "base/clock.h"
 #include "base/progress.h"
@@ -115,15 +116,35 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
     return run->file_error < 0 ? GOBLIN_CHUNK_STOP : GOBLIN_CHUNK_DONE;
 }
 
-/* Copies the object `key` to the file `path`. Returns GOBLIN_OK, GOBLIN_MISS or an error. */
-static int write_file(struct export_run *run, struct goblin_slice key, char *path)
+/* Reads a value, followed by its parts if it has any. The store does not change meanwhile. */
+static int read_joined(struct export_run *run, struct goblin_slice key,
+                       const struct goblin_info *info)
 {
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
     struct goblin_request request = {
         .key = key, .flags = GOBLIN_GET_QUIET, .on_chunk = on_chunk, .arg = run};
+    struct gb_joined joined = {.count = 0};
+    int result = gb_parts_slots(info->marks, info->flags) != 0
+                     ? gb_joined_open(&joined, run->session.store, run->reader, key)
+                     : 0;
+    result = result < 0 ? result : goblin_get(run->reader, &request);
+    for (unsigned i = 1; result == GOBLIN_OK && i < joined.count; i++) {
+        request.key = gb_parts_key(key, joined.objects[i].slot, buffer);
+        result = goblin_get(run->reader, &request);
+    }
+    run->bytes += result == GOBLIN_OK && joined.count > 0 ? joined.info.size - info->size : 0;
+    gb_joined_close(&joined, run->reader);
+    return result;
+}
+
+/* Copies the object `key` to the file `path`. Returns GOBLIN_OK, GOBLIN_MISS or an error. */
+static int write_file(struct export_run *run, struct goblin_slice key,
+                      const struct goblin_info *info, char *path)
+{
     run->file_error = open_parent_dirs(run, path);
     gb_sink_init(&run->sink, NULL);
     run->sink.path = run->name; /* set directly: here "-" does not mean standard output */
-    int result = run->file_error < 0 ? run->file_error : goblin_get(run->reader, &request);
+    int result = run->file_error < 0 ? run->file_error : read_joined(run, key, info);
     result = run->file_error < 0 ? run->file_error : result;
     int close_rc = gb_sink_close(&run->sink, result == GOBLIN_OK);
     result = close_rc < 0 ? close_rc : result;
@@ -150,16 +171,17 @@ static int export_object(void *arg, struct goblin_slice key, const struct goblin
 {
     struct export_run *run = arg;
     size_t prefix_len = strlen(run->prefix);
-    /* Skip keys without the prefix, and the server's internal record of a delayed clear. */
+    /* Skip keys without the prefix, parts, and the server's internal record of a delayed clear. */
     if (key.len < prefix_len || memcmp(key.data, run->prefix, prefix_len) != 0 ||
-        gb_clear_note_matches(key.data, key.len, info->marks)) {
+        gb_clear_note_matches(key.data, key.len, info->marks) ||
+        gb_parts_is_part(key, info->marks, info->flags)) {
         return 0;
     }
     char path[GOBLIN_KEY_MAX + 1];
     memcpy(path, (const char *)key.data + prefix_len, key.len - prefix_len);
     path[key.len - prefix_len] = '\0';
     bool is_plain = is_plain_path(path, key.len - prefix_len);
-    int result = is_plain ? write_file(run, key, path) : GOBLIN_EKEY;
+    int result = is_plain ? write_file(run, key, info, path) : GOBLIN_EKEY;
     if (result == GOBLIN_OK) {
         run->objects++;
         run->bytes += info->size;

@@ -1,0 +1,93 @@
+/*
+ * Problem: A writer may replace parts between the lookups of an owner and of its parts.
+ *
+ * Method: Pin all of them before any is read, and compare their ids with the owner's flags. If
+ * those differ and the owner has changed, start again.
+ *
+ * Invariant: A writer deletes or replaces a part only after its owner has stopped listing it.
+ */
+#include "backup/joined.h"
+
+#include <goblin/peek.h>
+
+#include "base/assert.h"
+
+_Static_assert(GB_PARTS_KEY_BYTES == GOBLIN_KEY_MAX, "base cannot include that header");
+
+void gb_joined_close(struct gb_joined *joined, struct goblin_reader *reader)
+{
+    while (joined->count > 0) {
+        goblin_unpin(reader, joined->objects[--joined->count].pin);
+    }
+    joined->submitted = 0;
+}
+
+static int add_pin(struct gb_joined *joined, struct goblin *store, struct goblin_slice key,
+                   const struct goblin_info *info)
+{
+    int rc = goblin_pin_version(store, key, info->version, info->size,
+                                &joined->objects[joined->count].pin);
+    joined->objects[joined->count].version = info->version;
+    joined->count += rc == GOBLIN_OK;
+    return rc;
+}
+
+/* Returns GOBLIN_OK only if it has pinned the whole value. */
+static int pin_all(struct gb_joined *joined, struct goblin *store, struct goblin_slice key)
+{
+    struct goblin_info whole = joined->info;
+    uint32_t flags = 0;
+    int rc = add_pin(joined, store, key, &whole);
+    for (unsigned slots = gb_parts_slots(whole.marks, whole.flags); rc == GOBLIN_OK && slots != 0;
+         slots &= slots - 1) {
+        unsigned char buffer[GB_PARTS_KEY_BYTES];
+        const unsigned slot = (unsigned)__builtin_ctz(slots);
+        const struct goblin_slice name = gb_parts_key(key, slot, buffer);
+        struct goblin_info part;
+        if (goblin_stat(store, name, &part) != GOBLIN_OK ||
+            !gb_parts_is_part(name, part.marks, part.flags)) {
+            return GOBLIN_MISS;
+        }
+        joined->objects[joined->count].slot = slot;
+        flags = gb_parts_add(flags, slot, part.flags);
+        whole.size += part.size;
+        rc = add_pin(joined, store, name, &part);
+    }
+    if (rc != GOBLIN_OK || flags != whole.flags) {
+        return rc < 0 ? rc : GOBLIN_MISS;
+    }
+    whole.flags = 0;
+    joined->info = whole;
+    return GOBLIN_OK;
+}
+
+int gb_joined_open(struct gb_joined *joined, struct goblin *store, struct goblin_reader *reader,
+                   struct goblin_slice key)
+{
+    struct goblin_info *info = &joined->info;
+    for (uint64_t tried_version = 0;; tried_version = info->version) {
+        gb_joined_close(joined, reader);
+        *info = (struct goblin_info){0};
+        if (goblin_stat(store, key, info) != GOBLIN_OK || info->version == tried_version ||
+            gb_parts_slots(info->marks, info->flags) == 0) {
+            return 0;
+        }
+        int rc = pin_all(joined, store, key);
+        if (rc != GOBLIN_MISS) {
+            return rc < 0 ? rc : 0;
+        }
+    }
+}
+
+int gb_joined_submit(struct gb_joined *joined, struct goblin_reader *reader,
+                     struct goblin_request *request)
+{
+    GB_ASSERT(gb_joined_has_next(joined));
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    const struct goblin_slice owner = request->key;
+    const unsigned i = joined->submitted++;
+    request->key = i > 0 ? gb_parts_key(owner, joined->objects[i].slot, buffer) : owner;
+    int rc = goblin_submit_pinned(reader, request, joined->objects[i].pin);
+    request->key = owner;
+    return rc;
+}
