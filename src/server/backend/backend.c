@@ -15,6 +15,7 @@
 #include "base/bits.h"
 #include "base/clear_note.h"
 #include "base/macros.h"
+#include "base/parts.h"
 #include "server/backend/backend_local.h"
 #include "server/backend/replicated.h"
 #include "server/util/metrics.h"
@@ -341,5 +342,6 @@ bool gb_backend_is_visible(struct gb_backend *backend, struct goblin_slice key,
 {
     return gb_backend_is_replicated(backend)
                ? backend->ops->replicated->visible(backend, key, info)
-               : !gb_clear_note_matches(key.data, key.len, info->marks);
+               : !gb_clear_note_matches(key.data, key.len, info->marks) &&
+                     !gb_parts_is_part(key, info->marks, info->flags);
 }

@@ -1,10 +1,11 @@
 /*
  * The Redis protocol of a standalone server (docs/guide/redis.md, docs/adr/0060).
  *
- *   session/   receives commands, runs each as a transaction (server/txn), and sends its reply
- *   script/    Lua
- *   commands/  the other commands, with a table in each file
- *   core/      what commands share: arguments, keys, replies, collections
+ *   session/     receives commands, runs each as a transaction (server/txn), and sends its reply
+ *   script/      Lua
+ *   commands/    the other commands, with a table in each file
+ *   collection/  hashes, sets and sorted sets
+ *   core/        what commands share: arguments, keys, replies
  *
  * Threads: one struct gb_redis serves all loops.
  */

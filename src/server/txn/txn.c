@@ -286,7 +286,6 @@ bool gb_txn_start(struct gb_txn *txn)
 {
     txn->place = GB_TXN_ON_LOOP;
     txn->lock_waits = txn->refused_loans = 0;
-    txn->reader_loan = (struct gb_reader_loan){0};
     txn->grouping = GB_TXN_JOINS_RENAMES;
     txn->copied = (struct gb_txn_filter){{0}};
     txn->deadline_ms = 0;

@@ -25,7 +25,6 @@
 #include "server/backend/spoolbuf.h"
 #include "server/loop/retry.h"
 #include "server/txn/locks.h"
-#include "server/txn/reader_loan.h"
 
 /* The errors of a transaction, besides those of the store and GB_SPOOLBUF_EFULL. */
 #define GB_TXN_EBUSY     (-EBUSY)     /* conflicts, or a lack of memory, lasted for ten seconds */
@@ -104,6 +103,8 @@ struct gb_txn_attempt {
     uint64_t value_bytes;          /* of written values in the heap */
     struct gb_txn_filter old_pins; /* the freed keys whose values are pinned */
     uint64_t replaced_pins;
+    uint32_t new_parts;   /* since the last commit */
+    int64_t growth_bytes; /* the body counts here how it changes values with parts */
     enum gb_txn_renames renames;
     uint64_t pieces_ended; /* of gb_txns, when a single read began */
     int64_t now_ms;        /* 0 before gb_txn_now_ms */
@@ -132,7 +133,6 @@ struct gb_txn {
     enum { GB_TXN_JOINS_RENAMES, GB_TXN_COMMITS_EACH_RENAME } grouping;
     struct gb_txn_filter copied; /* see gb_txn_must_copy */
     int64_t deadline_ms;         /* for retries; 0 before the first */
-    struct gb_reader_loan reader_loan;
     struct gb_job job;
     struct gb_waiter reader_waiter;
     struct gb_deadline retry_timer;
@@ -223,6 +223,8 @@ bool gb_txn_resume(struct gb_txn *txn);
 /* Returns NULL if the attempt has ended. A NULL heap is the attempt's own. */
 void *gb_txn_alloc(struct gb_txn *txn, struct gb_txn_heap *heap, size_t bytes);
 void gb_txn_free(struct gb_txn *txn, const void *memory);
+/* Moves an allocation to the attempt's own heap. */
+void gb_txn_keep(struct gb_txn *txn, const void *memory);
 void gb_txn_free_heap(struct gb_txn *txn, struct gb_txn_heap *heap);
 /* For memory that the caller allocates itself. */
 bool gb_txn_charge(struct gb_txn *txn, uint64_t bytes);

@@ -44,6 +44,7 @@ static void begin_pieces(struct gb_txn *txn)
 static void finish_step(struct gb_txn *txn, struct plan *plan, size_t count, int result)
 {
     if (result == GOBLIN_OK) {
+        gb_txn_drop_parts(txn, plan->keys, count);
         for (size_t i = 0; i < count; i++) {
             plan->unsynced_puts += plan->keys[i]->write == GB_TXN_PUT;
             gb_txn_note_write(txn, plan->keys[i]);
@@ -169,7 +170,7 @@ static bool write_all(struct gb_txn *txn)
     size_t writes = txn->attempt.write_count;
     GB_ASSERT(txn->mode != GB_TXN_SINGLE_READ);
     if ((gb_txn_commit_blocks(txn) && !gb_txn_require(txn, GB_TXN_ON_WORKER)) ||
-        !gb_txn_flush_sources(txn) || !gb_txn_validate(txn)) {
+        !gb_txn_flush_sources(txn) || !gb_txn_prepare_parts(txn) || !gb_txn_validate(txn)) {
         return false;
     }
     struct gb_txn_key *one = NULL;

@@ -21,6 +21,7 @@ struct gb_txn_key {
     struct goblin_info info; /* with GB_TXN_PRESENT */
     enum gb_txn_write write;
     uint32_t short_pins;         /* of a value that could be copied instead */
+    unsigned new_slots;          /* of the parts that the attempt has written for it */
     struct gb_txn_object object; /* valid once the key is seen or written */
     struct gb_bytes value;       /* with GB_TXN_PUT */
     size_t name_len;
@@ -34,7 +35,8 @@ void gb_txn_set_write(struct gb_txn *txn, struct gb_txn_key *key, enum gb_txn_wr
 /* Frees the keys that have no pending write. Their locks stay. */
 void gb_txn_forget_reads(struct gb_txn *txn);
 void gb_txn_free_attempt(struct gb_txn *txn);
-/* Charges an attempt on the loop to the pool, so that it can wait. Returns false if that is short. */
+/* Charges an attempt on the loop to the pool, so that it can wait. Returns false if that is
+ * short. */
 bool gb_txn_keep_attempt(struct gb_txn *txn);
 /* Returns 1 if an attempt after GB_TXN_NEEDS_MEMORY would get further, 0 if not yet, or the error
  * that ends the wait. Threads: the loop's. */
@@ -46,6 +48,16 @@ void gb_txn_protect_pin(struct gb_txn *txn, const struct gb_txn_key *key);
 void gb_txn_forget_pin(struct gb_txn *txn, const struct gb_txn_key *key);
 /* Protects an object from eviction as a get does, without counting a hit. */
 void gb_txn_count_use(struct gb_txn *txn, const struct gb_txn_key *key);
+
+/* Counts an access to each part of an object that has been looked up. */
+void gb_txn_use_parts(struct gb_txn *txn, const struct gb_txn_key *key);
+/* Call these before the pending writes are made, and after those of `keys` have succeeded. The
+ * first returns false if it has ended the attempt. */
+bool gb_txn_prepare_parts(struct gb_txn *txn);
+void gb_txn_drop_parts(struct gb_txn *txn, struct gb_txn_key *const *keys, size_t count);
+/* These enclose the use of a streaming writer. */
+void gb_txn_enter_writers(struct gb_txn *txn);
+void gb_txn_leave_writers(struct gb_txn *txn);
 
 /* Keeps the versions of the keys that gb_txn_forget_reads would free, for gb_txn_validate. */
 void gb_txn_save_reads(struct gb_txn *txn);

@@ -3,6 +3,7 @@
 
 #include "base/hash.h"
 #include "server/txn/txn_internal.h"
+#include "server/txn/txn_parts.h"
 
 #define FEW_KEYS 16u /* are searched in their list */
 #define BUCKETS  1024u
@@ -103,6 +104,15 @@ void gb_txn_look_up(struct gb_txn *txn, struct gb_txn_key *key)
         return;
     }
     key->seen = GB_TXN_PRESENT;
+    if (gb_parts_slots(info->marks, info->flags) != 0 &&
+        gb_txn_parts_bytes(txn->loop->store, gb_txn_name(key), info->marks, info->flags) < 0) {
+        key->object = (struct gb_txn_object){0};
+        gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
+        if (txn->mode == GB_TXN_SINGLE_READ) {
+            gb_txn_stop(txn, GB_TXN_CONFLICT); /* a writer may have replaced it meanwhile */
+        }
+        return;
+    }
     key->object = (struct gb_txn_object){
         .exists = true,
         .is_stored = true,

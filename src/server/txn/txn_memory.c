@@ -133,6 +133,31 @@ void gb_txn_refund(struct gb_txn *txn, uint64_t bytes)
     txn->attempt.used_bytes -= txn->place != GB_TXN_ON_LOOP ? bytes : 0;
 }
 
+static void link_block(struct gb_txn_heap *heap, struct gb_txn_block *block)
+{
+    block->next = heap->first;
+    block->link = &heap->first;
+    if (block->next != NULL) {
+        block->next->link = &block->next;
+    }
+    heap->first = block;
+}
+
+static struct gb_txn_block *unlink_block(const void *memory)
+{
+    struct gb_txn_block *block = GB_CONTAINER_OF((uintptr_t)memory, struct gb_txn_block, data);
+    *block->link = block->next;
+    if (block->next != NULL) {
+        block->next->link = block->link;
+    }
+    return block;
+}
+
+void gb_txn_keep(struct gb_txn *txn, const void *memory)
+{
+    link_block(&txn->attempt.heap, unlink_block(memory));
+}
+
 void *gb_txn_alloc(struct gb_txn *txn, struct gb_txn_heap *heap, size_t bytes)
 {
     bytes += sizeof(struct gb_txn_block);
@@ -141,12 +166,8 @@ void *gb_txn_alloc(struct gb_txn *txn, struct gb_txn_heap *heap, size_t bytes)
         gb_txn_fail(txn, -ENOMEM);
         return NULL;
     }
-    heap = heap != NULL ? heap : &txn->attempt.heap;
-    *block = (struct gb_txn_block){.next = heap->first, .link = &heap->first, .bytes = bytes};
-    if (block->next != NULL) {
-        block->next->link = &block->next;
-    }
-    heap->first = block;
+    block->bytes = bytes;
+    link_block(heap != NULL ? heap : &txn->attempt.heap, block);
     return block->data;
 }
 
@@ -155,11 +176,7 @@ void gb_txn_free(struct gb_txn *txn, const void *memory)
     if (memory == NULL) {
         return;
     }
-    struct gb_txn_block *block = GB_CONTAINER_OF((uintptr_t)memory, struct gb_txn_block, data);
-    *block->link = block->next;
-    if (block->next != NULL) {
-        block->next->link = block->link;
-    }
+    struct gb_txn_block *block = unlink_block(memory);
     gb_txn_refund(txn, block->bytes);
     free(block);
 }

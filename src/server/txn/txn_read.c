@@ -1,26 +1,33 @@
 /*
- * Reads values for a transaction, always through the reader of its loop. An attempt on the loop
- * reads only from RAM. One on a worker posts each read to the loop, and waits for it, unless
- * the loop has lent it the reader.
+ * Reads values for a transaction. Bytes in RAM are read at once: on the loop through its reader,
+ * and on a worker with goblin_peek. Any others need a worker, which posts the read to the loop and
+ * waits for it.
  */
 #include <string.h>
+
+#include <goblin/peek.h>
 
 #include "base/assert.h"
 #include "base/macros.h"
 #include "server/txn/txn_internal.h"
+#include "server/txn/txn_parts.h"
 
 #define COPY_MAX_BYTES GB_MIB
+
+/* One version of an object. */
+struct source {
+    struct goblin_slice name;
+    const struct goblin_info *info;
+};
 
 struct read {
     struct gb_loop *loop;
     const struct goblin_info *expected;
     struct goblin_request request;
-    unsigned char *to;
+    unsigned char *to; /* NULL: discard the bytes */
     size_t received;
-    struct goblin_pin *pin;
     int result;
-    sem_t *ended;                /* NULL: the attempt is on the loop */
-    struct gb_reader_loan *loan; /* NULL: the read needs the device */
+    sem_t *ended; /* NULL: the attempt is on the loop */
     struct gb_post post;
     struct gb_waiter waiter;
 };
@@ -33,26 +40,20 @@ static bool is_same_value(const struct goblin_info *a, const struct goblin_info 
 static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct read *read = arg;
-    if (!is_same_value(chunk->info, read->expected) ||
-        ((read->request.flags & GOBLIN_GET_PIN) != 0 &&
-         goblin_pin(read->loop->reader, &read->request, &read->pin) < 0)) {
+    if (!is_same_value(chunk->info, read->expected)) {
         return GOBLIN_CHUNK_STOP;
     }
-    if (chunk->len > 0) {
+    GB_ASSERT(read->received + chunk->len <= read->request.length);
+    if (chunk->len > 0 && read->to != NULL) {
         memcpy(read->to + read->received, chunk->data, chunk->len);
-        read->received += chunk->len;
     }
+    read->received += chunk->len;
     return GOBLIN_CHUNK_DONE;
 }
 
 static void wake_worker(struct gb_post *post)
 {
-    const struct read *read = GB_CONTAINER_OF(post, struct read, post);
-    if (read->loan != NULL) {
-        gb_reader_loan_offer(read->loan, read->ended);
-    } else {
-        (void)sem_post(read->ended);
-    }
+    (void)sem_post(GB_CONTAINER_OF(post, struct read, post)->ended);
 }
 
 static void on_done(void *arg, int result, const struct goblin_info *info)
@@ -86,66 +87,54 @@ static void on_posted(struct gb_post *post)
     submit_for_worker(&GB_CONTAINER_OF(post, struct read, post)->waiter);
 }
 
-static void on_done_with_loan(void *arg, int result, const struct goblin_info *info)
+/* Reads through the loop's reader. Returns GOBLIN_OK only for the whole range. */
+static int read_on_loop(struct gb_txn *txn, struct source source, struct gb_txn_range range,
+                        void *to)
 {
-    (void)info;
-    ((struct read *)arg)->result = result;
-}
-
-/* Returns false if the read must be posted, also if its bytes have just left RAM. */
-static bool read_with_loan(struct read *read)
-{
-    if (!gb_reader_loan_enter(read->loan)) {
-        return false;
-    }
-    struct read direct = *read;
-    direct.request.flags |= read->request.length > 0 ? GOBLIN_GET_RESIDENT : 0;
-    direct.request.on_done = on_done_with_loan;
-    direct.request.arg = &direct;
-    int rc = goblin_submit(read->loop->reader, &direct.request);
-    gb_reader_loan_leave(read->loan);
-    GB_ASSERT(rc < 0 || direct.result != GB_PENDING);
-    if (rc < 0 || direct.received < read->request.length) {
-        return false;
-    }
-    read->received = direct.received;
-    read->pin = direct.pin;
-    read->result = direct.result;
-    return true;
-}
-
-/* On the loop, the request must need no device. */
-static void run_read(struct gb_txn *txn, const struct gb_txn_key *key, struct read *read)
-{
-    read->loop = txn->loop;
-    read->expected = &key->info;
-    read->result = GB_PENDING;
-    read->request.key = gb_txn_name(key);
-    read->request.on_chunk = on_chunk;
-    read->request.on_done = on_done;
-    read->request.arg = read;
+    struct read read = {.loop = txn->loop, .expected = source.info, .to = to, .result = GB_PENDING};
+    read.request = (struct goblin_request){.key = source.name,
+                                           .offset = range.len > 0 ? range.offset : UINT64_MAX,
+                                           .length = range.len,
+                                           .flags = range.flags,
+                                           .on_chunk = on_chunk,
+                                           .on_done = on_done,
+                                           .arg = &read};
     if (txn->place == GB_TXN_ON_LOOP) {
-        int rc = gb_backend_read(txn->loop, &read->request);
-        read->result = rc < 0 ? rc : read->result;
-        GB_ASSERT(read->result != GB_PENDING);
-        return;
-    }
-    if (read->request.length == 0 ||
-        read->request.offset + read->request.length <= key->info.resident) {
-        read->loan = &txn->reader_loan;
-        if (read_with_loan(read)) {
-            return;
+        read.request.flags |= GOBLIN_GET_RESIDENT;
+        int rc = gb_backend_read(txn->loop, &read.request);
+        read.result = rc < 0 ? rc : read.result;
+    } else {
+        sem_t ended;
+        (void)sem_init(&ended, 0, 0);
+        read.ended = &ended;
+        read.post.run = on_posted;
+        gb_loop_post(txn->loop, &read.post);
+        while (sem_wait(&ended) != 0) {
         }
+        (void)sem_destroy(&ended);
     }
-    sem_t ended;
-    (void)sem_init(&ended, 0, 0);
-    read->ended = &ended;
-    read->post.run = on_posted;
-    gb_loop_post(txn->loop, &read->post);
-    while (sem_wait(&ended) != 0) {
-    }
-    read->ended = NULL;
-    (void)sem_destroy(&ended);
+    GB_ASSERT(read.result != GB_PENDING);
+    return read.result == GOBLIN_OK && read.received < range.len ? GOBLIN_MISS : read.result;
+}
+
+/* The same, but leaves the reader alone if the bytes are in RAM. */
+static int read_anywhere(struct gb_txn *txn, struct source source, struct gb_txn_range range,
+                         void *to)
+{
+    int rc = goblin_peek(txn->loop->store, source.name, source.info->version, range.offset, to,
+                         range.len, range.flags);
+    return rc == -EAGAIN && gb_txn_require(txn, GB_TXN_ON_WORKER)
+               ? read_on_loop(txn, source, range, to)
+               : rc;
+}
+
+/* A reader counts gets more cheaply than goblin_peek does. */
+static int read_key(struct gb_txn *txn, const struct gb_txn_key *key, struct gb_txn_range range,
+                    void *to)
+{
+    const struct source source = {gb_txn_name(key), &key->info};
+    return txn->place == GB_TXN_ON_LOOP ? read_on_loop(txn, source, range, to)
+                                        : read_anywhere(txn, source, range, to);
 }
 
 /* Ends the attempt after a read that has not delivered its range. */
@@ -174,12 +163,44 @@ bool gb_txn_read(struct gb_txn *txn, struct gb_txn_key *key, struct gb_txn_range
     if (range.offset + range.len > key->info.resident && !gb_txn_require(txn, GB_TXN_ON_WORKER)) {
         return false;
     }
-    unsigned flags = range.flags | (txn->place == GB_TXN_ON_LOOP ? GOBLIN_GET_RESIDENT : 0);
-    struct read read = {.request = {.offset = range.offset, .length = range.len, .flags = flags},
-                        .to = to};
-    run_read(txn, key, &read);
-    return (read.result == GOBLIN_OK && read.received == range.len) ||
-           stop_after(txn, key, read.result);
+    int rc = read_key(txn, key, range, to);
+    return rc == GOBLIN_OK || stop_after(txn, key, rc);
+}
+
+bool gb_txn_read_part(struct gb_txn *txn, struct gb_txn_key *owner, const struct gb_txn_part *part,
+                      struct gb_txn_range range, void *to)
+{
+    range.flags = GOBLIN_GET_QUIET;
+    if (part->slot == GB_TXN_OWNER || !gb_txn_is_running(txn)) {
+        return gb_txn_read(txn, owner, range, to);
+    }
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    const struct source source = {gb_parts_key(gb_txn_name(owner), part->slot, buffer),
+                                  &part->info};
+    int rc = read_anywhere(txn, source, range, to);
+    if (rc == GOBLIN_OK) {
+        return true;
+    }
+    struct goblin_info now;
+    bool is_unchanged = goblin_stat(txn->loop->store, source.name, &now) == GOBLIN_OK &&
+                        is_same_value(&now, &part->info);
+    return is_unchanged ? gb_txn_fail(txn, rc < 0 ? rc : -EIO) : gb_txn_stop(txn, GB_TXN_CONFLICT);
+}
+
+void gb_txn_warm_part(struct gb_txn *txn, const struct gb_txn_key *owner, struct gb_txn_part *part)
+{
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    struct source source = {gb_txn_name(owner), &owner->info};
+    if (part->slot != GB_TXN_OWNER) {
+        source = (struct source){gb_parts_key(source.name, part->slot, buffer), &part->info};
+    }
+    const struct gb_txn_range all = {0, source.info->size, GOBLIN_GET_AUXILIARY};
+    struct goblin_info now;
+    if (gb_txn_require(txn, GB_TXN_ON_WORKER) &&
+        read_on_loop(txn, source, all, NULL) == GOBLIN_OK &&
+        goblin_stat(txn->loop->store, source.name, &now) == GOBLIN_OK) {
+        part->info.resident = now.resident;
+    }
 }
 
 static bool filter_has(const struct gb_txn_filter *filter, const struct gb_txn_key *key)
@@ -214,32 +235,31 @@ void gb_txn_protect_pin(struct gb_txn *txn, const struct gb_txn_key *key)
 
 struct goblin_pin *gb_txn_pin(struct gb_txn *txn, struct gb_txn_key *key)
 {
-    struct read read = {
-        .request = {.offset = UINT64_MAX, .flags = GOBLIN_GET_PIN | GOBLIN_GET_QUIET}};
+    struct goblin_pin *pin = NULL;
     if (gb_txn_is_running(txn)) {
-        run_read(txn, key, &read);
+        int rc = goblin_pin_version(txn->loop->store, gb_txn_name(key), key->info.version,
+                                    key->info.size, &pin);
         key->short_pins += key->info.size <= COPY_MAX_BYTES;
-        if (read.pin == NULL) {
-            stop_after(txn, key, read.result);
+        if (rc != GOBLIN_OK) {
+            stop_after(txn, key, rc);
         }
     }
-    return read.pin;
+    return pin;
 }
 
 void gb_txn_count_get(struct gb_txn *txn, struct gb_txn_key *key)
 {
-    struct read read = {.request = {.offset = UINT64_MAX, .flags = GOBLIN_GET_RESIDENT}};
     if (key != NULL && gb_txn_is_running(txn)) {
-        run_read(txn, key, &read);
+        (void)read_key(txn, key, (struct gb_txn_range){0}, NULL);
+        gb_txn_use_parts(txn, key);
     }
 }
 
 void gb_txn_count_use(struct gb_txn *txn, const struct gb_txn_key *key)
 {
-    struct read read = {
-        .request = {.offset = UINT64_MAX, .flags = GOBLIN_GET_RESIDENT | GOBLIN_GET_AUXILIARY}};
     if (txn->loop->context->mode == GOBLIN_MODE_CACHE) {
-        run_read(txn, key, &read);
+        (void)read_key(txn, key, (struct gb_txn_range){.flags = GOBLIN_GET_AUXILIARY}, NULL);
+        gb_txn_use_parts(txn, key);
     }
 }
 

@@ -71,6 +71,19 @@ static pthread_rwlock_t *copying_lock(const struct gb_txn *txn)
     return &gb_local_of(txn->loop->backend)->copying;
 }
 
+void gb_txn_enter_writers(struct gb_txn *txn)
+{
+    while (sem_wait(&txn->txns->writers) != 0) {
+    }
+    (void)pthread_rwlock_rdlock(copying_lock(txn));
+}
+
+void gb_txn_leave_writers(struct gb_txn *txn)
+{
+    (void)pthread_rwlock_unlock(copying_lock(txn));
+    (void)sem_post(&txn->txns->writers);
+}
+
 static int put_whole(struct gb_txn *txn, const struct gb_txn_key *key,
                      const struct goblin_put_options *options, const void *data)
 {
@@ -97,12 +110,9 @@ static int put_spooled(struct gb_txn *txn, const struct gb_txn_key *key,
     }
     int rc = -EIO;
     if (size > GB_TXN_WINDOW_BYTES) {
-        while (sem_wait(&txn->txns->writers) != 0) {
-        }
-        (void)pthread_rwlock_rdlock(copying_lock(txn));
+        gb_txn_enter_writers(txn);
         rc = stream_value(txn, key, options, window);
-        (void)pthread_rwlock_unlock(copying_lock(txn));
-        (void)sem_post(&txn->txns->writers);
+        gb_txn_leave_writers(txn);
     } else if (gb_txn_copy(txn, &key->value, 0, window, size)) {
         rc = put_whole(txn, key, options, window);
     }

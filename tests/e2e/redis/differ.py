@@ -8,10 +8,12 @@ import subprocess
 import sys
 
 from generate import CALLS, Generator
+from generate_large import LargeGenerator
 from resp import FAR_MS, Client, Reply, new_site
 from launch import reserved_port, until
 
 STEPS = 400
+LARGE_STEPS = 60
 UNORDERED = {"KEYS": 1, "SMEMBERS": 1, "SUNION": 1, "SINTER": 1, "SDIFF": 1, "SPOP": 1, "HKEYS": 1, "HVALS": 1,
              "HGETALL": 2}
 SCANS = {"SCAN": 1, "SSCAN": 1, "HSCAN": 2, "ZSCAN": 2}
@@ -72,7 +74,7 @@ def replies(client, commands):
 
 def differences(clients, commands):
     ours, theirs = (replies(client, commands) for client in clients)
-    return [f"{[repr(word)[:70] for word in command]}\n  Goblin: {got!r:.400}\n  peer:   {wanted!r:.400}"
+    return [f"{[repr(word)[:70] for word in command[:20]]}\n  Goblin: {got!r:.400}\n  peer:   {wanted!r:.400}"
             for (command, got), (_, wanted) in zip(ours, theirs) if not got == wanted]
 
 
@@ -96,6 +98,11 @@ def run_seed(ports, seed, is_valkey):
             commands = generator.step()
             if found := differences(clients, commands):
                 return [found[0], f"  among {[[repr(word)[:24] for word in c] for c in commands]}"]
+        large = LargeGenerator(random.Random(seed))
+        steps = [large.step() for _ in range(LARGE_STEPS if seed % 3 == 0 else 0)]
+        for commands in [["SELECT", seed % 2], ["FLUSHALL"]], *steps, large.listings():
+            if found := differences(clients, commands):
+                return found[:1]
         return differences(clients, [["SELECT", 0], ["FLUSHALL"], *fixed_commands(is_valkey)])
 
 

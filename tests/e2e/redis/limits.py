@@ -221,11 +221,11 @@ def test_input_beyond_a_limit_is_refused_whole(site):
     expect_error(redis("MSET", *["k", NOISE[:MIB]] * 20), "OOM")
     expect_error(redis("DEL", *["k"] * 300000), "OOM")
     expect_error(redis.multi(["DEL", "k"], *[["SET", "k", NOISE[:MIB]]] * 20), "EXECABORT")
-    expect(redis.pipeline(*(["SADD", "set", *range(i, i + 25000)] for i in range(0, 125000, 25000))), [25000] * 5)
+    expect(redis.pipeline(*(["SADD", "set", *range(i, i + 25000)] for i in range(0, 250000, 25000))), [25000] * 10)
     expect_error(redis("SADD", "set", *range(-30000, 0)), "ERR the set would exceed")
     expect(redis("SADD", "from", NOISE[:500000]), 1)
     expect_error(redis("SMOVE", "from", "set", NOISE[:500000]), "ERR the set would exceed")
-    expect(redis.pipeline(["SCARD", "set"], ["SCARD", "from"], ["GET", "k"]), [125000, 1, b"kept"])
+    expect(redis.pipeline(["SCARD", "set"], ["SCARD", "from"], ["GET", "k"]), [250000, 1, b"kept"])
 
 
 def test_large_collections_take_turns_in_a_small_pool(site):

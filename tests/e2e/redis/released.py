@@ -5,6 +5,7 @@
 
 redis-*.txz hold every type, with and without an expiry, in several databases. In full-*.txz, keys
 fill the memory. Each of those also lists the keys that the release itself found in a copy of it.
+large-*.txz hold collections of about 1 MiB.
 """
 import itertools
 import json
@@ -78,6 +79,26 @@ def check_types(site, manifest):
                [1, 301] * 3)
 
 
+# ---- collections at the size limit of 0.5 ----
+
+MEMBERS = [b"%040d" % i for i in range(20000)]
+
+
+def write_large(site, manifest):
+    pairs = [word for name in MEMBERS for word in (name, 7)]
+    expect(start(site, manifest).pipeline(["HSET", "H", *pairs], ["SADD", "S", *MEMBERS], ["ZADD", "Z", *pairs[::-1]]),
+           [len(MEMBERS)] * 3)
+
+
+def check_large(site, manifest):
+    redis = start(site, manifest)
+    for key, remove, listing in ("H", "HDEL", ["HKEYS"]), ("S", "SREM", ["SMEMBERS"]), ("Z", "ZREM", ["ZRANGE", 0, -1]):
+        for i in range(3):
+            expect(sorted(redis(listing[0], key, *listing[1:])), MEMBERS[i:])
+            assert 100 <= len(redis(key + "SCAN", key, 0, "COUNT", 100)[1]) <= 202
+            expect(redis(remove, key, MEMBERS[i]), 1)
+
+
 # ---- memory that is full of keys ----
 
 def key_of(number):
@@ -149,7 +170,7 @@ def record(output, kind, mode, index, ending):
     print(archive.name, flush=True)
     manifest = {"options": ["--memory", "16M", "--threads", "2", "--store-mode", mode, "--index", index]}
     with new_site() as site:
-        (write_full if kind == "full" else write_types)(site, manifest)
+        {"full": write_full, "large": write_large, "redis": write_types}[kind](site, manifest)
         end(site, ending)
         if kind == "full":
             list_found(site, manifest)
@@ -159,6 +180,7 @@ def record(output, kind, mode, index, ending):
 
 
 def record_all(output):
+    record(output, "large", "store", "hashed", "closed")
     record(output, "redis", "cache", "hashed", "killed")
     record(output, "redis", "store", "packed", "closed")
     record(output, "full", "cache", "hashed", "closed")
@@ -168,7 +190,7 @@ def record_all(output):
 
 
 def check_all():
-    for kind, check in ("redis", check_types), ("full", check_full):
+    for kind, check in ("redis", check_types), ("large", check_large), ("full", check_full):
         archives = sorted(RELEASES.glob(f"*/{kind}-*.txz"))
         assert archives
         for archive in archives:

@@ -23,6 +23,7 @@ extern const struct gb_redis_command gb_redis_member_commands[];
 extern const struct gb_redis_command gb_redis_multi_commands[];
 extern const struct gb_redis_command gb_redis_range_commands[];
 extern const struct gb_redis_command gb_redis_scan_commands[];
+extern const struct gb_redis_command gb_redis_set_algebra_commands[];
 extern const struct gb_redis_command gb_redis_set_commands[];
 extern const struct gb_redis_command gb_redis_string_commands[];
 extern const struct gb_redis_command gb_redis_zset_commands[];

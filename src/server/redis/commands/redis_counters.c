@@ -1,14 +1,14 @@
 /* The commands that add to a number in a string or in a field of a hash. */
 #include <math.h>
 
+#include "server/redis/collection/collection.h"
 #include "server/redis/commands/commands.h"
-#include "server/redis/core/collection.h"
 
 /* A number's text, and its place. */
 struct counter {
     bool is_field;
     struct gb_collection hash; /* for a string, only its key */
-    size_t position;
+    struct gb_member field;
     struct goblin_slice text;
     char buffer[GB_RESP_DECIMAL_MAX];
 };
@@ -19,12 +19,13 @@ static bool read_counter(struct gb_redis_call *call, struct counter *out)
     out->is_field = call->command->arity == 4;
     out->text = GOBLIN_LITERAL("0");
     if (out->is_field) {
-        if (!gb_collection_open(&out->hash, call, 1, GB_REDIS_HASH)) {
+        if (!gb_collection_open(&out->hash, call, 1, GB_REDIS_HASH) ||
+            !gb_collection_expect_arguments(&out->hash, 2, 2)) {
             return false;
         }
-        out->position = gb_collection_find(&out->hash, gb_redis_arg(call, 2));
-        if (out->position != GB_COLLECTION_NONE) {
-            out->text = gb_collection_at(&out->hash, out->position).value;
+        out->field = gb_collection_find(&out->hash, gb_redis_arg(call, 2));
+        if (out->field.name.data != NULL) {
+            out->text = out->field.value.data != NULL ? out->field.value : GOBLIN_LITERAL("");
         }
         return true;
     }
@@ -43,8 +44,9 @@ static bool write_counter(struct gb_redis_call *call, struct counter *counter, s
 {
     counter->text = (struct goblin_slice){counter->buffer, len};
     if (counter->is_field) {
-        gb_collection_set(&counter->hash, counter->position,
-                          (struct gb_pair){gb_redis_arg(call, 2), counter->text});
+        gb_collection_set(
+            &counter->hash, &counter->field,
+            (struct gb_member){.name = gb_redis_arg(call, 2), .value = counter->text});
         return gb_collection_save(&counter->hash);
     }
     const struct gb_bytes value = {.kind = GB_BYTES_TEMPORARY, .data = counter->buffer, .len = len};

@@ -1,6 +1,8 @@
 /* The commands that set and list the fields of hashes. */
+#include <stdlib.h>
+
+#include "server/redis/collection/collection.h"
 #include "server/redis/commands/commands.h"
-#include "server/redis/core/collection.h"
 
 enum { HSET, HSETNX, HMSET };
 
@@ -11,15 +13,17 @@ static void run_hset(struct gb_redis_call *call)
         gb_reply_wrong_arity(call);
         return;
     }
-    if (!gb_collection_open(&hash, call, 1, GB_REDIS_HASH)) {
+    if (!gb_collection_open(&hash, call, 1, GB_REDIS_HASH) ||
+        !gb_collection_expect_arguments(&hash, 2, 2)) {
         return;
     }
     size_t before = hash.count;
-    for (size_t i = 2; i < call->argc; i += 2) {
-        const struct gb_pair pair = {gb_redis_arg(call, i), gb_redis_arg(call, i + 1)};
-        size_t position = gb_collection_find(&hash, pair.name);
-        if (position == GB_COLLECTION_NONE || call->command->variant != HSETNX) {
-            gb_collection_set(&hash, position, pair);
+    for (size_t i = 0; (i = gb_collection_next_argument(&hash)) != 0;) {
+        const struct gb_member field = {.name = gb_redis_arg(call, i),
+                                        .value = gb_redis_arg(call, i + 1)};
+        const struct gb_member old = gb_collection_find(&hash, field.name);
+        if (old.name.data == NULL || call->command->variant != HSETNX) {
+            gb_collection_set(&hash, &old, field);
         }
     }
     if (!gb_collection_save(&hash)) {
@@ -32,23 +36,47 @@ static void run_hset(struct gb_redis_call *call)
     }
 }
 
+static int compare_insertions(const void *left, const void *right)
+{
+    const struct gb_member *a = left;
+    const struct gb_member *b = right;
+    int order = (a->position > b->position) - (a->position < b->position);
+    return order != 0 ? order : gb_run_compare_names(a->name, b->name);
+}
+
+/* Returns the fields of a large hash in their order of insertion, or NULL if it keeps none. */
+static const struct gb_member *order_fields(struct gb_collection *hash)
+{
+    size_t count = hash->count;
+    if (hash->large == NULL || count > GB_LARGE_ORDERED_FIELDS) {
+        return NULL;
+    }
+    struct gb_member *fields = gb_collection_take(hash, 0, &count, &hash->call->heap);
+    if (fields == NULL || count < hash->count) {
+        return NULL;
+    }
+    qsort(fields, count, sizeof(*fields), compare_insertions);
+    return fields;
+}
+
 enum { NAMES = 1, VALUES = 2 };
 
 static void run_list(struct gb_redis_call *call)
 {
     const int parts = call->command->variant;
     struct gb_collection hash;
-    if (!gb_collection_open(&hash, call, 1, GB_REDIS_HASH)) {
+    if (!gb_collection_open_all(&hash, call, 1, GB_REDIS_HASH)) {
         return;
     }
     (parts == (NAMES | VALUES) ? gb_reply_map : gb_reply_array)(call, hash.count);
-    for (size_t i = 0; i < hash.count; i++) {
-        const struct gb_pair pair = gb_collection_at(&hash, i);
+    const struct gb_member *ordered = order_fields(&hash);
+    for (size_t i = 0; i < hash.count && gb_txn_is_running(call->txn); i++) {
+        const struct gb_member field = ordered != NULL ? ordered[i] : gb_collection_at(&hash, i);
         if ((parts & NAMES) != 0) {
-            gb_reply_bulk(call, pair.name);
+            gb_reply_bulk(call, field.name);
         }
         if ((parts & VALUES) != 0) {
-            gb_reply_bulk(call, pair.value);
+            gb_collection_reply_value(call, &field);
         }
     }
 }

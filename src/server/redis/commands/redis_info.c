@@ -1,5 +1,5 @@
-/* The commands that report on the server. INFO has 0 for a feature that Goblin lacks, and leaves out
- * what it does not measure. */
+/* The commands that report on the server. INFO has 0 for a feature that Goblin lacks, and leaves
+ * out what it does not measure. */
 #include <ctype.h>
 #include <inttypes.h>
 #include <stdarg.h>

@@ -1,4 +1,5 @@
 /* The commands for keys of any type: existence, expiry, copies. */
+#include "server/redis/collection/collection.h"
 #include "server/redis/commands/commands.h"
 
 #define OBJECT_OVERHEAD_BYTES 56u /* an item's header and its slot in the index */
@@ -39,9 +40,15 @@ static void run_memory_usage(struct gb_redis_call *call)
             return;
         }
     }
-    const struct gb_txn_object object = gb_redis_find(call, 2).object;
-    if (object.exists) {
-        gb_reply_integer(call, (int64_t)(OBJECT_OVERHEAD_BYTES + call->argv[2].len + object.size));
+    const struct gb_redis_key key = gb_redis_find(call, 2);
+    if (key.object.exists) {
+        int64_t parts = gb_txn_parts_bytes(call->txn->loop->store, gb_txn_name(key.handle),
+                                           key.object.marks, key.object.flags);
+        if (parts < 0 && call->txn->mode == GB_TXN_SINGLE_READ) {
+            gb_txn_stop(call->txn, GB_TXN_CONFLICT);
+        }
+        gb_reply_integer(
+            call, (int64_t)(OBJECT_OVERHEAD_BYTES + call->argv[2].len + key.object.size) + parts);
     } else {
         gb_reply_null(call);
     }
@@ -113,9 +120,16 @@ static void run_ttl(struct gb_redis_call *call)
 
 /* ---- copies --------------------------------------------------------------------------------- */
 
-static void copy_object(struct gb_txn *txn, const struct gb_redis_key *from, struct gb_txn_key *to)
+/* Copies the object at argument 1. After false, the reply has been written. */
+static bool copy_object(struct gb_redis_call *call, const struct gb_redis_key *from,
+                        struct gb_txn_key *to, enum gb_large_use use)
 {
+    struct gb_txn *txn = call->txn;
+    if (gb_parts_slots(from->object.marks, from->object.flags) != 0) {
+        return gb_collection_copy(call, from->object.marks & GB_REDIS_ZSET, to, use);
+    }
     gb_txn_put(txn, to, gb_txn_patch(txn, from->handle, 0, &(struct gb_bytes){0}), &from->object);
+    return true;
 }
 
 static void run_rename(struct gb_redis_call *call)
@@ -129,7 +143,9 @@ static void run_rename(struct gb_redis_call *call)
     }
     bool moves = to != from.handle && !(if_absent && gb_txn_stat(call->txn, to).exists);
     if (moves) {
-        copy_object(call->txn, &from, to);
+        if (!copy_object(call, &from, to, GB_LARGE_RENAMES)) {
+            return;
+        }
         gb_txn_delete_renamed(call->txn, from.handle);
     }
     if (if_absent) {
@@ -162,10 +178,9 @@ static void run_copy(struct gb_redis_call *call)
         return;
     }
     bool copies = from.object.exists && (replaces || !gb_txn_stat(call->txn, to).exists);
-    if (copies) {
-        copy_object(call->txn, &from, to);
+    if (!copies || copy_object(call, &from, to, GB_LARGE_COPIES)) {
+        gb_reply_integer(call, copies);
     }
-    gb_reply_integer(call, copies);
 }
 
 const struct gb_redis_command gb_redis_key_commands[] = {

@@ -1,6 +1,6 @@
 /* The commands that work alike on hashes, sets and sorted sets. Their variant is the type. */
+#include "server/redis/collection/collection.h"
 #include "server/redis/commands/commands.h"
-#include "server/redis/core/collection.h"
 
 static bool open_collection(struct gb_collection *out, struct gb_redis_call *call)
 {
@@ -19,12 +19,12 @@ static void run_remove(struct gb_redis_call *call)
 {
     struct gb_collection collection;
     int64_t removed = 0;
-    if (!open_collection(&collection, call)) {
+    if (!open_collection(&collection, call) || !gb_collection_expect_arguments(&collection, 2, 1)) {
         return;
     }
-    for (size_t i = 2; i < call->argc; i++) {
-        removed += gb_collection_remove(&collection,
-                                        gb_collection_find(&collection, gb_redis_arg(call, i)));
+    for (size_t i = 0; (i = gb_collection_next_argument(&collection)) != 0;) {
+        const struct gb_member member = gb_collection_find(&collection, gb_redis_arg(call, i));
+        removed += gb_collection_remove(&collection, &member);
     }
     if (gb_collection_save(&collection)) {
         gb_reply_integer(call, removed);
@@ -33,7 +33,7 @@ static void run_remove(struct gb_redis_call *call)
 
 /* Replies for each named member; in an array if the command takes any number of them. */
 static void look_up(struct gb_redis_call *call,
-                    void (*reply)(struct gb_collection *collection, size_t position))
+                    void (*reply)(struct gb_collection *collection, struct gb_member member))
 {
     struct gb_collection collection;
     if (!open_collection(&collection, call)) {
@@ -47,24 +47,24 @@ static void look_up(struct gb_redis_call *call,
     }
 }
 
-static void reply_presence(struct gb_collection *collection, size_t position)
+static void reply_presence(struct gb_collection *collection, struct gb_member member)
 {
-    gb_reply_integer(collection->call, position != GB_COLLECTION_NONE);
+    gb_reply_integer(collection->call, member.name.data != NULL);
 }
 
-static void reply_length(struct gb_collection *collection, size_t position)
+static void reply_length(struct gb_collection *collection, struct gb_member member)
 {
-    gb_reply_integer(collection->call, (int64_t)gb_collection_at(collection, position).value.len);
+    gb_reply_integer(collection->call, (int64_t)member.value.len);
 }
 
-static void reply_value(struct gb_collection *collection, size_t position)
+static void reply_value(struct gb_collection *collection, struct gb_member member)
 {
-    if (position == GB_COLLECTION_NONE) {
+    if (member.name.data == NULL) {
         gb_reply_null(collection->call);
     } else if (collection->key.object.marks == GB_REDIS_ZSET) {
-        gb_reply_score(collection->call, gb_collection_score(collection, position));
+        gb_reply_score(collection->call, member.score);
     } else {
-        gb_reply_bulk(collection->call, gb_collection_at(collection, position).value);
+        gb_collection_reply_value(collection->call, &member);
     }
 }
 

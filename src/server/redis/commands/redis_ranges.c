@@ -1,6 +1,8 @@
 /* The commands that list, count or remove a range of a sorted set. */
+#include "server/redis/collection/collection.h"
 #include "server/redis/commands/commands.h"
-#include "server/redis/core/collection.h"
+
+#define PAGE_MEMBERS 4096u
 
 /* The variant of a command. Only ZRANGE takes the first three as options. */
 enum { BY_RANK = 0, BY_SCORE = 1, BY_NAME = 2, REVERSED = 4, TAKES_OPTIONS = 8 };
@@ -18,7 +20,7 @@ struct range {
     int64_t skip;
     int64_t limit; /* negative: none */
     struct gb_collection zset;
-    size_t start; /* positions */
+    size_t start; /* ranks */
     size_t end;
 };
 
@@ -70,17 +72,16 @@ static bool parse_bound(struct gb_redis_call *call, size_t i, int kind, struct b
     return gb_redis_arg_integer(call, i, &out->rank);
 }
 
-/* Returns a negative number if a member is below the bound, and 0 if it is at it. */
-static int compare(const struct range *range, size_t position, const struct bound *bound)
+/* Returns the number of members below a bound, or with `is_after` up to it. */
+static size_t rank_of(struct range *range, const struct bound *bound, bool is_after)
 {
-    if ((range->kind & BY_SCORE) != 0) {
-        double score = gb_collection_score(&range->zset, position);
-        return (score > bound->score) - (score < bound->score);
+    const bool by_score = (range->kind & BY_SCORE) != 0;
+    if (!by_score && (bound->prefix == '-' || bound->prefix == '+')) {
+        return bound->prefix == '-' ? 0 : range->zset.count;
     }
-    if (bound->prefix == '-' || bound->prefix == '+') {
-        return bound->prefix == '-' ? 1 : -1;
-    }
-    return gb_collection_compare(gb_collection_at(&range->zset, position).name, bound->name);
+    return gb_collection_rank(
+        &range->zset, (struct gb_collection_bound){by_score ? GB_BOUND_SCORE : GB_BOUND_NAME,
+                                                   bound->score, bound->name, is_after});
 }
 
 static void select_by_rank(struct range *range, int64_t first, int64_t last)
@@ -109,16 +110,39 @@ static bool select_range(struct gb_redis_call *call, struct range *range)
     }
     const struct bound *min = &bounds[(range->kind & REVERSED) != 0];
     const struct bound *max = &bounds[(range->kind & REVERSED) == 0];
-    while (range->start < range->zset.count &&
-           compare(range, range->start, min) < (min->prefix == '(')) {
-        range->start++;
-    }
-    range->end = range->start;
-    while (range->end < range->zset.count &&
-           compare(range, range->end, max) < (max->prefix != '(')) {
-        range->end++;
-    }
+    range->start = rank_of(range, min, min->prefix == '(');
+    range->end = gb_max(range->start, rank_of(range, max, max->prefix != '('));
     return true;
+}
+
+static void reply_member(const struct range *range, struct gb_member member)
+{
+    struct gb_redis_call *call = range->zset.call;
+    if (range->with_scores && call->client->protocol == 3) {
+        gb_reply_array(call, 2);
+    }
+    gb_reply_bulk(call, member.name);
+    if (range->with_scores) {
+        gb_reply_score(call, member.score);
+    }
+}
+
+/* Runs can only be read forwards, so this takes a page at a time. Long names shorten the pages. */
+static void reply_reversed(struct range *range, size_t start, size_t end)
+{
+    struct gb_txn *txn = range->zset.call->txn;
+    for (size_t page = PAGE_MEMBERS; start < end && gb_txn_is_running(txn);) {
+        struct gb_txn_heap heap = {0};
+        const size_t wanted = gb_min(page, end - start);
+        size_t count = wanted;
+        const struct gb_member *members =
+            gb_collection_take(&range->zset, end - wanted, &count, &heap);
+        page = count < wanted ? wanted / 2 : gb_min(page + page / 4 + 1, PAGE_MEMBERS);
+        for (size_t i = count; members != NULL && count == wanted && i-- > 0; end--) {
+            reply_member(range, members[i]);
+        }
+        gb_txn_free_heap(txn, &heap);
+    }
 }
 
 static void run_list(struct gb_redis_call *call)
@@ -132,15 +156,12 @@ static void run_list(struct gb_redis_call *call)
     size_t count = gb_min((uint64_t)range.limit, range.end - range.start - skip);
     bool in_pairs = range.with_scores && call->client->protocol == 3;
     gb_reply_array(call, range.with_scores && !in_pairs ? 2 * count : count);
-    for (size_t i = skip; i < skip + count; i++) {
-        size_t position = (range.kind & REVERSED) != 0 ? range.end - 1 - i : range.start + i;
-        if (in_pairs) {
-            gb_reply_array(call, 2);
-        }
-        gb_reply_bulk(call, gb_collection_at(&range.zset, position).name);
-        if (range.with_scores) {
-            gb_reply_score(call, gb_collection_score(&range.zset, position));
-        }
+    if ((range.kind & REVERSED) != 0) {
+        reply_reversed(&range, range.end - skip - count, range.end - skip);
+        return;
+    }
+    for (size_t i = 0; i < count && gb_txn_is_running(call->txn); i++) {
+        reply_member(&range, gb_collection_at(&range.zset, range.start + skip + i));
     }
 }
 
@@ -158,8 +179,13 @@ static void run_remove(struct gb_redis_call *call)
     if (!select_range(call, &range)) {
         return;
     }
-    for (size_t i = range.start; i < range.end; i++) {
-        gb_collection_remove(&range.zset, i);
+    if (range.end - range.start == range.zset.count && range.zset.count > 0) {
+        gb_txn_delete(call->txn, range.zset.key.handle);
+    } else {
+        for (size_t i = range.start; i < range.end && gb_txn_is_running(call->txn); i++) {
+            const struct gb_member member = gb_collection_at(&range.zset, i);
+            gb_collection_remove(&range.zset, &member);
+        }
     }
     if (gb_collection_save(&range.zset)) {
         gb_reply_integer(call, (int64_t)(range.end - range.start));

@@ -4,9 +4,8 @@
 #include "base/clock.h"
 #include "base/rng.h"
 #include "proto/redis/glob.h"
-#include "server/backend/backend_local.h"
+#include "server/redis/collection/collection.h"
 #include "server/redis/commands/commands.h"
-#include "server/redis/core/collection.h"
 #include "server/redis/core/cursors.h"
 #include "server/redis/core/redis_walk.h"
 
@@ -14,6 +13,7 @@
 #define RANDOM_STEP_MAX  100u
 #define LOOP_MATCH_STEPS (4 * GB_MIB)
 #define MATCH_STEPS      100000000 /* for one command, besides those for each byte of a name */
+#define ALL_AT_ONCE      128u      /* Redis too ignores COUNT for so few members */
 #define BYTE_STEPS       64
 
 /* A client's own walk takes no locks, so that it delays no other. Within a transaction it must see
@@ -32,7 +32,8 @@ struct listing {
     size_t type_at; /* the argument with the type; 0: any */
     bool omits_values;
     uint64_t found;
-    int64_t steps; /* that are left for the pattern */
+    uint64_t worst_steps; /* that the members so far could have taken */
+    int64_t steps;        /* that are left for the pattern */
 };
 
 static bool parse_pattern(struct listing *listing, size_t i)
@@ -141,15 +142,7 @@ static void list_keys(struct listing *listing, bool with_cursor)
         gb_reply_digits(call, (int64_t)listing->walk.cursor);
     }
     gb_reply_array(call, listing->found);
-    const struct gb_bytes keys = {
-        .kind = GB_BYTES_SPOOLED, .buffer = &aside.text, .len = gb_spoolbuf_len(&aside.text)};
-    char window[8192];
-    for (uint64_t at = 0; at < keys.len; at += sizeof(window)) {
-        size_t len = gb_min(keys.len - at, sizeof(window));
-        gb_txn_copy(call->txn, &keys, at, window, len);
-        gb_reply_raw(call, (struct goblin_slice){window, len});
-    }
-    gb_reply_clear(&aside);
+    gb_reply_move(call, &aside);
 }
 
 static void run_scan(struct gb_redis_call *call)
@@ -168,42 +161,59 @@ static void run_keys(struct gb_redis_call *call)
     }
 }
 
-/* Returns all members at once, as Redis does for small collections. */
+static bool list_member(void *arg, const struct gb_member *member)
+{
+    struct listing *listing = arg;
+    struct gb_redis_call *call = listing->walk.call;
+    const enum gb_redis_type type = (enum gb_redis_type)call->command->variant;
+    listing->worst_steps += (member->name.len + 1) * listing->pattern.len;
+    if ((listing->worst_steps > LOOP_MATCH_STEPS &&
+         !gb_txn_require(call->txn, GB_TXN_ON_LONG_WORKER)) ||
+        !gb_txn_check(call->txn) || !matches(listing, member->name)) {
+        return gb_txn_is_running(call->txn);
+    }
+    gb_reply_bulk(call, member->name);
+    listing->found++;
+    if (type == GB_REDIS_SET || listing->omits_values) {
+        return true;
+    }
+    if (type == GB_REDIS_ZSET) {
+        char score[GB_RESP_NUMBER_MAX];
+        gb_reply_bulk(call,
+                      (struct goblin_slice){score, gb_resp_format_score(score, member->score)});
+    } else {
+        gb_collection_reply_value(call, member);
+    }
+    listing->found++;
+    return true;
+}
+
+/* The cursor is the next hash of a name, so it stays valid through any changes. */
 static void run_scan_members(struct gb_redis_call *call)
 {
     const enum gb_redis_type type = (enum gb_redis_type)call->command->variant;
     struct listing listing;
     struct gb_collection members;
     if (!parse_cursor(&listing, call, 2) || !gb_collection_open(&members, call, 1, type) ||
-        (members.count > 0 && !parse_options(&listing, 3)) ||
-        (members.len * listing.pattern.len > LOOP_MATCH_STEPS &&
-         !gb_txn_require(call->txn, GB_TXN_ON_LONG_WORKER))) {
+        (members.count > 0 && !parse_options(&listing, 3))) {
         return;
     }
-    for (size_t i = 0; i < members.positions && gb_txn_check(call->txn); i++) {
-        if (!matches(&listing, gb_collection_at(&members, i).name)) {
-            gb_collection_remove(&members, i);
-        }
-    }
-    bool has_values = type != GB_REDIS_SET && !listing.omits_values;
+    const bool is_small = members.large == NULL && members.count <= ALL_AT_ONCE;
+    const struct gb_collection_scan scan = {
+        .from = is_small ? 0 : gb_min(listing.walk.cursor, GB_COLLECTION_HASHES),
+        .to = GB_COLLECTION_HASHES,
+        .count = is_small ? UINT64_MAX : listing.walk.count,
+        .visit = list_member,
+        .arg = &listing};
+    struct gb_redis_reply *reply = call->reply;
+    struct gb_redis_reply aside = {.text.loop = call->txn->loop};
+    call->reply = &aside;
+    const uint64_t next = gb_collection_scan(&members, scan);
+    call->reply = reply;
     gb_reply_array(call, 2);
-    gb_reply_digits(call, 0);
-    gb_reply_array(call, has_values ? 2 * members.count : members.count);
-    for (size_t i = 0; i < members.positions; i++) {
-        char score[GB_RESP_NUMBER_MAX];
-        struct gb_pair pair = gb_collection_at(&members, i);
-        if (pair.name.data == NULL) {
-            continue;
-        }
-        gb_reply_bulk(call, pair.name);
-        if (type == GB_REDIS_ZSET) {
-            pair.value = (struct goblin_slice){
-                score, gb_resp_format_score(score, gb_collection_score(&members, i))};
-        }
-        if (has_values) {
-            gb_reply_bulk(call, pair.value);
-        }
-    }
+    gb_reply_digits(call, next < GB_COLLECTION_HASHES ? (int64_t)next : 0);
+    gb_reply_array(call, listing.found);
+    gb_reply_move(call, &aside);
 }
 
 /* ---- RANDOMKEY and DBSIZE ------------------------------------------------------------------- */

@@ -1,14 +1,17 @@
 /* The commands that only sets have. */
 #include "base/clock.h"
 #include "base/rng.h"
+#include "server/redis/collection/collection.h"
 #include "server/redis/commands/commands.h"
-#include "server/redis/core/collection.h"
+
+#define FEW_MEMBERS 1024u
 
 static bool add_member(struct gb_collection *set, struct goblin_slice name)
 {
-    bool is_new = gb_collection_find(set, name) == GB_COLLECTION_NONE;
+    const struct gb_member old = gb_collection_find(set, name);
+    const bool is_new = old.name.data == NULL;
     if (is_new) {
-        gb_collection_set(set, GB_COLLECTION_NONE, (struct gb_pair){name, GOBLIN_LITERAL("")});
+        gb_collection_set(set, &old, (struct gb_member){.name = name});
     }
     return is_new;
 }
@@ -17,14 +20,58 @@ static void run_sadd(struct gb_redis_call *call)
 {
     struct gb_collection set;
     int64_t added = 0;
-    if (!gb_collection_open(&set, call, 1, GB_REDIS_SET)) {
+    if (!gb_collection_open(&set, call, 1, GB_REDIS_SET) ||
+        !gb_collection_expect_arguments(&set, 2, 1)) {
         return;
     }
-    for (size_t i = 2; i < call->argc; i++) {
+    for (size_t i = 0; (i = gb_collection_next_argument(&set)) != 0;) {
         added += add_member(&set, gb_redis_arg(call, i));
     }
     if (gb_collection_save(&set)) {
         gb_reply_integer(call, added);
+    }
+}
+
+static void reply_all(struct gb_collection *set)
+{
+    for (size_t i = 0; i < set->count && gb_txn_is_running(set->call->txn); i++) {
+        gb_reply_bulk(set->call, gb_collection_at(set, i).name);
+    }
+}
+
+static void pop_rank(struct gb_collection *set, size_t rank)
+{
+    const struct gb_member member = gb_collection_at(set, rank);
+    gb_reply_bulk(set->call, member.name);
+    gb_collection_remove(set, &member);
+}
+
+/* Draws each rank among those that remain, and keeps the drawn ones sorted. */
+static void pop_few(struct gb_collection *set, size_t count, struct gb_rng *rng)
+{
+    uint32_t ranks[FEW_MEMBERS];
+    for (size_t drawn = 0; drawn < count; drawn++) {
+        const size_t draw = gb_rng_below(rng, set->count - drawn);
+        size_t at = drawn;
+        for (; at > 0 && ranks[at - 1] >= draw + at; at--) {
+            ranks[at] = ranks[at - 1];
+        }
+        ranks[at] = (uint32_t)(draw + at);
+    }
+    for (size_t i = 0; i < count; i++) {
+        pop_rank(set, ranks[i]);
+    }
+}
+
+/* Takes each member with the chance that leaves all choices equally likely. */
+static void pop_many(struct gb_collection *set, size_t count, struct gb_rng *rng)
+{
+    for (size_t rank = 0, total = set->count; count > 0 && gb_txn_is_running(set->call->txn);
+         rank++) {
+        if (gb_rng_below(rng, total - rank) < count) {
+            pop_rank(set, rank);
+            count--;
+        }
     }
 }
 
@@ -47,14 +94,14 @@ static void run_spop(struct gb_redis_call *call)
     } else if (left == 0) {
         gb_reply_null(call);
     }
+    if (left == set.count && left > 0) {
+        reply_all(&set);
+        gb_txn_delete(call->txn, set.key.handle);
+        return;
+    }
     struct gb_rng rng;
     gb_rng_init(&rng, gb_clock_ns());
-    for (size_t i = 0; left > 0; i++) {
-        if (gb_rng_below(&rng, set.positions - i) < left) {
-            gb_reply_bulk(call, gb_collection_at(&set, i).name);
-            left -= gb_collection_remove(&set, i);
-        }
-    }
+    (left <= FEW_MEMBERS ? pop_few : pop_many)(&set, left, &rng);
     gb_collection_save(&set);
 }
 
@@ -66,90 +113,28 @@ static void run_smove(struct gb_redis_call *call)
         (from.count > 0 && !gb_collection_open(&to, call, 2, GB_REDIS_SET))) {
         return;
     }
-    size_t position = gb_collection_find(&from, gb_redis_arg(call, 3));
-    if (from.key.handle != to.key.handle && gb_collection_remove(&from, position)) {
+    const struct gb_member member = gb_collection_find(&from, gb_redis_arg(call, 3));
+    if (from.key.handle != to.key.handle && gb_collection_remove(&from, &member)) {
         add_member(&to, gb_redis_arg(call, 3));
     }
     if (gb_collection_save(&to) && gb_collection_save(&from)) {
-        gb_reply_integer(call, position != GB_COLLECTION_NONE);
+        gb_reply_integer(call, member.name.data != NULL);
     }
 }
 
-enum operation { UNION, INTERSECTION, DIFFERENCE };
-
-static void apply(struct gb_collection *result, enum operation operation,
-                  struct gb_collection *other)
-{
-    for (size_t i = 0; operation != INTERSECTION && i < other->count; i++) {
-        const struct goblin_slice name = gb_collection_at(other, i).name;
-        if (operation == UNION) {
-            add_member(result, name);
-        } else {
-            gb_collection_remove(result, gb_collection_find(result, name));
-        }
-    }
-    for (size_t i = 0; operation == INTERSECTION && result->count > 0 && i < result->positions;
-         i++) {
-        const struct goblin_slice name = gb_collection_at(result, i).name;
-        if (name.data != NULL && gb_collection_find(other, name) == GB_COLLECTION_NONE) {
-            gb_collection_remove(result, i);
-        }
-    }
-}
-
-/* Combines the sets from argument `first` on. */
-static bool combine(struct gb_collection *result, struct gb_redis_call *call, size_t first)
-{
-    bool succeeds = gb_collection_open(result, call, first, GB_REDIS_SET);
-    for (size_t i = first + 1; succeeds && i < call->argc; i++) {
-        struct gb_collection other;
-        succeeds = gb_txn_trim(call->txn) && gb_collection_open(&other, call, i, GB_REDIS_SET);
-        if (succeeds) {
-            apply(result, (enum operation)call->command->variant, &other);
-            gb_collection_close(&other);
-        }
-    }
-    return succeeds;
-}
-
-static void run_list(struct gb_redis_call *call)
+static void run_smembers(struct gb_redis_call *call)
 {
     struct gb_collection set;
-    if (!combine(&set, call, 1)) {
-        return;
-    }
-    gb_reply_set(call, set.count);
-    for (size_t i = 0; i < set.positions; i++) {
-        const struct goblin_slice name = gb_collection_at(&set, i).name;
-        if (name.data != NULL) {
-            gb_reply_bulk(call, name);
-        }
-    }
-}
-
-static void run_store(struct gb_redis_call *call)
-{
-    struct gb_collection set;
-    if (!combine(&set, call, 2)) {
-        return;
-    }
-    set.key = (struct gb_redis_key){gb_redis_open(call, 1), {.marks = GB_REDIS_SET}};
-    set.is_changed = true;
-    if (gb_collection_save(&set)) {
-        gb_reply_integer(call, (int64_t)set.count);
+    if (gb_collection_open(&set, call, 1, GB_REDIS_SET)) {
+        gb_reply_set(call, set.count);
+        reply_all(&set);
     }
 }
 
 const struct gb_redis_command gb_redis_set_commands[] = {
     {"sadd", run_sadd, -3, GB_REDIS_CREATES, GB_REDIS_ONE_KEY, 0},
-    {"sdiff", run_list, -2, GB_REDIS_READS, GB_REDIS_ALL_KEYS, DIFFERENCE},
-    {"sdiffstore", run_store, -3, GB_REDIS_CREATES, GB_REDIS_ALL_KEYS, DIFFERENCE},
-    {"sinter", run_list, -2, GB_REDIS_READS, GB_REDIS_ALL_KEYS, INTERSECTION},
-    {"sinterstore", run_store, -3, GB_REDIS_CREATES, GB_REDIS_ALL_KEYS, INTERSECTION},
-    {"smembers", run_list, 2, GB_REDIS_READS, GB_REDIS_ONE_KEY, UNION},
+    {"smembers", run_smembers, 2, GB_REDIS_READS, GB_REDIS_ONE_KEY, 0},
     {"smove", run_smove, 4, GB_REDIS_CREATES, GB_REDIS_TWO_KEYS, 0},
     {"spop", run_spop, -2, GB_REDIS_WRITES, GB_REDIS_ONE_KEY, 0},
-    {"sunion", run_list, -2, GB_REDIS_READS, GB_REDIS_ALL_KEYS, UNION},
-    {"sunionstore", run_store, -3, GB_REDIS_CREATES, GB_REDIS_ALL_KEYS, UNION},
     {0},
 };

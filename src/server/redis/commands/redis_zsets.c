@@ -1,8 +1,8 @@
 /* The commands that set the scores of a sorted set, and find a member's rank. */
 #include <math.h>
 
+#include "server/redis/collection/collection.h"
 #include "server/redis/commands/commands.h"
-#include "server/redis/core/collection.h"
 
 enum { NX = 1, XX = 2, GT = 4, LT = 8, CH = 16, INCR = 32 };
 
@@ -41,12 +41,12 @@ enum outcome { SKIPPED, UNCHANGED, UPDATED, ADDED, NOT_A_NUMBER };
 static enum outcome set_score(struct gb_collection *zset, unsigned options,
                               struct goblin_slice name, double *score)
 {
-    size_t position = gb_collection_find(zset, name);
-    if ((options & (position == GB_COLLECTION_NONE ? XX : NX)) != 0) {
+    const struct gb_member member = gb_collection_find(zset, name);
+    if ((options & (member.name.data == NULL ? XX : NX)) != 0) {
         return SKIPPED;
     }
-    if (position != GB_COLLECTION_NONE) {
-        double old = gb_collection_score(zset, position);
+    if (member.name.data != NULL) {
+        double old = member.score;
         *score += (options & INCR) != 0 ? old : 0;
         if (((options & GT) != 0 && *score <= old) || ((options & LT) != 0 && *score >= old)) {
             return SKIPPED;
@@ -55,12 +55,8 @@ static enum outcome set_score(struct gb_collection *zset, unsigned options,
             return isnan(*score) ? NOT_A_NUMBER : UNCHANGED;
         }
     }
-    uint64_t bits = 0;
-    unsigned char value[sizeof(bits)];
-    memcpy(&bits, score, sizeof(bits));
-    gb_store_le64(value, *score == 0 ? 0 : bits); /* a stored zero has no sign */
-    gb_collection_set(zset, position, (struct gb_pair){name, {value, sizeof(value)}});
-    return position == GB_COLLECTION_NONE ? ADDED : UPDATED;
+    gb_collection_set(zset, &member, (struct gb_member){.name = name, .score = *score});
+    return member.name.data == NULL ? ADDED : UPDATED;
 }
 
 static void run_zadd(struct gb_redis_call *call)
@@ -68,15 +64,16 @@ static void run_zadd(struct gb_redis_call *call)
     struct gb_collection zset;
     unsigned options = (unsigned)call->command->variant;
     size_t first = 2;
-    if (!parse_zadd(call, &options, &first) || !gb_collection_open(&zset, call, 1, GB_REDIS_ZSET)) {
+    if (!parse_zadd(call, &options, &first) || !gb_collection_open(&zset, call, 1, GB_REDIS_ZSET) ||
+        !gb_collection_expect_arguments(&zset, first + 1, 2)) {
         return;
     }
     enum outcome outcome = SKIPPED;
     int64_t count = 0;
     double score = 0;
-    for (size_t i = first; i < call->argc; i += 2) {
-        (void)gb_resp_parse_score(gb_redis_arg(call, i), &score);
-        outcome = set_score(&zset, options, gb_redis_arg(call, i + 1), &score);
+    for (size_t i = 0; (i = gb_collection_next_argument(&zset)) != 0;) {
+        (void)gb_resp_parse_score(gb_redis_arg(call, i - 1), &score);
+        outcome = set_score(&zset, options, gb_redis_arg(call, i), &score);
         count += outcome == ADDED || (outcome == UPDATED && (options & CH) != 0);
     }
     if (!gb_collection_save(&zset)) {
@@ -110,15 +107,18 @@ static void run_zrank(struct gb_redis_call *call)
     if (!gb_collection_open(&zset, call, 1, GB_REDIS_ZSET)) {
         return;
     }
-    size_t position = gb_collection_find(&zset, gb_redis_arg(call, 2));
+    const struct gb_member member = gb_collection_find(&zset, gb_redis_arg(call, 2));
+    const struct gb_collection_bound bound = {GB_BOUND_MEMBER, member.score, gb_redis_arg(call, 2),
+                                              false};
+    const size_t position = member.name.data != NULL ? gb_collection_rank(&zset, bound) : 0;
     int64_t rank =
         (int64_t)(call->command->variant == ASCENDING ? position : zset.count - 1 - position);
-    if (position == GB_COLLECTION_NONE) {
+    if (member.name.data == NULL) {
         (with_score ? gb_reply_null_array : gb_reply_null)(call);
     } else if (with_score) {
         gb_reply_array(call, 2);
         gb_reply_integer(call, rank);
-        gb_reply_score(call, gb_collection_score(&zset, position));
+        gb_reply_score(call, member.score);
     } else {
         gb_reply_integer(call, rank);
     }

@@ -159,6 +159,7 @@ const char *gb_redis_type_name(unsigned marks)
 uint64_t gb_redis_count_keys(struct goblin *store, unsigned database, uint64_t *expiring)
 {
     uint64_t count = goblin_group_count(store, database, expiring);
+    count -= database == 0 ? gb_min(count, goblin_group_count_parts(store)) : 0;
     return count - (database == 0 && count > 0 &&
                     goblin_stat(store, GOBLIN_LITERAL(GB_CLEAR_NOTE_KEY), NULL) == GOBLIN_OK);
 }

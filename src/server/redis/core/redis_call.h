@@ -72,6 +72,7 @@ struct gb_redis {
     bool is_packed;             /* the store has the packed index */
     _Atomic uint64_t last_client_id;
     struct gb_redis_cursors *cursors;
+    struct gb_part_sweep *sweep; /* on the first loop */
     struct gb_redis_scripts *scripts;
     struct gb_script_states *states;
     _Atomic uint64_t lua_bytes;  /* that those have paid the pool; guards no other data */

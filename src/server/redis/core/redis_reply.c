@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/assert.h"
+
 #define SHORT_VALUE_BYTES 2048u         /* from RAM, a copy is cheaper than a pin */
 #define SHORT_TEXT_BYTES  (32 * GB_KIB) /* beyond it, pins save memory */
 #define PIN_BYTES         256u          /* of a pin and its gb_reply_value, without their keys */
@@ -77,6 +79,20 @@ static bool is_resp3(const struct gb_redis_call *call)
 void gb_reply_raw(struct gb_redis_call *call, struct goblin_slice bytes)
 {
     gb_txn_append(call->txn, &call->reply->text, bytes.data, bytes.len);
+}
+
+void gb_reply_move(struct gb_redis_call *call, struct gb_redis_reply *from)
+{
+    GB_ASSERT(from->first == NULL);
+    const struct gb_bytes text = {
+        .kind = GB_BYTES_SPOOLED, .buffer = &from->text, .len = gb_spoolbuf_len(&from->text)};
+    char window[8192];
+    for (uint64_t at = 0; at < text.len; at += sizeof(window)) {
+        size_t len = gb_min(text.len - at, sizeof(window));
+        gb_txn_copy(call->txn, &text, at, window, len);
+        gb_reply_raw(call, (struct goblin_slice){window, len});
+    }
+    gb_reply_clear(from);
 }
 
 size_t gb_reply_format_header(char to[GB_REPLY_HEADER_MAX], char type, int64_t number)

@@ -54,6 +54,8 @@ void gb_reply_clear(struct gb_redis_reply *reply);
 const char *gb_reply_explain(int error);
 
 void gb_reply_raw(struct gb_redis_call *call, struct goblin_slice bytes);
+/* Appends the text of a reply without stored values, and clears that. */
+void gb_reply_move(struct gb_redis_call *call, struct gb_redis_reply *from);
 /* Writes a type byte and a text, with blanks for its line breaks. */
 void gb_reply_line(struct gb_redis_call *call, char type, struct goblin_slice text);
 /* The text starts with a code such as ERR. Returns false. */

@@ -8,6 +8,7 @@
 #include "server/redis/core/cursors.h"
 #include "server/redis/script/script.h"
 #include "server/redis/session/redis_session.h"
+#include "server/txn/sweep.h"
 
 #define HEAPS 2u /* each keeps some megabytes of what scripts have freed */
 
@@ -19,15 +20,23 @@ static int fail_no_memory(struct goblin_error *error)
 int gb_redis_create(struct gb_redis **out, const struct gb_redis_options *options,
                     struct goblin_error *error)
 {
-    static const struct gb_redis_command *const tables[] = {
-        gb_redis_client_commands,   gb_redis_counter_commands,
-        gb_redis_describe_commands, gb_redis_flush_commands,
-        gb_redis_hash_commands,     gb_redis_info_commands,
-        gb_redis_key_commands,      gb_redis_member_commands,
-        gb_redis_multi_commands,    gb_redis_range_commands,
-        gb_redis_scan_commands,     gb_redis_script_commands,
-        gb_redis_set_commands,      gb_redis_string_commands,
-        gb_redis_zset_commands,     NULL};
+    static const struct gb_redis_command *const tables[] = {gb_redis_client_commands,
+                                                            gb_redis_counter_commands,
+                                                            gb_redis_describe_commands,
+                                                            gb_redis_flush_commands,
+                                                            gb_redis_hash_commands,
+                                                            gb_redis_info_commands,
+                                                            gb_redis_key_commands,
+                                                            gb_redis_member_commands,
+                                                            gb_redis_multi_commands,
+                                                            gb_redis_range_commands,
+                                                            gb_redis_scan_commands,
+                                                            gb_redis_script_commands,
+                                                            gb_redis_set_algebra_commands,
+                                                            gb_redis_set_commands,
+                                                            gb_redis_string_commands,
+                                                            gb_redis_zset_commands,
+                                                            NULL};
     struct gb_redis *redis = calloc(1, sizeof(*redis));
     if (redis == NULL) {
         return fail_no_memory(error);
@@ -67,6 +76,7 @@ void gb_redis_destroy(struct gb_redis *redis)
         gb_tls_unref(redis_loop->tls);
         free(redis_loop);
     }
+    free(redis->sweep);
     gb_passwords_free(redis->passwords);
     gb_script_cache_destroy(redis->scripts);
     gb_script_states_destroy(redis->states);
@@ -108,7 +118,12 @@ static int start_loop(struct gb_loop *loop, const void *options, void **state,
     gb_redis_flush_init(&redis_loop->flush, loop);
     redis_loop->next = redis->loops;
     *state = redis->loops = redis_loop;
-    return load_tls(loop, redis_loop, error);
+    int result = load_tls(loop, redis_loop, error);
+    if (result >= 0 && redis->sweep == NULL) {
+        redis->sweep = gb_part_sweep_start(&redis->txns, loop);
+        result = redis->sweep != NULL ? result : fail_no_memory(error);
+    }
+    return result;
 }
 
 static void accept_socket(struct gb_loop *loop, void *state, const struct gb_listener *listener,
@@ -142,6 +157,9 @@ static void reload_files(struct gb_loop *loop, void *state)
 static void stop_loop(struct gb_loop *loop, void *state)
 {
     const struct gb_redis_loop *redis_loop = state;
+    if (loop->number == 0 && redis_loop->redis->sweep != NULL) {
+        gb_part_sweep_stop(redis_loop->redis->sweep);
+    }
     gb_txns_cancel(&redis_loop->redis->txns);
     gb_script_states_clear(redis_loop->redis->states, loop);
 }

@@ -1,0 +1,179 @@
+/* Encodes and decodes large collections: see runs.h. */
+#include "proto/redis/runs.h"
+
+#include <string.h>
+
+#include "base/bits.h"
+#include "base/hash.h"
+#include "base/parts.h"
+
+#define ROOT_WORDS 7u
+#define RUN_WORDS  9u
+#define SIGN       (UINT64_C(1) << 63)
+
+/* After its version, a root has the members of the struct in their order. */
+_Static_assert(sizeof(struct gb_root) ==
+                   sizeof(uint32_t) * (ROOT_WORDS + (GB_RUNS_TABLES_MAX + 1) * RUN_WORDS),
+               "all members have 32 bits");
+
+uint32_t gb_root_header_size(uint32_t tables)
+{
+    return 1 + 4 * (ROOT_WORDS + (tables + 1) * RUN_WORDS);
+}
+
+void gb_root_encode(unsigned char *to, const struct gb_root *root)
+{
+    to[0] = GB_RUNS_VERSION;
+    for (size_t at = 0; at + 1 < gb_root_header_size(root->tables); at += 4) {
+        uint32_t word = 0;
+        memcpy(&word, (const char *)root + at, 4);
+        gb_store_le32(to + 1 + at, word);
+    }
+}
+
+static bool is_valid_run(const struct gb_run_header *run)
+{
+    uint64_t used = GB_RUNS_ID_BYTES;
+    for (unsigned i = 0; i < GB_ORDERS; i++) {
+        const struct gb_run_section *section = &run->sections[i];
+        if (section->marks > GB_RUNS_MARKS_MAX || section->entries > section->bytes) {
+            return false;
+        }
+        used += section->bytes + (uint64_t)section->marks * GB_RUNS_MARK_BYTES;
+    }
+    return used <= run->size && run->size <= GB_RUNS_BYTES_MAX && run->slot < GB_PARTS_SLOTS;
+}
+
+bool gb_root_decode(struct gb_root *out, struct goblin_slice encoded)
+{
+    const unsigned char *from = encoded.data;
+    *out = (struct gb_root){.size = 0};
+    for (size_t at = 0; at < sizeof(*out) && 1 + at + 4 <= encoded.len; at += 4) {
+        const uint32_t word = gb_load_le32(from + 1 + at);
+        memcpy((char *)out + at, &word, 4);
+    }
+    if (out->tables > GB_RUNS_TABLES_MAX || encoded.len < gb_root_header_size(out->tables) ||
+        from[0] != GB_RUNS_VERSION) {
+        return false;
+    }
+    unsigned slots = 0;
+    for (uint32_t i = 0; i <= out->tables; i++) {
+        if (!is_valid_run(&out->runs[i]) || (i < out->tables && slots >> out->runs[i].slot & 1)) {
+            return false;
+        }
+        slots |= 1u << out->runs[i].slot;
+    }
+    const struct gb_run_totals *totals = &out->totals;
+    return totals->count > 0 && totals->count <= totals->bytes[GB_BY_NAME] / 6 &&
+           (uint64_t)totals->bytes[GB_BY_NAME] + totals->bytes[GB_BY_SCORE] <= GB_RUNS_BYTES_MAX &&
+           gb_root_header_size(out->tables) + out->runs[out->tables].size <= out->size;
+}
+
+uint32_t gb_run_entries_at(const struct gb_run_header *run, enum gb_order order)
+{
+    return GB_RUNS_ID_BYTES + (order == GB_BY_SCORE ? run->sections[GB_BY_NAME].bytes : 0);
+}
+
+uint32_t gb_run_marks_at(const struct gb_run_header *run, enum gb_order order)
+{
+    return gb_run_entries_at(run, GB_BY_SCORE) + run->sections[GB_BY_SCORE].bytes +
+           (order == GB_BY_SCORE ? run->sections[GB_BY_NAME].marks * GB_RUNS_MARK_BYTES : 0);
+}
+
+void gb_run_encode_mark(unsigned char *to, struct gb_run_mark mark)
+{
+    gb_store_le64(to, mark.key);
+    gb_store_le32(to + 8, mark.offset);
+    gb_store_le32(to + 12, (uint32_t)mark.below);
+}
+
+struct gb_run_mark gb_run_decode_mark(const unsigned char *from)
+{
+    return (struct gb_run_mark){gb_load_le64(from), gb_load_le32(from + 8),
+                                (int32_t)gb_load_le32(from + 12)};
+}
+
+/* ---- entries -------------------------------------------------------------------------------- */
+
+static uint32_t key_bytes(enum gb_order order)
+{
+    return order == GB_BY_NAME ? 4 : 8;
+}
+
+static uint32_t write_number(unsigned char *to, uint32_t at, uint32_t number)
+{
+    for (; number >= 0x80; number >>= 7) {
+        to[at++] = (unsigned char)(number | 0x80);
+    }
+    to[at] = (unsigned char)number;
+    return at + 1;
+}
+
+static inline bool read_number(struct goblin_slice encoded, uint32_t *at, uint32_t *out)
+{
+    uint64_t number = 0;
+    for (unsigned shift = 0; shift < 35 && *at < encoded.len; shift += 7) {
+        const unsigned char byte = ((const unsigned char *)encoded.data)[(*at)++];
+        number |= (uint64_t)(byte & 0x7f) << shift;
+        if (byte < 0x80) {
+            *out = (uint32_t)number;
+            return shift == 0 || (byte != 0 && number <= UINT32_MAX); /* the shortest form */
+        }
+    }
+    return false;
+}
+
+uint32_t gb_run_encode_head(unsigned char to[GB_RUNS_ENTRY_HEAD_MAX], enum gb_order order,
+                            const struct gb_run_entry *entry)
+{
+    gb_store_le64(to, entry->key);
+    uint32_t at = write_number(to, key_bytes(order),
+                               (uint32_t)entry->name.len << 2 | (uint32_t)(entry->effect + 1));
+    at = write_number(to, at, (uint32_t)entry->value.len << 1 | (entry->serial != 0));
+    return entry->serial != 0 ? write_number(to, at, entry->serial) : at;
+}
+
+uint32_t gb_run_decode_head(struct gb_run_entry *out, enum gb_order order,
+                            struct goblin_slice encoded)
+{
+    uint32_t at = key_bytes(order);
+    uint32_t name = 0;
+    uint32_t value = 0;
+    out->serial = 0;
+    if (!read_number(encoded, &at, &name) || !read_number(encoded, &at, &value) ||
+        ((value & 1) != 0 && (!read_number(encoded, &at, &out->serial) || out->serial == 0)) ||
+        (name & 3) == 3 || name >> 2 > GB_RUNS_NAME_MAX) {
+        return 0;
+    }
+    out->key = order == GB_BY_NAME ? gb_load_le32(encoded.data) : gb_load_le64(encoded.data);
+    out->name.len = name >> 2;
+    out->value.len = value >> 1;
+    out->effect = (enum gb_entry_effect)((int)(name & 3) - 1);
+    return at;
+}
+
+uint32_t gb_run_entry_size(enum gb_order order, const struct gb_run_entry *entry)
+{
+    unsigned char head[GB_RUNS_ENTRY_HEAD_MAX];
+    return gb_run_encode_head(head, order, entry) + (uint32_t)(entry->name.len + entry->value.len);
+}
+
+uint32_t gb_runs_hash(struct goblin_slice name)
+{
+    return (uint32_t)(gb_hash_bytes(name, 0) >> 32);
+}
+
+uint64_t gb_runs_key_of(double score)
+{
+    uint64_t bits = 0;
+    memcpy(&bits, &score, sizeof(bits));
+    return score < 0 ? ~bits : bits | SIGN;
+}
+
+double gb_runs_score_of(uint64_t key)
+{
+    const uint64_t bits = (key & SIGN) != 0 ? key & ~SIGN : ~key;
+    double score = 0;
+    memcpy(&score, &bits, sizeof(score));
+    return score;
+}

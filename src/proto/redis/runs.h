@@ -1,0 +1,102 @@
+/*
+ * The stored form of a large hash, set or sorted set (docs/internals/server-format.md).
+ *
+ * Such a collection is a stack of *runs*. Each holds changes to those below it, in sorted order:
+ *
+ *     root    version (2)   totals   a header for each run   the newest run   padding
+ *     run     id   entries by name   entries by score   their two indexes   padding
+ *
+ * Only a sorted set has entries by score. An index has a *mark* for every few entries.
+ */
+#ifndef GB_PROTO_RUNS_H
+#define GB_PROTO_RUNS_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include <goblin/slice.h>
+
+#define GB_RUNS_VERSION        2u
+#define GB_RUNS_TABLES_MAX     4u /* the runs outside the root */
+#define GB_RUNS_ID_BYTES       4u
+#define GB_RUNS_MARK_BYTES     16u
+#define GB_RUNS_MARKS_MAX      1024u
+#define GB_RUNS_ENTRY_HEAD_MAX 23u
+#define GB_RUNS_NAME_MAX       (1u << 20)
+#define GB_RUNS_BYTES_MAX      (1u << 29) /* of one run, so that sums do not overflow */
+
+enum gb_order { GB_BY_NAME, GB_BY_SCORE, GB_ORDERS };
+
+/* How an entry changes the number of members in the runs below it. */
+enum gb_entry_effect { GB_ENTRY_REMOVES = -1, GB_ENTRY_REPLACES = 0, GB_ENTRY_ADDS = 1 };
+
+/* Entries are ordered by key, and then by name. */
+struct gb_run_entry {
+    uint64_t key; /* gb_runs_hash of the name, or gb_runs_key_of the score */
+    struct goblin_slice name;
+    struct goblin_slice value;
+    uint32_t serial; /* orders the fields of a hash by their insertion; may be 0 */
+    enum gb_entry_effect effect;
+};
+
+struct gb_run_mark {
+    uint64_t key;
+    uint32_t offset; /* of an entry in its section; never the first */
+    int32_t below;   /* the sum of the effects before it */
+};
+
+struct gb_run_section {
+    uint32_t bytes;
+    uint32_t entries;
+    uint32_t marks;
+};
+
+struct gb_run_header {
+    uint32_t slot; /* of a table: see base/parts.h */
+    uint32_t id;
+    uint32_t size;
+    struct gb_run_section sections[GB_ORDERS];
+};
+
+struct gb_run_totals {
+    uint32_t count;
+    uint32_t bytes[GB_ORDERS]; /* that the members' entries would take in a single run */
+    uint32_t last_serial;
+    uint32_t last_id;
+};
+
+struct gb_root {
+    struct gb_run_totals totals;
+    uint32_t size;
+    uint32_t tables;
+    struct gb_run_header runs[GB_RUNS_TABLES_MAX + 1]; /* oldest first */
+};
+
+/* Returns the offset of the newest run in a root. */
+uint32_t gb_root_header_size(uint32_t tables);
+void gb_root_encode(unsigned char *to, const struct gb_root *root);
+/* Decodes the first bytes of a root. Returns false unless all sections lie within their runs. */
+bool gb_root_decode(struct gb_root *out, struct goblin_slice encoded);
+
+/* These return offsets in the run. */
+uint32_t gb_run_entries_at(const struct gb_run_header *run, enum gb_order order);
+uint32_t gb_run_marks_at(const struct gb_run_header *run, enum gb_order order);
+
+void gb_run_encode_mark(unsigned char *to, struct gb_run_mark mark);
+struct gb_run_mark gb_run_decode_mark(const unsigned char *from);
+
+/* Writes the part of an entry that precedes its name and its value, and returns its length. That
+ * does not depend on the effect. */
+uint32_t gb_run_encode_head(unsigned char to[GB_RUNS_ENTRY_HEAD_MAX], enum gb_order order,
+                            const struct gb_run_entry *entry);
+/* The reverse, which sets no pointers. Returns 0 for invalid bytes. */
+uint32_t gb_run_decode_head(struct gb_run_entry *out, enum gb_order order,
+                            struct goblin_slice encoded);
+uint32_t gb_run_entry_size(enum gb_order order, const struct gb_run_entry *entry);
+
+uint32_t gb_runs_hash(struct goblin_slice name);
+/* Scores and their keys have the same order. Zero has no sign. */
+uint64_t gb_runs_key_of(double score);
+double gb_runs_score_of(uint64_t key);
+
+#endif

@@ -1,0 +1,349 @@
+/* Opens, changes and saves a collection in either form: see collection.h. */
+#include "server/redis/collection/collection.h"
+
+#include <stdlib.h>
+
+#include "base/assert.h"
+
+#define COMPACT_MAX_BYTES (16 * GB_KIB)
+#define HEAD_BYTES        4096u /* holds the header of a root, and usually all of it */
+#define HASH_BYTES        4u    /* that an entry of a run has beyond a pair */
+
+static enum gb_redis_type type_of(const struct gb_collection *collection)
+{
+    return (enum gb_redis_type)collection->key.object.marks;
+}
+
+static bool refuse_invalid(struct gb_collection *collection)
+{
+    return gb_reply_error(collection->call, "ERR the stored value is not a valid %s",
+                          gb_redis_type_name(type_of(collection)));
+}
+
+void gb_collection_init(struct gb_collection *out, struct gb_redis_call *call,
+                        struct gb_txn_key *key, enum gb_redis_type type)
+{
+    *out = (struct gb_collection){
+        .call = call, .key = {key, {.marks = (uint8_t)type}}, .compact.call = call};
+}
+
+/* Returns the first `len` bytes of the value, with GB_COMPACT_SPARE_BYTES after them, or NULL. */
+static unsigned char *read_start(struct gb_collection *collection, size_t len, unsigned flags)
+{
+    struct gb_redis_call *call = collection->call;
+    unsigned char *bytes = gb_txn_alloc(call->txn, &call->heap, len + GB_COMPACT_SPARE_BYTES);
+    const struct gb_txn_range range = {0, len, flags};
+    return gb_txn_read(call->txn, collection->key.handle, range, bytes) ? bytes : NULL;
+}
+
+static bool open_large(struct gb_collection *out, unsigned char *bytes, size_t len)
+{
+    out->large = gb_large_create(out->call, &out->key);
+    int rc = out->large != NULL ? gb_large_load(out->large, bytes, len) : -ENOMEM;
+    if (rc == GOBLIN_OK) {
+        out->count = out->large->totals.count;
+    } else if (rc == GOBLIN_MISS) {
+        gb_collection_close(out);
+    }
+    return rc >= 0 ? gb_txn_is_running(out->call->txn) : refuse_invalid(out);
+}
+
+/* Reads the key's own value at once if it has at most `whole_max` bytes, or if that saves reads. */
+static bool open_key(struct gb_collection *out, struct gb_redis_call *call, size_t i,
+                     enum gb_redis_type type, size_t whole_max)
+{
+    const struct gb_txn_object *object = &out->key.object;
+    gb_collection_init(out, call, NULL, type);
+    bool is_typed = gb_redis_find_typed(call, i, type, &out->key);
+    if (!is_typed || !object->exists) {
+        return is_typed;
+    }
+    const bool is_on_drive = object->is_stored && object->resident < object->size;
+    whole_max = gb_max(whole_max, is_on_drive ? GB_RUN_READ_BYTES : 0);
+    const size_t len = object->size <= whole_max ? object->size : HEAD_BYTES;
+    const bool is_get = (call->command->flags & GB_REDIS_READS) != 0;
+    if (is_get) {
+        gb_reply_note_read(call->reply, object, object->size);
+    }
+    unsigned char *bytes = read_start(out, len, is_get ? 0 : GOBLIN_GET_AUXILIARY);
+    if (bytes != NULL && len > 0 && bytes[0] == GB_RUNS_VERSION) {
+        return open_large(out, bytes, len);
+    }
+    if (len < object->size) {
+        gb_txn_free(call->txn, bytes);
+        bytes = object->size <= GB_PAIRS_MAX_BYTES
+                    ? read_start(out, object->size, GOBLIN_GET_AUXILIARY)
+                    : NULL;
+    }
+    out->count = bytes != NULL ? gb_compact_load(&out->compact, type, bytes, object->size) : 0;
+    return out->count > 0 || refuse_invalid(out);
+}
+
+bool gb_collection_open(struct gb_collection *out, struct gb_redis_call *call, size_t i,
+                        enum gb_redis_type type)
+{
+    return open_key(out, call, i, type, COMPACT_MAX_BYTES);
+}
+
+bool gb_collection_open_all(struct gb_collection *out, struct gb_redis_call *call, size_t i,
+                            enum gb_redis_type type)
+{
+    return open_key(out, call, i, type, GB_PAIRS_MAX_BYTES);
+}
+
+void gb_collection_close(struct gb_collection *collection)
+{
+    if (collection->large != NULL) {
+        gb_large_destroy(collection->large);
+    }
+    gb_compact_close(&collection->compact);
+    gb_collection_init(collection, collection->call, collection->key.handle, type_of(collection));
+}
+
+/* ---- changes -------------------------------------------------------------------------------- */
+
+bool gb_collection_convert(struct gb_collection *collection, enum gb_large_use use)
+{
+    struct gb_txn *txn = collection->call->txn;
+    struct gb_large *large = gb_large_create(collection->call, &collection->key);
+    if (large == NULL) {
+        return false;
+    }
+    const bool is_ordered =
+        type_of(collection) == GB_REDIS_HASH && collection->count <= GB_LARGE_ORDERED_FIELDS;
+    large->use = use;
+    for (size_t i = 0;
+         i < collection->compact.positions && large->refusal == 0 && gb_txn_is_running(txn); i++) {
+        struct gb_member member = gb_collection_at(collection, i);
+        if (member.name.data != NULL) {
+            member.position = is_ordered ? ++large->totals.last_serial : 0;
+            gb_large_change(large, &(struct gb_member){.score = 0}, &member);
+        }
+    }
+    collection->large = large;
+    return gb_txn_is_running(txn);
+}
+
+static int compare_words(const void *left, const void *right)
+{
+    const uint64_t a = *(const uint64_t *)left;
+    const uint64_t b = *(const uint64_t *)right;
+    return (a > b) - (a < b);
+}
+
+/* Lookups in the order of the hashes pass each run once, and meet equal names together. */
+static bool sort_arguments(struct gb_collection *collection)
+{
+    struct gb_redis_call *call = collection->call;
+    const size_t step = collection->arguments.step;
+    const size_t count = (call->argc - collection->arguments.first + step - 1) / step;
+    uint64_t *sorted = gb_txn_alloc(call->txn, &call->heap, count * sizeof(*sorted));
+    if (sorted == NULL) {
+        return false;
+    }
+    for (size_t n = 0, i = collection->arguments.first; n < count; n++, i += step) {
+        sorted[n] = (uint64_t)gb_runs_hash(gb_redis_arg(call, i)) << 32 | i;
+    }
+    qsort(sorted, count, sizeof(*sorted), compare_words);
+    collection->arguments.sorted = sorted;
+    return true;
+}
+
+bool gb_collection_expect_arguments(struct gb_collection *collection, size_t first, size_t step)
+{
+    struct gb_redis_call *call = collection->call;
+    const bool adds = (call->command->flags & GB_REDIS_CREATES) == GB_REDIS_CREATES;
+    uint64_t bytes = 0;
+    collection->arguments.first = first;
+    collection->arguments.step = step;
+    for (size_t i = first; adds && i < call->argc; i++) {
+        if ((i - first) % step == 0 && call->argv[i].len > GB_RUNS_NAME_MAX) {
+            return gb_reply_error(call, "ERR member is too long: the limit is %u bytes",
+                                  GB_RUNS_NAME_MAX);
+        }
+        bytes += call->argv[i].len + 2;
+    }
+    if (collection->large == NULL && bytes > GB_PAIRS_MAX_BYTES &&
+        gb_collection_convert(collection, GB_LARGE_CHANGES)) {
+        gb_large_flush(collection->large);
+        collection->large->opened = collection->large->totals;
+    }
+    return collection->large == NULL || first + step >= call->argc || sort_arguments(collection);
+}
+
+size_t gb_collection_next_argument(struct gb_collection *collection)
+{
+    const size_t n = collection->arguments.taken++;
+    size_t i = collection->arguments.first + n * collection->arguments.step;
+    if (i >= collection->call->argc || !gb_txn_is_running(collection->call->txn)) {
+        return 0;
+    }
+    i = collection->arguments.sorted != NULL ? (uint32_t)collection->arguments.sorted[n] : i;
+    collection->arguments.serial =
+        (uint32_t)((i - collection->arguments.first) / collection->arguments.step);
+    return i;
+}
+
+struct gb_member gb_collection_find(struct gb_collection *collection, struct goblin_slice name)
+{
+    struct gb_large *large = collection->large;
+    if (large == NULL) {
+        return gb_collection_at(collection, gb_compact_find(&collection->compact, name));
+    }
+    const struct gb_changes *changes = &large->changes[GB_BY_NAME];
+    if (changes->count > 0 && changes->entries[changes->count - 1].key >= gb_runs_hash(name)) {
+        gb_large_flush(large);
+    }
+    return gb_txn_is_running(collection->call->txn) ? gb_large_find(large, name)
+                                                    : (struct gb_member){.score = 0};
+}
+
+/* Returns the serial of a new member. */
+static uint32_t take_serial(struct gb_collection *collection)
+{
+    struct gb_large *large = collection->large;
+    if (type_of(collection) != GB_REDIS_HASH || collection->count >= GB_LARGE_ORDERED_FIELDS) {
+        return 0;
+    }
+    const uint32_t serial = large->opened.last_serial + 1 + collection->arguments.serial;
+    large->totals.last_serial = (uint32_t)gb_max(large->totals.last_serial, serial);
+    return serial;
+}
+
+/* Returns about the bytes that a member takes, for the decisions of a full store. */
+static int64_t weight_of(const struct gb_collection *collection, const struct gb_member *member)
+{
+    const size_t value_len = type_of(collection) == GB_REDIS_HASH ? member->value.len : 0;
+    return member->name.data != NULL ? (int64_t)(HASH_BYTES + 2 + member->name.len + value_len) : 0;
+}
+
+void gb_collection_set(struct gb_collection *collection, const struct gb_member *old,
+                       struct gb_member member)
+{
+    const bool is_new = old->name.data == NULL;
+    collection->call->txn->attempt.growth_bytes +=
+        weight_of(collection, &member) - weight_of(collection, old);
+    if (collection->large != NULL) {
+        member.position = is_new ? take_serial(collection) : old->position;
+        gb_large_change(collection->large, old, &member);
+    } else {
+        uint64_t bits = 0;
+        unsigned char score[sizeof(bits)];
+        memcpy(&bits, &member.score, sizeof(bits));
+        gb_store_le64(score, member.score == 0 ? 0 : bits); /* a stored zero has no sign */
+        if (type_of(collection) != GB_REDIS_HASH) {
+            member.value = (struct goblin_slice){
+                score, type_of(collection) == GB_REDIS_ZSET ? sizeof(score) : 0};
+        }
+        gb_compact_set(&collection->compact, is_new ? GB_COMPACT_NONE : old->position,
+                       (struct gb_pair){member.name, member.value});
+    }
+    collection->count += is_new;
+    collection->is_changed = true;
+}
+
+bool gb_collection_remove(struct gb_collection *collection, const struct gb_member *member)
+{
+    if (member->name.data == NULL || collection->count == 0) {
+        return false;
+    }
+    collection->call->txn->attempt.growth_bytes -= weight_of(collection, member);
+    if (collection->large != NULL) {
+        gb_large_change(collection->large, member, &(struct gb_member){.score = 0});
+    } else {
+        gb_compact_remove(&collection->compact, member->position);
+    }
+    collection->count--;
+    collection->is_changed = true;
+    return true;
+}
+
+/* ---- saving --------------------------------------------------------------------------------- */
+
+static bool check_growth(struct gb_collection *collection, uint64_t old_size, uint64_t size)
+{
+    struct gb_redis_call *call = collection->call;
+    const size_t limit = gb_min(GB_COLLECTION_MAX_BYTES, call->redis->options.value_max_bytes);
+    return size <= gb_max(limit, old_size) ||
+           gb_reply_error(call, "ERR the %s would exceed the limit of %zu bytes",
+                          gb_redis_type_name(type_of(collection)), limit);
+}
+
+static uint64_t compact_size_of(const struct gb_run_totals *totals)
+{
+    return 1 + totals->bytes[GB_BY_NAME] - (uint64_t)totals->count * HASH_BYTES;
+}
+
+bool gb_collection_check_size(struct gb_collection *collection)
+{
+    const struct gb_large *large = collection->large;
+    return check_growth(collection, compact_size_of(&large->opened),
+                        compact_size_of(&large->totals));
+}
+
+static bool save_compact(struct gb_collection *collection)
+{
+    struct gb_txn *txn = collection->call->txn;
+    struct gb_txn_object *object = &collection->key.object;
+    const size_t size = gb_compact_arrange(&collection->compact, type_of(collection));
+    GB_DEV_ASSERT(collection->count == collection->compact.count);
+    if (!check_growth(collection, object->size, size)) {
+        return false;
+    }
+    if (size > COMPACT_MAX_BYTES &&
+        gb_collection_convert(collection,
+                              size <= GB_PAIRS_MAX_BYTES ? GB_LARGE_CONVERTS : GB_LARGE_CHANGES)) {
+        if (size <= object->size) {
+            collection->large->opened = collection->large->totals;
+        }
+        gb_large_save(collection->large);
+        if (collection->large->refusal == 0) {
+            return true;
+        }
+    }
+    unsigned char *bytes = gb_txn_alloc(txn, NULL, size);
+    if (bytes != NULL) {
+        gb_compact_encode(&collection->compact, bytes);
+        gb_txn_put(txn, collection->key.handle,
+                   (struct gb_bytes){.kind = GB_BYTES_OWNED, .data = bytes, .len = size}, object);
+    }
+    return bytes != NULL;
+}
+
+bool gb_collection_save(struct gb_collection *collection)
+{
+    struct gb_txn *txn = collection->call->txn;
+    if (!collection->is_changed || !gb_txn_is_running(txn)) {
+        return gb_txn_is_running(txn);
+    }
+    if (collection->count == 0) {
+        gb_txn_delete(txn, collection->key.handle);
+        return true;
+    }
+    if (collection->large == NULL) {
+        return save_compact(collection);
+    }
+    GB_DEV_ASSERT(collection->count == collection->large->totals.count);
+    if (!gb_collection_check_size(collection)) {
+        return false;
+    }
+    gb_large_save(collection->large);
+    return true;
+}
+
+bool gb_collection_copy(struct gb_redis_call *call, enum gb_redis_type type, struct gb_txn_key *to,
+                        enum gb_large_use use)
+{
+    struct gb_collection collection;
+    if (!gb_collection_open(&collection, call, 1, type)) {
+        return false;
+    }
+    if (collection.large == NULL) {
+        return gb_reply_error(call, "ERR no such key");
+    }
+    (void)gb_txn_stat(call->txn, to); /* so that the commit deletes its parts */
+    collection.key.handle = to;
+    collection.large->use = use;
+    gb_large_save(collection.large);
+    return true;
+}

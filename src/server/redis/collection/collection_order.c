@@ -1,0 +1,174 @@
+/* Reads the members of a collection by rank, by score and by hash: see collection.h. */
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "server/redis/collection/collection.h"
+
+struct gb_member gb_collection_at(struct gb_collection *collection, size_t rank)
+{
+    struct gb_large *large = collection->large;
+    if (!gb_txn_is_running(collection->call->txn)) {
+        return (struct gb_member){.score = 0};
+    }
+    if (large != NULL) {
+        /* The runs lack the members whose removal has been flushed. All had lower ranks. */
+        GB_ASSERT(large->merged_count <= large->opened.count);
+        return gb_large_at(large, rank - (large->opened.count - large->merged_count));
+    }
+    const struct gb_pair pair = gb_compact_at(&collection->compact, rank);
+    const bool has_score = collection->key.object.marks == GB_REDIS_ZSET;
+    return (struct gb_member){.name = pair.name,
+                              .value = pair.value,
+                              .score = has_score ? gb_compact_score_of(pair) : 0,
+                              .position = rank};
+}
+
+struct gb_member *gb_collection_take(struct gb_collection *collection, size_t rank, size_t *count,
+                                     struct gb_txn_heap *heap)
+{
+    struct gb_txn *txn = collection->call->txn;
+    struct gb_member *members = gb_txn_alloc(txn, heap, *count * sizeof(*members));
+    size_t taken = 0;
+    size_t value_space = GB_PAIRS_MAX_BYTES;
+    for (size_t bytes = 0; members != NULL && taken < *count && bytes < GB_COLLECTION_TAKE_BYTES;
+         taken++) {
+        struct gb_member *member = &members[taken];
+        *member = gb_collection_at(collection, rank + taken);
+        if (member->place.run == NULL || member->place.run->bytes != NULL) {
+            continue;
+        }
+        /* Other values are read again when they are needed. */
+        const size_t value_len =
+            member->value.data != NULL && member->value.len <= value_space ? member->value.len : 0;
+        value_space -= value_len;
+        unsigned char *copy = gb_txn_alloc(txn, heap, member->name.len + value_len);
+        if (copy == NULL || member->name.data == NULL) {
+            return NULL;
+        }
+        member->name.data = memcpy(copy, member->name.data, member->name.len);
+        member->value.data =
+            value_len > 0 ? memcpy(copy + member->name.len, member->value.data, value_len) : NULL;
+        bytes += member->name.len;
+    }
+    *count = taken;
+    return gb_txn_is_running(txn) ? members : NULL;
+}
+
+static bool is_before(struct gb_member member, const struct gb_collection_bound *bound)
+{
+    int order = 0;
+    if (bound->kind != GB_BOUND_NAME) {
+        order = (member.score > bound->score) - (member.score < bound->score);
+    }
+    if (bound->kind != GB_BOUND_SCORE && order == 0) {
+        order = gb_run_compare_names(member.name, bound->name);
+    }
+    return order < 0 || (order == 0 && bound->is_after);
+}
+
+size_t gb_collection_rank(struct gb_collection *zset, struct gb_collection_bound bound)
+{
+    size_t rank = 0;
+    if (zset->large != NULL) {
+        const double score =
+            bound.kind == GB_BOUND_NAME ? gb_collection_at(zset, 0).score : bound.score;
+        struct gb_run_entry target = {.key = gb_runs_key_of(score), .name = bound.name};
+        if (bound.kind == GB_BOUND_SCORE) {
+            target = (struct gb_run_entry){.key = bound.is_after ? target.key + 1 : target.key};
+        }
+        rank = gb_large_seek(zset->large, GB_BY_SCORE, &target);
+        if (bound.kind != GB_BOUND_NAME) {
+            return rank;
+        }
+    }
+    while (rank < zset->count && gb_txn_is_running(zset->call->txn) &&
+           is_before(gb_collection_at(zset, rank), &bound)) {
+        rank++;
+    }
+    return rank;
+}
+
+/* ---- scans ---------------------------------------------------------------------------------- */
+
+static int compare_hashes(const void *left, const void *right)
+{
+    const uint32_t a = *(const uint32_t *)left;
+    const uint32_t b = *(const uint32_t *)right;
+    return (a > b) - (a < b);
+}
+
+/* Returns the hash before which the scan of a compact collection has its count. */
+static uint64_t find_end(struct gb_collection *collection, const struct gb_collection_scan *scan)
+{
+    struct gb_txn *txn = collection->call->txn;
+    uint32_t *hashes = gb_txn_alloc(txn, NULL, collection->count * sizeof(*hashes));
+    size_t found = 0;
+    for (size_t i = 0; hashes != NULL && i < collection->count; i++) {
+        hashes[found] = gb_runs_hash(gb_compact_at(&collection->compact, i).name);
+        found += hashes[found] >= scan->from;
+    }
+    uint64_t end = scan->to;
+    if (found > scan->count) {
+        qsort(hashes, found, sizeof(*hashes), compare_hashes);
+        end = gb_min(end, (uint64_t)hashes[scan->count - 1] + 1);
+    }
+    gb_txn_free(txn, hashes);
+    return end;
+}
+
+static uint64_t scan_compact(struct gb_collection *collection, struct gb_collection_scan scan)
+{
+    scan.to = collection->count > scan.count ? find_end(collection, &scan) : scan.to;
+    const bool is_all = scan.to - scan.from == GB_COLLECTION_HASHES;
+    for (size_t i = 0; i < collection->count && gb_txn_is_running(collection->call->txn); i++) {
+        const struct gb_member member = gb_collection_at(collection, i);
+        const uint64_t hash = is_all ? 0 : gb_runs_hash(member.name);
+        if (hash >= scan.from && hash < scan.to && !scan.visit(scan.arg, &member)) {
+            break;
+        }
+    }
+    return scan.to;
+}
+
+uint64_t gb_collection_scan(struct gb_collection *collection, struct gb_collection_scan scan)
+{
+    struct gb_large *large = collection->large;
+    GB_ASSERT(!collection->is_changed && scan.count > 0);
+    if (large == NULL) {
+        return scan_compact(collection, scan);
+    }
+    if (gb_large_seek(large, GB_BY_NAME, &(struct gb_run_entry){.key = scan.from}) == 0) {
+        (void)gb_large_seek_near(large, GB_BY_NAME, 0); /* skips what a client has drained */
+    }
+    struct gb_merge walk = {.cursors = large->cursors[GB_BY_NAME], .last = large->tables};
+    uint64_t last = 0;
+    for (uint64_t count = 0; gb_merge_next(&walk) && walk.entry.key < scan.to; count++) {
+        if (count >= scan.count && walk.entry.key > last) {
+            return walk.entry.key;
+        }
+        const struct gb_member member = gb_large_member_of(large, walk.source);
+        last = walk.entry.key;
+        if (!gb_txn_is_running(collection->call->txn) || !scan.visit(scan.arg, &member)) {
+            break;
+        }
+    }
+    return scan.to;
+}
+
+static void reply_bytes(void *call, struct goblin_slice bytes)
+{
+    gb_reply_raw(call, bytes);
+}
+
+void gb_collection_reply_value(struct gb_redis_call *call, const struct gb_member *field)
+{
+    if (field->value.data != NULL || field->value.len == 0) {
+        gb_reply_bulk(call, field->value);
+        return;
+    }
+    char line[GB_REPLY_HEADER_MAX];
+    const size_t len = gb_reply_format_header(line, '$', (int64_t)field->value.len);
+    gb_reply_raw(call, (struct goblin_slice){line, len});
+    gb_run_copy(field->place, field->value.len, reply_bytes, call);
+    gb_reply_raw(call, GOBLIN_LITERAL("\r\n"));
+}

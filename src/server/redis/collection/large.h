@@ -1,0 +1,140 @@
+/*
+ * A large hash, set or sorted set while one command works on it (ADR 63).
+ *
+ * Problem: A command on one member must neither read nor write a million of them.
+ *
+ * Method: The collection is a stack of sorted runs (proto/redis/runs.h), of which the newest wins.
+ * The top one, the *journal*, is in the *root* under the user's key. The others, the *tables*, are
+ * its parts (txn/txn_parts.h). A change rewrites the root, of 4 KiB. A full journal is merged with
+ * the tables up to its own *class* of size into a new table; each class is 16 times the last.
+ *
+ * Each entry says whether it adds a member, replaces it or removes it. The number of members below
+ * any point is thus a sum over the runs, which gives ranks without a walk. For example, a table
+ * {+a +b +c} under a journal {-a +d} has 2 - 1 members below c.
+ *
+ * Invariants: Older tables have higher classes, so there are at most four. The effects of the
+ * entries for one name add up to 1 if it is a member, and otherwise to 0. Nothing is visible to
+ * other commands before gb_large_save.
+ */
+#ifndef GB_SERVER_LARGE_H
+#define GB_SERVER_LARGE_H
+
+#include "server/redis/collection/run_cursor.h"
+
+/* Hashes of up to this many fields keep their order of insertion, as in Redis. */
+#define GB_LARGE_ORDERED_FIELDS 512u
+
+/* A member, or with a NULL name the absence of one. Valid until the collection is used again. */
+struct gb_member {
+    struct goblin_slice name;
+    struct goblin_slice value; /* of a hash; if `data` is NULL, it is at `place` */
+    double score;
+    struct gb_run_value place;
+    size_t position; /* in a compact collection; otherwise gb_run_entry.serial */
+};
+
+/* Changes that are in no run yet. Each entry owns one allocation, which starts with its name. */
+struct gb_changes {
+    struct gb_run_entry *entries;
+    uint32_t count;
+    uint32_t capacity;
+    uint64_t bytes; /* when encoded */
+};
+
+/* Walks the runs from `first` up, and sorted changes above them, as if they were one run. */
+struct gb_merge {
+    struct gb_run_cursor *cursors; /* of all runs */
+    uint32_t first;
+    uint32_t last;
+    const struct gb_run_entry *changes; /* those that remain */
+    uint32_t change_count;
+    struct gb_run_entry entry;          /* with the sum of the effects; a NULL name at the end */
+    const struct gb_run_cursor *source; /* NULL: a change */
+    unsigned equal;                     /* a bit for each cursor at that name */
+};
+
+/* What the command does to the collection, which decides what it may do in a full store. */
+enum gb_large_use {
+    GB_LARGE_CHANGES,
+    GB_LARGE_CONVERTS, /* from a compact one, which can stay as it is */
+    GB_LARGE_REPLACES, /* one that has tables, by new members */
+    GB_LARGE_COPIES,
+    GB_LARGE_RENAMES,
+};
+
+struct gb_large {
+    struct gb_redis_call *call;
+    struct gb_redis_key *key;
+    enum gb_large_use use;
+    int refusal; /* with GB_LARGE_CONVERTS: the error with which the store has refused a table */
+    struct gb_run_totals totals;
+    struct gb_run_totals opened;
+    uint64_t new_bytes; /* of the changes that set members */
+
+    uint32_t tables; /* also the position of the journal */
+    struct gb_run runs[GB_RUNS_TABLES_MAX + 1];
+    struct gb_run_cursor cursors[GB_ORDERS][GB_RUNS_TABLES_MAX + 1];
+    unsigned char *root; /* has the journal's bytes, unless those are read as needed */
+    uint32_t root_size;  /* 0 before the first flush */
+    struct gb_changes changes[GB_ORDERS];
+    uint64_t copied_bytes; /* that the changes own */
+
+    struct gb_merge walk;  /* of gb_large_at */
+    uint64_t walk_rank;    /* of its entry; UINT64_MAX if the cursors have moved since */
+    uint32_t merged_count; /* of members in the runs */
+    uint32_t cold_runs;    /* those below this position have not been offered to RAM */
+};
+
+/* ---- large_read.c --------------------------------------------------------------------------- */
+
+/* Returns an empty collection, or NULL if the attempt has ended. */
+struct gb_large *gb_large_create(struct gb_redis_call *call, struct gb_redis_key *key);
+void gb_large_destroy(struct gb_large *large);
+/* Takes the first `len` bytes of the key's value, from gb_txn_alloc. Returns GOBLIN_OK, GOBLIN_MISS
+ * if a table is missing, or GOBLIN_ECORRUPT. */
+int gb_large_load(struct gb_large *large, unsigned char *bytes, size_t len);
+
+/* These see only the runs, and not the changes. */
+struct gb_member gb_large_find(struct gb_large *large, struct goblin_slice name);
+/* Ranks follow the scores of a sorted set, and otherwise the hashes. The next rank is cheap. */
+struct gb_member gb_large_at(struct gb_large *large, uint64_t rank);
+/* Moves the cursors of one order to the first name that is not below `target`, and returns the
+ * number of members before it. */
+uint64_t gb_large_seek(struct gb_large *large, enum gb_order order,
+                       const struct gb_run_entry *target);
+/* Moves them to the last mark of any run that has at most `rank` members below it, and returns
+ * their number. */
+uint64_t gb_large_seek_near(struct gb_large *large, enum gb_order order, uint64_t rank);
+struct gb_member gb_large_member_of(const struct gb_large *large,
+                                    const struct gb_run_cursor *cursor);
+
+/* Set the first five members, with the cursors at their start. The first call finds that entry. */
+bool gb_merge_next(struct gb_merge *merge);
+
+/* ---- large_change.c ------------------------------------------------------------------------- */
+
+/* Replaces `old` by `member`; either may be absent. A hash's value must last as long as the
+ * command. Flush between two changes of one name. */
+void gb_large_change(struct gb_large *large, const struct gb_member *old,
+                     const struct gb_member *member);
+/* Merges the changes into the runs. */
+void gb_large_flush(struct gb_large *large);
+/* Flushes, and puts the root. */
+void gb_large_save(struct gb_large *large);
+
+/* ---- large_write.c -------------------------------------------------------------------------- */
+
+/* Returns the header of a run that can hold the merge of the changes and the runs from `first`. */
+struct gb_run_header gb_large_plan_run(const struct gb_large *large, uint32_t first);
+
+struct gb_new_run {
+    struct gb_large *large;
+    uint32_t first;
+    struct gb_run_header header; /* as planned; the write corrects its sections */
+    unsigned char *bytes;        /* receives the run if there is no writer */
+};
+
+/* Writes a struct gb_new_run. Returns 0 or an error. */
+int gb_large_write_run(void *new_run, struct goblin_writer *writer);
+
+#endif

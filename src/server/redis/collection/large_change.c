@@ -1,0 +1,338 @@
+/* Collects the changes of a large collection, and decides which runs they are merged with. */
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "base/clock.h"
+#include "base/rng.h"
+#include "server/redis/collection/large.h"
+
+#define ROOT_BYTES       GB_TXN_OWNER_BYTES
+#define CLASS_BYTES      (48 * GB_KIB) /* the end of the first class */
+#define CLASS_FACTOR     16u
+#define FLAT_MAX_BYTES   (GB_MIB + 32 * GB_KIB) /* of a root that holds everything */
+#define CHANGES_MAX      4096u
+#define COPIED_MAX_BYTES (256 * GB_KIB)
+
+/* ---- changes -------------------------------------------------------------------------------- */
+
+static void add_change(struct gb_large *large, enum gb_order order, struct gb_run_entry entry)
+{
+    struct gb_redis_call *call = large->call;
+    struct gb_changes *changes = &large->changes[order];
+    if (changes->count == changes->capacity) {
+        const uint32_t capacity = (uint32_t)gb_max(2 * (uint64_t)changes->capacity, 2);
+        void *grown = gb_txn_alloc(call->txn, &call->heap, capacity * sizeof(entry));
+        if (grown == NULL) {
+            return;
+        }
+        if (changes->count > 0) {
+            memcpy(grown, changes->entries, changes->count * sizeof(entry));
+        }
+        gb_txn_free(call->txn, changes->entries);
+        changes->entries = grown;
+        changes->capacity = capacity;
+    }
+    unsigned char *copy = gb_txn_alloc(call->txn, &call->heap, entry.name.len + sizeof(double));
+    if (copy == NULL) {
+        return;
+    }
+    entry.name.data = memcpy(copy, entry.name.data, entry.name.len);
+    if (entry.value.len == sizeof(double)) {
+        entry.value.data = memcpy(copy + entry.name.len, entry.value.data, entry.value.len);
+    }
+    changes->entries[changes->count++] = entry;
+    changes->bytes += gb_run_entry_size(order, &entry);
+    large->copied_bytes += entry.name.len;
+}
+
+/* Returns the entry that adds a member. Its value may be in `score`. */
+static struct gb_run_entry entry_of(const struct gb_large *large, enum gb_order order,
+                                    const struct gb_member *member, unsigned char score[8])
+{
+    struct gb_run_entry entry = {
+        .key = gb_runs_key_of(member->score), .name = member->name, .effect = GB_ENTRY_ADDS};
+    gb_store_le64(score, entry.key);
+    if (order == GB_BY_NAME) {
+        entry.key = gb_runs_hash(member->name);
+        entry.serial = (uint32_t)member->position;
+        entry.value = large->key->object.marks == GB_REDIS_ZSET ? (struct goblin_slice){score, 8}
+                                                                : member->value;
+    }
+    return entry;
+}
+
+static void change_section(struct gb_large *large, enum gb_order order, const struct gb_member *old,
+                           const struct gb_member *member)
+{
+    unsigned char score[8];
+    const bool replaces =
+        order == GB_BY_NAME && old->name.data != NULL && member->name.data != NULL;
+    if (old->name.data != NULL) {
+        const struct gb_run_entry entry = entry_of(large, order, old, score);
+        large->totals.bytes[order] -= gb_run_entry_size(order, &entry);
+        if (!replaces) {
+            add_change(large, order,
+                       (struct gb_run_entry){
+                           .key = entry.key, .name = entry.name, .effect = GB_ENTRY_REMOVES});
+        }
+    }
+    if (member->name.data != NULL) {
+        struct gb_run_entry entry = entry_of(large, order, member, score);
+        entry.effect = replaces ? GB_ENTRY_REPLACES : GB_ENTRY_ADDS;
+        large->totals.bytes[order] += gb_run_entry_size(order, &entry);
+        large->new_bytes += gb_run_entry_size(order, &entry);
+        add_change(large, order, entry);
+    }
+}
+
+void gb_large_change(struct gb_large *large, const struct gb_member *old,
+                     const struct gb_member *member)
+{
+    GB_DEV_ASSERT(member->name.len <= GB_RUNS_NAME_MAX);
+    if (large->totals.bytes[GB_BY_NAME] + member->value.len > GB_RUNS_BYTES_MAX / 2) {
+        gb_txn_fail(large->call->txn, GOBLIN_ETOOBIG);
+    }
+    change_section(large, GB_BY_NAME, old, member);
+    if (large->key->object.marks == GB_REDIS_ZSET) {
+        change_section(large, GB_BY_SCORE, old, member);
+    }
+    large->totals.count += member->name.data != NULL;
+    large->totals.count -= old->name.data != NULL;
+    if (large->changes[GB_BY_NAME].count == CHANGES_MAX || large->copied_bytes > COPIED_MAX_BYTES) {
+        gb_large_flush(large);
+    }
+}
+
+static int compare_changes(const void *left, const void *right)
+{
+    return gb_run_compare(left, right);
+}
+
+static void drop_changes(struct gb_large *large)
+{
+    for (enum gb_order order = 0; order < GB_ORDERS; order++) {
+        struct gb_changes *changes = &large->changes[order];
+        for (; changes->count > 0; changes->count--) {
+            gb_txn_free(large->call->txn, changes->entries[changes->count - 1].name.data);
+        }
+        changes->bytes = 0;
+    }
+    large->copied_bytes = 0;
+}
+
+/* ---- new runs ------------------------------------------------------------------------------- */
+
+/* Returns the flags of a root with the current tables; 0 if they are not the key's parts. */
+static uint32_t flags_of(const struct gb_large *large)
+{
+    uint32_t flags = 0;
+    for (uint32_t i = 0; i < large->tables; i++) {
+        const struct gb_run *table = &large->runs[i];
+        if (table->part.slot == GB_TXN_OWNER || table->owner != large->key->handle) {
+            return 0;
+        }
+        flags = gb_parts_add(flags, table->header.slot, gb_parts_flags(table->header.id));
+    }
+    return flags;
+}
+
+/* Replaces the runs from `first` up by a journal in a new root. */
+static void merge_into_root(struct gb_large *large, uint32_t first)
+{
+    struct gb_txn *txn = large->call->txn;
+    struct gb_new_run run = {large, first, gb_large_plan_run(large, first), NULL};
+    const uint32_t used = gb_root_header_size(first) + run.header.size;
+    /* A removal lengthens the journal, and a full store refuses a longer value. */
+    const bool is_padded = first > 0 && txn->loop->context->mode == GOBLIN_MODE_STORE;
+    const uint32_t size = is_padded ? ROOT_BYTES : used;
+    GB_ASSERT(used <= size);
+    unsigned char *root = gb_txn_alloc(txn, &large->call->heap, size);
+    if (root == NULL) {
+        return;
+    }
+    memset(root + used, 0, size - used);
+    run.bytes = root + gb_root_header_size(first);
+    int rc = gb_large_write_run(&run, NULL);
+    if (rc < 0) {
+        gb_txn_fail(txn, rc);
+        return;
+    }
+    gb_txn_free(txn, large->root);
+    large->root = root;
+    large->root_size = size;
+    large->tables = first;
+    large->runs[first] =
+        (struct gb_run){.call = large->call, .header = run.header, .bytes = run.bytes};
+}
+
+/* Replaces the runs from `first` up by a table and an empty journal. Returns an error if the store
+ * refuses the table. */
+static int merge_into_table(struct gb_large *large, uint32_t first, enum gb_txn_part_effect effect)
+{
+    GB_ASSERT(first < GB_RUNS_TABLES_MAX);
+    /* The lower bits count, so that the sum in the owner's flags changes. The others are random, so
+ * that no table of an abandoned attempt or an earlier collection matches. */
+    const uint32_t random = (uint32_t)gb_rng_mix(gb_clock_ns());
+    large->totals.last_id += large->totals.last_id != 0 ? random << 11 | 1 : random;
+    struct gb_new_run run = {large, first, gb_large_plan_run(large, first), NULL};
+    const struct gb_txn_new_part part = {
+        .id = run.header.id,
+        .size = run.header.size,
+        .busy_slots = gb_parts_slots(GB_PARTS_MARKS, flags_of(large)),
+        .effect = effect,
+        .fill = gb_large_write_run,
+        .arg = &run,
+        .fill_bytes = gb_min(run.header.size, (large->tables - first + 2) * GB_RUN_READ_BYTES)};
+    struct gb_run table = {.call = large->call, .owner = large->key->handle};
+    int rc = gb_txn_write_part(large->call->txn, table.owner, &part, &table.part);
+    if (rc < 0) {
+        return rc;
+    }
+    table.header = run.header;
+    table.header.slot = table.part.slot;
+    large->runs[first] = table;
+    large->tables = first + 1;
+    large->runs[large->tables] = (struct gb_run){.call = large->call};
+    drop_changes(large);
+    merge_into_root(large, large->tables);
+    return GOBLIN_OK;
+}
+
+/* ---- the choice of runs --------------------------------------------------------------------- */
+
+static unsigned class_of(uint64_t size)
+{
+    unsigned class = 0;
+    for (uint64_t end = CLASS_BYTES; size >= end && class + 1 < GB_RUNS_TABLES_MAX;
+         end *= CLASS_FACTOR) {
+        class ++;
+    }
+    return class;
+}
+
+static bool fits_root(const struct gb_large *large, uint32_t first)
+{
+    return gb_root_header_size(first) + gb_large_plan_run(large, first).size <= ROOT_BYTES;
+}
+
+static bool is_mostly_garbage(const struct gb_large *large)
+{
+    uint64_t stored = 0;
+    for (uint32_t i = 0; i < large->tables; i++) {
+        stored += large->runs[i].header.size;
+    }
+    return stored / 2 > gb_large_plan_run(large, 0).size;
+}
+
+/* Returns the oldest run that the changes must be merged with. */
+static uint32_t choose_first(const struct gb_large *large)
+{
+    uint32_t first = flags_of(large) != 0 ? large->tables : 0;
+    while (first > 0 && !fits_root(large, first) &&
+           (first == GB_RUNS_TABLES_MAX || class_of(large->runs[first - 1].header.size) <=
+                                               class_of(gb_large_plan_run(large, first).size))) {
+        first--;
+    }
+    return first;
+}
+
+static bool may_stay_flat(const struct gb_large *large)
+{
+    return large->tables == 0 && large->use != GB_LARGE_REPLACES &&
+           gb_large_plan_run(large, 0).size <= FLAT_MAX_BYTES;
+}
+
+static bool has_grown(const struct gb_large *large)
+{
+    return large->totals.bytes[GB_BY_NAME] > large->opened.bytes[GB_BY_NAME];
+}
+
+/* Caches keep an entry as a hash of a few fields, and set all at once. One object serves that best,
+ * until a small change follows. */
+static bool is_written_whole(const struct gb_large *large)
+{
+    return may_stay_flat(large) && large->totals.count <= GB_LARGE_ORDERED_FIELDS &&
+           large->new_bytes >= gb_large_plan_run(large, 0).size / 2 &&
+           (large->use != GB_LARGE_CONVERTS || has_grown(large));
+}
+
+static int merge(struct gb_large *large, uint32_t first, enum gb_txn_part_effect effect)
+{
+    if (fits_root(large, first) || is_written_whole(large)) {
+        merge_into_root(large, first);
+        return GOBLIN_OK;
+    }
+    return merge_into_table(large, first, effect);
+}
+
+/* After the store has refused a table with `error`, makes a change that adds no data anyway. */
+static int merge_in_full_store(struct gb_large *large, int error)
+{
+    if (large->use == GB_LARGE_CONVERTS) {
+        large->refusal = error;
+        return GOBLIN_OK;
+    }
+    if (may_stay_flat(large)) {
+        merge_into_root(large, 0);
+        return GOBLIN_OK;
+    }
+    if (large->use == GB_LARGE_COPIES ||
+        (has_grown(large) && large->call->txn->attempt.growth_bytes > 0)) {
+        return error;
+    }
+    /* Replace a table, so that no key is added. Only a merge of all tables frees space. */
+    const uint32_t first = choose_first(large);
+    const bool needs_only_a_key = error == -ENOMEM && first > 0 && !is_mostly_garbage(large);
+    const uint32_t freeing = needs_only_a_key ? (uint32_t)gb_min(first, large->tables - 1) : 0;
+    int rc = merge(large, freeing, GB_TXN_PART_REPLACES);
+    /* If others use the reserve meanwhile, a removal postpones that. */
+    bool may_postpone = first != freeing && large->totals.count < large->opened.count;
+    return rc == -ENOSPC && may_postpone ? merge(large, first, GB_TXN_PART_REPLACES) : rc;
+}
+
+void gb_large_flush(struct gb_large *large)
+{
+    if (!gb_txn_check(large->call->txn) || large->refusal < 0) {
+        return;
+    }
+    for (enum gb_order order = 0; order < GB_ORDERS; order++) {
+        struct gb_changes *changes = &large->changes[order];
+        if (changes->count > 1) {
+            qsort(changes->entries, changes->count, sizeof(*changes->entries), compare_changes);
+        }
+    }
+    int rc = merge(large, is_mostly_garbage(large) ? 0 : choose_first(large), GB_TXN_PART_ADDS);
+    rc = rc == -ENOSPC || rc == -ENOMEM ? merge_in_full_store(large, rc) : rc;
+    if (rc < 0) {
+        gb_txn_fail(large->call->txn, rc);
+    }
+    large->new_bytes = 0;
+    drop_changes(large);
+    large->walk_rank = UINT64_MAX;
+    large->merged_count = large->totals.count;
+    large->cold_runs = (uint32_t)gb_min(large->cold_runs, large->tables);
+}
+
+void gb_large_save(struct gb_large *large)
+{
+    struct gb_txn *txn = large->call->txn;
+    if (large->root_size == 0 || large->changes[GB_BY_NAME].count > 0) {
+        gb_large_flush(large);
+    }
+    if (!gb_txn_is_running(txn) || large->refusal < 0) {
+        return;
+    }
+    struct gb_root root = {
+        .totals = large->totals, .size = large->root_size, .tables = large->tables};
+    for (uint32_t i = 0; i <= large->tables; i++) {
+        root.runs[i] = large->runs[i].header;
+    }
+    gb_root_encode(large->root, &root);
+    large->key->object.flags = flags_of(large);
+    GB_ASSERT((large->key->object.flags != 0) == (large->tables > 0));
+    gb_txn_keep(txn, large->root);
+    gb_txn_put(txn, large->key->handle,
+               (struct gb_bytes){.kind = GB_BYTES_OWNED, .data = large->root, .len = root.size},
+               &large->key->object);
+    large->root = NULL;
+}

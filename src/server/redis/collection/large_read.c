@@ -1,0 +1,257 @@
+/* Opens a large collection, and finds members by name or rank: see large.h. */
+#include "base/assert.h"
+#include "server/redis/collection/large.h"
+
+#define STEPS_MAX 1024u /* a walk to a more distant rank would take longer than a search */
+
+struct gb_large *gb_large_create(struct gb_redis_call *call, struct gb_redis_key *key)
+{
+    struct gb_large *large = gb_txn_alloc(call->txn, &call->heap, sizeof(*large));
+    if (large == NULL) {
+        return NULL;
+    }
+    *large = (struct gb_large){.call = call, .key = key, .walk_rank = UINT64_MAX};
+    for (unsigned i = 0; i <= GB_RUNS_TABLES_MAX; i++) {
+        large->runs[i].call = call;
+        for (enum gb_order order = 0; order < GB_ORDERS; order++) {
+            large->cursors[order][i].run = &large->runs[i];
+            large->cursors[order][i].order = order;
+        }
+    }
+    return large;
+}
+
+void gb_large_destroy(struct gb_large *large)
+{
+    for (unsigned i = 0; i <= GB_RUNS_TABLES_MAX; i++) {
+        gb_run_reset(&large->cursors[GB_BY_NAME][i]);
+        gb_run_reset(&large->cursors[GB_BY_SCORE][i]);
+    }
+    gb_txn_free(large->call->txn, large->root);
+    gb_txn_free(large->call->txn, large);
+}
+
+/* Finds a table of a collection that has been restored from its joined form. */
+static int locate_joined(struct gb_run *table, const struct gb_root *root)
+{
+    unsigned char id[GB_RUNS_ID_BYTES];
+    table->offset = root->size;
+    for (uint32_t i = 0; i < root->tables; i++) {
+        table->offset += root->runs[i].slot < table->header.slot ? root->runs[i].size : 0;
+    }
+    if (table->offset + table->header.size > table->part.info.size) {
+        return GOBLIN_ECORRUPT;
+    }
+    bool is_own = gb_run_read(table, 0, id, sizeof(id)) && gb_load_le32(id) == table->header.id;
+    return is_own ? GOBLIN_OK : GOBLIN_MISS;
+}
+
+static int locate_part(struct gb_run *table)
+{
+    table->part.slot = table->header.slot;
+    bool exists = gb_txn_find_part(table->call->txn, table->owner, table->header.id, &table->part);
+    return exists && table->part.info.size == table->header.size ? GOBLIN_OK : GOBLIN_MISS;
+}
+
+int gb_large_load(struct gb_large *large, unsigned char *bytes, size_t len)
+{
+    const struct gb_txn_object *object = &large->key->object;
+    struct gb_root root;
+    large->root = bytes;
+    if (!gb_root_decode(&root, (struct goblin_slice){bytes, len}) || root.size > object->size) {
+        return GOBLIN_ECORRUPT;
+    }
+    large->totals = large->opened = root.totals;
+    large->merged_count = root.totals.count;
+    large->tables = root.tables;
+    large->cold_runs = root.tables + 1;
+    const struct gb_txn_part own = gb_txn_own_part(large->key->handle);
+    int rc = GOBLIN_OK;
+    for (uint32_t i = 0; rc == GOBLIN_OK && i <= root.tables; i++) {
+        struct gb_run *run = &large->runs[i];
+        run->header = root.runs[i];
+        run->owner = large->key->handle;
+        run->part = own;
+        if (i == root.tables) {
+            run->offset = gb_root_header_size(root.tables);
+            run->bytes = root.size <= len ? bytes + run->offset : NULL;
+        } else if (gb_parts_slots(object->marks, object->flags) != 0) {
+            rc = locate_part(run);
+        } else {
+            rc = locate_joined(run, &root);
+        }
+    }
+    return rc;
+}
+
+/* ---- walks ---------------------------------------------------------------------------------- */
+
+/* Returns the newest entry of the lowest name, or NULL. Sets `source` and `equal`. */
+static const struct gb_run_entry *find_lowest(struct gb_merge *merge, int *effects)
+{
+    const struct gb_run_entry *lowest = merge->change_count > 0 ? merge->changes : NULL;
+    *effects = lowest != NULL ? lowest->effect : 0;
+    merge->source = NULL;
+    merge->equal = 0;
+    for (uint32_t i = merge->last + 1; i-- > merge->first;) {
+        const struct gb_run_entry *entry = &merge->cursors[i].entry;
+        if (entry->name.data == NULL) {
+            continue;
+        }
+        const int order = lowest != NULL ? gb_run_compare(entry, lowest) : -1;
+        if (order < 0) {
+            lowest = entry;
+            merge->source = &merge->cursors[i];
+            merge->equal = 1u << i;
+            *effects = entry->effect;
+        } else if (order == 0) {
+            merge->equal |= 1u << i;
+            *effects += entry->effect;
+        }
+    }
+    return lowest;
+}
+
+bool gb_merge_next(struct gb_merge *merge)
+{
+    for (;;) {
+        for (; merge->equal != 0; merge->equal &= merge->equal - 1) {
+            gb_run_next(&merge->cursors[__builtin_ctz(merge->equal)]);
+        }
+        int effects = 0;
+        const struct gb_run_entry *lowest = find_lowest(merge, &effects);
+        if (lowest == NULL) {
+            merge->entry.name.data = NULL;
+            return false;
+        }
+        if (merge->source == NULL) {
+            merge->changes++;
+            merge->change_count--;
+        }
+        /* A removal cancels an addition within these runs. */
+        if (lowest->effect != GB_ENTRY_REMOVES || effects < 0) {
+            merge->entry = *lowest;
+            if (lowest->effect != GB_ENTRY_REMOVES) {
+                merge->entry.effect = effects > 0 ? GB_ENTRY_ADDS : GB_ENTRY_REPLACES;
+            }
+            return true;
+        }
+    }
+}
+
+struct gb_member gb_large_member_of(const struct gb_large *large,
+                                    const struct gb_run_cursor *cursor)
+{
+    const struct gb_run_entry *entry = &cursor->entry;
+    struct gb_member member = {entry->name, entry->value, 0, gb_run_value_of(cursor),
+                               entry->serial};
+    if (cursor->order == GB_BY_SCORE) {
+        member.score = gb_runs_score_of(entry->key);
+    } else if (large->key->object.marks == GB_REDIS_ZSET && entry->value.len == sizeof(double)) {
+        member.score = gb_runs_score_of(gb_load_le64(entry->value.data));
+    }
+    return member;
+}
+
+/* ---- searches, from the newest run down ----------------------------------------------------- */
+
+static struct gb_run_cursor *use_cursor(struct gb_large *large, enum gb_order order, uint32_t run)
+{
+    while (large->cold_runs > run) {
+        gb_run_consider_warming(&large->runs[--large->cold_runs]);
+    }
+    large->walk_rank = UINT64_MAX;
+    return &large->cursors[order][run];
+}
+
+struct gb_member gb_large_find(struct gb_large *large, struct goblin_slice name)
+{
+    const struct gb_run_entry target = {.key = gb_runs_hash(name), .name = name};
+    for (uint32_t i = large->tables + 1; i-- > 0;) {
+        struct gb_run_cursor *cursor = use_cursor(large, GB_BY_NAME, i);
+        gb_run_seek(cursor, &target);
+        if (cursor->entry.name.data != NULL && gb_run_compare(&cursor->entry, &target) == 0) {
+            return cursor->entry.effect != GB_ENTRY_REMOVES ? gb_large_member_of(large, cursor)
+                                                            : (struct gb_member){.score = 0};
+        }
+    }
+    return (struct gb_member){.score = 0};
+}
+
+uint64_t gb_large_seek(struct gb_large *large, enum gb_order order,
+                       const struct gb_run_entry *target)
+{
+    int64_t below = 0;
+    for (uint32_t i = large->tables + 1; i-- > 0;) {
+        struct gb_run_cursor *cursor = use_cursor(large, order, i);
+        if (target != &cursor->entry) {
+            gb_run_seek(cursor, target);
+        }
+        below += cursor->below;
+    }
+    return below > 0 ? gb_min((uint64_t)below, large->merged_count) : 0;
+}
+
+/* The start of a block of one run. */
+struct point {
+    struct gb_run_cursor *cursor; /* NULL: the start or the end of all runs */
+    uint32_t block;
+};
+
+/* Returns the entry at a point. After a failure, that is the lowest possible one. */
+static const struct gb_run_entry *entry_at(struct point point)
+{
+    static const struct gb_run_entry lowest;
+    if (point.cursor != NULL) {
+        gb_run_rewind(point.cursor, point.block);
+    }
+    return point.cursor != NULL && point.cursor->entry.name.data != NULL ? &point.cursor->entry
+                                                                         : &lowest;
+}
+
+/* Each run narrows the interval that the larger ones have left. */
+uint64_t gb_large_seek_near(struct gb_large *large, enum gb_order order, uint64_t rank)
+{
+    struct point from = {NULL, 0};
+    struct point to = {NULL, 0};
+    for (uint32_t i = 0; i <= large->tables; i++) {
+        struct gb_run_cursor *cursor = use_cursor(large, order, i);
+        uint32_t low = from.cursor != NULL ? gb_run_find_block(cursor, entry_at(from)) : 0;
+        uint32_t high = to.cursor != NULL ? gb_run_find_block(cursor, entry_at(to))
+                                          : large->runs[i].header.sections[order].marks;
+        /* Most commands want one of the ends, so those are tried first. */
+        uint32_t block = rank < large->merged_count / 2 ? low + 1 : high;
+        for (; low < high; block = high - (high - low) / 2) {
+            const struct point point = {cursor, block};
+            if (gb_large_seek(large, order, entry_at(point)) <= rank) {
+                from = point;
+                low = block;
+            } else {
+                to = point;
+                high = block - 1;
+            }
+        }
+    }
+    return gb_large_seek(large, order, entry_at(from));
+}
+
+struct gb_member gb_large_at(struct gb_large *large, uint64_t rank)
+{
+    const enum gb_order order =
+        large->key->object.marks == GB_REDIS_ZSET ? GB_BY_SCORE : GB_BY_NAME;
+    struct gb_merge *walk = &large->walk;
+    if (rank < large->walk_rank || rank > large->walk_rank + STEPS_MAX) {
+        large->walk_rank = gb_large_seek_near(large, order, rank);
+        *walk = (struct gb_merge){.cursors = large->cursors[order], .last = large->tables};
+        gb_merge_next(walk);
+    }
+    while (large->walk_rank < rank && gb_merge_next(walk)) {
+        large->walk_rank++;
+    }
+    if (walk->entry.name.data == NULL) {
+        gb_txn_fail(large->call->txn, GOBLIN_ECORRUPT);
+        return (struct gb_member){.score = 0};
+    }
+    GB_DEV_ASSERT(walk->source != NULL);
+    return gb_large_member_of(large, walk->source);
+}

@@ -1,0 +1,149 @@
+/*
+ * Merges runs into a new one, in a single pass.
+ *
+ * Problem: The engine needs a value's size before its first byte, and the run need not fit in RAM.
+ *
+ * Method: The totals give the exact size of a merge of all runs. Any other is no larger than its
+ * inputs, and is padded. The indexes are collected in memory, and follow the entries.
+ *
+ * Invariant: The planned size grows only with the bytes and the number of the entries, so a removal
+ * never enlarges a single run. A full store depends on that.
+ */
+#include "base/assert.h"
+#include "server/redis/collection/large.h"
+
+#define BLOCK_MIN_BYTES 1024u
+
+static uint32_t block_bytes(const struct gb_run_section *planned)
+{
+    return (uint32_t)gb_max(BLOCK_MIN_BYTES, planned->bytes / GB_RUNS_MARKS_MAX + 1);
+}
+
+struct gb_run_header gb_large_plan_run(const struct gb_large *large, uint32_t first)
+{
+    struct gb_run_header header = {.id = large->totals.last_id, .size = GB_RUNS_ID_BYTES};
+    for (enum gb_order order = 0; order < GB_ORDERS; order++) {
+        uint64_t bytes = first > 0 ? large->changes[order].bytes : large->totals.bytes[order];
+        uint64_t entries = first > 0 ? large->changes[order].count : large->totals.count;
+        for (uint32_t i = first; first > 0 && i <= large->tables; i++) {
+            bytes += large->runs[i].header.sections[order].bytes;
+            entries += large->runs[i].header.sections[order].entries;
+        }
+        struct gb_run_section *section = &header.sections[order];
+        section->bytes = (uint32_t)gb_min(bytes, GB_RUNS_BYTES_MAX);
+        section->marks =
+            (uint32_t)gb_min(gb_min(entries, bytes / BLOCK_MIN_BYTES), GB_RUNS_MARKS_MAX);
+        header.size += section->bytes + section->marks * GB_RUNS_MARK_BYTES;
+    }
+    return header;
+}
+
+struct output {
+    struct goblin_writer *writer; /* NULL: `bytes` */
+    unsigned char *bytes;
+    size_t left;
+    int error;
+    unsigned char *marks; /* of both sections */
+    size_t marks_len;
+};
+
+static inline void emit(void *arg, struct goblin_slice bytes)
+{
+    struct output *output = arg;
+    if (bytes.len == 0 || output->error < 0) {
+        return;
+    }
+    if (bytes.len > output->left) {
+        output->error = GOBLIN_ECORRUPT; /* the stored totals are wrong */
+    } else if (output->writer != NULL) {
+        int rc = goblin_writer_write(output->writer, bytes.data, bytes.len);
+        output->error = rc < 0 ? rc : 0;
+    } else {
+        output->bytes = mempcpy(output->bytes, bytes.data, bytes.len);
+    }
+    output->left -= gb_min(bytes.len, output->left);
+}
+
+static void emit_entry(struct output *output, enum gb_order order, const struct gb_merge *merge)
+{
+    const struct gb_run_entry *entry = &merge->entry;
+    const struct gb_run_cursor *source = merge->source;
+    if (source != NULL && source->entry.effect == entry->effect) {
+        emit(output, source->encoded);
+    } else {
+        unsigned char head[GB_RUNS_ENTRY_HEAD_MAX];
+        emit(output, (struct goblin_slice){head, gb_run_encode_head(head, order, entry)});
+        emit(output, entry->name);
+        if (entry->value.data != NULL) {
+            emit(output, entry->value);
+        }
+    }
+    if (source != NULL && entry->value.data == NULL) {
+        gb_run_copy(gb_run_value_of(source), entry->value.len, emit, output);
+    }
+}
+
+static void write_section(struct output *output, struct gb_new_run *run, enum gb_order order)
+{
+    struct gb_large *large = run->large;
+    const struct gb_run_section planned = run->header.sections[order];
+    struct gb_run_section section = {0};
+    struct gb_merge merge = {.cursors = large->cursors[order],
+                             .first = run->first,
+                             .last = large->tables,
+                             .changes = large->changes[order].entries,
+                             .change_count = large->changes[order].count};
+    for (uint32_t i = merge.first; i <= merge.last; i++) {
+        gb_run_rewind(&merge.cursors[i], 0);
+    }
+    const size_t left = output->left;
+    uint32_t next_mark = block_bytes(&planned);
+    for (int32_t below = 0; output->error == 0 && gb_merge_next(&merge);) {
+        if (section.bytes >= next_mark && section.marks < planned.marks) {
+            gb_run_encode_mark(output->marks + output->marks_len,
+                               (struct gb_run_mark){merge.entry.key, section.bytes, below});
+            output->marks_len += GB_RUNS_MARK_BYTES;
+            section.marks++;
+            next_mark = section.bytes + block_bytes(&planned);
+        }
+        emit_entry(output, order, &merge);
+        below += merge.entry.effect;
+        section.entries++;
+        section.bytes = (uint32_t)(left - output->left);
+    }
+    for (uint32_t i = merge.first; i <= merge.last; i++) {
+        gb_run_reset(&merge.cursors[i]);
+    }
+    if (output->error == 0 && run->first == 0 && section.bytes != planned.bytes) {
+        output->error = GOBLIN_ECORRUPT;
+    }
+    run->header.sections[order] = section;
+}
+
+int gb_large_write_run(void *new_run, struct goblin_writer *writer)
+{
+    static const unsigned char zeros[1024];
+    struct gb_new_run *run = new_run;
+    struct gb_txn *txn = run->large->call->txn;
+    const struct gb_run_section *sections = run->header.sections;
+    const size_t marks = sections[GB_BY_NAME].marks + sections[GB_BY_SCORE].marks;
+    struct output output = {.writer = writer,
+                            .bytes = run->bytes,
+                            .left = run->header.size,
+                            .marks = gb_txn_alloc(txn, NULL, marks * GB_RUNS_MARK_BYTES)};
+    if (output.marks == NULL) {
+        return -ECANCELED;
+    }
+    GB_ASSERT((writer == NULL) != (run->bytes == NULL));
+    unsigned char id[GB_RUNS_ID_BYTES];
+    gb_store_le32(id, run->header.id);
+    emit(&output, (struct goblin_slice){id, sizeof(id)});
+    write_section(&output, run, GB_BY_NAME);
+    write_section(&output, run, GB_BY_SCORE);
+    emit(&output, (struct goblin_slice){output.marks, output.marks_len});
+    while (output.error == 0 && output.left > 0 && gb_txn_is_running(txn)) {
+        emit(&output, (struct goblin_slice){zeros, gb_min(output.left, sizeof(zeros))});
+    }
+    gb_txn_free(txn, output.marks);
+    return gb_txn_is_running(txn) ? output.error : -ECANCELED;
+}

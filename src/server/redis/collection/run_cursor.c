@@ -1,0 +1,227 @@
+/* Reads the entries of one run: see run_cursor.h. */
+#include "server/redis/collection/run_cursor.h"
+
+#include "base/assert.h"
+#include "base/clock.h"
+#include "base/rng.h"
+
+#define WINDOW_MIN_BYTES 1280u /* a block of short entries, and the head of the next */
+#define DRIVE_MIN_BYTES  (16 * GB_KIB)
+#define POPULAR_ACCESSES 3u
+#define RESIDENT_SHARE   5u /* the engine keeps no object in RAM that needs more of its memory */
+
+int gb_run_compare_names(struct goblin_slice a, struct goblin_slice b)
+{
+    int order = a.len > 0 && b.len > 0 ? memcmp(a.data, b.data, gb_min(a.len, b.len)) : 0;
+    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
+}
+
+static bool is_resident(const struct gb_run *run)
+{
+    return run->bytes != NULL || run->part.info.resident >= run->offset + run->header.size;
+}
+
+static bool fits_ram(const struct gb_run *run)
+{
+    return run->part.info.size <= run->call->txn->loop->context->memory_bytes / RESIDENT_SHARE;
+}
+
+/* The engine keeps only an object in RAM that is read whole. The chance of such a read is set so
+ * that they cost the drive no more than the lookups do. */
+void gb_run_consider_warming(struct gb_run *run)
+{
+    struct gb_txn *txn = run->call->txn;
+    const struct goblin_info *info = &run->part.info;
+    if (is_resident(run) || !gb_txn_require(txn, GB_TXN_ON_WORKER)) {
+        return;
+    }
+    run->call->reply->reads.tier = GB_METRICS_TIER_disk;
+    if (info->size <= GB_RUN_READ_BYTES ||
+        (info->accesses >= POPULAR_ACCESSES && fits_ram(run) &&
+         gb_rng_mix(gb_clock_ns()) % info->size < GB_RUN_READ_BYTES)) {
+        gb_txn_warm_part(txn, run->owner, &run->part);
+    }
+}
+
+bool gb_run_read(struct gb_run *run, uint32_t offset, void *to, size_t len)
+{
+    struct gb_txn *txn = run->call->txn;
+    GB_ASSERT(run->bytes == NULL && offset + len <= run->header.size);
+    /* The bytes count as memory on the loop, so that a long walk leaves it. */
+    return gb_txn_check(txn) && (txn->place != GB_TXN_ON_LOOP || gb_txn_charge(txn, len)) &&
+           gb_txn_read_part(txn, run->owner, &run->part,
+                            (struct gb_txn_range){run->offset + offset, len, 0}, to);
+}
+
+void gb_run_copy(struct gb_run_value value, size_t len,
+                 void (*take)(void *arg, struct goblin_slice bytes), void *arg)
+{
+    if (value.run->bytes != NULL) {
+        take(arg, (struct goblin_slice){value.run->bytes + value.offset, len});
+        return;
+    }
+    struct gb_txn *txn = value.run->call->txn;
+    void *window = gb_txn_alloc(txn, NULL, gb_min(len, GB_RUN_READ_BYTES));
+    for (uint32_t at = 0; at < len; at += GB_RUN_READ_BYTES) {
+        const struct goblin_slice bytes = {window, gb_min(len - at, GB_RUN_READ_BYTES)};
+        if (gb_run_read(value.run, value.offset + at, window, bytes.len)) {
+            take(arg, bytes);
+        }
+    }
+    gb_txn_free(txn, window);
+}
+
+/* ---- the window ----------------------------------------------------------------------------- */
+
+static const struct gb_run_section *section_of(const struct gb_run_cursor *cursor)
+{
+    return &cursor->run->header.sections[cursor->order];
+}
+
+static const unsigned char *fill_window(struct gb_run_cursor *cursor, uint32_t offset, uint32_t len)
+{
+    struct gb_run *run = cursor->run;
+    struct gb_run_window *window = &cursor->window;
+    const struct gb_run_section *section = section_of(cursor);
+    uint64_t wanted = gb_max(section->bytes / GB_RUNS_MARKS_MAX + 256,
+                             is_resident(run) ? WINDOW_MIN_BYTES : DRIVE_MIN_BYTES);
+    if (offset >= window->offset && offset - window->offset < 2 * window->len) {
+        wanted = gb_max(wanted, gb_min(2 * (uint64_t)window->len, GB_RUN_READ_BYTES));
+    } else if (++run->jumps == 8 + 2 * run->part.info.size / GB_RUN_READ_BYTES &&
+               !is_resident(run) && fits_ram(run)) {
+        gb_txn_warm_part(run->call->txn, run->owner, &run->part); /* they have cost more */
+    }
+    wanted = gb_min(gb_max(wanted, len), section->bytes - offset);
+    if (wanted > window->capacity) {
+        gb_txn_free(run->call->txn, window->bytes);
+        window->bytes = gb_txn_alloc(run->call->txn, &run->call->heap, wanted);
+        window->capacity = window->bytes != NULL ? (uint32_t)wanted : 0;
+    }
+    const uint32_t start = gb_run_entries_at(&run->header, cursor->order) + offset;
+    window->offset = offset;
+    window->len = gb_run_read(run, start, window->bytes, wanted) ? (uint32_t)wanted : 0;
+    return window->len > 0 ? window->bytes : NULL;
+}
+
+/* Returns `len` bytes of the section, or NULL if the attempt has ended. */
+static inline const unsigned char *view(struct gb_run_cursor *cursor, uint32_t offset, uint32_t len)
+{
+    const struct gb_run_window *window = &cursor->window;
+    const struct gb_run *run = cursor->run;
+    GB_DEV_ASSERT(len > 0 && offset + len <= section_of(cursor)->bytes);
+    if (run->bytes != NULL) {
+        return run->bytes + gb_run_entries_at(&run->header, cursor->order) + offset;
+    }
+    bool is_inside = offset >= window->offset && offset + len <= window->offset + window->len;
+    return is_inside ? window->bytes + (offset - window->offset) : fill_window(cursor, offset, len);
+}
+
+static void read_entry(struct gb_run_cursor *cursor, uint32_t offset)
+{
+    struct gb_run_entry *entry = &cursor->entry;
+    entry->name.data = NULL;
+    if (offset >= section_of(cursor)->bytes) {
+        return;
+    }
+    const uint32_t left = section_of(cursor)->bytes - offset;
+    const uint32_t head_max = (uint32_t)gb_min(left, GB_RUNS_ENTRY_HEAD_MAX);
+    const struct goblin_slice encoded = {view(cursor, offset, head_max), head_max};
+    uint32_t head = encoded.data != NULL ? gb_run_decode_head(entry, cursor->order, encoded) : 0;
+    if (head == 0 || head + entry->name.len + entry->value.len > left) {
+        gb_txn_fail(cursor->run->call->txn, GOBLIN_ECORRUPT);
+        return;
+    }
+    const bool is_short = entry->value.len <= GB_RUN_SHORT_VALUE_MAX;
+    const uint32_t value_at = head + (uint32_t)entry->name.len;
+    const uint32_t size = value_at + (uint32_t)entry->value.len;
+    const unsigned char *bytes = view(cursor, offset, is_short ? size : value_at);
+    if (bytes != NULL) {
+        entry->name.data = bytes + head;
+        entry->value.data = is_short ? bytes + value_at : NULL;
+        cursor->end = offset + size;
+        cursor->encoded = (struct goblin_slice){bytes, is_short ? size : value_at};
+    }
+}
+
+void gb_run_next(struct gb_run_cursor *cursor)
+{
+    GB_DEV_ASSERT(cursor->entry.name.data != NULL);
+    cursor->below += cursor->entry.effect;
+    cursor->passed_key = cursor->entry.key;
+    read_entry(cursor, cursor->end);
+}
+
+void gb_run_reset(struct gb_run_cursor *cursor)
+{
+    gb_txn_free(cursor->run->call->txn, cursor->marks);
+    gb_txn_free(cursor->run->call->txn, cursor->window.bytes);
+    *cursor = (struct gb_run_cursor){.run = cursor->run, .order = cursor->order};
+}
+
+/* ---- the index ------------------------------------------------------------------------------ */
+
+/* Returns the mark at the start of a block; after a failure, one beyond the end. */
+static struct gb_run_mark mark_of(struct gb_run_cursor *cursor, uint32_t block)
+{
+    struct gb_run *run = cursor->run;
+    GB_ASSERT(block <= section_of(cursor)->marks);
+    if (block == 0) {
+        return (struct gb_run_mark){0};
+    }
+    const uint32_t start = gb_run_marks_at(&run->header, cursor->order);
+    if (run->bytes == NULL && cursor->marks == NULL) {
+        const size_t len = (size_t)section_of(cursor)->marks * GB_RUNS_MARK_BYTES;
+        cursor->marks = gb_txn_alloc(run->call->txn, &run->call->heap, len);
+        gb_run_read(run, start, cursor->marks, len);
+    }
+    const unsigned char *marks = run->bytes != NULL ? run->bytes + start : cursor->marks;
+    return gb_txn_is_running(run->call->txn)
+               ? gb_run_decode_mark(marks + (size_t)(block - 1) * GB_RUNS_MARK_BYTES)
+               : (struct gb_run_mark){.offset = UINT32_MAX};
+}
+
+void gb_run_rewind(struct gb_run_cursor *cursor, uint32_t block)
+{
+    const struct gb_run_mark mark = mark_of(cursor, block);
+    cursor->below = mark.below;
+    cursor->passed_key = mark.key;
+    read_entry(cursor, mark.offset);
+}
+
+static bool is_at_most(const struct gb_run_cursor *cursor, const struct gb_run_entry *target)
+{
+    return cursor->entry.name.data != NULL && gb_run_compare(&cursor->entry, target) <= 0;
+}
+
+uint32_t gb_run_find_block(struct gb_run_cursor *cursor, const struct gb_run_entry *target)
+{
+    uint32_t low = 0;
+    for (uint32_t high = section_of(cursor)->marks; low < high;) {
+        const uint32_t middle = high - (high - low) / 2;
+        const uint64_t key = mark_of(cursor, middle).key;
+        if (key == target->key) {
+            gb_run_rewind(cursor, middle); /* only the entry has the name */
+        }
+        if (key < target->key || (key == target->key && is_at_most(cursor, target))) {
+            low = middle;
+        } else {
+            high = middle - 1;
+        }
+    }
+    return low;
+}
+
+void gb_run_seek(struct gb_run_cursor *cursor, const struct gb_run_entry *target)
+{
+    GB_DEV_ASSERT(target != &cursor->entry);
+    const uint32_t block = gb_run_find_block(cursor, target);
+    /* Sorted lookups continue where the last one has ended. */
+    bool is_past_start =
+        cursor->entry.name.data != NULL && cursor->end > mark_of(cursor, block).offset;
+    if (!is_past_start || !(cursor->passed_key < target->key || is_at_most(cursor, target))) {
+        gb_run_rewind(cursor, block);
+    }
+    while (cursor->entry.name.data != NULL && gb_run_compare(&cursor->entry, target) < 0) {
+        gb_run_next(cursor);
+    }
+}

@@ -1,0 +1,231 @@
+/*
+ * The commands that list or store the union, the intersection or the difference of sets.
+ *
+ * Problem: There may be thousands of sets, and neither they nor the result need fit in memory.
+ *
+ * Method: Compute the result for one *slice* of the names' hashes at a time, with one set open. The
+ * first slice has all hashes. One whose result grows too large is halved.
+ *
+ * Invariants: The slices cover each hash once, and all of them see the same sets.
+ */
+#include "base/assert.h"
+#include "server/redis/collection/collection.h"
+#include "server/redis/commands/commands.h"
+
+#define SLICE_MAX_BYTES (512 * GB_KIB)
+
+enum operation { UNION, INTERSECTION, DIFFERENCE };
+
+struct slices {
+    struct gb_redis_call *call;
+    size_t first; /* argument */
+    size_t start; /* the argument with which a slice begins */
+    uint64_t from;
+    uint64_t to;
+    uint64_t members; /* of all sets together */
+    struct gb_compact result;
+};
+
+static bool is_too_large(const struct slices *slices)
+{
+    return slices->result.len > SLICE_MAX_BYTES && slices->result.positions > 1 &&
+           slices->to - slices->from > 1;
+}
+
+static bool add_new(void *arg, const struct gb_member *member)
+{
+    struct slices *slices = arg;
+    gb_compact_set(&slices->result, GB_COMPACT_NONE,
+                   (struct gb_pair){member->name, GOBLIN_LITERAL("")});
+    return !is_too_large(slices);
+}
+
+static bool add_any(void *arg, const struct gb_member *member)
+{
+    struct slices *slices = arg;
+    return gb_compact_find(&slices->result, member->name) != GB_COMPACT_NONE ||
+           add_new(slices, member);
+}
+
+static bool remove_any(void *arg, const struct gb_member *member)
+{
+    struct slices *slices = arg;
+    gb_compact_remove(&slices->result, gb_compact_find(&slices->result, member->name));
+    return slices->result.count > 0;
+}
+
+static void visit_slice(struct slices *slices, struct gb_collection *set,
+                        bool (*visit)(void *arg, const struct gb_member *member))
+{
+    gb_collection_scan(
+        set, (struct gb_collection_scan){slices->from, slices->to, UINT64_MAX, visit, slices});
+}
+
+static void apply(struct slices *slices, struct gb_collection *set)
+{
+    const enum operation operation = (enum operation)slices->call->command->variant;
+    struct gb_compact *result = &slices->result;
+    if (operation == UNION || (operation == DIFFERENCE && set->count < result->count)) {
+        visit_slice(slices, set, operation == UNION ? add_any : remove_any);
+        return;
+    }
+    for (size_t i = 0; result->count > 0 && i < result->positions; i++) {
+        const struct goblin_slice name = gb_compact_at(result, i).name;
+        if (name.data != NULL &&
+            (gb_collection_find(set, name).name.data != NULL) == (operation == DIFFERENCE)) {
+            gb_compact_remove(result, i);
+        }
+    }
+}
+
+/* Computes the current slice, or stops when it is too large. */
+static bool compute_slice(struct slices *slices)
+{
+    struct gb_redis_call *call = slices->call;
+    uint64_t members = 0;
+    gb_compact_close(&slices->result);
+    for (size_t i = slices->first; i < call->argc && !is_too_large(slices); i++) {
+        struct gb_collection set;
+        const size_t swapped = i == slices->start ? slices->first : i;
+        if (!gb_txn_trim(call->txn) ||
+            !gb_collection_open(&set, call, i == slices->first ? slices->start : swapped,
+                                GB_REDIS_SET)) {
+            return false;
+        }
+        if (i == slices->first) {
+            visit_slice(slices, &set, add_new);
+        } else {
+            apply(slices, &set);
+        }
+        members += set.count;
+        gb_collection_close(&set);
+    }
+    if (slices->from == 0) {
+        slices->members = members;
+    } else if (members != slices->members && !is_too_large(slices)) {
+        gb_txn_stop(call->txn, GB_TXN_CONFLICT); /* a set has been evicted */
+    }
+    return gb_txn_is_running(call->txn);
+}
+
+static int64_t stored_bytes(struct gb_redis_call *call, struct gb_redis_key key)
+{
+    return key.object.exists
+               ? (int64_t)key.object.size + gb_txn_parts_bytes(call->txn->loop->store,
+                                                               gb_txn_name(key.handle),
+                                                               key.object.marks, key.object.flags)
+               : 0;
+}
+
+/* An intersection begins with its smallest set. */
+static struct slices begin_slices(struct gb_redis_call *call, size_t first)
+{
+    struct slices slices = {.call = call, .first = first, .start = first, .result.call = call};
+    int64_t min_bytes = INT64_MAX;
+    for (size_t i = first;
+         call->command->variant == INTERSECTION && i < call->argc && gb_txn_trim(call->txn); i++) {
+        const int64_t bytes = stored_bytes(call, gb_redis_find(call, i));
+        if (bytes < min_bytes) {
+            min_bytes = bytes;
+            slices.start = i;
+        }
+    }
+    return slices;
+}
+
+/* Computes the next slice. After false, the reply has been written. */
+static bool advance(struct slices *slices)
+{
+    uint64_t width = slices->to > 0 ? slices->to - slices->from : GB_COLLECTION_HASHES;
+    width *= slices->result.len < SLICE_MAX_BYTES / 4 ? 2 : 1;
+    slices->from = slices->to;
+    slices->to = gb_min(slices->from + width, GB_COLLECTION_HASHES);
+    while (compute_slice(slices)) {
+        if (!is_too_large(slices)) {
+            return true;
+        }
+        slices->to -= (slices->to - slices->from) / 2;
+        GB_ASSERT(slices->from < slices->to);
+    }
+    return false;
+}
+
+/* The members are collected aside, because their number comes first. */
+static void run_list(struct gb_redis_call *call)
+{
+    struct slices slices = begin_slices(call, 1);
+    struct gb_redis_reply *reply = call->reply;
+    struct gb_redis_reply aside = {.text.loop = call->txn->loop};
+    uint64_t count = 0;
+    while (slices.to < GB_COLLECTION_HASHES) {
+        if (!advance(&slices)) {
+            gb_reply_clear(&aside);
+            return;
+        }
+        call->reply = &aside;
+        for (size_t i = 0; i < slices.result.positions; i++) {
+            const struct goblin_slice name = gb_compact_at(&slices.result, i).name;
+            if (name.data != NULL) {
+                gb_reply_bulk(call, name);
+            }
+        }
+        call->reply = reply;
+        count += slices.result.count;
+    }
+    gb_reply_set(call, count);
+    gb_reply_move(call, &aside);
+}
+
+/* Opens the key again, because gb_txn_trim may have freed it. */
+static void reopen(struct gb_collection *set)
+{
+    set->key.handle = gb_redis_find(set->call, 1).handle;
+    for (uint32_t i = 0; set->large != NULL && i < set->large->tables; i++) {
+        set->large->runs[i].owner = set->key.handle;
+    }
+}
+
+static void run_store(struct gb_redis_call *call)
+{
+    struct slices slices = begin_slices(call, 2);
+    struct gb_collection set;
+    gb_collection_init(&set, call, NULL, GB_REDIS_SET);
+    /* A full store takes a smaller set in place of tables, but not a longer value in place of their
+     * root. */
+    const struct gb_redis_key old = gb_redis_find(call, 1);
+    const bool had_tables = gb_parts_slots(old.object.marks, old.object.flags) != 0;
+    call->txn->attempt.growth_bytes -= had_tables ? stored_bytes(call, old) : 0;
+
+    while (slices.to < GB_COLLECTION_HASHES) {
+        if ((set.large != NULL && !gb_collection_check_size(&set)) || !advance(&slices)) {
+            return;
+        }
+        reopen(&set);
+        for (size_t i = 0; i < slices.result.positions; i++) {
+            const struct gb_member member = {.name = gb_compact_at(&slices.result, i).name};
+            if (member.name.data != NULL) {
+                gb_collection_set(&set, &(struct gb_member){.score = 0}, member);
+            }
+        }
+        if (set.large == NULL &&
+            set.compact.len > (had_tables ? GB_TXN_OWNER_BYTES : SLICE_MAX_BYTES)) {
+            gb_collection_convert(&set, had_tables ? GB_LARGE_REPLACES : GB_LARGE_CHANGES);
+            gb_compact_close(&set.compact);
+        }
+    }
+    gb_compact_close(&slices.result);
+    set.is_changed = true;
+    if (gb_collection_save(&set)) {
+        gb_reply_integer(call, (int64_t)set.count);
+    }
+}
+
+const struct gb_redis_command gb_redis_set_algebra_commands[] = {
+    {"sdiff", run_list, -2, GB_REDIS_READS, GB_REDIS_ALL_KEYS, DIFFERENCE},
+    {"sdiffstore", run_store, -3, GB_REDIS_CREATES, GB_REDIS_ALL_KEYS, DIFFERENCE},
+    {"sinter", run_list, -2, GB_REDIS_READS, GB_REDIS_ALL_KEYS, INTERSECTION},
+    {"sinterstore", run_store, -3, GB_REDIS_CREATES, GB_REDIS_ALL_KEYS, INTERSECTION},
+    {"sunion", run_list, -2, GB_REDIS_READS, GB_REDIS_ALL_KEYS, UNION},
+    {"sunionstore", run_store, -3, GB_REDIS_CREATES, GB_REDIS_ALL_KEYS, UNION},
+    {0},
+};

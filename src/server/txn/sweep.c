@@ -1,0 +1,185 @@
+/* Removes unused parts: see sweep.h. Each step is a transaction. */
+#include "server/txn/sweep.h"
+
+#include <stdlib.h>
+
+#include <goblin/groups.h>
+#include <goblin/stats.h>
+
+#include "base/assert.h"
+#include "base/clock.h"
+#include "base/macros.h"
+#include "server/txn/txn_internal.h"
+#include "server/txn/txn_parts.h"
+
+#define STEP_KEYS    20000u
+#define SUSPECTS_MAX 64u
+#define REST_FACTOR  50
+#define PERIOD_MS    1000 /* between two walks */
+#define STOP         2    /* a result of the visitor */
+
+struct suspects {
+    unsigned count;
+    struct {
+        struct goblin_slice owner; /* in `names` */
+        unsigned slots;            /* of parts that it does not list */
+    } of[SUSPECTS_MAX];
+    size_t names_len;
+    unsigned char names[3 * GOBLIN_KEY_MAX];
+};
+
+struct gb_part_sweep {
+    struct gb_txn txn;
+    struct gb_deadline timer;
+    uint64_t cursor; /* 0 between two walks */
+    struct {
+        uint64_t parts;
+        uint64_t objects;
+        uint64_t puts;
+    } seen; /* when the last walk began */
+    int64_t rest_ms;
+    struct suspects suspects; /* they outlast an attempt */
+};
+
+static bool is_cache(const struct gb_part_sweep *sweep)
+{
+    return sweep->txn.loop->context->mode == GOBLIN_MODE_CACHE;
+}
+
+/* A program could give the flags of an owner to another object, and store mode must keep that. */
+static bool may_remove_owner(const struct gb_part_sweep *sweep, const struct goblin_info *info)
+{
+    return is_cache(sweep) || info->size == GB_TXN_OWNER_BYTES;
+}
+
+static int add_suspect(struct suspects *suspects, struct goblin_slice owner, unsigned slots)
+{
+    GB_ASSERT(suspects->count < SUSPECTS_MAX);
+    owner.data = memcpy(suspects->names + suspects->names_len, owner.data, owner.len);
+    suspects->names_len += owner.len;
+    suspects->of[suspects->count].owner = owner;
+    suspects->of[suspects->count++].slots = slots;
+    bool is_full = suspects->count == SUSPECTS_MAX ||
+                   suspects->names_len + GOBLIN_KEY_MAX > sizeof(suspects->names);
+    return is_full ? STOP : 0;
+}
+
+static int examine(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    struct gb_part_sweep *sweep = arg;
+    struct goblin *store = sweep->txn.loop->store;
+    if (!gb_parts_is_part(key, info->marks, info->flags)) {
+        bool is_broken = may_remove_owner(sweep, info) &&
+                         gb_txn_parts_bytes(store, key, info->marks, info->flags) < 0;
+        return is_broken ? add_suspect(&sweep->suspects, key, 0) : 0;
+    }
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    const struct goblin_slice name = gb_parts_owner(key, buffer);
+    const unsigned slots = 1u << (unsigned)gb_parts_slot_of(key);
+    struct goblin_info owner;
+    bool is_listed = goblin_stat(store, name, &owner) == GOBLIN_OK &&
+                     (gb_parts_slots(owner.marks, owner.flags) & slots) != 0;
+    return is_listed || name.len == 0 ? 0 : add_suspect(&sweep->suspects, name, slots);
+}
+
+/* Returns whether a new walk could find anything that the last one did not. */
+static bool begin_walk(struct gb_part_sweep *sweep)
+{
+    struct goblin_stats stats;
+    goblin_stats(sweep->txn.loop->store, &stats);
+    bool has_changed = stats.objects != sweep->seen.objects || stats.puts != sweep->seen.puts;
+    sweep->seen.parts = goblin_group_count_parts(sweep->txn.loop->store);
+    sweep->seen.objects = stats.objects;
+    sweep->seen.puts = stats.puts;
+    return has_changed && (is_cache(sweep) || stats.drives_missing == 0);
+}
+
+static void remove_unused(struct gb_part_sweep *sweep)
+{
+    struct gb_txn *txn = &sweep->txn;
+    const struct suspects *suspects = &sweep->suspects;
+    struct gb_txn_key *keys[SUSPECTS_MAX];
+    for (unsigned i = 0; i < suspects->count; i++) {
+        gb_txn_expect_key(txn, suspects->of[i].owner);
+    }
+    for (unsigned i = 0; i < suspects->count; i++) {
+        keys[i] = gb_txn_open(txn, suspects->of[i].owner);
+        bool exists = gb_txn_stat(txn, keys[i]).exists;
+        if (!gb_txn_is_running(txn)) {
+            return;
+        }
+        keys[i]->new_slots |= suspects->of[i].slots;
+        if (!exists && keys[i]->seen == GB_TXN_PRESENT && may_remove_owner(sweep, &keys[i]->info)) {
+            gb_txn_delete(txn, keys[i]);
+        }
+    }
+    gb_txn_drop_parts(txn, keys, suspects->count);
+}
+
+static void run_step(struct gb_txn *txn)
+{
+    struct gb_part_sweep *sweep = GB_CONTAINER_OF(txn, struct gb_part_sweep, txn);
+    if (sweep->suspects.count == 0 && !gb_txn_require(txn, GB_TXN_ON_LONG_WORKER)) {
+        return;
+    }
+    if (sweep->suspects.count == 0 && (sweep->cursor != 0 || begin_walk(sweep))) {
+        const int64_t began_ms = gb_clock_read_ms(CLOCK_THREAD_CPUTIME_ID);
+        int rc = goblin_iterate(txn->loop->store, &sweep->cursor, STEP_KEYS, examine, sweep);
+        const int64_t took_ms = gb_clock_read_ms(CLOCK_THREAD_CPUTIME_ID) - began_ms;
+        sweep->rest_ms = rc == STOP ? 0 : took_ms * REST_FACTOR;
+    }
+    txn->place = GB_TXN_ON_WORKER; /* a holder of locks must not queue behind walks */
+    remove_unused(sweep);
+}
+
+static void undo_step(struct gb_txn *txn)
+{
+    (void)txn; /* it has no reply to discard */
+}
+
+static void schedule(struct gb_part_sweep *sweep)
+{
+    struct gb_loop *loop = sweep->txn.loop;
+    if (!loop->draining) {
+        gb_loop_arm(loop, &sweep->timer,
+                    loop->now_ms + (sweep->cursor != 0 ? sweep->rest_ms : PERIOD_MS));
+    }
+}
+
+static void end_step(struct gb_txn *txn)
+{
+    struct gb_part_sweep *sweep = GB_CONTAINER_OF(txn, struct gb_part_sweep, txn);
+    if (sweep->suspects.count > 0) {
+        sweep->seen.objects = UINT64_MAX; /* a removal may have failed */
+    }
+    sweep->suspects.names_len = sweep->suspects.count = 0;
+    schedule(sweep);
+}
+
+static void on_timer(struct gb_deadline *timer)
+{
+    struct gb_part_sweep *sweep = GB_CONTAINER_OF(timer, struct gb_part_sweep, timer);
+    /* The loss of the last part still needs a walk, for its owner. */
+    bool is_needed = sweep->cursor != 0 || sweep->seen.parts > 0 ||
+                     goblin_group_count_parts(sweep->txn.loop->store) > 0;
+    if (!is_needed || gb_txn_start(&sweep->txn)) {
+        end_step(&sweep->txn);
+    }
+}
+
+struct gb_part_sweep *gb_part_sweep_start(struct gb_txns *txns, struct gb_loop *loop)
+{
+    struct gb_part_sweep *sweep = calloc(1, sizeof(*sweep));
+    if (sweep != NULL) {
+        sweep->txn = (struct gb_txn){
+            .txns = txns, .loop = loop, .body = run_step, .undo = undo_step, .done = end_step};
+        sweep->timer.fire = on_timer;
+        schedule(sweep);
+    }
+    return sweep;
+}
+
+void gb_part_sweep_stop(struct gb_part_sweep *sweep)
+{
+    gb_wheel_drop(&sweep->txn.loop->wheel, &sweep->timer);
+}

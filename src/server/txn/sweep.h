@@ -1,0 +1,27 @@
+/*
+ * Removes the parts (txn_parts.h) that no owner lists.
+ *
+ * Problem: Expiry, eviction, a crash, a flush or another protocol removes an owner without its
+ * parts, and eviction may remove a part without its owner.
+ *
+ * Method: While the store has parts and changes, walk its index in steps, with a fiftieth of one
+ * CPU. A step collects the keys that look incomplete, and checks them again under their locks. It
+ * reads nothing from the drive.
+ *
+ * Invariant: Store mode removes nothing while a drive is missing, since that may hold the rest.
+ *
+ * Threads: the loop's.
+ */
+#ifndef GB_SERVER_TXN_SWEEP_H
+#define GB_SERVER_TXN_SWEEP_H
+
+#include "server/txn/txn.h"
+
+struct gb_part_sweep;
+
+/* Returns NULL without memory. Free the result after the loop has ended. */
+struct gb_part_sweep *gb_part_sweep_start(struct gb_txns *txns, struct gb_loop *loop);
+/* Call it when the loop stops. */
+void gb_part_sweep_stop(struct gb_part_sweep *sweep);
+
+#endif

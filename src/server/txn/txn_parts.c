@@ -1,0 +1,188 @@
+/* Finds, writes and deletes the parts of values: see txn_parts.h. txn_read.c reads them. */
+#include "server/txn/txn_parts.h"
+
+#include <goblin/peek.h>
+
+#include "base/assert.h"
+#include "server/backend/backend_local.h"
+#include "server/txn/txn_internal.h"
+
+static unsigned lowest(unsigned slots)
+{
+    return (unsigned)__builtin_ctz(slots);
+}
+
+/* `flags` says whether this counts as an access. */
+static bool stat_part(struct goblin *store, struct goblin_slice owner, struct gb_txn_part *part,
+                      unsigned flags)
+{
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    const struct goblin_slice name = gb_parts_key(owner, part->slot, buffer);
+    return goblin_stat(store, name, &part->info) == GOBLIN_OK &&
+           gb_parts_is_part(name, part->info.marks, part->info.flags) &&
+           (flags == GOBLIN_GET_QUIET ||
+            goblin_peek(store, name, part->info.version, 0, NULL, 0, flags) == GOBLIN_OK);
+}
+
+int64_t gb_txn_parts_bytes(struct goblin *store, struct goblin_slice key, uint8_t marks,
+                           uint32_t flags)
+{
+    int64_t bytes = 0;
+    uint32_t found = 0;
+    for (unsigned slots = gb_parts_slots(marks, flags); slots != 0; slots &= slots - 1) {
+        struct gb_txn_part part = {.slot = lowest(slots)};
+        if (!stat_part(store, key, &part, GOBLIN_GET_QUIET)) {
+            return -1;
+        }
+        found = gb_parts_add(found, part.slot, part.info.flags);
+        bytes += (int64_t)part.info.size;
+    }
+    return found == 0 || found == flags ? bytes : -1;
+}
+
+struct gb_txn_part gb_txn_own_part(const struct gb_txn_key *owner)
+{
+    const struct goblin_info pending = {.size = owner->object.size, .resident = owner->object.size};
+    return (struct gb_txn_part){GB_TXN_OWNER, owner->object.is_stored ? owner->info : pending};
+}
+
+bool gb_txn_find_part(struct gb_txn *txn, const struct gb_txn_key *owner, uint32_t id,
+                      struct gb_txn_part *part)
+{
+    if (stat_part(txn->loop->store, gb_txn_name(owner), part, GOBLIN_GET_AUXILIARY) &&
+        part->info.flags == gb_parts_flags(id)) {
+        return true;
+    }
+    if (txn->deadline_ms == 0 && txn->mode != GB_TXN_IN_PIECES) {
+        gb_txn_stop(txn, GB_TXN_CONFLICT);
+    }
+    return false;
+}
+
+static unsigned seen_slots(const struct gb_txn_key *key)
+{
+    return key->seen == GB_TXN_PRESENT ? gb_parts_slots(key->info.marks, key->info.flags) : 0;
+}
+
+static unsigned pending_slots(const struct gb_txn_key *key)
+{
+    return gb_parts_slots(key->object.marks, key->object.flags);
+}
+
+static unsigned stored_slots(const struct gb_txn *txn, const struct gb_txn_key *key)
+{
+    struct goblin_info info;
+    bool exists = goblin_stat(txn->loop->store, gb_txn_name(key), &info) == GOBLIN_OK;
+    return exists ? gb_parts_slots(info.marks, info.flags) : 0;
+}
+
+void gb_txn_use_parts(struct gb_txn *txn, const struct gb_txn_key *key)
+{
+    for (unsigned slots = seen_slots(key); slots != 0; slots &= slots - 1) {
+        (void)stat_part(txn->loop->store, gb_txn_name(key),
+                        &(struct gb_txn_part){.slot = lowest(slots)}, GOBLIN_GET_AUXILIARY);
+    }
+}
+
+/* ---- writes --------------------------------------------------------------------------------- */
+
+/* Keeps a crash from undoing earlier writes without later ones. A cache may lose a value with the
+ * power, so it needs that only for a kill. */
+static int separate_writes(const struct gb_txn *txn)
+{
+    GB_DEV_ASSERT(txn->place != GB_TXN_ON_LOOP);
+    bool must_sync = txn->loop->context->mode == GOBLIN_MODE_STORE ||
+                     gb_local_of(txn->loop->backend)->durability == GOBLIN_DURABILITY_SYNCED;
+    return must_sync ? goblin_sync(txn->loop->store) : goblin_list_changes(txn->loop->store, false);
+}
+
+static int stream_part(struct goblin *store, struct goblin_slice name,
+                       const struct gb_txn_new_part *part)
+{
+    struct goblin_writer *writer = NULL;
+    int rc = goblin_writer_begin_copy(&writer, store, name, part->size);
+    rc = rc < 0 ? rc : goblin_writer_amend(writer, 0, 0, gb_parts_flags(part->id), GB_PARTS_MARKS);
+    if (rc >= 0 && part->effect == GB_TXN_PART_REPLACES) {
+        rc = goblin_writer_use_reserve(writer);
+    }
+    rc = rc < 0 ? rc : part->fill(part->arg, writer);
+    if (rc < 0) {
+        goblin_writer_abort(writer);
+        return rc;
+    }
+    return goblin_writer_commit(writer, NULL);
+}
+
+int gb_txn_write_part(struct gb_txn *txn, struct gb_txn_key *owner,
+                      const struct gb_txn_new_part *new_part, struct gb_txn_part *out)
+{
+    GB_ASSERT(txn->mode != GB_TXN_SINGLE_READ);
+    if (!gb_txn_require(txn, GB_TXN_ON_WORKER) || owner == NULL ||
+        !gb_txn_charge(txn, new_part->fill_bytes)) {
+        return GOBLIN_EKEY;
+    }
+    gb_txn_refund(txn, new_part->fill_bytes); /* the attempt keeps that memory */
+
+    struct goblin *store = txn->loop->store;
+    out->slot = lowest(~(new_part->busy_slots | pending_slots(owner) | stored_slots(txn, owner)));
+    if (out->slot >= GB_PARTS_SLOTS) {
+        return GOBLIN_ECORRUPT;
+    }
+    /* A crash could still bring back an owner of the part that this one replaces. */
+    bool replaces_foreign = (owner->new_slots >> out->slot & 1) == 0 &&
+                            stat_part(store, gb_txn_name(owner), out, GOBLIN_GET_QUIET);
+    int rc = replaces_foreign ? separate_writes(txn) : 0;
+    if (rc < 0) {
+        return rc;
+    }
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    owner->new_slots |= 1u << out->slot;
+    txn->attempt.new_parts++;
+    gb_txn_enter_writers(txn);
+    rc = stream_part(store, gb_parts_key(gb_txn_name(owner), out->slot, buffer), new_part);
+    gb_txn_leave_writers(txn);
+    /* A small cache may have evicted it already. */
+    return rc < 0 || stat_part(store, gb_txn_name(owner), out, GOBLIN_GET_QUIET) ? rc : -ENOSPC;
+}
+
+/* ---- commits -------------------------------------------------------------------------------- */
+
+static unsigned dropped_slots(const struct gb_txn_key *key)
+{
+    return (seen_slots(key) | key->new_slots) & ~pending_slots(key);
+}
+
+bool gb_txn_prepare_parts(struct gb_txn *txn)
+{
+
+    unsigned dropped = 0;
+    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        if (key->write != GB_TXN_NO_WRITE) {
+
+            dropped |= dropped_slots(key);
+        }
+    }
+    int rc = txn->attempt.new_parts > 0 ? separate_writes(txn) : 0;
+    txn->attempt.new_parts = 0;
+    return rc < 0 ? gb_txn_fail(txn, rc) : dropped == 0 || gb_txn_require(txn, GB_TXN_ON_WORKER);
+}
+
+void gb_txn_drop_parts(struct gb_txn *txn, struct gb_txn_key *const *keys, size_t count)
+{
+    unsigned dropped = 0;
+    for (size_t i = 0; i < count; i++) {
+        dropped |= dropped_slots(keys[i]);
+    }
+    /* After an error, the sweep finds them. */
+    int rc = dropped != 0 ? separate_writes(txn) : 0;
+    for (size_t i = 0; dropped != 0 && i < count; i++) {
+        const struct goblin_put_options options = {.durability = GOBLIN_DURABILITY_NONE};
+        const struct goblin_slice owner = gb_txn_name(keys[i]);
+        unsigned slots = dropped_slots(keys[i]) & ~stored_slots(txn, keys[i]);
+        for (; rc >= 0 && slots != 0; slots &= slots - 1) {
+            unsigned char buffer[GB_PARTS_KEY_BYTES];
+            rc = goblin_delete(txn->loop->store, gb_parts_key(owner, lowest(slots), buffer),
+                               &options);
+        }
+    }
+}

@@ -1,0 +1,65 @@
+/*
+ * Values with parts (base/parts.h) in transactions.
+ *
+ * Problem: A part is too large for a batch, and the engine evicts each object on its own. A value
+ * must still be whole or absent, and leave nothing behind.
+ *
+ * Method: The owner's lock also guards its parts. A body writes a new part at once, into a slot
+ * that is not in use, and then puts an owner that lists it. The commit of that put makes the change
+ * visible, and deletes the parts that are no longer listed. Any others are left to sweep.h. An
+ * owner that lacks a part counts as absent, and each use of an owner counts for its parts too.
+ *
+ * Invariants: No part that the stored owner lists is replaced or deleted. Where a power loss must
+ * not lose a value, a sync separates a part's write from the owner that lists it, and an owner that
+ * drops a part from its removal.
+ */
+#ifndef GB_SERVER_TXN_PARTS_H
+#define GB_SERVER_TXN_PARTS_H
+
+#include <goblin/writer.h>
+
+#include "base/parts.h"
+#include "server/txn/txn.h"
+
+#define GB_TXN_OWNER_BYTES 4096u          /* its size in store mode; a cache allows less */
+#define GB_TXN_OWNER       GB_PARTS_SLOTS /* instead of a slot: the owner's own bytes */
+
+struct gb_txn_part {
+    unsigned slot;
+    struct goblin_info info;
+};
+
+/* Describes the bytes of an existing owner itself. */
+struct gb_txn_part gb_txn_own_part(const struct gb_txn_key *owner);
+/* Looks up the part in part->slot, and counts an access. Returns false unless it has that id; the
+ * attempt may then be repeated, because the owner may have changed. */
+bool gb_txn_find_part(struct gb_txn *txn, const struct gb_txn_key *owner, uint32_t id,
+                      struct gb_txn_part *part);
+/* Counts nothing. */
+bool gb_txn_read_part(struct gb_txn *txn, struct gb_txn_key *owner, const struct gb_txn_part *part,
+                      struct gb_txn_range range, void *to);
+/* Reads and discards a part, so that the engine may keep it in RAM. Updates part->info. */
+void gb_txn_warm_part(struct gb_txn *txn, const struct gb_txn_key *owner, struct gb_txn_part *part);
+
+/* A part that replaces at least as much may use the reserves of a full store. */
+enum gb_txn_part_effect { GB_TXN_PART_ADDS, GB_TXN_PART_REPLACES };
+
+struct gb_txn_new_part {
+    uint32_t id;
+    uint64_t size;
+    unsigned busy_slots; /* besides those of the stored and the pending owner */
+    enum gb_txn_part_effect effect;
+    int (*fill)(void *arg, struct goblin_writer *writer);
+    void *arg;
+    uint64_t fill_bytes; /* its memory, which it should not wait for while it holds a writer */
+};
+
+/* Writes a part, on a worker. Returns GOBLIN_OK or an error, which need not end the attempt. */
+int gb_txn_write_part(struct gb_txn *txn, struct gb_txn_key *owner,
+                      const struct gb_txn_new_part *new_part, struct gb_txn_part *out);
+
+/* Returns the bytes of the parts that an object lists, or -1 if it lacks one. */
+int64_t gb_txn_parts_bytes(struct goblin *store, struct goblin_slice key, uint8_t marks,
+                           uint32_t flags);
+
+#endif

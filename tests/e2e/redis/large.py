@@ -1,0 +1,250 @@
+"""A large collection is cheap to change, is whole or absent after anything, and leaves no space behind."""
+import contextlib
+import itertools
+import os
+import pathlib
+import random
+import subprocess
+import threading
+import time
+import urllib.error
+import urllib.parse
+
+from resp import MIB, Error, expect, expect_error, in_parallel, run_tests
+from launch import metric_in, until
+
+STORE = "--store-mode", "store"
+# Compact; about to leave that form; and with a table of each of the first three classes.
+SIZES = 100, 470, 1000, 15000, 30000
+
+
+def goblin(*arguments):
+    subprocess.run([os.environ["GOBLIN"], *arguments], check=True, timeout=120, stdout=subprocess.DEVNULL)
+
+
+def names(*bounds):
+    return [b"%032d" % i for i in range(*bounds)]
+
+
+def metric(site, name):
+    return metric_in(site.http("metrics").read().decode(), "goblin_" + name)
+
+
+def expect_objects(site, count):
+    until(lambda: metric(site, "objects") == count, f"a store with {count} objects")
+
+
+def grow(redis, key, count):
+    """Makes a set whose members are spread over several tables and the journal."""
+    ends = [0, count * 9 // 10, count - 10, count]
+    for first, end in itertools.pairwise(ends):
+        assert first == end or redis("SADD", key, *names(first, end)) == end - first
+
+
+def expect_prefix(redis, key):
+    """Returns n for a set that has exactly the first n names."""
+    members = sorted(redis("SMEMBERS", key))
+    expect(members, names(len(members)))
+    return len(members)
+
+
+def test_a_million_members_fit_in_little_memory_and_a_change_writes_little(site):
+    redis, count = site.start("--memory", "64M", size="1G"), 1000000
+    for first in range(0, count, 100000):
+        expect(redis("SADD", "tag", *names(first, first + 100000)), 100000)
+    written, read = metric(site, "device_write_bytes_total"), metric(site, "device_read_bytes_total")
+    expect(redis.pipeline(*(["SADD", "tag", name] for name in names(count, count + 2000))), [1] * 2000)
+    assert metric(site, "device_write_bytes_total") - written < 2000 * 12000
+    assert metric(site, "device_read_bytes_total") - read < 2000 * MIB / 2
+    expect(redis("SUNIONSTORE", "copy", "none", "tag"), count + 2000)
+    expect(expect_prefix(redis, "copy"), count + 2000)
+    expect(redis("DEL", "tag", "copy"), 2)
+    expect(metric(site, "objects"), 0)
+
+
+def test_the_limits_refuse_a_command_whole(site):
+    redis, value = site.start("--memory", "64M", size="1G"), random.Random(1).randbytes(8 * MIB)
+    expect([redis("HSET", "h", i, value) for i in range(9)], [1] * 9)
+    expect_error(redis("HSET", "h", "a", 1, "b", value), "ERR the hash would exceed the limit")
+    expect_error(redis("HSET", "h", "a", 1, bytes(MIB + 1), 1), "ERR member is too long")
+    expect(redis.pipeline(["HKEYS", "h"], ["HGET", "h", 3]), [[b"%d" % i for i in range(9)], value])
+    assert 72 * MIB < redis("MEMORY", "USAGE", "h") < 73 * MIB
+    expect(redis("HDEL", "h", *range(8)), 8)
+    assert redis("MEMORY", "USAGE", "h") < 9 * MIB
+
+
+def test_scans_honour_count_and_survive_changes(site):
+    redis = site.start()
+    for count in 200, *SIZES[1:]:
+        members = names(count)
+        redis.pipeline(["DEL", "S", "H", "Z"], ["SADD", "S", *members],
+                       ["HSET", "H", *(word for name in members for word in (name, 7))],
+                       ["ZADD", "Z", *(word for name in members for word in (7, name))])
+        for key, remove, width in ("S", "SREM", 1), ("H", "HDEL", 2), ("Z", "ZREM", 2):
+            cursor, seen = 0, set()
+            while cursor != b"0":
+                cursor, page = redis(key + "SCAN", key, cursor, "COUNT", 150)
+                assert 0 < len(page) <= 151 * width and (width == 1 or set(page[1::2]) == {b"7"})
+                seen.update(page[::width])
+                redis(remove, key, *page[::2 * width])
+            expect(seen, set(members))
+
+
+def test_the_stored_hash_of_a_name_never_changes(site):
+    def mix(value):
+        value = (value ^ value >> 30) * 0xbf58476d1ce4e5b9 % 2**64
+        value = (value ^ value >> 27) * 0x94d049bb133111eb % 2**64
+        return value ^ value >> 31
+
+    def hash_of(name):
+        value = len(name)
+        for at in range(0, len(name) + 1, 8):
+            value = mix(value) ^ int.from_bytes(name[at:at + 8], "little")
+        return mix(value) >> 32
+
+    members = [b"x" * length for length in range(300)]
+    expect(site.start().pipeline(["SADD", "s", *members], ["SMEMBERS", "s"]), [300, sorted(members, key=hash_of)])
+
+
+def test_pops_take_each_member_once_and_hashes_keep_their_order(site):
+    redis, fields = site.start(), random.Random(1).sample(names(512), 512)
+    grow(redis, "s", 15000)
+    popped = redis.pipeline(*[["SPOP", "s"]] * 300)
+    for count in 9000, 1024, 3600, 1000, 9000:
+        popped += redis("SPOP", "s", count)
+    expect(redis("SCARD", "s"), 0)
+    expect((sorted(popped), metric(site, "objects")), (names(15000), 0))
+    for first in range(0, 512, 4):
+        redis("HSET", "h", *(word for name in fields[first:first + 4] + fields[:1] for word in (name, "v" * 60)))
+    expect(redis("HKEYS", "h"), fields)
+
+
+def test_a_kill_keeps_every_acknowledged_change(site):
+    def add(key):
+        client = site.connect()
+        with contextlib.suppress(OSError):
+            for step in itertools.cycle([1, 1, 7, 150]):
+                expect(client.multi(["SADD", key, *names(counts[key], counts[key] + step)], ["INCRBY", f"n{key}", step]),
+                       [step, counts[key] + step])
+                counts[key] += step
+
+    def kill():
+        time.sleep(rng.random() / 5 + 0.05)
+        site.process.end()
+
+    rng = random.Random(1)
+    for store, options in ("cache", ()), ("store", (*STORE, "--index", "packed", "--durability", "written")):
+        redis, counts = site.start(*options, store=store, size="1G"), {size: size for size in SIZES}
+        for size in SIZES:
+            grow(redis, size, size)
+            redis("SET", f"n{size}", size)
+        for _ in range(5):
+            in_parallel(kill, *(lambda key=key: add(key) for key in SIZES))
+            redis = site.start(*options, store=store, size="1G")
+            for key, acknowledged in counts.items():
+                counts[key] = expect_prefix(redis, key)
+                assert acknowledged <= counts[key] == int(redis("GET", f"n{key}"))
+        redis("DEL", *SIZES)
+        expect_objects(site, len(SIZES))
+        site.process.stop()
+
+
+def test_every_way_to_lose_the_key_frees_its_tables(site):
+    redis = site.start(*STORE)
+    for key in "expired", "set", "memcached", "appended", "http", "k" * 4092, "":
+        grow(redis, key, 15000)
+    expect((redis("DBSIZE"), len(redis("KEYS", "*"))), (7, 7))
+    expect(redis.pipeline(["PEXPIRE", "expired", 1], ["SET", "set", 1], ["RENAME", "k" * 4092, ""],
+                          ["COPY", "", "copy", "DB", 3], ["PEXPIRE", "", 1], ["SELECT", 3], ["SCARD", "copy"],
+                          ["FLUSHDB"]), [1, "OK", "OK", 1, 1, "OK", 15000, "OK"])
+    expect(site.memcached()(b"delete memcached\r\nappend appended 0 0 1\r\nx", 2), b"DELETED\r\nSTORED")
+    site.http("http", method="PUT", data=b"text")
+    expect_objects(site, 3)
+
+
+def test_a_collection_without_one_of_its_tables_is_absent(site):
+    redis = site.start()
+    grow(redis, "tag", 30000)
+    for slot in range(13):
+        with contextlib.suppress(urllib.error.HTTPError):
+            site.http(urllib.parse.quote(b"\xffrd%ctag" % (32 + 17 * slot)), method="DELETE")
+            break
+    expect(redis.pipeline(["EXISTS", "tag"], ["TYPE", "tag"], ["SMEMBERS", "tag"]), [0, "none", []])
+    expect_objects(site, 0)
+
+
+def test_eviction_keeps_collections_in_use_and_thins_out_none(site):
+    for store, size, value_bytes, count in ("disk", "64M", 50000, 40), ("memory", "1G", 1, 1500):
+        redis = site.start("--memory", "24M", store=store, size=size)
+        for key in "added", "renewed", "counted", "idle":
+            grow(redis, key, 5000)
+        for step in range(80):
+            redis.pipeline(*(["SET", f"{step}:{i:0300}", bytes(value_bytes)] for i in range(count)))
+            expect(redis.pipeline(["SADD", "added", *names(5000 + step, 5001 + step)], ["EXPIRE", "renewed", 900],
+                                  ["SCARD", "counted"]), [1, 1, 5000])
+        expect([expect_prefix(redis, key) for key in ("added", "renewed", "counted")], [5080, 5000, 5000])
+        assert expect_prefix(redis, "idle") in (0, 5000) and redis("EXISTS", f"0:{0:0300}") == 0
+        site.process.stop()
+
+
+def test_readers_and_backups_see_whole_collections_during_merges(site):
+    def add():
+        client = site.connect()
+        for first in itertools.count(30000, 120):
+            client.multi(["SADD", 30000, *names(first, first + 120)], ["SREM", 30000, *names(first - 30000, first - 29880)])
+            if done.is_set():
+                break
+
+    def expect_window(client):
+        members = sorted(client("SMEMBERS", 30000))
+        expect(members, names(int(members[0]), int(members[0]) + 30000))
+
+    def back_up():
+        try:
+            for i in range(5):
+                goblin("backup", "--server", site.process.addresses["http"], f"{d}/backup{i}")
+                expect(redis.pipeline(*[["SCARD", 30000], ["EXISTS", 30000]] * 500), [30000, 1] * 500)
+                expect_window(redis)
+        finally:
+            done.set()
+
+    redis, d, done = site.start(*STORE), site.directory, threading.Event()
+    for size in SIZES:
+        grow(redis, size, size)
+    in_parallel(add, back_up)
+    site.process.stop()
+    goblin("export", f"{d}/store", f"{d}/files")
+    assert all(name in pathlib.Path(f"{d}/files/15000").read_bytes() for name in names(99, 15000, 100))
+    goblin("resize", f"{d}/store", "--size", "128M")
+    for i in range(5):
+        goblin("restore", f"{d}/backup{i}", f"{d}/{i}", "--size", "128M", "--mode", "store")
+    for store in "store", *range(5):
+        redis = site.start(*STORE, store=store, size="128M")
+        expect_window(redis)
+        for size in SIZES[:-1]:
+            expect((expect_prefix(redis, size), redis("SADD", size, *names(size, size + 1))), (size, 1))
+            expect(expect_prefix(redis, size), size + 1)
+        site.process.stop()
+
+
+def test_a_full_store_lets_large_collections_shrink(site):
+    for store, size, key_bytes, value_sizes in ("disk", "64M", 20, (10000, 1)), ("memory", "1G", 2000, (1,)):
+        redis, rng = site.start(*STORE, "--memory", "24M", store=store, size=size), random.Random(1)
+        for count in *SIZES, 100000:
+            grow(redis, count, count)
+        for value_bytes in value_sizes:
+            while not all(isinstance(reply, Error) for reply in redis.pipeline(
+                    *(["SET", rng.randbytes(key_bytes), bytes(value_bytes)] for _ in range(50)))):
+                pass
+        expect(redis.pipeline(["RENAME", 1000, 1001], ["RENAME", 1001, 1000]), ["OK", "OK"])
+        for count in 100000, *SIZES:
+            left = max(count - 600, 1)
+            expect(set(redis.pipeline(*(["SREM", count, name] for name in names(left, count)))), {1})
+            expect(expect_prefix(redis, count), left)
+        expect(set(redis.pipeline(*(["SMOVE", 30000, 15000, name] for name in names(20000, 20300)))), {1})
+        expect(redis("SDIFFSTORE", 30000, 30000, 15000), 29100 - 14400)
+        expect({redis("SREM", 100000, *names(first, first + 9000)) for first in range(0, 99000, 9000)}, {9000})
+        site.process.stop()
+
+
+run_tests(globals())
