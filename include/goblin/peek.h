@@ -9,18 +9,20 @@
 #ifndef GOBLIN_PEEK_H
 #define GOBLIN_PEEK_H
 
+#include <sys/uio.h>
+
 #include <goblin/reader.h>
 
 #ifdef __cplusplus
 extern "C" {
 #endif
 
-/* Copies the `len` bytes at `offset` of the value to `to`, which may be NULL for none. `flags` is
- * 0, GOBLIN_GET_QUIET or GOBLIN_GET_AUXILIARY, and says how a hit or a miss is counted.
+/* Fills `to`, which may be empty, with the bytes from `offset` of the value. `flags` is 0,
+ * GOBLIN_GET_QUIET or GOBLIN_GET_AUXILIARY, and decides how a hit or a miss is counted.
  * Returns: GOBLIN_OK; GOBLIN_MISS; GOBLIN_CHANGED for another version, or a shorter value.
  * Errors:  -EAGAIN if some of the bytes are not in RAM; GOBLIN_EKEY. */
 GOBLIN_NODISCARD int goblin_peek(struct goblin *store, struct goblin_slice key, uint64_t version,
-                                 uint64_t offset, void *to, size_t len, unsigned flags);
+                                 uint64_t offset, struct iovec to, unsigned flags);
 
 /* Pins a value as goblin_pin does. Any one reader of the store may then use and free the pin.
  * Returns: GOBLIN_OK; GOBLIN_MISS; GOBLIN_CHANGED for another version or size.

@@ -66,7 +66,7 @@ static void count_get(struct gb_tally *tally, bool is_hit, uint64_t bytes)
 }
 
 int goblin_peek(struct goblin *store, struct goblin_slice key, uint64_t version, uint64_t offset,
-                void *to, size_t len, unsigned flags)
+                struct iovec to, unsigned flags)
 {
     int rc = gb_store_is_inherited(store) ? GOBLIN_EFORKED : gb_check_key(key);
     if (rc < 0) {
@@ -78,7 +78,7 @@ int goblin_peek(struct goblin *store, struct goblin_slice key, uint64_t version,
     struct found found;
     gb_rcu_read_lock();
     rc = find_version(store, key, version, &found);
-    rc = rc == GOBLIN_OK ? copy_range(&found, offset, to, len) : rc;
+    rc = rc == GOBLIN_OK ? copy_range(&found, offset, to.iov_base, to.iov_len) : rc;
     if (rc == GOBLIN_OK && (flags & GOBLIN_GET_QUIET) == 0) {
         (void)gb_usage_count_hit(usage, found.item, found.hash);
     } else if (rc == GOBLIN_MISS) {
@@ -86,7 +86,7 @@ int goblin_peek(struct goblin *store, struct goblin_slice key, uint64_t version,
     }
     gb_rcu_read_unlock();
     if ((rc == GOBLIN_OK || rc == GOBLIN_MISS) && gb_usage_is_get(flags)) {
-        count_get(&store->tally, rc == GOBLIN_OK, len);
+        count_get(&store->tally, rc == GOBLIN_OK, to.iov_len);
         gb_residency_tick(store, 1);
     }
     return rc;

@@ -14,7 +14,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <goblin/slice.h>
+#include <goblin/goblin.h>
 
 #define GB_RUNS_VERSION        2u
 #define GB_RUNS_TABLES_MAX     4u /* the runs outside the root */

@@ -21,7 +21,7 @@ static bool stat_part(struct goblin *store, struct goblin_slice owner, struct gb
     return goblin_stat(store, name, &part->info) == GOBLIN_OK &&
            gb_parts_is_part(name, part->info.marks, part->info.flags) &&
            (flags == GOBLIN_GET_QUIET ||
-            goblin_peek(store, name, part->info.version, 0, NULL, 0, flags) == GOBLIN_OK);
+            goblin_peek(store, name, part->info.version, 0, (struct iovec){0}, flags) == GOBLIN_OK);
 }
 
 int64_t gb_txn_parts_bytes(struct goblin *store, struct goblin_slice key, uint8_t marks,

@@ -121,8 +121,8 @@ static int read_on_loop(struct gb_txn *txn, struct source source, struct gb_txn_
 static int read_anywhere(struct gb_txn *txn, struct source source, struct gb_txn_range range,
                          void *to)
 {
-    int rc = goblin_peek(txn->loop->store, source.name, source.info->version, range.offset, to,
-                         range.len, range.flags);
+    int rc = goblin_peek(txn->loop->store, source.name, source.info->version, range.offset,
+                         (struct iovec){to, range.len}, range.flags);
     return rc == -EAGAIN && gb_txn_require(txn, GB_TXN_ON_WORKER)
                ? read_on_loop(txn, source, range, to)
                : rc;

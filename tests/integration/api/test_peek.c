@@ -26,15 +26,15 @@ static void peek__copies_only_resident_bytes_of_its_version(void **state)
     const struct goblin_info info = put_value(sim, key);
     const uint64_t last = info.resident - 100;
     unsigned char bytes[100];
-    assert_int_equal(goblin_peek(sim->store, key, info.version, last, bytes, 100, 0), GOBLIN_OK);
+    const struct iovec to = {bytes, sizeof(bytes)};
+    assert_int_equal(goblin_peek(sim->store, key, info.version, last, to, 0), GOBLIN_OK);
     assert_true(gb_pattern_holds(bytes, 100, 1, last));
-    assert_int_equal(goblin_peek(sim->store, key, info.version, last + 1, bytes, 100, 0), -EAGAIN);
-    assert_int_equal(goblin_peek(sim->store, key, info.version, SIZE, bytes, 1, 0), GOBLIN_CHANGED);
-    assert_int_equal(goblin_peek(sim->store, key, info.version + 1, 0, NULL, 0, 0), GOBLIN_CHANGED);
-    assert_int_equal(goblin_peek(sim->store, key, info.version, 0, NULL, 0, GOBLIN_GET_AUXILIARY),
+    assert_int_equal(goblin_peek(sim->store, key, info.version, last + 1, to, 0), -EAGAIN);
+    assert_int_equal(goblin_peek(sim->store, key, info.version, SIZE, to, 0), GOBLIN_CHANGED);
+    assert_int_equal(goblin_peek(sim->store, key, info.version + 1, 0, to, 0), GOBLIN_CHANGED);
+    assert_int_equal(goblin_peek(sim->store, key, info.version, 0, to, GOBLIN_GET_AUXILIARY),
                      GOBLIN_OK);
-    assert_int_equal(goblin_peek(sim->store, GOBLIN_LITERAL("none"), 1, 0, NULL, 0, 0),
-                     GOBLIN_MISS);
+    assert_int_equal(goblin_peek(sim->store, GOBLIN_LITERAL("none"), 1, 0, to, 0), GOBLIN_MISS);
     const struct goblin_stats stats = gb_simstore_stats(sim);
     assert_true(stats.gets == 2 && stats.hits == 1 && stats.misses == 1 && stats.get_bytes == 100);
 }
