@@ -75,6 +75,8 @@ struct gb_send {
     bool parked;    /* reading stopped; it resumes at next_offset when `main` is empty */
     bool done;      /* all bytes have been delivered to the output */
     bool from_disk; /* at least one chunk was read from disk */
+
+    uint32_t reserved_bytes; /* taken from the pool for copies of what `request` will deliver */
 };
 
 #endif

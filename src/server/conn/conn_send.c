@@ -137,19 +137,41 @@ static uint64_t bytes_before(const struct gb_send *send)
     return bytes;
 }
 
+/* A buffered value is read beyond the socket's space, but only into memory that is reserved for it.
+ * Many sends would otherwise count on the same spare bytes, and then drop what they have read. */
+static void reserve_rest(struct gb_send *send, uint64_t arrived_bytes)
+{
+    struct gb_conn *conn = send->conn;
+    const uint64_t rest = send->end_offset - send->next_offset;
+    if (rest > arrived_bytes && rest <= UINT32_MAX &&
+        conn->unsent + rest > gb_max(gb_allowance_capacity(&conn->socket), GB_SOCKET_FIRST_BYTES) &&
+        gb_limits_take_spare(conn->loop->limits, rest, GB_LIMITS_FOR_COPY)) {
+        send->reserved_bytes = (uint32_t)rest;
+        goblin_read_until(conn->loop->reader, &send->request, send->end_offset);
+    }
+}
+
+/* Returns false if nothing was reserved. */
+static bool release_reserved(struct gb_send *send, uint64_t max_bytes)
+{
+    const uint32_t bytes = (uint32_t)gb_min(send->reserved_bytes, max_bytes);
+    if (bytes > 0) {
+        send->reserved_bytes -= bytes;
+        gb_loop_give_bytes(send->conn->loop, bytes);
+    }
+    return bytes > 0;
+}
+
 /* Lets the read go on after `chunk`, or after its start if that is NULL. */
 static void allow_more(struct gb_send *send, const struct goblin_chunk *chunk)
 {
-    if (send->flow == GB_SEND_BUFFERING && is_first(send)) {
-        /* Nothing is sent before the end, so the pool sets the limit and not the socket. */
-        const uint64_t spare = gb_limits_spare(send->conn->loop->limits, GB_LIMITS_FOR_COPY);
-        const uint64_t at = send->next_offset + (chunk != NULL ? chunk->len : 0);
-        goblin_read_until(send->conn->loop->reader, &send->request, at + spare);
-    }
     if (chunk == NULL) {
         gb_download_submitted(send->conn, &send->request, bytes_before(send));
     } else if (!chunk->last) {
         gb_download_on_chunk(send->conn, &send->request, chunk, bytes_before(send));
+    }
+    if (send->flow == GB_SEND_BUFFERING && is_first(send) && send->reserved_bytes == 0) {
+        reserve_rest(send, chunk != NULL ? chunk->len : 0);
     }
 }
 
@@ -342,10 +364,12 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
     allow_more(send, chunk);
     /* Collect a buffered value until its last chunk arrives or memory runs short. */
     if (send->flow == GB_SEND_BUFFERING && is_first(send)) {
-        if (!chunk->last && gb_conn_put_copy(conn, &send->own, chunk)) {
+        const bool is_reserved = release_reserved(send, chunk->len);
+        if ((is_reserved || !chunk->last) && gb_conn_put_copy(conn, &send->own, chunk)) {
             send->next_offset += chunk->len;
             return GOBLIN_CHUNK_DONE;
         }
+        (void)release_reserved(send, UINT64_MAX);
         stop_buffering(send);
     }
     if (copies) {
@@ -401,6 +425,7 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
     struct gb_send *send = arg;
     struct gb_conn *conn = send->conn;
     send->reading = false;
+    (void)release_reserved(send, UINT64_MAX);
     gb_loop_request_ended(conn->loop);
     end_reread(send);
     if (conn->closed) {
