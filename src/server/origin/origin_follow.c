@@ -521,16 +521,20 @@ struct goblin_pin *gb_origin_stored(struct gb_origin_follower *follower, struct 
 
 /* ---- backlogs ------------------------------------------------------------------------------ */
 
-uint64_t gb_origin_slowest_position(struct gb_origin_fill *fill)
+struct gb_origin_positions gb_origin_find_positions(struct gb_origin_fill *fill)
 {
-    uint64_t slowest = UINT64_MAX;
+    struct gb_origin_positions positions = {.slowest = UINT64_MAX};
     (void)pthread_mutex_lock(&fill->lock);
     for (const struct gb_origin_follower *follower = fill->audience.followers; follower != NULL;
          follower = follower->next) {
-        slowest = follower->dropped ? slowest : gb_min(slowest, follower->position);
+        if (!follower->dropped) {
+            positions.slowest = gb_min(positions.slowest, follower->position);
+            positions.fastest = gb_max(positions.fastest, follower->position);
+            positions.count++;
+        }
     }
     (void)pthread_mutex_unlock(&fill->lock);
-    return slowest;
+    return positions;
 }
 
 bool gb_origin_next_slow_follower(struct gb_origin_fill *fill, uint64_t *position)

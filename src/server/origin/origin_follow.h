@@ -57,8 +57,13 @@ void gb_origin_wake_followers_locked(struct gb_origin_fill *fill);
 void gb_origin_exclude_others_locked(struct gb_origin_fill *fill);
 /* Returns how many more bytes the window can accept. The caller holds the fill's lock. */
 size_t gb_origin_space_locked(const struct gb_origin_fill *fill);
-/* Returns the lowest position of the followers that are waited for, or UINT64_MAX. */
-uint64_t gb_origin_slowest_position(struct gb_origin_fill *fill);
+/* Of the followers that the fill still waits for. */
+struct gb_origin_positions {
+    uint64_t slowest; /* UINT64_MAX if there is none */
+    uint64_t fastest;
+    unsigned count;
+};
+struct gb_origin_positions gb_origin_find_positions(struct gb_origin_fill *fill);
 /* Selects the follower that has waited longest for a backlog, and sets *position to the first byte
  * that it needs. Returns false if none waits. */
 bool gb_origin_next_slow_follower(struct gb_origin_fill *fill, uint64_t *position);

@@ -11,7 +11,8 @@
  * If the body proves too long, or the store refuses a write or the commit, slow followers still
  * need the stream's bytes. The fill then *relays*: it keeps the stream until they have reached the
  * window, and only then passes the body on. Meanwhile it receives at a fraction of their speed,
- * because an origin would close a connection that is not read.
+ * because an origin would close a connection that is not read. While the spool has space to
+ * spare, several followers keep the stream in any case, and the fastest sets the pace.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -298,23 +299,39 @@ static bool read_stream(struct gb_origin_fill *fill)
     return true;
 }
 
+/* When both a read and a write are due, they alternate. */
+static void read_or_write(struct gb_origin_fill *fill, bool write_due)
+{
+    if (((write_due && fill->stream.previous == GB_ORIGIN_STREAM_READING) || !read_stream(fill)) &&
+        write_due) {
+        gb_origin_stream_write(fill);
+    }
+}
+
 /* Starts the next call on a stream that relays, or ends it if no follower needs it. */
 static void relay(struct gb_origin_fill *fill)
 {
-    const uint64_t slowest = gb_origin_slowest_position(fill);
-    if (slowest >= gb_origin_window_start(&fill->window)) {
+    struct gb_origin_stream *stream = &fill->stream;
+    const struct gb_origin_window *window = &fill->window;
+    const struct gb_origin_positions at = gb_origin_find_positions(fill);
+    const bool may_write =
+        stream->use == GB_ORIGIN_STREAM_TO_RELAY && window->flow != GB_ORIGIN_FLOW_COMPLETE;
+    const bool may_diverge =
+        may_write && at.count > 1 && gb_backend_stream_may_spill_freely(&stream->backend);
+    if (at.slowest >= gb_origin_window_start(window) && !may_diverge) {
         stop_storing(fill);
         abort_stream(fill);
-    } else if (fill->stream.state != GB_ORIGIN_STREAM_IDLE) {
         return;
-    } else if (fill->stream.use == GB_ORIGIN_STREAM_TO_RELAY &&
-               fill->window.flow == GB_ORIGIN_FLOW_PAUSED &&
-               fill->window.stored < gb_min(fill->window.received,
-                                            fill->stream.relay_from + slowest / RELAY_SLOWDOWN)) {
-        gb_origin_stream_write(fill);
-    } else {
-        (void)read_stream(fill);
     }
+    if (stream->state != GB_ORIGIN_STREAM_IDLE) {
+        return;
+    }
+    const uint64_t earned = gb_min(at.slowest / RELAY_SLOWDOWN, window->received);
+    if (may_diverge && at.fastest >= gb_origin_window_start(window)) {
+        stream->relay_from = gb_max(stream->relay_from, window->received - earned);
+    }
+    read_or_write(fill, may_write && window->flow == GB_ORIGIN_FLOW_PAUSED &&
+                            window->stored < gb_min(window->received, stream->relay_from + earned));
 }
 
 /* Commits the stream after the last byte, unless the fill is doomed. */
@@ -332,8 +349,7 @@ static void end_stream(struct gb_origin_fill *fill)
     relay(fill);
 }
 
-/* Starts the next call if the stream is idle: a write, a read for a slow follower, or the commit.
- * When both a read and a write are due, they alternate. */
+/* Starts the next call if the stream is idle: a write, a read for a follower, or the commit. */
 static void pump_stream(struct gb_origin_fill *fill)
 {
     uint64_t unwritten = fill->window.received - fill->window.stored;
@@ -345,10 +361,8 @@ static void pump_stream(struct gb_origin_fill *fill)
                      (unwritten > 0 && fill->window.flow != GB_ORIGIN_FLOW_RUNNING);
     if (fill->window.flow == GB_ORIGIN_FLOW_COMPLETE && !write_due) {
         end_stream(fill);
-    } else if (((write_due && fill->stream.previous == GB_ORIGIN_STREAM_READING) ||
-                !read_stream(fill)) &&
-               write_due) {
-        gb_origin_stream_write(fill);
+    } else {
+        read_or_write(fill, write_due);
     }
 }
 

@@ -62,6 +62,19 @@ class Cache(Base):
     def test_clients_at_different_positions(self):
         self.download(80 * MIB, count=3)
 
+    def test_a_paused_client_does_not_delay_another(self):
+        for response in self.fall_behind(60 * MIB, count=2):
+            self.assertTrue(response.read() == BODY[:60 * MIB])
+        self.settle()
+
+    def test_clients_that_were_in_step_do_not_wait_for_each_other(self):
+        responses = self.fall_behind(64 * MIB, count=2)
+        for piece in pieces(46 * MIB):
+            self.assertTrue(all(response.read(MIB) == piece for response in responses))
+        for response in responses:
+            self.assertTrue(response.read() == BODY[46 * MIB:64 * MIB])
+        self.settle()
+
     def test_a_validator(self):
         self.download(48 * MIB, 'ETag: "1"')
         self.assertEqual(len(self.seen), 1)
