@@ -11,6 +11,9 @@
  * it again when that is used up. A *review* returns what the queue no longer needs, first when the
  * output should have arrived and then once a period.
  *
+ * Moving bytes do stay if the peer has lost its link, and only a reset frees them. A review resets
+ * such a connection while the budget is crowded; otherwise the peer may still come back.
+ *
  * A socket that has used up its allowance must not poll as writable. If the peer limits it, it has
  * unsent bytes, and TCP_NOTSENT_LOWAT reports when half of those have left. If the budget limits
  * it, all may be in flight, so the send buffer is set to the allowance.
@@ -33,7 +36,8 @@
 #include "server/loop/listen.h"
 #include "server/util/tcp_state.h"
 
-#define BATCH_BYTES (128 * GB_KIB) /* unsent output that makes a wake-up and a read worthwhile */
+#define BATCH_BYTES   (128 * GB_KIB) /* unsent output that makes a wake-up and a read worthwhile */
+#define LOST_TIMEOUTS 4u /* they double from 200 ms or more, so these take at least 3 s */
 
 static uint64_t allowance_of(const struct gb_allowance *socket)
 {
@@ -72,11 +76,29 @@ static uint32_t delivered_since_review(const struct gb_allowance_out *out)
                             GB_ALLOWANCE_MAX_BYTES);
 }
 
+/* A peer that has only paused acknowledges all that fits in its window. */
+static bool is_peer_lost(const struct gb_allowance *socket)
+{
+    struct gb_tcp_state tcp;
+    return gb_tcp_state_read(&tcp, socket->fd) && tcp.timeouts >= LOST_TIMEOUTS &&
+           tcp.window_bytes > 0;
+}
+
+/* Frees the queue at once. The owner then finds the connection reset, as if by the peer. */
+static bool reset_connection(const struct gb_allowance *socket)
+{
+    const struct sockaddr nobody = {.sa_family = AF_UNSPEC};
+    return connect(socket->fd, &nobody, sizeof(nobody)) == 0;
+}
+
 static void on_review(struct gb_deadline *deadline)
 {
     struct gb_allowance *socket = GB_CONTAINER_OF(deadline, struct gb_allowance, out.review);
     struct gb_allowance_out *out = &socket->out;
-    resize_claim(socket, (struct gb_socket_claim){0}, measure_queue(socket));
+    const bool is_reset = out->claim.moving_bytes > 0 &&
+                          gb_socket_budget_is_crowded(&socket->loop->limits->sockets) &&
+                          is_peer_lost(socket) && reset_connection(socket);
+    resize_claim(socket, (struct gb_socket_claim){0}, is_reset ? 0 : measure_queue(socket));
     out->recent_bytes = delivered_since_review(out);
     out->reviewed_bytes = out->checked_bytes;
     if (gb_socket_claim_bytes(out->claim) > 0) {

@@ -22,9 +22,11 @@ struct gb_origin_buffers {
 };
 
 /* Reports that `len` bytes of a body have arrived. `fd` is negative if it is not known.
- * `is_relayed`: the body is not stored, so its clients set the pace. */
-void gb_origin_buffers_received(struct gb_origin_buffers *buffers, int fd, size_t len,
+ * `is_relayed`: the body is not stored, so its clients set the pace.
+ * Returns false if the connection must not be used again: its window cannot be taken back, and would keep too much if the client of a later response paused. */
+bool gb_origin_buffers_received(struct gb_origin_buffers *buffers, int fd, size_t len,
                                 bool is_relayed);
+void gb_origin_buffers_end_response(struct gb_origin_buffers *buffers, int fd);
 /* Returns how many of `len` bytes libcurl may send now, and counts them as sent. Returns 0 only if
  * `len` is 0. `fd` is negative if it is not known. */
 size_t gb_origin_buffers_send(struct gb_origin_buffers *buffers, int fd, size_t len);

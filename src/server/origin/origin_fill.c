@@ -228,8 +228,11 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
     const struct gb_origin_handle *handle = arg;
     struct gb_origin_fill *fill = handle->fill;
     size_t len = size * count;
-    gb_origin_buffers_received(&fill->home->buffers, handle->polled_fd, len,
-                               fill->window.mode == GB_ORIGIN_MODE_PASS);
+    const bool is_relayed =
+        fill->window.mode == GB_ORIGIN_MODE_PASS || fill->stream.use != GB_ORIGIN_STREAM_TO_STORE;
+    if (!gb_origin_buffers_received(&fill->home->buffers, handle->polled_fd, len, is_relayed)) {
+        (void)curl_easy_setopt(handle->easy, CURLOPT_FORBID_REUSE, 1L);
+    }
     if (!gb_origin_has_head(fill)) {
         return len; /* discard a redirect's body */
     }

@@ -428,5 +428,6 @@ void gb_origin_request_close(struct gb_origin_fill *fill)
         gb_origin_loop_destroy_handle(handle);
     }
     fill->transfer.easy = NULL;
+    gb_origin_buffers_end_response(&fill->home->buffers, fill->transfer.attempt.socket);
     gb_origin_loop_watch_idle(fill->home, fill->transfer.attempt.socket);
 }

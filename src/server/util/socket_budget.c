@@ -63,6 +63,18 @@ static uint64_t level_of(const struct gb_socket_budget *budget, enum level level
     return claims_limit(budget) / 8 * level;
 }
 
+static uint64_t count_standing(const struct gb_socket_budget *budget)
+{
+    return load(&budget->standing_bytes[GB_SOCKET_IN]) +
+           load(&budget->standing_bytes[GB_SOCKET_OUT]);
+}
+
+/* Moving bytes have their levels within what the standing ones leave. Otherwise idle windows and paused relays could fill a direction together. */
+static uint64_t moving_level_of(const struct gb_socket_budget *budget, enum level level)
+{
+    return left_of(claims_limit(budget), count_standing(budget)) / 8 * level;
+}
+
 static uint64_t standing_output_limit(const struct gb_socket_budget *budget)
 {
     return budget->spare_bytes / 2;
@@ -90,8 +102,9 @@ void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_dir
             : gb_min(left_of(standing_output_limit(budget), others_standing), free) / SMALL_DIVISOR;
     standing = gb_min(standing, wanted.standing_bytes);
     free = left_of(free, standing);
-    const uint64_t own_free = left_of(level_of(budget, LEVEL_DIRECTION),
-                                      standing + (is_input ? other_input : others - other_input));
+    const uint64_t own_free =
+        left_of(moving_level_of(budget, LEVEL_DIRECTION),
+                (is_input ? other_input : others - other_input) - others_standing);
     uint64_t moving = gb_max(gb_min(free, own_free) / MOVING_DIVISOR, free / SMALL_DIVISOR);
     moving = gb_min(moving, wanted.moving_bytes);
     standing = gb_max(standing, gb_min(left_of(used_bytes, moving), claim->standing_bytes));
@@ -111,14 +124,24 @@ uint64_t gb_socket_budget_small_share(const struct gb_socket_budget *budget)
 }
 
 /* The usual two parts, below lower levels, so that other input always has its large part. */
-uint64_t gb_socket_budget_relay_share(struct gb_socket_budget *budget, struct gb_socket_claim claim)
+uint64_t gb_socket_budget_relay_share(const struct gb_socket_budget *budget,
+                                      struct gb_socket_claim claim)
 {
-    (void)pthread_mutex_lock(&budget->lock);
-    const uint64_t others =
-        budget->input_bytes - claim.moving_bytes - load(&budget->standing_bytes[GB_SOCKET_IN]);
-    (void)pthread_mutex_unlock(&budget->lock);
-    return gb_max(left_of(level_of(budget, LEVEL_GROWING), others) / MOVING_DIVISOR,
-                  left_of(level_of(budget, LEVEL_FIRST), others) / SMALL_DIVISOR);
+    const uint64_t others = left_of(load(&budget->relayed_bytes), claim.moving_bytes);
+    return gb_max(left_of(moving_level_of(budget, LEVEL_GROWING), others) / MOVING_DIVISOR,
+                  left_of(moving_level_of(budget, LEVEL_FIRST), others) / SMALL_DIVISOR);
+}
+
+bool gb_socket_budget_may_relay(const struct gb_socket_budget *budget, uint64_t moving_bytes)
+{
+    return moving_bytes <=
+           left_of(moving_level_of(budget, LEVEL_IDLE), load(&budget->relayed_bytes));
+}
+
+bool gb_socket_budget_is_crowded(const struct gb_socket_budget *budget)
+{
+    return left_of(load(&budget->claimed_bytes), count_standing(budget)) >
+           moving_level_of(budget, LEVEL_IDLE);
 }
 
 /* Returns the first windows of a burst, or 0 if this budget never announces any. A burst may fill

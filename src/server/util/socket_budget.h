@@ -36,6 +36,7 @@ struct gb_socket_budget {
     _Atomic uint64_t claimed_bytes;
     _Atomic uint64_t standing_bytes[GB_SOCKET_DIRECTIONS]; /* parts of claimed_bytes */
     uint64_t input_bytes;                                  /* another part; needs the lock */
+    _Atomic uint64_t relayed_bytes; /* the moving input of relays; their owners count it */
 };
 
 static inline uint64_t gb_socket_claim_bytes(struct gb_socket_claim claim)
@@ -52,8 +53,12 @@ void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_dir
 /* Returns the size to which a standing window may grow. */
 uint64_t gb_socket_budget_small_share(const struct gb_socket_budget *budget);
 /* Returns the moving bytes for an input that stays unread whenever another peer pauses. */
-uint64_t gb_socket_budget_relay_share(struct gb_socket_budget *budget,
+uint64_t gb_socket_budget_relay_share(const struct gb_socket_budget *budget,
                                       struct gb_socket_claim claim);
+/* Returns whether the relays could take on a window that has grown for another use. */
+bool gb_socket_budget_may_relay(const struct gb_socket_budget *budget, uint64_t moving_bytes);
+/* Returns whether moving claims have more than half of their memory. */
+bool gb_socket_budget_is_crowded(const struct gb_socket_budget *budget);
 /* Returns whether a burst of new connections could have first windows. */
 bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget);
 /* Returns what an input may keep of its claim without using it. `was_needed`: its peer has sent

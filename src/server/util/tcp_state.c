@@ -17,6 +17,7 @@ bool gb_tcp_state_read(struct gb_tcp_state *state, int fd)
         .packet_bytes = info.tcpi_rcv_mss,
         .own_packet_bytes = info.tcpi_snd_mss,
         .round_trip_us = info.tcpi_rtt,
+        .timeouts = info.tcpi_retransmits,
     };
     return rc == 0;
 }

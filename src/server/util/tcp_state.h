@@ -16,6 +16,7 @@ struct gb_tcp_state {
     uint32_t packet_bytes; /* of the peer's full packets */
     uint32_t own_packet_bytes;
     uint32_t round_trip_us;
+    uint32_t timeouts; /* of the oldest unacknowledged packet */
 };
 
 /* Returns false for any other socket. Its window is then unknown, and the other fields are 0. */

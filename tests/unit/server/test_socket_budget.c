@@ -96,7 +96,7 @@ static void paused_relays__leave_other_input_a_large_part(void **state)
     for (unsigned i = 1; i < SLOTS; i++) {
         const uint64_t share =
             gb_socket_budget_relay_share(&limits.sockets, claims[i][GB_SOCKET_IN]);
-        (void)claim(i, GB_SOCKET_IN, 0, (uint32_t)share);
+        limits.sockets.relayed_bytes += claim(i, GB_SOCKET_IN, 0, (uint32_t)share);
     }
     assert_true(claim(0, GB_SOCKET_IN, 0, ANY_BYTES) > BUDGET_BYTES / 8);
 }
