@@ -41,7 +41,7 @@ def far(ms, mbit=0, number=1):
     return f"127.{number}.{mbit}.{ms}"
 
 
-def relay(device, owner, depths):
+def relay(device, owner, depths, is_cut):
     in_flight, order = [], itertools.count()
     free_at, received = collections.defaultdict(float), collections.Counter()
     while True:
@@ -51,7 +51,7 @@ def relay(device, owner, depths):
             return
         now = time.monotonic()
         packet = os.read(device, 1 << 17) if ready else b""
-        if len(packet) >= TCP_AT + 20 and packet[IP_AT] == 0x45:
+        if len(packet) >= TCP_AT + 20 and packet[IP_AT] == 0x45 and not is_cut[packet[IP_AT + 17]]:
             near, link, source, target = struct.unpack_from("!4s4sHH", packet, IP_AT + 12)
             if packet[TCP_AT + 13] == SYN:
                 received[source, target] = received[target, source] = 0
@@ -83,15 +83,20 @@ class Links:
             link set far txqueuelen 20000 up
             route add 127.0.0.0/8 dev far src 127.0.0.1 congctl reno\n""")
         self.depths = memoryview(mmap.mmap(-1, 4 << 16)).cast("I")
+        self.is_cut = mmap.mmap(-1, 256)
         ended, self.alive = os.pipe()  # the relay ends with this process
         if os.fork() == 0:
             os.close(self.alive)
             with contextlib.suppress(PermissionError):
                 os.nice(-20)  # a relay that waits for a CPU makes TCP's timers expire
-            relay(device, ended, self.depths)
+            relay(device, ended, self.depths, self.is_cut)
             os._exit(0)
         os.close(ended)
         os.close(device)
+
+    def cut(self, host):
+        """From now on, the links with the number of `host` lose every packet."""
+        self.is_cut[int(host.split(".")[1])] = 1
 
     def round_trips(self, port):
         """Those of the connection on which `port` last received a packet, without the handshake."""

@@ -46,8 +46,15 @@ class Server(Deployment):
         return client
 
 
+class Store(Server):
+    extra = "--store-mode", "store"
+
+
 class DistantProxy(Proxy):
     origin_host = FAR
+
+    def options(self):
+        return [*super().options(), "--threads", "1"]  # one pool of connections
 
 
 @contextlib.contextmanager
@@ -64,8 +71,12 @@ def serving(mib, memory_mib=None, kind=Server):
         assert site.metric("rejected_total") == 0
 
 
+def ideal_trips(size):
+    return math.ceil(math.log2(size / FIRST_FLIGHT_BYTES + 1))
+
+
 def expect_slow_start(port, size, what):
-    ideal = math.ceil(math.log2(size / FIRST_FLIGHT_BYTES + 1))
+    ideal = ideal_trips(size)
     trips = overload.links().round_trips(port)
     print(f"    {what} of {size} bytes: {trips} round trips, at best {ideal}", flush=True)
     assert ideal - 1 <= trips <= ideal + SLACK_TRIPS * (ideal > 1)
@@ -146,17 +157,22 @@ def open_crowd(site, requests):
         return list(pool.map(lambda r: site.connect(*r), requests))
 
 
-def a_crowd_reads_each_byte_about_once():
-    count, size = 150, 400_000
-    with serving(64) as site:
+def a_crowd_reads_each_byte_about_once(kind=Server, count=150, chosen=slice(None)):
+    size = 400_000
+    with serving(64, kind=kind) as site:
         for i in range(count):
             site.put(f"k{i}", size)
         before = metric_in(site.page("metrics"), "goblin_device_read_bytes_total")
-        protocols = site.plain(far(20, 200)) * count
+        protocols = site.plain(far(20, 200))[chosen] * count
         finish_together(open_crowd(site, [(protocols[i], [protocols[i].get(f"k{i}")], size) for i in range(count)]))
         read = metric_in(site.page("metrics"), "goblin_device_read_bytes_total") - before
         print(f"    {count * size / read:.2f} bytes sent for each byte read")
         assert count * size / 2 < read < count * size / 0.85
+
+
+def withheld_values_are_read_about_once():
+    """In store mode, memcached and Redis read a value to its end before they send any of it."""
+    a_crowd_reads_each_byte_about_once(Store, 60, slice(1, None))
 
 
 def steady_downloads_advance_together():
@@ -164,7 +180,7 @@ def steady_downloads_advance_together():
     with serving(256, 16) as site:
         for i in range(count):
             site.put(f"k{i}", CONTENT_BYTES)
-        protocols = [site.plain(far(2, 16, 1 + i))[i % 3] for i in range(count)]
+        protocols = [site.plain(far(2, 40, 1 + i))[i % 3] for i in range(count)]
         clients = open_crowd(site, [(p, [p.get(f"k{i}")], CONTENT_BYTES) for i, p in enumerate(protocols)])
         # On a busy machine all links queue for the relay, and TCP shares a queue in proportion to the windows.
         for client in clients:
@@ -192,10 +208,50 @@ def a_distant_origin_sends_at_full_speed():
         expect_slow_start(site.origin_port, CONTENT_BYTES, "a miss")
 
 
+def pause_in_response(site, http, key):
+    viewer = Client(http, [http.get(key)], CONTENT_BYTES)
+    site.stack.callback(viewer.close)
+    until(lambda: viewer.step() or viewer.received, "the start of the response", TIMEOUT_S, 0.005)
+
+
+def paused_relays_slow_no_miss():
+    """Each paused response may get the connection whose window the miss before it has opened."""
+    with serving(64, kind=DistantProxy) as site:
+        http, depths = site.protocols()[0], overload.links().depths
+        for number in range(14):
+            assert request(http, [http.get(f"bucket/eager/{CONTENT_BYTES}/{number}")], CONTENT_BYTES) == "served"
+            pause_in_response(site, http, f"bucket/eager-private/{CONTENT_BYTES}/{number}")
+        time.sleep(2)  # so that only the next miss has many round trips
+        before, size = depths.tolist(), 1000000
+        assert request(http, [http.get(f"bucket/eager/{size}/probe")], size) == "served"
+        trips = max(depths[port] - depth for port, depth in enumerate(before) if port != site.origin_port) // 2 - 1
+        print(f"    a miss of {size} bytes: {trips} round trips, at best {ideal_trips(size)}", flush=True)
+        assert trips <= ideal_trips(size) + SLACK_TRIPS
+
+
+def vanished_clients_slow_nobody():
+    def count_sockets_with_few_timeouts():
+        rows = map(str.split, pathlib.Path("/proc/net/tcp").read_text().splitlines()[1:])
+        return sum(row[1].endswith(f":{http.port:04X}") and row[5].startswith("01:") and int(row[6], 16) < 5
+                   for row in rows)
+
+    with serving(64) as site:
+        site.put("video", CONTENT_BYTES)
+        for number in range(25):
+            http = site.plain(far(20, 0, 100 + number))[0]
+            viewer = site.connect(http, [http.get("video") * 4], CONTENT_BYTES)
+            until(lambda v=viewer: v.step() or len(v.received) > (3 * MIB if number < 8 else MIB // 2),
+                  "the start of the video", TIMEOUT_S, 0.001)
+            overload.links().cut(http.host)
+        until(lambda: count_sockets_with_few_timeouts() == 0, "TCP to notice", TIMEOUT_S)
+        expect_full_speed(site, site.plain(FAR)[:1], 1000000)
+
+
 CASES = [a_short_transfer_takes_one_round_trip, a_tight_container_lends_its_unused_slots,
          idle_and_paused_connections_slow_nobody, a_crowd_reads_each_byte_about_once,
-         steady_downloads_advance_together, lent_slots_come_back_for_a_burst,
-         a_pool_that_has_rested_loses_no_packets, a_distant_origin_sends_at_full_speed]
+         withheld_values_are_read_about_once, steady_downloads_advance_together, lent_slots_come_back_for_a_burst,
+         a_pool_that_has_rested_loses_no_packets, a_distant_origin_sends_at_full_speed,
+         paused_relays_slow_no_miss, vanished_clients_slow_nobody]
 
 
 def run():

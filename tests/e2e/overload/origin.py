@@ -2,7 +2,7 @@
 
 /bucket/BEHAVIOUR/SIZE/NAME has the first SIZE bytes of content(). A `silent` one is never answered,
 a `slow` one arrives in small pieces, and a `private` one may not be cached. Nor may a `verbose` one,
-which has long headers. An `eager` one is limited only by the link.
+which has long headers. An `eager` one is limited only by the link, and may be `eager-private`.
 """
 import asyncio
 import contextlib
@@ -17,7 +17,7 @@ from clients import content
 async def respond(head, reader, writer):
     method, target = head.split()[:2]
     behaviour, size = target.split("/")[2], int(target.split("/")[3])
-    if behaviour != "eager":
+    if not behaviour.startswith("eager"):
         writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 65536)
     if behaviour == "silent":
         await reader.read()
@@ -30,7 +30,7 @@ async def respond(head, reader, writer):
     first, end = (int(part[1]), min(int(part[2] or size) + 1, size)) if part else (0, size)
     fields = [f"HTTP/1.1 {206 if part else 200} OK", f"Content-Length: {end - first}", 'ETag: "1"',
               "Accept-Ranges: bytes",
-              f"Cache-Control: {'no-store' if behaviour in ('private', 'verbose') else 'max-age=3600'}"]
+              f"Cache-Control: {'no-store' if behaviour.endswith(('private', 'verbose')) else 'max-age=3600'}"]
     fields += [f"Content-Range: bytes {first}-{end - 1}/{size}"] if part else []
     fields += ["Content-Security-Policy: " + "x" * 100] * 200 if behaviour == "verbose" else []
     writer.write("\r\n".join([*fields, "", ""]).encode())
