@@ -119,6 +119,17 @@ bool gb_origin_share_take_buffer(struct gb_origin_share *share, struct gb_loop *
     return taken;
 }
 
+uint64_t gb_origin_share_relay_bytes(struct gb_origin_share *share, const struct gb_loop *loop)
+{
+    const uint64_t largest = loop->limits->set.network_bytes + loop->limits->set.loan_bytes;
+    (void)pthread_mutex_lock(&share->lock);
+    const uint64_t doubled = pool_for_buffers(share, share->bytes[GB_ORIGIN_MEMORY_BUFFERS]);
+    (void)pthread_mutex_unlock(&share->lock);
+    const uint64_t spare =
+        gb_shares_part(GB_SHARE_ORIGIN_BUFFERS, largest - gb_min(largest, doubled));
+    return gb_shares_part(GB_SHARE_PIECE, spare);
+}
+
 void gb_origin_share_give(struct gb_origin_share *share, struct gb_loop *loop,
                           enum gb_origin_memory kind, uint64_t bytes)
 {
