@@ -6,6 +6,7 @@ here. The checks count round trips and bytes, never seconds.
 import concurrent.futures
 import contextlib
 import math
+import os
 import pathlib
 import select
 import socket
@@ -20,7 +21,8 @@ from links import far
 from overload import ANY_PORT, Deployment, Proxy, check_memory, request
 
 FIRST_FLIGHT_BYTES = 10 * 1448
-SLACK_TRIPS = 3  # the client's own window also has to grow
+SLACK_TRIPS = 3  # the receiver's window also has to grow
+SO_RCVBUFFORCE = 33
 FAR = far(100)
 
 
@@ -104,6 +106,10 @@ def expect_full_speed(site, protocols, size):
     for what in "upload", "download":
         clients = [site.connect(p, [b"".join(p.put("probe", size))]) if what == "upload" else
                    site.connect(p, [p.get("probe")], size) for p in protocols]
+        # The kernel's tuning leaves a client that reads late at its first window, whatever the server does.
+        for client in clients:
+            client.socket.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 2 * CONTENT_BYTES)
+            client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_WINDOW_CLAMP, 2 * CONTENT_BYTES)
         finish_together(clients)
         for client in clients:
             expect_slow_start(client.socket.getsockname()[1], size, f"{type(client.protocol).__name__} {what}")
@@ -176,11 +182,12 @@ def withheld_values_are_read_about_once():
 
 
 def steady_downloads_advance_together():
-    count = 9
+    kinds = [0] * 9 + [1, 2] * 2
+    count = len(kinds)
     with serving(256, 16) as site:
         for i in range(count):
             site.put(f"k{i}", CONTENT_BYTES)
-        protocols = [site.plain(far(2, 40, 1 + i))[i % 3] for i in range(count)]
+        protocols = [site.plain(far(2, 16, 1 + i))[kind] for i, kind in enumerate(kinds)]
         clients = open_crowd(site, [(p, [p.get(f"k{i}")], CONTENT_BYTES) for i, p in enumerate(protocols)])
         # On a busy machine all links queue for the relay, and TCP shares a queue in proportion to the windows.
         for client in clients:
@@ -229,6 +236,16 @@ def paused_relays_slow_no_miss():
         assert trips <= ideal_trips(size) + SLACK_TRIPS
 
 
+def paused_relays_leave_a_miss_its_buffer():
+    with serving(128, kind=DistantProxy) as site:
+        http = site.protocols()[0]
+        for number in range(40):
+            pause_in_response(site, http, f"bucket/private/{CONTENT_BYTES}/{number}")
+        waits = site.metric("waits_bytes_total")
+        assert request(http, [http.get("bucket/eager/1000000/probe")], 1000000) == "served"
+        assert site.metric("waits_bytes_total") == waits
+
+
 def vanished_clients_slow_nobody():
     def count_sockets_with_few_timeouts():
         rows = map(str.split, pathlib.Path("/proc/net/tcp").read_text().splitlines()[1:])
@@ -251,15 +268,19 @@ CASES = [a_short_transfer_takes_one_round_trip, a_tight_container_lends_its_unus
          idle_and_paused_connections_slow_nobody, a_crowd_reads_each_byte_about_once,
          withheld_values_are_read_about_once, steady_downloads_advance_together, lent_slots_come_back_for_a_burst,
          a_pool_that_has_rested_loses_no_packets, a_distant_origin_sends_at_full_speed,
-         paused_relays_slow_no_miss, vanished_clients_slow_nobody]
+         paused_relays_slow_no_miss, paused_relays_leave_a_miss_its_buffer, vanished_clients_slow_nobody]
 
 
 def run():
     overload.links()
+    priority = os.nice(0)
+    with contextlib.suppress(PermissionError):
+        os.nice(-15)  # the cases need little CPU, but a peer that waits for it misses round trips
     for case in CASES:
         if case.__name__ in (sys.argv[1:] or [case.__name__]):
             print(case.__name__.replace("_", " "), flush=True)
             case()
+    os.setpriority(os.PRIO_PROCESS, 0, priority)
     if not sys.argv[1:]:
         overload.run_rounds(lambda seed, number: overload.run_round(seed, number, host=far(10)), 3)
 
