@@ -187,7 +187,7 @@ def steady_downloads_advance_together():
     with serving(256, 16) as site:
         for i in range(count):
             site.put(f"k{i}", CONTENT_BYTES)
-        protocols = [site.plain(far(2, 16, 1 + i))[kind] for i, kind in enumerate(kinds)]
+        protocols = [site.plain(far(2, 32, 1 + i))[kind] for i, kind in enumerate(kinds)]
         clients = open_crowd(site, [(p, [p.get(f"k{i}")], CONTENT_BYTES) for i, p in enumerate(protocols)])
         # On a busy machine all links queue for the relay, and TCP shares a queue in proportion to the windows.
         for client in clients:
@@ -237,7 +237,7 @@ def paused_relays_slow_no_miss():
 
 
 def paused_relays_leave_a_miss_its_buffer():
-    with serving(128, kind=DistantProxy) as site:
+    with serving(128, kind=Proxy) as site:
         http = site.protocols()[0]
         for number in range(40):
             pause_in_response(site, http, f"bucket/private/{CONTENT_BYTES}/{number}")
