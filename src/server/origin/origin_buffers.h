@@ -23,7 +23,8 @@ struct gb_origin_buffers {
 
 /* Reports that `len` bytes of a body have arrived. `fd` is negative if it is not known.
  * `is_relayed`: the body is not stored, so its clients set the pace.
- * Returns false if the connection must not be used again: its window cannot be taken back, and would keep too much if the client of a later response paused. */
+ * Returns false if the connection must not be used again: its window cannot be taken back, and
+ * would keep too much if the client of a later response paused. */
 bool gb_origin_buffers_received(struct gb_origin_buffers *buffers, int fd, size_t len,
                                 bool is_relayed);
 void gb_origin_buffers_end_response(struct gb_origin_buffers *buffers, int fd);

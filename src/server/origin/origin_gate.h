@@ -158,7 +158,8 @@ void gb_origin_gate_end_pause(struct gb_origin_gate *gate, struct gb_origin_paus
 /* Takes memory for a buffer that only adds speed. Returns false if none is spare. */
 bool gb_origin_share_take_buffer(struct gb_origin_share *share, struct gb_loop *loop,
                                  uint64_t bytes);
-/* Returns the size for a buffer that a paused client may keep. It falls to 0 as the buffers reach half of their share of the largest pool. */
+/* Returns the size for a buffer that a paused client may keep. It falls to 0 as the buffers reach
+ * half of their share of the largest pool. */
 uint64_t gb_origin_share_relay_bytes(struct gb_origin_share *share, const struct gb_loop *loop);
 /* Returns the memory of a transfer or a buffer. `loop` is the caller's. */
 void gb_origin_share_give(struct gb_origin_share *share, struct gb_loop *loop,

@@ -69,7 +69,8 @@ static uint64_t count_standing(const struct gb_socket_budget *budget)
            load(&budget->standing_bytes[GB_SOCKET_OUT]);
 }
 
-/* Moving bytes have their levels within what the standing ones leave. Otherwise idle windows and paused relays could fill a direction together. */
+/* Moving bytes have their levels within what the standing ones leave. Otherwise idle windows and
+ * paused relays could fill a direction together. */
 static uint64_t moving_level_of(const struct gb_socket_budget *budget, enum level level)
 {
     return left_of(claims_limit(budget), count_standing(budget)) / 8 * level;
