@@ -69,12 +69,13 @@ bool gb_locks_try(struct gb_locks *locks, struct gb_lock_request *request)
     return taken;
 }
 
-/* Grants the request, or adds it to the end of the queue. */
-static void submit_locked(struct gb_locks *locks, struct gb_lock_request *request)
+/* Grants the request, or adds it to the end of the queue. `here` is the caller's loop, or NULL. */
+static void submit_locked(struct gb_locks *locks, struct gb_lock_request *request,
+                          const struct gb_loop *here)
 {
     GB_DEV_ASSERT(gb_locks_next_held(request, 0) == GB_LOCKS_COUNT);
     if (try_locked(locks, request)) {
-        gb_loop_post(request->loop, &request->granted);
+        (request->loop == here ? gb_loop_defer : gb_loop_post)(request->loop, &request->granted);
         return;
     }
     add_set(&locks->awaited, &request->wanted);
@@ -87,11 +88,12 @@ void gb_locks_wait(struct gb_locks *locks, struct gb_lock_request *request)
 {
     gb_locks_release(locks, request);
     (void)pthread_mutex_lock(&locks->mutex);
-    submit_locked(locks, request);
+    submit_locked(locks, request, NULL);
     (void)pthread_mutex_unlock(&locks->mutex);
 }
 
-void gb_locks_release(struct gb_locks *locks, struct gb_lock_request *request)
+static void release(struct gb_locks *locks, struct gb_lock_request *request,
+                    const struct gb_loop *here)
 {
     static const struct gb_lock_set none;
     if (memcmp(&request->held, &none, sizeof(none)) == 0) {
@@ -112,8 +114,18 @@ void gb_locks_release(struct gb_locks *locks, struct gb_lock_request *request)
         while (next != NULL) {
             struct gb_lock_request *waiter = next;
             next = waiter->next;
-            submit_locked(locks, waiter);
+            submit_locked(locks, waiter, here);
         }
     }
     (void)pthread_mutex_unlock(&locks->mutex);
+}
+
+void gb_locks_release(struct gb_locks *locks, struct gb_lock_request *request)
+{
+    release(locks, request, NULL);
+}
+
+void gb_locks_pass_on(struct gb_locks *locks, struct gb_lock_request *request)
+{
+    release(locks, request, request->loop);
 }

@@ -55,4 +55,8 @@ bool gb_locks_try(struct gb_locks *locks, struct gb_lock_request *request);
 void gb_locks_wait(struct gb_locks *locks, struct gb_lock_request *request);
 void gb_locks_release(struct gb_locks *locks, struct gb_lock_request *request);
 
+/* The same on the request's loop, whose waiters then run in this iteration. With one grant in each,
+ * the queue of a busy key would never end. */
+void gb_locks_pass_on(struct gb_locks *locks, struct gb_lock_request *request);
+
 #endif

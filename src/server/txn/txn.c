@@ -147,7 +147,9 @@ static void run_body(struct gb_txn *txn)
     if (gb_txn_resume(txn)) {
         gb_txn_fail(txn, GB_TXN_EBUSY);
     }
-    if (gb_txn_is_running(txn)) {
+    if (gb_txn_is_running(txn) && txn->place == GB_TXN_ON_LOOP && txn->lock_waits > 0) {
+        gb_locks_pass_on(&txn->txns->locks, &txn->locks);
+    } else if (gb_txn_is_running(txn)) {
         gb_locks_release(&txn->txns->locks, &txn->locks);
     }
     gb_txn_free_attempt(txn);
