@@ -190,6 +190,9 @@ static int merge_into_table(struct gb_large *large, uint32_t first, enum gb_txn_
     }
     table.header = run.header;
     table.header.slot = table.part.slot;
+    if (table.part.info.resident < table.header.size && table.header.size <= GB_RUN_READ_BYTES) {
+        gb_txn_warm_part(large->call->txn, table.owner, &table.part); /* saves the next hand-over */
+    }
     large->runs[first] = table;
     large->tables = first + 1;
     large->runs[large->tables] = (struct gb_run){.call = large->call};

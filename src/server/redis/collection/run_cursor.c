@@ -8,7 +8,7 @@
 #define WINDOW_MIN_BYTES 1280u /* a block of short entries, and the head of the next */
 #define DRIVE_MIN_BYTES  (16 * GB_KIB)
 #define POPULAR_ACCESSES 3u
-#define RESIDENT_SHARE   5u /* the engine keeps no object in RAM that needs more of its memory */
+#define RESIDENT_SHARE   8u /* the engine keeps no object in RAM that needs more of its memory */
 
 int gb_run_compare_names(struct goblin_slice a, struct goblin_slice b)
 {
