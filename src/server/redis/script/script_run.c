@@ -91,8 +91,9 @@ void gb_script_check(lua_State *lua)
 
 void gb_script_leave_loop(lua_State *lua)
 {
-    gb_txn_require(gb_script_of(lua)->call->txn, GB_TXN_ON_LONG_WORKER);
-    gb_script_check(lua);
+    if (!gb_txn_require(gb_script_of(lua)->call->txn, GB_TXN_ON_LONG_WORKER)) {
+        gb_script_check(lua);
+    }
 }
 
 void gb_script_reserve(lua_State *lua, uint64_t bytes)
