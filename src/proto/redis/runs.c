@@ -7,7 +7,7 @@
 #include "base/hash.h"
 #include "base/parts.h"
 
-#define ROOT_WORDS 7u
+#define ROOT_WORDS 8u
 #define RUN_WORDS  9u
 #define SIGN       (UINT64_C(1) << 63)
 

@@ -63,6 +63,7 @@ struct gb_run_totals {
     uint32_t bytes[GB_ORDERS]; /* that the members' entries would take in a single run */
     uint32_t last_serial;
     uint32_t last_id;
+    uint32_t copied_bytes; /* that small changes have rewritten since the last large one */
 };
 
 struct gb_root {

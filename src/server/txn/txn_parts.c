@@ -173,8 +173,11 @@ void gb_txn_drop_parts(struct gb_txn *txn, struct gb_txn_key *const *keys, size_
     for (size_t i = 0; i < count; i++) {
         dropped |= dropped_slots(keys[i]);
     }
+    /* If a crash undoes a lone delete, the missing parts complete it. */
+    const bool is_lone_delete =
+        count == 1 && keys[0]->write == GB_TXN_DELETE && txn->mode == GB_TXN_LOCKING;
     /* After an error, the sweep finds them. */
-    int rc = dropped != 0 ? separate_writes(txn) : 0;
+    int rc = dropped != 0 && !is_lone_delete ? separate_writes(txn) : 0;
     for (size_t i = 0; dropped != 0 && i < count; i++) {
         const struct goblin_put_options options = {.durability = GOBLIN_DURABILITY_NONE};
         const struct goblin_slice owner = gb_txn_name(keys[i]);

@@ -73,6 +73,19 @@ def test_the_limits_refuse_a_command_whole(site):
     assert redis("MEMORY", "USAGE", "h") < 9 * MIB
 
 
+def test_sessions_in_hashes_and_deletes_wait_for_no_sync(site):
+    redis = site.start(*STORE, size="1G")
+    redis.pipeline(*(["SADD", i, *names(600)] for i in range(100)))
+    before = metric(site, "device_syncs_total")
+    for i in range(100):
+        expect(redis.pipeline(["HINCRBY", "session", "lock", 1], ["HMSET", "session", "data", bytes(20000)], ["DEL", i]),
+               [i + 1, "OK", 1])
+    assert metric(site, "device_syncs_total") - before < 50
+    written = metric(site, "device_write_bytes_total")
+    redis.pipeline(*[["HINCRBY", "session", "lock", 1]] * 2000)
+    assert metric(site, "device_write_bytes_total") - written < 2000 * 8000
+
+
 def test_scans_honour_count_and_survive_changes(site):
     redis = site.start()
     for count in 200, *SIZES[1:]:

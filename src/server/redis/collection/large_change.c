@@ -195,6 +195,7 @@ static int merge_into_table(struct gb_large *large, uint32_t first, enum gb_txn_
     }
     large->runs[first] = table;
     large->tables = first + 1;
+    large->totals.copied_bytes = 0;
     large->runs[large->tables] = (struct gb_run){.call = large->call};
     drop_changes(large);
     merge_into_root(large, large->tables);
@@ -250,18 +251,27 @@ static bool has_grown(const struct gb_large *large)
     return large->totals.bytes[GB_BY_NAME] > large->opened.bytes[GB_BY_NAME];
 }
 
-/* Caches keep an entry as a hash of a few fields, and set all at once. One object serves that best,
- * until a small change follows. */
-static bool is_written_whole(const struct gb_large *large)
+/* Returns whether everything goes into the root. Caches keep an entry as a hash of a few fields, and
+ * mostly set all at once. One object serves that best, until small changes have copied more than a
+ * table and its syncs cost. */
+static bool choose_flat(struct gb_large *large)
 {
-    return may_stay_flat(large) && large->totals.count <= GB_LARGE_ORDERED_FIELDS &&
-           large->new_bytes >= gb_large_plan_run(large, 0).size / 2 &&
-           (large->use != GB_LARGE_CONVERTS || has_grown(large));
+    const uint32_t size = gb_large_plan_run(large, 0).size;
+    if (large->totals.count > GB_LARGE_ORDERED_FIELDS || size > FLAT_MAX_BYTES ||
+        large->use == GB_LARGE_REPLACES) {
+        return false;
+    }
+    const bool sets_most = large->new_bytes >= size / 2;
+    if (large->tables > 0 || large->use == GB_LARGE_CONVERTS) {
+        return sets_most && has_grown(large); /* a full store would refuse the longer root */
+    }
+    large->totals.copied_bytes = sets_most ? 0 : large->totals.copied_bytes + size;
+    return large->totals.copied_bytes < FLAT_MAX_BYTES / 2;
 }
 
 static int merge(struct gb_large *large, uint32_t first, enum gb_txn_part_effect effect)
 {
-    if (fits_root(large, first) || is_written_whole(large)) {
+    if (fits_root(large, first)) {
         merge_into_root(large, first);
         return GOBLIN_OK;
     }
@@ -304,7 +314,12 @@ void gb_large_flush(struct gb_large *large)
             qsort(changes->entries, changes->count, sizeof(*changes->entries), compare_changes);
         }
     }
-    int rc = merge(large, is_mostly_garbage(large) ? 0 : choose_first(large), GB_TXN_PART_ADDS);
+    int rc = GOBLIN_OK;
+    if (choose_flat(large)) {
+        merge_into_root(large, 0);
+    } else {
+        rc = merge(large, is_mostly_garbage(large) ? 0 : choose_first(large), GB_TXN_PART_ADDS);
+    }
     rc = rc == -ENOSPC || rc == -ENOMEM ? merge_in_full_store(large, rc) : rc;
     if (rc < 0) {
         gb_txn_fail(large->call->txn, rc);
