@@ -265,9 +265,9 @@ void gb_conn_put(struct gb_conn *conn, struct gb_pieces *pieces, const void *dat
 /* Appends a chunk as a held piece, without copying it. Returns NULL if malloc fails. */
 struct gb_piece_out *gb_conn_put_held(struct gb_conn *conn, struct gb_pieces *pieces,
                                       const struct goblin_chunk *chunk);
-/* Appends a copy of a chunk of any length. Returns false if the budget cannot spare the memory. */
-bool gb_conn_put_copy(struct gb_conn *conn, struct gb_pieces *pieces,
-                      const struct goblin_chunk *chunk);
+/* Appends a copy of a chunk of any length to send->own. Returns false if neither the send's
+ * reservation nor the budget has the memory. */
+bool gb_conn_put_copy(struct gb_send *send, const struct goblin_chunk *chunk);
 /* Moves all pieces of `from` to the end of `to`. */
 void gb_conn_splice(struct gb_pieces *to, struct gb_pieces *from);
 /* Frees the pieces, releases their held chunks, and returns their total length. */

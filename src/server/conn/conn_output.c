@@ -228,17 +228,29 @@ struct gb_piece_out *gb_conn_put_held(struct gb_conn *conn, struct gb_pieces *pi
     return piece;
 }
 
-bool gb_conn_put_copy(struct gb_conn *conn, struct gb_pieces *pieces,
-                      const struct goblin_chunk *chunk)
+/* Like alloc_owned, but uses the send's reservation if that is large enough. */
+static struct gb_piece_out *alloc_reserved(struct gb_send *send, size_t space)
 {
-    struct gb_piece_out *piece = alloc_owned(conn, chunk->len);
+    const uint64_t charge = sizeof(struct gb_piece_out) + space;
+    struct gb_piece_out *piece = charge <= send->reserved_bytes ? malloc(charge) : NULL;
+    if (piece == NULL) {
+        return alloc_owned(send->conn, space);
+    }
+    send->reserved_bytes -= (uint32_t)charge;
+    return init_piece(piece, GB_PIECE_OWNED, space);
+}
+
+bool gb_conn_put_copy(struct gb_send *send, const struct goblin_chunk *chunk)
+{
+    struct gb_conn *conn = send->conn;
+    struct gb_piece_out *piece = alloc_reserved(send, chunk->len);
     if (piece == NULL) {
         return false;
     }
     memcpy(piece->bytes, chunk->data, chunk->len);
     piece->len = chunk->len;
     piece->space = 0;
-    append_piece(pieces, piece);
+    append_piece(&send->own, piece);
     conn->unsent += chunk->len;
     schedule_flush(conn);
     return true;

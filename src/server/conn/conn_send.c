@@ -31,6 +31,8 @@
 #include "server/loop/context.h"
 #include "server/util/metrics.h"
 
+#define CHUNK_MIN_BYTES 4096u /* except at the two ends of a read */
+
 static bool is_first(const struct gb_send *send)
 {
     return send->conn->sends == send;
@@ -143,23 +145,26 @@ static void reserve_rest(struct gb_send *send, uint64_t arrived_bytes)
 {
     struct gb_conn *conn = send->conn;
     const uint64_t rest = send->end_offset - send->next_offset;
-    if (rest > arrived_bytes && rest <= UINT32_MAX &&
-        conn->unsent + rest > gb_max(gb_allowance_capacity(&conn->socket), GB_SOCKET_FIRST_BYTES) &&
-        gb_limits_take_spare(conn->loop->limits, rest, GB_LIMITS_FOR_COPY)) {
-        send->reserved_bytes = (uint32_t)rest;
+    if (rest <= arrived_bytes || conn->unsent + rest <= gb_max(gb_allowance_capacity(&conn->socket),
+                                                               GB_SOCKET_FIRST_BYTES)) {
+        return;
+    }
+    const uint64_t bytes = rest + (rest / CHUNK_MIN_BYTES + 2) * sizeof(struct gb_piece_out);
+    if (bytes <= UINT32_MAX &&
+        gb_limits_take_spare(conn->loop->limits, bytes, GB_LIMITS_FOR_COPY)) {
+        send->reserved_bytes = (uint32_t)bytes;
         goblin_read_until(conn->loop->reader, &send->request, send->end_offset);
+    } else if (arrived_bytes > 0 && send->params.withhold_bytes != UINT64_MAX) {
+        stop_buffering(send); /* but a suspect's damage may lie within the part that fits */
     }
 }
 
-/* Returns false if nothing was reserved. */
-static bool release_reserved(struct gb_send *send, uint64_t max_bytes)
+static void release_reserved(struct gb_send *send)
 {
-    const uint32_t bytes = (uint32_t)gb_min(send->reserved_bytes, max_bytes);
-    if (bytes > 0) {
-        send->reserved_bytes -= bytes;
-        gb_loop_give_bytes(send->conn->loop, bytes);
+    if (send->reserved_bytes > 0) {
+        gb_loop_give_bytes(send->conn->loop, send->reserved_bytes);
+        send->reserved_bytes = 0;
     }
-    return bytes > 0;
 }
 
 /* Lets the read go on after `chunk`, or after its start if that is NULL. */
@@ -364,12 +369,11 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
     allow_more(send, chunk);
     /* Collect a buffered value until its last chunk arrives or memory runs short. */
     if (send->flow == GB_SEND_BUFFERING && is_first(send)) {
-        const bool is_reserved = release_reserved(send, chunk->len);
-        if ((is_reserved || !chunk->last) && gb_conn_put_copy(conn, &send->own, chunk)) {
+        if ((send->reserved_bytes > 0 || !chunk->last) && gb_conn_put_copy(send, chunk)) {
             send->next_offset += chunk->len;
             return GOBLIN_CHUNK_DONE;
         }
-        (void)release_reserved(send, UINT64_MAX);
+        release_reserved(send);
         stop_buffering(send);
     }
     if (copies) {
@@ -385,7 +389,7 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
     if (!(conn->blocked && chunk->resident) &&
         gb_download_choose(conn, GB_DOWNLOAD_BUFFER, GB_DOWNLOAD_BUFFER,
                            conn->unsent + chunk->len) == GB_DOWNLOAD_MAKE_COPY &&
-        gb_conn_put_copy(conn, &send->own, chunk)) {
+        gb_conn_put_copy(send, chunk)) {
         send->next_offset += chunk->len;
         return GOBLIN_CHUNK_DONE;
     }
@@ -425,7 +429,7 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
     struct gb_send *send = arg;
     struct gb_conn *conn = send->conn;
     send->reading = false;
-    (void)release_reserved(send, UINT64_MAX);
+    release_reserved(send);
     gb_loop_request_ended(conn->loop);
     end_reread(send);
     if (conn->closed) {
