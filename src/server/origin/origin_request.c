@@ -399,11 +399,13 @@ int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origi
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FORBID_REUSE, is_repair);
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_HTTPHEADER, fill->transfer.fields);
     const unsigned running = fill->home->gate.running;
-    const size_t receive_bytes = LARGE_RECEIVE_BYTES / (running <= LARGE_RECEIVERS ? 1 : 2);
-    const bool is_spare =
-        running <= 2 * LARGE_RECEIVERS &&
-        receive_bytes <= gb_origin_share_relay_bytes(&fill->origin->share, fill->loop) &&
-        take_buffers(fill, 2 * (receive_bytes - RECEIVE_BYTES));
+    size_t receive_bytes = LARGE_RECEIVE_BYTES / (running <= LARGE_RECEIVERS ? 1 : 2);
+    const uint64_t most = gb_origin_share_relay_bytes(&fill->origin->share, fill->loop);
+    while (receive_bytes > most) {
+        receive_bytes /= 2;
+    }
+    const bool is_spare = running <= 2 * LARGE_RECEIVERS && receive_bytes > RECEIVE_BYTES &&
+                          take_buffers(fill, 2 * (receive_bytes - RECEIVE_BYTES));
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_BUFFERSIZE,
                            (long)(is_spare ? receive_bytes : RECEIVE_BYTES));
     if (strcmp(gb_origin_method(args), "HEAD") == 0) {
