@@ -18,6 +18,8 @@
 #define GB_ALLOWANCE_PACKETS           3u
 #define GB_ALLOWANCE_LINK_BYTES_PER_US 1250u /* 10 Gbit/s, to tell near peers from distant ones */
 
+enum gb_allowance_limit { GB_ALLOWANCE_BY_PEER, GB_ALLOWANCE_BY_BUDGET };
+
 struct gb_allowance_out {
     const uint64_t *total_bytes; /* the owner's count of what it has written */
     struct gb_socket_claim claim;
@@ -26,10 +28,11 @@ struct gb_allowance_out {
     int64_t checked_bytes;
     int64_t reviewed_bytes;
     uint64_t capacity_end;
-    uint32_t recent_bytes;    /* delivered between the last two reviews */
-    uint32_t buffer_bytes;    /* the size that the buffer was set to; 0: the kernel chooses it */
-    uint32_t low_water_bytes; /* TCP_NOTSENT_LOWAT, which is set only while the owner waits */
-    enum { GB_ALLOWANCE_BY_PEER, GB_ALLOWANCE_BY_BUDGET } limited; /* at the last check */
+    uint32_t recent_bytes;     /* delivered between the last two reviews */
+    uint32_t buffer_bytes;     /* the size that the buffer was set to; 0: the kernel chooses it */
+    uint32_t low_water_bytes;  /* TCP_NOTSENT_LOWAT, which is set only while the owner waits */
+    uint8_t limited;           /* enum gb_allowance_limit, at the last check */
+    bool is_lost;              /* the claim counts in the budget's lost_bytes */
     struct gb_deadline review; /* armed while there is a claim */
 };
 
@@ -40,12 +43,13 @@ struct gb_allowance_in {
     uint32_t unchecked_bytes; /* have arrived since the last check */
     uint32_t min_bytes;       /* needs no claim */
     int64_t round_since_ms;
-    uint32_t round_bytes;  /* have arrived since then */
-    uint16_t round_ms;     /* the length of a round: a round trip */
-    uint8_t limited_ms;    /* the rounds since the last pause in which the buffer was too small */
-    uint8_t former_bits;   /* the buffer has shrunk from at most 2 to this power; 0: it has not */
-    uint32_t peak_bytes;   /* the most that has arrived in one round since the last review */
-    uint32_t buffer_bytes; /* the size that the buffer was set to; 0: the kernel chooses it */
+    uint32_t round_bytes;    /* have arrived since then */
+    uint16_t round_ms;       /* the length of a round: a round trip */
+    uint8_t limited_ms;      /* the rounds since the last pause in which the buffer was too small */
+    uint8_t former_bits : 7; /* the buffer has shrunk from at most 2 to this power; 0: never */
+    bool is_relayed : 1;     /* the claim counts in the budget's relayed_bytes */
+    uint32_t peak_bytes;     /* the most that has arrived in one round since the last review */
+    uint32_t buffer_bytes;   /* the size that the buffer was set to; 0: the kernel chooses it */
     struct gb_deadline review; /* armed while there is a claim */
 };
 
@@ -67,8 +71,8 @@ uint32_t gb_allowance_first_buffer(const struct gb_limits *limits, uint32_t min_
 void gb_allowance_begin_input(struct gb_allowance *socket);
 /* Adapts the receive buffer. Call after bytes have been received. */
 void gb_allowance_received(struct gb_allowance *socket);
-/* The same for bytes that are read only as fast as another peer takes them. */
-void gb_allowance_relayed(struct gb_allowance *socket);
+/* Sets whether the input is read only as fast as another peer takes it. */
+void gb_allowance_set_relayed(struct gb_allowance *socket, bool is_relayed);
 
 /* Returns how many of `len` bytes may be written now. If those are fewer, the socket is full. */
 size_t gb_allowance_space(struct gb_allowance *socket, size_t len);

@@ -38,12 +38,11 @@
 #include "server/loop/listen.h"
 #include "server/util/tcp_state.h"
 
-#define OLD_KERNEL_BYTES   (192 * GB_KIB)         /* outside the budget, as documented */
-#define UNCHECKED_ROUND_MS GB_ALLOWANCE_PERIOD_MS /* until enough arrives for a first check */
-#define LIMITED_MAX_MS     16u
-#define PACKET_FACTOR      2u /* packets take up to twice the memory of their contents */
+#define OLD_KERNEL_BYTES (192 * GB_KIB) /* outside the budget, as documented */
+#define LIMITED_MAX_MS   16u
+#define PACKET_FACTOR    2u /* packets take up to twice the memory of their contents */
 /* A sender doubles its flight in each round, and learns of a larger buffer one round late. */
-#define GROWTH             (UINT64_C(4) * PACKET_FACTOR)
+#define GROWTH           (UINT64_C(4) * PACKET_FACTOR)
 
 static uint64_t allowance_of(const struct gb_allowance *socket)
 {
@@ -99,6 +98,27 @@ static void plan_review(struct gb_allowance *socket)
     }
 }
 
+static uint64_t relayed_part(const struct gb_allowance *socket)
+{
+    return socket->in.is_relayed ? socket->in.claim.moving_bytes : 0;
+}
+
+/* Updates the budget's count, of which the socket's part was `before`. */
+static void count_relayed(const struct gb_allowance *socket, uint64_t before)
+{
+    if (relayed_part(socket) != before) {
+        atomic_fetch_add(&socket->loop->limits->sockets.relayed_bytes,
+                         relayed_part(socket) - before);
+    }
+}
+
+void gb_allowance_set_relayed(struct gb_allowance *socket, bool is_relayed)
+{
+    const uint64_t before = relayed_part(socket);
+    socket->in.is_relayed = is_relayed;
+    count_relayed(socket, before);
+}
+
 /* Changes the claim, and fits the buffer to it. The buffer keeps `kept_bytes` of its present
  * `size`, and the claim also covers the unread bytes. */
 static void resize(struct gb_allowance *socket, struct gb_socket_claim wanted, uint64_t size,
@@ -108,7 +128,9 @@ static void resize(struct gb_allowance *socket, struct gb_socket_claim wanted, u
     kept_bytes = gb_min(kept_bytes, size);
     const uint64_t used =
         gb_min(PACKET_FACTOR * count_unread(socket), gb_max(size, allowance_of(socket)));
+    const uint64_t relayed = relayed_part(socket);
     gb_allowance_claim(socket, GB_SOCKET_IN, wanted, excess(socket, gb_max(kept_bytes, used), 0));
+    count_relayed(socket, relayed);
     const uint64_t bytes = gb_min(gb_max(in->min_bytes + gb_socket_claim_bytes(wanted), kept_bytes),
                                   allowance_of(socket));
     if (in->buffer_bytes != 0 ? bytes != size : bytes < size) {
@@ -117,7 +139,9 @@ static void resize(struct gb_allowance *socket, struct gb_socket_claim wanted, u
     while (bytes < size && UINT64_C(1) << in->former_bits < size) {
         in->former_bits++;
     }
-    in->former_bits = bytes >> in->former_bits > 0 ? 0 : in->former_bits;
+    if (bytes >> in->former_bits > 0) {
+        in->former_bits = 0;
+    }
     GB_ASSERT(in->buffer_bytes <= allowance_of(socket));
     plan_review(socket);
 }
@@ -129,7 +153,7 @@ static uint64_t buffer_size(const struct gb_allowance *socket)
 }
 
 /* Enlarges the buffer for the current round. A large one may also shrink here, to its share. */
-static void check(struct gb_allowance *socket, uint64_t round_bytes, bool is_relayed)
+static void check(struct gb_allowance *socket, uint64_t round_bytes)
 {
     struct gb_allowance_in *in = &socket->in;
     const struct gb_tcp_state tcp = get_state(socket);
@@ -144,7 +168,7 @@ static void check(struct gb_allowance *socket, uint64_t round_bytes, bool is_rel
         useful +=
             (uint64_t)PACKET_FACTOR * tcp.round_trip_us * GB_ALLOWANCE_LINK_BYTES_PER_US + packets;
     }
-    if (is_relayed) {
+    if (in->is_relayed) {
         useful = gb_min(
             useful, in->min_bytes + small +
                         gb_socket_budget_relay_share(&socket->loop->limits->sockets, in->claim));
@@ -161,7 +185,7 @@ static void check(struct gb_allowance *socket, uint64_t round_bytes, bool is_rel
     }
 }
 
-static void count_input(struct gb_allowance *socket, bool is_relayed)
+void gb_allowance_received(struct gb_allowance *socket)
 {
     struct gb_allowance_in *in = &socket->in;
     const uint64_t step = usable_bytes(socket) / GROWTH;
@@ -186,18 +210,8 @@ static void count_input(struct gb_allowance *socket, bool is_relayed)
     }
     /* The second condition keeps a buffer that cannot grow from being checked at every read. */
     if ((round_bytes > step || in->buffer_bytes == 0) && in->unchecked_bytes > step / 2) {
-        check(socket, round_bytes, is_relayed);
+        check(socket, round_bytes);
     }
-}
-
-void gb_allowance_received(struct gb_allowance *socket)
-{
-    count_input(socket, false);
-}
-
-void gb_allowance_relayed(struct gb_allowance *socket)
-{
-    count_input(socket, true);
 }
 
 static bool has_dropped_packets(const struct gb_allowance *socket)
@@ -216,8 +230,13 @@ static void on_review(struct gb_deadline *deadline)
     const uint32_t standing = (uint32_t)gb_min(in->claim.standing_bytes, excess(socket, size, 0));
     struct gb_socket_claim wanted = gb_socket_budget_idle_input(
         &socket->loop->limits->sockets,
-        (struct gb_socket_claim){standing, excess(socket, size, standing)},
-        in->round_ms != UNCHECKED_ROUND_MS);
+        (struct gb_socket_claim){standing, excess(socket, size, standing)});
+    if (in->is_relayed && wanted.moving_bytes > 0 && count_unread(socket) == 0) {
+        /* A quiet relay may have inherited its window from another response. */
+        wanted.moving_bytes = (uint32_t)gb_min(
+            wanted.moving_bytes,
+            gb_socket_budget_relay_share(&socket->loop->limits->sockets, in->claim));
+    }
     const bool has_excess = gb_socket_claim_bytes(wanted) < gb_socket_claim_bytes(in->claim);
     const bool may_change = has_excess || in->former_bits != 0;
     const struct gb_tcp_state tcp = may_change ? get_state(socket) : (struct gb_tcp_state){0};
@@ -252,7 +271,7 @@ void gb_allowance_begin_input(struct gb_allowance *socket)
     struct gb_allowance_in *in = &socket->in;
     const uint32_t size = gb_listen_buffer_bytes(socket->fd, SO_RCVBUF);
     in->review.fire = on_review;
-    in->round_ms = UNCHECKED_ROUND_MS;
+    in->round_ms = GB_ALLOWANCE_PERIOD_MS; /* until enough arrives for a first check */
     in->round_since_ms = socket->loop->now_ms;
     in->min_bytes = socket->min_bytes;
     if (!gb_listen_lock_receive_buffer(socket->fd)) {
@@ -268,6 +287,7 @@ void gb_allowance_begin_input(struct gb_allowance *socket)
 void gb_allowance_end_input(struct gb_allowance *socket)
 {
     gb_wheel_drop(&socket->loop->wheel, &socket->in.review);
+    gb_allowance_set_relayed(socket, false);
     if (gb_socket_claim_bytes(socket->in.claim) > 0) {
         gb_allowance_claim(socket, GB_SOCKET_IN, (struct gb_socket_claim){0}, 0);
     }

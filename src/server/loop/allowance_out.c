@@ -12,7 +12,7 @@
  * output should have arrived and then once a period.
  *
  * Moving bytes do stay if the peer has lost its link, and only a reset frees them. A review resets
- * such a connection while the budget is crowded; otherwise the peer may still come back.
+ * such a connection while lost peers themselves crowd the budget; otherwise it may still come back.
  *
  * A socket that has used up its allowance must not poll as writable. If the peer limits it, it has
  * unsent bytes, and TCP_NOTSENT_LOWAT reports when half of those have left. If the budget limits
@@ -64,6 +64,10 @@ static void resize_claim(struct gb_allowance *socket, struct gb_socket_claim wan
                          uint64_t queued)
 {
     struct gb_allowance_out *out = &socket->out;
+    if (out->is_lost) {
+        out->is_lost = false;
+        atomic_fetch_sub(&socket->loop->limits->sockets.lost_bytes, out->claim.moving_bytes);
+    }
     gb_allowance_claim(socket, GB_SOCKET_OUT, wanted, beyond(queued, socket->min_bytes));
     GB_ASSERT(queued <= allowance_of(socket));
     out->capacity_end =
@@ -95,10 +99,15 @@ static void on_review(struct gb_deadline *deadline)
 {
     struct gb_allowance *socket = GB_CONTAINER_OF(deadline, struct gb_allowance, out.review);
     struct gb_allowance_out *out = &socket->out;
-    const bool is_reset = out->claim.moving_bytes > 0 &&
-                          gb_socket_budget_is_crowded(&socket->loop->limits->sockets) &&
-                          is_peer_lost(socket) && reset_connection(socket);
-    resize_claim(socket, (struct gb_socket_claim){0}, is_reset ? 0 : measure_queue(socket));
+    struct gb_socket_budget *budget = &socket->loop->limits->sockets;
+    resize_claim(socket, (struct gb_socket_claim){0}, measure_queue(socket));
+    if (out->claim.moving_bytes > 0 && is_peer_lost(socket)) {
+        out->is_lost = true;
+        atomic_fetch_add(&budget->lost_bytes, out->claim.moving_bytes);
+        if (gb_socket_budget_has_lost_much(budget) && reset_connection(socket)) {
+            resize_claim(socket, (struct gb_socket_claim){0}, 0);
+        }
+    }
     out->recent_bytes = delivered_since_review(out);
     out->reviewed_bytes = out->checked_bytes;
     if (gb_socket_claim_bytes(out->claim) > 0) {

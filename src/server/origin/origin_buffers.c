@@ -15,7 +15,6 @@ struct gb_origin_buffers_entry {
     struct gb_allowance socket;
     uint64_t sent_bytes;
     uint64_t received_bytes;
-    uint64_t relayed_bytes; /* its part of the budget's count */
 };
 
 static struct gb_origin_buffers_entry *find(const struct gb_origin_buffers *buffers, int fd)
@@ -45,15 +44,6 @@ static struct gb_origin_buffers_entry *find_or_add(struct gb_origin_buffers *buf
     return entry;
 }
 
-static void count_relayed(struct gb_origin_buffers_entry *entry, uint64_t bytes)
-{
-    if (bytes != entry->relayed_bytes) {
-        atomic_fetch_add_explicit(&entry->socket.loop->limits->sockets.relayed_bytes,
-                                  bytes - entry->relayed_bytes, memory_order_relaxed);
-        entry->relayed_bytes = bytes;
-    }
-}
-
 bool gb_origin_buffers_received(struct gb_origin_buffers *buffers, int fd, size_t len,
                                 bool is_relayed)
 {
@@ -62,9 +52,9 @@ bool gb_origin_buffers_received(struct gb_origin_buffers *buffers, int fd, size_
         return true;
     }
     entry->received_bytes += len;
-    (is_relayed ? gb_allowance_relayed : gb_allowance_received)(&entry->socket);
+    gb_allowance_set_relayed(&entry->socket, is_relayed);
+    gb_allowance_received(&entry->socket);
     const uint64_t moving = entry->socket.in.claim.moving_bytes;
-    count_relayed(entry, is_relayed ? moving : 0);
     return is_relayed || gb_socket_budget_may_relay(&buffers->loop->limits->sockets, moving);
 }
 
@@ -72,7 +62,7 @@ void gb_origin_buffers_end_response(struct gb_origin_buffers *buffers, int fd)
 {
     struct gb_origin_buffers_entry *entry = find(buffers, fd);
     if (entry != NULL) {
-        count_relayed(entry, 0);
+        gb_allowance_set_relayed(&entry->socket, false);
     }
 }
 
@@ -96,7 +86,6 @@ void gb_origin_buffers_close(struct gb_origin_buffers *buffers, int fd)
 {
     struct gb_origin_buffers_entry *entry = find(buffers, fd);
     if (entry != NULL) {
-        count_relayed(entry, 0);
         gb_allowance_discard(&entry->socket, ALERT_BYTES);
         gb_allowance_end_output(&entry->socket);
         gb_allowance_end_input(&entry->socket);

@@ -29,14 +29,15 @@
 #define MOVING_DIVISOR 2u
 #define SMALL_DIVISOR  32u
 #define BURST_WINDOWS  16u /* connections that may arrive before a listener's window can change */
+#define BURST_BYTES    ((uint64_t)BURST_WINDOWS * GB_SOCKET_FIRST_BYTES)
 
 /* Levels, in eighths of the limit on all claims. */
 enum level {
     LEVEL_GROWING = 2, /* up to which standing windows grow */
-    LEVEL_FIRST = 3,   /* up to which first windows are announced */
-    LEVEL_IDLE = 4,    /* above which unused windows go back */
+    LEVEL_KEPT = 3,    /* of standing bytes, above which idle windows go back */
+    LEVEL_HALF = 4,    /* up to which first windows are announced, and unused moving bytes stay */
     /* Of one direction. Moving bytes stay if a peer vanishes or input cannot be read yet, so beyond
- * this a claim gets only a small part. */
+     * this a claim gets only a small part. */
     LEVEL_DIRECTION = 6,
 };
 
@@ -96,10 +97,10 @@ void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_dir
     const uint64_t other_input =
         budget->input_bytes - (is_input ? gb_socket_claim_bytes(*claim) : 0);
     /* A standing window has been announced, so it is granted whole. */
+    const uint64_t windows_limit = level_of(budget, LEVEL_HALF) + BURST_BYTES;
     uint64_t standing =
         is_input
-            ? gb_max(gb_min(left_of(level_of(budget, LEVEL_IDLE), others_standing), free),
-                     claim->standing_bytes)
+            ? gb_max(gb_min(left_of(windows_limit, others_standing), free), claim->standing_bytes)
             : gb_min(left_of(standing_output_limit(budget), others_standing), free) / SMALL_DIVISOR;
     standing = gb_min(standing, wanted.standing_bytes);
     free = left_of(free, standing);
@@ -130,49 +131,36 @@ uint64_t gb_socket_budget_relay_share(const struct gb_socket_budget *budget,
 {
     const uint64_t others = left_of(load(&budget->relayed_bytes), claim.moving_bytes);
     return gb_max(left_of(moving_level_of(budget, LEVEL_GROWING), others) / MOVING_DIVISOR,
-                  left_of(moving_level_of(budget, LEVEL_FIRST), others) / SMALL_DIVISOR);
+                  left_of(moving_level_of(budget, LEVEL_KEPT), others) / SMALL_DIVISOR);
 }
 
 bool gb_socket_budget_may_relay(const struct gb_socket_budget *budget, uint64_t moving_bytes)
 {
     return moving_bytes <=
-           left_of(moving_level_of(budget, LEVEL_IDLE), load(&budget->relayed_bytes));
+           left_of(moving_level_of(budget, LEVEL_HALF), load(&budget->relayed_bytes));
 }
 
-bool gb_socket_budget_is_crowded(const struct gb_socket_budget *budget)
+bool gb_socket_budget_has_lost_much(const struct gb_socket_budget *budget)
 {
-    return left_of(load(&budget->claimed_bytes), count_standing(budget)) >
-           moving_level_of(budget, LEVEL_IDLE);
+    return load(&budget->lost_bytes) > moving_level_of(budget, LEVEL_HALF);
 }
 
-/* Returns the first windows of a burst, or 0 if this budget never announces any. A burst may fill
- * them before it is accepted, so they must not need a slot. */
-static uint64_t burst_bytes(const struct gb_socket_budget *budget)
-{
-    const uint64_t burst = (uint64_t)BURST_WINDOWS * GB_SOCKET_FIRST_BYTES;
-    return burst <= budget->spare_bytes - standing_output_limit(budget) ? burst : 0;
-}
-
+/* A burst may fill its windows before it is accepted, so they must not need a slot. */
 bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget)
 {
-    const uint64_t burst = burst_bytes(budget);
-    return burst > 0 &&
-           load(&budget->standing_bytes[GB_SOCKET_IN]) + burst <= level_of(budget, LEVEL_FIRST) &&
-           load(&budget->claimed_bytes) + burst <= claims_limit(budget);
+    return BURST_BYTES <= budget->spare_bytes - standing_output_limit(budget) &&
+           load(&budget->standing_bytes[GB_SOCKET_IN]) <= level_of(budget, LEVEL_HALF) &&
+           load(&budget->claimed_bytes) + BURST_BYTES <= claims_limit(budget);
 }
 
-/* Windows that were never needed go back until listeners would still announce first ones after a
- * burst. The others pass their level only when that falls, as connections open. */
 struct gb_socket_claim gb_socket_budget_idle_input(const struct gb_socket_budget *budget,
-                                                   struct gb_socket_claim claim, bool was_needed)
+                                                   struct gb_socket_claim claim)
 {
-    const uint64_t level = level_of(budget, LEVEL_IDLE);
-    const uint64_t standing_level =
-        was_needed ? level : left_of(level_of(budget, LEVEL_FIRST), 2 * burst_bytes(budget));
-    if (load(&budget->standing_bytes[GB_SOCKET_IN]) > standing_level) {
+    _Static_assert(LEVEL_KEPT < LEVEL_HALF, "idle windows must leave newcomers their first ones");
+    if (count_standing(budget) > level_of(budget, LEVEL_KEPT)) {
         claim.standing_bytes = 0;
     }
-    if (load(&budget->claimed_bytes) > level) {
+    if (load(&budget->claimed_bytes) > level_of(budget, LEVEL_HALF)) {
         claim.moving_bytes = 0;
     }
     return claim;

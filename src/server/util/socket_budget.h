@@ -37,6 +37,7 @@ struct gb_socket_budget {
     _Atomic uint64_t standing_bytes[GB_SOCKET_DIRECTIONS]; /* parts of claimed_bytes */
     uint64_t input_bytes;                                  /* another part; needs the lock */
     _Atomic uint64_t relayed_bytes; /* the moving input of relays; their owners count it */
+    _Atomic uint64_t lost_bytes;    /* likewise, the moving output to peers that do not answer */
 };
 
 static inline uint64_t gb_socket_claim_bytes(struct gb_socket_claim claim)
@@ -57,14 +58,13 @@ uint64_t gb_socket_budget_relay_share(const struct gb_socket_budget *budget,
                                       struct gb_socket_claim claim);
 /* Returns whether the relays could take on a window that has grown for another use. */
 bool gb_socket_budget_may_relay(const struct gb_socket_budget *budget, uint64_t moving_bytes);
-/* Returns whether moving claims have more than half of their memory. */
-bool gb_socket_budget_is_crowded(const struct gb_socket_budget *budget);
+/* Returns whether lost peers have more than half of the memory for moving bytes. */
+bool gb_socket_budget_has_lost_much(const struct gb_socket_budget *budget);
 /* Returns whether a burst of new connections could have first windows. */
 bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget);
-/* Returns what an input may keep of its claim without using it. `was_needed`: its peer has sent
- * more than short requests, and may do so again. */
+/* Returns what an input may keep of its claim without using it. */
 struct gb_socket_claim gb_socket_budget_idle_input(const struct gb_socket_budget *budget,
-                                                   struct gb_socket_claim claim, bool was_needed);
+                                                   struct gb_socket_claim claim);
 /* Returns how many slots cannot be used at this moment, because their memory is lent. */
 unsigned gb_socket_budget_lent_slots(const struct gb_socket_budget *budget);
 

@@ -70,8 +70,11 @@ class Links:
     def __init__(self):
         if not os.access("/dev/net/tun", os.W_OK) or ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:
             raise NoLinks("distant peers need root and /dev/net/tun")
-        device = os.open("/dev/net/tun", os.O_RDWR)
-        fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", b"far", IFF_TUN | IFF_NO_PI | IFF_VNET_HDR))
+        try:
+            device = os.open("/dev/net/tun", os.O_RDWR)
+            fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", b"far", IFF_TUN | IFF_NO_PI | IFF_VNET_HDR))
+        except PermissionError as error:
+            raise NoLinks("distant peers need CAP_NET_ADMIN") from error
         fcntl.ioctl(device, TUNSETOFFLOAD, TUN_F_CSUM | TUN_F_TSO4)
         for name, value in SETTINGS.items():
             pathlib.Path("/proc/sys/net/ipv4", name).write_text(value)

@@ -17,7 +17,7 @@ import overload
 from clients import CONTENT_BYTES, TIMEOUT_S, Client, Http, Memcached, Redis
 from container import MIB, Container
 from launch import metric_in, scratch, until
-from links import far
+from links import NoLinks, far
 from overload import ANY_PORT, Deployment, Proxy, check_memory, request
 
 FIRST_FLIGHT_BYTES = 10 * 1448
@@ -108,7 +108,10 @@ def expect_full_speed(site, protocols, size):
                    site.connect(p, [p.get("probe")], size) for p in protocols]
         # The kernel's tuning leaves a client that reads late at its first window, whatever the server does.
         for client in clients:
-            client.socket.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 2 * CONTENT_BYTES)
+            try:
+                client.socket.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 2 * CONTENT_BYTES)
+            except PermissionError as error:
+                raise NoLinks("large receive buffers need CAP_NET_ADMIN on the host") from error
             client.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_WINDOW_CLAMP, 2 * CONTENT_BYTES)
         finish_together(clients)
         for client in clients:
@@ -139,6 +142,14 @@ def idle_and_paused_connections_slow_nobody():
         time.sleep(2.5)  # a window counts as idle after two seconds
         expect_full_speed(site, site.plain(FAR), 10000)
         expect_full_speed(site, site.plain(FAR), 1000000)
+
+
+def a_pool_that_was_busy_slows_nobody():
+    with serving(128) as site:
+        for protocol in site.plain() * 130:  # more than the budget has first windows
+            assert site.connect(protocol, protocol.put("value", 20000)).finish() == "served"
+        time.sleep(2.5)
+        expect_full_speed(site, site.plain(FAR), 10000)
 
 
 def a_pool_that_has_rested_loses_no_packets():
@@ -228,8 +239,12 @@ def paused_relays_slow_no_miss():
         for number in range(14):
             assert request(http, [http.get(f"bucket/eager/{CONTENT_BYTES}/{number}")], CONTENT_BYTES) == "served"
             pause_in_response(site, http, f"bucket/eager-private/{CONTENT_BYTES}/{number}")
-        time.sleep(2)  # so that only the next miss has many round trips
-        before, size = depths.tolist(), 1000000
+        before, size = None, 1000000
+        # Only the next miss may have many round trips. A probe of a closed window adds one.
+        while before is None or any(now > depth + 2 for now, depth in zip(depths, before)):
+            before = depths.tolist()
+            time.sleep(2)
+        before = depths.tolist()
         assert request(http, [http.get(f"bucket/eager/{size}/probe")], size) == "served"
         trips = max(depths[port] - depth for port, depth in enumerate(before) if port != site.origin_port) // 2 - 1
         print(f"    a miss of {size} bytes: {trips} round trips, at best {ideal_trips(size)}", flush=True)
@@ -267,7 +282,7 @@ def vanished_clients_slow_nobody():
 CASES = [a_short_transfer_takes_one_round_trip, a_tight_container_lends_its_unused_slots,
          idle_and_paused_connections_slow_nobody, a_crowd_reads_each_byte_about_once,
          withheld_values_are_read_about_once, steady_downloads_advance_together, lent_slots_come_back_for_a_burst,
-         a_pool_that_has_rested_loses_no_packets, a_distant_origin_sends_at_full_speed,
+         a_pool_that_was_busy_slows_nobody, a_pool_that_has_rested_loses_no_packets, a_distant_origin_sends_at_full_speed,
          paused_relays_slow_no_miss, paused_relays_leave_a_miss_its_buffer, vanished_clients_slow_nobody]
 
 

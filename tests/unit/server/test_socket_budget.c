@@ -46,7 +46,7 @@ static uint64_t claim(unsigned slot, enum gb_socket_direction direction, uint32_
 static void review(unsigned slot)
 {
     const struct gb_socket_claim kept =
-        gb_socket_budget_idle_input(&limits.sockets, claims[slot][GB_SOCKET_IN], slot % 64 == 0);
+        gb_socket_budget_idle_input(&limits.sockets, claims[slot][GB_SOCKET_IN]);
     (void)claim(slot, GB_SOCKET_IN, kept.standing_bytes, kept.moving_bytes);
 }
 
