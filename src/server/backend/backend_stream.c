@@ -294,6 +294,9 @@ static int append_as(struct gb_stream *stream, enum gb_spool_use use, size_t len
 static void run_spill(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
+    const uint64_t start = stream->writer_bytes + stream->dropped_bytes;
+    stream->dropped_bytes += gb_spool_drop_front(&local_of(stream)->spool, &stream->spooled,
+                                                 stream->offset - gb_min(stream->offset, start));
     const int rc = append_as(stream, GB_SPOOL_RELAY, stream->len);
     stream->result = rc < 0 ? rc : GOBLIN_OK;
 }
@@ -380,7 +383,8 @@ static int read_back(struct gb_stream *stream, uint64_t offset, void *to, size_t
     int rc = first > 0 ? goblin_writer_read(stream->writer, offset, to, first) : GOBLIN_OK;
     if (rc == GOBLIN_OK && first < len) {
         rc = gb_spool_read(&local_of(stream)->spool, &stream->spooled,
-                           border - stream->writer_bytes, (char *)to + first, len - first);
+                           border - stream->writer_bytes - stream->dropped_bytes,
+                           (char *)to + first, len - first);
     }
     return rc < 0 ? rc : GOBLIN_OK;
 }
@@ -582,7 +586,7 @@ static void end_long_commit(struct gb_job *job)
 static void submit_commit(struct gb_stream *stream)
 {
     struct gb_local *local = local_of(stream);
-    if (stream->spooled.len <= REGION_BYTES) {
+    if (stream->spooled.use == GB_SPOOL_WAITING || stream->spooled.len <= REGION_BYTES) {
         submit_job(stream, run_commit, end_commit);
         return;
     }
@@ -645,6 +649,7 @@ void gb_local_stream_begin(struct gb_backend *backend, struct gb_loop *loop,
     stream->resume_state = STATE_NONE;
     stream->begun = false;
     stream->writer_bytes = 0;
+    stream->dropped_bytes = 0;
     stream->job.kind = GB_JOB_SHORT;
     (void)pthread_mutex_lock(&local->lock);
     bool must_wait = !may_start_locked(local, stream) || local->queue.next != &local->queue;
@@ -686,12 +691,14 @@ void gb_backend_stream_read(struct gb_stream *stream, uint64_t offset, void *to,
     submit_job(stream, run_read, end_write);
 }
 
-void gb_backend_stream_spill(struct gb_stream *stream, const void *data, size_t len)
+void gb_backend_stream_spill(struct gb_stream *stream, const void *data, size_t len,
+                             uint64_t needed_from)
 {
     GB_ASSERT(stream->state == STATE_OPEN || stream->state == STATE_FAILED);
     stream->state = STATE_WRITING;
     stream->data = data;
     stream->len = len;
+    stream->offset = needed_from;
     submit_job(stream, run_spill, end_write);
 }
 

@@ -40,12 +40,15 @@ struct gb_stream {
         uint64_t writer_bytes; /* local backend: the bytes in the writer, which precede those */
         void *spool;           /* replicated backend: its own spool state */
     };
+    uint64_t dropped_bytes; /* local backend: what spills have removed between the two */
     struct gb_job job;
     struct gb_stream *next;
     struct gb_stream *prev;
     /* The arguments of the pending write (`data`, `len`) or read (`to`, `offset`, `len`). */
-    const void *data;
-    void *to;
+    union {
+        const void *data;
+        void *to;
+    };
     uint64_t offset;
     size_t len;
     unsigned ended_before; /* local backend: gb_local.ended when it last asked for space */
@@ -66,9 +69,10 @@ void gb_backend_stream_begin(struct gb_loop *loop, struct gb_stream *stream);
 void gb_backend_stream_write(struct gb_stream *stream, const void *data, size_t len);
 /* Reads back bytes that have been written. Local backend only. Result: as for a write. */
 void gb_backend_stream_read(struct gb_stream *stream, uint64_t offset, void *to, size_t len);
-/* Like a write, for a stream that will only be read and aborted. Takes no space in the store. Local
- * backend only. */
-void gb_backend_stream_spill(struct gb_stream *stream, const void *data, size_t len);
+/* Like a write, for a stream that will only be read and aborted. Takes no space in the store. The
+ * bytes before `needed_from` cannot be read afterwards. Local backend only. */
+void gb_backend_stream_spill(struct gb_stream *stream, const void *data, size_t len,
+                             uint64_t needed_from);
 /* Returns false once the rest of the space for spills is needed to keep their origins sending. */
 bool gb_backend_stream_may_spill_freely(const struct gb_stream *stream);
 /* Stores the value and ends the stream. Result: that of goblin_writer_commit. */

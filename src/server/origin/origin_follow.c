@@ -523,10 +523,11 @@ struct goblin_pin *gb_origin_stored(struct gb_origin_follower *follower, struct 
 
 struct gb_origin_positions gb_origin_find_positions(struct gb_origin_fill *fill)
 {
-    struct gb_origin_positions positions = {.slowest = UINT64_MAX};
+    struct gb_origin_positions positions = {.slowest = UINT64_MAX, .needed_from = UINT64_MAX};
     (void)pthread_mutex_lock(&fill->lock);
     for (const struct gb_origin_follower *follower = fill->audience.followers; follower != NULL;
          follower = follower->next) {
+        positions.needed_from = gb_min(positions.needed_from, follower->position);
         if (!follower->dropped) {
             positions.slowest = gb_min(positions.slowest, follower->position);
             positions.fastest = gb_max(positions.fastest, follower->position);

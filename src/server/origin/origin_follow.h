@@ -61,6 +61,7 @@ size_t gb_origin_space_locked(const struct gb_origin_fill *fill);
 struct gb_origin_positions {
     uint64_t slowest; /* UINT64_MAX if there is none */
     uint64_t fastest;
+    uint64_t needed_from; /* like `slowest`, but with dropped followers, which may still read */
     unsigned count;
 };
 struct gb_origin_positions gb_origin_find_positions(struct gb_origin_fill *fill);

@@ -163,6 +163,8 @@ void gb_origin_fill_wake_home_locked(struct gb_origin_fill *fill);
 
 /* ---- origin_store.c ------------------------------------------------------------------------ */
 
+/* Returns whether the request and the headers allow the response to be stored. */
+bool gb_origin_store_may_keep(const struct gb_origin_fill *fill);
 /* Decides from the headers whether, where and how the response is stored, and sets `storing`. */
 void gb_origin_store_begin(struct gb_origin_fill *fill);
 /* Starts the next call on the store, after bytes have arrived or the body has ended. */

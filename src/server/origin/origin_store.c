@@ -199,6 +199,9 @@ static void on_stream_done(struct gb_stream *stream)
         }
         gb_origin_store_pump(fill);
     } else {
+        if (fill->stream.use == GB_ORIGIN_STREAM_TO_DRAIN) {
+            fill->stream.use = GB_ORIGIN_STREAM_TO_RELAY; /* the next spill frees what was read */
+        }
         gb_origin_deliver_backlog(fill, fill->stream.backlog);
         fill->stream.backlog = NULL;
         gb_origin_store_pump(fill);
@@ -453,9 +456,8 @@ static bool is_event_stream(const struct gb_origin_head *head)
     return gb_http_text_same_name(type, events);
 }
 
-/* Returns whether the response is to be stored, and if so prepares its key and metadata. A server
- * error never replaces a stored response that is not one itself. */
-static bool prepare_to_store(struct gb_origin_fill *fill)
+/* A server error never replaces a stored response that is not one itself. */
+bool gb_origin_store_may_keep(const struct gb_origin_fill *fill)
 {
     const struct gb_origin_head *head = &fill->head;
     bool fits = head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN
@@ -465,8 +467,7 @@ static bool prepare_to_store(struct gb_origin_fill *fill)
     bool displaces = fill->head.cache.status >= 500 && fill->request.old.is_object &&
                      fill->request.old.cache.status < 500;
     return !gb_origin_is_unstored(fill) && fits && !displaces &&
-           gb_origin_head_may_keep(head, &fill->request.control) && choose_key(fill) &&
-           gb_origin_build_meta(fill, head);
+           gb_origin_head_may_keep(head, &fill->request.control);
 }
 
 void gb_origin_store_begin(struct gb_origin_fill *fill)
@@ -475,7 +476,8 @@ void gb_origin_store_begin(struct gb_origin_fill *fill)
                   fill->outcome == GB_ORIGIN_REQUESTING);
     bool streams =
         fill->head.length != GB_ORIGIN_HEAD_LENGTH_UNKNOWN && fill->head.length > fill->window.size;
-    if (!prepare_to_store(fill) ||
+    if (!gb_origin_store_may_keep(fill) || !choose_key(fill) ||
+        !gb_origin_build_meta(fill, &fill->head) ||
         (streams && !gb_origin_claim_take(fill, GB_ORIGIN_CLAIM_STREAM))) {
         return;
     }

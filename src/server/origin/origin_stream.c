@@ -25,9 +25,12 @@ void gb_origin_stream_write(struct gb_origin_fill *fill)
     window->writing = (size_t)gb_min(unwritten, window->size - offset);
     (void)pthread_mutex_unlock(&fill->lock);
     fill->stream.state = fill->stream.previous = GB_ORIGIN_STREAM_WRITING;
-    (fill->stream.use == GB_ORIGIN_STREAM_TO_STORE
-         ? gb_backend_stream_write
-         : gb_backend_stream_spill)(&fill->stream.backend, window->bytes + offset, window->writing);
+    if (fill->stream.use == GB_ORIGIN_STREAM_TO_STORE) {
+        gb_backend_stream_write(&fill->stream.backend, window->bytes + offset, window->writing);
+    } else {
+        gb_backend_stream_spill(&fill->stream.backend, window->bytes + offset, window->writing,
+                                gb_origin_find_positions(fill).needed_from);
+    }
 }
 
 bool gb_origin_stream_end_call(struct gb_origin_fill *fill)

@@ -29,7 +29,7 @@ enum gb_origin_stream_state {
 enum gb_origin_stream_use {
     GB_ORIGIN_STREAM_TO_STORE,
     GB_ORIGIN_STREAM_TO_RELAY, /* only slow followers need it; new bytes go to the spool */
-    GB_ORIGIN_STREAM_TO_DRAIN, /* the same, but the spool takes no more */
+    GB_ORIGIN_STREAM_TO_DRAIN, /* the same, but the spool takes no more before the next read */
 };
 
 struct gb_origin_stream {

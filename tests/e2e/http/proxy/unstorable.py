@@ -1,5 +1,6 @@
 """Values that the store cannot take reach their clients, and leave the cache alone."""
 import contextlib
+import pathlib
 import socket
 import threading
 import time
@@ -14,6 +15,13 @@ BODY = content(1, 0, 80 * MIB)
 
 def pieces(size):
     return (BODY[at:at + MIB] for at in range(0, size, MIB))
+
+
+def unnamed_bytes(path):
+    with contextlib.suppress(FileNotFoundError):
+        status = path.stat()
+        return 0 if status.st_nlink else status.st_blocks * 512
+    return 0
 
 
 class Base(Rig):
@@ -71,6 +79,8 @@ class Cache(Base):
         responses = self.fall_behind(64 * MIB, count=2)
         for piece in pieces(46 * MIB):
             self.assertTrue(all(response.read(MIB) == piece for response in responses))
+        files = pathlib.Path(f"/proc/{self.server.pid}/fd").iterdir()
+        self.assertLess(sum(map(unnamed_bytes, files)), 24 * MIB, "the spool keeps what both have read")
         for response in responses:
             self.assertTrue(response.read() == BODY[46 * MIB:64 * MIB])
         self.settle()
