@@ -21,6 +21,7 @@
 #include "base/assert.h"
 #include "engine/core/store.h"
 #include "engine/disk/segment_reader.h"
+#include "engine/log/batch_deletes.h"
 #include "engine/log/batches.h"
 #include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"
@@ -125,6 +126,16 @@ static bool may_become_current(const struct goblin *store, const struct gb_recor
                                atomic_load_explicit(&item->sequence, memory_order_relaxed));
 }
 
+/* Returns whether a later batch has deleted the record's absent key, and a crash could undo that. A
+ * tombstone in the record's place would then keep a part of the batch. */
+static bool is_deleted_by_batch(struct gb_lane *lane, const struct gb_record *record,
+                                const unsigned char *key)
+{
+    return record->type != GB_RECORD_DELETE && !gb_record_is_member(record) &&
+           gb_batch_deletes_check(lane, (struct goblin_slice){key, record->key_len},
+                                  record->sequence) == GB_TOMBSTONE_UNNEEDED;
+}
+
 /* The result of appending a record again. */
 enum outcome {
     APPENDED,
@@ -166,9 +177,10 @@ static int append_if_current(struct gb_lane *lane, const struct gb_record *recor
     if (record->key_len > 0) {
         struct gb_lookup lookup;
         struct gb_item *item = gb_catalog_lock(lane->store, key, record->key_len, &lookup);
-        bool current =
-            refresh_record(lane, &append, item) || may_become_current(lane->store, record, item);
-        if (!current) {
+        if (item == NULL && is_deleted_by_batch(lane, record, key)) {
+            outcome = OUTDATED;
+        } else if (!refresh_record(lane, &append, item) &&
+                   !may_become_current(lane->store, record, item)) {
             outcome = item != NULL ? OUTDATED : NOT_INDEXED;
         }
         gb_catalog_unlock(&lookup);
