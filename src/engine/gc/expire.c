@@ -17,6 +17,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/parts.h"
 #include "engine/core/packed.h"
 #include "engine/log/batches.h"
 #include "engine/log/lane.h"
@@ -60,10 +61,30 @@ void gb_expire_fini(struct gb_expiry_scan *expiry)
     (void)pthread_mutex_destroy(&expiry->lock);
 }
 
-/* Returns whether a collected object has still expired. `item` may be NULL. */
-static bool is_expired(const struct gb_item *item, int64_t now_ms)
+/* The removal of one expired object, and then of its parts (base/parts.h). */
+struct removal {
+    int64_t now_ms;
+    struct goblin_info owner; /* zero until that object has been removed */
+};
+
+/* Returns whether `item`, which may be NULL, has still expired or belongs to the removed owner. A
+ * part with a higher version has been written for a new one. */
+static bool is_due(const struct gb_item *item, const struct removal *removal)
 {
-    return item != NULL && gb_expired(gb_item_expiry(item), now_ms);
+    if (item == NULL || removal->owner.version == 0) {
+        return item != NULL && gb_expired(gb_item_expiry(item), removal->now_ms);
+    }
+    struct goblin_info part;
+    gb_item_describe(item, &part);
+    return part.version < removal->owner.version &&
+           gb_parts_is_part(gb_item_key_slice(item), part.marks, part.flags);
+}
+
+static void note_removal(struct removal *removal, const struct gb_item *item)
+{
+    if (removal->owner.version == 0) {
+        gb_item_describe(item, &removal->owner);
+    }
 }
 
 /* Returns whether the item may belong to a batch that a crash can still undo. That would restore
@@ -90,7 +111,7 @@ static void collect_key(void *arg, struct goblin_slice key)
 /* Removes the key's object and appends a tombstone, if the object is still expired (store mode).
  * Returns 0, UNSETTLED or the error of the append. */
 static int expire_with_tombstone(struct goblin *store, const unsigned char *key, uint32_t key_len,
-                                 int64_t now_ms)
+                                 struct removal *removal)
 {
     struct gb_lane *lane = gb_store_lane(store, key, key_len);
     struct gb_append append = {
@@ -103,13 +124,14 @@ static int expire_with_tombstone(struct goblin *store, const unsigned char *key,
     if (rc == 0) {
         struct gb_lookup lookup;
         struct gb_item *item = gb_catalog_lock(store, key, key_len, &lookup);
-        bool expired = is_expired(item, now_ms);
-        if (expired && must_wait_for_batch(store, item)) {
+        bool expired = is_due(item, removal);
+        if (expired && removal->owner.version == 0 && must_wait_for_batch(store, item)) {
             expired = false;
             rc = UNSETTLED;
         }
         uint64_t sequence = 0;
         if (expired) {
+            note_removal(removal, item);
             sequence = gb_store_next_sequence(store);
             append.record.version = atomic_load_explicit(&item->version, memory_order_relaxed);
             gb_store_forget_locked(store, &lookup.locked, item);
@@ -129,17 +151,40 @@ static int expire_with_tombstone(struct goblin *store, const unsigned char *key,
 /* Removes the key's object from the index without writing a record, if the object is still expired
  * (cache mode). */
 static void expire_without_record(struct goblin *store, const unsigned char *key, uint32_t key_len,
-                                  int64_t now_ms)
+                                  struct removal *removal)
 {
     GB_DEV_ASSERT(store->options.mode == GOBLIN_MODE_CACHE);
     struct gb_lookup lookup;
     const struct gb_item *item = gb_catalog_lock(store, key, key_len, &lookup);
-    if (is_expired(item, now_ms)) {
+    if (is_due(item, removal)) {
+        note_removal(removal, item);
         gb_store_note_unindexed(store, item);
         bool removed = gb_store_forget_locked(store, &lookup.locked, item);
         gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, removed);
     }
     gb_catalog_unlock(&lookup);
+}
+
+static int remove_one(struct goblin *store, struct goblin_slice key, struct removal *removal)
+{
+    if (store->options.mode == GOBLIN_MODE_STORE) {
+        return expire_with_tombstone(store, key.data, (uint32_t)key.len, removal);
+    }
+    expire_without_record(store, key.data, (uint32_t)key.len, removal);
+    return 0;
+}
+
+static int remove_with_parts(struct goblin *store, struct goblin_slice key, int64_t now_ms)
+{
+    struct removal removal = {.now_ms = now_ms};
+    int rc = remove_one(store, key, &removal);
+    for (unsigned slots = gb_parts_slots(removal.owner.marks, removal.owner.flags);
+         rc == 0 && slots != 0; slots &= slots - 1) {
+        unsigned char buffer[GB_PARTS_KEY_BYTES];
+        const struct goblin_slice part = gb_parts_key(key, (unsigned)__builtin_ctz(slots), buffer);
+        rc = part.len > 0 ? remove_one(store, part, &removal) : 0;
+    }
+    return rc;
 }
 
 /* Removes the objects of the collected keys, and counts them in *removed. Returns as
@@ -152,12 +197,7 @@ static int remove_collected(struct goblin *store, struct expired_keys *found, in
         memcpy(&key_len, found->bytes + at, sizeof(key_len));
         GB_DEV_ASSERT(at + sizeof(key_len) + key_len <= found->len);
         const unsigned char *key = found->bytes + at + sizeof(key_len);
-        int rc = 0;
-        if (store->options.mode == GOBLIN_MODE_CACHE) {
-            expire_without_record(store, key, key_len, now_ms);
-        } else {
-            rc = expire_with_tombstone(store, key, key_len, now_ms);
-        }
+        int rc = remove_with_parts(store, (struct goblin_slice){key, key_len}, now_ms);
         if (rc != 0) {
             return rc;
         }

@@ -1,7 +1,7 @@
 /*
  * Removes the parts (txn_parts.h) that no owner lists.
  *
- * Problem: Expiry, eviction, a crash, a flush or another protocol removes an owner without its
+ * Problem: Garbage collection, a crash or another protocol removes an owner without its
  * parts, and eviction may remove a part without its owner.
  *
  * Method: While the store has parts and changes, walk its index in steps, with a fiftieth of one

@@ -1,4 +1,5 @@
 /* Checks before a commit that no other protocol has changed a key that the attempt has read. */
+#include "base/parts.h"
 #include "server/txn/txn_internal.h"
 
 /* What the attempt saw of a key. In gb_txn.old_reads the name follows. */
@@ -64,6 +65,12 @@ static bool validate_old_reads(struct gb_txn *txn)
     return true;
 }
 
+static bool needs_stored_value(const struct gb_txn_key *key)
+{
+    return key->write == GB_TXN_EXPIRY ||
+           (key->write == GB_TXN_PUT && gb_parts_slots(key->object.marks, key->object.flags) != 0);
+}
+
 bool gb_txn_validate(struct gb_txn *txn)
 {
     if (txn->attempt.replaced_pins > 0 && txn->mode != GB_TXN_IN_PIECES) {
@@ -78,7 +85,7 @@ bool gb_txn_validate(struct gb_txn *txn)
         enum verdict verdict =
             key->seen != GB_TXN_UNSEEN ? compare(txn, observation_of(key), key->name) : UNCHANGED;
         /* An expiry is no conflict, or a long transaction might never find all its keys alive. */
-        if (verdict == CHANGED || (verdict == EXPIRED && key->write == GB_TXN_EXPIRY)) {
+        if (verdict == CHANGED || (verdict == EXPIRED && needs_stored_value(key))) {
             return gb_txn_stop(txn, GB_TXN_CONFLICT);
         }
         key->seen = verdict == EXPIRED ? GB_TXN_ABSENT : key->seen;
