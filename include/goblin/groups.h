@@ -35,6 +35,11 @@ uint64_t goblin_group_count_parts(const struct goblin *store);
  *          be cleared, but not yet durably. */
 GOBLIN_NODISCARD int goblin_group_clear(struct goblin *store, unsigned group);
 
+/* Takes the 8 KiB on each drive that a store's first clear of a group needs, so that it also works
+ * on a full file system. Since 0.6.
+ * Errors:  -EROFS; an error of the device. */
+GOBLIN_NODISCARD int goblin_group_prepare_clears(struct goblin *store);
+
 #ifdef __cplusplus
 }
 #endif

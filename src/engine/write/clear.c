@@ -139,22 +139,30 @@ static int clear_group_locked(struct goblin *store, unsigned group)
     return rc;
 }
 
-int goblin_group_clear(struct goblin *store, unsigned group)
+int goblin_group_prepare_clears(struct goblin *store)
 {
     if (gb_store_is_inherited(store)) {
         return GOBLIN_EFORKED;
-    }
-    if (group >= GOBLIN_GROUPS) {
-        return -EINVAL;
     }
     if (store->options.read_only) {
         return -EROFS;
     }
     struct gb_group_clears *clears = &store->group_clears;
     (void)pthread_mutex_lock(&clears->lock);
-    /* Create the file first, while an error still leaves the group as it is. */
     int rc = clears->file == GB_CLEARS_FILE_SAVED ? 0 : gb_group_clears_save_locked(store, 0, 0);
-    rc = rc < 0 ? rc : clear_group_locked(store, group);
     (void)pthread_mutex_unlock(&clears->lock);
+    return rc < 0 ? rc : GOBLIN_OK;
+}
+
+int goblin_group_clear(struct goblin *store, unsigned group)
+{
+    /* Create the file first, while an error still leaves the group as it is. */
+    int rc = group < GOBLIN_GROUPS ? goblin_group_prepare_clears(store) : -EINVAL;
+    if (rc < 0) {
+        return rc;
+    }
+    (void)pthread_mutex_lock(&store->group_clears.lock);
+    rc = clear_group_locked(store, group);
+    (void)pthread_mutex_unlock(&store->group_clears.lock);
     return rc < 0 ? rc : GOBLIN_OK;
 }

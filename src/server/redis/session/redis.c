@@ -120,6 +120,8 @@ static int start_loop(struct gb_loop *loop, const void *options, void **state,
     *state = redis->loops = redis_loop;
     int result = load_tls(loop, redis_loop, error);
     if (result >= 0 && redis->sweep == NULL) {
+        (void)!goblin_group_prepare_clears(
+            loop->store); /* FLUSHDB tries again, and reports errors */
         redis->sweep = gb_part_sweep_start(&redis->txns, loop);
         result = redis->sweep != NULL ? result : fail_no_memory(error);
     }
