@@ -31,9 +31,20 @@ void gb_groups_add(struct gb_groups *groups, const struct gb_item *item, int obj
     }
 }
 
+/* A restored value has its parts within it, until its first change. */
+static bool is_joined(const struct gb_item *item)
+{
+    if (gb_item_size(item) <= 2 * GB_MIB) {
+        return false; /* any reserve holds that */
+    }
+    struct goblin_info info;
+    gb_item_describe(item, &info);
+    return (info.marks & GB_PARTS_MARKS) != 0 && info.flags == 0;
+}
+
 void gb_groups_weigh_part(struct gb_groups *groups, const struct gb_item *item, int sign)
 {
-    if (group_of(gb_item_key_slice(item)) >= GOBLIN_GROUPS) {
+    if (group_of(gb_item_key_slice(item)) >= GOBLIN_GROUPS || is_joined(item)) {
         const uint32_t size = (uint32_t)gb_min(gb_item_size(item), UINT32_MAX);
         atomic_fetch_add_explicit(&groups->part_bytes[31 - __builtin_clz(size | 1)],
                                   sign * (int64_t)size, memory_order_relaxed);

@@ -3,16 +3,36 @@
 
 #include <errno.h>
 
+#include "base/parts.h"
+
+static uint64_t size_of_parts(struct goblin *store, struct goblin_slice owner, unsigned slots)
+{
+    uint64_t bytes = 0;
+    for (; slots != 0; slots &= slots - 1) {
+        unsigned char buffer[GB_PARTS_KEY_BYTES];
+        const struct goblin_slice key = gb_parts_key(owner, (unsigned)__builtin_ctz(slots), buffer);
+        struct goblin_info part;
+        bytes += gb_native_stat(store, key, &part) == GOBLIN_OK ? part.size : 0;
+    }
+    return bytes;
+}
+
 void gb_growth_add(struct gb_growth *growth, struct goblin *store, struct goblin_slice key,
                    const struct gb_record *record)
 {
     struct gb_lookup lookup;
     const struct gb_item *old = gb_catalog_lock(store, key.data, key.len, &lookup);
+    struct goblin_info info = {0};
     if (old != NULL) {
+        gb_item_describe(old, &info);
         growth->objects--;
         growth->bytes -= (int64_t)(key.len + gb_item_size(old));
     }
     gb_catalog_unlock(&lookup);
+    if (gb_parts_slots(record->marks, record->flags) == 0) {
+        growth->bytes -= (int64_t)size_of_parts(
+            store, key, gb_parts_slots(info.marks, info.flags)); /* which the caller then deletes */
+    }
     if (record->type == GB_RECORD_PUT) {
         growth->objects++;
         growth->bytes += (int64_t)(key.len + record->size);

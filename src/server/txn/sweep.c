@@ -49,7 +49,7 @@ static bool is_cache(const struct gb_part_sweep *sweep)
 /* A program could give the flags of an owner to another object, and store mode must keep that. */
 static bool may_remove_owner(const struct gb_part_sweep *sweep, const struct goblin_info *info)
 {
-    return is_cache(sweep) || info->size == GB_TXN_OWNER_BYTES;
+    return is_cache(sweep) || (info->size > 0 && info->size % GB_TXN_OWNER_BYTES == 0);
 }
 
 static int add_suspect(struct suspects *suspects, struct goblin_slice owner, unsigned slots)

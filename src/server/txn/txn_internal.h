@@ -21,7 +21,7 @@ struct gb_txn_key {
     struct goblin_info info; /* with GB_TXN_PRESENT */
     enum gb_txn_write write;
     uint32_t short_pins;         /* of a value that could be copied instead */
-    unsigned new_slots;          /* of the parts that the attempt has written for it */
+    unsigned new_slots;          /* of its parts that `info` does not list */
     struct gb_txn_object object; /* valid once the key is seen or written */
     struct gb_bytes value;       /* with GB_TXN_PUT */
     size_t name_len;

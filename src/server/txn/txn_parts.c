@@ -1,6 +1,7 @@
 /* Finds, writes and deletes the parts of values: see txn_parts.h. txn_read.c reads them. */
 #include "server/txn/txn_parts.h"
 
+#include <goblin/groups.h>
 #include <goblin/peek.h>
 
 #include "base/assert.h"
@@ -156,7 +157,13 @@ bool gb_txn_prepare_parts(struct gb_txn *txn)
 {
 
     unsigned dropped = 0;
-    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+    /* A cache leaves the parts of a key that it overwrites unseen to the sweep, and saves a lookup. */
+    const bool looks = txn->loop->context->mode == GOBLIN_MODE_STORE &&
+                       goblin_group_count_parts(txn->loop->store) > 0;
+    for (struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        if (looks && key->write != GB_TXN_NO_WRITE && key->seen == GB_TXN_UNSEEN) {
+            key->new_slots |= stored_slots(txn, key);
+        }
         if (key->write != GB_TXN_NO_WRITE) {
 
             dropped |= dropped_slots(key);

@@ -175,6 +175,13 @@ def test_every_way_to_lose_the_key_frees_its_tables(site):
     expect_objects(site, 3)
 
 
+def test_the_tables_of_expired_collections_make_no_write_fail(site):
+    redis, fields = site.start(*STORE, size="64M"), [word for i in range(600) for word in (i, bytes(1500))]
+    assert os.path.exists(site.directory + "/store/CLEARS"), "FLUSHDB would need free space"
+    for i in range(200):
+        expect(redis.pipeline(["HSET", i, *fields], ["PEXPIRE", i, 1]), [600, 1])
+
+
 def test_a_collection_without_one_of_its_tables_is_absent(site):
     redis = site.start()
     grow(redis, "tag", 30000)
@@ -242,9 +249,15 @@ def test_readers_and_backups_see_whole_collections_during_merges(site):
 
 def test_a_full_store_lets_large_collections_shrink(site):
     for store, size, key_bytes, value_sizes in ("disk", "64M", 20, (10000, 1)), ("memory", "1G", 2000, (1,)):
+        if store == "disk":  # its largest set comes from a backup
+            grow(site.start(store="source"), 100000, 100000)
+            site.process.stop()
+            goblin("backup", f"{site.directory}/source", f"{site.directory}/backup")
+            goblin("restore", f"{site.directory}/backup", f"{site.directory}/disk", "--size", size)
         redis, rng = site.start(*STORE, "--memory", "24M", store=store, size=size), random.Random(1)
-        for count in *SIZES, 100000:
-            grow(redis, count, count)
+        for key, count in *zip(SIZES, SIZES), ("capped", 2000), (100000, 100000):
+            if not redis("EXISTS", key):
+                grow(redis, key, count)
         for value_bytes in value_sizes:
             while not all(isinstance(reply, Error) for reply in redis.pipeline(
                     *(["SET", rng.randbytes(key_bytes), bytes(value_bytes)] for _ in range(50)))):
@@ -254,6 +267,9 @@ def test_a_full_store_lets_large_collections_shrink(site):
             left = max(count - 600, 1)
             expect(set(redis.pipeline(*(["SREM", count, name] for name in names(left, count)))), {1})
             expect(expect_prefix(redis, count), left)
+        for i in range(150):
+            expect(redis.multi(["SADD", "capped", *names(2000 + i, 2001 + i)], ["SREM", "capped", *names(i, i + 1)]), [1, 1])
+        expect(redis("SET", "capped", bytes(10000)), "OK")
         expect(set(redis.pipeline(*(["SMOVE", 30000, 15000, name] for name in names(20000, 20300)))), {1})
         expect(redis("SDIFFSTORE", 30000, 30000, 15000), 29100 - 14400)
         expect({redis("SREM", 100000, *names(first, first + 9000)) for first in range(0, 99000, 9000)}, {9000})

@@ -259,8 +259,8 @@ def test_a_damaged_value_is_never_served_or_retried_forever(site):
                     file.seek(at)
                     damaged += file.write(b"damage")
         assert damaged
-        reply = site.start(size="64M", store=mode)("HSTRLEN", "h", "a")
-        assert (mode == "cache" and reply == 0) or reply.startswith("ERR"), reply
+        reply = site.start(size="64M", store=mode)("HGET", "h", "a")
+        assert (mode == "cache" and reply is None) or reply.startswith("ERR"), reply
         site.process.stop()
 
 

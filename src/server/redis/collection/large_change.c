@@ -144,8 +144,7 @@ static void merge_into_root(struct gb_large *large, uint32_t first)
     const uint32_t used = gb_root_header_size(first) + run.header.size;
     /* A removal lengthens the journal, and a full store refuses a longer value. */
     const bool is_padded = first > 0 && txn->loop->context->mode == GOBLIN_MODE_STORE;
-    const uint32_t size = is_padded ? ROOT_BYTES : used;
-    GB_ASSERT(used <= size);
+    const uint32_t size = is_padded ? (uint32_t)gb_align_up(used, ROOT_BYTES) : used;
     unsigned char *root = gb_txn_alloc(txn, &large->call->heap, size);
     if (root == NULL) {
         return;
@@ -262,7 +261,10 @@ static bool choose_flat(struct gb_large *large)
         return false;
     }
     const bool sets_most = large->new_bytes >= size / 2;
-    if (large->tables > 0 || large->use == GB_LARGE_CONVERTS) {
+    if (large->tables > 0) {
+        return sets_most;
+    }
+    if (large->use == GB_LARGE_CONVERTS) {
         return sets_most && has_grown(large); /* a full store would refuse the longer root */
     }
     large->totals.copied_bytes = sets_most ? 0 : large->totals.copied_bytes + size;
@@ -289,9 +291,17 @@ static int merge_in_full_store(struct gb_large *large, int error)
         merge_into_root(large, 0);
         return GOBLIN_OK;
     }
-    if (large->use == GB_LARGE_COPIES ||
-        (has_grown(large) && large->call->txn->attempt.growth_bytes > 0)) {
+    if (large->use == GB_LARGE_COPIES) {
         return error;
+    }
+    if (has_grown(large) && large->call->txn->attempt.growth_bytes > 0) {
+        /* A removal may follow in this transaction. If none does, the store judges the longer root. */
+        if (flags_of(large) == 0 ||
+            gb_large_plan_run(large, large->tables).size > CLASS_BYTES - ROOT_BYTES) {
+            return error;
+        }
+        merge_into_root(large, large->tables);
+        return GOBLIN_OK;
     }
     /* Replace a table, so that no key is added. Only a merge of all tables frees space. */
     const uint32_t first = choose_first(large);
