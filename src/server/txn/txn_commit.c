@@ -9,7 +9,7 @@
  * batch as a copy of its value, if that is short. If the first step leaves writes over, the
  * transaction is in pieces.
  *
- * Invariants: Deletes come last, and in store mode after a sync of earlier pieces, so that a RENAME
+ * Invariants: Late deletes come last, and in store mode after a sync of earlier pieces, so that a RENAME
  * cannot lose its value. For the same reason, a put to the old name is in the rename's batch or
  * follows its commit. Only the first piece has conditions.
  */
@@ -139,14 +139,24 @@ static void write_batch(struct gb_txn *txn, struct plan *plan, size_t count)
 
 static void list_writes(const struct gb_txn *txn, struct plan *plan)
 {
-    static const enum gb_txn_write order[] = {GB_TXN_PUT, GB_TXN_EXPIRY, GB_TXN_DELETE};
-    for (unsigned i = 0; plan->count < txn->attempt.write_count && i < 3; i++) {
-        for (struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
-            if (key->write == order[i]) {
-                plan->keys[plan->count++] = key;
+    static const enum gb_txn_write writes[] = {GB_TXN_PUT, GB_TXN_EXPIRY, GB_TXN_DELETE};
+    for (enum gb_txn_order order = GB_TXN_EARLY; order <= GB_TXN_LATE; order++) {
+        for (unsigned i = 0; plan->count < txn->attempt.write_count && i < 3; i++) {
+            for (struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+                if (key->write == writes[i] && key->order == order) {
+                    plan->keys[plan->count++] = key;
+                }
             }
         }
     }
+}
+
+static bool has_delete(const struct plan *plan, size_t count)
+{
+    while (count > 0 && plan->keys[count - 1]->write != GB_TXN_DELETE) {
+        count--;
+    }
+    return count > 0;
 }
 
 static void sync_puts(struct gb_txn *txn, struct plan *plan)
@@ -187,7 +197,7 @@ static bool write_all(struct gb_txn *txn)
             gb_txn_stop(txn, GB_TXN_CONFLICT);
         } else if (count < plan.count && txn->mode == GB_TXN_LOCKING) {
             begin_pieces(txn);
-        } else if (plan.unsynced_puts > 0 && plan.keys[count - 1]->write == GB_TXN_DELETE) {
+        } else if (plan.unsynced_puts > 0 && has_delete(&plan, count)) {
             sync_puts(txn, &plan);
         } else if (count > 1) {
             write_batch(txn, &plan, count);

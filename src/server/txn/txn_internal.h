@@ -20,6 +20,7 @@ struct gb_txn_key {
     enum { GB_TXN_UNSEEN, GB_TXN_ABSENT, GB_TXN_PRESENT } seen;
     struct goblin_info info; /* with GB_TXN_PRESENT */
     enum gb_txn_write write;
+    enum gb_txn_order order;
     uint32_t short_pins;         /* of a value that could be copied instead */
     unsigned new_slots;          /* of its parts that `info` does not list */
     struct gb_txn_object object; /* valid once the key is seen or written */

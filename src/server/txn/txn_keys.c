@@ -189,14 +189,23 @@ void gb_txn_put(struct gb_txn *txn, struct gb_txn_key *key, struct gb_bytes valu
 void gb_txn_delete(struct gb_txn *txn, struct gb_txn_key *key)
 {
     if (key != NULL && gb_txn_is_running(txn)) {
+        key->order = key->order == GB_TXN_EARLY ? GB_TXN_LATE : key->order;
         /* Also if the key is absent: a crash could undo its eviction or an earlier delete. */
         gb_txn_set_write(txn, key, GB_TXN_DELETE);
         key->object = (struct gb_txn_object){0};
     }
 }
 
+void gb_txn_set_order(struct gb_txn_key *key, enum gb_txn_order order)
+{
+    if (key != NULL && key->order != GB_TXN_LATE) {
+        key->order = order;
+    }
+}
+
 void gb_txn_delete_renamed(struct gb_txn *txn, struct gb_txn_key *key)
 {
+    gb_txn_set_order(key, GB_TXN_LATE);
     gb_txn_delete(txn, key);
     if (gb_txn_is_running(txn) && txn->loop->context->mode == GOBLIN_MODE_STORE &&
         txn->attempt.renames == GB_TXN_NO_RENAME) {

@@ -162,6 +162,19 @@ def test_a_kill_keeps_every_acknowledged_change(site):
         site.process.stop()
 
 
+def test_pieces_extend_a_tag_before_its_items_and_clean_it_after_them(site):
+    def version(key):
+        return int(memcached(b"mg %b c" % key).split(b"c")[1])
+
+    redis, items = site.start(*STORE), names(3500)
+    memcached = site.memcached()
+    redis.multi(["SADD", "tag", "other", *items], *(["SET", item, 1] for item in items))
+    assert version(b"tag") < min(version(items[0]), version(items[-1]))
+    redis("SET", "before", 1)
+    expect(redis.multi(["DEL", *items], ["SREM", "tag", *items]), [3500, 3500])
+    assert version(b"tag") > version(b"before") + 1000, "each write takes the next version"
+
+
 def test_every_way_to_lose_the_key_frees_its_tables(site):
     redis = site.start(*STORE)
     for key in "expired", "set", "memcached", "appended", "http", "k" * 4092, "":

@@ -238,6 +238,9 @@ void gb_collection_set(struct gb_collection *collection, const struct gb_member 
         gb_compact_set(&collection->compact, is_new ? GB_COMPACT_NONE : old->position,
                        (struct gb_pair){member.name, member.value});
     }
+    if (type_of(collection) != GB_REDIS_HASH) {
+        gb_txn_set_order(collection->key.handle, GB_TXN_EARLY);
+    }
     collection->count += is_new;
     collection->is_changed = true;
 }
@@ -253,6 +256,7 @@ bool gb_collection_remove(struct gb_collection *collection, const struct gb_memb
     } else {
         gb_compact_remove(&collection->compact, member->position);
     }
+    gb_txn_set_order(collection->key.handle, GB_TXN_LATE);
     collection->count--;
     collection->is_changed = true;
     return true;

@@ -13,6 +13,9 @@ static void run_visit(struct gb_redis_call *call)
         struct gb_redis_key key = gb_redis_find(call, i);
         count += key.object.exists;
         if (call->command->variant == DELETE) {
+            if ((key.object.marks & GB_REDIS_SET) != 0) {
+                gb_txn_set_order(key.handle, GB_TXN_LATE);
+            }
             gb_txn_delete(call->txn, key.handle);
         } else if (call->command->variant == TOUCH) {
             gb_txn_count_get(call->txn, key.handle);

@@ -180,6 +180,7 @@ static void run_remove(struct gb_redis_call *call)
         return;
     }
     if (range.end - range.start == range.zset.count && range.zset.count > 0) {
+        gb_txn_set_order(range.zset.key.handle, GB_TXN_LATE);
         gb_txn_delete(call->txn, range.zset.key.handle);
     } else {
         for (size_t i = range.start; i < range.end && gb_txn_is_running(call->txn); i++) {

@@ -96,6 +96,7 @@ static void run_spop(struct gb_redis_call *call)
     }
     if (left == set.count && left > 0) {
         reply_all(&set);
+        gb_txn_set_order(set.key.handle, GB_TXN_LATE);
         gb_txn_delete(call->txn, set.key.handle);
         return;
     }
