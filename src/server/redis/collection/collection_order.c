@@ -23,11 +23,29 @@ struct gb_member gb_collection_at(struct gb_collection *collection, size_t rank)
                               .position = rank};
 }
 
+/* The unused end of the last allocation. */
+struct spare {
+    unsigned char *bytes;
+    size_t len;
+};
+
+static unsigned char *allocate(struct gb_txn *txn, struct gb_txn_heap *heap, struct spare *spare,
+                               size_t len)
+{
+    if (spare->bytes == NULL || len > spare->len) {
+        spare->len = len + 1024;
+        spare->bytes = gb_txn_alloc(txn, heap, spare->len);
+    }
+    spare->len -= len;
+    return spare->bytes != NULL ? spare->bytes + spare->len : NULL;
+}
+
 struct gb_member *gb_collection_take(struct gb_collection *collection, size_t rank, size_t *count,
                                      struct gb_txn_heap *heap)
 {
     struct gb_txn *txn = collection->call->txn;
     struct gb_member *members = gb_txn_alloc(txn, heap, *count * sizeof(*members));
+    struct spare spare = {NULL, 0};
     size_t taken = 0;
     size_t value_space = GB_PAIRS_MAX_BYTES;
     for (size_t bytes = 0; members != NULL && taken < *count && bytes < GB_COLLECTION_TAKE_BYTES;
@@ -41,7 +59,7 @@ struct gb_member *gb_collection_take(struct gb_collection *collection, size_t ra
         const size_t value_len =
             member->value.data != NULL && member->value.len <= value_space ? member->value.len : 0;
         value_space -= value_len;
-        unsigned char *copy = gb_txn_alloc(txn, heap, member->name.len + value_len);
+        unsigned char *copy = allocate(txn, heap, &spare, member->name.len + value_len);
         if (copy == NULL || member->name.data == NULL) {
             return NULL;
         }

@@ -1,6 +1,4 @@
 /* The commands that set and list the fields of hashes. */
-#include <stdlib.h>
-
 #include "server/redis/collection/collection.h"
 #include "server/redis/commands/commands.h"
 
@@ -36,16 +34,32 @@ static void run_hset(struct gb_redis_call *call)
     }
 }
 
-static int compare_insertions(const void *left, const void *right)
+/* Sorts the positions of fields by their serials, a byte of those at a time. */
+static void sort_by_serial(uint16_t *order, const struct gb_member *fields, size_t count)
 {
-    const struct gb_member *a = left;
-    const struct gb_member *b = right;
-    int order = (a->position > b->position) - (a->position < b->position);
-    return order != 0 ? order : gb_run_compare_names(a->name, b->name);
+    size_t bits = 0;
+    for (size_t i = 0; i < count; i++) {
+        order[i] = (uint16_t)i;
+        bits |= fields[i].position;
+    }
+    for (unsigned shift = 0; (uint64_t)bits >> shift != 0; shift += 8) {
+        uint16_t starts[257] = {0};
+        uint16_t before[GB_LARGE_ORDERED_FIELDS];
+        memcpy(before, order, count * sizeof(*order));
+        for (size_t i = 0; i < count; i++) {
+            starts[(fields[i].position >> shift & 0xff) + 1]++;
+        }
+        for (size_t i = 1; i < 256; i++) {
+            starts[i] += starts[i - 1];
+        }
+        for (size_t i = 0; i < count; i++) {
+            order[starts[fields[before[i]].position >> shift & 0xff]++] = before[i];
+        }
+    }
 }
 
-/* Returns the fields of a large hash in their order of insertion, or NULL if it keeps none. */
-static const struct gb_member *order_fields(struct gb_collection *hash)
+/* Returns the fields of a large hash and their order of insertion, or NULL if it keeps none. */
+static const struct gb_member *order_fields(struct gb_collection *hash, uint16_t *order)
 {
     size_t count = hash->count;
     if (hash->large == NULL || count > GB_LARGE_ORDERED_FIELDS) {
@@ -55,7 +69,7 @@ static const struct gb_member *order_fields(struct gb_collection *hash)
     if (fields == NULL || count < hash->count) {
         return NULL;
     }
-    qsort(fields, count, sizeof(*fields), compare_insertions);
+    sort_by_serial(order, fields, count);
     return fields;
 }
 
@@ -69,9 +83,11 @@ static void run_list(struct gb_redis_call *call)
         return;
     }
     (parts == (NAMES | VALUES) ? gb_reply_map : gb_reply_array)(call, hash.count);
-    const struct gb_member *ordered = order_fields(&hash);
+    uint16_t order[GB_LARGE_ORDERED_FIELDS] = {0};
+    const struct gb_member *ordered = order_fields(&hash, order);
     for (size_t i = 0; i < hash.count && gb_txn_is_running(call->txn); i++) {
-        const struct gb_member field = ordered != NULL ? ordered[i] : gb_collection_at(&hash, i);
+        const struct gb_member field =
+            ordered != NULL ? ordered[order[i]] : gb_collection_at(&hash, i);
         if ((parts & NAMES) != 0) {
             gb_reply_bulk(call, field.name);
         }

@@ -126,7 +126,7 @@ static void run_smove(struct gb_redis_call *call)
 static void run_smembers(struct gb_redis_call *call)
 {
     struct gb_collection set;
-    if (gb_collection_open(&set, call, 1, GB_REDIS_SET)) {
+    if (gb_collection_open_all(&set, call, 1, GB_REDIS_SET)) {
         gb_reply_set(call, set.count);
         reply_all(&set);
     }

@@ -167,6 +167,16 @@ void gb_reply_null_array(struct gb_redis_call *call)
 
 void gb_reply_bulk(struct gb_redis_call *call, struct goblin_slice bytes)
 {
+    struct gb_spoolbuf *text = &call->reply->text;
+    /* Listings write many short elements, and most fit the buffer as it is. */
+    if (gb_txn_is_running(call->txn) && bytes.len > 0 &&
+        text->tail_len + GB_REPLY_HEADER_MAX + bytes.len + 2 <= text->capacity) {
+        char *to = (char *)text->tail + text->tail_len;
+        to = mempcpy(to + gb_reply_format_header(to, '$', (int64_t)bytes.len), bytes.data,
+                     bytes.len);
+        text->tail_len = (size_t)((unsigned char *)mempcpy(to, "\r\n", 2) - text->tail);
+        return;
+    }
     write_header(call, '$', (int64_t)bytes.len);
     gb_reply_raw(call, bytes);
     gb_reply_raw(call, GOBLIN_LITERAL("\r\n"));
