@@ -131,9 +131,14 @@ static bool may_become_current(const struct goblin *store, const struct gb_recor
 static bool is_deleted_by_batch(struct gb_lane *lane, const struct gb_record *record,
                                 const unsigned char *key)
 {
-    return record->type != GB_RECORD_DELETE && !gb_record_is_member(record) &&
-           gb_batch_deletes_check(lane, (struct goblin_slice){key, record->key_len},
-                                  record->sequence) == GB_TOMBSTONE_UNNEEDED;
+    if (record->type == GB_RECORD_DELETE || gb_record_is_member(record)) {
+        return false;
+    }
+    const enum gb_tombstone tombstone =
+        gb_batch_deletes_check(lane, (struct goblin_slice){key, record->key_len}, record->sequence);
+    /* If the lane has forgotten its deletes, the key has one unless it can have left without. */
+    return tombstone == GB_TOMBSTONE_UNNEEDED ||
+           (tombstone == GB_TOMBSTONE_AFTER_SYNC && !atomic_load(&lane->store->log_has_unindexed));
 }
 
 /* The result of appending a record again. */
