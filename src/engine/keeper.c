@@ -222,6 +222,9 @@ static void collect_garbage(struct goblin *store)
         rc = rc != 0 ? rc : free_pinned_segment(store, true);
         found = rc > 0 || resume_if_none_free(store);
         freed += found;
+        if (goblin_group_count_parts(store) > 0) {
+            (void)gb_expire_some(store); /* only that frees the parts of expired values */
+        }
         gb_evict_keys(store); /* its writers must not wait for this loop to end */
     }
     /* Report failure if the loop gave up, or if segments are short and none was freed. */

@@ -65,6 +65,7 @@ void gb_expire_fini(struct gb_expiry_scan *expiry)
 struct removal {
     int64_t now_ms;
     struct goblin_info owner; /* zero until that object has been removed */
+    enum gb_counter counter;  /* for the latest removal */
 };
 
 /* Returns whether `item`, which may be NULL, has still expired or belongs to the removed owner. A
@@ -82,6 +83,7 @@ static bool is_due(const struct gb_item *item, const struct removal *removal)
 
 static void note_removal(struct removal *removal, const struct gb_item *item)
 {
+    removal->counter = removal->owner.version == 0 ? GB_COUNT_left_expired : GB_COUNT_left_deleted;
     if (removal->owner.version == 0) {
         gb_item_describe(item, &removal->owner);
     }
@@ -139,7 +141,7 @@ static int expire_with_tombstone(struct goblin *store, const unsigned char *key,
         gb_catalog_unlock(&lookup);
         if (expired) {
             (void)gb_lane_commit(lane, &append, sequence);
-            gb_tally_add(&lane->tally, GB_COUNT_left_expired, 1);
+            gb_tally_add(&lane->tally, removal->counter, 1);
         } else {
             gb_lane_cancel(lane, &append);
         }
@@ -160,7 +162,7 @@ static void expire_without_record(struct goblin *store, const unsigned char *key
         note_removal(removal, item);
         gb_store_note_unindexed(store, item);
         bool removed = gb_store_forget_locked(store, &lookup.locked, item);
-        gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, removed);
+        gb_tally_add_shared(&store->tally, removal->counter, removed);
     }
     gb_catalog_unlock(&lookup);
 }

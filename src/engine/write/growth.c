@@ -29,7 +29,7 @@ void gb_growth_add(struct gb_growth *growth, struct goblin *store, struct goblin
         growth->bytes -= (int64_t)(key.len + gb_item_size(old));
     }
     gb_catalog_unlock(&lookup);
-    if (gb_parts_slots(record->marks, record->flags) == 0) {
+    if (record->type == GB_RECORD_PUT && gb_parts_slots(record->marks, record->flags) == 0) {
         growth->bytes -= (int64_t)size_of_parts(
             store, key, gb_parts_slots(info.marks, info.flags)); /* which the caller then deletes */
     }
