@@ -235,7 +235,7 @@ static int create_state(struct gb_http_conn *conn)
     size_t page_bytes = gb_min(GB_MIB, gb_limits_share(limits, GB_SHARE_BLOCKS));
     uint64_t charge = PAGES_HELD * page_bytes;
     struct gb_http_backup *backup = calloc(1, sizeof(*backup));
-    if (backup == NULL || !gb_limits_take_spare(limits, charge, GB_LIMITS_FOR_COPY)) {
+    if (backup == NULL || !gb_loop_take_or_borrow(conn->http->loop, charge)) {
         free(backup);
         return -ENOMEM;
     }
