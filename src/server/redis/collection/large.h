@@ -50,7 +50,9 @@ struct gb_merge {
     uint32_t change_count;
     struct gb_run_entry entry;          /* with the sum of the effects; a NULL name at the end */
     const struct gb_run_cursor *source; /* NULL: a change */
-    unsigned equal;                     /* a bit for each cursor at that name */
+    uint32_t
+        max_skips;  /* it stops, as at the end, after so many removed names in a row; 0: never */
+    unsigned equal; /* a bit for each cursor at that name */
 };
 
 /* What the command does to the collection, which decides what it may do in a full store. */

@@ -250,9 +250,9 @@ static bool has_grown(const struct gb_large *large)
     return large->totals.bytes[GB_BY_NAME] > large->opened.bytes[GB_BY_NAME];
 }
 
-/* Returns whether everything goes into the root. Caches keep an entry as a hash of a few fields, and
- * mostly set all at once. One object serves that best, until small changes have copied more than a
- * table and its syncs cost. */
+/* Returns whether everything goes into the root. Caches keep an entry as a hash of a few fields,
+ * and mostly set all at once. One object serves that best, until small changes have copied more
+ * than a table and its syncs cost. */
 static bool choose_flat(struct gb_large *large)
 {
     const uint32_t size = gb_large_plan_run(large, 0).size;
@@ -295,7 +295,8 @@ static int merge_in_full_store(struct gb_large *large, int error)
         return error;
     }
     if (has_grown(large) && large->call->txn->attempt.growth_bytes > 0) {
-        /* A removal may follow in this transaction. If none does, the store judges the longer root. */
+        /* A removal may follow in this transaction. If none does, the store judges the longer
+         * root. */
         if (flags_of(large) == 0 ||
             gb_large_plan_run(large, large->tables).size > CLASS_BYTES - ROOT_BYTES) {
             return error;

@@ -2,7 +2,7 @@
 #include "base/assert.h"
 #include "server/redis/collection/large.h"
 
-#define STEPS_MAX 1024u /* a walk to a more distant rank would take longer than a search */
+#define STEPS_MAX 4096u /* a walk to a more distant rank would take longer than a search */
 
 struct gb_large *gb_large_create(struct gb_redis_call *call, struct gb_redis_key *key)
 {
@@ -114,13 +114,13 @@ static const struct gb_run_entry *find_lowest(struct gb_merge *merge, int *effec
 
 bool gb_merge_next(struct gb_merge *merge)
 {
-    for (;;) {
+    for (uint32_t skips = 1;; skips++) {
         for (; merge->equal != 0; merge->equal &= merge->equal - 1) {
             gb_run_next(&merge->cursors[__builtin_ctz(merge->equal)]);
         }
         int effects = 0;
         const struct gb_run_entry *lowest = find_lowest(merge, &effects);
-        if (lowest == NULL) {
+        if (lowest == NULL || skips == merge->max_skips) {
             merge->entry.name.data = NULL;
             return false;
         }
@@ -235,18 +235,26 @@ uint64_t gb_large_seek_near(struct gb_large *large, enum gb_order order, uint64_
     return gb_large_seek(large, order, entry_at(from));
 }
 
+static bool walk_to(struct gb_large *large, uint64_t rank)
+{
+    while (large->walk_rank < rank && gb_merge_next(&large->walk)) {
+        large->walk_rank++;
+    }
+    return large->walk_rank == rank;
+}
+
 struct gb_member gb_large_at(struct gb_large *large, uint64_t rank)
 {
     const enum gb_order order =
         large->key->object.marks == GB_REDIS_ZSET ? GB_BY_SCORE : GB_BY_NAME;
     struct gb_merge *walk = &large->walk;
-    if (rank < large->walk_rank || rank > large->walk_rank + STEPS_MAX) {
+    const bool is_near = rank >= large->walk_rank && rank <= large->walk_rank + STEPS_MAX;
+    if (!is_near || !walk_to(large, rank)) {
         large->walk_rank = gb_large_seek_near(large, order, rank);
         *walk = (struct gb_merge){.cursors = large->cursors[order], .last = large->tables};
         gb_merge_next(walk);
-    }
-    while (large->walk_rank < rank && gb_merge_next(walk)) {
-        large->walk_rank++;
+        walk_to(large, rank);
+        walk->max_skips = STEPS_MAX;
     }
     if (walk->entry.name.data == NULL) {
         gb_txn_fail(large->call->txn, GOBLIN_ECORRUPT);
