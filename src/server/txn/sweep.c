@@ -174,6 +174,10 @@ struct gb_part_sweep *gb_part_sweep_start(struct gb_txns *txns, struct gb_loop *
         sweep->txn = (struct gb_txn){
             .txns = txns, .loop = loop, .body = run_step, .undo = undo_step, .done = end_step};
         sweep->timer.fire = on_timer;
+        struct goblin_stats stats;
+        goblin_stats(loop->store, &stats);
+        sweep->seen.parts = stats.objects; /* a crash may have left owners without any */
+
         schedule(sweep);
     }
     return sweep;

@@ -248,7 +248,7 @@ void gb_txn_put(struct gb_txn *txn, struct gb_txn_key *key, struct gb_bytes valu
                 const struct gb_txn_object *like);
 void gb_txn_delete(struct gb_txn *txn, struct gb_txn_key *key);
 /* When a key is written among the pieces. A set that lists other keys gains its members early and
- * loses them late, so a kill leaves no key that it misses. */
+ * loses them late, so a kill leaves no key that it misses. If it does both, it is early. */
 enum gb_txn_order { GB_TXN_EARLY = -1, GB_TXN_USUAL, GB_TXN_LATE };
 void gb_txn_set_order(struct gb_txn_key *key, enum gb_txn_order order);
 /* Deletes a key whose value has just been put under another name. */

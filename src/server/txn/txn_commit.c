@@ -9,9 +9,9 @@
  * batch as a copy of its value, if that is short. If the first step leaves writes over, the
  * transaction is in pieces.
  *
- * Invariants: Late deletes come last, and in store mode after a sync of earlier pieces, so that a RENAME
- * cannot lose its value. For the same reason, a put to the old name is in the rename's batch or
- * follows its commit. Only the first piece has conditions.
+ * Invariants: Late deletes come last, and in store mode after a sync of earlier pieces, so that a
+ * RENAME cannot lose its value. For the same reason, a put to the old name is in the rename's batch
+ * or follows its commit. Only the first piece has conditions.
  */
 #include <goblin/batch.h>
 
@@ -37,6 +37,9 @@ static void begin_pieces(struct gb_txn *txn)
     if (txn->mode == GB_TXN_LOCKING) {
         atomic_fetch_add(&txn->txns->pieces_begun, 1);
         txn->mode = GB_TXN_FIRST_PIECE;
+        for (struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+            gb_txn_extend_owner(txn, key);
+        }
     }
 }
 

@@ -198,7 +198,7 @@ void gb_txn_delete(struct gb_txn *txn, struct gb_txn_key *key)
 
 void gb_txn_set_order(struct gb_txn_key *key, enum gb_txn_order order)
 {
-    if (key != NULL && key->order != GB_TXN_LATE) {
+    if (key != NULL && key->order != GB_TXN_EARLY) {
         key->order = order;
     }
 }
@@ -232,6 +232,7 @@ void gb_txn_set_expiry(struct gb_txn *txn, struct gb_txn_key *key, int64_t expir
         return;
     }
     key->object.expires_ms = expires_ms;
+    gb_txn_extend_owner(txn, key);
     if (key->write == GB_TXN_NO_WRITE) {
         /* A first expiry belongs to the write that made the key. */
         if (key->info.expires_ms != 0) {

@@ -153,11 +153,34 @@ static unsigned dropped_slots(const struct gb_txn_key *key)
     return (seen_slots(key) | key->new_slots) & ~pending_slots(key);
 }
 
+void gb_txn_extend_owner(struct gb_txn *txn, struct gb_txn_key *key)
+{
+    const int64_t expires_ms = key->object.expires_ms;
+    if (txn->mode < GB_TXN_FIRST_PIECE || key->write != GB_TXN_PUT ||
+        (seen_slots(key) & pending_slots(key)) == 0 || key->info.expires_ms == 0 ||
+        (expires_ms != 0 && expires_ms <= key->info.expires_ms)) {
+        return;
+    }
+    const struct goblin_amendment amendment = {.what = GOBLIN_AMEND_EXPIRES,
+                                               .expires_ms = expires_ms,
+                                               .condition = GOBLIN_IF_VERSION,
+                                               .if_version = key->info.version};
+    int rc = goblin_amend(txn->loop->store, gb_txn_name(key), &amendment, NULL);
+    if (rc == GOBLIN_OK) {
+        key->info.expires_ms = expires_ms;
+    } else if (rc < 0) {
+        gb_txn_fail(txn, rc);
+    } else {
+        gb_txn_stop(txn, GB_TXN_CONFLICT);
+    }
+}
+
 bool gb_txn_prepare_parts(struct gb_txn *txn)
 {
 
     unsigned dropped = 0;
-    /* A cache leaves the parts of a key that it overwrites unseen to the sweep, and saves a lookup. */
+    /* A cache leaves the parts of a key that it overwrites unseen to the sweep, and saves a
+     * lookup. */
     const bool looks = txn->loop->context->mode == GOBLIN_MODE_STORE &&
                        goblin_group_count_parts(txn->loop->store) > 0;
     for (struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {

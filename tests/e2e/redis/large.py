@@ -175,6 +175,22 @@ def test_pieces_extend_a_tag_before_its_items_and_clean_it_after_them(site):
     assert version(b"tag") > version(b"before") + 1000, "each write takes the next version"
 
 
+def test_a_tag_that_is_renewed_in_pieces_keeps_its_tables(site):
+    redis = site.start(*STORE)
+    grow(redis, "tag", 15000)
+    redis("PEXPIRE", "tag", 900000)
+    script = "redis.call('SET', 'k', 1) redis.call('DBSIZE') redis.call('SADD', 'tag', 1) redis.call('PERSIST', 'tag')"
+    expect_error(redis("EVAL", script + " string.rep('x', 1e9)", 0), "ERR Script stopped")
+    expect(redis.pipeline(["TTL", "tag"], ["SCARD", "tag"]), [-1, 15000])  # the expiry did not wait for the put
+
+
+def test_ranges_skip_many_removed_members(site):
+    redis, members = site.start(), names(30000)
+    redis("ZADD", "z", *(word for pair in enumerate(members) for word in pair))
+    expect(redis.pipeline(["ZREMRANGEBYRANK", "z", 10, 5009], ["ZRANGE", "z", 8, 11]),
+           [5000, members[8:10] + members[5010:5012]])
+
+
 def test_every_way_to_lose_the_key_frees_its_tables(site):
     redis = site.start(*STORE)
     for key in "expired", "set", "memcached", "appended", "http", "k" * 4092, "":

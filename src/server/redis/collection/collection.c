@@ -256,7 +256,9 @@ bool gb_collection_remove(struct gb_collection *collection, const struct gb_memb
     } else {
         gb_compact_remove(&collection->compact, member->position);
     }
-    gb_txn_set_order(collection->key.handle, GB_TXN_LATE);
+    if (type_of(collection) != GB_REDIS_HASH) {
+        gb_txn_set_order(collection->key.handle, GB_TXN_LATE);
+    }
     collection->count--;
     collection->is_changed = true;
     return true;
