@@ -126,5 +126,7 @@ void gb_packed_compact(struct goblin *store);
 
 /* Returns the memory that the tree no longer uses to the arena. Threads: one, without others. */
 void gb_packed_reset_grant(struct goblin *store);
+/* Returns half of it. Threads: any. */
+void gb_packed_trim_grant(struct goblin *store);
 
 #endif

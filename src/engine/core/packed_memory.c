@@ -418,11 +418,16 @@ void gb_packed_compact(struct goblin *store)
     compact_after_recovery(store);
 }
 
+void gb_packed_trim_grant(struct goblin *store)
+{
+    adjust_grant(store);
+    gb_store_rebudget(store);
+}
+
 void gb_packed_reset_grant(struct goblin *store)
 {
     atomic_store(&store->packed->granted_bytes, 0);
-    adjust_grant(store);
-    gb_store_rebudget(store);
+    gb_packed_trim_grant(store);
 }
 
 void gb_packed_end_recovery(struct goblin *store)

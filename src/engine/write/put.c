@@ -336,6 +336,9 @@ bool gb_put_purge_for_retry(struct goblin *store, int *result, unsigned *tries)
 {
     if (*result == -ENOMEM && gb_key_limit_applies(&store->evictions.key_limit)) {
         /* A grant can take the memory for an item before the cache has evicted for it. */
+        if (store->packed != NULL) {
+            gb_packed_trim_grant(store);
+        }
         bool keys_fit =
             gb_catalog_keys_fit(store, gb_budget_remaining_bytes(store), GB_KEYS_PRESENT);
         return (!keys_fit && gb_key_limit_await(store)) || (*tries)++ < PURGES_MAX;

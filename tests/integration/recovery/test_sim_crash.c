@@ -241,8 +241,10 @@ static const uint64_t defect_seeds[] = {
     282578337761516,
     /* A reopened segment had lost its preallocation, and others then filled the file system. */
     1768449969,
-    /* a rescued update became a tombstone outside the batch that had deleted its key */
+    /* A rescued update became a tombstone outside the batch that had deleted its key. */
     282577164578827,
+    /* The packed index kept the memory that evictions had freed for an item. */
+    845527300143080,
     /* A torn stream's extents were freed, so the next open took it for one that had expired. */
     1100325672009,
     /* Evictions for a reader took all free segments, and a cache full of garbage had to evict. */
