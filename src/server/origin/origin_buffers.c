@@ -1,7 +1,10 @@
 /* The socket allowances of libcurl's connections. See origin_buffers.h. */
 #include "server/origin/origin_buffers.h"
 
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdlib.h>
+#include <sys/socket.h>
 
 #include "base/bits.h"
 #include "server/loop/allowance.h"
@@ -42,6 +45,18 @@ static struct gb_origin_buffers_entry *find_or_add(struct gb_origin_buffers *buf
         LIST_INSERT_HEAD(&buffers->buckets[(unsigned)fd % GB_ORIGIN_BUFFERS_BUCKETS], entry, link);
     }
     return entry;
+}
+
+/* A sender does not use a window below one packet until its next probe. After a long pause, that
+ * comes later than the origin's timeout. The largest slot holds any packet. */
+void gb_origin_buffers_limit_packets(const struct gb_origin_buffers *buffers, int fd)
+{
+    const uint32_t min_bytes = buffers->loop->limits->set.origin_socket_bytes;
+    if (min_bytes < GB_LIMITS_SOCKET_BYTES) {
+        /* The kernel refuses more than INT16_MAX. */
+        const int bytes = (int)gb_min(min_bytes / GB_ALLOWANCE_PACKETS, INT16_MAX);
+        (void)setsockopt(fd, IPPROTO_TCP, TCP_MAXSEG, &bytes, sizeof(bytes));
+    }
 }
 
 bool gb_origin_buffers_received(struct gb_origin_buffers *buffers, int fd, size_t len,

@@ -21,6 +21,8 @@ struct gb_origin_buffers {
     LIST_HEAD(, gb_origin_buffers_entry) buckets[GB_ORIGIN_BUFFERS_BUCKETS];
 };
 
+/* Makes the origin's packets fit the smallest window that `fd` may get. Call before it connects. */
+void gb_origin_buffers_limit_packets(const struct gb_origin_buffers *buffers, int fd);
 /* Reports that `len` bytes of a body have arrived. `fd` is negative if it is not known.
  * `is_relayed`: the body is not stored, so its clients set the pace.
  * Returns false if the connection must not be used again: its window cannot be taken back, and

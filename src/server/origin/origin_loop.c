@@ -295,6 +295,7 @@ static curl_socket_t create_socket(void *arg, curlsocktype purpose, struct curl_
      * directions. */
     const uint64_t slot_bytes = 2 * (uint64_t)fill->loop->limits->set.origin_socket_bytes;
     gb_listen_limit_buffers(fd, (uint32_t)gb_min(slot_bytes, GB_LIMITS_SOCKET_BYTES));
+    gb_origin_buffers_limit_packets(&fill->home->buffers, fd);
     return fd;
 }
 

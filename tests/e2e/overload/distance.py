@@ -230,6 +230,7 @@ def pause_in_response(site, http, key):
     viewer = Client(http, [http.get(key)], CONTENT_BYTES)
     site.stack.callback(viewer.close)
     until(lambda: viewer.step() or viewer.received, "the start of the response", TIMEOUT_S, 0.005)
+    return viewer
 
 
 def paused_relays_slow_no_miss():
@@ -261,6 +262,17 @@ def paused_relays_leave_a_miss_its_buffer():
         assert site.metric("waits_bytes_total") == waits
 
 
+def relays_continue_after_their_windows_went_back():
+    with serving(128, kind=Proxy) as site:
+        http = site.protocols()[0]
+        viewers = [pause_in_response(site, http, f"bucket/private/{CONTENT_BYTES}/{n}") for n in range(20)]
+        resume_at = time.monotonic() + 14.5  # the origin probes a closed window after 13 s, and again after 26 s
+        for _ in range(600):  # more than the budget has first windows
+            pause_in_response(site, http, site.small)
+        time.sleep(max(0, resume_at - time.monotonic()))
+        finish_together(viewers)
+
+
 def vanished_clients_slow_nobody():
     def count_sockets_with_few_timeouts():
         rows = map(str.split, pathlib.Path("/proc/net/tcp").read_text().splitlines()[1:])
@@ -283,7 +295,8 @@ CASES = [a_short_transfer_takes_one_round_trip, a_tight_container_lends_its_unus
          idle_and_paused_connections_slow_nobody, a_crowd_reads_each_byte_about_once,
          withheld_values_are_read_about_once, steady_downloads_advance_together, lent_slots_come_back_for_a_burst,
          a_pool_that_was_busy_slows_nobody, a_pool_that_has_rested_loses_no_packets, a_distant_origin_sends_at_full_speed,
-         paused_relays_slow_no_miss, paused_relays_leave_a_miss_its_buffer, vanished_clients_slow_nobody]
+         paused_relays_slow_no_miss, paused_relays_leave_a_miss_its_buffer,
+         relays_continue_after_their_windows_went_back, vanished_clients_slow_nobody]
 
 
 def run():
