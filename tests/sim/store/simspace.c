@@ -75,11 +75,29 @@ static uint64_t capacity(const struct simrun *run)
     return (stats.segments - gb_min(stats.segments, kept)) * run->options.segment_bytes;
 }
 
+static void add_key_if_live(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    (void)locked;
+    struct expired_sum *sum = arg;
+    if (!gb_expired(gb_item_expiry(item), sum->now_ms) && !gb_item_ram_only(item)) {
+        sum->bytes += gb_item_key_len(item);
+    }
+}
+
+/* An object takes its key twice (docs/reference/disk-space.md), and live_bytes has it once. */
+static uint64_t repeated_key_bytes(struct simrun *run)
+{
+    struct expired_sum sum = {.now_ms = run->now_ms};
+    gb_catalog_walk(run->store, add_key_if_live, &sum);
+    return sum.bytes;
+}
+
 bool simspace_ran_out(struct simrun *run, const char *how)
 {
     bool excused = simrun_dark(run) || run->faults.was_full || run->outage.no_files ||
                    run->outage.refused || run->space.no_free_left;
-    if (excused || run->space.needed_bytes > capacity(run) / 2) {
+    if (excused || run->space.needed_bytes > capacity(run) / 2 ||
+        run->space.needed_bytes + repeated_key_bytes(run) > capacity(run) / 2) {
         return true;
     }
     return simrun_fail(run, "%s for lack of space, with %llu bytes needed of %llu", how,
