@@ -206,6 +206,12 @@ static bool can_refuse(const struct gb_acceptor *acceptor)
            (protocol->refuse != NULL || !acceptor->loop->limits->set.excess_waits);
 }
 
+static bool awaits_lent_slots(const struct gb_acceptor *acceptor, enum gb_limits_kind limit)
+{
+    return limit == GB_LIMITS_CONNECTIONS && !acceptor->stopped &&
+           gb_socket_budget_lent_slots(&acceptor->loop->limits->sockets) > 0;
+}
+
 /* Returns how long new clients wait for capacity that could not be freed at once. */
 static int64_t capacity_wait_ms(const struct gb_acceptor *acceptor, enum gb_limits_kind limit,
                                 enum gb_capacity capacity)
@@ -220,8 +226,7 @@ static int64_t capacity_wait_ms(const struct gb_acceptor *acceptor, enum gb_limi
         return PEAK_WAIT_MS;
     }
     /* Lent slots come back when the transfers have had their reviews (allowance.h). */
-    if (limit == GB_LIMITS_CONNECTIONS && !acceptor->stopped &&
-        gb_socket_budget_lent_slots(&acceptor->loop->limits->sockets) > 0) {
+    if (awaits_lent_slots(acceptor, limit)) {
         return (int64_t)3 * GB_ALLOWANCE_PERIOD_MS;
     }
     /* Wait for idle connections to age. Also wait before refusing an HTTP or gRPC client, so that
@@ -235,7 +240,12 @@ static int64_t capacity_wait_ms(const struct gb_acceptor *acceptor, enum gb_limi
 static enum gb_capacity try_free_capacity(struct gb_acceptor *acceptor, enum gb_limits_kind limit)
 {
     int64_t now_ms = (int64_t)uv_now(&acceptor->loop->uv);
-    enum gb_capacity capacity = gb_loop_free_capacity(acceptor->loop, limit);
+    /* No connection is evicted for a slot that is about to come back. */
+    const int64_t waited_ms = acceptor->limit_since_ms != 0 ? now_ms - acceptor->limit_since_ms : 0;
+    const bool waits = awaits_lent_slots(acceptor, limit) &&
+                       waited_ms < capacity_wait_ms(acceptor, limit, GB_CAPACITY_NONE);
+    enum gb_capacity capacity =
+        waits ? GB_CAPACITY_NONE : gb_loop_free_capacity(acceptor->loop, limit);
     if (capacity == GB_CAPACITY_AGING || capacity == GB_CAPACITY_NONE) {
         /* The clients in the backlog share one wait; it restarts when the backlog is empty. */
         acceptor->limit_since_ms =
