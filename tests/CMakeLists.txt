@@ -265,6 +265,8 @@ add_dependencies(quick failing_reads)
 add_library(failing_writes MODULE e2e/redis/failing_writes.c)
 set_target_properties(failing_writes PROPERTIES COMPILE_OPTIONS -fno-sanitize=all LINK_OPTIONS -fno-sanitize=all)
 add_dependencies(quick failing_writes)
+add_dependencies(threaded failing_writes)
+add_dependencies(brief failing_writes)
 
 # The same for e2e/http/proxy/runs.py.
 add_library(slow_close MODULE e2e/http/proxy/slow_close.c)
