@@ -1,6 +1,6 @@
 # Goblin: one library target per module (see ARCHITECTURE.md).
-# docs/guide/install.md lists the options.
-cmake_minimum_required(VERSION 3.25)
+# docs/reference/building.md lists the options.
+cmake_minimum_required(VERSION 3.22)
 set(version_header ${CMAKE_CURRENT_SOURCE_DIR}/include/goblin/version.h)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${version_header})
 file(STRINGS ${version_header} version REGEX "^#define GOBLIN_VERSION_STRING")
@@ -14,6 +14,7 @@ option(GOBLIN_PROGRAMS "build goblin, goblin-bench and libgoblin-client" ${PROJE
 option(GOBLIN_INSTALL "add install rules" ${PROJECT_IS_TOP_LEVEL})
 cmake_dependent_option(GOBLIN_TESTS "build the tests" ON "GOBLIN_PROGRAMS;PROJECT_IS_TOP_LEVEL" OFF)
 option(GOBLIN_CROSS_TESTS "without the programs: build the engine's quick tests" OFF)
+option(GOBLIN_REQUIRE_FEATURES "fail without Lua, its modules cjson and bit, or libsystemd" OFF)
 option(GOBLIN_STATIC_RAFT "require libraft and link it statically" OFF)
 option(GOBLIN_WERROR "treat warnings as errors" OFF)
 option(GOBLIN_DEV_ASSERTS "also check the assertions that cost time" OFF)

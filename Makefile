@@ -27,7 +27,7 @@ export JOBS FUZZ_SECONDS
 .PHONY: busy sanitize asan-quick tsan-brief ci-builds tidy-newest
 .PHONY: cluster cluster-sim cluster-chaos netmany jitter pressure throttled clients format install clean
 .PHONY: cache-tests proxy-traffic need-build need-demo need-format need-check need-test need-test-all need-clients
-.PHONY: sanitizer-builds newest s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
+.PHONY: sanitizer-builds newest oldest s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
 .PHONY: test-arm64 need-arm64 overload valkey
 .PHONY: recipes need-recipes test-container need-container
 
@@ -203,6 +203,9 @@ recipes: need-recipes ## the manual's recipes for Bazel, Nix, Nx and Turborepo, 
 newest: need-test-all ## the network tests against conda-forge's current libcurl and other libraries
 	scripts/newest
 
+oldest: need-test-all ## the network tests against the oldest CMake, libcurl and other libraries
+	scripts/oldest
+
 netmany: need-test ## check that CONNECTIONS (20000) unfinished requests leak nothing
 	@scripts/build dev integration_serve_many_threads
 	GOBLIN_CONNECTIONS=$(CONNECTIONS) build/dev/tests/integration_serve_many_threads
@@ -267,7 +270,7 @@ test-container: need-container ## build the Containerfile with buildah, and run 
 
 clean: ## remove the build outputs
 	rm -rf build/deb build/dev build/release build/asan build/tsan build/fuzz build/coverage \
-	    build/s3 build/arm64 build/newest build/results build/recipes build/container build/valkey
+	    build/s3 build/arm64 build/newest build/oldest build/results build/recipes build/container build/valkey
 
 need-build need-demo need-format need-check need-test-all need-clients need-coverage need-deb \
     need-test-deb need-arm64 need-recipes need-container:

@@ -10,7 +10,8 @@ endif()
 find_path(GOBLIN_LLHTTP_SHARE llhttp/llhttp.c PATHS /usr/share /usr/local/share NO_DEFAULT_PATH
     DOC "the directory that holds llhttp/llhttp.c and include/llhttp/llhttp.h")
 if(NOT GOBLIN_LLHTTP_SHARE)
-    message(FATAL_ERROR "llhttp was not found: install libllhttp 9, or run scripts/bootstrap build")
+    message(FATAL_ERROR "llhttp was not found: install libllhttp 9 from your distribution or from "
+        "llhttp's release archive. On Debian 12, run scripts/bootstrap build")
 endif()
 set(llhttp ${GOBLIN_LLHTTP_SHARE}/llhttp)
 add_library(goblin_llhttp STATIC ${llhttp}/api.c ${llhttp}/http.c ${llhttp}/llhttp.c)

@@ -1,24 +1,23 @@
 # goblin, goblin-bench and libgoblin-client, with the modules and libraries that only they need.
-# Debian 12 is the oldest system that is tested, and most minimum versions are its own.
-pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv>=1.44)
-pkg_check_modules(SYSTEMD REQUIRED IMPORTED_TARGET libsystemd>=252)
+# The minimum versions admit Ubuntu 22.04 and RHEL 9; `make oldest` tests most of them.
+pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv>=1.42)
 pkg_check_modules(GNUTLS REQUIRED IMPORTED_TARGET gnutls>=3.7)
-pkg_check_modules(CURL REQUIRED IMPORTED_TARGET libcurl>=7.85)
-pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson>=2.14)
-pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2>=1.52)
-pkg_check_modules(PROTOBUF_C REQUIRED IMPORTED_TARGET libprotobuf-c>=1.4)
+pkg_check_modules(CURL REQUIRED IMPORTED_TARGET libcurl>=7.76)
+pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET jansson>=2.13)
+pkg_check_modules(NGHTTP2 REQUIRED IMPORTED_TARGET libnghttp2>=1.43)
+pkg_check_modules(PROTOBUF_C REQUIRED IMPORTED_TARGET libprotobuf-c>=1.3.3)
 pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET zlib>=1.2.11)
-pkg_check_modules(EXPAT REQUIRED IMPORTED_TARGET expat>=2.5)
-pkg_check_modules(LUA REQUIRED IMPORTED_TARGET lua5.1-cjson lua5.1-bitop lua5.1)
+pkg_check_modules(EXPAT REQUIRED IMPORTED_TARGET expat>=2.2.10)
 
 goblin_room(proto base)
 include(${CMAKE_CURRENT_LIST_DIR}/protobuf.cmake)
 goblin_room(client base goblin_rpc PkgConfig::NGHTTP2 PkgConfig::GNUTLS Threads::Threads)
 
 include(${CMAKE_CURRENT_LIST_DIR}/llhttp.cmake)
-goblin_room(server goblin_proto goblin_backup PkgConfig::UV PkgConfig::SYSTEMD goblin_llhttp
+goblin_room(server goblin_proto goblin_backup PkgConfig::UV goblin_llhttp
     PkgConfig::GNUTLS PkgConfig::CURL goblin_rpc PkgConfig::NGHTTP2 PkgConfig::ZLIB
-    PkgConfig::EXPAT PkgConfig::LUA)
+    PkgConfig::EXPAT)
+include(${CMAKE_CURRENT_LIST_DIR}/optional.cmake)
 goblin_embed(server http/admin/status.html gb_http_page)
 
 # The guards in src/cluster are written for this one version; older ones lose acknowledged writes.

@@ -5,7 +5,7 @@
  * time. Debian has those in libxxhash.so but not in libxxhash.a. This archive is linked after
  * libxxhash, so it is used only where they are missing. The hashes are the same.
  */
-#if defined(__x86_64__)
+#if defined(__x86_64__) && __has_include(<xxh_x86dispatch.h>)
 #define XXH_DISPATCH_DISABLE_REPLACE
 #include <xxh_x86dispatch.h>
 

@@ -277,6 +277,19 @@ add_library(failing_io MODULE e2e/cli/failing_io.c)
 set_target_properties(failing_io PROPERTIES COMPILE_OPTIONS -fno-sanitize=all LINK_OPTIONS -fno-sanitize=all)
 add_dependencies(quick failing_io)
 
+# For e2e/packaging/features.sh: goblin with some files compiled again, without the definitions of
+# cmake/optional.cmake. The linker then takes nothing from their other copies.
+function(goblin_without name)
+    list(TRANSFORM ARGN PREPEND ${PROJECT_SOURCE_DIR}/src/)
+    add_executable(goblin-without-${name} ${PROJECT_SOURCE_DIR}/src/cli/goblin.c ${ARGN})
+    target_link_libraries(goblin-without-${name} PRIVATE goblin_cli)
+    set_target_properties(goblin-without-${name} PROPERTIES EXPORT_COMPILE_COMMANDS OFF)
+endfunction()
+if(LUA_FOUND)
+    goblin_without(libraries server/redis/script/script_support.c server/util/supervisor.c)
+    goblin_without(modules server/redis/script/script_guards.c)
+endif()
+
 # Preloaded by make jitter.
 add_library(jitter MODULE fault/jitter.c)
 target_link_libraries(jitter PRIVATE ${CMAKE_DL_LIBS})

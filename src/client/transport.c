@@ -12,7 +12,18 @@
 #include <unistd.h>
 
 #include "base/address.h"
+#include "base/ca_bundle.h"
 #include "base/explain.h"
+
+/* Returns the number of certificates, or an error of GnuTLS. */
+static int trust_system(gnutls_certificate_credentials_t credentials)
+{
+    const int count = gnutls_certificate_set_x509_system_trust(credentials);
+    const char *bundle = count <= 0 ? gb_ca_bundle_find() : NULL;
+    return bundle == NULL
+               ? count
+               : gnutls_certificate_set_x509_trust_file(credentials, bundle, GNUTLS_X509_FMT_PEM);
+}
 
 int gb_transport_credentials(gnutls_certificate_credentials_t *out, const char *ca_file,
                              const char *cert_file, const char *key_file, bool insecure,
@@ -30,7 +41,7 @@ int gb_transport_credentials(gnutls_certificate_credentials_t *out, const char *
     if (!insecure) {
         rc = ca_file != NULL
                  ? gnutls_certificate_set_x509_trust_file(*out, ca_file, GNUTLS_X509_FMT_PEM)
-                 : gnutls_certificate_set_x509_system_trust(*out);
+                 : trust_system(*out);
         rc = rc == 0 ? GNUTLS_E_NO_CERTIFICATE_FOUND : rc;
     }
     if (rc >= 0 && cert_file != NULL) {

@@ -11,12 +11,23 @@
 
 /* The setter is looked up at run time, because the loaded library may be newer than the headers
  * used for the build. */
-void gb_glitches_raise_limit(struct nghttp2_option *options)
+static void set_if_present(const char *setter, struct nghttp2_option *options, uint64_t burst,
+                           uint64_t per_s)
 {
     void (*set_limit)(struct nghttp2_option *, uint64_t, uint64_t) = NULL;
-    void *symbol = dlsym(RTLD_DEFAULT, "nghttp2_option_set_glitch_rate_limit");
+    void *symbol = dlsym(RTLD_DEFAULT, setter);
     if (symbol != NULL) {
         memcpy((void *)&set_limit, (const void *)&symbol, sizeof(set_limit));
-        set_limit(options, GLITCHES_BURST, GLITCHES_PER_S);
+        set_limit(options, burst, per_s);
     }
+}
+
+void gb_glitches_raise_limit(struct nghttp2_option *options)
+{
+    set_if_present("nghttp2_option_set_glitch_rate_limit", options, GLITCHES_BURST, GLITCHES_PER_S);
+}
+
+void gb_glitches_limit_resets(struct nghttp2_option *options, uint64_t burst, uint64_t per_s)
+{
+    set_if_present("nghttp2_option_set_stream_reset_rate_limit", options, burst, per_s);
 }

@@ -13,8 +13,6 @@
 #include <sys/stat.h>
 #include <time.h>
 
-#include <systemd/sd-daemon.h>
-
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/macros.h"
@@ -26,6 +24,7 @@
 #include "server/backend/replicated.h"
 #include "server/server_internal.h"
 #include "server/util/extend_timeout.h"
+#include "server/util/supervisor.h"
 
 #define WAIT_MAX_MS      1000
 #define MANY_CONNECTIONS 1024u /* from this peak on, freed memory is worth returning */
@@ -128,7 +127,7 @@ static void feed_watchdog(struct process *process)
     if (!healthy) {
         return; /* a heartbeat that is still queued must not be posted again */
     }
-    (void)sd_notify(0, "WATCHDOG=1");
+    gb_supervisor_notify("WATCHDOG=1");
     for (unsigned i = 0; i < process->server->loop_count; i++) {
         atomic_store(&process->heartbeats[i].responded, false);
         process->heartbeats[i].post.run = on_heartbeat;
@@ -138,9 +137,15 @@ static void feed_watchdog(struct process *process)
 
 static int prepare_watchdog(struct process *process)
 {
-    uint64_t interval_us = 0;
+    const uint64_t interval_us = gb_supervisor_watchdog_us();
+    if (gb_supervisor_is_waiting() && !gb_supervisor_is_supported()) {
+        gb_log_always(process->server->log, GOBLIN_LOG_ERROR,
+                      "this build has no libsystemd and cannot notify systemd: set Type=exec and "
+                      "WatchdogSec=0 in the unit, or install libsystemd and build again",
+                      NULL, 0);
+    }
     process->wait_ms = WAIT_MAX_MS;
-    process->watchdog_enabled = sd_watchdog_enabled(0, &interval_us) > 0;
+    process->watchdog_enabled = interval_us > 0;
     process->heartbeats = calloc(process->server->loop_count, sizeof(struct heartbeat));
     if (process->heartbeats == NULL) {
         return -ENOMEM;
@@ -196,11 +201,11 @@ static void warn_of_new_options(const struct process *process)
 static void reload_server(const struct process *process)
 {
     struct gb_server *server = process->server;
-    (void)sd_notifyf(0, "RELOADING=1\nMONOTONIC_USEC=%llu",
-                     (unsigned long long)(gb_clock_ns() / 1000));
+    gb_supervisor_notify("RELOADING=1\nMONOTONIC_USEC=%llu",
+                         (unsigned long long)(gb_clock_ns() / 1000));
     gb_server_reload(server);
     warn_of_new_options(process);
-    (void)sd_notify(0, "READY=1");
+    gb_supervisor_notify("READY=1");
 }
 
 /* Returns free memory to the system once the connections have fallen to a quarter of a high peak.
@@ -246,8 +251,8 @@ static void delay_drain(struct process *process)
     atomic_store(&server->context.ready, false);
     atomic_store(&server->context.leaving, true);
     gb_log_event(server->log, GOBLIN_LOG_INFO, "leaving", field, 1);
-    (void)sd_notifyf(0, "EXTEND_TIMEOUT_USEC=%lld",
-                     (long long)(left_ms + server->limits.set.drain_ms) * 1000);
+    gb_supervisor_notify("EXTEND_TIMEOUT_USEC=%lld",
+                         (long long)(left_ms + server->limits.set.drain_ms) * 1000);
     for (; left_ms > 0; left_ms = (int64_t)(until_ms - gb_clock_ns() / 1000000)) {
         int signal = next_signal(process, left_ms < process->wait_ms ? left_ms : process->wait_ms);
         if (is_stop_signal(signal)) {
@@ -264,7 +269,7 @@ static void delay_drain(struct process *process)
 
 static void drain_server(struct process *process)
 {
-    (void)sd_notify(0, "STOPPING=1");
+    gb_supervisor_notify("STOPPING=1");
     if (process->server->options.drain_delay_ms > 0) {
         delay_drain(process);
     }
@@ -306,7 +311,7 @@ int gb_server_run(const struct gb_server_options *options, struct goblin_error *
         if (!options->quiet_start) {
             print_start(process.server);
         }
-        (void)sd_notify(0, "READY=1");
+        gb_supervisor_notify("READY=1");
         serve_until_stop(&process);
         drain_server(&process);
     }

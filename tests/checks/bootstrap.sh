@@ -43,3 +43,11 @@ passes 'build goes on without libraft' bootstrap build
 passes 'and says so' grep -q 'without cluster support' "$root/out"
 bootstrap test-all || echo refused >>"$root/out"
 passes 'test-all does not' grep -qx refused "$root/out"
+
+# Another distribution, where nothing can be installed.
+rm "$root/bin/apt-get"
+bootstrap build || true
+passes 'build names what it needs' grep -q liburing-dev "$root/out"
+passes 'but neither Lua nor libsystemd' lacks 'lua|systemd'
+bootstrap test || true
+passes 'the tests need those' grep -q 'libsystemd-dev liblua5.1-0-dev lua-cjson lua-bitop' "$root/out"

@@ -175,7 +175,7 @@ static int control_wait_completion(struct control *control, uint64_t *user, unsi
     if (rc < 0) {
         return rc;
     }
-    *user = io_uring_cqe_get_data64(completion);
+    *user = completion->user_data;
     rc = completion->res < 0 ? completion->res : 0;
     *len = rc < 0 ? 0 : (unsigned)completion->res;
     io_uring_cqe_seen(&control->ring, completion);
@@ -195,7 +195,7 @@ static int control_write_one(struct control *control, uint64_t buffer, uint64_t 
     /* Stamp the block with its offset, so that the device cannot deduplicate blocks. */
     memcpy(control_buffer(control, buffer), &offset, sizeof(offset));
     io_uring_prep_write(entry, control->fd, control_buffer(control, buffer), len, offset);
-    io_uring_sqe_set_data64(entry, buffer);
+    entry->user_data = buffer;
     control->counted.device_writes++;
     control->counted.device_write_bytes += len;
     int rc = io_uring_submit(&control->ring);
@@ -260,7 +260,7 @@ static void control_prepare_read(struct control *control, uint64_t file_offset, 
     unsigned len = (unsigned)round_up(chunk_len(tail, chunk));
     io_uring_prep_read(entry, control->fd, control_buffer(control, chunk % GB_ENGINE_DEPTH), len,
                        file_offset + chunk_offset(chunk));
-    io_uring_sqe_set_data64(entry, chunk);
+    entry->user_data = chunk;
     control->counted.device_reads++;
     control->counted.device_read_bytes += len;
 }

@@ -5,6 +5,7 @@
 #include "cli/access/client.h"
 
 #include <arpa/inet.h>
+#include <ctype.h>
 #include <errno.h>
 #include <netdb.h>
 #include <stdio.h>
@@ -18,6 +19,7 @@
 #include "base/explain.h"
 #include "base/textfile.h"
 #include "base/words.h"
+#include "server/tls/system_trust.h"
 
 #define TIMEOUT_S    30L
 #define BUFFER_BYTES 65536L
@@ -87,6 +89,15 @@ static const char *strip_scheme(const char *address, const char *scheme)
     return strncmp(address, scheme, len) == 0 ? address + len : NULL;
 }
 
+static const char *url_problem(CURLUcode code)
+{
+#if CURL_AT_LEAST_VERSION(7, 80, 0)
+    return curl_url_strerror(code);
+#else
+    return code == CURLUE_BAD_PORT_NUMBER ? "the port is not valid" : "the host is not valid";
+#endif
+}
+
 /* Sets the host and port of the URL from client->host, which is HOST:PORT. An IPv6 address may lack
  * its brackets, and PORT may be a service name. */
 static int set_host(struct gb_client *client, struct goblin_error *error)
@@ -112,9 +123,8 @@ static int set_host(struct gb_client *client, struct goblin_error *error)
     if (code == CURLUE_OK) {
         code = curl_url_set(client->url, CURLUPART_PORT, port, 0);
     }
-    return code == CURLUE_OK
-               ? GOBLIN_OK
-               : gb_explain_option(error, "%.200s: %s", host_port, curl_url_strerror(code));
+    return code == CURLUE_OK ? GOBLIN_OK
+                             : gb_explain_option(error, "%.200s: %s", host_port, url_problem(code));
 }
 
 static int configure_tls(struct gb_client *client, struct goblin_error *error)
@@ -132,6 +142,8 @@ static int configure_tls(struct gb_client *client, struct goblin_error *error)
         if (curl_easy_setopt(client->curl, CURLOPT_CAINFO, ca_file) != CURLE_OK) {
             return explain_error(error, -ENOMEM, ca_file);
         }
+    } else if ((ca_file = gb_system_trust_file(client->curl)) != NULL) {
+        (void)curl_easy_setopt(client->curl, CURLOPT_CAINFO, ca_file);
     }
     return GOBLIN_OK;
 }
@@ -207,6 +219,7 @@ void gb_client_fini(struct gb_client *client)
 {
     curl_easy_cleanup(client->curl);
     curl_url_cleanup(client->url);
+    curl_slist_free_all(client->response_headers);
     curl_global_cleanup();
 }
 
@@ -222,6 +235,25 @@ struct transfer {
     curl_off_t moved_bytes;
 };
 
+/* Keeps a header for gb_client_header. A status line discards those of the response before it.
+ * Returns false if memory is exhausted. */
+static bool keep_header(struct gb_client *client, const char *line, size_t len)
+{
+    if (len >= strlen("HTTP/") && memcmp(line, "HTTP/", strlen("HTTP/")) == 0) {
+        curl_slist_free_all(client->response_headers);
+        client->response_headers = NULL;
+    }
+    while (len > 0 && isspace((unsigned char)line[len - 1])) {
+        len--;
+    }
+    char *text = strndup(line, len);
+    struct curl_slist *longer =
+        text == NULL ? NULL : curl_slist_append(client->response_headers, text);
+    free(text);
+    client->response_headers = longer != NULL ? longer : client->response_headers;
+    return longer != NULL;
+}
+
 /* Records the status when the blank line after the final headers arrives. This is needed because
  * libcurl reports success even for a response that is cut off within its headers. */
 /* NOLINTNEXTLINE(readability-non-const-parameter): the signature is libcurl's */
@@ -229,6 +261,9 @@ static size_t on_header(char *line, size_t size, size_t count, void *arg)
 {
     struct transfer *transfer = arg;
     long status = 0;
+    if (transfer->status == 0 && !keep_header(transfer->client, line, size * count)) {
+        return 0;
+    }
     (void)curl_easy_getinfo(transfer->client->curl, CURLINFO_RESPONSE_CODE, &status);
     if (status >= 200 && count > 0 && (line[0] == '\r' || line[0] == '\n')) {
         transfer->status = (int)status;
@@ -405,9 +440,13 @@ int gb_client_perform(struct gb_client *client, const struct gb_client_request *
 
 const char *gb_client_header(const struct gb_client *client, const char *name)
 {
-    struct curl_header *header = NULL;
-    CURLHcode code = curl_easy_header(client->curl, name, 0, CURLH_HEADER, -1, &header);
-    return code == CURLHE_OK ? header->value : NULL;
+    const size_t len = strlen(name);
+    for (const struct curl_slist *at = client->response_headers; at != NULL; at = at->next) {
+        if (strncasecmp(at->data, name, len) == 0 && at->data[len] == ':') {
+            return at->data + len + 1 + strspn(at->data + len + 1, " \t");
+        }
+    }
+    return NULL;
 }
 
 /* ---- fetching a whole body ------------------------------------------------------------------ */

@@ -63,6 +63,7 @@ struct gb_client {
     const char *socket_path;               /* path of a Unix socket; NULL: TCP */
     char host[GB_CLIENT_HOST];             /* HOST:PORT as given, for messages */
     char token[GB_CLIENT_TOKEN];           /* bearer token; empty: none */
+    struct curl_slist *response_headers;   /* lines, without their ends */
     char curl_error[CURL_ERROR_SIZE];
 };
 

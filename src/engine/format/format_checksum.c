@@ -6,8 +6,11 @@
 
 #define XXH_STATIC_LINKING_ONLY
 #include <xxhash.h>
-#if defined(__x86_64__)
+#if defined(__x86_64__) && __has_include(<xxh_x86dispatch.h>)
 #include <xxh_x86dispatch.h>
+#define HAS_DISPATCHER true
+#else
+#define HAS_DISPATCHER false /* the library then uses only SSE2 */
 #endif
 
 #include "base/bits.h"
@@ -28,8 +31,9 @@ static inline uint64_t hash_unit(struct goblin_slice first, struct goblin_slice 
     if (__builtin_cpu_supports("avx2")) {
         /* AVX-512 lowers the clock of the processors before VBMI2, such as Skylake. That costs the
          * rest of a download more than the hash gains. */
-        uint64_t hash = __builtin_cpu_supports("avx512vbmi2") ? gb_xxh3(first, rest, seed)
-                                                              : gb_xxh3_avx2(first, rest, seed);
+        uint64_t hash = HAS_DISPATCHER && __builtin_cpu_supports("avx512vbmi2")
+                            ? gb_xxh3(first, rest, seed)
+                            : gb_xxh3_avx2(first, rest, seed);
         gb_xxh3_end_avx();
         return hash;
     }

@@ -277,7 +277,7 @@ static int create_h2(struct gb_grpc_session *session)
         nghttp2_session_callbacks_set_send_data_callback(callbacks, gb_grpc_output_begin_payload);
         nghttp2_option_set_no_auto_window_update(options, 1);
         nghttp2_option_set_no_closed_streams(options, 1);
-        nghttp2_option_set_stream_reset_rate_limit(options, RESET_FRAMES_BURST, RESET_FRAMES_PER_S);
+        gb_glitches_limit_resets(options, RESET_FRAMES_BURST, RESET_FRAMES_PER_S);
         gb_glitches_raise_limit(options);
         rc = nghttp2_session_server_new3(&h2, callbacks, session, options, &allocator);
     }

@@ -10,6 +10,7 @@
 #include "base/bits.h"
 #include "proto/http/http_date.h"
 #include "server/origin/origin_internal.h"
+#include "server/tls/system_trust.h"
 
 #define BODY_BYTES   65536u /* the buffer for a request body; BODY_MIN if memory is short */
 #define BODY_MIN     4096u
@@ -213,6 +214,8 @@ void gb_origin_send_end(struct gb_origin_follower *follower)
 
 /* ---- options ------------------------------------------------------------------------------- */
 
+#if CURL_AT_LEAST_VERSION(7, 80, 0)
+
 /* Returns whether libcurl is about to repeat an unanswered request on another idle connection. */
 static bool is_retry_on_idle_connection(const struct gb_origin_fill *fill)
 {
@@ -281,18 +284,60 @@ static int before_sending(void *arg, char *peer, char *local, int peer_port, int
     return CURL_PREREQFUNC_OK;
 }
 
-/* Sets the certificates to trust: `file`, or libcurl's default bundle. libcurl caches a file's
+static void watch_sending(struct gb_origin_handle *handle)
+{
+    (void)curl_easy_setopt(handle->easy, CURLOPT_PREREQFUNCTION, before_sending);
+    (void)curl_easy_setopt(handle->easy, CURLOPT_PREREQDATA, handle);
+}
+
+#define UNSAFE_NEEDS_NEW_CONNECTION false
+
+#else
+
+/* An older libcurl reports a request only after sending it (CURLOPT_DEBUGFUNCTION), too late to
+ * prevent a repetition. It repeats none on a new connection, so each unsafe request gets one. */
+static int after_sending(CURL *easy, curl_infotype type, char *data, size_t len, void *arg)
+{
+    struct gb_origin_handle *handle = arg;
+    (void)data;
+    (void)len;
+    if (type == CURLINFO_HEADER_OUT) {
+        struct gb_origin_attempt *attempt = &handle->fill->transfer.attempt;
+        long local_port = 0;
+        (void)curl_easy_getinfo(easy, CURLINFO_LOCAL_PORT, &local_port);
+        handle->local_port = (int)local_port;
+        attempt->reusable = attempt->reusable && !attempt->sent;
+        attempt->sent = true;
+        /* If this connection is dead, the other idle ones probably are too. */
+        (void)curl_easy_setopt(easy, CURLOPT_FRESH_CONNECT, 1L);
+        if (attempt->no_retry) {
+            gb_origin_fill_reset_timeout(handle->fill);
+        }
+    }
+    return 0;
+}
+
+static void watch_sending(struct gb_origin_handle *handle)
+{
+    (void)curl_easy_setopt(handle->easy, CURLOPT_DEBUGFUNCTION, after_sending);
+    (void)curl_easy_setopt(handle->easy, CURLOPT_DEBUGDATA, handle);
+    (void)curl_easy_setopt(handle->easy, CURLOPT_VERBOSE, 1L);
+}
+
+#define UNSAFE_NEEDS_NEW_CONNECTION true
+
+#endif
+
+/* Sets the certificates to trust: `file`, or the system's bundle. libcurl caches a file's
  * certificates for the loop's later connections only if no certificate directory is set, so the
  * directory is cleared whenever there is a file. */
 static void set_trusted_certificates(CURL *easy, const char *file)
 {
-    char *bundle = NULL;
+    file = file != NULL ? file : gb_system_trust_file(easy);
     if (file != NULL) {
         (void)curl_easy_setopt(easy, CURLOPT_CAINFO, file);
-    } else if (curl_easy_getinfo(easy, CURLINFO_CAINFO, &bundle) != CURLE_OK || bundle == NULL) {
-        return;
+        (void)curl_easy_setopt(easy, CURLOPT_CAPATH, NULL);
     }
-    (void)curl_easy_setopt(easy, CURLOPT_CAPATH, NULL);
 }
 
 /* Sets the options that all requests share. */
@@ -305,19 +350,23 @@ static void set_options(const struct gb_origin_options *options, struct gb_origi
     (void)curl_easy_setopt(easy, CURLOPT_PROXY, ""); /* ignore proxy variables in the environment */
     (void)curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1);
     if (options->redirects > 0) { /* otherwise only the origin's checked scheme is used */
+#if CURL_AT_LEAST_VERSION(7, 85, 0)
         (void)curl_easy_setopt(easy, CURLOPT_REDIR_PROTOCOLS_STR, "http,https");
+#else
+        (void)curl_easy_setopt(easy, CURLOPT_REDIR_PROTOCOLS,
+                               (long)(CURLPROTO_HTTP | CURLPROTO_HTTPS));
+#endif
         (void)curl_easy_setopt(easy, CURLOPT_FOLLOWLOCATION, 1L);
     }
     (void)curl_easy_setopt(easy, CURLOPT_MAXREDIRS, (long)options->redirects);
     (void)curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)options->timeout_ms);
-#if LIBCURL_VERSION_NUM >= 0x075700
+#if CURL_AT_LEAST_VERSION(7, 87, 0)
     /* Without this option, ending a transfer waits for the thread that resolves its host name. */
     (void)curl_easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L);
 #endif
     /* Do not wait for a 100 Continue: the client is sending the body anyway. */
     (void)curl_easy_setopt(easy, CURLOPT_EXPECT_100_TIMEOUT_MS, 1L);
-    (void)curl_easy_setopt(easy, CURLOPT_PREREQFUNCTION, before_sending);
-    (void)curl_easy_setopt(easy, CURLOPT_PREREQDATA, handle);
+    watch_sending(handle);
     set_trusted_certificates(easy, options->ca_file);
     gb_origin_fill_attach(handle);
 }
@@ -394,9 +443,10 @@ int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origi
     fill->transfer.attempt.socket = CURL_SOCKET_BAD;
     fill->transfer.attempt.reusable = args->method == NULL && args->role != GB_ORIGIN_ROLE_HEAD;
     /* Behind a load balancer, another connection may reach another replica. */
-    const long is_repair = args->purpose == GB_ORIGIN_FOR_REPAIR;
-    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FRESH_CONNECT, is_repair);
-    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FORBID_REUSE, is_repair);
+    const bool is_repair = args->purpose == GB_ORIGIN_FOR_REPAIR;
+    const long is_alone = is_repair || (UNSAFE_NEEDS_NEW_CONNECTION && args->unsafe);
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FRESH_CONNECT, is_alone);
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FORBID_REUSE, is_alone);
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_HTTPHEADER, fill->transfer.fields);
     const unsigned running = fill->home->gate.running;
     size_t receive_bytes = LARGE_RECEIVE_BYTES / (running <= LARGE_RECEIVERS ? 1 : 2);

@@ -1,12 +1,10 @@
 /* Extends systemd's timeout from a thread: see extend_timeout.h. */
 #include "server/util/extend_timeout.h"
 
-#include <stdlib.h>
 #include <time.h>
 
-#include <systemd/sd-daemon.h>
-
 #include "base/thread.h"
+#include "server/util/supervisor.h"
 
 #define PERIOD_S 1
 
@@ -21,7 +19,7 @@ static void *extend_main(void *arg)
         if (sem_timedwait(&extension->ended, &until) == 0) {
             return NULL;
         }
-        (void)sd_notify(0, "EXTEND_TIMEOUT_USEC=30000000");
+        gb_supervisor_notify("EXTEND_TIMEOUT_USEC=30000000");
     }
 }
 
@@ -29,7 +27,7 @@ void gb_extend_timeout_begin(struct gb_extend_timeout *extension)
 {
     (void)sem_init(&extension->ended, 0, 0);
     extension->running =
-        getenv("NOTIFY_SOCKET") != NULL &&
+        gb_supervisor_is_waiting() &&
         gb_thread_start(&extension->thread, "goblin-patience", extend_main, extension) == 0;
 }
 

@@ -5,6 +5,7 @@
  *   script_cache.c     scripts by their SHA-1   script_values.c  replies to Lua values, and back
  *   script_run.c       one run and its limits   script_guards.c  bounds on the libraries' functions
  *   script_state.c     Lua states, and their reuse
+ *   script_support.c   builds without Lua
  *
  * Lua reports errors by longjmp. Commands therefore never call Lua, and whatever must be freed is
  * in struct gb_script.
@@ -60,6 +61,8 @@ struct gb_script {
 };
 
 extern const struct gb_redis_command gb_redis_script_commands[];
+
+bool gb_script_is_supported(void); /* false: this build has no Lua */
 
 /* The cache holds the most recently used scripts. Threads: any. */
 struct gb_redis_scripts *gb_script_cache_create(void); /* NULL: no memory */

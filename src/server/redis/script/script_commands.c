@@ -8,6 +8,10 @@
 /* Off the loop, a script may last for seconds, so it needs one of the workers for long jobs. */
 static bool begin_eval(struct gb_redis_call *call)
 {
+    if (!gb_script_is_supported()) {
+        return gb_reply_error(call,
+                              "ERR this build has no scripts: install Lua 5.1 and build again");
+    }
     if (call->redis->options.no_scripts) {
         return gb_reply_error(call, "ERR scripts are disabled by --no-redis-scripts");
     }

@@ -9,11 +9,22 @@
 #include <lua.h>
 #include <lualib.h>
 
-#include <lua-bitop.h>
-#include <lua-cjson.h>
-
 #include "proto/redis/pattern_cost.h"
 #include "server/redis/script/script.h"
+
+/* The modules are optional, and have no headers. */
+#ifdef GOBLIN_LUA_BIT
+int luaopen_bit(lua_State *lua);
+#define OPEN_BIT luaopen_bit
+#else
+#define OPEN_BIT NULL
+#endif
+#ifdef GOBLIN_LUA_CJSON
+int luaopen_cjson(lua_State *lua);
+#define OPEN_CJSON luaopen_cjson
+#else
+#define OPEN_CJSON NULL
+#endif
 
 #define PATTERN_STEPS_MAX 200000000 /* about a second */
 #define LOOP_STEPS_MAX    50000     /* of one function on the loop */
@@ -367,9 +378,41 @@ static lua_CFunction json_guard_of(const char *name)
     return guard_setting;
 }
 
+static int refuse_module(lua_State *lua)
+{
+    return luaL_error(lua, "this build has no module %s: install it for Lua 5.1 and build again",
+                      lua_tostring(lua, lua_upvalueindex(1)));
+}
+
+/* Pushes the module's table. Without `open`, each use of the table is an error. */
+static bool open_module(lua_State *lua, const char *name, lua_CFunction open)
+{
+    if (open != NULL) {
+        (void)open(lua);
+        return true;
+    }
+    lua_newtable(lua);
+    lua_newtable(lua);
+    lua_pushstring(lua, name);
+    lua_pushcclosure(lua, refuse_module, 1);
+    lua_setfield(lua, -2, "__index");
+    lua_pushboolean(lua, false);
+    lua_setfield(lua, -2, "__metatable");
+    (void)lua_setmetatable(lua, -2);
+    return false;
+}
+
+static int open_bit(lua_State *lua)
+{
+    if (open_module(lua, "bit", OPEN_BIT)) {
+        set_guards(lua, (const luaL_Reg[]){{"tohex", guard_tohex}, {NULL, NULL}});
+    }
+    return 1;
+}
+
 static int open_cjson(lua_State *lua)
 {
-    (void)luaopen_cjson(lua);
+    (void)open_module(lua, "cjson", OPEN_CJSON);
     for (lua_pushnil(lua); lua_next(lua, -2) != 0; lua_pop(lua, 1)) {
         const char *name = lua_tostring(lua, -2);
         if (lua_isfunction(lua, -1)) {
@@ -417,7 +460,7 @@ void gb_script_guards_open(lua_State *lua)
          luaopen_table,
          {{"insert", guard_shift}, {"remove", guard_shift}, {"sort", guard_sort}}},
         {"math", luaopen_math, {{"random", draw_random}, {"randomseed", seed_random}}},
-        {"bit", luaopen_bit, {{"tohex", guard_tohex}}},
+        {"bit", open_bit, {{NULL, NULL}}},
         {"cjson", open_cjson, {{"new", NULL}}},
     };
     for (size_t i = 0; i < GB_ARRAY_LEN(libraries); i++) {
