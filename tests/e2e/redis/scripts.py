@@ -36,6 +36,8 @@ CHANGES = [
     "rawset(rawget(_G, 'math'), 1, 1)", "table.insert(_G['b' .. 'it'], 1)", "loadstring('table.left = 1')()",
     "coroutine.wrap(function() math.left = 1 end)()", "setmetatable(math, {})",
     "getmetatable('').__index.left = 1", "getmetatable('').__index = {}",
+    *(f"{name}.left = 1 {name}.left = nil" for name in LIBRARIES), "pcall(function() _G.left = 1 end)",
+    "for i = 1, 99 do math[i] = 1 end for i = 1, 99 do math[i] = nil end", "setmetatable(getmetatable(''), {})",
     "KEYS.left = 1 setmetatable(ARGV, {})", "pcall(rawset, _G, 'left', 1)", "redis.setresp(3)",
     "cjson.encode_number_precision(3)", "cjson.encode_sparse_array(true)", "cjson.encode_max_depth(1)",
     "cjson.decode_max_depth(1)", "cjson.encode_invalid_numbers(true)", "cjson.decode_invalid_numbers(false)",
@@ -46,6 +48,9 @@ PROBES = [
     "local all = ('').len('') .. tostring(redis.call == redis.pcall) .. tostring(redis.call('GET', 'absent')) "
     f"for _, t in ipairs{{_G, KEYS, ARGV, {', '.join(LIBRARIES)}}} do all = all .. type(getmetatable(t)) "
     "for k, v in pairs(t) do all = all .. k .. (tonumber(v) or type(v)) end end return redis.sha1hex(all)",
+    # A table keeps the slots of removed names, and their effect on the order of later ones.
+    f"local all = '' for _, t in ipairs{{_G, {', '.join(LIBRARIES)}}} do all = all .. tostring(pcall(next, t, 'left')) "
+    "if t ~= _G then t[3], t[2], t.a, t.b = 1, 1, 1, 1 for k in pairs(t) do all = all .. k end end end return all",
     "return cjson.encode{{1 / 3}, cjson.decode('[[0x1]]'), {pcall(cjson.encode, {[99] = 1})}, {pcall(cjson.encode, 1 / 0)}}",
     "local weak = setmetatable({{}}, {__mode = 'v'}) while weak[1] do local t = {} end "
     "return collectgarbage('setpause', 100) .. ' ' .. collectgarbage('setstepmul', 100)",
@@ -102,6 +107,14 @@ def test_a_script_reaches_nothing_outside_its_run(site):
     assert b" db=0 " in redis("CLIENT", "INFO")
     for command in "AUTH a", "MULTI", "HELLO 3", "EVAL return 0", "SCRIPT FLUSH", "CONFIG GET *", "QUIT", "CLUSTER RESET":
         assert "not allowed from script" in redis("EVAL", "return redis.call(unpack(ARGV))", 0, *command.split())
+
+
+def test_a_script_sees_its_own_changes_of_the_libraries(site):
+    redis = site.start()
+    for _ in "worker", "loop":
+        expect(redis("EVAL", "string.twice = function(s) return s .. s end redis.left, _G.math.left = 1, 2 "
+                     "return {('a'):twice(), getmetatable('').__index == string, server.left, rawget(_G, 'math').left, "
+                     "_G._G == _G, getmetatable(_G) == _G, loadstring('return _G')() == _G}", 0), [b"aa", 1, 1, 2, 1, 1, 1])
 
 
 def test_no_change_outlasts_its_script(site):

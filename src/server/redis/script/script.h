@@ -33,7 +33,7 @@ struct gb_script_state {
     struct lua_State *lua;
     struct gb_script *script; /* NULL: between runs */
     enum { GB_SCRIPT_NEW, GB_SCRIPT_REUSED, GB_SCRIPT_SPOILED } history;
-    unsigned reached; /* a bit for each shared table that the run may have changed */
+    unsigned reached; /* a bit for each library of which the run has a copy */
     uint64_t used_bytes;
     uint64_t paid_bytes;        /* to the network pool */
     const struct gb_loop *loop; /* of its last run */
@@ -88,7 +88,9 @@ struct gb_script_state *gb_script_state_open(struct gb_script_states *states, st
 /* Keeps or closes a state after its run. */
 void gb_script_state_release(struct gb_script_states *states, struct gb_script_state *state,
                              const struct gb_txn *txn);
-/* If the value at the positive index `name` names a library, adds that to the real globals. */
+/* Gives the run a new _G, which is also the environment of the function on top. */
+void gb_script_state_renew_globals(struct lua_State *lua);
+/* If the value at the positive index `name` names a library, adds a copy to the real globals. */
 bool gb_script_state_reach(struct lua_State *lua, int name);
 /* Call before a script gets the metatable of strings. */
 void gb_script_state_reach_strings(struct lua_State *lua);

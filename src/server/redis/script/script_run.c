@@ -174,7 +174,7 @@ static bool compile(lua_State *lua, const struct gb_script *script)
                           lua_tostring(lua, -1));
 }
 
-/* Pushes the script's function. That has no upvalues, and no script can set its environment, so
+/* Pushes the script's function. That has no upvalues, and each run sets its environment, so
  * runs can share it. */
 static bool push_function(lua_State *lua, const struct gb_script *script)
 {
@@ -206,6 +206,7 @@ static int run_protected(lua_State *lua)
     if (!script->is_valid || script->purpose == GB_SCRIPT_COMPILES) {
         return 0;
     }
+    gb_script_state_renew_globals(lua);
     lua_rawgeti(lua, LUA_REGISTRYINDEX, GB_SCRIPT_SLOT_GLOBALS);
     set_arguments(lua, "KEYS", 3, gb_redis_table_keys_end(call));
     set_arguments(lua, "ARGV", gb_redis_table_keys_end(call), call->argc);

@@ -4,18 +4,18 @@
  * Problem: A new state costs ten times as much as a short script. But a script may change the
  * libraries, and no later one may see that.
  *
- * Method: Besides its own values, a script can change only the tables of `shared_names` and some
- * settings. Those tables are missing from the globals until it asks for one, which marks that table
- * as *reached*. After the run, each reached table is compared with a list of its first contents. A
- * function that changes a setting *spoils* the state. A changed or spoiled state is closed.
+ * Method: Besides its own values, a script can change only _G, the tables of `shared_names`, the
+ * metatable of strings and some settings. Undoing a change is not enough, because a table keeps the
+ * slots of removed names, which `next` reveals. So each run gets a new _G, and a library is missing
+ * from the globals until the run *reaches* it, and gets a copy. A function that changes a setting
+ * *spoils* the state, which is then closed.
  *
  *   _G, always empty  --__index-->  the real globals  --__index-->  read_missing
  *
- * Invariants: One run at a time has a state. A kept state has no reached table, and has paid the
- * network pool for all of its memory. A run charges only the excess to its transaction.
+ * Invariants: One run at a time has a state. No table that a script has had is used again. A kept
+ * state has paid the network pool for all of its memory. A run charges only the excess to its
+ * transaction.
  */
-#include <math.h>
-
 #include <lauxlib.h>
 #include <lua.h>
 
@@ -31,27 +31,93 @@ struct gb_script_states {
     _Atomic uint64_t *paid_bytes; /* also by those that are running */
 };
 
-/* The metatable of strings comes last, and has no name. */
+/* The first two name the same table. */
 static const char *const shared_names[] = {"redis", "server", "math",      "table",
                                            "cjson", "bit",    "coroutine", "string"};
 #define NAMED_COUNT ((int)GB_ARRAY_LEN(shared_names))
+#define STRING      (NAMED_COUNT - 1)
 
-/* Further slots of the registry: each shared table, and its keys and values in Lua's order. */
-enum { SLOT_TABLES = GB_SCRIPT_SLOT_FREE, SLOT_CONTENTS = SLOT_TABLES + NAMED_COUNT + 1 };
+/* Further slots of the registry: the metatables of _G and of strings, and for each library a list
+ * of its keys and values. */
+enum { SLOT_GLOBALS_META = GB_SCRIPT_SLOT_FREE, SLOT_STRINGS_META, SLOT_CONTENTS };
 
 /* ---- shared tables -------------------------------------------------------------------------- */
+
+/* Pops a table, and records it as library `i`. */
+static void record_table(lua_State *lua, int i)
+{
+    GB_ASSERT(lua_istable(lua, -1));
+    lua_newtable(lua);
+    lua_pushnil(lua);
+    for (int at = 1; lua_next(lua, -3) != 0; at += 2) {
+        lua_rawseti(lua, -3, at + 1);
+        lua_pushvalue(lua, -1);
+        lua_rawseti(lua, -3, at);
+    }
+    lua_rawseti(lua, LUA_REGISTRYINDEX, SLOT_CONTENTS + i);
+    lua_pop(lua, 1);
+}
+
+static void push_copy(lua_State *lua, int i)
+{
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, SLOT_CONTENTS + i);
+    const int len = (int)lua_objlen(lua, -1);
+    lua_createtable(lua, 0, len / 2);
+    for (int at = 1; at < len; at += 2) {
+        lua_rawgeti(lua, -2, at);
+        lua_rawgeti(lua, -3, at + 1);
+        /* Some versions of cjson have tables within theirs, which are not copied. */
+        if (lua_istable(lua, -1)) {
+            gb_script_of(lua)->state->history = GB_SCRIPT_SPOILED;
+        }
+        lua_rawset(lua, -3);
+    }
+    lua_replace(lua, -2);
+}
+
+/* Pops a table, and makes it the metatable of strings. */
+static void set_strings_metatable(lua_State *lua)
+{
+    lua_pushliteral(lua, "");
+    lua_insert(lua, -2);
+    (void)lua_setmetatable(lua, -2);
+    lua_pop(lua, 1);
+}
+
+/* Pops a value, and stores it in the real globals under the names of library `i`. */
+static void set_library(lua_State *lua, int i)
+{
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, GB_SCRIPT_SLOT_GLOBALS);
+    for (int name = i; name <= (i == 0 ? 1 : i); name++) {
+        lua_pushvalue(lua, -2);
+        lua_setfield(lua, -2, shared_names[name]);
+    }
+    lua_pop(lua, 2);
+}
+
+static void reach_library(lua_State *lua, int i)
+{
+    struct gb_script_state *state = gb_script_of(lua)->state;
+    if ((state->reached >> i & 1) != 0) {
+        return;
+    }
+    push_copy(lua, i);
+    if (i == STRING) {
+        lua_createtable(lua, 0, 1);
+        lua_pushvalue(lua, -2);
+        lua_setfield(lua, -2, "__index");
+        set_strings_metatable(lua);
+    }
+    state->reached |= 1u << i;
+    set_library(lua, i);
+}
 
 bool gb_script_state_reach(lua_State *lua, int name)
 {
     const char *text = lua_type(lua, name) == LUA_TSTRING ? lua_tostring(lua, name) : "";
     for (int i = 0; i < NAMED_COUNT; i++) {
         if (strcmp(text, shared_names[i]) == 0 && strlen(text) == lua_objlen(lua, name)) {
-            gb_script_of(lua)->state->reached |= 1u << i;
-            lua_rawgeti(lua, LUA_REGISTRYINDEX, GB_SCRIPT_SLOT_GLOBALS);
-            lua_pushvalue(lua, name);
-            lua_rawgeti(lua, LUA_REGISTRYINDEX, SLOT_TABLES + i);
-            lua_rawset(lua, -3);
-            lua_pop(lua, 1);
+            reach_library(lua, i == 1 ? 0 : i);
             return true;
         }
     }
@@ -60,68 +126,39 @@ bool gb_script_state_reach(lua_State *lua, int name)
 
 void gb_script_state_reach_strings(lua_State *lua)
 {
-    gb_script_of(lua)->state->reached |= 1u << NAMED_COUNT | 1u << (NAMED_COUNT - 1);
+    reach_library(lua, STRING);
 }
 
-/* Pops a table, and records it as shared table `i`. */
-static void record_table(lua_State *lua, int i)
-{
-    GB_ASSERT(lua_istable(lua, -1));
-    lua_newtable(lua);
-    lua_pushnil(lua);
-    for (int at = 1; lua_next(lua, -3) != 0; at += 2) {
-        /* Some versions of cjson have tables within theirs, which then always counts as changed. */
-        if (lua_istable(lua, -1) && i < NAMED_COUNT) {
-            lua_pop(lua, 1);
-            lua_pushboolean(lua, false);
-        }
-        lua_rawseti(lua, -3, at + 1);
-        lua_pushvalue(lua, -1);
-        lua_rawseti(lua, -3, at);
-    }
-    lua_rawseti(lua, LUA_REGISTRYINDEX, SLOT_CONTENTS + i);
-    lua_rawseti(lua, LUA_REGISTRYINDEX, SLOT_TABLES + i);
-}
-
-/* Uses the whole stack, and allocates nothing. */
-static bool is_unchanged(lua_State *lua, int i)
-{
-    enum { TABLE = 1, CONTENTS, KEY, VALUE, FIRST_KEY, FIRST_VALUE };
-    int at = 0;
-    lua_settop(lua, 0);
-    lua_rawgeti(lua, LUA_REGISTRYINDEX, SLOT_TABLES + i);
-    lua_rawgeti(lua, LUA_REGISTRYINDEX, SLOT_CONTENTS + i);
-    for (lua_pushnil(lua); lua_next(lua, TABLE) != 0; lua_settop(lua, KEY)) {
-        lua_rawgeti(lua, CONTENTS, ++at);
-        lua_rawgeti(lua, CONTENTS, ++at);
-        /* Lua takes -0 for 0, but prints it differently. */
-        if (!lua_rawequal(lua, KEY, FIRST_KEY) || !lua_rawequal(lua, VALUE, FIRST_VALUE) ||
-            (lua_type(lua, VALUE) == LUA_TNUMBER && signbit(lua_tonumber(lua, VALUE)))) {
-            return false;
-        }
-    }
-    return lua_objlen(lua, CONTENTS) == (size_t)at && !lua_getmetatable(lua, TABLE);
-}
-
-/* Compares the reached tables, and removes them from the globals again. */
-static int check_reached(lua_State *lua)
+/* Removes the run's copies from the globals. */
+static int drop_copies(lua_State *lua)
 {
     struct gb_script_state *state = lua_touserdata(lua, 1);
     for (; state->reached != 0; state->reached &= state->reached - 1) {
         const int i = __builtin_ctz(state->reached);
-        if (!is_unchanged(lua, i)) {
-            state->history = GB_SCRIPT_SPOILED;
-        } else if (i < NAMED_COUNT) {
-            lua_rawgeti(lua, LUA_REGISTRYINDEX, GB_SCRIPT_SLOT_GLOBALS);
-            lua_pushnil(lua);
-            lua_setfield(lua, -2, shared_names[i]);
+        lua_pushnil(lua);
+        set_library(lua, i);
+        if (i == STRING) {
+            lua_rawgeti(lua, LUA_REGISTRYINDEX, SLOT_STRINGS_META);
+            set_strings_metatable(lua);
         }
     }
-    lua_pushnil(lua);
-    if (lua_next(lua, LUA_GLOBALSINDEX) != 0) {
-        state->history = GB_SCRIPT_SPOILED;
-    }
     return 0;
+}
+
+void gb_script_state_renew_globals(lua_State *lua)
+{
+    lua_newtable(lua);
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, GB_SCRIPT_SLOT_GLOBALS);
+    lua_pushvalue(lua, -2);
+    lua_setfield(lua, -2, "_G");
+    lua_pop(lua, 1);
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, SLOT_GLOBALS_META);
+    lua_pushvalue(lua, -2);
+    lua_setfield(lua, -2, "__metatable");
+    (void)lua_setmetatable(lua, -2);
+    lua_pushvalue(lua, -1);
+    lua_replace(lua, LUA_GLOBALSINDEX);
+    (void)lua_setfenv(lua, -2);
 }
 
 /* ---- new states ----------------------------------------------------------------------------- */
@@ -141,26 +178,20 @@ static int refuse_write(lua_State *lua)
     return luaL_error(lua, "Attempt to modify a readonly table");
 }
 
-/* Makes the globals an empty table that reads from the real ones. */
+/* Makes the metatables through which a run's _G reads from the real globals. */
 static void protect_globals(lua_State *lua)
 {
-    lua_newtable(lua);
-    lua_pushvalue(lua, -1);
-    lua_setglobal(lua, "_G");
     lua_newtable(lua);
     lua_pushvalue(lua, LUA_GLOBALSINDEX);
     lua_setfield(lua, -2, "__index");
     lua_pushcfunction(lua, refuse_write);
     lua_setfield(lua, -2, "__newindex");
-    lua_pushvalue(lua, -2);
-    lua_setfield(lua, -2, "__metatable");
-    (void)lua_setmetatable(lua, -2);
+    lua_rawseti(lua, LUA_REGISTRYINDEX, SLOT_GLOBALS_META);
 
     lua_newtable(lua);
     lua_pushcfunction(lua, read_missing);
     lua_setfield(lua, -2, "__index");
     (void)lua_setmetatable(lua, LUA_GLOBALSINDEX);
-    lua_replace(lua, LUA_GLOBALSINDEX);
 }
 
 static int open_libraries(lua_State *lua)
@@ -180,7 +211,7 @@ static int open_libraries(lua_State *lua)
     }
     lua_pushliteral(lua, "");
     (void)lua_getmetatable(lua, -1);
-    record_table(lua, NAMED_COUNT);
+    lua_rawseti(lua, LUA_REGISTRYINDEX, SLOT_STRINGS_META);
     /* A library that is missing from shared_names would carry changes to the next run. */
     for (lua_pushnil(lua); lua_next(lua, LUA_GLOBALSINDEX) != 0; lua_pop(lua, 1)) {
         GB_ASSERT(!lua_istable(lua, -1) || lua_rawequal(lua, -1, LUA_GLOBALSINDEX));
@@ -293,8 +324,8 @@ void gb_script_state_release(struct gb_script_states *states, struct gb_script_s
 {
     GB_ASSERT(state->script == NULL && lua_gettop(state->lua) == 0);
     bool keeps = state->history != GB_SCRIPT_SPOILED &&
-                 lua_cpcall(state->lua, check_reached, state) == 0 &&
-                 state->history != GB_SCRIPT_SPOILED && pay_for(states, state, txn->loop->limits);
+                 lua_cpcall(state->lua, drop_copies, state) == 0 &&
+                 pay_for(states, state, txn->loop->limits);
     (void)pthread_mutex_lock(&states->lock);
     keeps = keeps && !atomic_load(&txn->txns->is_cancelled); /* no clear may follow then */
     if (keeps) {
