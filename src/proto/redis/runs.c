@@ -152,6 +152,25 @@ uint32_t gb_run_decode_head(struct gb_run_entry *out, enum gb_order order,
     return at;
 }
 
+/* Flattened, so that the decoded head stays in registers. */
+__attribute__((flatten)) void gb_run_skip(struct gb_run_skipped *skipped, enum gb_order order,
+                                          struct goblin_slice encoded, uint64_t key)
+{
+    struct gb_run_skipped sum = *skipped;
+    for (;;) {
+        struct gb_run_entry entry = {0};
+        const uint32_t head = gb_run_decode_head(&entry, order, encoded);
+        const size_t size = head + entry.name.len + entry.value.len;
+        if (head == 0 || entry.key >= key || size > encoded.len) {
+            break;
+        }
+        sum = (struct gb_run_skipped){sum.bytes + (uint32_t)size, sum.effects + entry.effect,
+                                      entry.key};
+        encoded = (struct goblin_slice){(const char *)encoded.data + size, encoded.len - size};
+    }
+    *skipped = sum;
+}
+
 uint32_t gb_run_entry_size(enum gb_order order, const struct gb_run_entry *entry)
 {
     unsigned char head[GB_RUNS_ENTRY_HEAD_MAX];

@@ -95,6 +95,16 @@ uint32_t gb_run_decode_head(struct gb_run_entry *out, enum gb_order order,
                             struct goblin_slice encoded);
 uint32_t gb_run_entry_size(enum gb_order order, const struct gb_run_entry *entry);
 
+struct gb_run_skipped {
+    uint32_t bytes;
+    int64_t effects;
+    uint64_t key; /* of the last entry */
+};
+
+/* Adds the first entries of `encoded` to *skipped, while they are whole, valid and below `key`. */
+void gb_run_skip(struct gb_run_skipped *skipped, enum gb_order order, struct goblin_slice encoded,
+                 uint64_t key);
+
 uint32_t gb_runs_hash(struct goblin_slice name);
 /* Scores and their keys have the same order. Zero has no sign. */
 uint64_t gb_runs_key_of(double score);

@@ -211,6 +211,28 @@ uint32_t gb_run_find_block(struct gb_run_cursor *cursor, const struct gb_run_ent
     return low;
 }
 
+/* Moves to the next entry, and then past those with a lower key that are at hand. A lookup passes
+ * hundreds in a large run, and needs only their heads. */
+static void skip_below(struct gb_run_cursor *cursor, uint64_t key)
+{
+    const struct gb_run *run = cursor->run;
+    const struct gb_run_window *window = &cursor->window;
+    const bool is_whole = run->bytes != NULL;
+    const unsigned char *bytes =
+        is_whole ? run->bytes + gb_run_entries_at(&run->header, cursor->order) : window->bytes;
+    const uint32_t start = is_whole ? 0 : window->offset;
+    const uint32_t len = is_whole ? section_of(cursor)->bytes : window->len;
+    GB_DEV_ASSERT(cursor->entry.name.data != NULL && cursor->end >= start);
+    struct gb_run_skipped skipped = {.effects = cursor->entry.effect, .key = cursor->entry.key};
+    const uint32_t at = cursor->end - start;
+    if (at < len) {
+        gb_run_skip(&skipped, cursor->order, (struct goblin_slice){bytes + at, len - at}, key);
+    }
+    cursor->below += skipped.effects;
+    cursor->passed_key = skipped.key;
+    read_entry(cursor, cursor->end + skipped.bytes);
+}
+
 void gb_run_seek(struct gb_run_cursor *cursor, const struct gb_run_entry *target)
 {
     GB_DEV_ASSERT(target != &cursor->entry);
@@ -222,6 +244,6 @@ void gb_run_seek(struct gb_run_cursor *cursor, const struct gb_run_entry *target
         gb_run_rewind(cursor, block);
     }
     while (cursor->entry.name.data != NULL && gb_run_compare(&cursor->entry, target) < 0) {
-        gb_run_next(cursor);
+        skip_below(cursor, target->key);
     }
 }
