@@ -26,6 +26,7 @@
 #include "server/loop/work.h"
 #include "server/origin/origin_source.h"
 #include "server/server_internal.h"
+#include "server/txn/sweep.h"
 
 #define DRAIN_STEP_NS 5000000
 
@@ -396,6 +397,18 @@ static const struct gb_replicated_ops *replicated_ops(const struct gb_server *se
     return server->backend != NULL ? server->backend->ops->replicated : NULL;
 }
 
+/* The store may have collections from an earlier run, whose tables any protocol can orphan. */
+static int start_sweep(struct gb_server *server)
+{
+    struct gb_loop *loop = server->context.loops[0];
+    const bool has_sweep = gb_loop_protocol_state(loop, gb_protocols_find("redis")) != NULL;
+    if (has_sweep || server->options.create_backend != NULL) {
+        return GOBLIN_OK;
+    }
+    server->sweep = gb_part_sweep_start_alone(loop);
+    return server->sweep != NULL ? GOBLIN_OK : -ENOMEM;
+}
+
 /* Opens the listeners first, so that an address in use is reported before a long recovery, and
  * early clients wait in the backlog. A cache with max_downtime_ms opens its store first instead: a
  * router must not see it before its downtime has been checked. */
@@ -439,6 +452,9 @@ static int build_server(struct gb_server *server, struct goblin_error *error)
         rc = create_loops(server, error);
     }
     if (rc >= 0) {
+        rc = start_sweep(server);
+    }
+    if (rc >= 0) {
         rc = gb_backend_resume(server->context.loops[0], error);
     }
     if (rc >= 0) {
@@ -472,6 +488,7 @@ static int destroy_server(struct gb_server *server)
         gb_loop_destroy(server->context.loops[i]);
     }
     free(server->context.loops);
+    gb_part_sweep_destroy(server->sweep);
     gb_origin_destroy(server->context.origin);
     close_listeners(server);
     int rc = goblin_close(server->store);

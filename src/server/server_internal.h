@@ -22,6 +22,7 @@ struct gb_server {
     struct gb_work *work;
     struct gb_backend *backend;
     struct gb_suspects suspects;
+    struct gb_part_sweep *sweep; /* NULL: a protocol has one, or the store is not local */
 
     struct gb_listener listeners[GB_LOOP_LISTENERS_MAX]; /* constant once the loops run */
     struct gb_listen_place places[GB_LOOP_LISTENERS_MAX];

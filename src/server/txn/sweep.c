@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/macros.h"
+#include "server/loop/protocol.h"
 #include "server/txn/txn_internal.h"
 #include "server/txn/txn_parts.h"
 
@@ -39,6 +40,7 @@ struct gb_part_sweep {
     } seen; /* when the last walk began */
     int64_t rest_ms;
     struct suspects suspects; /* they outlast an attempt */
+    struct gb_txns own_txns;  /* for a server without others */
 };
 
 static bool is_cache(const struct gb_part_sweep *sweep)
@@ -170,20 +172,50 @@ static void on_timer(struct gb_deadline *timer)
 struct gb_part_sweep *gb_part_sweep_start(struct gb_txns *txns, struct gb_loop *loop)
 {
     struct gb_part_sweep *sweep = calloc(1, sizeof(*sweep));
-    if (sweep != NULL) {
-        sweep->txn = (struct gb_txn){
-            .txns = txns, .loop = loop, .body = run_step, .undo = undo_step, .done = end_step};
-        sweep->timer.fire = on_timer;
-        struct goblin_stats stats;
-        goblin_stats(loop->store, &stats);
-        sweep->seen.parts = stats.objects; /* a crash may have left owners without any */
-
-        schedule(sweep);
+    if (sweep == NULL) {
+        return NULL;
     }
+    gb_txns_init(&sweep->own_txns);
+    sweep->txn = (struct gb_txn){.txns = txns != NULL ? txns : &sweep->own_txns,
+                                 .loop = loop,
+                                 .body = run_step,
+                                 .undo = undo_step,
+                                 .done = end_step};
+    sweep->timer.fire = on_timer;
+    /* A crash may have left owners without any part. Only transactions would count those as absent,
+     * so other servers need no walk for them. */
+    struct goblin_stats stats;
+    goblin_stats(loop->store, &stats);
+    sweep->seen.parts = txns != NULL ? stats.objects : goblin_group_count_parts(loop->store);
+    schedule(sweep);
     return sweep;
 }
 
 void gb_part_sweep_stop(struct gb_part_sweep *sweep)
 {
     gb_wheel_drop(&sweep->txn.loop->wheel, &sweep->timer);
+}
+
+static void on_loop_stopped(struct gb_loop *loop, void *state)
+{
+    (void)loop;
+    gb_part_sweep_stop(state);
+}
+
+struct gb_part_sweep *gb_part_sweep_start_alone(struct gb_loop *loop)
+{
+    static const struct gb_protocol service = {.name = "sweep", .stop = on_loop_stopped};
+    struct gb_part_sweep *sweep = gb_part_sweep_start(NULL, loop);
+    if (sweep != NULL) {
+        gb_loop_serve(loop, &service, sweep);
+    }
+    return sweep;
+}
+
+void gb_part_sweep_destroy(struct gb_part_sweep *sweep)
+{
+    if (sweep != NULL) {
+        gb_txns_fini(&sweep->own_txns);
+        free(sweep);
+    }
 }

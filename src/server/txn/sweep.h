@@ -19,9 +19,13 @@
 
 struct gb_part_sweep;
 
-/* Returns NULL without memory. Free the result after the loop has ended. */
+/* Returns NULL without memory. Destroy the result after the loop has ended. */
 struct gb_part_sweep *gb_part_sweep_start(struct gb_txns *txns, struct gb_loop *loop);
 /* Call it when the loop stops. */
 void gb_part_sweep_stop(struct gb_part_sweep *sweep);
+/* The same pair for a server without other transactions: this sweep stops with the loop. Call it
+ * after the loop's protocols have started, whose positions must be the same on all loops. */
+struct gb_part_sweep *gb_part_sweep_start_alone(struct gb_loop *loop);
+void gb_part_sweep_destroy(struct gb_part_sweep *sweep); /* takes NULL */
 
 #endif

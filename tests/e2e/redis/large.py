@@ -204,6 +204,19 @@ def test_every_way_to_lose_the_key_frees_its_tables(site):
     expect_objects(site, 3)
 
 
+def test_a_server_without_a_redis_listener_frees_orphaned_tables(site):
+    redis = site.start(*STORE)
+    for key in "deleted", "kept":
+        grow(redis, key, 15000)
+    objects = metric(site, "objects")
+    site.process.stop()
+    site.start(*STORE, redis=False)
+    expect(site.memcached()(b"delete deleted"), b"DELETED")
+    expect_objects(site, objects / 2)
+    site.process.stop()
+    expect(expect_prefix(site.start(*STORE), "kept"), 15000)
+
+
 def test_the_tables_of_expired_collections_make_no_write_fail(site):
     redis, fields = site.start(*STORE, size="64M"), [word for i in range(600) for word in (i, bytes(1500))]
     assert os.path.exists(site.directory + "/store/CLEARS"), "FLUSHDB would need free space"
@@ -303,6 +316,19 @@ def test_a_full_store_lets_large_collections_shrink(site):
         expect(redis("SDIFFSTORE", 30000, 30000, 15000), 29100 - 14400)
         expect({redis("SREM", 100000, *names(first, first + 9000)) for first in range(0, 99000, 9000)}, {9000})
         site.process.stop()
+
+
+def test_a_cache_that_has_become_a_full_store_lets_its_collections_shrink(site):
+    redis, rng = site.start(size="64M"), random.Random(1)
+    for count in SIZES[2:]:
+        grow(redis, count, count)
+    site.process.stop()
+    goblin("resize", f"{site.directory}/store", "--mode", "store")
+    redis = site.start(*STORE, size="64M")
+    for value_bytes in 10000, 1:
+        while "OK" in redis.pipeline(*(["SET", rng.randbytes(20), bytes(value_bytes)] for _ in range(50))):
+            pass
+    expect(redis.pipeline(*(["SREM", count, *names(1)] for count in SIZES[2:])), [1, 1, 1])
 
 
 run_tests(globals())

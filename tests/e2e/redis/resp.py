@@ -87,13 +87,13 @@ class Site:
     def __init__(self, directory):
         self.directory, self.process, self.redis = directory, None, None
 
-    def start(self, *options, size="256M", store="store", env=None):
-        d = self.directory
+    def start(self, *options, size="256M", store="store", env=None, redis=True):
+        d, listener = self.directory, ["--redis", ANY_PORT] * redis
         self.process = Process(
             [os.environ["GOBLIN"], "serve", "--quiet", "--store", f"{d}/{store}", "--store-size", size,
-             "--redis", ANY_PORT, "--memcache", ANY_PORT, "--http", ANY_PORT, "--port-file", d + "/ports",
+             *listener, "--memcache", ANY_PORT, "--http", ANY_PORT, "--port-file", d + "/ports",
              "--log-file", d + "/log", "--drain-timeout", "20s", *options], d + "/ports", env=env)
-        self.redis = self.connect()
+        self.redis = self.connect() if redis else None
         return self.redis
 
     def connect(self):

@@ -142,9 +142,9 @@ static void merge_into_root(struct gb_large *large, uint32_t first)
     struct gb_txn *txn = large->call->txn;
     struct gb_new_run run = {large, first, gb_large_plan_run(large, first), NULL};
     const uint32_t used = gb_root_header_size(first) + run.header.size;
-    /* A removal lengthens the journal, and a full store refuses a longer value. */
-    const bool is_padded = first > 0 && txn->loop->context->mode == GOBLIN_MODE_STORE;
-    const uint32_t size = is_padded ? (uint32_t)gb_align_up(used, ROOT_BYTES) : used;
+    /* A removal lengthens the journal, and a full store refuses a longer value. A cache pads too,
+     * because it can be turned into a store. */
+    const uint32_t size = first > 0 ? (uint32_t)gb_align_up(used, ROOT_BYTES) : used;
     unsigned char *root = gb_txn_alloc(txn, &large->call->heap, size);
     if (root == NULL) {
         return;

@@ -76,7 +76,7 @@ void gb_redis_destroy(struct gb_redis *redis)
         gb_tls_unref(redis_loop->tls);
         free(redis_loop);
     }
-    free(redis->sweep);
+    gb_part_sweep_destroy(redis->sweep);
     gb_passwords_free(redis->passwords);
     gb_script_cache_destroy(redis->scripts);
     gb_script_states_destroy(redis->states);
