@@ -1,6 +1,23 @@
-/* The keys that an attempt has opened, with the versions that it saw and its pending writes. */
+/*
+ * The keys that an attempt has opened, with the versions that it saw and its pending writes.
+ *
+ * A key has one pending write, its last. In one batch their order does not matter. In pieces a
+ * crash can keep only the first ones, so two rules order them. Take this script in store mode:
+ *
+ *     SADD tag c     RENAME a b     SET c <too long for a batch>
+ *
+ * - Order. The put of `tag` is early and the delete of `a` is late, so the pieces write tag, then b
+ *   and c, and after a sync delete a. No crash leaves c without its tag, or neither a nor b.
+ * - Reused names. A further SET a would replace that delete by a put, which is not late and could
+ *   overwrite a before b exists. So `renames` goes from RENAMED to NAME_REUSED. If that commit
+ *   needs pieces, the attempt is repeated, and commits each rename before its next command.
+ *
+ * Invariants: Except in a single read, a key is opened only under its lock, and stays locked until
+ * the attempt ends. A single read writes nothing. The attempt's counts match its list of keys.
+ */
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/hash.h"
 #include "server/txn/txn_internal.h"
 #include "server/txn/txn_parts.h"
@@ -59,12 +76,14 @@ struct gb_txn_key *gb_txn_open(struct gb_txn *txn, struct goblin_slice name)
     }
     if (txn->mode != GB_TXN_SINGLE_READ && !gb_locks_want(&txn->locks, hash) &&
         !gb_locks_try(&txn->txns->locks, &txn->locks)) {
+        GB_ASSERT(txn->mode == GB_TXN_LOCKING); /* a body in pieces holds all locks */
         gb_txn_stop(txn, GB_TXN_NEEDS_LOCKS);
     }
     key = gb_txn_alloc(txn, NULL, sizeof(*key) + name.len);
     if (key == NULL) {
         return NULL;
     }
+    GB_ASSERT(txn->mode != GB_TXN_SINGLE_READ || attempt->key_count == 0);
     *key = (struct gb_txn_key){.next = attempt->keys, .hash = hash, .name_len = name.len};
     memcpy(key->name, name.data, name.len);
     attempt->keys = key;
@@ -91,6 +110,7 @@ void gb_txn_forget_reads(struct gb_txn *txn)
             gb_txn_free(txn, key);
         }
     }
+    GB_ASSERT(txn->attempt.key_count == txn->attempt.write_count);
     rebuild_table(&txn->attempt);
 }
 
@@ -148,6 +168,7 @@ static void free_value(struct gb_txn *txn, const struct gb_bytes *value)
 
 void gb_txn_set_write(struct gb_txn *txn, struct gb_txn_key *key, enum gb_txn_write write)
 {
+    GB_ASSERT(write == GB_TXN_NO_WRITE || txn->mode != GB_TXN_SINGLE_READ);
     if (write == GB_TXN_PUT || write == GB_TXN_DELETE) {
         gb_txn_protect_pin(txn, key);
     }
@@ -158,6 +179,7 @@ void gb_txn_set_write(struct gb_txn *txn, struct gb_txn_key *key, enum gb_txn_wr
     txn->attempt.write_count -= key->write != GB_TXN_NO_WRITE;
     txn->attempt.write_count += write != GB_TXN_NO_WRITE;
     key->write = write;
+    GB_DEV_ASSERT(txn->attempt.write_count <= txn->attempt.key_count);
 }
 
 void gb_txn_put(struct gb_txn *txn, struct gb_txn_key *key, struct gb_bytes value,
@@ -216,6 +238,7 @@ void gb_txn_delete_renamed(struct gb_txn *txn, struct gb_txn_key *key)
 /* In pieces the attempt cannot be repeated if the object expires before the commit. */
 static void write_expiry_now(struct gb_txn *txn, struct gb_txn_key *key)
 {
+    GB_ASSERT(txn->mode == GB_TXN_IN_PIECES && txn->place != GB_TXN_ON_LOOP);
     int rc = gb_txn_write_key(txn, key);
     gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
     gb_txn_look_up(txn, key);
