@@ -280,7 +280,10 @@ void gb_conn_flush_soon(struct gb_conn *conn);
  * processed, so the changes of a pipeline share one wait. */
 void gb_conn_await_listing(struct gb_conn *conn);
 /* The same for a wait that the session ends, and which must make a listing unnecessary. */
-void gb_conn_hold_output(struct gb_conn *conn);
+size_t gb_conn_hold_output(struct gb_conn *conn);
+/* Drops the output after the length that the hold has returned. Returns false if that was SIZE_MAX,
+ * or is impossible now: the length of output is unknown during a send. */
+bool gb_conn_retract_output(struct gb_conn *conn, size_t len);
 void gb_conn_release_output(struct gb_conn *conn);
 bool gb_conn_is_ready(const struct gb_conn *conn); /* it runs again before the loop sleeps */
 

@@ -605,13 +605,40 @@ void gb_conn_await_listing(struct gb_conn *conn)
     }
 }
 
-void gb_conn_hold_output(struct gb_conn *conn)
+size_t gb_conn_hold_output(struct gb_conn *conn)
 {
     struct gb_waiter *waiter = &conn->listing_waiter;
     if (!conn->closed) {
         gb_loop_leave_listing(conn->loop, waiter);
         waiter->next = waiter->prev = waiter; /* a queue of its own, which no listing wakes */
     }
+    return conn->sends == NULL ? conn->unsent : SIZE_MAX;
+}
+
+bool gb_conn_retract_output(struct gb_conn *conn, size_t len)
+{
+    if (conn->closed || conn->sends != NULL || len == SIZE_MAX) {
+        return false;
+    }
+    GB_ASSERT(gb_conn_is_awaiting_listing(conn) && len <= conn->unsent);
+    struct gb_pieces rest = conn->main;
+    conn->main = (struct gb_pieces){0};
+    conn->unsent = len;
+    while (rest.first != NULL) {
+        struct gb_piece_out *piece = rest.first;
+        GB_ASSERT(piece->kind != GB_PIECE_HELD); /* that would belong to a send */
+        const size_t excess = piece->len - gb_min(piece->len, len);
+        rest.first = piece->next;
+        piece->len -= excess;
+        piece->space += excess;
+        len -= piece->len;
+        if (piece->len > 0) {
+            append_piece(&conn->main, piece);
+        } else {
+            free_piece(conn, piece);
+        }
+    }
+    return true;
 }
 
 void gb_conn_release_output(struct gb_conn *conn)

@@ -4,9 +4,8 @@
 #include "base/macros.h"
 #include "server/txn/txn_internal.h"
 
-#define WRITERS        4u
-#define LOOP_NS        500000 /* see gb_txn_begin_limit */
-#define LOCK_WAITS_MAX 4u     /* a body that keeps finding further keys then gets all locks */
+#define WRITERS 4u
+#define LOOP_NS 500000 /* see gb_txn_begin_limit */
 
 void gb_txns_init(struct gb_txns *txns)
 {
@@ -83,7 +82,7 @@ bool gb_txn_require(struct gb_txn *txn, enum gb_txn_place place)
 void gb_txn_expect_single_read(struct gb_txn *txn)
 {
     txn->attempt.pieces_ended = atomic_load(&txn->txns->pieces_ended);
-    if (txn->deadline_ms == 0 &&
+    if (txn->deadline_ms == 0 && txn->joined.count == 0 &&
         atomic_load(&txn->txns->pieces_begun) == txn->attempt.pieces_ended) {
         txn->mode = GB_TXN_SINGLE_READ;
     }
@@ -134,11 +133,16 @@ static void run_body(struct gb_txn *txn)
     if (!is_kept) {
         GB_ASSERT(txn->attempt.keys == NULL && txn->attempt.used_bytes == 0);
         txn->mode = GB_TXN_LOCKING;
+        txn->joined.count = 0;
         txn->body(txn);
+        gb_txn_split(txn);
     }
     GB_ASSERT(txn->limit_ms == 0);
     if (!commit_here(txn)) {
         return;
+    }
+    if (txn->status != GB_TXN_FAILED || txn->error == GB_TXN_ETOOLARGE) {
+        gb_txn_split(txn);
     }
     gb_txn_settle(txn);
     if (txn->mode >= GB_TXN_FIRST_PIECE) {
@@ -200,7 +204,7 @@ static bool conclude(struct gb_txn *txn)
     }
     switch (txn->status) {
     case GB_TXN_NEEDS_LOCKS:
-        if (++txn->lock_waits > LOCK_WAITS_MAX) {
+        if (++txn->lock_waits > GB_TXN_LOCK_WAITS_MAX) {
             gb_locks_want_all(&txn->locks);
         }
         gb_locks_wait(&txn->txns->locks, &txn->locks);

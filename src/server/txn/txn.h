@@ -62,6 +62,7 @@ enum gb_txn_status {
     GB_TXN_NEEDS_READER,
     GB_TXN_NEEDS_MEMORY,
     GB_TXN_NEEDS_PAUSE, /* for something that the body checks itself */
+    GB_TXN_NEEDS_SPLIT, /* see txn_join.h */
     GB_TXN_CONFLICT,
     GB_TXN_FAILED,
 };
@@ -124,6 +125,10 @@ struct gb_txn {
     int error;         /* with GB_TXN_FAILED */
     bool awaits_flush; /* at its end: reply only after a later gb_txns_flush has succeeded */
     int64_t limit_ms;  /* of CLOCK_MONOTONIC_COARSE, from gb_txn_begin_limit; 0: none */
+    struct {
+        uint32_t count;     /* the further transactions that share its result (txn_join.h) */
+        uint32_t total_max; /* of an attempt, from a split until the next write; 0: no limit */
+    } joined;
 
     struct gb_txn_attempt attempt; /* this and the following members are private */
     struct gb_spoolbuf old_reads;  /* what the attempt saw of the keys that it has freed */
@@ -181,6 +186,8 @@ void gb_txns_cancel(struct gb_txns *txns);
 void gb_txns_fini(struct gb_txns *txns);
 /* Gives all earlier writes the server's durability. Blocks. Returns the result of the store. */
 int gb_txns_flush(struct gb_txns *txns, const struct gb_loop *loop);
+/* Returns the durability for the stream of a GB_BYTES_UPLOADED value. */
+enum goblin_durability gb_txn_upload_durability(const struct gb_txn *txn);
 
 /* ---- attempts (txn.c) ----------------------------------------------------------------------- */
 

@@ -31,9 +31,13 @@ struct plan {
     size_t unsynced_puts;
 };
 
-static void begin_pieces(struct gb_txn *txn)
+/* Returns gb_txn_is_running. */
+static bool begin_pieces(struct gb_txn *txn)
 {
-    GB_ASSERT(txn->place != GB_TXN_ON_LOOP);
+    GB_ASSERT(txn->place != GB_TXN_ON_LOOP && txn->mode != GB_TXN_SINGLE_READ);
+    if (txn->joined.count > 0) {
+        return gb_txn_fail(txn, GB_TXN_ETOOLARGE);
+    }
     if (txn->mode == GB_TXN_LOCKING) {
         atomic_fetch_add(&txn->txns->pieces_begun, 1);
         txn->mode = GB_TXN_FIRST_PIECE;
@@ -41,6 +45,7 @@ static void begin_pieces(struct gb_txn *txn)
             gb_txn_extend_owner(txn, key);
         }
     }
+    return gb_txn_is_running(txn);
 }
 
 /* Acts on the result of writing the first `count` keys of the plan. */
@@ -48,9 +53,10 @@ static void finish_step(struct gb_txn *txn, struct plan *plan, size_t count, int
 {
     if (result == GOBLIN_OK) {
         gb_txn_drop_parts(txn, plan->keys, count);
+        gb_txn_note_write(txn);
+        txn->joined.total_max = 0;
         for (size_t i = 0; i < count; i++) {
             plan->unsynced_puts += plan->keys[i]->write == GB_TXN_PUT;
-            gb_txn_note_write(txn, plan->keys[i]);
             gb_txn_set_write(txn, plan->keys[i], GB_TXN_NO_WRITE);
         }
         plan->keys += count;
@@ -76,10 +82,28 @@ static uint64_t cost_of(const struct gb_txn *txn, const struct gb_txn_key *key)
     return 2 * key->name_len + size + 512 + (size > 16 * GB_KIB ? 4096 : 0);
 }
 
+uint64_t gb_txn_batch_bytes(const struct gb_txn *txn)
+{
+    return gb_min(goblin_batch_room(txn->loop->store), GB_TXN_BATCH_BYTES);
+}
+
+bool gb_txn_fits(const struct gb_txn *txn, uint64_t bytes)
+{
+    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        if (key->write != GB_TXN_NO_WRITE) {
+            if (key->object.size > GB_TXN_RECORD_BYTES || cost_of(txn, key) > bytes) {
+                return false;
+            }
+            bytes -= cost_of(txn, key);
+        }
+    }
+    return true;
+}
+
 /* Returns how many keys the next step writes. */
 static size_t step_len(const struct gb_txn *txn, const struct plan *plan)
 {
-    uint64_t space = gb_min(goblin_batch_room(txn->loop->store), GB_TXN_BATCH_BYTES);
+    uint64_t space = gb_txn_batch_bytes(txn);
     size_t count = 0;
     for (; count < plan->count; count++) {
         uint64_t cost = cost_of(txn, plan->keys[count]);
@@ -103,6 +127,15 @@ static struct goblin_slice load_value(struct gb_txn *txn, struct gb_txn_heap *he
     return (struct goblin_slice){copy, size};
 }
 
+/* Returns whether a batch was stored, and its error only reports that it is not durable. */
+static bool is_stored(const struct goblin_change *changes, size_t count)
+{
+    while (count > 0 && changes[count - 1].version == 0) {
+        count--;
+    }
+    return count > 0;
+}
+
 static void write_batch(struct gb_txn *txn, struct plan *plan, size_t count)
 {
     GB_ASSERT(txn->place != GB_TXN_ON_LOOP);
@@ -122,11 +155,12 @@ static void write_batch(struct gb_txn *txn, struct plan *plan, size_t count)
     if (gb_txn_is_running(txn)) {
         size_t which = SIZE_MAX;
         const enum goblin_durability durability =
-            gb_txn_defers(txn, NULL) ? GOBLIN_DURABILITY_NONE : GOBLIN_DURABILITY_DEFAULT;
+            gb_txn_defers(txn) ? GOBLIN_DURABILITY_NONE : GOBLIN_DURABILITY_DEFAULT;
         int rc = goblin_batch_commit(txn->loop->store, changes, count, durability, &which);
         /* Single writes can use the last space, and in a cache evict for their keys one by one. */
-        bool is_short = (rc == -ENOSPC || rc == -ENOMEM) &&
-                        (!has_put || txn->loop->context->mode == GOBLIN_MODE_CACHE);
+        bool is_short =
+            (rc == -ENOSPC || rc == -ENOMEM) && !is_stored(changes, count) &&
+            (!has_put || txn->joined.count > 0 || txn->loop->context->mode == GOBLIN_MODE_CACHE);
         if (rc == GOBLIN_ETOOBIG && which < count) {
             plan->member_max = cost_of(txn, plan->keys[which]) - 1;
         } else if (rc == GOBLIN_ETOOBIG || is_short) {
@@ -136,6 +170,19 @@ static void write_batch(struct gb_txn *txn, struct plan *plan, size_t count)
         }
     }
     gb_txn_free_heap(txn, &heap);
+}
+
+/* Writes the one batch of joined transactions, or ends the attempt. */
+static void write_joined(struct gb_txn *txn, struct plan *plan)
+{
+    if (!gb_txn_fits(txn, gb_txn_batch_bytes(txn))) {
+        gb_txn_fail(txn, GB_TXN_ETOOLARGE);
+        return;
+    }
+    write_batch(txn, plan, plan->count);
+    if (plan->count > 0) {
+        gb_txn_stop(txn, GB_TXN_CONFLICT); /* the store may have space for fewer */
+    }
 }
 
 /* ---- all writes ----------------------------------------------------------------------------- */
@@ -164,6 +211,7 @@ static bool has_delete(const struct plan *plan, size_t count)
 
 static void sync_puts(struct gb_txn *txn, struct plan *plan)
 {
+    GB_ASSERT(txn->place != GB_TXN_ON_LOOP);
     int rc = txn->loop->context->mode == GOBLIN_MODE_STORE ? goblin_sync(txn->loop->store) : 0;
     plan->unsynced_puts = 0;
     if (rc < 0) {
@@ -175,14 +223,15 @@ bool gb_txn_commit_blocks(const struct gb_txn *txn)
 {
     const bool is_durable = gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE;
     const uint32_t writes = txn->attempt.write_count;
-    return writes > 1 || (writes == 1 && is_durable && !gb_txn_defers(txn, txn->attempt.keys));
+    return writes > 1 || (writes == 1 && is_durable && !gb_txn_defers(txn));
 }
 
 static bool write_all(struct gb_txn *txn)
 {
     size_t writes = txn->attempt.write_count;
     GB_ASSERT(txn->mode != GB_TXN_SINGLE_READ);
-    if ((gb_txn_commit_blocks(txn) && !gb_txn_require(txn, GB_TXN_ON_WORKER)) ||
+    if (((gb_txn_commit_blocks(txn) || txn->joined.count > 0) &&
+         !gb_txn_require(txn, GB_TXN_ON_WORKER)) ||
         !gb_txn_flush_sources(txn) || !gb_txn_prepare_parts(txn) || !gb_txn_validate(txn)) {
         return false;
     }
@@ -194,7 +243,9 @@ static bool write_all(struct gb_txn *txn)
     }
     while (plan.count > 0 && gb_txn_is_running(txn)) {
         size_t count = plan.count > 1 ? step_len(txn, &plan) : 1;
-        if (count < plan.count && txn->attempt.renames == GB_TXN_NAME_REUSED) {
+        if (txn->joined.count > 0) {
+            write_joined(txn, &plan);
+        } else if (count < plan.count && txn->attempt.renames == GB_TXN_NAME_REUSED) {
             GB_DEV_ASSERT(txn->mode != GB_TXN_IN_PIECES);
             txn->grouping = GB_TXN_COMMITS_EACH_RENAME;
             gb_txn_stop(txn, GB_TXN_CONFLICT);
@@ -225,20 +276,16 @@ bool gb_txn_commit(struct gb_txn *txn)
 bool gb_txn_publish(struct gb_txn *txn)
 {
     if (gb_txn_lock_all(txn) && txn->attempt.write_count > 0 &&
-        gb_txn_require(txn, GB_TXN_ON_WORKER)) {
-        begin_pieces(txn);
-        if (write_all(txn)) {
-            gb_txn_forget_reads(txn);
-            gb_spoolbuf_clear(&txn->old_reads);
-        }
+        gb_txn_require(txn, GB_TXN_ON_WORKER) && begin_pieces(txn) && write_all(txn)) {
+        gb_txn_forget_reads(txn);
+        gb_spoolbuf_clear(&txn->old_reads);
     }
     return gb_txn_is_running(txn);
 }
 
 bool gb_txn_write_through(struct gb_txn *txn)
 {
-    if (gb_txn_require(txn, GB_TXN_ON_WORKER) && gb_txn_publish(txn)) {
-        begin_pieces(txn);
+    if (gb_txn_require(txn, GB_TXN_ON_WORKER) && gb_txn_publish(txn) && begin_pieces(txn)) {
         txn->mode = GB_TXN_IN_PIECES;
         gb_txn_forget_reads(txn);
     }

@@ -7,7 +7,7 @@
  * Method: A transaction on one key *defers* its durability. It only buffers its write, and stamps
  * its lock with a rising number. A *flush* makes all earlier writes durable, and so covers the
  * stamps that existed at its start. A transaction in pieces flushes once, at its end. Any other
- * waits for its own write or batch.
+ * waits for its own write or batch, which a pipeline shares (txn_join.h).
  *
  * Invariants: A transaction that holds a lock with an uncovered stamp is answered only after a
  * flush. If it has several keys, it also flushes before it writes, so no crash keeps a write and
@@ -45,14 +45,16 @@ static bool has_one_key(const struct gb_txn *txn)
                GB_LOCKS_COUNT;
 }
 
-bool gb_txn_defers(const struct gb_txn *txn, const struct gb_txn_key *key)
+bool gb_txn_defers(const struct gb_txn *txn)
 {
-    /* A streamed value must be synced before its record, and a rename before later writes. */
-    if (!is_enabled(txn) || txn->attempt.renames != GB_TXN_NO_RENAME ||
-        (key != NULL && key->write == GB_TXN_PUT && key->value.len > GB_TXN_RECORD_BYTES)) {
-        return false;
-    }
-    return txn->mode >= GB_TXN_FIRST_PIECE || has_one_key(txn);
+    /* A rename must be durable before later writes. */
+    return is_enabled(txn) && txn->attempt.renames == GB_TXN_NO_RENAME &&
+           (txn->mode >= GB_TXN_FIRST_PIECE || has_one_key(txn));
+}
+
+enum goblin_durability gb_txn_upload_durability(const struct gb_txn *txn)
+{
+    return is_enabled(txn) ? GOBLIN_DURABILITY_NONE : GOBLIN_DURABILITY_DEFAULT;
 }
 
 static bool holds_uncovered_stamp(const struct gb_txn *txn)
@@ -79,9 +81,9 @@ bool gb_txn_flush_sources(struct gb_txn *txn)
     return !is_enabled(txn) || has_one_key(txn) || !holds_uncovered_stamp(txn) || flush_now(txn);
 }
 
-void gb_txn_note_write(struct gb_txn *txn, const struct gb_txn_key *key)
+void gb_txn_note_write(struct gb_txn *txn)
 {
-    if (txn->mode == GB_TXN_LOCKING && gb_txn_defers(txn, key)) {
+    if (txn->mode == GB_TXN_LOCKING && gb_txn_defers(txn)) {
         const unsigned lock = gb_locks_next_held(&txn->locks, 0);
         GB_ASSERT(lock < GB_LOCKS_COUNT);
         txn->txns->stamps.of_lock[lock] = atomic_fetch_add(&txn->txns->stamps.last, 1) + 1;

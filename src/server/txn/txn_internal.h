@@ -5,11 +5,12 @@
 #include "base/bits.h"
 #include "server/txn/txn.h"
 
-#define GB_TXN_TIMEOUT_MS   10000
-#define GB_TXN_RETRY_MS     5
-#define GB_TXN_WINDOW_BYTES (256 * GB_KIB) /* for copying a long value */
-#define GB_TXN_RECORD_BYTES (52 * GB_KIB)  /* any store puts such a value without a writer */
-#define GB_TXN_BATCH_BYTES  GB_MIB         /* unless the store's batches are smaller */
+#define GB_TXN_TIMEOUT_MS     10000
+#define GB_TXN_RETRY_MS       5
+#define GB_TXN_LOCK_WAITS_MAX 4u /* a body that keeps finding further keys then gets all locks */
+#define GB_TXN_WINDOW_BYTES   (256 * GB_KIB) /* for copying a long value */
+#define GB_TXN_RECORD_BYTES   (52 * GB_KIB)  /* any store puts such a value without a writer */
+#define GB_TXN_BATCH_BYTES    GB_MIB         /* unless the store's batches are smaller */
 
 enum gb_txn_write { GB_TXN_NO_WRITE, GB_TXN_EXPIRY, GB_TXN_PUT, GB_TXN_DELETE };
 
@@ -69,15 +70,22 @@ void gb_txn_save_reads(struct gb_txn *txn);
  * replaced a value that it should have copied. */
 bool gb_txn_validate(struct gb_txn *txn);
 
-/* Returns whether a key's write, or with NULL a batch, leaves its durability to a flush. */
-bool gb_txn_defers(const struct gb_txn *txn, const struct gb_txn_key *key);
+/* Returns whether the pending writes leave their durability to a flush. */
+bool gb_txn_defers(const struct gb_txn *txn);
 /* Call before any write. Makes durable what it may depend on, or ends the attempt. */
 bool gb_txn_flush_sources(struct gb_txn *txn);
-/* Call after a key's write has been made, and while it still counts as pending. */
-void gb_txn_note_write(struct gb_txn *txn, const struct gb_txn_key *key);
+/* Call after a write or a batch has been made. */
+void gb_txn_note_write(struct gb_txn *txn);
 /* Call at the end of an attempt, before its locks are released. */
 void gb_txn_settle(struct gb_txn *txn);
 
+/* If an attempt with joined transactions has ended, prepares its repeat. Its error must not be one
+ * after which the batch may be stored. */
+void gb_txn_split(struct gb_txn *txn);
+
+uint64_t gb_txn_batch_bytes(const struct gb_txn *txn);
+/* Returns whether any store would take the pending writes as a batch of at most `bytes`. */
+bool gb_txn_fits(const struct gb_txn *txn, uint64_t bytes);
 /* Returns whether the pending writes are known to need a worker. */
 bool gb_txn_commit_blocks(const struct gb_txn *txn);
 /* Returns the options of a key's write, with the condition that the transaction's mode needs. */

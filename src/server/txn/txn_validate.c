@@ -77,8 +77,8 @@ bool gb_txn_validate(struct gb_txn *txn)
         return gb_txn_stop(txn, GB_TXN_CONFLICT);
     }
     /* The write of a single key has its own condition. */
-    if (txn->mode == GB_TXN_IN_PIECES ||
-        (txn->attempt.key_count == 1 && gb_spoolbuf_len(&txn->old_reads) == 0)) {
+    if (txn->mode == GB_TXN_IN_PIECES || (txn->attempt.key_count == 1 && txn->joined.count == 0 &&
+                                          gb_spoolbuf_len(&txn->old_reads) == 0)) {
         return true;
     }
     for (struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {

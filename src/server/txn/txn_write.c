@@ -9,7 +9,7 @@ struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct 
                                          .flags = key->object.flags,
                                          .marks = key->object.marks,
                                          .nowait = txn->place == GB_TXN_ON_LOOP};
-    if (gb_txn_defers(txn, key)) {
+    if (gb_txn_defers(txn)) {
         options.durability = GOBLIN_DURABILITY_NONE;
     }
     if (txn->mode == GB_TXN_IN_PIECES) {
@@ -36,6 +36,7 @@ static int set_options(struct goblin_writer *writer, const struct goblin_put_opt
 static int commit_upload(struct gb_stream *stream, const struct goblin_put_options *options)
 {
     struct goblin_writer *writer = stream->writer;
+    GB_ASSERT(stream->options.durability == options->durability); /* it has only that key */
     int rc = set_options(writer, options);
     if (rc < 0) {
         return rc;
@@ -45,14 +46,13 @@ static int commit_upload(struct gb_stream *stream, const struct goblin_put_optio
     return rc < 0 || rc == GOBLIN_OK ? rc : GB_TXN_EBUSY;
 }
 
-static int stream_value(struct gb_txn *txn, const struct gb_txn_key *key,
-                        const struct goblin_put_options *options, unsigned char *window)
+/* Owns: the writer. */
+static int fill_writer(struct gb_txn *txn, const struct gb_txn_key *key,
+                       const struct goblin_put_options *options, struct goblin_writer *writer,
+                       unsigned char *window)
 {
     const uint64_t size = key->value.len;
-    struct goblin_writer *writer = NULL;
-    /* Uploads that wait for this transaction's locks may hold all ordinary write blocks. */
-    int rc = goblin_writer_begin_copy(&writer, txn->loop->store, gb_txn_name(key), size);
-    rc = rc < 0 ? rc : set_options(writer, options);
+    int rc = set_options(writer, options);
     for (uint64_t at = 0; rc >= 0 && at < size; at += GB_TXN_WINDOW_BYTES) {
         size_t len = gb_min(size - at, GB_TXN_WINDOW_BYTES);
         rc = gb_txn_copy(txn, &key->value, at, window, len)
@@ -66,6 +66,27 @@ static int stream_value(struct gb_txn *txn, const struct gb_txn_key *key,
     return goblin_writer_commit(writer, NULL);
 }
 
+static int stream_value(struct gb_txn *txn, const struct gb_txn_key *key,
+                        const struct goblin_put_options *options, unsigned char *window)
+{
+    struct goblin *store = txn->loop->store;
+    struct goblin_writer *writer = NULL;
+    int rc = -ENOMEM;
+    /* Only an ordinary writer can defer its durability. */
+    if (options->durability == GOBLIN_DURABILITY_NONE) {
+        rc = goblin_writer_begin(&writer, store, gb_txn_name(key), key->value.len,
+                                 &(struct goblin_put_options){.durability = options->durability});
+        rc = rc < 0 ? rc : fill_writer(txn, key, options, writer, window);
+    }
+    /* Uploads that wait for this transaction's locks may hold all ordinary write blocks, and only a
+     * copy may use the reserve of a full store. */
+    if (rc == -ENOMEM || rc == -ENOSPC) {
+        rc = goblin_writer_begin_copy(&writer, store, gb_txn_name(key), key->value.len);
+        rc = rc < 0 ? rc : fill_writer(txn, key, options, writer, window);
+    }
+    return rc;
+}
+
 static pthread_rwlock_t *copying_lock(const struct gb_txn *txn)
 {
     return &gb_local_of(txn->loop->backend)->copying;
@@ -73,6 +94,7 @@ static pthread_rwlock_t *copying_lock(const struct gb_txn *txn)
 
 void gb_txn_enter_writers(struct gb_txn *txn)
 {
+    GB_ASSERT(txn->place != GB_TXN_ON_LOOP);
     while (sem_wait(&txn->txns->writers) != 0) {
     }
     (void)pthread_rwlock_rdlock(copying_lock(txn));

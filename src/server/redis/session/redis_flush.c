@@ -2,39 +2,90 @@
  * Holds back replies until their deferred writes are durable (server/txn/txn_flush.c).
  *
  * Method: A connection's output is held, while its commands continue. When it has no more to run,
- * it joins the loop's next flush, which runs on a worker. It is paused meanwhile, or a client that
- * keeps sending would never be answered. A failed flush closes its connections, because their
- * replies are already written, and claim success.
+ * it joins the loop's next flush, which runs on a worker. Long values arrive slowly, so commands
+ * may still follow during that flush, and then all wait for a second one. From that one on the
+ * connection is paused, or a client that keeps sending would never be answered.
  *
  *   NONE -> GATHERING -> FLUSHING -> NONE
- *                          ^   |  a transaction that was already running ends
+ *                          ^   |  another transaction ends
  *                          |   v
  *                        OVERTAKEN
  *
+ * The held replies claim success, so a failed flush replaces each with an error. Closing the
+ * connection is the last resort, because clients then repeat their commands.
+ *
  * Invariants: Output is released only by a flush that began after the connection's last deferred
- * write. A session is in the list unless its state is NONE, and paused from FLUSHING on.
+ * write. A session is in the list unless its state is NONE.
  */
 #include "base/assert.h"
 #include "server/redis/session/redis_session.h"
 
+#define PAUSING_FLUSH 2u
+
 void gb_redis_flush_await(struct gb_redis_session *session)
 {
-    struct gb_redis_flush *flush = &session->redis_loop->flush;
-    if (session->flush_state == GB_REDIS_FLUSH_NONE) {
-        session->flush_state = GB_REDIS_FLUSH_GATHERING;
-        TAILQ_INSERT_TAIL(&flush->sessions, session, flush_link);
-        gb_conn_hold_output(session->peer.conn);
-    } else if (session->flush_state == GB_REDIS_FLUSH_FLUSHING) {
-        session->flush_state = GB_REDIS_FLUSH_OVERTAKEN;
+    struct gb_redis_hold *hold = &session->hold;
+    if (hold->state == GB_REDIS_FLUSH_NONE) {
+        *hold = (struct gb_redis_hold){.state = GB_REDIS_FLUSH_GATHERING,
+                                       .earlier_bytes = gb_conn_hold_output(session->peer.conn),
+                                       .first_queued = session->client_before.multi.count};
+        TAILQ_INSERT_TAIL(&session->redis_loop->flush.sessions, session, hold.link);
+    } else if (hold->state == GB_REDIS_FLUSH_FLUSHING) {
+        hold->state = GB_REDIS_FLUSH_OVERTAKEN;
+    }
+}
+
+void gb_redis_flush_count(struct gb_redis_session *session, size_t replies)
+{
+    const struct gb_redis_client *before = &session->client_before;
+    if (session->hold.state == GB_REDIS_FLUSH_NONE) {
+        return;
+    }
+    session->hold.replies += replies;
+    /* After an error for SELECT or HELLO, the client would assume its old setting. */
+    if (session->client.database != before->database ||
+        session->client.protocol != before->protocol) {
+        session->hold.earlier_bytes = SIZE_MAX;
     }
 }
 
 void gb_redis_flush_leave(struct gb_redis_session *session)
 {
-    if (session->flush_state != GB_REDIS_FLUSH_NONE) {
-        session->flush_state = GB_REDIS_FLUSH_NONE;
-        TAILQ_REMOVE(&session->redis_loop->flush.sessions, session, flush_link);
+    if (session->hold.state != GB_REDIS_FLUSH_NONE) {
+        session->hold.state = GB_REDIS_FLUSH_NONE;
+        TAILQ_REMOVE(&session->redis_loop->flush.sessions, session, hold.link);
     }
+}
+
+/* Returns false if the replies cannot be taken back. */
+static bool replace_replies(struct gb_redis_session *session)
+{
+    static const char text[] = "-ERR writing to the drive failed; a crash may undo the command\r\n";
+    const struct gb_redis_hold *hold = &session->hold;
+    struct gb_conn *conn = session->peer.conn;
+    const bool is_replying = session->phase == GB_REDIS_REPLYING;
+    /* A job may be reading a reply from the spool. */
+    if ((is_replying && session->reply.text.spooled.len > 0) ||
+        !gb_conn_retract_output(conn, hold->earlier_bytes)) {
+        return false;
+    }
+    if (is_replying) {
+        gb_spoolbuf_rewind(&session->reader);
+        gb_reply_clear(&session->reply);
+        session->repeats.count = 0;
+    }
+    uint64_t errors = hold->replies;
+    /* After commands were queued without an error, some clients expect a reply for each. */
+    if (hold->first_queued > 0) {
+        char header[GB_REPLY_HEADER_MAX];
+        gb_conn_append(conn, header,
+                       gb_reply_format_header(header, '*', (int64_t)hold->first_queued));
+        errors += hold->first_queued - 1;
+    }
+    for (; errors > 0; errors--) {
+        gb_conn_append(conn, text, sizeof(text) - 1);
+    }
+    return true;
 }
 
 static void run_flush(struct gb_job *job)
@@ -56,13 +107,16 @@ static void end_flush(struct gb_job *job)
          session != NULL; session = next) {
         struct gb_conn *conn = session->peer.conn;
         gb_conn_ref(conn);
-        if (flush->result < 0 && session->flush_state >= GB_REDIS_FLUSH_FLUSHING) {
+        const bool has_failed = flush->result < 0 && session->hold.flushes > 0;
+        if (has_failed && !replace_replies(session)) {
             gb_conn_abort(conn, GB_CONN_END_broken);
         }
-        next = TAILQ_NEXT(session, flush_link);
-        if (session->flush_state == GB_REDIS_FLUSH_FLUSHING) {
+        next = TAILQ_NEXT(session, hold.link);
+        if (has_failed || session->hold.state == GB_REDIS_FLUSH_FLUSHING) {
             gb_redis_flush_leave(session);
-            gb_conn_resume(conn);
+            if (session->hold.flushes >= PAUSING_FLUSH) {
+                gb_conn_resume(conn);
+            }
             gb_conn_release_output(conn);
         }
         gb_conn_unref(conn);
@@ -77,15 +131,16 @@ static void start_flush(struct gb_hook *hook)
         return;
     }
     for (struct gb_redis_session *session = TAILQ_FIRST(&flush->sessions); session != NULL;
-         session = TAILQ_NEXT(session, flush_link)) {
-        GB_ASSERT(session->flush_state != GB_REDIS_FLUSH_FLUSHING);
-        if (session->flush_state == GB_REDIS_FLUSH_GATHERING) {
-            if (gb_conn_is_ready(session->peer.conn)) {
-                continue;
-            }
+         session = TAILQ_NEXT(session, hold.link)) {
+        GB_ASSERT(session->hold.state != GB_REDIS_FLUSH_FLUSHING);
+        if (session->hold.state == GB_REDIS_FLUSH_GATHERING &&
+            gb_conn_is_ready(session->peer.conn)) {
+            continue;
+        }
+        if (++session->hold.flushes == PAUSING_FLUSH) {
             gb_conn_pause(session->peer.conn);
         }
-        session->flush_state = GB_REDIS_FLUSH_FLUSHING;
+        session->hold.state = GB_REDIS_FLUSH_FLUSHING;
         flush->is_running = true;
     }
     if (flush->is_running) {

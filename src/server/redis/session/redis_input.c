@@ -103,11 +103,13 @@ static size_t try_upload(struct gb_redis_session *session, struct goblin_slice i
         return 0;
     }
     memcpy(upload->key, key.data, key.len);
-    upload->stream = (struct gb_stream){.key = {upload->key, key.len},
-                                        .size = value.len,
-                                        .done = on_stream_begun,
-                                        .gone = free_upload,
-                                        .arg = session};
+    upload->stream =
+        (struct gb_stream){.key = {upload->key, key.len},
+                           .size = value.len,
+                           .options.durability = gb_txn_upload_durability(&session->txn),
+                           .done = on_stream_begun,
+                           .gone = free_upload,
+                           .arg = session};
     scanner->bulk_left = 2;
     gb_conn_pause(session->peer.conn);
     gb_backend_stream_begin(session->txn.loop, &upload->stream);

@@ -11,6 +11,34 @@ enum { TAG_LEN, TAG_COMMAND, TAG_BEGUN_NS, TAG_PROTOCOL, TAG_RESULT };
 
 /* ---- records -------------------------------------------------------------------------------- */
 
+void gb_redis_record_call(struct gb_redis_record *record, const struct gb_redis_call *call,
+                          uint64_t queued)
+{
+    const struct gb_redis_command *command = record->command = call->command;
+    size_t first = command != NULL ? (size_t)command->keys.first : 0;
+    if (first > 0 && first + (size_t)command->keys.value < call->argc &&
+        gb_redis_table_keys_end(call) > first) {
+        record->key = gb_redis_arg(call, first);
+        record->key.len = gb_min(record->key.len, GB_REDIS_LOGGED_KEY_BYTES);
+        record->bytes_in =
+            command->keys.value > 0 ? call->argv[first + (size_t)command->keys.value].len : 0;
+    }
+    record->outcome = call->client->multi.count > queued ? GB_REDIS_QUEUED : GB_REDIS_ANSWERED;
+}
+
+void gb_redis_record_reply(struct gb_redis_record *record, const struct gb_redis_reply *reply,
+                           struct gb_reply_mark mark)
+{
+    const unsigned char *text = gb_spoolbuf_peek(&reply->text, mark.text_len);
+    const struct gb_reply_value *value = mark.last != NULL ? mark.last->next : reply->first;
+    const uint64_t end = value != NULL ? value->text_offset : gb_spoolbuf_len(&reply->text);
+    if (text != NULL && end > mark.text_len && text[0] == '-') {
+        record->outcome = GB_REDIS_REFUSED;
+    }
+    record->tier = reply->reads.count > 0 ? reply->reads.tier : GB_METRICS_TIER_none;
+    record->bytes_out = reply->reads.bytes;
+}
+
 static enum gb_metrics_op operation_of(const struct gb_redis_record *record)
 {
     const struct gb_redis_command *command = record->command;
@@ -34,7 +62,7 @@ static void add(_Atomic uint64_t *counter, uint64_t amount)
                           memory_order_relaxed);
 }
 
-static void record_command(struct gb_redis_session *session, const struct gb_redis_record *record)
+void gb_redis_record_count(struct gb_redis_session *session, const struct gb_redis_record *record)
 {
     static const char *const outcomes[] = {"OK", "QUEUED", "ERROR"};
     struct gb_loop *loop = session->txn.loop;
@@ -111,7 +139,7 @@ static void on_body(struct gb_send *send, bool from_ram)
     }
     if (record.command != NULL) {
         (void)gb_redis_decode_key(&record.key);
-        record_command(gb_conn_state(gb_send_conn(send)), &record);
+        gb_redis_record_count(gb_conn_state(gb_send_conn(send)), &record);
     }
 }
 
@@ -171,20 +199,14 @@ static void send_text(struct gb_redis_session *session, uint64_t len)
 void gb_redis_output_begin(struct gb_redis_session *session)
 {
     struct gb_redis_record *record = &session->record;
-    const unsigned char *text = gb_spoolbuf_peek(&session->reply.text, 0);
     session->reader.buffer = &session->reply.text;
     session->reader.on_filled = on_filled;
     session->phase = GB_REDIS_REPLYING;
     if (gb_spoolbuf_len(&session->reply.text) == 0 && session->reply.first != NULL) {
         return; /* on_body records it */
     }
-    if (text != NULL && session->reply.text.tail_len > 0 && text[0] == '-') {
-        record->outcome = GB_REDIS_REFUSED;
-    }
-    record->tier =
-        session->reply.reads.count > 0 ? session->reply.reads.tier : GB_METRICS_TIER_none;
-    record->bytes_out = session->reply.reads.bytes;
-    record_command(session, record);
+    gb_redis_record_reply(record, &session->reply, (struct gb_reply_mark){0});
+    gb_redis_record_count(session, record);
 }
 
 bool gb_redis_output_continue(struct gb_redis_session *session)

@@ -18,15 +18,9 @@ static struct gb_redis_session *session_of(struct gb_txn *txn)
 /* Keeps what the record needs of the arguments. */
 static void note_call(struct gb_redis_session *session, const struct gb_redis_call *call)
 {
-    const struct gb_redis_command *command = session->record.command = call->command;
-    size_t first = command != NULL ? (size_t)command->keys.first : 0;
-    if (first > 0 && first + (size_t)command->keys.value < call->argc &&
-        gb_redis_table_keys_end(call) > first) {
-        session->record.key.len = gb_min(call->argv[first].len, sizeof(session->logged_key));
-        memcpy(session->logged_key, call->argv[first].data, session->record.key.len);
-        session->record.bytes_in =
-            command->keys.value > 0 ? call->argv[first + (size_t)command->keys.value].len : 0;
-    }
+    struct goblin_slice *key = &session->record.key;
+    gb_redis_record_call(&session->record, call, session->client_before.multi.count);
+    key->data = memmove(session->logged_key, key->data, key->len);
 }
 
 /* Keeps RAM for EXEC or DISCARD, which must be received even if the spool is full. */
@@ -62,8 +56,7 @@ static void run_body(struct gb_txn *txn)
     if (session->client.multi.queued_bytes > before.queued_bytes) {
         reserve_end(session);
     }
-    session->record.outcome =
-        session->client.multi.count > before.count ? GB_REDIS_QUEUED : GB_REDIS_ANSWERED;
+    gb_redis_join_run(session);
 }
 
 static void undo_attempt(struct gb_txn *txn)
@@ -73,7 +66,7 @@ static void undo_attempt(struct gb_txn *txn)
     gb_reply_clear(&session->reply);
 }
 
-static void reply_failure(struct gb_redis_session *session)
+static void reply_failure(struct gb_redis_session *session, size_t joined)
 {
     const struct gb_txn *txn = &session->txn;
     const char *special = gb_reply_explain(txn->error);
@@ -83,9 +76,10 @@ static void reply_failure(struct gb_redis_session *session)
                        txn->mode == GB_TXN_IN_PIECES ? " (some of its writes were made)" : "");
     const uint64_t queued = session->client.multi.count;
     gb_redis_multi_note_failure(&session->client, session->record.command);
+    session->repeats = (struct gb_redis_repeats){.count = joined};
     /* After commands were queued without an error, some clients expect a reply for each. */
     if (queued > 0 && session->client.multi.state == GB_REDIS_MULTI_NONE) {
-        session->repeats = (struct gb_redis_repeats){.count = queued - 1};
+        session->repeats.count += queued - 1;
         char header[GB_REPLY_HEADER_MAX];
         session->repeats.offset = gb_reply_format_header(header, '*', (int64_t)queued);
         (void)gb_spoolbuf_try_append(&session->reply.text, header, session->repeats.offset);
@@ -103,14 +97,16 @@ static void end_command(struct gb_redis_session *session)
     const unsigned writing = GB_REDIS_WRITES | GB_REDIS_NOT_QUEUED | GB_REDIS_COUNTED_KEYS;
     const bool needs_listing =
         session->txn.place == GB_TXN_ON_LOOP && command != NULL && (command->flags & writing) != 0;
+    const size_t joined = gb_redis_join_end(session);
     if (!gb_txn_is_running(&session->txn)) {
-        reply_failure(session);
+        reply_failure(session, joined);
     } else if (session->txn.awaits_flush ||
-               (needs_listing && session->flush_state != GB_REDIS_FLUSH_NONE)) {
+               (needs_listing && session->hold.state != GB_REDIS_FLUSH_NONE)) {
         gb_redis_flush_await(session);
     } else if (needs_listing) {
         gb_conn_await_listing(session->peer.conn);
     }
+    gb_redis_flush_count(session, 1 + joined);
     gb_redis_input_reset(session);
     gb_redis_output_begin(session);
 }
@@ -140,13 +136,15 @@ static void release_reply(struct gb_redis_session *session)
     gb_reply_clear(&session->reply);
 }
 
-/* Runs the received command, or continues its reply. Returns true when both are complete. */
-static bool advance(struct gb_redis_session *session)
+/* Runs the received command, or continues its reply. Returns true when both are complete. `next` is
+ * the input after the command. */
+static bool advance(struct gb_redis_session *session, struct goblin_slice next)
 {
     if (session->phase == GB_REDIS_RECEIVED) {
         session->record =
             (struct gb_redis_record){.begun_ns = gb_clock_ns(), .key = {session->logged_key, 0}};
         session->peer.cutoff = (struct gb_origin_cutoff){0};
+        session->joined.input = next;
         swap_with_spare(session);
         if (!gb_txn_start(&session->txn)) {
             gb_conn_pause(session->peer.conn);
@@ -173,14 +171,18 @@ static bool advance(struct gb_redis_session *session)
 static ptrdiff_t on_bytes(struct gb_conn *conn, const unsigned char *data, size_t len)
 {
     struct gb_redis_session *session = gb_conn_state(conn);
-    if (session->phase != GB_REDIS_RECEIVING) {
-        return advance(session) ? 1 : GB_CONN_AGAIN;
+    const bool is_resumed = session->phase != GB_REDIS_RECEIVING;
+    const size_t used =
+        is_resumed ? 1 : gb_redis_input_receive(session, (struct goblin_slice){data, len});
+    if (session->phase == GB_REDIS_RECEIVING) {
+        return (ptrdiff_t)used;
     }
-    size_t used = gb_redis_input_receive(session, (struct goblin_slice){data, len});
     /* A collected command runs in the next call, since a job may still be storing its end. */
-    bool is_pending =
-        session->phase == GB_REDIS_RECEIVED && (session->incoming.argc == 0 || !advance(session));
-    return (ptrdiff_t)used - is_pending;
+    if ((is_resumed || session->incoming.argc > 0) &&
+        advance(session, (struct goblin_slice){data + used, len - used})) {
+        return (ptrdiff_t)(used + session->joined.used_bytes);
+    }
+    return is_resumed ? GB_CONN_AGAIN : (ptrdiff_t)used - 1;
 }
 
 static int on_open(struct gb_conn *conn)
@@ -200,7 +202,7 @@ static int on_open(struct gb_conn *conn)
                                    .body = run_body,
                                    .undo = undo_attempt,
                                    .done = on_txn_done};
-    session->reply.text.loop = loop;
+    session->reply.text.loop = session->joined.records.loop = loop;
     return GOBLIN_OK;
 }
 
@@ -232,7 +234,8 @@ static void on_free(struct gb_conn *conn)
 
 const struct gb_conn_ops gb_redis_session_ops = {
     .state_bytes = sizeof(struct gb_redis_session),
-    /* Its input, its watches, a reply with its reader, and the backlog with its reader. */
+    /* Its input, its watches, a reply with its reader, and the backlog with its reader. The records
+     * of joined commands are freed before the reply's reader is used. */
     .library_bytes = 6 * (size_t)GB_SPOOLBUF_PAID_BYTES,
     .lingers = true,
     .has_backlog = true,

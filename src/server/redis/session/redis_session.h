@@ -15,6 +15,8 @@
 #include "server/conn/conn.h"
 #include "server/redis/core/redis_reply.h"
 
+#define GB_REDIS_LOGGED_KEY_BYTES 250u
+
 /* A command, for the metrics and the access log. */
 struct gb_redis_record {
     const struct gb_redis_command *command; /* NULL: unknown */
@@ -31,6 +33,28 @@ struct gb_redis_incoming {
     struct gb_resp_scanner scanner;
     int error;   /* why its bytes are being discarded; 0: they are not */
     size_t argc; /* 0: it is in gb_redis_peer.input */
+};
+
+/* The commands that run within the current one's transaction (redis_join.c). */
+struct gb_redis_joined {
+    struct goblin_slice input; /* the connection's buffer after the current command */
+    size_t used_bytes;
+    struct gb_spoolbuf records; /* a struct gb_redis_record for each, always in RAM */
+};
+
+/* The replies that wait for a flush (redis_flush.c). */
+struct gb_redis_hold {
+    enum {
+        GB_REDIS_FLUSH_NONE,
+        GB_REDIS_FLUSH_GATHERING,
+        GB_REDIS_FLUSH_FLUSHING,
+        GB_REDIS_FLUSH_OVERTAKEN,
+    } state;
+    unsigned flushes;     /* that have begun for them */
+    size_t earlier_bytes; /* of output before them; SIZE_MAX: they cannot be replaced */
+    uint64_t replies;
+    uint64_t first_queued; /* if the first is that of an EXEC, the commands that it has run */
+    TAILQ_ENTRY(gb_redis_session) link;
 };
 
 struct gb_redis_session {
@@ -54,15 +78,10 @@ struct gb_redis_session {
         uint64_t count;
         size_t offset;
     } repeats;
-    enum {
-        GB_REDIS_FLUSH_NONE,
-        GB_REDIS_FLUSH_GATHERING,
-        GB_REDIS_FLUSH_FLUSHING,
-        GB_REDIS_FLUSH_OVERTAKEN,
-    } flush_state;
-    TAILQ_ENTRY(gb_redis_session) flush_link;
+    struct gb_redis_joined joined;
+    struct gb_redis_hold hold;
     struct gb_redis_record record;
-    char logged_key[250];
+    char logged_key[GB_REDIS_LOGGED_KEY_BYTES];
 };
 
 extern const struct gb_conn_ops gb_redis_session_ops;
@@ -76,7 +95,23 @@ void gb_redis_input_reset(struct gb_redis_session *session);
 void gb_redis_flush_init(struct gb_redis_flush *flush, struct gb_loop *loop);
 /* Holds the connection's output until all writes so far are durable. */
 void gb_redis_flush_await(struct gb_redis_session *session);
+/* Counts the replies of a transaction that has ended, if output is held. */
+void gb_redis_flush_count(struct gb_redis_session *session, size_t replies);
 void gb_redis_flush_leave(struct gb_redis_session *session);
+
+/* Call at the end of the body. */
+void gb_redis_join_run(struct gb_redis_session *session);
+/* Call at the end of the transaction. Records the joined commands, and returns their number. */
+size_t gb_redis_join_end(struct gb_redis_session *session);
+
+/* These fill a record: from a call, before which the client had `queued` commands, and from its
+ * reply, which begins at `mark`. The record's key points into the arguments. */
+void gb_redis_record_call(struct gb_redis_record *record, const struct gb_redis_call *call,
+                          uint64_t queued);
+void gb_redis_record_reply(struct gb_redis_record *record, const struct gb_redis_reply *reply,
+                           struct gb_reply_mark mark);
+/* Adds a command to the metrics and the access log. */
+void gb_redis_record_count(struct gb_redis_session *session, const struct gb_redis_record *record);
 
 /* Prepares to pass on a complete reply. */
 void gb_redis_output_begin(struct gb_redis_session *session);

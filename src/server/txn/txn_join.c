@@ -1,0 +1,50 @@
+/* Decides how many transactions share a batch: see txn_join.h. */
+#include "server/txn/txn_join.h"
+
+#include "base/assert.h"
+#include "server/backend/backend_local.h"
+#include "server/txn/txn_internal.h"
+
+bool gb_txn_may_join(const struct gb_txn *txn)
+{
+    /* Half of the batch is left for the next one, whose size is unknown. */
+    return gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE &&
+           gb_txn_is_running(txn) && txn->mode == GB_TXN_LOCKING &&
+           txn->joined.count + 1 != txn->joined.total_max && gb_txn_commit_blocks(txn) &&
+           gb_txn_fits(txn, gb_txn_batch_bytes(txn) / 2);
+}
+
+bool gb_txn_join(struct gb_txn *txn)
+{
+    GB_ASSERT(txn->mode == GB_TXN_LOCKING && txn->attempt.write_count > 0);
+    txn->joined.count++;
+    return gb_txn_trim(txn);
+}
+
+void gb_txn_split(struct gb_txn *txn)
+{
+    const uint32_t total = txn->joined.count + 1;
+    if (total == 1 || gb_txn_is_running(txn)) {
+        return;
+    }
+    GB_ASSERT(txn->mode == GB_TXN_LOCKING);
+    switch (txn->status) {
+    case GB_TXN_FAILED: /* the last one is the cause */
+        txn->status = GB_TXN_NEEDS_SPLIT;
+        txn->joined.total_max = total - 1;
+        break;
+    case GB_TXN_NEEDS_LOCKS: /* a wait for yet further keys would take all locks */
+        if (txn->lock_waits + 1 >= GB_TXN_LOCK_WAITS_MAX) {
+            txn->joined.total_max = total;
+        }
+        break;
+    case GB_TXN_CONFLICT: /* any of them may be the cause */
+    case GB_TXN_NEEDS_MEMORY:
+    case GB_TXN_NEEDS_PAUSE:
+        txn->joined.total_max = total / 2;
+        break;
+    default:
+        break;
+    }
+    txn->joined.count = 0;
+}
