@@ -57,6 +57,7 @@ static void finish_step(struct gb_txn *txn, struct plan *plan, size_t count, int
         txn->joined.total_max = 0;
         for (size_t i = 0; i < count; i++) {
             plan->unsynced_puts += plan->keys[i]->write == GB_TXN_PUT;
+            gb_txn_use_changed(txn, plan->keys[i]);
             gb_txn_set_write(txn, plan->keys[i], GB_TXN_NO_WRITE);
         }
         plan->keys += count;

@@ -53,6 +53,9 @@ void gb_txn_count_use(struct gb_txn *txn, const struct gb_txn_key *key);
 
 /* Counts an access to each part of an object that has been looked up. */
 void gb_txn_use_parts(struct gb_txn *txn, const struct gb_txn_key *key);
+/* Call after a key's write. A put resets the count of accesses, so a cache would evict a tag before
+ * any item that was read once. This counts one for a set that has changed, and its new parts. */
+void gb_txn_use_changed(struct gb_txn *txn, const struct gb_txn_key *key);
 /* Call these before the pending writes are made, and after those of `keys` have succeeded. The
  * first returns false if it has ended the attempt. */
 bool gb_txn_prepare_parts(struct gb_txn *txn);

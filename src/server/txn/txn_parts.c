@@ -85,6 +85,24 @@ void gb_txn_use_parts(struct gb_txn *txn, const struct gb_txn_key *key)
     }
 }
 
+void gb_txn_use_changed(struct gb_txn *txn, const struct gb_txn_key *key)
+{
+    struct goblin *store = txn->loop->store;
+    const struct goblin_slice name = gb_txn_name(key);
+    struct goblin_info info;
+    if (txn->loop->context->mode != GOBLIN_MODE_CACHE || key->write != GB_TXN_PUT ||
+        key->order == GB_TXN_USUAL || key->seen != GB_TXN_PRESENT ||
+        goblin_stat(store, name, &info) != GOBLIN_OK ||
+        goblin_peek(store, name, info.version, 0, (struct iovec){0}, GOBLIN_GET_AUXILIARY) !=
+            GOBLIN_OK) {
+        return;
+    }
+    for (unsigned slots = key->new_slots & pending_slots(key); slots != 0; slots &= slots - 1) {
+        (void)stat_part(store, name, &(struct gb_txn_part){.slot = lowest(slots)},
+                        GOBLIN_GET_AUXILIARY);
+    }
+}
+
 /* ---- writes --------------------------------------------------------------------------------- */
 
 /* Keeps a crash from undoing earlier writes without later ones. A cache may lose a value with the
