@@ -38,7 +38,7 @@ static const char *const shared_names[] = {"redis", "server", "math",      "tabl
 #define STRING      (NAMED_COUNT - 1)
 
 /* Further slots of the registry: the metatables of _G and of strings, and for each library a list
- * of its keys and values. */
+ * of its keys and values, with its metatable at 0. */
 enum { SLOT_GLOBALS_META = GB_SCRIPT_SLOT_FREE, SLOT_STRINGS_META, SLOT_CONTENTS };
 
 /* ---- shared tables -------------------------------------------------------------------------- */
@@ -53,6 +53,10 @@ static void record_table(lua_State *lua, int i)
         lua_rawseti(lua, -3, at + 1);
         lua_pushvalue(lua, -1);
         lua_rawseti(lua, -3, at);
+    }
+    /* That of a missing module, which is protected from scripts, so copies can share it. */
+    if (lua_getmetatable(lua, -2)) {
+        lua_rawseti(lua, -2, 0);
     }
     lua_rawseti(lua, LUA_REGISTRYINDEX, SLOT_CONTENTS + i);
     lua_pop(lua, 1);
@@ -72,6 +76,8 @@ static void push_copy(lua_State *lua, int i)
         }
         lua_rawset(lua, -3);
     }
+    lua_rawgeti(lua, -2, 0);
+    (void)lua_setmetatable(lua, -2);
     lua_replace(lua, -2);
 }
 
