@@ -26,7 +26,10 @@
 #include "server/origin/origin_paging.h"
 
 /* After the store has lost this many pages, the rest of the response bypasses it. */
-#define LOSSES_MAX 2u
+#define LOSSES_MAX   2u
+/* A request that misses its first page falls back if it then has more setbacks than this. Failed
+ * joins and repeated searches both count. */
+#define SETBACKS_MAX 2u
 
 /* The state of a paged response. */
 struct gb_http_pages {
@@ -38,7 +41,8 @@ struct gb_http_pages {
     bool is_reading;               /* the request's body reads stored pages, from `rest.first` on */
     unsigned losses;  /* pages that the store could not read, or evicted right after their run */
     uint64_t damaged; /* 1 + an unreadable page that has yet to be requested again; 0: none */
-    unsigned joins;   /* runs of other clients that have failed this one */
+    unsigned failed_joins;      /* runs of other clients that have failed this one */
+    unsigned repeated_searches; /* because neither the store nor the run had the first page */
     struct gb_http_streams streams;
     char key[GB_ORIGIN_PAGE_KEY_MAX];
 };
@@ -198,6 +202,11 @@ static struct gb_origin_span find_missing(struct gb_http_pages *pages)
     return missing;
 }
 
+static unsigned count_setbacks(const struct gb_http_pages *pages)
+{
+    return pages->failed_joins + pages->repeated_searches;
+}
+
 /* Starts or joins a run for the missing bytes, and makes it the request's follower.
  * Errors: as gb_http_origin_fetch. */
 static int request_run(struct gb_http_pages *pages, struct gb_origin_span missing,
@@ -213,7 +222,7 @@ static int request_run(struct gb_http_pages *pages, struct gb_origin_span missin
     struct gb_origin_fetch_args args = {
         .purpose = purpose,
         .pages = {gb_http_runs_align(&pages->record, missing), missing, pages->damaged},
-        .unshared = bypasses || must_validate || pages->damaged != 0 || pages->joins > 0 ||
+        .unshared = bypasses || must_validate || pages->damaged != 0 || count_setbacks(pages) > 0 ||
                     origin->repair.tries > 0,
         .unstored = bypasses,
     };
@@ -253,8 +262,11 @@ static bool repair(struct gb_http_pages *pages)
     missing.end = missing.first < missing.end ? missing.end : pages->rest.first + 1;
     missing.first = pages->rest.first;
     const int rc = request_run(pages, missing, GB_ORIGIN_FOR_REPAIR);
-    conn->request.origin->repair.tries += rc != -EAGAIN;
-    return rc != -EAGAIN;
+    if (rc == -EAGAIN) {
+        return false; /* it waits for admission, so this was no try */
+    }
+    conn->request.origin->repair.tries++;
+    return true;
 }
 
 /* ---- sending -------------------------------------------------------------------------------- */
@@ -307,7 +319,9 @@ static bool send_next(struct gb_http_pages *pages)
         }
         return false;
     }
-    pages->losses += place == GB_ORIGIN_PLACE_PASSED;
+    if (place == GB_ORIGIN_PLACE_PASSED) {
+        pages->losses++; /* the page has left the window, and the store does not have it */
+    }
     return repair(pages);
 }
 
@@ -354,7 +368,7 @@ static enum gb_http_outcome handle_failed_run(struct gb_http_pages *pages,
     /* The response to another client proves nothing about this one. */
     if (!gb_origin_is_first(origin->follower)) {
         gb_http_origin_leave(origin);
-        pages->joins++;
+        pages->failed_joins++;
         return GB_HTTP_PENDING;
     }
     /* The origin may have refused because orphans use up its connection limit. */
@@ -567,7 +581,8 @@ static bool await_first_bytes(struct gb_http_pages *pages, enum gb_http_outcome 
             return true;
         }
         /* The page has gone since the search, or the run has broken: search again. */
-        *outcome = ++pages->joins > LOSSES_MAX ? fall_back(conn) : GB_HTTP_PENDING;
+        pages->repeated_searches++;
+        *outcome = count_setbacks(pages) > SETBACKS_MAX ? fall_back(conn) : GB_HTTP_PENDING;
         if (origin->pages != NULL) {
             gb_http_origin_leave(origin);
         }
