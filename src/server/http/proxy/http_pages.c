@@ -11,6 +11,22 @@
  * Only a broken connection, an eviction or a read error makes a further request necessary
  * (http_repair.h).
  *
+ *     state           event                                          next state
+ *     (none)          the client requests one range, or all bytes    SEARCHING
+ *                     it requests several ranges, all stored         RANGES
+ *     SEARCHING       pages are missing, and a run is requested      AWAITING_RUN
+ *                     all are covered; the first page is stored      FIRST_READ
+ *                     all are covered; a run brings the first byte   SENDING
+ *     AWAITING_RUN    the run's headers match                        SEARCHING
+ *                     another client's run fails                     SEARCHING
+ *     FIRST_READ      the first bytes have been read                 SENDING_STORED
+ *                     the read fails                                 SEARCHING
+ *     SENDING         the next page is stored, and in no window      SENDING_STORED
+ *     SENDING_STORED  a page is missing, or its read fails           SENDING
+ *
+ * The response begins with SENDING or SENDING_STORED. Until then the request can free this state
+ * and fall back, start over or fail. In RANGES, http_get.c sends the response.
+ *
  * Invariants: before a response begins, each of its bytes is stored or belongs to a run whose
  * headers have matched. So it never mixes two versions.
  */
@@ -19,6 +35,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "proto/http/http_encoding.h"
 #include "server/http/proxy/http_origin.h"
@@ -31,14 +48,23 @@
  * joins and repeated searches both count. */
 #define SETBACKS_MAX 2u
 
+enum state {
+    STATE_SEARCHING,      /* finding the pages that neither the store nor the request's run has */
+    STATE_AWAITING_RUN,   /* the follower is a requested run whose headers have yet to be checked */
+    STATE_FIRST_READ,     /* the request's body reads the first stored page */
+    STATE_RANGES,         /* the request's body reads the first of several ranges */
+    STATE_SENDING,        /* sending from a run's window, waiting for a run, or repairing */
+    STATE_SENDING_STORED, /* the request's body sends stored pages, from `rest.first` on */
+};
+
 /* The state of a paged response. */
 struct gb_http_pages {
     struct gb_http_conn *conn;
+    enum state state;
     struct gb_origin_record record;
     struct gb_origin_span range;   /* the response's bytes; with several ranges, the first */
     struct gb_origin_span rest;    /* those that have not been sent */
     struct gb_origin_span fetched; /* those that have counted as misses */
-    bool is_reading;               /* the request's body reads stored pages, from `rest.first` on */
     unsigned losses;  /* pages that the store could not read, or evicted right after their run */
     uint64_t damaged; /* 1 + an unreadable page that has yet to be requested again; 0: none */
     unsigned failed_joins;      /* runs of other clients that have failed this one */
@@ -155,6 +181,7 @@ static bool locate_page(struct gb_http_conn *conn, uint64_t offset, struct gb_ht
  * if the next page is not. */
 static bool begin_reading(struct gb_http_pages *pages)
 {
+    GB_ASSERT(pages->state == STATE_SEARCHING || pages->state == STATE_SENDING);
     struct gb_http_conn *conn = pages->conn;
     const struct gb_http_range rest = {pages->rest.first, pages->rest.end - pages->rest.first};
     struct gb_http_source source;
@@ -164,7 +191,7 @@ static bool begin_reading(struct gb_http_pages *pages)
     }
     conn->request.body.source = source;
     conn->request.body.locate = locate_page;
-    pages->is_reading = true;
+    pages->state = pages->state == STATE_SEARCHING ? STATE_FIRST_READ : STATE_SENDING_STORED;
     return true;
 }
 
@@ -172,6 +199,7 @@ static bool begin_reading(struct gb_http_pages *pages)
  * read have been sent. A page that has only been evicted or replaced is not damaged. */
 static bool end_reading(struct gb_http_pages *pages)
 {
+    GB_ASSERT(pages->state == STATE_FIRST_READ || pages->state == STATE_SENDING_STORED);
     const struct gb_http_body *body = &pages->conn->request.body;
     if (body->count > 0 || body->error == 0 || body->active != NULL) {
         return false;
@@ -181,7 +209,7 @@ static bool end_reading(struct gb_http_pages *pages)
         pages->damaged = body->source.start / pages->record.page_bytes + 1;
         pages->losses++;
     }
-    pages->is_reading = false;
+    pages->state = pages->state == STATE_FIRST_READ ? STATE_SEARCHING : STATE_SENDING;
     return true;
 }
 
@@ -292,7 +320,7 @@ static bool send_next(struct gb_http_pages *pages)
 {
     struct gb_http_conn *conn = pages->conn;
     struct gb_http_origin *origin = conn->request.origin;
-    if (pages->is_reading) {
+    if (pages->state == STATE_SENDING_STORED) {
         return send_stored(pages);
     }
     enum gb_origin_place place;
@@ -329,10 +357,12 @@ static bool send_next(struct gb_http_pages *pages)
 static bool produce_body(struct gb_http_conn *conn)
 {
     struct gb_http_pages *pages = conn->request.origin->pages;
+    GB_ASSERT(pages->state == STATE_SENDING || pages->state == STATE_SENDING_STORED);
     while (pages->rest.first < pages->rest.end && !gb_conn_is_closed(conn->socket) &&
            send_next(pages)) {
     }
-    if (pages->is_reading || gb_conn_is_blocked(conn->socket)) {
+    GB_DEV_ASSERT(pages->rest.first <= pages->rest.end && pages->rest.end == pages->range.end);
+    if (pages->state == STATE_SENDING_STORED || gb_conn_is_blocked(conn->socket)) {
         enum gb_origin_place place;
         (void)gb_http_streams_want(conn, &pages->streams, pages->rest, &place);
         pages->streams.since.ms = 0;
@@ -369,6 +399,7 @@ static enum gb_http_outcome handle_failed_run(struct gb_http_pages *pages,
     if (!gb_origin_is_first(origin->follower)) {
         gb_http_origin_leave(origin);
         pages->failed_joins++;
+        pages->state = STATE_SEARCHING;
         return GB_HTTP_PENDING;
     }
     /* The origin may have refused because orphans use up its connection limit. */
@@ -405,6 +436,37 @@ static bool adopt_headers(struct gb_http_conn *conn)
     return object->meta != NULL && object->kept.record.id != 0;
 }
 
+/* Puts the request's run into Cache-Status, unless that already has a status from the origin. */
+static void report_run(struct gb_http_origin *origin)
+{
+    if (origin->status.forward_status == 0) {
+        origin->status.forward_status = gb_origin_run_status(origin->follower);
+        origin->status.collapsed = !gb_origin_is_first(origin->follower);
+    }
+}
+
+/* Accepts the requested run, whose headers have matched. Returns false, and sets *outcome, if the
+ * request cannot continue with it. */
+static bool accept_run(struct gb_http_pages *pages, enum gb_http_outcome *outcome)
+{
+    struct gb_http_conn *conn = pages->conn;
+    struct gb_http_origin *origin = conn->request.origin;
+    /* Another client's run renews a stale record, which then has to be evaluated again. */
+    const bool is_own = gb_origin_is_first(origin->follower);
+    if (!is_own && origin->stored.state == GB_HTTP_STORED_PARTIAL_STALE) {
+        gb_http_pages_clean(conn);
+        *outcome = gb_http_origin_start_over(conn);
+        return false;
+    }
+    pages->state = STATE_SEARCHING;
+    report_run(origin);
+    if (is_own && conn->request.s3 == NULL && !adopt_headers(conn)) {
+        *outcome = gb_http_respond_error(conn, -ENOMEM);
+        return false;
+    }
+    return true;
+}
+
 /* Waits for the headers of the request's run. Returns true if they have matched. Otherwise sets
  * *outcome. */
 static bool await_run(struct gb_http_pages *pages, enum gb_http_outcome *outcome)
@@ -421,22 +483,12 @@ static bool await_run(struct gb_http_pages *pages, enum gb_http_outcome *outcome
         *outcome = handle_failed_run(pages, state);
         return false;
     }
-    if (origin->status.forward_status != 0) {
-        return true;
+    if (pages->state == STATE_AWAITING_RUN) {
+        return accept_run(pages, outcome);
     }
-    /* Another client's run renews a stale record, which then has to be evaluated again. */
-    const bool is_own = gb_origin_is_first(origin->follower);
-    if (!is_own && origin->stored.state == GB_HTTP_STORED_PARTIAL_STALE) {
-        gb_http_pages_clean(conn);
-        *outcome = gb_http_origin_start_over(conn);
-        return false;
-    }
-    origin->status.forward_status = gb_origin_run_status(origin->follower);
-    origin->status.collapsed = !is_own;
-    if (is_own && conn->request.s3 == NULL && !adopt_headers(conn)) {
-        *outcome = gb_http_respond_error(conn, -ENOMEM);
-        return false;
-    }
+    /* The run has been accepted before, or has made the record. An S3 reader with a stored grant
+     * has not reported the latter yet. */
+    report_run(origin);
     return true;
 }
 
@@ -477,6 +529,7 @@ static bool secure_bytes(struct gb_http_pages *pages, enum gb_http_outcome *outc
     if (origin->follower != NULL && !await_run(pages, outcome)) {
         return false;
     }
+    GB_DEV_ASSERT(pages->state == STATE_SEARCHING);
     const bool is_own = origin->follower != NULL && gb_origin_is_first(origin->follower);
     const struct gb_origin_span missing = is_own ? prefer_earlier_run(pages) : find_missing(pages);
     if (origin->follower != NULL &&
@@ -499,8 +552,11 @@ static bool secure_bytes(struct gb_http_pages *pages, enum gb_http_outcome *outc
                (origin->paging == GB_HTTP_PAGING_RESTARTED && conn->request.s3 == NULL)) {
         *outcome = fall_back(conn);
     } else {
-        origin->status.forward_status = 0;
+        origin->status.forward_status = 0; /* Cache-Status reports the new run */
         const int rc = request_run(pages, missing, GB_ORIGIN_FOR_CLIENT);
+        if (rc >= 0) {
+            pages->state = STATE_AWAITING_RUN;
+        }
         *outcome =
             rc >= 0 || rc == -EEXIST ? GB_HTTP_PENDING : gb_http_origin_handle_error(conn, rc);
     }
@@ -532,6 +588,7 @@ static enum gb_http_outcome begin_ranges(struct gb_http_conn *conn,
     }
     conn->request.body.source.end = 0; /* so that the first read locates its page */
     conn->request.body.locate = locate_page;
+    conn->request.origin->pages->state = STATE_RANGES;
     return GB_HTTP_PENDING;
 }
 
@@ -552,7 +609,11 @@ static enum gb_http_outcome begin_paging(struct gb_http_conn *conn)
         return gb_http_respond_error(conn, -ENOMEM);
     }
     *pages = (struct gb_http_pages){
-        .conn = conn, .record = object->kept.record, .range = span_of(ranges.at[0])};
+        .conn = conn,
+        .state = STATE_SEARCHING,
+        .record = object->kept.record,
+        .range = span_of(ranges.at[0]),
+    };
     if (origin->follower != NULL && gb_origin_is_first(origin->follower)) {
         const struct gb_origin_span body = pages->fetched = gb_origin_run_span(origin->follower);
         /* An origin may send less than the range that was requested. */
@@ -576,7 +637,8 @@ static bool await_first_bytes(struct gb_http_pages *pages, enum gb_http_outcome 
     struct gb_http_origin *origin = conn->request.origin;
     enum gb_origin_place place;
     (void)gb_http_streams_want(conn, &pages->streams, pages->rest, &place);
-    if (!pages->is_reading && (place == GB_ORIGIN_PLACE_WINDOW || !begin_reading(pages))) {
+    if (pages->state == STATE_SEARCHING &&
+        (place == GB_ORIGIN_PLACE_WINDOW || !begin_reading(pages))) {
         if (place <= GB_ORIGIN_PLACE_COMING) {
             return true;
         }
@@ -596,26 +658,41 @@ static bool await_first_bytes(struct gb_http_pages *pages, enum gb_http_outcome 
     return false;
 }
 
+/* Sends the response's headers. From here on the request cannot fall back. */
+static enum gb_http_outcome begin_response(struct gb_http_pages *pages)
+{
+    struct gb_http_conn *conn = pages->conn;
+    struct gb_http_origin *origin = conn->request.origin;
+    /* No run is unchecked: a request for pages becomes a run only if its headers match. */
+    GB_ASSERT(pages->state == STATE_SEARCHING || pages->state == STATE_FIRST_READ);
+    GB_DEV_ASSERT(origin->follower == NULL ||
+                  gb_origin_facts(origin->follower).role == GB_ORIGIN_ROLE_RUN);
+    /* The first byte is stored, or a run delivers it. */
+    GB_DEV_ASSERT(pages->state == STATE_FIRST_READ || origin->follower != NULL);
+    GB_ASSERT(pages->rest.first == pages->range.first);
+    pages->state = pages->state == STATE_FIRST_READ ? STATE_SENDING_STORED : STATE_SENDING;
+    const struct gb_http_range range = {pages->range.first, pages->range.end - pages->range.first};
+    struct gb_http_response *response = gb_http_response_produced(conn, range.len, produce_body);
+    gb_origin_ticket_cancel(&origin->ticket);
+    gb_http_get_add_headers(conn, response, &range);
+    return gb_http_respond(conn, conn->request.status, response);
+}
+
 enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn)
 {
-    struct gb_http_request *request = &conn->request;
-    struct gb_http_pages *pages = request->origin->pages;
+    struct gb_http_pages *pages = conn->request.origin->pages;
     enum gb_http_outcome outcome = GB_HTTP_PENDING;
     if (pages == NULL) {
         return is_beyond_encoded_size(conn) ? gb_http_origin_forward(conn) : begin_paging(conn);
     }
-    if (request->body.multipart) {
+    GB_DEV_ASSERT(pages->state != STATE_SENDING && pages->state != STATE_SENDING_STORED);
+    if (pages->state == STATE_RANGES) {
         return serve_ranges(conn);
     }
-    if ((!pages->is_reading && !secure_bytes(pages, &outcome)) ||
-        !await_first_bytes(pages, &outcome)) {
+    if (pages->state != STATE_FIRST_READ && !secure_bytes(pages, &outcome)) {
         return outcome;
     }
-    const struct gb_http_range range = {pages->range.first, pages->range.end - pages->range.first};
-    struct gb_http_response *response = gb_http_response_produced(conn, range.len, produce_body);
-    gb_origin_ticket_cancel(&request->origin->ticket);
-    gb_http_get_add_headers(conn, response, &range);
-    return gb_http_respond(conn, request->status, response);
+    return await_first_bytes(pages, &outcome) ? begin_response(pages) : outcome;
 }
 
 void gb_http_pages_clean(struct gb_http_conn *conn)
