@@ -1,6 +1,7 @@
 /* Finds and checks the stored copy of an S3 object: see http_s3_copy.h. */
 #include "server/http/proxy/http_s3_copy.h"
 
+#include "base/assert.h"
 #include "server/http/proxy/http_origin.h"
 #include "server/http/proxy/http_runs.h"
 #include "server/origin/origin_source.h"
@@ -36,7 +37,8 @@ bool gb_http_s3_copy_may_exist(struct gb_http_conn *conn, const struct gb_origin
     return is_being_stored || gb_backend_stat(conn->http->loop, key, &info) == GOBLIN_OK;
 }
 
-bool gb_http_s3_copy_matches(const struct gb_http_conn *conn, const struct gb_origin_grant *grant)
+/* Returns whether the lookup has found a usable copy of the grant's version. */
+static bool matches_grant(const struct gb_http_conn *conn, const struct gb_origin_grant *grant)
 {
     const struct gb_http_object *object = &conn->request.lookup.object;
     struct gb_origin_kept kept;
@@ -73,6 +75,37 @@ bool gb_http_s3_copy_lacks_pages(const struct gb_http_conn *conn)
         conn->http->loop, record,
         (struct gb_origin_span){ranges.at[0].first, ranges.at[0].first + ranges.at[0].len});
     return missing.first < missing.end;
+}
+
+/* Release 0.3 kept a copy for each reader. If the grant's own copy is missing and the marker is
+ * from that release, all listed copies are tried in two rounds: first for a copy that has all the
+ * wanted bytes, then for any copy of the version. */
+enum gb_http_s3_copy_result gb_http_s3_copy_find(struct gb_http_conn *conn,
+                                                 const struct gb_origin_grant *grant,
+                                                 const struct gb_origin_marker *marker,
+                                                 size_t *tried)
+{
+    struct gb_http_request *request = &conn->request;
+    const size_t old_copies = marker->has_old_ids ? marker->count : 0;
+    GB_DEV_ASSERT(*tried <= 2 * old_copies);
+    const bool is_first_round = *tried > 0 && *tried <= old_copies;
+    const char *id =
+        *tried == 0 ? grant->kept.variant.at : marker->ids[(*tried - 1) % marker->count];
+    request->key_len = gb_origin_variant_key(request->key, request->origin->base_len, id);
+    if (!gb_http_lookup(conn, gb_http_wants_body(conn))) {
+        gb_http_suspend(conn);
+        return GB_HTTP_S3_COPY_PENDING;
+    }
+    if (matches_grant(conn, grant) && !(is_first_round && gb_http_s3_copy_lacks_pages(conn))) {
+        return GB_HTTP_S3_COPY_FOUND;
+    }
+    if (*tried >= 2 * old_copies) {
+        return GB_HTTP_S3_COPY_MISSING;
+    }
+    if (gb_http_origin_discard_lookup(conn)) {
+        (*tried)++;
+    }
+    return GB_HTTP_S3_COPY_PENDING;
 }
 
 bool gb_http_s3_copy_apply_grant(struct gb_http_conn *conn, const struct gb_origin_grant *grant,

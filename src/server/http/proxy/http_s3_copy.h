@@ -18,8 +18,18 @@ struct gb_origin_follower *gb_http_s3_copy_follow_writer(struct gb_http_conn *co
  * checked, which changes the request's key. Several copies count as yes. */
 bool gb_http_s3_copy_may_exist(struct gb_http_conn *conn, const struct gb_origin_marker *marker);
 
-/* Returns whether the lookup has found a usable copy of the grant's version. */
-bool gb_http_s3_copy_matches(const struct gb_http_conn *conn, const struct gb_origin_grant *grant);
+enum gb_http_s3_copy_result {
+    GB_HTTP_S3_COPY_PENDING, /* the step must return GB_HTTP_PENDING, and call again */
+    GB_HTTP_S3_COPY_FOUND,   /* the copy is the request's object */
+    GB_HTTP_S3_COPY_MISSING,
+};
+
+/* Looks up a usable copy of the grant's version, which changes the request's key. Each call makes
+ * one lookup. *tried counts those that have been discarded; set it to 0 for a new search. */
+enum gb_http_s3_copy_result gb_http_s3_copy_find(struct gb_http_conn *conn,
+                                                 const struct gb_origin_grant *grant,
+                                                 const struct gb_origin_marker *marker,
+                                                 size_t *tried);
 
 /* Returns whether the request's object is paged and the store lacks a page of the requested
  * bytes. */

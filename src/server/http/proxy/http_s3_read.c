@@ -57,8 +57,7 @@ struct gb_http_s3_read {
     uint64_t epoch; /* gb_origin_grant_epoch before the marker was read */
     struct gb_origin_grant grant;
     enum grant_source source;
-    /* Lookups that find_copy has finished without a usable copy. */
-    size_t old_copies_tried;
+    size_t copies_tried; /* see gb_http_s3_copy_find */
     unsigned fetches;
     int64_t waited_ms; /* time spent waiting for a fill to come near the range */
     /* Digest that names this reader's grant; empty without --s3-ttl. */
@@ -267,7 +266,7 @@ static enum gb_http_outcome start_read(struct gb_http_s3_read *read)
     gb_http_origin_leave(conn->request.origin);
     gb_origin_grant_clear(&read->grant);
     read->source = GRANT_NONE;
-    read->old_copies_tried = 0; /* it refers to the previous marker */
+    read->copies_tried = 0; /* it refers to the previous marker */
     read->epoch = gb_origin_grant_epoch(conn->http->origin, base_key(conn));
     conn->request.origin->stamp = gb_origin_stamp(conn->http->origin);
     conn->request.key_len = conn->request.origin->base_len;
@@ -437,7 +436,7 @@ static enum gb_http_outcome use_grant(struct gb_http_s3_read *read)
     if (!may_start_download && respond_without_copy(read) == GB_HTTP_RESPONDED) {
         return GB_HTTP_RESPONDED;
     }
-    read->old_copies_tried = 0;
+    read->copies_tried = 0;
     return read->grant.kept.cache.control.no_store ? gb_http_origin_forward(conn)
                                                    : enter_phase(read, PHASE_COPY);
 }
@@ -454,33 +453,18 @@ static enum gb_http_outcome respond_head_if_complete(struct gb_http_s3_read *rea
     return gb_http_origin_discard_lookup(conn) ? request_grant(read, PHASE_HEAD) : GB_HTTP_PENDING;
 }
 
-/*
- * Looks up the copy of the grant's version, and continues by serving it or by fetching it.
- *
- * Release 0.3 kept a copy for each reader. If the grant's own copy is missing and the marker is
- * from that release, all listed copies are tried in two rounds: first for a copy that has all the
- * wanted bytes, then for any copy of the version. Each call makes one lookup.
- */
+/* Looks up the copy of the grant's version, and continues by serving it or by fetching it. */
 static enum gb_http_outcome find_copy(struct gb_http_s3_read *read)
 {
     GB_DEV_ASSERT(read->source != GRANT_NONE);
     struct gb_http_conn *conn = read->conn;
     const struct gb_http_object *object = &conn->request.lookup.object;
-    const size_t tried = read->old_copies_tried;
-    const size_t old_copies = read->marker.has_old_ids ? read->marker.count : 0;
-    GB_DEV_ASSERT(tried <= 2 * old_copies);
-    const char *id = tried == 0 ? read->grant.kept.variant.at
-                                : read->marker.ids[(tried - 1) % read->marker.count];
-    conn->request.key_len = gb_origin_variant_key(conn->request.key, base_key(conn).len, id);
-    if (!gb_http_lookup(conn, gb_http_wants_body(conn))) {
-        return suspend(conn);
-    }
-    const bool found = gb_http_s3_copy_matches(conn, &read->grant) &&
-                       !(tried > 0 && tried <= old_copies && gb_http_s3_copy_lacks_pages(conn));
-    if (!found && tried < 2 * old_copies) {
-        read->old_copies_tried += gb_http_origin_discard_lookup(conn);
+    const enum gb_http_s3_copy_result result =
+        gb_http_s3_copy_find(conn, &read->grant, &read->marker, &read->copies_tried);
+    if (result == GB_HTTP_S3_COPY_PENDING) {
         return GB_HTTP_PENDING;
     }
+    const bool found = result == GB_HTTP_S3_COPY_FOUND;
     if (conn->request.method == GB_HTTP_HEAD) {
         return respond_head_if_complete(read, found);
     }
@@ -490,8 +474,9 @@ static enum gb_http_outcome find_copy(struct gb_http_s3_read *read)
                                                    : GB_HTTP_PENDING;
     }
     const struct gb_origin_record record = object->kept.record;
-    gb_metrics_add(conn->http->loop->metrics, GB_METRICS_origin_revalidated,
-                   read->source == GRANT_ORIGIN);
+    if (read->source == GRANT_ORIGIN) {
+        gb_metrics_add(conn->http->loop->metrics, GB_METRICS_origin_revalidated, 1);
+    }
     return gb_http_s3_copy_apply_grant(conn, &read->grant, object->info, &record)
                ? enter_phase(read, PHASE_SERVE)
                : gb_http_respond_error(conn, -ENOMEM);
@@ -529,7 +514,7 @@ static int begin_fetch(struct gb_http_s3_read *read)
     struct gb_http_ranges ranges;
     struct gb_origin_fetch_args args = {.base = base_key(conn),
                                         .stamp = request->origin->stamp,
-                                        .unshared = ++read->fetches == FETCHES_MAX};
+                                        .unshared = read->fetches + 1 == FETCHES_MAX};
     /* Fills are found by key, so a read of a versionId adds a hash of the query to its key. */
     request->key_len = names_version(conn)
                            ? gb_origin_variant_key(request->key, args.base.len, &version)
@@ -546,7 +531,9 @@ static int begin_fetch(struct gb_http_s3_read *read)
         args.range = gb_http_runs_range(range, gb_http_runs_align(&pages, span));
     }
     int rc = gb_http_origin_fetch(conn, &args, &request->origin->follower);
-    read->fetches -= rc == -EAGAIN;
+    if (rc != -EAGAIN) { /* a request that waits for admission has fetched nothing */
+        read->fetches++;
+    }
     return rc;
 }
 
@@ -643,7 +630,9 @@ static enum gb_http_outcome fetch_bytes(struct gb_http_s3_read *read)
     /* Prefer a fill that is already storing the grant's version. */
     if (read->source != GRANT_NONE && read->fetches == 0) {
         origin->follower = gb_http_s3_copy_follow_writer(conn, read->grant.kept.variant.at);
-        read->fetches += origin->follower != NULL;
+        if (origin->follower != NULL) {
+            read->fetches++;
+        }
     }
     int rc = origin->follower != NULL ? GOBLIN_OK : begin_fetch(read);
     /* The copy may have been stored meanwhile, or will have been when the request is admitted. */
