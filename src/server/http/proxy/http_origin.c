@@ -170,16 +170,33 @@ static int save_stale_meta(struct gb_http_conn *conn)
                      object->info.expires_ms);
 }
 
-/* Responds with the request's object, which is either a whole response or the record of a paged
- * one. */
-static enum gb_http_outcome serve_object(struct gb_http_conn *conn)
+enum gb_http_outcome gb_http_origin_serve(struct gb_http_conn *conn)
 {
     conn->request.origin->phase = GB_HTTP_ORIGIN_SERVE;
-    if (conn->request.lookup.object.kept.record.id != 0) {
-        return gb_http_pages_serve(conn);
+    return conn->request.lookup.object.kept.record.id != 0 ? gb_http_pages_serve(conn)
+                                                           : gb_http_get(conn, NULL);
+}
+
+enum gb_http_outcome gb_http_origin_serve_without_body(struct gb_http_conn *conn)
+{
+    struct gb_http_ranges ranges;
+    conn->request.origin->phase = GB_HTTP_ORIGIN_SERVE; /* so that Cache-Status can report a hit */
+    if (gb_http_get_select(conn, &ranges) == GB_HTTP_RESPONDED) {
+        return GB_HTTP_RESPONDED;
     }
-    gb_origin_ticket_cancel(&conn->request.origin->ticket);
-    return gb_http_get(conn, NULL);
+    conn->request.origin->phase = GB_HTTP_ORIGIN_RESOLVE;
+    conn->request.status = 0;
+    conn->request.tier = GB_METRICS_TIER_miss;
+    return GB_HTTP_PENDING;
+}
+
+/* Serves the request's object. Only a paged one may still need admission to the origin. */
+static enum gb_http_outcome serve_object(struct gb_http_conn *conn)
+{
+    if (conn->request.lookup.object.kept.record.id == 0) {
+        gb_origin_ticket_cancel(&conn->request.origin->ticket);
+    }
+    return gb_http_origin_serve(conn);
 }
 
 static enum gb_http_outcome serve_stale(struct gb_http_conn *conn)
@@ -710,7 +727,11 @@ enum gb_http_outcome gb_http_origin_repeat_lookup(struct gb_http_conn *conn)
     conn->request.tier = GB_METRICS_TIER_miss;
     conn->request.origin->phase = GB_HTTP_ORIGIN_RESOLVE;
     gb_http_origin_drop_head(conn->request.origin);
-    return conn->request.s3 != NULL ? gb_http_s3_read_repeat_lookup(conn) : run_step(conn);
+    if (conn->request.s3 == NULL) {
+        return run_step(conn);
+    }
+    conn->request.status = 0;
+    return gb_http_s3_read_repeat_lookup(conn);
 }
 
 enum gb_http_outcome gb_http_origin_forward(struct gb_http_conn *conn)
@@ -752,5 +773,7 @@ enum gb_http_outcome gb_http_origin_restart(struct gb_http_conn *conn)
     }
     origin->paging = GB_HTTP_PAGING_RESTARTED;
     origin->phase = GB_HTTP_ORIGIN_RESOLVE;
+    origin->status = (struct gb_http_cache_status){0};
+    conn->request.status = 0;
     return gb_http_s3_read_restart(conn);
 }

@@ -116,6 +116,12 @@ enum gb_http_outcome gb_http_origin_begin(struct gb_http_conn *conn);
  * read from the store must end first. The request is then suspended until it has, and the caller
  * must call again. */
 bool gb_http_origin_discard_lookup(struct gb_http_conn *conn);
+/* Responds with the request's object, which is either a whole response or the record of a paged
+ * one. A step calls this function until it has responded or restarted the request. */
+enum gb_http_outcome gb_http_origin_serve(struct gb_http_conn *conn);
+/* Responds with the request's object if that needs none of its bytes, as for a HEAD, a 304 or a
+ * 412. Otherwise returns GB_HTTP_PENDING, and the request remains a miss. */
+enum gb_http_outcome gb_http_origin_serve_without_body(struct gb_http_conn *conn);
 /* Repeats the lookup after the object has changed between its lookup and its read. The caller has
  * already discarded the previous result. */
 enum gb_http_outcome gb_http_origin_repeat_lookup(struct gb_http_conn *conn);

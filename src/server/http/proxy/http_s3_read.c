@@ -382,20 +382,15 @@ static enum gb_http_outcome respond_without_copy(struct gb_http_s3_read *read)
 {
     GB_DEV_ASSERT(read->source != GRANT_NONE);
     struct gb_http_conn *conn = read->conn;
-    struct gb_http_ranges ranges;
     if (!gb_http_s3_copy_apply_grant(conn, &read->grant,
                                      (struct goblin_info){.size = read->grant.size}, NULL)) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
-    conn->request.origin->phase = GB_HTTP_ORIGIN_SERVE;
-    if (gb_http_get_select(conn, &ranges) == GB_HTTP_RESPONDED) {
+    if (gb_http_origin_serve_without_body(conn) == GB_HTTP_RESPONDED) {
         conn->request.fetched = read->source != GRANT_STORED;
         track_download(read);
         return GB_HTTP_RESPONDED;
     }
-    conn->request.origin->phase = GB_HTTP_ORIGIN_RESOLVE;
-    conn->request.status = 0;
-    conn->request.tier = GB_METRICS_TIER_miss;
     return GB_HTTP_PENDING;
 }
 
@@ -487,10 +482,7 @@ static enum gb_http_outcome serve_copy(struct gb_http_s3_read *read)
 {
     GB_DEV_ASSERT(read->source != GRANT_NONE && (read->grant.scope & GB_ORIGIN_GRANT_READ) != 0);
     struct gb_http_conn *conn = read->conn;
-    conn->request.origin->phase = GB_HTTP_ORIGIN_SERVE;
-    enum gb_http_outcome outcome = conn->request.lookup.object.kept.record.id != 0
-                                       ? gb_http_pages_serve(conn)
-                                       : gb_http_get(conn, NULL);
+    enum gb_http_outcome outcome = gb_http_origin_serve(conn);
     if (outcome == GB_HTTP_RESPONDED && conn->request.origin->use < GB_HTTP_CACHE_BYPASS) {
         track_download(read);
     }
@@ -752,14 +744,11 @@ enum gb_http_outcome gb_http_s3_read_begin(struct gb_http_conn *conn)
 
 enum gb_http_outcome gb_http_s3_read_repeat_lookup(struct gb_http_conn *conn)
 {
-    conn->request.status = 0;
     return enter_phase(conn->request.origin->s3_read, PHASE_COPY);
 }
 
 enum gb_http_outcome gb_http_s3_read_restart(struct gb_http_conn *conn)
 {
-    conn->request.status = 0;
-    conn->request.origin->status = (struct gb_http_cache_status){0};
     return enter_phase(conn->request.origin->s3_read, PHASE_START);
 }
 
