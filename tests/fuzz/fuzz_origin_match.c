@@ -35,7 +35,7 @@ static void check_grant(const struct gb_origin_head *head, struct goblin_slice m
     struct gb_origin_variant version;
     struct gb_origin_grant grant = {0};
     struct gb_origin_marker marker;
-    if (gb_origin_grant_version(&object, &version) &&
+    if (gb_origin_grant_copy_id(&object, &version) &&
         gb_origin_grant_from_head(&grant, the_origin(), head,
                                   (struct gb_http_text){version.bytes, version.len}, object.size)) {
         GB_ASSERT(grant.kept.variant.len == version.len &&

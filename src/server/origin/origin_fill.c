@@ -432,7 +432,7 @@ bool gb_origin_fill_select_variant(struct gb_origin_fill *fill, const struct gb_
     /* For S3 the variant is the object's version, whatever Vary names. */
     if (fill->origin->options.s3) {
         const struct gb_origin_representation object = gb_origin_match_head(head, GB_HTTP_TEXT(""));
-        return gb_origin_grant_version(&object, &fill->response.variant);
+        return gb_origin_grant_copy_id(&object, &fill->response.variant);
     }
     fill->response.vary = malloc(GB_ORIGIN_VARY_MAX);
     int64_t len = fill->response.vary == NULL

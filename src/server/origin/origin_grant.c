@@ -1,6 +1,6 @@
 /*
  * Encodes and decodes the grants and markers of S3 objects, and writes them to the store. See
- * origin_grant.h.
+ * origin_grant.h, which also distinguishes an object's version from a marker's revision.
  */
 #include "server/origin/origin_grant.h"
 
@@ -17,7 +17,7 @@
 enum {
     AT_SIZE = 0,
     AT_EXPIRES = 8,
-    AT_MARKER = 16,
+    AT_MARKER = 16, /* the marker's revision */
     AT_SCOPE = 24,
     AT_READER = 25,
     READER_BYTES = 32,
@@ -29,7 +29,7 @@ enum {
 
 #define KEEP_MS (GB_ORIGIN_COPY_KEEP_S * 1000)
 
-bool gb_origin_grant_version(const struct gb_origin_representation *object,
+bool gb_origin_grant_copy_id(const struct gb_origin_representation *object,
                              struct gb_origin_variant *out)
 {
     char size[8];
@@ -49,7 +49,7 @@ void gb_origin_grant_read_marker(struct gb_origin_marker *marker, const struct g
     gb_origin_kept_read(&kept, meta.data, info != NULL ? meta.len : 0, 0);
     *marker = (struct gb_origin_marker){0};
     if (info != NULL && kept.is_vary && kept.variants.len > 0) {
-        marker->version = info->version;
+        marker->revision = info->version;
         marker->expires_ms = info->expires_ms;
         marker->has_old_ids = !gb_http_text_equal(kept.vary, GB_HTTP_TEXT(MARKER_VARY));
         marker->count = kept.variants.len / GB_ORIGIN_KEPT_ID_BYTES;
@@ -80,7 +80,7 @@ static void omit_range_lines(char *lines, size_t len)
 }
 
 bool gb_origin_grant_from_head(struct gb_origin_grant *grant, const struct gb_origin *origin,
-                               const struct gb_origin_head *head, struct gb_http_text version,
+                               const struct gb_origin_head *head, struct gb_http_text copy_id,
                                uint64_t size)
 {
     char lines[GB_ORIGIN_HEAD_MAX];
@@ -98,7 +98,7 @@ bool gb_origin_grant_from_head(struct gb_origin_grant *grant, const struct gb_or
         return false;
     }
     gb_http_meta_begin(&writer, grant->meta, capacity);
-    if (!gb_origin_kept_write(&whole, version, true, &writer) ||
+    if (!gb_origin_kept_write(&whole, copy_id, true, &writer) ||
         !gb_origin_kept_write_source(origin->source.number, &writer)) {
         gb_origin_grant_clear(grant);
         return false;
@@ -119,7 +119,7 @@ bool gb_origin_grant_from_store(struct gb_origin_grant *grant, const struct gb_o
     gb_origin_kept_read(&kept, meta.data, meta.len, 0);
     const char *entry = kept.grant.at;
     if (kept.grant.len != ENTRY_BYTES || kept.variant.len < GB_ORIGIN_KEPT_ID_BYTES ||
-        gb_load_le64(entry + AT_MARKER) != owner.marker_version ||
+        gb_load_le64(entry + AT_MARKER) != owner.marker_revision ||
         !gb_http_text_equal((struct gb_http_text){entry + AT_READER, READER_BYTES}, owner.reader) ||
         !gb_origin_source_owns(origin, &kept)) {
         return false;
@@ -156,8 +156,8 @@ struct grant_write {
     struct gb_loop *loop;
     struct gb_origin_grant_update update; /* its grant, marker and reader must not be used */
     char id[GB_ORIGIN_KEPT_ID_BYTES];
-    uint64_t displaced;      /* the id that the marker dropped; 0: none */
-    uint64_t marker_version; /* as first read; after the edit, the new version */
+    uint64_t displaced;       /* the id that the marker dropped; 0: none */
+    uint64_t marker_revision; /* as first read; after the edit, the new one */
     struct gb_edit edit;
     struct gb_change change;
     unsigned char marker[GB_ORIGIN_KEPT_VARIANTS * GB_ORIGIN_KEPT_ID_BYTES + 64];
@@ -230,8 +230,8 @@ static enum gb_edit_answer edit_marker(struct gb_edit *edit, const struct goblin
     if (is_listed(&marker, grant_write->id, grant_write->update.is_current, now_ms)) {
         return GB_EDIT_LEAVE;
     }
-    if (grant_write->update.is_current && marker.version != 0 &&
-        marker.version != grant_write->marker_version &&
+    if (grant_write->update.is_current && marker.revision != 0 &&
+        marker.revision != grant_write->marker_revision &&
         find_id(&marker, grant_write->id) + 1 != marker.count) {
         /* Another response has changed the current version meanwhile, and either response may be
          * the newer. Keep neither grant: this one is not stored, and rewriting the marker ends the
@@ -269,14 +269,14 @@ static void on_grant_stored(struct gb_change *change)
  */
 static bool put_grant(struct grant_write *grant_write)
 {
-    if (grant_write->grant_len == 0 || grant_write->marker_version == 0 ||
+    if (grant_write->grant_len == 0 || grant_write->marker_revision == 0 ||
         gb_origin_grant_epoch(grant_write->origin, grant_write->update.key) !=
             grant_write->update.epoch) {
         return false;
     }
     GB_DEV_ASSERT(grant_write->grant_len >= ENTRY_BYTES);
     unsigned char *entry = grant_write->grant + grant_write->grant_len - ENTRY_BYTES;
-    gb_store_le64(entry + AT_MARKER, grant_write->marker_version);
+    gb_store_le64(entry + AT_MARKER, grant_write->marker_revision);
     grant_write->change = (struct gb_change){
         .kind = GB_CHANGE_PUT,
         .key = {grant_write->key, gb_origin_grant_key(grant_write->key, grant_write->update.key.len,
@@ -290,12 +290,12 @@ static bool put_grant(struct grant_write *grant_write)
     return gb_backend_change(grant_write->loop, &grant_write->change) == GB_PENDING;
 }
 
-/* Records the marker's new version after the edit, and purges the copy that the marker dropped. */
+/* Records the marker's new revision after the edit, and purges the copy that the marker dropped. */
 static void apply_marker_result(struct grant_write *grant_write)
 {
-    grant_write->marker_version =
+    grant_write->marker_revision =
         grant_write->edit.result == GOBLIN_OK ? grant_write->edit.version : 0;
-    if (grant_write->marker_version != 0 && grant_write->displaced != 0) {
+    if (grant_write->marker_revision != 0 && grant_write->displaced != 0) {
         size_t len = gb_origin_variant_key(grant_write->key, grant_write->update.key.len,
                                            &grant_write->displaced);
         const struct gb_origin_purge purge = {.key = {grant_write->key, len}};
@@ -318,7 +318,7 @@ static bool has_lifetime(const struct gb_origin_kept *kept, int64_t now_ms)
            (kept->birth_s + kept->lifetime_s) * 1000 > now_ms;
 }
 
-/* Encodes the grant for the store, except for the marker's version, which put_grant fills in.
+/* Encodes the grant for the store, except for the marker's revision, which put_grant fills in.
  * Leaves grant_len at 0 if the grant has no lifetime or its headers do not fit an object's
  * metadata. */
 static void encode_grant(struct grant_write *grant_write,
@@ -359,7 +359,7 @@ int gb_origin_grant_store(struct gb_origin *origin, struct gb_loop *loop,
     grant_write->loop = loop;
     grant_write->update = *update;
     grant_write->update.key.data = memcpy(grant_write->key, update->key.data, update->key.len);
-    grant_write->marker_version = update->marker->version;
+    grant_write->marker_revision = update->marker->revision;
     memcpy(grant_write->id, id, sizeof(grant_write->id));
     encode_grant(grant_write, update);
     if (!listed) {
@@ -390,7 +390,7 @@ struct grant_ending {
     unsigned char key[];
 };
 
-/* Stores the marker unchanged. That gives it a new store version, which ends all stored grants. */
+/* Stores the marker unchanged. That gives it a new revision, which ends all stored grants. */
 static enum gb_edit_answer rewrite_marker(struct gb_edit *edit, const struct goblin_info *info,
                                           struct goblin_slice meta, struct goblin_slice value)
 {
@@ -398,8 +398,8 @@ static enum gb_edit_answer rewrite_marker(struct gb_edit *edit, const struct gob
     struct gb_origin_marker marker;
     (void)value;
     gb_origin_grant_read_marker(&marker, info, meta);
-    if (marker.version == 0 || (grant_ending->end.unless_current != NULL &&
-                                find_id(&marker, grant_ending->id) + 1 == marker.count)) {
+    if (marker.revision == 0 || (grant_ending->end.unless_current != NULL &&
+                                 find_id(&marker, grant_ending->id) + 1 == marker.count)) {
         return GB_EDIT_LEAVE;
     }
     edit->options = (struct goblin_put_options){

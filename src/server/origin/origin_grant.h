@@ -10,7 +10,10 @@
  * are stored too. The *marker* at the object's key lists the copies; its last entry is the current
  * version.
  *
- * Invariants: A stored grant is valid only while the marker has the store version that it had when
+ * A *version* here is always one at the origin, and a *copy id* names it. The number that the store
+ * assigns at each write of the marker (goblin_info.version) is the marker's *revision*.
+ *
+ * Invariants: A stored grant is valid only while the marker has the revision that it had when
  * the grant was written. So a purge or a new current version ends all grants of an object at once.
  *
  * Threads: any loop.
@@ -40,16 +43,16 @@ struct gb_origin_grant {
 
 /* A parsed copy of an object's marker. */
 struct gb_origin_marker {
-    uint64_t version; /* the store version; 0: there is no marker */
+    uint64_t revision; /* 0: there is no marker */
     int64_t expires_ms;
     bool has_old_ids; /* written by release 0.3, whose copies have the ids of their readers */
     size_t count;
     char ids[GB_ORIGIN_KEPT_VARIANTS][GB_ORIGIN_KEPT_ID_BYTES];
 };
 
-/* Computes the id of the version that a response carries. Returns false if the response has no
+/* Computes the copy id of the version that a response carries. Returns false if the response has no
  * strong ETag or no size. */
-bool gb_origin_grant_version(const struct gb_origin_representation *object,
+bool gb_origin_grant_copy_id(const struct gb_origin_representation *object,
                              struct gb_origin_variant *out);
 
 /* Parses a marker from an object's metadata. Zeroes *marker if `info` is NULL or the object is not
@@ -57,16 +60,16 @@ bool gb_origin_grant_version(const struct gb_origin_representation *object,
 void gb_origin_grant_read_marker(struct gb_origin_marker *marker, const struct goblin_info *info,
                                  struct goblin_slice meta);
 
-/* Replaces *grant by the grant in a 200 or 206 response for `version`, an object of `size` bytes.
+/* Replaces *grant by the grant in a 200 or 206 response for `copy_id`, an object of `size` bytes.
  * Returns false, and leaves *grant empty, if out of memory. */
 bool gb_origin_grant_from_head(struct gb_origin_grant *grant, const struct gb_origin *origin,
-                               const struct gb_origin_head *head, struct gb_http_text version,
+                               const struct gb_origin_head *head, struct gb_http_text copy_id,
                                uint64_t size);
 
 /* The reader and the marker for which a stored grant is valid. */
 struct gb_origin_grant_owner {
     struct gb_http_text reader; /* a digest of the access key and the headers that policies see */
-    uint64_t marker_version;
+    uint64_t marker_revision;
 };
 
 /* Replaces *grant by the stored grant in `meta`. Returns false, and leaves *grant empty, if that
@@ -101,7 +104,7 @@ int gb_origin_grant_store(struct gb_origin *origin, struct gb_loop *loop,
 
 struct gb_origin_grant_end {
     struct goblin_slice key;    /* the object's key; copied */
-    const char *unless_current; /* do nothing if this version id is current; may be NULL */
+    const char *unless_current; /* do nothing if this copy id is current; may be NULL */
     /* May be NULL. Called only if gb_origin_grant_end returns GB_PENDING. */
     void (*done)(void *arg, int result);
     void *arg;

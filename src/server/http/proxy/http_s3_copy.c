@@ -55,7 +55,7 @@ static bool matches_grant(const struct gb_http_conn *conn, const struct gb_origi
     /* A copy of release 0.3 has its reader's id, so compute its version from its headers. */
     const struct gb_origin_representation stored = gb_origin_match_kept(&kept, object->info.size);
     return gb_http_text_equal(kept.variant, grant->kept.variant) ||
-           (gb_origin_grant_version(&stored, &version) &&
+           (gb_origin_grant_copy_id(&stored, &version) &&
             gb_http_text_equal((struct gb_http_text){version.bytes, version.len},
                                grant->kept.variant));
 }

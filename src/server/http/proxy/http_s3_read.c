@@ -121,7 +121,7 @@ static enum gb_http_outcome request_grant(struct gb_http_s3_read *read, enum pha
     } else {
         args.range = gb_http_runs_range(range, (struct gb_origin_span){0, 1});
     }
-    origin->status.forward = read->marker.version != 0 ? "stale" : "uri-miss";
+    origin->status.forward = read->marker.revision != 0 ? "stale" : "uri-miss";
     gb_http_origin_leave(origin);
     int rc = gb_http_origin_fetch(conn, &args, &origin->follower);
     read->phase = phase;
@@ -161,7 +161,7 @@ static enum gb_http_outcome store_grant(struct gb_http_s3_read *read, enum phase
     read->after_storing = next;
     /* A HEAD without --s3-ttl has no grant to store, and creates no marker. */
     if (conn->request.method == GB_HTTP_HEAD && read->reader.len == 0 &&
-        read->marker.version == 0) {
+        read->marker.revision == 0) {
         return enter_phase(read, next);
     }
     int rc = gb_origin_grant_store(conn->http->origin, conn->http->loop, &update);
@@ -315,7 +315,7 @@ static enum gb_http_outcome find_marker(struct gb_http_s3_read *read)
     if (!gb_http_origin_discard_lookup(conn)) {
         return GB_HTTP_PENDING;
     }
-    if (read->marker.version == 0 || read->reader.len == 0 ||
+    if (read->marker.revision == 0 || read->reader.len == 0 ||
         conn->request.origin->paging == GB_HTTP_PAGING_RESTARTED) {
         return consult_origin(read);
     }
@@ -346,7 +346,7 @@ static enum gb_http_outcome find_grant(struct gb_http_s3_read *read)
     if (!gb_http_lookup(conn, false)) {
         return suspend(conn);
     }
-    const struct gb_origin_grant_owner owner = {reader_of(read), read->marker.version};
+    const struct gb_origin_grant_owner owner = {reader_of(read), read->marker.revision};
     bool found = conn->request.lookup.result == GOBLIN_OK &&
                  gb_origin_grant_from_store(&read->grant, conn->http->origin,
                                             meta_of(&conn->request.lookup.object), owner) &&
@@ -501,7 +501,7 @@ static int begin_fetch(struct gb_http_s3_read *read)
     struct gb_http_request *request = &conn->request;
     const uint64_t page_bytes = gb_origin_options(conn->http->origin)->page_bytes;
     const struct gb_http_text query = gb_http_s3_query(request->s3);
-    const uint64_t version = gb_origin_hash((struct goblin_slice){query.at, query.len});
+    const uint64_t query_hash = gb_origin_hash((struct goblin_slice){query.at, query.len});
     char range[GB_HTTP_RUNS_RANGE_MAX];
     struct gb_http_ranges ranges;
     struct gb_origin_fetch_args args = {.base = base_key(conn),
@@ -509,7 +509,7 @@ static int begin_fetch(struct gb_http_s3_read *read)
                                         .unshared = read->fetches + 1 == FETCHES_MAX};
     /* Fills are found by key, so a read of a versionId adds a hash of the query to its key. */
     request->key_len = names_version(conn)
-                           ? gb_origin_variant_key(request->key, args.base.len, &version)
+                           ? gb_origin_variant_key(request->key, args.base.len, &query_hash)
                            : args.base.len;
     args.key = (struct goblin_slice){request->key, request->key_len};
     args.role = page_bytes > 0 ? GB_ORIGIN_ROLE_GET : GB_ORIGIN_ROLE_UNPAGED;
