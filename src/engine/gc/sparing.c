@@ -14,9 +14,21 @@
  * left, so the least popular are dropped first. The same holds while unfinished streams keep most
  * segments from being freed, because moves spread their extents over yet more.
  *
- * For example, with segments of 16 MiB and waiting writers, each victim may move 14 MiB. One that
- * moves all 16 adds 2 MiB to the *arrears*. At 4 MiB, in the third such victim, objects with one
- * round left are evicted, and at 32 MiB those with four.
+ * Three limits apply, and a move must fit all of them:
+ *
+ *     limit    protects         is restored by                          overdraft
+ *     budget   the drive        time (write_budget.h)                   the same for all objects
+ *     credit   the drive        puts                                    by rounds left
+ *     arrears  waiting writers  victims that free more than an eighth,  by rounds left
+ *                               or an eviction without waiting writers
+ *
+ * For example, a store of 8 GiB opens with 4 GiB of credit. If 5 GiB are moved and then 512 MiB
+ * are put, it has 4 - 5 + 1 = 0, so objects with one round left are evicted. Those with two, three
+ * and four rounds are moved until the credit is -1, -2 and -4 GiB.
+ *
+ * With segments of 16 MiB and waiting writers, each victim may move 14 MiB. One that moves all 16
+ * adds 2 MiB to the *arrears*. At 4 MiB, in the third such victim, objects with one round left are
+ * evicted, and at 32 MiB those with four.
  *
  * Invariants: Evictions move at most twice the bytes that are put, plus the store's size. A waiting
  * writer's delay depends on the sizes of a segment and of one value, but not of the store.
@@ -29,15 +41,28 @@
 #include "engine/log/throttle.h"
 #include "engine/write/write_budget.h"
 
-#define CREDIT_PER_BYTE      2u
+#define CREDIT_PER_BYTE      2u           /* so moves at most triple the bytes written */
 #define CREDIT_SHARE         2u           /* the credit is at most 1/2 of the store */
 #define FREED_SHARE          8u           /* waiting writers get 1/8 of each victim */
 #define ARREARS_MIN_BYTES    (4 * GB_MIB) /* by which the victims may fall short of that */
 #define RESERVE_MIN_SEGMENTS 24u          /* a smaller cache cannot afford a reserve */
 #define ROUNDS_MAX           4u           /* of the highest access count */
 
-/* By the rounds that an object has left: its overdraft in quarters of the arrears. It grows
- * steeply, because the highest count may stand for any number of reads. */
+/*
+ * By the rounds that an object has left: how far it may exceed max_arrears, in quarters of that.
+ * With segments of 16 MiB:
+ *
+ *     access count  rounds  overdraft  evicted at arrears of  whole victims moved in a row
+ *     0             0       unused     always                 0
+ *     1             1       0          4 MiB                  2
+ *     2 to 3        2       1          5 MiB                  2
+ *     4 to 7        3       4          8 MiB                  4
+ *     8 to 15       4       28         32 MiB                 16
+ *
+ * The steps make the least popular objects go first. The last is steep, because the highest count
+ * may stand for any number of reads. It is finite, because it bounds a writer's wait: 16 victims
+ * and the usual share of the next are 270 MiB of moves.
+ */
 static const int64_t wait_overdrafts[ROUNDS_MAX + 1] = {0, 0, 1, 4, 28};
 
 static int64_t max_arrears(uint64_t victim_bytes)
