@@ -6,10 +6,21 @@
  * after a lost chunk, the copy stalls and is requested again. After the last chunk the store is
  * synced, and the node can install the leader's snapshot or continue from its own.
  *
- * Each request names the complete sections and the last entry whose effects have arrived. The
- * journal records both after each sync of the store, so any source can continue, also after a
- * crash.
- * That lasts until an entry is applied, since the next snapshot on offer may be beyond the copy.
+ * Each request names the copy's progress: the complete sections and the last entry whose effects
+ * have arrived. The journal records both after each sync of the store, so any source can continue,
+ * also after a crash. While a sync runs, struct gb_copy_in holds three such points:
+ *
+ *     start              saved                syncing                reached               end
+ *       |---- durable -----|-- being synced -----|-- not yet synced ----|---- to arrive ----|
+ *
+ *     a chunk is stored    reached = the chunk's progress   the next request resumes here
+ *     a sync begins        syncing = reached
+ *     the sync ends        saved = syncing                  a restart resumes here
+ *     the last sync ends   valid_through = the last chunk's index
+ *
+ * `valid_through` is 0 while chunks arrive. After that, a snapshot up to this index can be
+ * installed without another copy. Applying an entry resets it, `reached` and `saved`
+ * (gb_copy_forget), since the next snapshot on offer may be beyond the copy.
  *
  * Each key arrives with the value that it had at the last chunk's index or at some later moment.
  * Replaying the log from any snapshot up to that index makes the store consistent.
