@@ -19,9 +19,14 @@ static void start(struct gb_serve *serve)
     gb_serve_start(serve);
 }
 
+struct dump_result {
+    bool is_complete;
+    bool has_failed_allocation;
+};
+
 /* Lists the empty store on a new connection, so that the last line needs a new block of output.
- * Allocation number `nth` fails; 0: none. Returns whether the listing was complete. */
-static bool dump(struct gb_serve *serve, uint64_t nth)
+ * Allocation number `nth` fails; 0: none. */
+static struct dump_result dump(struct gb_serve *serve, uint64_t nth)
 {
     char reply[5] = {0};
     int fd = gb_client_open(serve);
@@ -33,20 +38,29 @@ static bool dump(struct gb_serve *serve, uint64_t nth)
             break;
         }
     }
-    (void)gb_memfault_disarm_others();
+    const uint64_t allocations = gb_memfault_disarm_others();
     (void)close(fd);
     gb_await(gb_serve_gauges(serve).connections == 0);
-    return memcmp(reply, "END\r\n", sizeof(reply)) == 0;
+    return (struct dump_result){
+        .is_complete = memcmp(reply, "END\r\n", sizeof(reply)) == 0,
+        .has_failed_allocation = nth > 0 && allocations >= nth,
+    };
 }
 
 static void dump__survives_a_failed_allocation(void **state)
 {
     start(*state);
-    assert_true(dump(*state, 0));
+    assert_true(dump(*state, 0).is_complete);
+    unsigned failures = 0;
     for (uint64_t nth = 1; nth <= DUMP_ALLOCATIONS_MAX; nth++) {
-        (void)dump(*state, nth);
+        const struct dump_result result = dump(*state, nth);
+        assert_true(result.is_complete || result.has_failed_allocation);
+        if (result.has_failed_allocation) {
+            failures++;
+        }
     }
-    assert_true(dump(*state, 0));
+    assert_true(failures > 0);
+    assert_true(dump(*state, 0).is_complete);
 }
 
 static void watcher__sees_an_oversized_set_as_too_large(void **state)
