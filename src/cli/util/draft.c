@@ -3,30 +3,16 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <linux/limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/random.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
 #include <unistd.h>
 
 #include "base/fd.h"
 #include "cli/util/stream.h"
-
-/* Generates a random temporary name. The pid would not be unique: it is the same in every run of a
- * container. */
-static int choose_name(char *name, size_t size)
-{
-    uint64_t number = 0;
-    if (getrandom(&number, sizeof(number), 0) != (ssize_t)sizeof(number)) {
-        return -EIO;
-    }
-    (void)snprintf(name, size, ".goblin-%016" PRIx64 ".partial", number);
-    return 0;
-}
 
 int gb_draft_open(struct gb_draft *draft, int at_fd, const char *dir, mode_t mode)
 {
@@ -42,7 +28,7 @@ int gb_draft_open(struct gb_draft *draft, int at_fd, const char *dir, mode_t mod
         return 0;
     }
     /* An unnamed file is not possible here, so create a named one. */
-    int rc = choose_name(draft->name, sizeof(draft->name));
+    int rc = gb_tempfile_choose_name(draft->name);
     if (rc == 0) {
         draft->fd = openat(draft->dir_fd, draft->name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, mode);
         rc = draft->fd >= 0 ? 0 : -errno;
@@ -132,7 +118,7 @@ int gb_draft_link(struct gb_draft *draft)
     }
     char self[32];
     (void)snprintf(self, sizeof(self), "/proc/self/fd/%d", draft->fd);
-    int rc = choose_name(draft->name, sizeof(draft->name));
+    int rc = gb_tempfile_choose_name(draft->name);
     if (rc == 0 && linkat(AT_FDCWD, self, draft->dir_fd, draft->name, AT_SYMLINK_FOLLOW) != 0) {
         rc = -errno;
         draft->name[0] = '\0';

@@ -13,10 +13,12 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
+#include "base/tempfile.h"
+
 struct gb_draft {
     int fd; /* -1: no draft is open */
     int dir_fd;
-    char name[40]; /* temporary name in `dir_fd`; empty: the draft has none */
+    char name[GB_TEMPFILE_NAME_BYTES]; /* temporary name in `dir_fd`; empty: the draft has none */
 };
 
 /* Creates a draft in `dir`, which is relative to `at_fd` as for openat. */

@@ -14,6 +14,7 @@
 #include "base/bits.h"
 #include "base/fd.h"
 #include "base/macros.h"
+#include "base/tempfile.h"
 #include "cluster/host/run.h"
 
 #define FILES_MAX   128u
@@ -54,24 +55,11 @@ static struct gb_spool_file *file_of(struct gb_job *job)
 
 /* ---- on a worker --------------------------------------------------------------------------- */
 
-/* Creates a temporary file in `dir` and unlinks it. Returns its descriptor or a negative errno. */
-static int create_unlinked(const char *dir)
-{
-    char path[PATH_MAX];
-    (void)snprintf(path, sizeof(path), "%s/.XXXXXX", dir);
-    int fd = mkostemp(path, O_CLOEXEC);
-    if (fd < 0) {
-        return -errno;
-    }
-    (void)unlink(path);
-    return fd;
-}
-
 static void write_bytes(struct gb_job *job)
 {
     struct gb_spool_file *file = file_of(job);
     if (file->fd < 0) {
-        file->fd = create_unlinked(file->cluster->options.dir);
+        file->fd = gb_tempfile_open(file->cluster->options.dir);
     }
     if (file->bytes.failed) {
         file->result = -ENOMEM;

@@ -2,17 +2,17 @@
 #include "cluster/peer/spill.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <unistd.h>
 
 #include "base/bits.h"
+#include "base/tempfile.h"
 
 int gb_spill_append(struct gb_spill *spill, const char *dir, const struct goblin_slice *parts,
                     size_t count)
 {
-    int fd = spill->len > 0 ? spill->fd : open(dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+    int fd = spill->len > 0 ? spill->fd : gb_tempfile_open(dir);
     if (fd < 0) {
-        return -errno;
+        return fd;
     }
     size_t len = spill->len;
     int rc = 0;

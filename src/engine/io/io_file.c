@@ -23,6 +23,7 @@
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/low_fds.h"
+#include "base/tempfile.h"
 #include "engine/io/boot_id.h"
 #include "engine/io/forks.h"
 
@@ -228,21 +229,14 @@ int gb_io_file_open(struct gb_io *io, const char *path, unsigned flags, struct g
     return 0;
 }
 
-/* Creates a file with a unique name and unlinks it at once, for file systems without O_TMPFILE. */
-static int open_and_unlink(struct gb_io *io, const char *dir, int os_flags)
+static int open_for_tempfile(void *io, const char *path, int flags)
 {
-    static atomic_uint serial; /* relaxed: only makes names unique within the process */
-    char path[PATH_MAX];
-    int len = snprintf(path, sizeof(path), "%s/.goblin-probe-%ld-%u", dir, (long)getpid(),
-                       atomic_fetch_add_explicit(&serial, 1, memory_order_relaxed));
-    if (len < 0 || (size_t)len >= sizeof(path)) {
-        return -ENAMETOOLONG;
-    }
-    int fd = open_unpooled(io, path, os_flags | O_CREAT | O_EXCL);
-    if (fd >= 0 || fd == -EINVAL) { /* open may reject O_DIRECT after it has created the file */
-        (void)gb_io_file_unlink(io, path);
-    }
-    return fd;
+    return open_unpooled(io, path, flags);
+}
+
+static void unlink_for_tempfile(void *io, const char *path)
+{
+    (void)gb_io_file_unlink(io, path);
 }
 
 static int open_in_memory(void)
@@ -256,11 +250,10 @@ static int open_in_memory(void)
 int gb_io_file_open_temporary(struct gb_io *io, const char *dir, unsigned flags,
                               struct gb_file **out)
 {
-    int os_flags = O_RDWR | ((flags & GB_OPEN_DIRECT) != 0 ? O_DIRECT : 0);
-    int fd = dir == NULL ? open_in_memory() : open_unpooled(io, dir, os_flags | O_TMPFILE);
-    if (dir != NULL && (fd == -EOPNOTSUPP || fd == -EISDIR || fd == -EINVAL)) {
-        fd = open_and_unlink(io, dir, os_flags);
-    }
+    const struct gb_tempfile_calls calls = {open_for_tempfile, unlink_for_tempfile, io};
+    bool direct = (flags & GB_OPEN_DIRECT) != 0;
+    int fd =
+        dir == NULL ? open_in_memory() : gb_tempfile_open_with(&calls, dir, direct ? O_DIRECT : 0);
     if (fd < 0) {
         return fd;
     }
@@ -269,7 +262,6 @@ int gb_io_file_open_temporary(struct gb_io *io, const char *dir, unsigned flags,
         close(fd);
         return -ENOMEM;
     }
-    bool direct = (flags & GB_OPEN_DIRECT) != 0;
     file->base.io = io;
     file->locked = false;
     file->alignment = direct ? query_direct_alignment(fd) : (struct gb_alignment){1, 1};

@@ -10,6 +10,7 @@
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/assert.h"
 #include "base/bits.h"
@@ -18,6 +19,7 @@
 #include "base/parts.h"
 #include "server/backend/backend_local.h"
 #include "server/backend/replicated.h"
+#include "server/loop/log.h"
 #include "server/util/metrics.h"
 
 /* ---- changes ------------------------------------------------------------------------------- */
@@ -184,7 +186,13 @@ int gb_backend_create_local(struct gb_backend **out, const struct gb_backend_loc
     uint64_t affordable = gb_max(16, stats.memory_budget_bytes / (32 * GB_MIB));
     local->streams_max = options->streams;
     local->direct_max = (unsigned)gb_min((options->streams + 1) / 2, affordable);
-    gb_spool_open(&local->spool, options->spool_dir, stats.disk_bytes / 4);
+    int rc = gb_spool_open(&local->spool, options->spool_dir, stats.disk_bytes / 4);
+    if (rc < 0 && options->log != NULL) {
+        const struct gb_log_field fields[] = {
+            GB_LOG_TEXT("directory", options->spool_dir), GB_LOG_TEXT("error", strerror(-rc)),
+            GB_LOG_TEXT("text", "long Redis commands will fail, and slow uploads will wait")};
+        gb_log_event(options->log, GOBLIN_LOG_WARN, "no_temporary_file", fields, 3);
+    }
     const bool protects_cache = stats.store_mode == 0 && local->spool.max_bytes > 0;
     local->unsized_max_bytes = protects_cache ? stats.disk_bytes / 16 : UINT64_MAX;
     local->durability = options->durability == GOBLIN_DURABILITY_DEFAULT ? GOBLIN_DURABILITY_NONE

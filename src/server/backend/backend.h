@@ -216,9 +216,12 @@ struct gb_backend {
     const struct gb_backend_ops *ops;
 };
 
+struct gb_log;
+
 struct gb_backend_local_options {
     struct goblin *store; /* borrowed, like `work`, until the backend is destroyed */
     struct gb_work *work;
+    struct gb_log *log;                /* may be NULL */
     const char *spool_dir;             /* NULL: no spool, so streams without a writer wait */
     unsigned streams;                  /* maximum number of streams with a writer */
     enum goblin_durability durability; /* the default with which the store was opened */

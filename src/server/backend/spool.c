@@ -8,14 +8,16 @@
 #include <unistd.h>
 
 #include "base/bits.h"
+#include "base/tempfile.h"
 
 #define SLOT_BYTES GB_MIB
 
-void gb_spool_open(struct gb_spool *spool, const char *dir, uint64_t max_bytes)
+int gb_spool_open(struct gb_spool *spool, const char *dir, uint64_t max_bytes)
 {
-    int fd = dir != NULL ? open(dir, O_TMPFILE | O_EXCL | O_RDWR | O_CLOEXEC, 0600) : -1;
-    *spool = (struct gb_spool){.fd = fd, .max_bytes = fd >= 0 ? max_bytes : 0};
+    int fd = dir != NULL ? gb_tempfile_open(dir) : -1;
+    *spool = (struct gb_spool){.fd = fd >= 0 ? fd : -1, .max_bytes = fd >= 0 ? max_bytes : 0};
     (void)pthread_mutex_init(&spool->lock, NULL);
+    return dir != NULL && fd < 0 ? fd : 0;
 }
 
 void gb_spool_close(struct gb_spool *spool)

@@ -45,8 +45,8 @@ struct gb_spooled {
 };
 
 /* Creates the spool's file in `dir`. If `dir` is NULL or the file cannot be created, the spool
- * refuses all bytes. */
-void gb_spool_open(struct gb_spool *spool, const char *dir, uint64_t max_bytes);
+ * refuses all bytes. Returns 0, or the negative errno of the creation. */
+int gb_spool_open(struct gb_spool *spool, const char *dir, uint64_t max_bytes);
 void gb_spool_close(struct gb_spool *spool);
 
 /* Appends data to an upload. Returns false if there is no space or the write failed; the upload's

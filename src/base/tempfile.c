@@ -1,0 +1,65 @@
+/* Temporary files without a name: see tempfile.h. */
+#include "base/tempfile.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <limits.h>
+#include <stdio.h>
+#include <sys/random.h>
+#include <unistd.h>
+
+#include "base/low_fds.h"
+
+/* The pid would not be unique: it is the same in every run of a container. */
+int gb_tempfile_choose_name(char name[GB_TEMPFILE_NAME_BYTES])
+{
+    uint64_t number = 0;
+    if (getrandom(&number, sizeof(number), 0) != (ssize_t)sizeof(number)) {
+        return -EIO;
+    }
+    (void)snprintf(name, GB_TEMPFILE_NAME_BYTES, ".goblin-%016" PRIx64 ".partial", number);
+    return 0;
+}
+
+int gb_tempfile_open_with(const struct gb_tempfile_calls *calls, const char *dir, int flags)
+{
+    flags |= O_RDWR | O_EXCL | O_CLOEXEC;
+    int fd = calls->open(calls->arg, dir, flags | O_TMPFILE);
+    if (fd != -EOPNOTSUPP && fd != -EISDIR && fd != -EINVAL) {
+        return fd;
+    }
+    char name[GB_TEMPFILE_NAME_BYTES];
+    char path[PATH_MAX];
+    int rc = gb_tempfile_choose_name(name);
+    if (rc < 0) {
+        return rc;
+    }
+    if ((size_t)snprintf(path, sizeof(path), "%s/%s", dir, name) >= sizeof(path)) {
+        return -ENAMETOOLONG;
+    }
+    fd = calls->open(calls->arg, path, flags | O_CREAT);
+    if (fd >= 0 || fd == -EINVAL) { /* open may reject O_DIRECT after it has created the file */
+        calls->unlink(calls->arg, path);
+    }
+    return fd;
+}
+
+static int open_path(void *arg, const char *path, int flags)
+{
+    (void)arg;
+    int fd = gb_low_fds_open(path, flags, 0600);
+    return fd < 0 ? -errno : fd;
+}
+
+static void unlink_path(void *arg, const char *path)
+{
+    (void)arg;
+    (void)unlink(path);
+}
+
+int gb_tempfile_open(const char *dir)
+{
+    static const struct gb_tempfile_calls plain = {.open = open_path, .unlink = unlink_path};
+    return gb_tempfile_open_with(&plain, dir, 0);
+}

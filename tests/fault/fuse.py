@@ -1,0 +1,47 @@
+"""What needs a temporary file also works where $TMPDIR, which holds the stores, has no O_TMPFILE."""
+import os
+import pathlib
+import subprocess
+import sys
+
+sys.path += [os.path.join(os.path.dirname(__file__), "../e2e", folder) for folder in ("lib", "redis")]
+from launch import until
+from resp import expect, run_tests
+
+VALUE = b"x" * 400000
+
+
+def test_the_file_system_has_no_unnamed_files(site):
+    try:
+        os.close(os.open(site.directory, os.O_TMPFILE | os.O_RDWR))
+    except OSError:
+        return
+    raise AssertionError("O_TMPFILE works here")
+
+
+def test_long_commands_use_the_spool(site):
+    redis = site.start()
+    expect(redis("SET", "a", VALUE), "OK")
+    expect(redis("APPEND", "a", "y"), len(VALUE) + 1)
+    expect(redis("RENAME", "a", "b"), "OK")
+    expect(redis("MSET", "c", VALUE, "d", VALUE), "OK")
+    expect([redis("MULTI"), redis("SET", "e", VALUE), redis("EXEC")], ["OK", "QUEUED", ["OK"]])
+    expect(redis("MGET", "b", "c", "d", "e"), [VALUE + b"y", VALUE, VALUE, VALUE])
+
+
+def test_a_kill_leaves_no_temporary_file(site):
+    expect(site.start()("MSET", "c", VALUE, "d", VALUE), "OK")
+    site.process.end()
+    until(lambda: not list(pathlib.Path(site.directory, "store").glob(".*")), "the hidden files to go")
+    expect(site.start()("GET", "d"), VALUE)
+
+
+def test_a_backup_is_written_and_restored(site):
+    expect(site.start()("SET", "a", VALUE), "OK")
+    goblin, backup = os.environ["GOBLIN"], site.directory + "/backup"
+    subprocess.run([goblin, "backup", "--server", site.process.addresses["http"], backup], check=True)
+    subprocess.run([goblin, "restore", backup, site.directory + "/copy"], check=True)
+    expect(subprocess.check_output([goblin, "get", site.directory + "/copy", "a"]), VALUE)
+
+
+run_tests(globals())
