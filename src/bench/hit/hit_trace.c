@@ -76,34 +76,78 @@ static int read_line(FILE *file, char line[GB_HIT_LINE_MAX_BYTES + 1], struct go
     return ferror(file) ? gb_explain_fail(error, -EIO, "%s", strerror(errno)) : 0;
 }
 
-/* Splits a line in place. Returns the number of fields, or FIELDS + 1 if there are too many. */
-static int split_line(char *line, const char *fields[FIELDS + 1])
+/* Removes the quotes of the field at *at in place, as in RFC 4180, and advances *at past it.
+ * Returns false if the field is not closed, or text follows its closing quote. */
+static bool unquote(char **at, const char *separators)
 {
-    char *rest = NULL;
-    int count = 0;
-    for (; count <= FIELDS; count++) {
-        const char *field = strtok_r(count == 0 ? line : NULL, " \t,", &rest);
-        if (field == NULL || field[0] == '#') {
-            break;
+    char *to = *at;
+    char *from = to + 1;
+    for (; from[0] != '"' || from[1] == '"'; from++) {
+        if (*from == '\0') {
+            return false;
         }
-        fields[count] = field;
+        from += *from == '"' ? 1 : 0;
+        *to++ = *from;
+    }
+    *to = '\0';
+    *at = from + 1;
+    return strchr(separators, **at) != NULL;
+}
+
+/* Splits a line in place. Returns the number of fields, FIELDS + 1 if there are too many, or
+ * -EINVAL for a misplaced quote. */
+static int split_line(char *at, const char *separators, const char *fields[FIELDS + 1])
+{
+    int count = 0;
+    for (at += strspn(at, separators); count <= FIELDS && *at != '\0' && *at != '#';
+         at += strspn(at, separators)) {
+        fields[count] = at;
+        if (*at != '"') {
+            at += strcspn(at, separators);
+        } else if (!unquote(&at, separators)) {
+            return -EINVAL;
+        }
+        if (*at != '\0') {
+            *at++ = '\0';
+        }
+        /* A spreadsheet may quote empty cells. */
+        count += fields[count][0] != '\0' ? 1 : 0;
     }
     return count;
 }
 
-static int parse_line(struct gb_hit_trace *trace, char *line, struct goblin_error *error)
+/* Returns the separator that a line such as "sep=;" declares, as spreadsheets write it, or NUL. */
+static char find_declared_separator(const char *line)
 {
-    line += gb_has_prefix(line, BYTE_ORDER_MARK) ? strlen(BYTE_ORDER_MARK) : 0;
-    const bool lacks_key = line[strspn(line, " \t")] == ',';
+    const bool is_quoted = line[0] == '"';
+    line += is_quoted ? 1 : 0;
+    if (strncasecmp(line, "sep=", 4) != 0 || line[4] == '\0' || strchr(",;|\t", line[4]) == NULL) {
+        return '\0';
+    }
+    const char padding[] = {line[4], ' ', is_quoted ? '"' : ' ', '\0'};
+    return line[4 + strspn(line + 4, padding)] == '\0' ? line[4] : '\0';
+}
+
+/* `separators` ends with the one that is no blank. */
+static int parse_line(struct gb_hit_trace *trace, char *line, const char *separators,
+                      struct goblin_error *error)
+{
+    const char *first = line + strspn(line, " \t");
+    const bool is_quoted = *first == '"';
+    const bool lacks_key = *first == separators[2] ||
+                           (gb_has_prefix(first, "\"\"") && strchr(separators, first[2]) != NULL);
     const char *fields[FIELDS + 1] = {"", "", "", ""};
-    const int count = split_line(line, fields);
+    const int count = split_line(line, separators, fields);
+    if (count < 0) {
+        return gb_explain_fail(error, count, "a quoted field must end with its closing quote");
+    }
     if (count == 0) {
         return 0;
     }
     if (lacks_key || strlen(fields[KEY]) > GB_CORPUS_KEY_MAX) {
         return gb_explain_fail(error, -EINVAL, "a key must have 1 to %d bytes", GB_CORPUS_KEY_MAX);
     }
-    const char *semicolon = strchr(fields[KEY], ';');
+    const char *semicolon = is_quoted ? NULL : strchr(fields[KEY], ';');
     if (count == 1 && semicolon != NULL && strspn(semicolon + 1, "0123456789") > 0) {
         return gb_explain_fail(
             error, -EINVAL,
@@ -130,9 +174,15 @@ int gb_hit_trace_read(struct gb_hit_trace *trace, FILE *file, const char *name,
                       struct goblin_error *error)
 {
     char line[GB_HIT_LINE_MAX_BYTES + 1] = "";
+    char separators[] = " \t,";
     for (uint64_t number = 1; !feof(file); number++) {
         int rc = read_line(file, line, error);
-        rc = rc < 0 ? rc : parse_line(trace, line, error);
+        char *text = line + (gb_has_prefix(line, BYTE_ORDER_MARK) ? strlen(BYTE_ORDER_MARK) : 0);
+        if (rc == 0 && number == 1 && find_declared_separator(text) != '\0') {
+            separators[2] = find_declared_separator(text);
+        } else if (rc == 0) {
+            rc = parse_line(trace, text, separators, error);
+        }
         if (rc < 0) {
             gb_explain_wrap(error, "%s:%" PRIu64, name, number);
             gb_explain_scrub(error);

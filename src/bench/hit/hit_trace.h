@@ -4,7 +4,8 @@
  *     KEY [SIZE [put]]
  *
  * Spaces, tabs or commas separate the fields, and a field that begins with '#' starts a comment.
- * Unlike in util/csv.h, quotes, bars and semicolons are part of a key, because URLs contain them.
+ * A field may be in quotes, and a first line such as "sep=;" replaces the comma. Unlike in
+ * util/csv.h, other quotes, bars and semicolons are part of a key, because URLs contain them.
  * Unlike in workload/trace.h, writes keep their place among the reads.
  *
  * Owns: zero a trace before use, and free it with gb_hit_trace_fini, also after an error.

@@ -55,6 +55,27 @@ static void hit_trace_read__accepts_common_separators_and_line_ends(void **state
     expect("\xef\xbb\xbf# key size\n # a b c d e\nx 1 put # a b\nx #2\r", "+0:1 0:1 ");
 }
 
+static void hit_trace_read__accepts_quoted_fields(void **state)
+{
+    (void)state;
+    expect("\"a\",\"10\",\"\"\na\n\"b, c\",7,\"put\"\n\"b, c\"\n\"\",\"\"\n",
+           "0:10 0:10 +1:7 1:7 ");
+    expect("\"a\"\"b\" 1\na\"b\n\"#c\" 2\n\"d;3\"", "0:1 0:1 1:2 2:4096 ");
+    expect("a\n\"b,1", "f:2: a quoted field must end with its closing quote");
+    expect("\"b\"c,1", "f:1: a quoted field must end with its closing quote");
+    expect("\"\",1", "f:1: a key must have 1 to 4096 bytes");
+}
+
+static void hit_trace_read__follows_a_declared_separator(void **state)
+{
+    (void)state;
+    expect("sep=,\r\na,1\r\n", "0:1 ");
+    expect("\xef\xbb\xbfsep=;;\na,b;1\n\"c;d\";2;put\na,b;;\n", "0:1 +1:2 0:1 ");
+    expect("\"SEP=|\"\na|1\n", "0:1 ");
+    expect("sep=;\n;1", "f:2: a key must have 1 to 4096 bytes");
+    expect("sep=a 1\nsep=; 2\n", "0:1 1:2 ");
+}
+
 static void hit_trace_read__names_the_bad_line(void **state)
 {
     (void)state;
@@ -133,6 +154,8 @@ int main(void)
         cmocka_unit_test(hit_trace_read__keeps_the_first_size_of_a_key),
         cmocka_unit_test(hit_trace_read__accepts_any_token_as_a_key),
         cmocka_unit_test(hit_trace_read__accepts_common_separators_and_line_ends),
+        cmocka_unit_test(hit_trace_read__accepts_quoted_fields),
+        cmocka_unit_test(hit_trace_read__follows_a_declared_separator),
         cmocka_unit_test(hit_trace_read__names_the_bad_line),
         cmocka_unit_test(hit_trace_read__enforces_the_limits),
         cmocka_unit_test(hit_trace_scale__multiplies_and_limits_the_sizes),
