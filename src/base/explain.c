@@ -59,6 +59,15 @@ void gb_explain_wrap(struct goblin_error *error, const char *format, ...)
     gb_explain_set(error, "%s%s%s", context.text, error->text[0] == '\0' ? "" : ": ", error->text);
 }
 
+void gb_explain_replace(struct goblin_error *error, const char *old, const char *replacement)
+{
+    const char *at = error != NULL ? strstr(error->text, old) : NULL;
+    if (at != NULL) {
+        gb_explain_set(error, "%.*s%s%s", (int)(at - error->text), error->text, replacement,
+                       at + strlen(old));
+    }
+}
+
 void gb_explain_scrub(struct goblin_error *error)
 {
     for (size_t i = 0; error != NULL && error->text[i] != '\0'; i++) {

@@ -31,6 +31,9 @@ __attribute__((format(printf, 2, 3))) int gb_explain_option(struct goblin_error 
 __attribute__((format(printf, 2, 3))) void gb_explain_wrap(struct goblin_error *error,
                                                            const char *format, ...);
 
+/* Replaces the first occurrence of `old` in the message, if there is one. */
+void gb_explain_replace(struct goblin_error *error, const char *old, const char *replacement);
+
 /* In a message, these words are followed by the memory that suffices. */
 #define GB_EXPLAIN_MEMORY "increase the memory limit to "
 

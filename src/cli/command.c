@@ -221,6 +221,7 @@ static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_setti
     if (verb->set_defaults != NULL) {
         verb->set_defaults(settings);
     }
+    store->busy_advice = verb->supports_remote ? ", or use --server if it is a server" : NULL;
     struct gb_config config = {.warn = print_warning};
     struct gb_client_server remote = {0};
     const struct gb_option_group groups[] = {

@@ -272,11 +272,16 @@ static size_t on_header(char *line, size_t size, size_t count, void *arg)
     return size * count;
 }
 
-static bool wants_body(const struct transfer *transfer)
+static bool has_wanted_status(const struct transfer *transfer)
 {
     int wanted = transfer->request->wanted_status;
-    return transfer->request->write != NULL &&
-           (transfer->status == wanted || wanted == GB_CLIENT_ANY_STATUS);
+    return transfer->status == wanted || wanted == GB_CLIENT_ANY_STATUS;
+}
+
+static bool wants_body(const struct transfer *transfer)
+{
+    const struct gb_client_request *request = transfer->request;
+    return (has_wanted_status(transfer) ? request->write : request->write_other) != NULL;
 }
 
 /* Passes body bytes to the caller. Returning 0 makes libcurl abort the transfer, so an unwanted
@@ -284,10 +289,12 @@ static bool wants_body(const struct transfer *transfer)
 static size_t on_write(char *data, size_t size, size_t count, void *arg)
 {
     struct transfer *transfer = arg;
+    const struct gb_client_request *request = transfer->request;
     if (!wants_body(transfer)) {
         return 0;
     }
-    transfer->canceled = transfer->request->write(transfer->request->arg, data, size * count) < 0;
+    transfer->canceled = (has_wanted_status(transfer) ? request->write : request->write_other)(
+                             transfer->request->arg, data, size * count) < 0;
     transfer->active_ns = gb_clock_ns();
     return transfer->canceled ? 0 : size * count;
 }

@@ -80,10 +80,12 @@ struct gb_client_request {
     int (*read)(void *arg, void *buffer, size_t len, size_t *got);
     uint64_t size_bytes; /* length of the request body, or GB_CLIENT_CHUNKED if unknown */
 
-    /* Receives the body of a response with `wanted_status`; other bodies are not read. May be NULL.
+    /* Receives the body of a response with `wanted_status`. If NULL, it is not read.
      * Returns 0, or a negative code to cancel the request. */
     int (*write)(void *arg, const void *data, size_t len);
     int wanted_status; /* or GB_CLIENT_ANY_STATUS */
+    /* Like `write`, for the body of a response with any other status. */
+    int (*write_other)(void *arg, const void *data, size_t len);
 
     void *arg;
 };

@@ -52,6 +52,15 @@ static int send_request(const struct gb_client_server *server,
     return result < 0 ? gb_explain_fail(transfer->error, result, "%s", error.text) : result;
 }
 
+/* Saves the start of the response body, for the error message. */
+static int on_response_body(void *arg, const void *data, size_t len)
+{
+    struct transfer *transfer = arg;
+    size_t at = strlen(transfer->response);
+    memcpy(transfer->response + at, data, gb_min(len, sizeof(transfer->response) - 1 - at));
+    return 0;
+}
+
 /* Turns an unsuccessful HTTP status into an explained error. */
 static int explain_status(const struct transfer *transfer, int status)
 {
@@ -136,6 +145,7 @@ int gb_remote_backup_save(const struct gb_client_server *server,
                                                               .target = "/?backup",
                                                               .write = on_backup_data,
                                                               .wanted_status = 200,
+                                                              .write_other = on_response_body,
                                                               .arg = &transfer});
     if (rc >= 0 && rc != 200) {
         rc = fetch_from_node(server, &transfer, rc);
@@ -164,15 +174,6 @@ static int on_restore_read(void *arg, void *buffer, size_t len, size_t *got)
     }
     transfer->local_error = rc;
     return rc;
-}
-
-/* Saves the start of the response body, for the error message. */
-static int on_response_body(void *arg, const void *data, size_t len)
-{
-    struct transfer *transfer = arg;
-    size_t at = strlen(transfer->response);
-    memcpy(transfer->response + at, data, gb_min(len, sizeof(transfer->response) - 1 - at));
-    return 0;
 }
 
 int gb_remote_backup_restore(const struct gb_client_server *server,

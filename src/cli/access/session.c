@@ -214,6 +214,9 @@ int gb_session_try_open(struct gb_session *session, const char *name,
     if (result == GOBLIN_OK) {
         result = apply_delayed_flush(session, merged.read_only, error);
     }
+    if (result == -EBUSY && settings->busy_advice != NULL && error != NULL) {
+        gb_explain_set(error, "%s%s", error->text, settings->busy_advice);
+    }
     if (result != GOBLIN_OK) {
         session->store = NULL;
         gb_session_release(session);

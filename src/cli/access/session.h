@@ -26,6 +26,7 @@ struct gb_session_settings {
     int index;     /* position in "hashed|packed"; -1: not given */
     uint64_t write_budget_day_bytes;
     uint64_t link_rate_bps;
+    const char *busy_advice; /* added to the error about a store that is in use; may be NULL */
 };
 
 extern const struct gb_option gb_session_options[];

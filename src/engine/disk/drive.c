@@ -372,10 +372,7 @@ void gb_drive_explain(const struct gb_drive *drive, int rc, struct goblin_error 
     const char *dir = drive->dir;
     switch (rc) {
     case -EBUSY:
-        gb_explain_set(error,
-                       "%s: the store is open in another process; stop that process, or use "
-                       "--server if it is a server",
-                       dir);
+        gb_explain_set(error, "%s: the store is open in another process; stop that process", dir);
         break;
     case GOBLIN_ENOTSTORE:
         gb_explain_set(error, "%s: neither empty nor a Goblin store; nothing was changed", dir);

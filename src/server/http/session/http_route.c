@@ -227,6 +227,11 @@ static enum gb_http_outcome route_admin(struct gb_http_conn *conn)
     if (endpoint == NULL && conn->http->options->monitoring_only) {
         return gb_http_respond_text(conn, 403, "this server restricts access to its keys");
     }
+    if (gb_http_backup_is_route(request)) {
+        return gb_http_respond_text(conn, 400,
+                                    "the admin listener serves no backups; give the "
+                                    "address of the HTTP or HTTPS listener");
+    }
     if (path_is(request, "/purge")) {
         return route_purge(conn);
     }
