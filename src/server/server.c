@@ -113,16 +113,6 @@ const char *gb_server_listener_name(const struct gb_listener *listener)
     return listener->admin ? "admin" : listener->protocol->name;
 }
 
-bool gb_server_is_exposed(const struct gb_listener *listener)
-{
-    static const char *const loopback[] = {"127.", "[::1]", "[::ffff:127."};
-    bool local = listener->is_unix;
-    for (size_t i = 0; i < GB_ARRAY_LEN(loopback); i++) {
-        local = local || strncmp(listener->address, loopback[i], strlen(loopback[i])) == 0;
-    }
-    return !local;
-}
-
 /* Opens the sockets for one configured address, and adds a listener for each address that it
  * resolves to. Fails if that makes more than GB_LOOP_LISTENERS_MAX. */
 static int add_listener(struct gb_server *server, const struct gb_server_listen *listen,
@@ -170,21 +160,42 @@ static int add_listener(struct gb_server *server, const struct gb_server_listen 
                 places[i].fds[j],
                 gb_allowance_first_buffer(&server->limits, server->limits.set.socket_bytes));
         }
-        if (listen->exposure_warning != NULL && gb_server_is_exposed(listener)) {
-            const struct gb_log_field fields[] = {GB_LOG_TEXT("address", listener->address),
-                                                  GB_LOG_TEXT("text", listen->exposure_warning)};
-            gb_log_event(server->log, GOBLIN_LOG_WARN, "exposed", fields, 2);
-        }
     }
     return GOBLIN_OK;
 }
 
+/* Warns about an exposed listener, and lists it for the metrics. */
+static void report_exposed(struct gb_server *server, const struct gb_listener *listener,
+                           const struct gb_server_listen *listen)
+{
+    const struct gb_exposed exposed = {listen->option, listener->address, listen->access.warning};
+    server->exposed[server->context.exposed_count++] = exposed;
+    server->context.exposed = server->exposed;
+    if (server->options.on_warning != NULL) {
+        struct goblin_error text;
+        gb_explain_set(&text, "%s: %s", exposed.address, exposed.warning);
+        server->options.on_warning(text.text);
+        return;
+    }
+    const struct gb_log_field fields[] = {GB_LOG_TEXT("address", exposed.address),
+                                          GB_LOG_TEXT("text", exposed.warning),
+                                          GB_LOG_TEXT("listener", exposed.listener)};
+    gb_log_event(server->log, GOBLIN_LOG_WARN, "exposed", fields, GB_ARRAY_LEN(fields));
+}
+
 static int open_listeners(struct gb_server *server, struct goblin_error *error)
 {
-    for (size_t i = 0; i < server->options.listen_count; i++) {
-        int rc = add_listener(server, &server->options.listen[i], error);
+    const struct gb_server_options *options = &server->options;
+    for (size_t i = 0; i < options->listen_count; i++) {
+        const unsigned first = server->listener_count;
+        int rc = add_listener(server, &options->listen[i], error);
         if (rc < 0) {
             return rc;
+        }
+        if (gb_exposure_applies(options->listen, options->listen_count, i)) {
+            for (unsigned j = first; j < server->listener_count; j++) {
+                report_exposed(server, &server->listeners[j], &options->listen[i]);
+            }
         }
     }
     return GOBLIN_OK;
@@ -384,6 +395,7 @@ static int create_backend(struct gb_server *server, struct goblin_error *error)
     const struct gb_backend_local_options backend_options = {
         .store = server->store,
         .work = server->work,
+        .log = server->log,
         .spool_dir = options->store.dirs[0],
         .streams = server->limits.set.streams,
         .durability = server->options.store.durability,

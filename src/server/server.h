@@ -19,6 +19,7 @@
 
 #include <goblin/goblin.h>
 
+#include "server/exposure.h"
 #include "server/loop/context.h"
 #include "server/loop/log.h"
 #include "server/loop/protocol.h"
@@ -38,7 +39,8 @@ struct gb_server_listen {
     /* "127.0.0.1:11211", "[::1]:0", ":11211" (all addresses), "/run/x.sock" or
      * "unix:relative.sock". A host name is resolved. */
     const char *address;
-    const char *exposure_warning; /* logged if other hosts can reach the address; may be NULL */
+    const char *option; /* that gave the address, without dashes; for messages */
+    struct gb_guest_access access;
     bool tls;
     bool admin;
     bool keeps_idle; /* no idle timeout unless limits.idle_ms is set explicitly */
@@ -84,7 +86,7 @@ struct gb_server_options {
                           struct gb_log *log, struct goblin_error *error);
     void *create_backend_arg;
 
-    /* Receives the warnings about options that do not fit the host; NULL: they are logged. */
+    /* Receives the warnings about sizes and exposed listeners; NULL: they are logged. */
     void (*on_warning)(const char *text);
 
     /* Called once, when all listeners accept; may be NULL. */
@@ -118,9 +120,6 @@ void gb_server_drain(struct gb_server *server);
  * goblin_close. */
 int gb_server_stop(struct gb_server *server);
 void gb_server_reload(struct gb_server *server);
-
-/* Returns whether a listener's address is neither loopback nor a unix socket. */
-bool gb_server_is_exposed(const struct gb_listener *listener);
 
 /* ---- a running server. Threads: any -------------------------------------------------------- */
 

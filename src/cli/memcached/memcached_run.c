@@ -21,6 +21,7 @@
 #include "cli/util/daemon.h"
 #include "cli/util/diagnostics.h"
 #include "cli/util/testclock.h"
+#include "server/conn/passwords.h"
 #include "server/http/http.h"
 #include "server/loop/listen.h"
 #include "server/loop/loop.h"
@@ -104,17 +105,11 @@ static void warn_of_store_mode(const struct program *program, struct gb_server *
     }
 }
 
-static void warn_of_exposure(const struct program *program, const struct gb_server *server)
+static void warn_of_missing_users(const struct gb_memcached_settings *settings)
 {
-    for (size_t i = 0; i < gb_server_listener_count(server); i++) {
-        const struct gb_listener *listener = gb_server_listener(server, i);
-        if (listener->admin && !program->admin.monitoring_only && gb_server_is_exposed(listener)) {
-            (void)gb_print_error(
-                GB_EXIT_OK,
-                "memcached: --admin %s: anyone can list and purge keys; -X prevents that",
-                program->settings.admin);
-            return;
-        }
+    struct goblin_error error;
+    if (settings->auth_file != NULL && gb_passwords_check_file(settings->auth_file, &error) < 0) {
+        (void)gb_print_error(GB_EXIT_OK, "memcached: warning: %s", error.text);
     }
 }
 
@@ -123,7 +118,7 @@ static void on_server_ready(void *arg, struct gb_server *server)
     struct program *program = arg;
     program->was_ready = true;
     warn_of_store_mode(program, server);
-    warn_of_exposure(program, server);
+    warn_of_missing_users(&program->settings);
     write_pid(program);
     write_port_file(server);
     if (program->ready_fd >= 0) {
@@ -162,11 +157,17 @@ static void fill_addresses(struct program *program)
 {
     const struct gb_memcached_settings *settings = &program->settings;
     for (unsigned i = 0; i < settings->listen_count; i++) {
+        bool tls = settings->tls && settings->listen[i].tls != GB_MEMCACHED_TLS_OFF;
+        bool has_login = settings->auth_file != NULL ||
+                         (tls && settings->tls_options.clients == GB_TLS_CLIENTS_REQUIRED);
         program->server.listen[program->server.listen_count++] = (struct gb_server_listen){
             .protocol = &gb_memcache_protocol,
             .options = program->memcache,
             .address = settings->listen[i].address,
-            .tls = settings->tls && settings->listen[i].tls != GB_MEMCACHED_TLS_OFF,
+            .option = "memcache",
+            .access = {has_login ? GB_GUESTS_REFUSED : GB_GUESTS_WRITE,
+                       "anyone can read, write and flush; use -Y, or -l 127.0.0.1"},
+            .tls = tls,
         };
     }
 }
@@ -187,6 +188,9 @@ static void fill_admin(struct program *program)
         .protocol = &gb_http_protocol,
         .options = &program->admin,
         .address = is_port ? program->admin_address : settings->admin,
+        .option = "admin",
+        .access = {program->admin.monitoring_only ? GB_GUESTS_AS_CHOSEN : GB_GUESTS_WRITE,
+                   "anyone can list and purge keys; -X prevents that"},
         .admin = true,
     };
 }
@@ -302,6 +306,8 @@ static void restate_error(const struct program *program, int result, struct gobl
         gb_explain_set(error, "-m %u%s", (unsigned)(program->server.memory_bytes / GB_MIB),
                        value + strcspn(value, " :"));
     }
+    gb_explain_replace(error, "(--degraded)", "(goblin serve --degraded)");
+    gb_explain_replace(error, "(--index packed)", "(-o index=packed)");
 }
 
 /* Runs the server until it shuts down, then removes the pid file. Returns the exit code. */

@@ -12,6 +12,7 @@
 #include "base/macros.h"
 #include "cli/access/verbs.h"
 #include "cli/serve/blame.h"
+#include "cli/serve/serve_access.h"
 #include "cli/serve/serve_dir.h"
 #include "cli/serve/serve_options.h"
 #include "cli/util/daemon.h"
@@ -138,7 +139,7 @@ struct service {
     const char *protocol;
     const struct gb_option_list *addresses;
     const void *options;
-    const char *if_exposed;
+    struct gb_guest_access access;
     bool tls;
     bool admin;
 };
@@ -158,7 +159,8 @@ static int add_service(struct gb_server_options *out, const struct service *serv
             .protocol = found,
             .options = service->options,
             .address = service->addresses->items[i],
-            .exposure_warning = service->if_exposed,
+            .option = service->option,
+            .access = service->access,
             .tls = service->tls,
             .admin = service->admin,
             /* Connection pools and routers expect idle connections to stay open. */
@@ -166,16 +168,6 @@ static int add_service(struct gb_server_options *out, const struct service *serv
         };
     }
     return GOBLIN_OK;
-}
-
-/* Returns the warning to log if other hosts can reach an HTTP listener, or NULL. */
-static const char *http_exposure_warning(const struct gb_serve_settings *settings,
-                                         const struct gb_serve_http *http)
-{
-    return settings->origin.url != NULL && http->open_to_writes && !http->options.read_only
-               ? "anyone can replace the origin's files with PUT; use --proxy, --http-read-only or "
-                 "--http-tokens"
-               : NULL;
 }
 
 /* Adds a listener for every address in the settings. If no address is given other than --admin,
@@ -194,24 +186,22 @@ static int add_services(struct gb_server_options *out, const struct gb_serve_set
     const struct gb_option_list *memcache =
         use_defaults && settings->origin.s3 == NULL ? &default_memcache : &settings->memcache;
     const void *http = &protocols->http.options;
-    const char *http_warning = http_exposure_warning(settings, &protocols->http);
-    const char *redis_warning =
-        settings->auth_file == NULL ? "anyone can read, write and flush; use --auth-file" : NULL;
-    const char *admin_warning =
-        protocols->http.open_to_writes ? "anyone can purge; use --http-tokens" : NULL;
+    struct gb_serve_access access;
+    int result = gb_serve_access_find(&access, settings, error);
     const struct service services[] = {
-        {"memcache", "memcache", memcache, protocols->memcache, .tls = false},
-        {"memcache-tls", "memcache", &settings->memcache_tls, protocols->memcache, .tls = true},
-        {"redis", "redis", &settings->redis, protocols->redis, redis_warning, .tls = false},
-        {"redis-tls", "redis", &settings->redis_tls, protocols->redis, redis_warning, .tls = true},
-        {"http", "http", use_defaults ? &default_http : &settings->http, http, http_warning,
+        {"memcache", "memcache", memcache, protocols->memcache, access.memcache, .tls = false},
+        {"memcache-tls", "memcache", &settings->memcache_tls, protocols->memcache,
+         access.memcache_tls, .tls = true},
+        {"redis", "redis", &settings->redis, protocols->redis, access.redis, .tls = false},
+        {"redis-tls", "redis", &settings->redis_tls, protocols->redis, access.redis, .tls = true},
+        {"http", "http", use_defaults ? &default_http : &settings->http, http, access.http,
          .tls = false},
-        {"https", "http", &settings->https, http, http_warning, .tls = true},
-        {"grpc", "grpc", &settings->cluster.grpc, &protocols->grpc, .tls = false},
-        {"grpc-tls", "grpc", &settings->cluster.grpc_tls, &protocols->grpc, .tls = true},
-        {"admin", "http", &protocols->http.admin, http, admin_warning, .admin = true},
+        {"https", "http", &settings->https, http, access.http, .tls = true},
+        {"grpc", "grpc", &settings->cluster.grpc, &protocols->grpc, access.grpc, .tls = false},
+        {"grpc-tls", "grpc", &settings->cluster.grpc_tls, &protocols->grpc, access.grpc_tls,
+         .tls = true},
+        {"admin", "http", &protocols->http.admin, http, access.admin, .admin = true},
     };
-    int result = GOBLIN_OK;
     for (size_t i = 0; result >= 0 && i < GB_ARRAY_LEN(services); i++) {
         result = add_service(out, &services[i], error);
     }
@@ -308,6 +298,9 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
     if (result >= 0) {
         result = gb_server_check(&options, &error);
     }
+    if (result >= 0) {
+        result = gb_serve_access_report(&options, settings, call->config->check, &error);
+    }
     if (result >= 0 && call->config->check) {
         result = gb_server_check_files(&options, &error);
         result = result < 0 ? result : gb_server_check_addresses(&options, NULL, &error);
@@ -399,6 +392,9 @@ static enum gb_exit run_node(const struct gb_verb_call *call)
     }
     if (result >= 0) {
         result = gb_server_check(&options, &error);
+    }
+    if (result >= 0) {
+        result = gb_serve_access_report(&options, settings, call->config->check, &error);
     }
     if (result >= 0) {
         result = gb_serve_cluster_run(cluster, &options, call->config->check, &error);

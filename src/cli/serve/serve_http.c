@@ -8,7 +8,6 @@
 
 #include "base/explain.h"
 #include "cli/util/diagnostics.h"
-#include "server/util/tokens.h"
 
 /* Returns a NUL-terminated copy of `len` bytes of `text`, owned by `http`, or NULL if memory runs
  * out. */
@@ -63,17 +62,6 @@ static int add_admin(struct gb_serve_http *http, const char *address)
     return address == NULL ? -ENOMEM : GOBLIN_OK;
 }
 
-/* Loads the token file, if there is one, to set http->open_to_writes. */
-static int detect_open_writes(struct gb_serve_http *http, struct goblin_error *error)
-{
-    struct gb_tokens *tokens = NULL;
-    int result = gb_tokens_load(&tokens, http->options.tokens_file, error);
-    http->open_to_writes = tokens == NULL || gb_tokens_check(tokens, gb_http_text_of(NULL),
-                                                             GB_ROLE_WRITE) == GB_TOKENS_ALLOWED;
-    gb_tokens_free(tokens);
-    return result;
-}
-
 int gb_serve_http_fill(struct gb_serve_http *out, const struct gb_serve_http_settings *settings,
                        bool secure, struct goblin_error *error)
 {
@@ -112,7 +100,6 @@ int gb_serve_http_fill(struct gb_serve_http *out, const struct gb_serve_http_set
     if (result == -ENOMEM) {
         gb_explain_set(error, "no memory");
     }
-    result = result < 0 ? result : detect_open_writes(out, error);
     return result < 0 ? result : gb_http_check(&out->options, error);
 }
 

@@ -91,6 +91,24 @@ void gb_passwords_free(struct gb_passwords *auth)
     }
 }
 
+int gb_passwords_check_file(const char *path, struct goblin_error *error)
+{
+    struct gb_passwords *auth = NULL;
+    int result = gb_passwords_load(&auth, path, error);
+    bool has_user = false;
+    for (size_t at = 0; auth != NULL && at < auth->len && !has_user;) {
+        has_user = *(const char *)next_entry(auth, &at).data != ':';
+    }
+    gb_passwords_free(auth);
+    if (result >= 0 && !has_user) {
+        return gb_explain_fail(error, -EINVAL,
+                               "authentication file %s has no user, so no client can log in; add a "
+                               "line NAME:PASSWORD",
+                               path);
+    }
+    return result;
+}
+
 void gb_passwords_reload(struct gb_passwords **table, const char *path, struct gb_log *log,
                          enum gb_passwords_occasion occasion)
 {

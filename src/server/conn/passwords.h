@@ -20,6 +20,9 @@ struct gb_passwords;
 int gb_passwords_load(struct gb_passwords **out, const char *path, struct goblin_error *error);
 void gb_passwords_free(struct gb_passwords *auth);
 
+/* Returns an error, explained, unless the file can be loaded and has a user who can log in. */
+int gb_passwords_check_file(const char *path, struct goblin_error *error);
+
 enum gb_passwords_occasion { GB_PASSWORDS_AT_SIGNAL, GB_PASSWORDS_AT_LOGIN };
 
 /* Replaces *table, unless it is NULL. On failure, keeps the old table and logs the error. A login

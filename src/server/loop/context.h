@@ -53,6 +53,13 @@ struct gb_size_flags {
     const char *disk;
 };
 
+/* A listener that needs no credentials, although it should (server/exposure.h). */
+struct gb_exposed {
+    const char *listener;
+    const char *address;
+    const char *warning;
+};
+
 struct gb_context {
     struct gb_loop **loops;
     unsigned loop_count;
@@ -64,6 +71,8 @@ struct gb_context {
     struct gb_size_flags size_flags;
     enum goblin_admit admit;
     uint64_t write_budget_day_bytes;
+    const struct gb_exposed *exposed;
+    unsigned exposed_count;
     int backlog;
     int64_t started_ms;
     /* Shared, so that any loop can resume a TLS session. */

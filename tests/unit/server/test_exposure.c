@@ -6,21 +6,26 @@
 
 #include <cmocka.h>
 
-#include "server/loop/loop.h"
 #include "server/server.h"
 
-#define EXPOSED(...) gb_server_is_exposed(&(struct gb_listener){__VA_ARGS__})
+static bool is_exposed(const char *address)
+{
+    const struct gb_server_listen listen = {.address = address, .access.guests = GB_GUESTS_WRITE};
+    return gb_exposure_applies(&listen, 1, 0);
+}
 
 static void exposure__spares_only_loopback_and_unix_sockets(void **state)
 {
     (void)state;
-    assert_false(EXPOSED(.address = "127.0.0.2:80"));
-    assert_false(EXPOSED(.address = "[::1]:80"));
-    assert_false(EXPOSED(.address = "/run/goblin.sock", .is_unix = true));
-    assert_true(EXPOSED(.address = "0.0.0.0:80"));
-    assert_true(EXPOSED(.address = "[::]:80"));
-    assert_true(EXPOSED(.address = "[::12]:80"));
-    assert_true(EXPOSED(.address = "192.0.2.127:80"));
+    assert_false(is_exposed("127.0.0.2:80"));
+    assert_false(is_exposed("[::1]:80"));
+    assert_false(is_exposed("[::ffff:127.0.0.1]:80"));
+    assert_false(is_exposed("/run/goblin.sock"));
+    assert_true(is_exposed(":80"));
+    assert_true(is_exposed("0.0.0.0:80"));
+    assert_true(is_exposed("[::]:80"));
+    assert_true(is_exposed("[::12]:80"));
+    assert_true(is_exposed("192.0.2.127:80"));
 }
 
 int main(void)
