@@ -46,10 +46,10 @@ static int commit_upload(struct gb_stream *stream, const struct goblin_put_optio
     return rc < 0 || rc == GOBLIN_OK ? rc : GB_TXN_EBUSY;
 }
 
-/* Owns: the writer. */
+/* Sets *version as goblin_writer_commit does. Owns: the writer. */
 static int fill_writer(struct gb_txn *txn, const struct gb_txn_key *key,
                        const struct goblin_put_options *options, struct goblin_writer *writer,
-                       unsigned char *window)
+                       unsigned char *window, uint64_t *version)
 {
     const uint64_t size = key->value.len;
     int rc = set_options(writer, options);
@@ -63,7 +63,7 @@ static int fill_writer(struct gb_txn *txn, const struct gb_txn_key *key,
         goblin_writer_abort(writer);
         return rc;
     }
-    return goblin_writer_commit(writer, NULL);
+    return goblin_writer_commit(writer, version);
 }
 
 static int stream_value(struct gb_txn *txn, const struct gb_txn_key *key,
@@ -71,18 +71,19 @@ static int stream_value(struct gb_txn *txn, const struct gb_txn_key *key,
 {
     struct goblin *store = txn->loop->store;
     struct goblin_writer *writer = NULL;
+    uint64_t version = 0; /* with one, the value may be stored despite an error */
     int rc = -ENOMEM;
     /* Only an ordinary writer can defer its durability. */
     if (options->durability == GOBLIN_DURABILITY_NONE) {
         rc = goblin_writer_begin(&writer, store, gb_txn_name(key), key->value.len,
                                  &(struct goblin_put_options){.durability = options->durability});
-        rc = rc < 0 ? rc : fill_writer(txn, key, options, writer, window);
+        rc = rc < 0 ? rc : fill_writer(txn, key, options, writer, window, &version);
     }
     /* Uploads that wait for this transaction's locks may hold all ordinary write blocks, and only a
      * copy may use the reserve of a full store. */
-    if (rc == -ENOMEM || rc == -ENOSPC) {
+    if ((rc == -ENOMEM || rc == -ENOSPC) && version == 0) {
         rc = goblin_writer_begin_copy(&writer, store, gb_txn_name(key), key->value.len);
-        rc = rc < 0 ? rc : fill_writer(txn, key, options, writer, window);
+        rc = rc < 0 ? rc : fill_writer(txn, key, options, writer, window, &version);
     }
     return rc;
 }

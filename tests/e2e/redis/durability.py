@@ -200,6 +200,27 @@ def test_a_kill_loses_no_acknowledged_write_of_concurrent_pipelines(site):
         site.process.stop()
 
 
+def test_concurrent_pipelines_of_batches_stay_isolated_and_whole(site):
+    def transfer(seed):
+        client, rng = site.connect(), random.Random(seed)
+        for _ in range(10):
+            pairs = [rng.sample(accounts, 2) for _ in range(20)]
+            replies = client.pipeline(*(command for a, b in pairs for command in (
+                ["MULTI"], ["DECR", a], ["INCR", b], ["INCR", "n"], ["EXEC"], ["MGET", *accounts])))
+            expect({sum(int(value or 0) for value in values) for values in replies[5::6]}, {0})
+
+    def increment():
+        memcached = site.memcached()
+        for _ in range(100):
+            assert memcached(b"incr n 1").isdigit()
+
+    accounts = range(12)
+    site.start("--threads", "2", "--durability", "written")("SET", "n", 0)
+    in_parallel(increment, *(lambda seed=seed: transfer(seed) for seed in range(4)))
+    site.process.end()
+    expect([site.start()("GET", "n"), sum(map(int, site.redis("MGET", *accounts)))], [b"900", 0])
+
+
 def lose_unsynced_writes(site, store, rng):
     """Undoes half of the writes to segments that no sync has covered. See failing_writes.c."""
     writes = []
