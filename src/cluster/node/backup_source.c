@@ -5,7 +5,7 @@
  * must not wait.
  *
  * Method: Each page has the next part of an export (export.c), which is read while the client takes
- * the previous page. The journal therefore need only reach back one page, and a client that
+ * the previous page. The log therefore need only reach back one page (retain.c), and a client that
  * disappears costs the memory of one. The walk waits for the repair of a damaged value. A key whose
  * value is lost is omitted: the last page counts it as lost, and has the totals without it (ADR
  * 45).
@@ -38,7 +38,8 @@ static void begin_backup(struct gb_node *node)
     GB_ASSERT(began);
     gb_codec_free(&backup->omitted);
     *backup = (struct gb_backup_source){.id = gb_rng_mix(node->next_id++) | 1,
-                                        .epoch = node->view->epoch};
+                                        .epoch = node->view->epoch,
+                                        .current_space = node->applied_space};
 }
 
 /* Returns the number with which the client requests the next page. It is never 0, which requests a
@@ -148,6 +149,9 @@ static int add_page(struct gb_node *node, struct gb_outbuf *out)
     rc = rc == GB_KV_EUNAVAILABLE ? 0 : rc;
     struct gb_backup_page page = {
         .id = backup->id, .number = backup->pages++, .state = node->applied.state};
+    if (export->index == node->applied.index) {
+        backup->current_space = node->applied_space;
+    }
     bool last = export->state == GB_EXPORT_COMPLETE;
     if (last) {
         account_for_omitted(node, &page.state);

@@ -14,6 +14,11 @@
  * a failed read, the copy pauses and resumes at the same place. An object with a damaged value is
  * sent marked as damaged, and the receiver fetches the value from other nodes (ADR 45).
  *
+ * Members that need a copy at the same time take turns. A voter interrupts a standby at once, and a
+ * standby never interrupts a voter. Among equals, each turn may last twice as long as the one that it
+ * has ended. So a slow link delays others by a bounded factor, and every copy finishes, even if it
+ * cannot resume.
+ *
  * Invariants: Writes never wait for a copy; a copy that falls behind the journal starts again.
  */
 #include <errno.h>
@@ -31,8 +36,8 @@
 #define WINDOW_MAX      8u
 /* After this many election timeouts, a leader that is not ready may send a copy to a voter. */
 #define STUCK_ELECTIONS 3
-/* The number of entries by which the receiver may lag when the copy ends. */
-#define CAUGHT_UP       16u
+/* The first turn, in election timeouts. An interrupted receiver needs as long to ask again. */
+#define TURN_ELECTIONS  5
 
 /* Returns whether this node may send a copy to the member. Normally it must be ready. But it
  * becomes ready through a commit, which may depend on a voter that needs a copy first. So after a
@@ -77,26 +82,59 @@ static bool is_needless(const struct gb_node *node, uint64_t to, const struct gb
            gb_consensus_match(node, to) >= gb_journal_oldest(&node->journal);
 }
 
+static bool is_voter(const struct gb_node *node, uint64_t id)
+{
+    const struct gb_kv_member *member = gb_effect_find_member(&node->members, id);
+    return member != NULL && member->voter;
+}
+
+/* Gives the member the turn, unless the receiver of the running copy keeps it. */
+static bool take_turn(struct gb_node *node, uint64_t to)
+{
+    const uint64_t receiver = node->copy_out.to;
+    struct gb_copy_turn *turn = &node->copy_out.turn;
+    GB_DEV_ASSERT(receiver == 0 || receiver == turn->member);
+    if (turn->member == to) {
+        return true;
+    }
+    const int64_t used_ms = node->now_ms - turn->began_ms;
+    int64_t length_ms = TURN_ELECTIONS * (int64_t)node->options.election_ms;
+    if (receiver != 0 && is_voter(node, to) == is_voter(node, receiver)) {
+        if (used_ms < turn->length_ms) {
+            return false;
+        }
+        length_ms = 2 * used_ms;
+    } else if (receiver != 0 && !is_voter(node, to)) {
+        return false;
+    }
+    *turn = (struct gb_copy_turn){.member = to, .began_ms = node->now_ms, .length_ms = length_ms};
+    return true;
+}
+
 /* Starts a copy. The request is ignored if this node has not applied up to the receiver's snapshot,
- * if a copy to another node is running, or if it repeats the current request. */
+ * if another node has the turn, or if it repeats the current request. */
 static void begin_copy(struct gb_node *node, uint64_t to, const struct gb_message *request)
 {
     struct gb_copy_out *out = &node->copy_out;
     unsigned flags = 0;
     if (!can_send_copy(node, to) || node->applied.index < request->snapshot_index ||
-        is_needless(node, to, request) ||
-        (out->to != 0 && (out->to != to || out->id == request->id))) {
+        is_needless(node, to, request) || (out->to == to && out->id == request->id) ||
+        !take_turn(node, to)) {
         return;
     }
-    if (out->to != 0) {
+    if (out->to == to) {
         gb_node_log(node, GOBLIN_LOG_INFO, "node %llu asks for its copy again",
                     (unsigned long long)to);
+    } else if (out->to != 0) {
+        gb_node_log(node, GOBLIN_LOG_INFO, "the copy to node %llu pauses for that to node %llu",
+                    (unsigned long long)out->to, (unsigned long long)to);
     }
     out->to = 0;
     if (!begin_export(node, request, &flags)) {
         return; /* the receiver repeats its request */
     }
     *out = (struct gb_copy_out){
+        .turn = out->turn,
         .to = to,
         .id = request->id,
         .walk_id = node->next_id++,
@@ -252,7 +290,7 @@ static bool send_chunk(struct gb_node *node)
 }
 
 /* Returns a text for the log if the copy has ended, or NULL if it continues. A copy lasts beyond
- * its last chunk, until the receiver's log has caught up. */
+ * its last chunk, until the receiver's log reaches that chunk. retain.c keeps the later entries. */
 static const char *check_end(struct gb_node *node)
 {
     struct gb_copy_out *out = &node->copy_out;
@@ -265,7 +303,7 @@ static const char *check_end(struct gb_node *node)
         out->match = match;
         out->progress_ms = node->now_ms;
     }
-    bool caught_up = !gb_node_leads(node) || match + CAUGHT_UP >= node->journal.last;
+    bool caught_up = !gb_node_leads(node) || match >= node->copy_export.index;
     if (delivered && !lacks_snapshot(node) && caught_up) {
         return "is complete";
     }
@@ -299,7 +337,7 @@ bool gb_copy_send_tick(struct gb_node *node)
         gb_node_log(node, GOBLIN_LOG_INFO, "the copy to node %llu %s", (unsigned long long)out->to,
                     end);
         gb_export_end(node, &node->copy_export);
-        out->to = 0;
+        out->to = out->turn.member = 0;
     } else if (has_sent_all(node) && node->now_ms - out->offered_ms >= gb_node_heartbeat_ms(node)) {
         offer_snapshot(node);
     }

@@ -55,8 +55,16 @@ struct gb_copy_in {
     int64_t offered_until_ms;  /* until when that offer counts as current */
 };
 
+/* The time for which a member may receive a copy while others wait (copy_send.c). */
+struct gb_copy_turn {
+    uint64_t member; /* 0: none */
+    int64_t began_ms;
+    int64_t length_ms;
+};
+
 /* The copy that this node sends. */
 struct gb_copy_out {
+    struct gb_copy_turn turn;
     uint64_t to; /* the receiver; 0: no copy is being sent */
     uint64_t id;
     uint64_t walk_id;
@@ -79,6 +87,7 @@ struct gb_backup_source {
     uint64_t id;    /* 0: none */
     uint64_t epoch; /* the view's epoch at the start; a change interrupts the backup */
     uint64_t pages;
+    uint64_t current_space;   /* the node's applied_space when the pages last reached its state */
     struct gb_outbuf omitted; /* the keys whose values are lost, each with a length prefix */
 };
 

@@ -8,7 +8,7 @@
  * crash (reports.c). While a member is absent, silent, not ready or far behind, every other node
  * adds the committed entries from the lowest resume index on to its archive (archive.h), since any
  * of them may be leading when the member returns. The entries are recent, so they are mostly taken
- * from memory. Once the log no longer reaches a member, that member is ignored. An archive that is
+ * from memory. Once the log no longer reaches a member, that member is ignored. A backup counts like a member. An archive that is
  * not extended ends when the journal is trimmed beyond it.
  *
  * Invariants: A healthy cluster writes no archive. Only entries that are committed and synced are
@@ -42,6 +42,14 @@ struct demand {
     bool is_at_risk;
 };
 
+/* Returns whether a member or a backup that lacks `lag` entries, and was last heard from at
+ * `heard_space`, may soon be behind the journal. */
+static bool is_far_behind(const struct gb_node *node, uint64_t lag, uint64_t heard_space)
+{
+    return lag > node->options.journal_entries / LAG_SHARE ||
+           node->applied_space - heard_space > node->options.journal_bytes / SILENT_SHARE;
+}
+
 static void add_member(const struct gb_node *node, uint64_t id, struct demand *demand)
 {
     const struct gb_report *report = gb_reports_latest(node, id);
@@ -52,10 +60,8 @@ static void add_member(const struct gb_node *node, uint64_t id, struct demand *d
     if (report != NULL) {
         resume = report->resume_index;
         last = gb_max(last, report->last_index);
-        is_at_risk =
-            gb_reports_current(node, id) == NULL || !report->ready ||
-            report->lag > node->options.journal_entries / LAG_SHARE ||
-            node->applied_space - report->heard_space > node->options.journal_bytes / SILENT_SHARE;
+        is_at_risk = gb_reports_current(node, id) == NULL || !report->ready ||
+                     is_far_behind(node, report->lag, report->heard_space);
     } else {
         resume = last;
         last = gb_max(last, node->reports.unheard_index);
@@ -67,17 +73,27 @@ static void add_member(const struct gb_node *node, uint64_t id, struct demand *d
     }
 }
 
+static bool backup_needs_log(const struct gb_node *node)
+{
+    return node->backup.id != 0 &&
+           node->backup_export.index + 1 >= gb_journal_oldest(&node->journal);
+}
+
 /* Returns the first entry that a copy or a backup needs, or UINT64_MAX. */
 static uint64_t first_for_exports(const struct gb_node *node)
 {
-    uint64_t next = node->backup_export.index + 1;
-    bool is_needed = node->backup.id != 0 && next >= gb_journal_oldest(&node->journal);
-    return gb_min(gb_copy_first_needed(node), is_needed ? next : UINT64_MAX);
+    return gb_min(gb_copy_first_needed(node),
+                  backup_needs_log(node) ? node->backup_export.index + 1 : UINT64_MAX);
 }
 
 static struct demand find_demand(const struct gb_node *node)
 {
-    struct demand demand = {.first = first_for_exports(node)};
+    const uint64_t applied = node->applied.index;
+    struct demand demand = {
+        .first = first_for_exports(node),
+        .is_at_risk = backup_needs_log(node) &&
+                      is_far_behind(node, applied - gb_min(node->backup_export.index, applied),
+                                    node->backup.current_space)};
     for (unsigned i = 0; i < node->members.count; i++) {
         if (node->members.list[i].id != node->id) {
             add_member(node, node->members.list[i].id, &demand);
