@@ -340,6 +340,18 @@ static void redraw_timeout(struct gb_node *node)
     }
 }
 
+/* A follower's responses wait behind its long message, such as a forwarded write. So the leader
+ * counts that message as a response which acknowledges nothing. Reads and leases still need a
+ * confirmed round. */
+static void note_live_peer(struct gb_node *node, struct gb_peer *peer)
+{
+    const struct gb_message nothing = {.type = GB_MESSAGE_APPENDED, .term = node->leading.term};
+    if (node->now_ms - peer->heard_ms >= gb_node_heartbeat_ms(node)) {
+        peer->heard_ms = node->now_ms;
+        receive_bodyless(node, peer->id, &nothing);
+    }
+}
+
 /* While the leader's message arrives, neither node may conclude that the other is dead. The
  * follower restarts its election timer, and once per heartbeat interval acknowledges its
  * committed and synced entries again. That is safe, because committed entries always match the
@@ -347,6 +359,11 @@ static void redraw_timeout(struct gb_node *node)
 void gb_consensus_receive_partial(struct gb_node *node, uint64_t from)
 {
     struct raft *raft = &node->consensus->raft;
+    struct gb_peer *peer = gb_node_peer(node, from);
+    if (peer != NULL) {
+        note_live_peer(node, peer);
+        return;
+    }
     if (from != node->leader || raft_state(raft) != RAFT_FOLLOWER) {
         return;
     }

@@ -1,9 +1,15 @@
-"""Relays in front of the nodes' peer ports, which can hold the traffic between chosen nodes."""
+"""Relays in front of the nodes' peer ports, which can hold or slow the traffic between chosen nodes."""
+import collections
+import contextlib
 import functools
+import math
 import os
+import queue
 import socket
 import threading
 import time
+
+Link = collections.namedtuple('Link', 'bytes_per_s delay_s', defaults=(math.inf, 0))
 
 
 def owner(port, to_port, nodes):
@@ -27,10 +33,19 @@ def owner(port, to_port, nodes):
     return None
 
 
+def send_when_due(delayed, sink):
+    for due_s, data in iter(delayed.get, None):
+        time.sleep(max(0, due_s - time.monotonic()))
+        with contextlib.suppress(OSError):
+            sink.sendall(data)
+        delayed.task_done()
+
+
 class Network:
     def __init__(self, nodes):
         self.nodes = nodes
         self.held = frozenset()  # (from, to): nothing passes; replaced as a whole
+        self.slow = {}  # (from, to): Link; replaced as a whole
         self.addresses = {}
         for node in nodes:
             listener = socket.create_server(('127.0.0.1', 0))
@@ -42,8 +57,12 @@ class Network:
         pairs = {(a.id, b.id) for a in minority for b in self.nodes if b not in minority}
         self.held = frozenset(pairs if one_way else pairs | {(b, a) for a, b in pairs})
 
+    def slow_down(self, members, link):
+        """Gives each direction of each connection of these members the link's rate and delay."""
+        self.slow = {(a.id, b.id): link for a in self.nodes for b in self.nodes if a in members or b in members}
+
     def heal(self):
-        self.held = frozenset()
+        self.held, self.slow = frozenset(), {}
 
     def accept(self, listener, node):
         while True:
@@ -66,14 +85,22 @@ class Network:
                 back.join()
 
     def copy(self, source, sink, pair):
-        try:
+        delayed = queue.Queue()
+        sender = threading.Thread(target=send_when_due, args=(delayed, sink), daemon=True)
+        sender.start()
+        with contextlib.suppress(OSError):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while data := source.recv(65536):
+            while data := source.recv(8192 if self.slow else 65536):
                 while self.held and pair() in self.held:
                     time.sleep(0.01)
-                sink.sendall(data)
-        except OSError:
-            pass
+                if link := self.slow and self.slow.get(pair()):
+                    time.sleep(len(data) / link.bytes_per_s)
+                    delayed.put((time.monotonic() + link.delay_s, data))
+                else:
+                    delayed.join()
+                    sink.sendall(data)
+        delayed.put(None)
+        sender.join()
         for end in (source, sink):
             try:
                 end.shutdown(socket.SHUT_RDWR)
