@@ -1,7 +1,8 @@
 /*
  * The calm time: a healed cluster under load, on links of limited speed. A majority stays healthy,
  * so every request must succeed in time and no election may happen. Meanwhile a backup is taken,
- * and one follower may take a full copy or be started from an old copy of its directory.
+ * and one follower may be slow and distant, take a full copy, or be started from an old copy of its
+ * directory.
  */
 #include "base/assert.h"
 #include "base/bits.h"
@@ -9,6 +10,7 @@
 
 #define CALM_MS      600
 #define BYTES_PER_MS 3000
+#define LAG_MS       400 /* three election timeouts, on a slow clock */
 
 /* A ready follower that the majority can do without; NULL: none. */
 static struct machine *find_spare(struct world *world, const struct machine *leader)
@@ -45,10 +47,26 @@ static void disturb(struct world *world, const struct machine *leader)
     if (machine != NULL && world_one_in(world, 3)) {
         roll_back(world, leader, machine);
     } else if (machine != NULL) {
-        world->links[leader - world->machines][machine - world->machines].bytes_per_ms =
-            BYTES_PER_MS >> world_below(world, 8);
-        machine->hurt = true;
-        gb_apply_mark_damaged(machine->node, "the simulator says so");
+        struct link *link = &world->links[leader - world->machines][machine - world->machines];
+        link->bytes_per_ms = BYTES_PER_MS >> world_below(world, 8);
+        link->delay_ms = (int64_t)world_below(world, WORLD_ELECTION_MS / 2);
+        if (!world_one_in(world, 3)) {
+            machine->hurt = true;
+            gb_apply_mark_damaged(machine->node, "the simulator says so");
+        }
+    }
+}
+
+/* A node that says that it is ready has applied what was committed LAG_MS ago. */
+static void check_lag(struct world *world, uint64_t old_commit)
+{
+    struct gb_kv_status status;
+    if (world->spare != NULL && world->spare->node != NULL) {
+        gb_node_status(world->spare->node, &status);
+        if (status.ready && status.applied_index < old_commit) {
+            world_fail(world, "node %llu is far behind, and says that it is ready",
+                       (unsigned long long)status.id);
+        }
     }
 }
 
@@ -125,8 +143,11 @@ void calm_run(struct world *world)
     world->calm = true;
     world->calm_since_ms = world_real_ms(world);
     disturb(world, leader);
+    uint64_t commits[CALM_MS];
     for (unsigned ms = 0; ms < CALM_MS && world->result->why[0] == '\0'; ms++) {
         uint64_t last = leader->node->journal.last;
+        commits[ms] = leader->node->commit;
+        check_lag(world, ms >= LAG_MS ? commits[ms - LAG_MS] : 0);
         ending_back_up(world, leader);
         faults_step(world);
         logged_bytes += bytes_after(&leader->node->journal, last);

@@ -53,6 +53,7 @@ void network_draw(struct world *world)
             struct link *link = &world->links[i][j];
             link->cut = world_below(world, 100) < percent || i == alone || j == alone;
             link->bytes_per_ms = slow && world_one_in(world, 3) ? 100 << world_below(world, 5) : 0;
+            link->delay_ms = slow && world_one_in(world, 3) ? 10 << world_below(world, 4) : 0;
             link->sent_until = 0;
         }
     }
@@ -77,11 +78,11 @@ void network_greet(struct machine *machine)
 
 static int64_t draw_delay_ms(struct world *world, struct link *link, size_t bytes)
 {
-    int64_t queued_ms = 0;
+    int64_t queued_ms = link->delay_ms;
     if (link->bytes_per_ms != 0) {
         int64_t now = world->now_ms * link->bytes_per_ms;
         link->sent_until = (link->sent_until > now ? link->sent_until : now) + (int64_t)bytes;
-        queued_ms = (link->sent_until - now) / link->bytes_per_ms;
+        queued_ms += (link->sent_until - now) / link->bytes_per_ms;
     }
     if (!world->rough) {
         return 1 + queued_ms;

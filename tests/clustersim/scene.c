@@ -192,6 +192,11 @@ int of_four(void **state)
     return create(state, 4, PLAIN);
 }
 
+int of_five(void **state)
+{
+    return create(state, 5, PLAIN);
+}
+
 int with_leases(void **state)
 {
     return create(state, 3, LEASES);

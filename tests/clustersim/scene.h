@@ -59,6 +59,7 @@ int of_three(void **state);
 int of_three_cold(void **state);
 int of_three_in_format_1(void **state);
 int of_four(void **state);
+int of_five(void **state);
 int with_leases(void **state);
 int destroy(void **state);
 

@@ -22,6 +22,7 @@
 struct link {
     bool cut;
     int64_t bytes_per_ms; /* 0: no limit */
+    int64_t delay_ms;     /* that its length adds to each packet */
     int64_t sent_until;   /* when it is free again, in bytes since the start of time */
     uint64_t entry_bytes; /* that it has carried */
 };

@@ -377,6 +377,7 @@ bool gb_node_tick(struct gb_node *node)
     release_buffers(node);
     gb_route_complete_writes(node);
     gb_members_tick(node);
+    gb_lag_tick(node);
     /* Send reports, and evaluate or forward new calls. */
     gb_reports_tick(node);
     gb_quota_tick(node);
@@ -421,7 +422,7 @@ static void describe_members(const struct gb_node *node, struct gb_kv_status *st
         uint64_t id = status->members.list[i].id;
         status->match_index[i] =
             gb_contacts_is_excluded(node, id) ? 0 : gb_consensus_match(node, id);
-        status->member_ready[i] = id == node->id && node->ready;
+        status->member_ready[i] = id == node->id && gb_lag_can_serve(node);
         for (unsigned j = 0; j < node->leading.peer_count; j++) {
             const struct gb_peer *peer = &node->leading.peers[j];
             status->member_ready[i] |= peer->id == id && peer->ready && gb_read_is_live(node, peer);
@@ -449,7 +450,7 @@ void gb_node_status(const struct gb_node *node, struct gb_kv_status *status)
     status->role = (gb_node_leads(node) && !has_leader) || gb_health_is_withdrawn(node)
                        ? GB_KV_FOLLOWER
                        : gb_consensus_role(node);
-    status->ready = node->ready && status->leader != 0;
+    status->ready = gb_lag_can_serve(node) && status->leader != 0;
     status->withdrawn = gb_health_is_withdrawn(node);
     status->stalled = node->health.state == GB_HEALTH_STALLED;
     status->route_version = node->view->route_version;

@@ -172,6 +172,15 @@ static inline bool gb_health_is_withdrawn(const struct gb_node *node)
     return node->health.state >= GB_HEALTH_REMOVED;
 }
 
+/* ---- lag.c --------------------------------------------------------------------------------- */
+
+/* Reports the read index of all tickets up to `ticket`. */
+void gb_lag_resolve(struct gb_node *node, uint64_t ticket, uint64_t index);
+void gb_lag_tick(struct gb_node *node);
+/* Returns whether the node's data may be read, and is current. Only such a node calls itself
+ * ready. */
+bool gb_lag_can_serve(const struct gb_node *node);
+
 /* ---- reports.c, quota.c -------------------------------------------------------------------- */
 
 /* Forgets the capacity of a peer that has just connected, since it may have been resized. */

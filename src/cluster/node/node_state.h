@@ -35,6 +35,15 @@ struct gb_reads {
     struct gb_calls unapplied;   /* reads that wait for their index, version or readiness */
 };
 
+/* The state of lag.c. */
+struct gb_lag {
+    enum { GB_PROBE_NONE, GB_PROBE_ASKING, GB_PROBE_APPLYING, GB_PROBE_DONE } probe;
+    uint64_t ticket;
+    uint64_t index; /* the ticket's read index, once it has arrived */
+    int64_t began_ms;
+    int64_t current_until_ms;
+};
+
 /* This node's estimate of cluster time. */
 struct gb_clock {
     int64_t ahead_ms; /* the estimate minus the monotonic clock */
@@ -122,6 +131,7 @@ struct gb_node {
     struct gb_timeouts timeouts;
     struct gb_reports reports;
     struct gb_health health;
+    struct gb_lag lag;
     struct gb_clock clock;
 
     struct gb_consensus *consensus;

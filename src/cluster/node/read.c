@@ -134,6 +134,7 @@ static void resolve_ticket(struct gb_node *node, uint64_t ticket, uint64_t index
     struct gb_reads *reads = &node->reads;
     reads->resolved = gb_max(reads->resolved, ticket);
     resolve_readiness(node, ticket, index);
+    gb_lag_resolve(node, ticket, index);
     while (reads->unconfirmed.first != NULL && reads->unconfirmed.first->ticket <= ticket) {
         struct gb_call *call = gb_route_pop(&reads->unconfirmed);
         call->index = index;
@@ -231,8 +232,8 @@ static void confirm_round(struct gb_node *node, uint64_t from, const struct gb_m
     if (round->hint != 0 && !gb_node_leads(node)) {
         gb_clock_on_round(node, clamp_time(round->hint), clamp_time(round->step));
     }
-    bool ready = node->ready && !node->retiring && node->health.state != GB_HEALTH_STALLED &&
-                 !gb_node_cannot_read(node);
+    bool ready = gb_lag_can_serve(node) && !node->retiring &&
+                 node->health.state != GB_HEALTH_STALLED && !gb_node_cannot_read(node);
     const struct gb_message message = {
         .type = GB_MESSAGE_CONFIRMED,
         .flags = ready ? GB_MESSAGE_READY : 0u,

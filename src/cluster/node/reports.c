@@ -125,7 +125,7 @@ static uint64_t own_resume_index(const struct gb_node *node)
 void gb_reports_tick(struct gb_node *node)
 {
     struct gb_reports *reports = &node->reports;
-    bool ready = node->ready && gb_node_has_live_leader(node);
+    bool ready = gb_lag_can_serve(node) && gb_node_has_live_leader(node);
     if (node->now_ms < reports->send_at_ms && ready == reports->sent_ready &&
         node->applied_space - reports->sent_space <
             node->options.journal_bytes / REPORTS_PER_JOURNAL) {

@@ -179,6 +179,7 @@ static void ttl__that_ends_while_all_are_down_is_not_served(void **state)
     op.options = GB_KV_SET_TTL;
     op.ttl_ms = 60000;
     assert_int_equal(result_of(world, op), GOBLIN_OK);
+    network_drop(world, 0); /* no message outlasts both ends of its connection */
     world->now_ms += 61000;
     for (unsigned i = 0; i < 3; i++) {
         machine_crash(&world->machines[i], true);

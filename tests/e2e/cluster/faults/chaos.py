@@ -13,7 +13,7 @@ import time
 
 import disks
 from history import OK, REFUSED, UNKNOWN, Op, test_checker, violations
-from network import Network
+from network import Link, Network
 from nodes import NETWORK_ERRORS, Node, Program, free_ports, settle, until
 from protocols import Grpc, by_http, by_memcached
 
@@ -118,6 +118,14 @@ class Faults:
     def one_way_partition(self):
         self.partition(one_way=True)
 
+    def slow_members(self, link=Link(bytes_per_s=5000)):
+        self.network.slow_down(self.victims(), link)
+        self.load.progress(3 * OPS_PER_FAULT)
+        self.network.heal()
+
+    def distant_members(self):
+        self.slow_members(Link(delay_s=self.rng.choice((0.025, 0.05, 0.1))))
+
     def rolling_restart(self):
         for node in self.rng.sample(self.nodes, len(self.nodes)):
             node.end(signal.SIGTERM)
@@ -147,8 +155,8 @@ class Faults:
             disks.empty(node)
 
     def forever(self):
-        kinds = [self.kill, self.pause, self.partition, self.one_way_partition,
-                 self.rolling_restart, self.kill_all] + [self.full_disk] * bool(self.small)
+        kinds = [self.kill, self.pause, self.partition, self.one_way_partition, self.slow_members,
+                 self.distant_members, self.rolling_restart, self.kill_all] + [self.full_disk] * bool(self.small)
         while True:
             yield from self.rng.sample(kinds, len(kinds))
 

@@ -1,0 +1,57 @@
+/*
+ * Determines whether a node is current enough to serve a read now.
+ *
+ * Problem: A node whose data is intact may still be far behind, as after a pause or on a slow link.
+ * Its own indexes do not show that, because the leader's commit index arrives behind the entries.
+ *
+ * Method: The node reads. A *probe* takes a ticket like any read (read.c), and succeeds once the
+ * node has applied its read index. The node is *current* for a limited time from the start of its
+ * last successful probe, so a probe that took too long counts for nothing.
+ *
+ * Invariants: A current node has applied every write that was acknowledged before that time. At
+ * most one probe is pending.
+ */
+#include "base/assert.h"
+#include "base/bits.h"
+#include "cluster/node/node_internal.h"
+
+/* The limit is that for a missing quorum (health.c), but well below the timeout of a request. */
+#define LIMIT_ELECTIONS  3u
+#define LIMIT_MAX_MS     5000u
+#define PROBES_PER_LIMIT 6
+
+static int64_t limit_ms(const struct gb_node *node)
+{
+    return (int64_t)gb_min((uint64_t)LIMIT_ELECTIONS * node->options.election_ms, LIMIT_MAX_MS);
+}
+
+void gb_lag_resolve(struct gb_node *node, uint64_t ticket, uint64_t index)
+{
+    struct gb_lag *lag = &node->lag;
+    if (lag->probe == GB_PROBE_ASKING && lag->ticket <= ticket) {
+        lag->probe = GB_PROBE_APPLYING;
+        lag->index = index;
+    }
+}
+
+void gb_lag_tick(struct gb_node *node)
+{
+    struct gb_lag *lag = &node->lag;
+    if (lag->probe == GB_PROBE_APPLYING && node->applied.index >= lag->index) {
+        GB_DEV_ASSERT(lag->began_ms <= node->now_ms);
+        lag->probe = GB_PROBE_DONE;
+        lag->current_until_ms = lag->began_ms + limit_ms(node);
+    }
+    if (lag->probe == GB_PROBE_NONE ||
+        (lag->probe == GB_PROBE_DONE &&
+         node->now_ms - lag->began_ms >= limit_ms(node) / PROBES_PER_LIMIT)) {
+        lag->probe = GB_PROBE_ASKING;
+        lag->ticket = gb_read_request_ticket(node);
+        lag->began_ms = node->now_ms;
+    }
+}
+
+bool gb_lag_can_serve(const struct gb_node *node)
+{
+    return node->ready && node->now_ms < node->lag.current_until_ms;
+}
