@@ -170,5 +170,9 @@ void gb_options_explain(const struct gb_option_rejection *rejection, struct gobl
 
 /* Prints the help for the options. */
 void gb_options_print(FILE *out, const struct gb_option_group *groups, size_t group_count);
+void gb_options_print_row(FILE *out, const struct gb_option *row);
+/* Prints an option's description from `column` on, in lines of at most 100 columns. The current
+ * line has `used` columns already. */
+void gb_options_print_help(FILE *out, int used, int column, const char *text);
 
 #endif

@@ -10,7 +10,7 @@
 #include "base/options.h"
 #include "base/units.h"
 
-enum { HELP_COLUMN = 30, NAME_MAX_BYTES = 40 };
+enum { LINE_COLUMNS = 100, HELP_COLUMN = 30, NAME_MAX_BYTES = 40 };
 
 /* Returns the Levenshtein distance between `typed` and the lower-case `name`, ignoring the case of
  * `typed`. `typed_len` must be at most NAME_MAX_BYTES. */
@@ -181,7 +181,26 @@ void gb_options_explain(const struct gb_option_rejection *rejection, struct gobl
     }
 }
 
-static void print_row(FILE *out, const struct gb_option *row)
+void gb_options_print_help(FILE *out, int used, int column, const char *text)
+{
+    if (used >= column) {
+        (void)fputc('\n', out);
+        used = 0;
+    }
+    do {
+        int len = (int)strlen(text);
+        if (len > LINE_COLUMNS - column) {
+            const char *blank = memrchr(text, ' ', (size_t)(LINE_COLUMNS - column) + 1);
+            len = blank != NULL ? (int)(blank - text) : (int)strcspn(text, " ");
+        }
+        (void)fprintf(out, "%*s%.*s\n", column - used, "", len, text);
+        text += len;
+        text += strspn(text, " ");
+        used = 0;
+    } while (*text != '\0');
+}
+
+void gb_options_print_row(FILE *out, const struct gb_option *row)
 {
     char letter[8] = "    ";
     if (row->letter != 0) {
@@ -190,10 +209,7 @@ static void print_row(FILE *out, const struct gb_option *row)
     bool takes_value = row->kind != GB_OPTION_FLAG && row->kind != GB_OPTION_HELP;
     int used = fprintf(out, "  %s--%s%s%s", letter, row->name, takes_value ? " " : "",
                        takes_value ? row->value : "");
-    if (used >= HELP_COLUMN) {
-        used = fprintf(out, "\n") - 1;
-    }
-    (void)fprintf(out, "%*s%s\n", HELP_COLUMN - used, "", row->help);
+    gb_options_print_help(out, used, HELP_COLUMN, row->help);
 }
 
 void gb_options_print(FILE *out, const struct gb_option_group *groups, size_t group_count)
@@ -203,7 +219,7 @@ void gb_options_print(FILE *out, const struct gb_option_group *groups, size_t gr
             if (row->topic != NULL || row == groups[i].options) {
                 (void)fprintf(out, "\n%s:\n", row->topic != NULL ? row->topic : groups[i].title);
             }
-            print_row(out, row);
+            gb_options_print_row(out, row);
         }
     }
 }

@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/macros.h"
 #include "cli/access/verbs.h"
 #include "cli/config/config.h"
@@ -56,7 +57,13 @@ static const struct gb_verb *find_verb(const char *name)
 
 static void print_overview(FILE *out)
 {
-    (void)fputs("usage: goblin COMMAND OPERANDS [OPTIONS]\n\n", out);
+    (void)fputs("usage: goblin COMMAND OPERANDS [OPTIONS]\n\n"
+                "Examples:\n"
+                "    goblin serve\n"
+                "    goblin put --server 127.0.0.1:8080 photo photo.jpg\n"
+                "    goblin top 127.0.0.1:8080\n\n"
+                "Commands:\n",
+                out);
     for (size_t i = 0; i < VERB_COUNT; i++) {
         (void)fprintf(out, "  %-9s  %s\n", verbs[i]->name, verbs[i]->summary);
     }
@@ -70,12 +77,27 @@ static void print_overview(FILE *out)
         out);
 }
 
+static void print_common_options(FILE *out, const struct gb_verb *verb)
+{
+    const struct gb_option_group groups[] = {{"", verb->options, NULL},
+                                             {"", gb_session_options, NULL}};
+    (void)fputs("\nCommon options:\n", out);
+    for (const char *const *name = verb->common; *name != NULL; name++) {
+        const struct gb_option *row = gb_options_find(groups, GB_ARRAY_LEN(groups), *name);
+        GB_ASSERT(row != NULL);
+        gb_options_print_row(out, row);
+    }
+}
+
 static void print_verb(FILE *out, const struct gb_verb *verb)
 {
     (void)fprintf(out, "usage: goblin %s%s%s [OPTIONS]\n\n%s.\n", verb->name,
                   verb->operands[0] == '\0' ? "" : " ", verb->operands, verb->summary);
     if (verb->details != NULL) {
         (void)fprintf(out, "\n%s\n", verb->details);
+    }
+    if (verb->common != NULL) {
+        print_common_options(out, verb);
     }
     gb_options_print(out, &(struct gb_option_group){"Options", verb->options, NULL}, 1);
     if (verb->supports_remote) {

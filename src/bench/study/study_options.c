@@ -144,7 +144,8 @@ static void study_help(void)
     gb_flags_help(study_flags, stdout);
     printf("\nEngines:\n");
     for (size_t i = 0; gb_engine_table[i]; i++) {
-        printf("  %-20s %s\n", gb_engine_table[i]->name, gb_engine_table[i]->describe);
+        gb_options_print_help(stdout, printf("  %s", gb_engine_table[i]->name), 23,
+                              gb_engine_table[i]->describe);
     }
     printf("\n"
            "Exit codes: 0 success, 1 error or wrong data, 2 usage error.\n");

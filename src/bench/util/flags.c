@@ -121,7 +121,7 @@ void gb_flags_help(const struct gb_option *flags, FILE *out)
     for (; flags->name; flags++) {
         int len = fprintf(out, "  --%s%s%s", flags->name, flags->value ? " " : "",
                           flags->value ? flags->value : "");
-        fprintf(out, "%*s%s\n", len < HELP_COLUMN ? HELP_COLUMN - len : 1, "", flags->help);
+        gb_options_print_help(out, len, HELP_COLUMN, flags->help);
     }
     fprintf(out, "  --help%*sshow this help\n", HELP_COLUMN - 8, "");
 }

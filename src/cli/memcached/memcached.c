@@ -64,7 +64,7 @@ static const struct row rows[] = {
      "access mask for the unix socket, in octal (default: 700)"},
     {'A', "enable-shutdown", NULL, EFFECT_FLAG, AT(shutdown), "enable the shutdown command"},
     {'l', "listen", "addr", EFFECT_LISTEN, 0,
-     "addresses to listen on, comma-separated, with optional ports (default: all);\n"
+     "addresses, comma-separated, with optional ports (default: all);\n"
      "    notls:<addr> disables TLS for one address"},
     {'d', "daemon", NULL, EFFECT_FLAG, AT(daemon), "run as a daemon"},
     {'r', "enable-coredumps", NULL, EFFECT_FLAG, AT(core_dumps), "maximize core file limit"},

@@ -426,16 +426,26 @@ static enum gb_exit run_serve(const struct gb_verb_call *call)
     return settings->cluster.node.dir != NULL ? run_node(call) : run_standalone(call);
 }
 
+static const char *const common_options[] = {"memory", "store",     "store-size", "store-mode",
+                                             "redis",  "memcache",  "http",       "proxy",
+                                             "admin",  "auth-file", NULL};
+
 const struct gb_verb gb_verbs_serve = {
     .name = "serve",
     .operands = "",
     .summary = "Serves a store over the network",
     .details =
+        "Examples:\n"
+        "    goblin serve --store /srv/cache --store-size 100G --memory 1G --redis 127.0.0.1:6379\n"
+        "    goblin serve --store /srv/mirror --store-size 50G --http :3142 --proxy "
+        "http://deb.debian.org\n"
+        "    goblin serve --config /etc/goblin/serve.ini --check-config\n\n"
         "Without options, serves a cache in a private directory: memcached on 127.0.0.1:11211\n"
         "and HTTP on 127.0.0.1:8080. ADDRESS is HOST:PORT, [IPV6]:PORT, :PORT or /SOCKET.\n"
         "SIGTERM and SIGUSR1 finish running requests and exit. SIGHUP reopens the logs and\n"
         "reloads certificates, tokens, passwords and S3 keys.",
     .options = gb_serve_options,
+    .common = common_options,
     .settings_bytes = sizeof(struct gb_serve_settings),
     .set_defaults = set_defaults,
     .operands_max = 0,

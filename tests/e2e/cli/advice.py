@@ -38,7 +38,7 @@ def commands():
 @functools.cache
 def options_of(command):
     text = run("memcached", "-h") if command == "memcached" else run("help", *command.split())
-    return set(re.findall(rf"^ *(?:-\w,? +)?({OPTION})", text, re.MULTILINE)) | {"--help", "--version"}
+    return set(re.findall(rf"^ {{0,6}}(?:-\w,? +)?({OPTION})", text, re.MULTILINE)) | {"--help", "--version"}
 
 
 def unknown_options(message, printers):
