@@ -28,7 +28,7 @@ export JOBS FUZZ_SECONDS
 .PHONY: cluster cluster-sim cluster-chaos netmany jitter pressure throttled clients format install clean
 .PHONY: cache-tests proxy-traffic need-build need-demo need-format need-check need-test need-test-all need-clients
 .PHONY: sanitizer-builds newest oldest s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
-.PHONY: test-arm64 need-arm64 overload valkey
+.PHONY: reference test-arm64 need-arm64 overload valkey
 .PHONY: recipes need-recipes test-container need-container
 
 COMMON_TARGETS := help-all|build|demo|cluster|test|install|deb|clean
@@ -252,6 +252,10 @@ clients: need-clients ## all third-party clients and tools against the server; a
 	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/redis/redis_applications.sh
 	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/http/http_tools.sh
 	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/http/http_caches.sh
+
+reference: need-test ## write the manual's lists of options and metrics from the program
+	@scripts/build dev goblin
+	scripts/reference build/dev/goblin
 
 format: need-format ## format every C file with clang-format
 	scripts/check-format --fix
