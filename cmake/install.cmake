@@ -73,6 +73,7 @@ install(DIRECTORY completions/bash/ DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-co
 
 set(data_dir ${CMAKE_INSTALL_DATADIR}/goblin)
 goblin_install_unit(goblin.service lib/systemd/system)
+install(FILES packaging/systemd/goblin-user.service DESTINATION lib/systemd/system)
 goblin_install_unit(goblin-node.service ${data_dir})
 install(FILES packaging/serve.ini packaging/node.ini DESTINATION ${data_dir})
 install(DIRECTORY packaging/monitoring DESTINATION ${data_dir})

@@ -77,7 +77,7 @@ apt install ./goblin_*.deb
 server=(--server 127.0.0.1:8080)
 serves hello
 systemctl stop goblin
-rm -r /var/cache/goblin /var/cache/private/goblin
+rm -r /var/cache/goblin
 [ -z "$(find /var/cache -name GOBLIN)" ]
 sed -i -e 's/^memory = .*/memory = 64M/' -e '/^\[peer\]/,$d' /etc/goblin/node.ini
 systemctl start goblin-node

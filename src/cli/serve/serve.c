@@ -291,7 +291,8 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
     gb_daemon_maximize_file_limit();
     gb_serve_store_fill(&options, &session, &settings->storage);
     struct protocols protocols = {0};
-    result = make_protocols(&protocols, &options, settings, &error);
+    result = gb_serve_store_check_drives(&options.store, &error);
+    result = result < 0 ? result : make_protocols(&protocols, &options, settings, &error);
     if (result >= 0) {
         result = fill_server(&options, call->store, settings, &protocols, &error);
     }

@@ -9,7 +9,8 @@
 #include <goblin/error.h>
 
 /* Writes the default directory to `out`: systemd's cache directory for a service, /var/cache/goblin
- * for root, or otherwise a directory in the user's cache directory. Errors: GOBLIN_EOPTION. */
+ * for root and for an owner without a home, or otherwise a directory in the user's cache directory.
+ * Errors: GOBLIN_EOPTION. */
 int gb_serve_dir_choose(char out[PATH_MAX], struct goblin_error *error);
 
 /* Creates `dir` with mode 0700, and its parent too if that is missing. Returns GOBLIN_OK, also if
@@ -18,6 +19,10 @@ int gb_serve_dir_create(const char *dir, struct goblin_error *error);
 
 /* Returns whether the directory is absent, or empty apart from lost+found. */
 bool gb_serve_dir_is_unused(const char *name);
+
+/* Returns -ENODEV with a message if `fstab` lists a file system above `dir` that is not mounted,
+ * and otherwise GOBLIN_OK. */
+int gb_serve_dir_check_mounted(const char *dir, const char *fstab, struct goblin_error *error);
 
 /* Returns a quarter of the free bytes on the file system that holds `dir` or will hold it, but at
  * least 64 MiB and at most 8 GiB. */

@@ -1,6 +1,8 @@
 /* Converts the storage options of `goblin serve` to the options for opening its store. */
 #include "cli/serve/serve_store.h"
 
+#include <stdlib.h>
+
 #include "cli/serve/serve_dir.h"
 
 void gb_serve_store_fill(struct gb_server_options *out, const struct gb_session *session,
@@ -36,4 +38,19 @@ void gb_serve_store_fill(struct gb_server_options *out, const struct gb_session 
     }
     store->log = NULL; /* the server installs its own log */
     store->log_arg = NULL;
+}
+
+int gb_serve_store_check_drives(struct goblin_options *store, struct goblin_error *error)
+{
+    /* Only under systemd: a chroot may have the fstab of another system. */
+    for (size_t i = 0; getenv("INVOCATION_ID") != NULL && i < store->dir_count; i++) {
+        const int result = gb_serve_dir_is_unused(store->dirs[i])
+                               ? gb_serve_dir_check_mounted(store->dirs[i], "/etc/fstab", error)
+                               : GOBLIN_OK;
+        if (result < 0 && !store->degraded) {
+            return result;
+        }
+        store->create = store->create && result >= 0;
+    }
+    return GOBLIN_OK;
 }

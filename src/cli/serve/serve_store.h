@@ -24,4 +24,8 @@ struct gb_serve_store_settings {
 void gb_serve_store_fill(struct gb_server_options *out, const struct gb_session *session,
                          const struct gb_serve_store_settings *settings);
 
+/* Fails if a service's directory is empty because its drive is not mounted yet. With --degraded,
+ * only prevents that anything is created. */
+int gb_serve_store_check_drives(struct goblin_options *store, struct goblin_error *error);
+
 #endif

@@ -19,7 +19,7 @@ PKG_CONFIG_PATH=$(dirname "$pc")
 for file in bin/goblin include/goblin/goblin.h share/doc/goblin/LICENSE share/goblin/serve.ini \
     share/goblin/proto/goblin_kv.proto share/goblin/proto/goblin_admin.proto \
     share/goblin/proto/goblin_coordination.proto \
-    share/goblin/monitoring/{alerts.yml,dashboard.json} lib/systemd/system/goblin.service; do
+    share/goblin/monitoring/{alerts.yml,dashboard.json} lib/systemd/system/goblin{,-user}.service; do
     [ -e "$work/usr/$file" ] || {
         echo "not installed: $file"
         exit 1
