@@ -20,7 +20,7 @@ RUN groupadd --system --gid 990 goblin && \
     apt-get clean && rm -rf /tmp/goblin_*.deb /var/lib/apt/lists/*
 USER 990:990
 VOLUME /data
-ENV GOBLIN_STORE=/data/store GOBLIN_HTTP=:8080 GOBLIN_ADMIN=127.0.0.1:9090
+ENV GOBLIN_DEFAULT_STORE=/data/store GOBLIN_DEFAULT_HTTP=:8080 GOBLIN_DEFAULT_ADMIN=127.0.0.1:9090
 EXPOSE 8080
 HEALTHCHECK --interval=10s --timeout=5s --start-period=5m \
     CMD ["curl", "-fsS", "--noproxy", "*", "http://127.0.0.1:9090/readyz"]

@@ -103,17 +103,13 @@ static void format_variable(char out[NAME_BYTES], const char *name)
     }
 }
 
-/* Sets the option `row` from the value of its variable. An empty value adds nothing to a list, and
- * sets any other option to "". */
+/* Sets the option `row` from the value of its variable. An empty variable counts as unset. */
 static int set_from_variable(struct loader *loader, const struct gb_option *row, const char *text,
                              struct goblin_error *error)
 {
     struct gb_config_items items = {0};
     char *copy = strdup(text);
     int result = copy == NULL ? -ENOMEM : gb_config_value_from_variable(&items, row, copy, error);
-    if (result >= 0 && items.count == 0 && row->kind != GB_OPTION_LIST) {
-        result = set_option(loader, row, "", 0, error);
-    }
     for (size_t i = 0; result >= 0 && i < items.count; i++) {
         result = set_option(loader, row, items.texts[i], 0, error);
     }
@@ -170,12 +166,18 @@ static int load_environment(struct loader *loader, struct goblin_error *error)
 
 /* ---- loading, and locating errors ----------------------------------------------------------- */
 
+const char *gb_config_variable(const char *name)
+{
+    const char *text = getenv(name);
+    return text != NULL && text[0] != '\0' ? text : NULL;
+}
+
 int gb_config_load(struct gb_config *config, const struct gb_option_group *groups,
                    size_t group_count, struct goblin_error *error)
 {
     struct loader loader = {.config = config, .groups = groups, .group_count = group_count};
     const struct gb_config_ini ini = {groups, group_count, set_option, &loader};
-    config->path = config->file != NULL ? config->file : getenv(PREFIX "CONFIG");
+    config->path = config->file != NULL ? config->file : gb_config_variable(PREFIX "CONFIG");
     int result = config->path == NULL ? GOBLIN_OK : gb_config_ini_read(&ini, config->path, error);
     return result < 0 ? result : load_environment(&loader, error);
 }

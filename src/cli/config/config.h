@@ -30,6 +30,9 @@ struct gb_config {
     size_t entry_count;
 };
 
+/* Returns the value of an environment variable, or NULL if it is unset or empty. */
+const char *gb_config_variable(const char *name);
+
 /* Sets the options in `groups` from the file, if there is one, and then from the environment.
  * Returns GOBLIN_OK, or an error whose message names the file and line, or the variable. */
 int gb_config_load(struct gb_config *config, const struct gb_option_group *groups,

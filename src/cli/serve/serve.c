@@ -13,6 +13,7 @@
 #include "cli/access/verbs.h"
 #include "cli/serve/blame.h"
 #include "cli/serve/serve_access.h"
+#include "cli/serve/serve_defaults.h"
 #include "cli/serve/serve_dir.h"
 #include "cli/serve/serve_options.h"
 #include "cli/util/daemon.h"
@@ -424,7 +425,12 @@ static enum gb_exit run_serve(const struct gb_verb_call *call)
     if (result < 0) {
         return report_error(call, result, &error);
     }
-    return settings->cluster.node.dir != NULL ? run_node(call) : run_standalone(call);
+    struct gb_serve_settings completed = *settings;
+    struct gb_verb_call with_defaults = *call;
+    gb_serve_defaults_apply(&completed);
+    with_defaults.settings = &completed;
+    return settings->cluster.node.dir != NULL ? run_node(&with_defaults)
+                                              : run_standalone(&with_defaults);
 }
 
 static const char *const common_options[] = {"memory", "store",     "store-size", "store-mode",

@@ -54,6 +54,29 @@ class Settings(Case):
         self.goblin("load", store, "in")
         shutil.rmtree(source)
 
+    def test_the_defaults_of_an_image_yield_to_every_other_source(self):
+        def start(*options, **variables):
+            """Returns the store and the sockets that the server has used."""
+            image = {"GOBLIN_DEFAULT_STORE": "image", "GOBLIN_DEFAULT_HTTP": "unix:./image.http",
+                     "GOBLIN_DEFAULT_ADMIN": "unix:./image.admin"}
+            with open(os.path.join(self.work, "log"), "w") as log:
+                server = self.spawn("--quiet", "--store-size=16M", *options, stderr=log,
+                                    env={**os.environ, **image, **variables})
+            names = sorted(set(os.listdir(self.work)) - {"log", "ports", "ini", "passwords", "tmp"})
+            self.stop(server)
+            shutil.rmtree(os.path.join(self.work, names[0]))
+            return " ".join(names)
+
+        write(os.path.join(self.work, "ini"), "store = file\nhttp = unix:./file.http\n")
+        write(os.path.join(self.work, "passwords"), "default:secret\n")
+        self.assertEqual(start(GOBLIN_STORE="", GOBLIN_CONFIG=""), "image image.admin image.http")
+        self.assertEqual(start("--config=ini", GOBLIN_ADMIN=""), "file file.http")
+        redis = ["--redis=unix:./redis", "--auth-file=passwords"]
+        self.assertEqual(start(*redis), "image image.admin image.http redis")
+        self.assertIn("set GOBLIN_HTTP= to turn it off", self.log())
+        self.assertEqual(start(*redis, GOBLIN_HTTP=""), "image image.admin redis")
+        self.assertNotIn("GOBLIN_HTTP", self.log())
+
     def test_serve_turns_its_cache_into_a_store(self):
         for store, more in (("a", []), ("b,c", []), ("d", ["--store-size", "24M"])):
             server, address = self.serve("--store", store, "--store-size", "16M")

@@ -119,6 +119,19 @@ static void environment__overrides_the_file(void **state)
     assert_string_equal(fixture->settings.list.items[0], "three");
 }
 
+static void an_empty_variable__counts_as_unset(void **state)
+{
+    struct fixture *fixture = *state;
+    write_file(fixture, "size = 64K\nquick = yes\nlist = one\n");
+    assert_int_equal(setenv("GOBLIN_SIZE", "", 1), 0);
+    assert_int_equal(setenv("GOBLIN_LIST", "", 1), 0);
+    assert_int_equal(setenv("GOBLIN_QUICK", "\"\"", 1), 0);
+    assert_int_equal(load(fixture), GOBLIN_OK);
+    assert_int_equal(fixture->settings.size_bytes, 65536);
+    assert_true(fixture->settings.quick);
+    assert_int_equal(fixture->settings.list.count, 1);
+}
+
 static void command_line__overrides_both(void **state)
 {
     struct fixture *fixture = *state;
@@ -265,6 +278,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(file__names_options_with_and_without_sections, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(environment__overrides_the_file, setup, teardown),
+        cmocka_unit_test_setup_teardown(an_empty_variable__counts_as_unset, setup, teardown),
         cmocka_unit_test_setup_teardown(command_line__overrides_both, setup, teardown),
         cmocka_unit_test_setup_teardown(command_line__that_is_read_twice_does_not_double_its_lists,
                                         setup, teardown),
