@@ -30,8 +30,9 @@ export JOBS FUZZ_SECONDS
 .PHONY: sanitizer-builds newest oldest s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
 .PHONY: reference test-arm64 need-arm64 overload valkey
 .PHONY: recipes need-recipes test-container need-container
+.PHONY: dist test-host test-debian13 need-dist need-test-host need-test-debian13
 
-COMMON_TARGETS := help-all|build|demo|cluster|test|install|deb|clean
+COMMON_TARGETS := help-all|build|demo|cluster|test|install|deb|dist|clean
 
 help: ## list the common targets
 	@$(MAKE) --no-print-directory help-all | grep -E '^  make ($(COMMON_TARGETS)) '
@@ -269,15 +270,25 @@ deb: need-deb ## build Debian packages into build/deb
 test-deb: need-test-deb deb ## lintian, then install, run, upgrade and purge them in a clean Debian; root
 	tests/deb/run.sh build/deb
 
+dist: need-dist ## build an archive that runs on any Linux into build/dist
+	scripts/build release
+	scripts/build-dist build/release build/dist
+
+test-host: need-test-host deb ## the package on a stock Debian under qemu: upgrade, reboot, power cut; root
+	tests/host/run.sh build/deb/goblin_*.deb
+
+test-debian13: need-test-debian13 ## make test on Debian 13, in a chroot; root
+	tests/host/debian13.sh
+
 test-container: need-container ## build the Containerfile with buildah, and run the image; root
 	tests/container/run.sh
 
 clean: ## remove the build outputs
-	rm -rf build/deb build/dev build/release build/asan build/tsan build/fuzz build/coverage \
+	rm -rf build/deb build/dist build/dev build/release build/asan build/tsan build/fuzz build/coverage \
 	    build/s3 build/arm64 build/newest build/oldest build/results build/recipes build/container build/valkey
 
 need-build need-demo need-format need-check need-test-all need-clients need-coverage need-deb \
-    need-test-deb need-arm64 need-recipes need-container:
+    need-test-deb need-arm64 need-recipes need-container need-dist need-test-host need-test-debian13:
 	@scripts/bootstrap $(@:need-%=%)
 
 # In CI a skip fails, so the optional tools of the quick tests must be there too.

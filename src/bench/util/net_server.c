@@ -5,6 +5,7 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/port.h"
+#include "base/self.h"
 #include "bench/util/cgroup.h"
 #include "bench/util/interrupt.h"
 #include "bench/util/procfs.h"
@@ -86,11 +87,9 @@ int gb_net_server_find_program(const char *program, char path[PATH_MAX])
 const char *gb_net_server_find_goblin(char path[PATH_MAX])
 {
     static const char name[] = "goblin";
-    ssize_t len = readlink("/proc/self/exe", path, PATH_MAX - sizeof(name) - 1);
-    if (len <= 0) {
+    if (realpath(gb_self_path(), path) == NULL || strlen(path) >= PATH_MAX - sizeof(name)) {
         return name;
     }
-    path[len] = '\0';
     memcpy(strrchr(path, '/') + 1, name, sizeof(name));
     return access(path, X_OK) == 0 ? path : name;
 }

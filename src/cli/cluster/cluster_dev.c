@@ -17,6 +17,7 @@
 #include "base/explain.h"
 #include "base/macros.h"
 #include "base/publish.h"
+#include "base/self.h"
 #include "cli/cluster/cluster.h"
 #include "cli/cluster/cluster_layout.h"
 
@@ -269,8 +270,9 @@ static enum gb_exit run_dev(const struct gb_verb_call *call)
     if (settings->layout.dir == NULL) {
         return gb_print_error(GB_EXIT_USAGE, "cluster dev: --dir is required");
     }
-    if (realpath("/proc/self/exe", dev.program) == NULL) {
-        return gb_print_error(GB_EXIT_ERROR, "cluster dev: /proc/self/exe: %s", strerror(errno));
+    if (realpath(gb_self_path(), dev.program) == NULL) {
+        return gb_print_error(GB_EXIT_ERROR, "cluster dev: %s: %s", gb_self_path(),
+                              strerror(errno));
     }
     block_signals(&dev);
     int result = gb_cluster_layout_open(&dev.layout, &settings->layout, &error);

@@ -1,0 +1,27 @@
+#!/usr/bin/env bash
+# Runs `make test` on the tracked files in a new Debian 13, in a chroot whose network has only
+# loopback. It needs root. Arguments replace that command: tests/host/debian13.sh [COMMAND...]
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+# shellcheck source=tests/lib/debian.sh
+. tests/lib/debian.sh
+scratch debian13
+root=$work/root
+[ $# -gt 0 ] || set -- make test
+
+bootstrap_debian trixie "$root"
+mkdir "$root/source"
+git ls-files -z | tar -c --null -T - | tar -x -C "$root/source"
+
+# The mounts end with their namespace, so removing the directory cannot reach the host's files.
+inside() { # unshare's options, command...
+    # shellcheck disable=SC2016 # the inner shell expands them
+    unshare "$1" sh -ec '
+        mount --bind "$0" "$0"
+        for dir in dev proc sys; do mount --rbind /$dir "$0/$dir"; done
+        ip link show lo | grep -q UP || ip link set lo up
+        exec chroot "$0" env -i -C /source PATH=/usr/sbin:/usr/bin HOME=/root JOBS="${JOBS:-2}" "$@"' \
+        "$root" "${@:2}"
+}
+quietly inside -m scripts/bootstrap test
+inside -mn "$@"

@@ -1,0 +1,19 @@
+# shellcheck shell=bash
+# For the tests that install a Debian of their own. Sourced, not run.
+# shellcheck source=tests/lib/script.sh
+. "$(dirname "${BASH_SOURCE[0]}")/script.sh"
+
+quietly() { # command...
+    "$@" >"$work/log" 2>&1 </dev/null || die "$*: $(tail -n 20 "$work/log")"
+}
+
+# MIRROR overrides the Debian mirror that apt uses on this host.
+bootstrap_debian() { # suite, directory
+    [ "$(id -u)" -eq 0 ] || die 'debootstrap needs root'
+    local mirror
+    # shellcheck source=/dev/null disable=SC2016 # apt-get expands it
+    mirror=${MIRROR:-$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' \
+        "Release: $(. /etc/os-release && echo "$VERSION_CODENAME")" 'Component: main' | awk 'NR == 1')}
+    echo "debootstrap $1"
+    quietly debootstrap --variant=minbase "$1" "$2" ${mirror:+"$mirror"}
+}
