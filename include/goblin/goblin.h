@@ -128,7 +128,7 @@ enum goblin_condition {
 
 /* For a value that was computed from the old one, OR these into GOBLIN_IF_VERSION. goblin_amend
  * need not change the version, so attributes that were read with the value may be out of date. The
- * KEEP bits take them from the object in the step that replaces it. A batch refuses these bits. */
+ * KEEP bits take them from the object in the step that replaces it. A batch has only the first. */
 #define GOBLIN_KEEP_EXPIRY  0x100u
 #define GOBLIN_KEEP_FLAGS   0x200u
 #define GOBLIN_KEEP_MARKS   0x400u /* the object's marks are added to the given ones */

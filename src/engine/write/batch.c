@@ -364,6 +364,18 @@ static int check_index_memory(struct batch *batch)
     return batch->index.result;
 }
 
+/* The lanes are locked, so no metadata update can come before the member is published. */
+static void keep_expiry(struct goblin *store, struct member *member)
+{
+    struct gb_lookup lookup;
+    const struct gb_item *old =
+        gb_catalog_lock(store, member->change->key.data, key_len(member), &lookup);
+    if (old != NULL) {
+        member->record.expires_ms = gb_item_expiry(old);
+    }
+    gb_catalog_unlock(&lookup);
+}
+
 /* Resets the records for a new attempt. A tombstone gets the version of the object that it
  * deletes. */
 static void prepare_records(struct batch *batch)
@@ -373,6 +385,8 @@ static void prepare_records(struct batch *batch)
         fill_record(member);
         if (member->change->remove) {
             (void)evaluate(batch->store, member->change, &member->record.version);
+        } else if ((gb_batch_options(member->change)->condition & GOBLIN_KEEP_EXPIRY) != 0) {
+            keep_expiry(batch->store, member);
         }
     }
 }

@@ -15,7 +15,8 @@ static int check_change(const struct goblin *store, const struct goblin_change *
     bool valid = change->remove
                      ? options.condition != GOBLIN_IF_ABSENT
                      : gb_slice_is_valid(change->value) && gb_slice_is_valid(options.meta);
-    if (rc == 0 && (!valid || options.condition > GOBLIN_IF_VERSION)) {
+    const unsigned allowed = change->remove ? 0 : GOBLIN_KEEP_EXPIRY;
+    if (rc == 0 && (!valid || (options.condition & ~allowed) > GOBLIN_IF_VERSION)) {
         return -EINVAL;
     }
     if (rc == 0 && !change->remove &&

@@ -18,6 +18,10 @@ struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct 
     if (key->seen == GB_TXN_PRESENT) {
         options.condition = GOBLIN_IF_VERSION;
         options.if_version = key->info.version;
+        /* memcached's touch keeps the version, and must not be undone. */
+        if (key->write == GB_TXN_PUT && options.expires_ms == key->info.expires_ms) {
+            options.condition |= GOBLIN_KEEP_EXPIRY;
+        }
     } else if (key->seen == GB_TXN_ABSENT) {
         options.condition =
             key->write == GB_TXN_PUT ? GOBLIN_IF_ABSENT : GOBLIN_IF_VERSION | GOBLIN_OR_ABSENT;
@@ -144,13 +148,9 @@ static int put_spooled(struct gb_txn *txn, const struct gb_txn_key *key,
 }
 
 static int put_value(struct gb_txn *txn, const struct gb_txn_key *key,
-                     struct goblin_put_options *options)
+                     const struct goblin_put_options *options)
 {
     const struct gb_bytes *value = &key->value;
-    /* memcached's touch keeps the version, and must not be undone. */
-    if (options->condition == GOBLIN_IF_VERSION && options->expires_ms == key->info.expires_ms) {
-        options->condition |= GOBLIN_KEEP_EXPIRY;
-    }
     if (value->kind < GB_BYTES_SPOOLED) {
         return put_whole(txn, key, options, value->data);
     }

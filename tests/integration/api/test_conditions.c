@@ -416,6 +416,26 @@ static void put__keeps_the_attributes_that_the_object_has_by_then(void **state)
     assert_int_equal(put_if(fixture, GOBLIN_IF_PRESENT | all, 0, VALUE, NULL), -EINVAL);
 }
 
+static void batch__keeps_the_expiry_that_the_object_has_by_then(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    const struct goblin_amendment amendment = {.what = GOBLIN_AMEND_EXPIRES,
+                                               .expires_ms = fixture->now_ms + 5000};
+    struct goblin_put_options options = {.condition = GOBLIN_IF_VERSION | GOBLIN_KEEP_EXPIRY};
+    struct goblin_change changes[] = {{.key = KEY, .value = VALUE, .options = &options},
+                                      {.key = GOBLIN_LITERAL("other"), .value = VALUE}};
+    gb_fixture_open(fixture);
+    assert_int_equal(put_if(fixture, GOBLIN_ALWAYS, 0, VALUE, &options.if_version), GOBLIN_OK);
+    assert_int_equal(goblin_amend(fixture->store, KEY, &amendment, NULL), GOBLIN_OK);
+    assert_int_equal(goblin_batch_commit(fixture->store, changes, 2, 0, NULL), GOBLIN_OK);
+    assert_int_equal(stat_key(fixture).expires_ms, amendment.expires_ms);
+    gb_fixture_reopen(fixture);
+    assert_int_equal(stat_key(fixture).expires_ms, amendment.expires_ms);
+    assert_int_equal(goblin_batch_commit(fixture->store, changes, 2, 0, NULL), GOBLIN_CHANGED);
+    options.condition |= GOBLIN_KEEP_FLAGS;
+    assert_int_equal(goblin_batch_commit(fixture->store, changes, 2, 0, NULL), -EINVAL);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -423,6 +443,7 @@ int main(void)
         GB_ON_BOTH_PATHS(put__if_present_stores_only_over_something),
         GB_ON_BOTH_PATHS(put__if_version_swaps_only_what_was_seen),
         GB_ON_BOTH_PATHS(put__keeps_the_attributes_that_the_object_has_by_then),
+        GB_ON_BOTH_PATHS(batch__keeps_the_expiry_that_the_object_has_by_then),
         GB_ON_BOTH_PATHS(put__counts_what_it_refuses),
         GB_ON_BOTH_PATHS(put__says_what_is_wrong_with_its_arguments),
         GB_ON_BOTH_PATHS(version__rises_with_every_write),
