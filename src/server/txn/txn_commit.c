@@ -92,7 +92,9 @@ bool gb_txn_fits(const struct gb_txn *txn, uint64_t bytes)
 {
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
         if (key->write != GB_TXN_NO_WRITE) {
-            if (key->object.size > GB_TXN_RECORD_BYTES || cost_of(txn, key) > bytes) {
+            /* A new expiry joins a batch as a copy, but takes only one block by itself. */
+            uint64_t max_bytes = key->write == GB_TXN_EXPIRY ? 4 * GB_KIB : GB_TXN_RECORD_BYTES;
+            if (key->object.size > max_bytes || cost_of(txn, key) > bytes) {
                 return false;
             }
             bytes -= cost_of(txn, key);
@@ -169,6 +171,8 @@ static void write_batch(struct gb_txn *txn, struct plan *plan, size_t count)
         } else {
             finish_step(txn, plan, count, rc);
         }
+    } else {
+        gb_txn_blame_any(txn);
     }
     gb_txn_free_heap(txn, &heap);
 }
@@ -234,6 +238,7 @@ static bool write_all(struct gb_txn *txn)
     if (((gb_txn_commit_blocks(txn) || txn->joined.count > 0) &&
          !gb_txn_require(txn, GB_TXN_ON_WORKER)) ||
         !gb_txn_flush_sources(txn) || !gb_txn_prepare_parts(txn) || !gb_txn_validate(txn)) {
+        gb_txn_blame_any(txn);
         return false;
     }
     struct gb_txn_key *one = NULL;

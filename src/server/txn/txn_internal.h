@@ -85,9 +85,12 @@ void gb_txn_settle(struct gb_txn *txn);
 /* If an attempt with joined transactions has ended, prepares its repeat. Its error must not be one
  * after which the batch may be stored. */
 void gb_txn_split(struct gb_txn *txn);
+/* Call if a commit has ended before it stored anything. With joined transactions, an error then leads
+ * to a split, so that only its cause gets it. */
+void gb_txn_blame_any(struct gb_txn *txn);
 
 uint64_t gb_txn_batch_bytes(const struct gb_txn *txn);
-/* Returns whether any store would take the pending writes as a batch of at most `bytes`. */
+/* Returns whether the pending writes suit a joined batch of at most `bytes`, in any store. */
 bool gb_txn_fits(const struct gb_txn *txn, uint64_t bytes);
 /* Returns whether the pending writes are known to need a worker. */
 bool gb_txn_commit_blocks(const struct gb_txn *txn);

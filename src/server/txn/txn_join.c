@@ -5,20 +5,40 @@
 #include "server/backend/backend_local.h"
 #include "server/txn/txn_internal.h"
 
+/* The attempt keeps what it has seen of a key, so a later transaction would still find it. */
+static bool has_expired_key(const struct gb_txn *txn, int64_t now_ms)
+{
+    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        if (key->object.exists && key->object.expires_ms != 0 && key->object.expires_ms <= now_ms) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool gb_txn_may_join(const struct gb_txn *txn)
 {
     /* Half of the batch is left for the next one, whose size is unknown. */
     return gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE &&
            gb_txn_is_running(txn) && txn->mode == GB_TXN_LOCKING &&
            txn->joined.count + 1 != txn->joined.total_max && gb_txn_commit_blocks(txn) &&
-           gb_txn_fits(txn, gb_txn_batch_bytes(txn) / 2);
+           gb_txn_fits(txn, gb_txn_batch_bytes(txn) / 2) &&
+           !has_expired_key(txn, gb_loop_read_wall_ms(txn->loop));
 }
 
 bool gb_txn_join(struct gb_txn *txn)
 {
     GB_ASSERT(txn->mode == GB_TXN_LOCKING && txn->attempt.write_count > 0);
     txn->joined.count++;
+    txn->attempt.now_ms = 0; /* its TTLs count from its own start */
     return gb_txn_trim(txn);
+}
+
+void gb_txn_blame_any(struct gb_txn *txn)
+{
+    if (txn->joined.count > 0 && txn->status == GB_TXN_FAILED) {
+        txn->status = GB_TXN_CONFLICT;
+    }
 }
 
 void gb_txn_split(struct gb_txn *txn)

@@ -183,6 +183,53 @@ def test_a_failed_wait_gives_each_command_an_error_and_repeats_none(site):
             expect(redis("GET", 1), b"%d" % (3 + (first[0] == "INCR")))
 
 
+def test_a_failed_wait_leaves_no_multi_open(site):
+    for call in with_faults(site):
+        with switch(site, "fail-" + call), contextlib.suppress(ConnectionResetError):
+            site.redis.send(["SET", 1, 1], ["MULTI"], ["INCR", 2])
+            expect(site.redis.input.read(), b"")
+
+
+def test_a_joined_command_has_its_own_time(site):
+    redis = site.start("--durability", "written")
+    wait, lock = ["EVAL", "for i = 1, 5e6 do end", 1, "a"], ["SET", "lock", 1, "PX", 900000]
+    expect(redis.pipeline(["MSET", "a", 1, "b", 2], ["SET", "brief", 1, "PX", 1], wait, ["GET", "brief"])[-1], None)
+    replies = redis.pipeline(["MSET", "a", 1, "b", 2], lock, ["PEXPIRETIME", "lock"], wait, lock, ["PEXPIRETIME", "lock"])
+    assert replies[5] > replies[2], replies
+
+
+def test_a_damaged_value_fails_only_its_own_command(site):
+    site.start("--durability", "written", "--store-mode", "store", size="32M")("SET", "bad", b"a" * 900 + b"NEEDLE")
+    site.process.stop()
+    for path in pathlib.Path(site.directory, "store").iterdir():
+        with path.open("r+b") as file:
+            if (at := file.read().find(b"NEEDLE")) >= 0:
+                file.seek(at)
+                file.write(b"damage")
+    redis = site.start("--durability", "written", size="32M")
+    expect_error(redis("GET", "bad"), "ERR")
+    replies = redis.pipeline(["MSET", "a", 1, "b", 2], ["SET", "c", 3], ["EXPIRE", "bad", 1000], ["INCR", "n"])
+    expect([replies[0], replies[1], replies[3]], ["OK", "OK", 1])
+
+
+def test_pipelined_expiries_copy_no_long_values(site):
+    redis = site.start("--durability", "written", "--write-budget", "100G")
+    redis.pipeline(*(["SET", i, bytes(40000)] for i in range(100)))
+    before = site.metric("device_write_bytes_total")
+    expect(redis.pipeline(*(["EXPIRE", i, 1000] for i in range(100))), [1] * 100)
+    assert site.metric("device_write_bytes_total") - before < 100 * 20000
+
+
+def test_unread_replies_of_a_pipeline_leave_the_spool_to_others(site):
+    redis = site.start("--durability", "written", size="64M")
+    redis("HSET", "hash", *(word for i in range(100) for word in (i, bytes(10000))))
+    slow = site.connect()
+    slow.send(["MSET", "a", 1, "b", 2], *[["HGETALL", "hash"]] * 100)
+    expect(slow.input.readline(), b"+OK\r\n")
+    expect(len(redis("HGETALL", "hash")), 200)
+    slow.socket.shutdown(socket.SHUT_RDWR)
+
+
 def test_a_kill_loses_no_acknowledged_write_of_concurrent_pipelines(site):
     def write(name):
         client = site.connect()

@@ -64,8 +64,10 @@ static bool replace_replies(struct gb_redis_session *session)
     const struct gb_redis_hold *hold = &session->hold;
     struct gb_conn *conn = session->peer.conn;
     const bool is_replying = session->phase == GB_REDIS_REPLYING;
-    /* A job may be reading a reply from the spool. */
+    /* A job may be reading a reply from the spool. And a client that gets an error for MULTI or for
+     * a queued command would not expect that command to run later. */
     if ((is_replying && session->reply.text.spooled.len > 0) ||
+        session->client.multi.state != GB_REDIS_MULTI_NONE ||
         !gb_conn_retract_output(conn, hold->earlier_bytes)) {
         return false;
     }

@@ -93,8 +93,9 @@ void gb_redis_join_run(struct gb_redis_session *session)
     struct gb_txn *txn = &session->txn;
     const struct gb_reply_reads own_reads = session->reply.reads;
     joined->used_bytes = joined->records.tail_len = 0;
+    /* No reply leaves before the last, so they must not pile up in the spool. */
     while (joined->used_bytes < joined->input.len && session->client.multi.watched_bytes == 0 &&
-           gb_txn_may_join(txn)) {
+           session->reply.text.spooled.len == 0 && gb_txn_may_join(txn)) {
         GB_ASSERT(session->client.multi.state == GB_REDIS_MULTI_NONE);
         size_t count =
             count_commands(session->redis_loop->redis, skip(joined->input, joined->used_bytes));
