@@ -14,6 +14,8 @@ endif()
 goblin_room(base)
 goblin_room(engine base ${dependencies})
 goblin_room(backup goblin_engine)
+# engine/abi forwards to backup. GNU ld, unlike lld, resolves such a cycle only if it is declared.
+target_link_libraries(goblin_engine INTERFACE goblin_backup)
 set(objects $<TARGET_OBJECTS:goblin_engine> $<TARGET_OBJECTS:goblin_base>
     $<TARGET_OBJECTS:goblin_backup>)
 
