@@ -636,6 +636,7 @@ void gb_server_read_gauges(struct gb_server *server, struct gb_server_gauges *ga
         .connections_limit = limits->set.connections,
         .network_bytes = atomic_load_explicit(&limits->used_bytes, memory_order_relaxed),
         .network_budget_bytes = gb_limits_budget(limits),
+        .memory_limit_bytes = server->context.memory_bytes + server->options.node_memory_bytes,
         .waiting = atomic_load_explicit(&limits->waiters, memory_order_relaxed),
         .streams = streams,
         .streams_waiting = waiting,

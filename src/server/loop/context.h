@@ -29,6 +29,7 @@ struct gb_server;
     X(connections_limit, "maximum open connections")                                               \
     X(network_bytes, "bytes of the network budget in use")                                         \
     X(network_budget_bytes, "the network budget, with what it has borrowed from the store")        \
+    X(memory_limit_bytes, "--memory, for the store and the network together")                      \
     X(waiting, "connections waiting for network memory")                                           \
     X(streams, "uploads in progress")                                                              \
     X(streams_waiting, "uploads waiting for a free slot")                                          \
