@@ -38,6 +38,8 @@
 #define STUCK_ELECTIONS 3
 /* The first turn, in election timeouts. An interrupted receiver needs as long to ask again. */
 #define TURN_ELECTIONS  5
+/* The number of entries by which a receiver of format 1 may lag when its copy ends. */
+#define CAUGHT_UP       16u
 
 /* Returns whether this node may send a copy to the member. Normally it must be ready. But it
  * becomes ready through a commit, which may depend on a voter that needs a copy first. So after a
@@ -88,23 +90,24 @@ static bool is_voter(const struct gb_node *node, uint64_t id)
     return member != NULL && member->voter;
 }
 
-/* Gives the member the turn, unless the receiver of the running copy keeps it. */
+/* Gives the member the turn, unless another keeps it. A member whose copy has not begun, because
+ * the previous export was still running, keeps it only for the turn's length. */
 static bool take_turn(struct gb_node *node, uint64_t to)
 {
-    const uint64_t receiver = node->copy_out.to;
     struct gb_copy_turn *turn = &node->copy_out.turn;
-    GB_DEV_ASSERT(receiver == 0 || receiver == turn->member);
+    GB_DEV_ASSERT(node->copy_out.to == 0 || node->copy_out.to == turn->member);
     if (turn->member == to) {
         return true;
     }
     const int64_t used_ms = node->now_ms - turn->began_ms;
+    const bool is_held = turn->member != 0 && (node->copy_out.to != 0 || used_ms < turn->length_ms);
     int64_t length_ms = TURN_ELECTIONS * (int64_t)node->options.election_ms;
-    if (receiver != 0 && is_voter(node, to) == is_voter(node, receiver)) {
+    if (is_held && is_voter(node, to) == is_voter(node, turn->member)) {
         if (used_ms < turn->length_ms) {
             return false;
         }
         length_ms = 2 * used_ms;
-    } else if (receiver != 0 && !is_voter(node, to)) {
+    } else if (is_held && !is_voter(node, to)) {
         return false;
     }
     *turn = (struct gb_copy_turn){.member = to, .began_ms = node->now_ms, .length_ms = length_ms};
@@ -303,7 +306,10 @@ static const char *check_end(struct gb_node *node)
         out->match = match;
         out->progress_ms = node->now_ms;
     }
-    bool caught_up = !gb_node_leads(node) || match >= node->copy_export.index;
+    /* A receiver of format 1 sends no reports, so only its copy keeps the entries for it. */
+    bool caught_up = !gb_node_leads(node) ||
+                     (node->copy_export.with_log ? match >= node->copy_export.index
+                                                 : match + CAUGHT_UP >= node->journal.last);
     if (delivered && !lacks_snapshot(node) && caught_up) {
         return "is complete";
     }

@@ -427,6 +427,8 @@ static void describe_members(const struct gb_node *node, struct gb_kv_status *st
             const struct gb_peer *peer = &node->leading.peers[j];
             status->member_ready[i] |= peer->id == id && peer->ready && gb_read_is_live(node, peer);
         }
+        const struct gb_report *report = gb_reports_current(node, id);
+        status->member_ready[i] &= report == NULL || report->ready;
     }
 }
 

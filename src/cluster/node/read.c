@@ -232,8 +232,9 @@ static void confirm_round(struct gb_node *node, uint64_t from, const struct gb_m
     if (round->hint != 0 && !gb_node_leads(node)) {
         gb_clock_on_round(node, clamp_time(round->hint), clamp_time(round->step));
     }
-    bool ready = gb_lag_can_serve(node) && !node->retiring &&
-                 node->health.state != GB_HEALTH_STALLED && !gb_node_cannot_read(node);
+    /* The lag does not count here: a leader that gives out no read index needs a successor. */
+    bool ready = node->ready && !node->retiring && node->health.state != GB_HEALTH_STALLED &&
+                 !gb_node_cannot_read(node);
     const struct gb_message message = {
         .type = GB_MESSAGE_CONFIRMED,
         .flags = ready ? GB_MESSAGE_READY : 0u,

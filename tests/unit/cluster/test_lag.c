@@ -94,6 +94,18 @@ static void distant_member__stays_ready(void **state)
     }
 }
 
+/* A new leader whose disk fails gives out no read index, so its followers cannot serve. */
+static void leader__hands_over_to_a_follower_that_it_has_kept_from_reading(void **state)
+{
+    struct scene *scene = *state;
+    lose(scene, scene->leader, ONLY(READ_INDEX));
+    pass_time(scene, 4 * WORLD_ELECTION_MS);
+    assert_false(status_of(scene->follower).ready || status_of(scene->other).ready);
+    gb_node_retire(scene->leader->node);
+    pass_time(scene, WORLD_ELECTION_MS);
+    assert_false(gb_node_leads(scene->leader->node));
+}
+
 /* ---- copies -------------------------------------------------------------------------------- */
 
 static void copy__to_a_distant_member_ends_while_writes_continue(void **state)
@@ -221,6 +233,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(lagging_member__is_not_ready_until_it_serves_reads, with_archives),
         TEST(distant_member__stays_ready, of_three),
+        TEST(leader__hands_over_to_a_follower_that_it_has_kept_from_reading, of_three),
         TEST(copy__to_a_distant_member_ends_while_writes_continue, with_archives),
         TEST(copy__to_a_voter_interrupts_that_to_a_standby, with_archives),
         TEST(copy__to_a_standby_waits_for_a_voter, with_archives),
