@@ -42,6 +42,7 @@ void gb_redis_flush_count(struct gb_redis_session *session, size_t replies)
         return;
     }
     session->hold.replies += replies;
+    session->hold.is_in_multi = session->client.multi.state != GB_REDIS_MULTI_NONE;
     /* After an error for SELECT or HELLO, the client would assume its old setting. */
     if (session->client.database != before->database ||
         session->client.protocol != before->protocol) {
@@ -66,8 +67,7 @@ static bool replace_replies(struct gb_redis_session *session)
     const bool is_replying = session->phase == GB_REDIS_REPLYING;
     /* A job may be reading a reply from the spool. And a client that gets an error for MULTI or for
      * a queued command would not expect that command to run later. */
-    if ((is_replying && session->reply.text.spooled.len > 0) ||
-        session->client.multi.state != GB_REDIS_MULTI_NONE ||
+    if ((is_replying && session->reply.text.spooled.len > 0) || hold->is_in_multi ||
         !gb_conn_retract_output(conn, hold->earlier_bytes)) {
         return false;
     }

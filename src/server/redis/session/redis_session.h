@@ -54,6 +54,8 @@ struct gb_redis_hold {
     size_t earlier_bytes; /* of output before them; SIZE_MAX: they cannot be replaced */
     uint64_t replies;
     uint64_t first_queued; /* if the first is that of an EXEC, the commands that it has run */
+    /* As of the last reply. The session's own state may belong to a worker. */
+    bool is_in_multi;
     TAILQ_ENTRY(gb_redis_session) link;
 };
 
