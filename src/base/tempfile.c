@@ -1,15 +1,18 @@
 /* Temporary files without a name: see tempfile.h. */
 #include "base/tempfile.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
 #include <stdio.h>
+#include <string.h>
 #include <sys/random.h>
 #include <unistd.h>
 
 #include "base/low_fds.h"
+#include "base/macros.h"
 
 /* The pid would not be unique: it is the same in every run of a container. */
 int gb_tempfile_choose_name(char name[GB_TEMPFILE_NAME_BYTES])
@@ -62,4 +65,18 @@ int gb_tempfile_open(const char *dir)
 {
     static const struct gb_tempfile_calls plain = {.open = open_path, .unlink = unlink_path};
     return gb_tempfile_open_with(&plain, dir, 0);
+}
+
+void gb_tempfile_remove_leftovers(const char *dir)
+{
+    DIR *listing = opendir(dir);
+    if (listing == NULL) {
+        return;
+    }
+    for (const struct dirent *entry = NULL; (entry = readdir(listing)) != NULL;) {
+        if (gb_has_prefix(entry->d_name, ".fuse_hidden") || gb_has_prefix(entry->d_name, ".nfs")) {
+            (void)unlinkat(dirfd(listing), entry->d_name, 0);
+        }
+    }
+    (void)closedir(listing);
 }

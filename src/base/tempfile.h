@@ -25,6 +25,10 @@ struct gb_tempfile_calls {
 /* Like gb_tempfile_open, with further `flags` and through the caller's functions. */
 int gb_tempfile_open_with(const struct gb_tempfile_calls *calls, const char *dir, int flags);
 
+/* FUSE and NFS keep a removed file under a hidden name while it is open, and a crash of the host
+ * leaves that. Removes such files from `dir`, which only this process may use. */
+void gb_tempfile_remove_leftovers(const char *dir);
+
 /* Writes ".goblin-RANDOM.partial". Returns 0 or -EIO. */
 int gb_tempfile_choose_name(char name[GB_TEMPFILE_NAME_BYTES]);
 

@@ -36,6 +36,15 @@ def test_a_kill_leaves_no_temporary_file(site):
     expect(site.start()("GET", "d"), VALUE)
 
 
+def test_a_start_removes_what_a_crash_of_the_host_left(site):
+    site.start()
+    site.process.stop()
+    left = pathlib.Path(site.directory, "store/.fuse_hidden0000000500000001")
+    left.write_bytes(VALUE)
+    site.start()
+    assert not left.exists()
+
+
 def test_a_backup_is_written_and_restored(site):
     expect(site.start()("SET", "a", VALUE), "OK")
     goblin, backup = os.environ["GOBLIN"], site.directory + "/backup"

@@ -12,6 +12,7 @@
 
 #include "base/assert.h"
 #include "base/explain.h"
+#include "base/tempfile.h"
 #include "cluster/host/directory.h"
 #include "cluster/host/run.h"
 #include "cluster/peer/peers.h"
@@ -138,6 +139,7 @@ int gb_cluster_check(const struct gb_cluster *cluster, char *peer, size_t peer_s
 
 int gb_cluster_prepare(struct gb_cluster *cluster, struct goblin_error *error)
 {
+    gb_tempfile_remove_leftovers(cluster->options.dir);
     int rc = gb_directory_ensure_data(cluster->options.dir, error);
     cluster->data_origin = rc == GOBLIN_OK ? GB_DATA_RECREATED : GB_DATA_KEPT;
     return rc < 0 ? rc : GOBLIN_OK;

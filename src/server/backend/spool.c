@@ -14,6 +14,9 @@
 
 int gb_spool_open(struct gb_spool *spool, const char *dir, uint64_t max_bytes)
 {
+    if (dir != NULL) {
+        gb_tempfile_remove_leftovers(dir);
+    }
     int fd = dir != NULL ? gb_tempfile_open(dir) : -1;
     *spool = (struct gb_spool){.fd = fd >= 0 ? fd : -1, .max_bytes = fd >= 0 ? max_bytes : 0};
     (void)pthread_mutex_init(&spool->lock, NULL);
