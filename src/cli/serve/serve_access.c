@@ -63,11 +63,15 @@ int gb_serve_access_report(const struct gb_server_options *server,
                            const struct gb_serve_settings *settings, bool only_check,
                            struct goblin_error *error)
 {
-    int result = settings->auth_file != NULL ? gb_passwords_check_file(settings->auth_file, error)
-                                             : GOBLIN_OK;
-    if (result < 0 && !only_check) {
-        (void)gb_print_error(GB_EXIT_OK, "warning: %s", error->text);
-        return GOBLIN_OK;
+    if (settings->auth_file != NULL) {
+        int result = gb_passwords_check_file(settings->auth_file, error);
+        if (result < 0 && only_check) {
+            return result;
+        }
+        if (error->text[0] != '\0') {
+            (void)gb_print_error(GB_EXIT_OK, "warning: %s", error->text);
+            error->text[0] = '\0';
+        }
     }
     for (size_t i = 0; only_check && i < server->listen_count; i++) {
         const struct gb_server_listen *listen = &server->listen[i];
@@ -76,5 +80,5 @@ int gb_serve_access_report(const struct gb_server_options *server,
                                  listen->address, listen->access.warning);
         }
     }
-    return result;
+    return GOBLIN_OK;
 }

@@ -1,6 +1,7 @@
 /* Loads the authentication file, and checks logins against it: see passwords.h. */
 #include "server/conn/passwords.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -96,8 +97,22 @@ int gb_passwords_check_file(const char *path, struct goblin_error *error)
     struct gb_passwords *auth = NULL;
     int result = gb_passwords_load(&auth, path, error);
     bool has_user = false;
-    for (size_t at = 0; auth != NULL && at < auth->len && !has_user;) {
-        has_user = *(const char *)next_entry(auth, &at).data != ':';
+    if (auth != NULL) {
+        gb_explain_set(error, "%s", "");
+    }
+    for (size_t at = 0; auth != NULL && at < auth->len;) {
+        const struct goblin_slice entry = next_entry(auth, &at);
+        const char *name = entry.data;
+        const int name_len = (int)strcspn(name, ":");
+        const bool is_empty = (size_t)name_len + 1 == entry.len;
+        has_user = has_user || name_len > 0;
+        if (name_len > 0 && (is_empty || isblank((unsigned char)name[entry.len - 1]))) {
+            gb_explain_set(error, "authentication file %s: the password of %.*s %s", path, name_len,
+                           name,
+                           is_empty ? "is empty, so anyone can log in"
+                                    : "ends with a blank, which clients must send too");
+            gb_explain_scrub(error);
+        }
     }
     gb_passwords_free(auth);
     if (result >= 0 && !has_user) {

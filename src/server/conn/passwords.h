@@ -20,7 +20,8 @@ struct gb_passwords;
 int gb_passwords_load(struct gb_passwords **out, const char *path, struct goblin_error *error);
 void gb_passwords_free(struct gb_passwords *auth);
 
-/* Returns an error, explained, unless the file can be loaded and has a user who can log in. */
+/* Returns an explained error unless the file can be loaded and has a user who can log in. Otherwise
+ * returns GOBLIN_OK, and `error` has a warning about a doubtful password or is empty. */
 int gb_passwords_check_file(const char *path, struct goblin_error *error);
 
 enum gb_passwords_occasion { GB_PASSWORDS_AT_SIGNAL, GB_PASSWORDS_AT_LOGIN };

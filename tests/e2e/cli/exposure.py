@@ -132,6 +132,12 @@ def test_a_password_file_needs_a_user(site):
         errors = start(site, *command)
         site.process.stop()
         assert re.search("warning.*passwords has no user", errors()), errors()
+    for text, warning in ("default:\n", "default is empty"), ("a:b\ndefault:secret \n", "default ends with a blank"):
+        pathlib.Path("passwords").write_text(text)
+        checked = subprocess.run([GOBLIN, *command, "--check-config"], capture_output=True, text=True, check=True)
+        errors = start(site, *command)
+        site.process.stop()
+        assert warning in checked.stderr and warning in errors() and "secret" not in errors(), errors()
 
 
 run_tests(globals())
