@@ -58,6 +58,10 @@ upgrade() {
     runuser -u goblin -- goblin serve --config /etc/goblin/serve.ini --check-config
     runuser -u goblin -- goblin serve --config /etc/goblin/node.ini --check-config
 
+    echo 'both reload'
+    systemctl reload goblin goblin-node
+    both_serve
+
     echo 'the cache starts again after a kill'
     systemctl kill --signal=KILL goblin
     eventually has_restarted 1
@@ -134,6 +138,20 @@ power_cut() {
     sed -i '/^store =/d' /etc/goblin/serve.ini
     systemctl start goblin
     holds old 0.5 "${cache[@]}"
+
+    echo 'the cache starts when the drive of its own directory arrives after the timeout'
+    systemctl stop goblin
+    umount /srv/goblin
+    install -d /srv/late
+    echo '/srv/late/absent /var/cache/goblin none bind,nofail 0 0' >>/etc/fstab
+    touch /srv/late/absent # a file cannot be mounted there
+    systemctl daemon-reload
+    if systemctl start goblin 2>/dev/null; then false; fi
+    rm /srv/late/absent
+    mkdir /srv/late/absent
+    mount /var/cache/goblin
+    eventually curl -fso /dev/null 127.0.0.1:8080/readyz
+    [ -e /srv/late/absent/GOBLIN ]
 }
 
 "$STEP"
