@@ -274,6 +274,7 @@ static enum gb_exit run_dev(const struct gb_verb_call *call)
         return gb_print_error(GB_EXIT_ERROR, "cluster dev: %s: %s", gb_self_path(),
                               strerror(errno));
     }
+    (void)unsetenv("GOBLIN_DEFAULT_ADMIN"); /* an image's one port, which the nodes cannot share */
     block_signals(&dev);
     int result = gb_cluster_layout_open(&dev.layout, &settings->layout, &error);
     if (result < 0) {

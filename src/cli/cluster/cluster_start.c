@@ -20,6 +20,7 @@
 #include "cli/cluster/cluster_hosts.h"
 #include "cli/cluster/cluster_loopback.h"
 #include "cli/serve/serve_cluster.h"
+#include "cli/util/mounts.h"
 
 struct start_settings {
     const char *hosts;
@@ -260,6 +261,7 @@ static enum gb_exit run_start(const struct gb_verb_call *call)
     struct goblin_error error = {{0}};
     struct start start = {.self = {.id = 0}};
     int result = describe_node(&start, call, &error);
+    result = result < 0 ? result : gb_mounts_check_service(call->operands[0], &error);
     if (result < 0) {
         return gb_cluster_print_error("start", result, &error);
     }

@@ -105,10 +105,13 @@ static void warn_of_store_mode(const struct program *program, struct gb_server *
     }
 }
 
-static void warn_of_missing_users(const struct gb_memcached_settings *settings)
+static void warn_of_passwords(const struct gb_memcached_settings *settings)
 {
-    struct goblin_error error;
-    if (settings->auth_file != NULL && gb_passwords_check_file(settings->auth_file, &error) < 0) {
+    struct goblin_error error = {{0}};
+    if (settings->auth_file != NULL) {
+        (void)gb_passwords_check_file(settings->auth_file, &error);
+    }
+    if (error.text[0] != '\0') {
         (void)gb_print_error(GB_EXIT_OK, "memcached: warning: %s", error.text);
     }
 }
@@ -118,7 +121,7 @@ static void on_server_ready(void *arg, struct gb_server *server)
     struct program *program = arg;
     program->was_ready = true;
     warn_of_store_mode(program, server);
-    warn_of_missing_users(&program->settings);
+    warn_of_passwords(&program->settings);
     write_pid(program);
     write_port_file(server);
     if (program->ready_fd >= 0) {
@@ -262,6 +265,9 @@ static int set_up_process(struct program *program)
     }
     if (code == GB_DAEMON_CONTINUE) {
         code = gb_daemon_find_user(&program->user, settings->user);
+    }
+    if (code == GB_DAEMON_CONTINUE) {
+        code = gb_memcached_store_check_drives(settings);
     }
     if (code == GB_DAEMON_CONTINUE) {
         gb_memcached_store_prepare(settings, &program->user);

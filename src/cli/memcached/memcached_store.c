@@ -19,6 +19,7 @@
 #include "base/macros.h"
 #include "base/units.h"
 #include "cli/util/diagnostics.h"
+#include "cli/util/mounts.h"
 
 #define SUFFIX           ".goblin"
 #define SCRATCH_PER_BYTE 16u /* a temporary store on disk is this many times -m */
@@ -47,6 +48,20 @@ static bool format_drive_path(char out[PATH_MAX], const struct gb_memcached_sett
         (void)snprintf(out, PATH_MAX, "%s", given);
     }
     return next_to_file;
+}
+
+int gb_memcached_store_check_drives(const struct gb_memcached_settings *settings)
+{
+    for (size_t i = 0; i < count_drives(settings); i++) {
+        char dir[PATH_MAX];
+        struct goblin_error error;
+        (void)format_drive_path(dir, settings, i);
+        if (gb_mounts_check_service(dir, &error) < 0) {
+            (void)gb_print_error(GB_EXIT_ERROR, "memcached: %s", error.text);
+            return EX_OSERR;
+        }
+    }
+    return GB_DAEMON_CONTINUE;
 }
 
 void gb_memcached_store_prepare(const struct gb_memcached_settings *settings,

@@ -22,6 +22,9 @@ struct gb_memcached_store {
     struct gb_scratch scratch;
 };
 
+/* Returns GB_DAEMON_CONTINUE, or an exit code if a service's drive is not mounted yet. */
+int gb_memcached_store_check_drives(const struct gb_memcached_settings *settings);
+
 /* Creates the directories for `user`, where permitted. Call it while the process is still root.
  * Ignores failures; gb_memcached_store_open tries again. */
 void gb_memcached_store_prepare(const struct gb_memcached_settings *settings,

@@ -4,9 +4,7 @@
  */
 #include "cli/serve/serve_dir.h"
 
-#include <dirent.h>
 #include <errno.h>
-#include <mntent.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -65,85 +63,6 @@ int gb_serve_dir_create(const char *dir, struct goblin_error *error)
         return -errno;
     }
     return GOBLIN_OK;
-}
-
-bool gb_serve_dir_is_unused(const char *name)
-{
-    DIR *dir = opendir(name);
-    if (dir == NULL) {
-        return errno == ENOENT;
-    }
-    bool empty = true;
-    for (const struct dirent *entry = NULL; empty && (entry = readdir(dir)) != NULL;) {
-        empty = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 ||
-                strcmp(entry->d_name, "lost+found") == 0;
-    }
-    (void)closedir(dir);
-    return empty;
-}
-
-/* Resolves the links in the part of `path` that exists. */
-static void resolve(char out[2 * PATH_MAX], const char *path)
-{
-    char part[PATH_MAX];
-    char real[PATH_MAX] = "";
-    (void)snprintf(part, sizeof(part), "%s", path);
-    while (realpath(part[0] == '\0' && path[0] != '/' ? "." : part, real) == NULL) {
-        real[0] = '\0';
-        if (part[0] == '\0') {
-            break;
-        }
-        char *slash = strrchr(part, '/');
-        *(slash != NULL ? slash : part) = '\0';
-    }
-    const char *rest = path + strlen(part);
-    (void)snprintf(out, 2 * (size_t)PATH_MAX, "%s/%s", real, rest + strspn(rest, "/"));
-    for (size_t len = strlen(out); len > 0 && out[len - 1] == '/'; len--) {
-        out[len - 1] = '\0';
-    }
-}
-
-/* Compares devices, because a service's sandbox makes a mount point of each writable path. */
-static bool is_mounted(const struct mntent *entry)
-{
-    char parent[PATH_MAX];
-    struct stat point;
-    struct stat other;
-    if (stat(entry->mnt_dir, &point) != 0) {
-        return errno != ENOENT;
-    }
-    if (hasmntopt(entry, "bind") != NULL || hasmntopt(entry, "rbind") != NULL) {
-        /* The sandbox may hide the source. */
-        return stat(entry->mnt_fsname, &other) != 0
-                   ? !gb_serve_dir_is_unused(entry->mnt_dir)
-                   : point.st_dev == other.st_dev && point.st_ino == other.st_ino;
-    }
-    (void)snprintf(parent, sizeof(parent), "%s/..", entry->mnt_dir);
-    return stat(parent, &other) != 0 || point.st_dev != other.st_dev;
-}
-
-int gb_serve_dir_check_mounted(const char *dir, const char *fstab, struct goblin_error *error)
-{
-    FILE *file = setmntent(fstab, "re");
-    if (file == NULL) {
-        return GOBLIN_OK;
-    }
-    char path[2 * PATH_MAX];
-    char point[2 * PATH_MAX];
-    int result = GOBLIN_OK;
-    resolve(path, dir);
-    for (const struct mntent *entry = NULL; result >= 0 && (entry = getmntent(file)) != NULL;) {
-        resolve(point, entry->mnt_dir); /* empty for the root */
-        const size_t len = strlen(point);
-        if (entry->mnt_dir[0] == '/' && len > 0 && strncmp(path, point, len) == 0 &&
-            (path[len] == '/' || path[len] == '\0') && !is_mounted(entry)) {
-            result = gb_explain_fail(
-                error, -ENODEV, "%.200s: %.200s is not mounted; mount it, or remove it from %s",
-                dir, entry->mnt_dir, fstab);
-        }
-    }
-    (void)endmntent(file);
-    return result;
 }
 
 uint64_t gb_serve_dir_default_size(const char *dir)

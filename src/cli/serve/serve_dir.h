@@ -17,13 +17,6 @@ int gb_serve_dir_choose(char out[PATH_MAX], struct goblin_error *error);
  * `dir` exists, or a negative errno. */
 int gb_serve_dir_create(const char *dir, struct goblin_error *error);
 
-/* Returns whether the directory is absent, or empty apart from lost+found. */
-bool gb_serve_dir_is_unused(const char *name);
-
-/* Returns -ENODEV with a message if `fstab` lists a file system above `dir` that is not mounted,
- * and otherwise GOBLIN_OK. */
-int gb_serve_dir_check_mounted(const char *dir, const char *fstab, struct goblin_error *error);
-
 /* Returns a quarter of the free bytes on the file system that holds `dir` or will hold it, but at
  * least 64 MiB and at most 8 GiB. */
 uint64_t gb_serve_dir_default_size(const char *dir);

@@ -1,9 +1,8 @@
 /* Converts the storage options of `goblin serve` to the options for opening its store. */
 #include "cli/serve/serve_store.h"
 
-#include <stdlib.h>
-
 #include "cli/serve/serve_dir.h"
+#include "cli/util/mounts.h"
 
 void gb_serve_store_fill(struct gb_server_options *out, const struct gb_session *session,
                          const struct gb_serve_store_settings *settings)
@@ -11,7 +10,7 @@ void gb_serve_store_fill(struct gb_server_options *out, const struct gb_session 
     struct goblin_options *store = &out->store;
     bool is_new = true;
     for (size_t i = 0; i < session->dir_count; i++) {
-        is_new &= gb_serve_dir_is_unused(session->dirs[i]);
+        is_new &= gb_mounts_is_unused(session->dirs[i]);
     }
     /* In a directory that already has files, a store is created only if --store-size is given. */
     store->create = !settings->no_create && (is_new || settings->store_bytes != 0);
@@ -42,15 +41,12 @@ void gb_serve_store_fill(struct gb_server_options *out, const struct gb_session 
 
 int gb_serve_store_check_drives(struct goblin_options *store, struct goblin_error *error)
 {
-    /* Only under systemd: a chroot may have the fstab of another system. */
-    for (size_t i = 0; getenv("INVOCATION_ID") != NULL && i < store->dir_count; i++) {
-        const int result = gb_serve_dir_is_unused(store->dirs[i])
-                               ? gb_serve_dir_check_mounted(store->dirs[i], "/etc/fstab", error)
-                               : GOBLIN_OK;
+    for (size_t i = 0; i < store->dir_count; i++) {
+        const int result = gb_mounts_check_service(store->dirs[i], error);
         if (result < 0 && !store->degraded) {
             return result;
         }
         store->create = store->create && result >= 0;
     }
-    return GOBLIN_OK;
+    return store->heads_dir != NULL ? gb_mounts_check_service(store->heads_dir, error) : GOBLIN_OK;
 }

@@ -19,6 +19,28 @@ starts() { # arguments
     wait $! || die "$*: $(cat log)"
 }
 
+# A service creates nothing in place of a drive, but starts on a bind mount whose source it cannot see.
+mkdir -p late home/cache bound
+printf '%s\n' "LABEL=late $work/late ext4 nofail" "$work/home/cache $work/bound none bind" >fstab
+if mount --bind fstab /etc/fstab; then
+    waits() { # arguments
+        INVOCATION_ID=1 timeout 60 "$GOBLIN" "$@" >log 2>&1
+        if ! grep -q 'is not mounted' log || [ -n "$(ls -A late)" ]; then die "$*: $(cat log)"; fi
+    }
+    waits serve --store late/store
+    waits serve --store other --heads-dir late
+    waits memcached -u root -l 127.0.0.1 -o "ext_path=$work/late/store:64M"
+    waits serve --store bound
+    if "$GOBLIN" cluster init --help >/dev/null 2>&1; then
+        waits cluster start late/node --hosts 127.0.0.1 --id 1 --size 128M --memory 64M
+    fi
+    mount --bind home/cache bound && mount -t tmpfs hidden home || exit 1
+    INVOCATION_ID=1 starts serve --store bound --store-size 16M
+    umount bound home /etc/fstab
+else
+    skip_part 'late drives: there is no /etc/fstab to replace'
+fi
+
 # A name has one address on more lines than a server has listeners.
 printf '127.0.0.1 web%s twice\n' {1..40} >hosts
 mount --bind hosts /etc/hosts || exit 1

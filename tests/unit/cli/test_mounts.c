@@ -10,7 +10,9 @@
 
 #include <cmocka.h>
 
-#include "cli/serve/serve_dir.h"
+#include <goblin/goblin.h>
+
+#include "cli/util/mounts.h"
 
 static char work[] = "/tmp/goblin-serve-dir-XXXXXX";
 
@@ -37,7 +39,7 @@ static int check(const char *dir, const char *lines)
         assert_true((*lines == '@' ? fputs(work, file) : fputc(*lines, file)) >= 0);
     }
     assert_int_equal(fclose(file), 0);
-    const int result = gb_serve_dir_check_mounted(dir, "fstab", &error);
+    const int result = gb_mounts_check(dir, "fstab", &error);
     assert_true(result == GOBLIN_OK || strstr(error.text, "is not mounted") != NULL);
     return result;
 }
@@ -63,7 +65,7 @@ static void check_mounted__accepts_any_other(void **state)
     assert_int_equal(check("none", "/dev/a / ext4 rw\n/dev/c none swap sw\n"), GOBLIN_OK);
     assert_int_equal(check("ssd", "#/dev/b @/ssd ext4 rw\n"), GOBLIN_OK);
     assert_int_equal(check("ssd/store", "@/link @/ssd none bind\n"), GOBLIN_OK);
-    assert_int_equal(gb_serve_dir_check_mounted("ssd", "no-fstab", NULL), GOBLIN_OK);
+    assert_int_equal(gb_mounts_check("ssd", "no-fstab", NULL), GOBLIN_OK);
 }
 
 int main(void)
