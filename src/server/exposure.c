@@ -47,8 +47,10 @@ bool gb_exposure_applies(const struct gb_server_listen *listen, size_t count, si
     }
     bool exposed = guests == GB_GUESTS_WRITE && reach == REACH_NETWORK;
     for (size_t i = 0; !exposed && i < count; i++) {
-        exposed =
-            listen[i].access.guests == GB_GUESTS_REFUSED && find_reach(listen[i].address) <= reach;
+        const enum gb_guests other = listen[i].access.guests;
+        const bool is_stricter = other == GB_GUESTS_REFUSED ||
+                                 (other == GB_GUESTS_READ_AS_CHOSEN && guests == GB_GUESTS_WRITE);
+        exposed = is_stricter && find_reach(listen[i].address) <= reach;
     }
     return exposed;
 }

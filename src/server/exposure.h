@@ -6,7 +6,7 @@
  *
  *   - anyone can write through it, and other hosts can reach it; or
  *   - anyone can read or write through it, and it can be reached from everywhere that a listener
- *     with credentials can.
+ *     which needs credentials for that can.
  *
  * A unix socket has its file's permissions, and is never exposed.
  */
@@ -22,6 +22,7 @@ struct gb_server_listen;
 enum gb_guests {
     GB_GUESTS_AS_CHOSEN, /* only what the listener is meant to offer to everyone */
     GB_GUESTS_REFUSED,
+    GB_GUESTS_READ_AS_CHOSEN, /* and a write needs credentials */
     GB_GUESTS_READ,
     GB_GUESTS_WRITE,
 };

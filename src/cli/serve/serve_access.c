@@ -14,7 +14,7 @@ static int find_token_guests(enum gb_guests *out, const char *path, struct gobli
     if (tokens == NULL || gb_tokens_check(tokens, none, GB_ROLE_WRITE) == GB_TOKENS_ALLOWED) {
         *out = GB_GUESTS_WRITE;
     } else if (gb_tokens_check(tokens, none, GB_ROLE_READ) == GB_TOKENS_ALLOWED) {
-        *out = GB_GUESTS_AS_CHOSEN;
+        *out = GB_GUESTS_READ_AS_CHOSEN;
     } else {
         *out = GB_GUESTS_REFUSED;
     }

@@ -35,6 +35,7 @@ CASES = [
     ("--http :0 --http-read-only", {}),
     (f"--http :0 --http-read-only --redis :0 {PASSWORD}", {"http": "--http-tokens"}),
     (f"--http :0 --http-tokens public --redis :0 {PASSWORD}", {}),
+    ("--http 127.0.0.1:0 --http-tokens public --memcache 127.0.0.1:0", {"memcache": "--auth-file"}),
     ("--http :0 --http-tokens writable", {"http": "--http-tokens"}),
     ("--http :0 --origin http://127.0.0.1:9", {"http": "--http-tokens"}),
     ("--http :0 --proxy http://127.0.0.1:9", {}),
