@@ -58,11 +58,9 @@ static const struct gb_verb *find_verb(const char *name)
 static void print_overview(FILE *out)
 {
     (void)fputs("usage: goblin COMMAND OPERANDS [OPTIONS]\n\n"
-                "Examples:\n"
                 "    goblin serve\n"
                 "    goblin put --server 127.0.0.1:8080 photo photo.jpg\n"
-                "    goblin top 127.0.0.1:8080\n\n"
-                "Commands:\n",
+                "    goblin top 127.0.0.1:8080\n\n",
                 out);
     for (size_t i = 0; i < VERB_COUNT; i++) {
         (void)fprintf(out, "  %-9s  %s\n", verbs[i]->name, verbs[i]->summary);

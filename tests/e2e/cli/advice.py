@@ -66,7 +66,7 @@ def test_every_message_in_the_source(_):
         return
     wrong = []
     for path in SOURCE.rglob("*.c"):
-        if path.relative_to(SOURCE).parts[0] == "bench":
+        if path.relative_to(SOURCE).parts[0] in ("bench", "launcher"):  # other programs' options
             continue
         text = re.sub(r"/\*.*?\*/|'(?:\\.|[^'\\])'", "", path.read_text(), flags=re.DOTALL)
         # A file that defines commands prints for those alone.
