@@ -7,6 +7,7 @@
 #include "clustersim/clustersim.h"
 #include "clustersim/history.h"
 #include "clustersim/machine.h"
+#include "clustersim/network.h"
 
 #define WORLD_MACHINES     6u
 #define WORLD_CLIENTS      8u
@@ -18,23 +19,6 @@
 #define WORLD_TERMS        4096u
 #define WORLD_ELECTION_MS  100
 #define WORLD_EPOCH_MS     INT64_C(1700000000000)
-
-struct link {
-    bool cut;
-    int64_t bytes_per_ms; /* 0: no limit */
-    int64_t delay_ms;     /* that its length adds to each packet */
-    int64_t sent_until;   /* when it is free again, in bytes since the start of time */
-    uint64_t entry_bytes; /* that it has carried */
-};
-
-struct packet {
-    struct packet *next;
-    int64_t at_ms;
-    struct gb_sender from;
-    uint64_t to;
-    size_t len;
-    unsigned char bytes[];
-};
 
 enum client_job {
     JOB_KEY,
@@ -217,19 +201,6 @@ __attribute__((format(printf, 2, 3))) void world_trace(const struct world *world
 struct machine *world_leader(struct world *world);
 /* What follows is the log of another cluster. */
 void world_forget_log(struct world *world);
-
-/* ---- network.c ----------------------------------------------------------------------------- */
-
-bool network_is_connected(const struct machine *from, uint64_t to);
-bool network_has_room(const struct machine *from, uint64_t to);
-void network_draw(struct world *world);
-/* The machine has started. */
-void network_greet(struct machine *machine);
-void network_send(const struct machine *from, uint64_t to, struct goblin_slice header,
-                  struct goblin_slice body);
-/* What is on its way to a machine is lost; 0: to any. */
-void network_drop(struct world *world, uint64_t to);
-void network_deliver(struct world *world);
 
 /* ---- client.c ------------------------------------------------------------------------------ */
 

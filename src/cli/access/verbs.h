@@ -39,7 +39,7 @@ struct gb_verb {
     const char *summary;  /* one line */
     const char *details;  /* further help text with line breaks, or NULL */
     const struct gb_option *options;
-    /* The names of its own or the store's options that the help shows first, up to a NULL; or NULL. */
+    /* The names of the options that the help shows first, up to a NULL. May be NULL. */
     const char *const *common;
     size_t settings_bytes; /* size of the verb's settings struct, which is zeroed before parsing */
     void (*set_defaults)(void *settings); /* called after the zeroing; may be NULL */

@@ -50,7 +50,7 @@ static void resolve(char out[2 * PATH_MAX], const char *path)
     }
 }
 
-/* Returns whether another directory is mounted at `dir`. Its parent lists the inode below a mount. */
+/* Returns whether another directory is mounted at `dir`. Its parent lists the covered inode. */
 static bool covers_a_directory(const char *dir, const struct stat *status)
 {
     char real[PATH_MAX];

@@ -15,9 +15,9 @@
  * sent marked as damaged, and the receiver fetches the value from other nodes (ADR 45).
  *
  * Members that need a copy at the same time take turns. A voter interrupts a standby at once, and a
- * standby never interrupts a voter. Among equals, each turn may last twice as long as the one that it
- * has ended. So a slow link delays others by a bounded factor, and every copy finishes, even if it
- * cannot resume.
+ * standby never interrupts a voter. Among equals, each turn may last twice as long as the one that
+ * it has ended. So a slow link delays others by a bounded factor, and every copy finishes, even if
+ * it cannot resume.
  *
  * Invariants: Writes never wait for a copy; a copy that falls behind the journal starts again.
  */

@@ -8,8 +8,8 @@
  * crash (reports.c). While a member is absent, silent, not ready or far behind, every other node
  * adds the committed entries from the lowest resume index on to its archive (archive.h), since any
  * of them may be leading when the member returns. The entries are recent, so they are mostly taken
- * from memory. Once the log no longer reaches a member, that member is ignored. A backup counts like a member. An archive that is
- * not extended ends when the journal is trimmed beyond it.
+ * from memory. Once the log no longer reaches a member, that member is ignored. A backup counts
+ * like a member. An archive that is not extended ends when the journal is trimmed beyond it.
  *
  * Invariants: A healthy cluster writes no archive. Only entries that are committed and synced are
  * added, so none is ever replaced. After each tick, libraft knows the log's oldest entry.

@@ -85,8 +85,8 @@ void gb_txn_settle(struct gb_txn *txn);
 /* If an attempt with joined transactions has ended, prepares its repeat. Its error must not be one
  * after which the batch may be stored. */
 void gb_txn_split(struct gb_txn *txn);
-/* Call if a commit has ended before it stored anything. With joined transactions, an error then leads
- * to a split, so that only its cause gets it. */
+/* Call if a commit has ended before it stored anything. With joined transactions, an error then
+ * leads to a split, so that only its cause gets it. */
 void gb_txn_blame_any(struct gb_txn *txn);
 
 uint64_t gb_txn_batch_bytes(const struct gb_txn *txn);

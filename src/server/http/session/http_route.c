@@ -228,7 +228,7 @@ static enum gb_http_outcome route_admin(struct gb_http_conn *conn)
         return gb_http_respond_text(conn, 403, "this server restricts access to its keys");
     }
     if (gb_http_backup_is_route(request)) {
-        return gb_http_respond_text(conn, 400,
+        return gb_http_respond_text(conn, is_reading(request) ? 400 : 405,
                                     "the admin listener serves no backups; give the "
                                     "address of the HTTP or HTTPS listener");
     }
