@@ -180,7 +180,7 @@ enum gb_exit gb_connect_print_error(const struct goblin_client *client, const ch
         remedy = "; check --token-file and the token's role";
     } else if (status == GOBLIN_CLIENT_EUNAVAILABLE) {
         remedy =
-            "; check --grpc-tls, --ca-file and goblin cluster status; behind a forwarded port, "
+            "; check goblin cluster status; see --grpc-tls and --ca-file; behind a forwarded port, "
             "give --grpc and --balanced";
     }
     /* A watch that cannot connect leaves no text. */
