@@ -43,7 +43,7 @@ done
 browse "$url/status"
 shows '3 objects'
 shows 'of 256 MiB disk'
-shows 'of 256 MiB memory'
+shows 'of 64 MiB memory'
 for chart in rate tiers times memory; do
     shows "aria-label=\"$chart\""
 done
