@@ -13,6 +13,7 @@ stub() { # name, body
     chmod +x "$root/bin/$1"
 }
 stub apt-get 'exit 1'
+stub apt-cache 'echo "Package: $2"'
 stub dpkg-query 'exit 1'
 stub id 'echo 1000'
 stub sudo 'echo "sudo $*" >&2; case "$*" in *tee*) while read -r _; do :; done ;; esac'

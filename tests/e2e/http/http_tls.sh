@@ -34,7 +34,7 @@ secure 200 two.example /healthz
 secure 000 three.example /healthz # gets the first one, which does not fit
 shown() { # name: the subject of the certificate that it gets
     openssl s_client -connect "$https" -servername "$1" </dev/null 2>/dev/null |
-        sed -n 's/^subject=CN = //p'
+        sed -n 's/^subject=CN *= *//p'
 }
 [ "$(shown two.example)" = two.example ] || fail "two.example gets '$(shown two.example)'"
 [ "$(shown other.example)" = one.example ] || fail "another name gets '$(shown other.example)'"

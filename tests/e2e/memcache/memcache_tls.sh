@@ -14,7 +14,7 @@ need curl
 
 authority() { # file
     openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 30 \
-        -keyout "$1.key" -out "$1.pem" -subj "/CN=$1" 2>/dev/null
+        -keyout "$1.key" -out "$1.pem" -subj "/CN=$1" -addext keyUsage=keyCertSign 2>/dev/null
 }
 issue() { # file, authority, name, what for
     openssl req -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout "$1.key" \
@@ -39,7 +39,7 @@ client() { # address, NAME, what, [chain, key]
 }
 shown() { # address, name: the subject of the certificate that it gets
     openssl s_client -connect "$1" -servername "$2" </dev/null 2>/dev/null |
-        sed -n 's/^subject=CN = //p'
+        sed -n 's/^subject=CN *= *//p'
 }
 metric() { # name
     curl -sS -m 60 "http://$http/metrics" | sed -n "s/^$1 //p"
