@@ -125,7 +125,10 @@ static char find_declared_separator(const char *line)
         return '\0';
     }
     const char padding[] = {line[4], ' ', is_quoted ? '"' : ' ', '\0'};
-    return line[4 + strspn(line + 4, padding)] == '\0' ? line[4] : '\0';
+    if (line[4 + strspn(line + 4, padding)] != '\0') {
+        return '\0';
+    }
+    return line[4];
 }
 
 /* `separators` ends with the one that is no blank. */

@@ -48,7 +48,7 @@ static int64_t write_until_copied(struct scene *scene, const struct machine *mac
 {
     const int64_t began_ms = scene->world->now_ms;
     while (machine->node->counts.copies == 0) {
-        assert_true(scene->world->now_ms - began_ms < 300 * WORLD_ELECTION_MS);
+        assert_true(scene->world->now_ms - began_ms < INT64_C(300) * WORLD_ELECTION_MS);
         (void)expect_ok(scene, begin_put(scene, scene->leader, NEW));
     }
     return scene->world->now_ms - began_ms;
@@ -155,7 +155,7 @@ static void copies__to_voters_take_turns(void **state)
 {
     struct scene *scene = *state;
     begin_slow_copy(scene);
-    assert_true(write_until_copied(scene, scene->follower) < 20 * WORLD_ELECTION_MS);
+    assert_true(write_until_copied(scene, scene->follower) < INT64_C(20) * WORLD_ELECTION_MS);
     assert_int_equal(scene->other->node->counts.copies, 0);
     (void)write_until_copied(scene, scene->other);
 }
