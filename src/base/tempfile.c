@@ -6,6 +6,7 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/random.h>
@@ -67,6 +68,12 @@ int gb_tempfile_open(const char *dir)
     return gb_tempfile_open_with(&plain, dir, 0);
 }
 
+static bool is_generated(const char *name, const char *prefix, size_t digits)
+{
+    return gb_has_prefix(name, prefix) && strlen(name) == strlen(prefix) + digits &&
+           strspn(name + strlen(prefix), "0123456789abcdef") == digits;
+}
+
 void gb_tempfile_remove_leftovers(const char *dir)
 {
     DIR *listing = opendir(dir);
@@ -74,7 +81,8 @@ void gb_tempfile_remove_leftovers(const char *dir)
         return;
     }
     for (const struct dirent *entry = NULL; (entry = readdir(listing)) != NULL;) {
-        if (gb_has_prefix(entry->d_name, ".fuse_hidden") || gb_has_prefix(entry->d_name, ".nfs")) {
+        if (is_generated(entry->d_name, ".fuse_hidden", 16) ||
+            is_generated(entry->d_name, ".nfs", 24)) {
             (void)unlinkat(dirfd(listing), entry->d_name, 0);
         }
     }
