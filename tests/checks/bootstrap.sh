@@ -13,6 +13,7 @@ stub() { # name, body
     chmod +x "$root/bin/$1"
 }
 stub apt-get 'exit 1'
+# shellcheck disable=SC2016 # the stub expands it
 stub apt-cache 'echo "Package: $2"'
 stub dpkg-query 'exit 1'
 stub id 'echo 1000'

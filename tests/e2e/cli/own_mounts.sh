@@ -20,8 +20,8 @@ starts() { # arguments
 }
 
 # A service creates nothing in place of a drive, but starts on a bind mount whose source it cannot see.
-mkdir -p late home/cache bound
-printf '%s\n' "LABEL=late $work/late ext4 nofail" "$work/home/cache $work/bound none bind" >fstab
+mkdir -p late users/cache bound
+printf '%s\n' "LABEL=late $work/late ext4 nofail" "$work/users/cache $work/bound none bind" >fstab
 if mount --bind fstab /etc/fstab; then
     waits() { # arguments
         INVOCATION_ID=1 timeout 60 "$GOBLIN" "$@" >log 2>&1
@@ -34,9 +34,9 @@ if mount --bind fstab /etc/fstab; then
     if "$GOBLIN" cluster init --help >/dev/null 2>&1; then
         waits cluster start late/node --hosts 127.0.0.1 --id 1 --size 128M --memory 64M
     fi
-    mount --bind home/cache bound && mount -t tmpfs hidden home || exit 1
+    mount --bind users/cache bound && mount -t tmpfs hidden users || exit 1
     INVOCATION_ID=1 starts serve --store bound --store-size 16M
-    umount bound home /etc/fstab
+    umount bound users /etc/fstab
 else
     skip_part 'late drives: there is no /etc/fstab to replace'
 fi
