@@ -7,14 +7,16 @@
  *
  * Method: A horizon (drop.c) can stop at any record. So each lane has an *end*, a position that
  * moves through its segments, open or sealed. A *step* takes the lane with the oldest end, and
- * walks the next stretch of it twice. The first walk moves the objects that are spared. The second,
- * after a sync, raises the horizon over the others and evicts them. A segment is freed once the end
- * has left it without live records.
+ * walks the next stretch of it. It moves the objects that are spared, and lists the other live
+ * ones. After a sync, it raises the horizon over those and evicts them. A segment is freed once the
+ * end has left it without live records.
  *
  * Invariants: No live PUT record that can be read is before its lane's end, so a kill drops no
  * object but the one that is being evicted. The work of a step does not grow with the store.
  */
 #include "engine/gc/evict_keys.h"
+
+#include <stdlib.h>
 
 #include "base/assert.h"
 #include "engine/gc/drop.h"
@@ -34,16 +36,21 @@
 #define STEP_MOVED_BYTES (4 * GB_MIB)
 #define STEP_RECORDS     65536u
 
+enum fate { FATE_DEAD, FATE_SPARED, FATE_EVICTED };
+
 struct step {
     struct goblin *store;
     enum gb_counter reason; /* of its evictions */
     struct gb_mover mover;
     struct gb_sparing_limits limits;
-    struct gb_stretch stretch; /* the first walk shortens it */
+    struct gb_stretch stretch; /* the walk shortens it */
     struct gb_segment_footer footer;
     uint64_t max_live;
     uint64_t sequence; /* of the last record of the stretch */
-    /* Counts of the first walk. */
+    /* The encoded entries of the objects to evict, in log order; at most STEP_KEY_BYTES. */
+    unsigned char *victims;
+    size_t victims_len;
+    /* Counts of the walk. */
     uint64_t records;
     uint64_t live;
     uint64_t moved;
@@ -115,10 +122,9 @@ static int find_stretch(struct step *step, struct gb_segment *segment)
     return rc >= 0 && atomic_load(&segment->health.failing) ? -EIO : rc;
 }
 
-/* ---- the two walks -------------------------------------------------------------------------- */
+/* ---- the walk ------------------------------------------------------------------------------- */
 
-/* Counts the object of a PUT record if it is live, and returns whether it is spared. */
-static bool is_spared(struct step *step, const struct gb_entry *entry)
+static enum fate find_fate(struct step *step, const struct gb_entry *entry)
 {
     struct gb_lookup lookup;
     const struct gb_item *item =
@@ -127,8 +133,16 @@ static bool is_spared(struct step *step, const struct gb_entry *entry)
     bool spared = live && gb_sparing_keeps(&step->limits, &step->mover, item) &&
                   !gb_store_expired(step->store, gb_item_expiry(item));
     gb_catalog_unlock(&lookup);
-    step->live += live;
-    return spared;
+    if (!live) {
+        return FATE_DEAD;
+    }
+    return spared ? FATE_SPARED : FATE_EVICTED;
+}
+
+static void list_victim(struct step *step, const struct gb_entry *entry)
+{
+    GB_ASSERT(step->victims_len + GB_ENTRY_MAX <= STEP_KEY_BYTES);
+    step->victims_len += gb_entry_encode(entry, step->victims + step->victims_len);
 }
 
 /* An object that cannot be moved is evicted, unless the drive has an outage. */
@@ -143,7 +157,11 @@ static int move_object(struct step *step, const struct gb_entry *entry)
         atomic_store(&mover->segment->stream_dirty, true);
     }
     int rc = gb_relocate_object(mover, (struct goblin_slice){entry->key, entry->record.key_len});
-    step->moved += rc == 0;
+    if (rc == 0) {
+        step->moved++;
+    } else {
+        list_victim(step, entry);
+    }
     if (mover->read_error < 0) {
         return mover->payloads.bad_block ? gb_health_probe_reads(step->store, mover->segment->drive)
                                          : rc;
@@ -159,22 +177,18 @@ static int spare_record(void *arg, const struct gb_entry *entry)
 {
     struct step *step = arg;
     if (step->live >= step->max_live || step->records++ >= STEP_RECORDS ||
-        step->mover.cost_bytes >= step->limits.victim_bytes) {
+        step->mover.cost_bytes >= step->limits.victim_bytes ||
+        step->victims_len + GB_ENTRY_MAX > STEP_KEY_BYTES) {
         step->stretch.to = entry->place;
         return 1;
     }
     step->sequence = gb_max(step->sequence, entry->record.sequence);
-    return entry->record.type == GB_RECORD_PUT && is_spared(step, entry) ? move_object(step, entry)
-                                                                         : 0;
-}
-
-static int evict_record(void *arg, const struct gb_entry *entry)
-{
-    struct step *step = arg;
-    if (entry->record.type == GB_RECORD_PUT) {
-        gb_drop_below_horizon(&step->mover, entry, step->reason);
+    enum fate fate = entry->record.type == GB_RECORD_PUT ? find_fate(step, entry) : FATE_DEAD;
+    step->live += fate != FATE_DEAD;
+    if (fate == FATE_EVICTED) {
+        list_victim(step, entry);
     }
-    return 0;
+    return fate == FATE_SPARED ? move_object(step, entry) : 0;
 }
 
 static uint32_t prefetch_entries(void *arg, const struct gb_entry *entries, size_t count)
@@ -196,7 +210,7 @@ static int skip_bad_block(void *arg, const struct gb_segment *segment, int error
     return 0;
 }
 
-static int walk_stretch(struct step *step, gb_segment_reader_fn visit)
+static int walk_stretch(struct step *step)
 {
     static const struct gb_segment_reader_losses losses = {probe_drive, skip_bad_block};
     struct gb_segment_reader reader;
@@ -205,10 +219,27 @@ static int walk_stretch(struct step *step, gb_segment_reader_fn visit)
         reader.preview = prefetch_entries;
         reader.losses = &losses;
         reader.losses_arg = step->store;
-        rc = gb_segment_reader_stretch(&reader, step->stretch, visit, step);
+        rc = gb_segment_reader_stretch(&reader, step->stretch, spare_record, step);
         gb_segment_reader_close(&reader);
     }
     return rc < 0 ? rc : 0;
+}
+
+static void evict_victims(struct step *step)
+{
+    struct gb_entry group[GB_INDEX_PREFETCH_MAX];
+    for (size_t at = 0; at < step->victims_len;) {
+        size_t count = 0;
+        for (; count < GB_INDEX_PREFETCH_MAX && at < step->victims_len; count++) {
+            int len = gb_entry_decode(&group[count], step->victims + at, step->victims_len - at);
+            GB_ASSERT(len > 0);
+            at += (size_t)len;
+        }
+        gb_catalog_prefetch_entries(step->store, group, count);
+        for (size_t i = 0; i < count; i++) {
+            gb_drop_below_horizon(&step->mover, &group[i], step->reason);
+        }
+    }
 }
 
 int gb_evict_keys_sync_replacements(struct goblin *store, struct gb_lane *lane)
@@ -226,7 +257,7 @@ static int spare_and_evict(struct step *step)
     /* The moves free no segment, so they must leave most of one to garbage collection. */
     step->limits =
         gb_sparing_begin(mover, gb_min(STEP_MOVED_BYTES, store->segments.segment_bytes / 4));
-    int rc = walk_stretch(step, spare_record);
+    int rc = walk_stretch(step);
     /* Each key frees as much memory as any other, whatever the size of its value. */
     gb_sparing_end(&step->limits, mover,
                    step->moved > 0 ? mover->cost_bytes / step->moved * step->live
@@ -238,7 +269,9 @@ static int spare_and_evict(struct step *step)
         }
         atomic_store(&store->log_has_unindexed, true);
         rc = gb_evict_keys_sync_replacements(store, &store->lanes[mover->segment->lane]);
-        rc = rc < 0 ? rc : walk_stretch(step, evict_record);
+        if (rc >= 0) {
+            evict_victims(step);
+        }
     }
     return rc;
 }
@@ -281,7 +314,9 @@ int gb_evict_keys_advance_end(struct goblin *store, struct gb_segment *segment,
     if (rc < 0) {
         return rc;
     }
-    rc = spare_and_evict(&step);
+    step.victims = malloc(STEP_KEY_BYTES);
+    rc = step.victims != NULL ? spare_and_evict(&step) : -ENOMEM;
+    free(step.victims);
     gb_segment_reader_close(&step.mover.payloads);
     if (rc < 0) {
         return rc;
