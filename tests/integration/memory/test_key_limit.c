@@ -136,6 +136,51 @@ static void hot_keys__stay_in_ram_and_survive_a_kill(void **state)
     pass_keys(sim, 6 * CAPACITY, 8 * CAPACITY);
 }
 
+/* An overwrite resets the access count, but its record is the newest of the log. */
+static void overwritten_keys__outlast_the_keys_put_before(void **state)
+{
+    struct gb_simstore *sim = *state;
+    struct goblin_info info;
+    open_cache(sim);
+    for (uint64_t i = 0; i < 4 * CAPACITY; i++) {
+        put(sim, HOT + i, 50, 0);
+        if (i % 16 == 0) {
+            uint64_t tag = i / 16 % HOT;
+            assert_true(i / 16 < HOT || goblin_stat(sim->store, key_at(tag), &info) == GOBLIN_OK);
+            put(sim, tag, 50, 0);
+        }
+    }
+    assert_true(gb_simstore_stats(sim).left_ram > 2 * CAPACITY);
+    assert_int_equal(gb_simstore_stats(sim).reinserted_bytes, 0);
+}
+
+/* The packed index keeps these keys in far less memory than a step needs to list them. */
+static void similar_keys__are_evicted_in_order_and_stay_so(void **state)
+{
+    struct gb_simstore *sim = *state;
+    char key[1000] = {0};
+    uint64_t count = 0;
+    sim->options.lanes = 1;
+    open_cache(sim);
+    for (; count % 64 != 0 || gb_simstore_stats(sim).left_ram < 2000; count++) {
+        memcpy(key + sizeof(key) - sizeof(count), &count, sizeof(count));
+        assert_int_equal(goblin_put(sim->store, (struct goblin_slice){key, sizeof(key)},
+                                    (struct goblin_slice){zeros, 1}, NULL, NULL),
+                         GOBLIN_OK);
+        if (count % 64 == 0) {
+            gb_keeper_round(sim->store);
+        }
+    }
+    uint64_t evicted = gb_simstore_stats(sim).left_ram;
+    kill_and_open(sim);
+    for (uint64_t i = 0; i < count; i++) {
+        struct goblin_info info;
+        memcpy(key + sizeof(key) - sizeof(i), &i, sizeof(i));
+        int rc = goblin_stat(sim->store, (struct goblin_slice){key, sizeof(key)}, &info);
+        assert_int_equal(rc == GOBLIN_OK, i >= evicted);
+    }
+}
+
 static void unfinished_streams__do_not_stop_evictions(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -361,6 +406,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         WITH_BOTH_INDEXES(hot_keys__stay_in_ram_and_survive_a_kill),
+        WITH_BOTH_INDEXES(overwritten_keys__outlast_the_keys_put_before),
+        WITH_BOTH_INDEXES(similar_keys__are_evicted_in_order_and_stay_so),
         WITH_BOTH_INDEXES(unfinished_streams__do_not_stop_evictions),
         cmocka_unit_test_setup_teardown(paused_stream__does_not_fill_the_disk_with_tombstones,
                                         setup_hashed, gb_simstore_teardown),
