@@ -7,7 +7,7 @@
 #include "server/server.h"
 
 /* From where an address can be reached, in ascending order. */
-enum reach { REACH_FILE, REACH_HOST, REACH_NETWORK };
+enum scope { SCOPE_FILE, SCOPE_HOST, SCOPE_NETWORK };
 
 static bool is_loopback(const struct sockaddr_storage *address)
 {
@@ -20,37 +20,37 @@ static bool is_loopback(const struct sockaddr_storage *address)
            (IN6_IS_ADDR_V4MAPPED(&v6->sin6_addr) && v6->sin6_addr.s6_addr[12] == IN_LOOPBACKNET);
 }
 
-static enum reach find_reach(const char *address)
+static enum scope find_scope(const char *address)
 {
     if (gb_listen_unix_path(address) != NULL) {
-        return REACH_FILE;
+        return SCOPE_FILE;
     }
     struct sockaddr_storage resolved[GB_LISTEN_PLACES_MAX];
     int count = gb_listen_resolve(resolved, address, NULL);
     for (int i = 0; i < count; i++) {
         if (!is_loopback(&resolved[i])) {
-            return REACH_NETWORK;
+            return SCOPE_NETWORK;
         }
     }
-    return count > 0 ? REACH_HOST : REACH_NETWORK;
+    return count > 0 ? SCOPE_HOST : SCOPE_NETWORK;
 }
 
 bool gb_exposure_applies(const struct gb_server_listen *listen, size_t count, size_t number)
 {
-    enum gb_guests guests = listen[number].access.guests;
-    if (guests != GB_GUESTS_READ && guests != GB_GUESTS_WRITE) {
+    enum gb_anonymous_level level = listen[number].access.level;
+    if (level != GB_ANONYMOUS_READ && level != GB_ANONYMOUS_WRITE) {
         return false;
     }
-    enum reach reach = find_reach(listen[number].address);
-    if (reach == REACH_FILE) {
+    enum scope scope = find_scope(listen[number].address);
+    if (scope == SCOPE_FILE) {
         return false;
     }
-    bool exposed = guests == GB_GUESTS_WRITE && reach == REACH_NETWORK;
+    bool exposed = level == GB_ANONYMOUS_WRITE && scope == SCOPE_NETWORK;
     for (size_t i = 0; !exposed && i < count; i++) {
-        const enum gb_guests other = listen[i].access.guests;
-        const bool is_stricter = other == GB_GUESTS_REFUSED ||
-                                 (other == GB_GUESTS_READ_AS_CHOSEN && guests == GB_GUESTS_WRITE);
-        exposed = is_stricter && find_reach(listen[i].address) <= reach;
+        const enum gb_anonymous_level other = listen[i].access.level;
+        const bool is_stricter = other == GB_ANONYMOUS_DENIED ||
+                                 (other == GB_ANONYMOUS_PUBLIC_READ && level == GB_ANONYMOUS_WRITE);
+        exposed = is_stricter && find_scope(listen[i].address) <= scope;
     }
     return exposed;
 }

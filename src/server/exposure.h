@@ -18,18 +18,18 @@
 
 struct gb_server_listen;
 
-/* What a client without credentials can do with the objects. */
-enum gb_guests {
-    GB_GUESTS_AS_CHOSEN, /* only what the listener is meant to offer to everyone */
-    GB_GUESTS_REFUSED,
-    GB_GUESTS_READ_AS_CHOSEN, /* and a write needs credentials */
-    GB_GUESTS_READ,
-    GB_GUESTS_WRITE,
+/* The access to objects that a client has without credentials. */
+enum gb_anonymous_level {
+    GB_ANONYMOUS_PUBLIC, /* only content that is meant to be public */
+    GB_ANONYMOUS_DENIED,
+    GB_ANONYMOUS_PUBLIC_READ, /* reads are meant to be public; writes need credentials */
+    GB_ANONYMOUS_READ,
+    GB_ANONYMOUS_WRITE,
 };
 
-struct gb_guest_access {
-    enum gb_guests guests;
-    const char *warning; /* what guests can do, and the remedy; for READ and WRITE. No quotes */
+struct gb_anonymous_access {
+    enum gb_anonymous_level level;
+    const char *warning; /* the risk and its remedy; for READ and WRITE. No quotes */
 };
 
 /* Returns whether listen[number] is exposed. Blocks: while it resolves host names. */

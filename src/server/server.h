@@ -40,7 +40,7 @@ struct gb_server_listen {
      * "unix:relative.sock". A host name is resolved. */
     const char *address;
     const char *option; /* that gave the address, without dashes; for messages */
-    struct gb_guest_access access;
+    struct gb_anonymous_access access;
     bool tls;
     bool admin;
     bool keeps_idle; /* no idle timeout unless limits.idle_ms is set explicitly */

@@ -168,7 +168,7 @@ static void fill_addresses(struct program *program)
             .options = program->memcache,
             .address = settings->listen[i].address,
             .option = "memcache",
-            .access = {has_login ? GB_GUESTS_REFUSED : GB_GUESTS_WRITE,
+            .access = {has_login ? GB_ANONYMOUS_DENIED : GB_ANONYMOUS_WRITE,
                        "anyone can read, write and flush; use -Y, or -l 127.0.0.1"},
             .tls = tls,
         };
@@ -192,7 +192,7 @@ static void fill_admin(struct program *program)
         .options = &program->admin,
         .address = is_port ? program->admin_address : settings->admin,
         .option = "admin",
-        .access = {program->admin.monitoring_only ? GB_GUESTS_AS_CHOSEN : GB_GUESTS_WRITE,
+        .access = {program->admin.monitoring_only ? GB_ANONYMOUS_PUBLIC : GB_ANONYMOUS_WRITE,
                    "anyone can list and purge keys; -X prevents that"},
         .admin = true,
     };

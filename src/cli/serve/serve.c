@@ -140,7 +140,7 @@ struct service {
     const char *protocol;
     const struct gb_option_list *addresses;
     const void *options;
-    struct gb_guest_access access;
+    struct gb_anonymous_access access;
     bool tls;
     bool admin;
 };

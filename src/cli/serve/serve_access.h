@@ -1,4 +1,4 @@
-/* Derives from the options of `serve` what clients without credentials can do on each listener. */
+/* Derives the anonymous access of each listener from the options of `serve`. */
 #ifndef GB_CLI_SERVE_ACCESS_H
 #define GB_CLI_SERVE_ACCESS_H
 
@@ -6,13 +6,13 @@
 #include "server/server.h"
 
 struct gb_serve_access {
-    struct gb_guest_access memcache;
-    struct gb_guest_access memcache_tls;
-    struct gb_guest_access redis;
-    struct gb_guest_access http;
-    struct gb_guest_access grpc;
-    struct gb_guest_access grpc_tls;
-    struct gb_guest_access admin;
+    struct gb_anonymous_access memcache;
+    struct gb_anonymous_access memcache_tls;
+    struct gb_anonymous_access redis;
+    struct gb_anonymous_access http;
+    struct gb_anonymous_access grpc;
+    struct gb_anonymous_access grpc_tls;
+    struct gb_anonymous_access admin;
 };
 
 /* Reads the token files. Errors: those of gb_tokens_load. */

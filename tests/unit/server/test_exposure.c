@@ -10,7 +10,7 @@
 
 static bool is_exposed(const char *address)
 {
-    const struct gb_server_listen listen = {.address = address, .access.guests = GB_GUESTS_WRITE};
+    const struct gb_server_listen listen = {.address = address, .access.level = GB_ANONYMOUS_WRITE};
     return gb_exposure_applies(&listen, 1, 0);
 }
 
