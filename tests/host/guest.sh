@@ -6,6 +6,7 @@ set -eEuo pipefail
 trap 'echo "FAILED: line $LINENO: $BASH_COMMAND"; journalctl --no-pager -n 30 -u "goblin*"; sleep 1' ERR
 cache=(--server 127.0.0.1:8080)
 node=(--server /run/goblin/node.sock)
+mounts=(var-cache-goblin.mount var-lib-goblin.mount)
 
 eventually() { # command...
     local deadline=$((SECONDS + 120))
@@ -19,8 +20,8 @@ holds() { # key, value, server...
     [ "$(goblin get "${@:3}" "$1")" = "$2" ]
 }
 
-has_restarted() { # times
-    [ "$(systemctl show -P NRestarts goblin)" -ge "$1" ]
+has_restarted() { # times, [unit]
+    [ "$(systemctl show -P NRestarts "${2:-goblin}")" -ge "$1" ]
 }
 
 both_serve() {
@@ -125,6 +126,57 @@ reboot() {
     sleep infinity
 }
 
+# /srv/late is a link to the sources of two bind mounts. Those in /srv/absent are files, and fail.
+late_own_drives() {
+    echo 'both wait for the drives of their own directories, and do not use the stores below them'
+    systemctl stop goblin
+    umount /srv/goblin
+    mkdir -p /srv/absent /srv/present/cache
+    touch /srv/absent/{cache,lib}
+    cp -a /var/lib/goblin /srv/present/lib
+    ln -s absent /srv/late
+    printf '/srv/late/%s /var/%s/goblin none bind,nofail 0 0\n' cache cache lib lib >>/etc/fstab
+    systemctl daemon-reload
+    start_without_drives
+    ln -sfn present /srv/late
+    eventually curl -fso /dev/null 127.0.0.1:8080/readyz
+    [ -e /srv/present/cache/GOBLIN ]
+    eventually holds last replicated "${node[@]}"
+    mountpoint -q /var/lib/goblin
+}
+
+start_without_drives() {
+    for unit in goblin goblin-node; do
+        if systemctl start $unit 2>/dev/null; then false; fi
+    done
+    eventually has_restarted 2
+    eventually has_restarted 2 goblin-node
+}
+
+stay_stopped() {
+    systemctl start "${mounts[@]}"
+    sleep 5 # more than RestartSec
+    for unit in goblin goblin-node; do
+        [[ $(systemctl show -P ActiveState $unit) =~ ^(inactive|failed)$ ]]
+    done
+}
+
+stopped_units() {
+    echo 'a stopped unit stays stopped when its drive is mounted'
+    systemctl stop goblin goblin-node
+    systemctl stop "${mounts[@]}"
+    stay_stopped
+
+    echo 'also if it was waiting for that drive'
+    systemctl stop "${mounts[@]}"
+    ln -sfn absent /srv/late
+    start_without_drives
+    systemctl stop goblin goblin-node
+    ln -sfn present /srv/late
+    systemctl reset-failed
+    stay_stopped
+}
+
 power_cut() {
     echo 'a power cut loses no acknowledged write'
     eventually holds last synced "${cache[@]}"
@@ -139,19 +191,8 @@ power_cut() {
     systemctl start goblin
     holds old 0.5 "${cache[@]}"
 
-    echo 'the cache starts when the drive of its own directory arrives after the timeout'
-    systemctl stop goblin
-    umount /srv/goblin
-    install -d /srv/late
-    echo '/srv/late/absent /var/cache/goblin none bind,nofail 0 0' >>/etc/fstab
-    touch /srv/late/absent # a file cannot be mounted there
-    systemctl daemon-reload
-    if systemctl start goblin 2>/dev/null; then false; fi
-    rm /srv/late/absent
-    mkdir /srv/late/absent
-    mount /var/cache/goblin
-    eventually curl -fso /dev/null 127.0.0.1:8080/readyz
-    [ -e /srv/late/absent/GOBLIN ]
+    late_own_drives
+    stopped_units
 }
 
 "$STEP"
