@@ -48,7 +48,11 @@ int gb_serve_store_check_drives(struct goblin_options *store, struct goblin_erro
         }
         store->create = store->create && result >= 0;
     }
-    return store->heads_dir != NULL && !store->degraded
-               ? gb_mounts_check_service(store->heads_dir, error)
-               : GOBLIN_OK;
+    const int result =
+        store->heads_dir != NULL ? gb_mounts_check_service(store->heads_dir, error) : GOBLIN_OK;
+    if (result < 0 && store->degraded) {
+        store->heads_dir = NULL;
+        return GOBLIN_OK;
+    }
+    return result;
 }

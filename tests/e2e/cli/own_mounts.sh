@@ -29,6 +29,9 @@ if mount --bind fstab /etc/fstab; then
     }
     waits serve --store late/store
     waits serve --store other --heads-dir late
+    "$GOBLIN" init other --size 32M >log && echo value | "$GOBLIN" put other key - || exit 1
+    INVOCATION_ID=1 starts serve --store other --heads-dir late --degraded
+    [ -z "$(ls -A late)" ] || die "--degraded has written $(ls -A late) in place of a drive"
     waits memcached -u root -l 127.0.0.1 -o "ext_path=$work/late/store:64M"
     waits serve --store bound
     if "$GOBLIN" cluster init --help >/dev/null 2>&1; then
