@@ -29,7 +29,14 @@ LONG = [
     "local s = ('x'):rep(1e6)",
 ]
 LIBRARIES = "redis server math table cjson bit coroutine string getmetatable('')".split()
+# Each adds redis.left, and must therefore not run in the environment that scripts share.
+ADDITIONS = [
+    "function redis.left(s) return type(s) end", "local t = redis t.left = type", "redis['left'] = type",
+    "redis.call('PING') redis.left = type", "server.left = type", "_G['re' .. 'dis'].left = type",
+    "loadstring('re' .. 'dis.left = type')()",
+]
 CHANGES = [
+    *ADDITIONS, "pcall(function() left = 1 end)",
     *(f"{name}.left = 1" for name in LIBRARIES),
     "redis.call = redis.pcall", "math.pi = 3", "redis.LOG_DEBUG = tonumber('-0')",
     "local last for name in pairs(bit) do last = name end bit[last] = nil",
@@ -45,6 +52,9 @@ CHANGES = [
 ]
 # Each describes a part of what a script finds. The last makes the server close its Lua state.
 PROBES = [
+    # This one runs in the shared environment.
+    "return select(2, pcall(function() redis.left('') end)) .. select(2, pcall(function() return left end)) .. "
+    "tostring(pcall(function() redis.call('ABSENT') end)) .. tostring(math.left) .. tostring(KEYS.left)",
     "local all = ('').len('') .. tostring(redis.call == redis.pcall) .. tostring(redis.call('GET', 'absent')) "
     f"for _, t in ipairs{{_G, KEYS, ARGV, {', '.join(LIBRARIES)}}} do all = all .. type(getmetatable(t)) "
     "for k, v in pairs(t) do all = all .. k .. (tonumber(v) or type(v)) end end return redis.sha1hex(all)",
@@ -115,6 +125,8 @@ def test_a_script_sees_its_own_changes_of_the_libraries(site):
         expect(redis("EVAL", "string.twice = function(s) return s .. s end redis.left, _G.math.left = 1, 2 "
                      "return {('a'):twice(), getmetatable('').__index == string, server.left, rawget(_G, 'math').left, "
                      "_G._G == _G, getmetatable(_G) == _G, loadstring('return _G')() == _G}", 0), [b"aa", 1, 1, 2, 1, 1, 1])
+        for addition in ADDITIONS:
+            expect((addition, redis("EVAL", addition + " return redis.left('')", 0)), (addition, b"string"))
 
 
 def test_no_change_outlasts_its_script(site):

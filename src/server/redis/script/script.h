@@ -88,7 +88,7 @@ struct gb_script_state *gb_script_state_open(struct gb_script_states *states, st
 /* Keeps or closes a state after its run. */
 void gb_script_state_release(struct gb_script_states *states, struct gb_script_state *state,
                              const struct gb_txn *txn);
-/* Gives the run a new _G, which is also the environment of the function on top. */
+/* Sets the environment of the function on top: a new _G, or one that scripts can share. */
 void gb_script_state_renew_globals(struct lua_State *lua);
 /* If the value at the positive index `name` names a library, adds a copy to the real globals. */
 bool gb_script_state_reach(struct lua_State *lua, int name);

@@ -12,10 +12,15 @@
  *
  *   _G, always empty  --__index-->  the real globals  --__index-->  read_missing
  *
+ * Most scripts only call commands. If its text proves that a script never has _G or `redis` as a
+ * value, it cannot change or list them, so it runs in the *shared environment* and copies neither.
+ *
  * Invariants: One run at a time has a state. No table that a script has had is used again. A kept
  * state has paid the network pool for all of its memory. A run charges only the excess to its
  * transaction.
  */
+#include <ctype.h>
+
 #include <lauxlib.h>
 #include <lua.h>
 
@@ -37,9 +42,9 @@ static const char *const shared_names[] = {"redis", "server", "math",      "tabl
 #define NAMED_COUNT ((int)GB_ARRAY_LEN(shared_names))
 #define STRING      (NAMED_COUNT - 1)
 
-/* Further slots of the registry: the metatables of _G and of strings, and for each library a list
- * of its keys and values, with its metatable at 0. */
-enum { SLOT_GLOBALS_META = GB_SCRIPT_SLOT_FREE, SLOT_STRINGS_META, SLOT_CONTENTS };
+/* Further slots of the registry: the metatables of _G and of strings, the shared environment, and
+ * for each library a list of its keys and values, with its metatable at 0. */
+enum { SLOT_GLOBALS_META = GB_SCRIPT_SLOT_FREE, SLOT_STRINGS_META, SLOT_SHARED, SLOT_CONTENTS };
 
 /* ---- shared tables -------------------------------------------------------------------------- */
 
@@ -151,8 +156,62 @@ static int drop_copies(lua_State *lua)
     return 0;
 }
 
+/* ---- environments --------------------------------------------------------------------------- */
+
+/* Matches `.name('` and `.name("`. Without the quote, it could be `function redis.name(`. */
+static bool is_field_call(const char *at, const char *end)
+{
+    if (at == end || *at != '.') {
+        return false;
+    }
+    do {
+        at++;
+    } while (at < end && (isalnum((unsigned char)*at) || *at == '_'));
+    return end - at >= 2 && at[0] == '(' && (at[1] == '\'' || at[1] == '"');
+}
+
+/* Lua has no escapes in names, so a script can get _G or `redis` only by spelling one of these
+ * words. A match in a string, a comment or a longer name merely costs the copies. */
+static bool can_share_environment(struct goblin_slice source)
+{
+    static const char *const words[] = {"_G", "loadstring", "server"};
+    static const char name[] = "redis";
+    const char *at = source.data;
+    const char *end = at + source.len;
+    while ((at = memmem(at, (size_t)(end - at), name, strlen(name))) != NULL) {
+        at += strlen(name);
+        if (!is_field_call(at, end)) {
+            return false;
+        }
+    }
+    for (size_t i = 0; i < GB_ARRAY_LEN(words); i++) {
+        if (memmem(source.data, source.len, words[i], strlen(words[i])) != NULL) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Gives the function on top the shared environment, if its script allows that. */
+static bool share_environment(lua_State *lua)
+{
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, SLOT_SHARED);
+    GB_ASSERT(!lua_rawequal(lua, -1, LUA_GLOBALSINDEX)); /* a new function would inherit it */
+    lua_getfenv(lua, -2);
+    const bool shares =
+        lua_rawequal(lua, -1, -2) || can_share_environment(gb_script_of(lua)->source);
+    lua_pop(lua, shares ? 1 : 2);
+    if (shares) {
+        (void)lua_setfenv(lua, -2);
+    }
+    return shares;
+}
+
 void gb_script_state_renew_globals(lua_State *lua)
 {
+    if (share_environment(lua)) {
+        return;
+    }
     lua_newtable(lua);
     lua_rawgeti(lua, LUA_REGISTRYINDEX, GB_SCRIPT_SLOT_GLOBALS);
     lua_pushvalue(lua, -2);
@@ -200,6 +259,16 @@ static void protect_globals(lua_State *lua)
     (void)lua_setmetatable(lua, LUA_GLOBALSINDEX);
 }
 
+static void create_shared_environment(lua_State *lua)
+{
+    lua_createtable(lua, 0, 1);
+    push_copy(lua, 0);
+    lua_setfield(lua, -2, shared_names[0]);
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, SLOT_GLOBALS_META);
+    (void)lua_setmetatable(lua, -2);
+    lua_rawseti(lua, LUA_REGISTRYINDEX, SLOT_SHARED);
+}
+
 static int open_libraries(lua_State *lua)
 {
     (void)lua_gc(lua, LUA_GCSTOP, 0);
@@ -223,6 +292,7 @@ static int open_libraries(lua_State *lua)
         GB_ASSERT(!lua_istable(lua, -1) || lua_rawequal(lua, -1, LUA_GLOBALSINDEX));
     }
     protect_globals(lua);
+    create_shared_environment(lua);
     /* Garbage counts against the limit, so collect it early. */
     (void)lua_gc(lua, LUA_GCSETPAUSE, 130);
     (void)lua_gc(lua, LUA_GCSETSTEPMUL, 1000);
