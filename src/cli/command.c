@@ -17,10 +17,11 @@
 #include "cli/util/sink.h"
 
 static const struct gb_verb *const verbs[] = {
-    &gb_verbs_init,   &gb_verbs_put,     &gb_verbs_get,     &gb_verbs_rm,    &gb_verbs_touch,
-    &gb_verbs_ls,     &gb_verbs_stat,    &gb_verbs_stats,   &gb_verbs_load,  &gb_verbs_export,
-    &gb_verbs_backup, &gb_verbs_restore, &gb_verbs_check,   &gb_verbs_clear, &gb_verbs_resize,
-    &gb_verbs_serve,  &gb_verbs_top,     &gb_verbs_cluster, &gb_verbs_watch, &gb_verbs_lock,
+    &gb_verbs_init,   &gb_verbs_put,     &gb_verbs_get,   &gb_verbs_rm,      &gb_verbs_touch,
+    &gb_verbs_ls,     &gb_verbs_stat,    &gb_verbs_stats, &gb_verbs_load,    &gb_verbs_export,
+    &gb_verbs_backup, &gb_verbs_restore, &gb_verbs_check, &gb_verbs_clear,   &gb_verbs_resize,
+    &gb_verbs_serve,  &gb_verbs_slots,   &gb_verbs_top,   &gb_verbs_cluster, &gb_verbs_watch,
+    &gb_verbs_lock,
 };
 enum { VERB_COUNT = GB_ARRAY_LEN(verbs) };
 

@@ -79,6 +79,7 @@ extern const struct gb_verb gb_verbs_stats;
 extern const struct gb_verb gb_verbs_clear;
 extern const struct gb_verb gb_verbs_resize;
 extern const struct gb_verb gb_verbs_serve;
+extern const struct gb_verb gb_verbs_slots;
 extern const struct gb_verb gb_verbs_top;
 extern const struct gb_verb gb_verbs_cluster;
 extern const struct gb_verb gb_verbs_watch;

@@ -1,0 +1,172 @@
+/*
+ * The verb `goblin slots`, which writes the file for `serve --redis-slots`.
+ *
+ * Problem: Every slot that moves starts cold, and all servers should have equally many.
+ *
+ * Method: Each server's share is the quotient, and those that have the most slots now get the
+ * remainder. A server keeps its slots up to its share. The others go to the servers below theirs.
+ *
+ * Invariant: A slot moves only from a server above its share to one below, so no even map is
+ * reached with fewer moves.
+ */
+#include <errno.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/assert.h"
+#include "base/explain.h"
+#include "base/publish.h"
+#include "cli/access/verbs.h"
+#include "proto/redis/slots.h"
+
+struct plan {
+    struct gb_slot_map old;
+    struct gb_slot_map new;
+    unsigned shares[GB_SLOTS_SERVERS_MAX + 1]; /* by the numbers of `new` */
+    unsigned moved;
+};
+
+static int list_servers(struct gb_slot_map *map, char **addresses, int count,
+                        struct goblin_error *error)
+{
+    if ((unsigned)count > GB_SLOTS_SERVERS_MAX) {
+        return gb_explain_option(error, "a map has at most %u servers", GB_SLOTS_SERVERS_MAX);
+    }
+    for (int i = 0; i < count; i++) {
+        if (!gb_slots_is_address(addresses[i])) {
+            return gb_explain_option(error, "%s: expected HOST:PORT or [IPV6]:PORT", addresses[i]);
+        }
+        if (gb_slots_find_server(map, addresses[i]) != 0) {
+            return gb_explain_option(error, "%s is listed twice", addresses[i]);
+        }
+        (void)snprintf(map->servers[map->server_count++], GB_SLOTS_ADDRESS_MAX, "%s", addresses[i]);
+    }
+    return GOBLIN_OK;
+}
+
+/* Gives each remaining server all its old slots, and computes the shares. */
+static void carry_over(struct plan *plan)
+{
+    const unsigned count = plan->new.server_count;
+    unsigned numbers[GB_SLOTS_SERVERS_MAX + 1] = {0};
+    unsigned held[GB_SLOTS_SERVERS_MAX + 1] = {0};
+    for (unsigned i = 0; i < plan->old.server_count; i++) {
+        numbers[i + 1] = gb_slots_find_server(&plan->new, plan->old.servers[i]);
+    }
+    for (unsigned slot = 0; slot < GB_SLOTS; slot++) {
+        plan->new.owners[slot] = (uint16_t)numbers[plan->old.owners[slot]];
+        held[plan->new.owners[slot]]++;
+    }
+    for (unsigned server = 1; server <= count; server++) {
+        unsigned rank = 0;
+        for (unsigned other = 1; other <= count; other++) {
+            rank += held[other] > held[server] || (held[other] == held[server] && other < server);
+        }
+        plan->shares[server] = GB_SLOTS / count + (rank < GB_SLOTS % count);
+    }
+}
+
+static void balance(struct plan *plan)
+{
+    uint16_t *owners = plan->new.owners;
+    carry_over(plan);
+    for (unsigned slot = 0; slot < GB_SLOTS; slot++) {
+        const bool stays = plan->shares[owners[slot]] > 0;
+        plan->shares[owners[slot]] -= stays;
+        owners[slot] = stays ? owners[slot] : 0;
+    }
+    for (unsigned slot = 0, server = 1; slot < GB_SLOTS; slot++) {
+        if (owners[slot] == 0) {
+            while (plan->shares[server] == 0) {
+                server++;
+                GB_ASSERT(server <= plan->new.server_count);
+            }
+            plan->shares[server]--;
+            owners[slot] = (uint16_t)server;
+            plan->moved++;
+        }
+    }
+    plan->new.generation = plan->old.generation + (plan->moved > 0);
+}
+
+static int write_map(const struct gb_slot_map *map, const char *path, struct goblin_error *error)
+{
+    struct gb_publish out;
+    int rc = gb_publish_open(&out, path);
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "%s: %s", path, strerror(-rc));
+    }
+    (void)fprintf(out.file, "generation %" PRIu64, map->generation);
+    for (unsigned i = 0; i < map->server_count; i++) {
+        (void)fprintf(out.file, "\n%s", map->servers[i]);
+        for (unsigned first = 0, last = 0; first < GB_SLOTS; first = last + 1) {
+            last = gb_slots_range_end(map->owners, first);
+            if (map->owners[first] == i + 1) {
+                (void)fprintf(out.file, " %u", first);
+            }
+            if (map->owners[first] == i + 1 && last > first) {
+                (void)fprintf(out.file, "-%u", last);
+            }
+        }
+    }
+    (void)fputc('\n', out.file);
+    rc = gb_publish_close(&out);
+    return rc < 0 ? gb_explain_fail(error, rc, "%s: %s", path, strerror(-rc)) : GOBLIN_OK;
+}
+
+static int update_file(struct plan *plan, const struct gb_verb_call *call,
+                       struct goblin_error *error)
+{
+    char target[PATH_MAX];
+    const char *path = call->operands[0];
+    if (gb_slots_is_address(path) && access(path, F_OK) != 0) {
+        return gb_explain_option(error, "%s: the first operand is the file's name", path);
+    }
+    int rc = list_servers(&plan->new, call->operands + 1, call->operand_count - 1, error);
+    rc = rc < 0 ? rc : gb_slots_load(&plan->old, path, error);
+    if (rc < 0 && rc != -ENOENT) {
+        return rc;
+    }
+    if (plan->old.generation == INT64_MAX) {
+        return gb_explain_option(error, "%s: the generation cannot rise any further", path);
+    }
+    balance(plan);
+    /* A symbolic link stays. */
+    return plan->moved > 0
+               ? write_map(&plan->new, realpath(path, target) != NULL ? target : path, error)
+               : GOBLIN_OK;
+}
+
+static enum gb_exit run_slots(const struct gb_verb_call *call)
+{
+    struct goblin_error error = {{0}};
+    struct plan *plan = calloc(1, sizeof(*plan));
+    if (plan == NULL) {
+        return gb_print_error(GB_EXIT_ERROR, "slots: %s", strerror(ENOMEM));
+    }
+    const int rc = update_file(plan, call, &error);
+    if (rc >= 0) {
+        (void)printf("generation %" PRIu64 ": %u servers; %u of %u slots move\n",
+                     plan->new.generation, plan->new.server_count,
+                     plan->old.generation != 0 ? plan->moved : 0, GB_SLOTS);
+    }
+    free(plan);
+    return rc < 0 ? gb_print_error(rc == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_ERROR,
+                                   "slots: %s", error.text)
+                  : GB_EXIT_OK;
+}
+
+const struct gb_verb gb_verbs_slots = {
+    .name = "slots",
+    .operands = "FILE HOST:PORT...",
+    .summary = "Spreads the slots of a Redis Cluster over caches",
+    .details = "Writes FILE for serve --redis-slots, with equally many slots for each address. If\n"
+               "FILE exists, moves as few slots as possible, and raises its generation by one.\n"
+               "Give every generation to every server: one that skips a generation starts empty.",
+    .options = gb_verbs_no_options,
+    .operands_min = 2,
+    .operands_max = -1,
+    .run = run_slots,
+};
