@@ -4,17 +4,14 @@
  */
 #include "server/origin/origin_source.h"
 
-#include <fcntl.h>
-#include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/bits.h"
 #include "base/macros.h"
 #include "server/origin/origin_internal.h"
+#include "server/util/record_file.h"
 
 #define NAME       "ORIGIN"
-#define TEMP_NAME  "ORIGIN.new"
 #define MAGIC      UINT64_C(0x524f4e494c424f47) /* "GOBLINOR" */
 #define BODY_BYTES 32u
 #define FILE_BYTES 40u
@@ -65,46 +62,17 @@ static void encode(const struct record *record, unsigned char bytes[FILE_BYTES])
  * returns true with out->url set to 0. */
 static bool read_record(const char *dir, struct record *out)
 {
-    char path[PATH_MAX];
     unsigned char bytes[FILE_BYTES] = {0};
     unsigned char expected[FILE_BYTES];
-    (void)snprintf(path, sizeof(path), "%s/" NAME, dir);
     *out = (struct record){.url = 0};
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0) {
-        return errno != ENOENT;
-    }
-    bool whole = read(fd, bytes, sizeof(bytes)) == (ssize_t)sizeof(bytes);
-    (void)close(fd);
+    const int rc = gb_record_file_read(dir, NAME, bytes, sizeof(bytes));
     const struct record record = {gb_load_le64(bytes + 8),
                                   {gb_load_le64(bytes + 16), bytes[24] != 0}};
     encode(&record, expected);
-    if (whole && memcmp(bytes, expected, sizeof(bytes)) == 0) {
+    if (rc == 0 && memcmp(bytes, expected, sizeof(bytes)) == 0) {
         *out = record;
     }
-    return true;
-}
-
-/* Replaces the directory's file atomically and durably. Returns GOBLIN_OK or a negative errno. */
-static int write_record(const char *dir, const struct record *record)
-{
-    unsigned char bytes[FILE_BYTES];
-    encode(record, bytes);
-    int dir_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (dir_fd < 0) {
-        return -errno;
-    }
-    errno = ENOSPC; /* reported after a short write, which sets no errno */
-    int fd = openat(dir_fd, TEMP_NAME, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
-    bool done = fd >= 0 && write(fd, bytes, sizeof(bytes)) == (ssize_t)sizeof(bytes) &&
-                fsync(fd) == 0 && renameat(dir_fd, TEMP_NAME, dir_fd, NAME) == 0 &&
-                fsync(dir_fd) == 0;
-    int rc = done ? GOBLIN_OK : -errno;
-    if (fd >= 0) {
-        (void)close(fd);
-    }
-    (void)close(dir_fd);
-    return rc;
+    return rc != -ENOENT;
 }
 
 /* Writes the record unless the directory has it already. Logs a failure. */
@@ -113,7 +81,9 @@ static void update_record(const char *dir, const struct record *record, struct g
     struct record existing;
     (void)read_record(dir, &existing);
     bool same = existing.url == record->url && existing.source.number == record->source.number;
-    int rc = same ? GOBLIN_OK : write_record(dir, record);
+    unsigned char bytes[FILE_BYTES];
+    encode(record, bytes);
+    int rc = same ? GOBLIN_OK : gb_record_file_write(dir, NAME, bytes, sizeof(bytes));
     if (rc < 0) {
         const struct gb_log_field fields[] = {GB_LOG_TEXT("directory", dir),
                                               GB_LOG_TEXT("error", goblin_strerror(rc))};
