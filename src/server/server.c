@@ -271,6 +271,10 @@ static int create_loops(struct gb_server *server, struct goblin_error *error)
         return -ENOMEM;
     }
     server->context.loop_count = count;
+    server->context.listeners = server->listeners;
+    server->context.listener_count = server->listener_count;
+    server->context.dirs = server->options.store.dirs;
+    server->context.dir_count = server->options.store.dir_count;
     struct gb_loop_options options = {
         .context = &server->context,
         .store = server->store,
@@ -643,6 +647,7 @@ void gb_server_read_gauges(struct gb_server *server, struct gb_server_gauges *ga
         .workers = work.threads,
         .workers_idle = work.idle,
         .jobs_waiting = work.waiting,
+        .slot_generation = server->backend->slots != NULL ? server->backend->slots->generation : 0,
         .loops = server->context.loop_count,
         .accepting = !atomic_load(&server->draining) && gb_limits_accepting(limits),
         .draining = atomic_load(&server->draining) || atomic_load(&server->context.leaving),

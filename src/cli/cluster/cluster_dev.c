@@ -45,6 +45,8 @@ static const struct gb_option dev_options[] = {
                   "as for serve (default: quorum)"),
     GB_OPTION_LIMITED(DURATION, "election-timeout", dev_settings, layout.election_ms, 100, 60000,
                       "TIME", "as for serve (default: 1s)"),
+    GB_OPTION_ROW(FLAG, "redis-cluster", dev_settings, layout.redis_cluster, NULL,
+                  "speak Redis Cluster instead of Sentinel"),
     {0},
 };
 
@@ -204,8 +206,10 @@ static int await_ready(struct dev *dev, struct goblin_error *error)
 
 static void print_ports(FILE *out, const struct dev *dev)
 {
-    static const char *const names[] = {
-        [GB_PORT_GRPC] = "grpc", [GB_PORT_HTTP] = "http", [GB_PORT_MEMCACHE] = "memcache"};
+    static const char *const names[] = {[GB_PORT_GRPC] = "grpc",
+                                        [GB_PORT_HTTP] = "http",
+                                        [GB_PORT_MEMCACHE] = "memcache",
+                                        [GB_PORT_REDIS] = "redis"};
     for (unsigned i = 0; i < dev->layout.nodes; i++) {
         for (unsigned port = GB_PORT_GRPC; port < GB_PORT_COUNT; port++) {
             (void)fprintf(out, "%u %ld %s 127.0.0.1:%u\n", i + 1, (long)dev->pids[i], names[port],

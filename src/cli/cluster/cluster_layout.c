@@ -42,28 +42,36 @@ char *gb_cluster_layout_path(char out[GB_CLUSTER_LAYOUT_PATH],
 
 /* ---- a new cluster ------------------------------------------------------------------------- */
 
-/* Reserves ports for all nodes. The search starts at a position derived from the clock, so that a
+static bool has_port(const struct gb_cluster_layout *layout, unsigned port)
+{
+    bool found = false;
+    for (unsigned i = 0; i < layout->nodes * GB_PORT_COUNT; i++) {
+        found |= layout->ports[i / GB_PORT_COUNT][i % GB_PORT_COUNT] == port;
+    }
+    return found;
+}
+
+/* Reserves the ports that are 0. The search starts at a position derived from the clock, so that a
  * new cluster is unlikely to take the ports of one that is stopped. */
 static int choose_ports(struct gb_cluster_layout *layout, struct goblin_error *error)
 {
     unsigned start = (unsigned)(gb_clock_ns() / 1000 % PORT_COUNT);
-    unsigned found = 0;
-    for (unsigned i = 0; i < PORT_COUNT; i++) {
-        unsigned port = PORT_FIRST + (start + i) % PORT_COUNT;
-        int result = gb_port_reserve((uint16_t)port);
-        if (result == -EADDRINUSE) {
-            continue;
+    for (unsigned i = 0, tried = 0; i < layout->nodes * GB_PORT_COUNT; i++) {
+        unsigned *chosen = &layout->ports[i / GB_PORT_COUNT][i % GB_PORT_COUNT];
+        for (; *chosen == 0 && tried < PORT_COUNT; tried++) {
+            unsigned port = PORT_FIRST + (start + tried) % PORT_COUNT;
+            int result = has_port(layout, port) ? -EADDRINUSE : gb_port_reserve((uint16_t)port);
+            if (result < 0 && result != -EADDRINUSE) {
+                return gb_explain_fail(error, result, "cannot use port %u of 127.0.0.1: %s", port,
+                                       strerror(-result));
+            }
+            *chosen = result >= 0 ? port : 0;
         }
-        if (result < 0) {
-            return gb_explain_fail(error, result, "cannot use port %u of 127.0.0.1: %s", port,
-                                   strerror(-result));
-        }
-        layout->ports[found / GB_PORT_COUNT][found % GB_PORT_COUNT] = port;
-        if (++found == layout->nodes * GB_PORT_COUNT) {
-            return GOBLIN_OK;
+        if (*chosen == 0) {
+            return gb_explain_fail(error, -EADDRINUSE, "too few free ports on 127.0.0.1");
         }
     }
-    return gb_explain_fail(error, -EADDRINUSE, "too few free ports on 127.0.0.1");
+    return GOBLIN_OK;
 }
 
 static int create_nodes(const struct gb_cluster_layout *layout, struct goblin_error *error)
@@ -91,7 +99,8 @@ static int create_nodes(const struct gb_cluster_layout *layout, struct goblin_er
     return result;
 }
 
-/* Writes the layout file: a line "NODES SIZE MEMORY", then one line of ports for each node. */
+/* Writes the layout file: a line "NODES SIZE MEMORY", one line of ports for each node, and a line
+ * with their Redis ports. */
 static int save_layout(const struct gb_cluster_layout *layout, const char *path,
                        struct goblin_error *error)
 {
@@ -102,9 +111,13 @@ static int save_layout(const struct gb_cluster_layout *layout, const char *path,
     (void)fprintf(file, "%u %" PRIu64 " %" PRIu64 "\n", layout->nodes, layout->size_bytes,
                   layout->memory_bytes);
     for (unsigned i = 0; i < layout->nodes; i++) {
-        for (unsigned j = 0; j < GB_PORT_COUNT; j++) {
-            (void)fprintf(file, "%u%c", layout->ports[i][j], j + 1 < GB_PORT_COUNT ? ' ' : '\n');
+        for (unsigned j = 0; j < GB_PORT_REDIS; j++) {
+            (void)fprintf(file, "%u%c", layout->ports[i][j], j + 1 < GB_PORT_REDIS ? ' ' : '\n');
         }
+    }
+    for (unsigned i = 0; i < layout->nodes; i++) {
+        (void)fprintf(file, "%u%c", layout->ports[i][GB_PORT_REDIS],
+                      i + 1 < layout->nodes ? ' ' : '\n');
     }
     return fclose(file) == 0 ? GOBLIN_OK : fail_with_errno(error, path);
 }
@@ -135,17 +148,21 @@ static uint64_t read_number(FILE *file, uint64_t max)
     return good && number <= max ? number : 0;
 }
 
-/* Reads the file that save_layout wrote. Returns false if it is malformed. */
+/* Reads the file that save_layout wrote. Returns false if it is malformed. Before 0.6 it had no
+ * Redis ports. */
 static bool load_layout(struct gb_cluster_layout *layout, FILE *file)
 {
     layout->nodes = (unsigned)read_number(file, GB_KV_MEMBERS_MAX);
     layout->size_bytes = read_number(file, UINT64_MAX);
     layout->memory_bytes = read_number(file, UINT64_MAX);
     bool good = layout->nodes != 0 && layout->size_bytes != 0 && layout->memory_bytes != 0;
-    for (unsigned i = 0; good && i < layout->nodes * GB_PORT_COUNT; i++) {
+    for (unsigned i = 0; good && i < layout->nodes * GB_PORT_REDIS; i++) {
         unsigned port = (unsigned)read_number(file, UINT16_MAX);
-        layout->ports[i / GB_PORT_COUNT][i % GB_PORT_COUNT] = port;
+        layout->ports[i / GB_PORT_REDIS][i % GB_PORT_REDIS] = port;
         good = port != 0;
+    }
+    for (unsigned i = 0; good && i < layout->nodes; i++) {
+        layout->ports[i][GB_PORT_REDIS] = (unsigned)read_number(file, UINT16_MAX);
     }
     return good;
 }
@@ -176,10 +193,15 @@ static int load_or_create(struct gb_cluster_layout *layout,
             layout->dir, layout->nodes,
             gb_units_format_size_exact(size, sizeof(size), layout->size_bytes));
     }
+    int result = GOBLIN_OK;
+    if (has_port(layout, 0)) {
+        result = choose_ports(layout, error);
+        result = result < 0 ? result : save_layout(layout, path, error);
+    }
     if (options->memory_bytes != 0) {
         layout->memory_bytes = options->memory_bytes;
     }
-    return GOBLIN_OK;
+    return result;
 }
 
 /* ---- options of the nodes ------------------------------------------------------------------ */
@@ -204,6 +226,8 @@ static int write_config(const struct gb_cluster_layout *layout,
                   gb_units_format_size_exact(memory, sizeof(memory), layout->memory_bytes),
                   options->leader_reads != 0 ? "lease" : "quorum", ports[GB_PORT_GRPC],
                   ports[GB_PORT_HTTP], ports[GB_PORT_MEMCACHE]);
+    (void)fprintf(file, "redis = 127.0.0.1:%u\n%s", ports[GB_PORT_REDIS],
+                  options->redis_cluster ? "redis-cluster = true\n" : "");
     if (options->election_ms != 0) {
         (void)fprintf(file, "election-timeout = %" PRId64 "ms\n", options->election_ms);
     }

@@ -15,7 +15,14 @@
 
 #define GB_CLUSTER_LAYOUT_PATH (PATH_MAX + 32)
 
-enum gb_cluster_port { GB_PORT_PEER, GB_PORT_GRPC, GB_PORT_HTTP, GB_PORT_MEMCACHE, GB_PORT_COUNT };
+enum gb_cluster_port {
+    GB_PORT_PEER,
+    GB_PORT_GRPC,
+    GB_PORT_HTTP,
+    GB_PORT_MEMCACHE,
+    GB_PORT_REDIS,
+    GB_PORT_COUNT
+};
 
 /* A size or count of 0 means the value that the directory has recorded, or the default for a new
  * directory. */
@@ -26,6 +33,7 @@ struct gb_cluster_layout_options {
     uint64_t memory_bytes;
     int leader_reads; /* 0: quorum, 1: lease */
     int64_t election_ms;
+    bool redis_cluster;
 };
 
 struct gb_cluster_layout {

@@ -32,6 +32,11 @@ struct start_settings {
     const char *grpc_port;
     const char *http_port;
     bool tls;
+    const char *redis_port;
+    const char *redis_tls_port;
+    const char *redis_announce;
+    const char *redis_name;
+    bool redis_cluster;
 };
 
 static const struct gb_option start_options[] = {
@@ -53,6 +58,13 @@ static const struct gb_option start_options[] = {
                   "this host's port for HTTP (default: :8080)"),
     GB_OPTION_ROW(FLAG, "tls", start_settings, tls, NULL,
                   "serve gRPC and HTTP over TLS; pass a --certificate to serve"),
+    GB_OPTION_ROW(NAME, "redis", start_settings, redis_port, ":PORT",
+                  "this host's port for Redis and Sentinel clients (default: none)"),
+    GB_OPTION_ROW(NAME, "redis-tls", start_settings, redis_tls_port, ":PORT", "the same over TLS"),
+    GB_OPTION_ROW(NAME, "redis-announce", start_settings, redis_announce, "HOST:PORT",
+                  "as for serve"),
+    GB_OPTION_ROW(NAME, "redis-name", start_settings, redis_name, "NAME", "as for serve"),
+    GB_OPTION_ROW(FLAG, "redis-cluster", start_settings, redis_cluster, NULL, "as for serve"),
     {0},
 };
 
@@ -74,6 +86,9 @@ struct start {
 static int check_port(const char *option, const char *text, struct goblin_error *error)
 {
     char *end = NULL;
+    if (text == NULL) {
+        return GOBLIN_OK;
+    }
     bool has_digit = text[0] == ':' && text[1] >= '1' && text[1] <= '9';
     return has_digit && strtoul(text + 1, &end, 10) <= UINT16_MAX && *end == '\0'
                ? GOBLIN_OK
@@ -118,6 +133,8 @@ static int describe_node(struct start *start, const struct gb_verb_call *call,
     int result = check_port("peer", settings->peer_port, error);
     result = result < 0 ? result : check_port("grpc", settings->grpc_port, error);
     result = result < 0 ? result : check_port("http", settings->http_port, error);
+    result = result < 0 ? result : check_port("redis", settings->redis_port, error);
+    result = result < 0 ? result : check_port("redis-tls", settings->redis_tls_port, error);
     if (result >= 0) {
         result = gb_cluster_hosts_parse(&start->init.members, settings->hosts, settings->peer_port,
                                         settings->grpc_port, error);
@@ -255,6 +272,42 @@ static enum gb_exit run_serve(const struct gb_verb_call *call, const char *const
     return code;
 }
 
+/* Option names and values in turn, up to a NULL. */
+struct presets {
+    const char *words[32];
+    size_t count;
+    char addresses[16][GB_KV_ADDRESS_MAX + 8]; /* by the number of their option */
+};
+
+static void add_preset(struct presets *presets, const char *option, const char *value)
+{
+    if (value != NULL) {
+        presets->words[presets->count++] = option;
+        presets->words[presets->count++] = value;
+    }
+}
+
+/* Returns the address. Without a host or a port, adds nothing. */
+static const char *add_address(struct presets *presets, const char *option, const char *host,
+                               const char *port)
+{
+    char *address = presets->addresses[presets->count / 2];
+    if (host[0] != '\0' && port != NULL) {
+        (void)snprintf(address, sizeof(presets->addresses[0]), "%s%s", host, port);
+        add_preset(presets, option, address);
+    }
+    return address;
+}
+
+static void add_listeners(struct presets *presets, const struct start_settings *settings,
+                          const char *host)
+{
+    add_address(presets, settings->tls ? "grpc-tls" : "grpc", host, settings->grpc_port);
+    add_address(presets, settings->tls ? "https" : "http", host, settings->http_port);
+    add_address(presets, "redis", host, settings->redis_port);
+    add_address(presets, "redis-tls", host, settings->redis_tls_port);
+}
+
 static enum gb_exit run_start(const struct gb_verb_call *call)
 {
     const struct start_settings *settings = call->settings;
@@ -265,25 +318,21 @@ static enum gb_exit run_start(const struct gb_verb_call *call)
     if (result < 0) {
         return gb_cluster_print_error("start", result, &error);
     }
-    char http[GB_KV_ADDRESS_MAX + 8];
+    char host[GB_KV_ADDRESS_MAX];
     int host_len = (int)(strlen(start.self.peer) - strlen(settings->peer_port));
-    (void)snprintf(http, sizeof(http), "%.*s%s", host_len, start.self.peer, settings->http_port);
-    const char *grpc_option = settings->tls ? "grpc-tls" : "grpc";
-    const char *http_option = settings->tls ? "https" : "http";
+    (void)snprintf(host, sizeof(host), "%.*s", host_len, start.self.peer);
     /* If the name leads to loopback, clients on this host still use it there. */
     start.loopback = gb_cluster_loopback_detect(&start.init.members, &start.self);
-    const char *const ports[] = {settings->peer_port, settings->grpc_port, settings->http_port};
-    char outward[GB_ARRAY_LEN(ports)][GB_LOOPBACK_TEXT + 8];
-    for (size_t i = 0; i < GB_ARRAY_LEN(ports); i++) {
-        (void)snprintf(outward[i], sizeof(outward[i]), "%s%s", start.loopback.outward, ports[i]);
-    }
-    bool has_outward = start.loopback.outward[0] != '\0';
-    start.peer_listen = has_outward ? outward[0] : start.self.peer;
-    const char *const listeners[] = {
-        grpc_option, start.self.grpc, http_option, http, "peer-listen", start.peer_listen,
-        /* Without an outward address, the list ends here. */
-        has_outward ? grpc_option : NULL, outward[1], http_option, outward[2], NULL};
-    return run_serve(call, listeners, &start);
+    const char *outward = start.loopback.outward;
+    struct presets presets = {.count = 0};
+    add_listeners(&presets, settings, host);
+    add_listeners(&presets, settings, outward);
+    start.peer_listen = add_address(&presets, "peer-listen", outward[0] != '\0' ? outward : host,
+                                    settings->peer_port);
+    add_preset(&presets, "redis-announce", settings->redis_announce);
+    add_preset(&presets, "redis-name", settings->redis_name);
+    add_preset(&presets, "redis-cluster", settings->redis_cluster ? "true" : NULL);
+    return run_serve(call, presets.words, &start);
 }
 
 const struct gb_verb gb_cluster_start_verb = {

@@ -1,7 +1,7 @@
 /*
  * The verb `goblin serve`. Converts its options to a struct gb_server_options, and
  * runs a standalone server or, with --cluster, a cluster node. The serve_*.c files convert the
- * options for the store, HTTP, the origin and the cluster.
+ * options for the store, HTTP, Redis, the origin and the cluster.
  */
 #include <stdatomic.h>
 #include <stdlib.h>
@@ -16,10 +16,10 @@
 #include "cli/serve/serve_defaults.h"
 #include "cli/serve/serve_dir.h"
 #include "cli/serve/serve_options.h"
+#include "cli/serve/serve_redis.h"
 #include "cli/util/daemon.h"
 #include "cli/util/testclock.h"
 #include "server/memcache/memcache.h"
-#include "server/redis/redis.h"
 #include "server/server.h"
 
 const struct gb_serve_cluster_settings *gb_serve_cluster_settings_of(const void *serve_settings)
@@ -76,33 +76,6 @@ static int make_memcache(struct protocols *out, const struct gb_serve_settings *
     return gb_memcache_create(&out->memcache, &options, error);
 }
 
-static bool has_redis(const struct gb_serve_settings *settings)
-{
-    return settings->redis.count + settings->redis_tls.count > 0;
-}
-
-static int make_redis(struct protocols *out, const struct gb_serve_settings *settings,
-                      struct goblin_error *error)
-{
-    struct gb_redis_options options = {.value_max_bytes = settings->value_max_bytes,
-                                       .auth_file = settings->auth_file,
-                                       .no_scripts = settings->no_redis_scripts};
-    if (settings->origin.s3 != NULL) {
-        return gb_explain_option(error, "--redis and --redis-tls cannot be used with --s3: "
-                                        "their clients could read every cached object");
-    }
-    if (settings->redis_tls.count > 0) {
-        if (out->http.options.certificate_count == 0) {
-            return gb_explain_option(error, "--redis-tls needs a --certificate CHAIN:KEY");
-        }
-        options.tls =
-            (struct gb_tls_options){.certificates = out->http.options.certificates,
-                                    .certificate_count = out->http.options.certificate_count,
-                                    .clients = GB_TLS_CLIENTS_ANY};
-    }
-    return gb_redis_create(&out->redis, &options, error);
-}
-
 /* Configures HTTP, memcached, Redis and, for a cluster node, gRPC. Also installs the test clock in
  * `server`. The caller calls destroy_protocols afterwards, even on failure. */
 static int make_protocols(struct protocols *out, struct gb_server_options *server,
@@ -119,8 +92,8 @@ static int make_protocols(struct protocols *out, struct gb_server_options *serve
         result =
             gb_serve_cluster_fill_grpc(&out->grpc, &settings->cluster, &out->http.options, error);
     }
-    if (result >= 0 && has_redis(settings)) {
-        result = make_redis(out, settings, error);
+    if (result >= 0) {
+        result = gb_serve_redis_create(&out->redis, settings, &out->http.options, error);
     }
     return result < 0 ? result : make_memcache(out, settings, error);
 }
@@ -179,7 +152,7 @@ static int add_services(struct gb_server_options *out, const struct gb_serve_set
     static const struct gb_option_list default_memcache = {.items = {"127.0.0.1:11211"},
                                                            .count = 1};
     static const struct gb_option_list default_http = {.items = {"127.0.0.1:8080"}, .count = 1};
-    bool use_defaults = !has_redis(settings) &&
+    bool use_defaults = protocols->redis == NULL &&
                         settings->memcache.count + settings->memcache_tls.count +
                                 settings->http.count + settings->https.count +
                                 settings->cluster.grpc.count + settings->cluster.grpc_tls.count ==
@@ -327,7 +300,6 @@ static int reject_standalone_options(const struct gb_serve_settings *settings,
 {
     static const char own_stores[] = "a node uses the stores that goblin cluster init created";
     static const char keeps_all[] = "a node keeps every object";
-    static const char no_redis[] = "only a single server speaks the Redis protocol";
     static const char synced[] = "every write is synced on a majority";
     const struct {
         const char *name;
@@ -352,8 +324,7 @@ static int reject_standalone_options(const struct gb_serve_settings *settings,
         {"origin", settings->origin.url != NULL, "a cluster is not a cache"},
         {"proxy", settings->origin.proxy != NULL, "a cluster is not a cache"},
         {"s3", settings->origin.s3 != NULL, "a cluster is not a cache"},
-        {"redis", settings->redis.count > 0, no_redis},
-        {"redis-tls", settings->redis_tls.count > 0, no_redis},
+        {"redis-slots", settings->redis_slots != NULL, "a cluster is not a cache"},
         {"test-clock", settings->test_clock, "the leader keeps a cluster's time"},
     };
     for (size_t i = 0; i < GB_ARRAY_LEN(options); i++) {
@@ -450,7 +421,7 @@ const struct gb_verb gb_verbs_serve = {
         "Without options, serves a cache in a private directory: memcached on 127.0.0.1:11211\n"
         "and HTTP on 127.0.0.1:8080. ADDRESS is HOST:PORT, [IPV6]:PORT, :PORT or /SOCKET.\n"
         "SIGTERM and SIGUSR1 finish running requests and exit. SIGHUP reopens the logs and\n"
-        "reloads certificates, tokens, passwords and S3 keys.",
+        "reloads certificates, tokens, passwords, S3 keys and the slot map.",
     .options = gb_serve_options,
     .common = common_options,
     .settings_bytes = sizeof(struct gb_serve_settings),

@@ -16,6 +16,10 @@ struct gb_serve_settings {
     struct gb_option_list redis;
     struct gb_option_list redis_tls;
     bool no_redis_scripts;
+    bool redis_cluster;
+    const char *redis_slots;
+    const char *redis_announce;
+    const char *redis_name;
     struct gb_option_list http;
     struct gb_option_list https;
     struct gb_serve_http_settings http_settings;

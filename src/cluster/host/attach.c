@@ -38,6 +38,7 @@ static int create_backend(struct gb_backend **out, void *arg, struct goblin *sto
         gb_run_stop(cluster);
         return rc;
     }
+    gb_backend_open_spool(&cluster->backend, store, cluster->options.dir, log);
     *out = &cluster->backend;
     return GOBLIN_OK;
 }

@@ -143,6 +143,30 @@ static void read_status(struct gb_backend *backend, struct gb_kv_status *status)
     gb_run_status(gb_run_cluster_of(backend), status);
 }
 
+static struct gb_replica read_replica(struct gb_backend *backend)
+{
+    struct gb_cluster *cluster = gb_run_cluster_of(backend);
+    const struct gb_view *view = &cluster->view;
+    const bool is_stalled = gb_stall_is_active(&cluster->stall);
+    const uint64_t epoch = view->epoch;
+    const uint64_t applying = view->applying;
+    return (struct gb_replica){
+        .epoch = epoch % 2 == 1 && !is_stalled ? epoch : 0,
+        .now_ms = gb_run_now_ms() + view->clock_ahead_ms + view->clock_offset_ms,
+        .leads = view->leads && !is_stalled,
+        .is_applying = view->applied < applying,
+    };
+}
+
+static void announce(struct gb_backend *backend, const char *redis)
+{
+    struct gb_cluster *cluster = gb_run_cluster_of(backend);
+    (void)pthread_mutex_lock(&cluster->lock);
+    (void)snprintf(cluster->redis_address, sizeof(cluster->redis_address), "%s", redis);
+    (void)pthread_mutex_unlock(&cluster->lock);
+    gb_run_wake(cluster);
+}
+
 static void count_streams(struct gb_backend *backend, unsigned *active, unsigned *waiting)
 {
     *active = gb_run_cluster_of(backend)->streams;
@@ -193,6 +217,7 @@ static void stop(struct gb_backend *backend)
 static void destroy(struct gb_backend *backend)
 {
     gb_run_stop(gb_run_cluster_of(backend));
+    gb_spool_close(&backend->spool);
 }
 
 static const struct gb_batch_ops batch_ops = {
@@ -216,6 +241,8 @@ static const struct gb_replicated_ops replicated_ops = {
     .visible = check_visible,
     .route_version = route_version,
     .status = read_status,
+    .replica = read_replica,
+    .announce = announce,
     .drain = drain,
     .stop = stop,
     .reload = reload,

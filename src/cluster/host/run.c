@@ -290,6 +290,7 @@ static void publish_status(struct gb_cluster *cluster)
     const struct gb_link_expiry expiry =
         cluster->peers != NULL ? gb_peers_expiry(cluster->peers) : (struct gb_link_expiry){0};
     (void)pthread_mutex_lock(&cluster->lock);
+    gb_node_announce(cluster->node, cluster->redis_address);
     gb_node_status(cluster->node, &cluster->status);
     cluster->status.wait = gb_founding_wait_reason(&cluster->founding);
     cluster->status.peer_certificate_expiry_seconds = expiry.own_s;

@@ -106,12 +106,13 @@ struct gb_cluster {
     int wake_fd;
     int presence_fd; /* shows other processes on this host that this node runs; -1: none */
 
-    pthread_mutex_t lock; /* guards the next four fields; a leaf lock */
+    pthread_mutex_t lock; /* guards the next five fields; a leaf lock */
     TAILQ_HEAD(gb_local_call_queue, gb_local_call) local_calls;
     /* The node's thread accepts no more calls. */
     bool closed;
     struct gb_refusals refusals;
     struct gb_kv_status status;
+    char redis_address[GB_KV_ADDRESS_MAX];
 
     /* Guards the next two fields; taken before the lock of a loop's posts. */
     pthread_mutex_t watch_lock;

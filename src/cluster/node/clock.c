@@ -54,6 +54,7 @@ void gb_clock_init(struct gb_node *node)
 
 void gb_clock_publish(struct gb_node *node)
 {
+    node->view->clock_ahead_ms = node->clock.ahead_ms;
     int64_t shown_ms = node->view->clock_offset_ms;
     int64_t offset_ms = stable_offset(shown_ms, node->wall_ms - gb_clock_time_ms(node));
     if (offset_ms != shown_ms) {

@@ -120,7 +120,7 @@ static int sort_keys(const struct gb_evaluation *eval, struct sorted_keys *keys)
         return -ENOMEM;
     }
     for (size_t i = 0; i < request->condition_count; i++) {
-        if (request->conditions[i].kind >= GB_KV_IF_META_NUMBER) {
+        if (gb_kv_compares_meta(&request->conditions[i])) {
             keys->list[keys->count++] =
                 (struct key_use){hash_key(eval, request->conditions[i].key), i};
         }
@@ -179,7 +179,11 @@ static int check_plain_condition(struct gb_evaluation *eval,
     struct gb_overlay_object object;
     bool found = gb_evaluate_find(eval, condition->key, &object);
     bool met = condition->kind == GB_KV_IF_ABSENT ? !found : found;
-    if (met && condition->kind == GB_KV_IF_VERSION) {
+    if (met && condition->kind == GB_KV_IF_UNCHANGED) {
+        gb_effect_shift_expiry(&object.info, eval->node->view->clock_offset_ms);
+        met = (uint64_t)object.info.expires_ms == gb_load_le64(condition->meta.data);
+    }
+    if (met && condition->kind >= GB_KV_IF_VERSION) {
         met =
             satisfies(condition->compare, compare_numbers(object.info.version, condition->number));
     }
@@ -192,7 +196,7 @@ int gb_evaluate_conditions(struct gb_evaluation *eval)
     int status = GOBLIN_OK;
     for (size_t i = 0; status == GOBLIN_OK && i < eval->request->condition_count; i++) {
         const struct gb_kv_condition *condition = &eval->request->conditions[i];
-        if (condition->kind < GB_KV_IF_META_NUMBER) {
+        if (!gb_kv_compares_meta(condition)) {
             status = check_plain_condition(eval, condition);
         } else {
             status = keys.list == NULL ? sort_keys(eval, &keys) : GOBLIN_OK;

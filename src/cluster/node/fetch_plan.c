@@ -65,7 +65,7 @@ static void add_key(struct plan *plan, struct goblin_slice key, bool with_value)
 static void add_request(struct plan *plan, const struct gb_kv_request *request)
 {
     for (size_t i = 0; i < request->condition_count; i++) {
-        if (request->conditions[i].kind >= GB_KV_IF_META_NUMBER) {
+        if (gb_kv_compares_meta(&request->conditions[i])) {
             add_key(plan, request->conditions[i].key, false);
         }
     }

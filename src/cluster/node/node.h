@@ -168,6 +168,8 @@ void gb_node_fill_greeting(const struct gb_node *node, struct gb_greeting *greet
 /* Reports the result of the host's check of the addresses, for the members that it was last
  * given. */
 void gb_node_set_reach(struct gb_node *node, const struct gb_kv_reach *reach);
+/* Sets the address that the node reports for Redis clients. */
+void gb_node_announce(struct gb_node *node, const char redis[GB_KV_ADDRESS_MAX]);
 void gb_node_status(const struct gb_node *node, struct gb_kv_status *status);
 
 #endif

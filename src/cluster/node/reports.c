@@ -1,8 +1,8 @@
 /*
  * Exchanges reports between members. Each member periodically reports to all others whether it is
- * ready, how long its log is, the quota that it can hold, and the recorded addresses that do not
- * work. So any node can describe the cluster, and the leader knows when the quota can rise. Reports
- * are repeated, so their loss is harmless.
+ * ready, how long its log is, the quota that it can hold, its Redis address, and the recorded
+ * addresses that do not work. So any node can describe the cluster, and the leader knows when the
+ * quota can rise. Reports are repeated, so their loss is harmless.
  */
 #include <string.h>
 
@@ -114,6 +114,14 @@ void gb_node_set_reach(struct gb_node *node, const struct gb_kv_reach *reach)
     }
 }
 
+void gb_node_announce(struct gb_node *node, const char redis[GB_KV_ADDRESS_MAX])
+{
+    if (strcmp(node->reports.own_reach.redis, redis) != 0) {
+        memcpy(node->reports.own_reach.redis, redis, GB_KV_ADDRESS_MAX);
+        node->reports.send_at_ms = 0;
+    }
+}
+
 /* After its copy, a node continues from the snapshot on offer, which is older than the copy. */
 static uint64_t own_resume_index(const struct gb_node *node)
 {
@@ -135,8 +143,6 @@ void gb_reports_tick(struct gb_node *node)
     reports->sent_ready = ready;
     reports->sent_space = node->applied_space;
     reports->own_reach.election_ms = node->options.election_ms;
-    gb_codec_reset(&node->body);
-    gb_message_put_reach(&node->body, &reports->own_reach);
     struct gb_message message = {.type = GB_MESSAGE_REPORT,
                                  .flags = ready ? GB_MESSAGE_READY : 0u,
                                  .resume_index = own_resume_index(node),
@@ -146,10 +152,10 @@ void gb_reports_tick(struct gb_node *node)
     for (unsigned i = 0; i < node->members.count; i++) {
         uint64_t id = node->members.list[i].id;
         unsigned format = gb_contacts_format(node, id);
+        gb_codec_reset(&node->body);
+        gb_message_put_reach(&node->body, &reports->own_reach, format);
         if (id != node->id && format > 1 && is_connected(node, id) && !node->body.failed) {
-            /* Reports have a body only from format 3 on. */
-            message.body =
-                format > 2 ? gb_codec_slice(&node->body) : (struct goblin_slice){NULL, 0};
+            message.body = gb_codec_slice(&node->body);
             gb_node_send(node, id, &message);
         }
     }
@@ -221,6 +227,7 @@ static struct gb_kv_member_status describe_peer(const struct gb_node *node,
         description.capacity_keys = report->offered.keys;
         description.capacity_bytes = report->offered.bytes;
         description.reach = current ? report->reach.found : description.reach;
+        memcpy(description.redis, report->reach.redis, sizeof(description.redis));
     }
     if (status->role == GB_KV_LEADER) {
         description.has_lag = true;
@@ -239,13 +246,14 @@ static enum gb_kv_health own_health(const struct gb_kv_status *status)
 
 void gb_reports_describe(const struct gb_node *node, struct gb_kv_status *status)
 {
-    const struct gb_kv_member_status own = {
+    struct gb_kv_member_status own = {
         .health = own_health(status),
         .has_lag = status->leader != 0,
         .capacity_keys = node->options.offered.keys,
         .capacity_bytes = node->options.offered.bytes,
         .reach = node->reports.own_reach.found,
     };
+    memcpy(own.redis, node->reports.own_reach.redis, sizeof(own.redis));
     for (unsigned i = 0; i < status->members.count; i++) {
         struct gb_kv_member_status *description = &status->member_status[i];
         *description =

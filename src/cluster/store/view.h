@@ -23,9 +23,11 @@ struct gb_view {
     _Atomic uint64_t version;        /* the latest object version, as of `applying` */
     _Atomic int64_t time_ms;         /* cluster time, as of `applied` */
     _Atomic int64_t clock_offset_ms; /* add to cluster time to get this node's wall-clock time */
+    _Atomic int64_t clock_ahead_ms;  /* add to the node's own clock to get cluster time */
     /* Until this time, the node is a leader that may serve reads without a confirmation round. */
     _Atomic int64_t lease_until_ms;
     _Atomic uint64_t leader;
+    _Atomic bool leads;
     _Atomic unsigned leader_format; /* the latest message format that the leader reads */
     _Atomic uint64_t route_version;
     struct gb_repair_queue repairs;

@@ -130,6 +130,7 @@ int gb_call_init(struct gb_call *call, const struct gb_kv_request *request)
         gb_codec_put(out, condition->number, 8);
         gb_codec_put_sized(out, condition->key);
         gb_codec_put_sized(out, condition->meta);
+        call->format = condition->kind == GB_KV_IF_UNCHANGED ? 5 : call->format;
     }
     for (size_t i = 0; i < request->op_count; i++) {
         encode_op(out, &request->ops[i]);
@@ -171,7 +172,7 @@ int gb_call_decode(struct gb_kv_request *request, struct goblin_slice bytes,
     }
     for (size_t i = 0; i < request->condition_count; i++) {
         conditions[i].kind =
-            (enum gb_kv_condition_kind)gb_codec_get_bounded(&in, 1, GB_KV_IF_META_TEXT);
+            (enum gb_kv_condition_kind)gb_codec_get_bounded(&in, 1, GB_KV_IF_UNCHANGED);
         conditions[i].compare = (enum gb_kv_compare)gb_codec_get_bounded(&in, 1, GB_KV_NOT_EQUAL);
         conditions[i].number = gb_codec_get(&in, 8);
         conditions[i].key = gb_codec_get_sized(&in);

@@ -1,6 +1,8 @@
 /* Encodes, decodes and validates the messages between nodes: see message.h. */
 #include "cluster/wire/message.h"
 
+#include <string.h>
+
 #include "base/assert.h"
 #include "base/bits.h"
 
@@ -61,9 +63,13 @@ bool gb_roster_next_entry(struct gb_inbuf *in, struct gb_roster_entry *entry)
     return !in->failed;
 }
 
-void gb_message_put_reach(struct gb_outbuf *out, const struct gb_message_reach *reach)
+void gb_message_put_reach(struct gb_outbuf *out, const struct gb_message_reach *reach,
+                          unsigned format)
 {
     GB_DEV_ASSERT(reach->found.unreached_count <= GB_KV_MEMBERS_MAX);
+    if (format < 3) {
+        return;
+    }
     gb_codec_put(out, reach->members_index, 8);
     gb_codec_put(out, reach->found.misplaced, 1);
     gb_codec_put(out, reach->found.unreached_count, 1);
@@ -71,6 +77,9 @@ void gb_message_put_reach(struct gb_outbuf *out, const struct gb_message_reach *
         gb_codec_put(out, reach->found.unreached[i], 4);
     }
     gb_codec_put(out, reach->election_ms, 4);
+    if (format >= 5) {
+        gb_codec_put_raw(out, (struct goblin_slice){reach->redis, strlen(reach->redis)});
+    }
 }
 
 void gb_message_get_reach(struct gb_inbuf *in, struct gb_message_reach *reach)
@@ -88,6 +97,10 @@ void gb_message_get_reach(struct gb_inbuf *in, struct gb_message_reach *reach)
         found->unreached[i] = (uint32_t)gb_codec_get_bounded(in, 4, INT32_MAX);
     }
     reach->election_ms = (uint32_t)gb_codec_get(in, 4);
+    for (size_t i = 0; in->left > 0 && !in->failed && i + 1 < sizeof(reach->redis); i++) {
+        reach->redis[i] = (char)gb_codec_get_bounded(in, 1, '~');
+        in->failed |= reach->redis[i] <= ' ';
+    }
 }
 
 /* Validates the entries of an APPEND, and sets in->failed if one is invalid. Terms never decrease

@@ -36,7 +36,8 @@
  * member has the sender's applied index, and the term of that entry.
  *
  * Format 1 has no ROSTER, no REPORT and no LOGGED flag. It sends 0 for the times of CONFIRM, the
- * cluster time of CONFIRMED and the term of COPY. Before format 3, a REPORT has no body.
+ * cluster time of CONFIRMED and the term of COPY. Before format 3, a REPORT has no body, and
+ * before format 5 no Redis address.
  */
 #ifndef GB_CLUSTER_MESSAGE_H
 #define GB_CLUSTER_MESSAGE_H
@@ -49,7 +50,7 @@
 
 /* A node reads the message formats from 1 to this one, and announces this number in its greeting.
  * It sends a message of a format above 1 only to a peer that reads that format. */
-#define GB_MESSAGE_FORMAT 4u
+#define GB_MESSAGE_FORMAT 5u
 
 #define GB_MESSAGE_SECTIONS 16u /* of a copy that can be resumed (store/store_walk.h) */
 
@@ -174,9 +175,12 @@ struct gb_message_reach {
     uint64_t members_index;
     struct gb_kv_reach found;
     uint32_t election_ms; /* the sender's election timeout, which paces its reports; 0: unknown */
+    char redis[GB_KV_ADDRESS_MAX]; /* as in struct gb_kv_member_status */
 };
 
-void gb_message_put_reach(struct gb_outbuf *out, const struct gb_message_reach *reach);
+/* Encodes as much as a peer of that format reads. */
+void gb_message_put_reach(struct gb_outbuf *out, const struct gb_message_reach *reach,
+                          unsigned format);
 /* Decodes the body of a REPORT. An empty body yields all zeros. */
 void gb_message_get_reach(struct gb_inbuf *in, struct gb_message_reach *reach);
 

@@ -44,7 +44,8 @@ static int check_condition(const struct gb_kv_condition *condition)
     if (condition->meta.len > GB_KV_META_USER_MAX) {
         return GOBLIN_EMETA;
     }
-    bool valid = (unsigned)condition->kind <= GB_KV_IF_META_TEXT &&
+    bool valid = (unsigned)condition->kind <= GB_KV_IF_UNCHANGED &&
+                 (condition->kind != GB_KV_IF_UNCHANGED || condition->meta.len == 8) &&
                  (unsigned)condition->compare <= GB_KV_NOT_EQUAL;
     return valid ? GOBLIN_OK : -EINVAL;
 }

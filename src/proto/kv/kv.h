@@ -52,6 +52,9 @@ enum gb_kv_condition_kind {
      */
     GB_KV_IF_META_NUMBER,
     GB_KV_IF_META_TEXT,
+    /* Like GB_KV_IF_VERSION, and the expiry must equal `meta`: 8 little-endian bytes, by the clock
+     * of the evaluating node. A touch keeps the version, so only this condition notices one. */
+    GB_KV_IF_UNCHANGED,
 };
 
 struct gb_kv_condition {
@@ -61,6 +64,11 @@ struct gb_kv_condition {
     uint64_t number;
     struct goblin_slice meta; /* user metadata, encoded as in kv_meta.h */
 };
+
+static inline bool gb_kv_compares_meta(const struct gb_kv_condition *condition)
+{
+    return condition->kind == GB_KV_IF_META_NUMBER || condition->kind == GB_KV_IF_META_TEXT;
+}
 
 enum gb_kv_op_kind {
     GB_KV_GET,

@@ -150,7 +150,7 @@ static void destroy(struct gb_backend *backend)
 {
     struct gb_local *local = gb_local_of(backend);
     GB_ASSERT(local->active == 0 && local->queue.next == &local->queue);
-    gb_spool_close(&local->spool);
+    gb_spool_close(&local->backend.spool);
     (void)pthread_rwlock_destroy(&local->copying);
     (void)pthread_mutex_destroy(&local->clear.lock);
     (void)pthread_mutex_destroy(&local->lock);
@@ -170,6 +170,20 @@ static const struct gb_backend_ops local_ops = {
     .destroy = destroy,
 };
 
+void gb_backend_open_spool(struct gb_backend *backend, struct goblin *store, const char *dir,
+                           struct gb_log *log)
+{
+    struct goblin_stats stats;
+    goblin_stats(store, &stats);
+    int rc = gb_spool_open(&backend->spool, dir, stats.disk_bytes / 4);
+    if (rc < 0 && log != NULL) {
+        const struct gb_log_field fields[] = {
+            GB_LOG_TEXT("directory", dir), GB_LOG_TEXT("error", strerror(-rc)),
+            GB_LOG_TEXT("text", "long Redis commands will fail, and slow uploads will wait")};
+        gb_log_event(log, GOBLIN_LOG_WARN, "no_temporary_file", fields, 3);
+    }
+}
+
 int gb_backend_create_local(struct gb_backend **out, const struct gb_backend_local_options *options)
 {
     struct gb_local *local = calloc(1, sizeof(*local));
@@ -186,14 +200,8 @@ int gb_backend_create_local(struct gb_backend **out, const struct gb_backend_loc
     uint64_t affordable = gb_max(16, stats.memory_budget_bytes / (32 * GB_MIB));
     local->streams_max = options->streams;
     local->direct_max = (unsigned)gb_min((options->streams + 1) / 2, affordable);
-    int rc = gb_spool_open(&local->spool, options->spool_dir, stats.disk_bytes / 4);
-    if (rc < 0 && options->log != NULL) {
-        const struct gb_log_field fields[] = {
-            GB_LOG_TEXT("directory", options->spool_dir), GB_LOG_TEXT("error", strerror(-rc)),
-            GB_LOG_TEXT("text", "long Redis commands will fail, and slow uploads will wait")};
-        gb_log_event(options->log, GOBLIN_LOG_WARN, "no_temporary_file", fields, 3);
-    }
-    const bool protects_cache = stats.store_mode == 0 && local->spool.max_bytes > 0;
+    gb_backend_open_spool(&local->backend, local->store, options->spool_dir, options->log);
+    const bool protects_cache = stats.store_mode == 0 && local->backend.spool.max_bytes > 0;
     local->unsized_max_bytes = protects_cache ? stats.disk_bytes / 16 : UINT64_MAX;
     local->durability = options->durability == GOBLIN_DURABILITY_DEFAULT ? GOBLIN_DURABILITY_NONE
                                                                          : options->durability;
@@ -216,11 +224,17 @@ void gb_backend_destroy(struct gb_backend *backend)
 
 int gb_backend_change(struct gb_loop *loop, struct gb_change *change)
 {
+    if (change->kind == GB_CHANGE_PUT && !gb_served_slots_has(loop->backend->slots, change->key)) {
+        return change->result = GB_BACKEND_EFOREIGN;
+    }
     return loop->backend->ops->change(loop->backend, loop, change);
 }
 
 int gb_backend_edit(struct gb_loop *loop, struct gb_edit *edit)
 {
+    if (!gb_served_slots_has(loop->backend->slots, edit->key)) {
+        return edit->result = GB_BACKEND_EFOREIGN;
+    }
     return loop->backend->ops->edit(loop->backend, loop, edit);
 }
 
@@ -289,6 +303,8 @@ const char *gb_backend_strerror(int code)
         return "the slot has seen a higher serial number";
     case GB_KV_EWATCHES:
         return "the watched prefixes hold more keys with a TTL than this node can follow";
+    case GB_BACKEND_EFOREIGN:
+        return "--redis-slots gives the key's slot to another server";
     default:
         return goblin_strerror(code);
     }
@@ -315,7 +331,7 @@ enum gb_read_failure gb_backend_classify_read(int code)
     }
     /* Every errno counts as an I/O error, except those that mean a lack of memory or an
      * overload. */
-    bool is_errno = code < 0 && code > GOBLIN_ENOTSTORE;
+    bool is_errno = code < 0 && code > GOBLIN_ENOTSTORE && code != GB_BACKEND_EFOREIGN;
     bool is_overload = code == -ENOMEM || code == -EAGAIN || code == -EBUSY;
     return is_errno && !is_overload ? GB_READ_FAILURE_UNREADABLE : GB_READ_FAILURE_OTHER;
 }
@@ -348,8 +364,11 @@ bool gb_backend_is_unavailable(int code)
 bool gb_backend_is_visible(struct gb_backend *backend, struct goblin_slice key,
                            struct goblin_info *info)
 {
+    if (gb_parts_is_part(key, info->marks, info->flags)) {
+        return false;
+    }
     return gb_backend_is_replicated(backend)
                ? backend->ops->replicated->visible(backend, key, info)
                : !gb_clear_note_matches(key.data, key.len, info->marks) &&
-                     !gb_parts_is_part(key, info->marks, info->flags);
+                     gb_served_slots_has(backend->slots, key);
 }

@@ -8,7 +8,7 @@
  * The replicated backend (replicated.h, src/cluster) passes them to a cluster. Protocols therefore
  * never call goblin_put or the other write functions themselves. They call only read-only functions
  * directly: goblin_stats, goblin_hint, and, from a job of server/loop/work.h, goblin_iterate and
- * goblin_scan. Transactions (server/txn) extend the local backend, and write to its store.
+ * goblin_scan. Transactions (server/txn) extend both backends, and write to the local one's store.
  *
  * Owns: the caller allocates, zeroes and fills in a change, edit or stream. The backend borrows the
  * struct, and all memory that it points to, until the operation has finished.
@@ -18,6 +18,7 @@
 #ifndef GB_SERVER_BACKEND_H
 #define GB_SERVER_BACKEND_H
 
+#include <errno.h>
 #include <limits.h>
 
 #include <goblin/goblin.h>
@@ -26,11 +27,14 @@
 #include <goblin/writer.h>
 
 #include "server/backend/backend_stream.h"
+#include "server/backend/served_slots.h"
 #include "server/loop/loop.h"
 #include "server/loop/work.h"
 
 /* Returned in place of a result or error: the operation is pending, and `done` will be called. */
 #define GB_PENDING INT_MAX
+
+#define GB_BACKEND_EFOREIGN (-EREMOTE) /* the key is in a slot of another server */
 
 /* ---- changes ------------------------------------------------------------------------------- */
 
@@ -214,9 +218,16 @@ struct gb_backend_ops {
 
 struct gb_backend {
     const struct gb_backend_ops *ops;
+    struct gb_spool spool;
+    /* Other keys are refused with GB_BACKEND_EFOREIGN; NULL: none. Set before the loops start. */
+    const struct gb_served_slots *slots;
 };
 
 struct gb_log;
+
+/* Opens backend->spool in `dir`, which may be NULL. Logs a failure, if `log` is not NULL. */
+void gb_backend_open_spool(struct gb_backend *backend, struct goblin *store, const char *dir,
+                           struct gb_log *log);
 
 struct gb_backend_local_options {
     struct goblin *store; /* borrowed, like `work`, until the backend is destroyed */

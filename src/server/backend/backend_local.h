@@ -35,7 +35,6 @@ struct gb_local {
     /* Limit on `active`. */
     unsigned streams_max;
     unsigned direct_max; /* limit on `direct` */
-    struct gb_spool spool;
     /* The space that streams of unknown size take in the store before their commits; its limit. */
     _Atomic uint64_t unsized_bytes;
     uint64_t unsized_max_bytes;

@@ -236,7 +236,7 @@ static int copy_spooled(struct gb_stream *stream)
     int rc = GOBLIN_OK;
     for (uint64_t at = 0; rc == GOBLIN_OK && at < stream->spooled.len; at += sizeof(bytes)) {
         size_t len = (size_t)gb_min(sizeof(bytes), stream->spooled.len - at);
-        rc = gb_spool_read(&local_of(stream)->spool, &stream->spooled, at, bytes, len);
+        rc = gb_spool_read(&stream->loop->backend->spool, &stream->spooled, at, bytes, len);
         rc = rc < 0 ? rc : goblin_writer_write(stream->writer, bytes, len);
     }
     return rc;
@@ -247,7 +247,7 @@ static void run_abort(struct gb_job *job)
     struct gb_stream *stream = stream_of(job);
     goblin_writer_abort(stream->writer);
     stream->writer = NULL;
-    gb_spool_drop(&local_of(stream)->spool, &stream->spooled);
+    gb_spool_drop(&stream->loop->backend->spool, &stream->spooled);
 }
 
 static int open_writer(struct gb_stream *stream)
@@ -260,7 +260,9 @@ static void run_begin(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
     stream->options.condition |= stream->keeps;
-    stream->result = open_writer(stream);
+    stream->result = gb_served_slots_has(stream->loop->backend->slots, stream->key)
+                         ? open_writer(stream)
+                         : GB_BACKEND_EFOREIGN;
     if (stream->result == -ENOMEM) {
         (void)pthread_rwlock_wrlock(&local_of(stream)->copying);
         stream->result = open_writer(stream);
@@ -278,7 +280,7 @@ static void run_spool(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
     bool taken =
-        gb_spool_append(&local_of(stream)->spool, &stream->spooled, stream->data, stream->len);
+        gb_spool_append(&stream->loop->backend->spool, &stream->spooled, stream->data, stream->len);
     stream->result = taken ? GOBLIN_OK : -ENOSPC;
 }
 
@@ -286,7 +288,7 @@ static int append_as(struct gb_stream *stream, enum gb_spool_use use, size_t len
 {
     const enum gb_spool_use before = stream->spooled.use;
     const int rc =
-        gb_spool_append_as(&local_of(stream)->spool, &stream->spooled, use, stream->data, len);
+        gb_spool_append_as(&stream->loop->backend->spool, &stream->spooled, use, stream->data, len);
     unblock_if_moved(stream, before);
     return rc;
 }
@@ -295,7 +297,7 @@ static void run_spill(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
     const uint64_t start = stream->writer_bytes + stream->dropped_bytes;
-    stream->dropped_bytes += gb_spool_drop_front(&local_of(stream)->spool, &stream->spooled,
+    stream->dropped_bytes += gb_spool_drop_front(&stream->loop->backend->spool, &stream->spooled,
                                                  stream->offset - gb_min(stream->offset, start));
     const int rc = append_as(stream, GB_SPOOL_RELAY, stream->len);
     stream->result = rc < 0 ? rc : GOBLIN_OK;
@@ -313,7 +315,7 @@ static void count_as_relay(struct gb_stream *stream)
  * may become a relay gets half of what the relays leave, so that any number of them fit. */
 static uint64_t overflow_max_bytes(const struct gb_stream *stream)
 {
-    struct gb_spool *spool = &local_of(stream)->spool;
+    struct gb_spool *spool = &stream->loop->backend->spool;
     const uint64_t whole = 4 * spool->max_bytes;
     const uint64_t relayed =
         stream->if_refused == GB_STREAM_STAYS ? gb_spool_used_bytes(spool, GB_SPOOL_RELAY) : 0;
@@ -329,7 +331,7 @@ static int write_through(struct gb_stream *stream)
     }
     stream->writer_bytes += stream->spooled.len;
     const enum gb_spool_use before = stream->spooled.use;
-    gb_spool_drop(&local_of(stream)->spool, &stream->spooled);
+    gb_spool_drop(&stream->loop->backend->spool, &stream->spooled);
     unblock_if_moved(stream, before);
     rc = goblin_writer_write(stream->writer, stream->data, stream->len);
     stream->writer_bytes += rc == GOBLIN_OK ? stream->len : 0;
@@ -382,7 +384,7 @@ static int read_back(struct gb_stream *stream, uint64_t offset, void *to, size_t
     const size_t first = (size_t)gb_min(len, border - offset);
     int rc = first > 0 ? goblin_writer_read(stream->writer, offset, to, first) : GOBLIN_OK;
     if (rc == GOBLIN_OK && first < len) {
-        rc = gb_spool_read(&local_of(stream)->spool, &stream->spooled,
+        rc = gb_spool_read(&stream->loop->backend->spool, &stream->spooled,
                            border - stream->writer_bytes - stream->dropped_bytes,
                            (char *)to + first, len - first);
     }
@@ -405,12 +407,12 @@ static void move_to_spool(struct gb_stream *stream)
     while (whole.len < size) {
         const size_t len = (size_t)gb_min(sizeof(bytes), size - whole.len);
         if (read_back(stream, whole.len, bytes, len) < 0 ||
-            gb_spool_append_as(&local->spool, &whole, GB_SPOOL_RELAY, bytes, len) < 0) {
-            gb_spool_drop(&local->spool, &whole);
+            gb_spool_append_as(&local->backend.spool, &whole, GB_SPOOL_RELAY, bytes, len) < 0) {
+            gb_spool_drop(&local->backend.spool, &whole);
             return;
         }
     }
-    gb_spool_drop(&local->spool, &stream->spooled);
+    gb_spool_drop(&local->backend.spool, &stream->spooled);
     stream->spooled = whole;
     atomic_fetch_sub(&local->unsized_bytes, unsized_charge(stream, stream->writer_bytes));
     stream->writer_bytes = 0;
@@ -655,7 +657,7 @@ void gb_local_stream_begin(struct gb_backend *backend, struct gb_loop *loop,
     bool must_wait = !may_start_locked(local, stream) || local->queue.next != &local->queue;
     if (!must_wait) {
         start_locked(local, stream);
-    } else if (known_bytes < local->spool.max_bytes) {
+    } else if (known_bytes < local->backend.spool.max_bytes) {
         set_usage_locked(local, stream, USAGE_WAITING);
         stream->state = STATE_BEGINNING;
         /* Use an empty job, because `done` must not run from within this call. */
@@ -704,7 +706,7 @@ void gb_backend_stream_spill(struct gb_stream *stream, const void *data, size_t 
 
 bool gb_backend_stream_may_spill_freely(const struct gb_stream *stream)
 {
-    struct gb_spool *spool = &local_of(stream)->spool;
+    struct gb_spool *spool = &stream->loop->backend->spool;
     return gb_spool_used_bytes(spool, GB_SPOOL_RELAY) < 4 * spool->max_bytes;
 }
 

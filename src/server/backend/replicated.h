@@ -104,6 +104,15 @@ struct gb_fence {
     void *arg;
 };
 
+/* The state of this node's copy of the data at one moment. */
+struct gb_replica {
+    /* 0: it cannot be read. Reads of the store are valid between two equal nonzero values. */
+    uint64_t epoch;
+    int64_t now_ms;   /* the clock by which the expiries of gb_backend_stat end */
+    bool leads;       /* as far as the node knows */
+    bool is_applying; /* the store may have only some writes of a committed transaction */
+};
+
 /* ---- administration and the method table ---------------------------------------------------- */
 
 struct gb_admin {
@@ -144,6 +153,10 @@ struct gb_replicated_ops {
     void (*take_back)(struct gb_backend *backend, uint64_t bytes);
     /* Copies the node's status, which is at most a few milliseconds old. Threads: any. */
     void (*status)(struct gb_backend *backend, struct gb_kv_status *status);
+    /* Cheap enough to call for every request. Threads: any. */
+    struct gb_replica (*replica)(struct gb_backend *backend);
+    /* Tells the other members where this node serves Redis clients. Threads: any. */
+    void (*announce)(struct gb_backend *backend, const char *redis);
 
     /* The server calls these from its main thread. `drain` starts to hand over the leadership.
      * `stop` ends all pending operations, before the loops stop. `reload` handles SIGHUP. */

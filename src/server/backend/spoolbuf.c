@@ -7,11 +7,11 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/macros.h"
-#include "server/backend/backend_local.h"
+#include "server/backend/backend.h"
 
 static struct gb_spool *spool_of(const struct gb_loop *loop)
 {
-    return &gb_local_of(loop->backend)->spool;
+    return &loop->backend->spool;
 }
 
 static size_t charge_of(size_t bytes)

@@ -1,6 +1,6 @@
 /*
  * A spool buffer holds any number of bytes in bounded memory: the newest in RAM, as far as the pool
- * can spare it, and the others in the local backend's spool.
+ * can spare it, and the others in the backend's spool.
  *
  * Threads: one at a time. Calls that block are for workers.
  */

@@ -19,6 +19,7 @@
 #include "server/util/metrics.h"
 #include "server/util/suspects.h"
 
+struct gb_listener;
 struct gb_loop;
 struct gb_origin;
 struct gb_server;
@@ -38,6 +39,7 @@ struct gb_server;
     X(workers, "worker threads for blocking operations")                                           \
     X(workers_idle, "idle worker threads")                                                         \
     X(jobs_waiting, "jobs waiting for a worker")                                                   \
+    X(slot_generation, "the generation of the --redis-slots map; 0: none")                         \
     X(loops, "event loops")                                                                        \
     X(accepting, "0 while a limit keeps new connections out")                                      \
     X(draining, "1 while shutting down")
@@ -64,6 +66,10 @@ struct gb_exposed {
 struct gb_context {
     struct gb_loop **loops;
     unsigned loop_count;
+    const struct gb_listener *listeners;
+    unsigned listener_count;
+    const char *const *dirs; /* of the store */
+    size_t dir_count;
     struct gb_origin *origin;   /* NULL: the server has no origin */
     enum goblin_mode mode;      /* the store's mode */
     uint64_t value_limit_bytes; /* the largest value that the store could hold if it were empty */

@@ -115,7 +115,9 @@ static void remove_unused(struct gb_part_sweep *sweep)
             gb_txn_delete(txn, keys[i]);
         }
     }
-    gb_txn_drop_parts(txn, keys, suspects->count);
+    if (!gb_txn_is_on_node(txn)) { /* a round deletes them itself */
+        gb_txn_drop_parts(txn, keys, suspects->count);
+    }
 }
 
 static void run_step(struct gb_txn *txn)
@@ -130,7 +132,11 @@ static void run_step(struct gb_txn *txn)
         const int64_t took_ms = gb_clock_read_ms(CLOCK_THREAD_CPUTIME_ID) - began_ms;
         sweep->rest_ms = rc == STOP ? 0 : took_ms * REST_FACTOR;
     }
-    txn->place = GB_TXN_ON_WORKER; /* a holder of locks must not queue behind walks */
+    if (!gb_txn_is_on_node(txn)) {
+        txn->place = GB_TXN_ON_WORKER; /* a holder of locks must not queue behind walks */
+    } else if (sweep->suspects.count == 0 || !gb_txn_expect_writes(txn)) {
+        return;
+    }
     remove_unused(sweep);
 }
 
@@ -164,6 +170,7 @@ static void on_timer(struct gb_deadline *timer)
     /* The loss of the last part still needs a walk, for its owner. */
     bool is_needed = sweep->cursor != 0 || sweep->seen.parts > 0 ||
                      goblin_group_count_parts(sweep->txn.loop->store) > 0;
+    is_needed &= !gb_txn_is_on_node(&sweep->txn) || gb_txn_replica(&sweep->txn).leads;
     if (!is_needed || gb_txn_start(&sweep->txn)) {
         end_step(&sweep->txn);
     }

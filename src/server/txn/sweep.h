@@ -6,7 +6,7 @@
  *
  * Method: While the store has parts and changes, walk its index in steps, with a fiftieth of one
  * CPU. A step collects the keys that look incomplete, and checks them again under their locks. It
- * reads nothing from the drive.
+ * reads nothing from the drive. In a cluster, the leader does that for all nodes.
  *
  * Invariant: Store mode removes nothing while a drive is missing, since that may hold the rest.
  *

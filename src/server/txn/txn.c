@@ -2,7 +2,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/macros.h"
-#include "server/txn/txn_internal.h"
+#include "server/txn/rounds.h"
 
 #define WRITERS 4u
 #define LOOP_NS 500000 /* see gb_txn_begin_limit */
@@ -20,6 +20,7 @@ void gb_txns_cancel(struct gb_txns *txns)
 
 void gb_txns_fini(struct gb_txns *txns)
 {
+    gb_rounds_destroy(txns->rounds);
     gb_locks_fini(&txns->locks);
     (void)sem_destroy(&txns->writers);
 }
@@ -50,7 +51,7 @@ void gb_txn_end_limit(struct gb_txn *txn)
 {
     txn->limit_ms = 0;
     /* The next attempt needs that kind of worker anyway. */
-    if (txn->status == GB_TXN_NEEDS_WORKER) {
+    if (txn->status == GB_TXN_NEEDS_WORKER && txn->place < GB_TXN_ON_LONG_WORKER) {
         txn->place = GB_TXN_ON_LONG_WORKER;
     }
 }
@@ -82,7 +83,7 @@ bool gb_txn_require(struct gb_txn *txn, enum gb_txn_place place)
 void gb_txn_expect_single_read(struct gb_txn *txn)
 {
     txn->attempt.pieces_ended = atomic_load(&txn->txns->pieces_ended);
-    if (txn->deadline_ms == 0 && txn->joined.count == 0 &&
+    if (txn->deadline_ms == 0 && txn->joined.count == 0 && txn->place != GB_TXN_IN_ROUND &&
         atomic_load(&txn->txns->pieces_begun) == txn->attempt.pieces_ended) {
         txn->mode = GB_TXN_SINGLE_READ;
     }
@@ -106,10 +107,15 @@ bool gb_txn_resume(struct gb_txn *txn)
 
 /* ---- attempts ------------------------------------------------------------------------------- */
 
+int64_t gb_txn_read_clock_ms(const struct gb_txn *txn)
+{
+    return gb_txn_is_on_node(txn) ? gb_txn_replica(txn).now_ms : gb_loop_read_wall_ms(txn->loop);
+}
+
 int64_t gb_txn_now_ms(struct gb_txn *txn)
 {
     if (txn->attempt.now_ms == 0) {
-        txn->attempt.now_ms = gb_loop_read_wall_ms(txn->loop);
+        txn->attempt.now_ms = gb_txn_read_clock_ms(txn);
     }
     return txn->attempt.now_ms;
 }
@@ -126,18 +132,28 @@ static bool commit_here(struct gb_txn *txn)
     return true;
 }
 
+void gb_txn_run_body(struct gb_txn *txn)
+{
+    GB_ASSERT(txn->attempt.keys == NULL && txn->attempt.used_bytes == 0);
+    txn->status = GB_TXN_RUNNING;
+    txn->mode = GB_TXN_LOCKING;
+    txn->joined.count = 0;
+    txn->body(txn);
+    gb_txn_split(txn);
+    GB_ASSERT(txn->limit_ms == 0);
+}
+
 static void run_body(struct gb_txn *txn)
 {
-    const bool is_kept = txn->status == GB_TXN_NEEDS_COMMIT;
-    txn->status = GB_TXN_RUNNING;
-    if (!is_kept) {
-        GB_ASSERT(txn->attempt.keys == NULL && txn->attempt.used_bytes == 0);
-        txn->mode = GB_TXN_LOCKING;
-        txn->joined.count = 0;
-        txn->body(txn);
-        gb_txn_split(txn);
+    if (txn->status == GB_TXN_NEEDS_COMMIT) {
+        txn->status = GB_TXN_RUNNING;
+    } else {
+        gb_txn_run_body(txn);
     }
-    GB_ASSERT(txn->limit_ms == 0);
+    if (gb_txn_is_on_node(txn)) {
+        gb_txn_end_reads(txn);
+        return;
+    }
     if (!commit_here(txn)) {
         return;
     }
@@ -164,7 +180,7 @@ static void run_job(struct gb_job *job)
     struct gb_txn *txn = GB_CONTAINER_OF(job, struct gb_txn, job);
     run_body(txn);
     /* The result may depend on a change that is not on the change list yet. */
-    int rc = txn->mode != GB_TXN_SINGLE_READ && !txn->awaits_flush
+    int rc = txn->mode != GB_TXN_SINGLE_READ && !txn->awaits_flush && !gb_txn_is_on_node(txn)
                  ? goblin_list_changes(txn->loop->store, false)
                  : 0;
     GB_ASSERT(rc >= 0);
@@ -185,6 +201,9 @@ static void on_memory_returned(struct gb_retry *retry);
 static bool conclude(struct gb_txn *txn)
 {
     struct gb_loop *loop = txn->loop;
+    if (txn->status == GB_TXN_NEEDS_CHECK && gb_txn_check_reads(txn)) {
+        return false;
+    }
     if (gb_txn_is_running(txn)) {
         return true;
     }
@@ -221,6 +240,8 @@ static bool conclude(struct gb_txn *txn)
     case GB_TXN_NEEDS_PAUSE:
         gb_loop_arm(loop, &txn->retry_timer, loop->now_ms + GB_TXN_RETRY_MS);
         return false;
+    case GB_TXN_NEEDS_FENCE:
+        return !gb_txn_await_fence(txn) && (txn->status == GB_TXN_FAILED || attempt(txn));
     case GB_TXN_FAILED:
         gb_locks_release(&txn->txns->locks, &txn->locks);
         return true;
@@ -236,6 +257,10 @@ static bool attempt(struct gb_txn *txn)
         return conclude(txn);
     }
     gb_metrics_add(txn->loop->metrics, GB_METRICS_to_workers, 1);
+    if (txn->place == GB_TXN_IN_ROUND) {
+        gb_rounds_submit(txn->txns->rounds, txn);
+        return false;
+    }
     txn->job.kind = txn->place == GB_TXN_ON_LONG_WORKER ? GB_JOB_WALK : GB_JOB_SHORT;
     gb_work_submit(txn->loop->work, txn->loop, &txn->job);
     return false;
@@ -250,9 +275,14 @@ static void continue_with(struct gb_txn *txn, bool (*step)(struct gb_txn *txn))
     }
 }
 
+void gb_txn_conclude(struct gb_txn *txn)
+{
+    continue_with(txn, conclude);
+}
+
 static void end_job(struct gb_job *job)
 {
-    continue_with(GB_CONTAINER_OF(job, struct gb_txn, job), conclude);
+    gb_txn_conclude(GB_CONTAINER_OF(job, struct gb_txn, job));
 }
 
 static void on_granted(struct gb_post *post)
@@ -291,7 +321,7 @@ static void on_retry_timer(struct gb_deadline *timer)
 bool gb_txn_start(struct gb_txn *txn)
 {
     txn->place = GB_TXN_ON_LOOP;
-    txn->lock_waits = txn->refused_loans = 0;
+    txn->lock_waits = txn->refused_loans = txn->node.members_max = 0;
     txn->grouping = GB_TXN_JOINS_RENAMES;
     txn->copied = (struct gb_txn_filter){{0}};
     txn->deadline_ms = 0;

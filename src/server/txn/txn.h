@@ -1,5 +1,5 @@
 /*
- * Transactions on the store of the local backend (docs/adr/0060).
+ * Transactions on the store (docs/adr/0060). txn_node.h describes how they differ on a cluster.
  *
  * Problem: Commands that read and write several keys must be isolated, and may be far larger than a
  * batch. Each should be written once, as a plain function, and still run on the loop when it can.
@@ -19,134 +19,12 @@
 #ifndef GB_SERVER_TXN_H
 #define GB_SERVER_TXN_H
 
-#include <semaphore.h>
-
-#include "server/backend/backend.h"
-#include "server/backend/spoolbuf.h"
-#include "server/loop/retry.h"
-#include "server/txn/locks.h"
+#include "server/txn/txn_state.h"
 
 /* The errors of a transaction, besides those of the store and GB_SPOOLBUF_EFULL. */
 #define GB_TXN_EBUSY     (-EBUSY)     /* conflicts, or a lack of memory, lasted for ten seconds */
 #define GB_TXN_ETOOLARGE (-E2BIG)     /* it needs more memory than a transaction may have */
 #define GB_TXN_ETIME     (-ETIMEDOUT) /* see gb_txn_begin_limit */
-
-#define GB_TXN_FILTER_WORDS 8u
-
-/* A set of keys with false positives: each sets one bit, by its hash. */
-struct gb_txn_filter {
-    uint64_t words[GB_TXN_FILTER_WORDS];
-};
-
-/* What the transactions of one server share. */
-struct gb_txns {
-    struct gb_locks locks;
-    /* Transactions that have begun their pieces, and ended them. Sequentially consistent. */
-    _Atomic uint64_t pieces_begun;
-    _Atomic uint64_t pieces_ended;
-    _Atomic(struct gb_txn *) privileged; /* the one that may wait for memory while it holds some */
-    sem_t writers;                       /* limits their use of the engine's write blocks */
-    _Atomic bool is_cancelled;
-    struct { /* see txn_flush.c; sequentially consistent */
-        _Atomic uint64_t last;
-        _Atomic uint64_t covered;
-        uint64_t of_lock[GB_LOCKS_COUNT]; /* each guarded by that lock */
-    } stamps;
-};
-
-enum gb_txn_status {
-    GB_TXN_RUNNING, /* after the commit: finished */
-    GB_TXN_NEEDS_WORKER,
-    GB_TXN_NEEDS_COMMIT, /* the attempt is kept, and a worker commits it */
-    GB_TXN_NEEDS_LOCKS,
-    GB_TXN_NEEDS_READER,
-    GB_TXN_NEEDS_MEMORY,
-    GB_TXN_NEEDS_PAUSE, /* for something that the body checks itself */
-    GB_TXN_NEEDS_SPLIT, /* see txn_join.h */
-    GB_TXN_CONFLICT,
-    GB_TXN_FAILED,
-};
-
-/* Where attempts run. The last is a GB_JOB_WALK. */
-enum gb_txn_place { GB_TXN_ON_LOOP, GB_TXN_ON_WORKER, GB_TXN_ON_LONG_WORKER };
-
-enum gb_txn_mode {
-    GB_TXN_LOCKING,
-    GB_TXN_SINGLE_READ, /* takes no lock, and is valid unless another one has pieces meanwhile */
-    GB_TXN_FIRST_PIECE,
-    GB_TXN_IN_PIECES, /* some writes are committed */
-};
-
-/* The renames among the uncommitted writes, in store mode. */
-enum gb_txn_renames {
-    GB_TXN_NO_RENAME,
-    GB_TXN_RENAMED,
-    GB_TXN_NAME_REUSED, /* a put may have replaced the delete of an old name */
-};
-
-/* Allocations that are freed together. A zeroed struct is empty. */
-struct gb_txn_heap {
-    struct gb_txn_block *first;
-};
-
-/* A key that a transaction has opened. NULL stands for an absent key that cannot be written. */
-struct gb_txn_key;
-
-/* The state that is discarded with an attempt. */
-struct gb_txn_attempt {
-    struct gb_txn_heap heap;
-    uint64_t used_bytes; /* on the loop it never falls, and so also bounds the work */
-    uint64_t charged_bytes;
-    struct gb_txn_key *keys;
-    struct gb_txn_key **buckets; /* NULL while there are few keys */
-    uint32_t key_count;
-    uint32_t write_count;
-    uint64_t value_bytes;          /* of written values in the heap */
-    struct gb_txn_filter old_pins; /* the freed keys whose values are pinned */
-    uint64_t replaced_pins;
-    uint32_t new_parts;   /* since the last commit */
-    int64_t growth_bytes; /* the body counts here how it changes values with parts */
-    enum gb_txn_renames renames;
-    uint64_t pieces_ended; /* of gb_txns, when a single read began */
-    int64_t now_ms;        /* 0 before gb_txn_now_ms */
-    int64_t leave_loop_ns; /* 0 on a worker, and before gb_txn_begin_limit */
-};
-
-struct gb_txn {
-    struct gb_txns *txns;
-    struct gb_loop *loop;
-    void (*body)(struct gb_txn *txn); /* gb_txn_commit follows it */
-    void (*undo)(struct gb_txn *txn); /* after each attempt that has not committed */
-    void (*done)(struct gb_txn *txn);
-
-    enum gb_txn_status status;
-    enum gb_txn_place place;
-    enum gb_txn_mode mode;
-    int error;         /* with GB_TXN_FAILED */
-    bool awaits_flush; /* at its end: reply only after a later gb_txns_flush has succeeded */
-    int64_t limit_ms;  /* of CLOCK_MONOTONIC_COARSE, from gb_txn_begin_limit; 0: none */
-    struct {
-        uint32_t count;     /* the further transactions that share its result (txn_join.h) */
-        uint32_t total_max; /* of an attempt, from a split until the next write; 0: no limit */
-    } joined;
-
-    struct gb_txn_attempt attempt; /* this and the following members are private */
-    struct gb_spoolbuf old_reads;  /* what the attempt saw of the keys that it has freed */
-    struct gb_lock_request locks;
-    unsigned lock_waits;
-    unsigned refused_loans;
-    enum { GB_TXN_JOINS_RENAMES, GB_TXN_COMMITS_EACH_RENAME } grouping;
-    struct gb_txn_filter copied; /* see gb_txn_must_copy */
-    int64_t deadline_ms;         /* for retries; 0 before the first */
-    struct gb_job job;
-    struct gb_waiter reader_waiter;
-    struct gb_deadline retry_timer;
-    struct {
-        struct gb_retry retry;
-        uint64_t bytes; /* that the last attempt needed */
-        int64_t since_ms;
-    } memory_wait;
-};
 
 /* Bytes that need not be in RAM. */
 struct gb_bytes {
@@ -168,6 +46,9 @@ struct gb_bytes {
     uint64_t len;
 };
 
+/* The version of an object that an earlier transaction of the round has written. */
+#define GB_TXN_PENDING_VERSION UINT64_MAX
+
 /* An object as the transaction sees it, after its own writes. */
 struct gb_txn_object {
     bool exists;
@@ -176,7 +57,7 @@ struct gb_txn_object {
     uint32_t flags;
     uint64_t size;
     uint64_t resident;
-    uint64_t version; /* before the transaction */
+    uint64_t version; /* before the transaction; see also GB_TXN_PENDING_VERSION */
     int64_t expires_ms;
 };
 
@@ -291,7 +172,7 @@ bool gb_txn_commit(struct gb_txn *txn);
 bool gb_txn_trim(struct gb_txn *txn);
 /* Takes all locks and commits the writes so far, so that the store itself can be read. */
 bool gb_txn_publish(struct gb_txn *txn);
-/* The same, before the body changes the store itself. */
+/* The same, before the body changes the store itself. A node refuses both. */
 bool gb_txn_write_through(struct gb_txn *txn);
 
 #endif

@@ -281,6 +281,9 @@ bool gb_txn_commit(struct gb_txn *txn)
 
 bool gb_txn_publish(struct gb_txn *txn)
 {
+    if (gb_txn_is_on_node(txn)) {
+        return gb_txn_fail(txn, GB_TXN_EWALK);
+    }
     if (gb_txn_lock_all(txn) && txn->attempt.write_count > 0 &&
         gb_txn_require(txn, GB_TXN_ON_WORKER) && begin_pieces(txn) && write_all(txn)) {
         gb_txn_forget_reads(txn);
@@ -301,6 +304,10 @@ bool gb_txn_write_through(struct gb_txn *txn)
 bool gb_txn_trim(struct gb_txn *txn)
 {
     const struct gb_txn_attempt *attempt = &txn->attempt;
+    if (gb_txn_is_on_node(txn)) {
+        return attempt->key_count > GB_KV_ITEMS_MAX ? gb_txn_fail(txn, GB_TXN_EREQUEST)
+                                                    : gb_txn_check(txn);
+    }
     if (attempt->key_count - attempt->write_count > KEYS_MAX) {
         gb_txn_save_reads(txn);
         gb_txn_forget_reads(txn);

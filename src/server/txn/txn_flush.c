@@ -34,7 +34,8 @@ static bool is_enabled(const struct gb_txn *txn)
 {
     /* Admission could keep a buffered value in RAM only, where no flush finds it. */
     const struct gb_context *context = txn->loop->context;
-    return gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE &&
+    return !gb_txn_is_on_node(txn) &&
+           gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE &&
            context->admit != GOBLIN_ADMIT_SECOND && context->write_budget_day_bytes == 0;
 }
 

@@ -3,7 +3,7 @@
 #define GB_SERVER_TXN_INTERNAL_H
 
 #include "base/bits.h"
-#include "server/txn/txn.h"
+#include "server/txn/txn_node.h"
 
 #define GB_TXN_TIMEOUT_MS     10000
 #define GB_TXN_RETRY_MS       5
@@ -16,7 +16,7 @@ enum gb_txn_write { GB_TXN_NO_WRITE, GB_TXN_EXPIRY, GB_TXN_PUT, GB_TXN_DELETE };
 
 struct gb_txn_key {
     struct gb_txn_key *next;
-    struct gb_txn_key *next_in_bucket;
+    struct gb_txn_key *next_in_bucket; /* of its attempt, and afterwards of its round */
     uint64_t hash;
     enum { GB_TXN_UNSEEN, GB_TXN_ABSENT, GB_TXN_PRESENT } seen;
     struct goblin_info info; /* with GB_TXN_PRESENT */
@@ -30,6 +30,13 @@ struct gb_txn_key {
     unsigned char name[];
 };
 
+/* Runs the body of a new attempt. */
+void gb_txn_run_body(struct gb_txn *txn);
+/* Continues a transaction on its loop, after an attempt that has ended elsewhere. */
+void gb_txn_conclude(struct gb_txn *txn);
+/* Reads the clock by which the store's objects expire. */
+int64_t gb_txn_read_clock_ms(const struct gb_txn *txn);
+
 /* Looks the key up again, and keeps a new expiry if the object still exists. */
 void gb_txn_look_up(struct gb_txn *txn, struct gb_txn_key *key);
 /* Changes the key's pending write, and frees the value of an earlier one. */
@@ -40,6 +47,8 @@ void gb_txn_free_attempt(struct gb_txn *txn);
 /* Charges an attempt on the loop to the pool, so that it can wait. Returns false if that is
  * short. */
 bool gb_txn_keep_attempt(struct gb_txn *txn);
+/* The same for one in a round, which then keeps its memory while others run. */
+bool gb_txn_keep_in_round(struct gb_txn *txn);
 /* Returns 1 if an attempt after GB_TXN_NEEDS_MEMORY would get further, 0 if not yet, or the error
  * that ends the wait. Threads: the loop's. */
 int gb_txn_check_memory(struct gb_txn *txn);
@@ -60,6 +69,8 @@ void gb_txn_use_changed(struct gb_txn *txn, const struct gb_txn_key *key);
  * first returns false if it has ended the attempt. */
 bool gb_txn_prepare_parts(struct gb_txn *txn);
 void gb_txn_drop_parts(struct gb_txn *txn, struct gb_txn_key *const *keys, size_t count);
+/* Instead of those two on a node: adds the deletes of the parts to the pending writes. */
+void gb_txn_delete_parts(struct gb_txn *txn);
 /* In pieces, gives a stored owner the later expiry of its pending put at once. Otherwise the parts
  * that the put keeps could expire before it. */
 void gb_txn_extend_owner(struct gb_txn *txn, struct gb_txn_key *key);

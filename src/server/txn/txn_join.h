@@ -2,7 +2,8 @@
  * Lets the transactions of a pipeline share one batch, and so one wait for the drive.
  *
  * Problem: With `written` or `synced`, a batch must be durable before anything builds on it
- * (txn_flush.c). Tagged saves all read and write their tag, so each would wait for the last.
+ * (txn_flush.c). Tagged saves all read and write their tag, so each would wait for the last. On a
+ * cluster node, every write waits for its round.
  *
  * Method: If an attempt is going to wait on its own, its body may *join* the client's next
  * transactions to it. They see its pending writes, and a crash keeps all of them or none. If they

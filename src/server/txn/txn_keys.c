@@ -12,14 +12,15 @@
  *   overwrite a before b exists. So `renames` goes from RENAMED to NAME_REUSED. If that commit
  *   needs pieces, the attempt is repeated, and commits each rename before its next command.
  *
- * Invariants: Except in a single read, a key is opened only under its lock, and stays locked until
- * the attempt ends. A single read writes nothing. The attempt's counts match its list of keys.
+ * Invariants: Except in a single read or on a node, a key is opened only under its lock, and stays
+ * locked until the attempt ends. A single read writes nothing. The attempt's counts match its
+ * list of keys.
  */
 #include <string.h>
 
 #include "base/assert.h"
 #include "base/hash.h"
-#include "server/txn/txn_internal.h"
+#include "server/txn/rounds.h"
 #include "server/txn/txn_parts.h"
 
 #define FEW_KEYS 16u /* are searched in their list */
@@ -74,8 +75,10 @@ struct gb_txn_key *gb_txn_open(struct gb_txn *txn, struct goblin_slice name)
     if (key != NULL) {
         return key;
     }
-    if (txn->mode != GB_TXN_SINGLE_READ && !gb_locks_want(&txn->locks, hash) &&
-        !gb_locks_try(&txn->txns->locks, &txn->locks)) {
+    if (gb_txn_is_on_node(txn)) {
+        gb_txn_begin_reads(txn);
+    } else if (txn->mode != GB_TXN_SINGLE_READ && !gb_locks_want(&txn->locks, hash) &&
+               !gb_locks_try(&txn->txns->locks, &txn->locks)) {
         GB_ASSERT(txn->mode == GB_TXN_LOCKING); /* a body in pieces holds all locks */
         gb_txn_stop(txn, GB_TXN_NEEDS_LOCKS);
     }
@@ -88,6 +91,9 @@ struct gb_txn_key *gb_txn_open(struct gb_txn *txn, struct goblin_slice name)
     memcpy(key->name, name.data, name.len);
     attempt->keys = key;
     attempt->key_count++;
+    if (txn->node.round != NULL) {
+        gb_round_inherit(txn, key);
+    }
     if (attempt->buckets != NULL) {
         add_to_table(attempt, key);
     } else if (attempt->key_count > FEW_KEYS) {
@@ -117,7 +123,11 @@ void gb_txn_forget_reads(struct gb_txn *txn)
 void gb_txn_look_up(struct gb_txn *txn, struct gb_txn_key *key)
 {
     const struct goblin_info *info = &key->info;
-    if (goblin_stat(txn->loop->store, gb_txn_name(key), &key->info) != GOBLIN_OK) {
+    const int rc = gb_backend_stat(txn->loop, gb_txn_name(key), &key->info);
+    if (rc == GB_KV_EUNAVAILABLE) {
+        gb_txn_fail(txn, rc);
+    }
+    if (rc != GOBLIN_OK) {
         key->seen = GB_TXN_ABSENT;
         key->object = (struct gb_txn_object){0};
         gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
@@ -169,6 +179,9 @@ static void free_value(struct gb_txn *txn, const struct gb_bytes *value)
 void gb_txn_set_write(struct gb_txn *txn, struct gb_txn_key *key, enum gb_txn_write write)
 {
     GB_ASSERT(write == GB_TXN_NO_WRITE || txn->mode != GB_TXN_SINGLE_READ);
+    if (write != GB_TXN_NO_WRITE && gb_txn_is_on_node(txn) && txn->node.round == NULL) {
+        gb_txn_expect_writes(txn);
+    }
     if (write == GB_TXN_PUT || write == GB_TXN_DELETE) {
         gb_txn_protect_pin(txn, key);
     }

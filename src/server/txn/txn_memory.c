@@ -14,8 +14,7 @@
 
 #include "base/assert.h"
 #include "base/macros.h"
-#include "server/backend/backend_local.h"
-#include "server/txn/txn_internal.h"
+#include "server/txn/rounds.h"
 
 #define WORKER_BYTES    (16 * GB_KIB) /* covered like the worker's stack */
 #define STEP_BYTES      (32 * GB_KIB)
@@ -82,6 +81,11 @@ static bool take_from_pool(struct gb_txn *txn, uint64_t bytes)
         return ++txn->refused_loans < LOAN_TRIES ? gb_txn_stop(txn, GB_TXN_NEEDS_MEMORY)
                                                  : gb_txn_fail(txn, GB_TXN_ETOOLARGE);
     }
+    /* The earlier members of its round keep their memory until it has ended. */
+    if (txn->node.round != NULL && !gb_round_is_empty(txn->node.round)) {
+        txn->node.members_max = 1;
+        return gb_txn_stop(txn, GB_TXN_NEEDS_WORKER);
+    }
     struct gb_txn *holder = NULL;
     if (!atomic_compare_exchange_strong(&txn->txns->privileged, &holder, txn) && holder != txn &&
         may_restart) {
@@ -124,6 +128,17 @@ bool gb_txn_keep_attempt(struct gb_txn *txn)
         return false;
     }
     attempt->charged_bytes = attempt->used_bytes;
+    return true;
+}
+
+bool gb_txn_keep_in_round(struct gb_txn *txn)
+{
+    struct gb_txn_attempt *attempt = &txn->attempt;
+    const uint64_t more = attempt->used_bytes - gb_min(attempt->charged_bytes, attempt->used_bytes);
+    if (more > 0 && !gb_loop_take_or_borrow(txn->loop, more)) {
+        return false;
+    }
+    attempt->charged_bytes += more;
     return true;
 }
 
@@ -230,8 +245,7 @@ bool gb_txn_copy(struct gb_txn *txn, const struct gb_bytes *bytes, uint64_t offs
     if (bytes->kind < GB_BYTES_SPOOLED) {
         memcpy(to, (const char *)bytes->data + offset, len);
     } else if (bytes->kind == GB_BYTES_UPLOADED) {
-        rc = gb_spool_read(&gb_local_of(txn->loop->backend)->spool, &bytes->stream->spooled, offset,
-                           to, len);
+        rc = gb_spool_read(&txn->loop->backend->spool, &bytes->stream->spooled, offset, to, len);
     } else if (gb_spoolbuf_peek(bytes->buffer, offset) != NULL ||
                gb_txn_require(txn, GB_TXN_ON_WORKER)) {
         rc = gb_spoolbuf_read(bytes->buffer, offset, to, len);

@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "server/backend/backend_local.h"
+#include "server/txn/node_calls.h"
 #include "server/txn/txn_internal.h"
 
 static unsigned lowest(unsigned slots)
@@ -115,6 +116,11 @@ static int separate_writes(const struct gb_txn *txn)
     return must_sync ? goblin_sync(txn->loop->store) : goblin_list_changes(txn->loop->store, false);
 }
 
+static int write_to_store(void *writer, const void *data, size_t len)
+{
+    return goblin_writer_write(writer, data, len);
+}
+
 static int stream_part(struct goblin *store, struct goblin_slice name,
                        const struct gb_txn_new_part *part)
 {
@@ -124,12 +130,78 @@ static int stream_part(struct goblin *store, struct goblin_slice name,
     if (rc >= 0 && part->effect == GB_TXN_PART_REPLACES) {
         rc = goblin_writer_use_reserve(writer);
     }
-    rc = rc < 0 ? rc : part->fill(part->arg, writer);
+    rc = rc < 0 ? rc : part->fill(part->arg, &(struct gb_txn_sink){write_to_store, writer});
     if (rc < 0) {
         goblin_writer_abort(writer);
         return rc;
     }
     return goblin_writer_commit(writer, NULL);
+}
+
+/* Deletes a part that an abandoned attempt has left, unless the owner lists it by now. */
+static int empty_slot(struct gb_txn *txn, struct goblin_slice owner, struct goblin_slice name)
+{
+    struct goblin_info info = {0};
+    const int rc = gb_backend_stat(txn->loop, owner, &info);
+    const struct gb_kv_condition unchanged = {.kind = rc == GOBLIN_OK ? GB_KV_IF_VERSION
+                                                                      : GB_KV_IF_ABSENT,
+                                              .key = owner,
+                                              .number = info.version};
+    const struct gb_kv_op removal = {.kind = GB_KV_DELETE, .key = name};
+    if (rc < 0 || (gb_parts_slots(info.marks, info.flags) >> gb_parts_slot_of(name) & 1) != 0) {
+        return rc < 0 ? rc : GOBLIN_CHANGED;
+    }
+    return gb_node_transact(txn->loop, &(struct gb_kv_request){.conditions = &unchanged,
+                                                               .condition_count = 1,
+                                                               .ops = &removal,
+                                                               .op_count = 1,
+                                                               .leader_only = true});
+}
+
+/* The part's key joins the attempt, so that the commit depends on its version. */
+static int replicate_part(struct gb_txn *txn, const struct gb_txn_key *owner,
+                          const struct gb_txn_new_part *part, struct gb_txn_part *out)
+{
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    const struct goblin_slice name = gb_parts_key(gb_txn_name(owner), out->slot, buffer);
+    struct gb_node_put put = {.key = name,
+                              .size = part->size,
+                              .options = {.condition = GOBLIN_IF_ABSENT,
+                                          .flags = gb_parts_flags(part->id),
+                                          .marks = GB_PARTS_MARKS},
+                              .fill = part->fill,
+                              .arg = part->arg};
+    struct gb_txn_key *key = gb_txn_open(txn, name);
+    if (key == NULL) {
+        return GOBLIN_EKEY;
+    }
+    int rc = goblin_stat(txn->loop->store, name, NULL) == GOBLIN_OK
+                 ? empty_slot(txn, gb_txn_name(owner), name)
+                 : GOBLIN_OK;
+    rc = rc != GOBLIN_OK ? rc : gb_node_put(txn, &put);
+    if (rc == GOBLIN_OK) {
+        gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
+        gb_txn_look_up(txn, key);
+        out->info = key->info;
+        rc = key->seen == GB_TXN_PRESENT && key->info.version == put.version ? rc : GOBLIN_CHANGED;
+    }
+    /* Whatever became of the part, no owner lists it yet. */
+    if (rc == GB_KV_ENOTLEADER || rc == GB_KV_EUNKNOWN || rc == -EBUSY) {
+        gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);
+    } else if (rc >= 0 && rc != GOBLIN_OK) {
+        gb_txn_stop(txn, GB_TXN_CONFLICT);
+    }
+    return gb_txn_is_running(txn) ? rc : -ECANCELED;
+}
+
+uint64_t gb_txn_part_max_bytes(const struct gb_txn *txn)
+{
+    if (!gb_txn_is_on_node(txn)) {
+        return UINT64_MAX;
+    }
+    struct gb_kv_status status;
+    txn->loop->backend->ops->replicated->status(txn->loop->backend, &status);
+    return gb_max(status.max_value_bytes, GB_KV_BYTES_MAX - GOBLIN_KEY_MAX);
 }
 
 int gb_txn_write_part(struct gb_txn *txn, struct gb_txn_key *owner,
@@ -146,6 +218,10 @@ int gb_txn_write_part(struct gb_txn *txn, struct gb_txn_key *owner,
     out->slot = lowest(~(new_part->busy_slots | pending_slots(owner) | stored_slots(txn, owner)));
     if (out->slot >= GB_PARTS_SLOTS) {
         return GOBLIN_ECORRUPT;
+    }
+    if (gb_txn_is_on_node(txn)) {
+        owner->new_slots |= 1u << out->slot;
+        return gb_txn_expect_writes(txn) ? replicate_part(txn, owner, new_part, out) : -ECANCELED;
     }
     /* A crash could still bring back an owner of the part that this one replaces. */
     bool replaces_foreign = (owner->new_slots >> out->slot & 1) == 0 &&
@@ -193,22 +269,43 @@ void gb_txn_extend_owner(struct gb_txn *txn, struct gb_txn_key *key)
     }
 }
 
-bool gb_txn_prepare_parts(struct gb_txn *txn)
+/* Finds the parts of the keys that are overwritten unseen. A cache leaves those to the sweep, and
+ * saves a lookup. */
+static void find_unseen_parts(struct gb_txn *txn)
 {
-
-    unsigned dropped = 0;
-    /* A cache leaves the parts of a key that it overwrites unseen to the sweep, and saves a
-     * lookup. */
-    const bool looks = txn->loop->context->mode == GOBLIN_MODE_STORE &&
-                       goblin_group_count_parts(txn->loop->store) > 0;
+    if (txn->loop->context->mode != GOBLIN_MODE_STORE ||
+        goblin_group_count_parts(txn->loop->store) == 0) {
+        return;
+    }
     for (struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
-        if (looks && key->write != GB_TXN_NO_WRITE && key->seen == GB_TXN_UNSEEN) {
+        if (key->write != GB_TXN_NO_WRITE && key->seen == GB_TXN_UNSEEN) {
             key->new_slots |= stored_slots(txn, key);
         }
-        if (key->write != GB_TXN_NO_WRITE) {
+    }
+}
 
-            dropped |= dropped_slots(key);
+void gb_txn_delete_parts(struct gb_txn *txn)
+{
+    find_unseen_parts(txn);
+    /* The keys of the parts are added in front. */
+    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        const bool is_judged = key->write != GB_TXN_NO_WRITE || key->seen != GB_TXN_UNSEEN;
+        unsigned slots =
+            key->write != GB_TXN_NO_WRITE ? dropped_slots(key) : key->new_slots & ~seen_slots(key);
+        for (; is_judged && slots != 0; slots &= slots - 1) {
+            unsigned char buffer[GB_PARTS_KEY_BYTES];
+            gb_txn_delete(txn,
+                          gb_txn_open(txn, gb_parts_key(gb_txn_name(key), lowest(slots), buffer)));
         }
+    }
+}
+
+bool gb_txn_prepare_parts(struct gb_txn *txn)
+{
+    unsigned dropped = 0;
+    find_unseen_parts(txn);
+    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        dropped |= key->write != GB_TXN_NO_WRITE ? dropped_slots(key) : 0;
     }
     int rc = txn->attempt.new_parts > 0 ? separate_writes(txn) : 0;
     txn->attempt.new_parts = 0;

@@ -12,11 +12,13 @@
  * Invariants: No part that the stored owner lists is replaced or deleted. Where a power loss must
  * not lose a value, a sync separates a part's write from the owner that lists it, and an owner that
  * drops a part from its removal.
+ *
+ * On a node, conditions replace the lock. A part is put only into an empty slot, and is deleted
+ * only in a request that also shows that its owner does not list it. The commit of an owner
+ * depends on the versions of its new parts.
  */
 #ifndef GB_SERVER_TXN_PARTS_H
 #define GB_SERVER_TXN_PARTS_H
-
-#include <goblin/writer.h>
 
 #include "base/parts.h"
 #include "server/txn/txn.h"
@@ -44,12 +46,18 @@ void gb_txn_warm_part(struct gb_txn *txn, const struct gb_txn_key *owner, struct
 /* A part that replaces at least as much may use the reserves of a full store. */
 enum gb_txn_part_effect { GB_TXN_PART_ADDS, GB_TXN_PART_REPLACES };
 
+/* Takes the bytes of a new part. `write` returns 0 or an error. */
+struct gb_txn_sink {
+    int (*write)(void *arg, const void *data, size_t len);
+    void *arg;
+};
+
 struct gb_txn_new_part {
     uint32_t id;
     uint64_t size;
     unsigned busy_slots; /* besides those of the stored and the pending owner */
     enum gb_txn_part_effect effect;
-    int (*fill)(void *arg, struct goblin_writer *writer);
+    int (*fill)(void *arg, const struct gb_txn_sink *sink);
     void *arg;
     uint64_t fill_bytes; /* its memory, which it should not wait for while it holds a writer */
 };
@@ -57,6 +65,9 @@ struct gb_txn_new_part {
 /* Writes a part, on a worker. Returns GOBLIN_OK or an error, which need not end the attempt. */
 int gb_txn_write_part(struct gb_txn *txn, struct gb_txn_key *owner,
                       const struct gb_txn_new_part *new_part, struct gb_txn_part *out);
+
+/* Returns the size that a part may have. */
+uint64_t gb_txn_part_max_bytes(const struct gb_txn *txn);
 
 /* Returns the bytes of the parts that an object lists, or -1 if it lacks one. */
 int64_t gb_txn_parts_bytes(struct goblin *store, struct goblin_slice key, uint8_t marks,

@@ -283,6 +283,15 @@ static uint64_t compact_size_of(const struct gb_run_totals *totals)
 bool gb_collection_check_size(struct gb_collection *collection)
 {
     const struct gb_large *large = collection->large;
+    /* A merge of all its tables must stay possible. */
+    const uint64_t size = gb_large_plan_run(large, 0).size;
+    if (size > GB_KV_BYTES_MAX / 2 &&
+        large->totals.bytes[GB_BY_NAME] > large->opened.bytes[GB_BY_NAME] &&
+        size > gb_txn_part_max_bytes(collection->call->txn)) {
+        return gb_reply_error(collection->call,
+                              "ERR the %s would exceed the cluster's longest value",
+                              gb_redis_type_name(type_of(collection)));
+    }
     return check_growth(collection, compact_size_of(&large->opened),
                         compact_size_of(&large->totals));
 }

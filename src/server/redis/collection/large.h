@@ -133,10 +133,10 @@ struct gb_new_run {
     struct gb_large *large;
     uint32_t first;
     struct gb_run_header header; /* as planned; the write corrects its sections */
-    unsigned char *bytes;        /* receives the run if there is no writer */
+    unsigned char *bytes;        /* receives the run if there is no sink */
 };
 
 /* Writes a struct gb_new_run. Returns 0 or an error. */
-int gb_large_write_run(void *new_run, struct goblin_writer *writer);
+int gb_large_write_run(void *new_run, const struct gb_txn_sink *sink);
 
 #endif

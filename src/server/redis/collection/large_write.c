@@ -39,7 +39,7 @@ struct gb_run_header gb_large_plan_run(const struct gb_large *large, uint32_t fi
 }
 
 struct output {
-    struct goblin_writer *writer; /* NULL: `bytes` */
+    const struct gb_txn_sink *sink; /* NULL: `bytes` */
     unsigned char *bytes;
     size_t left;
     int error;
@@ -55,8 +55,8 @@ static inline void emit(void *arg, struct goblin_slice bytes)
     }
     if (bytes.len > output->left) {
         output->error = GOBLIN_ECORRUPT; /* the stored totals are wrong */
-    } else if (output->writer != NULL) {
-        int rc = goblin_writer_write(output->writer, bytes.data, bytes.len);
+    } else if (output->sink != NULL) {
+        int rc = output->sink->write(output->sink->arg, bytes.data, bytes.len);
         output->error = rc < 0 ? rc : 0;
     } else {
         output->bytes = mempcpy(output->bytes, bytes.data, bytes.len);
@@ -120,21 +120,21 @@ static void write_section(struct output *output, struct gb_new_run *run, enum gb
     run->header.sections[order] = section;
 }
 
-int gb_large_write_run(void *new_run, struct goblin_writer *writer)
+int gb_large_write_run(void *new_run, const struct gb_txn_sink *sink)
 {
     static const unsigned char zeros[1024];
     struct gb_new_run *run = new_run;
     struct gb_txn *txn = run->large->call->txn;
     const struct gb_run_section *sections = run->header.sections;
     const size_t marks = sections[GB_BY_NAME].marks + sections[GB_BY_SCORE].marks;
-    struct output output = {.writer = writer,
+    struct output output = {.sink = sink,
                             .bytes = run->bytes,
                             .left = run->header.size,
                             .marks = gb_txn_alloc(txn, NULL, marks * GB_RUNS_MARK_BYTES)};
     if (output.marks == NULL) {
         return -ECANCELED;
     }
-    GB_ASSERT((writer == NULL) != (run->bytes == NULL));
+    GB_ASSERT((sink == NULL) != (run->bytes == NULL));
     unsigned char id[GB_RUNS_ID_BYTES];
     gb_store_le32(id, run->header.id);
     emit(&output, (struct goblin_slice){id, sizeof(id)});

@@ -27,6 +27,12 @@ extern const struct gb_redis_command gb_redis_set_algebra_commands[];
 extern const struct gb_redis_command gb_redis_set_commands[];
 extern const struct gb_redis_command gb_redis_string_commands[];
 extern const struct gb_redis_command gb_redis_zset_commands[];
+/* These depend on the kind of server. */
+extern const struct gb_redis_command gb_redis_cluster_commands[];
+extern const struct gb_redis_command gb_redis_no_cluster_commands[];
+extern const struct gb_redis_command gb_redis_role_commands[];
+extern const struct gb_redis_command gb_redis_sentinel_commands[];
+extern const struct gb_redis_command gb_redis_subscribe_commands[];
 
 /* Returns the state of a new connection. */
 struct gb_redis_client gb_redis_client_initial(const struct gb_redis *redis);
@@ -36,5 +42,11 @@ void gb_redis_multi_submit(struct gb_redis_call *call);
 /* Updates a MULTI after a command, which may be NULL, was refused or its transaction failed. */
 void gb_redis_multi_note_failure(struct gb_redis_client *client,
                                  const struct gb_redis_command *command);
+
+unsigned gb_redis_count_subscriptions(const struct gb_redis_peer *peer);
+void gb_redis_free_subscriptions(struct gb_redis_peer *peer);
+/* Sends a message for each matching subscription. Threads: the loop, between two commands. */
+void gb_redis_send_event(const struct gb_redis_peer *peer, const struct gb_redis_client *client,
+                         const char *channel, const char *text);
 
 #endif

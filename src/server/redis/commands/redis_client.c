@@ -18,6 +18,11 @@ static void run_echo(struct gb_redis_call *call)
 {
     if (call->argc > 2) {
         gb_reply_wrong_arity(call);
+    } else if (call->command->arity < 0 && call->client->protocol == 2 &&
+               gb_redis_count_subscriptions(call->peer) > 0) {
+        gb_reply_array(call, 2);
+        gb_reply_text(call, "pong");
+        gb_reply_bulk(call, call->argc == 2 ? gb_redis_arg(call, 1) : GOBLIN_LITERAL(""));
     } else if (call->argc == 2) {
         gb_reply_bulk(call, gb_redis_arg(call, 1));
     } else {
@@ -37,6 +42,7 @@ static void run_reset(struct gb_redis_call *call)
     memcpy(client.library, call->client->library, sizeof(client.library));
     memcpy(client.library_version, call->client->library_version, sizeof(client.library_version));
     *call->client = client;
+    gb_redis_free_subscriptions(call->peer);
     gb_reply_status(call, "RESET");
 }
 
@@ -45,6 +51,12 @@ static void run_select(struct gb_redis_call *call)
     if (gb_redis_arg_database(call, 1, &call->client->database)) {
         gb_reply_ok(call);
     }
+}
+
+static void run_read_mode(struct gb_redis_call *call)
+{
+    call->client->reads = call->command->variant ? GB_REDIS_READS_ANYWHERE : GB_REDIS_READS_LEADER;
+    gb_reply_ok(call);
 }
 
 /* ---- names ---------------------------------------------------------------------------------- */
@@ -218,8 +230,9 @@ static void run_hello(struct gb_redis_call *call)
         gb_reply_integer(call, call->client->protocol);
         gb_reply_text(call, "id");
         run_id(call);
-        reply_texts(call,
-                    (const char *const[]){"mode", "standalone", "role", "master", "modules", NULL});
+        const char *mode = call->redis->options.speaks_cluster ? "cluster" : "standalone";
+        const char *role = gb_redis_is_master(call) ? "master" : "replica";
+        reply_texts(call, (const char *const[]){"mode", mode, "role", role, "modules", NULL});
         gb_reply_array(call, 0);
     }
 }
@@ -240,9 +253,8 @@ const struct gb_redis_command gb_redis_client_commands[] = {
     {"hello", run_hello, -1, ANYONE, GB_REDIS_NO_KEY, 0},
     {"ping", run_echo, -1, 0, GB_REDIS_NO_KEY, 0},
     {"quit", run_quit, -1, ANYONE | GB_REDIS_NOT_QUEUED, GB_REDIS_NO_KEY, 0},
-    /* Both concern only replicas. */
-    {"readonly", gb_reply_ok, 1, 0, GB_REDIS_NO_KEY, 0},
-    {"readwrite", gb_reply_ok, 1, 0, GB_REDIS_NO_KEY, 0},
+    {"readonly", run_read_mode, 1, 0, GB_REDIS_NO_KEY, 1},
+    {"readwrite", run_read_mode, 1, 0, GB_REDIS_NO_KEY, 0},
     {"reset", run_reset, 1, ANYONE | GB_REDIS_NOT_QUEUED, GB_REDIS_NO_KEY, 0},
     {"select", run_select, 2, 0, GB_REDIS_NO_KEY, 0},
     {0},

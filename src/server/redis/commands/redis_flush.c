@@ -1,6 +1,7 @@
 /*
  * FLUSHDB and FLUSHALL. Each is one clear of the engine, which visits no key and is atomic across a
  * crash (ADR 59). It runs under all locks, so no transaction reads before it and writes after it.
+ * A cluster deletes the keys in many requests instead.
  */
 #include <goblin/groups.h>
 
@@ -20,11 +21,24 @@ static bool covers_store(const struct gb_redis_call *call)
     return is_alone || call->command->variant == ALL_DATABASES;
 }
 
+static bool is_flushed(void *arg, struct goblin_slice key)
+{
+    const struct gb_redis_call *call = arg;
+    const int database = gb_redis_decode_key(&key);
+    return call->command->variant == ALL_DATABASES ||
+           call->client->database == (database < 0 ? 0 : database);
+}
+
 static void run_flush(struct gb_redis_call *call)
 {
     if (call->argc > 2 || (call->argc == 2 && !gb_redis_arg_is(call, 1, "sync") &&
                            !gb_redis_arg_is(call, 1, "async"))) {
         gb_reply_error(call, GB_REDIS_SYNTAX);
+        return;
+    }
+    if (gb_txn_is_on_node(call->txn) && call->origin == GB_REDIS_FROM_CLIENT) {
+        gb_txn_delete_all(call->txn, is_flushed, call);
+        gb_reply_ok(call);
         return;
     }
     if (call->command->variant == ALL_DATABASES || call->client->database == 0) {

@@ -11,6 +11,7 @@
 #include "proto/redis/glob.h"
 #include "server/conn/conn.h"
 #include "server/redis/commands/commands.h"
+#include "server/redis/core/redis_route.h"
 #include "server/util/host.h"
 
 #define REPORT_BYTES (32 * GB_KIB)
@@ -66,8 +67,8 @@ static void print_server(struct report *report)
     const struct gb_listener *listener = gb_conn_listener(report->call->peer->conn);
     uint64_t uptime_s = (uint64_t)gb_context_uptime_ms(report->loop->context) / 1000;
     print(report, "redis_version:" GB_REDIS_VERSION "\r\nserver_name:goblin\r\n");
-    print(report,
-          "goblin_version:" GOBLIN_VERSION_STRING "\r\nredis_mode:standalone\r\nos:Linux\r\n");
+    print(report, "goblin_version:" GOBLIN_VERSION_STRING "\r\nredis_mode:%s\r\nos:Linux\r\n",
+          report->call->redis->options.speaks_cluster ? "cluster" : "standalone");
     print_number(report, "arch_bits", 8 * sizeof(void *));
     print_number(report, "process_id", (uint64_t)getpid());
     print(report, "tcp_port%s\r\n", listener->is_unix ? ":0" : strrchr(listener->address, ':'));
@@ -132,7 +133,26 @@ static void print_stats(struct report *report)
 
 static void print_replication(struct report *report)
 {
-    print(report, "role:master\r\nconnected_slaves:0\r\nmaster_repl_offset:0\r\n");
+    struct gb_redis_members members = {.count = 0};
+    if (gb_txn_is_on_node(report->call->txn)) {
+        gb_redis_list_members(report->loop, &members);
+    }
+    const bool is_master = gb_redis_is_master(report->call);
+    print(report, "role:%s\r\n", is_master ? "master" : "slave");
+    if (!is_master) {
+        print(report, "master_host:%s\r\nmaster_port:%u\r\nmaster_link_status:%s\r\n",
+              members.has_leader ? members.list[0].host : "?",
+              members.has_leader ? members.list[0].port : 0,
+              members.has_leader && members.own != 0 ? "up" : "down");
+    }
+    const unsigned replicas = is_master ? members.count - members.has_leader : 0;
+    print_number(report, "connected_slaves", replicas);
+    for (unsigned i = 0; i < replicas; i++) {
+        const struct gb_redis_server *replica = &members.list[members.has_leader + i];
+        print(report, "slave%u:ip=%s,port=%u,state=online,offset=0,lag=0\r\n", i, replica->host,
+              replica->port);
+    }
+    print_number(report, "master_repl_offset", members.applied_index);
 }
 
 static void print_cpu(struct report *report)
@@ -168,14 +188,14 @@ static void print_commands(struct report *report)
 
 static void print_cluster(struct report *report)
 {
-    print_number(report, "cluster_enabled", 0);
+    print_number(report, "cluster_enabled", report->call->redis->options.speaks_cluster);
 }
 
 static void print_keyspace(struct report *report)
 {
     for (unsigned i = 0; i < GOBLIN_GROUPS; i++) {
         uint64_t expiring = 0;
-        uint64_t count = gb_redis_count_keys(report->loop->store, i, &expiring);
+        uint64_t count = gb_redis_count_keys(report->loop, i, &expiring);
         if (count > 0) {
             print(report, "db%u:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=0\r\n", i, count,
                   expiring);
@@ -251,7 +271,7 @@ static void run_config_get(struct gb_redis_call *call)
         int64_t number;
     } settings[] = {
         {"appendonly", "no", 0},
-        {"databases", NULL, GOBLIN_GROUPS},
+        {"databases", NULL, call->redis->options.speaks_cluster ? 1 : GOBLIN_GROUPS},
         {"maxclients", NULL, loop->limits->set.connections},
         {"maxmemory", NULL, (int64_t)loop->context->memory_bytes},
         {"maxmemory-policy", policy_of(loop), 0},
@@ -289,11 +309,6 @@ static void run_time(struct gb_redis_call *call)
     gb_reply_digits(call, now->tv_nsec / 1000);
 }
 
-static void run_cluster(struct gb_redis_call *call)
-{
-    gb_reply_error(call, "ERR This instance has cluster support disabled");
-}
-
 /* Monitoring tools ask for these reports. They are empty, as in a Redis that has them turned
  * off. */
 static void run_no_entries(struct gb_redis_call *call)
@@ -328,7 +343,6 @@ static void run_zero(struct gb_redis_call *call)
 }
 
 const struct gb_redis_command gb_redis_info_commands[] = {
-    {"cluster", run_cluster, -2, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
     {"config", NULL, -2, 0, GB_REDIS_NO_KEY, 0},
     {"config|get", run_config_get, -3, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
     {"info", run_info, -1, 0, GB_REDIS_NO_KEY, 0},

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "server/redis/commands/commands.h"
+#include "server/redis/core/redis_route.h"
 
 #define QUOTE_MAX        128
 #define SEARCHED_WATCHES 128u
@@ -77,7 +78,7 @@ static bool are_watches_unchanged(struct gb_redis_call *call, uint64_t watched_b
         gb_txn_copy(call->txn, &watches, at + sizeof(then), name, len);
         struct gb_txn_key *key = gb_txn_open(call->txn, (struct goblin_slice){name, len});
         const struct watch now = key != NULL ? describe(call->txn, key) : (struct watch){0};
-        if (memcmp(&now, &then, sizeof(now)) != 0) {
+        if (now.version == GB_TXN_PENDING_VERSION || memcmp(&now, &then, sizeof(now)) != 0) {
             return false;
         }
     }
@@ -189,6 +190,27 @@ static void refuse(struct gb_redis_call *call, enum gb_redis_match match)
     }
 }
 
+/* Returns whether the command belongs on this server. A leader runs one that may write in a round
+ * at once, but for a flush. */
+static bool route(struct gb_redis_call *call, bool is_queued)
+{
+    struct gb_redis_multi *multi = &call->client->multi;
+    const bool is_exec = call->command->run == run_exec && multi->state == GB_REDIS_MULTI_OPEN;
+    struct gb_redis_needs needs = is_exec ? multi->needs : (struct gb_redis_needs){0};
+    gb_redis_route_add(&needs, call);
+    if (!gb_redis_route_admit(call, needs)) {
+        gb_redis_multi_note_failure(call->client, call->command);
+        return false;
+    }
+    if (is_queued) {
+        gb_redis_route_add(&multi->needs, call);
+        return true;
+    }
+    const bool needs_round = gb_txn_is_on_node(call->txn) && needs.access != GB_REDIS_ONLY_READS &&
+                             (is_exec || call->command->keys.first > 0) && gb_redis_is_master(call);
+    return !needs_round || gb_txn_require(call->txn, GB_TXN_IN_ROUND);
+}
+
 void gb_redis_multi_submit(struct gb_redis_call *call)
 {
     struct gb_redis_multi *multi = &call->client->multi;
@@ -196,8 +218,15 @@ void gb_redis_multi_submit(struct gb_redis_call *call)
     if (match != GB_REDIS_MATCHED || (call->client->access == GB_REDIS_ANONYMOUS &&
                                       (call->command->flags & GB_REDIS_NO_LOGIN) == 0)) {
         refuse(call, match);
-    } else if (multi->state == GB_REDIS_MULTI_NONE ||
-               (call->command->flags & GB_REDIS_NOT_QUEUED) != 0) {
+        return;
+    }
+    const bool is_queued =
+        multi->state != GB_REDIS_MULTI_NONE && (call->command->flags & GB_REDIS_NOT_QUEUED) == 0;
+    const struct gb_redis_options *options = &call->redis->options;
+    if ((options->is_node || options->speaks_cluster) && !route(call, is_queued)) {
+        return;
+    }
+    if (!is_queued) {
         gb_redis_table_run(call);
     } else {
         multi->count++;

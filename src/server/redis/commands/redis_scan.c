@@ -8,6 +8,7 @@
 #include "server/redis/commands/commands.h"
 #include "server/redis/core/cursors.h"
 #include "server/redis/core/redis_walk.h"
+#include "server/redis/core/slot_keeper.h"
 
 #define PATTERN_MAX      (2 * (size_t)GOBLIN_KEY_MAX) /* every byte of a key may be escaped */
 #define RANDOM_STEP_MAX  100u
@@ -20,7 +21,7 @@
  * that transaction's writes, and no later ones. */
 static bool begin_walk(struct gb_redis_call *call)
 {
-    return gb_txn_require(call->txn, GB_TXN_ON_LONG_WORKER) &&
+    return gb_txn_begin_reads(call->txn) && gb_txn_require(call->txn, GB_TXN_ON_LONG_WORKER) &&
            (call->origin == GB_REDIS_FROM_CLIENT || gb_txn_publish(call->txn));
 }
 
@@ -260,9 +261,15 @@ static void run_randomkey(struct gb_redis_call *call)
 
 static void run_dbsize(struct gb_redis_call *call)
 {
-    if (gb_txn_publish(call->txn)) {
-        gb_reply_integer(call, (int64_t)gb_redis_count_keys(call->txn->loop->store,
-                                                            call->client->database, NULL));
+    struct gb_txn *txn = call->txn;
+    if (call->redis->keeper != NULL && gb_slot_keeper_is_cleaning(call->redis->keeper) &&
+        txn->mode != GB_TXN_IN_PIECES) {
+        gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);
+    }
+    const bool has_no_locks = gb_txn_is_on_node(txn) && call->origin == GB_REDIS_FROM_CLIENT;
+    if (has_no_locks ? gb_txn_begin_reads(txn) : gb_txn_publish(txn)) {
+        gb_reply_integer(call,
+                         (int64_t)gb_redis_count_keys(txn->loop, call->client->database, NULL));
     }
 }
 

@@ -36,7 +36,7 @@ bool gb_redis_arg_database(struct gb_redis_call *call, size_t i, uint8_t *out)
         return gb_reply_error(call, "ERR value is out of range, value must between %d and %d",
                               INT32_MIN, INT32_MAX);
     }
-    if (number < 0 || number >= GOBLIN_GROUPS) {
+    if (number < 0 || number >= (call->redis->options.speaks_cluster ? 1 : GOBLIN_GROUPS)) {
         return gb_reply_error(call, "ERR DB index is out of range");
     }
     *out = (uint8_t)number;
@@ -156,10 +156,19 @@ const char *gb_redis_type_name(unsigned marks)
     return names[(marks & GB_REDIS_ZSET) / GB_REDIS_HASH];
 }
 
-uint64_t gb_redis_count_keys(struct goblin *store, unsigned database, uint64_t *expiring)
+uint64_t gb_redis_count_keys(const struct gb_loop *loop, unsigned database, uint64_t *expiring)
 {
+    struct goblin *store = loop->store;
     uint64_t count = goblin_group_count(store, database, expiring);
     count -= database == 0 ? gb_min(count, goblin_group_count_parts(store)) : 0;
+    if (database == 0 && gb_backend_is_replicated(loop->backend)) {
+        struct gb_kv_status status;
+        loop->backend->ops->replicated->status(loop->backend, &status);
+        count -= gb_min(count, status.stored_answers);
+        if (expiring != NULL) {
+            *expiring -= gb_min(*expiring, status.stored_answers);
+        }
+    }
     return count - (database == 0 && count > 0 &&
                     goblin_stat(store, GOBLIN_LITERAL(GB_CLEAR_NOTE_KEY), NULL) == GOBLIN_OK);
 }

@@ -13,13 +13,14 @@
 #include "base/bits.h"
 #include "base/macros.h"
 #include "proto/redis/resp_number.h"
+#include "proto/redis/slots.h"
 #include "server/origin/origin_keys.h"
 #include "server/redis/redis.h"
-#include "server/txn/txn.h"
+#include "server/txn/txn_node.h"
 
 #define GB_REDIS_PREFIX_BYTES sizeof(GOBLIN_GROUP_PREFIX) /* with the database's byte */
 #define GB_REDIS_KEY_MAX      (GOBLIN_KEY_MAX - GB_REDIS_PREFIX_BYTES)
-#define GB_REDIS_COMMANDS_MAX 160u
+#define GB_REDIS_COMMANDS_MAX 192u
 #define GB_REDIS_NAME_BYTES   128u
 #define GB_REDIS_BULK_MAX     (512 * GB_MIB) /* the longest string of Redis itself */
 
@@ -71,6 +72,9 @@ struct gb_redis {
     uint8_t command_slots[512]; /* a hash table of their positions plus one */
     bool is_packed;             /* the store has the packed index */
     _Atomic uint64_t last_client_id;
+    char address[GB_SLOTS_ADDRESS_MAX]; /* for clients; ":PORT" for a wildcard; may be empty */
+    const char *addresses[GB_LOOP_LISTENERS_MAX + 2]; /* that the map may have for this server */
+    struct gb_slot_keeper *keeper;                    /* NULL: no map */
     struct gb_redis_cursors *cursors;
     struct gb_part_sweep *sweep; /* on the first loop */
     struct gb_redis_scripts *scripts;
@@ -79,6 +83,24 @@ struct gb_redis {
     struct gb_redis_loop *loops; /* a list, constant while any of them runs */
     pthread_mutex_t passwords_lock;
     struct gb_passwords *passwords; /* NULL: no login */
+};
+
+struct gb_redis_server {
+    char host[GB_SLOTS_ADDRESS_MAX]; /* without brackets */
+    unsigned port;
+};
+
+/* A loop's view of the cluster's leader (session/redis_leader.c). */
+struct gb_redis_leader {
+    struct gb_loop *loop; /* NULL: it is not watched */
+    struct gb_deadline timer;
+    struct gb_redis_server current;
+    struct gb_redis_server former;
+    bool is_own;
+    struct gb_redis_changes {
+        uint32_t switches;
+        uint32_t losses; /* of this node's leadership */
+    } changes;
 };
 
 struct gb_redis_loop {
@@ -95,6 +117,7 @@ struct gb_redis_loop {
         bool is_running;
         int result;
     } flush;
+    struct gb_redis_leader leader;
     /* By position in gb_redis.commands. Only the loop writes them; relaxed. */
     struct gb_redis_stats {
         _Atomic uint64_t calls;
@@ -103,9 +126,18 @@ struct gb_redis_loop {
     } stats[GB_REDIS_COMMANDS_MAX];
 };
 
+/* What decides where a transaction may run (redis_route.h). */
+struct gb_redis_needs {
+    enum { GB_REDIS_ONLY_READS, GB_REDIS_MAY_WRITE, GB_REDIS_WILL_WRITE } access;
+    enum { GB_REDIS_NO_SLOT, GB_REDIS_ONE_SLOT, GB_REDIS_MANY_SLOTS } slots;
+    unsigned slot;
+};
+
 /* The state of a connection that commands change. */
 struct gb_redis_client {
     enum { GB_REDIS_ANONYMOUS, GB_REDIS_LOGGED_IN, GB_REDIS_LEAVING } access;
+    enum { GB_REDIS_FOR_DATA, GB_REDIS_FOR_SENTINEL } purpose;
+    enum { GB_REDIS_READS_LEADER, GB_REDIS_READS_ANYWHERE } reads; /* in Redis Cluster */
     uint8_t database;
     uint8_t protocol; /* 2 or 3 */
     struct gb_redis_multi {
@@ -113,6 +145,7 @@ struct gb_redis_client {
         uint64_t count;
         uint64_t queued_bytes;  /* of gb_redis_peer.input */
         uint64_t watched_bytes; /* of gb_redis_peer.watches */
+        struct gb_redis_needs needs;
     } multi;
     char user[GB_REDIS_NAME_BYTES / 2];
     char name[GB_REDIS_NAME_BYTES];
@@ -132,6 +165,8 @@ struct gb_redis_peer {
     struct gb_spoolbuf watches;
     struct gb_stream *upload; /* has the current command's value instead of `input`; or NULL */
     struct gb_origin_cutoff cutoff; /* of the current command */
+    unsigned slot;                  /* of that command, for a redirect; GB_SLOTS: none */
+    struct gb_redis_subscriptions *subscriptions; /* NULL before the first */
 };
 
 struct gb_redis_call {
@@ -200,7 +235,12 @@ bool gb_redis_find_typed(struct gb_redis_call *call, size_t i, enum gb_redis_typ
 /* Sets an expiry, or deletes the object if that time has passed. */
 void gb_redis_expire(struct gb_redis_call *call, struct gb_txn_key *key, int64_t at_ms);
 const char *gb_redis_type_name(unsigned marks);
-uint64_t gb_redis_count_keys(struct goblin *store, unsigned database, uint64_t *expiring);
+/* Returns whether the server takes writes, as far as it knows. */
+static inline bool gb_redis_is_master(const struct gb_redis_call *call)
+{
+    return !gb_txn_is_on_node(call->txn) || gb_txn_replica(call->txn).leads;
+}
+uint64_t gb_redis_count_keys(const struct gb_loop *loop, unsigned database, uint64_t *expiring);
 
 /* ---- the table of commands (redis_table.c) -------------------------------------------------- */
 

@@ -64,6 +64,14 @@ const char *gb_reply_explain(int error)
         return "ERR Script stopped: it exceeded its time limit of 5 seconds";
     case GB_SCRIPT_EMEMORY:
         return "ERR Script stopped: it exceeded its memory limit";
+    case GB_TXN_EREQUEST:
+        return "ERR a transaction on a cluster has at most 4096 keys and 4 MiB; split it";
+    case GB_TXN_EWALK:
+        return "ERR a cluster cannot list, count or flush keys within MULTI or a script";
+    case GB_KV_EUNAVAILABLE:
+        return GB_REDIS_CLUSTER_DOWN;
+    case GB_KV_EUNKNOWN:
+        return "ERR the node lost its quorum; the command may or may not have taken effect";
     default:
         return NULL;
     }

@@ -10,6 +10,9 @@
 
 #define GB_REPLY_ERROR_MAX 500u
 
+#define GB_REDIS_CLUSTER_DOWN                                                                      \
+    "CLUSTERDOWN The cluster is down: no leader, no quorum, or this node is not ready"
+
 /* The errors with which a script's transaction fails. */
 #define GB_REDIS_EPATTERN (-ELOOP)
 #define GB_SCRIPT_EMEMORY (-EMSGSIZE)

@@ -2,9 +2,9 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
-#include "server/redis/core/redis_reply.h"
+#include "server/redis/core/redis_route.h"
 
-#define NAME_BYTES  32u
+#define NAME_BYTES  40u
 #define REPEATS_MAX 100u /* of a command that meets conflicts after the first piece */
 
 static int compare_names(const void *a, const void *b)
@@ -139,7 +139,8 @@ static bool prepare_keys(struct gb_redis_call *call)
 void gb_redis_table_run(struct gb_redis_call *call)
 {
     const struct gb_reply_mark mark = gb_reply_mark(call->reply);
-    if (!prepare_keys(call)) {
+    if ((call->origin == GB_REDIS_FROM_SCRIPT && !gb_redis_route_admit_inner(call)) ||
+        !prepare_keys(call)) {
         return;
     }
     call->command->run(call);

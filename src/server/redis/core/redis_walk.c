@@ -24,8 +24,10 @@ static bool is_enough(const struct step *step)
 static int visit_any(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     struct step *step = arg;
+    struct goblin_info shown = *info;
     step->passed++;
-    if (gb_redis_decode_key(&key) == step->walk->call->client->database) {
+    if (gb_backend_is_visible(step->walk->call->txn->loop->backend, key, &shown) &&
+        gb_redis_decode_key(&key) == step->walk->call->client->database) {
         step->own++;
         step->walk->visit(step->walk, key, info);
     }

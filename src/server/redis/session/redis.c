@@ -1,4 +1,5 @@
 /* Registers Redis as a protocol of the server, and manages its shared and per-loop state. */
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/explain.h"
@@ -6,6 +7,7 @@
 #include "server/conn/passwords.h"
 #include "server/redis/commands/commands.h"
 #include "server/redis/core/cursors.h"
+#include "server/redis/core/slot_keeper.h"
 #include "server/redis/script/script.h"
 #include "server/redis/session/redis_session.h"
 #include "server/txn/sweep.h"
@@ -17,26 +19,39 @@ static int fail_no_memory(struct goblin_error *error)
     return gb_explain_fail(error, -ENOMEM, "redis: %s", goblin_strerror(-ENOMEM));
 }
 
+static void build_table(struct gb_redis *redis)
+{
+    static const struct gb_redis_command none[] = {{0}};
+    const struct gb_redis_options *options = &redis->options;
+    const bool is_sentinel = options->is_node && !options->speaks_cluster;
+    const struct gb_redis_command *const tables[] = {
+        gb_redis_client_commands,
+        gb_redis_counter_commands,
+        gb_redis_describe_commands,
+        gb_redis_flush_commands,
+        gb_redis_hash_commands,
+        gb_redis_info_commands,
+        gb_redis_key_commands,
+        gb_redis_member_commands,
+        gb_redis_multi_commands,
+        gb_redis_range_commands,
+        gb_redis_scan_commands,
+        gb_redis_script_commands,
+        gb_redis_set_algebra_commands,
+        gb_redis_set_commands,
+        gb_redis_string_commands,
+        gb_redis_zset_commands,
+        options->speaks_cluster ? gb_redis_cluster_commands : gb_redis_no_cluster_commands,
+        options->speaks_cluster || options->is_node ? gb_redis_role_commands : none,
+        is_sentinel ? gb_redis_sentinel_commands : none,
+        is_sentinel ? gb_redis_subscribe_commands : none,
+        NULL};
+    gb_redis_table_build(redis, tables);
+}
+
 int gb_redis_create(struct gb_redis **out, const struct gb_redis_options *options,
                     struct goblin_error *error)
 {
-    static const struct gb_redis_command *const tables[] = {gb_redis_client_commands,
-                                                            gb_redis_counter_commands,
-                                                            gb_redis_describe_commands,
-                                                            gb_redis_flush_commands,
-                                                            gb_redis_hash_commands,
-                                                            gb_redis_info_commands,
-                                                            gb_redis_key_commands,
-                                                            gb_redis_member_commands,
-                                                            gb_redis_multi_commands,
-                                                            gb_redis_range_commands,
-                                                            gb_redis_scan_commands,
-                                                            gb_redis_script_commands,
-                                                            gb_redis_set_algebra_commands,
-                                                            gb_redis_set_commands,
-                                                            gb_redis_string_commands,
-                                                            gb_redis_zset_commands,
-                                                            NULL};
     struct gb_redis *redis = calloc(1, sizeof(*redis));
     if (redis == NULL) {
         return fail_no_memory(error);
@@ -44,9 +59,10 @@ int gb_redis_create(struct gb_redis **out, const struct gb_redis_options *option
     redis->options = *options;
     redis->options.value_max_bytes =
         options->value_max_bytes != 0 ? options->value_max_bytes : GB_GIB;
+    redis->options.name = options->name != NULL ? options->name : "mymaster";
     gb_mapping_limit_heaps(HEAPS);
     gb_txns_init(&redis->txns);
-    gb_redis_table_build(redis, tables);
+    build_table(redis);
     (void)pthread_mutex_init(&redis->passwords_lock, NULL);
     redis->cursors = gb_cursors_create();
     redis->scripts = gb_script_cache_create();
@@ -56,6 +72,9 @@ int gb_redis_create(struct gb_redis **out, const struct gb_redis_options *option
                      : fail_no_memory(error);
     if (result >= 0 && options->auth_file != NULL) {
         result = gb_passwords_load(&redis->passwords, options->auth_file, error);
+    }
+    if (result >= 0 && options->slots_file != NULL) {
+        result = gb_slot_keeper_create(&redis->keeper, options->slots_file, error);
     }
     if (result < 0) {
         gb_redis_destroy(redis);
@@ -77,6 +96,7 @@ void gb_redis_destroy(struct gb_redis *redis)
         free(redis_loop);
     }
     gb_part_sweep_destroy(redis->sweep);
+    gb_slot_keeper_destroy(redis->keeper);
     gb_passwords_free(redis->passwords);
     gb_script_cache_destroy(redis->scripts);
     gb_script_states_destroy(redis->states);
@@ -101,6 +121,48 @@ static int load_tls(struct gb_loop *loop, struct gb_redis_loop *redis_loop,
     return result;
 }
 
+/* Without --redis-announce, the map may also have a listener's numeric address. */
+static void find_addresses(struct gb_redis *redis, const struct gb_context *context)
+{
+    const char *announce = redis->options.announce;
+    size_t count = 0;
+    redis->addresses[count++] = redis->address;
+    for (unsigned i = 0; announce == NULL && i < context->listener_count; i++) {
+        const struct gb_listener *listener = &context->listeners[i];
+        if (listener->protocol == &gb_redis_protocol && !listener->is_unix) {
+            redis->addresses[count++] = listener->address;
+        }
+    }
+    if (announce != NULL) {
+        (void)snprintf(redis->address, sizeof(redis->address), "%s", announce);
+    } else if (count > 1) {
+        const char *given = redis->options.listen;
+        const char *port = strrchr(redis->addresses[1], ':');
+        const int host_len =
+            gb_slots_is_address(redis->addresses[1]) ? (int)(strrchr(given, ':') - given) : 0;
+        (void)snprintf(redis->address, sizeof(redis->address), "%.*s%s", host_len, given, port);
+    }
+}
+
+/* Starts what all loops share, on the first of them. */
+static int start_shared(struct gb_redis *redis, struct gb_loop *loop, struct goblin_error *error)
+{
+    int result = GOBLIN_OK;
+    find_addresses(redis, loop->context);
+    if (redis->options.is_node) {
+        loop->backend->ops->replicated->announce(loop->backend, redis->address);
+        result = gb_txns_replicate(&redis->txns);
+    } else {
+        /* FLUSHDB tries again, and reports errors. */
+        (void)!goblin_group_prepare_clears(loop->store);
+    }
+    if (result >= 0 && redis->keeper != NULL) {
+        result = gb_slot_keeper_start(redis->keeper, loop, redis->addresses, error);
+    }
+    redis->sweep = result >= 0 ? gb_part_sweep_start(&redis->txns, loop) : NULL;
+    return result < 0 || redis->sweep != NULL ? result : fail_no_memory(error);
+}
+
 /* The state lasts until gb_redis_destroy, because INFO on any loop reads it. */
 static int start_loop(struct gb_loop *loop, const void *options, void **state,
                       struct goblin_error *error)
@@ -119,11 +181,11 @@ static int start_loop(struct gb_loop *loop, const void *options, void **state,
     redis_loop->next = redis->loops;
     *state = redis->loops = redis_loop;
     int result = load_tls(loop, redis_loop, error);
-    if (result >= 0 && redis->sweep == NULL) {
-        (void)!goblin_group_prepare_clears(
-            loop->store); /* FLUSHDB tries again, and reports errors */
-        redis->sweep = gb_part_sweep_start(&redis->txns, loop);
-        result = redis->sweep != NULL ? result : fail_no_memory(error);
+    if (result >= 0 && loop->number == 0) {
+        result = start_shared(redis, loop, error);
+    }
+    if (result >= 0 && redis->options.is_node && !redis->options.speaks_cluster) {
+        gb_redis_leader_watch(&redis_loop->leader, loop);
     }
     return result;
 }
@@ -150,6 +212,9 @@ static void reload_files(struct gb_loop *loop, void *state)
                             GB_PASSWORDS_AT_SIGNAL);
         (void)pthread_mutex_unlock(&redis->passwords_lock);
     }
+    if (loop->number == 0 && redis->keeper != NULL) {
+        gb_slot_keeper_reload(redis->keeper);
+    }
     if (load_tls(loop, redis_loop, &error) < 0) {
         const struct gb_log_field fields[] = {GB_LOG_TEXT("error", error.text)};
         gb_log_event(loop->log, GOBLIN_LOG_ERROR, "certificates kept as they were", fields, 1);
@@ -158,7 +223,11 @@ static void reload_files(struct gb_loop *loop, void *state)
 
 static void stop_loop(struct gb_loop *loop, void *state)
 {
-    const struct gb_redis_loop *redis_loop = state;
+    struct gb_redis_loop *redis_loop = state;
+    gb_wheel_drop(&loop->wheel, &redis_loop->leader.timer);
+    if (loop->number == 0 && redis_loop->redis->keeper != NULL) {
+        gb_slot_keeper_stop(redis_loop->redis->keeper);
+    }
     if (loop->number == 0 && redis_loop->redis->sweep != NULL) {
         gb_part_sweep_stop(redis_loop->redis->sweep);
     }

@@ -81,7 +81,9 @@ static size_t try_upload(struct gb_redis_session *session, struct goblin_slice i
                          const struct gb_resp_scan *scan)
 {
     struct gb_resp_scanner *scanner = &session->incoming.scanner;
-    if (scanner->begun < 3 || scanner->bulk_left == 0 || session->incoming.error < 0) {
+    /* A node sends the value from the spool, because its commit may have to be repeated. */
+    if (scanner->begun < 3 || scanner->bulk_left == 0 || session->incoming.error < 0 ||
+        gb_txn_is_on_node(&session->txn)) {
         return 0;
     }
     const struct gb_redis_command *command =
@@ -96,6 +98,7 @@ static size_t try_upload(struct gb_redis_session *session, struct goblin_slice i
     unsigned char buffer[GOBLIN_KEY_MAX];
     const struct goblin_slice key =
         gb_redis_encode_key(session->client.database, scan->words[1], buffer);
+    session->peer.slot = gb_slots_of_key(scan->words[1]);
     size_t used = (size_t)((const char *)value.data - (const char *)input.data);
     struct upload *upload = malloc(sizeof(*upload) + key.len);
     if (upload == NULL || !gb_spoolbuf_try_append(&session->peer.input, input.data, used)) {

@@ -18,16 +18,20 @@ static struct goblin_slice skip(struct goblin_slice input, size_t len)
     return (struct goblin_slice){(const char *)input.data + len, input.len - len};
 }
 
-/* Returns the length of the first command, or 0 unless it is a complete array. */
+/* Returns the length of the first command, or 0 if it is incomplete. The name of an inline command
+ * is its text up to the first blank. */
 static size_t scan_command(struct goblin_slice input, struct goblin_slice *name)
 {
     struct gb_resp_scanner scanner = {0};
     struct gb_resp_scan scan = {.bulk_max = input.len};
     if (input.len == 0 || gb_resp_scan(&scanner, input, &scan) != GB_RESP_DONE ||
-        scanner.begun == 0) {
+        scanner.count == 0) {
         return 0;
     }
-    *name = scan.words[0];
+    *name = scanner.begun > 0 ? scan.words[0] : (struct goblin_slice){input.data, 0};
+    while (scanner.begun == 0 && ((const unsigned char *)input.data)[name->len] > ' ') {
+        name->len++;
+    }
     return scan.used;
 }
 
@@ -80,6 +84,11 @@ static void run_command(struct gb_redis_session *session)
         gb_redis_multi_submit(&call);
         gb_redis_record_call(&record, &call, before.count);
         gb_redis_record_reply(&record, &session->reply, mark);
+    }
+    /* The arguments of an inline command are copies, which are freed now. */
+    if (record.key.len > 0 && *(const char *)input.data != '*') {
+        record.key.data = memmem(input.data, len, record.key.data, record.key.len);
+        record.key.len = record.key.data != NULL ? record.key.len : 0;
     }
     gb_txn_free_heap(call.txn, &call.heap);
     const bool is_kept = gb_spoolbuf_try_append(&joined->records, &record, sizeof(record));

@@ -66,13 +66,32 @@ static void undo_attempt(struct gb_txn *txn)
     gb_reply_clear(&session->reply);
 }
 
+/* Returns the text of a failed transaction's error, and sets the code that must precede it. */
+static const char *explain_failure(const struct gb_redis_session *session, const char **code,
+                                   char buffer[GB_REPLY_ERROR_MAX])
+{
+    const struct gb_txn *txn = &session->txn;
+    const char *text = gb_reply_explain(txn->error);
+    if (txn->error == GB_KV_ENOTLEADER || txn->error == GB_BACKEND_EFOREIGN) {
+        text = gb_redis_route_redirect(session->redis_loop->redis, txn->loop, session->peer.slot,
+                                       buffer);
+    }
+    /* Clients take the other codes of a cluster to mean that nothing was written. */
+    if (gb_txn_is_on_node(txn) && txn->mode == GB_TXN_IN_PIECES) {
+        text = NULL;
+    }
+    *code = text != NULL ? "" : "ERR ";
+    return text != NULL ? text : gb_backend_explain(txn->loop->backend, txn->error);
+}
+
 static void reply_failure(struct gb_redis_session *session, size_t joined)
 {
     const struct gb_txn *txn = &session->txn;
-    const char *special = gb_reply_explain(txn->error);
+    char buffer[GB_REPLY_ERROR_MAX];
+    const char *code = NULL;
+    const char *reason = explain_failure(session, &code, buffer);
     char text[GB_REPLY_ERROR_MAX];
-    int len = snprintf(text, sizeof(text), "-%s%s%s\r\n", special != NULL ? "" : "ERR ",
-                       special != NULL ? special : goblin_strerror(txn->error),
+    int len = snprintf(text, sizeof(text), "-%s%.400s%s\r\n", code, reason,
                        txn->mode == GB_TXN_IN_PIECES ? " (some of its writes were made)" : "");
     const uint64_t queued = session->client.multi.count;
     gb_redis_multi_note_failure(&session->client, session->record.command);
@@ -145,6 +164,8 @@ static bool advance(struct gb_redis_session *session, struct goblin_slice next)
             (struct gb_redis_record){.begun_ns = gb_clock_ns(), .key = {session->logged_key, 0}};
         session->peer.cutoff = (struct gb_origin_cutoff){0};
         session->joined.input = next;
+        session->txn.node.received = gb_conn_bytes_in(session->peer.conn);
+        session->txn.node.own_end = session->txn.node.received - next.len;
         swap_with_spare(session);
         if (!gb_txn_start(&session->txn)) {
             gb_conn_pause(session->peer.conn);
@@ -164,6 +185,8 @@ static bool advance(struct gb_redis_session *session, struct goblin_slice next)
     }
     if (session->client.access == GB_REDIS_LEAVING) {
         gb_conn_finish(session->peer.conn);
+    } else if (session->redis_loop->leader.loop != NULL) {
+        gb_redis_leader_tell(session);
     }
     return true;
 }
@@ -197,6 +220,7 @@ static int on_open(struct gb_conn *conn)
                                            .input.loop = loop,
                                            .watches.loop = loop};
     session->client = gb_redis_client_initial(redis);
+    session->seen = session->redis_loop->leader.changes;
     session->txn = (struct gb_txn){.txns = &redis->txns,
                                    .loop = loop,
                                    .body = run_body,
@@ -226,6 +250,7 @@ static void on_free(struct gb_conn *conn)
 {
     struct gb_redis_session *session = gb_conn_state(conn);
     gb_redis_flush_leave(session);
+    gb_redis_free_subscriptions(&session->peer);
     session->client.multi = (struct gb_redis_multi){0};
     gb_redis_input_reset(session);
     release_reply(session);

@@ -13,7 +13,7 @@
 
 #include "proto/redis/resp.h"
 #include "server/conn/conn.h"
-#include "server/redis/core/redis_reply.h"
+#include "server/redis/core/redis_route.h"
 
 #define GB_REDIS_LOGGED_KEY_BYTES 250u
 
@@ -82,6 +82,7 @@ struct gb_redis_session {
     } repeats;
     struct gb_redis_joined joined;
     struct gb_redis_hold hold;
+    struct gb_redis_changes seen; /* of the leader */
     struct gb_redis_record record;
     char logged_key[GB_REDIS_LOGGED_KEY_BYTES];
 };
@@ -100,6 +101,10 @@ void gb_redis_flush_await(struct gb_redis_session *session);
 /* Counts the replies of a transaction that has ended, if output is held. */
 void gb_redis_flush_count(struct gb_redis_session *session, size_t replies);
 void gb_redis_flush_leave(struct gb_redis_session *session);
+
+void gb_redis_leader_watch(struct gb_redis_leader *leader, struct gb_loop *loop);
+/* Acts on the changes that the session has not seen. Call between two commands. */
+void gb_redis_leader_tell(struct gb_redis_session *session);
 
 /* Call at the end of the body. */
 void gb_redis_join_run(struct gb_redis_session *session);

@@ -1,0 +1,115 @@
+/* The Redis options of `serve`: see serve_redis.h. */
+#include "cli/serve/serve_redis.h"
+
+#include "base/explain.h"
+#include "base/macros.h"
+#include "proto/redis/slots.h"
+#include "server/loop/listen.h"
+
+#define NAME_MAX_BYTES 127u
+
+/* Returns the first Redis address that is no unix socket, or NULL. */
+static const char *find_tcp_address(const struct gb_serve_settings *settings)
+{
+    const struct gb_option_list *const lists[] = {&settings->redis, &settings->redis_tls};
+    for (size_t i = 0; i < GB_ARRAY_LEN(lists); i++) {
+        for (unsigned j = 0; j < lists[i]->count; j++) {
+            if (gb_listen_unix_path(lists[i]->items[j]) == NULL) {
+                return lists[i]->items[j];
+            }
+        }
+    }
+    return NULL;
+}
+
+static bool is_name(const char *name)
+{
+    size_t len = 0;
+    while (name[len] > ' ' && name[len] <= '~') {
+        len++;
+    }
+    return len > 0 && len <= NAME_MAX_BYTES && name[len] == '\0';
+}
+
+/* Checks the options through which clients find the right server. */
+static int check_discovery(const struct gb_redis_options *options, struct goblin_error *error)
+{
+    if (options->announce != NULL && !gb_slots_is_address(options->announce)) {
+        return gb_explain_option(error, "--redis-announce %s: expected HOST:PORT or [IPV6]:PORT",
+                                 options->announce);
+    }
+    if (options->announce != NULL && !options->is_node && !options->speaks_cluster) {
+        return gb_explain_option(
+            error, "--redis-announce needs --cluster, --redis-cluster or --redis-slots");
+    }
+    if (options->name != NULL && (!options->is_node || options->speaks_cluster)) {
+        return gb_explain_option(error, "--redis-name is for Sentinel clients, so it needs "
+                                        "--cluster, and cannot be used with --redis-cluster");
+    }
+    if (options->name != NULL && !is_name(options->name)) {
+        return gb_explain_option(error, "--redis-name: expected 1 to %u characters, and no blanks",
+                                 NAME_MAX_BYTES);
+    }
+    if (options->speaks_cluster && options->announce == NULL && options->listen == NULL) {
+        return gb_explain_option(error, "Redis Cluster needs a --redis HOST:PORT");
+    }
+    return GOBLIN_OK;
+}
+
+static int check_slots(const struct gb_serve_settings *settings,
+                       const struct gb_redis_options *options, struct goblin_error *error)
+{
+    if (settings->storage.store_mode == GOBLIN_MODE_STORE) {
+        return gb_explain_option(error, "--redis-slots deletes keys, so it cannot be used with "
+                                        "--store-mode store");
+    }
+    if (settings->origin.url != NULL || settings->origin.proxy != NULL) {
+        return gb_explain_option(error, "--redis-slots cannot be used with --origin or --proxy: "
+                                        "their responses are in all slots");
+    }
+    if (options->announce == NULL && !gb_slots_is_address(options->listen)) {
+        return gb_explain_option(error,
+                                 "--redis-slots: no line of a map can have the address %s; give "
+                                 "this server's as --redis-announce HOST:PORT",
+                                 options->listen);
+    }
+    return GOBLIN_OK;
+}
+
+int gb_serve_redis_create(struct gb_redis **out, const struct gb_serve_settings *settings,
+                          const struct gb_http_options *http, struct goblin_error *error)
+{
+    struct gb_redis_options options = {
+        .value_max_bytes = settings->value_max_bytes,
+        .auth_file = settings->auth_file,
+        .no_scripts = settings->no_redis_scripts,
+        .is_node = settings->cluster.node.dir != NULL,
+        .speaks_cluster = settings->redis_cluster || settings->redis_slots != NULL,
+        .slots_file = settings->redis_slots,
+        .announce = settings->redis_announce,
+        .listen = find_tcp_address(settings),
+        .name = settings->redis_name,
+    };
+    if (settings->redis.count + settings->redis_tls.count == 0) {
+        return options.speaks_cluster || options.announce != NULL || options.name != NULL
+                   ? gb_explain_option(error, "the Redis options need a --redis ADDRESS")
+                   : GOBLIN_OK;
+    }
+    if (settings->origin.s3 != NULL) {
+        return gb_explain_option(error, "--redis and --redis-tls cannot be used with --s3: "
+                                        "their clients could read every cached object");
+    }
+    if (settings->redis_tls.count > 0) {
+        if (http->certificate_count == 0) {
+            return gb_explain_option(error, "--redis-tls needs a --certificate CHAIN:KEY");
+        }
+        options.tls = (struct gb_tls_options){.certificates = http->certificates,
+                                              .certificate_count = http->certificate_count,
+                                              .clients = GB_TLS_CLIENTS_ANY};
+    }
+    int result = check_discovery(&options, error);
+    if (result >= 0 && options.slots_file != NULL) {
+        result = check_slots(settings, &options, error);
+    }
+    return result < 0 ? result : gb_redis_create(out, &options, error);
+}

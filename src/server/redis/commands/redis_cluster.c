@@ -1,0 +1,291 @@
+/* CLUSTER, through which clients learn the server of each slot. */
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "server/conn/conn.h"
+#include "server/redis/commands/commands.h"
+#include "server/redis/core/redis_route.h"
+#include "server/redis/core/slot_keeper.h"
+
+/* The servers as Redis Cluster describes them. Each *shard* has a master and its slots. */
+struct layout {
+    struct gb_redis_call *call;
+    struct gb_redis_server *servers; /* the masters, and then the replicas of the only shard */
+    unsigned count;
+    unsigned shards;
+    unsigned own; /* a position plus one */
+    uint64_t epoch;
+    uint16_t *owners; /* as in struct gb_slot_map; NULL: the first shard has all slots */
+};
+
+static void *allocate(struct layout *layout, size_t bytes)
+{
+    return gb_txn_alloc(layout->call->txn, &layout->call->heap, bytes);
+}
+
+/* A server that the map leaves out is a master without slots. The memory is taken without the lock,
+ * because that may wait. */
+static void copy_map(struct layout *layout)
+{
+    struct gb_slot_keeper *keeper = layout->call->redis->keeper;
+    unsigned count = gb_slot_keeper_lock(keeper, &layout->own)->server_count;
+    gb_slot_keeper_unlock(keeper);
+    layout->owners = allocate(layout, GB_SLOTS * sizeof(*layout->owners));
+    layout->servers = allocate(layout, (count + 1) * sizeof(*layout->servers));
+    const struct gb_slot_map *map = gb_slot_keeper_lock(keeper, &layout->own);
+    if (map->server_count != count) {
+        gb_txn_stop(layout->call->txn, GB_TXN_CONFLICT);
+    } else if (layout->owners != NULL && layout->servers != NULL) {
+        memcpy(layout->owners, map->owners, sizeof(map->owners));
+        for (; layout->count < count; layout->count++) {
+            layout->servers[layout->count] = gb_redis_server_at(map->servers[layout->count]);
+        }
+        layout->servers[count] = gb_redis_own_server(layout->call);
+        layout->own = layout->own != 0 ? layout->own : ++layout->count;
+        layout->shards = layout->count;
+        layout->epoch = map->generation;
+    }
+    gb_slot_keeper_unlock(keeper);
+}
+
+static bool find_layout(struct layout *layout, struct gb_redis_call *call)
+{
+    *layout = (struct layout){.call = call};
+    if (call->redis->keeper != NULL) {
+        copy_map(layout);
+        return gb_txn_is_running(call->txn);
+    }
+    struct gb_redis_members *members = allocate(layout, sizeof(*members));
+    if (members == NULL) {
+        return false;
+    }
+    if (gb_txn_is_on_node(call->txn)) {
+        gb_redis_list_members(call->txn->loop, members);
+    } else {
+        *members = (struct gb_redis_members){
+            .list = {gb_redis_own_server(call)}, .count = 1, .own = 1, .has_leader = true};
+    }
+    *layout = (struct layout){.call = call,
+                              .servers = members->list,
+                              .count = members->count,
+                              .shards = members->has_leader,
+                              .own = members->own,
+                              .epoch = members->term};
+    return true;
+}
+
+struct range {
+    unsigned first;
+    unsigned end; /* after the last */
+    unsigned shard;
+};
+
+#define ANY_SHARD UINT_MAX
+
+/* Moves to the next range of a shard. Begin with a zeroed one. */
+static bool next_range(const struct layout *layout, unsigned shard, struct range *range)
+{
+    while (range->end < GB_SLOTS && layout->shards > 0) {
+        const uint16_t *owners = layout->owners;
+        range->first = range->end;
+        range->end = owners != NULL ? gb_slots_range_end(owners, range->first) + 1 : GB_SLOTS;
+        range->shard = owners != NULL ? owners[range->first] - 1u : 0;
+        if (shard == ANY_SHARD || shard == range->shard) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static unsigned count_ranges(const struct layout *layout, unsigned shard)
+{
+    unsigned count = 0;
+    for (struct range range = {0}; next_range(layout, shard, &range);) {
+        count++;
+    }
+    return count;
+}
+
+/* ---- SLOTS and SHARDS ----------------------------------------------------------------------- */
+
+static void reply_endpoint(struct gb_redis_call *call, const struct gb_redis_server *server)
+{
+    gb_reply_array(call, 4);
+    gb_reply_text(call, server->host);
+    gb_reply_integer(call, server->port);
+    gb_reply_text(call, gb_redis_server_id(server, (char[GB_REDIS_ID_BYTES]){0}));
+    gb_reply_map(call, 0);
+}
+
+static void run_slots(struct gb_redis_call *call)
+{
+    struct layout layout;
+    if (!find_layout(&layout, call)) {
+        return;
+    }
+    gb_reply_array(call, count_ranges(&layout, ANY_SHARD));
+    for (struct range range = {0}; next_range(&layout, ANY_SHARD, &range);) {
+        gb_reply_array(call, 3 + layout.count - layout.shards);
+        gb_reply_integer(call, range.first);
+        gb_reply_integer(call, range.end - 1);
+        reply_endpoint(call, &layout.servers[range.shard]);
+        for (unsigned i = layout.shards; i < layout.count; i++) {
+            reply_endpoint(call, &layout.servers[i]);
+        }
+    }
+}
+
+static void reply_node(const struct layout *layout, unsigned i)
+{
+    struct gb_redis_call *call = layout->call;
+    const struct gb_redis_server *server = &layout->servers[i];
+    char id[GB_REDIS_ID_BYTES];
+    const char *const texts[] = {"id",       gb_redis_server_id(server, id),
+                                 "ip",       server->host,
+                                 "endpoint", server->host,
+                                 "role",     i < layout->shards ? "master" : "replica",
+                                 "health",   "online"};
+    gb_reply_map(call, GB_ARRAY_LEN(texts) / 2 + 2);
+    for (size_t at = 0; at < GB_ARRAY_LEN(texts); at++) {
+        gb_reply_text(call, texts[at]);
+    }
+    gb_reply_text(call, gb_conn_listener(call->peer->conn)->tls ? "tls-port" : "port");
+    gb_reply_integer(call, server->port);
+    gb_reply_text(call, "replication-offset");
+    gb_reply_integer(call, 0);
+}
+
+static void run_shards(struct gb_redis_call *call)
+{
+    struct layout layout;
+    if (!gb_txn_require(call->txn, GB_TXN_ON_WORKER) || !find_layout(&layout, call)) {
+        return;
+    }
+    gb_reply_array(call, layout.shards);
+    for (unsigned shard = 0; shard < layout.shards; shard++) {
+        gb_reply_map(call, 2);
+        gb_reply_text(call, "slots");
+        gb_reply_array(call, 2 * (uint64_t)count_ranges(&layout, shard));
+        for (struct range range = {0}; next_range(&layout, shard, &range);) {
+            gb_reply_integer(call, range.first);
+            gb_reply_integer(call, range.end - 1);
+        }
+        gb_reply_text(call, "nodes");
+        gb_reply_array(call, 1 + layout.count - layout.shards);
+        reply_node(&layout, shard);
+        for (unsigned i = layout.shards; i < layout.count; i++) {
+            reply_node(&layout, i);
+        }
+    }
+}
+
+/* ---- NODES and INFO ------------------------------------------------------------------------- */
+
+#define LINE_BYTES  (GB_SLOTS_ADDRESS_MAX + 2 * GB_REDIS_ID_BYTES + 80)
+#define RANGE_BYTES 12u
+
+struct text {
+    char *bytes;
+    size_t size;
+    size_t len;
+};
+
+__attribute__((format(printf, 2, 3))) static void print(struct text *text, const char *format, ...)
+{
+    va_list arguments;
+    va_start(arguments, format);
+    int len = vsnprintf(text->bytes + text->len, text->size - text->len, format, arguments);
+    va_end(arguments);
+    text->len = gb_min(text->len + (size_t)len, text->size - 1);
+}
+
+static void print_node(struct text *text, const struct layout *layout, unsigned i)
+{
+    const struct gb_redis_server *server = &layout->servers[i];
+    const bool is_master = i < layout->shards;
+    char id[GB_REDIS_ID_BYTES];
+    print(text, "%s %s:%u@0 %s%s ", gb_redis_server_id(server, id), server->host, server->port,
+          i + 1 == layout->own ? "myself," : "", is_master ? "master" : "slave");
+    print(text, "%s 0 0 %" PRIu64 " connected",
+          is_master || layout->shards == 0 ? "-" : gb_redis_server_id(layout->servers, id),
+          layout->epoch);
+    for (struct range range = {0}; is_master && next_range(layout, i, &range);) {
+        print(text, " %u", range.first);
+        if (range.end > range.first + 1) {
+            print(text, "-%u", range.end - 1);
+        }
+    }
+    print(text, "\n");
+}
+
+static void run_nodes(struct gb_redis_call *call)
+{
+    struct layout layout;
+    if (!gb_txn_require(call->txn, GB_TXN_ON_WORKER) || !find_layout(&layout, call)) {
+        return;
+    }
+    struct text text = {.size = 1 + layout.count * LINE_BYTES +
+                                count_ranges(&layout, ANY_SHARD) * RANGE_BYTES};
+    text.bytes = allocate(&layout, text.size);
+    for (unsigned i = 0; text.bytes != NULL && i < layout.count; i++) {
+        print_node(&text, &layout, i);
+    }
+    gb_reply_verbatim(call, "txt", (struct goblin_slice){text.bytes, text.len});
+}
+
+static void run_info(struct gb_redis_call *call)
+{
+    struct layout layout;
+    char bytes[512];
+    struct text text = {bytes, sizeof(bytes), 0};
+    if (!find_layout(&layout, call)) {
+        return;
+    }
+    const unsigned slots = layout.shards > 0 ? GB_SLOTS : 0;
+    print(&text, "cluster_state:%s\r\ncluster_slots_assigned:%u\r\ncluster_slots_ok:%u\r\n",
+          slots > 0 ? "ok" : "fail", slots, slots);
+    print(&text, "cluster_slots_pfail:0\r\ncluster_slots_fail:0\r\ncluster_known_nodes:%u\r\n",
+          layout.count);
+    print(&text,
+          "cluster_size:%u\r\ncluster_current_epoch:%" PRIu64 "\r\ncluster_my_epoch:%" PRIu64
+          "\r\n",
+          layout.shards, layout.epoch, layout.epoch);
+    gb_reply_verbatim(call, "txt", (struct goblin_slice){bytes, text.len});
+}
+
+static void run_myid(struct gb_redis_call *call)
+{
+    struct layout layout;
+    char id[GB_REDIS_ID_BYTES];
+    if (find_layout(&layout, call) &&
+        (layout.own != 0 || gb_reply_error(call, GB_REDIS_CLUSTER_DOWN))) {
+        gb_reply_text(call, gb_redis_server_id(&layout.servers[layout.own - 1], id));
+    }
+}
+
+static void run_keyslot(struct gb_redis_call *call)
+{
+    gb_reply_integer(call, gb_slots_of_key(gb_redis_arg(call, 2)));
+}
+
+static void run_disabled(struct gb_redis_call *call)
+{
+    gb_reply_error(call, "ERR This instance has cluster support disabled");
+}
+
+const struct gb_redis_command gb_redis_cluster_commands[] = {
+    {"cluster", NULL, -2, 0, GB_REDIS_NO_KEY, 0},
+    {"cluster|info", run_info, 2, 0, GB_REDIS_NO_KEY, 0},
+    {"cluster|keyslot", run_keyslot, 3, 0, GB_REDIS_NO_KEY, 0},
+    {"cluster|myid", run_myid, 2, 0, GB_REDIS_NO_KEY, 0},
+    {"cluster|nodes", run_nodes, 2, 0, GB_REDIS_NO_KEY, 0},
+    {"cluster|shards", run_shards, 2, 0, GB_REDIS_NO_KEY, 0},
+    {"cluster|slots", run_slots, 2, 0, GB_REDIS_NO_KEY, 0},
+    {0},
+};
+
+const struct gb_redis_command gb_redis_no_cluster_commands[] = {
+    {"cluster", run_disabled, -2, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
+    {0},
+};

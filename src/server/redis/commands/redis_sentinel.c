@@ -1,0 +1,163 @@
+/* SENTINEL and ROLE, through which clients find the leader of a cluster. Every node is also a
+ * Sentinel, at the same address. */
+#include <stdio.h>
+
+#include "server/redis/commands/commands.h"
+#include "server/redis/core/redis_route.h"
+
+enum role { MASTER, REPLICA, SENTINEL };
+
+static void reply_field(struct gb_redis_call *call, const char *name, const char *text)
+{
+    gb_reply_text(call, name);
+    gb_reply_text(call, text);
+}
+
+static void reply_count(struct gb_redis_call *call, const char *name, uint64_t number)
+{
+    gb_reply_text(call, name);
+    gb_reply_digits(call, (int64_t)number);
+}
+
+static void describe(struct gb_redis_call *call, const struct gb_redis_members *members, unsigned i,
+                     enum role role)
+{
+    static const char *const flags[] = {"master", "slave", "sentinel"};
+    const struct gb_redis_server *server = &members->list[i];
+    char id[GB_REDIS_ID_BYTES];
+    char address[GB_SLOTS_ADDRESS_MAX + 16];
+    (void)snprintf(address, sizeof(address), "%s:%u", server->host, server->port);
+    const char *const names[] = {call->redis->options.name, address,
+                                 gb_redis_server_id(server, id)};
+    gb_reply_map(call, role == SENTINEL ? 5 : 10);
+    reply_field(call, "name", names[role]);
+    reply_field(call, "ip", server->host);
+    reply_count(call, "port", server->port);
+    reply_field(call, "runid", id);
+    reply_field(call, "flags", flags[role]);
+    if (role == MASTER) {
+        reply_field(call, "role-reported", flags[role]);
+        reply_count(call, "config-epoch", members->term);
+        reply_count(call, "num-slaves", members->count - 1);
+        reply_count(call, "num-other-sentinels", members->count - (members->own != 0));
+        reply_count(call, "quorum", members->voters / 2 + 1);
+    } else if (role == REPLICA) {
+        reply_field(call, "role-reported", flags[role]);
+        reply_field(call, "master-link-status", members->has_leader ? "ok" : "err");
+        reply_field(call, "master-host", members->has_leader ? members->list[0].host : "?");
+        reply_count(call, "master-port", members->has_leader ? members->list[0].port : 0);
+        reply_count(call, "slave-priority", 100);
+    }
+}
+
+/* Returns false if the command names another master. */
+static bool begin(struct gb_redis_call *call, struct gb_redis_members *members)
+{
+    const char *name = call->redis->options.name;
+    call->client->purpose = GB_REDIS_FOR_SENTINEL;
+    gb_redis_list_members(call->txn->loop, members);
+    return call->argc < 3 || (call->argv[2].len == strlen(name) &&
+                              memcmp(call->argv[2].data, name, strlen(name)) == 0);
+}
+
+static bool refuse_name(struct gb_redis_call *call)
+{
+    return gb_reply_error(call, "ERR No such master with that name");
+}
+
+static void run_address(struct gb_redis_call *call)
+{
+    struct gb_redis_members members;
+    if (!begin(call, &members) || !members.has_leader) {
+        gb_reply_null_array(call);
+        return;
+    }
+    gb_reply_array(call, 2);
+    gb_reply_text(call, members.list[0].host);
+    gb_reply_digits(call, members.list[0].port);
+}
+
+static void run_masters(struct gb_redis_call *call)
+{
+    struct gb_redis_members members;
+    begin(call, &members);
+    gb_reply_array(call, members.has_leader);
+    if (members.has_leader) {
+        describe(call, &members, 0, MASTER);
+    }
+}
+
+static void run_master(struct gb_redis_call *call)
+{
+    struct gb_redis_members members;
+    if ((begin(call, &members) || refuse_name(call)) &&
+        (members.has_leader || gb_reply_error(call, GB_REDIS_CLUSTER_DOWN))) {
+        describe(call, &members, 0, MASTER);
+    }
+}
+
+static void run_others(struct gb_redis_call *call)
+{
+    const enum role role = (enum role)call->command->variant;
+    struct gb_redis_members members;
+    if (!begin(call, &members) && !refuse_name(call)) {
+        return;
+    }
+    const unsigned left_out = role == REPLICA ? members.has_leader : members.own;
+    gb_reply_array(call, members.count - (left_out != 0));
+    for (unsigned i = 0; i < members.count; i++) {
+        if (i + 1 != left_out) {
+            describe(call, &members, i, role);
+        }
+    }
+}
+
+static void run_role(struct gb_redis_call *call)
+{
+    struct gb_redis_members members = {.count = 1, .own = 1, .has_leader = true};
+    if (gb_txn_is_on_node(call->txn)) {
+        gb_redis_list_members(call->txn->loop, &members);
+    }
+    if (!gb_redis_is_master(call)) {
+        gb_reply_array(call, 5);
+        reply_field(call, "slave", members.has_leader ? members.list[0].host : "?");
+        gb_reply_integer(call, members.has_leader ? members.list[0].port : 0);
+        gb_reply_text(call, members.has_leader ? "connected" : "connect");
+        gb_reply_integer(call, (int64_t)members.applied_index);
+        return;
+    }
+    gb_reply_array(call, 3);
+    gb_reply_text(call, "master");
+    gb_reply_integer(call, (int64_t)members.applied_index);
+    gb_reply_array(call, members.count - members.has_leader);
+    for (unsigned i = members.has_leader; i < members.count; i++) {
+        gb_reply_array(call, 3);
+        gb_reply_text(call, members.list[i].host);
+        gb_reply_digits(call, members.list[i].port);
+        gb_reply_digits(call, 0);
+    }
+}
+
+#define COMMAND(name, run, arity, variant)                                                         \
+    {                                                                                              \
+        "sentinel|" name, run, arity, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, variant                 \
+    }
+
+const struct gb_redis_command gb_redis_sentinel_commands[] = {
+    {"sentinel", NULL, -2, 0, GB_REDIS_NO_KEY, 0},
+    COMMAND("get-master-addr-by-name", run_address, 3, 0),
+    COMMAND("get-primary-addr-by-name", run_address, 3, 0),
+    COMMAND("master", run_master, 3, 0),
+    COMMAND("masters", run_masters, 2, 0),
+    COMMAND("primaries", run_masters, 2, 0),
+    COMMAND("primary", run_master, 3, 0),
+    COMMAND("replicas", run_others, 3, REPLICA),
+    COMMAND("sentinels", run_others, 3, SENTINEL),
+    COMMAND("slaves", run_others, 3, REPLICA),
+    {0},
+};
+
+const struct gb_redis_command gb_redis_role_commands[] = {
+    {"role", run_role, 1, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, 0},
+    {0},
+};

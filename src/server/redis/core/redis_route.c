@@ -1,0 +1,196 @@
+/* Sends commands to the server that has their keys: see redis_route.h. */
+#include "server/redis/core/redis_route.h"
+
+#include <inttypes.h>
+#include <netdb.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/address.h"
+#include "base/hash.h"
+#include "server/conn/conn.h"
+#include "server/redis/core/slot_keeper.h"
+
+/* ---- servers -------------------------------------------------------------------------------- */
+
+struct gb_redis_server gb_redis_server_at(const char *address)
+{
+    struct gb_redis_server server = {.port = 0};
+    struct gb_address parts;
+    if (gb_address_split(&parts, address, strlen(address))) {
+        (void)snprintf(server.host, sizeof(server.host), "%.*s", parts.host_len, parts.host);
+        server.port = (unsigned)strtoul(parts.port, NULL, 10);
+    }
+    return server;
+}
+
+struct gb_redis_server gb_redis_own_server(const struct gb_redis_call *call)
+{
+    struct gb_redis_server server = gb_redis_server_at(call->redis->address);
+    struct sockaddr_storage local = {0};
+    socklen_t len = sizeof(local);
+    if (server.host[0] == '\0' &&
+        (getsockname(gb_conn_fd(call->peer->conn), (struct sockaddr *)&local, &len) != 0 ||
+         local.ss_family == AF_UNIX ||
+         getnameinfo((struct sockaddr *)&local, len, server.host, sizeof(server.host), NULL, 0,
+                     NI_NUMERICHOST) != 0)) {
+        (void)snprintf(server.host, sizeof(server.host), "127.0.0.1");
+    }
+    return server;
+}
+
+const char *gb_redis_server_id(const struct gb_redis_server *server, char id[GB_REDIS_ID_BYTES])
+{
+    const uint64_t hash =
+        gb_hash_bytes((struct goblin_slice){server->host, strlen(server->host)}, server->port);
+    const uint64_t more = gb_rng_mix(hash);
+    (void)snprintf(id, GB_REDIS_ID_BYTES, "%016" PRIx64 "%016" PRIx64 "%08" PRIx32, hash, more,
+                   (uint32_t)gb_rng_mix(more));
+    return id;
+}
+
+static void add_member(struct gb_redis_members *out, const struct gb_kv_status *status, unsigned i)
+{
+    struct gb_redis_server server = gb_redis_server_at(status->member_status[i].redis);
+    if (server.port == 0) {
+        return;
+    }
+    if (server.host[0] == '\0') {
+        memcpy(server.host, gb_redis_server_at(status->members.list[i].peer).host,
+               sizeof(server.host));
+    }
+    out->list[out->count++] = server;
+    out->own = status->members.list[i].id == status->id ? out->count : out->own;
+}
+
+void gb_redis_list_members(const struct gb_loop *loop, struct gb_redis_members *out)
+{
+    struct gb_kv_status status;
+    loop->backend->ops->replicated->status(loop->backend, &status);
+    *out = (struct gb_redis_members){.term = status.term, .applied_index = status.applied_index};
+    for (unsigned i = 0; i < status.members.count; i++) {
+        out->voters += status.members.list[i].voter;
+        if (status.members.list[i].id == status.leader) {
+            add_member(out, &status, i);
+        }
+    }
+    out->has_leader = out->count > 0;
+    for (unsigned i = 0; i < status.members.count; i++) {
+        const enum gb_kv_health health = status.member_status[i].health;
+        if (status.members.list[i].id != status.leader &&
+            (health == GB_KV_HEALTH_GOOD || health == GB_KV_HEALTH_MISADDRESSED)) {
+            add_member(out, &status, i);
+        }
+    }
+}
+
+/* ---- commands ------------------------------------------------------------------------------- */
+
+/* Returns the server of a slot. Its port is 0 if that is this one, or unknown. */
+static struct gb_redis_server find_owner(const struct gb_redis *redis, const struct gb_loop *loop,
+                                         unsigned slot)
+{
+    struct gb_redis_server owner = {.port = 0};
+    if (redis->keeper != NULL) {
+        unsigned own = 0;
+        const struct gb_slot_map *map = gb_slot_keeper_lock(redis->keeper, &own);
+        if (map->owners[slot] != own) {
+            owner = gb_redis_server_at(map->servers[map->owners[slot] - 1]);
+        }
+        gb_slot_keeper_unlock(redis->keeper);
+        return owner;
+    }
+    struct gb_redis_members members;
+    gb_redis_list_members(loop, &members);
+    return members.has_leader && members.own != 1 ? members.list[0] : owner;
+}
+
+const char *gb_redis_route_redirect(const struct gb_redis *redis, const struct gb_loop *loop,
+                                    unsigned slot, char text[GB_REPLY_ERROR_MAX])
+{
+    if (slot >= GB_SLOTS) {
+        return "READONLY You can't write against a read only replica.";
+    }
+    const struct gb_redis_server owner = find_owner(redis, loop, slot);
+    if (owner.port == 0) {
+        return redis->keeper != NULL ? "TRYAGAIN the slot map has just changed"
+                                     : GB_REDIS_CLUSTER_DOWN;
+    }
+    (void)snprintf(text, GB_REPLY_ERROR_MAX, "MOVED %u %s:%u", slot, owner.host, owner.port);
+    return text;
+}
+
+void gb_redis_route_add(struct gb_redis_needs *needs, const struct gb_redis_call *call)
+{
+    const struct gb_redis_command *command = call->command;
+    const size_t end = call->redis->options.speaks_cluster ? gb_redis_table_keys_end(call) : 0;
+    for (size_t i = (size_t)command->keys.first; i < end; i += (size_t)command->keys.step) {
+        const unsigned slot = gb_slots_of_key(gb_redis_arg(call, i));
+        const bool is_same = needs->slots == GB_REDIS_NO_SLOT ||
+                             (needs->slots == GB_REDIS_ONE_SLOT && needs->slot == slot);
+        needs->slots = is_same ? GB_REDIS_ONE_SLOT : GB_REDIS_MANY_SLOTS;
+        needs->slot = slot;
+    }
+    if ((command->flags & GB_REDIS_WRITES) != 0) {
+        needs->access = GB_REDIS_WILL_WRITE;
+    } else if ((command->flags & (GB_REDIS_COUNTED_KEYS | GB_REDIS_READS)) ==
+                   GB_REDIS_COUNTED_KEYS &&
+               needs->access == GB_REDIS_ONLY_READS) {
+        needs->access = GB_REDIS_MAY_WRITE;
+    }
+}
+
+/* Returns whether the map gives the slot to this server. If it is not served yet, the attempt
+ * ends. */
+static bool owns_slot(struct gb_redis_call *call, unsigned slot)
+{
+    const struct gb_loop *loop = call->txn->loop;
+    if (call->redis->keeper == NULL || gb_served_slots_include(loop->backend->slots, slot)) {
+        return true;
+    }
+    if (find_owner(call->redis, loop, slot).port != 0 || call->txn->mode == GB_TXN_IN_PIECES) {
+        return false;
+    }
+    gb_txn_stop(call->txn, GB_TXN_NEEDS_PAUSE);
+    return true;
+}
+
+static bool may_run_on_node(const struct gb_redis_call *call, struct gb_redis_needs needs)
+{
+    const bool needs_leader =
+        needs.access == GB_REDIS_WILL_WRITE ||
+        (needs.slots == GB_REDIS_ONE_SLOT && call->client->reads == GB_REDIS_READS_LEADER);
+    return !needs_leader || gb_txn_replica(call->txn).leads;
+}
+
+bool gb_redis_route_admit(struct gb_redis_call *call, struct gb_redis_needs needs)
+{
+    const unsigned slot = needs.slots == GB_REDIS_ONE_SLOT ? needs.slot : GB_SLOTS;
+    if (needs.slots == GB_REDIS_MANY_SLOTS) {
+        return gb_reply_error(call, "CROSSSLOT Keys in request don't hash to the same slot");
+    }
+    call->peer->slot = slot;
+    if (gb_txn_is_on_node(call->txn) ? may_run_on_node(call, needs)
+                                     : slot == GB_SLOTS || owns_slot(call, slot)) {
+        return gb_txn_is_running(call->txn);
+    }
+    char text[GB_REPLY_ERROR_MAX];
+    return gb_reply_error(call, "%s",
+                          gb_redis_route_redirect(call->redis, call->txn->loop, slot, text));
+}
+
+bool gb_redis_route_admit_inner(struct gb_redis_call *call)
+{
+    struct gb_redis_needs needs = {0};
+    gb_redis_route_add(&needs, call);
+    if (needs.slots == GB_REDIS_MANY_SLOTS) {
+        return gb_reply_error(
+            call, "ERR Script attempted to access keys that do not hash to the same slot");
+    }
+    if (needs.slots == GB_REDIS_ONE_SLOT && !owns_slot(call, needs.slot)) {
+        return gb_reply_error(call,
+                              "ERR Script attempted to access a non local key in a cluster node");
+    }
+    return needs.access == GB_REDIS_WILL_WRITE ? gb_txn_expect_writes(call->txn)
+                                               : gb_txn_is_running(call->txn);
+}

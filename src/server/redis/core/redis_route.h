@@ -1,0 +1,48 @@
+/*
+ * Decides which server may run a command, and describes the servers to clients.
+ *
+ * A server is alone, a cache under a slot map (slot_keeper.h), or a node of a Raft cluster. Each
+ * can speak Redis Cluster, where the leader has all slots; a node otherwise speaks as a Redis with
+ * its Sentinel.
+ *
+ * Invariant: After READONLY, MOVED, CLUSTERDOWN or TRYAGAIN, nothing was written. Clients repeat
+ * such commands.
+ */
+#ifndef GB_SERVER_REDIS_ROUTE_H
+#define GB_SERVER_REDIS_ROUTE_H
+
+#include "server/redis/core/redis_reply.h"
+
+/* Adds the keys and the flags of a matched command to what a transaction needs. */
+void gb_redis_route_add(struct gb_redis_needs *needs, const struct gb_redis_call *call);
+/* Returns whether this server takes a client's transaction. If not, the reply has been written or
+ * the attempt has ended. */
+bool gb_redis_route_admit(struct gb_redis_call *call, struct gb_redis_needs needs);
+/* The same for a command that a script calls. */
+bool gb_redis_route_admit_inner(struct gb_redis_call *call);
+/* Returns the error for a command that belongs elsewhere, in `text` if necessary. */
+const char *gb_redis_route_redirect(const struct gb_redis *redis, const struct gb_loop *loop,
+                                    unsigned slot, char text[GB_REPLY_ERROR_MAX]);
+
+/* The members of a Raft cluster that serve Redis and are ready, with the leader first. */
+struct gb_redis_members {
+    struct gb_redis_server list[GB_KV_MEMBERS_MAX];
+    unsigned count;
+    unsigned own; /* this node's position plus one; 0: it is not listed */
+    bool has_leader;
+    unsigned voters;
+    uint64_t term;
+    uint64_t applied_index;
+};
+
+/* Threads: any. */
+void gb_redis_list_members(const struct gb_loop *loop, struct gb_redis_members *out);
+struct gb_redis_server gb_redis_server_at(const char *address);
+/* Returns the address of a server that is no node, as this client can reach it. */
+struct gb_redis_server gb_redis_own_server(const struct gb_redis_call *call);
+
+/* Writes a server's name in Redis Cluster and Sentinel, which follows from its address. */
+#define GB_REDIS_ID_BYTES 41u
+const char *gb_redis_server_id(const struct gb_redis_server *server, char id[GB_REDIS_ID_BYTES]);
+
+#endif

@@ -1,0 +1,45 @@
+/*
+ * Keeps a cache's keys in line with the slot map (docs/adr/0065).
+ *
+ * Problem: Servers do not talk to each other. While a slot is elsewhere, its keys change there, so
+ * the copies here become stale. A kill may come at any moment, and a server may miss a map.
+ *
+ * Method: A new map at once ends the service of the slots that it takes away; after a skipped
+ * generation, of all slots. A job then *cleans*: it deletes every key outside the served slots,
+ * and syncs. Only then are the gained slots recorded (slot_record.h) and served.
+ *
+ * For example, a server with slots A and B gets a map with B and C. It keeps serving B, redirects
+ * A, and lets the commands for C wait until the keys of both A and C are gone.
+ *
+ * Invariant: The keys of a served slot were written since this server last gained it.
+ *
+ * Threads: the first loop's, unless stated.
+ */
+#ifndef GB_SERVER_SLOT_KEEPER_H
+#define GB_SERVER_SLOT_KEEPER_H
+
+#include "server/backend/backend.h"
+
+struct gb_slot_keeper;
+
+/* Reads the map. Borrows `path`. Errors: those of gb_slots_load; -ENOMEM. */
+int gb_slot_keeper_create(struct gb_slot_keeper **out, const char *path,
+                          struct goblin_error *error);
+/* Compares the map with the store's record, and sets the backend's slots. The server's line is the
+ * first that has one of `addresses`, which are borrowed and end with NULL. Call it before the loops
+ * start. Errors: GOBLIN_EOPTION; those of writing the record. */
+int gb_slot_keeper_start(struct gb_slot_keeper *keeper, struct gb_loop *loop,
+                         const char *const *addresses, struct goblin_error *error);
+/* Reads the map again. Logs a faulty one, and keeps the old. */
+void gb_slot_keeper_reload(struct gb_slot_keeper *keeper);
+void gb_slot_keeper_stop(struct gb_slot_keeper *keeper);
+void gb_slot_keeper_destroy(struct gb_slot_keeper *keeper); /* takes NULL */
+
+/* Returns the map, which is valid until the unlock, and this server's number in it or 0.
+ * Threads: any. */
+const struct gb_slot_map *gb_slot_keeper_lock(struct gb_slot_keeper *keeper, unsigned *own);
+void gb_slot_keeper_unlock(struct gb_slot_keeper *keeper);
+/* Returns whether the store may count keys of other slots. Threads: any. */
+bool gb_slot_keeper_is_cleaning(const struct gb_slot_keeper *keeper);
+
+#endif

@@ -1,0 +1,147 @@
+/* Makes calls to the replicated backend for other threads: see node_calls.h. */
+#include "server/txn/node_calls.h"
+
+#include <string.h>
+
+#include "base/macros.h"
+#include "server/txn/txn_internal.h"
+
+/* It is on the caller's stack, so the loop must not use it after end_call. */
+struct call {
+    struct gb_loop *loop;
+    struct gb_post post;
+    sem_t ended;
+    int result;
+};
+
+static int run_call(struct call *call, void (*begin)(struct gb_post *post))
+{
+    (void)sem_init(&call->ended, 0, 0);
+    call->post.run = begin;
+    gb_loop_post(call->loop, &call->post);
+    while (sem_wait(&call->ended) != 0) {
+    }
+    (void)sem_destroy(&call->ended);
+    return call->result;
+}
+
+static void end_call(struct call *call, int result)
+{
+    call->result = result;
+    (void)sem_post(&call->ended);
+}
+
+/* ---- requests ------------------------------------------------------------------------------- */
+
+struct request {
+    struct call call;
+    struct gb_transaction transaction;
+};
+
+static void on_response(struct gb_transaction *transaction, const struct gb_kv_response *response)
+{
+    end_call(transaction->arg, response->status);
+}
+
+static void send_request(struct gb_post *post)
+{
+    struct request *request = GB_CONTAINER_OF(post, struct request, call.post);
+    struct gb_loop *loop = request->call.loop;
+    const int rc = loop->backend->ops->replicated->transact(loop, &request->transaction);
+    if (rc != GB_PENDING) {
+        end_call(&request->call, rc);
+    }
+}
+
+int gb_node_transact(struct gb_loop *loop, const struct gb_kv_request *request)
+{
+    struct request pending = {
+        .call.loop = loop,
+        .transaction = {.request = *request, .done = on_response, .arg = &pending.call}};
+    return run_call(&pending.call, send_request);
+}
+
+/* ---- long puts ------------------------------------------------------------------------------ */
+
+struct upload {
+    struct call call;
+    struct gb_stream stream;
+    unsigned char *window;
+    size_t window_bytes;
+    size_t len; /* in the window */
+};
+
+static struct upload *upload_of(struct gb_post *post)
+{
+    return GB_CONTAINER_OF(post, struct upload, call.post);
+}
+
+static void on_stream_done(struct gb_stream *stream)
+{
+    end_call(stream->arg, stream->result);
+}
+
+static void begin_stream(struct gb_post *post)
+{
+    gb_backend_stream_begin(upload_of(post)->call.loop, &upload_of(post)->stream);
+}
+
+static void write_window(struct gb_post *post)
+{
+    struct upload *upload = upload_of(post);
+    gb_backend_stream_write(&upload->stream, upload->window, upload->len);
+}
+
+static void commit_stream(struct gb_post *post)
+{
+    gb_backend_stream_commit(&upload_of(post)->stream);
+}
+
+static void abort_stream(struct gb_post *post)
+{
+    gb_backend_stream_abort(&upload_of(post)->stream);
+}
+
+static int flush_window(struct upload *upload)
+{
+    const int rc = upload->len > 0 ? run_call(&upload->call, write_window) : 0;
+    upload->len = 0;
+    return rc;
+}
+
+static int take_bytes(void *arg, const void *data, size_t len)
+{
+    struct upload *upload = arg;
+    int rc = 0;
+    for (size_t at = 0, step = 0; rc >= 0 && at < len; at += step) {
+        step = gb_min(len - at, upload->window_bytes - upload->len);
+        memcpy(upload->window + upload->len, (const char *)data + at, step);
+        upload->len += step;
+        rc = upload->len == upload->window_bytes ? flush_window(upload) : 0;
+    }
+    return rc;
+}
+
+int gb_node_put(struct gb_txn *txn, struct gb_node_put *put)
+{
+    struct upload upload = {.call.loop = txn->loop,
+                            .stream = {.key = put->key,
+                                       .size = put->size,
+                                       .options = put->options,
+                                       .keeps = put->keeps,
+                                       .done = on_stream_done,
+                                       .gone = on_stream_done,
+                                       .arg = &upload.call},
+                            .window_bytes = gb_min(put->size + 1, GB_TXN_WINDOW_BYTES)};
+    upload.window = gb_txn_alloc(txn, NULL, upload.window_bytes);
+    int rc = upload.window != NULL ? run_call(&upload.call, begin_stream) : -ECANCELED;
+    if (rc >= 0) {
+        rc = put->fill(put->arg, &(struct gb_txn_sink){take_bytes, &upload});
+        rc = rc < 0 ? rc : flush_window(&upload);
+        const int ended = run_call(&upload.call, rc < 0 ? abort_stream : commit_stream);
+        rc = rc < 0 ? rc : ended;
+    }
+    put->version = upload.stream.version;
+    gb_txn_free(txn, upload.window);
+    return rc;
+}

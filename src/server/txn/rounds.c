@@ -1,0 +1,168 @@
+/* The queue and the thread of the rounds: see rounds.h. */
+#include "server/txn/rounds.h"
+
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "base/macros.h"
+#include "base/thread.h"
+
+TAILQ_HEAD(members, gb_txn);
+
+/* The thread is not one of the workers, because an upload waits for those. */
+struct gb_rounds {
+    pthread_mutex_t lock; /* guards the next two members; a leaf lock */
+    struct members waiting;
+    bool is_ending;
+    pthread_cond_t wake;
+    pthread_t thread;
+    struct gb_round round;
+};
+
+static unsigned limit_of(const struct gb_txn *txn)
+{
+    return txn->node.members_max != 0 ? txn->node.members_max : GB_KV_ITEMS_MAX;
+}
+
+/* Returns the next transaction if it accepts a round with `count` earlier ones. With none, waits
+ * for it, and returns NULL only at the end. */
+static struct gb_txn *take_next(struct gb_rounds *rounds, unsigned count)
+{
+    (void)pthread_mutex_lock(&rounds->lock);
+    while (count == 0 && TAILQ_EMPTY(&rounds->waiting) && !rounds->is_ending) {
+        (void)pthread_cond_wait(&rounds->wake, &rounds->lock);
+    }
+    struct gb_txn *txn = TAILQ_FIRST(&rounds->waiting);
+    txn = txn != NULL && count < limit_of(txn) ? txn : NULL;
+    if (txn != NULL) {
+        TAILQ_REMOVE(&rounds->waiting, txn, node.link);
+    }
+    (void)pthread_mutex_unlock(&rounds->lock);
+    return txn;
+}
+
+/* Runs the body. Returns whether other members may follow. */
+static bool run_member(struct gb_round *round, struct gb_txn *txn)
+{
+    GB_ASSERT(txn->place == GB_TXN_IN_ROUND);
+    txn->node.round = round;
+    gb_txn_run_body(txn);
+    const bool has_space = !gb_txn_is_running(txn) || gb_round_add(round, txn);
+    if (!gb_txn_is_running(txn)) {
+        gb_txn_split(txn);
+        gb_txn_free_attempt(txn);
+    }
+    return has_space;
+}
+
+/* Gives a member the status of the round's request. */
+static void settle(const struct gb_round *round, struct gb_txn *txn, int status)
+{
+    const bool is_shared = round->members > 1 || txn->joined.count > 0;
+    if (status == GOBLIN_OK) {
+        txn->joined.total_max = 0;
+    } else if (status == GOBLIN_CHANGED || (status == -ENOSPC && is_shared)) {
+        if (status == -ENOSPC || txn->deadline_ms != 0) {
+            txn->node.members_max = (round->members + 1) / 2;
+        }
+        gb_txn_stop(txn, GB_TXN_CONFLICT);
+        if (round->members <= 1) {
+            gb_txn_split(txn);
+        }
+    } else if (status == -EBUSY || status == GB_KV_ENOTLEADER) {
+        gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);
+    } else {
+        gb_txn_fail(txn, status);
+    }
+    gb_txn_free_attempt(txn);
+}
+
+static void on_round_ended(struct gb_post *post)
+{
+    struct gb_txn *txn = GB_CONTAINER_OF(post, struct gb_txn, job.post);
+    txn->node.round = NULL;
+    /* At a former leader, the body decides anew whether it may run. */
+    if (!gb_txn_is_running(txn) && txn->status != GB_TXN_FAILED && !gb_txn_replica(txn).leads) {
+        txn->place = GB_TXN_ON_LOOP;
+    }
+    gb_txn_conclude(txn);
+}
+
+static void run_round(struct gb_rounds *rounds, struct gb_txn *txn)
+{
+    struct gb_round *round = &rounds->round;
+    struct members members = TAILQ_HEAD_INITIALIZER(members);
+    struct gb_txn *committer = NULL;
+    *round = (struct gb_round){.members = 0};
+    for (unsigned count = 1, max = UINT_MAX; txn != NULL; count++) {
+        max = (unsigned)gb_min(max, limit_of(txn));
+        TAILQ_INSERT_TAIL(&members, txn, node.link);
+        const bool has_space = run_member(round, txn);
+        committer = gb_txn_is_running(txn) ? txn : committer;
+        txn = has_space && count < max ? take_next(rounds, count) : NULL;
+    }
+    const int status = committer != NULL ? gb_round_commit(round, committer) : GOBLIN_OK;
+    while ((txn = TAILQ_FIRST(&members)) != NULL) {
+        TAILQ_REMOVE(&members, txn, node.link);
+        if (gb_txn_is_running(txn) || txn == committer) {
+            settle(round, txn, status);
+        }
+        txn->job.post.run = on_round_ended;
+        gb_loop_post(txn->loop, &txn->job.post);
+    }
+}
+
+static void *run_rounds(void *arg)
+{
+    for (struct gb_txn *first = NULL; (first = take_next(arg, 0)) != NULL;) {
+        run_round(arg, first);
+    }
+    return NULL;
+}
+
+void gb_rounds_submit(struct gb_rounds *rounds, struct gb_txn *txn)
+{
+    (void)pthread_mutex_lock(&rounds->lock);
+    TAILQ_INSERT_TAIL(&rounds->waiting, txn, node.link);
+    (void)pthread_mutex_unlock(&rounds->lock);
+    (void)pthread_cond_signal(&rounds->wake);
+}
+
+static void free_rounds(struct gb_rounds *rounds)
+{
+    (void)pthread_cond_destroy(&rounds->wake);
+    (void)pthread_mutex_destroy(&rounds->lock);
+    free(rounds);
+}
+
+int gb_txns_replicate(struct gb_txns *txns)
+{
+    struct gb_rounds *rounds = calloc(1, sizeof(*rounds));
+    if (rounds == NULL) {
+        return -ENOMEM;
+    }
+    (void)pthread_mutex_init(&rounds->lock, NULL);
+    (void)pthread_cond_init(&rounds->wake, NULL);
+    TAILQ_INIT(&rounds->waiting);
+    const int rc = gb_thread_start(&rounds->thread, "goblin-rounds", run_rounds, rounds);
+    if (rc < 0) {
+        free_rounds(rounds);
+        return rc;
+    }
+    txns->rounds = rounds;
+    return GOBLIN_OK;
+}
+
+void gb_rounds_destroy(struct gb_rounds *rounds)
+{
+    if (rounds == NULL) {
+        return;
+    }
+    (void)pthread_mutex_lock(&rounds->lock);
+    GB_ASSERT(TAILQ_EMPTY(&rounds->waiting));
+    rounds->is_ending = true;
+    (void)pthread_cond_signal(&rounds->wake);
+    (void)pthread_mutex_unlock(&rounds->lock);
+    (void)pthread_join(rounds->thread, NULL);
+    free_rounds(rounds);
+}

@@ -1,0 +1,68 @@
+/*
+ * Commits the transactions that write, at the leader of a cluster.
+ *
+ * Problem: A commit takes a round trip and a sync. With one for each write, the clients of a hot
+ * key would take turns at that pace.
+ *
+ * Method: One thread runs the waiting transactions, the *members* of a *round*, one after another.
+ * Each has an attempt of its own, whose keys start as the earlier members have left them. So a
+ * member that fails is simply left out. The round is then one request, with a condition for each
+ * key that was read from the store, and the last write of each key. If that fails, all members are
+ * repeated. A second failure, or a full quota, halves their next rounds until the cause is alone.
+ *
+ * For example, three INCRs of a key at version 7 with the value 10 give the replies 11, 12 and 13,
+ * and the request "if its version is 7, put 13".
+ *
+ * Invariants: No member ends before its round. The next round begins only after the node has
+ * applied this one, so Redis clients cause no conflicts among themselves.
+ */
+#ifndef GB_SERVER_TXN_ROUNDS_H
+#define GB_SERVER_TXN_ROUNDS_H
+
+#include "server/txn/txn_internal.h"
+
+/* Takes NULL. No transaction may be running. */
+void gb_rounds_destroy(struct gb_rounds *rounds);
+/* Queues an attempt. gb_txn_conclude follows its round. Threads: the transaction's loop. */
+void gb_rounds_submit(struct gb_rounds *rounds, struct gb_txn *txn);
+
+/* ---- round.c. Threads: that of the rounds --------------------------------------------------- */
+
+#define GB_ROUND_BUCKETS 1024u
+
+struct gb_round {
+    struct gb_round_size {
+        size_t keys;
+        uint64_t bytes;
+    } size;           /* of the request at most: keys that several members use count for each */
+    unsigned members; /* whose keys are in the buckets */
+    struct gb_txn_key *buckets[GB_ROUND_BUCKETS]; /* each key as its last member has left it */
+    struct gb_txn_key *long_put; /* the only key, if its value needs an upload; or NULL */
+};
+
+static inline bool gb_round_is_empty(const struct gb_round *round)
+{
+    return round->members == 0;
+}
+
+/* Gives a key that has just been opened the state that it has in the round. */
+void gb_round_inherit(struct gb_txn *txn, struct gb_txn_key *key);
+/* Adds an attempt whose body has run, or ends that attempt. Returns whether others may follow. */
+bool gb_round_add(struct gb_round *round, struct gb_txn *txn);
+/* Returns the status of the round's request. `txn` is any of its members. */
+int gb_round_commit(struct gb_round *round, struct gb_txn *txn);
+
+/* ---- txn_node.c ----------------------------------------------------------------------------- */
+
+/* Returns the condition that a key is as it was seen. That points to `expiry`. */
+struct gb_kv_condition gb_txn_condition(const struct gb_txn_key *key, unsigned char expiry[8]);
+/* Fails the attempt if the node has lost its data since the first read. */
+bool gb_txn_check_epoch(struct gb_txn *txn);
+/* Ends an attempt outside a round. Frees it, unless its status becomes GB_TXN_NEEDS_CHECK. */
+void gb_txn_end_reads(struct gb_txn *txn);
+/* These return true if gb_txn_conclude will follow. Otherwise they have updated the status.
+ * Threads: the loop's. */
+bool gb_txn_await_fence(struct gb_txn *txn);
+bool gb_txn_check_reads(struct gb_txn *txn);
+
+#endif

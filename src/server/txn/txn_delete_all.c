@@ -1,0 +1,78 @@
+/*
+ * Deletes many keys of a cluster, which has no clear. A worker walks the leader's store, and sends
+ * one request after another. Each deletes owners together with their parts, so no value is torn.
+ */
+#include <string.h>
+
+#include "base/assert.h"
+#include "server/txn/node_calls.h"
+#include "server/txn/txn_internal.h"
+
+#define OPS_MAX     512u
+#define NAMES_BYTES (32 * GB_KIB)
+#define STEP_KEYS   20000u
+#define STOP        2 /* a result of the visitor */
+
+struct deletes {
+    struct gb_backend *backend;
+    bool (*selects)(void *arg, struct goblin_slice key);
+    void *arg;
+    size_t count;
+    size_t names_len;
+    struct gb_kv_op ops[OPS_MAX + GB_PARTS_SLOTS];
+    unsigned char names[NAMES_BYTES + (size_t)(1 + GB_PARTS_SLOTS) * GOBLIN_KEY_MAX];
+};
+
+static void add_delete(struct deletes *deletes, struct goblin_slice key)
+{
+    key.data = memcpy(deletes->names + deletes->names_len, key.data, key.len);
+    deletes->names_len += key.len;
+    deletes->ops[deletes->count] = (struct gb_kv_op){.kind = GB_KV_DELETE, .key = key};
+    deletes->count += key.len > 0;
+}
+
+static int collect(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    struct deletes *deletes = arg;
+    struct goblin_info shown = *info;
+    if (!gb_backend_is_visible(deletes->backend, key, &shown) ||
+        !deletes->selects(deletes->arg, key)) {
+        return 0;
+    }
+    add_delete(deletes, key);
+    for (unsigned slots = gb_parts_slots(info->marks, info->flags); slots != 0;
+         slots &= slots - 1) {
+        unsigned char buffer[GB_PARTS_KEY_BYTES];
+        add_delete(deletes, gb_parts_key(key, (unsigned)__builtin_ctz(slots), buffer));
+    }
+    return deletes->count >= OPS_MAX || deletes->names_len >= NAMES_BYTES ? STOP : 0;
+}
+
+bool gb_txn_delete_all(struct gb_txn *txn, bool (*selects)(void *arg, struct goblin_slice key),
+                       void *arg)
+{
+    GB_ASSERT(gb_txn_is_on_node(txn) && txn->attempt.key_count == 0);
+    const bool may_begin = gb_txn_begin_reads(txn) && gb_txn_require(txn, GB_TXN_ON_LONG_WORKER);
+    struct deletes *deletes = may_begin ? gb_txn_alloc(txn, NULL, sizeof(*deletes)) : NULL;
+    if (deletes == NULL) {
+        return false;
+    }
+    deletes->backend = txn->loop->backend;
+    deletes->selects = selects;
+    deletes->arg = arg;
+    uint64_t cursor = 0;
+    int rc = GOBLIN_OK;
+    do {
+        deletes->count = deletes->names_len = 0;
+        rc = goblin_iterate(txn->loop->store, &cursor, STEP_KEYS, collect, deletes);
+        const bool has_more = rc == STOP || cursor != 0;
+        if (rc >= 0 && deletes->count > 0) {
+            const struct gb_kv_request request = {
+                .ops = deletes->ops, .op_count = deletes->count, .leader_only = true};
+            rc = gb_node_transact(txn->loop, &request);
+            txn->mode = rc == GOBLIN_OK ? GB_TXN_IN_PIECES : txn->mode;
+        }
+        rc = rc >= 0 && has_more ? STOP : rc;
+    } while (rc == STOP);
+    return rc >= 0 || gb_txn_fail(txn, rc);
+}

@@ -1,0 +1,52 @@
+/*
+ * Transactions on a cluster node (docs/adr/0064).
+ *
+ * Problem: A node's store may lag, and any node may believe that it leads. Commands must still be
+ * strictly serializable, also beside the writes of other protocols.
+ *
+ * Method: The body reads the node's own store, and takes no locks. One that writes runs in a round
+ * at the leader (rounds.h), whose request has a condition for each key that was read. One that only
+ * reads first waits for a *fence*, after which the store has every acknowledged write. Unless it is
+ * a single read, a *check* follows: the same conditions, tested between two entries of the log.
+ *
+ * Invariants: Every key that a transaction has read was unchanged at one moment between its start
+ * and its end, at which its writes took effect. All errors but GB_KV_EUNKNOWN mean that nothing
+ * was written, unless the mode is GB_TXN_IN_PIECES.
+ *
+ * Threads: the body's, unless stated.
+ */
+#ifndef GB_SERVER_TXN_NODE_H
+#define GB_SERVER_TXN_NODE_H
+
+#include "server/txn/txn.h"
+
+#define GB_TXN_EREQUEST (-EOVERFLOW) /* it exceeds the keys or the bytes of one request */
+#define GB_TXN_EWALK    (-ENOTSUP)   /* see gb_txn_publish */
+
+/* Makes them the transactions of a node. Call before any starts. Errors: -ENOMEM, -EAGAIN. */
+int gb_txns_replicate(struct gb_txns *txns);
+
+static inline bool gb_txn_is_on_node(const struct gb_txn *txn)
+{
+    return txn->txns->rounds != NULL;
+}
+
+/* Only for a node. Threads: any. */
+static inline struct gb_replica gb_txn_replica(const struct gb_txn *txn)
+{
+    return txn->loop->backend->ops->replicated->replica(txn->loop->backend);
+}
+
+/* These return gb_txn_is_running, and do nothing else on a standalone server. */
+
+/* Moves the transaction to a round, or fails it with GB_KV_ENOTLEADER. */
+bool gb_txn_expect_writes(struct gb_txn *txn);
+/* Call before the body reads the store itself. Such reads are not isolated. */
+bool gb_txn_begin_reads(struct gb_txn *txn);
+
+/* Deletes the keys that `selects` returns true for, in any number of requests. Only for a node, and
+ * a body that does nothing else. */
+bool gb_txn_delete_all(struct gb_txn *txn, bool (*selects)(void *arg, struct goblin_slice key),
+                       void *arg);
+
+#endif

@@ -1,0 +1,153 @@
+/* The state of transactions. txn.h has their functions, and includes this file. */
+#ifndef GB_SERVER_TXN_STATE_H
+#define GB_SERVER_TXN_STATE_H
+
+#include <semaphore.h>
+
+#include "server/backend/replicated.h"
+#include "server/backend/spoolbuf.h"
+#include "server/loop/retry.h"
+#include "server/txn/locks.h"
+
+#define GB_TXN_FILTER_WORDS 8u
+
+/* A set of keys with false positives: each sets one bit, by its hash. */
+struct gb_txn_filter {
+    uint64_t words[GB_TXN_FILTER_WORDS];
+};
+
+/* What the transactions of one server share. */
+struct gb_txns {
+    struct gb_rounds *rounds; /* NULL unless the server is a cluster node */
+    struct gb_locks locks;
+    /* Transactions that have begun their pieces, and ended them. Sequentially consistent. */
+    _Atomic uint64_t pieces_begun;
+    _Atomic uint64_t pieces_ended;
+    _Atomic(struct gb_txn *) privileged; /* the one that may wait for memory while it holds some */
+    sem_t writers;                       /* limits their use of the engine's write blocks */
+    _Atomic bool is_cancelled;
+    struct { /* see txn_flush.c; sequentially consistent */
+        _Atomic uint64_t last;
+        _Atomic uint64_t covered;
+        uint64_t of_lock[GB_LOCKS_COUNT]; /* each guarded by that lock */
+    } stamps;
+};
+
+enum gb_txn_status {
+    GB_TXN_RUNNING, /* after the commit: finished */
+    GB_TXN_NEEDS_WORKER,
+    GB_TXN_NEEDS_COMMIT, /* the attempt is kept, and a worker commits it */
+    GB_TXN_NEEDS_LOCKS,
+    GB_TXN_NEEDS_READER,
+    GB_TXN_NEEDS_MEMORY,
+    GB_TXN_NEEDS_PAUSE, /* for something that the body checks itself */
+    GB_TXN_NEEDS_SPLIT, /* see txn_join.h */
+    GB_TXN_NEEDS_FENCE, /* this and the next: see txn_node.h */
+    GB_TXN_NEEDS_CHECK, /* the attempt is kept */
+    GB_TXN_CONFLICT,
+    GB_TXN_FAILED,
+};
+
+/* Where attempts run. */
+enum gb_txn_place {
+    GB_TXN_ON_LOOP,
+    GB_TXN_ON_WORKER,
+    GB_TXN_ON_LONG_WORKER, /* as a GB_JOB_WALK */
+    GB_TXN_IN_ROUND,       /* only on a node */
+};
+
+enum gb_txn_mode {
+    GB_TXN_LOCKING,     /* on a node there are no locks, and the commit's conditions isolate it */
+    GB_TXN_SINGLE_READ, /* takes no lock, and is valid unless another one has pieces meanwhile */
+    GB_TXN_FIRST_PIECE,
+    GB_TXN_IN_PIECES, /* some writes are committed */
+};
+
+/* The renames among the uncommitted writes, in store mode. */
+enum gb_txn_renames {
+    GB_TXN_NO_RENAME,
+    GB_TXN_RENAMED,
+    GB_TXN_NAME_REUSED, /* a put may have replaced the delete of an old name */
+};
+
+/* Allocations that are freed together. A zeroed struct is empty. */
+struct gb_txn_heap {
+    struct gb_txn_block *first;
+};
+
+/* A key that a transaction has opened. NULL stands for an absent key that cannot be written. */
+struct gb_txn_key;
+
+/* The state that is discarded with an attempt. */
+struct gb_txn_attempt {
+    struct gb_txn_heap heap;
+    uint64_t used_bytes; /* on the loop it never falls, and so also bounds the work */
+    uint64_t charged_bytes;
+    struct gb_txn_key *keys;
+    struct gb_txn_key **buckets; /* NULL while there are few keys */
+    uint32_t key_count;
+    uint32_t write_count;
+    uint64_t value_bytes;          /* of written values in the heap */
+    struct gb_txn_filter old_pins; /* the freed keys whose values are pinned */
+    uint64_t replaced_pins;
+    uint32_t new_parts;   /* since the last commit */
+    int64_t growth_bytes; /* the body counts here how it changes values with parts */
+    enum gb_txn_renames renames;
+    uint64_t pieces_ended; /* of gb_txns, when a single read began */
+    uint64_t epoch;        /* of struct gb_replica, at the first read; 0 before */
+    int64_t now_ms;        /* 0 before gb_txn_now_ms */
+    int64_t leave_loop_ns; /* 0 on a worker, and before gb_txn_begin_limit */
+};
+
+/* The state of a transaction on a cluster node. */
+struct gb_txn_node {
+    /* Positions in the client's input, so that one fence serves a pipeline. The owner sets the first
+     * two before each start. */
+    uint64_t own_end;
+    uint64_t received;
+    uint64_t fenced;
+    struct gb_fence fence;
+    struct gb_transaction check;
+    struct gb_round *round; /* while it runs in one */
+    unsigned members_max;   /* of its next round; 0: no limit */
+    TAILQ_ENTRY(gb_txn) link;
+};
+
+struct gb_txn {
+    struct gb_txns *txns;
+    struct gb_loop *loop;
+    void (*body)(struct gb_txn *txn); /* gb_txn_commit follows it */
+    void (*undo)(struct gb_txn *txn); /* after each attempt that has not committed */
+    void (*done)(struct gb_txn *txn);
+
+    enum gb_txn_status status;
+    enum gb_txn_place place;
+    enum gb_txn_mode mode;
+    int error;         /* with GB_TXN_FAILED */
+    bool awaits_flush; /* at its end: reply only after a later gb_txns_flush has succeeded */
+    int64_t limit_ms;  /* of CLOCK_MONOTONIC_COARSE, from gb_txn_begin_limit; 0: none */
+    struct {
+        uint32_t count;     /* the further transactions that share its result (txn_join.h) */
+        uint32_t total_max; /* of an attempt, from a split until the next write; 0: no limit */
+    } joined;
+    struct gb_txn_node node;
+
+    struct gb_txn_attempt attempt; /* this and the following members are private */
+    struct gb_spoolbuf old_reads;  /* what the attempt saw of the keys that it has freed */
+    struct gb_lock_request locks;
+    unsigned lock_waits;
+    unsigned refused_loans;
+    enum { GB_TXN_JOINS_RENAMES, GB_TXN_COMMITS_EACH_RENAME } grouping;
+    struct gb_txn_filter copied; /* see gb_txn_must_copy */
+    int64_t deadline_ms;         /* for retries; 0 before the first */
+    struct gb_job job;
+    struct gb_waiter reader_waiter;
+    struct gb_deadline retry_timer;
+    struct {
+        struct gb_retry retry;
+        uint64_t bytes; /* that the last attempt needed */
+        int64_t since_ms;
+    } memory_wait;
+};
+
+#endif
