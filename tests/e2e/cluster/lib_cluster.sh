@@ -1,12 +1,12 @@
 # shellcheck shell=bash
-# Runs a program below tests/e2e/cluster in a scratch directory, with the modules of rig/ and
-# tests/e2e/lib on its path. To be sourced.
+# Runs a program below tests/e2e/cluster in a scratch directory, with the modules of rig/,
+# tests/e2e/lib and tests/e2e/redis on its path. To be sourced.
 # shellcheck source=tests/lib/script.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../../lib/script.sh"
 need_goblin
 [ -x /usr/bin/python3 ] || skip 'there is no /usr/bin/python3'
 programs=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-export PYTHONPATH=$programs/rig:$programs/../lib${PYTHONPATH:+:$PYTHONPATH}
+export PYTHONPATH=$programs/rig:$programs/../lib:$programs/../redis${PYTHONPATH:+:$PYTHONPATH}
 group=
 launcher=() # a command that the program is run under
 end_group() { [ -z "$group" ] || kill -KILL -- "-$group" 2>/dev/null; }

@@ -17,6 +17,7 @@ LARGE_STEPS = 60
 UNORDERED = {"KEYS": 1, "SMEMBERS": 1, "SUNION": 1, "SINTER": 1, "SDIFF": 1, "SPOP": 1, "HKEYS": 1, "HVALS": 1,
              "HGETALL": 2}
 SCANS = {"SCAN": 1, "SSCAN": 1, "HSCAN": 2, "ZSCAN": 2}
+WALKS = ("KEYS", "SCAN", "RANDOMKEY", "DBSIZE", "FLUSHDB", "FLUSHALL")
 SERVERS = [[], ["--index", "packed", "--store-mode", "store", "--durability", "written"]]
 FIXED = """HELLO 4; HELLO x; HELLO 2 x; AUTH a; AUTH default a; AUTH a b; AUTH a b c; CLIENT; CLIENT ID x; SCRIPT
 EVAL return -1; EVAL return 1; EVAL return x; SCRIPT FLUSH x; SCRIPT LOAD return; SCRIPT LOAD (
@@ -87,7 +88,14 @@ def fixed_commands(is_valkey):
     return [*(["EVAL", script, 1, "k", 5] for script in scripts), *map(str.split, text.replace("\n", ";").split(";"))]
 
 
-def run_seed(ports, seed, is_valkey):
+def without_inner_walks(commands):
+    """A cluster refuses these commands within MULTI and scripts."""
+    def walks(command):
+        return (command[3:] if command[0] == "EVAL" else command)[:1] in [[name] for name in WALKS]
+    return [c for c in commands if not walks(c) or c[0] != "EVAL" and ["MULTI"] not in commands]
+
+
+def run_seed(ports, seed, is_valkey, adapt):
     """Returns the first differences."""
     with contextlib.ExitStack() as stack:
         clients = [stack.enter_context(contextlib.closing(Client(port))) for port in ports]
@@ -95,32 +103,47 @@ def run_seed(ports, seed, is_valkey):
             client.pipeline(["HELLO", 2 + seed % 2], ["FLUSHALL"])
         generator = Generator(random.Random(seed), is_valkey)
         for _ in range(STEPS):
-            commands = generator.step()
+            commands = adapt(generator.step())
             if found := differences(clients, commands):
                 return [found[0], f"  among {[[repr(word)[:24] for word in c] for c in commands]}"]
         large = LargeGenerator(random.Random(seed))
-        steps = [large.step() for _ in range(LARGE_STEPS if seed % 3 == 0 else 0)]
+        steps = [adapt(large.step()) for _ in range(LARGE_STEPS if seed % 3 == 0 else 0)]
         for commands in [["SELECT", seed % 2], ["FLUSHALL"]], *steps, large.listings():
             if found := differences(clients, commands):
                 return found[:1]
         return differences(clients, [["SELECT", 0], ["FLUSHALL"], *fixed_commands(is_valkey)])
 
 
-def main(peer, first, count):
+@contextlib.contextmanager
+def start_peer(peer, directory):
+    """Yields its port."""
+    with reserved_port() as port, contextlib.ExitStack() as stack:
+        process = stack.enter_context(subprocess.Popen(
+            [peer, "--bind", "127.0.0.1", "--port", str(port), "--dir", directory, "--save", "",
+             "--slowlog-log-slower-than", "-1"], stdout=subprocess.DEVNULL))
+        stack.callback(process.kill)
+        until(lambda: Client(port), peer, ignore=(OSError,)).close()
+        yield port
+
+
+def run_seeds(ports, seeds, peer, adapt=list):
+    """Returns how many of them differ."""
     is_valkey = b"Valkey" in subprocess.check_output([peer, "--version"])
     failures = 0
+    for seed in seeds:
+        if found := run_seed(ports, seed, is_valkey, adapt):
+            failures += 1
+            print(f"seed {seed}:", *found, sep="\n")
+    return failures
+
+
+def main(peer, first, count):
+    failures = 0
     for number, options in enumerate(SERVERS):
-        with new_site() as site, reserved_port() as port, contextlib.ExitStack() as stack:
+        with new_site() as site, start_peer(peer, site.directory) as port:
             site.start(*options)
-            process = stack.enter_context(subprocess.Popen(
-                [peer, "--bind", "127.0.0.1", "--port", str(port), "--dir", site.directory, "--save", "",
-                 "--slowlog-log-slower-than", "-1"], stdout=subprocess.DEVNULL))
-            stack.callback(process.kill)
-            until(lambda: Client(port), peer, ignore=(OSError,)).close()
-            for seed in (seed for seed in range(first, first + count) if seed // 2 % len(SERVERS) == number):
-                if found := run_seed((site.process.ports["redis"], port), seed, is_valkey):
-                    failures += 1
-                    print(f"seed {seed}:", *found, sep="\n")
+            seeds = (seed for seed in range(first, first + count) if seed // 2 % len(SERVERS) == number)
+            failures += run_seeds((site.process.ports["redis"], port), seeds, peer)
     print(f"{failures} of {count} seeds from {first} differ")
     return failures > 0
 

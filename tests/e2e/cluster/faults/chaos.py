@@ -1,7 +1,8 @@
 """Five real nodes under load, one fault per round; the clients' history must be linearizable.
 
 Clients write and read a few shared keys, which shows stale reads, and write keys that nobody
-overwrites, which shows lost writes. The seed picks faults and victims; timing is the machine's.
+overwrites, which shows lost writes. Redis clients run beside them (appends.py). The seed picks
+faults and victims; timing is the machine's.
 """
 import argparse
 import collections
@@ -11,6 +12,7 @@ import signal
 import threading
 import time
 
+import appends
 import disks
 from history import OK, REFUSED, UNKNOWN, Op, test_checker, violations
 from network import Link, Network
@@ -34,6 +36,7 @@ class Load:
                                          daemon=True) for i in range(CLIENTS)]
         for thread in self.threads:
             thread.start()
+        self.redis = appends.Appends(nodes, seed)
 
     def run(self, client, rng):
         protocols = (by_http, by_memcached, Grpc(self.nodes, f'client-{client}', rng).by_grpc)
@@ -64,6 +67,7 @@ class Load:
         def reached():
             assert all(thread.is_alive() for thread in self.threads), 'a client has failed'
             return sum(self.acknowledged) >= goal
+        self.redis.progress(writes // 4)
         until('acknowledged writes', reached)
 
     def finish(self):
@@ -172,10 +176,11 @@ def main():
     options = parser.parse_args()
     print(f'GOBLIN_SEED={options.seed}', flush=True)
     test_checker()
+    appends.test_checker()
 
     program, ports = Program(options.goblin), free_ports()
     nodes = [Node(program, i, f'{options.work}/node-{i}')
-             .configure(ports, 'grpc', leader_reads=options.leader_reads) for i in range(1, 6)]
+             .configure(ports, 'grpc', 'redis', leader_reads=options.leader_reads) for i in range(1, 6)]
     small = nodes[:SMALL_DISKS] if options.may_mount else []
     for node in small:
         disks.mount(node, '144M')
@@ -192,6 +197,7 @@ def main():
         fault()
         settle(nodes)
         load.progress(OPS_PER_FAULT // 2)
+    found = load.redis.finish()
     load.finish()
     for node in nodes:
         node.end(signal.SIGTERM)
@@ -202,7 +208,7 @@ def main():
                                          if (op.protocol, op.writes) == (protocol, writes))
             print(what, protocol, dict(counts))
             assert counts[OK] > 0
-    found = violations(load.history)
+    found += violations(load.history)
     assert not found, f'{len(found)} violations:\n' + '\n'.join(found[:10])
 
 

@@ -38,7 +38,7 @@ def steady_cluster(program, work, size='1G', recorded=lambda node: node.at('grpc
     """Three ready nodes that hold no election, the leader first. recorded(node) is the gRPC address
     that the cluster names for a node."""
     ports = free_ports()
-    nodes = [Node(program, n, f'{work}/steady-{n}').configure(ports, 'grpc') for n in (1, 2, 3)]
+    nodes = [Node(program, n, f'{work}/steady-{n}').configure(ports, 'grpc', 'redis') for n in (1, 2, 3)]
     members = [f'--member={node.id}={node.at("peer-listen")},{recorded(node)}' for node in nodes]
     for node in nodes:
         node.init(*members, '--size', size)
@@ -50,11 +50,11 @@ def steady_cluster(program, work, size='1G', recorded=lambda node: node.at('grpc
 
 
 @contextlib.contextmanager
-def lone_node(program, work, recorded=None):
+def lone_node(program, work, recorded=None, size='128M'):
     """A cluster of one. `recorded` is the gRPC address that it names instead of its own."""
-    node = Node(program, 1, f'{work}/lone').configure(free_ports(), 'grpc', election_timeout=STEADY)
+    node = Node(program, 1, f'{work}/lone').configure(free_ports(), 'grpc', 'redis', election_timeout=STEADY)
     node.init('--member', f'1={node.at("peer-listen")},{recorded or node.at("grpc")}',
-              '--size', '128M')
+              '--size', size)
     node.start()
     settle([node])
     yield node

@@ -1,0 +1,213 @@
+"""What Redis commands do on a cluster whose leader stays."""
+import contextlib
+import random
+import signal
+import sys
+import time
+
+from nodes import Program, until
+from observe import metric
+from resp import MIB, Client, Error, expect, expect_error, in_parallel
+from setups import steady_cluster
+
+
+def connect(node):
+    return Client(node.ports['redis'])
+
+
+def commits_of(leader, work):
+    before = metric(leader, 'goblin_cluster_proposed_requests_total')
+    work()
+    return metric(leader, 'goblin_cluster_proposed_requests_total') - before
+
+
+def hidden_keys(leader):
+    return metric(leader, 'goblin_cluster_keys') - connect(leader)('DBSIZE')
+
+
+def test_followers_read_but_write_nothing(leader, follower):
+    writer, reader = connect(leader), connect(follower)
+    for number in range(200):
+        expect(writer('MSET', 'a', number, 'b', number), 'OK')
+        expect(reader('GET', 'a') if number % 2 else reader('MGET', 'a', 'b')[1], b'%d' % number)
+    expect(reader('EVAL', "return redis.call('get', 'a')", 0), b'199')
+    for command in (['SET', 'a', 1], ['SET', 'a', bytes(5 * MIB)], ['DEL', 'a'], ['FLUSHALL'],
+                    ['EVAL', "redis.pcall('del', 'a') return 1", 0]):
+        expect_error(reader(*command), 'READONLY')
+    replies = reader.pipeline(['MULTI'], ['GET', 'a'], ['INCR', 'a'], ['EXEC'])
+    expect_error(replies[2], 'READONLY')
+    expect_error(replies[3], 'EXECABORT')
+    expect(writer('GET', 'a'), b'199')
+
+
+def test_clients_of_one_counter_share_commits(leader, _):
+    clients, numbers = [connect(leader) for _ in range(32)], []
+
+    def count():
+        for _ in range(20):
+            leader.send(signal.SIGSTOP)  # so that they arrive together
+            for client in clients:
+                client.send(['INCR', 'n'])
+            leader.send(signal.SIGCONT)
+            numbers.extend(client.read() for client in clients)
+    assert commits_of(leader, count) < 640 / 4
+    expect(sorted(numbers), list(range(1, 641)))
+
+
+def test_a_pipeline_shares_commits_and_keeps_its_order(leader, _):
+    client, replies = connect(leader), []
+    commands = [['INCR', 'n'], ['GET', 'n'], ['SADD', 'n', 1]] * 700
+    assert commits_of(leader, lambda: replies.extend(client.pipeline(*commands))) < 2100 / 50
+    expect((replies[0::3], replies[1::3]), (list(range(1, 701)), [b'%d' % n for n in range(1, 701)]))
+    assert all(reply.startswith('WRONGTYPE') for reply in replies[2::3])
+
+    def send_inline():
+        client.socket.sendall(b'INCR "n"\r\n' * 2000)
+        expect([client.read() for _ in range(2000)], list(range(701, 2701)))
+    assert commits_of(leader, send_inline) < 2000 / 50
+
+
+def in_one_round(leader, *sent):
+    """Sends pairs of a client and its commands while a script delays the round."""
+    blocker = connect(leader)
+    blocker.send(['EVAL', 'for i = 1, 3e7 do end', 0])
+    for client, commands in sent:
+        time.sleep(0.03)
+        client.send(*commands)
+    expect(blocker.read(), None)
+    return [[client.read() for _ in commands] for client, commands in sent]
+
+
+def test_watch_notices_an_earlier_write_of_its_round(leader, _):
+    watcher, writer = connect(leader), connect(leader)
+    for change in ['SET', 'w', ''], ['SET', 'w', ''], ['PEXPIREAT', 'w', 1 << 42], ['DEL', 'w']:
+        expect(watcher.pipeline(['WATCH', 'w'], ['MULTI'], ['SET', 'x', 1]), ['OK', 'OK', 'QUEUED'])
+        (changed,), (result,) = in_one_round(leader, (writer, [change]), (watcher, [['EXEC']]))
+        assert changed in ('OK', 1) and result is None, (change, changed, result)
+    expect(watcher.pipeline(['WATCH', 'w'], ['MULTI'], ['SET', 'x', 1], ['EXEC'])[-1], ['OK'])
+
+
+def test_a_failed_member_leaves_its_round(leader, _):
+    first, second, third = (connect(leader) for _ in range(3))
+    script = "redis.call('incrby', 'n', 100) redis.call('keys', '*')"
+    replies = in_one_round(leader, (first, [['INCR', 'n']]), (second, [['EVAL', script, 0]]), (third, [['INCR', 'n']]))
+    expect_error(replies[1][0], 'ERR a cluster cannot list')
+    expect((sorted(replies[0] + replies[2]), first('GET', 'n')), ([1, 2], b'2'))
+
+
+def test_other_protocols_lose_no_write(leader, follower):
+    def by_redis():
+        client = connect(leader)
+        return [client('INCR', 'n') for _ in range(150)]
+
+    def by_memcached():
+        with follower.memcache() as client:
+            return [int(client.ask(b'incr n 1')) for _ in range(150)]
+    expect(connect(leader)('SET', 'n', 0), 'OK')
+    expect(sorted(sum(in_parallel(by_redis, by_redis, by_memcached), [])), list(range(1, 451)))
+
+
+def test_a_touch_is_a_conflict(leader, _):
+    client = connect(leader)
+    expect(client('SET', 't', 1, 'EX', 100), 'OK')
+    client.send(['EVAL', "redis.call('rename', 't', 'u') for i = 1, 3e7 do end", 0])
+    time.sleep(0.05)
+    with leader.memcache() as other:
+        touched = other.ask(b'touch t 5000') == b'TOUCHED'
+    expect((client.read(), client('TTL', 'u') > 1000), (None, touched))
+
+
+def test_expiries(leader, follower):
+    client, reader = connect(leader), connect(follower)
+    expect(client.pipeline(['SET', 'n', 0, 'EX', 1000], ['SET', 'lock', 1, 'PX', 100]), ['OK', 'OK'])
+    end_ms = client('PEXPIRETIME', 'n')
+    assert abs(end_ms - (time.time() + 1000) * 1000) < 60000 and 900 < reader('TTL', 'n') <= 1000
+    for _ in range(20):
+        client('INCR', 'n')
+    expect(client('PEXPIRETIME', 'n'), end_ms)
+    until('the end of the lock', lambda: reader('GET', 'lock') is None)
+    expect((reader('KEYS', '*'), client('SET', 'lock', 2, 'NX')), ([b'n'], 'OK'))
+
+
+def test_limits_of_a_transaction(leader, follower):
+    client, reader = connect(leader), connect(follower)
+    pairs = [word for number in range(4097) for word in (number, 1)]
+    for reply in (client('MSET', *pairs), client('MSET', 'a', bytes(2 * MIB), 'b', bytes(2 * MIB)),
+                  reader('MGET', *pairs[::2])):
+        expect_error(reply, 'ERR a transaction on a cluster has at most')
+    for command in ['KEYS', '*'], ['SCAN', 0], ['DBSIZE'], ['RANDOMKEY'], ['FLUSHDB']:
+        for reply in client.multi(['SET', 'a', 1], command):
+            expect_error(reply, 'ERR a cluster cannot list')
+    expect(client('DBSIZE'), 0)
+    expect((client('MSET', *pairs[2:]), reader('MGET', *pairs[2::2])), ('OK', [b'1'] * 4096))
+    value = bytes(300000)
+    expect(client.pipeline(*(['SET', number, value] for number in range(30))), ['OK'] * 30)
+
+
+def test_long_values(leader, follower):
+    client, reader = connect(leader), connect(follower)
+    value = random.Random(1).randbytes(9 * MIB)
+    expect(client.pipeline(['SET', 'v', value, 'EX', 1000], ['SET', 'v', value, 'NX']), ['OK', None])
+    expect((client('APPEND', 'v', 'x'), reader('GET', 'v')), (len(value) + 1, value + b'x'))
+    assert 900 < reader('TTL', 'v') <= 1000
+    expect_error(client('SET', 'w', bytes(65 * MIB)), 'ERR value is too large')
+    expect_error(client('RENAME', 'v', 'w'), 'ERR a transaction on a cluster has at most')
+
+
+def test_large_collections_are_whole_and_leave_nothing(leader, follower):
+    client, reader = connect(leader), connect(follower)
+
+    def fill(key):
+        for start in range(0, 6000, 500):
+            expect(client('SADD', key, *(f'{number:040}' for number in range(start, start + 500))), 500)
+
+    def watch_growth():
+        while (count := len(members := reader('SMEMBERS', 's'))) < 6000:
+            expect((count % 500, max(members, default=b'-1')), (0, b'%040d' % (count - 1) if count else b'-1'))
+    in_parallel(lambda: fill('s'), watch_growth)
+    assert hidden_keys(leader) > 0
+    expect((client('COPY', 's', 't'), client('RENAME', 's', 'u'), reader('SCARD', 't')), (1, 'OK', 6000))
+    expect((len(reader('SINTER', 't', 'u')), sorted(reader('KEYS', '*'))), (6000, [b't', b'u']))
+    expect((client('DEL', 't'), client('SET', 'u', 1)), (1, 'OK'))
+    until('the removal of the tables', lambda: hidden_keys(leader) == 0)
+    fill('s')
+    with follower.memcache() as other:
+        expect(other.ask(b'delete s'), b'DELETED')
+    until('the sweep', lambda: hidden_keys(leader) == 0)
+
+
+def test_flushes(leader, follower):
+    client, reader = connect(leader), connect(follower)
+    for database in 0, 3:
+        client.pipeline(['SELECT', database], ['MSET', *range(6000)], ['SADD', 's', *range(9000)])
+    expect((client('FLUSHDB'), client('DBSIZE'), reader('DBSIZE'), reader('SCARD', 's')), ('OK', 0, 3001, 9000))
+    expect((client('FLUSHALL'), reader('SCAN', 0, 'COUNT', 100000), reader('RANDOMKEY')), ('OK', [b'0', []], None))
+    until('the removal of the tables', lambda: hidden_keys(leader) == 0)
+
+
+def test_a_full_quota_fails_only_the_writes_that_exceed_it(leader, _):
+    client, other = connect(leader), connect(leader)
+    for size in MIB, 20000:
+        for number in range(10000):
+            if isinstance(reply := client('SET', f'{size}-{number}', bytes(size)), Error):
+                break
+        expect_error(reply, 'OOM')
+    (big,), (small, pipelined, removal) = in_one_round(
+        leader, (client, [['SET', 'big', bytes(30000)]]),
+        (other, [['SET', f'{MIB}-0', bytes(MIB - 1)], ['SET', 'big', bytes(30000)], ['STRLEN', f'{MIB}-0']]))
+    expect_error(big, 'OOM')
+    expect_error(pipelined, 'OOM')
+    expect((small, removal, client('EXISTS', 'big')), ('OK', MIB - 1, 0))
+
+
+def main():
+    with steady_cluster(Program(sys.argv[1]), sys.argv[2], size='512M') as (leader, follower, _):
+        for name, test in list(globals().items()):
+            if name.startswith('test_') and all(word in name for word in sys.argv[3:]):
+                print(name, flush=True)
+                with contextlib.closing(connect(leader)) as client:
+                    expect(client('FLUSHALL'), 'OK')
+                test(leader, follower)
+
+
+main()

@@ -1,0 +1,182 @@
+"""How Redis clients find the leader, as with Sentinel and as with Redis Cluster."""
+import contextlib
+import signal
+import socket
+import sys
+
+from network import Network
+from nodes import Node, Program, free_ports, make_leader, settle, start_steady, until
+from resp import Client, expect, expect_error
+
+HOST = b'127.0.0.1'
+
+
+def connect(node):
+    return Client(node.ports['redis'])
+
+
+def create(program, work, name, **options):
+    ports = free_ports()
+    nodes = [Node(program, n, f'{work}/{name}-{n}').configure(ports, 'redis', **options) for n in (1, 2, 3)]
+    network = Network(nodes)
+    for node in nodes:
+        node.init('--size=128M', *(f'--member={i}={at}' for i, at in network.addresses.items()))
+    return nodes, network
+
+
+def stop(nodes):
+    for node in nodes:
+        if node.pid is not None:
+            node.end(signal.SIGTERM)
+
+
+def ports_in(entries):
+    return sorted(int(entry[entry.index(b'port') + 1]) for entry in entries)
+
+
+def ports_of(*nodes):
+    return sorted(node.ports['redis'] for node in nodes)
+
+
+def is_closed(client):
+    with contextlib.suppress(ConnectionError):
+        return client.input.read(1) == b''
+    return True
+
+
+def sentinel_names_the_members(nodes):
+    leader, *followers = nodes
+    port = leader.ports['redis']
+    for node in nodes:
+        client = connect(node)
+        until('all members', lambda: ports_in(client('SENTINEL', 'REPLICAS', 'shop')) == ports_of(*followers))
+        expect(client('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', 'shop'), [HOST, b'%d' % port])
+        expect(ports_in([*client('SENTINEL', 'MASTERS'), client('SENTINEL', 'MASTER', 'shop')]), [port, port])
+        expect(ports_in(client('SENTINEL', 'SENTINELS', 'shop')), ports_of(*set(nodes) - {node}))
+        expect(client('ROLE')[0], b'master' if node is leader else b'slave')
+        expect(b'role:master' in client('INFO', 'replication'), node is leader)
+        expect(client('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', 'mymaster'), None)
+        expect_error(client('SENTINEL', 'SLAVES', 'mymaster'), 'ERR No such master')
+
+
+def a_handover_reaches_every_client(nodes):
+    old, new, third = nodes
+    idle, busy, asker, reader, channel, pattern = map(connect, (old, old, old, third, old, third))
+    expect((idle('PING'), len(asker('SENTINEL', 'MASTERS')), reader('GET', 'n')), ('PONG', 1, None))
+    expect_error(channel('SUBSCRIBE', '+switch-master', 'news'), 'ERR Goblin has no pub/sub')
+    expect(channel('SUBSCRIBE', '+switch-master'), [b'subscribe', b'+switch-master', 1])
+    expect(pattern('PSUBSCRIBE', '[-+]sdown'), [b'psubscribe', b'[-+]sdown', 1])
+    expect((channel('PING'), busy('INCR', 'n')), ([b'pong', b''], 1))
+    busy.send(*[['INCR', 'n']] * 3000)
+    make_leader(nodes, new)
+    replies = []
+    with contextlib.suppress(ConnectionError):
+        while True:
+            replies.append(busy.read())
+    counted = [reply for reply in replies if isinstance(reply, int)]
+    expect(counted, list(range(2, 2 + len(counted))))
+    assert all(reply.startswith('READONLY') for reply in replies[len(counted):]), replies[-1]
+    expect(reader('GET', 'n'), b'%d' % (1 + len(counted)))  # what got no reply has not run
+    assert is_closed(idle)
+    ports = old.ports['redis'], new.ports['redis']
+    expect(channel.read(), [b'message', b'+switch-master', b'shop 127.0.0.1 %d 127.0.0.1 %d' % ports])
+    expect(pattern.read(), [b'pmessage', b'[-+]sdown', b'+sdown', b'master shop 127.0.0.1 %d' % ports[0]])
+    expect(channel.pipeline(['UNSUBSCRIBE'], ['PING']), [[b'unsubscribe', b'+switch-master', 0], 'PONG'])
+    expect(ports_in(asker('SENTINEL', 'MASTERS')), [ports[1]])
+    third.end(signal.SIGKILL)
+    until('a shorter list', lambda: ports_in(asker('SENTINEL', 'REPLICAS', 'shop')) == ports_of(old))
+
+
+def a_cluster_redirects(nodes):
+    leader, follower, third = nodes
+    client, other = connect(leader), connect(follower)
+    until('all members', lambda: len(other('CLUSTER', 'SLOTS')[0]) == 5)
+    (first, last, master, *replicas), = other('CLUSTER', 'SLOTS')
+    expect((first, last, master[:3]), (0, 16383, [HOST, leader.ports['redis'], client('CLUSTER', 'MYID')]))
+    expect(sorted(replica[1] for replica in replicas), ports_of(follower, third))
+    assert b'myself,slave ' + master[2] in other('CLUSTER', 'NODES')
+    moved = f'MOVED 15495 {leader.at("redis")}'
+    expect((client('SET', 'a', 1), other('GET', 'a'), other('SET', 'a', 2)), ('OK', moved, moved))
+    expect(other.pipeline(['READONLY'], ['GET', 'a'], ['DEL', 'a'], ['EVAL', "redis.call('del', KEYS[1])", 1, 'a'],
+                          ['READWRITE'], ['GET', 'a']), ['OK', b'1', moved, moved, 'OK', moved])
+    expect_error(other('FLUSHALL'), 'READONLY')
+    expect_error(client('MGET', 'a', 'b'), 'CROSSSLOT')
+    expect(client.pipeline(['MULTI'], ['SET', 'a', 3]), ['OK', 'QUEUED'])
+    make_leader(nodes, follower)
+    expect((client('EXEC'), other('GET', 'a')), (f'MOVED 15495 {follower.at("redis")}', b'1'))
+
+
+def a_leader_that_is_cut_off_claims_nothing(nodes, network):
+    """Only a plain ERR may leave a write's outcome open, because clients repeat the others."""
+    for attempt in range(20):
+        old = settle(nodes)
+        writer = connect(old)
+        if writer('SET', 'k', 'old') != 'OK':
+            continue
+        network.partition([old])
+        writer.send(['INCR', f'n{attempt}'])
+        new = settle([node for node in nodes if node is not old])
+        until('a write', lambda: connect(new)('SET', 'k', 'new') == 'OK')
+        reader = connect(old)
+        reader.send(['GET', 'k'])
+        expect_error(connect(old)('SET', 'k', 'lost'), 'READONLY')
+        expect(connect(old)('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', 'mymaster'), None)
+        with contextlib.suppress(ConnectionError):  # it may have stepped down first
+            expect_error(writer.read(), ('ERR the node lost its quorum', 'READONLY'))
+        network.heal()
+        assert (value := reader.read()) == b'new' or value.startswith('CLUSTERDOWN'), value
+        return
+    raise AssertionError('no leader lasted')
+
+
+def a_restarted_node_never_reads_as_empty(nodes):
+    for node in nodes:
+        node.end(signal.SIGKILL)
+    for node in nodes:
+        node.start()
+    for node in nodes:
+        def read():
+            replies = connect(node).pipeline(['GET', 'k'], ['KEYS', 'k'], ['EXISTS', 'k', 'k'])
+            for reply, wanted in zip(replies, (b'new', [b'k'], 2)):
+                assert reply == wanted or reply.startswith('CLUSTERDOWN'), reply
+            return replies[0] == b'new'
+        until('a read', read)
+
+
+def addresses_are_announced(program, work):
+    """A wildcard takes the host of the peer address."""
+    ports = free_ports()
+    node = Node(program, 1, f'{work}/lone').configure(ports)
+    node.ports['redis'] = next(ports)
+    node.init('--size=128M', f'--member=1=localhost:{node.ports["peer-listen"]}')
+    port = b'%d' % node.ports['redis']
+    cases = [(['--redis', node.at('redis'), '--redis-announce', '[::1]:7'], [b'::1', b'7'])]
+    if len(socket.if_nameindex()) == 1:  # only loopback, as in a namespace
+        cases.append((['--redis', b':' + port], [b'localhost', port]))
+    for options, address in cases:
+        node.start(*options)
+        expect(until('an address', lambda: connect(node)('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', 'mymaster')), address)
+        node.end(signal.SIGTERM)
+
+
+def main():
+    program, work = Program(sys.argv[1]), sys.argv[2]
+    addresses_are_announced(program, work)
+    nodes, _ = create(program, work, 'sentinel', redis_name='shop')
+    start_steady(nodes)
+    sentinel_names_the_members(nodes)
+    a_handover_reaches_every_client(nodes)
+    stop(nodes)
+    nodes, _ = create(program, work, 'slots', redis_cluster='true')
+    start_steady(nodes)
+    a_cluster_redirects(nodes)
+    stop(nodes)
+    nodes, network = create(program, work, 'cut')
+    for node in nodes:
+        node.start()
+    a_leader_that_is_cut_off_claims_nothing(nodes, network)
+    a_restarted_node_never_reads_as_empty(nodes)
+    stop(nodes)
+
+
+main()
