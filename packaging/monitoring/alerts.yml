@@ -1,5 +1,5 @@
 # Prometheus alert rules for Goblin. They expect job names that begin with "goblin", and a job of its
-# own for each cluster.
+# own for each cluster and each slot map.
 groups:
   - name: goblin
     rules:
@@ -117,6 +117,16 @@ groups:
         annotations:
           summary: 'A serving certificate of {{ $labels.instance }} has less than 14 days left'
           description: Clients will refuse to connect. Renew the files of --certificate and send SIGHUP.
+
+      - alert: GoblinSlotMapOutdated
+        expr: >-
+          (goblin_server_slot_generation > 0)
+          < on (job) group_left max by (job) (goblin_server_slot_generation)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} still has generation {{ $value }} of the slot map'
+          description: It may serve stale values. Give it the current file of --redis-slots and send SIGHUP.
 
   - name: goblin-cluster
     rules:

@@ -452,3 +452,21 @@ tests:
             exp_annotations:
               summary: The disk of bad does not answer
               description: Check the kernel log, the drive, and whether the file system is frozen.
+
+  - interval: 1m
+    input_series:
+      - {series: 'goblin_server_slot_generation{job="goblin",instance="bad"}', values: '1x30'}
+      - {series: 'goblin_server_slot_generation{job="goblin",instance="first"}', values: '2x30'}
+      - {series: 'goblin_server_slot_generation{job="goblin",instance="good"}', values: '1x3 2x26'}
+      - {series: 'goblin_server_slot_generation{job="goblin",instance="unmapped"}', values: '0x30'}
+      - {series: 'goblin_server_slot_generation{job="goblin-other",instance="good"}', values: '7x30'}
+    alert_rule_test:
+      - alertname: GoblinSlotMapOutdated
+        eval_time: 3m
+      - alertname: GoblinSlotMapOutdated
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: goblin, instance: bad}
+            exp_annotations:
+              summary: bad still has generation 1 of the slot map
+              description: It may serve stale values. Give it the current file of --redis-slots and send SIGHUP.
