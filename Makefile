@@ -180,6 +180,9 @@ valkey: need-test ## compare with conda-forge's Valkey on DIFFER_SEEDS (300) ran
 	    micromamba create -y -p $(CURDIR)/build/valkey -c conda-forge 'valkey-server=9.1'
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_DIFFER_SEEDS=$(DIFFER_SEEDS) \
 	    REDIS_PEER=$(CURDIR)/build/valkey/bin/valkey-server $(SOAK) tests/e2e/redis/redis_differences.sh
+	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_DIFFER_SEEDS=$$(($(DIFFER_SEEDS) / 10 + 1)) \
+	    REDIS_PEER=$(CURDIR)/build/valkey/bin/valkey-server \
+	    $(SOAK) bash tests/e2e/cluster/redis/cluster_redis_differences.sh
 
 cache-tests: need-clients build ## the public HTTP caching suite, compared with nginx and Varnish
 	scripts/cache-tests build/release/goblin
@@ -251,6 +254,7 @@ clients: need-clients ## all third-party clients and tools against the server; a
 	@scripts/build dev goblin
 	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/memcache/clients.sh
 	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/redis/redis_applications.sh
+	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/cluster/redis/cluster_redis_clients.sh
 	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/http/http_tools.sh
 	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/http/http_caches.sh
 

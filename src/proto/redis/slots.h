@@ -13,8 +13,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include <goblin/error.h>
-#include <goblin/slice.h>
+#include <goblin/goblin.h>
 
 #define GB_SLOTS             16384u
 #define GB_SLOTS_WORDS       (GB_SLOTS / 64)

@@ -101,8 +101,8 @@ struct gb_txn_attempt {
 
 /* The state of a transaction on a cluster node. */
 struct gb_txn_node {
-    /* Positions in the client's input, so that one fence serves a pipeline. The owner sets the first
-     * two before each start. */
+    /* Positions in the client's input, so that one fence serves a pipeline. The owner sets the
+     * first two before each start. */
     uint64_t own_end;
     uint64_t received;
     uint64_t fenced;

@@ -201,6 +201,8 @@ enum gb_http_outcome gb_http_respond_error(struct gb_http_conn *conn, int error)
         return gb_http_respond_text(conn, 413, goblin_strerror(error));
     case GOBLIN_EKEY:
         return gb_http_respond_text(conn, 414, gb_backend_explain(backend, error));
+    case GB_BACKEND_EFOREIGN:
+        return gb_http_respond_text(conn, 421, gb_backend_explain(backend, error));
     case GOBLIN_EMETA:
         return gb_http_respond_text(conn, 431, goblin_strerror(error));
     case GOBLIN_EUNORDERED:
