@@ -50,6 +50,11 @@ static int on_effect(void *arg, const struct gb_effect *effect, struct goblin_er
     if (!page->from_store && gb_restore_is_internal_key(effect->key)) {
         return 0;
     }
+    if (restore->filter.takes != NULL && effect->key.len > 0 &&
+        !restore->filter.takes(restore->filter.arg, effect->key)) {
+        restore->filter.skipped++;
+        return 0;
+    }
     /* Durably mark the restore as unfinished before the first write. Later calls do no I/O. */
     int rc = restore->was_empty ? goblin_mark_restoring(restore->data.store, true) : 0;
     if (rc < 0) {

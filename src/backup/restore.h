@@ -19,6 +19,12 @@ struct gb_restore {
     uint64_t skipped_version; /* the store's own versions are known to be above this one */
     /* The store gets a mark, because a part of the backup could pass for all of it. */
     bool was_empty;
+    /* Set after gb_restore_init to restore only some keys. */
+    struct gb_restore_filter {
+        bool (*takes)(const void *arg, struct goblin_slice key); /* NULL: all */
+        const void *arg;
+        uint64_t skipped; /* records */
+    } filter;
 };
 
 /* Prepares a restore. With `store` NULL, the backup is only checked. Returns -EEXIST if the store

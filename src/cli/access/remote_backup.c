@@ -193,9 +193,12 @@ int gb_remote_backup_restore(const struct gb_client_server *server,
                                  .write = on_response_body,
                                  .wanted_status = GB_CLIENT_ANY_STATUS,
                                  .arg = &transfer});
+    if (rc == 200) {
+        gb_explain_set(error, "%.*s", (int)strcspn(transfer.response, "\r\n"), transfer.response);
+    }
     if (rc >= 0) {
-        rc = rc == 204 ? gb_backup_parser_finish(&transfer.parser, result, error)
-                       : explain_status(&transfer, rc);
+        rc = rc == 200 || rc == 204 ? gb_backup_parser_finish(&transfer.parser, result, error)
+                                    : explain_status(&transfer, rc);
     }
     gb_backup_parser_fini(&transfer.parser);
     return rc;

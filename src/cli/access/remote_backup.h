@@ -13,7 +13,7 @@ int gb_remote_backup_save(const struct gb_client_server *server,
                           struct goblin_backup_result *result, struct goblin_error *error);
 
 /* Uploads the backup from options->read to a standalone server. Returns 0 or an explained error:
- * -EEXIST if the server's store is not empty. */
+ * -EEXIST if the server's store is not empty. After a success, `error` may hold a warning. */
 int gb_remote_backup_restore(const struct gb_client_server *server,
                              const struct goblin_restore_options *options,
                              struct goblin_backup_result *result, struct goblin_error *error);

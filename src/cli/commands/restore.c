@@ -365,6 +365,9 @@ static enum gb_exit verify_or_restore(struct restoring *restoring)
         rc = gb_remote_backup_restore(call->remote, &restoring->options, &restoring->result,
                                       &restoring->error);
         gb_progress_clear(&restoring->progress);
+        if (rc >= 0 && restoring->error.text[0] != '\0') {
+            (void)gb_print_error(GB_EXIT_OK, "warning: %s", restoring->error.text);
+        }
         return rc < 0 ? report_failure(restoring, rc, "; the restore is not complete") : GB_EXIT_OK;
     }
     const char *dir = call->operands[1];

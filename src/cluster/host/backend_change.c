@@ -51,6 +51,7 @@ struct gb_kv_op gb_backend_op_of(const struct gb_loop *loop, const struct gb_cha
         op.meta = options->meta;
         op.flags = options->flags;
         op.marks = options->marks;
+        op.options |= (change->keeps & GB_BACKEND_USE_RESERVE) != 0 ? GB_KV_USE_RESERVE : 0u;
         /* A leader that reads only format 1 does not know GB_KV_KEEP_TTL, and one before 0.5
          * ignores GB_KV_KEEP_MARKS. In a cluster, flags and values change only with the version. */
         if (gb_run_cluster_of(loop->backend)->view.leader_format > 1) {

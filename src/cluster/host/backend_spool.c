@@ -181,7 +181,8 @@ void gb_backend_spool_commit(struct gb_backend *backend, struct gb_stream *strea
         .key = stream->key,
         .value = gb_codec_slice(&spool->bytes),
         .options = stream->options,
-        .keeps = stream->keeps & GOBLIN_KEEP_EXPIRY, /* all that a put in parts can keep */
+        /* A put in parts takes no others. */
+        .keeps = stream->keeps & (GOBLIN_KEEP_EXPIRY | GB_BACKEND_USE_RESERVE),
         .done = on_committed,
         .arg = stream,
         .loop = stream->loop,

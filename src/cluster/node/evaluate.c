@@ -169,7 +169,7 @@ static int evaluate_once(struct gb_evaluation *eval, const struct gb_usage *befo
     }
     rc = evaluate_request(eval);
     rc = rc >= 0 && has_client_id ? gb_evaluate_store_response(eval, key) : rc;
-    return rc < 0 ? rc : gb_evaluate_check_quota(eval->node, before);
+    return rc < 0 ? rc : gb_evaluate_check_quota(eval, before);
 }
 
 /* Returns the context for the leader's next write, with the current time and the next version. */

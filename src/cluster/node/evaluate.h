@@ -64,7 +64,7 @@ struct gb_usage {
 struct gb_usage gb_evaluate_usage(const struct gb_node *node);
 /* Checks the growth since `earlier` against the quota. Returns 0, -ENOSPC if the users' keys exceed
  * the quota, or -EBUSY if stored responses take the space. */
-int gb_evaluate_check_quota(const struct gb_node *node, const struct gb_usage *earlier);
+int gb_evaluate_check_quota(const struct gb_evaluation *eval, const struct gb_usage *earlier);
 
 /* Builds the internal key that holds the last response for the request's client id and slot. */
 struct goblin_slice gb_evaluate_response_key(unsigned char key[GB_RESPONSE_KEY_MAX],

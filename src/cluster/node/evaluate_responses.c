@@ -60,8 +60,11 @@ struct gb_usage gb_evaluate_usage(const struct gb_node *node)
     return (struct gb_usage){node->leading.state.totals, node->leading.responses};
 }
 
-int gb_evaluate_check_quota(const struct gb_node *node, const struct gb_usage *earlier)
+int gb_evaluate_check_quota(const struct gb_evaluation *eval, const struct gb_usage *earlier)
 {
+    const struct gb_node *node = eval->node;
+    const bool uses_reserve =
+        eval->request->op_count > 0 && (eval->request->ops[0].options & GB_KV_USE_RESERVE) != 0;
     const struct gb_usage usage = gb_evaluate_usage(node);
     struct measure before[MEASURES];
     struct measure after[MEASURES];
@@ -73,7 +76,9 @@ int gb_evaluate_check_quota(const struct gb_node *node, const struct gb_usage *e
         /* Only growth is refused: of the users' objects beyond the quota, of the responses beyond
          * their allowance, or of both together beyond the quota plus EXTRA_PERCENT. */
         uint64_t used = at->all - at->answers;
-        if (used > before[i].all - before[i].answers && used > at->quota) {
+        const bool is_full =
+            uses_reserve ? at->all * 100 > at->quota * (100 + EXTRA_PERCENT) : used > at->quota;
+        if (used > before[i].all - before[i].answers && is_full) {
             return -ENOSPC;
         }
         if ((at->answers > before[i].answers && at->answers > allowance_of(at)) ||

@@ -8,6 +8,7 @@
 #include <goblin/stats.h>
 
 #include "base/assert.h"
+#include "base/parts.h"
 #include "cluster/node/fetch.h"
 
 #define STOP_SCAN (GOBLIN_OK + 1) /* returned by the callback to end the scan */
@@ -37,7 +38,7 @@ static int add_key(void *arg, struct goblin_slice key, const struct goblin_info 
         listing->error = ++listing->expired > node->options.range_expired_max ? -EAGAIN : 0;
         return listing->error < 0 ? STOP_SCAN : 0;
     }
-    if (gb_kv_is_internal(key)) {
+    if (gb_kv_is_internal(key) || gb_parts_is_part(key, info->marks, info->flags)) {
         return 0;
     }
     struct gb_kv_result result = {

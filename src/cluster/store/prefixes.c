@@ -21,6 +21,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/parts.h"
 
 /* The watches of one prefix. There is at least one, in either list. */
 struct gb_prefix_group {
@@ -261,7 +262,8 @@ void gb_prefixes_on_change(struct gb_prefixes *prefixes, const struct gb_effect 
             next = LIST_NEXT(at, link);
             end_group(prefixes, at);
         }
-    } else if (prefixes->table.count > 0 && !gb_kv_is_internal(effect->key)) {
+    } else if (prefixes->table.count > 0 && !gb_kv_is_internal(effect->key) &&
+               !gb_parts_is_part(effect->key, effect->info.marks, effect->info.flags)) {
         handle_change(prefixes, effect);
     }
 }

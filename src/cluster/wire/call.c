@@ -53,6 +53,9 @@ static void encode_op(struct gb_outbuf *out, const struct gb_kv_op *op)
 /* Returns the message format that a leader needs for the operation; 0: any. */
 static unsigned format_of(const struct gb_kv_op *op)
 {
+    if ((op->options & GB_KV_USE_RESERVE) != 0) {
+        return 5;
+    }
     if ((op->options & GB_KV_NEXT_WRITE) != 0) {
         return 4;
     }
@@ -213,13 +216,14 @@ int gb_call_decode_part(struct gb_call_part *part, struct gb_kv_request *request
     }
     int rc = gb_call_decode(request, (struct goblin_slice){in.at, in.left}, scratch);
     /* The write must be a single PUT with no conditions, no client id, and no options other than
-     * those for the TTL. */
+     * those for the TTL and the reserve. */
     if (rc < 0 || request->op_count != 1 || request->condition_count + request->client.len > 0) {
         return rc < 0 ? rc : -EINVAL;
     }
     const struct gb_kv_op *op = request->ops;
     bool is_plain_put =
-        op->kind == GB_KV_PUT && (op->options & ~(unsigned)(GB_KV_SET_TTL | GB_KV_KEEP_TTL)) == 0;
+        op->kind == GB_KV_PUT &&
+        (op->options & ~(unsigned)(GB_KV_SET_TTL | GB_KV_KEEP_TTL | GB_KV_USE_RESERVE)) == 0;
     return is_plain_put && part->offset + op->value.len <= part->size ? 0 : -EINVAL;
 }
 

@@ -108,6 +108,8 @@ enum gb_kv_op_option {
     /* Any: begins the next of several pipelined writes, which has a version of its own. After an
      * edit with the result GOBLIN_EXISTS the request ends here, with only the results so far. */
     GB_KV_NEXT_WRITE = 1u << 11,
+    /* The first: a later request frees what this one adds, so it may exceed the quota a little. */
+    GB_KV_USE_RESERVE = 1u << 12,
 };
 
 struct gb_kv_op {
@@ -229,7 +231,7 @@ enum gb_kv_role { GB_KV_FOLLOWER, GB_KV_CANDIDATE, GB_KV_LEADER };
     X(quota_key_bytes, "the greatest total length of keys that the cluster accepts")               \
     X(peer_certificate_expiry_seconds, "the Unix time when --peer-cert expires; 0: none")          \
     X(peer_ca_certificate_expiry_seconds, "the Unix time when --peer-ca expires; 0: none")         \
-    X(max_value_bytes, "the longest value that HTTP and memcached can store")                      \
+    X(max_value_bytes, "the longest value that HTTP, memcached and Redis can store")               \
     X(complete, "0 while this node is known to lack some of the data")                             \
     X(withdrawn, "1 if this node was removed, created again or rolled back")                       \
     X(stalled, "1 while this node's disk does not answer")                                         \

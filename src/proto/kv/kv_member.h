@@ -99,7 +99,8 @@ struct gb_kv_member_status {
     uint64_t capacity_keys;
     uint64_t capacity_bytes;
     struct gb_kv_reach reach;
-    /* Where it serves Redis clients; empty: nowhere, or unknown. ":PORT" is on the peer's host. */
+    /* Where it serves Redis clients, as HOST:PORT[/TLS_PORT]; empty: nowhere, or unknown. An empty
+     * host is that of its peer address. */
     char redis[GB_KV_ADDRESS_MAX];
 };
 

@@ -133,7 +133,10 @@ static int change(struct gb_backend *backend, struct gb_loop *loop, struct gb_ch
 static int read_object(struct gb_backend *backend, struct gb_loop *loop,
                        struct goblin_request *request)
 {
-    (void)backend;
+    if (!gb_served_slots_has(backend->slots, request->key)) {
+        request->on_done(request->arg, GOBLIN_MISS, NULL);
+        return GOBLIN_OK;
+    }
     return goblin_submit(loop->reader, request);
 }
 
@@ -141,7 +144,9 @@ static int stat_object(struct gb_backend *backend, struct gb_loop *loop, struct 
                        struct goblin_info *info)
 {
     (void)loop;
-    return goblin_stat(gb_local_of(backend)->store, key, info);
+    return gb_served_slots_has(backend->slots, key)
+               ? goblin_stat(gb_local_of(backend)->store, key, info)
+               : GOBLIN_MISS;
 }
 
 /* ---- creation and dispatch ------------------------------------------------------------------ */

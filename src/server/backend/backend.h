@@ -50,6 +50,9 @@ enum gb_change_kind {
     GB_CHANGE_CLEAR = 5,
 };
 
+/* In `keeps`, for a put on a cluster: it may exceed the quota, as with GB_KV_USE_RESERVE. */
+#define GB_BACKEND_USE_RESERVE 0x10000u
+
 /* One write operation. The caller sets the members up to `arg`; the backend sets the others. */
 struct gb_change {
     enum gb_change_kind kind;
@@ -219,8 +222,10 @@ struct gb_backend_ops {
 struct gb_backend {
     const struct gb_backend_ops *ops;
     struct gb_spool spool;
-    /* Other keys are refused with GB_BACKEND_EFOREIGN; NULL: none. Set before the loops start. */
+    /* Other keys read as misses, and a put gets GB_BACKEND_EFOREIGN. NULL: all keys are served.
+     * Set before the loops start. */
     const struct gb_served_slots *slots;
+    _Atomic unsigned restores; /* of backups, in progress; sequentially consistent */
 };
 
 struct gb_log;

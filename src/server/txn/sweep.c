@@ -137,7 +137,9 @@ static void run_step(struct gb_txn *txn)
     } else if (sweep->suspects.count == 0 || !gb_txn_expect_writes(txn)) {
         return;
     }
-    remove_unused(sweep);
+    if (txn->loop->backend->restores == 0) {
+        remove_unused(sweep);
+    }
 }
 
 static void undo_step(struct gb_txn *txn)

@@ -8,7 +8,8 @@
  * CPU. A step collects the keys that look incomplete, and checks them again under their locks. It
  * reads nothing from the drive. In a cluster, the leader does that for all nodes.
  *
- * Invariant: Store mode removes nothing while a drive is missing, since that may hold the rest.
+ * Invariants: Store mode removes nothing while a drive is missing, since that may hold the rest.
+ * Nothing is removed during a restore: a cluster's backup has owners and parts in any order.
  *
  * Threads: the loop's.
  */

@@ -123,7 +123,10 @@ void gb_txn_forget_reads(struct gb_txn *txn)
 void gb_txn_look_up(struct gb_txn *txn, struct gb_txn_key *key)
 {
     const struct goblin_info *info = &key->info;
-    const int rc = gb_backend_stat(txn->loop, gb_txn_name(key), &key->info);
+    /* A transaction that was admitted keeps its keys if their slot leaves meanwhile. */
+    const int rc = gb_txn_is_on_node(txn)
+                       ? gb_backend_stat(txn->loop, gb_txn_name(key), &key->info)
+                       : goblin_stat(txn->loop->store, gb_txn_name(key), &key->info);
     if (rc == GB_KV_EUNAVAILABLE) {
         gb_txn_fail(txn, rc);
     }

@@ -169,6 +169,8 @@ static int replicate_part(struct gb_txn *txn, const struct gb_txn_key *owner,
                               .options = {.condition = GOBLIN_IF_ABSENT,
                                           .flags = gb_parts_flags(part->id),
                                           .marks = GB_PARTS_MARKS},
+                              .keeps =
+                                  part->effect == GB_TXN_PART_REPLACES ? GB_BACKEND_USE_RESERVE : 0,
                               .fill = part->fill,
                               .arg = part->arg};
     struct gb_txn_key *key = gb_txn_open(txn, name);

@@ -8,7 +8,7 @@ import subprocess
 import urllib.error
 
 from mapped import SLOTS, goblin, new_fleet, read_owners, slot_of
-from resp import MIB, Client, expect, expect_error, run_tests
+from resp import MIB, Client, expect, expect_error, new_site, run_tests
 from launch import metric_in, until
 
 SEED = int(os.environ.get("GOBLIN_SEED", 1))
@@ -51,6 +51,12 @@ def test_no_protocol_stores_a_foreign_key(site):
             raise AssertionError(site.http("a", method="PUT", data=b"x").status)
         except urllib.error.HTTPError as error:
             assert error.code == 421 and b"--redis-slots" in error.read()
+        with new_site() as source:
+            source.start()("MSET", "a", "old", "c", "kept")
+            goblin("backup", "--server", source.process.addresses["http"], site.directory + "/backup")
+        done = goblin("restore", "--server", cache.process.addresses["http"], site.directory + "/backup")
+        assert done.returncode == 0 and "were left out" in done.stderr, done
+        expect(redis.pipeline(["DBSIZE"], ["GETDEL", "c"]), [1, b"kept"])
         expect((redis("DBSIZE"), memcached(b"set b 0 0 1\r\nx"), redis("GET", "b")), (0, b"STORED", b"x"))
         expect(redis.pipeline(["MULTI"], ["SET", "b", 2]), ["OK", "QUEUED"])
         cache.redis = Client(cache.port)
@@ -78,6 +84,23 @@ def test_a_slot_returns_without_what_was_stored_offline(site):
         expect(cache.redis("SCARD", "b"), 0)
 
 
+def test_no_protocol_reads_a_slot_before_it_is_clean(site):
+    with new_fleet(site.directory, 2) as fleet:
+        cache = fleet.caches[0]
+        fleet.publish([cache])
+        cache.start()
+        site.process = cache.process
+        expect(cache.redis("SET", "a", "old"), "OK")
+        os.mkdir(cache.base + "/SLOTS.new")  # stops the cleaning
+        fleet.publish(fleet.caches)
+        fleet.publish([cache])
+        until(lambda: "slots_not_cleaned" in cache.log())
+        cache.redis.send(["GET", "a"])
+        expect(site.memcached()(b"get a"), b"END")
+        os.rmdir(cache.base + "/SLOTS.new")
+        assert (reply := cache.redis.read()) is None or reply.startswith("TRYAGAIN"), reply
+
+
 def test_random_maps_and_kills(site):
     """A read gives the last acknowledged value or a miss, and a miss only after the key's slot has moved, or its
     cache has skipped a generation."""
@@ -99,11 +122,13 @@ def test_random_maps_and_kills(site):
                 if not cache.process and rng.random() < 0.6:
                     cache.start()
                 if cache.process:
-                    if fleet.generation > seen.get(cache, fleet.generation) + 1:
-                        values = {key: value for key, value in values.items() if fleet.owner(key) is not cache}
-                        counts["skips"] += 1
                     keys = [key for key in KEYS if fleet.owner(key) is cache]
-                    expect(cache.redis.pipeline(*(["GET", key] for key in keys)), [values.get(key) for key in keys])
+                    found = cache.redis.pipeline(*(["GET", key] for key in keys))
+                    # A kill can come before the cache has recorded a map that it has read.
+                    if fleet.generation > seen.get(cache, fleet.generation) + 1 and not any(found):
+                        values = {key: value for key, value in values.items() if key not in keys}
+                        counts["cold starts"] += 1
+                    expect(found, [values.get(key) for key in keys])
                     expect(sorted(cache.redis("KEYS", "*")), sorted(key.encode() for key in keys if key in values))
                     seen[cache] = fleet.generation
                     counts["hits"] += sum(key in values for key in keys)

@@ -36,6 +36,7 @@ struct gb_http_backup {
 
     /* For a restore. `received` collects body bytes for the next job, and `body_begun` is set once
      * the client may send the body. */
+    _Atomic unsigned *restores; /* the count that includes it; NULL: none */
     struct gb_restore restore;
     struct gb_outbuf received;
     bool body_begun;
@@ -62,6 +63,9 @@ void gb_http_backup_clean(struct gb_http_conn *conn)
     struct gb_http_backup *backup = conn->request.backup;
     if (backup == NULL || backup->running) {
         return;
+    }
+    if (backup->restores != NULL) {
+        --*backup->restores;
     }
     gb_dump_destroy(backup->dump);
     gb_restore_fini(&backup->restore);
@@ -153,6 +157,11 @@ static enum gb_http_outcome step_backup(struct gb_http_backup *backup)
 
 /* ---- restore ------------------------------------------------------------------------------- */
 
+static bool is_served(const void *slots, struct goblin_slice key)
+{
+    return gb_served_slots_has(slots, key);
+}
+
 /* Prepares the restore; any query other than plain "restore" permits overwriting. Runs on a
  * worker. */
 static void begin_restore(struct gb_job *job)
@@ -160,6 +169,8 @@ static void begin_restore(struct gb_job *job)
     struct gb_http_backup *backup = (struct gb_http_backup *)(void *)job;
     backup->result = gb_restore_init(&backup->restore, backup->conn->http->loop->store,
                                      !query_is(&backup->conn->request, "restore"), &backup->error);
+    backup->restore.filter =
+        (struct gb_restore_filter){is_served, backup->conn->http->loop->backend->slots, 0};
 }
 
 /* Applies the collected bytes to the store, and finishes the restore if the body has ended. Runs on
@@ -189,6 +200,10 @@ static int restore_error_status(int rc)
 static enum gb_http_outcome respond_restore(struct gb_http_backup *backup)
 {
     int rc = backup->result;
+    if (rc >= 0 && backup->restore.filter.skipped > 0) {
+        return gb_http_respond_text(backup->conn, 200,
+                                    "the keys in the slots of other servers were left out");
+    }
     if (rc >= 0) {
         return gb_http_respond(backup->conn, 204, gb_http_response_empty(backup->conn));
     }
@@ -203,6 +218,8 @@ static enum gb_http_outcome step_restore(struct gb_http_backup *backup, struct g
 {
     if (backup->job.run == NULL) {
         /* First call: no job has run yet. */
+        backup->restores = &backup->conn->http->loop->backend->restores;
+        ++*backup->restores;
         submit_job(backup, GB_JOB_WALK, begin_restore);
     } else if (input->len == 0 && (backup->result < 0 || backup->ended)) {
         return respond_restore(backup);

@@ -61,7 +61,7 @@ static bool find_layout(struct layout *layout, struct gb_redis_call *call)
         return false;
     }
     if (gb_txn_is_on_node(call->txn)) {
-        gb_redis_list_members(call->txn->loop, members);
+        gb_redis_find_members(call, members);
     } else {
         *members = (struct gb_redis_members){
             .list = {gb_redis_own_server(call)}, .count = 1, .own = 1, .has_leader = true};

@@ -135,7 +135,7 @@ static void print_replication(struct report *report)
 {
     struct gb_redis_members members = {.count = 0};
     if (gb_txn_is_on_node(report->call->txn)) {
-        gb_redis_list_members(report->loop, &members);
+        gb_redis_find_members(report->call, &members);
     }
     const bool is_master = gb_redis_is_master(report->call);
     print(report, "role:%s\r\n", is_master ? "master" : "slave");

@@ -55,7 +55,7 @@ static bool begin(struct gb_redis_call *call, struct gb_redis_members *members)
 {
     const char *name = call->redis->options.name;
     call->client->purpose = GB_REDIS_FOR_SENTINEL;
-    gb_redis_list_members(call->txn->loop, members);
+    gb_redis_find_members(call, members);
     return call->argc < 3 || (call->argv[2].len == strlen(name) &&
                               memcmp(call->argv[2].data, name, strlen(name)) == 0);
 }
@@ -116,7 +116,7 @@ static void run_role(struct gb_redis_call *call)
 {
     struct gb_redis_members members = {.count = 1, .own = 1, .has_leader = true};
     if (gb_txn_is_on_node(call->txn)) {
-        gb_redis_list_members(call->txn->loop, &members);
+        gb_redis_find_members(call, &members);
     }
     if (!gb_redis_is_master(call)) {
         gb_reply_array(call, 5);

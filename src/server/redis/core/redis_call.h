@@ -72,7 +72,7 @@ struct gb_redis {
     uint8_t command_slots[512]; /* a hash table of their positions plus one */
     bool is_packed;             /* the store has the packed index */
     _Atomic uint64_t last_client_id;
-    char address[GB_SLOTS_ADDRESS_MAX]; /* for clients; ":PORT" for a wildcard; may be empty */
+    char address[GB_SLOTS_ADDRESS_MAX];               /* as in struct gb_kv_member_status */
     const char *addresses[GB_LOOP_LISTENERS_MAX + 2]; /* that the map may have for this server */
     struct gb_slot_keeper *keeper;                    /* NULL: no map */
     struct gb_redis_cursors *cursors;
@@ -88,6 +88,7 @@ struct gb_redis {
 struct gb_redis_server {
     char host[GB_SLOTS_ADDRESS_MAX]; /* without brackets */
     unsigned port;
+    unsigned tls_port; /* the same, unless a node has listeners of both kinds */
 };
 
 /* A loop's view of the cluster's leader (session/redis_leader.c). */

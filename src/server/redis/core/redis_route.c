@@ -19,7 +19,9 @@ struct gb_redis_server gb_redis_server_at(const char *address)
     struct gb_address parts;
     if (gb_address_split(&parts, address, strlen(address))) {
         (void)snprintf(server.host, sizeof(server.host), "%.*s", parts.host_len, parts.host);
-        server.port = (unsigned)strtoul(parts.port, NULL, 10);
+        char *end = NULL;
+        server.port = (unsigned)strtoul(parts.port, &end, 10);
+        server.tls_port = *end == '/' ? (unsigned)strtoul(end + 1, NULL, 10) : server.port;
     }
     return server;
 }
@@ -36,6 +38,7 @@ struct gb_redis_server gb_redis_own_server(const struct gb_redis_call *call)
                      NI_NUMERICHOST) != 0)) {
         (void)snprintf(server.host, sizeof(server.host), "127.0.0.1");
     }
+    server.port = gb_redis_port_for(call->peer, &server);
     return server;
 }
 
@@ -84,6 +87,19 @@ void gb_redis_list_members(const struct gb_loop *loop, struct gb_redis_members *
     }
 }
 
+unsigned gb_redis_port_for(const struct gb_redis_peer *peer, const struct gb_redis_server *server)
+{
+    return gb_conn_listener(peer->conn)->tls ? server->tls_port : server->port;
+}
+
+void gb_redis_find_members(const struct gb_redis_call *call, struct gb_redis_members *out)
+{
+    gb_redis_list_members(call->txn->loop, out);
+    for (unsigned i = 0; i < out->count; i++) {
+        out->list[i].port = gb_redis_port_for(call->peer, &out->list[i]);
+    }
+}
+
 /* ---- commands ------------------------------------------------------------------------------- */
 
 /* Returns the server of a slot. Its port is 0 if that is this one, or unknown. */
@@ -105,18 +121,20 @@ static struct gb_redis_server find_owner(const struct gb_redis *redis, const str
     return members.has_leader && members.own != 1 ? members.list[0] : owner;
 }
 
-const char *gb_redis_route_redirect(const struct gb_redis *redis, const struct gb_loop *loop,
-                                    unsigned slot, char text[GB_REPLY_ERROR_MAX])
+const char *gb_redis_route_redirect(const struct gb_redis *redis, const struct gb_redis_peer *peer,
+                                    char text[GB_REPLY_ERROR_MAX])
 {
+    const unsigned slot = peer->slot;
     if (slot >= GB_SLOTS) {
         return "READONLY You can't write against a read only replica.";
     }
-    const struct gb_redis_server owner = find_owner(redis, loop, slot);
+    const struct gb_redis_server owner = find_owner(redis, gb_conn_loop(peer->conn), slot);
     if (owner.port == 0) {
         return redis->keeper != NULL ? "TRYAGAIN the slot map has just changed"
                                      : GB_REDIS_CLUSTER_DOWN;
     }
-    (void)snprintf(text, GB_REPLY_ERROR_MAX, "MOVED %u %s:%u", slot, owner.host, owner.port);
+    (void)snprintf(text, GB_REPLY_ERROR_MAX, "MOVED %u %s:%u", slot, owner.host,
+                   gb_redis_port_for(peer, &owner));
     return text;
 }
 
@@ -175,8 +193,7 @@ bool gb_redis_route_admit(struct gb_redis_call *call, struct gb_redis_needs need
         return gb_txn_is_running(call->txn);
     }
     char text[GB_REPLY_ERROR_MAX];
-    return gb_reply_error(call, "%s",
-                          gb_redis_route_redirect(call->redis, call->txn->loop, slot, text));
+    return gb_reply_error(call, "%s", gb_redis_route_redirect(call->redis, call->peer, text));
 }
 
 bool gb_redis_route_admit_inner(struct gb_redis_call *call)

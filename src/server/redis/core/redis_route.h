@@ -20,9 +20,9 @@ void gb_redis_route_add(struct gb_redis_needs *needs, const struct gb_redis_call
 bool gb_redis_route_admit(struct gb_redis_call *call, struct gb_redis_needs needs);
 /* The same for a command that a script calls. */
 bool gb_redis_route_admit_inner(struct gb_redis_call *call);
-/* Returns the error for a command that belongs elsewhere, in `text` if necessary. */
-const char *gb_redis_route_redirect(const struct gb_redis *redis, const struct gb_loop *loop,
-                                    unsigned slot, char text[GB_REPLY_ERROR_MAX]);
+/* Returns the error for a peer's command that belongs elsewhere, in `text` if necessary. */
+const char *gb_redis_route_redirect(const struct gb_redis *redis, const struct gb_redis_peer *peer,
+                                    char text[GB_REPLY_ERROR_MAX]);
 
 /* The members of a Raft cluster that serve Redis and are ready, with the leader first. */
 struct gb_redis_members {
@@ -37,6 +37,10 @@ struct gb_redis_members {
 
 /* Threads: any. */
 void gb_redis_list_members(const struct gb_loop *loop, struct gb_redis_members *out);
+/* The same, with the ports for this client. */
+void gb_redis_find_members(const struct gb_redis_call *call, struct gb_redis_members *out);
+unsigned gb_redis_port_for(const struct gb_redis_peer *peer, const struct gb_redis_server *server);
+/* Parses HOST:PORT or HOST:PORT/TLS_PORT. */
 struct gb_redis_server gb_redis_server_at(const char *address);
 /* Returns the address of a server that is no node, as this client can reach it. */
 struct gb_redis_server gb_redis_own_server(const struct gb_redis_call *call);

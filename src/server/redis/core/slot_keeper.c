@@ -14,12 +14,13 @@
 #define STEP_KEYS 20000u
 #define RETRY_MS  5000 /* after an error of the drive */
 
-/* One run of the job. The loop sets it up, and reads it afterwards. */
+/* Each step is a job, so that other walks and scripts get their turns. */
 struct cleaning {
     struct gb_job job;
     struct gb_slot_record before;
     struct gb_slot_record after;
-    int result;
+    uint64_t cursor;
+    int result; /* GB_PENDING: more steps follow */
 };
 
 struct gb_slot_keeper {
@@ -93,18 +94,15 @@ static int remove_foreign(void *arg, struct goblin_slice key, const struct gobli
 
 static int remove_keys(struct gb_slot_keeper *keeper)
 {
-    const struct cleaning *cleaning = &keeper->cleaning;
+    struct cleaning *cleaning = &keeper->cleaning;
     struct goblin *store = keeper->loop->store;
     if (count_slots(&cleaning->before) == 0) {
         return gb_local_clear(gb_local_of(keeper->loop->backend), 0);
     }
-    uint64_t cursor = 0;
-    int rc = GOBLIN_OK;
-    do {
-        rc = keeper->state != STOPPED
-                 ? goblin_iterate(store, &cursor, STEP_KEYS, remove_foreign, keeper)
-                 : -ECANCELED;
-    } while (rc == GOBLIN_OK && cursor != 0);
+    int rc = goblin_iterate(store, &cleaning->cursor, STEP_KEYS, remove_foreign, keeper);
+    if (rc >= 0 && cleaning->cursor != 0) {
+        return GB_PENDING;
+    }
     rc = rc < 0 ? rc : goblin_sync(store);
     /* The walk misses evicted keys, and a recovery from an older checkpoint could find them. */
     const bool gains = count_slots(&cleaning->after) > count_slots(&cleaning->before);
@@ -115,9 +113,11 @@ static void run_cleaning(struct gb_job *job)
 {
     struct gb_slot_keeper *keeper = GB_CONTAINER_OF(job, struct gb_slot_keeper, cleaning.job);
     struct cleaning *cleaning = &keeper->cleaning;
-    int rc = gb_slot_record_write(keeper->loop->context, &cleaning->before);
+    const struct gb_context *context = keeper->loop->context;
+    int rc = cleaning->cursor == 0 ? gb_slot_record_write(context, &cleaning->before) : 0;
     rc = rc < 0 ? rc : remove_keys(keeper);
-    cleaning->result = rc < 0 ? rc : gb_slot_record_write(keeper->loop->context, &cleaning->after);
+    cleaning->result =
+        rc < 0 || rc == GB_PENDING ? rc : gb_slot_record_write(context, &cleaning->after);
 }
 
 static void end_cleaning(struct gb_job *job);
@@ -151,6 +151,8 @@ static void end_cleaning(struct gb_job *job)
         gb_loop_arm(loop, &keeper->retry, loop->now_ms + RETRY_MS);
     } else if (cleaning->after.generation != keeper->map->generation) {
         begin_cleaning(keeper);
+    } else if (cleaning->result == GB_PENDING) {
+        gb_work_submit(loop->work, loop, job);
     } else {
         for (unsigned i = 0; i < GB_SLOTS_WORDS; i++) {
             keeper->served.words[i] = cleaning->after.kept[i];

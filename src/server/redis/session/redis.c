@@ -125,12 +125,16 @@ static int load_tls(struct gb_loop *loop, struct gb_redis_loop *redis_loop,
 static void find_addresses(struct gb_redis *redis, const struct gb_context *context)
 {
     const char *announce = redis->options.announce;
+    const char *tls_port = "";
     size_t count = 0;
     redis->addresses[count++] = redis->address;
     for (unsigned i = 0; announce == NULL && i < context->listener_count; i++) {
         const struct gb_listener *listener = &context->listeners[i];
         if (listener->protocol == &gb_redis_protocol && !listener->is_unix) {
             redis->addresses[count++] = listener->address;
+            if (listener->tls && tls_port[0] == '\0' && redis->keeper == NULL) {
+                tls_port = strrchr(listener->address, ':') + 1;
+            }
         }
     }
     if (announce != NULL) {
@@ -140,7 +144,8 @@ static void find_addresses(struct gb_redis *redis, const struct gb_context *cont
         const char *port = strrchr(redis->addresses[1], ':');
         const int host_len =
             gb_slots_is_address(redis->addresses[1]) ? (int)(strrchr(given, ':') - given) : 0;
-        (void)snprintf(redis->address, sizeof(redis->address), "%.*s%s", host_len, given, port);
+        (void)snprintf(redis->address, sizeof(redis->address), "%.*s%s%s%s", host_len, given, port,
+                       tls_port[0] != '\0' ? "/" : "", tls_port);
     }
 }
 

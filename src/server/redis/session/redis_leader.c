@@ -22,12 +22,14 @@ void gb_redis_leader_tell(struct gb_redis_session *session)
         gb_conn_finish(conn); /* it will ask again when it reconnects */
     } else if (seen.switches != leader->changes.switches) {
         const char *name = session->redis_loop->redis->options.name;
+        const unsigned former_port = gb_redis_port_for(&session->peer, &leader->former);
+        const unsigned port = gb_redis_port_for(&session->peer, &leader->current);
         char text[3 * GB_SLOTS_ADDRESS_MAX + 32];
         (void)snprintf(text, sizeof(text), "master %.127s %s %u", name, leader->former.host,
-                       leader->former.port);
+                       former_port);
         gb_redis_send_event(&session->peer, &session->client, "+sdown", text);
         (void)snprintf(text, sizeof(text), "%.127s %s %u %s %u", name, leader->former.host,
-                       leader->former.port, leader->current.host, leader->current.port);
+                       former_port, leader->current.host, port);
         gb_redis_send_event(&session->peer, &session->client, "+switch-master", text);
     }
     if (seen.losses != leader->changes.losses && session->client.purpose == GB_REDIS_FOR_DATA) {

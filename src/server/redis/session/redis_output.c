@@ -114,8 +114,10 @@ static enum gb_send_answer on_head(struct gb_send *send, int result, const struc
         bool is_resp3 = gb_send_tag(send)[TAG_PROTOCOL] == 3;
         (void)snprintf(text, sizeof(text), is_resp3 ? "_\r\n" : "$-1\r\n");
     } else if (result == GOBLIN_MISS) {
-        (void)snprintf(text, sizeof(text),
-                       "-TRYAGAIN the value was replaced before it was sent\r\n");
+        /* A client would repeat the writes of any other command. */
+        const struct gb_redis_command *command = (void *)(uintptr_t)gb_send_tag(send)[TAG_COMMAND];
+        (void)snprintf(text, sizeof(text), "-%s the value was replaced before it was sent\r\n",
+                       command != NULL && command->flags == GB_REDIS_READS ? "TRYAGAIN" : "ERR");
     } else {
         (void)snprintf(text, sizeof(text), "-ERR %s\r\n",
                        gb_backend_explain_read(loop->backend, result, reason));

@@ -73,14 +73,13 @@ static const char *explain_failure(const struct gb_redis_session *session, const
     const struct gb_txn *txn = &session->txn;
     const char *text = gb_reply_explain(txn->error);
     if (txn->error == GB_KV_ENOTLEADER || txn->error == GB_BACKEND_EFOREIGN) {
-        text = gb_redis_route_redirect(session->redis_loop->redis, txn->loop, session->peer.slot,
-                                       buffer);
+        text = gb_redis_route_redirect(session->redis_loop->redis, &session->peer, buffer);
     }
     /* Clients take the other codes of a cluster to mean that nothing was written. */
-    if (gb_txn_is_on_node(txn) && txn->mode == GB_TXN_IN_PIECES) {
-        text = NULL;
-    }
-    *code = text != NULL ? "" : "ERR ";
+    const bool needs_err =
+        text != NULL && txn->mode == GB_TXN_IN_PIECES && !gb_has_prefix(text, "ERR") &&
+        (gb_txn_is_on_node(txn) || session->redis_loop->redis->options.speaks_cluster);
+    *code = text == NULL || needs_err ? "ERR " : "";
     return text != NULL ? text : gb_backend_explain(txn->loop->backend, txn->error);
 }
 

@@ -1,5 +1,6 @@
 """What Redis commands do on a cluster whose leader stays."""
 import contextlib
+import os
 import random
 import signal
 import sys
@@ -7,7 +8,7 @@ import time
 
 from nodes import Program, until
 from observe import metric
-from resp import MIB, Client, Error, expect, expect_error, in_parallel
+from resp import MIB, Client, Error, expect, expect_error, in_parallel, new_site
 from setups import steady_cluster
 
 
@@ -176,6 +177,18 @@ def test_large_collections_are_whole_and_leave_nothing(leader, follower):
     until('the sweep', lambda: hidden_keys(leader) == 0)
 
 
+def test_a_slow_restore_of_a_backup_keeps_large_collections(leader, _):
+    client, backup = connect(leader), leader.dir + '.backup'
+    for key in range(20):
+        expect(client('SADD', key, *range(9000)), 9000)
+    leader.program.run('cluster', 'backup', backup, '--server', leader.at('http'))
+    with new_site() as site:
+        restored = site.start('--store-mode', 'store')
+        leader.program.run('restore', '--server', site.process.addresses['http'], backup,
+                           '--rate', os.path.getsize(backup) // 4)
+        expect(restored.pipeline(*(['SCARD', key] for key in range(20))), [9000] * 20)
+
+
 def test_flushes(leader, follower):
     client, reader = connect(leader), connect(follower)
     for database in 0, 3:
@@ -187,7 +200,9 @@ def test_flushes(leader, follower):
 
 def test_a_full_quota_fails_only_the_writes_that_exceed_it(leader, _):
     client, other = connect(leader), connect(leader)
-    for size in MIB, 20000:
+    members = [f'{number:040}' for number in range(5000)]
+    expect(client('SADD', 's', *members), 5000)
+    for size in MIB, 20000, 500:
         for number in range(10000):
             if isinstance(reply := client('SET', f'{size}-{number}', bytes(size)), Error):
                 break
@@ -198,6 +213,7 @@ def test_a_full_quota_fails_only_the_writes_that_exceed_it(leader, _):
     expect_error(big, 'OOM')
     expect_error(pipelined, 'OOM')
     expect((small, removal, client('EXISTS', 'big')), ('OK', MIB - 1, 0))
+    expect([client('SREM', 's', *members[start:start + 50]) for start in range(0, 5000, 50)], [50] * 100)
 
 
 def main():

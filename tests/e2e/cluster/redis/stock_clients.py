@@ -66,7 +66,7 @@ class Counters(contextlib.ExitStack):
 def through_failovers(program, work, lines, listener='redis', variables={}, **options):
     ports = free_ports()
     nodes = [Node(program, n, f'{work}/{listener}-{n}').configure(
-        ports, listener, auth_file=f'{work}/passwords', election_timeout='1s', **options) for n in (1, 2, 3)]
+        ports, *{'redis', listener}, auth_file=f'{work}/passwords', election_timeout='1s', **options) for n in (1, 2, 3)]
     for node in nodes:
         node.init('--size=128M', *(f'--member={member.id}={member.at("peer-listen")}' for member in nodes))
         node.start()
