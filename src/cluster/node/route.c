@@ -169,6 +169,17 @@ static void expire_queue(struct gb_node *node, struct gb_calls *calls, int64_t n
     }
 }
 
+/* Gives the cluster one election timeout to decide the writes that end with their term. */
+static void shorten_writes(struct gb_node *node, const struct gb_calls *calls)
+{
+    const int64_t soon_ms = node->now_ms + node->options.election_ms;
+    for (struct gb_call *call = calls->first; call != NULL; call = call->next) {
+        if (call->ends_with_term && call->deadline_ms > soon_ms) {
+            call->deadline_ms = soon_ms;
+        }
+    }
+}
+
 void gb_route_expire(struct gb_node *node, int64_t now_ms)
 {
     /* A replaced leader responds at once if it can be reached, and otherwise never. So shorten the
@@ -179,6 +190,10 @@ void gb_route_expire(struct gb_node *node, int64_t now_ms)
         if (call->term < node->journal.head.term && call->deadline_ms > soon_ms) {
             call->deadline_ms = host->can_send(host->arg, call->to) ? soon_ms : node->now_ms;
         }
+    }
+    if (!gb_node_leads(node) && !gb_route_reaches_leader(node)) {
+        shorten_writes(node, &node->waiting);
+        shorten_writes(node, &node->proposed);
     }
     gb_fetch_dismiss(node, now_ms);
     expire_queue(node, &node->fetches.new_calls, now_ms, -EBUSY);

@@ -15,6 +15,7 @@ void gb_call_init_fence(struct gb_call *call, const struct gb_kv_request *reques
     call->kind = GB_CALL_FENCE;
     call->allow_stale = request->allow_stale;
     call->leader_only = request->leader_only;
+    call->ends_with_term = request->ends_with_term;
     call->known_version = request->known_version;
     call->timeout_ms = request->timeout_ms == 0
                            ? TIMEOUT_MS_MAX

@@ -38,6 +38,7 @@ struct gb_call {
     /* These four come from struct gb_kv_request. The timeout is capped. */
     bool allow_stale;
     bool leader_only;
+    bool ends_with_term;
     uint64_t known_version;
     uint32_t timeout_ms;
     unsigned format;           /* the message format that the leader must support; 0: any */

@@ -46,6 +46,7 @@ bool gb_txn_check_epoch(struct gb_txn *txn)
 static void end_fence(struct gb_txn *txn, int result)
 {
     GB_ASSERT(txn->node.received >= txn->node.own_end);
+    txn->node.fence.done = NULL;
     txn->node.fenced = result == GOBLIN_OK ? txn->node.received : 0;
     txn->status = result == GOBLIN_OK ? GB_TXN_NEEDS_WORKER : GB_TXN_FAILED;
     txn->error = result;

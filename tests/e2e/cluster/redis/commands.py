@@ -41,6 +41,17 @@ def test_followers_read_but_write_nothing(leader, follower):
     expect(writer('GET', 'a'), b'199')
 
 
+def test_a_slow_read_of_two_keys_is_not_torn(leader, follower):
+    script = "local a = redis.call('get', 'a') for i = 1, 3e7 do end return {a, redis.call('get', 'b')}"
+    for node in leader, follower:
+        writer, reader = connect(leader), connect(node)
+        expect(writer('MSET', 'a', 0, 'b', 0), 'OK')
+        reader.send(['EVAL_RO', script, 0])
+        time.sleep(0.05)
+        expect(writer('MSET', 'a', 1, 'b', 1), 'OK')
+        assert (values := reader.read()) in ([b'0', b'0'], [b'1', b'1']), values
+
+
 def test_clients_of_one_counter_share_commits(leader, _):
     clients, numbers = [connect(leader) for _ in range(32)], []
 

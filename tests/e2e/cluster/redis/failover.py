@@ -1,5 +1,6 @@
 """How Redis clients find the leader, as with Sentinel and as with Redis Cluster."""
 import contextlib
+import select
 import signal
 import socket
 import sys
@@ -110,11 +111,12 @@ def a_leader_that_is_cut_off_claims_nothing(nodes, network):
     """Only a plain ERR may leave a write's outcome open, because clients repeat the others."""
     for attempt in range(20):
         old = settle(nodes)
-        writer = connect(old)
+        writer, waiter = connect(old), connect(old)
         if writer('SET', 'k', 'old') != 'OK':
             continue
         network.partition([old])
         writer.send(['INCR', f'n{attempt}'])
+        waiter.send(['GET', 'k'])
         new = settle([node for node in nodes if node is not old])
         until('a write', lambda: connect(new)('SET', 'k', 'new') == 'OK')
         reader = connect(old)
@@ -122,7 +124,9 @@ def a_leader_that_is_cut_off_claims_nothing(nodes, network):
         expect_error(connect(old)('SET', 'k', 'lost'), 'READONLY')
         expect(connect(old)('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', 'mymaster'), None)
         with contextlib.suppress(ConnectionError):  # it may have stepped down first
-            expect_error(writer.read(), ('ERR the node lost its quorum', 'READONLY'))
+            expect_error(writer.read(), ('ERR the node lost its quorum', 'READONLY', 'CLUSTERDOWN'))
+        assert is_closed(waiter)
+        assert not select.select([reader.socket], [], [], 0)[0], 'the clients waited for the timeout of a request'
         network.heal()
         assert (value := reader.read()) == b'new' or value.startswith('CLUSTERDOWN'), value
         return
