@@ -170,7 +170,7 @@ static int create(struct gb_backend **out, void *arg, struct goblin *store, stru
     };
     static const struct gb_backend_ops ops = {
         .count_streams = count_streams, .destroy = nothing, .replicated = &replicated};
-    static struct gb_backend backend = {&ops};
+    static struct gb_backend backend = {.ops = &ops};
     (void)arg;
     (void)store;
     (void)log;
