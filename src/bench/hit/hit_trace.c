@@ -6,6 +6,7 @@
 #include "base/macros.h"
 #include "bench/workload/source.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
@@ -94,16 +95,25 @@ static bool unquote(char **at, const char *separators)
     return strchr(separators, **at) != NULL;
 }
 
+struct separators {
+    char all[4];      /* the blanks, and then the one that is no blank */
+    const char *ends; /* those of them that end a field without quotes */
+};
+
 /* Splits a line in place. Returns the number of fields, FIELDS + 1 if there are too many, or
  * -EINVAL for a misplaced quote. */
-static int split_line(char *at, const char *separators, const char *fields[FIELDS + 1])
+static int split_line(char *at, const struct separators *by, const char *fields[FIELDS + 1])
 {
+    const char *separators = by->all;
     int count = 0;
     for (at += strspn(at, separators); count <= FIELDS && *at != '\0' && *at != '#';
          at += strspn(at, separators)) {
         fields[count] = at;
         if (*at != '"') {
-            at += strcspn(at, separators);
+            at += strcspn(at, by->ends);
+            while (isblank((unsigned char)at[-1])) {
+                at--;
+            }
         } else if (!unquote(&at, separators)) {
             return -EINVAL;
         }
@@ -121,7 +131,8 @@ static char find_declared_separator(const char *line)
 {
     const bool is_quoted = line[0] == '"';
     line += is_quoted ? 1 : 0;
-    if (strncasecmp(line, "sep=", 4) != 0 || line[4] == '\0' || strchr(",;|\t", line[4]) == NULL) {
+    if (strncasecmp(line, "sep=", 4) != 0 || line[4] == '"' ||
+        (line[4] != '\t' && !ispunct((unsigned char)line[4]))) {
         return '\0';
     }
     const char padding[] = {line[4], ' ', is_quoted ? '"' : ' ', '\0'};
@@ -131,16 +142,16 @@ static char find_declared_separator(const char *line)
     return line[4];
 }
 
-/* `separators` ends with the one that is no blank. */
-static int parse_line(struct gb_hit_trace *trace, char *line, const char *separators,
+static int parse_line(struct gb_hit_trace *trace, char *line, const struct separators *by,
                       struct goblin_error *error)
 {
+    const char *separators = by->all;
     const char *first = line + strspn(line, " \t");
     const bool is_quoted = *first == '"';
     const bool lacks_key = *first == separators[2] ||
                            (gb_has_prefix(first, "\"\"") && strchr(separators, first[2]) != NULL);
     const char *fields[FIELDS + 1] = {"", "", "", ""};
-    const int count = split_line(line, separators, fields);
+    const int count = split_line(line, by, fields);
     if (count < 0) {
         return gb_explain_fail(error, count, "a quoted field must end with its closing quote");
     }
@@ -177,14 +188,15 @@ int gb_hit_trace_read(struct gb_hit_trace *trace, FILE *file, const char *name,
                       struct goblin_error *error)
 {
     char line[GB_HIT_LINE_MAX_BYTES + 1] = "";
-    char separators[] = " \t,";
+    struct separators separators = {" \t,", separators.all};
     for (uint64_t number = 1; !feof(file); number++) {
         int rc = read_line(file, line, error);
         char *text = line + (gb_has_prefix(line, BYTE_ORDER_MARK) ? strlen(BYTE_ORDER_MARK) : 0);
         if (rc == 0 && number == 1 && find_declared_separator(text) != '\0') {
-            separators[2] = find_declared_separator(text);
+            separators.all[2] = find_declared_separator(text);
+            separators.ends = separators.all + 2;
         } else if (rc == 0) {
-            rc = parse_line(trace, text, separators, error);
+            rc = parse_line(trace, text, &separators, error);
         }
         if (rc < 0) {
             gb_explain_wrap(error, "%s:%" PRIu64, name, number);

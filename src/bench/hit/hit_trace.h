@@ -4,7 +4,7 @@
  *     KEY [SIZE [put]]
  *
  * Spaces, tabs or commas separate the fields, and a field that begins with '#' starts a comment.
- * A field may be in quotes, and a first line such as "sep=;" replaces the comma. Unlike in
+ * A field may be in quotes, and a first line such as "sep=;" replaces all three. Unlike in
  * util/csv.h, other quotes, bars and semicolons are part of a key, because URLs contain them.
  * Unlike in workload/trace.h, writes keep their place among the reads.
  *

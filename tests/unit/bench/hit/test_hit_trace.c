@@ -73,6 +73,8 @@ static void hit_trace_read__follows_a_declared_separator(void **state)
     expect("\xef\xbb\xbfsep=;;\na,b;1\n\"c;d\";2;put\na,b;;\n", "0:1 +1:2 0:1 ");
     expect("\"SEP=|\"\na|1\n", "0:1 ");
     expect("sep=;\n;1", "f:2: a key must have 1 to 4096 bytes");
+    expect("sep=;\nphoto 1 ; 5\nphoto 2\nphoto 1\n", "0:5 1:4096 0:5 ");
+    expect("sep=:\na:10\n", "0:10 ");
     expect("sep=a 1\nsep=; 2\n", "0:1 1:2 ");
 }
 
