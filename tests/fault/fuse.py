@@ -29,6 +29,14 @@ def test_long_commands_use_the_spool(site):
     expect(redis("MGET", "b", "c", "d", "e"), [VALUE + b"y", VALUE, VALUE, VALUE])
 
 
+def test_the_spool_returns_its_space(site):
+    redis = site.start()
+    expect(redis("MSET", "c", VALUE, "d", VALUE), "OK")
+    files = [fd for fd in pathlib.Path(f"/proc/{site.process.pid}/fd").iterdir() if "/store/." in os.readlink(fd)]
+    assert files, "the spool has no file"
+    until(lambda: sum(fd.stat().st_size for fd in files) == 0, "the spool to be empty")
+
+
 def test_a_kill_leaves_no_temporary_file(site):
     expect(site.start()("MSET", "c", VALUE, "d", VALUE), "OK")
     site.process.end()

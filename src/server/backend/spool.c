@@ -156,19 +156,43 @@ void gb_spool_truncate(struct gb_spool *spool, struct gb_spooled *bytes, uint64_
     bytes->len = len;
 }
 
+static int compare_descending(const void *left, const void *right)
+{
+    const uint32_t a = *(const uint32_t *)left;
+    const uint32_t b = *(const uint32_t *)right;
+    return (a < b) - (a > b);
+}
+
+/* Cuts off the free slots at the end of the file, and has the lowest used first. */
+static void shorten_locked(struct gb_spool *spool)
+{
+    uint32_t cut = 0;
+    qsort(spool->free, spool->free_count, sizeof(*spool->free), compare_descending);
+    while (cut < spool->free_count && spool->free[cut] == spool->slot_count - 1 - cut) {
+        cut++;
+    }
+    if (cut > 0 && ftruncate(spool->fd, (off_t)((spool->slot_count - cut) * SLOT_BYTES)) == 0) {
+        spool->slot_count -= cut;
+        spool->free_count -= cut;
+        memmove(spool->free, spool->free + cut, spool->free_count * sizeof(*spool->free));
+    }
+}
+
 /* Frees the first `count` slots, which hold `len` bytes. */
 static void free_slots(struct gb_spool *spool, struct gb_spooled *bytes, uint32_t count,
                        uint64_t len)
 {
-    /* Return the disk space. If the file system cannot punch holes, the slots keep their space for
-     * the next upload. */
-    for (uint32_t i = 0; i < count; i++) {
-        (void)fallocate(spool->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
-                        file_offset(bytes, i * SLOT_BYTES), (off_t)SLOT_BYTES);
+    bool has_holes = true;
+    for (uint32_t i = 0; has_holes && i < count; i++) {
+        has_holes = fallocate(spool->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+                              file_offset(bytes, i * SLOT_BYTES), (off_t)SLOT_BYTES) == 0;
     }
     (void)pthread_mutex_lock(&spool->lock);
     for (uint32_t i = 0; i < count; i++) {
         spool->free[spool->free_count++] = bytes->slots[i];
+    }
+    if (!has_holes) {
+        shorten_locked(spool);
     }
     spool->used_bytes[bytes->use] -= len;
     (void)pthread_mutex_unlock(&spool->lock);

@@ -3,7 +3,8 @@
  * goblin_writer (see backend_stream.c), and those of long buffers (spoolbuf.h).
  *
  * The file is divided into slots of equal size, and each upload has a list of slots, so any number
- * of uploads share one descriptor. A freed slot becomes a hole in the file again.
+ * of uploads share one descriptor. A freed slot becomes a hole in the file again. Where there are
+ * no holes, as on FUSE, the file is shortened instead.
  *
  * Threads: any, but only one at a time for each gb_spooled. Blocks: on file I/O.
  */
