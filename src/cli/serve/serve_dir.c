@@ -51,16 +51,13 @@ int gb_serve_dir_choose(char out[PATH_MAX], struct goblin_error *error)
 
 int gb_serve_dir_create(const char *dir, struct goblin_error *error)
 {
-    char parent[PATH_MAX];
-    (void)snprintf(parent, sizeof(parent), "%s", dir);
-    char *slash = strrchr(parent, '/');
-    if (slash != NULL && slash != parent) {
-        *slash = '\0';
-        (void)mkdir(parent, 0700); /* if this fails, the next mkdir reports the cause */
-    }
-    if (mkdir(dir, 0700) != 0 && errno != EEXIST) {
-        gb_explain_set(error, "%s: %s", dir, strerror(errno));
-        return -errno;
+    char path[PATH_MAX];
+    for (size_t len = 0; dir[len] != '\0';) {
+        len += 1 + strcspn(dir + len + 1, "/");
+        (void)snprintf(path, sizeof(path), "%.*s", (int)len, dir);
+        if (access(path, F_OK) != 0 && mkdir(path, 0700) != 0 && errno != EEXIST) {
+            return gb_explain_fail(error, -errno, "%s: %s", path, strerror(errno));
+        }
     }
     return GOBLIN_OK;
 }
