@@ -63,6 +63,14 @@ struct gb_kv_op gb_backend_op_of(const struct gb_loop *loop, const struct gb_cha
     return op;
 }
 
+struct gb_kv_request gb_backend_request_of(const struct gb_change *change,
+                                           const struct gb_kv_op *op)
+{
+    const bool ends_with_term = (change->keeps & GB_BACKEND_ENDS_WITH_TERM) != 0;
+    return (struct gb_kv_request){
+        .ops = op, .op_count = 1, .leader_only = ends_with_term, .ends_with_term = ends_with_term};
+}
+
 void gb_backend_set_change_result(struct gb_change *change, const struct gb_kv_response *response)
 {
     change->result = response->status < 0 ? response->status : GB_KV_EUNKNOWN;
@@ -108,7 +116,7 @@ int gb_backend_cluster_change(struct gb_backend *backend, struct gb_loop *loop,
     int rc = -ENOMEM;
     if (transaction != NULL) {
         *transaction = (struct gb_transaction){
-            .request = {.ops = &op, .op_count = 1}, .done = on_change_done, .arg = change};
+            .request = gb_backend_request_of(change, &op), .done = on_change_done, .arg = change};
         rc = gb_backend_transact(loop, transaction);
     }
     if (rc != GB_PENDING) {

@@ -182,7 +182,8 @@ void gb_backend_spool_commit(struct gb_backend *backend, struct gb_stream *strea
         .value = gb_codec_slice(&spool->bytes),
         .options = stream->options,
         /* A put in parts takes no others. */
-        .keeps = stream->keeps & (GOBLIN_KEEP_EXPIRY | GB_BACKEND_USE_RESERVE),
+        .keeps = stream->keeps &
+                 (GOBLIN_KEEP_EXPIRY | GB_BACKEND_USE_RESERVE | GB_BACKEND_ENDS_WITH_TERM),
         .done = on_committed,
         .arg = stream,
         .loop = stream->loop,

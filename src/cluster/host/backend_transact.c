@@ -28,7 +28,7 @@ static void on_fence_done(struct gb_local_call *local_call)
 
 int gb_backend_cluster_fence(struct gb_loop *loop, struct gb_fence *fence)
 {
-    static const struct gb_kv_request linearizable;
+    const struct gb_kv_request linearizable = {.ends_with_term = fence->ends_with_term};
     struct gb_call call = {.next = NULL};
     gb_call_init_fence(&call, &linearizable);
     if (gb_run_fence_is_satisfied(gb_run_cluster_of(loop->backend), &call)) {

@@ -53,7 +53,7 @@ static int create_call(struct upload *upload)
 {
     upload->change->value = GOBLIN_LITERAL("");
     const struct gb_kv_op op = gb_backend_op_of(upload->loop, upload->change);
-    const struct gb_kv_request request = {.ops = &op, .op_count = 1};
+    const struct gb_kv_request request = gb_backend_request_of(upload->change, &op);
     int rc = gb_kv_check(&request);
     upload->local_call = rc >= 0 ? gb_local_call_create(upload->loop, on_response, upload) : NULL;
     if (upload->local_call == NULL) {

@@ -227,6 +227,9 @@ int gb_backend_finish_edit(struct gb_loop *loop, struct gb_edit *edit,
 int64_t gb_backend_ttl_of(const struct gb_loop *loop, int64_t expires_ms);
 /* Returns the operation that performs a put, delete, touch or metadata update. */
 struct gb_kv_op gb_backend_op_of(const struct gb_loop *loop, const struct gb_change *change);
+/* Returns the request for that operation. */
+struct gb_kv_request gb_backend_request_of(const struct gb_change *change,
+                                           const struct gb_kv_op *op);
 /* Sets the result fields of a change from the response to its operation. */
 void gb_backend_set_change_result(struct gb_change *change, const struct gb_kv_response *response);
 /* Puts the first `size` bytes of `file` as the value of `change`. Returns GB_PENDING, after which

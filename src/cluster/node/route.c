@@ -19,6 +19,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 #include "cluster/node/consensus.h"
 #include "cluster/node/fetch.h"
 
@@ -169,8 +170,8 @@ static void expire_queue(struct gb_node *node, struct gb_calls *calls, int64_t n
     }
 }
 
-/* Gives the cluster one election timeout to decide the writes that end with their term. */
-static void shorten_writes(struct gb_node *node, const struct gb_calls *calls)
+/* Gives the cluster one election timeout to decide the calls that end with their term. */
+static void shorten_calls(struct gb_node *node, const struct gb_calls *calls)
 {
     const int64_t soon_ms = node->now_ms + node->options.election_ms;
     for (struct gb_call *call = calls->first; call != NULL; call = call->next) {
@@ -192,8 +193,12 @@ void gb_route_expire(struct gb_node *node, int64_t now_ms)
         }
     }
     if (!gb_node_leads(node) && !gb_route_reaches_leader(node)) {
-        shorten_writes(node, &node->waiting);
-        shorten_writes(node, &node->proposed);
+        const struct gb_calls *queues[] = {
+            &node->waiting,         &node->urgent,  &node->uploads, &node->reads.unconfirmed,
+            &node->reads.unapplied, &node->pending, &node->proposed};
+        for (size_t i = 0; i < GB_ARRAY_LEN(queues); i++) {
+            shorten_calls(node, queues[i]);
+        }
     }
     gb_fetch_dismiss(node, now_ms);
     expire_queue(node, &node->fetches.new_calls, now_ms, -EBUSY);

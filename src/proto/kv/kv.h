@@ -140,7 +140,7 @@ struct gb_kv_request {
 
     bool allow_stale; /* accept possibly outdated data; ignored if the request writes */
     bool leader_only; /* a follower responds GB_KV_ENOTLEADER instead of serving or forwarding */
-    /* A write at a leader that is cut off ends soon, so that its client can go to the next one. */
+    /* At a leader that is cut off, the request ends soon, so that its client can move on. */
     bool ends_with_term;
     uint64_t known_version; /* a stale read waits until the node has applied this version */
     uint32_t timeout_ms;

@@ -51,7 +51,9 @@ enum gb_change_kind {
 };
 
 /* In `keeps`, for a put on a cluster: it may exceed the quota, as with GB_KV_USE_RESERVE. */
-#define GB_BACKEND_USE_RESERVE 0x10000u
+#define GB_BACKEND_USE_RESERVE    0x10000u
+/* In `keeps`, likewise: only this node may lead it, and it has gb_kv_request's ends_with_term. */
+#define GB_BACKEND_ENDS_WITH_TERM 0x20000u
 
 /* One write operation. The caller sets the members up to `arg`; the backend sets the others. */
 struct gb_change {

@@ -102,6 +102,7 @@ struct gb_batch_ops {
 struct gb_fence {
     void (*done)(struct gb_fence *fence, int result); /* GOBLIN_OK, GB_KV_EUNAVAILABLE, -EBUSY */
     void *arg;
+    bool ends_with_term; /* as in struct gb_kv_request */
 };
 
 /* The state of this node's copy of the data at one moment. */

@@ -128,7 +128,7 @@ int gb_node_put(struct gb_txn *txn, struct gb_node_put *put)
                             .stream = {.key = put->key,
                                        .size = put->size,
                                        .options = put->options,
-                                       .keeps = put->keeps,
+                                       .keeps = put->keeps | GB_BACKEND_ENDS_WITH_TERM,
                                        .done = on_stream_done,
                                        .gone = on_stream_done,
                                        .arg = &upload.call},

@@ -239,7 +239,8 @@ int gb_round_commit(struct gb_round *round, struct gb_txn *txn)
         }
     }
     request.op_count = describe_writes(round, ops, gb_txn_read_clock_ms(txn));
-    request.leader_only = request.ends_with_term = request.op_count > 0;
+    request.leader_only = request.op_count > 0;
+    request.ends_with_term = true;
     GB_ASSERT(request.condition_count <= max && request.op_count <= max);
     const int rc = gb_node_transact(txn->loop, &request);
     free(ops);

@@ -67,8 +67,10 @@ bool gb_txn_delete_all(struct gb_txn *txn, bool (*selects)(void *arg, struct gob
         rc = goblin_iterate(txn->loop->store, &cursor, STEP_KEYS, collect, deletes);
         const bool has_more = rc == STOP || cursor != 0;
         if (rc >= 0 && deletes->count > 0) {
-            const struct gb_kv_request request = {
-                .ops = deletes->ops, .op_count = deletes->count, .leader_only = true};
+            const struct gb_kv_request request = {.ops = deletes->ops,
+                                                  .op_count = deletes->count,
+                                                  .leader_only = true,
+                                                  .ends_with_term = true};
             rc = gb_node_transact(txn->loop, &request);
             txn->mode = rc == GOBLIN_OK ? GB_TXN_IN_PIECES : txn->mode;
         }

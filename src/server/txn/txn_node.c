@@ -46,7 +46,6 @@ bool gb_txn_check_epoch(struct gb_txn *txn)
 static void end_fence(struct gb_txn *txn, int result)
 {
     GB_ASSERT(txn->node.received >= txn->node.own_end);
-    txn->node.fence.done = NULL;
     txn->node.fenced = result == GOBLIN_OK ? txn->node.received : 0;
     txn->status = result == GOBLIN_OK ? GB_TXN_NEEDS_WORKER : GB_TXN_FAILED;
     txn->error = result;
@@ -60,7 +59,8 @@ static void on_fenced(struct gb_fence *fence, int result)
 
 bool gb_txn_await_fence(struct gb_txn *txn)
 {
-    txn->node.fence = (struct gb_fence){.done = on_fenced, .arg = txn};
+    txn->node.fence = (struct gb_fence){
+        .done = on_fenced, .arg = txn, .ends_with_term = gb_txn_replica(txn).leads};
     const int rc = ops_of(txn)->fence(txn->loop, &txn->node.fence);
     if (rc != GB_PENDING) {
         end_fence(txn, rc);

@@ -37,12 +37,6 @@ static inline struct gb_replica gb_txn_replica(const struct gb_txn *txn)
     return txn->loop->backend->ops->replicated->replica(txn->loop->backend);
 }
 
-/* Threads: the loop's, at any time. */
-static inline bool gb_txn_awaits_fence(const struct gb_txn *txn)
-{
-    return txn->node.fence.done != NULL;
-}
-
 /* These return gb_txn_is_running, and do nothing else on a standalone server. */
 
 /* Moves the transaction to a round, or fails it with GB_KV_ENOTLEADER. */

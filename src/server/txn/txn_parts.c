@@ -155,7 +155,8 @@ static int empty_slot(struct gb_txn *txn, struct goblin_slice owner, struct gobl
                                                                .condition_count = 1,
                                                                .ops = &removal,
                                                                .op_count = 1,
-                                                               .leader_only = true});
+                                                               .leader_only = true,
+                                                               .ends_with_term = true});
 }
 
 /* The part's key joins the attempt, so that the commit depends on its version. */

@@ -38,20 +38,13 @@ void gb_redis_leader_tell(struct gb_redis_session *session)
     }
 }
 
-/* A read at a node that is cut off would wait for seconds, and its client may safely repeat it. */
-static bool may_tell(const struct gb_redis_session *session)
-{
-    return session->phase == GB_REDIS_RECEIVING ||
-           (gb_txn_awaits_fence(&session->txn) && session->record.command->flags == GB_REDIS_READS);
-}
-
 static void tell_idle_clients(struct gb_loop *loop)
 {
     for (struct gb_conn *conn = gb_conn_next(loop, NULL), *next = NULL; conn != NULL; conn = next) {
         struct gb_redis_session *session = gb_conn_state(conn);
         gb_conn_ref(conn);
         if (gb_conn_listener(conn)->protocol == &gb_redis_protocol && !gb_conn_is_closed(conn) &&
-            session->redis_loop != NULL && may_tell(session)) {
+            session->redis_loop != NULL && session->phase == GB_REDIS_RECEIVING) {
             gb_redis_leader_tell(session);
         }
         next = gb_conn_next(loop, conn);

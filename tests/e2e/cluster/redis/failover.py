@@ -1,15 +1,16 @@
 """How Redis clients find the leader, as with Sentinel and as with Redis Cluster."""
 import contextlib
-import select
 import signal
 import socket
 import sys
+import time
 
 from network import Network
 from nodes import Node, Program, free_ports, make_leader, settle, start_steady, until
 from resp import Client, expect, expect_error
 
 HOST = b'127.0.0.1'
+REQUEST_TIMEOUT_S = 9.5  # a little less than the server's
 
 
 def connect(node):
@@ -111,12 +112,19 @@ def a_leader_that_is_cut_off_claims_nothing(nodes, network):
     """Only a plain ERR may leave a write's outcome open, because clients repeat the others."""
     for attempt in range(20):
         old = settle(nodes)
-        writer, waiter = connect(old), connect(old)
+        commands = (['GET', 'k'], ['WATCH', 'k'], ['EVAL', "return redis.call('get', KEYS[1])", 1, 'k'],
+                    ['FLUSHDB'], ['SET', 'long', b'x' * (5 << 20)])
+        writer, *waiters = (connect(old) for _ in range(1 + len(commands)))
+        for waiter in waiters:
+            expect(waiter('PING'), 'PONG')
         if writer('SET', 'k', 'old') != 'OK':
             continue
         network.partition([old])
+        cut_at = time.monotonic()
         writer.send(['INCR', f'n{attempt}'])
-        waiter.send(['GET', 'k'])
+        for waiter, command in zip(waiters, commands):
+            with contextlib.suppress(ConnectionError):
+                waiter.send(command)
         new = settle([node for node in nodes if node is not old])
         until('a write', lambda: connect(new)('SET', 'k', 'new') == 'OK')
         reader = connect(old)
@@ -125,8 +133,12 @@ def a_leader_that_is_cut_off_claims_nothing(nodes, network):
         expect(connect(old)('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', 'mymaster'), None)
         with contextlib.suppress(ConnectionError):  # it may have stepped down first
             expect_error(writer.read(), ('ERR the node lost its quorum', 'READONLY', 'CLUSTERDOWN'))
-        assert is_closed(waiter)
-        assert not select.select([reader.socket], [], [], 0)[0], 'the clients waited for the timeout of a request'
+        checked_at = time.monotonic()
+        for waiter in waiters:
+            with contextlib.suppress(ConnectionError):
+                expect_error(waiter.read(), ('ERR the node lost its quorum', 'READONLY', 'CLUSTERDOWN'))
+            assert is_closed(waiter)
+        assert time.monotonic() < max(cut_at + REQUEST_TIMEOUT_S, checked_at + 1), 'the clients waited for the timeout'
         network.heal()
         assert (value := reader.read()) == b'new' or value.startswith('CLUSTERDOWN'), value
         return
