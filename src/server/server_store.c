@@ -103,6 +103,19 @@ static void log_creation(struct gb_server *server, const struct goblin_options *
     gb_log_always(server->log, GOBLIN_LOG_INFO, "created", fields, 3);
 }
 
+/* Opens the cache as it is, which takes an empty directory in place of a lost drive. */
+static int adopt_new_drives(const struct goblin_options *options, struct goblin_error *error)
+{
+    struct goblin_options unchanged = *options;
+    struct goblin *store = NULL;
+    unchanged.size_bytes = 0;
+    unchanged.create = false;
+    unchanged.readd_drives = true;
+    unchanged.mode = GOBLIN_MODE_CACHE;
+    const int rc = goblin_open(&store, &unchanged, error);
+    return rc < 0 ? rc : goblin_close(store);
+}
+
 /* Resizes a cache to the size, drives and mode in the options. Returns GOBLIN_MISS if there is no
  * store, a negative error if the server must not start, and otherwise GOBLIN_OK. */
 static int adapt_store(struct gb_server *server, const struct goblin_options *options,
@@ -128,6 +141,10 @@ static int adapt_store(struct gb_server *server, const struct goblin_options *op
     }
     resize.check_only = false;
     rc = goblin_resize(&resize, error);
+    if (rc == GOBLIN_ENOTSTORE && options->create &&
+        adopt_new_drives(options, &(struct goblin_error){{0}}) >= 0) {
+        rc = goblin_resize(&resize, error);
+    }
     if (rc == GOBLIN_OK || result.dropped > 0) {
         const struct gb_log_field field[] = {GB_LOG_NUMBER("objects_dropped", result.dropped)};
         gb_log_always(server->log, GOBLIN_LOG_INFO, "resized", field, 1);

@@ -1,6 +1,10 @@
 /* Converts the storage options of `goblin serve` to the options for opening its store. */
 #include "cli/serve/serve_store.h"
 
+#include <errno.h>
+
+#include <goblin/resize.h>
+
 #include "cli/serve/serve_dir.h"
 #include "cli/util/mounts.h"
 
@@ -39,11 +43,20 @@ void gb_serve_store_fill(struct gb_server_options *out, const struct gb_session 
     store->log_arg = NULL;
 }
 
+/* Returns whether a start would neither create the store nor resize it. */
+static bool stays_as_it_is(const struct goblin_options *store)
+{
+    const struct goblin_resize_options check = {
+        .store = store, .check_only = true, .caches_only = true};
+    const int result = goblin_resize(&check, &(struct goblin_error){{0}});
+    return result != GOBLIN_OK && result != -ENOENT;
+}
+
 int gb_serve_store_check_drives(struct goblin_options *store, struct goblin_error *error)
 {
     for (size_t i = 0; i < store->dir_count; i++) {
         const int result = gb_mounts_check_service(store->dirs[i], error);
-        if (result < 0 && !store->degraded) {
+        if (result < 0 && !(store->degraded && stays_as_it_is(store))) {
             return result;
         }
         store->create = store->create && result >= 0;

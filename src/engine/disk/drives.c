@@ -164,7 +164,7 @@ static int continue_without(struct drive_set *set, struct gb_drive *drive, const
         gb_explain_set(
             set->error,
             "%s: drive %u of %u %s; %s, or open the store without it using `degraded` "
-            "(--degraded): its objects will be missing, permanently after the first write",
+            "(--degraded): its objects are then lost, unless the store is only read offline",
             drive->dir, number, set->count, why, advice);
         return GOBLIN_EDRIVE;
     }

@@ -32,6 +32,8 @@ if mount --bind fstab /etc/fstab; then
     "$GOBLIN" init other --size 32M >log && echo value | "$GOBLIN" put other key - || exit 1
     INVOCATION_ID=1 starts serve --store other --heads-dir late --degraded
     [ -z "$(ls -A late)" ] || die "--degraded has written $(ls -A late) in place of a drive"
+    waits serve --store late/store --degraded
+    waits serve --store other,late --store-size 64M --degraded
     waits memcached -u root -l 127.0.0.1 -o "ext_path=$work/late/store:64M"
     waits serve --store bound
     if "$GOBLIN" cluster init --help >/dev/null 2>&1; then
@@ -43,6 +45,16 @@ if mount --bind fstab /etc/fstab; then
 else
     skip_part 'late drives: there is no /etc/fstab to replace'
 fi
+
+# A cache grows onto a drive that has replaced a lost one.
+starts serve --store old,lost --store-size 32M
+rm -r lost && mkdir lost
+starts serve --store old,lost --store-size 64M
+
+# The advice for a store of another size works as it is written.
+"$GOBLIN" init 'a store' --size 32M --mode store >log || exit 1
+timeout 60 "$GOBLIN" serve --store 'a store' --store-size 64M 2>log && die 'a store was resized'
+eval "\"\$GOBLIN\" $(grep -o 'resize --size.*' log)" >/dev/null || die "the advice: $(cat log)"
 
 # A name has one address on more lines than a server has listeners.
 printf '127.0.0.1 web%s twice\n' {1..40} >hosts
