@@ -6,9 +6,6 @@
 #include "server/loop/listen.h"
 #include "server/server.h"
 
-/* From where an address can be reached, in ascending order. */
-enum scope { SCOPE_FILE, SCOPE_HOST, SCOPE_NETWORK };
-
 static bool is_loopback(const struct sockaddr_storage *address)
 {
     if (address->ss_family == AF_INET) {
@@ -20,19 +17,25 @@ static bool is_loopback(const struct sockaddr_storage *address)
            (IN6_IS_ADDR_V4MAPPED(&v6->sin6_addr) && v6->sin6_addr.s6_addr[12] == IN_LOOPBACKNET);
 }
 
-static enum scope find_scope(const char *address)
+enum gb_scope gb_exposure_find_scope(const char *address)
 {
     if (gb_listen_unix_path(address) != NULL) {
-        return SCOPE_FILE;
+        return GB_SCOPE_FILE;
     }
     struct sockaddr_storage resolved[GB_LISTEN_PLACES_MAX];
     int count = gb_listen_resolve(resolved, address, NULL);
     for (int i = 0; i < count; i++) {
         if (!is_loopback(&resolved[i])) {
-            return SCOPE_NETWORK;
+            return GB_SCOPE_NETWORK;
         }
     }
-    return count > 0 ? SCOPE_HOST : SCOPE_NETWORK;
+    return count > 0 ? GB_SCOPE_HOST : GB_SCOPE_NETWORK;
+}
+
+static enum gb_scope scope_of(const struct gb_server_listen *listen)
+{
+    return listen->scope != GB_SCOPE_UNKNOWN ? listen->scope
+                                             : gb_exposure_find_scope(listen->address);
 }
 
 bool gb_exposure_applies(const struct gb_server_listen *listen, size_t count, size_t number)
@@ -41,16 +44,16 @@ bool gb_exposure_applies(const struct gb_server_listen *listen, size_t count, si
     if (level != GB_ANONYMOUS_READ && level != GB_ANONYMOUS_WRITE) {
         return false;
     }
-    enum scope scope = find_scope(listen[number].address);
-    if (scope == SCOPE_FILE) {
+    enum gb_scope scope = scope_of(&listen[number]);
+    if (scope == GB_SCOPE_FILE) {
         return false;
     }
-    bool exposed = level == GB_ANONYMOUS_WRITE && scope == SCOPE_NETWORK;
+    bool exposed = level == GB_ANONYMOUS_WRITE && scope == GB_SCOPE_NETWORK;
     for (size_t i = 0; !exposed && i < count; i++) {
         const enum gb_anonymous_level other = listen[i].access.level;
-        const bool is_stricter = other == GB_ANONYMOUS_DENIED ||
+        const bool is_stricter = other == GB_ANONYMOUS_DENIED || other == GB_ANONYMOUS_UNKNOWN ||
                                  (other == GB_ANONYMOUS_PUBLIC_READ && level == GB_ANONYMOUS_WRITE);
-        exposed = is_stricter && find_scope(listen[i].address) <= scope;
+        exposed = is_stricter && scope_of(&listen[i]) <= scope;
     }
     return exposed;
 }

@@ -25,6 +25,7 @@ enum gb_anonymous_level {
     GB_ANONYMOUS_PUBLIC_READ, /* reads are meant to be public; writes need credentials */
     GB_ANONYMOUS_READ,
     GB_ANONYMOUS_WRITE,
+    GB_ANONYMOUS_UNKNOWN, /* a reload could not read the file, so the former rules still apply */
 };
 
 struct gb_anonymous_access {
@@ -32,7 +33,13 @@ struct gb_anonymous_access {
     const char *warning; /* the risk and its remedy; for READ and WRITE. No quotes */
 };
 
-/* Returns whether listen[number] is exposed. Blocks: while it resolves host names. */
+/* From where an address can be reached, in ascending order. */
+enum gb_scope { GB_SCOPE_UNKNOWN, GB_SCOPE_FILE, GB_SCOPE_HOST, GB_SCOPE_NETWORK };
+
+/* Blocks: while it resolves a host name. */
+enum gb_scope gb_exposure_find_scope(const char *address);
+
+/* Returns whether listen[number] is exposed. Blocks: while it finds a scope that is unknown. */
 bool gb_exposure_applies(const struct gb_server_listen *listen, size_t count, size_t number);
 
 #endif

@@ -164,23 +164,36 @@ static int add_listener(struct gb_server *server, const struct gb_server_listen 
     return GOBLIN_OK;
 }
 
-/* Warns about an exposed listener, and lists it for the metrics. */
-static void report_exposed(struct gb_server *server, const struct gb_listener *listener,
-                           const struct gb_server_listen *listen)
+static void warn_of_exposed(struct gb_server *server, const struct gb_exposed *exposed,
+                            const char *warning)
 {
-    const struct gb_exposed exposed = {listen->option, listener->address, listen->access.warning};
-    server->exposed[server->context.exposed_count++] = exposed;
-    server->context.exposed = server->exposed;
     if (server->options.on_warning != NULL) {
         struct goblin_error text;
-        gb_explain_set(&text, "%s: %s", exposed.address, exposed.warning);
+        gb_explain_set(&text, "%s: %s", exposed->address, warning);
         server->options.on_warning(text.text);
         return;
     }
-    const struct gb_log_field fields[] = {GB_LOG_TEXT("address", exposed.address),
-                                          GB_LOG_TEXT("text", exposed.warning),
-                                          GB_LOG_TEXT("listener", exposed.listener)};
+    const struct gb_log_field fields[] = {GB_LOG_TEXT("address", exposed->address),
+                                          GB_LOG_TEXT("text", warning),
+                                          GB_LOG_TEXT("listener", exposed->listener)};
     gb_log_event(server->log, GOBLIN_LOG_WARN, "exposed", fields, GB_ARRAY_LEN(fields));
+}
+
+/* Marks the exposed listeners for the metrics, and warns about those that are new. */
+static void find_exposed(struct gb_server *server, const struct gb_server_listen *listen)
+{
+    for (unsigned i = 0; i < server->listener_count; i++) {
+        struct gb_exposed *exposed = &server->exposed[i];
+        if (listen[exposed->number].access.level == GB_ANONYMOUS_UNKNOWN) {
+            continue;
+        }
+        const bool applies =
+            gb_exposure_applies(listen, server->options.listen_count, exposed->number);
+        const char *warning = applies ? listen[exposed->number].access.warning : NULL;
+        if (atomic_exchange(&exposed->warning, warning) != warning && applies) {
+            warn_of_exposed(server, exposed, warning);
+        }
+    }
 }
 
 static int open_listeners(struct gb_server *server, struct goblin_error *error)
@@ -192,12 +205,14 @@ static int open_listeners(struct gb_server *server, struct goblin_error *error)
         if (rc < 0) {
             return rc;
         }
-        if (gb_exposure_applies(options->listen, options->listen_count, i)) {
-            for (unsigned j = first; j < server->listener_count; j++) {
-                report_exposed(server, &server->listeners[j], &options->listen[i]);
-            }
+        server->options.listen[i].scope = gb_exposure_find_scope(options->listen[i].address);
+        for (unsigned j = first; j < server->listener_count; j++) {
+            server->exposed[j] = (struct gb_exposed){options->listen[i].option,
+                                                     server->listeners[j].address, i, NULL};
         }
     }
+    server->context.exposed = server->exposed;
+    find_exposed(server, options->listen);
     return GOBLIN_OK;
 }
 
@@ -590,6 +605,15 @@ void gb_server_reload(struct gb_server *server)
     }
     for (unsigned i = 0; i < server->loop_count; i++) {
         gb_loop_reload(server->context.loops[i]);
+    }
+    /* After an error the loops keep their tokens too, and log it. */
+    const struct gb_server_options *options = &server->options;
+    struct gb_server_listen listen[GB_SERVER_ADDRESSES_MAX];
+    memcpy(listen, options->listen, sizeof(listen));
+    if (options->find_access != NULL) {
+        (void)options->find_access(options->find_access_arg, listen, options->listen_count,
+                                   &(struct goblin_error){{0}});
+        find_exposed(server, listen);
     }
     gb_log_event(server->log, GOBLIN_LOG_INFO, "reloaded", NULL, 0);
 }

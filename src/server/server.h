@@ -43,7 +43,8 @@ struct gb_server_listen {
     struct gb_anonymous_access access;
     bool tls;
     bool admin;
-    bool keeps_idle; /* no idle timeout unless limits.idle_ms is set explicitly */
+    bool keeps_idle;     /* no idle timeout unless limits.idle_ms is set explicitly */
+    enum gb_scope scope; /* the server sets it once, so that a reload resolves no name */
 };
 
 /* What lowers an explicit limits.connections. */
@@ -85,6 +86,11 @@ struct gb_server_options {
     int (*create_backend)(struct gb_backend **out, void *arg, struct goblin *store,
                           struct gb_log *log, struct goblin_error *error);
     void *create_backend_arg;
+
+    /* Sets the `access` of a copy of `listen` again, at a reload. May be NULL. */
+    int (*find_access)(const void *arg, struct gb_server_listen *listen, size_t count,
+                       struct goblin_error *error);
+    const void *find_access_arg;
 
     /* Receives the warnings about sizes and exposed listeners; NULL: they are logged. */
     void (*on_warning)(const char *text);

@@ -113,7 +113,6 @@ struct service {
     const char *protocol;
     const struct gb_option_list *addresses;
     const void *options;
-    struct gb_anonymous_access access;
     bool tls;
     bool admin;
 };
@@ -134,7 +133,6 @@ static int add_service(struct gb_server_options *out, const struct service *serv
             .options = service->options,
             .address = service->addresses->items[i],
             .option = service->option,
-            .access = service->access,
             .tls = service->tls,
             .admin = service->admin,
             /* Connection pools and routers expect idle connections to stay open. */
@@ -160,26 +158,27 @@ static int add_services(struct gb_server_options *out, const struct gb_serve_set
     const struct gb_option_list *memcache =
         use_defaults && settings->origin.s3 == NULL ? &default_memcache : &settings->memcache;
     const void *http = &protocols->http.options;
-    struct gb_serve_access access;
-    int result = gb_serve_access_find(&access, settings, error);
+    const struct gb_option_list *plain_http =
+        use_defaults && !gb_serve_defaults_exclude_http() ? &default_http : &settings->http;
+    int result = GOBLIN_OK;
     const struct service services[] = {
-        {"memcache", "memcache", memcache, protocols->memcache, access.memcache, .tls = false},
-        {"memcache-tls", "memcache", &settings->memcache_tls, protocols->memcache,
-         access.memcache_tls, .tls = true},
-        {"redis", "redis", &settings->redis, protocols->redis, access.redis, .tls = false},
-        {"redis-tls", "redis", &settings->redis_tls, protocols->redis, access.redis, .tls = true},
-        {"http", "http", use_defaults ? &default_http : &settings->http, http, access.http,
-         .tls = false},
-        {"https", "http", &settings->https, http, access.http, .tls = true},
-        {"grpc", "grpc", &settings->cluster.grpc, &protocols->grpc, access.grpc, .tls = false},
-        {"grpc-tls", "grpc", &settings->cluster.grpc_tls, &protocols->grpc, access.grpc_tls,
-         .tls = true},
-        {"admin", "http", &protocols->http.admin, http, access.admin, .admin = true},
+        {"memcache", "memcache", memcache, protocols->memcache, .tls = false},
+        {"memcache-tls", "memcache", &settings->memcache_tls, protocols->memcache, .tls = true},
+        {"redis", "redis", &settings->redis, protocols->redis, .tls = false},
+        {"redis-tls", "redis", &settings->redis_tls, protocols->redis, .tls = true},
+        {"http", "http", plain_http, http, .tls = false},
+        {"https", "http", &settings->https, http, .tls = true},
+        {"grpc", "grpc", &settings->cluster.grpc, &protocols->grpc, .tls = false},
+        {"grpc-tls", "grpc", &settings->cluster.grpc_tls, &protocols->grpc, .tls = true},
+        {"admin", "http", &protocols->http.admin, http, .admin = true},
     };
     for (size_t i = 0; result >= 0 && i < GB_ARRAY_LEN(services); i++) {
         result = add_service(out, &services[i], error);
     }
-    return result;
+    out->find_access = gb_serve_access_find;
+    out->find_access_arg = settings;
+    return result < 0 ? result
+                      : gb_serve_access_find(settings, out->listen, out->listen_count, error);
 }
 
 static int parse_mode(unsigned *out, const char *text, struct goblin_error *error)
@@ -246,6 +245,16 @@ static enum gb_exit report_error(const struct gb_verb_call *call, int result,
                           named.text);
 }
 
+/* Completes a message that ends in a `goblin resize` command. */
+static void add_store_to_advice(struct goblin_error *error, const char *store)
+{
+    const char *advice = strstr(error->text, "goblin resize --");
+    if (advice != NULL && strpbrk(advice, ";,") == NULL && strchr(store, '\'') == NULL) {
+        const struct goblin_error before = *error;
+        gb_explain_set(error, "%s '%s'", before.text, store);
+    }
+}
+
 /* Runs a server on a local store until shutdown; with --check-config, only validates it. */
 static enum gb_exit run_standalone(const struct gb_verb_call *call)
 {
@@ -285,6 +294,9 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
     }
     if (result >= 0 && !call->config->check) {
         result = gb_server_run(&options, &error);
+    }
+    if (result == GOBLIN_EOPTION) {
+        add_store_to_advice(&error, settings->store != NULL ? settings->store : dir);
     }
     destroy_protocols(&protocols);
     gb_session_release(&session);

@@ -1,9 +1,21 @@
 /* The anonymous access of each listener: see serve_access.h. */
 #include "cli/serve/serve_access.h"
 
+#include <string.h>
+
+#include "base/macros.h"
 #include "cli/util/diagnostics.h"
 #include "server/conn/passwords.h"
 #include "server/util/tokens.h"
+
+struct access {
+    struct gb_anonymous_access memcache_tls;
+    struct gb_anonymous_access by_password;
+    struct gb_anonymous_access http;
+    struct gb_anonymous_access grpc;
+    struct gb_anonymous_access grpc_tls;
+    struct gb_anonymous_access admin;
+};
 
 /* Without a file, anyone can write. A line `read anonymous` is the operator's choice. */
 static int find_token_level(enum gb_anonymous_level *out, const char *path,
@@ -12,7 +24,10 @@ static int find_token_level(enum gb_anonymous_level *out, const char *path,
     const struct gb_http_text none = gb_http_text_of(NULL);
     struct gb_tokens *tokens = NULL;
     int result = gb_tokens_load(&tokens, path, error);
-    if (tokens == NULL || gb_tokens_check(tokens, none, GB_ROLE_WRITE) == GB_TOKENS_ALLOWED) {
+    if (result < 0) {
+        *out = GB_ANONYMOUS_UNKNOWN;
+    } else if (tokens == NULL ||
+               gb_tokens_check(tokens, none, GB_ROLE_WRITE) == GB_TOKENS_ALLOWED) {
         *out = GB_ANONYMOUS_WRITE;
     } else if (gb_tokens_check(tokens, none, GB_ROLE_READ) == GB_TOKENS_ALLOWED) {
         *out = GB_ANONYMOUS_PUBLIC_READ;
@@ -40,30 +55,84 @@ static struct gb_anonymous_access find_http_access(const struct gb_serve_setting
                        : "anyone can read, write and delete every object; use --http-tokens"};
 }
 
-int gb_serve_access_find(struct gb_serve_access *out, const struct gb_serve_settings *settings,
-                         struct goblin_error *error)
+static int find_all(struct access *out, const struct gb_serve_settings *settings,
+                    struct goblin_error *error)
 {
     static const struct gb_anonymous_access refused = {.level = GB_ANONYMOUS_DENIED};
     static const struct gb_anonymous_access no_password = {
         GB_ANONYMOUS_WRITE, "anyone can read, write and flush; use --auth-file"};
-    out->redis = settings->auth_file != NULL ? refused : no_password;
-    out->memcache = out->redis;
-    out->memcache_tls = settings->memcache_ca_file != NULL ? refused : out->memcache;
+    out->by_password = settings->auth_file != NULL ? refused : no_password;
+    out->memcache_tls = settings->memcache_ca_file != NULL ? refused : out->by_password;
     out->admin.warning = "anyone can list keys and purge; use --http-tokens";
     out->grpc.warning = "anyone can read, write and delete every key; use --grpc-tokens";
-    int result = find_token_level(&out->admin.level, settings->http_settings.tokens_file, error);
-    if (result >= 0) {
-        result = find_token_level(&out->grpc.level, settings->cluster.grpc_tokens_file, error);
-    }
+    const int grpc = find_token_level(&out->grpc.level, settings->cluster.grpc_tokens_file, error);
+    const int http =
+        find_token_level(&out->admin.level, settings->http_settings.tokens_file, error);
     out->http = find_http_access(settings, out->admin.level);
     out->grpc_tls = settings->cluster.grpc_ca_file != NULL ? refused : out->grpc;
+    return http < 0 ? http : grpc;
+}
+
+static struct gb_anonymous_access access_of(const struct access *all, const char *option)
+{
+    if (gb_has_prefix(option, "http") || strcmp(option, "admin") == 0) {
+        return option[0] == 'h' ? all->http : all->admin;
+    }
+    if (gb_has_prefix(option, "grpc")) {
+        return strcmp(option, "grpc") == 0 ? all->grpc : all->grpc_tls;
+    }
+    return strcmp(option, "memcache-tls") == 0 ? all->memcache_tls : all->by_password;
+}
+
+int gb_serve_access_find(const void *settings, struct gb_server_listen *listen, size_t count,
+                         struct goblin_error *error)
+{
+    struct access all;
+    const int result = find_all(&all, settings, error);
+    for (size_t i = 0; i < count; i++) {
+        listen[i].access = access_of(&all, listen[i].option);
+    }
     return result;
+}
+
+static bool serves(const struct gb_server_options *server, const char *protocol)
+{
+    bool found = false;
+    for (size_t i = 0; i < server->listen_count; i++) {
+        found |= strcmp(server->listen[i].protocol->name, protocol) == 0;
+    }
+    return found;
+}
+
+/* A pipe is empty too, because the file is read more than once. */
+static void check_tokens(const char *option, const char *path, bool has_listener)
+{
+    struct gb_tokens *tokens = NULL;
+    if (path != NULL && !has_listener) {
+        (void)gb_print_error(GB_EXIT_OK, "warning: --%s protects no listener of this server",
+                             option);
+    }
+    if (gb_tokens_load(&tokens, path, &(struct goblin_error){{0}}) >= 0 && tokens != NULL &&
+        gb_tokens_are_empty(tokens)) {
+        (void)gb_print_error(GB_EXIT_OK,
+                             "warning: --%s %s has no token, so every client is refused; it must "
+                             "be a regular file with lines ROLE TOKEN",
+                             option, path);
+    }
+    gb_tokens_free(tokens);
 }
 
 int gb_serve_access_report(const struct gb_server_options *server,
                            const struct gb_serve_settings *settings, bool only_check,
                            struct goblin_error *error)
 {
+    check_tokens("http-tokens", settings->http_settings.tokens_file, serves(server, "http"));
+    check_tokens("grpc-tokens", settings->cluster.grpc_tokens_file, serves(server, "grpc"));
+    if (settings->auth_file != NULL && !serves(server, "memcache") && !serves(server, "redis")) {
+        (void)gb_print_error(GB_EXIT_OK,
+                             "warning: --auth-file protects no listener of this server; "
+                             "HTTP needs --http-tokens");
+    }
     if (settings->auth_file != NULL) {
         int result = gb_passwords_check_file(settings->auth_file, error);
         if (result < 0 && only_check) {

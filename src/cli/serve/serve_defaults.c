@@ -18,6 +18,11 @@ static bool add_listener(struct gb_option_list *list, const char *variable, cons
     return true;
 }
 
+bool gb_serve_defaults_exclude_http(void)
+{
+    return gb_config_variable("GOBLIN_DEFAULT_HTTP") != NULL && getenv("GOBLIN_HTTP") != NULL;
+}
+
 void gb_serve_defaults_apply(struct gb_serve_settings *settings)
 {
     (void)add_listener(&settings->http_settings.admin, "GOBLIN_ADMIN", "GOBLIN_DEFAULT_ADMIN");
@@ -28,7 +33,8 @@ void gb_serve_defaults_apply(struct gb_serve_settings *settings)
         settings->store = gb_config_variable("GOBLIN_DEFAULT_STORE");
     }
     if (add_listener(&settings->http, "GOBLIN_HTTP", "GOBLIN_DEFAULT_HTTP") &&
-        settings->auth_file != NULL && settings->http_settings.tokens_file == NULL) {
+        settings->auth_file != NULL && settings->http_settings.tokens_file == NULL &&
+        settings->origin.proxy == NULL && settings->origin.s3 == NULL) {
         (void)gb_print_error(GB_EXIT_OK,
                              "warning: HTTP is on by default, at %s, and needs no password of "
                              "--auth-file; set GOBLIN_HTTP= to turn it off, or use --http-tokens",

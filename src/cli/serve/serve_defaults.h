@@ -9,5 +9,7 @@
 
 /* Call it after all other sources have been read. */
 void gb_serve_defaults_apply(struct gb_serve_settings *settings);
+/* Returns whether an empty GOBLIN_HTTP has cancelled the image's listener, if there is no other. */
+bool gb_serve_defaults_exclude_http(void);
 
 #endif

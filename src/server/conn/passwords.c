@@ -92,59 +92,6 @@ void gb_passwords_free(struct gb_passwords *auth)
     }
 }
 
-int gb_passwords_check_file(const char *path, struct goblin_error *error)
-{
-    struct gb_passwords *auth = NULL;
-    int result = gb_passwords_load(&auth, path, error);
-    bool has_user = false;
-    if (auth != NULL) {
-        gb_explain_set(error, "%s", "");
-    }
-    for (size_t at = 0; auth != NULL && at < auth->len;) {
-        const struct goblin_slice entry = next_entry(auth, &at);
-        const char *name = entry.data;
-        const int name_len = (int)strcspn(name, ":");
-        const bool is_empty = (size_t)name_len + 1 == entry.len;
-        has_user = has_user || name_len > 0;
-        if (name_len > 0 && (is_empty || isblank((unsigned char)name[entry.len - 1]))) {
-            gb_explain_set(error, "authentication file %s: the password of %.*s %s", path, name_len,
-                           name,
-                           is_empty ? "is empty, so anyone can log in"
-                                    : "ends with a blank, which clients must send too");
-            gb_explain_scrub(error);
-        }
-    }
-    gb_passwords_free(auth);
-    if (result >= 0 && !has_user) {
-        return gb_explain_fail(error, -EINVAL,
-                               "authentication file %s has no user, so no client can log in; add a "
-                               "line NAME:PASSWORD",
-                               path);
-    }
-    return result;
-}
-
-void gb_passwords_reload(struct gb_passwords **table, const char *path, struct gb_log *log,
-                         enum gb_passwords_occasion occasion)
-{
-    struct gb_passwords *auth = NULL;
-    struct goblin_error error = {{0}};
-    if (*table == NULL) {
-        return;
-    }
-    int result = gb_passwords_load(&auth, path, &error);
-    if (result >= 0) {
-        gb_passwords_free(*table);
-        *table = auth;
-        return;
-    }
-    if (occasion == GB_PASSWORDS_AT_SIGNAL || result != (*table)->reload_error) {
-        const struct gb_log_field fields[] = {GB_LOG_TEXT("error", error.text)};
-        gb_log_event(log, GOBLIN_LOG_ERROR, "passwords kept as they were", fields, 1);
-    }
-    (*table)->reload_error = result;
-}
-
 /* Compares an entry with the given credentials. Always examines all `len` bytes, so that the time
  * taken does not reveal where they differ. */
 static bool equal_constant_time(struct goblin_slice line, const char *given, size_t len)
@@ -177,4 +124,70 @@ bool gb_passwords_check(const struct gb_passwords *auth, struct goblin_slice nam
     }
     explicit_bzero(given, sizeof(given));
     return found;
+}
+
+/* Returns as gb_passwords_check_file does. */
+static int check_table(const struct gb_passwords *auth, const char *path,
+                       struct goblin_error *error)
+{
+    bool has_user = false;
+    gb_explain_set(error, "%s", "");
+    for (size_t at = 0; at < auth->len;) {
+        const struct goblin_slice entry = next_entry(auth, &at);
+        const char *name = entry.data;
+        const int name_len = (int)strcspn(name, ":");
+        const bool is_empty = (size_t)name_len + 1 == entry.len;
+        has_user = has_user || name_len > 0;
+        if (name_len > 0 && (is_empty || isblank((unsigned char)name[entry.len - 1]))) {
+            gb_explain_set(error, "authentication file %s: the password of %.*s %s", path, name_len,
+                           name,
+                           is_empty ? "is empty, so anyone can log in"
+                                    : "ends with a blank, which clients must send too");
+            gb_explain_scrub(error);
+        }
+    }
+    if (!has_user) {
+        return gb_explain_fail(error, -EINVAL,
+                               "authentication file %s has no user, so no client can log in; add a "
+                               "line NAME:PASSWORD",
+                               path);
+    }
+    return GOBLIN_OK;
+}
+
+int gb_passwords_check_file(const char *path, struct goblin_error *error)
+{
+    struct gb_passwords *auth = NULL;
+    int result = gb_passwords_load(&auth, path, error);
+    result = auth != NULL ? check_table(auth, path, error) : result;
+    gb_passwords_free(auth);
+    return result;
+}
+
+void gb_passwords_reload(struct gb_passwords **table, const char *path, struct gb_log *log,
+                         enum gb_passwords_occasion occasion)
+{
+    struct gb_passwords *auth = NULL;
+    struct goblin_error error = {{0}};
+    if (*table == NULL) {
+        return;
+    }
+    int result = gb_passwords_load(&auth, path, &error);
+    if (auth != NULL) {
+        if (auth->len != (*table)->len || memcmp(auth->text, (*table)->text, auth->len) != 0) {
+            (void)check_table(auth, path, &error);
+        }
+        if (error.text[0] != '\0') {
+            const struct gb_log_field fields[] = {GB_LOG_TEXT("text", error.text)};
+            gb_log_event(log, GOBLIN_LOG_WARN, "passwords", fields, 1);
+        }
+        gb_passwords_free(*table);
+        *table = auth;
+        return;
+    }
+    if (occasion == GB_PASSWORDS_AT_SIGNAL || result != (*table)->reload_error) {
+        const struct gb_log_field fields[] = {GB_LOG_TEXT("error", error.text)};
+        gb_log_event(log, GOBLIN_LOG_ERROR, "passwords kept as they were", fields, 1);
+    }
+    (*table)->reload_error = result;
 }

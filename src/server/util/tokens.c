@@ -96,6 +96,11 @@ static int parse_line(struct gb_tokens *tokens, char *line, struct goblin_error 
     return token == NULL ? -EINVAL : add_token(tokens, token, role, error);
 }
 
+bool gb_tokens_are_empty(const struct gb_tokens *tokens)
+{
+    return tokens->count == 0 && tokens->anonymous == GB_ROLE_NONE;
+}
+
 int gb_tokens_load(struct gb_tokens **out, const char *path, struct goblin_error *error)
 {
     *out = NULL;

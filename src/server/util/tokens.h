@@ -36,6 +36,9 @@ struct gb_tokens;
 int gb_tokens_load(struct gb_tokens **out, const char *path, struct goblin_error *error);
 void gb_tokens_free(struct gb_tokens *tokens); /* accepts NULL */
 
+/* Returns whether they allow nothing. */
+bool gb_tokens_are_empty(const struct gb_tokens *tokens);
+
 /* Checks whether the value of an Authorization field, which may be absent, grants the role
  * `needed`. The time taken does not depend on how much of a token matches. */
 enum gb_tokens_verdict gb_tokens_check(const struct gb_tokens *tokens,

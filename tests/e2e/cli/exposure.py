@@ -3,12 +3,13 @@ the metrics, which /status shows. Runs in a network that has only loopback."""
 import os
 import pathlib
 import re
+import signal
 import subprocess
 import sys
 import urllib.request
 
 sys.path += [os.path.join(os.path.dirname(__file__), folder) for folder in ("../lib", "../redis")]
-from launch import Process
+from launch import Process, until
 from resp import expect, run_tests
 
 GOBLIN = os.path.abspath(os.environ["GOBLIN"])
@@ -139,6 +140,41 @@ def test_a_password_file_needs_a_user(site):
         errors = start(site, *command)
         site.process.stop()
         assert warning in checked.stderr and warning in errors() and "secret" not in errors(), errors()
+
+
+def test_a_reload_applies_the_rules_again(site):
+    prepare(site)
+    errors = start(site, "serve", "--quiet", "--store", "store", "--store-size", "16M", "--port-file", "ports", "--admin",
+                   "unix:./admin.sock", "--http", "0.0.0.0:0", "--redis", "0.0.0.0:0", *f"{PASSWORD} {TOKENS}".split())
+    for line, is_exposed in ("write anonymous", True), ("", False):
+        pathlib.Path("tokens").write_text(f"admin {TOKEN}\n{line}\n")
+        site.process.send_signal(signal.SIGHUP)
+        until(lambda: ("goblin_server_exposed{" in get("/metrics")) == is_exposed, ignore=[subprocess.CalledProcessError])
+    pathlib.Path("passwords").write_text("default:\n")
+    site.process.send_signal(signal.SIGHUP)
+    until(lambda: "default is empty" in errors() and errors().count("warning exposed") == 1)
+
+
+def test_credentials_without_effect_are_reported(site):
+    prepare(site)
+    pathlib.Path("empty").write_text("# none\n")
+    for options, warning in ((f"--http 127.0.0.1:0 {PASSWORD}", "--auth-file protects no listener"),
+                             (f"--redis 127.0.0.1:0 {TOKENS}", "--http-tokens protects no listener"),
+                             ("--http 127.0.0.1:0 --http-tokens empty", "empty has no token")):
+        checked = subprocess.run([GOBLIN, "serve", "--store", "store", "--check-config", *options.split()],
+                                 capture_output=True, text=True, check=True)
+        assert warning in checked.stderr, checked
+
+
+def test_the_default_listener_of_an_image(site):
+    prepare(site)
+    image = dict(os.environ, GOBLIN_DEFAULT_HTTP=":8080", GOBLIN_STORE="store", GOBLIN_STORE_SIZE="16M")
+    errors = start(site, "serve", "--quiet", "--port-file", "ports", "--proxy", "http://127.0.0.1:9", "--redis", ":0",
+                   *PASSWORD.split(), env=image)
+    site.process.stop()
+    assert "--http-tokens" not in errors(), errors()
+    start(site, "serve", "--quiet", "--port-file", "ports", env=dict(image, GOBLIN_HTTP=""))
+    expect(list(site.process.ports), ["memcache"])
 
 
 run_tests(globals())

@@ -100,11 +100,14 @@ static void write_exposed(FILE *out, const struct gb_context *context)
     gb_http_write_metric_header(out, "goblin_server_", "exposed",
                                 "1 for each listener that needs no credentials, although it should",
                                 "gauge");
-    for (unsigned i = 0; i < context->exposed_count; i++) {
+    for (unsigned i = 0; i < context->listener_count; i++) {
         const struct gb_exposed *exposed = &context->exposed[i];
-        (void)fprintf(out,
-                      "goblin_server_exposed{listener=\"%s\",address=\"%s\",warning=\"%s\"} 1\n",
-                      exposed->listener, exposed->address, exposed->warning);
+        const char *warning = exposed->warning;
+        if (warning != NULL) {
+            (void)fprintf(
+                out, "goblin_server_exposed{listener=\"%s\",address=\"%s\",warning=\"%s\"} 1\n",
+                exposed->listener, exposed->address, warning);
+        }
     }
 }
 
