@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "base/assert.h"
 #include "server/conn/conn.h"
 #include "server/redis/commands/commands.h"
 #include "server/redis/core/redis_route.h"
@@ -16,6 +17,7 @@ struct layout {
     unsigned shards;
     unsigned own; /* a position plus one */
     uint64_t epoch;
+    bool is_down;
     uint16_t *owners; /* as in struct gb_slot_map; NULL: the first shard has all slots */
 };
 
@@ -49,6 +51,21 @@ static void copy_map(struct layout *layout)
     gb_slot_keeper_unlock(keeper);
 }
 
+/* Puts a stand-in for the missing leader first. Clients that are given no master lose all their
+ * addresses, and the stand-in redirects them as soon as it can. */
+static void name_stand_in(const struct gb_redis_call *call, struct gb_redis_members *members)
+{
+    const bool is_own = members->elsewhere.port == 0;
+    const unsigned former = is_own && members->own != 0 ? members->own - 1 : members->count++;
+    GB_ASSERT(former < GB_KV_MEMBERS_MAX);
+    const struct gb_redis_server stand_in = !is_own             ? members->elsewhere
+                                            : members->own != 0 ? members->list[former]
+                                                                : gb_redis_own_server(call);
+    memmove(members->list + 1, members->list, former * sizeof(stand_in));
+    members->list[0] = stand_in;
+    members->own = is_own ? 1 : members->own + (members->own != 0);
+}
+
 static bool find_layout(struct layout *layout, struct gb_redis_call *call)
 {
     *layout = (struct layout){.call = call};
@@ -66,10 +83,14 @@ static bool find_layout(struct layout *layout, struct gb_redis_call *call)
         *members = (struct gb_redis_members){
             .list = {gb_redis_own_server(call)}, .count = 1, .own = 1, .has_leader = true};
     }
+    if (!members->has_leader) {
+        name_stand_in(call, members);
+    }
     *layout = (struct layout){.call = call,
                               .servers = members->list,
                               .count = members->count,
-                              .shards = members->has_leader,
+                              .shards = 1,
+                              .is_down = !members->has_leader,
                               .own = members->own,
                               .epoch = members->term};
     return true;
@@ -86,7 +107,7 @@ struct range {
 /* Moves to the next range of a shard. Begin with a zeroed one. */
 static bool next_range(const struct layout *layout, unsigned shard, struct range *range)
 {
-    while (range->end < GB_SLOTS && layout->shards > 0) {
+    while (range->end < GB_SLOTS) {
         const uint16_t *owners = layout->owners;
         range->first = range->end;
         range->end = owners != NULL ? gb_slots_range_end(owners, range->first) + 1 : GB_SLOTS;
@@ -208,8 +229,7 @@ static void print_node(struct text *text, const struct layout *layout, unsigned 
     print(text, "%s %s:%u@0 %s%s ", gb_redis_server_id(server, id), server->host, server->port,
           i + 1 == layout->own ? "myself," : "", is_master ? "master" : "slave");
     print(text, "%s 0 0 %" PRIu64 " connected",
-          is_master || layout->shards == 0 ? "-" : gb_redis_server_id(layout->servers, id),
-          layout->epoch);
+          is_master ? "-" : gb_redis_server_id(layout->servers, id), layout->epoch);
     for (struct range range = {0}; is_master && next_range(layout, i, &range);) {
         print(text, " %u", range.first);
         if (range.end > range.first + 1) {
@@ -242,7 +262,7 @@ static void run_info(struct gb_redis_call *call)
     if (!find_layout(&layout, call)) {
         return;
     }
-    const unsigned slots = layout.shards > 0 ? GB_SLOTS : 0;
+    const unsigned slots = layout.is_down ? 0 : GB_SLOTS;
     print(&text, "cluster_state:%s\r\ncluster_slots_assigned:%u\r\ncluster_slots_ok:%u\r\n",
           slots > 0 ? "ok" : "fail", slots, slots);
     print(&text, "cluster_slots_pfail:0\r\ncluster_slots_fail:0\r\ncluster_known_nodes:%u\r\n",

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/address.h"
+#include "base/clock.h"
 #include "base/hash.h"
 #include "server/conn/conn.h"
 #include "server/redis/core/slot_keeper.h"
@@ -52,18 +53,38 @@ const char *gb_redis_server_id(const struct gb_redis_server *server, char id[GB_
     return id;
 }
 
-static void add_member(struct gb_redis_members *out, const struct gb_kv_status *status, unsigned i)
+static struct gb_redis_server server_of(const struct gb_kv_status *status, unsigned i)
 {
     struct gb_redis_server server = gb_redis_server_at(status->member_status[i].redis);
-    if (server.port == 0) {
-        return;
-    }
     if (server.host[0] == '\0') {
         memcpy(server.host, gb_redis_server_at(status->members.list[i].peer).host,
                sizeof(server.host));
     }
-    out->list[out->count++] = server;
-    out->own = status->members.list[i].id == status->id ? out->count : out->own;
+    return server;
+}
+
+static void add_member(struct gb_redis_members *out, const struct gb_kv_status *status, unsigned i)
+{
+    const struct gb_redis_server server = server_of(status, i);
+    if (server.port != 0) {
+        out->list[out->count++] = server;
+        out->own = status->members.list[i].id == status->id ? out->count : out->own;
+    }
+}
+
+/* Chooses at random, because the members that are out of reach may be dead. */
+static struct gb_redis_server find_elsewhere(const struct gb_kv_status *status, unsigned voters)
+{
+    struct gb_redis_server chosen = {.port = 0};
+    unsigned unreachable = 0;
+    for (unsigned i = 0; i < status->members.count; i++) {
+        if (status->members.list[i].voter &&
+            status->member_status[i].health == GB_KV_HEALTH_UNREACHABLE &&
+            gb_rng_mix(gb_clock_ns() + i) % ++unreachable == 0) {
+            chosen = server_of(status, i);
+        }
+    }
+    return 2 * unreachable >= voters ? chosen : (struct gb_redis_server){.port = 0};
 }
 
 void gb_redis_list_members(const struct gb_loop *loop, struct gb_redis_members *out)
@@ -78,6 +99,7 @@ void gb_redis_list_members(const struct gb_loop *loop, struct gb_redis_members *
         }
     }
     out->has_leader = out->count > 0;
+    out->elsewhere = out->has_leader ? out->elsewhere : find_elsewhere(&status, out->voters);
     for (unsigned i = 0; i < status.members.count; i++) {
         const enum gb_kv_health health = status.member_status[i].health;
         if (status.members.list[i].id != status.leader &&
@@ -98,6 +120,7 @@ void gb_redis_find_members(const struct gb_redis_call *call, struct gb_redis_mem
     for (unsigned i = 0; i < out->count; i++) {
         out->list[i].port = gb_redis_port_for(call->peer, &out->list[i]);
     }
+    out->elsewhere.port = gb_redis_port_for(call->peer, &out->elsewhere);
 }
 
 /* ---- commands ------------------------------------------------------------------------------- */
@@ -118,7 +141,7 @@ static struct gb_redis_server find_owner(const struct gb_redis *redis, const str
     }
     struct gb_redis_members members;
     gb_redis_list_members(loop, &members);
-    return members.has_leader && members.own != 1 ? members.list[0] : owner;
+    return members.has_leader && members.own != 1 ? members.list[0] : members.elsewhere;
 }
 
 const char *gb_redis_route_redirect(const struct gb_redis *redis, const struct gb_redis_peer *peer,

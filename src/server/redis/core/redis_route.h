@@ -30,6 +30,8 @@ struct gb_redis_members {
     unsigned count;
     unsigned own; /* this node's position plus one; 0: it is not listed */
     bool has_leader;
+    /* A member that may know a leader, if this node reaches no majority; otherwise port 0. */
+    struct gb_redis_server elsewhere;
     unsigned voters;
     uint64_t term;
     uint64_t applied_index;

@@ -108,6 +108,25 @@ def a_cluster_redirects(nodes):
     expect((client('EXEC'), other('GET', 'a')), (f'MOVED 15495 {follower.at("redis")}', b'1'))
 
 
+def a_cluster_without_a_leader_names_a_server(nodes, network):
+    """Some clients never recover from an empty map, and ask for a new one only after MOVED."""
+    old = settle(nodes)
+    others = [node for node in nodes if node is not old]
+    network.partition([old])
+
+    def has_moved():
+        for node in nodes:
+            (first, last, master, *_), = connect(node)('CLUSTER', 'SLOTS')
+            expect((first, last), (0, 16383))
+            assert master[1] in ports_of(*nodes), master
+        return any('cluster_state:ok' in text and 'myself,master' in layout for text, layout in (
+            (connect(node)('CLUSTER', 'INFO').decode(), connect(node)('CLUSTER', 'NODES').decode()) for node in others))
+    until('a new leader', has_moved)
+    until('the old one to step down', lambda: b'cluster_state:fail' in connect(old)('CLUSTER', 'INFO'))
+    until('a redirection', lambda: connect(old)('SET', 'a', 4) in [f'MOVED 15495 {n.at("redis")}' for n in others])
+    assert connect(old)('CLUSTER', 'SLOTS')[0][2][1] in ports_of(*others)
+
+
 def a_leader_that_is_cut_off_claims_nothing(nodes, network):
     """Only a plain ERR may leave a write's outcome open, because clients repeat the others."""
     for attempt in range(20):
@@ -186,6 +205,11 @@ def main():
     nodes, _ = create(program, work, 'slots', redis_cluster='true')
     start_steady(nodes)
     a_cluster_redirects(nodes)
+    stop(nodes)
+    nodes, network = create(program, work, 'cut-slots', redis_cluster='true')
+    for node in nodes:
+        node.start()
+    a_cluster_without_a_leader_names_a_server(nodes, network)
     stop(nodes)
     nodes, network = create(program, work, 'cut')
     for node in nodes:
