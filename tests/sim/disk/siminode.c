@@ -166,40 +166,71 @@ static void make_durable(struct sim_inode *inode, const struct sim_change *chang
     }
 }
 
-/* What a change made durable says of bytes that an earlier, doomed write said otherwise, holds. */
-static void supersede(struct sim_inode *inode, const struct sim_change *change)
+/* A durable resize takes away what earlier, doomed writes have beyond it. */
+static void cut_doomed(struct sim_inode *inode, const struct sim_change *resize)
 {
-    for (struct sim_change *old = inode->pending; old != change; old = old->next) {
-        if (old->kind != SIM_CHANGE_WRITE) {
-            continue;
+    for (struct sim_change *old = inode->pending; old != resize; old = old->next) {
+        if (old->kind == SIM_CHANGE_WRITE) {
+            old->len = gb_min(old->len, resize->offset - gb_min(resize->offset, old->offset));
         }
-        if (change->kind == SIM_CHANGE_RESIZE) {
-            old->len = gb_min(old->len, change->offset - gb_min(change->offset, old->offset));
-        } else if (change->kind == SIM_CHANGE_WRITE) {
-            uint64_t from = gb_max(old->offset, change->offset);
-            uint64_t to = gb_min(old->offset + old->len, change->offset + change->len);
-            if (from < to) {
-                memcpy(old->data + (from - old->offset), change->data + (from - change->offset),
-                       to - from);
+    }
+}
+
+/* Sets the bytes of `mask` that the write covers. */
+static void mark(struct sim_pages *mask, const struct sim_change *write)
+{
+    for (uint64_t from = 0, len = 0; from < write->len; from += len) {
+        uint64_t at = write->offset + from;
+        len = gb_min(write->len - from, SIM_PAGE - at % SIM_PAGE);
+        memset(sim_pages_make(mask, at / SIM_PAGE) + at % SIM_PAGE, 1, len);
+    }
+}
+
+/* Gives a doomed write the durable bytes wherever `mask` says that a later write was synced. */
+static void supersede(struct sim_inode *inode, struct sim_change *old, const struct sim_pages *mask)
+{
+    for (uint64_t from = 0, len = 0; from < old->len; from += len) {
+        uint64_t at = old->offset + from;
+        len = gb_min(old->len - from, SIM_PAGE - at % SIM_PAGE);
+        const unsigned char *marks = sim_pages_find(mask, at / SIM_PAGE);
+        const unsigned char *durable = sim_pages_find(&inode->before, at / SIM_PAGE);
+        for (uint64_t i = 0; marks != NULL && i < len; i++) {
+            if (marks[at % SIM_PAGE + i] != 0) {
+                old->data[from + i] = durable[at % SIM_PAGE + i];
             }
         }
     }
 }
 
+/* Doomed writes precede all other pending ones. An outage leaves many thousands of both, so they
+ * are matched through a mask and not in pairs. */
 void sim_inode_sync(struct sim_inode *inode, uint64_t sequence)
 {
+    struct sim_pages mask = {0};
+    bool has_doomed = false;
     struct sim_change **at = &inode->pending;
     while (*at != NULL) {
         struct sim_change *change = *at;
         if (change->doomed || change->sequence > sequence) {
+            has_doomed |= change->doomed;
             at = &change->next;
             continue;
         }
         make_durable(inode, change, 0, change->len);
-        supersede(inode, change);
+        if (has_doomed && change->kind == SIM_CHANGE_RESIZE) {
+            cut_doomed(inode, change);
+        } else if (has_doomed && change->kind == SIM_CHANGE_WRITE) {
+            mark(&mask, change);
+        }
         *at = change->next;
         free(change);
     }
+    for (struct sim_change *old = inode->pending; has_doomed && old != NULL; old = old->next) {
+        if (old->doomed) {
+            supersede(inode, old, &mask);
+        }
+    }
+    sim_pages_clear(&mask);
     inode->pending_end = at;
     if (inode->pending == NULL) {
         sim_pages_clear(&inode->before);
