@@ -162,9 +162,10 @@ const struct gb_verb gb_verbs_slots = {
     .name = "slots",
     .operands = "FILE HOST:PORT...",
     .summary = "Spreads the slots of a Redis Cluster over caches",
-    .details = "Writes FILE for serve --redis-slots, with equally many slots for each address. If\n"
-               "FILE exists, moves as few slots as possible, and raises its generation by one.\n"
-               "Give every generation to every server: one that skips a generation starts empty.",
+    .details =
+        "Writes FILE for goblin serve --redis-slots, with equally many slots for each\n"
+        "address. If FILE exists, moves as few slots as possible, and raises its generation.\n"
+        "Give every generation to every server: one that skips a generation starts empty.",
     .options = gb_verbs_no_options,
     .operands_min = 2,
     .operands_max = -1,
