@@ -1,6 +1,9 @@
 /* The Redis options of `serve`: see serve_redis.h. */
 #include "cli/serve/serve_redis.h"
 
+#include <stdio.h>
+#include <string.h>
+
 #include "base/explain.h"
 #include "base/macros.h"
 #include "proto/redis/slots.h"
@@ -31,11 +34,27 @@ static bool is_name(const char *name)
     return len > 0 && len <= NAME_MAX_BYTES && name[len] == '\0';
 }
 
+/* On a node, the port for TLS clients may follow after a slash. */
+static bool is_announcement(const char *text, bool is_node)
+{
+    const char *slash = is_node ? strchr(text, '/') : NULL;
+    if (slash == NULL || strlen(text) >= GB_SLOTS_ADDRESS_MAX) {
+        return gb_slots_is_address(text);
+    }
+    char plain[GB_SLOTS_ADDRESS_MAX];
+    char tls[GB_SLOTS_ADDRESS_MAX];
+    (void)snprintf(plain, sizeof(plain), "%.*s", (int)(slash - text), text);
+    (void)snprintf(tls, sizeof(tls), "h:%s", slash + 1);
+    return gb_slots_is_address(plain) && gb_slots_is_address(tls);
+}
+
 /* Checks the options through which clients find the right server. */
 static int check_discovery(const struct gb_redis_options *options, struct goblin_error *error)
 {
-    if (options->announce != NULL && !gb_slots_is_address(options->announce)) {
-        return gb_explain_option(error, "--redis-announce %s: expected HOST:PORT or [IPV6]:PORT",
+    if (options->announce != NULL && !is_announcement(options->announce, options->is_node)) {
+        return gb_explain_option(error,
+                                 "--redis-announce %s: expected HOST:PORT or [IPV6]:PORT, and on a "
+                                 "node an optional /TLS_PORT",
                                  options->announce);
     }
     if (options->announce != NULL && !options->is_node && !options->speaks_cluster) {

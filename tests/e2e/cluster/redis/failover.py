@@ -185,7 +185,8 @@ def addresses_are_announced(program, work):
     node.ports['redis'] = next(ports)
     node.init('--size=128M', f'--member=1=localhost:{node.ports["peer-listen"]}')
     port = b'%d' % node.ports['redis']
-    cases = [(['--redis', node.at('redis'), '--redis-announce', '[::1]:7'], [b'::1', b'7'])]
+    cases = [(['--redis', node.at('redis'), '--redis-announce', '[::1]:7'], [b'::1', b'7']),
+             (['--redis', node.at('redis'), '--redis-announce', 'shop:7/8'], [b'shop', b'7'])]
     if len(socket.if_nameindex()) == 1:  # only loopback, as in a namespace
         cases.append((['--redis', b':' + port], [b'localhost', port]))
     for options, address in cases:
