@@ -158,6 +158,20 @@ static struct gb_replica read_replica(struct gb_backend *backend)
     };
 }
 
+static struct gb_quota_use read_quota_left(struct gb_backend *backend)
+{
+    const struct gb_view *view = &gb_run_cluster_of(backend)->view;
+    return (struct gb_quota_use){view->quota.keys_left, view->quota.key_bytes_left,
+                                 view->quota.bytes_left};
+}
+
+static void count_refusal(struct gb_backend *backend)
+{
+    struct gb_view *view = &gb_run_cluster_of(backend)->view;
+    view->quota.refusals++;
+    view->quota.refused_ms = gb_run_now_ms();
+}
+
 static void announce(struct gb_backend *backend, const char *redis)
 {
     struct gb_cluster *cluster = gb_run_cluster_of(backend);
@@ -242,6 +256,8 @@ static const struct gb_replicated_ops replicated_ops = {
     .route_version = route_version,
     .status = read_status,
     .replica = read_replica,
+    .quota_left = read_quota_left,
+    .count_refusal = count_refusal,
     .announce = announce,
     .drain = drain,
     .stop = stop,

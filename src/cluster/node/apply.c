@@ -84,6 +84,12 @@ static void publish_applied(struct gb_node *node)
     node->view->time_ms = applied->state.time_ms;
     node->view->route_version = (applied->state.version >> RECOVERED_BITS << RECOVERED_BITS) +
                                 gb_max(applied->members_index, 1);
+    const struct gb_totals *all = &node->data.totals;
+    const struct gb_totals *internal = &node->data.internal;
+    node->view->quota.keys_left = (int64_t)(applied->quota.keys - (all->keys - internal->keys));
+    node->view->quota.key_bytes_left = (int64_t)(applied->quota.keys * GB_QUOTA_KEY_BYTES -
+                                                 (all->key_bytes - internal->key_bytes));
+    node->view->quota.bytes_left = (int64_t)(applied->quota.bytes - (all->bytes - internal->bytes));
     node->view->applied = applied->index;
 }
 

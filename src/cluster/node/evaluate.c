@@ -211,7 +211,9 @@ bool gb_evaluate_write(struct gb_node *node, struct gb_call *call)
         /* Undo the request's effects. */
         leading->state.totals = usage.all;
         leading->responses = usage.responses;
-        leading->refused_ms = rc == -ENOSPC || rc == -EBUSY ? node->now_ms : leading->refused_ms;
+        if (rc == -ENOSPC || rc == -EBUSY) {
+            node->view->quota.refused_ms = node->now_ms;
+        }
         leading->open_entry.len = len;
         leading->open_entry.failed &= len == 0;
         gb_overlay_undo(&node->overlay, records);

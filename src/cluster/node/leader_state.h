@@ -65,7 +65,6 @@ struct gb_leading {
     struct gb_totals responses; /* the part of state.totals that stored responses take */
     bool evaluating;
     int64_t stamped_ms; /* when the last entry of effects was closed */
-    int64_t refused_ms; /* when the quota last refused a write */
     /* When and where the sweep for expired objects continues. */
     int64_t sweep_at_ms;
     uint64_t sweep_cursor;

@@ -470,6 +470,7 @@ void gb_node_status(const struct gb_node *node, struct gb_kv_status *status)
     status->keys = node->data.totals.keys - node->data.internal.keys;
     status->bytes = node->data.totals.bytes - node->data.internal.bytes;
     status->key_bytes = node->data.totals.key_bytes - node->data.internal.key_bytes;
+    status->refused_quota += node->view->quota.refusals;
     status->stored_answers = node->data.internal.keys;
     status->quota_keys = node->applied.quota.keys;
     status->quota_bytes = node->applied.quota.bytes;

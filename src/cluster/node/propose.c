@@ -194,7 +194,7 @@ static void stamp_and_sweep(struct gb_node *node)
     sweep(node);
     bool found = leading->open_entry.len > len;
     bool urgent = found || gb_evaluate_needs_trim(node) ||
-                  node->now_ms - leading->refused_ms < (int64_t)node->options.election_ms;
+                  node->now_ms - node->view->quota.refused_ms < (int64_t)node->options.election_ms;
     /* If the entry was opened only for a sweep that found nothing, discard it. */
     leading->open_entry.len = found ? leading->open_entry.len : len_before;
     leading->sweep_at_ms = node->now_ms + (urgent ? GB_NODE_TICK_MS : period_ms);

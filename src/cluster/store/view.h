@@ -30,6 +30,13 @@ struct gb_view {
     _Atomic bool leads;
     _Atomic unsigned leader_format; /* the latest message format that the leader reads */
     _Atomic uint64_t route_version;
+    struct {
+        _Atomic int64_t keys_left; /* these three as of `applied` */
+        _Atomic int64_t key_bytes_left;
+        _Atomic int64_t bytes_left;
+        _Atomic uint64_t refusals;  /* other threads count the writes that they refuse themselves */
+        _Atomic int64_t refused_ms; /* when any thread last refused one */
+    } quota;
     struct gb_repair_queue repairs;
 };
 

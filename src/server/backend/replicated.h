@@ -114,6 +114,13 @@ struct gb_replica {
     bool is_applying; /* the store may have only some writes of a committed transaction */
 };
 
+/* An amount in each measure of the quota. */
+struct gb_quota_use {
+    int64_t keys;
+    int64_t key_bytes;
+    int64_t bytes;
+};
+
 /* ---- administration and the method table ---------------------------------------------------- */
 
 struct gb_admin {
@@ -156,6 +163,10 @@ struct gb_replicated_ops {
     void (*status)(struct gb_backend *backend, struct gb_kv_status *status);
     /* Cheap enough to call for every request. Threads: any. */
     struct gb_replica (*replica)(struct gb_backend *backend);
+    /* Returns what the applied writes have left of the quota; it can be negative. Threads: any. */
+    struct gb_quota_use (*quota_left)(struct gb_backend *backend);
+    /* Reports a write that was not sent because of that. Threads: any. */
+    void (*count_refusal)(struct gb_backend *backend);
     /* Tells the other members where this node serves Redis clients. Threads: any. */
     void (*announce)(struct gb_backend *backend, const char *redis);
 

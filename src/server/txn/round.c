@@ -19,9 +19,14 @@ static struct gb_txn_key **find_link(struct gb_round *round, const struct gb_txn
     return link;
 }
 
+const struct gb_txn_key *gb_round_find(struct gb_round *round, const struct gb_txn_key *key)
+{
+    return *find_link(round, key);
+}
+
 void gb_round_inherit(struct gb_txn *txn, struct gb_txn_key *key)
 {
-    const struct gb_txn_key *earlier = *find_link(txn->node.round, key);
+    const struct gb_txn_key *earlier = gb_round_find(txn->node.round, key);
     if (earlier == NULL) {
         return;
     }
@@ -108,7 +113,8 @@ bool gb_round_add(struct gb_round *round, struct gb_txn *txn)
         return gb_round_is_empty(round) && round->long_put == NULL;
     }
     load_values(txn);
-    if (!gb_txn_charge(txn, txn->attempt.key_count * ITEM_BYTES)) {
+    if (!gb_txn_charge(txn, txn->attempt.key_count * ITEM_BYTES) ||
+        !gb_round_check_quota(round, txn, size)) {
         return true;
     }
     for (struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {

@@ -9,6 +9,7 @@
  * member that fails is simply left out. The round is then one request, with a condition for each
  * key that was read from the store, and the last write of each key. If that fails, all members are
  * repeated. A second failure, or a full quota, halves their next rounds until the cause is alone.
+ * The quota rarely causes that, because a member that exceeds it is refused before it joins.
  *
  * For example, three INCRs of a key at version 7 with the value 10 give the replies 11, 12 and 13,
  * and the request "if its version is 7, put 13".
@@ -34,8 +35,9 @@ struct gb_round {
     struct gb_round_size {
         size_t keys;
         uint64_t bytes;
-    } size;           /* of the request at most: keys that several members use count for each */
-    unsigned members; /* whose keys are in the buckets */
+    } size; /* of the request at most: keys that several members use count for each */
+    struct gb_quota_use growth;                   /* of the members whose size was checked */
+    unsigned members;                             /* whose keys are in the buckets */
     struct gb_txn_key *buckets[GB_ROUND_BUCKETS]; /* each key as its last member has left it */
     struct gb_txn_key *long_put; /* the only key, if its value needs an upload; or NULL */
 };
@@ -45,12 +47,20 @@ static inline bool gb_round_is_empty(const struct gb_round *round)
     return round->members == 0;
 }
 
+/* Returns the key of that name as the round's members have left it, or NULL. */
+const struct gb_txn_key *gb_round_find(struct gb_round *round, const struct gb_txn_key *key);
 /* Gives a key that has just been opened the state that it has in the round. */
 void gb_round_inherit(struct gb_txn *txn, struct gb_txn_key *key);
 /* Adds an attempt whose body has run, or ends that attempt. Returns whether others may follow. */
 bool gb_round_add(struct gb_round *round, struct gb_txn *txn);
 /* Returns the status of the round's request. `txn` is any of its members. */
 int gb_round_commit(struct gb_round *round, struct gb_txn *txn);
+
+/* ---- round_quota.c. Threads: that of the rounds --------------------------------------------- */
+
+/* Fails an attempt with -ENOSPC if the quota cannot take it after the earlier members. `size` is
+ * that of the round with it. Returns gb_txn_is_running. */
+bool gb_round_check_quota(struct gb_round *round, struct gb_txn *txn, struct gb_round_size size);
 
 /* ---- txn_node.c ----------------------------------------------------------------------------- */
 

@@ -224,6 +224,22 @@ def test_a_full_quota_fails_only_the_writes_that_exceed_it(leader, _):
     expect_error(big, 'OOM')
     expect_error(pipelined, 'OOM')
     expect((small, removal, client('EXISTS', 'big')), ('OK', MIB - 1, 0))
+    crowd, replies = [connect(leader) for _ in range(32)], []
+
+    def overfill():
+        leader.send(signal.SIGSTOP)
+        for number, member in enumerate(crowd):
+            member.send(['SET', f'session{number}', bytes(30000)])
+        other.send(['EXPIRE', 's', 10000])
+        leader.send(signal.SIGCONT)
+        replies.extend(member.read() for member in [*crowd, other])
+    refusals = metric(leader, 'goblin_cluster_refused_quota_total')
+    assert commits_of(leader, overfill) == 1, 'the refused writes cost commits'
+    assert replies.pop() == 1 and all(reply.startswith('OOM') for reply in replies), replies
+    until('the metric', lambda: metric(leader, 'goblin_cluster_refused_quota_total') == refusals + 32)
+    # The table that a transaction replaces makes no room for its other writes.
+    rewrite = [['SREM', 's', *members[:100]], ['SADD', 's', *members[:100]]]
+    expect_error(client.pipeline(['MULTI'], *rewrite, ['SET', 'big', bytes(30000)], ['EXEC'])[-1][-1], 'OOM')
     expect([client('SREM', 's', *members[start:start + 50]) for start in range(0, 5000, 50)], [50] * 100)
 
 
