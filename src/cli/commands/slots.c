@@ -158,6 +158,8 @@ static enum gb_exit run_slots(const struct gb_verb_call *call)
                   : GB_EXIT_OK;
 }
 
+static const struct gb_option slots_options[] = {{0}};
+
 const struct gb_verb gb_verbs_slots = {
     .name = "slots",
     .operands = "FILE HOST:PORT...",
@@ -166,7 +168,7 @@ const struct gb_verb gb_verbs_slots = {
         "Writes FILE for goblin serve --redis-slots, with equally many slots for each\n"
         "address. If FILE exists, moves as few slots as possible, and raises its generation.\n"
         "Give every generation to every server: one that skips a generation starts empty.",
-    .options = gb_verbs_no_options,
+    .options = slots_options,
     .operands_min = 2,
     .operands_max = -1,
     .run = run_slots,

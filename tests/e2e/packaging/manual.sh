@@ -44,7 +44,7 @@ for verb in "${verbs[@]}"; do
             xargs -n 1 "$GOBLIN" help cluster >"$work/help"
     fi
     grep -oE -- '--[a-z0-9-]+' "$work/help" | sed 's/^--//' >>"$work/shown" || true
-    grep -oE -- "$row" "$work/help" | sed 's/.*--//' | sort -u | comm -23 - "$work/explained" |
+    { grep -oE -- "$row" "$work/help" || true; } | sed 's/.*--//' | sort -u | comm -23 - "$work/explained" |
         sed "s/.*/goblin.1 does not explain --& under $verb/" >>"$work/wrong"
 done
 # The other way round: nothing in the manual that the program does not have.
