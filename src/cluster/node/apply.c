@@ -77,6 +77,21 @@ void gb_apply_mark_damaged(struct gb_node *node, const char *why)
     node->data_sync = node->data_sync == GB_DATA_SYNC_NONE ? GB_DATA_SYNC_NONE : GB_DATA_SYNC_PLAIN;
 }
 
+void gb_apply_publish_quota(struct gb_node *node)
+{
+    const struct gb_quota *quota = &node->applied.quota;
+    const struct gb_totals *all = &node->data.totals;
+    const struct gb_totals *internal = &node->data.internal;
+    const bool is_current = node->applied.term == node->journal.head.term;
+    const uint64_t keys = quota->keys - (all->keys - internal->keys);
+    const uint64_t key_bytes =
+        quota->keys * GB_QUOTA_KEY_BYTES - (all->key_bytes - internal->key_bytes);
+    const uint64_t bytes = quota->bytes - (all->bytes - internal->bytes);
+    node->view->quota.keys_left = is_current ? (int64_t)keys : INT64_MAX;
+    node->view->quota.key_bytes_left = is_current ? (int64_t)key_bytes : INT64_MAX;
+    node->view->quota.bytes_left = is_current ? (int64_t)bytes : INT64_MAX;
+}
+
 /* Publishes the applied state in the view, for the event loops. */
 static void publish_applied(struct gb_node *node)
 {
@@ -84,12 +99,7 @@ static void publish_applied(struct gb_node *node)
     node->view->time_ms = applied->state.time_ms;
     node->view->route_version = (applied->state.version >> RECOVERED_BITS << RECOVERED_BITS) +
                                 gb_max(applied->members_index, 1);
-    const struct gb_totals *all = &node->data.totals;
-    const struct gb_totals *internal = &node->data.internal;
-    node->view->quota.keys_left = (int64_t)(applied->quota.keys - (all->keys - internal->keys));
-    node->view->quota.key_bytes_left = (int64_t)(applied->quota.keys * GB_QUOTA_KEY_BYTES -
-                                                 (all->key_bytes - internal->key_bytes));
-    node->view->quota.bytes_left = (int64_t)(applied->quota.bytes - (all->bytes - internal->bytes));
+    gb_apply_publish_quota(node);
     node->view->applied = applied->index;
 }
 

@@ -112,6 +112,7 @@ void gb_node_update_role(struct gb_node *node)
     }
     if (node->view->leader != node->leader) {
         node->view->leader_format = gb_contacts_format(node, node->leader);
+        gb_apply_publish_quota(node);
         node->view->leader = node->leader;
         node->view->leads = node->leader == node->id;
     }

@@ -25,6 +25,8 @@ const struct gb_snapshot *gb_apply_boundary(const struct gb_node *node);
 /* Resets the applied state to the journal's snapshot, so that the entries after it are applied
  * again. The node is not ready until it has checked its store. */
 void gb_apply_rewind(struct gb_node *node);
+/* Publishes what is left of the quota; no limit, until an entry of this term has been applied. */
+void gb_apply_publish_quota(struct gb_node *node);
 /* Returns whether the journal holds at least `percent` of a leader's limit, in bytes or entries. */
 bool gb_apply_journal_is_at(const struct gb_node *node, unsigned percent);
 

@@ -15,72 +15,91 @@
 
 #define OBJECT_BYTES_MAX (8 * GB_KIB) /* that the quota charges besides a key and its value */
 
+static bool changes_size(const struct gb_txn_key *key)
+{
+    return key->write == GB_TXN_PUT || key->write == GB_TXN_DELETE;
+}
+
 /* Returns `info` with the key's object before this member's write, or NULL if there is none. An
  * expired one counts until it is removed. */
 static const struct goblin_info *find_before(struct gb_round *round, const struct gb_txn *txn,
                                              const struct gb_txn_key *key, struct goblin_info *info)
 {
     const struct gb_txn_key *earlier = gb_round_find(round, key);
-    if (earlier != NULL && (earlier->write == GB_TXN_PUT || earlier->write == GB_TXN_DELETE)) {
+    if (earlier != NULL && changes_size(earlier)) {
         *info = (struct goblin_info){.size = earlier->value.len};
         return earlier->write == GB_TXN_PUT ? info : NULL;
     }
     return goblin_stat(txn->loop->store, gb_txn_name(key), info) == GOBLIN_OK ? info : NULL;
 }
 
-static bool has_new_parts(const struct gb_txn *txn)
+static void count_write(struct gb_quota_use *use, const struct gb_txn_key *key,
+                        const struct goblin_info *before)
 {
-    bool found = false;
-    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
-        found |= key->new_slots != 0;
-    }
-    return found;
+    const struct goblin_info after = {.size = key->value.len};
+    struct gb_totals change = {0};
+    gb_effect_update_totals(&change, gb_txn_name(key), before,
+                            key->write == GB_TXN_PUT ? &after : NULL);
+    use->keys += (int64_t)change.keys;
+    use->key_bytes += (int64_t)change.key_bytes;
+    use->bytes += (int64_t)change.bytes;
 }
 
-/* New parts are stored already, perhaps beyond the quota. The old ones only make up for that. */
-static struct gb_quota_use find_growth(struct gb_round *round, const struct gb_txn *txn)
+/* Starts the count with the members that have joined without one. */
+static void count_earlier_members(struct gb_round *round, struct goblin *store)
 {
-    const bool skips_parts = has_new_parts(txn);
-    struct gb_totals change = {0};
-    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
-        const struct goblin_slice name = gb_txn_name(key);
-        if ((key->write == GB_TXN_PUT || key->write == GB_TXN_DELETE) &&
-            !(skips_parts && gb_parts_slot_of(name) >= 0)) {
-            struct goblin_info before;
-            const struct goblin_info after = {.size = key->value.len};
-            gb_effect_update_totals(&change, name, find_before(round, txn, key, &before),
-                                    key->write == GB_TXN_PUT ? &after : NULL);
+    for (size_t i = 0; i < GB_ROUND_BUCKETS; i++) {
+        for (const struct gb_txn_key *key = round->buckets[i]; key != NULL;
+             key = key->next_in_bucket) {
+            struct goblin_info stored;
+            if (changes_size(key)) {
+                const int rc = goblin_stat(store, gb_txn_name(key), &stored);
+                count_write(&round->quota.growth, key, rc == GOBLIN_OK ? &stored : NULL);
+            }
         }
     }
-    return (struct gb_quota_use){(int64_t)change.keys, (int64_t)change.key_bytes,
-                                 (int64_t)change.bytes};
+    round->quota.is_counted = true;
 }
 
-static bool exceeds(int64_t own, int64_t earlier, int64_t left)
+static bool is_surely_within(struct gb_round_size size, struct gb_quota_use left)
 {
-    return own > 0 && earlier + own > left;
+    return (int64_t)size.keys <= left.keys && (int64_t)size.bytes <= left.key_bytes &&
+           (int64_t)(2 * size.bytes + size.keys * OBJECT_BYTES_MAX) <= left.bytes;
 }
 
 bool gb_round_check_quota(struct gb_round *round, struct gb_txn *txn, struct gb_round_size size)
 {
     struct gb_backend *backend = txn->loop->backend;
     const struct gb_quota_use left = backend->ops->replicated->quota_left(backend);
-    if ((int64_t)size.keys <= left.keys && (int64_t)size.bytes <= left.key_bytes &&
-        (int64_t)(2 * size.bytes + size.keys * OBJECT_BYTES_MAX) <= left.bytes) {
-        return true; /* far from the quota, no key needs a lookup */
+    if (!round->quota.is_counted) {
+        if (is_surely_within(size, left)) {
+            return true;
+        }
+        count_earlier_members(round, txn->loop->store);
     }
-    const struct gb_quota_use own = find_growth(round, txn);
-    struct gb_quota_use *sum = &round->growth;
-    if (exceeds(own.keys, sum->keys, left.keys) ||
-        exceeds(own.key_bytes, sum->key_bytes, left.key_bytes) ||
-        exceeds(own.bytes, sum->bytes, left.bytes)) {
+    struct gb_quota_use sum = round->quota.growth;
+    struct gb_quota_use own = {0};
+    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        if (!changes_size(key)) {
+            continue;
+        }
+        struct goblin_info info;
+        const struct goblin_info *before = find_before(round, txn, key, &info);
+        count_write(&sum, key, before);
+        /* Old parts only make up for new ones, which are stored already. */
+        if (txn->attempt.reserve_parts == 0 || gb_parts_slot_of(gb_txn_name(key)) < 0) {
+            count_write(&own, key, before);
+        }
+    }
+    if ((own.keys > 0 && sum.keys > left.keys) ||
+        (own.key_bytes > 0 && sum.key_bytes > left.key_bytes) ||
+        (own.bytes > 0 && sum.bytes > left.bytes)) {
         if (txn->joined.count > 0) {
             return gb_txn_stop(txn, GB_TXN_CONFLICT); /* halves them until the cause is alone */
         }
         backend->ops->replicated->count_refusal(backend);
         return gb_txn_fail(txn, -ENOSPC);
     }
-    *sum = (struct gb_quota_use){sum->keys + own.keys, sum->key_bytes + own.key_bytes,
-                                 sum->bytes + own.bytes};
+    round->quota.growth = sum;
     return true;
 }

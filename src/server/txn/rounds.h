@@ -36,7 +36,10 @@ struct gb_round {
         size_t keys;
         uint64_t bytes;
     } size; /* of the request at most: keys that several members use count for each */
-    struct gb_quota_use growth;                   /* of the members whose size was checked */
+    struct {
+        bool is_counted; /* only near the quota, because it takes a lookup of each key */
+        struct gb_quota_use growth;
+    } quota;
     unsigned members;                             /* whose keys are in the buckets */
     struct gb_txn_key *buckets[GB_ROUND_BUCKETS]; /* each key as its last member has left it */
     struct gb_txn_key *long_put; /* the only key, if its value needs an upload; or NULL */

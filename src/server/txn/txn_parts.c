@@ -181,8 +181,15 @@ static int replicate_part(struct gb_txn *txn, const struct gb_txn_key *owner,
     int rc = goblin_stat(txn->loop->store, name, NULL) == GOBLIN_OK
                  ? empty_slot(txn, gb_txn_name(owner), name)
                  : GOBLIN_OK;
+    struct gb_backend *backend = txn->loop->backend;
+    if (rc == GOBLIN_OK && put.keeps == 0 &&
+        (int64_t)part->size > backend->ops->replicated->quota_left(backend).bytes) {
+        backend->ops->replicated->count_refusal(backend); /* saves the round a commit */
+        rc = -ENOSPC;
+    }
     rc = rc != GOBLIN_OK ? rc : gb_node_put(txn, &put);
     if (rc == GOBLIN_OK) {
+        txn->attempt.reserve_parts += put.keeps != 0;
         gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
         gb_txn_look_up(txn, key);
         out->info = key->info;

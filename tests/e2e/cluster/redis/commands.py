@@ -241,6 +241,15 @@ def test_a_full_quota_fails_only_the_writes_that_exceed_it(leader, _):
     rewrite = [['SREM', 's', *members[:100]], ['SADD', 's', *members[:100]]]
     expect_error(client.pipeline(['MULTI'], *rewrite, ['SET', 'big', bytes(30000)], ['EXEC'])[-1][-1], 'OOM')
     expect([client('SREM', 's', *members[start:start + 50]) for start in range(0, 5000, 50)], [50] * 100)
+    for number in range(3):
+        expect(client('DEL', f'{MIB}-{2 + number}'), 1)
+    expect(client('SADD', 's', *members), 5000)
+    for size in MIB, 20000, 500:
+        while client('SET', f'filler-{number}', bytes(size)) == 'OK':
+            number += 1
+    expect(in_one_round(leader, (client, [['DEL', f'{MIB}-1']]), (other, [['SET', f'{MIB}-1', bytes(MIB)]])),
+           [[1], ['OK']])
+    expect(client('SET', 's', bytes(30000)), 'OK')  # longer than the root, but shorter than the tables
 
 
 def main():
