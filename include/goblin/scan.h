@@ -48,7 +48,8 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_scan(struct goblin *store,
  * scans are cheap.
  * Returns: GOBLIN_OK.
  * Errors:  GOBLIN_EUNORDERED as goblin_scan; -ENOMEM if `memory_bytes` is too small for the order.
- *          Later calls then fail at once, until a quarter of the objects are gone. */
+ *          Later calls then fail at once, until a quarter of the objects are gone, or a large
+ *          loan has been returned. */
 GOBLIN_NODISCARD int goblin_sort_keys(struct goblin *store);
 
 /* Receives one chunk (<goblin/reader.h>) of the value of `key`. The chunks of an object arrive

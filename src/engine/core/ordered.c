@@ -120,6 +120,7 @@ static void free_dropped_tree(struct goblin *store)
         return;
     }
     ordered->failed_count = gb_catalog_count(store);
+    ordered->failed_bytes = gb_budget_remaining_bytes(store);
     gb_store_log(store, GOBLIN_LOG_WARN,
                  "memory of %llu bytes is too small to keep %llu keys in order: scans are slow "
                  "until there are fewer; increase the memory limit%s",
@@ -129,8 +130,8 @@ static void free_dropped_tree(struct goblin *store)
     gb_store_rebudget(store);
 }
 
-/* Starts a build with an empty tree. Returns -ENOMEM if the set was dropped and the number of
- * objects has not fallen by a quarter since. */
+/* Starts a build with an empty tree. Returns -ENOMEM if the set was dropped, and since then neither
+ * the objects have fallen by a quarter nor the memory has grown as much, as after a loan. */
 static int begin_build(struct goblin *store)
 {
     GB_ASSERT_LOCKED(&store->ordered.building);
@@ -139,7 +140,8 @@ static int begin_build(struct goblin *store)
     GB_DEV_ASSERT(state == GB_ORDERED_IDLE || state == GB_ORDERED_DROPPED);
     if (state == GB_ORDERED_DROPPED) {
         free_dropped_tree(store);
-        if (gb_catalog_count(store) > ordered->failed_count / 4 * 3) {
+        if (gb_catalog_count(store) > ordered->failed_count / 4 * 3 &&
+            gb_budget_remaining_bytes(store) / 4 * 3 <= ordered->failed_bytes) {
             return -ENOMEM;
         }
     }
@@ -161,15 +163,18 @@ static bool crowds_cache(const struct goblin *store)
 
 /* Shrinks the arena by the memory that the set has gained. No object may be evicted for the set, so
  * the set is dropped instead if headers and keys would fill three quarters of the arena, or
- * leave no space for new keys. */
+ * leave no space for new keys. A set within one block stays, because the arena would gain none. */
 static void shrink_arena_or_drop(struct goblin *store)
 {
     GB_ASSERT_LOCKED(&store->ordered.building);
     struct gb_arena *arena = &store->arena;
     gb_store_rebudget(store);
     uint64_t allowed = (uint64_t)atomic_load(&arena->allowed) * arena->block_bytes;
-    if (gb_catalog_fixed_arena_bytes(store) > allowed / 4 * 3 || crowds_cache(store) ||
-        !gb_catalog_keys_fit(store, gb_budget_remaining_bytes(store), GB_KEYS_GROWING)) {
+    bool is_crowded =
+        gb_catalog_fixed_arena_bytes(store) > allowed / 4 * 3 ||
+        !gb_catalog_keys_fit(store, gb_budget_remaining_bytes(store), GB_KEYS_GROWING);
+    if (crowds_cache(store) ||
+        (is_crowded && gb_ordered_bytes(&store->ordered) > arena->block_bytes)) {
         (void)change_state(&store->ordered, GB_ORDERED_BUILDING, GB_ORDERED_DROPPED);
     } else {
         (void)gb_residency_shrink(store, 0, UINT64_MAX);

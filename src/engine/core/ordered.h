@@ -39,9 +39,10 @@ struct gb_ordered {
     pthread_rwlock_t lock; /* guards the tree and every change of state */
     struct gb_keytree tree;
     _Atomic unsigned state;   /* enum gb_ordered_state */
-    pthread_mutex_t building; /* guards the next two fields, and creating and freeing the tree */
+    pthread_mutex_t building; /* guards the next three fields, and creating and freeing the tree */
     uint64_t cursor;          /* position of the walk over the index */
     uint64_t failed_count;    /* number of objects when the set was dropped; 0: unknown */
+    uint64_t failed_bytes;    /* the remaining memory (budget.h) at that time */
 };
 
 void gb_ordered_init(struct gb_ordered *ordered);

@@ -439,6 +439,28 @@ static void ordered__gives_way_before_a_put_fails(void **state)
     assert_true(stats.memory_used_bytes <= stats.memory_budget_bytes);
 }
 
+static void ordered__returns_after_a_loan(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    fixture->options.memory_bytes = 16 * GB_MIB;
+    fixture->options.write_block_bytes = 64 * GB_KIB;
+    gb_fixture_open(fixture);
+    for (uint64_t i = 0; i < 8000; i++) {
+        char text[512];
+        assert_int_equal(
+            goblin_put(fixture->store, long_key(text, i), GOBLIN_LITERAL("v"), NULL, NULL),
+            GOBLIN_OK);
+    }
+    uint64_t lent = 0;
+    while (goblin_borrow_margin(fixture->store, 64 * GB_KIB) == GOBLIN_OK) {
+        lent += 64 * GB_KIB;
+    }
+    assert_int_equal(goblin_sort_keys(fixture->store), -ENOMEM);
+    goblin_return_memory(fixture->store, lent);
+    assert_int_equal(goblin_sort_keys(fixture->store), GOBLIN_OK);
+    assert_int_equal(gb_fixture_stats(fixture).ordered_keys, 8000);
+}
+
 static void scan__says_when_memory_is_too_small(void **state)
 {
     struct gb_fixture *fixture = *state;
@@ -468,6 +490,7 @@ int main(void)
         GB_ON_BOTH_PATHS(scan__refuses_bounds_that_are_no_keys),
         GB_ON_BOTH_PATHS(scan__counts_its_memory),
         GB_ON_BOTH_PATHS(ordered__gives_way_before_a_put_fails),
+        GB_ON_BOTH_PATHS(ordered__returns_after_a_loan),
         GB_ON_BOTH_PATHS(scan__says_when_memory_is_too_small),
     };
     return gb_fixture_run("scan", tests);
