@@ -44,7 +44,8 @@ static int edit_locally(struct gb_loop *loop, struct gb_edit *edit)
     struct node_edit *work = malloc(sizeof(*work));
     int rc = -ENOMEM;
     if (work != NULL) {
-        *work = (struct node_edit){.edit = edit, .loop = loop, .fence = {on_fence_done, work}};
+        *work = (struct node_edit){
+            .edit = edit, .loop = loop, .fence = {.done = on_fence_done, .arg = work}};
         rc = gb_backend_cluster_fence(loop, &work->fence);
     }
     if (rc == GB_PENDING) {
