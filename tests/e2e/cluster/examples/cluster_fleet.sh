@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Several clusters behind the routers of docs/guide/fleet.md: see fleet.py.
+# Several clusters behind the routers of docs/reference/several-clusters.md: see fleet.py.
 set -uo pipefail
 # shellcheck source=tests/e2e/cluster/lib_cluster.sh
 . "$(dirname "$0")/../lib_cluster.sh"

@@ -1,4 +1,4 @@
-"""The section "Several clusters" of docs/guide/fleet.md, as it is written: fleet.py GOBLIN SCRATCH"""
+"""Follows docs/reference/several-clusters.md as it is written: fleet.py GOBLIN SCRATCH"""
 import contextlib
 import itertools
 import json
@@ -16,13 +16,13 @@ from concurrent.futures import ThreadPoolExecutor
 from nodes import (NETWORK_ERRORS, PATIENCE_S, Node, Program, connect, expect, free_ports, settle,
                    until)
 
-PAGE = pathlib.Path(__file__).resolve().parents[4] / 'docs/guide/fleet.md'
-SECTION = PAGE.read_text(encoding='utf-8').split('## Several clusters')[1]
+PAGE = pathlib.Path(__file__).resolve().parents[4] / 'docs/reference/several-clusters.md'
+TEXT = PAGE.read_text(encoding='utf-8')
 LARGE_BYTES = 1 << 20
 
 
 def block(language):
-    return re.search(rf'```{language}\n(.*?)```', SECTION, re.S)[1]
+    return re.search(rf'```{language}\n(.*?)```', TEXT, re.S)[1]
 
 
 def escaped(key):
