@@ -693,6 +693,15 @@ void gb_backend_stream_read(struct gb_stream *stream, uint64_t offset, void *to,
     submit_job(stream, run_read, end_write);
 }
 
+void gb_backend_stream_begin_spill(struct gb_loop *loop, struct gb_stream *stream, uint64_t offset)
+{
+    GB_ASSERT(stream->state == STATE_NONE && stream->usage == USAGE_NONE);
+    stream->loop = loop;
+    stream->state = STATE_OPEN;
+    stream->dropped_bytes = offset;
+    stream->job.kind = GB_JOB_SHORT;
+}
+
 void gb_backend_stream_spill(struct gb_stream *stream, const void *data, size_t len,
                              uint64_t needed_from)
 {

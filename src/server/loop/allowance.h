@@ -18,6 +18,8 @@
 #define GB_ALLOWANCE_PACKETS           3u
 #define GB_ALLOWANCE_LINK_BYTES_PER_US 1250u /* 10 Gbit/s, to tell near peers from distant ones */
 
+struct gb_allowance;
+
 enum gb_allowance_limit { GB_ALLOWANCE_BY_PEER, GB_ALLOWANCE_BY_BUDGET };
 
 struct gb_allowance_out {
@@ -51,6 +53,9 @@ struct gb_allowance_in {
     uint32_t peak_bytes;     /* the most that has arrived in one round since the last review */
     uint32_t buffer_bytes;   /* the size that the buffer was set to; 0: the kernel chooses it */
     struct gb_deadline review; /* armed while there is a claim */
+    /* Set by an owner that can put input on disk, or NULL. Asks it to read `unread_bytes`, which
+     * have waited for a period and no longer fit the buffer. */
+    void (*offload)(struct gb_allowance *socket, uint64_t unread_bytes);
 };
 
 /* Embedded in its owner, which sets the first three fields and both `total_bytes`, and zeroes the
@@ -71,6 +76,8 @@ uint32_t gb_allowance_first_buffer(const struct gb_limits *limits, uint32_t min_
 void gb_allowance_begin_input(struct gb_allowance *socket);
 /* Adapts the receive buffer. Call after bytes have been received. */
 void gb_allowance_received(struct gb_allowance *socket);
+/* Call instead for bytes that no client is ready for. The buffer then stays as it is. */
+void gb_allowance_offloaded(struct gb_allowance *socket);
 /* Sets whether the input is read only as fast as another peer takes it. */
 void gb_allowance_set_relayed(struct gb_allowance *socket, bool is_relayed);
 

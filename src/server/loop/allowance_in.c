@@ -10,6 +10,10 @@
  * distance, and stops when the link or the sender sets the pace. While memory is short, a *review*
  * in each period shrinks the buffer to what the best round of that period needed.
  *
+ * Unread bytes keep their claim, and those of an origin stay unread for as long as a client pauses.
+ * So after a period without a read, the review takes such a window back, and the owner *offloads*
+ * its contents to the disk.
+ *
  * A near sender overruns a buffer that has shrunk before it can grow again, and then waits 200 ms.
  * So a small share of the growth is standing, and a transfer takes moving bytes only once its
  * buffer has cost it LIMITED_MAX_MS. For a distant one, that is its first round.
@@ -61,6 +65,14 @@ static uint32_t excess(const struct gb_allowance *socket, uint64_t bytes, uint32
 {
     bytes = gb_min(bytes, GB_ALLOWANCE_MAX_BYTES);
     return (uint32_t)(bytes - gb_min(bytes, (uint64_t)socket->in.min_bytes + standing_bytes));
+}
+
+/* Returns the claim for an allowance of `bytes`, with no more standing bytes than now. */
+static struct gb_socket_claim claim_for_size(const struct gb_allowance *socket, uint64_t bytes)
+{
+    const uint32_t standing =
+        (uint32_t)gb_min(socket->in.claim.standing_bytes, excess(socket, bytes, 0));
+    return (struct gb_socket_claim){standing, excess(socket, bytes, standing)};
 }
 
 static struct gb_tcp_state get_state(const struct gb_allowance *socket)
@@ -214,6 +226,14 @@ void gb_allowance_received(struct gb_allowance *socket)
     }
 }
 
+void gb_allowance_offloaded(struct gb_allowance *socket)
+{
+    const uint64_t size = usable_bytes(socket);
+    if (allowance_of(socket) > size) {
+        resize(socket, claim_for_size(socket, size), size, size);
+    }
+}
+
 static bool has_dropped_packets(const struct gb_allowance *socket)
 {
     uint32_t memory[SK_MEMINFO_VARS] = {0};
@@ -227,11 +247,14 @@ static void on_review(struct gb_deadline *deadline)
     struct gb_allowance_in *in = &socket->in;
     const uint64_t size = usable_bytes(socket);
     const uint64_t needed = gb_min(GROWTH * in->peak_bytes, size);
-    const uint32_t standing = (uint32_t)gb_min(in->claim.standing_bytes, excess(socket, size, 0));
-    struct gb_socket_claim wanted = gb_socket_budget_idle_input(
-        &socket->loop->limits->sockets,
-        (struct gb_socket_claim){standing, excess(socket, size, standing)});
-    if (in->is_relayed && wanted.moving_bytes > 0 && count_unread(socket) == 0) {
+    const struct gb_socket_claim present = claim_for_size(socket, size);
+    const uint32_t standing = present.standing_bytes;
+    struct gb_socket_claim wanted =
+        gb_socket_budget_idle_input(&socket->loop->limits->sockets, present);
+    const uint64_t waiting = in->offload != NULL && in->peak_bytes == 0 ? count_unread(socket) : 0;
+    if (waiting > 0) {
+        wanted.moving_bytes = 0;
+    } else if (in->is_relayed && wanted.moving_bytes > 0 && count_unread(socket) == 0) {
         /* A quiet relay may have inherited its window from another response. */
         wanted.moving_bytes = (uint32_t)gb_min(
             wanted.moving_bytes,
@@ -256,6 +279,9 @@ static void on_review(struct gb_deadline *deadline)
     in->peak_bytes = 0;
     if (gb_socket_claim_bytes(in->claim) > 0 || has_unread || tcp.unsent_bytes > 0) {
         plan_review(socket);
+    }
+    if (waiting > usable_bytes(socket)) {
+        in->offload(socket, waiting);
     }
 }
 

@@ -7,6 +7,7 @@
 #include <sys/socket.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "server/loop/allowance.h"
 
 /* libcurl gets this much even if the socket is full, so that it tries to send and then waits. */
@@ -15,6 +16,7 @@
 
 struct gb_origin_buffers_entry {
     LIST_ENTRY(gb_origin_buffers_entry) link;
+    struct gb_origin_buffers *buffers;
     struct gb_allowance socket;
     uint64_t sent_bytes;
     uint64_t received_bytes;
@@ -30,17 +32,26 @@ static struct gb_origin_buffers_entry *find(const struct gb_origin_buffers *buff
     return entry;
 }
 
+static void offload(struct gb_allowance *socket, uint64_t unread_bytes)
+{
+    struct gb_origin_buffers *buffers =
+        GB_CONTAINER_OF(socket, struct gb_origin_buffers_entry, socket)->buffers;
+    buffers->offload(buffers, socket->fd, unread_bytes);
+}
+
 /* Returns NULL if `fd` is negative or malloc fails. */
 static struct gb_origin_buffers_entry *find_or_add(struct gb_origin_buffers *buffers, int fd)
 {
     struct gb_origin_buffers_entry *entry = find(buffers, fd);
     if (entry == NULL && fd >= 0 && (entry = calloc(1, sizeof(*entry))) != NULL) {
+        entry->buffers = buffers;
         entry->socket =
             (struct gb_allowance){.loop = buffers->loop,
                                   .fd = fd,
                                   .min_bytes = buffers->loop->limits->set.origin_socket_bytes,
                                   .out.total_bytes = &entry->sent_bytes,
-                                  .in.total_bytes = &entry->received_bytes};
+                                  .in.total_bytes = &entry->received_bytes,
+                                  .in.offload = offload};
         gb_allowance_begin_input(&entry->socket);
         LIST_INSERT_HEAD(&buffers->buckets[(unsigned)fd % GB_ORIGIN_BUFFERS_BUCKETS], entry, link);
     }
@@ -71,6 +82,14 @@ bool gb_origin_buffers_received(struct gb_origin_buffers *buffers, int fd, size_
     gb_allowance_received(&entry->socket);
     const uint64_t moving = entry->socket.in.claim.moving_bytes;
     return is_relayed || gb_socket_budget_may_relay(&buffers->loop->limits->sockets, moving);
+}
+
+void gb_origin_buffers_offloaded(struct gb_origin_buffers *buffers, int fd)
+{
+    struct gb_origin_buffers_entry *entry = find(buffers, fd);
+    if (entry != NULL) {
+        gb_allowance_offloaded(&entry->socket);
+    }
 }
 
 void gb_origin_buffers_end_response(struct gb_origin_buffers *buffers, int fd)

@@ -15,9 +15,12 @@
 
 #define GB_ORIGIN_BUFFERS_BUCKETS 256u
 
-/* The connections of one loop, hashed by descriptor. Its owner sets `loop` and zeroes the rest. */
+/* The connections of one loop, hashed by descriptor. Its owner sets the first two fields, and
+ * zeroes the rest. */
 struct gb_origin_buffers {
     struct gb_loop *loop;
+    /* Asks the transfer on `fd` to read these bytes, although its clients have paused. */
+    void (*offload)(struct gb_origin_buffers *buffers, int fd, uint64_t unread_bytes);
     LIST_HEAD(, gb_origin_buffers_entry) buckets[GB_ORIGIN_BUFFERS_BUCKETS];
 };
 
@@ -29,6 +32,8 @@ void gb_origin_buffers_limit_packets(const struct gb_origin_buffers *buffers, in
  * would keep too much if the client of a later response paused. */
 bool gb_origin_buffers_received(struct gb_origin_buffers *buffers, int fd, size_t len,
                                 bool is_relayed);
+/* Call instead for bytes that no client is ready for, which must not open the window again. */
+void gb_origin_buffers_offloaded(struct gb_origin_buffers *buffers, int fd);
 void gb_origin_buffers_end_response(struct gb_origin_buffers *buffers, int fd);
 /* Returns how many of `len` bytes libcurl may send now, and counts them as sent. Returns 0 only if
  * `len` is 0. `fd` is negative if it is not known. */

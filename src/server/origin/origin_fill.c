@@ -230,7 +230,10 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
     size_t len = size * count;
     const bool is_relayed =
         fill->window.mode == GB_ORIGIN_MODE_PASS || fill->stream.use != GB_ORIGIN_STREAM_TO_STORE;
-    if (!gb_origin_buffers_received(&fill->home->buffers, handle->polled_fd, len, is_relayed)) {
+    struct gb_origin_buffers *buffers = &fill->home->buffers;
+    if (fill->transfer.offload_end != 0) {
+        gb_origin_buffers_offloaded(buffers, handle->polled_fd);
+    } else if (!gb_origin_buffers_received(buffers, handle->polled_fd, len, is_relayed)) {
         (void)curl_easy_setopt(handle->easy, CURLOPT_FORBID_REUSE, 1L);
     }
     if (!gb_origin_has_head(fill)) {
@@ -318,6 +321,17 @@ static void on_home_wake(struct gb_post *post)
         gb_origin_orphan_watch(fill);
     }
     gb_origin_unref(fill, loop);
+}
+
+void gb_origin_fill_offload(struct gb_origin_fill *fill, uint64_t len)
+{
+    GB_DEV_ASSERT(fill->window.flow == GB_ORIGIN_FLOW_PAUSED && len > 0);
+    if (fill->window.mode == GB_ORIGIN_MODE_PAGES || gb_origin_store_begin_relay(fill)) {
+        fill->transfer.offload_end = fill->window.received + len;
+        (void)pthread_mutex_lock(&fill->lock);
+        gb_origin_fill_wake_home_locked(fill);
+        (void)pthread_mutex_unlock(&fill->lock);
+    }
 }
 
 void gb_origin_fill_wake_home_locked(struct gb_origin_fill *fill)

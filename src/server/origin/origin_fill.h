@@ -102,6 +102,9 @@ struct gb_origin_transfer {
     struct gb_origin_orphan orphan;
     struct gb_deadline deadline; /* --origin-timeout */
     struct gb_deadline pace_deadline;
+    /* The body is received up to here although its clients have paused, to empty the socket. It is
+     * 0 again once a client has caught up. */
+    uint64_t offload_end;
 };
 
 /* Written by the home loop before the state is GB_ORIGIN_RESPONDED, and constant afterwards. */

@@ -155,6 +155,9 @@ void gb_origin_fill_abort(struct gb_origin_fill *fill, int error);
 /* Resumes a paused transfer if the window has space again, or aborts a transfer that has become
  * useless. */
 void gb_origin_fill_resume(struct gb_origin_fill *fill);
+/* Makes a transfer whose clients have paused receive `len` more bytes: a run into the store, and
+ * any other into the spool. They would otherwise keep their socket's memory from other transfers. */
+void gb_origin_fill_offload(struct gb_origin_fill *fill, uint64_t len);
 /* Releases the fill from its home loop, once the transfer and all writes have ended. */
 void gb_origin_fill_finish(struct gb_origin_fill *fill);
 /* Makes the home loop examine the fill again, unless it has finished. The caller holds the fill's
@@ -169,6 +172,8 @@ bool gb_origin_store_may_keep(const struct gb_origin_fill *fill);
 void gb_origin_store_begin(struct gb_origin_fill *fill);
 /* Starts the next call on the store, after bytes have arrived or the body has ended. */
 void gb_origin_store_pump(struct gb_origin_fill *fill);
+/* Lets a body that is not stored go on into the spool. Returns false if that is not possible now. */
+bool gb_origin_store_begin_relay(struct gb_origin_fill *fill);
 /* Stops storing the response, and aborts its stream. */
 void gb_origin_store_abort(struct gb_origin_fill *fill);
 /* Advances an open stream after followers have requested a backlog or left. */

@@ -14,6 +14,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "base/macros.h"
 #include "server/loop/listen.h"
 #include "server/loop/loop_internal.h"
 #include "server/origin/origin_head_price.h"
@@ -422,6 +423,19 @@ static int set_timer(CURLM *multi, long timeout_ms, void *arg)
     return 0;
 }
 
+/* A paused transfer has made libcurl stop polling its socket, so the fill knows that socket. */
+static void offload(struct gb_origin_buffers *buffers, int fd, uint64_t unread_bytes)
+{
+    struct gb_origin_fill *fill = GB_CONTAINER_OF(buffers, struct gb_origin_loop, buffers)->fills;
+    while (fill != NULL && (fill->transfer.easy == NULL || fill->transfer.attempt.socket != fd ||
+                            fill->window.flow != GB_ORIGIN_FLOW_PAUSED)) {
+        fill = fill->next;
+    }
+    if (fill != NULL) {
+        gb_origin_fill_offload(fill, unread_bytes);
+    }
+}
+
 /* Returns the price of a connection to this origin, and the limit on a loop's transfers. */
 static struct gb_origin_terms choose_terms(const struct gb_origin *origin)
 {
@@ -449,6 +463,7 @@ int gb_origin_start(struct gb_origin *origin, struct gb_loop *loop)
     }
     home->origin = origin;
     home->loop = home->buffers.loop = loop;
+    home->buffers.offload = offload;
     home->multi = curl_multi_init();
     if (home->multi == NULL) {
         free(home);

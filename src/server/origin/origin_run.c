@@ -10,7 +10,8 @@
  * plan. The window is a ring, and new bytes overwrite the oldest that are not needed. Needed are
  * bytes that the store has yet to take, unstored bytes that a reader has yet to read, and, for up
  * to HURRY_MS, bytes that the fastest reader has yet to read: sending them from the window is
- * cheaper than reading them back. A run that pauses between pages frees its window.
+ * cheaper than reading them back. A run that pauses between pages frees its window. If
+ * the pause lasts, it also stores the pages that wait in its socket (gb_origin_fill_offload).
  *
  * Invariants: Each byte before window.stored is in the store, or was never going to be. The window
  * changes its size only between pages, and not while it holds unstored bytes for a reader. Only
@@ -373,7 +374,7 @@ static void pump_stream(struct gb_origin_fill *fill, bool is_complete)
         fill->stream.state = GB_ORIGIN_STREAM_COMMITTING;
         gb_backend_stream_commit(&fill->stream.backend);
     } else if (is_complete || unwritten >= (window->size + 1) / 2) {
-        gb_origin_stream_write(fill);
+        gb_origin_stream_write(fill, UINT64_MAX);
     }
 }
 
@@ -531,7 +532,11 @@ static bool begin_page(struct gb_origin_fill *fill)
     /* Bytes that only pass would occupy the window until a reader reaches them. */
     const bool is_early = plan == GB_ORIGIN_PLAN_PASS && at > run->body.first &&
                           demand.fastest < gb_origin_window_start(&fill->window);
-    if (is_early || at >= demand.paced + find_lead_bytes(fill, demand)) {
+    const bool is_ahead = at >= demand.paced + find_lead_bytes(fill, demand);
+    if (!is_ahead) {
+        fill->transfer.offload_end = 0;
+    }
+    if (is_early || (is_ahead && at >= fill->transfer.offload_end)) {
         if (!is_held) {
             gb_origin_window_free(fill, fill->loop);
         }

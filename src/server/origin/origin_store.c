@@ -13,6 +13,9 @@
  * window, and only then passes the body on. Meanwhile it receives at a fraction of their speed,
  * because an origin would close a connection that is not read. While the spool has space to
  * spare, several followers keep the stream in any case, and the fastest sets the pace.
+ *
+ * A body that only passes relays too, once its followers have paused with an open window to the
+ * origin. Its stream then has nothing but the spool, and begins with what waits in the socket.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -37,14 +40,24 @@ void gb_origin_store_maybe_finish(struct gb_origin_fill *fill)
     }
 }
 
-/* Switches a fill that was to be stored to passing its body on. The caller aborts any open
+/* Records that a response that was to be stored will not be. */
+static void give_up_storing(struct gb_origin_fill *fill)
+{
+    GB_DEV_ASSERT(fill->stream.use == GB_ORIGIN_STREAM_TO_STORE);
+    gb_origin_leave_table(fill);
+    gb_origin_drop_old(fill);
+    gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_unstored, 1);
+}
+
+/* Switches a fill that stores or relays to passing its body on. The caller aborts any open
  * stream. */
 static void stop_storing(struct gb_origin_fill *fill)
 {
     GB_DEV_ASSERT(fill->window.result != GB_ORIGIN_STORE_DONE);
-    gb_origin_leave_table(fill);
-    gb_origin_drop_old(fill);
-    gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_unstored, 1);
+    if (fill->stream.use == GB_ORIGIN_STREAM_TO_STORE) {
+        give_up_storing(fill);
+    }
+    fill->transfer.offload_end = 0;
     (void)pthread_mutex_lock(&fill->lock);
     fill->window.mode = GB_ORIGIN_MODE_PASS;
     fill->window.result = GB_ORIGIN_STORE_NEVER;
@@ -172,9 +185,10 @@ static void doom_fill(struct gb_origin_fill *fill)
 
 static void begin_relay(struct gb_origin_fill *fill)
 {
+    doom_fill(fill);
+    give_up_storing(fill);
     fill->stream.use = GB_ORIGIN_STREAM_TO_RELAY;
     fill->stream.relay_from = fill->window.stored;
-    doom_fill(fill);
     (void)pthread_mutex_lock(&fill->lock);
     gb_origin_wake_followers_locked(fill); /* they may wait in gb_origin_is_finished */
     (void)pthread_mutex_unlock(&fill->lock);
@@ -303,11 +317,12 @@ static bool read_stream(struct gb_origin_fill *fill)
 }
 
 /* When both a read and a write are due, they alternate. */
-static void read_or_write(struct gb_origin_fill *fill, bool write_due)
+static void read_or_write(struct gb_origin_fill *fill, uint64_t due_bytes)
 {
+    const bool write_due = due_bytes > 0;
     if (((write_due && fill->stream.previous == GB_ORIGIN_STREAM_READING) || !read_stream(fill)) &&
         write_due) {
-        gb_origin_stream_write(fill);
+        gb_origin_stream_write(fill, due_bytes);
     }
 }
 
@@ -321,7 +336,9 @@ static void relay(struct gb_origin_fill *fill)
         stream->use == GB_ORIGIN_STREAM_TO_RELAY && window->flow != GB_ORIGIN_FLOW_COMPLETE;
     const bool may_diverge =
         may_write && at.count > 1 && gb_backend_stream_may_spill_freely(&stream->backend);
-    if (at.slowest >= gb_origin_window_start(window) && !may_diverge) {
+    const bool is_offloading =
+        may_write && at.count > 0 && window->received < fill->transfer.offload_end;
+    if (at.slowest >= gb_origin_window_start(window) && !may_diverge && !is_offloading) {
         stop_storing(fill);
         abort_stream(fill);
         return;
@@ -330,11 +347,44 @@ static void relay(struct gb_origin_fill *fill)
         return;
     }
     const uint64_t earned = gb_min(at.slowest / RELAY_SLOWDOWN, window->received);
-    if (may_diverge && at.fastest >= gb_origin_window_start(window)) {
+    const bool has_caught_up = may_diverge && at.fastest >= gb_origin_window_start(window);
+    if (is_offloading || has_caught_up) {
         stream->relay_from = gb_max(stream->relay_from, window->received - earned);
     }
-    read_or_write(fill, may_write && window->flow == GB_ORIGIN_FLOW_PAUSED &&
-                            window->stored < gb_min(window->received, stream->relay_from + earned));
+    if (has_caught_up && !is_offloading) {
+        fill->transfer.offload_end = 0;
+    }
+    const uint64_t end = gb_min(window->received, stream->relay_from + earned);
+    const bool is_due = may_write && window->flow == GB_ORIGIN_FLOW_PAUSED && window->stored < end;
+    /* A quarter of the window resumes the transfer. Longer writes would make the origin wait longer. */
+    read_or_write(fill, is_due ? gb_max(end - window->stored, window->size / 4) : 0);
+}
+
+bool gb_origin_store_begin_relay(struct gb_origin_fill *fill)
+{
+    struct gb_origin_stream *stream = &fill->stream;
+    const uint64_t start = gb_origin_window_start(&fill->window);
+    if (fill->window.mode != GB_ORIGIN_MODE_PASS) {
+        return stream->use == GB_ORIGIN_STREAM_TO_RELAY;
+    }
+    /* The stream could not serve a follower that has lost its bytes. */
+    if (stream->state != GB_ORIGIN_STREAM_NONE ||
+        gb_origin_find_positions(fill).needed_from < start) {
+        return false;
+    }
+    doom_fill(fill);
+    stream->use = GB_ORIGIN_STREAM_TO_RELAY;
+    stream->state = GB_ORIGIN_STREAM_IDLE;
+    stream->relay_from = 0;
+    stream->backend = (struct gb_stream){
+        .if_refused = GB_STREAM_STAYS, .done = on_stream_done, .gone = on_stream_gone, .arg = fill};
+    gb_backend_stream_begin_spill(fill->loop, &stream->backend, start);
+    (void)pthread_mutex_lock(&fill->lock);
+    fill->window.mode = GB_ORIGIN_MODE_STREAM;
+    fill->window.result = GB_ORIGIN_STORE_PENDING;
+    fill->window.stored = start;
+    (void)pthread_mutex_unlock(&fill->lock);
+    return true;
 }
 
 /* Commits the stream after the last byte, unless the fill is doomed. */
@@ -365,7 +415,7 @@ static void pump_stream(struct gb_origin_fill *fill)
     if (fill->window.flow == GB_ORIGIN_FLOW_COMPLETE && !write_due) {
         end_stream(fill);
     } else {
-        read_or_write(fill, write_due);
+        read_or_write(fill, write_due ? unwritten : 0);
     }
 }
 

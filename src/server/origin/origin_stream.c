@@ -14,7 +14,7 @@ void gb_origin_stream_open(struct gb_origin_fill *fill, void (*on_timeout)(struc
     gb_backend_stream_begin(fill->loop, &fill->stream.backend);
 }
 
-void gb_origin_stream_write(struct gb_origin_fill *fill)
+void gb_origin_stream_write(struct gb_origin_fill *fill, uint64_t max_bytes)
 {
     struct gb_origin_window *window = &fill->window;
     const uint64_t unwritten = window->received - window->stored;
@@ -22,7 +22,7 @@ void gb_origin_stream_write(struct gb_origin_fill *fill)
     GB_DEV_ASSERT(unwritten > 0 && unwritten <= window->size);
     const size_t offset = (size_t)(window->stored % window->size);
     (void)pthread_mutex_lock(&fill->lock);
-    window->writing = (size_t)gb_min(unwritten, window->size - offset);
+    window->writing = (size_t)gb_min(gb_min(unwritten, max_bytes), window->size - offset);
     (void)pthread_mutex_unlock(&fill->lock);
     fill->stream.state = fill->stream.previous = GB_ORIGIN_STREAM_WRITING;
     if (fill->stream.use == GB_ORIGIN_STREAM_TO_STORE) {

@@ -45,8 +45,9 @@ struct gb_origin_stream {
 
 /* Opens the stream that stream.backend describes. `on_timeout` runs after GB_ORIGIN_OPEN_MS. */
 void gb_origin_stream_open(struct gb_origin_fill *fill, void (*on_timeout)(struct gb_deadline *));
-/* Writes the window's unwritten bytes, up to the end of the ring. The stream is idle. */
-void gb_origin_stream_write(struct gb_origin_fill *fill);
+/* Writes the window's unwritten bytes, up to `max_bytes` or the end of the ring. The stream is
+ * idle. */
+void gb_origin_stream_write(struct gb_origin_fill *fill, uint64_t max_bytes);
 /* Records the result of a call. Returns true if that has ended the stream, as a commit or a failed
  * open does. After any other error, and if it stays after a refused commit, the caller must abort
  * it. */

@@ -24,12 +24,12 @@ TLS.verify_mode = ssl.CERT_NONE
 
 
 @functools.cache
-def all_content():
-    return memoryview(random.Random(1).randbytes(CONTENT_BYTES))
+def all_content(repeats):
+    return memoryview(random.Random(1).randbytes(CONTENT_BYTES) * repeats)
 
 
 def content(size):
-    return all_content()[:size]
+    return all_content(-(-size // CONTENT_BYTES))[:size]
 
 
 class Protocol:
@@ -120,7 +120,7 @@ class Http(Protocol):
             return "refused"
         if status == 504:
             return "timed out"
-        assert status in (200, 201, 204), head + bytes(body[:200])
+        assert status in (200, 201, 204, 206), head + bytes(body[:200])
         assert size is None or body == content(size), "wrong bytes"
         return "served"
 

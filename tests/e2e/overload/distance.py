@@ -233,23 +233,50 @@ def pause_in_response(site, http, key):
     return viewer
 
 
+def expect_quick_miss(site, behaviour, size):
+    http, depths, before = site.protocols()[0], overload.links().depths, None
+    # Only the next miss may have many round trips. A probe of a closed window adds one.
+    while before is None or any(now > depth + 2 for now, depth in zip(depths, before)):
+        before = depths.tolist()
+        time.sleep(2.5)
+    before = depths.tolist()
+    assert request(http, [http.get(f"bucket/{behaviour}/{size}/probe")], size) == "served"
+    trips = max(depths[port] - depth for port, depth in enumerate(before) if port != site.origin_port) // 2 - 1
+    print(f"    an {behaviour} miss of {size} bytes: {trips} round trips, at best {ideal_trips(size)}", flush=True)
+    assert trips <= ideal_trips(size) + SLACK_TRIPS
+
+
 def paused_relays_slow_no_miss():
     """Each paused response may get the connection whose window the miss before it has opened."""
     with serving(64, kind=DistantProxy) as site:
-        http, depths = site.protocols()[0], overload.links().depths
+        http = site.protocols()[0]
         for number in range(14):
             assert request(http, [http.get(f"bucket/eager/{CONTENT_BYTES}/{number}")], CONTENT_BYTES) == "served"
             pause_in_response(site, http, f"bucket/eager-private/{CONTENT_BYTES}/{number}")
-        before, size = None, 1000000
-        # Only the next miss may have many round trips. A probe of a closed window adds one.
-        while before is None or any(now > depth + 2 for now, depth in zip(depths, before)):
-            before = depths.tolist()
-            time.sleep(2)
-        before = depths.tolist()
-        assert request(http, [http.get(f"bucket/eager/{size}/probe")], size) == "served"
-        trips = max(depths[port] - depth for port, depth in enumerate(before) if port != site.origin_port) // 2 - 1
-        print(f"    a miss of {size} bytes: {trips} round trips, at best {ideal_trips(size)}", flush=True)
-        assert trips <= ideal_trips(size) + SLACK_TRIPS
+        expect_quick_miss(site, "eager", 1000000)
+
+
+def paused_viewers_leave_their_windows(behaviour, fields, size):
+    """Viewers pause with open windows, in groups that each could take all memory for windows."""
+    with serving(128, kind=DistantProxy) as site:
+        http, viewers = site.protocols()[0], []
+        for group in range(2):
+            for number in range(12):
+                viewers.append(Client(http, [http.head("GET", f"bucket/{behaviour}/{size}/{group}-{number}", fields)], size))
+                site.stack.callback(viewers[-1].close)
+            until(lambda: not [v.step() for v in viewers if len(v.received) < MIB], "the start of the videos",
+                  TIMEOUT_S, 0.001)
+            time.sleep(2.5)
+        expect_quick_miss(site, behaviour, 2 * CONTENT_BYTES)
+        finish_together(viewers[::3])
+
+
+def paused_relays_slow_no_relay():
+    paused_viewers_leave_their_windows("eager-private", {}, 2 * CONTENT_BYTES)
+
+
+def paused_runs_slow_no_miss():
+    paused_viewers_leave_their_windows("eager", {"range": "bytes=0-"}, 5 * CONTENT_BYTES)
 
 
 def paused_relays_leave_a_miss_its_buffer():
@@ -295,7 +322,8 @@ CASES = [a_short_transfer_takes_one_round_trip, a_tight_container_lends_its_unus
          idle_and_paused_connections_slow_nobody, a_crowd_reads_each_byte_about_once,
          withheld_values_are_read_about_once, steady_downloads_advance_together, lent_slots_come_back_for_a_burst,
          a_pool_that_was_busy_slows_nobody, a_pool_that_has_rested_loses_no_packets, a_distant_origin_sends_at_full_speed,
-         paused_relays_slow_no_miss, paused_relays_leave_a_miss_its_buffer,
+         paused_relays_slow_no_miss, paused_relays_slow_no_relay, paused_runs_slow_no_miss,
+         paused_relays_leave_a_miss_its_buffer,
          relays_continue_after_their_windows_went_back, vanished_clients_slow_nobody]
 
 
