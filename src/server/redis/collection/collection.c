@@ -124,11 +124,14 @@ bool gb_collection_convert(struct gb_collection *collection, enum gb_large_use u
     return gb_txn_is_running(txn);
 }
 
-static int compare_words(const void *left, const void *right)
+static int compare_arguments(const void *left, const void *right, void *call)
 {
     const uint64_t a = *(const uint64_t *)left;
     const uint64_t b = *(const uint64_t *)right;
-    return (a > b) - (a < b);
+    const int order = a >> 32 == b >> 32 ? gb_run_compare_names(gb_redis_arg(call, (uint32_t)a),
+                                                                gb_redis_arg(call, (uint32_t)b))
+                                         : 0;
+    return order != 0 ? order : (a > b) - (a < b);
 }
 
 /* Lookups in the order of the hashes pass each run once, and meet equal names together. */
@@ -144,7 +147,7 @@ static bool sort_arguments(struct gb_collection *collection)
     for (size_t n = 0, i = collection->arguments.first; n < count; n++, i += step) {
         sorted[n] = (uint64_t)gb_runs_hash(gb_redis_arg(call, i)) << 32 | i;
     }
-    qsort(sorted, count, sizeof(*sorted), compare_words);
+    qsort_r(sorted, count, sizeof(*sorted), compare_arguments, call);
     collection->arguments.sorted = sorted;
     return true;
 }
@@ -171,14 +174,54 @@ bool gb_collection_expect_arguments(struct gb_collection *collection, size_t fir
     return collection->large == NULL || first + step >= call->argc || sort_arguments(collection);
 }
 
+/* Makes one change of all that the arguments have done to their current name. */
+static void end_name(struct gb_collection *collection)
+{
+    const struct gb_member *stored = &collection->current.stored;
+    const struct gb_member *latest = &collection->current.latest;
+    const bool is_restored = type_of(collection) != GB_REDIS_HASH && stored->name.data != NULL &&
+                             latest->name.data != NULL && stored->score == latest->score;
+    if (latest->name.data != stored->name.data && !is_restored) {
+        gb_large_change(collection->large, stored, latest);
+    }
+    collection->current = (struct gb_current_name){.name.data = NULL};
+}
+
+static void begin_name(struct gb_collection *collection, struct goblin_slice name)
+{
+    struct gb_current_name *current = &collection->current;
+    if (current->name.data == NULL || gb_run_compare_names(current->name, name) != 0) {
+        end_name(collection);
+        const struct gb_member stored = gb_collection_find(collection, name);
+        *current = (struct gb_current_name){.name = name, .stored = stored, .latest = stored};
+    }
+}
+
+static void change_large(struct gb_collection *collection, const struct gb_member *old,
+                         struct gb_member member)
+{
+    if (collection->current.name.data != NULL) {
+        collection->current.latest = member;
+    } else {
+        gb_large_change(collection->large, old, &member);
+    }
+}
+
 size_t gb_collection_next_argument(struct gb_collection *collection)
 {
     const size_t n = collection->arguments.taken++;
     size_t i = collection->arguments.first + n * collection->arguments.step;
-    if (i >= collection->call->argc || !gb_txn_is_running(collection->call->txn)) {
+    if (!gb_txn_is_running(collection->call->txn)) {
         return 0;
     }
-    i = collection->arguments.sorted != NULL ? (uint32_t)collection->arguments.sorted[n] : i;
+    if (i >= collection->call->argc) {
+        end_name(collection);
+        return 0;
+    }
+    if (collection->arguments.sorted != NULL) {
+        i = (uint32_t)collection->arguments.sorted[n];
+        begin_name(collection, gb_redis_arg(collection->call, i));
+    }
     collection->arguments.serial =
         (uint32_t)((i - collection->arguments.first) / collection->arguments.step);
     return i;
@@ -190,9 +233,9 @@ struct gb_member gb_collection_find(struct gb_collection *collection, struct gob
     if (large == NULL) {
         return gb_collection_at(collection, gb_compact_find(&collection->compact, name));
     }
-    const struct gb_changes *changes = &large->changes[GB_BY_NAME];
-    if (changes->count > 0 && changes->entries[changes->count - 1].key >= gb_runs_hash(name)) {
-        gb_large_flush(large);
+    if (collection->current.name.data != NULL) {
+        GB_DEV_ASSERT(gb_run_compare_names(collection->current.name, name) == 0);
+        return collection->current.latest;
     }
     return gb_txn_is_running(collection->call->txn) ? gb_large_find(large, name)
                                                     : (struct gb_member){.score = 0};
@@ -225,7 +268,7 @@ void gb_collection_set(struct gb_collection *collection, const struct gb_member 
         weight_of(collection, &member) - weight_of(collection, old);
     if (collection->large != NULL) {
         member.position = is_new ? take_serial(collection) : old->position;
-        gb_large_change(collection->large, old, &member);
+        change_large(collection, old, member);
     } else {
         uint64_t bits = 0;
         unsigned char score[sizeof(bits)];
@@ -252,7 +295,7 @@ bool gb_collection_remove(struct gb_collection *collection, const struct gb_memb
     }
     collection->call->txn->attempt.growth_bytes -= weight_of(collection, member);
     if (collection->large != NULL) {
-        gb_large_change(collection->large, member, &(struct gb_member){.score = 0});
+        change_large(collection, member, (struct gb_member){.score = 0});
     } else {
         gb_compact_remove(&collection->compact, member->position);
     }

@@ -21,6 +21,13 @@
 #define GB_COLLECTION_TAKE_BYTES (256 * GB_KIB)
 #define GB_COLLECTION_HASHES     (UINT64_C(1) << 32)
 
+/* The name at which the sorted arguments are. Its repeats become one change of a large collection. */
+struct gb_current_name {
+    struct goblin_slice name; /* NULL: none */
+    struct gb_member stored;
+    struct gb_member latest;
+};
+
 struct gb_collection {
     struct gb_redis_call *call;
     struct gb_redis_key key;
@@ -35,6 +42,7 @@ struct gb_collection {
         size_t taken;
         uint32_t serial; /* how many names precede the current one in the command */
     } arguments;
+    struct gb_current_name current;
 };
 
 /* Makes an empty collection that will replace the key's value. */
@@ -60,9 +68,11 @@ bool gb_collection_check_size(struct gb_collection *collection);
 
 /* Announces changes of the names at every `step`th argument from `first`. */
 bool gb_collection_expect_arguments(struct gb_collection *collection, size_t first, size_t step);
-/* Returns the position of the next, or 0. Those with equal names keep their order. */
+/* Returns the position of the next, or 0. Those with equal names keep their order. Call it until
+ * it returns 0. */
 size_t gb_collection_next_argument(struct gb_collection *collection);
 
+/* After a change, only for the name of the current argument. */
 struct gb_member gb_collection_find(struct gb_collection *collection, struct goblin_slice name);
 /* Replaces `old`, which may be absent. A hash's value must last as long as the command. */
 void gb_collection_set(struct gb_collection *collection, const struct gb_member *old,

@@ -252,6 +252,23 @@ def test_a_full_quota_fails_only_the_writes_that_exceed_it(leader, _):
     expect(client('SET', 's', bytes(30000)), 'OK')  # longer than the root, but shorter than the tables
 
 
+def test_a_command_with_repeated_members_takes_one_commit(leader, follower):
+    client, reader, replies = connect(leader), connect(follower), []
+    names = [f'{number:040}' for number in range(3000)]
+    expect(client('HSET', 'h', *(word for name in names for word in (name, 0))), 3000)
+    expect(client('ZADD', 'z', *(word for name in names for word in (0, name))), 3000)
+    expect(client('SADD', 's', *names), 3000)
+    names = names[1500:] + [f'new{number}' for number in range(1500)]
+    for command, reply in ((['HSET', 'h', *(word for n in (1, 2) for name in names for word in (name, n))], 1500),
+                           (['ZADD', 'z', 'CH', *(word for n in (1, 1, 0) for name in names for word in (n, name))], 6000),
+                           (['SADD', 's', *names, *names], 1500)):
+        expect((commits_of(leader, lambda: replies.append(client(*command))), replies.pop()), (1, reply))
+    expect((reader('HMGET', 'h', *names), reader('ZCOUNT', 'z', 0, 0)), ([b'2'] * 3000, 4500))
+    for command, key in ('HDEL', 'h'), ('ZREM', 'z'), ('SREM', 's'):
+        expect((commits_of(leader, lambda: replies.append(client(command, key, *names, *names))), replies.pop()), (1, 3000))
+    expect(reader.pipeline(['HLEN', 'h'], ['ZCOUNT', 'z', '-inf', 'inf'], ['SCARD', 's']), [1500] * 3)
+
+
 def main():
     with steady_cluster(Program(sys.argv[1]), sys.argv[2], size='512M') as (leader, follower, _):
         for name, test in list(globals().items()):
