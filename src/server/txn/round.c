@@ -4,29 +4,32 @@
 
 #include "base/assert.h"
 #include "server/txn/node_calls.h"
+#include "server/txn/node_parts.h"
 #include "server/txn/rounds.h"
 
 /* The memory of the request for each key. */
 #define ITEM_BYTES (sizeof(struct gb_kv_condition) + sizeof(struct gb_kv_op) + 8)
 
-static struct gb_txn_key **find_link(struct gb_round *round, const struct gb_txn_key *key)
+static struct gb_txn_key **find_link(struct gb_round *round, struct goblin_slice name,
+                                     uint64_t hash)
 {
-    struct gb_txn_key **link = &round->buckets[key->hash % GB_ROUND_BUCKETS];
-    while (*link != NULL && ((*link)->hash != key->hash || (*link)->name_len != key->name_len ||
-                             memcmp((*link)->name, key->name, key->name_len) != 0)) {
+    struct gb_txn_key **link = &round->buckets[hash % GB_ROUND_BUCKETS];
+    while (*link != NULL && ((*link)->hash != hash || (*link)->name_len != name.len ||
+                             memcmp((*link)->name, name.data, name.len) != 0)) {
         link = &(*link)->next_in_bucket;
     }
     return link;
 }
 
-const struct gb_txn_key *gb_round_find(struct gb_round *round, const struct gb_txn_key *key)
+const struct gb_txn_key *gb_round_find(struct gb_round *round, struct goblin_slice name,
+                                       uint64_t hash)
 {
-    return *find_link(round, key);
+    return *find_link(round, name, hash);
 }
 
 void gb_round_inherit(struct gb_txn *txn, struct gb_txn_key *key)
 {
-    const struct gb_txn_key *earlier = gb_round_find(txn->node.round, key);
+    const struct gb_txn_key *earlier = gb_round_find(txn->node.round, gb_txn_name(key), key->hash);
     if (earlier == NULL) {
         return;
     }
@@ -83,12 +86,17 @@ static void load_values(struct gb_txn *txn)
     }
 }
 
+bool gb_round_leave(struct gb_txn *txn)
+{
+    txn->node.members_max = 1;
+    return gb_txn_stop(txn, GB_TXN_NEEDS_WORKER);
+}
+
 /* Ends the attempt of a member that exceeds the request, unless an upload can write it. */
 static void handle_excess(struct gb_round *round, struct gb_txn *txn, struct gb_txn_key *lone_put)
 {
     if (!gb_round_is_empty(round)) {
-        txn->node.members_max = 1;
-        gb_txn_stop(txn, GB_TXN_NEEDS_WORKER);
+        gb_round_leave(txn);
     } else if (lone_put != NULL) {
         round->long_put = lone_put;
     } else {
@@ -107,18 +115,26 @@ bool gb_round_add(struct gb_round *round, struct gb_txn *txn)
     if (!gb_txn_check_epoch(txn)) {
         return true;
     }
-    const struct gb_round_size size = size_with(round, txn);
+    struct gb_round_size size = size_with(round, txn);
+    const bool is_near_quota = gb_round_is_near_quota(round, txn, size);
+    if (size.keys <= GB_KV_ITEMS_MAX &&
+        (size.bytes > GB_KV_BYTES_MAX ? gb_round_is_empty(round) : is_near_quota)) {
+        if (!gb_node_parts_store(txn)) {
+            return true;
+        }
+        size = size_with(round, txn);
+    }
     if (size.keys > GB_KV_ITEMS_MAX || size.bytes > GB_KV_BYTES_MAX) {
         handle_excess(round, txn, lone_put);
         return gb_round_is_empty(round) && round->long_put == NULL;
     }
     load_values(txn);
     if (!gb_txn_charge(txn, txn->attempt.key_count * ITEM_BYTES) ||
-        !gb_round_check_quota(round, txn, size)) {
+        (is_near_quota && !gb_round_check_quota(round, txn))) {
         return true;
     }
     for (struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
-        struct gb_txn_key **link = find_link(round, key);
+        struct gb_txn_key **link = find_link(round, gb_txn_name(key), key->hash);
         key->next_in_bucket = *link != NULL ? (*link)->next_in_bucket : NULL;
         *link = key;
     }
@@ -163,16 +179,26 @@ static struct gb_kv_op describe_write(const struct gb_txn_key *key, int64_t now_
     return op;
 }
 
-/* Readers see each write as it is applied, so an owner must change before its parts go. */
+/* Readers see each write as it is applied, so an owner changes after its new parts have come, and
+ * before its old ones go. */
+enum stage { NEW_PARTS, OTHER_KEYS, OLD_PARTS, STAGES };
+
+static enum stage stage_of(const struct gb_txn_key *key)
+{
+    if (gb_parts_slot_of(gb_txn_name(key)) < 0) {
+        return OTHER_KEYS;
+    }
+    return key->write == GB_TXN_PUT ? NEW_PARTS : OLD_PARTS;
+}
+
 static size_t describe_writes(const struct gb_round *round, struct gb_kv_op *ops, int64_t now_ms)
 {
     size_t count = 0;
-    for (unsigned are_parts = 0; are_parts < 2; are_parts++) {
+    for (enum stage stage = 0; stage < STAGES; stage++) {
         for (size_t i = 0; i < GB_ROUND_BUCKETS; i++) {
             for (const struct gb_txn_key *key = round->buckets[i]; key != NULL;
                  key = key->next_in_bucket) {
-                if (key->write != GB_TXN_NO_WRITE &&
-                    (gb_parts_slot_of(gb_txn_name(key)) >= 0) == (are_parts != 0)) {
+                if (key->write != GB_TXN_NO_WRITE && stage_of(key) == stage) {
                     ops[count++] = describe_write(key, now_ms);
                 }
             }

@@ -25,7 +25,7 @@ static bool changes_size(const struct gb_txn_key *key)
 static const struct goblin_info *find_before(struct gb_round *round, const struct gb_txn *txn,
                                              const struct gb_txn_key *key, struct goblin_info *info)
 {
-    const struct gb_txn_key *earlier = gb_round_find(round, key);
+    const struct gb_txn_key *earlier = gb_round_find(round, gb_txn_name(key), key->hash);
     if (earlier != NULL && changes_size(earlier)) {
         *info = (struct goblin_info){.size = earlier->value.len};
         return earlier->write == GB_TXN_PUT ? info : NULL;
@@ -33,16 +33,21 @@ static const struct goblin_info *find_before(struct gb_round *round, const struc
     return goblin_stat(txn->loop->store, gb_txn_name(key), info) == GOBLIN_OK ? info : NULL;
 }
 
+static void count_change(struct gb_quota_use *use, const struct gb_txn_key *key,
+                         const struct goblin_info *before, const struct goblin_info *after)
+{
+    struct gb_totals change = {0};
+    gb_effect_update_totals(&change, gb_txn_name(key), before, after);
+    use->keys += (int64_t)change.keys;
+    use->key_bytes += (int64_t)change.key_bytes;
+    use->bytes += (int64_t)change.bytes;
+}
+
 static void count_write(struct gb_quota_use *use, const struct gb_txn_key *key,
                         const struct goblin_info *before)
 {
     const struct goblin_info after = {.size = key->value.len};
-    struct gb_totals change = {0};
-    gb_effect_update_totals(&change, gb_txn_name(key), before,
-                            key->write == GB_TXN_PUT ? &after : NULL);
-    use->keys += (int64_t)change.keys;
-    use->key_bytes += (int64_t)change.key_bytes;
-    use->bytes += (int64_t)change.bytes;
+    count_change(use, key, before, key->write == GB_TXN_PUT ? &after : NULL);
 }
 
 /* Starts the count with the members that have joined without one. */
@@ -61,20 +66,48 @@ static void count_earlier_members(struct gb_round *round, struct goblin *store)
     round->quota.is_counted = true;
 }
 
-static bool is_surely_within(struct gb_round_size size, struct gb_quota_use left)
+static struct gb_quota_use read_left(const struct gb_txn *txn)
 {
-    return (int64_t)size.keys <= left.keys && (int64_t)size.bytes <= left.key_bytes &&
-           (int64_t)(2 * size.bytes + size.keys * OBJECT_BYTES_MAX) <= left.bytes;
+    return txn->loop->backend->ops->replicated->quota_left(txn->loop->backend);
 }
 
-bool gb_round_check_quota(struct gb_round *round, struct gb_txn *txn, struct gb_round_size size)
+static bool is_refused(struct gb_quota_use own, struct gb_quota_use sum, struct gb_quota_use left)
+{
+    return (own.keys > 0 && sum.keys > left.keys) ||
+           (own.key_bytes > 0 && sum.key_bytes > left.key_bytes) ||
+           (own.bytes > 0 && sum.bytes > left.bytes);
+}
+
+bool gb_round_is_near_quota(const struct gb_round *round, const struct gb_txn *txn,
+                            struct gb_round_size size)
+{
+    const struct gb_quota_use left = read_left(txn);
+    return round->quota.is_counted || (int64_t)size.keys > left.keys ||
+           (int64_t)size.bytes > left.key_bytes ||
+           (int64_t)(2 * size.bytes + size.keys * OBJECT_BYTES_MAX) > left.bytes;
+}
+
+bool gb_round_admits_part(const struct gb_txn *txn, const struct gb_txn_key *key,
+                          const struct gb_txn_new_part *part)
+{
+    struct gb_quota_use growth = {0};
+    count_change(&growth, key, NULL, &(struct goblin_info){.size = part->size});
+    for (const struct gb_txn_key *other = txn->attempt.keys; other != NULL; other = other->next) {
+        if (other != key && gb_txn_is_pending_part(other)) {
+            count_write(&growth, other, NULL);
+        }
+    }
+    if (part->effect == GB_TXN_PART_REPLACES || !is_refused(growth, growth, read_left(txn))) {
+        return true;
+    }
+    txn->loop->backend->ops->replicated->count_refusal(txn->loop->backend);
+    return false;
+}
+
+bool gb_round_check_quota(struct gb_round *round, struct gb_txn *txn)
 {
     struct gb_backend *backend = txn->loop->backend;
-    const struct gb_quota_use left = backend->ops->replicated->quota_left(backend);
     if (!round->quota.is_counted) {
-        if (is_surely_within(size, left)) {
-            return true;
-        }
         count_earlier_members(round, txn->loop->store);
     }
     struct gb_quota_use sum = round->quota.growth;
@@ -91,9 +124,7 @@ bool gb_round_check_quota(struct gb_round *round, struct gb_txn *txn, struct gb_
             count_write(&own, key, before);
         }
     }
-    if ((own.keys > 0 && sum.keys > left.keys) ||
-        (own.key_bytes > 0 && sum.key_bytes > left.key_bytes) ||
-        (own.bytes > 0 && sum.bytes > left.bytes)) {
+    if (is_refused(own, sum, read_left(txn))) {
         if (txn->joined.count > 0) {
             return gb_txn_stop(txn, GB_TXN_CONFLICT); /* halves them until the cause is alone */
         }

@@ -59,9 +59,11 @@ static bool run_member(struct gb_round *round, struct gb_txn *txn)
 static void settle(const struct gb_round *round, struct gb_txn *txn, int status)
 {
     const bool is_shared = round->members > 1 || txn->joined.count > 0;
+    /* Near the quota, a repeat stores its parts in another way. */
+    const bool is_surprise = !round->quota.is_counted && round->long_put == NULL;
     if (status == GOBLIN_OK) {
         txn->joined.total_max = 0;
-    } else if (status == GOBLIN_CHANGED || (status == -ENOSPC && is_shared)) {
+    } else if (status == GOBLIN_CHANGED || (status == -ENOSPC && (is_shared || is_surprise))) {
         if (status == -ENOSPC || txn->deadline_ms != 0) {
             txn->node.members_max = (round->members + 1) / 2;
         }

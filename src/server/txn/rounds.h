@@ -21,6 +21,7 @@
 #define GB_SERVER_TXN_ROUNDS_H
 
 #include "server/txn/txn_internal.h"
+#include "server/txn/txn_parts.h"
 
 /* Takes NULL. No transaction may be running. */
 void gb_rounds_destroy(struct gb_rounds *rounds);
@@ -51,19 +52,28 @@ static inline bool gb_round_is_empty(const struct gb_round *round)
 }
 
 /* Returns the key of that name as the round's members have left it, or NULL. */
-const struct gb_txn_key *gb_round_find(struct gb_round *round, const struct gb_txn_key *key);
+const struct gb_txn_key *gb_round_find(struct gb_round *round, struct goblin_slice name,
+                                       uint64_t hash);
 /* Gives a key that has just been opened the state that it has in the round. */
 void gb_round_inherit(struct gb_txn *txn, struct gb_txn_key *key);
 /* Adds an attempt whose body has run, or ends that attempt. Returns whether others may follow. */
 bool gb_round_add(struct gb_round *round, struct gb_txn *txn);
+/* Ends an attempt, so that the next one has a round of its own. Returns false. */
+bool gb_round_leave(struct gb_txn *txn);
 /* Returns the status of the round's request. `txn` is any of its members. */
 int gb_round_commit(struct gb_round *round, struct gb_txn *txn);
 
 /* ---- round_quota.c. Threads: that of the rounds --------------------------------------------- */
 
-/* Fails an attempt with -ENOSPC if the quota cannot take it after the earlier members. `size` is
- * that of the round with it. Returns gb_txn_is_running. */
-bool gb_round_check_quota(struct gb_round *round, struct gb_txn *txn, struct gb_round_size size);
+/* Returns false if a round of that size surely fits. */
+bool gb_round_is_near_quota(const struct gb_round *round, const struct gb_txn *txn,
+                            struct gb_round_size size);
+/* Returns whether the quota can take a new part under `key`, after the attempt's pending ones. */
+bool gb_round_admits_part(const struct gb_txn *txn, const struct gb_txn_key *key,
+                          const struct gb_txn_new_part *part);
+/* Fails an attempt with -ENOSPC if the quota cannot take it after the earlier members.
+ * Returns gb_txn_is_running. */
+bool gb_round_check_quota(struct gb_round *round, struct gb_txn *txn);
 
 /* ---- txn_node.c ----------------------------------------------------------------------------- */
 

@@ -3,6 +3,7 @@
 #define GB_SERVER_TXN_INTERNAL_H
 
 #include "base/bits.h"
+#include "base/parts.h"
 #include "server/txn/txn_node.h"
 
 #define GB_TXN_TIMEOUT_MS     10000
@@ -30,6 +31,23 @@ struct gb_txn_key {
     unsigned char name[];
 };
 
+/* Describes the value of a pending put. */
+static inline struct goblin_info gb_txn_pending_info(const struct gb_txn_key *key)
+{
+    const struct gb_txn_object *object = &key->object;
+    return (struct goblin_info){
+        .size = object->size, .resident = object->size, .flags = object->flags};
+}
+
+static inline bool gb_txn_is_pending_part(const struct gb_txn_key *key)
+{
+    return key->write == GB_TXN_PUT && gb_parts_slot_of(gb_txn_name(key)) >= 0;
+}
+
+/* Returns the key of a part that the attempt or its round has yet to commit, or NULL. */
+const struct gb_txn_key *gb_txn_find_pending_part(struct gb_txn *txn,
+                                                  const struct gb_txn_key *owner, unsigned slot);
+
 /* Runs the body of a new attempt. */
 void gb_txn_run_body(struct gb_txn *txn);
 /* Continues a transaction on its loop, after an attempt that has ended elsewhere. */
@@ -49,6 +67,9 @@ void gb_txn_free_attempt(struct gb_txn *txn);
 bool gb_txn_keep_attempt(struct gb_txn *txn);
 /* The same for one in a round, which then keeps its memory while others run. */
 bool gb_txn_keep_in_round(struct gb_txn *txn);
+/* Takes memory for later allocations that the attempt can do without. Returns false, and ends
+ * nothing, if the pool is short or less than half of the attempt's limit would remain. */
+bool gb_txn_try_reserve(struct gb_txn *txn, uint64_t bytes);
 /* Returns 1 if an attempt after GB_TXN_NEEDS_MEMORY would get further, 0 if not yet, or the error
  * that ends the wait. Threads: the loop's. */
 int gb_txn_check_memory(struct gb_txn *txn);

@@ -103,6 +103,20 @@ struct gb_txn_key *gb_txn_open(struct gb_txn *txn, struct goblin_slice name)
     return key;
 }
 
+const struct gb_txn_key *gb_txn_find_pending_part(struct gb_txn *txn,
+                                                  const struct gb_txn_key *owner, unsigned slot)
+{
+    if (txn->node.round == NULL) {
+        return NULL;
+    }
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    const struct goblin_slice name = gb_parts_key(gb_txn_name(owner), slot, buffer);
+    const uint64_t hash = gb_hash_bytes(name, 0);
+    const struct gb_txn_key *key = find_key(&txn->attempt, name, hash);
+    key = key != NULL ? key : gb_round_find(txn->node.round, name, hash);
+    return key != NULL && key->write == GB_TXN_PUT ? key : NULL;
+}
+
 void gb_txn_forget_reads(struct gb_txn *txn)
 {
     for (struct gb_txn_key **link = &txn->attempt.keys; *link != NULL;) {

@@ -83,8 +83,7 @@ static bool take_from_pool(struct gb_txn *txn, uint64_t bytes)
     }
     /* The earlier members of its round keep their memory until it has ended. */
     if (txn->node.round != NULL && !gb_round_is_empty(txn->node.round)) {
-        txn->node.members_max = 1;
-        return gb_txn_stop(txn, GB_TXN_NEEDS_WORKER);
+        return gb_round_leave(txn);
     }
     struct gb_txn *holder = NULL;
     if (!atomic_compare_exchange_strong(&txn->txns->privileged, &holder, txn) && holder != txn &&
@@ -131,15 +130,26 @@ bool gb_txn_keep_attempt(struct gb_txn *txn)
     return true;
 }
 
-bool gb_txn_keep_in_round(struct gb_txn *txn)
+static bool try_charge_up_to(struct gb_txn *txn, uint64_t bytes)
 {
     struct gb_txn_attempt *attempt = &txn->attempt;
-    const uint64_t more = attempt->used_bytes - gb_min(attempt->charged_bytes, attempt->used_bytes);
+    const uint64_t more = bytes - gb_min(attempt->charged_bytes, bytes);
     if (more > 0 && !gb_loop_take_or_borrow(txn->loop, more)) {
         return false;
     }
     attempt->charged_bytes += more;
     return true;
+}
+
+bool gb_txn_keep_in_round(struct gb_txn *txn)
+{
+    return try_charge_up_to(txn, txn->attempt.used_bytes);
+}
+
+bool gb_txn_try_reserve(struct gb_txn *txn, uint64_t bytes)
+{
+    const uint64_t needed = txn->attempt.used_bytes + bytes;
+    return needed <= limit_of(txn->loop) / 2 && try_charge_up_to(txn, needed);
 }
 
 void gb_txn_refund(struct gb_txn *txn, uint64_t bytes)

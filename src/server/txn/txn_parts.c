@@ -6,7 +6,7 @@
 
 #include "base/assert.h"
 #include "server/backend/backend_local.h"
-#include "server/txn/node_calls.h"
+#include "server/txn/node_parts.h"
 #include "server/txn/txn_internal.h"
 
 static unsigned lowest(unsigned slots)
@@ -42,16 +42,42 @@ int64_t gb_txn_parts_bytes(struct goblin *store, struct goblin_slice key, uint8_
     return found == 0 || found == flags ? bytes : -1;
 }
 
+/* Like stat_part, but also finds a pending one. */
+static bool find_part(struct gb_txn *txn, const struct gb_txn_key *owner, struct gb_txn_part *part,
+                      unsigned flags)
+{
+    const struct gb_txn_key *pending = gb_txn_find_pending_part(txn, owner, part->slot);
+    if (pending != NULL) {
+        part->info = gb_txn_pending_info(pending);
+    }
+    return pending != NULL || stat_part(txn->loop->store, gb_txn_name(owner), part, flags);
+}
+
+int64_t gb_txn_measure_parts(struct gb_txn *txn, const struct gb_txn_key *owner)
+{
+    const unsigned listed = gb_parts_slots(owner->object.marks, owner->object.flags);
+    int64_t bytes = 0;
+    uint32_t found = 0;
+    for (unsigned slots = listed; slots != 0; slots &= slots - 1) {
+        struct gb_txn_part part = {.slot = lowest(slots)};
+        if (find_part(txn, owner, &part, GOBLIN_GET_QUIET)) {
+            found = gb_parts_add(found, part.slot, part.info.flags);
+            bytes += (int64_t)part.info.size;
+        }
+    }
+    return listed == 0 || found == owner->object.flags ? bytes : -1;
+}
+
 struct gb_txn_part gb_txn_own_part(const struct gb_txn_key *owner)
 {
-    const struct goblin_info pending = {.size = owner->object.size, .resident = owner->object.size};
-    return (struct gb_txn_part){GB_TXN_OWNER, owner->object.is_stored ? owner->info : pending};
+    return (struct gb_txn_part){GB_TXN_OWNER,
+                                owner->object.is_stored ? owner->info : gb_txn_pending_info(owner)};
 }
 
 bool gb_txn_find_part(struct gb_txn *txn, const struct gb_txn_key *owner, uint32_t id,
                       struct gb_txn_part *part)
 {
-    if (stat_part(txn->loop->store, gb_txn_name(owner), part, GOBLIN_GET_AUXILIARY) &&
+    if (find_part(txn, owner, part, GOBLIN_GET_AUXILIARY) &&
         part->info.flags == gb_parts_flags(id)) {
         return true;
     }
@@ -138,82 +164,6 @@ static int stream_part(struct goblin *store, struct goblin_slice name,
     return goblin_writer_commit(writer, NULL);
 }
 
-/* Deletes a part that an abandoned attempt has left, unless the owner lists it by now. */
-static int empty_slot(struct gb_txn *txn, struct goblin_slice owner, struct goblin_slice name)
-{
-    struct goblin_info info = {0};
-    const int rc = gb_backend_stat(txn->loop, owner, &info);
-    const struct gb_kv_condition unchanged = {.kind = rc == GOBLIN_OK ? GB_KV_IF_VERSION
-                                                                      : GB_KV_IF_ABSENT,
-                                              .key = owner,
-                                              .number = info.version};
-    const struct gb_kv_op removal = {.kind = GB_KV_DELETE, .key = name};
-    if (rc < 0 || (gb_parts_slots(info.marks, info.flags) >> gb_parts_slot_of(name) & 1) != 0) {
-        return rc < 0 ? rc : GOBLIN_CHANGED;
-    }
-    return gb_node_transact(txn->loop, &(struct gb_kv_request){.conditions = &unchanged,
-                                                               .condition_count = 1,
-                                                               .ops = &removal,
-                                                               .op_count = 1,
-                                                               .leader_only = true,
-                                                               .ends_with_term = true});
-}
-
-/* The part's key joins the attempt, so that the commit depends on its version. */
-static int replicate_part(struct gb_txn *txn, const struct gb_txn_key *owner,
-                          const struct gb_txn_new_part *part, struct gb_txn_part *out)
-{
-    unsigned char buffer[GB_PARTS_KEY_BYTES];
-    const struct goblin_slice name = gb_parts_key(gb_txn_name(owner), out->slot, buffer);
-    struct gb_node_put put = {.key = name,
-                              .size = part->size,
-                              .options = {.condition = GOBLIN_IF_ABSENT,
-                                          .flags = gb_parts_flags(part->id),
-                                          .marks = GB_PARTS_MARKS},
-                              .keeps =
-                                  part->effect == GB_TXN_PART_REPLACES ? GB_BACKEND_USE_RESERVE : 0,
-                              .fill = part->fill,
-                              .arg = part->arg};
-    struct gb_txn_key *key = gb_txn_open(txn, name);
-    if (key == NULL) {
-        return GOBLIN_EKEY;
-    }
-    int rc = goblin_stat(txn->loop->store, name, NULL) == GOBLIN_OK
-                 ? empty_slot(txn, gb_txn_name(owner), name)
-                 : GOBLIN_OK;
-    struct gb_backend *backend = txn->loop->backend;
-    if (rc == GOBLIN_OK && put.keeps == 0 &&
-        (int64_t)part->size > backend->ops->replicated->quota_left(backend).bytes) {
-        backend->ops->replicated->count_refusal(backend); /* saves the round a commit */
-        rc = -ENOSPC;
-    }
-    rc = rc != GOBLIN_OK ? rc : gb_node_put(txn, &put);
-    if (rc == GOBLIN_OK) {
-        txn->attempt.reserve_parts += put.keeps != 0;
-        gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
-        gb_txn_look_up(txn, key);
-        out->info = key->info;
-        rc = key->seen == GB_TXN_PRESENT && key->info.version == put.version ? rc : GOBLIN_CHANGED;
-    }
-    /* Whatever became of the part, no owner lists it yet. */
-    if (rc == GB_KV_ENOTLEADER || rc == GB_KV_EUNKNOWN || rc == -EBUSY) {
-        gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);
-    } else if (rc >= 0 && rc != GOBLIN_OK) {
-        gb_txn_stop(txn, GB_TXN_CONFLICT);
-    }
-    return gb_txn_is_running(txn) ? rc : -ECANCELED;
-}
-
-uint64_t gb_txn_part_max_bytes(const struct gb_txn *txn)
-{
-    if (!gb_txn_is_on_node(txn)) {
-        return UINT64_MAX;
-    }
-    struct gb_kv_status status;
-    txn->loop->backend->ops->replicated->status(txn->loop->backend, &status);
-    return gb_max(status.max_value_bytes, GB_KV_BYTES_MAX - GOBLIN_KEY_MAX);
-}
-
 int gb_txn_write_part(struct gb_txn *txn, struct gb_txn_key *owner,
                       const struct gb_txn_new_part *new_part, struct gb_txn_part *out)
 {
@@ -231,7 +181,8 @@ int gb_txn_write_part(struct gb_txn *txn, struct gb_txn_key *owner,
     }
     if (gb_txn_is_on_node(txn)) {
         owner->new_slots |= 1u << out->slot;
-        return gb_txn_expect_writes(txn) ? replicate_part(txn, owner, new_part, out) : -ECANCELED;
+        return gb_txn_expect_writes(txn) ? gb_node_parts_write(txn, owner, new_part, out)
+                                         : -ECANCELED;
     }
     /* A crash could still bring back an owner of the part that this one replaces. */
     bool replaces_foreign = (owner->new_slots >> out->slot & 1) == 0 &&

@@ -13,9 +13,8 @@
  * not lose a value, a sync separates a part's write from the owner that lists it, and an owner that
  * drops a part from its removal.
  *
- * On a node, conditions replace the lock. A part is put only into an empty slot, and is deleted
- * only in a request that also shows that its owner does not list it. The commit of an owner
- * depends on the versions of its new parts.
+ * On a node, conditions replace the lock (node_parts.h). A part is deleted only in a request that
+ * also shows that its owner does not list it.
  */
 #ifndef GB_SERVER_TXN_PARTS_H
 #define GB_SERVER_TXN_PARTS_H
@@ -72,5 +71,7 @@ uint64_t gb_txn_part_max_bytes(const struct gb_txn *txn);
 /* Returns the bytes of the parts that an object lists, or -1 if it lacks one. */
 int64_t gb_txn_parts_bytes(struct goblin *store, struct goblin_slice key, uint8_t marks,
                            uint32_t flags);
+/* The same for a key that has been looked up, after the transaction's own writes. */
+int64_t gb_txn_measure_parts(struct gb_txn *txn, const struct gb_txn_key *owner);
 
 #endif

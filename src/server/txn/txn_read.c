@@ -174,6 +174,11 @@ bool gb_txn_read_part(struct gb_txn *txn, struct gb_txn_key *owner, const struct
     if (part->slot == GB_TXN_OWNER || !gb_txn_is_running(txn)) {
         return gb_txn_read(txn, owner, range, to);
     }
+    const struct gb_txn_key *pending = gb_txn_find_pending_part(txn, owner, part->slot);
+    if (pending != NULL) {
+        GB_ASSERT(range.offset + range.len <= pending->value.len);
+        return gb_txn_copy(txn, &pending->value, range.offset, to, range.len);
+    }
     unsigned char buffer[GB_PARTS_KEY_BYTES];
     const struct source source = {gb_parts_key(gb_txn_name(owner), part->slot, buffer),
                                   &part->info};

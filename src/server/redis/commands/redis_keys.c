@@ -45,8 +45,7 @@ static void run_memory_usage(struct gb_redis_call *call)
     }
     const struct gb_redis_key key = gb_redis_find(call, 2);
     if (key.object.exists) {
-        int64_t parts = gb_txn_parts_bytes(call->txn->loop->store, gb_txn_name(key.handle),
-                                           key.object.marks, key.object.flags);
+        int64_t parts = gb_txn_measure_parts(call->txn, key.handle);
         if (parts < 0 && call->txn->mode == GB_TXN_SINGLE_READ) {
             gb_txn_stop(call->txn, GB_TXN_CONFLICT);
         }

@@ -111,9 +111,7 @@ static bool compute_slice(struct slices *slices)
 static int64_t stored_bytes(struct gb_redis_call *call, struct gb_redis_key key)
 {
     return key.object.exists
-               ? (int64_t)key.object.size + gb_txn_parts_bytes(call->txn->loop->store,
-                                                               gb_txn_name(key.handle),
-                                                               key.object.marks, key.object.flags)
+               ? (int64_t)key.object.size + gb_txn_measure_parts(call->txn, key.handle)
                : 0;
 }
 

@@ -269,6 +269,33 @@ def test_a_command_with_repeated_members_takes_one_commit(leader, follower):
     expect(reader.pipeline(['HLEN', 'h'], ['ZCOUNT', 'z', '-inf', 'inf'], ['SCARD', 's']), [1500] * 3)
 
 
+def test_a_transaction_commits_its_short_tables_together(leader, follower):
+    client, reader, replies = connect(leader), connect(follower), []
+    value = 'v' * 100
+    commands = [['HSET', 'h', number, value] for number in range(4000)]
+    reads = [['HGET', 'h', 7], ['MEMORY', 'USAGE', 'h'], ['COPY', 'h', 'copy']]
+    expect(commits_of(leader, lambda: replies.extend(client.multi(*commands, *reads))), 1)
+    expect(replies, [1] * 4000 + [value.encode(), reader('MEMORY', 'USAGE', 'h'), 1])
+    expect(reader('HVALS', 'copy'), [value.encode()] * 4000)
+    # Tables do not count against the 4 MiB of a transaction.
+    commands = [['COPY', 'h', number] for number in range(15)] + [['SET', 'v', bytes(3 * MIB)]]
+    assert commits_of(leader, lambda: expect(client.multi(*commands), [1] * 15 + ['OK'])) <= 4
+    expect([len(reader('HVALS', number)) for number in range(15)], [4000] * 15)
+    expect(client('DEL', 'h', 'copy', *range(15)), 17)
+    until('the removal of the tables', lambda: hidden_keys(leader) == 0)
+
+
+def test_members_of_a_round_read_the_tables_of_earlier_ones(leader, follower):
+    def adding(start):
+        return [['SADD', 's', *(f'{number:040}' for number in range(start, start + 600))]]
+    failing = "for i = 1, 900 do redis.call('sadd', 's', string.rep('x', 40) .. i) end redis.call('keys', '*')"
+    sent = adding(0), adding(300), [['EVAL', failing, 0]], adding(600), adding(900)
+    replies = in_one_round(leader, *((connect(leader), commands) for commands in sent))
+    expect_error(replies.pop(2)[0], 'ERR a cluster cannot list')
+    expect(sum(reply for (reply,) in replies), 1500)
+    expect(sorted(connect(follower)('SMEMBERS', 's')), [b'%040d' % number for number in range(1500)])
+
+
 def main():
     with steady_cluster(Program(sys.argv[1]), sys.argv[2], size='512M') as (leader, follower, _):
         for name, test in list(globals().items()):

@@ -1,0 +1,198 @@
+/* Keeps, uploads and commits the parts of values on a node: see node_parts.h. */
+#include "server/txn/node_parts.h"
+
+#include <string.h>
+
+#include "base/assert.h"
+#include "server/txn/node_calls.h"
+#include "server/txn/rounds.h"
+
+uint64_t gb_txn_part_max_bytes(const struct gb_txn *txn)
+{
+    if (!gb_txn_is_on_node(txn)) {
+        return UINT64_MAX;
+    }
+    struct gb_kv_status status;
+    txn->loop->backend->ops->replicated->status(txn->loop->backend, &status);
+    return gb_max(status.max_value_bytes, GB_KV_BYTES_MAX - GOBLIN_KEY_MAX);
+}
+
+/* Deletes a part that an abandoned attempt has left, unless the owner lists it by now. */
+static int empty_slot(struct gb_txn *txn, struct goblin_slice name)
+{
+    if (goblin_stat(txn->loop->store, name, NULL) != GOBLIN_OK) {
+        return GOBLIN_OK;
+    }
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    const struct goblin_slice owner = gb_parts_owner(name, buffer);
+    struct goblin_info info = {0};
+    const int rc = gb_backend_stat(txn->loop, owner, &info);
+    const struct gb_kv_condition unchanged = {.kind = rc == GOBLIN_OK ? GB_KV_IF_VERSION
+                                                                      : GB_KV_IF_ABSENT,
+                                              .key = owner,
+                                              .number = info.version};
+    const struct gb_kv_op removal = {.kind = GB_KV_DELETE, .key = name};
+    if (rc < 0 || (gb_parts_slots(info.marks, info.flags) >> gb_parts_slot_of(name) & 1) != 0) {
+        return rc < 0 ? rc : GOBLIN_CHANGED;
+    }
+    return gb_node_transact(txn->loop, &(struct gb_kv_request){.conditions = &unchanged,
+                                                               .condition_count = 1,
+                                                               .ops = &removal,
+                                                               .op_count = 1,
+                                                               .leader_only = true,
+                                                               .ends_with_term = true});
+}
+
+/* Makes the commit depend on a part that has just been stored with these flags. */
+static int depend_on(struct gb_txn *txn, struct gb_txn_key *key, uint32_t flags)
+{
+    gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
+    gb_txn_look_up(txn, key);
+    return key->seen == GB_TXN_PRESENT && key->info.flags == flags ? GOBLIN_OK : GOBLIN_CHANGED;
+}
+
+/* Whatever became of a part, no owner lists it yet, so the attempt can be repeated. */
+static int repeat_if_transient(struct gb_txn *txn, int rc)
+{
+    if (rc == GB_KV_ENOTLEADER || rc == GB_KV_EUNKNOWN || rc == -EBUSY) {
+        gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);
+    } else if (rc >= 0 && rc != GOBLIN_OK) {
+        gb_txn_stop(txn, GB_TXN_CONFLICT);
+    }
+    return gb_txn_is_running(txn) ? rc : -ECANCELED;
+}
+
+/* ---- during the body ------------------------------------------------------------------------ */
+
+static int upload(struct gb_txn *txn, struct gb_txn_key *key, const struct gb_txn_new_part *part,
+                  struct gb_txn_part *out)
+{
+    struct gb_node_put put = {.key = gb_txn_name(key),
+                              .size = part->size,
+                              .options = {.condition = GOBLIN_IF_ABSENT,
+                                          .flags = gb_parts_flags(part->id),
+                                          .marks = GB_PARTS_MARKS},
+                              .keeps =
+                                  part->effect == GB_TXN_PART_REPLACES ? GB_BACKEND_USE_RESERVE : 0,
+                              .fill = part->fill,
+                              .arg = part->arg};
+    int rc = empty_slot(txn, put.key);
+    rc = rc != GOBLIN_OK ? rc : gb_node_put(txn, &put);
+    if (rc == GOBLIN_OK) {
+        rc = depend_on(txn, key, put.options.flags);
+        rc = key->info.version == put.version ? rc : GOBLIN_CHANGED;
+        out->info = key->info;
+    }
+    return repeat_if_transient(txn, rc);
+}
+
+static int write_to_memory(void *arg, const void *data, size_t len)
+{
+    unsigned char **end = arg;
+    *end = mempcpy(*end, data, len);
+    return 0;
+}
+
+static int keep_pending(struct gb_txn *txn, struct gb_txn_key *key,
+                        const struct gb_txn_new_part *part, struct gb_txn_part *out)
+{
+    unsigned char *bytes = gb_txn_alloc(txn, NULL, part->size);
+    unsigned char *end = bytes;
+    const int rc = bytes != NULL
+                       ? part->fill(part->arg, &(struct gb_txn_sink){write_to_memory, &end})
+                       : -ECANCELED;
+    if (rc < 0) {
+        gb_txn_free(txn, bytes);
+        return rc;
+    }
+    GB_ASSERT(end == bytes + part->size);
+    gb_txn_put(txn, key,
+               (struct gb_bytes){.kind = GB_BYTES_OWNED, .data = bytes, .len = part->size},
+               &(struct gb_txn_object){.marks = GB_PARTS_MARKS, .flags = gb_parts_flags(part->id)});
+    out->info = gb_txn_pending_info(key);
+    return GOBLIN_OK;
+}
+
+int gb_node_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
+                        const struct gb_txn_new_part *part, struct gb_txn_part *out)
+{
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    (void)gb_txn_stat(txn, owner);
+    struct gb_txn_key *key = gb_txn_open(txn, gb_parts_key(gb_txn_name(owner), out->slot, buffer));
+    if (key == NULL) {
+        return GOBLIN_EKEY;
+    }
+    GB_ASSERT(owner->seen != GB_TXN_UNSEEN || owner->write != GB_TXN_NO_WRITE);
+    if (!gb_round_admits_part(txn, key, part)) {
+        return -ENOSPC;
+    }
+    const bool may_wait =
+        part->size <= GB_TXN_BATCH_BYTES && gb_txn_try_reserve(txn, part->size + part->fill_bytes);
+    const int rc = (may_wait ? keep_pending : upload)(txn, key, part, out);
+    txn->attempt.reserve_parts += rc == GOBLIN_OK && part->effect == GB_TXN_PART_REPLACES;
+    return rc;
+}
+
+/* ---- after the body ------------------------------------------------------------------------- */
+
+/* Stores as many pending parts as a request takes, from *next on, and advances that. They may use
+ * the reserve, because the quota has admitted each. */
+static int store_some(struct gb_txn *txn, struct gb_txn_key **next, struct gb_kv_op *ops,
+                      struct gb_kv_condition *conditions)
+{
+    struct gb_txn_key *key = *next;
+    size_t count = 0;
+    int rc = GOBLIN_OK;
+    for (uint64_t bytes = 0; rc == GOBLIN_OK && *next != NULL; *next = (*next)->next) {
+        const struct goblin_slice name = gb_txn_name(*next);
+        if (!gb_txn_is_pending_part(*next)) {
+            continue;
+        }
+        bytes += 2 * name.len + (*next)->value.len;
+        if (bytes > GB_KV_BYTES_MAX) {
+            break;
+        }
+        conditions[count] = (struct gb_kv_condition){.kind = GB_KV_IF_ABSENT, .key = name};
+        ops[count++] = (struct gb_kv_op){.kind = GB_KV_PUT,
+                                         .options = GB_KV_USE_RESERVE,
+                                         .key = name,
+                                         .value = {(*next)->value.data, (*next)->value.len},
+                                         .flags = (*next)->object.flags,
+                                         .marks = GB_PARTS_MARKS};
+        rc = empty_slot(txn, name);
+    }
+    if (rc == GOBLIN_OK && count > 0) {
+        rc = gb_node_transact(txn->loop, &(struct gb_kv_request){.conditions = conditions,
+                                                                 .condition_count = count,
+                                                                 .ops = ops,
+                                                                 .op_count = count,
+                                                                 .leader_only = true,
+                                                                 .ends_with_term = true});
+    }
+    for (; rc == GOBLIN_OK && key != *next; key = key->next) {
+        rc = gb_txn_is_pending_part(key) ? depend_on(txn, key, key->object.flags) : GOBLIN_OK;
+    }
+    return rc;
+}
+
+bool gb_node_parts_store(struct gb_txn *txn)
+{
+    size_t count = 0;
+    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        count += gb_txn_is_pending_part(key);
+    }
+    struct gb_kv_op *ops =
+        count > 0 ? gb_txn_alloc(txn, NULL, count * (sizeof(*ops) + sizeof(struct gb_kv_condition)))
+                  : NULL;
+    int rc = GOBLIN_OK;
+    for (struct gb_txn_key *next = txn->attempt.keys;
+         ops != NULL && rc == GOBLIN_OK && next != NULL;) {
+        rc = store_some(txn, &next, ops, (void *)(ops + count));
+    }
+    gb_txn_free(txn, ops);
+    if (rc == -ENOSPC && !gb_round_is_empty(txn->node.round)) {
+        return gb_round_leave(txn); /* the earlier members may hold the reserve */
+    }
+    rc = repeat_if_transient(txn, rc);
+    return rc == GOBLIN_OK || gb_txn_fail(txn, rc);
+}

@@ -1,0 +1,28 @@
+/*
+ * Stores the parts of values on a cluster node: see txn_parts.h.
+ *
+ * Problem: A transaction can write hundreds of parts, and supersede most of them itself. A commit
+ * for each would delay all writers by as many round trips.
+ *
+ * Method: A short part is a pending put, which the attempt and the later members of its round read
+ * from memory. It normally commits with its owner. If the request or the quota may be too small for
+ * that, the parts that remain at the end of the body are stored first, many in one request. A long
+ * part, or one for which memory is short, is uploaded at once.
+ *
+ * Invariants: The request that puts a pending part writes its owner, or shows that it is unchanged.
+ * Any other part is put only into an empty slot, and the commit depends on its version.
+ *
+ * Threads: that of the rounds.
+ */
+#ifndef GB_SERVER_NODE_PARTS_H
+#define GB_SERVER_NODE_PARTS_H
+
+#include "server/txn/txn_parts.h"
+
+/* Like gb_txn_write_part, for the slot in `out`. */
+int gb_node_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
+                        const struct gb_txn_new_part *part, struct gb_txn_part *out);
+/* Stores the attempt's pending parts, after its body. Returns gb_txn_is_running. */
+bool gb_node_parts_store(struct gb_txn *txn);
+
+#endif
