@@ -33,6 +33,7 @@ struct top_settings {
     bool once;
     bool keys;
     int64_t period_ms;
+    int64_t over_ms;
     struct gb_client_server server;
 };
 
@@ -41,6 +42,13 @@ static const struct gb_option top_options[] = {
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct top_settings, once),
      .help = "print averages since the server started, and exit"},
+    {.name = "over",
+     .kind = GB_OPTION_DURATION,
+     .offset = offsetof(struct top_settings, over_ms),
+     .value = "TIME",
+     .least = 100,
+     .most = 3600000,
+     .help = "print averages over the next TIME instead, and exit"},
     {.name = "keys",
      .kind = GB_OPTION_FLAG,
      .offset = offsetof(struct top_settings, keys),
@@ -221,13 +229,18 @@ static enum gb_exit run_top(const struct gb_verb_call *call)
     enum gb_exit code = GB_EXIT_OK;
     settings.period_ms = settings.period_ms == 0 ? DEFAULT_PERIOD_MS : settings.period_ms;
     int result = take_sample(&screen, &settings, &error);
+    if (result >= 0 && settings.over_ms > 0) {
+        (void)poll(NULL, 0, (int)settings.over_ms);
+        result = take_sample(&screen, &settings, &error);
+    }
     if (result < 0) {
         code = gb_print_error(result == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_ERROR, "top: %s",
                               error.text);
-    } else if (settings.once) {
+    } else if (settings.once || settings.over_ms > 0) {
         write_view(stdout, &screen);
     } else if (isatty(STDIN_FILENO) == 0 || isatty(STDOUT_FILENO) == 0) {
-        code = gb_print_error(GB_EXIT_USAGE, "top: the output is not a terminal; use --once");
+        code = gb_print_error(GB_EXIT_USAGE,
+                              "top: the output is not a terminal; use --once or --over");
     } else {
         result = open_screen(&screen);
         if (result == GOBLIN_OK) {

@@ -45,6 +45,14 @@ for address in "$http" "http://$http" "$work/socket" "unix:$work/socket"; do
     shows once '^get +ram .* (us|ms)$'
     shows once '^put +none .* (us|ms)$'
 done
+"$GOBLIN" top "$http" --over 1s --token-file token >over 2>&1 &
+measuring=$!
+while kill -0 "$measuring" 2>/dev/null; do
+    expect 404 -H 'Authorization: Bearer a-token-that-may-read' "http://$http/two"
+done
+wait "$measuring" || fail "top --over: $(cat over)"
+shows over "^goblin at $http, up "
+! grep -qE '^(get +ram|put +none) ' over || fail "top --over counts earlier requests: $(cat over)"
 refuses 2 'the server returned 401' "$http" --once
 refuses 2 'the server returned 401' "$http" --once --token-file wrong
 refuses 3 'No such file' "$http" --once --token-file absent
