@@ -324,6 +324,10 @@ static void plan_connections(struct gb_sizing *sizing, const struct gb_server_op
         gb_explain_set(next_warning(sizing),
                        "connections lowered from %u to %u (limited by the open-file limit)",
                        requested, sizing->limits.connections);
+    } else if (requested > left) {
+        gb_explain_set(next_warning(sizing),
+                       "%u connections may not fit in the open-file limit; %u do", requested,
+                       (unsigned)left);
     }
     for_origin += left - gb_min(left, sizing->limits.connections);
     sizing->limits.origin_descriptors = (unsigned)gb_min(for_origin, CONNECTIONS_MAX);

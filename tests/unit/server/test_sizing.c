@@ -78,6 +78,7 @@ static void sizing__lowers_explicit_connections_only_on_request(void **state)
     host.files = 1024;
     struct gb_server_options options = {.threads = 2, .limits.connections = 1024};
     assert_int_equal(plan(options, host).limits.connections, 1024);
+    assert_int_equal(plan(options, host).warning_count, 1);
     options.fit_connections = GB_SERVER_FIT_FILES;
     const struct gb_sizing sizing = plan(options, host);
     assert_int_equal(sizing.limits.connections, 480);
