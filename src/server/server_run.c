@@ -22,6 +22,7 @@
 
 #include "base/explain.h"
 #include "server/backend/replicated.h"
+#include "server/http/http.h"
 #include "server/server_internal.h"
 #include "server/util/extend_timeout.h"
 #include "server/util/supervisor.h"
@@ -49,11 +50,19 @@ struct process {
 
 /* ---- the start-up message ------------------------------------------------------------------- */
 
-/* Prints the protocol's example command, with ADDRESS, HOST and PORT replaced. */
-static void print_example(const struct gb_listener *listener)
+/* A proxy forwards the upload of HTTP's own example. */
+static const char *choose_example(const struct gb_server *server,
+                                  const struct gb_listener *listener)
+{
+    const bool is_proxy = server->options.origin.proxy && listener->protocol == &gb_http_protocol;
+    return is_proxy ? "curl -I http://ADDRESS/PATH" : listener->protocol->example;
+}
+
+/* Prints an example command, with ADDRESS, HOST and PORT replaced. */
+static void print_example(const struct gb_listener *listener, const char *example)
 {
     const char *colon = strrchr(listener->address, ':');
-    for (const char *at = listener->protocol->example; *at != '\0';) {
+    for (const char *at = example; *at != '\0';) {
         if (gb_has_prefix(at, "ADDRESS")) {
             (void)fputs(listener->address, stdout);
             at += 7;
@@ -90,7 +99,7 @@ static void print_start(struct gb_server *server)
         if (!listener->admin && listener->protocol->example != NULL && !listener->is_unix &&
             !listener->tls) {
             (void)fputs("            ", stdout);
-            print_example(listener);
+            print_example(listener, choose_example(server, listener));
             (void)fputc('\n', stdout);
         }
     }

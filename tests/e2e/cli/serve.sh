@@ -61,6 +61,9 @@ stop # it has spoken by now; the port file comes before that
 grep -q "^goblin .*: $work/cache, .* of disk, 256 MiB of memory" out || fail "it said: $(cat out)"
 grep -qF "nc 127.0.0.1 $port" out || fail "it does not say how to talk to it: $(cat out)"
 ls cache/*.seg >/dev/null || fail 'there is no store in CACHE_DIRECTORY'
+start --proxy http://127.0.0.1:1 --store proxy --store-size 64M --http 127.0.0.1:0
+stop
+grep -qF 'curl -I http://127.0.0.1:' out || fail "a proxy suggests no request that it caches: $(cat out)"
 
 # The same store again, with options from a file; the environment and the command line have the
 # later words.
