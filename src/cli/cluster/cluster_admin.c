@@ -125,6 +125,15 @@ static void print_quota(const json_t *status)
     (void)putchar('\n');
 }
 
+static size_t count_voters(const json_t *members)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        count += json_is_true(json_object_get(json_array_get(members, i), "voter"));
+    }
+    return count;
+}
+
 static void print_status(const json_t *status)
 {
     uint64_t leader = number_of(status, "leader");
@@ -149,8 +158,12 @@ static void print_status(const json_t *status)
     } else if (json_array_size(members) == 0) {
         (void)puts("\nThis node has not been added to the cluster yet.");
     } else if (leader == 0) {
-        (void)puts("\nIf a majority is lost for good, recover from a survivor with complete data:\n"
+        (void)puts("\nAn election may be under way; ask again in a few seconds.\n"
+                   "If a majority is lost for good, recover from a survivor with complete data:\n"
                    "the one with the highest last_term, then last_index.");
+    } else if (json_array_size(members) > 1 && count_voters(members) < 3) {
+        (void)puts("\nThe loss of any voter stops this cluster. Add and promote nodes until it has "
+                   "three.");
     }
 }
 

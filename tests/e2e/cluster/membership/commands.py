@@ -89,6 +89,7 @@ def incomplete_data_is_refused(node):
     program.run('cluster', 'init', other.dir, '--id', 2, '--join', cluster, *SIZES)
     other.start()
     program.insist('cluster', 'add', member(other), '--server', node.at('http'))
+    assert 'The loss of any voter stops' in program.run('cluster', 'status', '--server', node.at('http'))
     program.insist('cluster', 'promote', 2, '--server', node.at('http'))
     settle([node, other])
     for each in (other, node):
