@@ -21,12 +21,12 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/evaluate.h"
+#include "proto/kv/kv_quota.h"
 
-#define KEPT_MS       (INT64_C(1000) * 60 * 10)
-#define KEPT_MIN_MS   (INT64_C(1000) * 30) /* longer than any request waits at a node */
+#define KEPT_MS     (INT64_C(1000) * 60 * 10)
+#define KEPT_MIN_MS (INT64_C(1000) * 30) /* longer than any request waits at a node */
 /* A longer response may be replaced by a marker. */
-#define LONG_BYTES    1024u
-#define EXTRA_PERCENT 10u
+#define LONG_BYTES  1024u
 
 /* ---- the quota ----------------------------------------------------------------------------- */
 
@@ -52,7 +52,7 @@ static void fill_measures(const struct gb_node *node, const struct gb_usage *usa
 static uint64_t allowance_of(const struct measure *at)
 {
     uint64_t free = at->quota - gb_min(at->all - at->answers, at->quota);
-    return at->quota * EXTRA_PERCENT / 100 + free / 2;
+    return at->quota * GB_KV_QUOTA_EXTRA_PERCENT / 100 + free / 2;
 }
 
 struct gb_usage gb_evaluate_usage(const struct gb_node *node)
@@ -60,33 +60,52 @@ struct gb_usage gb_evaluate_usage(const struct gb_node *node)
     return (struct gb_usage){node->leading.state.totals, node->leading.responses};
 }
 
+static struct gb_quota_use use_of(const struct gb_totals *totals)
+{
+    return (struct gb_quota_use){.keys = (int64_t)totals->keys,
+                                 .key_bytes = (int64_t)totals->key_bytes,
+                                 .bytes = (int64_t)totals->bytes};
+}
+
+static struct gb_quota_use use_of_users(const struct gb_usage *usage)
+{
+    return gb_kv_quota_subtract(use_of(&usage->all), use_of(&usage->responses));
+}
+
+/* Only growth is refused: of the users' objects beyond the quota, of the responses beyond their
+ * allowance, or of both together beyond the quota and its extra. */
 int gb_evaluate_check_quota(const struct gb_evaluation *eval, const struct gb_usage *earlier)
 {
     const struct gb_node *node = eval->node;
-    const bool uses_reserve =
-        eval->request->op_count > 0 && (eval->request->ops[0].options & GB_KV_USE_RESERVE) != 0;
     const struct gb_usage usage = gb_evaluate_usage(node);
     struct measure before[MEASURES];
     struct measure after[MEASURES];
     fill_measures(node, earlier, before);
     fill_measures(node, &usage, after);
-    int rc = 0;
+    const struct gb_quota_use quota = {.keys = (int64_t)after[0].quota,
+                                       .key_bytes = (int64_t)after[1].quota,
+                                       .bytes = (int64_t)after[2].quota};
+    const struct gb_quota_use growth =
+        gb_kv_quota_subtract(use_of_users(&usage), use_of_users(earlier));
+    if (eval->request->op_count > 0 && (eval->request->ops[0].options & GB_KV_USE_RESERVE) != 0) {
+        const struct gb_quota_use excess = gb_kv_quota_subtract(use_of(&usage.all), quota);
+        return gb_kv_quota_refuses(growth, excess,
+                                   gb_kv_quota_reserve(quota, gb_parts_max_value(node)))
+                   ? -ENOSPC
+                   : 0;
+    }
+    if (gb_kv_quota_refuses(growth, use_of_users(&usage), quota)) {
+        return -ENOSPC;
+    }
     for (unsigned i = 0; i < MEASURES; i++) {
         const struct measure *at = &after[i];
-        /* Only growth is refused: of the users' objects beyond the quota, of the responses beyond
-         * their allowance, or of both together beyond the quota plus EXTRA_PERCENT. */
-        uint64_t used = at->all - at->answers;
-        const bool is_full =
-            uses_reserve ? at->all * 100 > at->quota * (100 + EXTRA_PERCENT) : used > at->quota;
-        if (used > before[i].all - before[i].answers && is_full) {
-            return -ENOSPC;
-        }
         if ((at->answers > before[i].answers && at->answers > allowance_of(at)) ||
-            (at->all > before[i].all && at->all * 100 > at->quota * (100 + EXTRA_PERCENT))) {
-            rc = -EBUSY;
+            (at->all > before[i].all &&
+             at->all * 100 > at->quota * (100 + GB_KV_QUOTA_EXTRA_PERCENT))) {
+            return -EBUSY;
         }
     }
-    return rc;
+    return 0;
 }
 
 /* Returns the percentage of their allowance that stored responses take, in the fullest measure. */

@@ -108,7 +108,7 @@ enum gb_kv_op_option {
     /* Any: begins the next of several pipelined writes, which has a version of its own. After an
      * edit with the result GOBLIN_EXISTS the request ends here, with only the results so far. */
     GB_KV_NEXT_WRITE = 1u << 11,
-    /* The first: a later request frees what this one adds, so it may exceed the quota a little. */
+    /* The first: a later request frees what this one adds, so it may use the reserve (kv_quota.h). */
     GB_KV_USE_RESERVE = 1u << 12,
 };
 

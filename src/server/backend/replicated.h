@@ -12,6 +12,7 @@
 #define GB_SERVER_REPLICATED_H
 
 #include "proto/kv/kv.h"
+#include "proto/kv/kv_quota.h"
 #include "server/backend/backend.h"
 
 /* Used for a request whose timeout is 0. It is also the maximum timeout. */
@@ -112,13 +113,6 @@ struct gb_replica {
     int64_t now_ms;   /* the clock by which the expiries of gb_backend_stat end */
     bool leads;       /* as far as the node knows */
     bool is_applying; /* the store may have only some writes of a committed transaction */
-};
-
-/* An amount in each measure of the quota. */
-struct gb_quota_use {
-    int64_t keys;
-    int64_t key_bytes;
-    int64_t bytes;
 };
 
 /* ---- administration and the method table ---------------------------------------------------- */

@@ -56,6 +56,8 @@ static int repeat_if_transient(struct gb_txn *txn, int rc)
 {
     if (rc == GB_KV_ENOTLEADER || rc == GB_KV_EUNKNOWN || rc == -EBUSY) {
         gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);
+    } else if (rc == -ENOSPC && !gb_round_is_empty(txn->node.round)) {
+        gb_round_leave(txn); /* the earlier members may hold the reserve */
     } else if (rc >= 0 && rc != GOBLIN_OK) {
         gb_txn_stop(txn, GB_TXN_CONFLICT);
     }
@@ -124,7 +126,7 @@ int gb_node_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
     }
     GB_ASSERT(owner->seen != GB_TXN_UNSEEN || owner->write != GB_TXN_NO_WRITE);
     if (!gb_round_admits_part(txn, key, part)) {
-        return -ENOSPC;
+        return part->effect == GB_TXN_PART_REPLACES ? repeat_if_transient(txn, -ENOSPC) : -ENOSPC;
     }
     const bool may_wait =
         part->size <= GB_TXN_BATCH_BYTES && gb_txn_try_reserve(txn, part->size + part->fill_bytes);
@@ -190,9 +192,6 @@ bool gb_node_parts_store(struct gb_txn *txn)
         rc = store_some(txn, &next, ops, (void *)(ops + count));
     }
     gb_txn_free(txn, ops);
-    if (rc == -ENOSPC && !gb_round_is_empty(txn->node.round)) {
-        return gb_round_leave(txn); /* the earlier members may hold the reserve */
-    }
     rc = repeat_if_transient(txn, rc);
     return rc == GOBLIN_OK || gb_txn_fail(txn, rc);
 }

@@ -71,11 +71,14 @@ static struct gb_quota_use read_left(const struct gb_txn *txn)
     return txn->loop->backend->ops->replicated->quota_left(txn->loop->backend);
 }
 
-static bool is_refused(struct gb_quota_use own, struct gb_quota_use sum, struct gb_quota_use left)
+static struct gb_quota_use read_reserve(const struct gb_txn *txn)
 {
-    return (own.keys > 0 && sum.keys > left.keys) ||
-           (own.key_bytes > 0 && sum.key_bytes > left.key_bytes) ||
-           (own.bytes > 0 && sum.bytes > left.bytes);
+    struct gb_kv_status status;
+    txn->loop->backend->ops->replicated->status(txn->loop->backend, &status);
+    const struct gb_quota_use quota = {.keys = (int64_t)status.quota_keys,
+                                       .key_bytes = (int64_t)status.quota_key_bytes,
+                                       .bytes = (int64_t)status.quota_bytes};
+    return gb_kv_quota_reserve(quota, status.max_value_bytes);
 }
 
 bool gb_round_is_near_quota(const struct gb_round *round, const struct gb_txn *txn,
@@ -97,7 +100,10 @@ bool gb_round_admits_part(const struct gb_txn *txn, const struct gb_txn_key *key
             count_write(&growth, other, NULL);
         }
     }
-    if (part->effect == GB_TXN_PART_REPLACES || !is_refused(growth, growth, read_left(txn))) {
+    const struct gb_quota_use total = part->effect == GB_TXN_PART_REPLACES
+                                          ? gb_kv_quota_subtract(growth, read_reserve(txn))
+                                          : growth;
+    if (!gb_kv_quota_refuses(growth, total, read_left(txn))) {
         return true;
     }
     txn->loop->backend->ops->replicated->count_refusal(txn->loop->backend);
@@ -124,7 +130,7 @@ bool gb_round_check_quota(struct gb_round *round, struct gb_txn *txn)
             count_write(&own, key, before);
         }
     }
-    if (is_refused(own, sum, read_left(txn))) {
+    if (gb_kv_quota_refuses(own, sum, read_left(txn))) {
         if (txn->joined.count > 0) {
             return gb_txn_stop(txn, GB_TXN_CONFLICT); /* halves them until the cause is alone */
         }

@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/rng.h"
 #include "server/redis/collection/large.h"
+#include "server/txn/txn_node.h"
 
 #define ROOT_BYTES       GB_TXN_OWNER_BYTES
 #define CLASS_BYTES      (48 * GB_KIB) /* the end of the first class */
@@ -309,8 +310,10 @@ static int merge_in_full_store(struct gb_large *large, int error)
     const bool needs_only_a_key = error == -ENOMEM && first > 0 && !is_mostly_garbage(large);
     const uint32_t freeing = needs_only_a_key ? (uint32_t)gb_min(first, large->tables - 1) : 0;
     int rc = merge(large, freeing, GB_TXN_PART_REPLACES);
-    /* If others use the reserve meanwhile, a removal postpones that. */
-    bool may_postpone = first != freeing && large->totals.count < large->opened.count;
+    /* If others use the reserve meanwhile, a removal postpones that. On a node any change does,
+     * because the transaction's own earlier tables hold the reserve until it commits. */
+    bool may_postpone = first != freeing && (large->totals.count < large->opened.count ||
+                                             gb_txn_is_on_node(large->call->txn));
     return rc == -ENOSPC && may_postpone ? merge(large, first, GB_TXN_PART_REPLACES) : rc;
 }
 

@@ -296,6 +296,28 @@ def test_members_of_a_round_read_the_tables_of_earlier_ones(leader, follower):
     expect(sorted(connect(follower)('SMEMBERS', 's')), [b'%040d' % number for number in range(1500)])
 
 
+def test_a_full_quota_takes_changes_that_do_not_enlarge_the_largest_collection(leader, follower):
+    client, reader = connect(leader), connect(follower)
+    count = 0
+    for step in 2000, 100:
+        while client('HSET', 'h', *(word for n in range(count, count + step) for word in (n, bytes(2000)))) == step:
+            count += step
+    assert count * 2000 > metric(leader, 'goblin_cluster_quota_bytes') / 6
+    for size in MIB, 20000, 500:
+        number = 0
+        while client('SET', f'{size}-{number}', bytes(size)) == 'OK':
+            number += 1
+    value = b'x' * 2000
+    expect([client('HSET', 'h', number, value) for number in range(3)], [0] * 3)
+    expect(client.multi(*(['HSET', 'h', number, value] for number in range(3, 12))), [0] * 9)
+    expect(in_one_round(leader, *((connect(leader), [['HSET', 'h', n, value, n + 1, value]]) for n in (12, 14))), [[0]] * 2)
+    expect_error(client('HSET', 'h', 'new', bytes(30000)), 'OOM')
+    expect(client.pipeline(['EXPIRE', 'h', 1000], ['HDEL', 'h', *range(100, 1100)]), [1, 1000])
+    expect((reader('HMGET', 'h', *range(17)), reader('HLEN', 'h')), ([value] * 16 + [bytes(2000)], count - 1000))
+    until('the return of the reserve',
+          lambda: metric(leader, 'goblin_cluster_bytes') <= metric(leader, 'goblin_cluster_quota_bytes'))
+
+
 def main():
     with steady_cluster(Program(sys.argv[1]), sys.argv[2], size='512M') as (leader, follower, _):
         for name, test in list(globals().items()):
