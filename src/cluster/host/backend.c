@@ -172,6 +172,15 @@ static void count_refusal(struct gb_backend *backend)
     view->quota.refused_ms = gb_run_now_ms();
 }
 
+static void hold_writes(struct gb_backend *backend, const struct gb_key_filter *keys)
+{
+    struct gb_cluster *cluster = gb_run_cluster_of(backend);
+    for (unsigned i = 0; i < GB_KEY_FILTER_WORDS; i++) {
+        cluster->view.held_keys[i] = keys->words[i];
+    }
+    gb_run_wake(cluster);
+}
+
 static void announce(struct gb_backend *backend, const char *redis)
 {
     struct gb_cluster *cluster = gb_run_cluster_of(backend);
@@ -257,6 +266,7 @@ static const struct gb_replicated_ops replicated_ops = {
     .status = read_status,
     .replica = read_replica,
     .quota_left = read_quota_left,
+    .hold_writes = hold_writes,
     .count_refusal = count_refusal,
     .announce = announce,
     .drain = drain,

@@ -323,36 +323,61 @@ static void evaluate_write(struct gb_node *node, struct gb_call *call)
     }
 }
 
-/* Evaluates a write whose values have been fetched, or requeues it if this node is no longer
- * evaluating. Returns whether it did either. It runs before the other writes, which could otherwise
- * take all the space in every tick. */
+/* Returns whether a write must wait for a round of Redis transactions (server/txn/rounds.h). */
+static bool is_held(struct gb_node *node, const struct gb_call *call)
+{
+    struct gb_key_filter held;
+    for (unsigned i = 0; i < GB_KEY_FILTER_WORDS; i++) {
+        held.words[i] = node->view->held_keys[i];
+    }
+    struct gb_kv_request request;
+    if (gb_key_filter_is_empty(&held) || call->kind != GB_CALL_WRITE || call->ends_with_term ||
+        gb_call_decode(&request, gb_codec_slice(&call->request), &node->scratch) < 0) {
+        return false;
+    }
+    for (const struct gb_kv_op *op = request.ops; op < request.ops + request.op_count; op++) {
+        if ((op->kind != GB_KV_GET && gb_key_filter_has(&held, gb_key_filter_hash(op->key))) ||
+            (op->kind == GB_KV_TRANSFER &&
+             gb_key_filter_has(&held, gb_key_filter_hash(op->value)))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Evaluates a write whose values have been fetched, or requeues it if it is held or this node is
+ * no longer evaluating. Returns whether it did either. It runs before the other writes, which could
+ * otherwise take all the space in every tick. */
 static bool resume_write(struct gb_node *node, struct gb_call *call)
 {
     if (gb_call_only_reads(call->kind)) {
         return false;
     }
-    if (can_evaluate(node, call)) {
-        evaluate_write(node, call);
-    } else if (!gb_propose_is_evaluating(node)) {
+    if (!gb_propose_is_evaluating(node) || is_held(node, call)) {
         gb_route_enqueue(node, call);
+    } else if (can_evaluate(node, call)) {
+        evaluate_write(node, call);
     } else {
         return false;
     }
     return true;
 }
 
-bool gb_route_tick(struct gb_node *node)
+/* Evaluates the waiting writes for one time slice, and returns whether that has expired. Held ones
+ * keep their places. */
+static bool evaluate_waiting(struct gb_node *node)
 {
-    bool more = gb_fetch_resume(node, resume_write);
-    if (!gb_node_leads(node)) {
-        forward_queue(node, &node->urgent);
-        forward_queue(node, &node->waiting);
-        return more;
-    }
-    evaluate_urgent(node);
     gb_slice_begin(node, GB_SLICE_US);
-    while (can_evaluate(node, node->waiting.first)) {
-        struct gb_call *call = gb_route_pop(&node->waiting);
+    for (struct gb_call *held = NULL;;) {
+        struct gb_call *call = held != NULL ? held->next : node->waiting.first;
+        if (!can_evaluate(node, call)) {
+            return false;
+        }
+        if (is_held(node, call)) {
+            held = call;
+            continue;
+        }
+        unlink_call(&node->waiting, held, call);
         /* gb_parts_admit puts the first part of an upload here, behind the writes that were
          * waiting. */
         if (call->kind == GB_CALL_PART) {
@@ -364,7 +389,18 @@ bool gb_route_tick(struct gb_node *node)
             return true;
         }
     }
-    return more;
+}
+
+bool gb_route_tick(struct gb_node *node)
+{
+    bool more = gb_fetch_resume(node, resume_write);
+    if (!gb_node_leads(node)) {
+        forward_queue(node, &node->urgent);
+        forward_queue(node, &node->waiting);
+        return more;
+    }
+    evaluate_urgent(node);
+    return evaluate_waiting(node) || more;
 }
 
 /* Accepts a call that another node has forwarded. Such calls may take window_bytes of memory;

@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/macros.h"
 #include "base/thread.h"
+#include "server/txn/node_calls.h"
 
 TAILQ_HEAD(members, gb_txn);
 
@@ -41,12 +42,54 @@ static struct gb_txn *take_next(struct gb_rounds *rounds, unsigned count)
     return txn;
 }
 
+/* ---- conflicts with other protocols --------------------------------------------------------- */
+
+static void note_conflict(struct gb_txn *txn)
+{
+    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        if (key->seen != GB_TXN_UNSEEN) {
+            gb_key_filter_add(&txn->node.contended, key->hash);
+        }
+    }
+}
+
+/* Returns the contended keys of all transactions that may join the round of `first`. */
+static struct gb_key_filter collect_contended(struct gb_rounds *rounds, const struct gb_txn *first)
+{
+    struct gb_key_filter keys = first->node.contended;
+    (void)pthread_mutex_lock(&rounds->lock);
+    const struct gb_txn *txn = TAILQ_FIRST(&rounds->waiting);
+    for (unsigned count = 1; txn != NULL && count < limit_of(first); count++) {
+        gb_key_filter_add_all(&keys, &txn->node.contended);
+        txn = TAILQ_NEXT(txn, node.link);
+    }
+    (void)pthread_mutex_unlock(&rounds->lock);
+    return keys;
+}
+
+/* Returns once the store has every write that the leader evaluated before the hold. That takes a
+ * write without an effect: no object has version 0. After an error, the round just conflicts. */
+static void hold_writes(struct gb_loop *loop, const struct gb_key_filter *keys)
+{
+    const struct gb_kv_op barrier = {
+        .kind = GB_KV_DELETE, .key = GOBLIN_LITERAL("-"), .condition = GOBLIN_IF_VERSION};
+    loop->backend->ops->replicated->hold_writes(loop->backend, keys);
+    (void)gb_node_transact(
+        loop, &(struct gb_kv_request){
+                  .ops = &barrier, .op_count = 1, .leader_only = true, .ends_with_term = true});
+}
+
+/* ---- rounds --------------------------------------------------------------------------------- */
+
 /* Runs the body. Returns whether other members may follow. */
 static bool run_member(struct gb_round *round, struct gb_txn *txn)
 {
     GB_ASSERT(txn->place == GB_TXN_IN_ROUND);
     txn->node.round = round;
     gb_txn_run_body(txn);
+    if (txn->status == GB_TXN_CONFLICT) {
+        note_conflict(txn);
+    }
     const bool has_space = !gb_txn_is_running(txn) || gb_round_add(round, txn);
     if (!gb_txn_is_running(txn)) {
         gb_txn_split(txn);
@@ -61,6 +104,9 @@ static void settle(const struct gb_round *round, struct gb_txn *txn, int status)
     const bool is_shared = round->members > 1 || txn->joined.count > 0;
     /* Near the quota, a repeat stores its parts in another way. */
     const bool is_surprise = !round->quota.is_counted && round->long_put == NULL;
+    if (status == GOBLIN_CHANGED) {
+        note_conflict(txn);
+    }
     if (status == GOBLIN_OK) {
         txn->joined.total_max = 0;
     } else if (status == GOBLIN_CHANGED || (status == -ENOSPC && (is_shared || is_surprise))) {
@@ -95,6 +141,11 @@ static void run_round(struct gb_rounds *rounds, struct gb_txn *txn)
     struct gb_round *round = &rounds->round;
     struct members members = TAILQ_HEAD_INITIALIZER(members);
     struct gb_txn *committer = NULL;
+    struct gb_backend *backend = txn->loop->backend;
+    const struct gb_key_filter contended = collect_contended(rounds, txn);
+    if (!gb_key_filter_is_empty(&contended)) {
+        hold_writes(txn->loop, &contended);
+    }
     *round = (struct gb_round){.members = 0};
     for (unsigned count = 1, max = UINT_MAX; txn != NULL; count++) {
         max = (unsigned)gb_min(max, limit_of(txn));
@@ -104,6 +155,9 @@ static void run_round(struct gb_rounds *rounds, struct gb_txn *txn)
         txn = has_space && count < max ? take_next(rounds, count) : NULL;
     }
     const int status = committer != NULL ? gb_round_commit(round, committer) : GOBLIN_OK;
+    if (!gb_key_filter_is_empty(&contended)) {
+        backend->ops->replicated->hold_writes(backend, &(struct gb_key_filter){{0}});
+    }
     while ((txn = TAILQ_FIRST(&members)) != NULL) {
         TAILQ_REMOVE(&members, txn, node.link);
         if (gb_txn_is_running(txn) || txn == committer) {

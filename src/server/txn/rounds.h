@@ -11,11 +11,15 @@
  * repeated. A second failure, or a full quota, halves their next rounds until the cause is alone.
  * The quota rarely causes that, because a member that exceeds it is refused before it joins.
  *
+ * Other protocols could change a hot key before every commit. So during a round that repeats a
+ * conflict, the leader *holds* their writes of the keys that were read.
+ *
  * For example, three INCRs of a key at version 7 with the value 10 give the replies 11, 12 and 13,
  * and the request "if its version is 7, put 13".
  *
  * Invariants: No member ends before its round. The next round begins only after the node has
- * applied this one, so Redis clients cause no conflicts among themselves.
+ * applied this one, so Redis clients cause no conflicts among themselves. A hold ends with its
+ * round, and only progress depends on it.
  */
 #ifndef GB_SERVER_TXN_ROUNDS_H
 #define GB_SERVER_TXN_ROUNDS_H

@@ -323,7 +323,7 @@ bool gb_txn_start(struct gb_txn *txn)
     txn->place = GB_TXN_ON_LOOP;
     txn->lock_waits = txn->refused_loans = txn->node.members_max = 0;
     txn->grouping = GB_TXN_JOINS_RENAMES;
-    txn->copied = (struct gb_txn_filter){{0}};
+    txn->copied = txn->node.contended = (struct gb_key_filter){{0}};
     txn->deadline_ms = 0;
     txn->awaits_flush = false;
     txn->old_reads.loop = txn->locks.loop = txn->loop;

@@ -19,7 +19,6 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "base/hash.h"
 #include "server/txn/rounds.h"
 #include "server/txn/txn_parts.h"
 
@@ -61,7 +60,7 @@ static void rebuild_table(struct gb_txn_attempt *attempt)
 
 void gb_txn_expect_key(struct gb_txn *txn, struct goblin_slice name)
 {
-    (void)gb_locks_want(&txn->locks, gb_hash_bytes(name, 0));
+    (void)gb_locks_want(&txn->locks, gb_key_filter_hash(name));
 }
 
 struct gb_txn_key *gb_txn_open(struct gb_txn *txn, struct goblin_slice name)
@@ -70,7 +69,7 @@ struct gb_txn_key *gb_txn_open(struct gb_txn *txn, struct goblin_slice name)
     if (!gb_txn_is_running(txn) || name.len == 0) {
         return NULL;
     }
-    uint64_t hash = gb_hash_bytes(name, 0);
+    uint64_t hash = gb_key_filter_hash(name);
     struct gb_txn_key *key = find_key(attempt, name, hash);
     if (key != NULL) {
         return key;
@@ -111,7 +110,7 @@ const struct gb_txn_key *gb_txn_find_pending_part(struct gb_txn *txn,
     }
     unsigned char buffer[GB_PARTS_KEY_BYTES];
     const struct goblin_slice name = gb_parts_key(gb_txn_name(owner), slot, buffer);
-    const uint64_t hash = gb_hash_bytes(name, 0);
+    const uint64_t hash = gb_key_filter_hash(name);
     const struct gb_txn_key *key = find_key(&txn->attempt, name, hash);
     key = key != NULL ? key : gb_round_find(txn->node.round, name, hash);
     return key != NULL && key->write == GB_TXN_PUT ? key : NULL;

@@ -208,32 +208,22 @@ void gb_txn_warm_part(struct gb_txn *txn, const struct gb_txn_key *owner, struct
     }
 }
 
-static bool filter_has(const struct gb_txn_filter *filter, const struct gb_txn_key *key)
-{
-    return (filter->words[key->hash / 64 % GB_TXN_FILTER_WORDS] >> key->hash % 64 & 1) != 0;
-}
-
-static void filter_add(struct gb_txn_filter *filter, const struct gb_txn_key *key)
-{
-    filter->words[key->hash / 64 % GB_TXN_FILTER_WORDS] |= UINT64_C(1) << key->hash % 64;
-}
-
 bool gb_txn_must_copy(const struct gb_txn *txn, const struct gb_txn_key *key)
 {
-    return filter_has(&txn->copied, key) && key->info.size <= COPY_MAX_BYTES;
+    return gb_key_filter_has(&txn->copied, key->hash) && key->info.size <= COPY_MAX_BYTES;
 }
 
 void gb_txn_forget_pin(struct gb_txn *txn, const struct gb_txn_key *key)
 {
     if (key->short_pins > 0) {
-        filter_add(&txn->attempt.old_pins, key);
+        gb_key_filter_add(&txn->attempt.old_pins, key->hash);
     }
 }
 
 void gb_txn_protect_pin(struct gb_txn *txn, const struct gb_txn_key *key)
 {
-    if (key->short_pins > 0 || filter_has(&txn->attempt.old_pins, key)) {
-        filter_add(&txn->copied, key);
+    if (key->short_pins > 0 || gb_key_filter_has(&txn->attempt.old_pins, key->hash)) {
+        gb_key_filter_add(&txn->copied, key->hash);
         txn->attempt.replaced_pins++;
     }
 }

@@ -4,17 +4,11 @@
 
 #include <semaphore.h>
 
+#include "base/key_filter.h"
 #include "server/backend/replicated.h"
 #include "server/backend/spoolbuf.h"
 #include "server/loop/retry.h"
 #include "server/txn/locks.h"
-
-#define GB_TXN_FILTER_WORDS 8u
-
-/* A set of keys with false positives: each sets one bit, by its hash. */
-struct gb_txn_filter {
-    uint64_t words[GB_TXN_FILTER_WORDS];
-};
 
 /* What the transactions of one server share. */
 struct gb_txns {
@@ -88,7 +82,7 @@ struct gb_txn_attempt {
     uint32_t key_count;
     uint32_t write_count;
     uint64_t value_bytes;          /* of written values in the heap */
-    struct gb_txn_filter old_pins; /* the freed keys whose values are pinned */
+    struct gb_key_filter old_pins; /* the freed keys whose values are pinned */
     uint64_t replaced_pins;
     uint32_t new_parts;     /* since the last commit */
     uint32_t reserve_parts; /* on a node: stored with the right to exceed the quota */
@@ -109,8 +103,9 @@ struct gb_txn_node {
     uint64_t fenced;
     struct gb_fence fence;
     struct gb_transaction check;
-    struct gb_round *round; /* while it runs in one */
-    unsigned members_max;   /* of its next round; 0: no limit */
+    struct gb_round *round;         /* while it runs in one */
+    unsigned members_max;           /* of its next round; 0: no limit */
+    struct gb_key_filter contended; /* the keys that its attempts had read when they conflicted */
     TAILQ_ENTRY(gb_txn) link;
 };
 
@@ -139,7 +134,7 @@ struct gb_txn {
     unsigned lock_waits;
     unsigned refused_loans;
     enum { GB_TXN_JOINS_RENAMES, GB_TXN_COMMITS_EACH_RENAME } grouping;
-    struct gb_txn_filter copied; /* see gb_txn_must_copy */
+    struct gb_key_filter copied; /* see gb_txn_must_copy */
     int64_t deadline_ms;         /* for retries; 0 before the first */
     struct gb_job job;
     struct gb_waiter reader_waiter;

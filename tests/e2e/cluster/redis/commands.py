@@ -1,9 +1,11 @@
 """What Redis commands do on a cluster whose leader stays."""
 import contextlib
+import functools
 import os
 import random
 import signal
 import sys
+import threading
 import time
 
 from nodes import Program, until
@@ -316,6 +318,27 @@ def test_a_full_quota_takes_changes_that_do_not_enlarge_the_largest_collection(l
     expect((reader('HMGET', 'h', *range(17)), reader('HLEN', 'h')), ([value] * 16 + [bytes(2000)], count - 1000))
     until('the return of the reserve',
           lambda: metric(leader, 'goblin_cluster_bytes') <= metric(leader, 'goblin_cluster_quota_bytes'))
+
+
+def test_other_protocols_cannot_starve_a_transaction(leader, follower):
+    script = "local n = redis.call('incr', 'n') for i = 1, 3e6 do end return n"
+    client, is_done = connect(leader), threading.Event()
+
+    def by_redis():
+        try:
+            return [client('EVAL', script, 0) for _ in range(3)] + [client('INCR', 'n') for _ in range(50)]
+        finally:
+            is_done.set()
+
+    def by_memcached(node):
+        with node.memcache() as other:
+            return [int(other.ask(b'incr n 1')) for _ in iter(is_done.is_set, True)]
+    expect(client('SET', 'n', 0), 'OK')
+    own, *others = in_parallel(by_redis, *(functools.partial(by_memcached, node) for node in [leader, follower] * 3))
+    expect([reply for reply in own if isinstance(reply, Error)], [])
+    numbers = sorted(sum(others, own))
+    expect(numbers, list(range(1, len(numbers) + 1)))
+    assert all(others), 'the memcached clients starve'
 
 
 def main():

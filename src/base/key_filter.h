@@ -1,0 +1,47 @@
+/* A set of keys with false positives: each sets one bit, by its hash. A zeroed one is empty. */
+#ifndef GB_BASE_KEY_FILTER_H
+#define GB_BASE_KEY_FILTER_H
+
+#include <stdbool.h>
+
+#include "base/hash.h"
+
+#define GB_KEY_FILTER_WORDS 8u
+
+struct gb_key_filter {
+    uint64_t words[GB_KEY_FILTER_WORDS];
+};
+
+static inline uint64_t gb_key_filter_hash(struct goblin_slice key)
+{
+    return gb_hash_bytes(key, 0);
+}
+
+static inline bool gb_key_filter_has(const struct gb_key_filter *filter, uint64_t hash)
+{
+    return (filter->words[hash / 64 % GB_KEY_FILTER_WORDS] >> hash % 64 & 1) != 0;
+}
+
+static inline void gb_key_filter_add(struct gb_key_filter *filter, uint64_t hash)
+{
+    filter->words[hash / 64 % GB_KEY_FILTER_WORDS] |= UINT64_C(1) << hash % 64;
+}
+
+static inline void gb_key_filter_add_all(struct gb_key_filter *filter,
+                                         const struct gb_key_filter *other)
+{
+    for (unsigned i = 0; i < GB_KEY_FILTER_WORDS; i++) {
+        filter->words[i] |= other->words[i];
+    }
+}
+
+static inline bool gb_key_filter_is_empty(const struct gb_key_filter *filter)
+{
+    uint64_t bits = 0;
+    for (unsigned i = 0; i < GB_KEY_FILTER_WORDS; i++) {
+        bits |= filter->words[i];
+    }
+    return bits == 0;
+}
+
+#endif
