@@ -348,6 +348,7 @@ def main():
                 print(name, flush=True)
                 with contextlib.closing(connect(leader)) as client:
                     expect(client('FLUSHALL'), 'OK')
+                until('the sweep, whose commits a test would count', lambda: hidden_keys(leader) == 0)
                 test(leader, follower)
 
 
