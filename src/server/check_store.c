@@ -189,17 +189,22 @@ static int check_space(const struct goblin_options *store, struct goblin_error *
                            gb_units_format_size_exact(text[1], GB_UNITS_TEXT, store->size_bytes));
 }
 
-/* Returns whether an existing store is in store mode, and so needs all of its drives. */
-static bool needs_all_drives(const struct goblin_options *store)
+enum goblin_mode gb_server_store_mode(const struct goblin_options *store)
 {
     const struct goblin_options same = {
         .dirs = store->dirs, .dir_count = store->dir_count, .mode = GOBLIN_MODE_STORE};
     const struct goblin_resize_options check = {.store = &same, .check_only = true};
-    return !store->degraded && goblin_resize(&check, NULL) == GOBLIN_EXISTS;
+    return goblin_resize(&check, NULL) == GOBLIN_EXISTS ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
 }
 
-/* A cache that becomes a store must keep all its objects. One that is in use cannot be checked. */
-static int check_conversion(const struct goblin_options *target, struct goblin_error *error)
+static bool needs_all_drives(const struct goblin_options *store)
+{
+    return !store->degraded && gb_server_store_mode(store) == GOBLIN_MODE_STORE;
+}
+
+/* Opens the existing store read-only, whatever layout `target` asks for. */
+static int read_stats(const struct goblin_options *target, struct goblin_stats *stats,
+                      struct goblin_error *error)
 {
     const struct goblin_options options = {.dirs = target->dirs,
                                            .dir_count = target->dir_count,
@@ -208,15 +213,28 @@ static int check_conversion(const struct goblin_options *target, struct goblin_e
                                            .read_only = true,
                                            .maintenance = true};
     struct goblin *store = NULL;
-    int rc = goblin_open(&store, &options, error);
+    const int rc = goblin_open(&store, &options, error);
     if (rc < 0) {
-        return rc == -ENOMEM ? rc : GOBLIN_OK;
-    }
-    struct goblin_stats stats;
-    goblin_stats(store, &stats);
-    rc = goblin_close(store);
-    if (target->size_bytes == 0 || stats.live_bytes <= target->size_bytes) {
         return rc;
+    }
+    goblin_stats(store, stats);
+    return goblin_close(store);
+}
+
+bool gb_server_store_is_empty(const struct goblin_options *store)
+{
+    struct goblin_stats stats = {.objects = 0};
+    const int rc = read_stats(store, &stats, NULL);
+    return rc == -ENOENT || (rc >= 0 && stats.objects == 0);
+}
+
+/* A cache that becomes a store must keep all its objects. One that is in use cannot be checked. */
+static int check_conversion(const struct goblin_options *target, struct goblin_error *error)
+{
+    struct goblin_stats stats = {.objects = 0};
+    const int rc = read_stats(target, &stats, error);
+    if (rc < 0 || target->size_bytes == 0 || stats.live_bytes <= target->size_bytes) {
+        return rc == -ENOMEM ? rc : GOBLIN_OK;
     }
     char text[2][GB_UNITS_TEXT];
     return gb_explain_fail(error, -ENOSPC, "the objects do not fit in %s: they take %s",

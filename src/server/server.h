@@ -115,6 +115,8 @@ int gb_server_check(const struct gb_server_options *options, struct goblin_error
 int gb_server_check_files(const struct gb_server_options *options, struct goblin_error *error);
 int gb_server_check_addresses(const struct gb_server_options *options, const char *peer,
                               struct goblin_error *error);
+/* The same for the protocols of a standalone server, after those two. */
+int gb_server_check_protocols(const struct gb_server_options *options, struct goblin_error *error);
 
 /* Starts a server, and returns once all listeners accept.
  * Owns: copies *options, but not the data that its pointers refer to. */

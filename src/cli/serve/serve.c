@@ -288,6 +288,7 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
     if (result >= 0 && call->config->check) {
         result = gb_server_check_files(&options, &error);
         result = result < 0 ? result : gb_server_check_addresses(&options, NULL, &error);
+        result = result < 0 ? result : gb_server_check_protocols(&options, &error);
     }
     if (result >= 0 && !call->config->check && settings->store == NULL && options.store.create) {
         result = gb_serve_dir_create(dir, &error);

@@ -93,7 +93,7 @@ int gb_listen_check(const char *address, struct goblin_error *error)
     return parse_address(&parsed, address, error);
 }
 
-static void format_address(char *text, const struct sockaddr_storage *from)
+void gb_listen_format(char text[GB_LOOP_ADDRESS_TEXT], const struct sockaddr_storage *from)
 {
     char host[INET6_ADDRSTRLEN] = "?";
     if (from->ss_family == AF_INET6) {
@@ -268,7 +268,7 @@ static int open_tcp_place(struct gb_listen_place *place, struct sockaddr_storage
         gb_listen_close(place);
         return rc;
     }
-    format_address(place->address, &address);
+    gb_listen_format(place->address, &address);
     return 0;
 }
 

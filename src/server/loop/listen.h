@@ -46,6 +46,7 @@ const char *gb_listen_unix_path(const char *address);
 /* Resolves a TCP address. Returns the number of distinct results, or an explained error. */
 int gb_listen_resolve(struct sockaddr_storage out[GB_LISTEN_PLACES_MAX], const char *address,
                       struct goblin_error *error);
+void gb_listen_format(char text[GB_LOOP_ADDRESS_TEXT], const struct sockaddr_storage *from);
 /* Returns 0 if a TCP socket can be bound to the address, or a negative errno. Does not listen. */
 int gb_listen_probe(const struct sockaddr_storage *address);
 

@@ -17,6 +17,7 @@
 #include "server/util/limits.h"
 
 struct gb_conn_ops;
+struct gb_context;
 struct gb_loop;
 struct gb_listener;
 
@@ -45,6 +46,11 @@ struct gb_protocol {
      * GOBLIN_OK, or an error with a message in `error`, which keeps the server from starting. May
      * be NULL. */
     int (*start)(struct gb_loop *loop, const void *options, void **state,
+                 struct goblin_error *error);
+
+    /* For --check-config: returns the error that `start` would, and changes nothing. `context` has
+     * only the listeners, and the store's directories and mode. May be NULL. */
+    int (*check)(const void *options, const struct gb_context *context, bool has_objects,
                  struct goblin_error *error);
 
     /* Serves a connected socket, which is non-blocking, close-on-exec and already counted

@@ -149,6 +149,39 @@ FAULTS = [("", "slots:1: the file has no line 'generation"), ("generation 0", "s
           ("generation 1\nh:1 0-16383", "is older than"), ("generation 2\nh:1 0-16383", "differs from")]
 
 
+def expect_refusal(cache, message, *options):
+    for check in ["--check-config"], []:
+        done = goblin(*cache.line[1:], *options, *check)
+        assert done.returncode == 2 and message in done.stderr, done
+
+
+def test_a_check_agrees_with_the_start(site):
+    with new_fleet(site.directory, 3) as fleet:
+        listed, spare, unmapped = fleet.caches
+
+        def expect_start(cache):
+            expect(goblin(*cache.line[1:], "--check-config").returncode, 0)
+            cache.start()
+            expect(goblin(*cache.line[1:], "--check-config").returncode, 0)
+        fleet.publish([listed])
+        expect_start(listed)
+        expect_start(spare)
+        done = goblin(*listed.line[1:], "--redis-announce", "h:1", "--check-config")
+        assert done.returncode == 2 and "has no line for h:1" in done.stderr, done
+        listed.kill()
+        expect_refusal(listed, "has no line for h:1", "--redis-announce", "h:1")
+        fleet.publish([spare])
+        expect_start(listed)
+        # A store that has never had a map:
+        for options, message in ([], "lose all its keys"), (["--store-mode", "store"], "is in store mode"):
+            unmapped.line, line = [word for word in unmapped.line if word not in ("--redis-slots", fleet.path)], unmapped.line
+            unmapped.start(*options)
+            expect(unmapped.redis("SET", "a", 1), "OK")
+            unmapped.process.stop()
+            unmapped.line, unmapped.process = line, None
+            expect_refusal(unmapped, message)
+
+
 def test_a_faulty_map_changes_nothing(site):
     with new_fleet(site.directory, 2) as fleet:
         cache, path = fleet.caches[0], pathlib.Path(fleet.path)
@@ -166,8 +199,7 @@ def test_a_faulty_map_changes_nothing(site):
         for text, message, *options in [*FAULTS[3:5], *FAULTS[-2:], (good, "lose all its keys", "--redis-announce", "h:1"),
                                         (good, "--store-mode store", "--store-mode", "store")]:
             path.write_text(text)
-            done = goblin(*cache.line[1:], *options)
-            assert done.returncode == 2 and message in done.stderr, done
+            expect_refusal(cache, message, *options)
         path.write_bytes(f"\ufeff# caches\r\n{cache.address}\t9-16383, 0-8 # all\r\n\r\nGeneration 2".encode())
         cache.start()
         expect(cache.redis("GET", "a"), b"1")

@@ -212,13 +212,12 @@ static void keep_slots(struct gb_slot_keeper *keeper, const struct gb_slot_recor
 
 /* Unless the map has changed, a server that is not in it was probably given a wrong address. */
 static int check_listed(const struct gb_slot_keeper *keeper, const struct gb_slot_record *last,
-                        struct goblin_error *error)
+                        bool has_objects, struct goblin_error *error)
 {
-    struct goblin_stats stats;
-    goblin_stats(keeper->loop->store, &stats);
-    const bool has_left = last->generation != 0 &&
-                          (last->generation < keeper->map->generation || count_slots(last) == 0);
-    return keeper->own != 0 || has_left || stats.objects == 0
+    const bool had_slots = last->generation == 0 ? has_objects
+                                                 : last->generation == keeper->map->generation &&
+                                                       count_slots(last) > 0;
+    return keeper->own != 0 || !had_slots
                ? GOBLIN_OK
                : gb_explain_option(error,
                                    "%s has no line for %s, so the cache would lose all its keys; "
@@ -226,23 +225,32 @@ static int check_listed(const struct gb_slot_keeper *keeper, const struct gb_slo
                                    keeper->path, keeper->addresses[0]);
 }
 
-int gb_slot_keeper_start(struct gb_slot_keeper *keeper, struct gb_loop *loop,
-                         const char *const *addresses, struct goblin_error *error)
+int gb_slot_keeper_check(struct gb_slot_keeper *keeper, const struct gb_context *context,
+                         const char *const *addresses, bool has_objects, struct goblin_error *error)
 {
-    if (loop->context->mode != GOBLIN_MODE_CACHE) {
+    if (context->mode != GOBLIN_MODE_CACHE) {
         return gb_explain_option(error, "--redis-slots deletes keys, so it needs a cache; this "
                                         "store is in store mode");
     }
-    keeper->loop = loop;
     keeper->addresses = addresses;
     keeper->own = find_own(keeper, keeper->map);
-    bool is_found = false;
-    struct gb_slot_record last = gb_slot_record_read(loop->context, &is_found);
-    int rc = check_order(keeper, keeper->map, &last, error);
-    rc = rc < 0 ? rc : check_listed(keeper, &last, error);
+    const struct gb_slot_record last = gb_slot_record_read(context, &(bool){false});
+    const int rc = check_order(keeper, keeper->map, &last, error);
+    return rc < 0 ? rc : check_listed(keeper, &last, has_objects, error);
+}
+
+int gb_slot_keeper_start(struct gb_slot_keeper *keeper, struct gb_loop *loop,
+                         const char *const *addresses, struct goblin_error *error)
+{
+    struct goblin_stats stats;
+    goblin_stats(loop->store, &stats);
+    int rc = gb_slot_keeper_check(keeper, loop->context, addresses, stats.objects > 0, error);
     if (rc < 0) {
         return rc;
     }
+    keeper->loop = loop;
+    bool is_found = false;
+    struct gb_slot_record last = gb_slot_record_read(loop->context, &is_found);
     last = is_found ? last : describe_map(keeper);
     keep_slots(keeper, &last);
     const struct gb_slot_record served = describe_served(keeper);

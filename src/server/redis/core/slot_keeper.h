@@ -25,9 +25,13 @@ struct gb_slot_keeper;
 /* Reads the map. Borrows `path`. Errors: those of gb_slots_load; -ENOMEM. */
 int gb_slot_keeper_create(struct gb_slot_keeper **out, const char *path,
                           struct goblin_error *error);
-/* Compares the map with the store's record, and sets the backend's slots. The server's line is the
- * first that has one of `addresses`, which are borrowed and end with NULL. Call it before the loops
- * start. Errors: GOBLIN_EOPTION; those of writing the record. */
+/* Compares the map with the store's record, and writes nothing. The server's line is the first that
+ * has one of `addresses`, which are borrowed and end with NULL. Errors: GOBLIN_EOPTION. */
+int gb_slot_keeper_check(struct gb_slot_keeper *keeper, const struct gb_context *context,
+                         const char *const *addresses, bool has_objects,
+                         struct goblin_error *error);
+/* Checks, and sets the backend's slots. Call it before the loops start. Errors: also those of
+ * writing the record. */
 int gb_slot_keeper_start(struct gb_slot_keeper *keeper, struct gb_loop *loop,
                          const char *const *addresses, struct goblin_error *error);
 /* Reads the map again. Logs a faulty one, and keeps the old. */

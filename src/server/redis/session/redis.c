@@ -149,6 +149,17 @@ static void find_addresses(struct gb_redis *redis, const struct gb_context *cont
     }
 }
 
+static int check_start(const void *options, const struct gb_context *context, bool has_objects,
+                       struct goblin_error *error)
+{
+    struct gb_redis *redis = (struct gb_redis *)(uintptr_t)options;
+    if (redis->keeper == NULL) {
+        return GOBLIN_OK;
+    }
+    find_addresses(redis, context);
+    return gb_slot_keeper_check(redis->keeper, context, redis->addresses, has_objects, error);
+}
+
 /* Starts what all loops share, on the first of them. */
 static int start_shared(struct gb_redis *redis, struct gb_loop *loop, struct goblin_error *error)
 {
@@ -250,6 +261,7 @@ const struct gb_protocol gb_redis_protocol = {
     .session = &gb_redis_session_ops,
     .refusals = {REFUSAL, REFUSAL, REFUSAL},
     .start = start_loop,
+    .check = check_start,
     .accept = accept_socket,
     .reload = reload_files,
     .stop = stop_loop,

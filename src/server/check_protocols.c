@@ -1,0 +1,52 @@
+/* Lets the protocols check, for --check-config, that they could start on the store and addresses. */
+#include <errno.h>
+
+#include "server/server_internal.h"
+
+/* Describes the TCP listeners that the start would open, and returns their number. */
+static unsigned describe_listeners(struct gb_listener out[GB_LOOP_LISTENERS_MAX],
+                                   const struct gb_server_options *options)
+{
+    unsigned count = 0;
+    for (size_t i = 0; i < options->listen_count; i++) {
+        const struct gb_server_listen *listen = &options->listen[i];
+        struct sockaddr_storage places[GB_LISTEN_PLACES_MAX];
+        struct goblin_error ignored; /* gb_server_check_addresses reports it */
+        const int found = gb_listen_unix_path(listen->address) == NULL
+                              ? gb_listen_resolve(places, listen->address, &ignored)
+                              : 0;
+        for (int place = 0; place < found && count < GB_LOOP_LISTENERS_MAX; place++) {
+            const int rc = gb_listen_probe(&places[place]);
+            if (rc != -EAFNOSUPPORT && rc != -EADDRNOTAVAIL) {
+                out[count] = (struct gb_listener){
+                    .protocol = listen->protocol, .options = listen->options, .tls = listen->tls};
+                gb_listen_format(out[count++].address, &places[place]);
+            }
+        }
+    }
+    return count;
+}
+
+int gb_server_check_protocols(const struct gb_server_options *options, struct goblin_error *error)
+{
+    struct gb_listener listeners[GB_LOOP_LISTENERS_MAX];
+    const struct gb_context context = {.listeners = listeners,
+                                       .listener_count = describe_listeners(listeners, options),
+                                       .dirs = options->store.dirs,
+                                       .dir_count = options->store.dir_count,
+                                       .mode = options->requested_mode != NULL
+                                                   ? *options->requested_mode
+                                                   : gb_server_store_mode(&options->store)};
+    int rc = GOBLIN_OK;
+    for (size_t i = 0; rc >= 0 && i < options->listen_count; i++) {
+        const struct gb_server_listen *listen = &options->listen[i];
+        rc = listen->protocol->check != NULL
+                 ? listen->protocol->check(listen->options, &context, true, error)
+                 : GOBLIN_OK;
+        /* Counting the objects takes an open of the store, so it comes last. */
+        if (rc < 0 && gb_server_store_is_empty(&options->store)) {
+            rc = listen->protocol->check(listen->options, &context, false, error);
+        }
+    }
+    return rc;
+}
