@@ -21,7 +21,7 @@ struct gb_evaluation {
     unsigned expired_deletes;
     uint64_t read_bytes; /* bytes of values and metadata read so far; limits the response */
     /* A bit for each operation: a put that a failed metadata condition skips. */
-    unsigned char skips[GB_KV_ITEMS_MAX / 8];
+    unsigned char skips[GB_KV_LOCAL_ITEMS_MAX / 8];
 };
 
 /* Looks up a key, and returns whether it has an object that has not expired. `object` is filled in

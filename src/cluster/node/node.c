@@ -342,12 +342,14 @@ static void sync_journal(struct gb_node *node)
     }
 }
 
-/* Frees the scratch buffers that a long value has enlarged. */
+/* Frees the scratch buffers that a long value or request has enlarged. */
 static void release_buffers(struct gb_node *node)
 {
     gb_codec_reset(&node->body);
     gb_codec_reset(&node->journal.buffer);
     gb_codec_reset(&node->data.buffer);
+    gb_codec_reset(&node->scratch.conditions);
+    gb_codec_reset(&node->scratch.items);
 }
 
 bool gb_node_tick(struct gb_node *node)

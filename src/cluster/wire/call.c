@@ -7,6 +7,8 @@
 #include "base/assert.h"
 #include "base/bits.h"
 
+_Static_assert(GB_KV_LOCAL_ITEMS_MAX <= UINT16_MAX, "a request counts its items in two bytes");
+
 #define TIMEOUT_MS_MAX  10000u
 #define RESPONSE_HEADER 20u /* status, latest version, leader */
 
@@ -120,7 +122,8 @@ int gb_call_init(struct gb_call *call, const struct gb_kv_request *request)
     }
     call->kind = gb_kv_is_read_only(request) ? GB_CALL_READ : GB_CALL_WRITE;
     call->allow_stale &= call->kind == GB_CALL_READ;
-    GB_DEV_ASSERT(request->op_count <= UINT16_MAX && request->condition_count <= UINT16_MAX);
+    GB_ASSERT(gb_max(request->op_count, request->condition_count) <= GB_KV_ITEMS_MAX ||
+              request->leader_only || call->kind == GB_CALL_READ);
     gb_codec_put(out, call->kind, 1);
     gb_codec_put(out, request->condition_count, 2);
     gb_codec_put(out, request->op_count, 2);
@@ -163,8 +166,8 @@ int gb_call_decode(struct gb_kv_request *request, struct goblin_slice bytes,
     struct gb_inbuf in = gb_codec_reader(bytes);
     *request = (struct gb_kv_request){.op_count = 0};
     (void)gb_codec_get_bounded(&in, 1, GB_CALL_WRITE);
-    request->condition_count = gb_codec_get_bounded(&in, 2, GB_KV_ITEMS_MAX);
-    request->op_count = gb_codec_get_bounded(&in, 2, GB_KV_ITEMS_MAX);
+    request->condition_count = gb_codec_get_bounded(&in, 2, GB_KV_LOCAL_ITEMS_MAX);
+    request->op_count = gb_codec_get_bounded(&in, 2, GB_KV_LOCAL_ITEMS_MAX);
     request->slot = (uint32_t)gb_codec_get(&in, 4);
     request->serial = gb_codec_get(&in, 8);
     request->client = gb_codec_get_sized(&in);
@@ -362,7 +365,7 @@ int gb_call_decode_response(struct gb_kv_response *response, struct goblin_slice
     response->latest_version = gb_codec_get(&in, 8);
     response->leader = gb_codec_get(&in, 8);
     gb_codec_reset(&scratch->items);
-    for (; !in.failed && in.left > 0 && response->result_count < GB_KV_ITEMS_MAX;
+    for (; !in.failed && in.left > 0 && response->result_count < GB_KV_LOCAL_ITEMS_MAX;
          response->result_count++) {
         struct gb_kv_result *result = (void *)gb_codec_extend(&scratch->items, sizeof(*result));
         if (result == NULL) {

@@ -13,11 +13,13 @@
 #include "proto/kv/kv_member.h"
 
 /* Total of keys, values and metadata in a request or response. */
-#define GB_KV_BYTES_MAX  (4u << 20)
-#define GB_KV_LONG_MAX   (64u << 20) /* length of a value that is written in parts */
-#define GB_KV_ITEMS_MAX  4096u       /* operations in a request, and also conditions */
-#define GB_KV_CLIENT_MAX 64u         /* bytes of a client id */
-#define GB_KV_TTL_MS_MAX (UINT64_C(1000) * UINT32_MAX)
+#define GB_KV_BYTES_MAX       (4u << 20)
+#define GB_KV_LONG_MAX        (64u << 20) /* length of a value that is written in parts */
+#define GB_KV_ITEMS_MAX       4096u       /* operations in a request, and also conditions */
+#define GB_KV_CLIENT_MAX      64u         /* bytes of a client id */
+/* The same for a request that is never forwarded, as those of Redis transactions are. */
+#define GB_KV_LOCAL_ITEMS_MAX 16384u
+#define GB_KV_TTL_MS_MAX      (UINT64_C(1000) * UINT32_MAX)
 
 /* Errors in addition to negated errno values and GOBLIN_E codes. Except for GB_KV_EUNKNOWN, an
  * error means that nothing was written. */

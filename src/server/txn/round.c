@@ -8,7 +8,10 @@
 #include "server/txn/rounds.h"
 
 /* The memory of the request for each key. */
-#define ITEM_BYTES (sizeof(struct gb_kv_condition) + sizeof(struct gb_kv_op) + 8)
+#define ITEM_BYTES      (sizeof(struct gb_kv_condition) + sizeof(struct gb_kv_op) + 8)
+/* The node's own for each key: the decoded request, the overlay and the response. Its budget covers
+ * that for GB_KV_ITEMS_MAX keys, and the transaction pays for the others. */
+#define NODE_ITEM_BYTES (ITEM_BYTES + sizeof(struct gb_kv_result) + 192)
 
 static struct gb_txn_key **find_link(struct gb_round *round, struct goblin_slice name,
                                      uint64_t hash)
@@ -117,19 +120,20 @@ bool gb_round_add(struct gb_round *round, struct gb_txn *txn)
     }
     struct gb_round_size size = size_with(round, txn);
     const bool is_near_quota = gb_round_is_near_quota(round, txn, size);
-    if (size.keys <= GB_KV_ITEMS_MAX &&
+    if (size.keys <= GB_KV_LOCAL_ITEMS_MAX &&
         (size.bytes > GB_KV_BYTES_MAX ? gb_round_is_empty(round) : is_near_quota)) {
         if (!gb_node_parts_store(txn)) {
             return true;
         }
         size = size_with(round, txn);
     }
-    if (size.keys > GB_KV_ITEMS_MAX || size.bytes > GB_KV_BYTES_MAX) {
+    if (size.keys > GB_KV_LOCAL_ITEMS_MAX || size.bytes > GB_KV_BYTES_MAX) {
         handle_excess(round, txn, lone_put);
         return gb_round_is_empty(round) && round->long_put == NULL;
     }
     load_values(txn);
-    if (!gb_txn_charge(txn, txn->attempt.key_count * ITEM_BYTES) ||
+    const size_t extra_keys = size.keys - gb_min(size.keys, GB_KV_ITEMS_MAX);
+    if (!gb_txn_charge(txn, txn->attempt.key_count * ITEM_BYTES + extra_keys * NODE_ITEM_BYTES) ||
         (is_near_quota && !gb_round_check_quota(round, txn))) {
         return true;
     }

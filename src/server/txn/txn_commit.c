@@ -305,8 +305,8 @@ bool gb_txn_trim(struct gb_txn *txn)
 {
     const struct gb_txn_attempt *attempt = &txn->attempt;
     if (gb_txn_is_on_node(txn)) {
-        return attempt->key_count > GB_KV_ITEMS_MAX ? gb_txn_fail(txn, GB_TXN_EREQUEST)
-                                                    : gb_txn_check(txn);
+        return attempt->key_count > GB_KV_LOCAL_ITEMS_MAX ? gb_txn_fail(txn, GB_TXN_EREQUEST)
+                                                          : gb_txn_check(txn);
     }
     if (attempt->key_count - attempt->write_count > KEYS_MAX) {
         gb_txn_save_reads(txn);

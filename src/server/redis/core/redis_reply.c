@@ -65,7 +65,7 @@ const char *gb_reply_explain(int error)
     case GB_SCRIPT_EMEMORY:
         return "ERR Script stopped: it exceeded its memory limit";
     case GB_TXN_EREQUEST:
-        return "ERR a transaction on a cluster has at most 4096 keys and 4 MiB; split it";
+        return "ERR a transaction on a cluster has at most 16384 keys and 4 MiB; split it";
     case GB_TXN_EWALK:
         return "ERR a cluster cannot list, count or flush keys within MULTI or a script";
     case GB_KV_EUNAVAILABLE:

@@ -145,7 +145,7 @@ def test_expiries(leader, follower):
 
 def test_limits_of_a_transaction(leader, follower):
     client, reader = connect(leader), connect(follower)
-    pairs = [word for number in range(4097) for word in (number, 1)]
+    pairs = [word for number in range(16385) for word in (number, 1)]
     for reply in (client('MSET', *pairs), client('MSET', 'a', bytes(2 * MIB), 'b', bytes(2 * MIB)),
                   reader('MGET', *pairs[::2])):
         expect_error(reply, 'ERR a transaction on a cluster has at most')
@@ -153,7 +153,7 @@ def test_limits_of_a_transaction(leader, follower):
         for reply in client.multi(['SET', 'a', 1], command):
             expect_error(reply, 'ERR a cluster cannot list')
     expect(client('DBSIZE'), 0)
-    expect((client('MSET', *pairs[2:]), reader('MGET', *pairs[2::2])), ('OK', [b'1'] * 4096))
+    expect((client('MSET', *pairs[2:]), reader('MGET', *pairs[2::2])), ('OK', [b'1'] * 16384))
     value = bytes(300000)
     expect(client.pipeline(*(['SET', number, value] for number in range(30))), ['OK'] * 30)
 
@@ -339,6 +339,21 @@ def test_other_protocols_cannot_starve_a_transaction(leader, follower):
     numbers = sorted(sum(others, own))
     expect(numbers, list(range(1, len(numbers) + 1)))
     assert all(others), 'the memcached clients starve'
+
+
+def test_a_script_deletes_ten_thousand_tagged_items_at_once(leader, follower):
+    """As Symfony's RedisTagAwareAdapter does."""
+    script = """local cursor = '0'
+        repeat
+            local found = redis.call('SSCAN', KEYS[1], cursor, 'COUNT', 5000)
+            cursor = found[1]
+            for _, name in ipairs(found[2]) do pcall(redis.call, 'DEL', name) end
+            if #found[2] > 0 then redis.call('SREM', KEYS[1], unpack(found[2])) end
+        until cursor == '0'"""
+    client, names = connect(leader), [f'app:{number:060}' for number in range(10000)]
+    client.pipeline(*(['SET', name, 1] for name in names), ['SADD', 'tag', *names])
+    expect(commits_of(leader, lambda: expect(client('EVAL', script, 1, 'tag'), None)), 1)
+    expect((connect(follower)('EXISTS', 'tag', *names), client('DBSIZE')), (0, 0))
 
 
 def main():
