@@ -13,7 +13,7 @@ int64_t gb_backend_ttl_of(const struct gb_loop *loop, int64_t expires_ms)
     if (expires_ms == 0 || expires_ms <= loop->wall_ms) {
         return expires_ms == 0 ? 0 : -1;
     }
-    return (int64_t)gb_min((uint64_t)(expires_ms - loop->wall_ms), GB_KV_TTL_MS_MAX);
+    return (int64_t)gb_min((uint64_t)(expires_ms - loop->wall_ms), GB_KV_LONG_TTL_MS_MAX);
 }
 
 static struct gb_kv_op op_of_amendment(const struct gb_loop *loop,

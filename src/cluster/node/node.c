@@ -227,7 +227,7 @@ void gb_node_destroy(struct gb_node *node)
 void gb_node_set_time(struct gb_node *node, int64_t now_ms, int64_t wall_ms)
 {
     node->now_ms = now_ms;
-    /* Clamp the wall clock, so that adding any TTL stays below GB_TIME_MS_MAX. */
+    /* Clamp the wall clock, so that adding GB_KV_TTL_MS_MAX stays below GB_TIME_MS_MAX. */
     node->wall_ms = wall_ms < 0 ? 0 : (int64_t)gb_min((uint64_t)wall_ms, GB_TIME_MS_MAX / 2);
 }
 

@@ -211,7 +211,7 @@ static void resolve_as_leader(struct gb_node *node)
 
 /* ---- messages ------------------------------------------------------------------------------ */
 
-/* Clamps a time from a message, so that adding any TTL stays below GB_TIME_MS_MAX. */
+/* Clamps a time from a message, so that adding GB_KV_TTL_MS_MAX stays below GB_TIME_MS_MAX. */
 static int64_t clamp_time(uint64_t number)
 {
     return (int64_t)gb_min(number, GB_TIME_MS_MAX / 2);

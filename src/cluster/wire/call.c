@@ -56,7 +56,7 @@ static void encode_op(struct gb_outbuf *out, const struct gb_kv_op *op)
 /* Returns the message format that a leader needs for the operation; 0: any. */
 static unsigned format_of(const struct gb_kv_op *op)
 {
-    if ((op->options & GB_KV_USE_RESERVE) != 0) {
+    if ((op->options & GB_KV_USE_RESERVE) != 0 || op->ttl_ms > (int64_t)GB_KV_TTL_MS_MAX) {
         return 5;
     }
     if ((op->options & GB_KV_NEXT_WRITE) != 0) {

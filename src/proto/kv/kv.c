@@ -32,7 +32,7 @@ static int check_op(const struct gb_kv_op *op)
     bool valid = (unsigned)op->kind <= GB_KV_PREPEND && (!is_arithmetic || op->value.len == 8) &&
                  (unsigned)op->condition <= GOBLIN_IF_VERSION &&
                  ((op->marks | op->marks_clear) & ~GOBLIN_MARKS) == 0 &&
-                 op->ttl_ms <= (int64_t)GB_KV_TTL_MS_MAX;
+                 op->ttl_ms <= (int64_t)(stamped ? GB_KV_TTL_MS_MAX : GB_KV_LONG_TTL_MS_MAX);
     return valid ? GOBLIN_OK : -EINVAL;
 }
 

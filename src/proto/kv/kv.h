@@ -19,7 +19,10 @@
 #define GB_KV_CLIENT_MAX      64u         /* bytes of a client id */
 /* The same for a request that is never forwarded, as those of Redis transactions are. */
 #define GB_KV_LOCAL_ITEMS_MAX 16384u
+/* The longest TTL with GB_KV_STAMP, or for a leader before message format 5. Any other TTL may reach
+ * to the end of a store's time. */
 #define GB_KV_TTL_MS_MAX      (UINT64_C(1000) * UINT32_MAX)
+#define GB_KV_LONG_TTL_MS_MAX (UINT64_C(1) << 44)
 
 /* Errors in addition to negated errno values and GOBLIN_E codes. Except for GB_KV_EUNKNOWN, an
  * error means that nothing was written. */

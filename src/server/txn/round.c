@@ -163,7 +163,7 @@ static int64_t ttl_of(const struct gb_txn_key *key, int64_t now_ms)
     if (expires_ms == 0 || expires_ms <= now_ms) {
         return expires_ms == 0 ? 0 : -1;
     }
-    return (int64_t)gb_min((uint64_t)(expires_ms - now_ms), GB_KV_TTL_MS_MAX);
+    return (int64_t)gb_min((uint64_t)(expires_ms - now_ms), GB_KV_LONG_TTL_MS_MAX);
 }
 
 static struct gb_kv_op describe_write(const struct gb_txn_key *key, int64_t now_ms)

@@ -356,6 +356,18 @@ def test_a_script_deletes_ten_thousand_tagged_items_at_once(leader, follower):
     expect((connect(follower)('EXISTS', 'tag', *names), client('DBSIZE')), (0, 0))
 
 
+def test_a_ttl_of_centuries_is_kept(leader, follower):
+    client, reader, seconds = connect(leader), connect(follower), 400 * 365 * 86400
+    expect(client.pipeline(['SET', 'a', 1, 'EX', seconds], ['SET', 'b', 1], ['EXPIRE', 'b', seconds]), ['OK', 'OK', 1])
+    expect(client.pipeline(['SET', 'c', 1], ['SET', 'long', bytes(5 * MIB), 'EX', seconds]), ['OK', 'OK'])
+    expect(client('EXPIRE', 'c', seconds), 1)
+    for key in 'a', 'b', 'c', 'long':
+        assert seconds - 600 < (ttl := reader('TTL', key)) <= seconds + 1, (key, ttl)
+    # The end of a store's time is that of a single server.
+    expect((client('PEXPIREAT', 'a', 1 << 62), client('INCR', 'a')), (1, 2))
+    assert abs(client('PEXPIRETIME', 'a') - (1 << 44)) < 60000
+
+
 def main():
     with steady_cluster(Program(sys.argv[1]), sys.argv[2], size='512M') as (leader, follower, _):
         for name, test in list(globals().items()):
