@@ -1,5 +1,5 @@
 /*
- * The slots of a Redis Cluster whose keys a cache serves (server/redis/core/slot_keeper.h).
+ * The slots of a Redis Cluster whose keys a cache serves (server/redis/core/slot_manager.h).
  *
  * Threads: any may read them. All accesses are sequentially consistent.
  */

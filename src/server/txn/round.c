@@ -183,8 +183,8 @@ static struct gb_kv_op describe_write(const struct gb_txn_key *key, int64_t now_
     return op;
 }
 
-/* Readers see each write as it is applied, so an owner changes after its new parts have come, and
- * before its old ones go. */
+/* Readers see each write as it is applied, so an owner changes after its new parts are put, and
+ * before its old ones are deleted. */
 enum stage { NEW_PARTS, OTHER_KEYS, OLD_PARTS, STAGES };
 
 static enum stage stage_of(const struct gb_txn_key *key)
@@ -247,7 +247,7 @@ static int upload(const struct gb_txn_key *key, struct gb_txn *txn)
         put.options.condition = key->seen == GB_TXN_PRESENT ? GOBLIN_IF_VERSION : GOBLIN_IF_ABSENT;
         put.options.if_version = key->info.version;
     }
-    txn->node.fenced = 0; /* a new leader may answer before this node has the value */
+    txn->node.fenced = 0; /* a new leader may respond before this node has the value */
     const int rc = gb_node_put(txn, &put);
     return rc < 0 || rc == GOBLIN_OK ? rc : GOBLIN_CHANGED;
 }

@@ -129,7 +129,7 @@ static void on_round_ended(struct gb_post *post)
 {
     struct gb_txn *txn = GB_CONTAINER_OF(post, struct gb_txn, job.post);
     txn->node.round = NULL;
-    /* At a former leader, the body decides anew whether it may run. */
+    /* At a former leader, the body decides again whether it may run. */
     if (!gb_txn_is_running(txn) && txn->status != GB_TXN_FAILED && !gb_txn_replica(txn).leads) {
         txn->place = GB_TXN_ON_LOOP;
     }

@@ -1,4 +1,5 @@
-/* Small files of a fixed length that a server keeps beside the segments. Blocks: on the drive. */
+/* Small files of a fixed length that a server keeps in the store's directories.
+ * Blocks: on the drive. */
 #ifndef GB_SERVER_RECORD_FILE_H
 #define GB_SERVER_RECORD_FILE_H
 

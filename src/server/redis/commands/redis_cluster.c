@@ -7,7 +7,7 @@
 #include "server/conn/conn.h"
 #include "server/redis/commands/commands.h"
 #include "server/redis/core/redis_route.h"
-#include "server/redis/core/slot_keeper.h"
+#include "server/redis/core/slot_manager.h"
 
 /* The servers as Redis Cluster describes them. Each *shard* has a master and its slots. */
 struct layout {
@@ -30,12 +30,12 @@ static void *allocate(struct layout *layout, size_t bytes)
  * because that may wait. */
 static void copy_map(struct layout *layout)
 {
-    struct gb_slot_keeper *keeper = layout->call->redis->keeper;
-    unsigned count = gb_slot_keeper_lock(keeper, &layout->own)->server_count;
-    gb_slot_keeper_unlock(keeper);
+    struct gb_slot_manager *manager = layout->call->redis->slot_manager;
+    unsigned count = gb_slot_manager_lock(manager, &layout->own)->server_count;
+    gb_slot_manager_unlock(manager);
     layout->owners = allocate(layout, GB_SLOTS * sizeof(*layout->owners));
     layout->servers = allocate(layout, (count + 1) * sizeof(*layout->servers));
-    const struct gb_slot_map *map = gb_slot_keeper_lock(keeper, &layout->own);
+    const struct gb_slot_map *map = gb_slot_manager_lock(manager, &layout->own);
     if (map->server_count != count) {
         gb_txn_stop(layout->call->txn, GB_TXN_CONFLICT);
     } else if (layout->owners != NULL && layout->servers != NULL) {
@@ -48,28 +48,28 @@ static void copy_map(struct layout *layout)
         layout->shards = layout->count;
         layout->epoch = map->generation;
     }
-    gb_slot_keeper_unlock(keeper);
+    gb_slot_manager_unlock(manager);
 }
 
-/* Puts a stand-in for the missing leader first. Clients that are given no master lose all their
- * addresses, and the stand-in redirects them as soon as it can. */
-static void name_stand_in(const struct gb_redis_call *call, struct gb_redis_members *members)
+/* Puts a substitute for the missing leader first. Clients that are given no master lose all their
+ * addresses, and the substitute redirects them as soon as it can. */
+static void name_substitute(const struct gb_redis_call *call, struct gb_redis_members *members)
 {
     const bool is_own = members->elsewhere.port == 0;
     const unsigned former = is_own && members->own != 0 ? members->own - 1 : members->count++;
     GB_ASSERT(former < GB_KV_MEMBERS_MAX);
-    const struct gb_redis_server stand_in = !is_own             ? members->elsewhere
-                                            : members->own != 0 ? members->list[former]
-                                                                : gb_redis_own_server(call);
-    memmove(members->list + 1, members->list, former * sizeof(stand_in));
-    members->list[0] = stand_in;
+    const struct gb_redis_server substitute = !is_own             ? members->elsewhere
+                                              : members->own != 0 ? members->list[former]
+                                                                  : gb_redis_own_server(call);
+    memmove(members->list + 1, members->list, former * sizeof(substitute));
+    members->list[0] = substitute;
     members->own = is_own ? 1 : members->own + (members->own != 0);
 }
 
 static bool find_layout(struct layout *layout, struct gb_redis_call *call)
 {
     *layout = (struct layout){.call = call};
-    if (call->redis->keeper != NULL) {
+    if (call->redis->slot_manager != NULL) {
         copy_map(layout);
         return gb_txn_is_running(call->txn);
     }
@@ -84,7 +84,7 @@ static bool find_layout(struct layout *layout, struct gb_redis_call *call)
             .list = {gb_redis_own_server(call)}, .count = 1, .own = 1, .has_leader = true};
     }
     if (!members->has_leader) {
-        name_stand_in(call, members);
+        name_substitute(call, members);
     }
     *layout = (struct layout){.call = call,
                               .servers = members->list,

@@ -8,7 +8,7 @@
 #include "server/redis/commands/commands.h"
 #include "server/redis/core/cursors.h"
 #include "server/redis/core/redis_walk.h"
-#include "server/redis/core/slot_keeper.h"
+#include "server/redis/core/slot_manager.h"
 
 #define PATTERN_MAX      (2 * (size_t)GOBLIN_KEY_MAX) /* every byte of a key may be escaped */
 #define RANDOM_STEP_MAX  100u
@@ -262,8 +262,8 @@ static void run_randomkey(struct gb_redis_call *call)
 static void run_dbsize(struct gb_redis_call *call)
 {
     struct gb_txn *txn = call->txn;
-    if (call->redis->keeper != NULL && gb_slot_keeper_is_cleaning(call->redis->keeper) &&
-        txn->mode != GB_TXN_IN_PIECES) {
+    if (call->redis->slot_manager != NULL &&
+        gb_slot_manager_is_cleaning(call->redis->slot_manager) && txn->mode != GB_TXN_IN_PIECES) {
         gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);
     }
     const bool has_no_locks = gb_txn_is_on_node(txn) && call->origin == GB_REDIS_FROM_CLIENT;

@@ -74,7 +74,7 @@ struct gb_redis {
     _Atomic uint64_t last_client_id;
     char address[GB_SLOTS_ADDRESS_MAX];               /* as in struct gb_kv_member_status */
     const char *addresses[GB_LOOP_LISTENERS_MAX + 2]; /* that the map may have for this server */
-    struct gb_slot_keeper *keeper;                    /* NULL: no map */
+    struct gb_slot_manager *slot_manager;             /* NULL: no map */
     struct gb_redis_cursors *cursors;
     struct gb_part_sweep *sweep; /* on the first loop */
     struct gb_redis_scripts *scripts;

@@ -10,7 +10,7 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "server/conn/conn.h"
-#include "server/redis/core/slot_keeper.h"
+#include "server/redis/core/slot_manager.h"
 
 /* ---- servers -------------------------------------------------------------------------------- */
 
@@ -130,13 +130,13 @@ static struct gb_redis_server find_owner(const struct gb_redis *redis, const str
                                          unsigned slot)
 {
     struct gb_redis_server owner = {.port = 0};
-    if (redis->keeper != NULL) {
+    if (redis->slot_manager != NULL) {
         unsigned own = 0;
-        const struct gb_slot_map *map = gb_slot_keeper_lock(redis->keeper, &own);
+        const struct gb_slot_map *map = gb_slot_manager_lock(redis->slot_manager, &own);
         if (map->owners[slot] != own) {
             owner = gb_redis_server_at(map->servers[map->owners[slot] - 1]);
         }
-        gb_slot_keeper_unlock(redis->keeper);
+        gb_slot_manager_unlock(redis->slot_manager);
         return owner;
     }
     struct gb_redis_members members;
@@ -153,8 +153,8 @@ const char *gb_redis_route_redirect(const struct gb_redis *redis, const struct g
     }
     const struct gb_redis_server owner = find_owner(redis, gb_conn_loop(peer->conn), slot);
     if (owner.port == 0) {
-        return redis->keeper != NULL ? "TRYAGAIN the slot map has just changed"
-                                     : GB_REDIS_CLUSTER_DOWN;
+        return redis->slot_manager != NULL ? "TRYAGAIN the slot map has just changed"
+                                           : GB_REDIS_CLUSTER_DOWN;
     }
     (void)snprintf(text, GB_REPLY_ERROR_MAX, "MOVED %u %s:%u", slot, owner.host,
                    gb_redis_port_for(peer, &owner));
@@ -186,7 +186,7 @@ void gb_redis_route_add(struct gb_redis_needs *needs, const struct gb_redis_call
 static bool owns_slot(struct gb_redis_call *call, unsigned slot)
 {
     const struct gb_loop *loop = call->txn->loop;
-    if (call->redis->keeper == NULL || gb_served_slots_include(loop->backend->slots, slot)) {
+    if (call->redis->slot_manager == NULL || gb_served_slots_include(loop->backend->slots, slot)) {
         return true;
     }
     if (find_owner(call->redis, loop, slot).port != 0 || call->txn->mode == GB_TXN_IN_PIECES) {

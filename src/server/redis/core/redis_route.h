@@ -1,7 +1,7 @@
 /*
  * Decides which server may run a command, and describes the servers to clients.
  *
- * A server is alone, a cache under a slot map (slot_keeper.h), or a node of a Raft cluster. Each
+ * A server is alone, a cache under a slot map (slot_manager.h), or a node of a Raft cluster. Each
  * can speak Redis Cluster, where the leader has all slots; a node otherwise speaks as a Redis with
  * its Sentinel.
  *

@@ -1,6 +1,7 @@
 /*
- * The file SLOTS beside a cache's segments, which says what its keys are good for. A key could not
- * hold that, because it could be evicted. docs/internals/server-format.md defines the bytes.
+ * The file SLOTS in a cache's directories, which lists the slots whose keys are current. A key
+ * could not hold that, because it could be evicted. docs/internals/server-format.md defines the
+ * bytes.
  *
  * Blocks: on the drives.
  */

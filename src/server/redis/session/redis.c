@@ -7,12 +7,12 @@
 #include "server/conn/passwords.h"
 #include "server/redis/commands/commands.h"
 #include "server/redis/core/cursors.h"
-#include "server/redis/core/slot_keeper.h"
+#include "server/redis/core/slot_manager.h"
 #include "server/redis/script/script.h"
 #include "server/redis/session/redis_session.h"
 #include "server/txn/sweep.h"
 
-#define HEAPS 2u /* each keeps some megabytes of what scripts have freed */
+#define HEAPS 2u /* each keeps some megabytes that scripts have freed */
 
 static int fail_no_memory(struct goblin_error *error)
 {
@@ -74,7 +74,7 @@ int gb_redis_create(struct gb_redis **out, const struct gb_redis_options *option
         result = gb_passwords_load(&redis->passwords, options->auth_file, error);
     }
     if (result >= 0 && options->slots_file != NULL) {
-        result = gb_slot_keeper_create(&redis->keeper, options->slots_file, error);
+        result = gb_slot_manager_create(&redis->slot_manager, options->slots_file, error);
     }
     if (result < 0) {
         gb_redis_destroy(redis);
@@ -96,7 +96,7 @@ void gb_redis_destroy(struct gb_redis *redis)
         free(redis_loop);
     }
     gb_part_sweep_destroy(redis->sweep);
-    gb_slot_keeper_destroy(redis->keeper);
+    gb_slot_manager_destroy(redis->slot_manager);
     gb_passwords_free(redis->passwords);
     gb_script_cache_destroy(redis->scripts);
     gb_script_states_destroy(redis->states);
@@ -132,7 +132,7 @@ static void find_addresses(struct gb_redis *redis, const struct gb_context *cont
         const struct gb_listener *listener = &context->listeners[i];
         if (listener->protocol == &gb_redis_protocol && !listener->is_unix) {
             redis->addresses[count++] = listener->address;
-            if (listener->tls && tls_port[0] == '\0' && redis->keeper == NULL) {
+            if (listener->tls && tls_port[0] == '\0' && redis->slot_manager == NULL) {
                 tls_port = strrchr(listener->address, ':') + 1;
             }
         }
@@ -153,11 +153,12 @@ static int check_start(const void *options, const struct gb_context *context, bo
                        struct goblin_error *error)
 {
     struct gb_redis *redis = (struct gb_redis *)(uintptr_t)options;
-    if (redis->keeper == NULL) {
+    if (redis->slot_manager == NULL) {
         return GOBLIN_OK;
     }
     find_addresses(redis, context);
-    return gb_slot_keeper_check(redis->keeper, context, redis->addresses, has_objects, error);
+    return gb_slot_manager_check(redis->slot_manager, context, redis->addresses, has_objects,
+                                 error);
 }
 
 /* Starts what all loops share, on the first of them. */
@@ -172,8 +173,8 @@ static int start_shared(struct gb_redis *redis, struct gb_loop *loop, struct gob
         /* FLUSHDB tries again, and reports errors. */
         (void)!goblin_group_prepare_clears(loop->store);
     }
-    if (result >= 0 && redis->keeper != NULL) {
-        result = gb_slot_keeper_start(redis->keeper, loop, redis->addresses, error);
+    if (result >= 0 && redis->slot_manager != NULL) {
+        result = gb_slot_manager_start(redis->slot_manager, loop, redis->addresses, error);
     }
     redis->sweep = result >= 0 ? gb_part_sweep_start(&redis->txns, loop) : NULL;
     return result < 0 || redis->sweep != NULL ? result : fail_no_memory(error);
@@ -228,8 +229,8 @@ static void reload_files(struct gb_loop *loop, void *state)
                             GB_PASSWORDS_AT_SIGNAL);
         (void)pthread_mutex_unlock(&redis->passwords_lock);
     }
-    if (loop->number == 0 && redis->keeper != NULL) {
-        gb_slot_keeper_reload(redis->keeper);
+    if (loop->number == 0 && redis->slot_manager != NULL) {
+        gb_slot_manager_reload(redis->slot_manager);
     }
     if (load_tls(loop, redis_loop, &error) < 0) {
         const struct gb_log_field fields[] = {GB_LOG_TEXT("error", error.text)};
@@ -241,8 +242,8 @@ static void stop_loop(struct gb_loop *loop, void *state)
 {
     struct gb_redis_loop *redis_loop = state;
     gb_wheel_drop(&loop->wheel, &redis_loop->leader.timer);
-    if (loop->number == 0 && redis_loop->redis->keeper != NULL) {
-        gb_slot_keeper_stop(redis_loop->redis->keeper);
+    if (loop->number == 0 && redis_loop->redis->slot_manager != NULL) {
+        gb_slot_manager_stop(redis_loop->redis->slot_manager);
     }
     if (loop->number == 0 && redis_loop->redis->sweep != NULL) {
         gb_part_sweep_stop(redis_loop->redis->sweep);

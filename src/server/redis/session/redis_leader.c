@@ -1,5 +1,5 @@
 /*
- * Tells the clients of a node that speaks Sentinel about a new leader.
+ * Notifies the clients of a node that speaks Sentinel of a new leader.
  *
  * Subscribers get Sentinel's events. Other clients ask for the leader only when they connect, so a
  * former leader closes their connections, each after the reply to its current command.
@@ -11,7 +11,7 @@
 
 #define PERIOD_MS 50
 
-void gb_redis_leader_tell(struct gb_redis_session *session)
+void gb_redis_leader_notify(struct gb_redis_session *session)
 {
     const struct gb_redis_leader *leader = &session->redis_loop->leader;
     const struct gb_redis_changes seen = session->seen;
@@ -38,14 +38,14 @@ void gb_redis_leader_tell(struct gb_redis_session *session)
     }
 }
 
-static void tell_idle_clients(struct gb_loop *loop)
+static void notify_idle_clients(struct gb_loop *loop)
 {
     for (struct gb_conn *conn = gb_conn_next(loop, NULL), *next = NULL; conn != NULL; conn = next) {
         struct gb_redis_session *session = gb_conn_state(conn);
         gb_conn_ref(conn);
         if (gb_conn_listener(conn)->protocol == &gb_redis_protocol && !gb_conn_is_closed(conn) &&
             session->redis_loop != NULL && session->phase == GB_REDIS_RECEIVING) {
-            gb_redis_leader_tell(session);
+            gb_redis_leader_notify(session);
         }
         next = gb_conn_next(loop, conn);
         gb_conn_unref(conn);
@@ -70,7 +70,7 @@ static void check_leader(struct gb_deadline *timer)
     leader->changes.losses += leader->is_own && !leads;
     leader->is_own = leads;
     if (memcmp(&before, &leader->changes, sizeof(before)) != 0) {
-        tell_idle_clients(loop);
+        notify_idle_clients(loop);
     }
     gb_loop_arm(loop, timer, loop->now_ms + PERIOD_MS);
 }

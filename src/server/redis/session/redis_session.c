@@ -185,7 +185,7 @@ static bool advance(struct gb_redis_session *session, struct goblin_slice next)
     if (session->client.access == GB_REDIS_LEAVING) {
         gb_conn_finish(session->peer.conn);
     } else if (session->redis_loop->leader.loop != NULL) {
-        gb_redis_leader_tell(session);
+        gb_redis_leader_notify(session);
     }
     return true;
 }

@@ -104,7 +104,7 @@ void gb_redis_flush_leave(struct gb_redis_session *session);
 
 void gb_redis_leader_watch(struct gb_redis_leader *leader, struct gb_loop *loop);
 /* Acts on the changes that the session has not seen. Call between two commands. */
-void gb_redis_leader_tell(struct gb_redis_session *session);
+void gb_redis_leader_notify(struct gb_redis_session *session);
 
 /* Call at the end of the body. */
 void gb_redis_join_run(struct gb_redis_session *session);

@@ -15,35 +15,35 @@
  *
  * Threads: the first loop's, unless stated.
  */
-#ifndef GB_SERVER_SLOT_KEEPER_H
-#define GB_SERVER_SLOT_KEEPER_H
+#ifndef GB_SERVER_SLOT_MANAGER_H
+#define GB_SERVER_SLOT_MANAGER_H
 
 #include "server/backend/backend.h"
 
-struct gb_slot_keeper;
+struct gb_slot_manager;
 
 /* Reads the map. Borrows `path`. Errors: those of gb_slots_load; -ENOMEM. */
-int gb_slot_keeper_create(struct gb_slot_keeper **out, const char *path,
-                          struct goblin_error *error);
+int gb_slot_manager_create(struct gb_slot_manager **out, const char *path,
+                           struct goblin_error *error);
 /* Compares the map with the store's record, and writes nothing. The server's line is the first that
  * has one of `addresses`, which are borrowed and end with NULL. Errors: GOBLIN_EOPTION. */
-int gb_slot_keeper_check(struct gb_slot_keeper *keeper, const struct gb_context *context,
-                         const char *const *addresses, bool has_objects,
-                         struct goblin_error *error);
+int gb_slot_manager_check(struct gb_slot_manager *manager, const struct gb_context *context,
+                          const char *const *addresses, bool has_objects,
+                          struct goblin_error *error);
 /* Checks, and sets the backend's slots. Call it before the loops start. Errors: also those of
  * writing the record. */
-int gb_slot_keeper_start(struct gb_slot_keeper *keeper, struct gb_loop *loop,
-                         const char *const *addresses, struct goblin_error *error);
+int gb_slot_manager_start(struct gb_slot_manager *manager, struct gb_loop *loop,
+                          const char *const *addresses, struct goblin_error *error);
 /* Reads the map again. Logs a faulty one, and keeps the old. */
-void gb_slot_keeper_reload(struct gb_slot_keeper *keeper);
-void gb_slot_keeper_stop(struct gb_slot_keeper *keeper);
-void gb_slot_keeper_destroy(struct gb_slot_keeper *keeper); /* takes NULL */
+void gb_slot_manager_reload(struct gb_slot_manager *manager);
+void gb_slot_manager_stop(struct gb_slot_manager *manager);
+void gb_slot_manager_destroy(struct gb_slot_manager *manager); /* takes NULL */
 
 /* Returns the map, which is valid until the unlock, and this server's number in it or 0.
  * Threads: any. */
-const struct gb_slot_map *gb_slot_keeper_lock(struct gb_slot_keeper *keeper, unsigned *own);
-void gb_slot_keeper_unlock(struct gb_slot_keeper *keeper);
+const struct gb_slot_map *gb_slot_manager_lock(struct gb_slot_manager *manager, unsigned *own);
+void gb_slot_manager_unlock(struct gb_slot_manager *manager);
 /* Returns whether the store may count keys of other slots. Threads: any. */
-bool gb_slot_keeper_is_cleaning(const struct gb_slot_keeper *keeper);
+bool gb_slot_manager_is_cleaning(const struct gb_slot_manager *manager);
 
 #endif
