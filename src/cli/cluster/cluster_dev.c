@@ -20,6 +20,7 @@
 #include "base/self.h"
 #include "cli/cluster/cluster.h"
 #include "cli/cluster/cluster_layout.h"
+#include "cli/serve/redis_discovery.h"
 
 #define POLL_NS    50000000
 #define READY_S    300u
@@ -45,8 +46,7 @@ static const struct gb_option dev_options[] = {
                   "as for serve (default: quorum)"),
     GB_OPTION_LIMITED(DURATION, "election-timeout", dev_settings, layout.election_ms, 100, 60000,
                       "TIME", "as for serve (default: 1s)"),
-    GB_OPTION_ROW(FLAG, "redis-cluster", dev_settings, layout.redis_cluster, NULL,
-                  "speak Redis Cluster instead of Sentinel"),
+    GB_REDIS_CLUSTER_ROW(dev_settings, layout.redis_cluster),
     {0},
 };
 

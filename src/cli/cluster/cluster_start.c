@@ -19,6 +19,7 @@
 #include "cli/cluster/cluster.h"
 #include "cli/cluster/cluster_hosts.h"
 #include "cli/cluster/cluster_loopback.h"
+#include "cli/serve/redis_discovery.h"
 #include "cli/serve/serve_cluster.h"
 #include "cli/util/mounts.h"
 
@@ -34,9 +35,7 @@ struct start_settings {
     bool tls;
     const char *redis_port;
     const char *redis_tls_port;
-    const char *redis_announce;
-    const char *redis_name;
-    bool redis_cluster;
+    struct gb_redis_discovery redis_discovery;
 };
 
 static const struct gb_option start_options[] = {
@@ -61,10 +60,7 @@ static const struct gb_option start_options[] = {
     GB_OPTION_ROW(NAME, "redis", start_settings, redis_port, ":PORT",
                   "this host's port for Redis and Sentinel clients (default: none)"),
     GB_OPTION_ROW(NAME, "redis-tls", start_settings, redis_tls_port, ":PORT", "the same over TLS"),
-    GB_OPTION_ROW(NAME, "redis-announce", start_settings, redis_announce, "HOST:PORT",
-                  "as for serve"),
-    GB_OPTION_ROW(NAME, "redis-name", start_settings, redis_name, "NAME", "as for serve"),
-    GB_OPTION_ROW(FLAG, "redis-cluster", start_settings, redis_cluster, NULL, "as for serve"),
+    GB_REDIS_DISCOVERY_ROWS(start_settings),
     {0},
 };
 
@@ -329,9 +325,9 @@ static enum gb_exit run_start(const struct gb_verb_call *call)
     add_listeners(&presets, settings, outward);
     start.peer_listen = add_address(&presets, "peer-listen", outward[0] != '\0' ? outward : host,
                                     settings->peer_port);
-    add_preset(&presets, "redis-announce", settings->redis_announce);
-    add_preset(&presets, "redis-name", settings->redis_name);
-    add_preset(&presets, "redis-cluster", settings->redis_cluster ? "true" : NULL);
+    add_preset(&presets, "redis-announce", settings->redis_discovery.announce);
+    add_preset(&presets, "redis-name", settings->redis_discovery.name);
+    add_preset(&presets, "redis-cluster", settings->redis_discovery.speaks_cluster ? "true" : NULL);
     return run_serve(call, presets.words, &start);
 }
 

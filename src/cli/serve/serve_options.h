@@ -2,6 +2,7 @@
 #ifndef GB_CLI_SERVE_OPTIONS_H
 #define GB_CLI_SERVE_OPTIONS_H
 
+#include "cli/serve/redis_discovery.h"
 #include "cli/serve/serve_cluster.h"
 #include "cli/serve/serve_http.h"
 #include "cli/serve/serve_origin.h"
@@ -16,10 +17,8 @@ struct gb_serve_settings {
     struct gb_option_list redis;
     struct gb_option_list redis_tls;
     bool no_redis_scripts;
-    bool redis_cluster;
+    struct gb_redis_discovery redis_discovery;
     const char *redis_slots;
-    const char *redis_announce;
-    const char *redis_name;
     struct gb_option_list http;
     struct gb_option_list https;
     struct gb_serve_http_settings http_settings;

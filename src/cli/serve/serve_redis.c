@@ -103,11 +103,11 @@ int gb_serve_redis_create(struct gb_redis **out, const struct gb_serve_settings 
         .auth_file = settings->auth_file,
         .no_scripts = settings->no_redis_scripts,
         .is_node = settings->cluster.node.dir != NULL,
-        .speaks_cluster = settings->redis_cluster || settings->redis_slots != NULL,
+        .speaks_cluster = settings->redis_discovery.speaks_cluster || settings->redis_slots != NULL,
         .slots_file = settings->redis_slots,
-        .announce = settings->redis_announce,
+        .announce = settings->redis_discovery.announce,
         .listen = find_tcp_address(settings),
-        .name = settings->redis_name,
+        .name = settings->redis_discovery.name,
     };
     if (settings->redis.count + settings->redis_tls.count == 0) {
         return options.speaks_cluster || options.announce != NULL || options.name != NULL

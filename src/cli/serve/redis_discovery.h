@@ -1,0 +1,28 @@
+/* The options by which Redis clients find a server. `serve`, `cluster start` and `cluster dev` share
+ * them. */
+#ifndef GB_CLI_REDIS_DISCOVERY_H
+#define GB_CLI_REDIS_DISCOVERY_H
+
+#include "base/options.h"
+
+struct gb_redis_discovery {
+    bool speaks_cluster;
+    const char *announce;
+    const char *name;
+};
+
+#define GB_REDIS_CLUSTER_ROW(type_, field_)                                                        \
+    GB_OPTION_ROW(FLAG, "redis-cluster", type_, field_, NULL,                                      \
+                  "speak Redis Cluster; this server, or its cluster's leader, has all slots")
+
+/* For settings with a struct gb_redis_discovery named redis_discovery. */
+#define GB_REDIS_DISCOVERY_ROWS(type_)                                                             \
+    GB_REDIS_CLUSTER_ROW(type_, redis_discovery.speaks_cluster),                                   \
+        GB_OPTION_ROW(                                                                             \
+            NAME, "redis-announce", type_, redis_discovery.announce, "HOST:PORT",                  \
+            "this server's address for Redis clients (default: its first Redis listener)"),        \
+        GB_OPTION_ROW(                                                                             \
+            NAME, "redis-name", type_, redis_discovery.name, "NAME",                               \
+            "the master's name that Sentinel clients ask a node for (default: mymaster)")
+
+#endif
