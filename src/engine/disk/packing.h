@@ -22,7 +22,7 @@ struct gb_packing {
     uint64_t overhead_bytes; /* summary entries and alignment */
     uint64_t largest_bytes;  /* key and payload of the largest record */
     uint64_t growth_bytes;   /* that a move adds to the summary entries */
-    /* Overhead that appended_bytes may include, if set from a checkpoint. */
+    /* Overhead that appended_bytes may include, if set from a checkpoint. 0: counts are exact. */
     uint64_t uncertain_bytes;
 };
 

@@ -158,7 +158,7 @@ static bool choose_by_exact_counts(struct goblin *store, enum gb_effort effort,
                                    struct gb_victim *victim)
 {
     bool found = gb_victim_choose(store, effort, victim);
-    while (found && gb_recount_if_uncertain(store, victim->segment)) {
+    while (found && gb_recount_if_uncertain(store, victim)) {
         gb_lane_reserve_end_move(&store->lanes[victim->segment->lane]);
         gb_segments_set_status(&store->segments, victim->segment, GB_SEGMENT_SEALED);
         found = !atomic_load(&store->stopping) && gb_victim_choose(store, effort, victim);

@@ -3,15 +3,19 @@
 
 #include "engine/disk/segment_reader.h"
 #include "engine/gc/expired_space.h"
-#include "engine/gc/victim.h"
 
-static bool is_gain_uncertain(const struct goblin *store, const struct gb_segment *segment)
+static bool is_gain_uncertain(const struct goblin *store, const struct gb_victim *victim)
 {
+    const struct gb_segment *segment = victim->segment;
     uint64_t uncertain = segment->packing.uncertain_bytes;
-    return store->options.mode == GOBLIN_MODE_STORE && uncertain > 0 &&
-           segment->cleaning.failures == 0 &&
-           gb_expired_space_unexpired(store, segment) + uncertain + gb_victim_min_gain(store) >
-               atomic_load(&segment->appended_bytes);
+    if (uncertain == 0 || segment->cleaning.failures > 0 || victim->eviction != GB_EVICTION_NONE) {
+        return false;
+    }
+    /* Only the oldest segment's tombstones are sure to be garbage. */
+    return !victim->oldest ||
+           (store->options.mode == GOBLIN_MODE_STORE &&
+            gb_expired_space_unexpired(store, segment) + uncertain + gb_victim_min_gain(store) >
+                atomic_load(&segment->appended_bytes));
 }
 
 static int count_record(void *arg, const struct gb_entry *entry)
@@ -20,10 +24,11 @@ static int count_record(void *arg, const struct gb_entry *entry)
     return 0;
 }
 
-bool gb_recount_if_uncertain(struct goblin *store, struct gb_segment *segment)
+bool gb_recount_if_uncertain(struct goblin *store, const struct gb_victim *victim)
 {
+    struct gb_segment *segment = victim->segment;
     struct gb_segment_reader reader;
-    if (!is_gain_uncertain(store, segment) ||
+    if (!is_gain_uncertain(store, victim) ||
         gb_segment_reader_open_narrow(&reader, &store->segments, segment) < 0) {
         return false;
     }

@@ -97,6 +97,7 @@ static int load_segments(struct input *input, const struct gb_chunk_header *head
             /* The checkpoint does not record how many of the used bytes are records rather than
              * padding. Assume that nearly all are. */
             atomic_store(&segment->appended_bytes, state.used_bytes - state.used_bytes / 32);
+            segment->packing.uncertain_bytes = GB_RECORD_HEADER; /* of a summary, at least */
         }
     }
     return 0;

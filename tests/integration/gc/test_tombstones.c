@@ -80,6 +80,46 @@ static void store__refuses_no_renewed_expiry(void **state)
     expect_no_loss(sim, 1, renew);
 }
 
+/* A checkpoint lists only objects, so the segments of tombstones look empty after a start. */
+static void expect_no_copies_after_a_start(struct gb_simstore *sim)
+{
+    static const char text[KEY_BYTES] = "lock";
+    const struct goblin_slice key = {text, sizeof(text)};
+    sim->options.dir_count = 1;
+    sim->options.size_bytes = STORE_BYTES;
+    sim->options.lanes = 1;
+    gb_simstore_open(sim);
+    for (unsigned i = 0; i < OBJECTS / 10; i++) {
+        gb_simstore_put(sim, i, BYTES);
+    }
+    assert_int_equal(goblin_put(sim->store, key, GOBLIN_LITERAL("x"), NULL, NULL), GOBLIN_OK);
+    for (unsigned i = 0; i < STORE_BYTES / 4 / KEY_BYTES; i++) {
+        renew(sim, key);
+    }
+    gb_simstore_close(sim);
+    gb_simstore_open(sim);
+    for (unsigned i = 0; i < STORE_BYTES / 2 / BYTES; i++) {
+        gb_simstore_put(sim, OBJECTS + i, BYTES);
+        gb_keeper_round(sim->store);
+    }
+    const struct goblin_stats stats = gb_simstore_stats(sim);
+    assert_int_equal(stats.left_disk, 0);
+    /* The new objects, and one move of the old ones. */
+    assert_in_range(stats.device_write_bytes, STORE_BYTES / 2, STORE_BYTES / 3 * 2);
+}
+
+static void cache__copies_no_tombstones_after_a_start(void **state)
+{
+    expect_no_copies_after_a_start(*state);
+}
+
+static void store__copies_no_tombstones_after_a_start(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.mode = GOBLIN_MODE_STORE;
+    expect_no_copies_after_a_start(sim);
+}
+
 /* ---- batches -------------------------------------------------------------------------------- */
 
 static struct gb_lane *lane_of(struct gb_simstore *sim, uint64_t number)
@@ -175,6 +215,8 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(cache__evicts_nothing_for_renewed_expiries),
         GB_ON_A_SIMULATED_DISK(cache__evicts_nothing_for_the_tombstones_of_another_lane),
         GB_ON_A_SIMULATED_DISK(store__refuses_no_renewed_expiry),
+        GB_ON_A_SIMULATED_DISK(cache__copies_no_tombstones_after_a_start),
+        GB_ON_A_SIMULATED_DISK(store__copies_no_tombstones_after_a_start),
         cmocka_unit_test(collection__repeats_no_delete_of_an_unwritten_batch),
         cmocka_unit_test(collection__repeats_none_after_many_more_deletes),
     };
