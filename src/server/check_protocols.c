@@ -1,4 +1,4 @@
-/* Lets the protocols check, for --check-config, that they could start on the store and addresses. */
+/* Checks, for --check-config, that the protocols could start on the store and addresses. */
 #include <errno.h>
 
 #include "server/server_internal.h"

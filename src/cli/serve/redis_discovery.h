@@ -1,5 +1,5 @@
-/* The options by which Redis clients find a server. `serve`, `cluster start` and `cluster dev` share
- * them. */
+/* The options by which Redis clients find a server. `serve`, `cluster start` and `cluster dev`
+ * share them. */
 #ifndef GB_CLI_REDIS_DISCOVERY_H
 #define GB_CLI_REDIS_DISCOVERY_H
 

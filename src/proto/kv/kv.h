@@ -19,8 +19,8 @@
 #define GB_KV_CLIENT_MAX      64u         /* bytes of a client id */
 /* The same for a request that is never forwarded, as those of Redis transactions are. */
 #define GB_KV_LOCAL_ITEMS_MAX 16384u
-/* The longest TTL with GB_KV_STAMP, or for a leader before message format 5. Any other TTL may reach
- * to the end of a store's time. */
+/* The longest TTL with GB_KV_STAMP, or for a leader before message format 5. Any other TTL may
+ * reach to the end of a store's time. */
 #define GB_KV_TTL_MS_MAX      (UINT64_C(1000) * UINT32_MAX)
 #define GB_KV_LONG_TTL_MS_MAX (UINT64_C(1) << 44)
 
@@ -113,7 +113,7 @@ enum gb_kv_op_option {
     /* Any: begins the next of several pipelined writes, which has a version of its own. After an
      * edit with the result GOBLIN_EXISTS the request ends here, with only the results so far. */
     GB_KV_NEXT_WRITE = 1u << 11,
-    /* The first: a later request frees what this one adds, so it may use the reserve (kv_quota.h). */
+    /* The first: a later request frees what this one adds, so it may use the quota's reserve. */
     GB_KV_USE_RESERVE = 1u << 12,
 };
 

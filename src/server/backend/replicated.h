@@ -162,8 +162,8 @@ struct gb_replicated_ops {
     struct gb_quota_use (*quota_left)(struct gb_backend *backend);
     /* Reports a write that was not sent because of that. Threads: any. */
     void (*count_refusal)(struct gb_backend *backend);
-    /* Makes this leader postpone the writes of these keys, except requests with ends_with_term, until
-     * the next call. Threads: any one. */
+    /* Makes this leader postpone the writes of these keys, except requests with ends_with_term,
+     * until the next call. Threads: any one. */
     void (*hold_writes)(struct gb_backend *backend, const struct gb_key_filter *keys);
     /* Tells the other members where this node serves Redis clients. Threads: any. */
     void (*announce)(struct gb_backend *backend, const char *redis);

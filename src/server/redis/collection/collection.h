@@ -21,7 +21,7 @@
 #define GB_COLLECTION_TAKE_BYTES (256 * GB_KIB)
 #define GB_COLLECTION_HASHES     (UINT64_C(1) << 32)
 
-/* The name at which the sorted arguments are. Its repeats become one change of a large collection. */
+/* The name at which the sorted arguments are. Its repeats become one change. */
 struct gb_current_name {
     struct goblin_slice name; /* NULL: none */
     struct gb_member stored;
