@@ -53,9 +53,9 @@ struct gb_allowance_in {
     uint32_t peak_bytes;     /* the most that has arrived in one round since the last review */
     uint32_t buffer_bytes;   /* the size that the buffer was set to; 0: the kernel chooses it */
     struct gb_deadline review; /* armed while there is a claim */
-    /* Set by an owner that can put input on disk, or NULL. Asks it to read `unread_bytes`, which
-     * have waited for a period and no longer fit the buffer. */
-    void (*offload)(struct gb_allowance *socket, uint64_t unread_bytes);
+    /* Set by an owner that can put input on disk, or NULL. Asks it to read `len` bytes, although
+     * its own reader has paused. */
+    void (*offload)(struct gb_allowance *socket, uint64_t len);
 };
 
 /* Embedded in its owner, which sets the first three fields and both `total_bytes`, and zeroes the

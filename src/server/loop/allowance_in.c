@@ -12,7 +12,8 @@
  *
  * Unread bytes keep their claim, and those of an origin stay unread for as long as a client pauses.
  * So after a period without a read, the review takes such a window back, and the owner *offloads*
- * its contents to the disk.
+ * what exceeds the buffer to the disk. Otherwise the socket would also drop packets, and the
+ * sender's retransmission timer would double throughout the pause.
  *
  * A near sender overruns a buffer that has shrunk before it can grow again, and then waits 200 ms.
  * So a small share of the growth is standing, and a transfer takes moving bytes only once its
@@ -217,7 +218,7 @@ void gb_allowance_received(struct gb_allowance *socket)
         (uint32_t)gb_min(in->unchecked_bytes + *in->total_bytes - in->seen_bytes, UINT32_MAX);
     in->seen_bytes = *in->total_bytes;
     in->peak_bytes = (uint32_t)gb_max(in->peak_bytes, round_bytes);
-    if (in->former_bits != 0) {
+    if (in->former_bits != 0 || in->offload != NULL) {
         plan_review(socket);
     }
     /* The second condition keeps a buffer that cannot grow from being checked at every read. */
@@ -232,13 +233,24 @@ void gb_allowance_offloaded(struct gb_allowance *socket)
     if (allowance_of(socket) > size) {
         resize(socket, claim_for_size(socket, size), size, size);
     }
+    plan_review(socket);
 }
 
-static bool has_dropped_packets(const struct gb_allowance *socket)
+static uint32_t read_memory_info(const struct gb_allowance *socket, unsigned which)
 {
     uint32_t memory[SK_MEMINFO_VARS] = {0};
     (void)getsockopt(socket->fd, SOL_SOCKET, SO_MEMINFO, memory, &(socklen_t){sizeof(memory)});
-    return memory[SK_MEMINFO_DROPS] > 0;
+    return memory[which];
+}
+
+/* A socket whose packets exceed its buffer drops further ones, even within its window. */
+static void offload_excess(struct gb_allowance *socket, uint64_t waiting)
+{
+    const uint64_t used = read_memory_info(socket, SK_MEMINFO_RMEM_ALLOC);
+    const uint64_t size = buffer_size(socket);
+    if (used > size) {
+        socket->in.offload(socket, waiting - waiting * size / used);
+    }
 }
 
 static void on_review(struct gb_deadline *deadline)
@@ -264,7 +276,7 @@ static void on_review(struct gb_deadline *deadline)
     const bool may_change = has_excess || in->former_bits != 0;
     const struct gb_tcp_state tcp = may_change ? get_state(socket) : (struct gb_tcp_state){0};
     const bool has_unread = may_change && count_unread(socket) > 0;
-    if (has_unread && tcp.unsent_bytes > 0 && has_dropped_packets(socket)) {
+    if (has_unread && tcp.unsent_bytes > 0 && read_memory_info(socket, SK_MEMINFO_DROPS) > 0) {
         if (in->former_bits != 0) {
             wanted = (struct gb_socket_claim){
                 standing, excess(socket, UINT64_C(1) << in->former_bits, standing)};
@@ -276,12 +288,14 @@ static void on_review(struct gb_deadline *deadline)
         resize(socket, wanted, buffer_size(socket),
                gb_min((uint64_t)GB_ALLOWANCE_PACKETS * tcp.packet_bytes, needed));
     }
+    const bool is_receiving = in->offload != NULL && (in->peak_bytes > 0 || waiting > 0);
     in->peak_bytes = 0;
-    if (gb_socket_claim_bytes(in->claim) > 0 || has_unread || tcp.unsent_bytes > 0) {
+    if (gb_socket_claim_bytes(in->claim) > 0 || has_unread || tcp.unsent_bytes > 0 ||
+        is_receiving) {
         plan_review(socket);
     }
-    if (waiting > usable_bytes(socket)) {
-        in->offload(socket, waiting);
+    if (waiting > 0) {
+        offload_excess(socket, waiting);
     }
 }
 

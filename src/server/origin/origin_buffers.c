@@ -32,11 +32,11 @@ static struct gb_origin_buffers_entry *find(const struct gb_origin_buffers *buff
     return entry;
 }
 
-static void offload(struct gb_allowance *socket, uint64_t unread_bytes)
+static void offload(struct gb_allowance *socket, uint64_t len)
 {
     struct gb_origin_buffers *buffers =
         GB_CONTAINER_OF(socket, struct gb_origin_buffers_entry, socket)->buffers;
-    buffers->offload(buffers, socket->fd, unread_bytes);
+    buffers->offload(buffers, socket->fd, len);
 }
 
 /* Returns NULL if `fd` is negative or malloc fails. */

@@ -19,8 +19,8 @@
  * zeroes the rest. */
 struct gb_origin_buffers {
     struct gb_loop *loop;
-    /* Asks the transfer on `fd` to read these bytes, although its clients have paused. */
-    void (*offload)(struct gb_origin_buffers *buffers, int fd, uint64_t unread_bytes);
+    /* Asks the transfer on `fd` to read `len` bytes, although its clients have paused. */
+    void (*offload)(struct gb_origin_buffers *buffers, int fd, uint64_t len);
     LIST_HEAD(, gb_origin_buffers_entry) buckets[GB_ORIGIN_BUFFERS_BUCKETS];
 };
 

@@ -327,7 +327,8 @@ void gb_origin_fill_offload(struct gb_origin_fill *fill, uint64_t len)
 {
     GB_DEV_ASSERT(fill->window.flow == GB_ORIGIN_FLOW_PAUSED && len > 0);
     if (fill->window.mode == GB_ORIGIN_MODE_PAGES || gb_origin_store_begin_relay(fill)) {
-        fill->transfer.offload_end = fill->window.received + len;
+        fill->transfer.offload_end =
+            gb_max(fill->transfer.offload_end, fill->window.received + len);
         (void)pthread_mutex_lock(&fill->lock);
         gb_origin_fill_wake_home_locked(fill);
         (void)pthread_mutex_unlock(&fill->lock);
@@ -735,7 +736,7 @@ void gb_origin_fill_abort(struct gb_origin_fill *fill, int error)
         fill->head.cache.status < 500) { /* see on_head */
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_failures, 1);
     }
-    gb_origin_store_abort(fill);
+    gb_origin_store_abort(fill, error);
 }
 
 void gb_origin_fill_transfer_done(struct gb_origin_fill *fill, CURLcode code)

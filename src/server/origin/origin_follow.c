@@ -356,11 +356,8 @@ static ssize_t read_behind_locked(struct gb_origin_follower *follower)
     if (fill->window.result == GB_ORIGIN_STORE_DONE || fill->window.mode == GB_ORIGIN_MODE_PAGES) {
         return GB_ORIGIN_STORED;
     }
-    if (fill->window.error != 0) {
-        return fill->window.error;
-    }
     if (fill->window.result != GB_ORIGIN_STORE_PENDING) {
-        return GB_ORIGIN_LOST;
+        return fill->window.error != 0 ? fill->window.error : GB_ORIGIN_LOST;
     }
     if (follower->backlog_number == 0 && !follower->backlog_pending) {
         follower->backlog_number = ++fill->audience.backlog_requests;

@@ -156,7 +156,7 @@ void gb_origin_fill_abort(struct gb_origin_fill *fill, int error);
  * useless. */
 void gb_origin_fill_resume(struct gb_origin_fill *fill);
 /* Makes a transfer whose clients have paused receive `len` more bytes: a run into the store, and
- * any other into the spool. They would otherwise keep their socket's memory from other transfers. */
+ * any other into the spool. They would otherwise keep their socket's memory. */
 void gb_origin_fill_offload(struct gb_origin_fill *fill, uint64_t len);
 /* Releases the fill from its home loop, once the transfer and all writes have ended. */
 void gb_origin_fill_finish(struct gb_origin_fill *fill);
@@ -172,10 +172,11 @@ bool gb_origin_store_may_keep(const struct gb_origin_fill *fill);
 void gb_origin_store_begin(struct gb_origin_fill *fill);
 /* Starts the next call on the store, after bytes have arrived or the body has ended. */
 void gb_origin_store_pump(struct gb_origin_fill *fill);
-/* Lets a body that is not stored go on into the spool. Returns false if that is not possible now. */
+/* Lets a body that is not stored go on into the spool. Returns false if it cannot now. */
 bool gb_origin_store_begin_relay(struct gb_origin_fill *fill);
-/* Stops storing the response, and aborts its stream. */
-void gb_origin_store_abort(struct gb_origin_fill *fill);
+/* Stops storing the response, and aborts its stream. A relay first serves its slow followers,
+ * unless `error` is GOBLIN_ECLOSED. */
+void gb_origin_store_abort(struct gb_origin_fill *fill, int error);
 /* Advances an open stream after followers have requested a backlog or left. */
 void gb_origin_store_serve_followers(struct gb_origin_fill *fill);
 /* Finishes the fill if its transfer has ended and no write is pending. That may free it. */

@@ -424,7 +424,7 @@ static int set_timer(CURLM *multi, long timeout_ms, void *arg)
 }
 
 /* A paused transfer has made libcurl stop polling its socket, so the fill knows that socket. */
-static void offload(struct gb_origin_buffers *buffers, int fd, uint64_t unread_bytes)
+static void offload(struct gb_origin_buffers *buffers, int fd, uint64_t len)
 {
     struct gb_origin_fill *fill = GB_CONTAINER_OF(buffers, struct gb_origin_loop, buffers)->fills;
     while (fill != NULL && (fill->transfer.easy == NULL || fill->transfer.attempt.socket != fd ||
@@ -432,7 +432,7 @@ static void offload(struct gb_origin_buffers *buffers, int fd, uint64_t unread_b
         fill = fill->next;
     }
     if (fill != NULL) {
-        gb_origin_fill_offload(fill, unread_bytes);
+        gb_origin_fill_offload(fill, len);
     }
 }
 

@@ -30,7 +30,8 @@
 #define HURRY_MS 50
 
 /* Unread pages take this fraction of the store, so that runs do not evict each other's. */
-#define LEAD_DIVISOR 32u
+#define LEAD_DIVISOR    32u
+#define OFFLOAD_DIVISOR 8u /* the same with the pages that wait in their sockets */
 
 /* A reader wakes a paused run after this many bytes, or when it has caught up. */
 #define WAKE_BYTES (128 * GB_KIB)
@@ -482,19 +483,25 @@ static void wait_for_readers(struct gb_origin_fill *fill, struct demand demand)
                                on_closed_by_gate);
 }
 
+/* Returns this run's part of 1/divisor of the store. */
+static uint64_t share_of_store(const struct gb_origin_fill *fill, unsigned divisor)
+{
+    uint64_t running;
+    uint64_t waiting;
+    gb_origin_count(fill->origin, &running, &waiting);
+    return fill->loop->context->disk_bytes / divisor / gb_max(running, 1);
+}
+
 /* Returns how far the run may be ahead of its readers' pace. */
 static uint64_t find_lead_bytes(const struct gb_origin_fill *fill, struct demand demand)
 {
     const uint64_t page_bytes = fill->paging.record.page_bytes;
-    uint64_t running;
-    uint64_t waiting;
     /* A parallel run is far ahead as it is, and all that it fetches may be wasted. */
     if (fill->request.purpose == GB_ORIGIN_FOR_SPEED &&
         demand.fastest == fill->paging.run.body.first) {
         return page_bytes;
     }
-    gb_origin_count(fill->origin, &running, &waiting);
-    const uint64_t share = fill->loop->context->disk_bytes / LEAD_DIVISOR / gb_max(running, 1);
+    const uint64_t share = share_of_store(fill, LEAD_DIVISOR);
     return gb_max(1, gb_min(share / page_bytes, GB_ORIGIN_RUN_AHEAD_PAGES)) * page_bytes;
 }
 
@@ -536,7 +543,9 @@ static bool begin_page(struct gb_origin_fill *fill)
     if (!is_ahead) {
         fill->transfer.offload_end = 0;
     }
-    if (is_early || (is_ahead && at >= fill->transfer.offload_end)) {
+    const bool is_offloading = at < fill->transfer.offload_end &&
+                               at < demand.paced + share_of_store(fill, OFFLOAD_DIVISOR);
+    if (is_early || (is_ahead && !is_offloading)) {
         if (!is_held) {
             gb_origin_window_free(fill, fill->loop);
         }

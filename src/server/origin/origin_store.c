@@ -16,6 +16,7 @@
  *
  * A body that only passes relays too, once its followers have paused with an open window to the
  * origin. Its stream then has nothing but the spool, and begins with what waits in the socket.
+ * Their reads free that space, so it receives at their full speed.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -189,6 +190,7 @@ static void begin_relay(struct gb_origin_fill *fill)
     give_up_storing(fill);
     fill->stream.use = GB_ORIGIN_STREAM_TO_RELAY;
     fill->stream.relay_from = fill->window.stored;
+    fill->stream.slowdown = RELAY_SLOWDOWN;
     (void)pthread_mutex_lock(&fill->lock);
     gb_origin_wake_followers_locked(fill); /* they may wait in gb_origin_is_finished */
     (void)pthread_mutex_unlock(&fill->lock);
@@ -333,7 +335,7 @@ static void relay(struct gb_origin_fill *fill)
     const struct gb_origin_window *window = &fill->window;
     const struct gb_origin_positions at = gb_origin_find_positions(fill);
     const bool may_write =
-        stream->use == GB_ORIGIN_STREAM_TO_RELAY && window->flow != GB_ORIGIN_FLOW_COMPLETE;
+        stream->use == GB_ORIGIN_STREAM_TO_RELAY && fill->phase == GB_ORIGIN_PHASE_TRANSFER;
     const bool may_diverge =
         may_write && at.count > 1 && gb_backend_stream_may_spill_freely(&stream->backend);
     const bool is_offloading =
@@ -346,7 +348,7 @@ static void relay(struct gb_origin_fill *fill)
     if (stream->state != GB_ORIGIN_STREAM_IDLE) {
         return;
     }
-    const uint64_t earned = gb_min(at.slowest / RELAY_SLOWDOWN, window->received);
+    const uint64_t earned = gb_min(at.slowest / stream->slowdown, window->received);
     const bool has_caught_up = may_diverge && at.fastest >= gb_origin_window_start(window);
     if (is_offloading || has_caught_up) {
         stream->relay_from = gb_max(stream->relay_from, window->received - earned);
@@ -356,7 +358,7 @@ static void relay(struct gb_origin_fill *fill)
     }
     const uint64_t end = gb_min(window->received, stream->relay_from + earned);
     const bool is_due = may_write && window->flow == GB_ORIGIN_FLOW_PAUSED && window->stored < end;
-    /* A quarter of the window resumes the transfer. Longer writes would make the origin wait longer. */
+    /* A quarter of the window resumes the transfer. More would make the origin wait longer. */
     read_or_write(fill, is_due ? gb_max(end - window->stored, window->size / 4) : 0);
 }
 
@@ -376,6 +378,7 @@ bool gb_origin_store_begin_relay(struct gb_origin_fill *fill)
     stream->use = GB_ORIGIN_STREAM_TO_RELAY;
     stream->state = GB_ORIGIN_STREAM_IDLE;
     stream->relay_from = 0;
+    stream->slowdown = 1;
     stream->backend = (struct gb_stream){
         .if_refused = GB_STREAM_STAYS, .done = on_stream_done, .gone = on_stream_gone, .arg = fill};
     gb_backend_stream_begin_spill(fill->loop, &stream->backend, start);
@@ -460,10 +463,15 @@ void gb_origin_store_pump(struct gb_origin_fill *fill)
     }
 }
 
-void gb_origin_store_abort(struct gb_origin_fill *fill)
+void gb_origin_store_abort(struct gb_origin_fill *fill, int error)
 {
     if (fill->window.mode == GB_ORIGIN_MODE_PAGES) {
         gb_origin_run_advance(fill);
+        return;
+    }
+    if (fill->window.mode == GB_ORIGIN_MODE_STREAM &&
+        fill->stream.use != GB_ORIGIN_STREAM_TO_STORE && error != GOBLIN_ECLOSED) {
+        relay(fill);
         return;
     }
     (void)pthread_mutex_lock(&fill->lock);

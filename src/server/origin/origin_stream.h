@@ -36,6 +36,7 @@ struct gb_origin_stream {
     struct gb_stream backend;
     enum gb_origin_stream_use use;
     uint64_t relay_from; /* the length that a relay may reach while its slowest follower is at 0 */
+    unsigned slowdown;   /* the bytes that this follower reads for each further byte */
     enum gb_origin_stream_state state;
     enum gb_origin_stream_state previous; /* the last read or write; they alternate */
     struct gb_origin_backlog *backlog;    /* the buffer of the pending read; NULL: none */

@@ -14,10 +14,11 @@ import sys
 import time
 
 import overload
-from clients import CONTENT_BYTES, TIMEOUT_S, Client, Http, Memcached, Redis
+from clients import CONTENT_BYTES, TIMEOUT_S, Client, Http, Memcached, Redis, content
 from container import MIB, Container
 from launch import metric_in, scratch, until
 from links import NoLinks, far
+from origin import TURN_BYTES
 from overload import ANY_PORT, Deployment, Proxy, check_memory, request
 
 FIRST_FLIGHT_BYTES = 10 * 1448
@@ -226,6 +227,11 @@ def a_distant_origin_sends_at_full_speed():
         expect_slow_start(site.origin_port, CONTENT_BYTES, "a miss")
 
 
+def sockets_of(port):
+    rows = map(str.split, pathlib.Path("/proc/net/tcp").read_text().splitlines()[1:])
+    return [row for row in rows if row[1].endswith(f":{port:04X}")]
+
+
 def pause_in_response(site, http, key):
     viewer = Client(http, [http.get(key)], CONTENT_BYTES)
     site.stack.callback(viewer.close)
@@ -279,6 +285,66 @@ def paused_runs_slow_no_miss():
     paused_viewers_leave_their_windows("eager", {"range": "bytes=0-"}, 5 * CONTENT_BYTES)
 
 
+@contextlib.contextmanager
+def viewer_paused_at(position, behaviour):
+    """Yields once the origin's socket has been emptied into the spool."""
+    with serving(256, kind=DistantProxy) as site:
+        http, size = site.protocols()[0], 8 * CONTENT_BYTES
+        viewer = Client(http, [http.get(f"bucket/{behaviour}/{size}/video")], size)
+        site.stack.callback(viewer.close)
+        read_up_to(viewer, position)
+        await_quiet_origin(site)
+        yield site, viewer
+
+
+def read_up_to(viewer, position):
+    until(lambda: viewer.step() or viewer.ended or len(viewer.received) >= position, "the video", TIMEOUT_S, 0.001)
+
+
+def await_quiet_origin(site):
+    before = None
+    while before != (before := site.metric("origin_bytes_total")):
+        time.sleep(2.5)
+    return before
+
+
+def a_paused_viewer_gets_all_that_came_before_a_cut():
+    with viewer_paused_at(3 * MIB, "eager-cut-private") as (_, viewer):
+        read_up_to(viewer, 2 * TURN_BYTES)
+        assert viewer.received.partition(b"\r\n\r\n")[2] == content(TURN_BYTES)
+
+
+def an_origin_sees_the_pace_of_a_viewer_behind_the_spool():
+    """An origin that is read more slowly than its client reads would time out sooner than without a proxy."""
+    with viewer_paused_at(3 * MIB, "eager-private") as (site, viewer):
+        before = site.metric("origin_bytes_total")
+        read_up_to(viewer, 4 * MIB)
+        assert await_quiet_origin(site) - before > 0.7 * MIB
+
+
+def a_pause_leaves_no_origin_retransmitting():
+    """Its timer would double throughout the pause, and the viewer would then wait for it."""
+    with viewer_paused_at(TURN_BYTES - MIB // 4, "eager-then-slow-private") as (site, _):
+        until(lambda: [row[5][:2] for row in sockets_of(site.origin_port) if row[3] == "01"] == ["04"],
+              "the origin to probe a closed window", 30)
+
+
+def paused_runs_evict_no_unread_pages():
+    class SmallCache(DistantProxy):
+        def options(self):
+            return [*super().options(), "--store-size", "64M"]
+
+    with serving(256, kind=SmallCache) as site:
+        http, size = site.protocols()[0], 8 * CONTENT_BYTES
+        for number in range(5):
+            viewer = Client(http, [http.head("GET", f"bucket/eager/{size}/{number}", {"range": "bytes=0-"})], size)
+            site.stack.callback(viewer.close)
+            read_up_to(viewer, 3 * MIB)
+            fetched = await_quiet_origin(site)
+        print(f"    {fetched // MIB} MiB were fetched")
+        assert fetched < 48 * MIB
+
+
 def paused_relays_leave_a_miss_its_buffer():
     with serving(128, kind=Proxy) as site:
         http = site.protocols()[0]
@@ -302,9 +368,7 @@ def relays_continue_after_their_windows_went_back():
 
 def vanished_clients_slow_nobody():
     def count_sockets_with_few_timeouts():
-        rows = map(str.split, pathlib.Path("/proc/net/tcp").read_text().splitlines()[1:])
-        return sum(row[1].endswith(f":{http.port:04X}") and row[5].startswith("01:") and int(row[6], 16) < 5
-                   for row in rows)
+        return sum(row[5].startswith("01:") and int(row[6], 16) < 5 for row in sockets_of(http.port))
 
     with serving(64) as site:
         site.put("video", CONTENT_BYTES)
@@ -323,7 +387,8 @@ CASES = [a_short_transfer_takes_one_round_trip, a_tight_container_lends_its_unus
          withheld_values_are_read_about_once, steady_downloads_advance_together, lent_slots_come_back_for_a_burst,
          a_pool_that_was_busy_slows_nobody, a_pool_that_has_rested_loses_no_packets, a_distant_origin_sends_at_full_speed,
          paused_relays_slow_no_miss, paused_relays_slow_no_relay, paused_runs_slow_no_miss,
-         paused_relays_leave_a_miss_its_buffer,
+         a_paused_viewer_gets_all_that_came_before_a_cut, an_origin_sees_the_pace_of_a_viewer_behind_the_spool,
+         a_pause_leaves_no_origin_retransmitting, paused_runs_evict_no_unread_pages, paused_relays_leave_a_miss_its_buffer,
          relays_continue_after_their_windows_went_back, vanished_clients_slow_nobody]
 
 

@@ -3,6 +3,7 @@
 /bucket/BEHAVIOUR/SIZE/NAME has the first SIZE bytes of content(). A `silent` one is never answered,
 a `slow` one arrives in small pieces, and a `private` one may not be cached. Nor may a `verbose` one,
 which has long headers. An `eager` one is limited only by the link, and may be `eager-private`.
+After TURN_BYTES, an `eager-cut-private` one ends, and an `eager-then-slow-private` one slows down.
 """
 import asyncio
 import contextlib
@@ -12,6 +13,8 @@ import socket
 import sys
 
 from clients import content
+
+TURN_BYTES = 8 << 20
 
 
 async def respond(head, reader, writer):
@@ -36,6 +39,10 @@ async def respond(head, reader, writer):
     writer.write("\r\n".join([*fields, "", ""]).encode())
     step = 4096 if behaviour == "slow" else 65536
     for at in range(first, end if method == "GET" else first, step):
+        if at >= TURN_BYTES and "-cut-" in behaviour:
+            raise EOFError
+        if at >= TURN_BYTES and "-then-slow-" in behaviour:
+            await asyncio.sleep(0.2)
         writer.write(content(min(at + step, end))[at:])
         await writer.drain()
         await asyncio.sleep(0.2 if behaviour == "slow" else 0)
