@@ -135,6 +135,18 @@ int gb_node_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
     return rc;
 }
 
+int gb_node_parts_delete(struct gb_txn *txn, struct goblin_slice name)
+{
+    struct gb_txn_key *key = gb_txn_open(txn, name);
+    if (key == NULL) {
+        return GOBLIN_EKEY;
+    }
+    const int rc = empty_slot(txn, name);
+    gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
+    gb_txn_look_up(txn, key);
+    return repeat_if_transient(txn, rc);
+}
+
 /* ---- after the body ------------------------------------------------------------------------- */
 
 /* Stores as many pending parts as a request takes, from *next on, and advances that. They may use
@@ -194,4 +206,17 @@ bool gb_node_parts_store(struct gb_txn *txn)
     gb_txn_free(txn, ops);
     rc = repeat_if_transient(txn, rc);
     return rc == GOBLIN_OK || gb_txn_fail(txn, rc);
+}
+
+void gb_node_parts_abandon(struct gb_txn *txn)
+{
+    int rc = GOBLIN_OK;
+    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        for (unsigned slot = 0; rc >= 0 && key->new_slots >> slot != 0; slot++) {
+            unsigned char buffer[GB_PARTS_KEY_BYTES];
+            if ((key->new_slots >> slot & 1) != 0) {
+                rc = empty_slot(txn, gb_parts_key(gb_txn_name(key), slot, buffer));
+            }
+        }
+    }
 }

@@ -22,6 +22,10 @@
 /* Like gb_txn_write_part, for the slot in `out`. */
 int gb_node_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
                         const struct gb_txn_new_part *part, struct gb_txn_part *out);
+/* Deletes a part that the attempt has written, whether it is pending or stored. */
+int gb_node_parts_delete(struct gb_txn *txn, struct goblin_slice name);
+/* Deletes the parts that a failed attempt has stored, which would take the quota until a sweep. */
+void gb_node_parts_abandon(struct gb_txn *txn);
 /* Stores the attempt's pending parts, after its body. Returns gb_txn_is_running. */
 bool gb_node_parts_store(struct gb_txn *txn);
 

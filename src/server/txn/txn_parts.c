@@ -164,6 +164,20 @@ static int stream_part(struct goblin *store, struct goblin_slice name,
     return goblin_writer_commit(writer, NULL);
 }
 
+/* Deletes parts that the transaction has written and superseded, which may hold the reserve. */
+static int delete_own_parts(struct gb_txn *txn, struct gb_txn_key *owner, unsigned slots)
+{
+    const struct goblin_put_options options = {.durability = GOBLIN_DURABILITY_NONE};
+    int rc = GOBLIN_OK;
+    for (; rc >= 0 && slots != 0; slots &= slots - 1) {
+        unsigned char buffer[GB_PARTS_KEY_BYTES];
+        const struct goblin_slice name = gb_parts_key(gb_txn_name(owner), lowest(slots), buffer);
+        rc = gb_txn_is_on_node(txn) ? gb_node_parts_delete(txn, name)
+                                    : goblin_delete(txn->loop->store, name, &options);
+    }
+    return rc;
+}
+
 int gb_txn_write_part(struct gb_txn *txn, struct gb_txn_key *owner,
                       const struct gb_txn_new_part *new_part, struct gb_txn_part *out)
 {
@@ -175,9 +189,17 @@ int gb_txn_write_part(struct gb_txn *txn, struct gb_txn_key *owner,
     gb_txn_refund(txn, new_part->fill_bytes); /* the attempt keeps that memory */
 
     struct goblin *store = txn->loop->store;
-    out->slot = lowest(~(new_part->busy_slots | pending_slots(owner) | stored_slots(txn, owner)));
+    const unsigned unused =
+        ~(new_part->busy_slots | pending_slots(owner) | stored_slots(txn, owner));
+    out->slot = lowest(unused);
     if (out->slot >= GB_PARTS_SLOTS) {
         return GOBLIN_ECORRUPT;
+    }
+    int rc = new_part->effect == GB_TXN_PART_REPLACES
+                 ? delete_own_parts(txn, owner, owner->new_slots & unused)
+                 : GOBLIN_OK;
+    if (rc < 0) {
+        return rc;
     }
     if (gb_txn_is_on_node(txn)) {
         owner->new_slots |= 1u << out->slot;
@@ -187,7 +209,7 @@ int gb_txn_write_part(struct gb_txn *txn, struct gb_txn_key *owner,
     /* A crash could still bring back an owner of the part that this one replaces. */
     bool replaces_foreign = (owner->new_slots >> out->slot & 1) == 0 &&
                             stat_part(store, gb_txn_name(owner), out, GOBLIN_GET_QUIET);
-    int rc = replaces_foreign ? separate_writes(txn) : 0;
+    rc = replaces_foreign ? separate_writes(txn) : 0;
     if (rc < 0) {
         return rc;
     }

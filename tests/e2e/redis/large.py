@@ -328,6 +328,25 @@ def test_a_full_store_lets_large_collections_shrink(site):
         site.process.stop()
 
 
+def test_a_full_store_takes_one_command_that_removes_many_members(site):
+    redis, fillers = site.start(*STORE, "--memory", "128M", size="64M"), itertools.count()
+    for share in 0.25, 0.5, 0.9:
+        count = int(150000 * share)
+        expect(redis("FLUSHALL"), "OK")
+        grow(redis, "set", 150000)
+        expect(redis("ZADD", "ranks", *(word for i, name in enumerate(names(60000)) for word in (i, name))), 60000)
+        for command, removed in ((["SREM", "set", *names(150000 - count, 150000)], count),
+                                 (["ZREMRANGEBYRANK", "ranks", 1, int(60000 * share)], int(60000 * share))):
+            for value_bytes in MIB, 20000, 500:
+                while redis("SET", f"filler{next(fillers)}", bytes(value_bytes)) == "OK":
+                    pass
+            before = redis("MEMORY", "USAGE", command[1])
+            expect(redis(*command), removed)
+            assert redis("MEMORY", "USAGE", command[1]) < before * (1.1 - share)
+        expect(expect_prefix(redis, "set"), 150000 - count)
+        expect(redis("ZRANGE", "ranks", 0, -1), names(1) + names(removed + 1, 60000))
+
+
 def test_a_cache_that_has_become_a_full_store_lets_its_collections_shrink(site):
     redis, rng = site.start(size="64M"), random.Random(1)
     for count in SIZES[2:]:

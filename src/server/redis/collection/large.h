@@ -12,9 +12,9 @@
  * any point is thus a sum over the runs, which gives ranks without a walk. For example, a table
  * {+a +b +c} under a journal {-a +d} has 2 - 1 members below c.
  *
- * Invariants: Older tables have higher classes, so there are at most four. The effects of the
- * entries for one name add up to 1 if it is a member, and otherwise to 0. Nothing is visible to
- * other commands before gb_large_save.
+ * Invariants: There are at most four tables. Older ones have higher classes, unless a full store
+ * has postponed a merge. The effects of the entries for one name add up to 1 if it is a member, and
+ * otherwise to 0. Nothing is visible to other commands before gb_large_save.
  */
 #ifndef GB_SERVER_LARGE_H
 #define GB_SERVER_LARGE_H
@@ -69,6 +69,7 @@ struct gb_large {
     struct gb_redis_key *key;
     enum gb_large_use use;
     int refusal; /* with GB_LARGE_CONVERTS: the error with which the store has refused a table */
+    uint32_t postponed; /* flushes into a full store's reserve that still need a merge of all */
     struct gb_run_totals totals;
     struct gb_run_totals opened;
     uint64_t new_bytes; /* of the changes that set members */

@@ -14,6 +14,8 @@
 #define CHANGES_MAX      4096u
 #define COPIED_MAX_BYTES (256 * GB_KIB)
 
+enum flush { FLUSH_SOME, FLUSH_LAST }; /* of a command's changes */
+
 /* ---- changes -------------------------------------------------------------------------------- */
 
 static void add_change(struct gb_large *large, enum gb_order order, struct gb_run_entry entry)
@@ -161,6 +163,7 @@ static void merge_into_root(struct gb_large *large, uint32_t first)
     large->root = root;
     large->root_size = size;
     large->tables = first;
+    large->postponed = first > 0 ? large->postponed : 0;
     large->runs[first] =
         (struct gb_run){.call = large->call, .header = run.header, .bytes = run.bytes};
 }
@@ -195,6 +198,7 @@ static int merge_into_table(struct gb_large *large, uint32_t first, enum gb_txn_
     }
     large->runs[first] = table;
     large->tables = first + 1;
+    large->postponed = first > 0 ? large->postponed : 0;
     large->totals.copied_bytes = 0;
     large->runs[large->tables] = (struct gb_run){.call = large->call};
     drop_changes(large);
@@ -281,8 +285,31 @@ static int merge(struct gb_large *large, uint32_t first, enum gb_txn_part_effect
     return merge_into_table(large, first, effect);
 }
 
+/* Only a merge of all tables frees space, but the stored ones stay until the commit, and the
+ * reserve holds one copy of them. So a command *postpones* that merge to its end, with tables of
+ * only its changes, or until the result would leave half of the reserve to the next. */
+static int merge_into_reserve(struct gb_large *large, int error, enum flush flush)
+{
+    const uint32_t first = choose_first(large);
+    const uint32_t postponing = flags_of(large) != 0 ? (uint32_t)gb_max(first, 1) : 0;
+    if (error == -ENOSPC && flush == FLUSH_SOME && postponing > 0 &&
+        gb_large_plan_run(large, 0).size > large->runs[0].header.size / 2) {
+        large->postponed++;
+        return merge(large, postponing, GB_TXN_PART_REPLACES);
+    }
+    /* Replace a table, so that no key is added. */
+    const bool needs_only_a_key = error == -ENOMEM && first > 0 && !is_mostly_garbage(large);
+    const uint32_t freeing = needs_only_a_key ? (uint32_t)gb_min(first, large->tables - 1) : 0;
+    int rc = merge(large, freeing, GB_TXN_PART_REPLACES);
+    /* If others use the reserve meanwhile, a removal leaves the merge to a later command. On a node
+     * any change does, because its transaction's earlier tables hold the reserve. */
+    bool may_postpone = postponing != freeing && (large->totals.count < large->opened.count ||
+                                                  gb_txn_is_on_node(large->call->txn));
+    return rc == -ENOSPC && may_postpone ? merge(large, postponing, GB_TXN_PART_REPLACES) : rc;
+}
+
 /* After the store has refused a table with `error`, makes a change that adds no data anyway. */
-static int merge_in_full_store(struct gb_large *large, int error)
+static int merge_in_full_store(struct gb_large *large, int error, enum flush flush)
 {
     if (large->use == GB_LARGE_CONVERTS) {
         large->refusal = error;
@@ -305,19 +332,10 @@ static int merge_in_full_store(struct gb_large *large, int error)
         merge_into_root(large, large->tables);
         return GOBLIN_OK;
     }
-    /* Replace a table, so that no key is added. Only a merge of all tables frees space. */
-    const uint32_t first = choose_first(large);
-    const bool needs_only_a_key = error == -ENOMEM && first > 0 && !is_mostly_garbage(large);
-    const uint32_t freeing = needs_only_a_key ? (uint32_t)gb_min(first, large->tables - 1) : 0;
-    int rc = merge(large, freeing, GB_TXN_PART_REPLACES);
-    /* If others use the reserve meanwhile, a removal postpones that. On a node any change does,
-     * because the transaction's own earlier tables hold the reserve until it commits. */
-    bool may_postpone = first != freeing && (large->totals.count < large->opened.count ||
-                                             gb_txn_is_on_node(large->call->txn));
-    return rc == -ENOSPC && may_postpone ? merge(large, first, GB_TXN_PART_REPLACES) : rc;
+    return merge_into_reserve(large, error, flush);
 }
 
-void gb_large_flush(struct gb_large *large)
+static void flush_changes(struct gb_large *large, enum flush flush)
 {
     if (!gb_txn_check(large->call->txn) || large->refusal < 0) {
         return;
@@ -331,10 +349,12 @@ void gb_large_flush(struct gb_large *large)
     int rc = GOBLIN_OK;
     if (choose_flat(large)) {
         merge_into_root(large, 0);
+    } else if (large->postponed > 0) {
+        rc = -ENOSPC;
     } else {
         rc = merge(large, is_mostly_garbage(large) ? 0 : choose_first(large), GB_TXN_PART_ADDS);
     }
-    rc = rc == -ENOSPC || rc == -ENOMEM ? merge_in_full_store(large, rc) : rc;
+    rc = rc == -ENOSPC || rc == -ENOMEM ? merge_in_full_store(large, rc, flush) : rc;
     if (rc < 0) {
         gb_txn_fail(large->call->txn, rc);
     }
@@ -345,11 +365,16 @@ void gb_large_flush(struct gb_large *large)
     large->cold_runs = (uint32_t)gb_min(large->cold_runs, large->tables);
 }
 
+void gb_large_flush(struct gb_large *large)
+{
+    flush_changes(large, FLUSH_SOME);
+}
+
 void gb_large_save(struct gb_large *large)
 {
     struct gb_txn *txn = large->call->txn;
-    if (large->root_size == 0 || large->changes[GB_BY_NAME].count > 0) {
-        gb_large_flush(large);
+    if (large->root_size == 0 || large->changes[GB_BY_NAME].count > 0 || large->postponed > 0) {
+        flush_changes(large, FLUSH_LAST);
     }
     if (!gb_txn_is_running(txn) || large->refusal < 0) {
         return;
