@@ -1,4 +1,4 @@
-/* A set of keys with false positives: each sets one bit, by its hash. A zeroed one is empty. */
+/* A set of keys with false positives: each sets two bits, by its hash. A zeroed one is empty. */
 #ifndef GB_BASE_KEY_FILTER_H
 #define GB_BASE_KEY_FILTER_H
 
@@ -19,12 +19,16 @@ static inline uint64_t gb_key_filter_hash(struct goblin_slice key)
 
 static inline bool gb_key_filter_has(const struct gb_key_filter *filter, uint64_t hash)
 {
-    return (filter->words[hash / 64 % GB_KEY_FILTER_WORDS] >> hash % 64 & 1) != 0;
+    const uint64_t other = hash >> 16;
+    return (filter->words[hash / 64 % GB_KEY_FILTER_WORDS] >> hash % 64 &
+            filter->words[other / 64 % GB_KEY_FILTER_WORDS] >> other % 64 & 1) != 0;
 }
 
 static inline void gb_key_filter_add(struct gb_key_filter *filter, uint64_t hash)
 {
+    const uint64_t other = hash >> 16;
     filter->words[hash / 64 % GB_KEY_FILTER_WORDS] |= UINT64_C(1) << hash % 64;
+    filter->words[other / 64 % GB_KEY_FILTER_WORDS] |= UINT64_C(1) << other % 64;
 }
 
 static inline void gb_key_filter_add_all(struct gb_key_filter *filter,

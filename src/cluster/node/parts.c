@@ -119,13 +119,13 @@ void gb_parts_admit(struct gb_node *node)
 }
 
 /* Handles the first call of an upload, which has no bytes. Starts the upload, or queues the call
- * until the current upload ends. */
+ * until the current upload or the hold of its key ends. */
 static void begin_upload(struct gb_node *node, struct gb_call *call,
-                         const struct gb_call_part *part)
+                         const struct gb_call_part *part, bool is_held)
 {
     if (part->size > gb_parts_max_value(node)) {
         gb_route_respond_status(node, call, GOBLIN_ETOOBIG);
-    } else if (is_idle(&node->leading.parts)) {
+    } else if (is_idle(&node->leading.parts) && !is_held) {
         node->leading.parts = (struct gb_parts){.upload = part->upload,
                                                 .size = part->size,
                                                 .from = call->from,
@@ -175,14 +175,18 @@ void gb_parts_call(struct gb_node *node, struct gb_call *call)
     const struct gb_parts *parts = &node->leading.parts;
     struct gb_call_part part;
     struct gb_kv_request request;
+    const bool is_held = gb_route_is_held(node, call);
     int rc = gb_call_decode_part(&part, &request, gb_codec_slice(&call->request), &node->scratch);
     if (rc < 0) {
         gb_route_respond_status(node, call, rc);
     } else if (request.ops[0].value.len == 0) {
-        begin_upload(node, call, &part);
+        begin_upload(node, call, &part, is_held);
     } else if (part.upload != parts->upload || part.offset != parts->offset ||
                part.size != parts->size) {
         /* The upload was aborted, or began under another leader. The sender starts again. */
+        gb_route_respond_status(node, call, -EAGAIN);
+    } else if (is_held) {
+        end_upload(node); /* the round that holds its key may need an upload itself */
         gb_route_respond_status(node, call, -EAGAIN);
     } else {
         log_part(node, call, &part, request.ops);

@@ -323,16 +323,25 @@ static void evaluate_write(struct gb_node *node, struct gb_call *call)
     }
 }
 
-/* Returns whether a write must wait for a round of Redis transactions (server/txn/rounds.h). */
-static bool is_held(struct gb_node *node, const struct gb_call *call)
+static bool decode_write(struct gb_node *node, const struct gb_call *call,
+                         struct gb_kv_request *request)
+{
+    const struct goblin_slice bytes = gb_codec_slice(&call->request);
+    if (call->kind == GB_CALL_PART) {
+        return gb_call_decode_part(&(struct gb_call_part){0}, request, bytes, &node->scratch) >= 0;
+    }
+    return call->kind == GB_CALL_WRITE && gb_call_decode(request, bytes, &node->scratch) >= 0;
+}
+
+bool gb_route_is_held(struct gb_node *node, const struct gb_call *call)
 {
     struct gb_key_filter held;
     for (unsigned i = 0; i < GB_KEY_FILTER_WORDS; i++) {
         held.words[i] = node->view->held_keys[i];
     }
     struct gb_kv_request request;
-    if (gb_key_filter_is_empty(&held) || call->kind != GB_CALL_WRITE || call->ends_with_term ||
-        gb_call_decode(&request, gb_codec_slice(&call->request), &node->scratch) < 0) {
+    if (gb_key_filter_is_empty(&held) || call->ends_with_term ||
+        !decode_write(node, call, &request)) {
         return false;
     }
     for (const struct gb_kv_op *op = request.ops; op < request.ops + request.op_count; op++) {
@@ -353,7 +362,7 @@ static bool resume_write(struct gb_node *node, struct gb_call *call)
     if (gb_call_only_reads(call->kind)) {
         return false;
     }
-    if (!gb_propose_is_evaluating(node) || is_held(node, call)) {
+    if (!gb_propose_is_evaluating(node) || gb_route_is_held(node, call)) {
         gb_route_enqueue(node, call);
     } else if (can_evaluate(node, call)) {
         evaluate_write(node, call);
@@ -373,7 +382,7 @@ static bool evaluate_waiting(struct gb_node *node)
         if (!can_evaluate(node, call)) {
             return false;
         }
-        if (is_held(node, call)) {
+        if (gb_route_is_held(node, call)) {
             held = call;
             continue;
         }

@@ -7,6 +7,7 @@
 #include "base/macros.h"
 #include "base/thread.h"
 #include "server/txn/node_calls.h"
+#include "server/txn/node_parts.h"
 
 TAILQ_HEAD(members, gb_txn);
 
@@ -44,11 +45,27 @@ static struct gb_txn *take_next(struct gb_rounds *rounds, unsigned count)
 
 /* ---- conflicts with other protocols --------------------------------------------------------- */
 
+static bool has_changed(struct gb_txn *txn, const struct gb_txn_key *key)
+{
+    struct goblin_info info;
+    if (gb_backend_stat(txn->loop, gb_txn_name(key), &info) != GOBLIN_OK) {
+        return key->seen == GB_TXN_PRESENT;
+    }
+    return key->seen != GB_TXN_PRESENT || info.version != key->info.version ||
+           info.expires_ms != key->info.expires_ms;
+}
+
+/* Notes the keys that have changed. If holding some was not enough, notes all that were read. The
+ * filter may then match most other keys too, so the round must be short. */
 static void note_conflict(struct gb_txn *txn)
 {
+    struct gb_key_filter *contended = &txn->node.contended;
+    const bool was_held = !gb_key_filter_is_empty(contended);
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
-        if (key->seen != GB_TXN_UNSEEN) {
-            gb_key_filter_add(&txn->node.contended, key->hash);
+        if (key->seen != GB_TXN_UNSEEN && !gb_key_filter_has(contended, key->hash) &&
+            (was_held || has_changed(txn, key))) {
+            gb_key_filter_add(contended, key->hash);
+            txn->node.members_max = was_held ? 1 : txn->node.members_max;
         }
     }
 }
@@ -59,7 +76,8 @@ static struct gb_key_filter collect_contended(struct gb_rounds *rounds, const st
     struct gb_key_filter keys = first->node.contended;
     (void)pthread_mutex_lock(&rounds->lock);
     const struct gb_txn *txn = TAILQ_FIRST(&rounds->waiting);
-    for (unsigned count = 1; txn != NULL && count < limit_of(first); count++) {
+    for (unsigned count = 1; txn != NULL && count < gb_min(limit_of(first), limit_of(txn));
+         count++) {
         gb_key_filter_add_all(&keys, &txn->node.contended);
         txn = TAILQ_NEXT(txn, node.link);
     }
@@ -91,6 +109,9 @@ static bool run_member(struct gb_round *round, struct gb_txn *txn)
         note_conflict(txn);
     }
     const bool has_space = !gb_txn_is_running(txn) || gb_round_add(round, txn);
+    if (txn->status == GB_TXN_FAILED) {
+        gb_node_parts_abandon(txn);
+    }
     if (!gb_txn_is_running(txn)) {
         gb_txn_split(txn);
         gb_txn_free_attempt(txn);
@@ -104,14 +125,14 @@ static void settle(const struct gb_round *round, struct gb_txn *txn, int status)
     const bool is_shared = round->members > 1 || txn->joined.count > 0;
     /* Near the quota, a repeat stores its parts in another way. */
     const bool is_surprise = !round->quota.is_counted && round->long_put == NULL;
-    if (status == GOBLIN_CHANGED) {
-        note_conflict(txn);
-    }
     if (status == GOBLIN_OK) {
         txn->joined.total_max = 0;
     } else if (status == GOBLIN_CHANGED || (status == -ENOSPC && (is_shared || is_surprise))) {
         if (status == -ENOSPC || txn->deadline_ms != 0) {
             txn->node.members_max = (round->members + 1) / 2;
+        }
+        if (status == GOBLIN_CHANGED) {
+            note_conflict(txn);
         }
         gb_txn_stop(txn, GB_TXN_CONFLICT);
         if (round->members <= 1) {

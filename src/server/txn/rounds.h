@@ -12,7 +12,7 @@
  * The quota rarely causes that, because a member that exceeds it is refused before it joins.
  *
  * Other protocols could change a hot key before every commit. So during a round that repeats a
- * conflict, the leader *holds* their writes of the keys that were read.
+ * conflict, the leader *holds* their writes of the keys that had changed.
  *
  * For example, three INCRs of a key at version 7 with the value 10 give the replies 11, 12 and 13,
  * and the request "if its version is 7, put 13".

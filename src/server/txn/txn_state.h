@@ -105,7 +105,7 @@ struct gb_txn_node {
     struct gb_transaction check;
     struct gb_round *round;         /* while it runs in one */
     unsigned members_max;           /* of its next round; 0: no limit */
-    struct gb_key_filter contended; /* the keys that its attempts had read when they conflicted */
+    struct gb_key_filter contended; /* the keys that may have caused its conflicts */
     TAILQ_ENTRY(gb_txn) link;
 };
 

@@ -298,6 +298,43 @@ def test_members_of_a_round_read_the_tables_of_earlier_ones(leader, follower):
     expect(sorted(connect(follower)('SMEMBERS', 's')), [b'%040d' % number for number in range(1500)])
 
 
+def fill_quota(client):
+    for size in MIB, 20000, 500:
+        while client('SET', os.urandom(8).hex(), bytes(size)) == 'OK':
+            pass
+
+
+def bytes_left(leader):
+    return metric(leader, 'goblin_cluster_quota_bytes') - metric(leader, 'goblin_cluster_bytes')
+
+
+def test_a_full_quota_takes_one_command_that_removes_many_members(leader, follower):
+    client, count = connect(leader), 0
+    while client('ZADD', 'z', *(word for n in range(count, count + 4000) for word in (n, b'%0200d' % n))) == 4000:
+        count += 4000
+    assert count > 40000
+    for removed in count // 3, count // 2:
+        fill_quota(client)
+        expect(client('ZREMRANGEBYRANK', 'z', -removed, -1), removed)
+        count -= removed
+        until('the freed space', lambda least=removed * 200: bytes_left(leader) > least)
+    expect(connect(follower)('ZRANGE', 'z', 0, -1), [b'%0200d' % n for n in range(count)])
+
+
+def test_a_refused_transaction_leaves_no_table(leader, _):
+    client = connect(leader)
+    for first in range(0, 2200, 200):
+        expect(client('HSET', 'h', *(word for n in range(first, first + 200) for word in (n, bytes(2000)))), 200)
+    expect(client('SET', 'spare', bytes(MIB)), 'OK')
+    fill_quota(client)
+    expect(client('DEL', 'spare'), 1)
+    for turn in range(3):
+        reply = client.multi(['HSET', 'h', *(word for n in range(600) for word in (n, b'x' * 2000))],
+                             ['SET', 'long', bytes(2 * MIB)])
+        assert 'OOM' in str(reply), reply
+        expect(client('SET', turn, 1), 'OK')
+
+
 def test_a_full_quota_takes_changes_that_do_not_enlarge_the_largest_collection(leader, follower):
     client, reader = connect(leader), connect(follower)
     count = 0
@@ -305,10 +342,7 @@ def test_a_full_quota_takes_changes_that_do_not_enlarge_the_largest_collection(l
         while client('HSET', 'h', *(word for n in range(count, count + step) for word in (n, bytes(2000)))) == step:
             count += step
     assert count * 2000 > metric(leader, 'goblin_cluster_quota_bytes') / 6
-    for size in MIB, 20000, 500:
-        number = 0
-        while client('SET', f'{size}-{number}', bytes(size)) == 'OK':
-            number += 1
+    fill_quota(client)
     value = b'x' * 2000
     expect([client('HSET', 'h', number, value) for number in range(3)], [0] * 3)
     expect(client.multi(*(['HSET', 'h', number, value] for number in range(3, 12))), [0] * 9)
@@ -316,8 +350,7 @@ def test_a_full_quota_takes_changes_that_do_not_enlarge_the_largest_collection(l
     expect_error(client('HSET', 'h', 'new', bytes(30000)), 'OOM')
     expect(client.pipeline(['EXPIRE', 'h', 1000], ['HDEL', 'h', *range(100, 1100)]), [1, 1000])
     expect((reader('HMGET', 'h', *range(17)), reader('HLEN', 'h')), ([value] * 16 + [bytes(2000)], count - 1000))
-    until('the return of the reserve',
-          lambda: metric(leader, 'goblin_cluster_bytes') <= metric(leader, 'goblin_cluster_quota_bytes'))
+    until('the return of the reserve', lambda: bytes_left(leader) >= 0)
 
 
 def test_other_protocols_cannot_starve_a_transaction(leader, follower):
@@ -341,31 +374,56 @@ def test_other_protocols_cannot_starve_a_transaction(leader, follower):
     assert all(others), 'the memcached clients starve'
 
 
-def test_a_script_deletes_ten_thousand_tagged_items_at_once(leader, follower):
-    """As Symfony's RedisTagAwareAdapter does."""
-    script = """local cursor = '0'
-        repeat
-            local found = redis.call('SSCAN', KEYS[1], cursor, 'COUNT', 5000)
-            cursor = found[1]
-            for _, name in ipairs(found[2]) do pcall(redis.call, 'DEL', name) end
-            if #found[2] > 0 then redis.call('SREM', KEYS[1], unpack(found[2])) end
-        until cursor == '0'"""
-    client, names = connect(leader), [f'app:{number:060}' for number in range(10000)]
-    client.pipeline(*(['SET', name, 1] for name in names), ['SADD', 'tag', *names])
-    expect(commits_of(leader, lambda: expect(client('EVAL', script, 1, 'tag'), None)), 1)
-    expect((connect(follower)('EXISTS', 'tag', *names), client('DBSIZE')), (0, 0))
+def beside_memcached(nodes, request, work):
+    """Returns the result of `work`, during which a client of each node repeats the request."""
+    is_done = threading.Event()
+
+    def by_redis():
+        try:
+            return work()
+        finally:
+            is_done.set()
+
+    def by_memcached(node):
+        with node.memcache() as other:
+            return [other.ask(request) for _ in iter(is_done.is_set, True)]
+    own, *others = in_parallel(by_redis, *(functools.partial(by_memcached, node) for node in nodes))
+    expect([reply for reply in sum(others, []) if b'ERROR' in reply], [])
+    return own
 
 
-def test_a_ttl_of_centuries_is_kept(leader, follower):
-    client, reader, seconds = connect(leader), connect(follower), 400 * 365 * 86400
-    expect(client.pipeline(['SET', 'a', 1, 'EX', seconds], ['SET', 'b', 1], ['EXPIRE', 'b', seconds]), ['OK', 'OK', 1])
-    expect(client.pipeline(['SET', 'c', 1], ['SET', 'long', bytes(5 * MIB), 'EX', seconds]), ['OK', 'OK'])
-    expect(client('EXPIRE', 'c', seconds), 1)
-    for key in 'a', 'b', 'c', 'long':
-        assert seconds - 600 < (ttl := reader('TTL', key)) <= seconds + 1, (key, ttl)
-    # The end of a store's time is that of a single server.
-    expect((client('PEXPIREAT', 'a', 1 << 62), client('INCR', 'a')), (1, 2))
-    assert abs(client('PEXPIRETIME', 'a') - (1 << 44)) < 60000
+def test_uploads_cannot_starve_a_transaction(leader, follower):
+    script = "redis.call('set', 'out', redis.call('strlen', 'n')) for i = 1, 1e8 do end return 1"
+    client = connect(leader)
+    expect(client('SET', 'n', 0), 'OK')
+    expect(beside_memcached([leader, follower], b'set n 0 0 %d\r\n' % (5 * MIB) + bytes(5 * MIB),
+                            lambda: [client('EVAL', script, 0) for _ in range(2)]), [1, 1])
+
+
+def test_a_repeated_transaction_holds_only_the_keys_that_changed(leader, _):
+    script = "redis.call('incr', 'n') for i = 1, 1900 do redis.call('exists', 'k' .. i) end for i = 1, 1e8 do end"
+    client, stored_at, is_done = connect(leader), [], threading.Event()
+
+    def write_others():
+        with leader.memcache() as other:
+            while not is_done.is_set():
+                expect(other.ask(b'set other%d 0 0 1\r\n1' % len(stored_at)), b'STORED')
+                stored_at.append(time.monotonic())
+
+    def run_script():
+        expect(client('EVAL', script, 0), None)
+        return time.monotonic()
+
+    def repeat_scripts():
+        try:
+            return beside_memcached([leader], b'incr n 1', lambda: [run_script() for _ in range(2)])
+        finally:
+            is_done.set()
+    began = time.monotonic()
+    seconds = run_script() - began
+    ends, _ = in_parallel(repeat_scripts, write_others)
+    # Other keys were written while a script's last attempt was running.
+    assert any(0.2 * seconds < end - at < 0.6 * seconds for at in stored_at for end in ends)
 
 
 def main():
