@@ -185,7 +185,7 @@ void gb_parts_call(struct gb_node *node, struct gb_call *call)
                part.size != parts->size) {
         /* The upload was aborted, or began under another leader. The sender starts again. */
         gb_route_respond_status(node, call, -EAGAIN);
-    } else if (is_held) {
+    } else if (is_held && part.offset + request.ops[0].value.len == part.size) {
         end_upload(node); /* the round that holds its key may need an upload itself */
         gb_route_respond_status(node, call, -EAGAIN);
     } else {
