@@ -17,11 +17,17 @@ uint64_t gb_txn_part_max_bytes(const struct gb_txn *txn)
     return gb_max(status.max_value_bytes, GB_KV_BYTES_MAX - GOBLIN_KEY_MAX);
 }
 
-/* Deletes a part that an abandoned attempt has left, unless the owner lists it by now. */
+/* Deletes a part that an abandoned attempt has left, unless the owner lists it by now. Returns
+ * -ENOSPC if an earlier member of the round depends on it. */
 static int empty_slot(struct gb_txn *txn, struct goblin_slice name)
 {
     if (goblin_stat(txn->loop->store, name, NULL) != GOBLIN_OK) {
         return GOBLIN_OK;
+    }
+    const struct gb_txn_key *earlier =
+        gb_round_find(txn->node.round, name, gb_key_filter_hash(name));
+    if (earlier != NULL && earlier->seen == GB_TXN_PRESENT) {
+        return -ENOSPC;
     }
     unsigned char buffer[GB_PARTS_KEY_BYTES];
     const struct goblin_slice owner = gb_parts_owner(name, buffer);
@@ -210,12 +216,13 @@ bool gb_node_parts_store(struct gb_txn *txn)
 
 void gb_node_parts_abandon(struct gb_txn *txn)
 {
-    int rc = GOBLIN_OK;
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
-        for (unsigned slot = 0; rc >= 0 && key->new_slots >> slot != 0; slot++) {
+        for (unsigned slots = key->new_slots; slots != 0; slots &= slots - 1) {
             unsigned char buffer[GB_PARTS_KEY_BYTES];
-            if ((key->new_slots >> slot & 1) != 0) {
-                rc = empty_slot(txn, gb_parts_key(gb_txn_name(key), slot, buffer));
+            const unsigned slot = (unsigned)__builtin_ctz(slots);
+            const int rc = empty_slot(txn, gb_parts_key(gb_txn_name(key), slot, buffer));
+            if (rc < 0 && rc != -ENOSPC) {
+                return;
             }
         }
     }

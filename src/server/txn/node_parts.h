@@ -10,7 +10,8 @@
  * part, or one for which memory is short, is uploaded at once.
  *
  * Invariants: The request that puts a pending part writes its owner, or shows that it is unchanged.
- * Any other part is put only into an empty slot, and the commit depends on its version.
+ * Any other part is put only into an empty slot, and the commit depends on its version. No member
+ * deletes a stored part on which an earlier one depends, because it may yet leave the round.
  *
  * Threads: that of the rounds.
  */

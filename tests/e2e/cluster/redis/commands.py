@@ -335,6 +335,24 @@ def test_a_refused_transaction_leaves_no_table(leader, _):
         expect(client('SET', turn, 1), 'OK')
 
 
+def test_a_refused_member_leaves_the_tables_of_its_round_alone(leader, _):
+    client = connect(leader)
+    for first in range(0, 2200, 200):
+        expect(client('HSET', 'h', *(word for n in range(first, first + 200) for word in (n, bytes(2000)))), 200)
+    fill_quota(client)
+
+    def count_commits(refused_key):
+        def work():
+            changed, refused = in_one_round(leader, (client, [['HSET', 'h', 1, os.urandom(2000), 2, os.urandom(2000), 3, bytes(2000)]]),
+                                            (connect(leader), [['HSET', refused_key, 'new', bytes(100000)]]))
+            expect(changed, [0])
+            expect_error(refused[0], 'OOM')
+        return commits_of(leader, work)
+    count_commits('other')
+    assert min(count_commits('h') for _ in range(3)) <= count_commits('other')
+    expect(client('HLEN', 'h'), 2200)
+
+
 def test_a_full_quota_takes_changes_that_do_not_enlarge_the_largest_collection(leader, follower):
     client, reader = connect(leader), connect(follower)
     count = 0
