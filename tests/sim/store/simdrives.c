@@ -70,6 +70,15 @@ static void bring_back(struct simrun *run, unsigned i)
     run->losing = true;
 }
 
+bool simdrives_cannot_record(const struct simrun *run)
+{
+    bool is_unwritten = false;
+    for (unsigned i = 0; run->store != NULL && i < run->store->drive_count; i++) {
+        is_unwritten |= run->store->drives[i].strayed_unwritten != 0;
+    }
+    return is_unwritten && (run->outage.kinds & ~(1u << SIMDISK_READ)) != 0;
+}
+
 /* What one drive refused to be told of, the loss of the other may take away: an older value may be
  * all that is left of a key. Two faults at once, that are drawn only if asked for. */
 static bool would_be_two_faults(const struct simrun *run, enum simcrash crash)

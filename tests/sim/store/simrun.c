@@ -405,7 +405,7 @@ static enum simcrash end_life(struct simrun *run)
     run->result->crashes++;
     run->result->crashes_in_sweeps +=
         run->store != NULL && gb_cleared_is_sweeping(&run->store->cleared);
-    run->was_refused = run->faults.has_refused;
+    run->was_refused = run->faults.has_refused || simdrives_cannot_record(run);
     take_apart(run);
     simoutage_end(run, crash);
     power_up(run);

@@ -177,6 +177,8 @@ uint64_t simrun_failures(struct simrun *run);
 /* ---- simdrives.c --------------------------------------------------------------------------- */
 
 void simdrives_init(struct simrun *run, unsigned count);
+/* Whether an outage has kept a drive from recording a strayed lane until now (ADR 8). */
+bool simdrives_cannot_record(const struct simrun *run);
 /* Perhaps takes a drive away, brings it back as it was, or puts an empty directory in its place. */
 void simdrives_draw(struct simrun *run, enum simcrash crash);
 /* The store is being opened, or open, with the drives that are there. */
