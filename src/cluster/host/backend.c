@@ -150,9 +150,11 @@ static struct gb_replica read_replica(struct gb_backend *backend)
     const bool is_stalled = gb_stall_is_active(&cluster->stall);
     const uint64_t epoch = view->epoch;
     const uint64_t applying = view->applying;
+    const int64_t cluster_ms = gb_run_now_ms() + view->clock_ahead_ms;
     return (struct gb_replica){
         .epoch = epoch % 2 == 1 && !is_stalled ? epoch : 0,
-        .now_ms = gb_run_now_ms() + view->clock_ahead_ms + view->clock_offset_ms,
+        .now_ms = cluster_ms + view->clock_offset_ms,
+        .cluster_ms = cluster_ms,
         .leads = view->leads && !is_stalled,
         .is_applying = view->applied < applying,
     };

@@ -84,7 +84,9 @@ int64_t gb_evaluate_expiry(const struct gb_evaluation *eval, int64_t ttl_ms)
     if (ttl_ms <= 0) {
         return ttl_ms == 0 ? 0 : 1;
     }
-    return (int64_t)gb_min((uint64_t)(eval->time_ms + ttl_ms), GB_TIME_MS_MAX);
+    const int64_t start_ms =
+        eval->call->ttl_start_ms != 0 ? eval->call->ttl_start_ms : eval->time_ms;
+    return (int64_t)gb_min((uint64_t)(start_ms + ttl_ms), GB_TIME_MS_MAX);
 }
 
 /* ---- writing ------------------------------------------------------------------------------- */

@@ -19,6 +19,7 @@ void gb_call_init_fence(struct gb_call *call, const struct gb_kv_request *reques
     call->leader_only = request->leader_only;
     call->ends_with_term = request->ends_with_term;
     call->known_version = request->known_version;
+    call->ttl_start_ms = request->ttl_start_ms;
     call->timeout_ms = request->timeout_ms == 0
                            ? TIMEOUT_MS_MAX
                            : (uint32_t)gb_min(request->timeout_ms, TIMEOUT_MS_MAX);

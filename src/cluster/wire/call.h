@@ -35,12 +35,13 @@ struct gb_call_probe {
 
 struct gb_call {
     enum gb_call_kind kind;
-    /* These four come from struct gb_kv_request. The timeout is capped. */
+    /* These come from struct gb_kv_request. The timeout is capped. */
     bool allow_stale;
     bool leader_only;
     bool ends_with_term;
     uint64_t known_version;
     uint32_t timeout_ms;
+    int64_t ttl_start_ms;
     unsigned format;           /* the message format that the leader must support; 0: any */
     struct gb_outbuf request;  /* empty for a fence */
     struct gb_outbuf response; /* decode with gb_call_decode_response */

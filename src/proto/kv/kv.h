@@ -149,6 +149,8 @@ struct gb_kv_request {
     bool ends_with_term;
     uint64_t known_version; /* a stale read waits until the node has applied this version */
     uint32_t timeout_ms;
+    /* With leader_only, the cluster time from which TTLs count. 0: that of the evaluation. */
+    int64_t ttl_start_ms;
 
     /* A write with a client id is applied only once. A retry with the same client id, slot and
      * serial number gets the response of the first attempt. */

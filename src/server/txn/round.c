@@ -156,7 +156,7 @@ static bool keeps_expiry(const struct gb_txn_key *key)
     return key->seen == GB_TXN_PRESENT && key->object.expires_ms == key->info.expires_ms;
 }
 
-/* The leader adds a TTL to its own clock. A negative one has passed. */
+/* A negative TTL has passed. */
 static int64_t ttl_of(const struct gb_txn_key *key, int64_t now_ms)
 {
     const int64_t expires_ms = key->object.expires_ms;
@@ -274,7 +274,9 @@ int gb_round_commit(struct gb_round *round, struct gb_txn *txn)
             }
         }
     }
-    request.op_count = describe_writes(round, ops, gb_txn_read_clock_ms(txn));
+    const struct gb_replica replica = gb_txn_replica(txn);
+    request.op_count = describe_writes(round, ops, replica.now_ms);
+    request.ttl_start_ms = replica.cluster_ms;
     request.leader_only = request.op_count > 0;
     request.ends_with_term = true;
     GB_ASSERT(request.condition_count <= max && request.op_count <= max);

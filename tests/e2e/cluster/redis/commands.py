@@ -139,6 +139,8 @@ def test_expiries(leader, follower):
     for _ in range(20):
         client('INCR', 'n')
     expect(client('PEXPIRETIME', 'n'), end_ms)
+    for at_ms in range(end_ms, end_ms + 100):
+        expect((client('PEXPIREAT', 'n', at_ms), client('PEXPIRETIME', 'n')), (1, at_ms))
     until('the end of the lock', lambda: reader('GET', 'lock') is None)
     expect((reader('KEYS', '*'), client('SET', 'lock', 2, 'NX')), ([b'n'], 'OK'))
 
