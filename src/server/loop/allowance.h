@@ -18,8 +18,6 @@
 #define GB_ALLOWANCE_PACKETS           3u
 #define GB_ALLOWANCE_LINK_BYTES_PER_US 1250u /* 10 Gbit/s, to tell near peers from distant ones */
 
-struct gb_allowance;
-
 enum gb_allowance_limit { GB_ALLOWANCE_BY_PEER, GB_ALLOWANCE_BY_BUDGET };
 
 struct gb_allowance_out {
@@ -48,14 +46,12 @@ struct gb_allowance_in {
     uint32_t round_bytes;    /* have arrived since then */
     uint16_t round_ms;       /* the length of a round: a round trip */
     uint8_t limited_ms;      /* the rounds since the last pause in which the buffer was too small */
-    uint8_t former_bits : 7; /* the buffer has shrunk from at most 2 to this power; 0: never */
+    uint8_t former_bits : 6; /* the buffer has shrunk from at most 2 to this power; 0: never */
     bool is_relayed : 1;     /* the claim counts in the budget's relayed_bytes */
+    bool can_offload : 1;    /* set by the owner of a struct gb_offloading_allowance */
     uint32_t peak_bytes;     /* the most that has arrived in one round since the last review */
     uint32_t buffer_bytes;   /* the size that the buffer was set to; 0: the kernel chooses it */
     struct gb_deadline review; /* armed while there is a claim */
-    /* Set by an owner that can put input on disk, or NULL. Asks it to read `len` bytes, although
-     * its own reader has paused. */
-    void (*offload)(struct gb_allowance *socket, uint64_t len);
 };
 
 /* Embedded in its owner, which sets the first three fields and both `total_bytes`, and zeroes the
@@ -66,6 +62,13 @@ struct gb_allowance {
     uint32_t min_bytes; /* what the socket's slot has paid for, in each direction */
     struct gb_allowance_out out;
     struct gb_allowance_in in;
+};
+
+/* That of an owner which can put input on disk. */
+struct gb_offloading_allowance {
+    struct gb_allowance socket;
+    /* Asks it to read `len` bytes, although its own reader has paused. */
+    void (*offload)(struct gb_offloading_allowance *allowance, uint64_t len);
 };
 
 /* Returns the receive buffer with which new sockets whose slots pay for `min_bytes` should start.

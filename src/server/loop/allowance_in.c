@@ -218,7 +218,7 @@ void gb_allowance_received(struct gb_allowance *socket)
         (uint32_t)gb_min(in->unchecked_bytes + *in->total_bytes - in->seen_bytes, UINT32_MAX);
     in->seen_bytes = *in->total_bytes;
     in->peak_bytes = (uint32_t)gb_max(in->peak_bytes, round_bytes);
-    if (in->former_bits != 0 || in->offload != NULL) {
+    if (in->former_bits != 0 || in->can_offload) {
         plan_review(socket);
     }
     /* The second condition keeps a buffer that cannot grow from being checked at every read. */
@@ -249,7 +249,9 @@ static void offload_excess(struct gb_allowance *socket, uint64_t waiting)
     const uint64_t used = read_memory_info(socket, SK_MEMINFO_RMEM_ALLOC);
     const uint64_t size = buffer_size(socket);
     if (used > size) {
-        socket->in.offload(socket, waiting - waiting * size / used);
+        struct gb_offloading_allowance *owner =
+            GB_CONTAINER_OF(socket, struct gb_offloading_allowance, socket);
+        owner->offload(owner, waiting - waiting * size / used);
     }
 }
 
@@ -263,7 +265,7 @@ static void on_review(struct gb_deadline *deadline)
     const uint32_t standing = present.standing_bytes;
     struct gb_socket_claim wanted =
         gb_socket_budget_idle_input(&socket->loop->limits->sockets, present);
-    const uint64_t waiting = in->offload != NULL && in->peak_bytes == 0 ? count_unread(socket) : 0;
+    const uint64_t waiting = in->can_offload && in->peak_bytes == 0 ? count_unread(socket) : 0;
     if (waiting > 0) {
         wanted.moving_bytes = 0;
     } else if (in->is_relayed && wanted.moving_bytes > 0 && count_unread(socket) == 0) {
@@ -288,7 +290,7 @@ static void on_review(struct gb_deadline *deadline)
         resize(socket, wanted, buffer_size(socket),
                gb_min((uint64_t)GB_ALLOWANCE_PACKETS * tcp.packet_bytes, needed));
     }
-    const bool is_receiving = in->offload != NULL && (in->peak_bytes > 0 || waiting > 0);
+    const bool is_receiving = in->can_offload && (in->peak_bytes > 0 || waiting > 0);
     in->peak_bytes = 0;
     if (gb_socket_claim_bytes(in->claim) > 0 || has_unread || tcp.unsent_bytes > 0 ||
         is_receiving) {

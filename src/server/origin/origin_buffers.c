@@ -17,7 +17,7 @@
 struct gb_origin_buffers_entry {
     LIST_ENTRY(gb_origin_buffers_entry) link;
     struct gb_origin_buffers *buffers;
-    struct gb_allowance socket;
+    struct gb_offloading_allowance allowance;
     uint64_t sent_bytes;
     uint64_t received_bytes;
 };
@@ -26,17 +26,17 @@ static struct gb_origin_buffers_entry *find(const struct gb_origin_buffers *buff
 {
     struct gb_origin_buffers_entry *entry =
         LIST_FIRST(&buffers->buckets[(unsigned)fd % GB_ORIGIN_BUFFERS_BUCKETS]);
-    while (entry != NULL && entry->socket.fd != fd) {
+    while (entry != NULL && entry->allowance.socket.fd != fd) {
         entry = LIST_NEXT(entry, link);
     }
     return entry;
 }
 
-static void offload(struct gb_allowance *socket, uint64_t len)
+static void offload(struct gb_offloading_allowance *allowance, uint64_t len)
 {
     struct gb_origin_buffers *buffers =
-        GB_CONTAINER_OF(socket, struct gb_origin_buffers_entry, socket)->buffers;
-    buffers->offload(buffers, socket->fd, len);
+        GB_CONTAINER_OF(allowance, struct gb_origin_buffers_entry, allowance)->buffers;
+    buffers->offload(buffers, allowance->socket.fd, len);
 }
 
 /* Returns NULL if `fd` is negative or malloc fails. */
@@ -45,14 +45,15 @@ static struct gb_origin_buffers_entry *find_or_add(struct gb_origin_buffers *buf
     struct gb_origin_buffers_entry *entry = find(buffers, fd);
     if (entry == NULL && fd >= 0 && (entry = calloc(1, sizeof(*entry))) != NULL) {
         entry->buffers = buffers;
-        entry->socket =
+        entry->allowance.socket =
             (struct gb_allowance){.loop = buffers->loop,
                                   .fd = fd,
                                   .min_bytes = buffers->loop->limits->set.origin_socket_bytes,
                                   .out.total_bytes = &entry->sent_bytes,
                                   .in.total_bytes = &entry->received_bytes,
-                                  .in.offload = offload};
-        gb_allowance_begin_input(&entry->socket);
+                                  .in.can_offload = true};
+        entry->allowance.offload = offload;
+        gb_allowance_begin_input(&entry->allowance.socket);
         LIST_INSERT_HEAD(&buffers->buckets[(unsigned)fd % GB_ORIGIN_BUFFERS_BUCKETS], entry, link);
     }
     return entry;
@@ -78,9 +79,9 @@ bool gb_origin_buffers_received(struct gb_origin_buffers *buffers, int fd, size_
         return true;
     }
     entry->received_bytes += len;
-    gb_allowance_set_relayed(&entry->socket, is_relayed);
-    gb_allowance_received(&entry->socket);
-    const uint64_t moving = entry->socket.in.claim.moving_bytes;
+    gb_allowance_set_relayed(&entry->allowance.socket, is_relayed);
+    gb_allowance_received(&entry->allowance.socket);
+    const uint64_t moving = entry->allowance.socket.in.claim.moving_bytes;
     return is_relayed || gb_socket_budget_may_relay(&buffers->loop->limits->sockets, moving);
 }
 
@@ -88,7 +89,7 @@ void gb_origin_buffers_offloaded(struct gb_origin_buffers *buffers, int fd)
 {
     struct gb_origin_buffers_entry *entry = find(buffers, fd);
     if (entry != NULL) {
-        gb_allowance_offloaded(&entry->socket);
+        gb_allowance_offloaded(&entry->allowance.socket);
     }
 }
 
@@ -96,7 +97,7 @@ void gb_origin_buffers_end_response(struct gb_origin_buffers *buffers, int fd)
 {
     struct gb_origin_buffers_entry *entry = find(buffers, fd);
     if (entry != NULL) {
-        gb_allowance_set_relayed(&entry->socket, false);
+        gb_allowance_set_relayed(&entry->allowance.socket, false);
     }
 }
 
@@ -107,9 +108,9 @@ size_t gb_origin_buffers_send(struct gb_origin_buffers *buffers, int fd, size_t 
         return (size_t)gb_min(len, buffers->loop->limits->set.origin_socket_bytes / 2);
     }
     const size_t min_len = (size_t)gb_min(len, SEND_MIN_BYTES);
-    len = gb_allowance_space(&entry->socket, len);
+    len = gb_allowance_space(&entry->allowance.socket, len);
     if (len < min_len) {
-        gb_allowance_wait(&entry->socket);
+        gb_allowance_wait(&entry->allowance.socket);
         len = min_len;
     }
     entry->sent_bytes += len;
@@ -120,9 +121,9 @@ void gb_origin_buffers_close(struct gb_origin_buffers *buffers, int fd)
 {
     struct gb_origin_buffers_entry *entry = find(buffers, fd);
     if (entry != NULL) {
-        gb_allowance_discard(&entry->socket, ALERT_BYTES);
-        gb_allowance_end_output(&entry->socket);
-        gb_allowance_end_input(&entry->socket);
+        gb_allowance_discard(&entry->allowance.socket, ALERT_BYTES);
+        gb_allowance_end_output(&entry->allowance.socket);
+        gb_allowance_end_input(&entry->allowance.socket);
         LIST_REMOVE(entry, link);
         free(entry);
     }
