@@ -369,9 +369,15 @@ void gb_limits_give_descriptor(struct gb_limits *limits)
     count_down(&limits->descriptors);
 }
 
+/* Returns whether the pool could never hold the longest write beside watches. */
+static bool is_small(const struct gb_limits *limits)
+{
+    return limits->set.network_bytes + limits->set.loan_bytes < 2 * WRITER_BYTES;
+}
+
 uint64_t gb_limits_writer_bytes(const struct gb_limits *limits)
 {
-    return gb_min(WRITER_BYTES, gb_limits_share(limits, GB_SHARE_WRITERS));
+    return is_small(limits) ? gb_limits_share(limits, GB_SHARE_WRITERS) : WRITER_BYTES;
 }
 
 bool gb_limits_watches_fit(const struct gb_limits *limits, uint64_t bytes, enum gb_limits_watch use,
@@ -379,11 +385,10 @@ bool gb_limits_watches_fit(const struct gb_limits *limits, uint64_t bytes, enum 
 {
     uint64_t level = gb_shares_level(GB_LIMITS_LEVEL_CONNECTION, budget_bytes);
     uint64_t share = level - gb_min(level, WRITER_BYTES);
-    /* A pool that could never hold the longest write beside watches keeps only an eighth. */
-    bool is_small = limits->set.network_bytes + limits->set.loan_bytes < 2 * WRITER_BYTES;
     uint64_t bulk = gb_shares_level(GB_LIMITS_LEVEL_REQUEST, budget_bytes);
     uint64_t assured = gb_limits_share(limits, GB_SHARE_WATCHES);
-    share = gb_max(share, is_small ? assured : gb_min(assured, bulk - gb_min(bulk, WRITER_BYTES)));
+    share = gb_max(share,
+                   is_small(limits) ? assured : gb_min(assured, bulk - gb_min(bulk, WRITER_BYTES)));
     bytes +=
         atomic_load_explicit(&limits->watch_bytes[GB_LIMITS_WATCH_STATE], memory_order_relaxed);
     if (use == GB_LIMITS_WATCH_OUTPUT) {
