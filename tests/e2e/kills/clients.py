@@ -52,7 +52,7 @@ class Base:
 
     def exchange(self, link, requests, on_reply=lambda: None):
         """Sends the requests in one pipeline. Returns how many were refused."""
-        waiting, refused = collections.deque(requests), 0
+        waiting, refused, link.is_closing = collections.deque(requests), 0, False
         with contextlib.suppress(ConnectionError):  # some replies may have arrived
             link.socket.sendall(b"".join(request.data for request in waiting))
         try:
@@ -65,6 +65,8 @@ class Base:
                         raise
                     refused += 1
                 waiting.popleft()
+                if link.is_closing:  # so the server takes none of the others
+                    waiting.clear()
                 on_reply()
         finally:
             for request in waiting:
@@ -72,9 +74,11 @@ class Base:
         return refused
 
     def run(self, ports, on_reply):
-        with contextlib.closing(Client(ports[self.protocol])) as link:
-            left = self.requests
+        with contextlib.ExitStack() as stack:
+            left, link = self.requests, None
             while left > 0:
+                if link is None or link.is_closing:
+                    link = stack.enter_context(contextlib.closing(Client(ports[self.protocol])))
                 depth = min(left, self.random.choice([1, 4, self.requests // 5]))
                 self.exchange(link, [self.draw() for _ in range(depth)], on_reply)
                 left -= depth
@@ -160,6 +164,7 @@ class Http(Base):
         fields = dict(line.lower().split(b":", 1) for line in iter(lambda: read_line(link), b""))
         body = link.input.read(int(fields.get(b"content-length", 0)))
         if status == 507 or (status == 503 and b"allocate memory" in body):
+            link.is_closing = b"close" in fields.get(b"connection", b"")  # if it has not read the whole body
             raise Refused(body)
         assert status in (200, 201, 204, 404), (status, body)
 
