@@ -412,17 +412,24 @@ def beside_memcached(nodes, request, work):
     return own
 
 
+def slow_loop(client):
+    """Returns Lua that runs for about 0.4 s."""
+    began = time.monotonic()
+    expect(client('EVAL', 'for i = 1, 1e7 do end', 0), None)
+    return f' for i = 1, {int(min(1e8, 4e6 / (time.monotonic() - began)))} do end '
+
+
 def test_uploads_cannot_starve_a_transaction(leader, follower):
-    script = "redis.call('set', 'out', redis.call('strlen', 'n')) for i = 1, 1e8 do end return 1"
     client = connect(leader)
+    script = "redis.call('set', 'out', redis.call('strlen', 'n'))" + slow_loop(client) + 'return 1'
     expect(client('SET', 'n', 0), 'OK')
     expect(beside_memcached([leader, follower], b'set n 0 0 %d\r\n' % (5 * MIB) + bytes(5 * MIB),
                             lambda: [client('EVAL', script, 0) for _ in range(2)]), [1, 1])
 
 
 def test_a_repeated_transaction_holds_only_the_keys_that_changed(leader, _):
-    script = "redis.call('incr', 'n') for i = 1, 1900 do redis.call('exists', 'k' .. i) end for i = 1, 1e8 do end"
     client, stored_at, is_done = connect(leader), [], threading.Event()
+    script = "redis.call('incr', 'n') for i = 1, 1900 do redis.call('exists', 'k' .. i) end" + slow_loop(client)
 
     def write_others():
         with leader.memcache() as other:
