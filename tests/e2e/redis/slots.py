@@ -88,9 +88,10 @@ def test_no_protocol_reads_a_slot_before_it_is_clean(site):
     with new_fleet(site.directory, 2) as fleet:
         cache = fleet.caches[0]
         fleet.publish([cache])
-        cache.start()
+        cache.start("--log", "info")
         site.process = cache.process
         expect(cache.redis("SET", "a", "old"), "OK")
+        until(lambda: "slots_served" in cache.log())  # until then the start may be writing that file
         os.mkdir(cache.base + "/SLOTS.new")  # stops the cleaning
         fleet.publish(fleet.caches)
         fleet.publish([cache])
@@ -180,6 +181,8 @@ def test_a_check_agrees_with_the_start(site):
             unmapped.process.stop()
             unmapped.line, unmapped.process = line, None
             expect_refusal(unmapped, message)
+            if not options:  # a start that empties the cache has no keys to lose
+                expect(goblin(*unmapped.line[1:], "--max-downtime", 0, "--check-config").returncode, 0)
 
 
 def test_a_faulty_map_changes_nothing(site):
