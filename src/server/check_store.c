@@ -223,6 +223,9 @@ static int read_stats(const struct goblin_options *target, struct goblin_stats *
 
 bool gb_server_store_is_empty(const struct goblin_options *store)
 {
+    if (store->max_downtime_ms < 0) {
+        return true; /* every open empties it */
+    }
     struct goblin_stats stats = {.objects = 0};
     const int rc = read_stats(store, &stats, NULL);
     return rc == -ENOENT || (rc >= 0 && stats.objects == 0);
