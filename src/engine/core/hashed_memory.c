@@ -86,8 +86,8 @@ bool gb_hashed_shrink(struct goblin *store, int64_t change)
 {
     bool fits =
         fit_or_drop_ordered(store, gb_budget_remaining_after(store, change), GB_KEYS_PRESENT);
-    if (fits && !gb_ordered_is_active(&store->ordered)) {
-        (void)gb_ordered_drop(store); /* the grant needs the memory now */
+    if (fits) {
+        gb_ordered_free_dropped(store); /* the grant needs the memory now */
     }
     return fits;
 }

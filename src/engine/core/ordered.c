@@ -252,17 +252,25 @@ void gb_ordered_abandon(struct goblin *store)
     }
 }
 
-bool gb_ordered_drop(struct goblin *store)
+void gb_ordered_free_dropped(struct goblin *store)
 {
     struct gb_ordered *ordered = &store->ordered;
-    if (gb_ordered_bytes(ordered) == 0) {
-        return false;
+    if (state_of(ordered) != GB_ORDERED_DROPPED || gb_ordered_bytes(ordered) == 0) {
+        return;
     }
-    gb_ordered_abandon(store);
     (void)pthread_mutex_lock(&ordered->building);
     if (state_of(ordered) == GB_ORDERED_DROPPED) { /* unless another thread has begun a build */
         free_dropped_tree(store);
     }
     (void)pthread_mutex_unlock(&ordered->building);
+}
+
+bool gb_ordered_drop(struct goblin *store)
+{
+    if (gb_ordered_bytes(&store->ordered) == 0) {
+        return false;
+    }
+    gb_ordered_abandon(store);
+    gb_ordered_free_dropped(store);
     return true;
 }

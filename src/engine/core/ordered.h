@@ -78,6 +78,9 @@ void gb_ordered_maintain(struct goblin *store);
  * proportion to the keys. The caller must hold no bucket lock. */
 void gb_ordered_abandon(struct goblin *store);
 
+/* Frees the memory of a dropped set, and leaves any other. The caller must hold no bucket lock. */
+void gb_ordered_free_dropped(struct goblin *store);
+
 /* Drops the set and frees its memory. Returns false if it had none. The caller must hold no bucket
  * lock. */
 bool gb_ordered_drop(struct goblin *store);

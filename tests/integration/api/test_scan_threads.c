@@ -6,10 +6,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <goblin/scan.h>
 
 #include "base/rng.h"
+#include "engine/core/store.h"
 #include "lib/fixture.h"
 #include "lib/pattern.h"
 #include "lib/sanitized.h"
@@ -296,9 +298,49 @@ static void scan__keeps_order_while_memory_evicts(void **state)
     run_crew(&crew);
 }
 
+static void *sort_keys(void *store)
+{
+    return goblin_sort_keys(store) == GOBLIN_OK ? store : NULL;
+}
+
+static void *create_reader(void *store)
+{
+    struct goblin_reader *reader = NULL;
+    return goblin_reader_create(&reader, store, NULL) == GOBLIN_OK ? reader : NULL;
+}
+
+/* The test's lock stops the build where the set has its tree, but is not active yet. */
+static void ordered__is_not_dropped_for_a_reader_that_fits(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    gb_fixture_open(fixture);
+    assert_int_equal(gb_fixture_put(fixture, 0, 50, 0), GOBLIN_OK);
+    struct gb_ordered *ordered = &fixture->store->ordered;
+    pthread_t threads[2];
+    assert_int_equal(pthread_rwlock_rdlock(&ordered->lock), 0);
+    assert_int_equal(pthread_create(&threads[0], NULL, sort_keys, fixture->store), 0);
+    while (gb_ordered_bytes(ordered) == 0) {
+        (void)usleep(1000);
+    }
+    (void)usleep(20000);
+    assert_int_equal(pthread_create(&threads[1], NULL, create_reader, fixture->store), 0);
+    (void)usleep(20000);
+    assert_int_equal(pthread_rwlock_unlock(&ordered->lock), 0);
+    void *reader = NULL;
+    void *sorted = NULL;
+    (void)pthread_join(threads[0], &sorted);
+    (void)pthread_join(threads[1], &reader);
+    assert_non_null(reader);
+    goblin_reader_destroy(reader);
+    assert_non_null(sorted);
+    assert_int_equal(goblin_sort_keys(fixture->store), GOBLIN_OK);
+    assert_int_equal(gb_fixture_stats(fixture).ordered_keys, 1);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        GB_ON_BOTH_PATHS(ordered__is_not_dropped_for_a_reader_that_fits),
         GB_ON_BOTH_PATHS(scan__sees_every_key_that_stays),
         GB_WITH_PACKED_INDEX(scan__sees_every_key_that_stays),
         GB_ON_BOTH_PATHS(scan__sees_every_key_that_stays_if_kept_from_open),
