@@ -58,9 +58,15 @@ bool gb_grpc_take_for_message(struct gb_loop *loop, size_t bytes, uint64_t margi
 
 uint64_t gb_grpc_watch_margin(const struct gb_loop *loop, size_t bytes)
 {
-    bool holds_little = loop->limits->watch_bytes[GB_LIMITS_WATCH_OUTPUT] + bytes <=
-                        gb_limits_share(loop->limits, GB_SHARE_EVENTS);
-    return holds_little ? 0 : gb_limits_writer_bytes(loop->limits);
+    const struct gb_limits *limits = loop->limits;
+    const uint64_t output_bytes = limits->watch_bytes[GB_LIMITS_WATCH_OUTPUT];
+    if (output_bytes + bytes <= gb_limits_share(limits, GB_SHARE_EVENTS)) {
+        return 0;
+    }
+    /* The pool may not hold both the longest write and one long response, which must still go. */
+    const uint64_t writer_bytes = gb_limits_writer_bytes(limits);
+    return output_bytes > bytes ? writer_bytes
+                                : gb_min(writer_bytes, gb_limits_share(limits, GB_SHARE_WRITERS));
 }
 
 static bool take_for_watch(struct gb_loop *loop, size_t bytes)

@@ -50,7 +50,7 @@ enum gb_share_base {
     X(WAITING, BUDGET, 1, 2)      /* those that wait for that of their response */                 \
     X(RESPONSES, LARGEST, 1, 4)   /* a connection's long ones; also its short ones */              \
     X(NEW_CALLS, BUDGET, 1, 8)    /* what responses leave */                                       \
-    X(WRITERS, LARGEST, 3, 10)    /* what watches leave of a small pool */                         \
+    X(WRITERS, LARGEST, 3, 10)    /* the least that the output of watches leaves */                \
     X(WATCHES, FLOOR, 5, 8)       /* their state may have at least this */                         \
     X(WATCH_OUTPUT, BUDGET, 1, 8) /* for their output on top */                                    \
     X(EVENTS, BUDGET, 1, 32)      /* the part of it that is kept for events */

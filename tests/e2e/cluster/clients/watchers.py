@@ -264,6 +264,12 @@ def a_long_value_is_no_backlog(stack):
     assert all(is_ok(first_events(call.receive)) for _ in sizes)
 
 
+def a_small_pool_starts_a_watch_of_a_long_value(stack):
+    node = Node(stack, '64M', '--network-memory', '9M')
+    node.put('config', 4_000_000)
+    assert len(first_events(node.call(*watch_of('config', True)).receive) or b'') > 4_000_000
+
+
 def a_watch_leaves_a_full_leader_for_a_follower(stack):
     leader = stack.enter_context(steady_cluster(Program(GOBLIN), WORK, '128M'))[0]
     while True:
@@ -304,6 +310,7 @@ def main():
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     run_tests(a_watch_leaves_a_full_leader_for_a_follower,
               a_long_value_is_no_backlog,
+              a_small_pool_starts_a_watch_of_a_long_value,
               prefix_watchers_of_a_long_value_start_together,
               long_calls_wait_for_each_other,
               a_pool_without_a_loan_keeps_the_reserve,
