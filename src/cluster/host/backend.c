@@ -150,11 +150,13 @@ static struct gb_replica read_replica(struct gb_backend *backend)
     const bool is_stalled = gb_stall_is_active(&cluster->stall);
     const uint64_t epoch = view->epoch;
     const uint64_t applying = view->applying;
-    const int64_t cluster_ms = gb_run_now_ms() + view->clock_ahead_ms;
+    const int64_t steady_ms = gb_run_now_ms();
+    const int64_t offset_ms = view->clock_offset_ms;
     return (struct gb_replica){
         .epoch = epoch % 2 == 1 && !is_stalled ? epoch : 0,
-        .now_ms = cluster_ms + view->clock_offset_ms,
-        .cluster_ms = cluster_ms,
+        .now_ms = steady_ms + view->clock_ahead_ms + offset_ms,
+        .steady_ms = steady_ms,
+        .offset_ms = offset_ms,
         .leads = view->leads && !is_stalled,
         .is_applying = view->applied < applying,
     };

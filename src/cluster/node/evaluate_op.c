@@ -84,8 +84,10 @@ int64_t gb_evaluate_expiry(const struct gb_evaluation *eval, int64_t ttl_ms)
     if (ttl_ms <= 0) {
         return ttl_ms == 0 ? 0 : 1;
     }
-    const int64_t start_ms =
-        eval->call->ttl_start_ms != 0 ? eval->call->ttl_start_ms : eval->time_ms;
+    /* Convert the start only now, because cluster time may have jumped since. */
+    const int64_t start_ms = eval->call->ttl_start_ms != 0
+                                 ? eval->call->ttl_start_ms + eval->node->clock.ahead_ms
+                                 : eval->time_ms;
     return (int64_t)gb_min((uint64_t)(start_ms + ttl_ms), GB_TIME_MS_MAX);
 }
 

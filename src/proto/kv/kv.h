@@ -149,7 +149,7 @@ struct gb_kv_request {
     bool ends_with_term;
     uint64_t known_version; /* a stale read waits until the node has applied this version */
     uint32_t timeout_ms;
-    /* With leader_only, the cluster time from which TTLs count. 0: that of the evaluation. */
+    /* With leader_only, the node's monotonic time from which TTLs count. 0: the evaluation's. */
     int64_t ttl_start_ms;
 
     /* A write with a client id is applied only once. A retry with the same client id, slot and

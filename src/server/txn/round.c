@@ -254,6 +254,10 @@ static int upload(const struct gb_txn_key *key, struct gb_txn *txn)
 
 int gb_round_commit(struct gb_round *round, struct gb_txn *txn)
 {
+    const struct gb_replica replica = gb_txn_replica(txn);
+    if (replica.offset_ms != round->offset_ms) {
+        return GOBLIN_CHANGED; /* the members' expiries refer to a clock that has since stepped */
+    }
     const size_t max = round->size.keys;
     if (round->long_put != NULL || max == 0) {
         return round->long_put != NULL ? upload(round->long_put, txn) : GOBLIN_OK;
@@ -274,9 +278,8 @@ int gb_round_commit(struct gb_round *round, struct gb_txn *txn)
             }
         }
     }
-    const struct gb_replica replica = gb_txn_replica(txn);
     request.op_count = describe_writes(round, ops, replica.now_ms);
-    request.ttl_start_ms = replica.cluster_ms;
+    request.ttl_start_ms = replica.steady_ms;
     request.leader_only = request.op_count > 0;
     request.ends_with_term = true;
     GB_ASSERT(request.condition_count <= max && request.op_count <= max);

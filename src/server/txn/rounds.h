@@ -45,6 +45,7 @@ struct gb_round {
         bool is_counted; /* only near the quota, because it takes a lookup of each key */
         struct gb_quota_use growth;
     } quota;
+    int64_t offset_ms;                            /* the replica's, when the round began */
     unsigned members;                             /* whose keys are in the buckets */
     struct gb_txn_key *buckets[GB_ROUND_BUCKETS]; /* each key as its last member has left it */
     struct gb_txn_key *long_put; /* the only key, if its value needs an upload; or NULL */

@@ -89,6 +89,24 @@ static void ttl__ignores_wall_clocks_that_step(void **state)
     expect_life(scene, scene->follower, until_ms, LATE_MS);
 }
 
+/* Cluster time may jump while no key has an expiry, and so while the first one is on its way. */
+static void ttl__with_a_start_outlives_a_jump_of_cluster_time(void **state)
+{
+    struct scene *scene = *state;
+    const int64_t until_ms = world_real_ms(scene->world) + TTL_MS;
+    const int64_t start_ms = scene->leader->node->now_ms;
+    for (unsigned i = 0; i < 3; i++) {
+        scene->world->machines[i].wall_ahead_ms = HOUR_MS;
+    }
+    pass_time(scene, 2 * WORLD_ELECTION_MS);
+    const struct gb_kv_op op = {
+        .kind = GB_KV_PUT, .options = GB_KV_SET_TTL, .key = KEY, .value = NEW, .ttl_ms = TTL_MS};
+    const struct gb_kv_request request = {
+        .ops = &op, .op_count = 1, .leader_only = true, .ttl_start_ms = start_ms};
+    (void)expect_ok(scene, begin(scene, scene->leader, request));
+    expect_life(scene, scene->leader, until_ms, WORLD_ELECTION_MS);
+}
+
 static void ttl__runs_on_while_all_nodes_are_down(void **state)
 {
     struct scene *scene = *state;
@@ -220,6 +238,7 @@ int main(void)
         TEST(ttl__starts_with_its_request_not_with_its_entry, of_three),
         TEST(ttl__is_whole_as_a_new_leaders_first_write_after_idle_hours, of_three),
         TEST(ttl__ignores_wall_clocks_that_step, of_three),
+        TEST(ttl__with_a_start_outlives_a_jump_of_cluster_time, of_three),
         TEST(ttl__runs_on_while_all_nodes_are_down, of_three),
         TEST(ttl__outlives_a_clock_that_jumps_ahead_while_all_are_down, of_three),
         TEST(ttl__outlives_steps_without_a_quorum_and_the_restarts_after_them, of_three),

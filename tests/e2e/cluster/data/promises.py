@@ -1,17 +1,20 @@
 """Edits, clocks and forgetful nodes: promises.py GOBLIN SCRATCH WRONG_CLOCK_LIBRARY"""
 import json
 import os
+import pathlib
 import re
 import shutil
 import signal
 import subprocess
 import sys
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
 from nodes import (STEADY, Memcache, Node, Program, expect, free_ports, make_leader, settle,
                    start_steady, until)
 from observe import await_line, default_log_level, metric
+from resp import Client
 
 YEAR_S = 365 * 86400
 program, work, wrong_clock = Program(sys.argv[1]), sys.argv[2], sys.argv[3]
@@ -192,6 +195,25 @@ def a_corrected_clock_gives_right_times():
     assert abs(int(re.search(r'"expires_ms": *(\d+)', stat)[1]) - shown_ms) < 2000, stat
 
 
+def a_step_of_the_clock_during_a_script_keeps_its_ttl():
+    node = Node(program, 1, f'{work}/stepped').configure(ports, 'redis', election_timeout=STEADY)
+    node.init('--member', f'1={node.at("peer-listen")}', '--size', '128M')
+    step = pathlib.Path(work, 'step')
+    node.start(environment={**clock(3600), 'WRONG_CLOCK_FILE': str(step)})
+    settle([node])
+    redis = Client(node.ports['redis'])
+    script = "redis.call('set', KEYS[1], 1, 'ex', 1000) for _ = 1, 2e7 do end"
+    began = time.monotonic()
+    expect(redis('EVAL', script, 1, 'earlier'), None)
+    seconds = time.monotonic() - began
+    for change in step.touch, step.unlink:
+        (timer := threading.Timer(seconds / 4, change)).start()
+        expect(redis('EVAL', script, 1, 'lock'), None)
+        timer.join()
+        until('the shown TTL', lambda: 800 < redis('TTL', 'lock') <= 1000)
+    node.end(signal.SIGTERM)
+
+
 def main():
     nodes, words = found('node', 3, STEADY)
     start_steady(nodes, lambda node: clock(YEAR_S if node.id == 3 else 0))
@@ -213,6 +235,7 @@ def main():
     a_frozen_peer_is_logged(leader, next(node for node in nodes if node is not leader))
     a_removed_node_of_an_earlier_cluster_harms_nobody(nodes, words)
     a_corrected_clock_gives_right_times()
+    a_step_of_the_clock_during_a_script_keeps_its_ttl()
 
 
 main()

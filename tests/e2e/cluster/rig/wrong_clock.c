@@ -1,4 +1,8 @@
-/* Preloaded into a node, puts its wall clock WRONG_CLOCK_S seconds ahead. */
+/* Preloaded into a node, puts its wall clock WRONG_CLOCK_S seconds ahead. If WRONG_CLOCK_FILE names
+ * a file, it does so only while that exists. */
+#include <errno.h>
+#include <fcntl.h>
+#include <stdbool.h>
 #include <stdlib.h>
 #include <sys/syscall.h>
 #include <time.h>
@@ -7,8 +11,14 @@
 int clock_gettime(clockid_t clock_id, struct timespec *tp)
 {
     const char *ahead_s = getenv("WRONG_CLOCK_S");
+    const char *file = getenv("WRONG_CLOCK_FILE");
+    const int error = errno;
+    const bool is_wrong = ahead_s != NULL &&
+                          (clock_id == CLOCK_REALTIME || clock_id == CLOCK_REALTIME_COARSE) &&
+                          (file == NULL || syscall(SYS_faccessat, AT_FDCWD, file, F_OK) == 0);
+    errno = error;
     long rc = syscall(SYS_clock_gettime, clock_id, tp);
-    if (ahead_s != NULL && (clock_id == CLOCK_REALTIME || clock_id == CLOCK_REALTIME_COARSE)) {
+    if (is_wrong) {
         tp->tv_sec += strtol(ahead_s, NULL, 10);
     }
     return (int)rc;
