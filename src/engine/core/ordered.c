@@ -119,7 +119,8 @@ static void free_dropped_tree(struct goblin *store)
     if (gb_ordered_bytes(ordered) == 0) {
         return;
     }
-    ordered->failed_count = gb_catalog_count(store);
+    /* The tree still has the keys that were deleted after the drop. */
+    ordered->failed_count = gb_max(gb_catalog_count(store), gb_ordered_count(ordered));
     ordered->failed_bytes = gb_budget_remaining_bytes(store);
     gb_store_log(store, GOBLIN_LOG_WARN,
                  "memory of %llu bytes is too small to keep %llu keys in order: scans are slow "
@@ -246,8 +247,9 @@ void gb_ordered_maintain(struct goblin *store)
 
 void gb_ordered_abandon(struct goblin *store)
 {
-    if (change_state(&store->ordered, GB_ORDERED_COMPLETE, GB_ORDERED_DROPPED) ||
-        change_state(&store->ordered, GB_ORDERED_BUILDING, GB_ORDERED_DROPPED)) {
+    /* In this order, because the build may complete between the two. */
+    if (change_state(&store->ordered, GB_ORDERED_BUILDING, GB_ORDERED_DROPPED) ||
+        change_state(&store->ordered, GB_ORDERED_COMPLETE, GB_ORDERED_DROPPED)) {
         gb_store_wake(store, GB_MAINTENANCE);
     }
 }

@@ -36,8 +36,10 @@ struct gb_cursor *gb_lane_acquire_cursor(struct gb_lane *lane, uint32_t bytes, b
         return gb_residency_acquire(lane->store, &lane->cursor, bytes, true);
     }
     gb_lane_stall_begin(lane);
+    /* Another thread may free the ordered set between the two attempts. */
+    const bool had_ordered = gb_ordered_bytes(&lane->store->ordered) > 0;
     struct gb_cursor *cursor = gb_residency_acquire(lane->store, &lane->cursor, bytes, false);
-    if (cursor == NULL && gb_ordered_drop(lane->store)) {
+    if (cursor == NULL && (gb_ordered_drop(lane->store) || had_ordered)) {
         cursor = gb_residency_acquire(lane->store, &lane->cursor, bytes, false);
     }
     gb_lane_stall_end(lane);

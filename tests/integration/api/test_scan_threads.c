@@ -337,10 +337,30 @@ static void ordered__is_not_dropped_for_a_reader_that_fits(void **state)
     assert_int_equal(gb_fixture_stats(fixture).ordered_keys, 1);
 }
 
+/* The test's lock delays the maintenance thread, which frees a dropped set. */
+static void ordered__returns_after_deletes_that_follow_its_drop(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    gb_fixture_open(fixture);
+    for (uint64_t i = 0; i < 100; i++) {
+        assert_int_equal(gb_fixture_put(fixture, i, 50, i), GOBLIN_OK);
+    }
+    assert_int_equal(goblin_sort_keys(fixture->store), GOBLIN_OK);
+    assert_int_equal(pthread_mutex_lock(&fixture->store->ordered.building), 0);
+    gb_ordered_abandon(fixture->store);
+    for (uint64_t i = 1; i < 100; i++) {
+        struct gb_key text;
+        assert_int_equal(goblin_delete(fixture->store, gb_key_at(&text, i), NULL), GOBLIN_OK);
+    }
+    assert_int_equal(pthread_mutex_unlock(&fixture->store->ordered.building), 0);
+    assert_int_equal(goblin_sort_keys(fixture->store), GOBLIN_OK);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_BOTH_PATHS(ordered__is_not_dropped_for_a_reader_that_fits),
+        GB_ON_BOTH_PATHS(ordered__returns_after_deletes_that_follow_its_drop),
         GB_ON_BOTH_PATHS(scan__sees_every_key_that_stays),
         GB_WITH_PACKED_INDEX(scan__sees_every_key_that_stays),
         GB_ON_BOTH_PATHS(scan__sees_every_key_that_stays_if_kept_from_open),
