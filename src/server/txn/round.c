@@ -255,8 +255,8 @@ static int upload(const struct gb_txn_key *key, struct gb_txn *txn)
 int gb_round_commit(struct gb_round *round, struct gb_txn *txn)
 {
     const struct gb_replica replica = gb_txn_replica(txn);
-    if (replica.offset_ms != round->offset_ms) {
-        return GOBLIN_CHANGED; /* the members' expiries refer to a clock that has since stepped */
+    if (replica.offset_ms != round->start.offset_ms) {
+        return GOBLIN_CHANGED; /* the expiries that were read since then refer to another clock */
     }
     const size_t max = round->size.keys;
     if (round->long_put != NULL || max == 0) {
@@ -278,7 +278,7 @@ int gb_round_commit(struct gb_round *round, struct gb_txn *txn)
             }
         }
     }
-    request.op_count = describe_writes(round, ops, replica.now_ms);
+    request.op_count = describe_writes(round, ops, gb_round_time_ms(round, replica.steady_ms));
     request.ttl_start_ms = replica.steady_ms;
     request.leader_only = request.op_count > 0;
     request.ends_with_term = true;

@@ -167,7 +167,7 @@ static void run_round(struct gb_rounds *rounds, struct gb_txn *txn)
     if (!gb_key_filter_is_empty(&contended)) {
         hold_writes(txn->loop, &contended);
     }
-    *round = (struct gb_round){.offset_ms = gb_txn_replica(txn).offset_ms};
+    *round = (struct gb_round){.start = gb_txn_replica(txn)};
     for (unsigned count = 1, max = UINT_MAX; txn != NULL; count++) {
         max = (unsigned)gb_min(max, limit_of(txn));
         TAILQ_INSERT_TAIL(&members, txn, node.link);

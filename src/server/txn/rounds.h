@@ -45,8 +45,8 @@ struct gb_round {
         bool is_counted; /* only near the quota, because it takes a lookup of each key */
         struct gb_quota_use growth;
     } quota;
-    int64_t offset_ms;                            /* the replica's, when the round began */
-    unsigned members;                             /* whose keys are in the buckets */
+    struct gb_replica start; /* the round's clock continues from here, whatever steps follow */
+    unsigned members;        /* whose keys are in the buckets */
     struct gb_txn_key *buckets[GB_ROUND_BUCKETS]; /* each key as its last member has left it */
     struct gb_txn_key *long_put; /* the only key, if its value needs an upload; or NULL */
 };
@@ -54,6 +54,11 @@ struct gb_round {
 static inline bool gb_round_is_empty(const struct gb_round *round)
 {
     return round->members == 0;
+}
+
+static inline int64_t gb_round_time_ms(const struct gb_round *round, int64_t steady_ms)
+{
+    return round->start.now_ms + (steady_ms - round->start.steady_ms);
 }
 
 /* Returns the key of that name as the round's members have left it, or NULL. */

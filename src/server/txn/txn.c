@@ -109,7 +109,12 @@ bool gb_txn_resume(struct gb_txn *txn)
 
 int64_t gb_txn_read_clock_ms(const struct gb_txn *txn)
 {
-    return gb_txn_is_on_node(txn) ? gb_txn_replica(txn).now_ms : gb_loop_read_wall_ms(txn->loop);
+    if (!gb_txn_is_on_node(txn)) {
+        return gb_loop_read_wall_ms(txn->loop);
+    }
+    const struct gb_replica replica = gb_txn_replica(txn);
+    return txn->node.round != NULL ? gb_round_time_ms(txn->node.round, replica.steady_ms)
+                                   : replica.now_ms;
 }
 
 int64_t gb_txn_now_ms(struct gb_txn *txn)

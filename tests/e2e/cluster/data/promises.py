@@ -204,9 +204,10 @@ def a_step_of_the_clock_during_a_script_keeps_its_ttl():
     redis = Client(node.ports['redis'])
     script = "redis.call('set', KEYS[1], 1, 'ex', 1000) for _ = 1, 2e7 do end"
     began = time.monotonic()
-    expect(redis('EVAL', script, 1, 'earlier'), None)
+    expect(redis('EVAL', script, 1, 'lock'), None)
     seconds = time.monotonic() - began
-    for change in step.touch, step.unlink:
+    expect(redis('DEL', 'lock'), 1)  # without an expiry, cluster time follows the first step
+    for change in step.touch, step.unlink, step.touch:
         (timer := threading.Timer(seconds / 4, change)).start()
         expect(redis('EVAL', script, 1, 'lock'), None)
         timer.join()
