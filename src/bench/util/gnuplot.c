@@ -8,14 +8,104 @@
 #include <unistd.h>
 
 #include "base/explain.h"
+#include "base/macros.h"
 #include "bench/util/process.h"
 
-static const char preamble[] = "set terminal svg size 900,540 font 'sans,13' background 'white'\n"
-                               "set output '%s.svg'\n"
-                               "set grid linecolor rgb '#dddddd'\n"
-                               "set key below\n"
-                               "set border 3\n"
-                               "set tics nomirror\n";
+static const char preamble[] =
+    "set terminal svg size 900,540 font 'sans,13' background 'white' noenhanced\n"
+    "set output '%s.svg'\n"
+    "set grid linecolor rgb '#dddddd'\n"
+    "set key below Left reverse height 1\n"
+    "set border 3\n"
+    "set tics nomirror\n";
+
+static bool is_goblin(const struct gb_gnuplot_series *series)
+{
+    return gb_has_prefix(series->name, "goblin");
+}
+
+/* Returns the series "goblin", or else the first of Goblin's, or NULL. */
+static const struct gb_gnuplot_series *find_goblin(const struct gb_gnuplot_legend *legend)
+{
+    const struct gb_gnuplot_series *found = NULL;
+    for (const struct gb_gnuplot_series *at = legend->series; at < legend->series + legend->count;
+         at++) {
+        if (is_goblin(at) && (found == NULL || strcmp(at->name, "goblin") == 0)) {
+            found = at;
+        }
+    }
+    return found;
+}
+
+const char *gb_gnuplot_colours(char text[GB_GNUPLOT_TEXT], const struct gb_gnuplot_legend *legend)
+{
+    static const char *const shades[] = {"8fd175", "00472f", "b5cc18"};
+    static const char *const others[] = {"d55e00", "0072b2", "cc79a7", "e69f00", "56b4e9",
+                                         "7b3294", "8c510a", "b2182b", "000080"};
+    static const char *const greys[] = {"999999", "444444", "c4c4c4"};
+    const struct gb_gnuplot_series *goblin = find_goblin(legend);
+    size_t shade = 0;
+    size_t other = 0;
+    size_t grey = 0;
+    size_t len = 0;
+    text[0] = '\0';
+    for (size_t i = 0; i < legend->count; i++) {
+        const struct gb_gnuplot_series *series = &legend->series[i];
+        const char *colour = "009e73";
+        if (!is_goblin(series)) {
+            colour = series->is_limit ? greys[grey++ % GB_ARRAY_LEN(greys)]
+                                      : others[other++ % GB_ARRAY_LEN(others)];
+        } else if (series != goblin) {
+            colour = shades[shade++ % GB_ARRAY_LEN(shades)];
+        }
+        len += (size_t)snprintf(text + len, GB_GNUPLOT_TEXT - len,
+                                "set linetype %zu linecolor rgb '#%s'\n", i + 1, colour);
+    }
+    return text;
+}
+
+/* Returns the best of the peers, or of the limits, or NULL if none has a figure. */
+static const struct gb_gnuplot_series *find_best(const struct gb_gnuplot_legend *legend,
+                                                 bool is_limit)
+{
+    const struct gb_gnuplot_series *best = NULL;
+    for (const struct gb_gnuplot_series *at = legend->series; at < legend->series + legend->count;
+         at++) {
+        if (!is_goblin(at) && at->is_limit == is_limit && at->figure > 0 &&
+            (best == NULL || (at->figure < best->figure) == legend->is_cost)) {
+            best = at;
+        }
+    }
+    return best;
+}
+
+/* Returns the decimals for three significant digits of a figure from 0.1 on. */
+static int decimals(double figure)
+{
+    return (figure < 100) + (figure < 10) + (figure < 1);
+}
+
+const char *gb_gnuplot_title(char text[GB_GNUPLOT_TEXT], const struct gb_gnuplot_legend *legend)
+{
+    const struct gb_gnuplot_series *goblin = find_goblin(legend);
+    const struct gb_gnuplot_series *peer = find_best(legend, false);
+    peer = peer != NULL ? peer : find_best(legend, true);
+    if (goblin == NULL || goblin->figure <= 0 || peer == NULL) {
+        (void)snprintf(text, GB_GNUPLOT_TEXT, "'%s'", legend->subject);
+    } else {
+        double ratio = goblin->figure / peer->figure;
+        (void)snprintf(text, GB_GNUPLOT_TEXT, "'%s: %s %.*f %s, %.*f times that of %s'",
+                       legend->subject, goblin->name, decimals(goblin->figure), goblin->figure,
+                       legend->unit, ratio < 0.1 ? 3 : 2, ratio, peer->name);
+    }
+    /* A name from a file must not end the string or the line. */
+    for (char *at = text + 1; at[0] != '\0' && at[1] != '\0'; at++) {
+        if (*at == '\'' || *at == '\n') {
+            *at = ' ';
+        }
+    }
+    return text;
+}
 
 __attribute__((format(printf, 3, 0))) static int write_script(const char *directory,
                                                               const char *name, const char *format,

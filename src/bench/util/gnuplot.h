@@ -8,6 +8,29 @@
 #include "bench/util/histogram.h"
 #include "goblin/error.h"
 
+enum { GB_GNUPLOT_SERIES_MAX = 16, GB_GNUPLOT_TEXT = 2048 };
+
+/* The engines or servers in a plot, each with the figure by which the title compares them. */
+struct gb_gnuplot_legend {
+    const char *subject; /* begins the title, as in "Replay" */
+    const char *unit;    /* of the figures */
+    bool is_cost;        /* a lower figure is better */
+    size_t count;
+    struct gb_gnuplot_series {
+        const char *name; /* Goblin's begin with "goblin" */
+        double figure;    /* 0: not measured */
+        bool is_limit;    /* a baseline, or a peer with more resources */
+    } series[GB_GNUPLOT_SERIES_MAX];
+};
+
+/* Returns `text`, with commands that give linetype i + 1 the colour of series i. Goblin is green in
+ * every plot, its other configurations have shades of green, and nothing else does. */
+const char *gb_gnuplot_colours(char text[GB_GNUPLOT_TEXT], const struct gb_gnuplot_legend *legend);
+
+/* Returns `text`, with a quoted title that compares Goblin with the best peer, or with the best
+ * limit if there is no peer. If either side has no figure, the title is only the subject. */
+const char *gb_gnuplot_title(char text[GB_GNUPLOT_TEXT], const struct gb_gnuplot_legend *legend);
+
 /*
  * Writes the script <directory>/<name>.gp and runs it in that directory. The script selects SVG
  * output to <name>.svg and continues with the commands, formatted as by printf. It is kept so that
