@@ -3,6 +3,7 @@
  * plot for the write-only case and one for the read-only cases.
  */
 #include <errno.h>
+#include <math.h>
 #include <stdlib.h>
 
 #include "base/explain.h"
@@ -46,21 +47,47 @@ static void write_data(FILE *out, struct plot *plot)
     }
 }
 
-/* Writes a curve of data column `column` for each series that has points. The p99 curves are
- * dashed. */
-static void write_curves(FILE *out, const struct plot *plot, unsigned column, const char *label)
+/* Writes a curve of data column `column` for each series that has points. The colour shows the
+ * system and the point the read mode. The p99 curves are dashed, and are not in the key. */
+static void write_curves(FILE *out, const struct plot *plot, unsigned column)
 {
-    /* Skip colour 5, a faint yellow. */
-    static const unsigned colours[SERIES] = {1, 2, 3, 4, 6, 6, 7, 8};
+    static const unsigned points[MODES] = {7, 9, 7, 4};
     for (unsigned series = 0; series < SERIES; series++) {
         if (gb_cbench_has(plot->series, series)) {
-            fprintf(out,
-                    " $s%u using 1:%u with linespoints lc %u pt 7 ps 0.5 dt %u title '%s %s %s',",
-                    series, column, colours[series], column == 4 ? 2 : 1,
-                    gb_cbench_system_names[series / MODES], gb_cbench_mode_names[series % MODES],
-                    label);
+            fprintf(out, " $s%u using 1:%u with linespoints lc %u lw 2 pt %u ps 0.7 dt %u", series,
+                    column, series / MODES + 1, points[series % MODES], column == 4 ? 2 : 1);
+            fprintf(out, column == 4 ? " notitle," : " title '%s %s',",
+                    gb_cbench_system_names[series / MODES], gb_cbench_mode_names[series % MODES]);
         }
     }
+}
+
+/* Writes the colours and the title, which compares the highest rates. Of the reads it compares
+ * those that a majority confirms, because etcd has no leases. */
+static void write_heading(FILE *out, const struct plot *plot)
+{
+    char subject[64];
+    char text[GB_GNUPLOT_TEXT];
+    struct gb_gnuplot_legend legend = {
+        .subject = subject, .unit = "a second", .count = GB_CBENCH_SYSTEMS};
+    for (unsigned system = 0; system < GB_CBENCH_SYSTEMS; system++) {
+        struct gb_gnuplot_series *series = &legend.series[system];
+        series->name = gb_cbench_system_names[system];
+        for (size_t i = 0; i < plot->rows->count; i++) {
+            const struct gb_cbench_row *row = &plot->rows->list[i];
+            if (is_point(plot, row, system * MODES + (plot->reads ? GB_CBENCH_QUORUM : 0))) {
+                series->figure = fmax(series->figure, row->qps);
+            }
+        }
+    }
+    bool compares =
+        legend.series[GB_CBENCH_GOBLIN].figure * legend.series[GB_CBENCH_ETCD].figure > 0;
+    const char *reads = compares ? "Peak quorum reads" : "Reads";
+    const char *writes = compares ? "Peak writes" : "Writes";
+    (void)snprintf(subject, sizeof(subject), "%s, %s", plot->reads ? reads : writes,
+                   gb_cbench_topology_names[plot->topology]);
+    fputs(gb_gnuplot_colours(text, &legend), out);
+    fprintf(out, "set multiplot layout 1,2 title %s\n", gb_gnuplot_title(text, &legend));
 }
 
 /* Draws one plot, with throughput on the left and latency on the right. Skips a plot without
@@ -77,15 +104,13 @@ static int draw_plot(const char *directory, struct plot *plot, struct goblin_err
         return gb_explain_fail(error, -ENOMEM, "out of memory");
     }
     write_data(out, plot);
-    fprintf(out,
-            "set multiplot layout 1,2 title 'All %s, %s'\nset grid\nset key below font ',8'\n"
-            "set logscale x 2\nset xrange [0.8:1280]\nset xlabel 'clients'\n"
-            "set ylabel 'requests per second'\nset yrange [0:*]\nplot",
-            label, topology);
-    write_curves(out, plot, 2, "");
-    fprintf(out, "\nset ylabel 'latency, ms'\nset yrange [*:*]\nset logscale y\nplot");
-    write_curves(out, plot, 3, "p50");
-    write_curves(out, plot, 4, "p99");
+    write_heading(out, plot);
+    fprintf(out, "set key font ',11'\nset logscale x 4\nset xrange [0.8:1280]\n"
+                 "set xlabel 'clients'\nset ylabel 'requests per second'\nset yrange [0:*]\nplot");
+    write_curves(out, plot, 2);
+    fprintf(out, "\nset ylabel 'p50 and p99 (dashed), ms'\nset yrange [*:*]\nset logscale y\nplot");
+    write_curves(out, plot, 3);
+    write_curves(out, plot, 4);
     fprintf(out, "\nunset multiplot\n");
     int rc = fclose(out) == 0 ? 0 : gb_explain_fail(error, -ENOMEM, "out of memory");
     (void)snprintf(name, sizeof(name), "cluster_%s_%s", topology, label);

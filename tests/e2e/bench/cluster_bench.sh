@@ -72,8 +72,8 @@ cmp "$work/rows.printed" "$work/cluster.md"
 [ "$(grep -c '^|---' "$work/rows.printed")" -eq 3 ]
 [ -z "$(ls -A "$work/scratch")" ]
 if have gnuplot 'the plots'; then
-    grep -q 'etcd *p99' "$work/cluster_cross-dc_writes.svg"
-    grep -q 'goblin stale p50' "$work/cluster_cross-dc_reads.svg"
+    grep -q 'Peak writes, cross-dc: goblin [0-9.]* a second, [0-9.]* times that of etcd' "$work/cluster_cross-dc_writes.svg"
+    grep -q 'goblin stale' "$work/cluster_cross-dc_reads.svg"
 fi
 /usr/bin/python3 - "$work/rows.json" <<'PYTHON'
 import json
