@@ -1,0 +1,128 @@
+"""Repeats the published benchmarks with goblin-bench, and writes their pages in docs/benchmarks.
+
+    python3 -B scripts/studies measure PAGE [PART...]   measure, keep the results, and write
+    python3 -B scripts/studies write PAGE [PART...]     write from the kept results
+    python3 -B scripts/studies check PAGE [PART...]     fail if a published row or plot is missing
+
+Without a PART, all parts of the page are used.
+"""
+import argparse
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import cluster
+from markdown import Error, find_block, replace_block, table_rows
+from parts import Part, Results, Run
+
+ROOT = Path(__file__).resolve().parents[2]
+PAGES = {"cluster": cluster.PARTS}
+
+
+def install_rocksdb(release: str, libraries: Path) -> None:
+    """Installs a release such as 11.8.1, or 11.8.1=*default for one of its builds."""
+    prefix = libraries / release.partition("=")[0]
+    if not (prefix / "lib/librocksdb.so").exists():
+        if not shutil.which("micromamba"):
+            raise Error("micromamba is needed to install RocksDB from conda-forge")
+        subprocess.run(["micromamba", "create", "-q", "-y", "-p", prefix, "-c", "conda-forge", f"rocksdb={release}"],
+                       check=True)
+
+
+def measure(part: Part, options: argparse.Namespace) -> None:
+    """Replaces the kept results of `part`, but only if all its runs succeed."""
+    libraries = options.results / "rocksdb"
+    for release in part.rocksdb:
+        install_rocksdb(release, libraries)
+    kept, new = options.results / part.name, options.results / f"{part.name}.new"
+    shutil.rmtree(new, ignore_errors=True)
+    scratch = options.scratch or options.results / "scratch"
+    scratch.mkdir(parents=True, exist_ok=True)
+    for seed in range(1, (options.runs or part.runs) + 1):
+        unfinished = new / "unfinished"
+        unfinished.mkdir(parents=True)
+        try:
+            part.measure(Run(unfinished, seed, options.build / "goblin-bench", scratch, libraries, options.flags))
+        except Error as error:
+            raise Error(f"run {seed}: {error}; the results so far are in {new}") from error
+        unfinished.rename(new / f"run-{seed:02}")
+    shutil.rmtree(kept, ignore_errors=True)
+    new.rename(kept)
+
+
+def write(part: Part, page: Path, results: Path) -> None:
+    runs = sorted((results / part.name).glob("run-*"))
+    if not runs:
+        raise Error(f"{results / part.name} has no results; measure first")
+    text = replace_block(page.read_text(encoding="utf-8"), part.name, part.write(Results(runs, page.parent)))
+    page.write_text(text, encoding="utf-8")
+
+
+def check(part: Part, page: Path) -> None:
+    """Requires a table row for each published one, with the original's figures and one more."""
+    text = page.read_text(encoding="utf-8")
+    block = text[find_block(text, part.name)]
+    rows = table_rows(block)
+    missing = []
+    for published in part.published:
+        for row in rows:
+            ours = list(row[1:])
+            if row[0] == published.label and all(cell in ours for cell in published.cells):
+                for cell in published.cells:
+                    ours.remove(cell)
+                if re.search(r"\d", "".join(ours)):
+                    rows.remove(row)
+                    break
+        else:
+            missing.append(" | ".join([published.label, *published.cells]))
+    missing += [name for name in part.plots
+                if f"(study/{name})" not in block or not (page.parent / "study" / name).exists()]
+    if missing:
+        raise Error(f"{page.name} lacks:\n  " + "\n  ".join(missing))
+
+
+def parse_options() -> argparse.Namespace:
+    def absolute(text: str) -> Path:
+        return Path(text).resolve()
+
+    parser = argparse.ArgumentParser("scripts/studies", description=__doc__,
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("action", choices=["measure", "write", "check"])
+    parser.add_argument("page", choices=PAGES)
+    parser.add_argument("parts", nargs="*", help="; ".join(
+        f"{page}: {', '.join(part.name for part in parts)}" for page, parts in PAGES.items()))
+    parser.add_argument("--build", type=absolute, default=ROOT / "build/release", help="default: build/release")
+    parser.add_argument("--results", type=absolute, default=ROOT / "build/studies", help="default: build/studies")
+    parser.add_argument("--scratch", type=absolute, help="on the drive to measure (default: RESULTS/scratch)")
+    parser.add_argument("--docs", type=absolute, default=ROOT / "docs/benchmarks", help="default: docs/benchmarks")
+    parser.add_argument("--runs", type=int, choices=range(1, 100), metavar="N", help="default: set by each part")
+    parser.add_argument("--flags", default="", help="appended to every command, as in --flags='--duration 30'")
+    options = parser.parse_intermixed_args()
+    for name in set(options.parts) - {part.name for part in PAGES[options.page]}:
+        parser.error(f"the page {options.page} has no part {name}")
+    return options
+
+
+def main() -> int:
+    options = parse_options()
+    page = options.docs / f"{options.page}-benchmarks.md"
+    failures = []
+    for part in PAGES[options.page]:
+        if options.parts and part.name not in options.parts:
+            continue
+        try:
+            if options.action == "measure":
+                measure(part, options)
+            if options.action != "check":
+                write(part, page, options.results)
+            check(part, page)
+        except (Error, OSError, subprocess.CalledProcessError) as error:
+            failures.append(f"studies: {part.name}: {error}\n")
+    sys.stderr.writelines(failures)
+    return 1 if failures else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,6 @@
+#!/usr/bin/env bash
+# scripts/studies writes the right tables from results, and refuses a page that lacks a published row.
+# shellcheck source=tests/checks/lib.sh
+. "$(dirname "$0")/lib.sh"
+
+/usr/bin/python3 -B "$house/tests/checks/studies.py"
