@@ -31,6 +31,7 @@ export JOBS FUZZ_SECONDS
 .PHONY: reference test-arm64 need-arm64 overload valkey
 .PHONY: recipes need-recipes test-container need-container
 .PHONY: dist test-host test-debian13 need-dist need-test-host need-test-debian13
+.PHONY: bench-cluster need-studies
 
 COMMON_TARGETS := help-all|build|demo|cluster|test|install|deb|dist|clean
 
@@ -258,6 +259,9 @@ clients: need-clients ## all third-party clients and tools against the server; a
 	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/http/http_tools.sh
 	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/http/http_caches.sh
 
+bench-cluster: need-studies build ## eBay's benchmark with etcd as the peer, and its page; 11 minutes; root
+	/usr/bin/python3 -B scripts/studies measure cluster $(PARTS) $(STUDY_OPTIONS)
+
 reference: need-test ## write the manual's lists of options and metrics from the program
 	@scripts/build dev goblin
 	scripts/reference build/dev/goblin
@@ -294,6 +298,9 @@ clean: ## remove the build outputs
 need-build need-demo need-format need-check need-test-all need-clients need-coverage need-deb \
     need-test-deb need-arm64 need-recipes need-container need-dist need-test-host need-test-debian13:
 	@scripts/bootstrap $(@:need-%=%)
+
+need-studies:
+	@scripts/bootstrap studies
 
 # In CI a skip fails, so the optional tools of the quick tests must be there too.
 need-test:
