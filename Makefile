@@ -14,6 +14,7 @@ ROUNDS ?= 1
 CHAOS_ROUNDS ?= 200
 TRAFFIC_ROUNDS ?= 1000
 OVERLOAD_ROUNDS ?= 60
+ENDURANCE_S ?= 3600
 # SEED if it was given, otherwise a fresh one. Only the long runs use it; the tests have a fixed seed.
 FRESH_SEED := $(strip $(if $(filter command line environment,$(origin SEED)),$(SEED),\
     $(shell od -An -N3 -tu4 /dev/urandom)))
@@ -29,6 +30,7 @@ export JOBS FUZZ_SECONDS
 .PHONY: cache-tests proxy-traffic need-build need-demo need-format need-check need-test need-test-all need-clients
 .PHONY: sanitizer-builds newest oldest s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
 .PHONY: reference test-arm64 need-arm64 overload valkey
+.PHONY: endurance
 .PHONY: recipes need-recipes test-container need-container
 .PHONY: dist test-host test-debian13 need-dist need-test-host need-test-debian13
 .PHONY: bench-cluster need-studies
@@ -230,6 +232,11 @@ overload: need-test ## OVERLOAD_ROUNDS (60) mixes of slow clients and origins in
 	    $(SOAK) bash tests/e2e/overload/overload_distance.sh
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$$(($(OVERLOAD_ROUNDS) / 5 + 1)) \
 	    $(SOAK) bash tests/e2e/overload/overload_cluster.sh
+
+endurance: need-test ## ENDURANCE_S (3600) seconds of mixed load in 256 MiB, with four kills; needs root; SEED=
+	@scripts/build dev goblin
+	GOBLIN=$(CURDIR)/build/dev/goblin \
+	    $(SOAK) bash tests/e2e/overload/overload_endurance.sh --seconds $(ENDURANCE_S)
 
 jitter: need-test-all ## run the tests matching TESTS (all) ROUNDS (1) times, with random thread delays
 	@scripts/build dev
