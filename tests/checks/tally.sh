@@ -57,11 +57,12 @@ cat >"$root/project/CTestTestfile.cmake" <<'END'
 add_test(passes true)
 add_test(midway bash -c "seq 1000; echo '[  ERROR   ] --- 19 is not 20'; seq 1000; exit 1")
 add_test(at_the_end bash -c "seq 1000; echo 'no answer'; exit 1")
+add_test(deep bash -c "echo Traceback; seq 1000; echo 'KeyError: 7'; exit 1")
 END
 run_ctest
-for line in 'FAILED: midway' '19 is not 20' 'FAILED: at_the_end' 'no answer'; do
+for line in 'FAILED: midway' '19 is not 20' 'KeyError: 7' 'FAILED: at_the_end' 'no answer'; do
     refuses "the line '$line'" "$line" "$tally" 0
 done
-passes 'the sum stays last' test "$("$tally" 0 | tail -n 1)" = '1 passed, 2 failed, 0 skipped'
+passes 'the sum stays last' test "$("$tally" 0 | tail -n 1)" = '1 passed, 3 failed, 0 skipped'
 run_ctest -R passes
 passes 'a step that passes later quotes nothing' test "$("$tally" 0 | wc -l)" -eq 2
