@@ -6,7 +6,8 @@
  *
  * Method: An object is spared if its stored access count is above 0, and the move halves that
  * count. So one read earns one more round through the log, and fifteen earn four. A value in
- * extents is halved with its last extent, and the limits below apply at its first.
+ * extents is halved with its last extent, and the limits below apply at its first. A new value can
+ * begin in an old segment, if its lane was idle. That beginning is moved as if it had been read.
  *
  * Each byte that is put earns two bytes of *credit* for moves, up to half of the store. While
  * writers wait, the victims must also free an eighth of their size, after a first stretch that lets
@@ -218,11 +219,29 @@ static bool has_begun_to_move(const struct gb_mover *mover, const struct gb_item
            first.generation > mover->segment->generation;
 }
 
+/* Returns whether the value begins in the victim, but goes on in a segment that is nearer to the
+ * head of the log than to the victim. */
+static bool has_only_old_beginning(const struct gb_mover *mover, const struct gb_item *item)
+{
+    const uint64_t victim = mover->segment->generation;
+    struct gb_extent extent;
+    for (uint32_t at = GB_EXTENTS_HEADER;
+         at < gb_item_side_len(item) && gb_extent_decode(&extent, gb_item_side(item) + at) == 0;
+         at += GB_EXTENT_SIZE) {
+        if (extent.generation != victim) {
+            uint64_t head = atomic_load_explicit(&mover->store->sequence, memory_order_relaxed);
+            return at > GB_EXTENTS_HEADER && extent.generation > victim + (head - victim) / 2;
+        }
+    }
+    return false;
+}
+
 bool gb_sparing_keeps(const struct gb_sparing_limits *limits, const struct gb_mover *mover,
                       const struct gb_item *item)
 {
     unsigned count = gb_heat_stored(atomic_load_explicit(&item->accesses, memory_order_relaxed));
-    unsigned rounds = count > 0 ? 32 - (unsigned)__builtin_clz(count) : 0;
+    unsigned rounds =
+        count > 0 ? 32 - (unsigned)__builtin_clz(count) : has_only_old_beginning(mover, item);
     if (rounds < limits->min_rounds) {
         return false;
     }

@@ -149,24 +149,82 @@ static void cache__keeps_what_is_read(void **state)
     }
 }
 
-static void cache__takes_streams_of_many_segments(void **state)
+#define STREAMS 60u
+
+/* Reads the stream with the GOBLIN_GET_ `flags`. */
+static void expect_stream(struct gb_fixture *fixture, uint64_t number, unsigned flags)
 {
-    struct gb_fixture *fixture = *state;
+    uint64_t total = 0;
+    const struct goblin_request request = {.flags = flags};
+    assert_int_equal(gb_fixture_read(fixture, number, number, &request, &total), GOBLIN_OK);
+    assert_int_equal(total, 3 * GB_MIB + number * 4099);
+}
+
+/* Puts and reads streams of four times the store. Checks all that stay, also after an open. */
+static void take_streams(struct gb_fixture *fixture, unsigned flags)
+{
     open_mode(fixture, GOBLIN_MODE_CACHE, 4);
-    for (uint64_t number = 0; number < 60; number++) {
+    for (uint64_t number = 0; number < STREAMS; number++) {
         size_t size = 3 * GB_MIB + number * 4099;
         assert_int_equal(gb_fixture_stream(fixture, number, size, number, 99991), GOBLIN_OK);
-        gb_fixture_expect(fixture, number, size, number);
+        expect_stream(fixture, number, flags);
         assert_int_equal(gb_fixture_put(fixture, 1000 + number, 1000, number), GOBLIN_OK);
-    }
-    for (uint64_t number = 57; number < 60; number++) {
-        gb_fixture_expect(fixture, number, 3 * GB_MIB + number * 4099, number);
     }
     await_quiet(fixture);
     uint64_t objects = gb_fixture_stats(fixture).objects;
     gb_fixture_reopen(fixture);
     assert_int_equal(gb_fixture_stats(fixture).objects, objects);
-    gb_fixture_expect(fixture, 59, 3 * GB_MIB + UINT64_C(59) * 4099, 59);
+    unsigned kept = 0;
+    for (uint64_t number = 0; number < STREAMS; number++) {
+        if (present(fixture, number)) {
+            expect_stream(fixture, number, GOBLIN_GET_QUIET);
+            kept++;
+        }
+    }
+    assert_in_range(kept, 8, 15);
+}
+
+static void cache__keeps_the_newest_streams_of_many_segments(void **state)
+{
+    take_streams(*state, GOBLIN_GET_QUIET);
+    for (uint64_t number = STREAMS - 6; number < STREAMS; number++) {
+        expect_stream(*state, number, GOBLIN_GET_QUIET);
+    }
+}
+
+/* If all have been read, the limits of sparing decide which are evicted, and not their age. */
+static void cache__moves_streams_of_many_segments(void **state)
+{
+    take_streams(*state, 0);
+}
+
+/* Returns the first number from `from` on whose key is in the lane. */
+static uint64_t number_in_lane(struct gb_fixture *fixture, unsigned lane, uint64_t from)
+{
+    for (uint64_t number = from;; number++) {
+        struct gb_key key;
+        struct goblin_slice slice = gb_key_at(&key, number);
+        if (gb_store_lane(fixture->store, slice.data, slice.len) == &fixture->store->lanes[lane]) {
+            return number;
+        }
+    }
+}
+
+/* A lane that was idle for a whole round begins its next value in the store's oldest segment. */
+static void cache__keeps_a_new_value_of_an_idle_lane(void **state)
+{
+    enum { SIZE = 3 * GB_MIB, OLDER = 20, NEWER = 6 };
+    struct gb_fixture *fixture = *state;
+    open_mode(fixture, GOBLIN_MODE_CACHE, 2);
+    uint64_t number = number_in_lane(fixture, 0, 0);
+    assert_int_equal(gb_fixture_put(fixture, number, 1000, number), GOBLIN_OK);
+    uint64_t lonely = 0;
+    for (unsigned i = 0; i <= OLDER + NEWER; i++) {
+        number = number_in_lane(fixture, i == OLDER ? 0 : 1, number + 1);
+        lonely = i == OLDER ? number : lonely;
+        assert_int_equal(gb_fixture_stream(fixture, number, SIZE, number, 99991), GOBLIN_OK);
+    }
+    gb_fixture_expect(fixture, lonely, SIZE, lonely);
 }
 
 static void cache__never_brings_back_what_was_deleted(void **state)
@@ -345,7 +403,9 @@ int main(void)
         GB_ON_BOTH_PATHS(cache__takes_many_times_its_size),
         GB_ON_BOTH_PATHS(cache__frees_what_is_dead_without_reading_it),
         GB_ON_BOTH_PATHS(cache__keeps_what_is_read),
-        GB_ON_BOTH_PATHS(cache__takes_streams_of_many_segments),
+        GB_ON_BOTH_PATHS(cache__keeps_the_newest_streams_of_many_segments),
+        GB_ON_BOTH_PATHS(cache__moves_streams_of_many_segments),
+        GB_ON_BOTH_PATHS(cache__keeps_a_new_value_of_an_idle_lane),
         GB_ON_BOTH_PATHS(cache__never_brings_back_what_was_deleted),
         GB_ON_BOTH_PATHS(cache__never_brings_back_what_was_deleted_while_it_was_evicted),
         GB_ON_BOTH_PATHS(cache__takes_puts_while_an_evicted_segment_is_read),
