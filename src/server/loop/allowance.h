@@ -19,6 +19,8 @@
 #define GB_ALLOWANCE_LINK_BYTES_PER_US 1250u /* 10 Gbit/s, to tell near peers from distant ones */
 
 enum gb_allowance_limit { GB_ALLOWANCE_BY_PEER, GB_ALLOWANCE_BY_BUDGET };
+/* Where output comes from. An origin is read only as fast as the output is written. */
+enum gb_allowance_source { GB_ALLOWANCE_FROM_SERVER, GB_ALLOWANCE_FROM_ORIGIN };
 
 struct gb_allowance_out {
     const uint64_t *total_bytes; /* the owner's count of what it has written */
@@ -32,6 +34,7 @@ struct gb_allowance_out {
     uint32_t buffer_bytes;     /* the size that the buffer was set to; 0: the kernel chooses it */
     uint32_t low_water_bytes;  /* TCP_NOTSENT_LOWAT, which is set only while the owner waits */
     uint8_t limited;           /* enum gb_allowance_limit, at the last check */
+    uint8_t source;            /* enum gb_allowance_source; the owner may change it */
     bool is_lost;              /* the claim counts in the budget's lost_bytes */
     struct gb_deadline review; /* armed while there is a claim */
 };

@@ -165,7 +165,9 @@ static struct queue check(struct gb_allowance *socket, uint64_t len)
     struct gb_tcp_state tcp;
     const uint64_t queued = measure_queue(socket); /* first, as the window moves with the queue */
     const bool is_tcp = gb_tcp_state_read(&tcp, socket->fd);
-    const uint64_t recent = gb_max(out->recent_bytes, delivered_since_review(out));
+    const uint64_t recent = out->source == GB_ALLOWANCE_FROM_SERVER
+                                ? gb_max(out->recent_bytes, delivered_since_review(out))
+                                : 0;
     const uint64_t flight = is_tcp ? beyond(queued, tcp.unsent_bytes) : 0;
     const uint64_t congestion = gb_max(tcp.congestion_bytes, flight);
     /* A unix socket has neither: its queue is the peer's buffer. */
@@ -174,7 +176,8 @@ static struct queue check(struct gb_allowance *socket, uint64_t len)
     const uint64_t needed =
         gb_min(beyond(2 * (queued + len), socket->min_bytes), GB_ALLOWANCE_MAX_BYTES);
     const uint64_t moving = gb_min(needed, gb_min(window, 2 * congestion + BATCH_BYTES));
-    /* More than the peer has taken lately would hide its progress from the timeouts. */
+    /* More than the peer has taken lately would hide its progress from the timeouts. An origin's
+     * timeout would expire even so, if the peer slows down: the origin sees only the writes. */
     const uint64_t standing = gb_min(needed - moving, BATCH_BYTES + recent);
     resize_claim(socket, (struct gb_socket_claim){(uint32_t)standing, (uint32_t)moving}, queued);
     const bool has_enough = is_tcp && gb_socket_claim_bytes(out->claim) >= moving;

@@ -322,6 +322,22 @@ def an_origin_sees_the_pace_of_a_viewer_behind_the_spool():
         assert await_quiet_origin(site) - before > 0.7 * MIB
 
 
+def an_origin_sees_the_pace_of_a_viewer_that_slows_down():
+    """Output that was queued during a fast start would hide the viewer's later progress from the origin."""
+    with serving(2048, kind=Proxy) as site:
+        http, size = site.protocols()[0], 32 * CONTENT_BYTES
+        for behaviour, fields in ("eager-private", {}), ("eager", {"range": "bytes=0-"}):
+            viewer = Client(http, [http.head("GET", f"bucket/{behaviour}/{size}/video", fields)], size, narrow=False)
+            viewer.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 17)
+            site.stack.callback(viewer.close)
+            read_up_to(viewer, 12 * MIB)
+            await_quiet_origin(site)
+            unsent = max(int(row[4].partition(":")[0], 16) for row in sockets_of(http.port))
+            print(f"    {unsent // 1024} KiB of an {behaviour} response wait in the server's socket")
+            assert 0 < unsent < MIB // 2
+            viewer.close()
+
+
 def a_pause_leaves_no_origin_retransmitting():
     """Its timer would double throughout the pause, and the viewer would then wait for it."""
     with viewer_paused_at(TURN_BYTES - MIB // 4, "eager-then-slow-private") as (site, _):
@@ -388,6 +404,7 @@ CASES = [a_short_transfer_takes_one_round_trip, a_tight_container_lends_its_unus
          a_pool_that_was_busy_slows_nobody, a_pool_that_has_rested_loses_no_packets, a_distant_origin_sends_at_full_speed,
          paused_relays_slow_no_miss, paused_relays_slow_no_relay, paused_runs_slow_no_miss,
          a_paused_viewer_gets_all_that_came_before_a_cut, an_origin_sees_the_pace_of_a_viewer_behind_the_spool,
+         an_origin_sees_the_pace_of_a_viewer_that_slows_down,
          a_pause_leaves_no_origin_retransmitting, paused_runs_evict_no_unread_pages, paused_relays_leave_a_miss_its_buffer,
          relays_continue_after_their_windows_went_back, vanished_clients_slow_nobody]
 

@@ -90,10 +90,18 @@ ssize_t gb_http_origin_relay(struct gb_http_conn *conn, struct gb_origin_followe
     return GB_ORIGIN_END;
 }
 
+void gb_http_origin_note_source(struct gb_http_conn *conn)
+{
+    gb_conn_set_source(conn->socket, conn->request.origin->follower != NULL
+                                         ? GB_ALLOWANCE_FROM_ORIGIN
+                                         : GB_ALLOWANCE_FROM_SERVER);
+}
+
 /* Writes as much of the body as possible. Returns true when the body is complete. */
 static bool produce_body(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
+    gb_http_origin_note_source(conn);
     if (origin->relay.source == GB_HTTP_RELAY_STORE) {
         return gb_http_body_produce(conn);
     }

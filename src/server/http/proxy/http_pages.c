@@ -358,6 +358,7 @@ static bool produce_body(struct gb_http_conn *conn)
 {
     struct gb_http_pages *pages = conn->request.origin->pages;
     GB_ASSERT(pages->state == STATE_SENDING || pages->state == STATE_SENDING_STORED);
+    gb_http_origin_note_source(conn);
     while (pages->rest.first < pages->rest.end && !gb_conn_is_closed(conn->socket) &&
            send_next(pages)) {
     }
