@@ -34,7 +34,8 @@
 /* Watches leave this much of a pool that is not small: the longest request, and read buffers. */
 #define WRITER_BYTES (4 * GB_MIB + 256 * GB_KIB)
 
-#define ADMIN_OVERDRAFT 4u /* keeps the metrics reachable where listeners have no reserves */
+/* Scrapes and health checks overlap. They get this reserve, or an overdraft where none exist. */
+#define ADMIN_CONNECTIONS 4u
 
 static void default_bytes(uint64_t *value, uint64_t fallback)
 {
@@ -94,19 +95,23 @@ void gb_limits_init(struct gb_limits *limits, const struct gb_limits_options *op
     };
 }
 
-/* All reserves together are at most a quarter of the connection slots and an eighth of the
- * bytes. */
+/* All reserves together are at most a quarter of the connection slots and, but for the admin
+ * listener's minimum, an eighth of the bytes. */
 void gb_limits_add_listener(struct gb_limits *limits, unsigned listener, bool is_admin)
 {
     const struct gb_limits_options *set = &limits->set;
     GB_ASSERT(listener < GB_LIMITS_LISTENERS_MAX);
     limits->listeners = (unsigned)gb_max(limits->listeners, listener + 1);
-    limits->overdrafts[listener] = is_admin && set->connections_guaranteed ? ADMIN_OVERDRAFT : 0;
+    limits->overdrafts[listener] = is_admin && set->connections_guaranteed ? ADMIN_CONNECTIONS : 0;
+    limits->is_admin[listener] = is_admin;
     if (limits->listeners > 1 && !set->connections_guaranteed) {
         uint64_t affordable = gb_max(
             gb_limits_share(limits, GB_SHARE_RESERVES) / RESERVE_BYTES / limits->listeners, 1);
         uint64_t slots = set->connections / 4 / limits->listeners;
-        limits->reserve = (unsigned)gb_min(gb_min(affordable, slots), RESERVE_MAX);
+        for (unsigned i = 0; i < limits->listeners; i++) {
+            uint64_t wanted = gb_max(affordable, limits->is_admin[i] ? ADMIN_CONNECTIONS : 0);
+            limits->reserves[i] = (unsigned char)gb_min(gb_min(wanted, slots), RESERVE_MAX);
+        }
         limits->sockets.slots = (unsigned)gb_min(set->socket_slots, gb_limits_shared_slots(limits));
     }
 }
@@ -248,14 +253,18 @@ bool gb_limits_is_at_peak(const struct gb_limits *limits, uint64_t bytes)
 
 unsigned gb_limits_shared_slots(const struct gb_limits *limits)
 {
-    return limits->set.connections - limits->listeners * limits->reserve;
+    unsigned slots = limits->set.connections;
+    for (unsigned i = 0; i < limits->listeners; i++) {
+        slots -= limits->reserves[i];
+    }
+    return slots;
 }
 
 static unsigned unused_reserve(const struct gb_limits *limits, unsigned listener)
 {
     unsigned count =
         atomic_load_explicit(&limits->listener_connections[listener], memory_order_relaxed);
-    return count < limits->reserve ? limits->reserve - count : 0;
+    return count < limits->reserves[listener] ? limits->reserves[listener] - count : 0;
 }
 
 enum gb_limits_level gb_limits_connection_level(const struct gb_limits *limits, unsigned listener)
@@ -268,8 +277,9 @@ enum gb_limits_level gb_limits_request_level(const struct gb_limits *limits, uns
 {
     unsigned count =
         atomic_load_explicit(&limits->listener_connections[listener], memory_order_relaxed);
-    return count <= limits->reserve + limits->overdrafts[listener] ? GB_LIMITS_LEVEL_RESERVE
-                                                                   : GB_LIMITS_LEVEL_REQUEST;
+    return count <= (unsigned)limits->reserves[listener] + limits->overdrafts[listener]
+               ? GB_LIMITS_LEVEL_RESERVE
+               : GB_LIMITS_LEVEL_REQUEST;
 }
 
 /* Returns the limit on the total number of connections that applies when this listener adds one. A

@@ -124,9 +124,11 @@ struct gb_limits {
     _Atomic unsigned connections;
     _Atomic unsigned watching; /* those of them that have a watch */
     _Atomic unsigned listener_connections[GB_LIMITS_LISTENERS_MAX]; /* the others */
-    unsigned listeners; /* `listeners` and `reserve` are constant once the loops run */
-    unsigned reserve;   /* connections guaranteed to each listener */
-    /* By how many connections each listener may exceed the limit; also constant. */
+    /* This and the next three are constant once the loops run. */
+    unsigned listeners;
+    bool is_admin[GB_LIMITS_LISTENERS_MAX];
+    unsigned char reserves[GB_LIMITS_LISTENERS_MAX]; /* the connections guaranteed to each */
+    /* By how many connections each listener may exceed the limit. */
     unsigned char overdrafts[GB_LIMITS_LISTENERS_MAX];
     /* Connections that are open only for their refusal. */
     _Atomic unsigned refusals;

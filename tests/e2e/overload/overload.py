@@ -247,7 +247,10 @@ def waits_for_memory(site, client):
 def check_service(site, has_only_misses):
     """Any crowd leaves the admin port alone, and misses also leave memory for hits."""
     admin = Http(site.process.ports["admin"])
-    assert request(admin, [admin.get("healthz")]) == "served", "no health check"
+    with contextlib.closing(Client(admin, [admin.get("healthz")], pace=(10, STILL), narrow=False)) as probe:
+        probe.step()
+        assert site.metric("connections") >= 1  # a scraper that overlaps with the health check
+        assert probe.finish() == "served", "no health check"
     for protocol in site.protocols():
         client = Client(protocol, [protocol.get(site.small)], 1000, narrow=False)
         site.stack.callback(client.close)
