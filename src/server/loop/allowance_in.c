@@ -267,7 +267,9 @@ static void on_review(struct gb_deadline *deadline)
         gb_socket_budget_idle_input(&socket->loop->limits->sockets, present);
     const uint64_t waiting = in->can_offload && in->peak_bytes == 0 ? count_unread(socket) : 0;
     if (waiting > 0) {
-        wanted.moving_bytes = 0;
+        /* A large buffer announces its free space too rarely for the origin's timeout. */
+        wanted = (struct gb_socket_claim){
+            (uint32_t)gb_min(wanted.standing_bytes, excess(socket, GB_SOCKET_FIRST_BYTES, 0)), 0};
     } else if (in->is_relayed && wanted.moving_bytes > 0 && count_unread(socket) == 0) {
         /* A quiet relay may have inherited its window from another response. */
         wanted.moving_bytes = (uint32_t)gb_min(

@@ -25,6 +25,7 @@ FIRST_FLIGHT_BYTES = 10 * 1448
 SLACK_TRIPS = 3  # the receiver's window also has to grow
 SO_RCVBUFFORCE = 33
 FAR = far(100)
+LOCAL, PEER = 1, 2  # columns of /proc/net/tcp
 
 
 class Server(Deployment):
@@ -227,9 +228,9 @@ def a_distant_origin_sends_at_full_speed():
         expect_slow_start(site.origin_port, CONTENT_BYTES, "a miss")
 
 
-def sockets_of(port):
+def sockets_of(port, end=LOCAL):
     rows = map(str.split, pathlib.Path("/proc/net/tcp").read_text().splitlines()[1:])
-    return [row for row in rows if row[1].endswith(f":{port:04X}")]
+    return [row for row in rows if row[end].endswith(f":{port:04X}")]
 
 
 def pause_in_response(site, http, key):
@@ -323,7 +324,7 @@ def an_origin_sees_the_pace_of_a_viewer_behind_the_spool():
 
 
 def an_origin_sees_the_pace_of_a_viewer_that_slows_down():
-    """Output that was queued during a fast start would hide the viewer's later progress from the origin."""
+    """Sockets that stay full after a fast start would hide the viewer's later progress from the origin."""
     with serving(2048, kind=Proxy) as site:
         http, size = site.protocols()[0], 32 * CONTENT_BYTES
         for behaviour, fields in ("eager-private", {}), ("eager", {"range": "bytes=0-"}):
@@ -333,8 +334,9 @@ def an_origin_sees_the_pace_of_a_viewer_that_slows_down():
             read_up_to(viewer, 12 * MIB)
             await_quiet_origin(site)
             unsent = max(int(row[4].partition(":")[0], 16) for row in sockets_of(http.port))
-            print(f"    {unsent // 1024} KiB of an {behaviour} response wait in the server's socket")
-            assert 0 < unsent < MIB // 2
+            unread = max(int(row[4].partition(":")[2], 16) for row in sockets_of(site.origin_port, PEER))
+            print(f"    an {behaviour} response has {unsent // 1024} KiB unsent and {unread // 1024} KiB unread")
+            assert 0 < unsent < MIB // 2 and 0 < unread < MIB // 2
             viewer.close()
 
 

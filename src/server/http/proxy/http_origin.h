@@ -150,8 +150,6 @@ enum gb_http_outcome gb_http_origin_respond_object(struct gb_http_conn *conn);
  * -EPIPE if the body ends before `end`, or a negative result of gb_origin_read. */
 ssize_t gb_http_origin_relay(struct gb_http_conn *conn, struct gb_origin_follower *follower,
                              uint64_t *at, uint64_t end);
-/* Tells the client's connection whether its pace may set that of a transfer from the origin. */
-void gb_http_origin_note_source(struct gb_http_conn *conn);
 /* Responds with 502, 503 or 504 for a follower whose fill has failed. */
 enum gb_http_outcome gb_http_origin_respond_failure(struct gb_http_conn *conn);
 
