@@ -40,7 +40,6 @@
 #include "server/conn/conn_download.h"
 #include "server/conn/conn_send.h"
 #include "server/loop/account.h"
-#include "server/loop/allowance.h"
 #include "server/loop/loop.h"
 
 struct gb_conn;
@@ -270,8 +269,6 @@ size_t gb_conn_write_file(struct gb_conn *conn, int file, uint64_t offset, size_
 bool gb_conn_is_short_of_memory(const struct gb_conn *conn);
 /* Returns true if the socket is full or closed, so that a write would accept nothing. */
 bool gb_conn_is_blocked(const struct gb_conn *conn);
-/* Says where the output comes from, until the next call. */
-void gb_conn_set_source(struct gb_conn *conn, enum gb_allowance_source source);
 /* Returns a counter that grows by the bytes that reach the peer. Costs a system call. */
 int64_t gb_conn_delivered(const struct gb_conn *conn);
 

@@ -31,6 +31,11 @@
 #define TURN_BYTES  GB_MIB
 #define AHEAD_BYTES (3 * GB_MIB) /* what a request at full speed reads ahead */
 
+void gb_download_set_source(struct gb_conn *conn, enum gb_allowance_source source)
+{
+    conn->socket.out.source = (uint8_t)source;
+}
+
 void gb_download_prepare(struct goblin_request *request, bool continues)
 {
     request->ahead = GB_LOOP_READ_AHEAD;

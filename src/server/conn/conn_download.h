@@ -11,6 +11,7 @@
 
 #include <goblin/reader.h>
 
+#include "server/loop/allowance.h"
 #include "server/util/wheel.h"
 
 struct gb_conn;
@@ -37,6 +38,9 @@ struct gb_download {
     int64_t timer_delivered;   /* gb_conn_delivered when it last fired; INT64_MIN: it has not */
     uint64_t waited_bytes_out; /* the output when the socket was last full */
 };
+
+/* Says where the connection's output comes from, until the next call. */
+void gb_download_set_source(struct gb_conn *conn, enum gb_allowance_source source);
 
 /* Completes a request before it is submitted. `continues`: the response has had an earlier read. */
 void gb_download_prepare(struct goblin_request *request, bool continues);

@@ -453,11 +453,6 @@ void gb_conn_flush(struct gb_conn *conn)
 
 /* ---- writing without a copy ---------------------------------------------------------------- */
 
-void gb_conn_set_source(struct gb_conn *conn, enum gb_allowance_source source)
-{
-    conn->socket.out.source = (uint8_t)source;
-}
-
 bool gb_conn_is_blocked(const struct gb_conn *conn)
 {
     return conn->closed || conn->blocked;

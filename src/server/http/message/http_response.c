@@ -92,7 +92,7 @@ struct gb_http_response *gb_http_response_produced(struct gb_http_conn *conn, ui
     memset(response, 0, offsetof(struct gb_http_response, date_s));
     response->length = length;
     response->produce = produce;
-    gb_conn_set_source(conn->socket, GB_ALLOWANCE_FROM_SERVER);
+    gb_download_set_source(conn->socket, GB_ALLOWANCE_FROM_SERVER);
     return response;
 }
 

@@ -359,8 +359,8 @@ static bool produce_body(struct gb_http_conn *conn)
     struct gb_http_pages *pages = conn->request.origin->pages;
     GB_ASSERT(pages->state == STATE_SENDING || pages->state == STATE_SENDING_STORED);
     const bool has_runs = conn->request.origin->follower != NULL || pages->streams.count > 0;
-    gb_conn_set_source(conn->socket,
-                       has_runs ? GB_ALLOWANCE_FROM_ORIGIN : GB_ALLOWANCE_FROM_SERVER);
+    gb_download_set_source(conn->socket,
+                           has_runs ? GB_ALLOWANCE_FROM_ORIGIN : GB_ALLOWANCE_FROM_SERVER);
     while (pages->rest.first < pages->rest.end && !gb_conn_is_closed(conn->socket) &&
            send_next(pages)) {
     }
