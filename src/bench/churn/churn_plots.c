@@ -67,45 +67,70 @@ static int write_cdf_data(const struct gb_churn_report *report, struct goblin_er
     return gb_report_finish(report->options->out, file, "churn_cdf.dat", error);
 }
 
+/* The colours and the title of both plots, as gnuplot text. */
+struct heading {
+    char colours[GB_GNUPLOT_TEXT];
+    char title[GB_GNUPLOT_TEXT];
+};
+
+static void make_heading(const struct gb_churn_report *report, struct heading *heading)
+{
+    struct gb_gnuplot_legend legend = {.subject = "p99 of disk reads during overwrites",
+                                       .unit = "ms",
+                                       .is_cost = true,
+                                       .count = gb_min(report->count, GB_GNUPLOT_SERIES_MAX)};
+    for (size_t i = 0; i < legend.count; i++) {
+        legend.series[i].name = report->results[i].name;
+        legend.series[i].figure = report->results[i].reads[GB_CHURN_BUSY].p99_us / 1e3;
+    }
+    (void)gb_gnuplot_colours(heading->colours, &legend);
+    (void)gb_gnuplot_title(heading->title, &legend);
+}
+
 /* Draws read latency above write rate, on the same time axis. The phases need no marks, because the
  * write rate shows them. */
-static int draw_time(const struct gb_churn_report *report, struct goblin_error *error)
+static int draw_time(const struct gb_churn_report *report, const struct heading *heading,
+                     struct goblin_error *error)
 {
     unsigned last = (unsigned)report->count - 1;
     return gb_gnuplot_draw(
         report->options->out, "churn_time", error,
-        "set multiplot layout 2,1\nset lmargin 12\n"
-        "set key above\n"
-        "set logscale y\nset format y '%%g'\nset ylabel 'read p99 of a second, ms'\n"
+        "%sset multiplot layout 2,1 title %s\nset lmargin 12\n"
+        "set key above height 0\n"
+        "set logscale y\nset format y '%%g'\nset ylabel 'read p99, ms'\n"
         "plot for [i=0:%u] 'churn_time.dat' index i using 1:($3 > 0 ? $3 : NaN) with steps "
         "linewidth 2 title columnheader(1)\n"
         "unset logscale y\nunset key\nset yrange [0:*]\n"
-        "set xlabel 'seconds measured'\nset ylabel 'overwritten, MiB/s'\n"
+        "set xlabel 'seconds measured, each with its own p99'\nset ylabel 'overwritten, MiB/s'\n"
         "plot for [i=0:%u] 'churn_time.dat' index i using 1:5 with steps linewidth 2 "
         "title columnheader(1)\n"
         "unset multiplot\n",
-        last, last);
+        heading->colours, heading->title, last, last);
 }
 
-static int draw_cdf(const struct gb_churn_report *report, struct goblin_error *error)
+static int draw_cdf(const struct gb_churn_report *report, const struct heading *heading,
+                    struct goblin_error *error)
 {
     unsigned last = (unsigned)report->count - 1;
     return gb_gnuplot_draw(
         report->options->out, "churn_cdf", error,
-        "set title 'Reads from the device: idle (dashed) and beside overwrites'\n"
-        "set logscale xy\nset format xy '%%g'\nset xlabel 'microseconds'\n"
+        "%sset title %s\n"
+        "set logscale xy\nset format xy '%%g'\nset xlabel 'microseconds, idle (dashed) and during "
+        "overwrites'\n"
         "set ylabel 'share of reads that took longer'\nset yrange [1e-5:1]\n"
         "plot for [i=0:%u] 'churn_cdf.dat' index 2*i using 1:2 with lines linewidth 2 "
         "dashtype 2 linecolor i+1 title columnheader(1), "
         "for [i=0:%u] 'churn_cdf.dat' index 2*i+1 using 1:2 with lines linewidth 2 "
         "linecolor i+1 title columnheader(1)\n",
-        last, last);
+        heading->colours, heading->title, last, last);
 }
 
 int gb_churn_plots(const struct gb_churn_report *report, struct goblin_error *error)
 {
+    struct heading heading;
+    make_heading(report, &heading);
     int rc = write_time_data(report, error);
     rc = rc < 0 ? rc : write_cdf_data(report, error);
-    rc = rc < 0 ? rc : draw_time(report, error);
-    return rc <= 0 ? rc : draw_cdf(report, error);
+    rc = rc < 0 ? rc : draw_time(report, &heading, error);
+    return rc <= 0 ? rc : draw_cdf(report, &heading, error);
 }

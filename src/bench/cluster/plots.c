@@ -80,8 +80,7 @@ static void write_heading(FILE *out, const struct plot *plot)
             }
         }
     }
-    bool compares =
-        legend.series[GB_CBENCH_GOBLIN].figure * legend.series[GB_CBENCH_ETCD].figure > 0;
+    bool compares = gb_gnuplot_ratio(&legend) > 0;
     const char *reads = compares ? "Peak quorum reads" : "Reads";
     const char *writes = compares ? "Peak writes" : "Writes";
     (void)snprintf(subject, sizeof(subject), "%s, %s", plot->reads ? reads : writes,

@@ -1,6 +1,7 @@
 /* Writes the table of relative throughput as text, as Markdown and as plots. */
 #include "bench/relative/relative.h"
 
+#include "base/bits.h"
 #include "base/explain.h"
 #include "bench/report/report_parts.h"
 #include "bench/util/gnuplot.h"
@@ -186,6 +187,11 @@ static int draw_plot(const struct gb_relative_table *table, size_t first, const 
     if (rc < 0) {
         return rc;
     }
+    char colours[GB_GNUPLOT_TEXT];
+    struct gb_gnuplot_legend legend = {.count = gb_min(table->column_count, GB_GNUPLOT_SERIES_MAX)};
+    for (size_t column = 0; column < legend.count; column++) {
+        legend.series[column].name = table->columns[column].label;
+    }
     int len = snprintf(commands, sizeof(commands),
                        "set title \"%s: operations a second / those of %s\" noenhanced\n"
                        "set style data histogram\n"
@@ -199,8 +205,8 @@ static int draw_plot(const struct gb_relative_table *table, size_t first, const 
     for (size_t column = 0; column < table->column_count && len < COMMANDS_MAX; column++) {
         size_t at = 2 + 3 * column;
         len += snprintf(commands + len, sizeof(commands) - (size_t)len,
-                        ", '%s.dat' using %zu:%zu:%zu:xtic(1) title \"%s\"", name, at, at + 1,
-                        at + 2, table->columns[column].label);
+                        ", '%s.dat' using %zu:%zu:%zu:xtic(1) linecolor %zu title \"%s\"", name, at,
+                        at + 1, at + 2, column + 1, table->columns[column].label);
     }
     if (len + 1 >= COMMANDS_MAX) {
         gb_explain_set(error, "too many columns for a plot");
@@ -208,7 +214,8 @@ static int draw_plot(const struct gb_relative_table *table, size_t first, const 
     }
     commands[len] = '\n';
     commands[len + 1] = '\0';
-    return gb_gnuplot_draw(directory, name, error, "%s", commands);
+    return gb_gnuplot_draw(directory, name, error, "%s%s", gb_gnuplot_colours(colours, &legend),
+                           commands);
 }
 
 int gb_relative_write(const struct gb_relative_table *table, const char *directory,

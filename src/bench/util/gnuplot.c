@@ -64,19 +64,26 @@ const char *gb_gnuplot_colours(char text[GB_GNUPLOT_TEXT], const struct gb_gnupl
     return text;
 }
 
-/* Returns the best of the peers, or of the limits, or NULL if none has a figure. */
-static const struct gb_gnuplot_series *find_best(const struct gb_gnuplot_legend *legend,
-                                                 bool is_limit)
+/* Returns the best peer, or else the best limit, or NULL if none has a figure. */
+static const struct gb_gnuplot_series *find_peer(const struct gb_gnuplot_legend *legend)
 {
-    const struct gb_gnuplot_series *best = NULL;
+    const struct gb_gnuplot_series *best[2] = {NULL, NULL}; /* indexed by is_limit */
     for (const struct gb_gnuplot_series *at = legend->series; at < legend->series + legend->count;
          at++) {
-        if (!is_goblin(at) && at->is_limit == is_limit && at->figure > 0 &&
-            (best == NULL || (at->figure < best->figure) == legend->is_cost)) {
-            best = at;
+        const struct gb_gnuplot_series *other = best[at->is_limit];
+        if (!is_goblin(at) && at->figure > 0 &&
+            (other == NULL || (at->figure < other->figure) == legend->is_cost)) {
+            best[at->is_limit] = at;
         }
     }
-    return best;
+    return best[false] != NULL ? best[false] : best[true];
+}
+
+double gb_gnuplot_ratio(const struct gb_gnuplot_legend *legend)
+{
+    const struct gb_gnuplot_series *goblin = find_goblin(legend);
+    const struct gb_gnuplot_series *peer = find_peer(legend);
+    return goblin != NULL && peer != NULL ? goblin->figure / peer->figure : 0;
 }
 
 /* Returns the decimals for three significant digits of a figure from 0.1 on. */
@@ -88,8 +95,7 @@ static int decimals(double figure)
 const char *gb_gnuplot_title(char text[GB_GNUPLOT_TEXT], const struct gb_gnuplot_legend *legend)
 {
     const struct gb_gnuplot_series *goblin = find_goblin(legend);
-    const struct gb_gnuplot_series *peer = find_best(legend, false);
-    peer = peer != NULL ? peer : find_best(legend, true);
+    const struct gb_gnuplot_series *peer = find_peer(legend);
     if (goblin == NULL || goblin->figure <= 0 || peer == NULL) {
         (void)snprintf(text, GB_GNUPLOT_TEXT, "'%s'", legend->subject);
     } else {

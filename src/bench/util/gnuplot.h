@@ -27,8 +27,11 @@ struct gb_gnuplot_legend {
  * every plot, its other configurations have shades of green, and nothing else does. */
 const char *gb_gnuplot_colours(char text[GB_GNUPLOT_TEXT], const struct gb_gnuplot_legend *legend);
 
-/* Returns `text`, with a quoted title that compares Goblin with the best peer, or with the best
- * limit if there is no peer. If either side has no figure, the title is only the subject. */
+/* Returns Goblin's figure over that of the best peer, or of the best limit if there is no peer.
+ * Returns 0 if either side has no figure. */
+double gb_gnuplot_ratio(const struct gb_gnuplot_legend *legend);
+
+/* Returns `text`, with a quoted title: the subject, and that ratio unless it is 0. */
 const char *gb_gnuplot_title(char text[GB_GNUPLOT_TEXT], const struct gb_gnuplot_legend *legend);
 
 /*
