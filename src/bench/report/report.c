@@ -33,6 +33,11 @@ double gb_report_mib_s(uint64_t bytes, double seconds)
     return seconds > 0 ? (double)bytes / (double)GB_MIB / seconds : 0;
 }
 
+bool gb_report_is_baseline(const char *engine)
+{
+    return strcmp(engine, "null") == 0 || strcmp(engine, "control") == 0;
+}
+
 void gb_report_versus(const struct gb_report *report, struct gb_versus *versus)
 {
     memset(versus, 0, sizeof(*versus));

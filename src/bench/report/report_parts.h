@@ -10,6 +10,7 @@
 #include "base/json.h"
 #include "bench/report/report.h"
 #include "bench/report/versus.h"
+#include "bench/util/gnuplot.h"
 
 #define GB_REPORT_REPLAY_MEASURE "replay, MiB/s"
 
@@ -34,8 +35,13 @@ void gb_report_versus(const struct gb_report *report, struct gb_versus *versus);
 double gb_report_mib_s(uint64_t bytes, double seconds); /* 0 if `seconds` is 0 */
 
 /* Reads reads.csv and writes the data of three plots: latency distributions (latency_cdf.dat), time
- * to first against time to last byte (first_last.dat) and throughput (throughput.dat). Returns the
- * number of engines found, or a negative error. */
-int gb_report_reads_data(const struct gb_report *report, struct goblin_error *error);
+ * to first against time to last byte (first_last.dat) and throughput (throughput.dat). Only the
+ * engines in `legend`, at least one, are written, in its order. Returns 1, 0 if they have no hits,
+ * or a negative error. */
+int gb_report_reads_data(const struct gb_report *report, const struct gb_gnuplot_legend *legend,
+                         struct goblin_error *error);
+
+/* Returns whether the engine is one of the baselines, `null` and `control`. */
+bool gb_report_is_baseline(const char *engine);
 
 #endif

@@ -3,6 +3,7 @@
  * functions return 1 if they drew the plot, 0 if gnuplot is missing, or a negative error.
  */
 #include <errno.h>
+#include <math.h>
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,56 +17,87 @@
 
 enum { SETTINGS_MAX = 512 };
 
-/* A plot with one curve for each of the data blocks 0 to `last` of <name>.dat. */
+/* A plot of <name>.dat, whose title compares the engines by `figure`. */
 struct plot {
     const char *name;
+    const char *subject;
+    const char *unit;
+    bool is_cost;
+    double (*figure)(const struct gb_engine_result *engine);
     const char *settings;
-    const char *style;
-    size_t last;
+    const char *curves; /* of the engines 0 to `last`, from the file `data` */
 };
+
+#define EACH_ENGINE(style)                                                                         \
+    "for [i=0:last] data index i using 1:2 with " style " title columnheader(1)"
+
+/* `null` moves no data, so its rate would flatten every other curve. */
+static bool is_plotted(const struct gb_engine_result *engine)
+{
+    return strcmp(engine->name, "null") != 0;
+}
+
+static struct gb_gnuplot_legend make_legend(const struct gb_report *report, const struct plot *plot)
+{
+    struct gb_gnuplot_legend legend = {
+        .subject = plot->subject, .unit = plot->unit, .is_cost = plot->is_cost};
+    for (size_t i = 0; i < report->engine_count && legend.count < GB_GNUPLOT_SERIES_MAX; i++) {
+        const struct gb_engine_result *engine = &report->engines[i];
+        if (is_plotted(engine)) {
+            legend.series[legend.count++] = (struct gb_gnuplot_series){
+                engine->name, plot->figure(engine), gb_report_is_baseline(engine->name)};
+        }
+    }
+    return legend;
+}
 
 static int draw(const struct gb_report *report, const struct plot *plot, struct goblin_error *error)
 {
+    char colours[GB_GNUPLOT_TEXT];
+    char title[GB_GNUPLOT_TEXT];
+    const struct gb_gnuplot_legend legend = make_legend(report, plot);
     return gb_gnuplot_draw(report->directory, plot->name, error,
-                           "%splot for [i=0:%zu] '%s.dat' index i using 1:2 with %s title "
-                           "columnheader(1)\n",
-                           plot->settings, plot->last, plot->name, plot->style);
+                           "%sset title %s\n%sdata = '%s.dat'\nlast = %zu\nplot %s\n",
+                           gb_gnuplot_colours(colours, &legend), gb_gnuplot_title(title, &legend),
+                           plot->settings, plot->name, legend.count - 1, plot->curves);
 }
 
-/* Draws the latency distributions. Each engine has two data blocks: the even one holds the times to
- * first byte, drawn dashed, and the odd one the times to last byte. */
-static int draw_latencies(const struct gb_report *report, size_t engines,
-                          struct goblin_error *error)
+static double first_byte_us(const struct gb_engine_result *engine)
 {
-    return gb_gnuplot_draw(report->directory, "latency_cdf", error,
-                           "set title 'Time to first byte (dashed) and to last byte'\n"
-                           "set logscale x\nset xlabel 'microseconds'\n"
-                           "set ylabel 'share of requests'\nset yrange [0:1]\n"
-                           "plot for [i=0:%zu:2] 'latency_cdf.dat' index i using 1:2 with lines "
-                           "linewidth 2 dashtype 2 linecolor i/2+1 title columnheader(1), "
-                           "for [i=1:%zu:2] 'latency_cdf.dat' index i using 1:2 with lines "
-                           "linewidth 2 linecolor i/2+1 title columnheader(1)\n",
-                           2 * engines - 1, 2 * engines - 1);
+    return engine->ttfb.mean_us;
 }
 
-static int draw_reads(const struct gb_report *report, size_t engines, struct goblin_error *error)
+static double last_byte_us(const struct gb_engine_result *engine)
 {
-    const struct plot plots[] = {
-        {"first_last",
-         "set title 'First byte against last byte (a sample)'\nset logscale xy\n"
-         "set xlabel 'first byte, microseconds'\nset ylabel 'last byte, microseconds'\n",
-         "points pointtype 7 pointsize 0.4", engines - 1},
-        {"throughput",
-         "set title 'Replay throughput over time'\nset xlabel 'seconds of storage time'\n"
-         "set ylabel 'MiB/s'\nset yrange [0:*]\n",
-         "lines linewidth 1.5", engines - 1},
-    };
-    int result = draw_latencies(report, engines, error);
-    for (size_t i = 0; i < GB_ARRAY_LEN(plots) && result > 0; i++) {
-        result = draw(report, &plots[i], error);
-    }
-    return result;
+    return engine->ttlb.mean_us;
 }
+
+static double replay_mib_s(const struct gb_engine_result *engine)
+{
+    return gb_report_mib_s(engine->replay_bytes, engine->replay_seconds);
+}
+
+static double peak_mib(const struct gb_engine_result *engine)
+{
+    return (double)engine->rss_peak_bytes / (double)GB_MIB;
+}
+
+/* In latency_cdf.dat an engine has two data blocks, for the first byte and for the last. */
+static const struct plot reads_plots[] = {
+    {"latency_cdf", "Mean time to the last byte", "µs", true, last_byte_us,
+     "set logscale x\nset xlabel 'microseconds to the first byte (dashed) and to the last'\n"
+     "set ylabel 'share of requests'\nset yrange [0:1]\n",
+     "for [i=0:last] data index 2*i using 1:2 with lines linewidth 2 dashtype 2 linecolor i+1 "
+     "notitle, for [i=0:last] data index 2*i+1 using 1:2 with lines linewidth 2 linecolor i+1 "
+     "title columnheader(1)"},
+    {"first_last", "Mean time to the first byte", "µs", true, first_byte_us,
+     "set logscale xy\nset xlabel 'first byte of a sample of requests, microseconds'\n"
+     "set ylabel 'last byte, microseconds'\n",
+     EACH_ENGINE("points pointtype 7 pointsize 0.4")},
+    {"throughput", "Replay", "MiB/s", false, replay_mib_s,
+     "set xlabel 'seconds of storage time'\nset ylabel 'MiB/s'\nset yrange [0:*]\n",
+     EACH_ENGINE("lines linewidth 2")},
+};
 
 /* Writes rss.dat, with one block of samples per engine, and draws it with the memory budget as a
  * dashed line. Returns 0 without drawing if there are no samples. */
@@ -75,16 +107,16 @@ static int plot_rss(const struct gb_report *report, struct goblin_error *error)
     if (file == NULL) {
         return -EIO;
     }
-    size_t blocks = 0;
-    uint64_t budget = 0;
+    size_t samples = 0;
+    double budget_mib = 0;
     (void)fprintf(file, "# seconds since population began, resident MiB\n");
     for (size_t i = 0; i < report->engine_count; i++) {
         const struct gb_engine_result *engine = &report->engines[i];
-        budget = gb_max(budget, engine->memory_budget_bytes);
-        if (engine->rss_count == 0) {
+        budget_mib = fmax(budget_mib, (double)engine->memory_budget_bytes / (double)GB_MIB);
+        if (!is_plotted(engine)) {
             continue;
         }
-        blocks++;
+        samples += engine->rss_count;
         (void)fprintf(file, "\"%s\"\n", engine->name);
         for (size_t n = 0; n < engine->rss_count; n++) {
             (void)fprintf(file, "%.3f %.3f\n", engine->rss[n].at_s,
@@ -93,17 +125,17 @@ static int plot_rss(const struct gb_report *report, struct goblin_error *error)
         (void)fprintf(file, "\n\n");
     }
     int result = gb_report_finish(report->directory, file, "rss.dat", error);
-    if (result < 0 || blocks == 0) {
+    if (result < 0 || samples == 0) {
         return result;
     }
     char settings[SETTINGS_MAX];
     (void)snprintf(settings, sizeof(settings),
-                   "set title 'Resident memory against the budget (%.0f MiB, dashed)'\n"
-                   "set xlabel 'seconds'\nset ylabel 'MiB'\nset yrange [0:*]\n"
+                   "set xlabel 'seconds'\nset ylabel 'MiB, and the budget of %.0f (dashed)'\n"
+                   "set yrange [0:*]\n"
                    "set arrow from graph 0, first %.3f to graph 1, first %.3f nohead dashtype 2\n",
-                   (double)budget / (double)GB_MIB, (double)budget / (double)GB_MIB,
-                   (double)budget / (double)GB_MIB);
-    struct plot plot = {"rss", settings, "lines linewidth 2", blocks - 1};
+                   budget_mib, budget_mib, budget_mib);
+    const struct plot plot = {
+        "rss", "Peak RSS", "MiB", true, peak_mib, settings, EACH_ENGINE("lines linewidth 2")};
     return draw(report, &plot, error);
 }
 
@@ -114,7 +146,7 @@ static int plot_link(const struct gb_report *report, struct goblin_error *error)
     if (simulation == NULL) {
         return -ENOMEM;
     }
-    /* The first rate is not plotted (see gb_simulate_plot), but must not be 0. */
+    /* The first rate is only in the title (see gb_simulate_plot), and must not be 0. */
     uint64_t requested_bps = report->engine_count > 0 ? report->engines[0].link.rate_bps : 0;
     simulation->rates_bps[0] = requested_bps != 0 ? requested_bps : 1;
     simulation->rate_count =
@@ -129,15 +161,18 @@ static int plot_link(const struct gb_report *report, struct goblin_error *error)
 
 int gb_report_write_plots(const struct gb_report *report, struct goblin_error *error)
 {
+    const struct gb_gnuplot_legend legend = make_legend(report, &reads_plots[0]);
     int drawn = plot_rss(report, error);
-    if (drawn < 0 || report->reads_path == NULL) {
+    if (drawn < 0 || report->reads_path == NULL || legend.count == 0) {
         return drawn;
     }
-    int engines = gb_report_reads_data(report, error);
-    if (engines <= 0) {
-        return engines;
+    int result = gb_report_reads_data(report, &legend, error);
+    if (result <= 0) {
+        return result;
     }
-    int result = draw_reads(report, (size_t)engines, error);
+    for (size_t i = 0; i < GB_ARRAY_LEN(reads_plots) && result > 0; i++) {
+        result = draw(report, &reads_plots[i], error);
+    }
     if (result < 0) {
         return result;
     }

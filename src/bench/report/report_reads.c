@@ -14,9 +14,8 @@
 #include "bench/report/report_parts.h"
 
 enum {
-    ENGINES_MAX = 16,
     SAMPLES_MAX = 600, /* points of the scatter plot, per engine */
-    SPANS_MAX = 512,   /* points of the throughput plot, per engine */
+    SPANS_MAX = 128,   /* points of the throughput plot, per engine */
 };
 
 #define FIRST_SPAN_NS UINT64_C(1000000)
@@ -29,7 +28,7 @@ struct sample {
 /* A summary of one engine's reads. For the throughput plot, the elapsed time is divided into at
  * most SPANS_MAX spans of equal length. */
 struct digest {
-    char name[GB_READ_ENGINE_MAX];
+    const char *name;
     struct gb_histogram first;
     struct gb_histogram last;
     /* Reservoir sample: every row is equally likely to be in it. */
@@ -42,31 +41,18 @@ struct digest {
 
 struct digests {
     size_t count;
-    struct digest *items[ENGINES_MAX];
+    struct digest *items;
     struct gb_rng rng;
 };
 
-/* Returns the digest of the named engine, creating it if needed. Returns NULL if there are too many
- * engines or memory runs out. */
-static struct digest *find_or_add_digest(struct digests *digests, const char *name)
+static struct digest *find_digest(struct digests *digests, const char *name)
 {
     for (size_t i = 0; i < digests->count; i++) {
-        if (strcmp(digests->items[i]->name, name) == 0) {
-            return digests->items[i];
+        if (strcmp(digests->items[i].name, name) == 0) {
+            return &digests->items[i];
         }
     }
-    if (digests->count == ENGINES_MAX) {
-        return NULL;
-    }
-    struct digest *digest = calloc(1, sizeof(*digest));
-    if (digest != NULL) {
-        (void)snprintf(digest->name, sizeof(digest->name), "%s", name);
-        gb_histogram_init(&digest->first);
-        gb_histogram_init(&digest->last);
-        digest->span_ns = FIRST_SPAN_NS;
-        digests->items[digests->count++] = digest;
-    }
-    return digest;
+    return NULL;
 }
 
 /* Merges neighbouring spans in pairs, which doubles their length and frees the upper half of the
@@ -109,16 +95,10 @@ static int digest_reads(struct digests *digests, const char *path, struct goblin
     }
     struct gb_read read;
     while ((result = gb_reads_reader_next(reader, &read, error)) > 0) {
-        if (read.source == GB_READ_MISS) {
-            continue;
+        struct digest *digest = find_digest(digests, read.engine);
+        if (digest != NULL && read.source != GB_READ_MISS) {
+            add_read(digests, digest, &read);
         }
-        struct digest *digest = find_or_add_digest(digests, read.engine);
-        if (digest == NULL) {
-            result = -ENOMEM;
-            gb_explain_set(error, "%s: too many engines, or not enough memory", path);
-            break;
-        }
-        add_read(digests, digest, &read);
     }
     gb_reads_reader_close(reader);
     return result;
@@ -172,8 +152,7 @@ static void write_spans(FILE *file, const struct digest *digest)
     (void)fprintf(file, "\n\n");
 }
 
-/* Writes the three data files, with blocks for each engine. Returns the number of engines, or a
- * negative error. */
+/* Writes the three data files, with blocks for each engine. */
 static int write_data(const struct gb_report *report, const struct digests *digests,
                       struct goblin_error *error)
 {
@@ -193,26 +172,39 @@ static int write_data(const struct gb_report *report, const struct digests *dige
         }
         (void)fprintf(file, "# %s\n", files[i].columns);
         for (size_t e = 0; e < digests->count; e++) {
-            files[i].write(file, digests->items[e]);
+            files[i].write(file, &digests->items[e]);
         }
         int result = gb_report_finish(report->directory, file, files[i].name, error);
         if (result < 0) {
             return result;
         }
     }
-    return (int)digests->count;
+    return 0;
 }
 
-int gb_report_reads_data(const struct gb_report *report, struct goblin_error *error)
+int gb_report_reads_data(const struct gb_report *report, const struct gb_gnuplot_legend *legend,
+                         struct goblin_error *error)
 {
-    struct digests digests = {.count = 0};
+    struct digests digests = {.count = legend->count,
+                              .items = calloc(legend->count, sizeof(*digests.items))};
+    if (digests.items == NULL) {
+        return gb_explain_fail(error, -ENOMEM, "out of memory");
+    }
     gb_rng_init(&digests.rng, 1);
+    for (size_t i = 0; i < digests.count; i++) {
+        digests.items[i].name = legend->series[i].name;
+        digests.items[i].span_ns = FIRST_SPAN_NS;
+        gb_histogram_init(&digests.items[i].first);
+        gb_histogram_init(&digests.items[i].last);
+    }
     int result = digest_reads(&digests, report->reads_path, error);
     if (result == 0) {
         result = write_data(report, &digests, error);
     }
+    bool has_reads = false;
     for (size_t i = 0; i < digests.count; i++) {
-        free(digests.items[i]);
+        has_reads = has_reads || digests.items[i].rows > 0;
     }
-    return result;
+    free(digests.items);
+    return result < 0 ? result : has_reads;
 }

@@ -104,14 +104,29 @@ int gb_simulate_plot(const struct gb_simulation *simulation, const char *directo
     if (result < 0) {
         return result;
     }
+    char subject[64];
+    char colours[GB_GNUPLOT_TEXT];
+    char title[GB_GNUPLOT_TEXT];
+    struct gb_gnuplot_legend legend = {
+        .subject = subject, .unit = "MiB/s", .count = simulation->engine_count};
+    _Static_assert((int)GB_SIMULATE_ENGINES_MAX <= (int)GB_GNUPLOT_SERIES_MAX,
+                   "every engine is in the legend");
+    (void)snprintf(subject, sizeof(subject), "Ideal link of %g Mbit/s",
+                   (double)simulation->rates_bps[0] / 1e6);
+    for (size_t i = 0; i < legend.count; i++) {
+        const struct gb_simulate_engine *engine = &simulation->engines[i];
+        legend.series[i] = (struct gb_gnuplot_series){
+            engine->name, gb_link_mib_s(&engine->links[0]), gb_report_is_baseline(engine->name)};
+    }
     return gb_gnuplot_draw(
         directory, "link", error,
-        "set title 'Idealised link: what arrives'\n"
+        "%sset title %s\n"
         "set logscale xy\n"
         "set xlabel 'link rate, Mbit/s'\n"
         "set ylabel 'delivered, MiB/s'\n"
         "plot for [i=0:%zu] 'link.dat' index i using 1:2 with lines linewidth 2 "
         "title columnheader(1), 'link.dat' index %zu using 1:2 with lines dashtype 2 "
         "linecolor rgb '#888888' title 'the wire'\n",
+        gb_gnuplot_colours(colours, &legend), gb_gnuplot_title(title, &legend),
         simulation->engine_count - 1, simulation->engine_count);
 }

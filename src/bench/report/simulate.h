@@ -47,8 +47,8 @@ __attribute__((warn_unused_result)) int gb_simulate_run(struct gb_simulation *si
  * steps per decade. Returns their number, which is at most `capacity`. */
 size_t gb_simulate_plot_rates(uint64_t *rates_bps, size_t capacity);
 
-/* Writes <directory>/link.dat and draws link.svg. Skips the first rate, which is the one that the
- * user requested. Returns 1 if the plot was drawn, 0 if gnuplot is missing and only the data was
+/* Writes <directory>/link.dat and draws link.svg. The first rate, which the user requested, is only
+ * in the title. Returns 1 if the plot was drawn, 0 if gnuplot is missing and only the data was
  * written, or a negative error. */
 int gb_simulate_plot(const struct gb_simulation *simulation, const char *directory,
                      struct goblin_error *error);

@@ -163,6 +163,38 @@ static void report__writes_all_its_files(void **state)
     }
 }
 
+/* The engine `null` moves no data. Its rate of over 1 TiB/s would flatten all other curves. */
+static void plots__leave_out_the_null_engine(void **state)
+{
+    (void)state;
+    char path[128];
+    struct gb_report report;
+    struct gb_reads_writer *writer;
+    struct goblin_error error = {{0}};
+    make_report(&report);
+    results[0].name = "null";
+    (void)snprintf(path, sizeof(path), "%s/with-null.csv", directory);
+    assert_int_equal(gb_reads_writer_open(path, 0, &writer), 0);
+    for (size_t i = 0; i < 2; i++) {
+        const struct gb_chunk chunk = {1 << 20, i == 0 ? 500 : 2000000};
+        const struct gb_read read = {.engine = results[i].name,
+                                     .bytes = chunk.bytes,
+                                     .first_ns = chunk.ready_ns,
+                                     .last_ns = chunk.ready_ns,
+                                     .source = GB_READ_DISK,
+                                     .chunks = &chunk,
+                                     .chunk_count = 1};
+        assert_int_equal(gb_reads_writer_add(writer, &read), 0);
+    }
+    assert_int_equal(gb_reads_writer_close(writer), 0);
+    report.reads_path = path;
+    assert_true(gb_report_write_plots(&report, &error) >= 0);
+    assert_true(contains("throughput.dat", "\"rocksdb\""));
+    assert_false(contains("throughput.dat", "\"null\""));
+    assert_false(contains("latency_cdf.dat", "\"null"));
+    assert_false(contains("rss.dat", "\"null\""));
+}
+
 /* The summary's fields, in the documented order and no others. */
 static void summary__has_exactly_the_documented_fields(void **state)
 {
@@ -266,6 +298,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(report__writes_all_its_files),
+        cmocka_unit_test(plots__leave_out_the_null_engine),
         cmocka_unit_test(summary__has_exactly_the_documented_fields),
         cmocka_unit_test(report__explains_a_directory_that_is_not_there),
         cmocka_unit_test(simulation__agrees_with_the_link),
