@@ -207,7 +207,7 @@ struct gb_net_workload {
     bool binary;           /* use memcached's binary protocol instead of plan.protocol */
     unsigned time_every;
     bool refills;
-    /* Only prepares or checks; its latencies are plotted only if the case has no others. */
+    /* Only prepares or checks; plotted only if the case has no other workloads. */
     bool is_setup;
     bool syncs; /* sync the file system after the run, so that write-back disturbs no other */
     struct gb_net_http http;

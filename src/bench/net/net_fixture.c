@@ -301,6 +301,7 @@ int gb_net_fixture_run(struct gb_net_fixture *fixture, struct gb_net_instance *i
         run->p99_us = wrk.program ? wrk_p99_us : run->p99_us;
         row->is_setup = workload->is_setup;
         row->note = note_for(instance);
+        row->is_unequal = instance->plan.advantage != NULL;
         instance->position = workload->each_object_once ? instance->position : counters->next;
         print_progress(fixture, instance, workload, counters);
     }

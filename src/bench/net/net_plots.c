@@ -1,7 +1,8 @@
 /*
  * Draws two plots for each case: a bar chart of throughput by workload and peer, and the
  * complementary cumulative distribution (CCDF) of latency, which is the fraction of requests slower
- * than a given time.
+ * than a given time. Workloads that only prepare or check are left out, unless a case has no
+ * others.
  */
 #include "bench/net/net.h"
 
@@ -13,7 +14,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { NAMES_MAX = 16, COMMANDS_MAX = 16384 };
+enum { NAMES_MAX = GB_GNUPLOT_SERIES_MAX, COMMANDS_MAX = 16384, HEADING_MAX = 4 * GB_GNUPLOT_TEXT };
 
 /* A list of distinct workload or peer names, in order of first appearance. */
 struct names {
@@ -33,17 +34,86 @@ static void names_add(struct names *names, const char *name)
     }
 }
 
-static void collect_names(const struct gb_net *net, const char *case_name, struct names *workloads,
-                          struct names *peers)
+/* The rows of one case that are plotted. */
+struct plot {
+    const struct gb_net *net;
+    const char *case_name;
+    struct names workloads;
+    struct names peers;
+};
+
+static void collect_names(struct plot *plot)
 {
-    *workloads = (struct names){.count = 0};
-    *peers = (struct names){.count = 0};
-    for (size_t i = 0; i < net->row_count; i++) {
-        if (strcmp(net->rows[i]->case_name, case_name) == 0) {
-            names_add(workloads, net->rows[i]->workload);
-            names_add(peers, net->rows[i]->peer);
+    for (int include_setup = 0; include_setup < 2 && plot->workloads.count == 0; include_setup++) {
+        for (size_t i = 0; i < plot->net->row_count; i++) {
+            const struct gb_net_row *row = plot->net->rows[i];
+            if (strcmp(row->case_name, plot->case_name) == 0 && (include_setup || !row->is_setup)) {
+                names_add(&plot->workloads, row->workload);
+                names_add(&plot->peers, row->peer);
+            }
         }
     }
+}
+
+/* Returns whether the peer shows what is possible, or is another build of Goblin. */
+static bool is_limit(const struct plot *plot, const char *peer)
+{
+    bool found = strcmp(peer, "null") == 0 || strcmp(peer, "fio") == 0 ||
+                 strcmp(peer, "limit") == 0 || strcmp(peer, "baseline") == 0;
+    for (size_t i = 0; i < plot->workloads.count && !found; i++) {
+        const struct gb_net_row *row =
+            gb_net_row_find(plot->net, plot->case_name, plot->workloads.items[i], peer);
+        found = row && row->is_unequal;
+    }
+    return found;
+}
+
+/* Returns the peers with their throughput in one workload, or with their p99. */
+static struct gb_gnuplot_legend make_legend(const struct plot *plot, const char *workload,
+                                            bool is_latency)
+{
+    struct gb_gnuplot_legend legend = {.subject = workload,
+                                       .unit = is_latency ? "µs at p99" : "MiB/s",
+                                       .is_cost = is_latency,
+                                       .count = plot->peers.count};
+    for (size_t i = 0; i < legend.count; i++) {
+        const char *peer = plot->peers.items[i];
+        const struct gb_net_row *row = gb_net_row_find(plot->net, plot->case_name, workload, peer);
+        legend.series[i] = (struct gb_gnuplot_series){peer, 0, is_limit(plot, peer)};
+        if (row && is_latency) {
+            legend.series[i].figure =
+                gb_histogram_quantile(gb_net_tally_latencies(&row->tally), 0.99) / 1e3;
+        } else if (row) {
+            legend.series[i].figure = gb_net_row_mib_s(row);
+        }
+    }
+    return legend;
+}
+
+/* Returns `text`, with the colours and a title. That has a line for the workload with Goblin's
+ * highest ratio, and one for the lowest. */
+static const char *format_heading(char text[HEADING_MAX], const struct plot *plot, bool is_latency)
+{
+    char colours[GB_GNUPLOT_TEXT];
+    char titles[2][GB_GNUPLOT_TEXT];
+    struct gb_gnuplot_legend highest = make_legend(plot, plot->workloads.items[0], is_latency);
+    struct gb_gnuplot_legend lowest = highest;
+    for (size_t i = 1; i < plot->workloads.count; i++) {
+        struct gb_gnuplot_legend legend = make_legend(plot, plot->workloads.items[i], is_latency);
+        double ratio = gb_gnuplot_ratio(&legend);
+        if (ratio > gb_gnuplot_ratio(&highest)) {
+            highest = legend;
+        }
+        if (ratio > 0 && (ratio < gb_gnuplot_ratio(&lowest) || gb_gnuplot_ratio(&lowest) <= 0)) {
+            lowest = legend;
+        }
+    }
+    bool differ = highest.subject != lowest.subject;
+    snprintf(text, HEADING_MAX, "%sset title '%s, ' . %s%s%s\n",
+             gb_gnuplot_colours(colours, &highest), plot->case_name,
+             gb_gnuplot_title(titles[0], &highest), differ ? " . \"\\n\" . " : "",
+             differ ? gb_gnuplot_title(titles[1], &lowest) : "");
+    return text;
 }
 
 /* Writes the data of the bar chart: one line per workload, and one column of MiB/s per peer. */
@@ -122,18 +192,18 @@ static int write_ccdf_data(const struct gb_net *net, const char *case_name,
     return gb_report_finish(net->options.out, file, name, error);
 }
 
-static int draw_bars(const struct gb_net *net, const char *case_name, size_t peers,
-                     struct goblin_error *error)
+static int draw_bars(const struct plot *plot, struct goblin_error *error)
 {
     char name[64];
-    snprintf(name, sizeof(name), "net_%s", case_name);
+    char heading[HEADING_MAX];
+    snprintf(name, sizeof(name), "net_%s", plot->case_name);
     return gb_gnuplot_draw(
-        net->options.out, name, error,
-        "set title '%s: values moved'\nset style data histogram\n"
+        plot->net->options.out, name, error,
+        "%sset style data histogram\n"
         "set style fill solid 0.8 border -1\nset boxwidth 0.9\nset datafile missing '-'\n"
-        "set ylabel 'MiB/s'\nset yrange [0:*]\nset xtics rotate by -20\n"
+        "set ylabel 'values moved, MiB/s'\nset yrange [0:*]\nset xtics rotate by -20\n"
         "plot for [i=2:%zu] '%s.dat' using i:xtic(1) title columnheader(i)\n",
-        case_name, peers + 1, name);
+        format_heading(heading, plot, false), plot->peers.count + 1, name);
 }
 
 static size_t index_of(const struct names *names, const char *name)
@@ -146,9 +216,11 @@ static size_t index_of(const struct names *names, const char *name)
 }
 
 /* Draws the latency plot, with one colour per peer and one dash type per workload. */
-static int draw_ccdf(const struct gb_net *net, const char *case_name, const struct names *peers,
-                     struct goblin_error *error)
+static int draw_ccdf(const struct plot *plot, struct goblin_error *error)
 {
+    const struct gb_net *net = plot->net;
+    const char *case_name = plot->case_name;
+    char heading[HEADING_MAX];
     const struct gb_net_row *rows[GB_NET_ROWS_MAX];
     struct names workloads = {.count = 0};
     char commands[COMMANDS_MAX];
@@ -160,17 +232,17 @@ static int draw_ccdf(const struct gb_net *net, const char *case_name, const stru
     }
     snprintf(name, sizeof(name), "net_%s_latency", case_name);
     int len = snprintf(commands, sizeof(commands),
-                       "set title '%s: time to the last byte'\nset logscale xy\n"
-                       "set format xy '%%g'\nset xlabel 'microseconds'\n"
+                       "%sset logscale xy\n"
+                       "set format xy '%%g'\nset xlabel 'microseconds to the last byte'\n"
                        "set ylabel 'share of requests that took longer'\nset yrange [1e-5:1]\n"
                        "plot ",
-                       case_name);
+                       format_heading(heading, plot, true));
     for (size_t i = 0; i < count && len < COMMANDS_MAX; i++) {
         names_add(&workloads, rows[i]->workload);
         len += snprintf(commands + len, sizeof(commands) - (size_t)len,
                         "'%s.dat' index %zu with lines linewidth 2 linecolor %zu dashtype %zu "
                         "title columnheader(1)%s",
-                        name, i, index_of(peers, rows[i]->peer) + 1,
+                        name, i, index_of(&plot->peers, rows[i]->peer) + 1,
                         index_of(&workloads, rows[i]->workload) + 1, i + 1 < count ? ", " : "\n");
     }
     GB_ASSERT(len < COMMANDS_MAX);
@@ -179,15 +251,14 @@ static int draw_ccdf(const struct gb_net *net, const char *case_name, const stru
 
 static int plot_case(const struct gb_net *net, const char *case_name, struct goblin_error *error)
 {
-    struct names workloads;
-    struct names peers;
-    collect_names(net, case_name, &workloads, &peers);
-    if (workloads.count == 0) {
+    struct plot plot = {.net = net, .case_name = case_name};
+    collect_names(&plot);
+    if (plot.workloads.count == 0) {
         return 0;
     }
-    int rc = write_bars_data(net, case_name, &workloads, &peers, error);
-    rc = rc < 0 ? rc : draw_bars(net, case_name, peers.count, error);
-    return rc < 0 ? rc : draw_ccdf(net, case_name, &peers, error);
+    int rc = write_bars_data(net, case_name, &plot.workloads, &plot.peers, error);
+    rc = rc < 0 ? rc : draw_bars(&plot, error);
+    return rc < 0 ? rc : draw_ccdf(&plot, error);
 }
 
 int gb_net_plots(const struct gb_net *net, struct goblin_error *error)

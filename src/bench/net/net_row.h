@@ -49,6 +49,7 @@ struct gb_net_row {
     uint64_t lost;           /* objects that were acknowledged, but missing in the check */
     bool is_checked;         /* `lost` was counted */
     bool is_capped;          /* the server ran in a memory cgroup */
+    bool is_unequal;         /* the server had resources that goblin did not get */
     bool is_setup;           /* see struct gb_net_workload */
 };
 

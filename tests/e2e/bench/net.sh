@@ -147,6 +147,8 @@ above mixed get memcached got_bytes 0
 for file in net.md net_small.dat net_small_latency.dat net_burst.dat; do
     [ -s "results/$file" ] || fail "there is no $file"
 done
+! grep -E '^"(fill|check)"' results/net_small.dat || fail 'a set-up phase is plotted'
+holds results/net_burst.dat '"fill"'
 if have gnuplot 'the plots'; then
     for plot in net_small net_small_latency net_mixed; do
         [ -s "results/$plot.svg" ] || fail "there is no $plot.svg"
