@@ -88,6 +88,8 @@ struct gb_net_options {
     const char *out;  /* directory for Markdown and plots; NULL: none */
     const char *json; /* path of the JSON report; NULL: none */
     const char *programs[GB_NET_PROGRAM_COUNT];
+    const char *rocksdb_lib;
+    uint64_t link_mtu_bytes;
     double scale;
     double zipf;
     uint64_t rounds;

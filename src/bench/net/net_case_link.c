@@ -1,6 +1,6 @@
 /*
  * The cases `link` and `link-model`: one client requests the study's corpus over a link of 937
- * Mbit/s. `link` emulates the link packet by packet (net_wire.h). `link-model` uses loopback and
+ * Mbit/s. `link` has the kernel shape its packets (net_wire.h). `link-model` uses loopback and
  * passes the arrival times through an ideal link (report/link.h). Goblin is compared with the null
  * server (net_null.h), which serves from RAM or from RocksDB.
  */
@@ -36,7 +36,6 @@ static uint64_t cgroup_limit_bytes(const struct gb_net_fixture *fixture)
     return 2 * engine_memory_bytes(fixture) + 8 * fixture->set.corpus.max_bytes + 128 * GB_MIB;
 }
 
-/* Starts one instance. Only the modelled link limits memory and IOPS with cgroups. */
 static int start_instance(struct gb_net_fixture *fixture, struct gb_net_instance *instance,
                           const struct gb_net_null *null, struct goblin_error *error)
 {
@@ -47,8 +46,8 @@ static int start_instance(struct gb_net_fixture *fixture, struct gb_net_instance
         .store_bytes = gb_max(STORAGE_FACTOR * bytes, 256 * GB_MIB),
         .value_bytes = fixture->set.corpus.max_bytes,
         .threads = (unsigned)fixture->net->options.server_threads,
-        .cap_bytes = fixture->wire ? 0 : cgroup_limit_bytes(fixture),
-        .throttles = !fixture->wire,
+        .cap_bytes = cgroup_limit_bytes(fixture),
+        .throttles = true,
         .link_rate_bps = rate_bps,
         .null = null,
     };
@@ -75,6 +74,7 @@ static int start_null_server(struct gb_net_fixture *fixture, const char *peer,
     }
     int rc = gb_net_null_init(null, &fixture->set, ours ? &ours->server : NULL, error);
     null->engine = engine;
+    null->rocksdb_lib = fixture->net->options.rocksdb_lib;
     null->memory_bytes = engine_memory_bytes(fixture);
     return rc < 0 ? rc : start_instance(fixture, instance, null, error);
 }
@@ -98,15 +98,21 @@ static int start_all(struct gb_net_fixture *fixture, struct null_servers *null_s
     return rc < 0 ? rc : start_null_server(fixture, "null", NULL, &null_servers->null, error);
 }
 
+/* Every peer gets the same requests in a round. In rounds of equal time they would drift apart in
+ * the schedule, and the few largest objects would decide each ratio. */
 static int warm_and_measure(struct gb_net_fixture *fixture, struct goblin_error *error)
 {
+    const struct gb_net_options *options = &fixture->net->options;
+    const struct gb_schedule *schedule = &fixture->set.schedule;
     struct gb_net_workload warm = {.name = "warm", .connections = 1, .is_setup = true};
     struct gb_net_workload get = {.name = "get", .connections = 1};
-    /* Use request counts instead of a duration, so that every peer gets the same requests: half of
-     * the schedule to warm up, and the other half over all rounds. */
-    if (!fixture->wire) {
-        warm.requests = gb_max(fixture->set.schedule.count / 2, 1);
-        get.requests = gb_max(warm.requests / fixture->net->options.rounds, 1);
+    warm.requests = gb_max(schedule->count / 2, 1);
+    if (fixture->wire) {
+        double mean_bits = 8 * (double)schedule->total_bytes / (double)schedule->count;
+        get.requests = gb_max((uint64_t)(options->duration_s * (double)rate_bps / mean_bits), 1);
+        warm.requests = gb_min(warm.requests, get.requests * options->rounds);
+    } else {
+        get.requests = gb_max(warm.requests / options->rounds, 1);
         get.link_rate_bps = rate_bps;
     }
     int rc = gb_net_fixture_run_each(fixture, &warm, error);
@@ -121,7 +127,7 @@ static bool has_rocksdb(struct gb_net *net)
     if (!gb_net_is_peer_selected(net, "rocksdb")) {
         return false;
     }
-    if (gb_rocksdb_api_open(&api, GB_ROCKSDB_FOR_OBJECTS, NULL, &error) < 0) {
+    if (gb_rocksdb_api_open(&api, GB_ROCKSDB_FOR_OBJECTS, net->options.rocksdb_lib, &error) < 0) {
         gb_net_record_skipped(net, "rocksdb", error.text);
         return false;
     }
@@ -150,7 +156,7 @@ static int run_link_case(struct gb_net *net, const char *name, const struct gb_n
 int gb_net_case_link(struct gb_net *net, struct goblin_error *error)
 {
     struct gb_net_wire wire;
-    if (gb_net_wire_open(&wire, rate_bps, error) < 0) {
+    if (gb_net_wire_open(&wire, rate_bps, (unsigned)net->options.link_mtu_bytes, error) < 0) {
         gb_net_record_skipped(net, "link", error->text);
         return 0;
     }

@@ -64,16 +64,18 @@ static int fill_engine(struct gb_net_engine *engine, const struct gb_net_set *se
     return engine->ops->barrier(engine->engine, error);
 }
 
-int gb_net_engine_open(struct gb_net_engine *engine, const struct gb_engine_ops *ops,
-                       const char *dir, uint64_t memory_bytes, const struct gb_net_set *set,
-                       struct goblin_error *error)
+int gb_net_engine_open(struct gb_net_engine *engine, const struct gb_net_null *null,
+                       const char *dir, struct goblin_error *error)
 {
+    const struct gb_engine_ops *ops = null->engine;
+    const struct gb_net_set *set = null->set;
     const struct gb_engine_config config = {
         .dir = dir,
-        .memory_bytes = memory_bytes,
+        .rocksdb_lib = null->rocksdb_lib,
+        .memory_bytes = null->memory_bytes,
         .objects = set->corpus.count,
         .bytes = set->corpus.total_bytes,
-        .scale = (double)memory_bytes / study_memory_bytes,
+        .scale = (double)null->memory_bytes / study_memory_bytes,
         .workers = 1,
     };
     *engine = (struct gb_net_engine){.ops = ops};

@@ -12,6 +12,7 @@
 #include "bench/engines/engine.h"
 #include "goblin/error.h"
 
+struct gb_net_null;
 struct gb_net_set;
 
 struct gb_net_engine {
@@ -20,8 +21,8 @@ struct gb_net_engine {
 };
 
 /*
- * Creates an engine in the existing directory `dir`, stores the set's objects in it, and reopens it
- * for reading.
+ * Creates the engine of `null` in the existing directory `dir`, stores the set's objects in it, and
+ * reopens it for reading.
  *
  * Owns: release it with gb_net_engine_close.
  *
@@ -29,9 +30,8 @@ struct gb_net_engine {
  *
  * Blocks: until all objects are stored and the engine is open.
  */
-int gb_net_engine_open(struct gb_net_engine *engine, const struct gb_engine_ops *ops,
-                       const char *dir, uint64_t memory_bytes, const struct gb_net_set *set,
-                       struct goblin_error *error);
+int gb_net_engine_open(struct gb_net_engine *engine, const struct gb_net_null *null,
+                       const char *dir, struct goblin_error *error);
 void gb_net_engine_close(struct gb_net_engine *engine);
 
 /* Passes the object's bytes to `chunk`, in order. Returns 0, -ENOENT, or an error of the engine. */

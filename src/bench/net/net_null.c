@@ -193,8 +193,7 @@ static int fill_engine(struct table *table, const struct gb_net_server *server)
 {
     const struct gb_net_null *null = table->null;
     struct goblin_error error = {.text = ""};
-    int rc = gb_net_engine_open(&table->engine, null->engine, server->dir, null->memory_bytes,
-                                null->set, &error);
+    int rc = gb_net_engine_open(&table->engine, null, server->dir, &error);
     if (rc < 0) {
         fprintf(stderr, "%s\n", error.text);
     }

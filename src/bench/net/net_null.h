@@ -21,6 +21,7 @@ struct gb_net_null {
     const struct gb_net_set *set;
     const struct gb_engine_ops *engine; /* the source of the values; NULL: RAM */
     uint64_t memory_bytes;              /* the engine's memory budget */
+    const char *rocksdb_lib;            /* NULL: the default library */
     /* The response header, including the empty line: the parts before and after the value of
      * Content-Length. */
     char before[GB_NET_NULL_HEADER_MAX];

@@ -95,6 +95,8 @@ static const struct gb_option net_flags[] = {
     LIMITED(COUNT, "connections", connections, 1, 10000, "N", "client connections (default: 16)"),
     LIMITED(COUNT, "depth", depth, 1, GB_NET_DEPTH_MAX, "N",
             "requests in flight per connection in pipelined runs (default: 16)"),
+    LIMITED(COUNT, "link-mtu", link_mtu_bytes, 1500, 9216, "N",
+            "MTU in the case link; larger frames take less CPU time (default: 1500)"),
     ROW(FLAG, "pin", pin, NULL,
         "pin the servers to the first CPUs and the load generator to the next"),
     ROW(FLAG, "uncapped", uncapped, NULL, "do not limit the servers' memory and IOPS with cgroups"),
@@ -115,6 +117,7 @@ static const struct gb_option net_flags[] = {
         "valkey-server program (default: from PATH)"),
     ROW(NAME, "kvrocks", programs[GB_NET_PROGRAM_kvrocks], "PATH",
         "kvrocks program (default: from PATH)"),
+    GB_FLAG_ROCKSDB_LIB(gb_net_options),
     GB_FLAG_KEEP(gb_net_options),
     {.name = NULL},
 };
@@ -177,6 +180,7 @@ int gb_net_options_parse(struct gb_net_options *options, int argc, char **argv,
         .server_threads = 1,
         .connections = 16,
         .depth = 16,
+        .link_mtu_bytes = 1500,
         .seed = 1,
     };
     const struct gb_net_case *all = gb_net_cases(&options->case_count);

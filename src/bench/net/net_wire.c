@@ -14,8 +14,8 @@
 #include <string.h>
 #include <unistd.h>
 
-/* BURST_BYTES is two Ethernet frames, each of 1,500 bytes and a header. */
-enum { BURST_BYTES = 2 * 1514, LATENCY_MS = 100, WORDS_MAX = 24, TEXT_BYTES = 512 };
+/* The bucket holds one frame and SLACK_BYTES, so that a late timer loses little of the rate. */
+enum { HEADER_BYTES = 14, SLACK_BYTES = 1514, LATENCY_MS = 100, WORDS_MAX = 24, TEXT_BYTES = 512 };
 
 static const char client_end[] = "gbwire0";
 static const char server_end[] = "gbwire1";
@@ -88,21 +88,24 @@ static int set_up_end(int netns, const char *name, const char *address, struct g
 }
 
 /* Creates the veth pair, configures both ends, and limits the rate of the servers' end. */
-static int set_up_link(const struct gb_net_wire *wire, uint64_t rate_bps,
+static int set_up_link(const struct gb_net_wire *wire, uint64_t rate_bps, unsigned mtu_bytes,
                        struct goblin_error *error)
 {
     char text[TEXT_BYTES];
-    snprintf(text, sizeof(text), "ip link add %s type veth peer name %s netns /proc/%d/fd/%d",
-             client_end, server_end, (int)getpid(), wire->server);
+    snprintf(text, sizeof(text),
+             "ip link add %s mtu %u type veth peer name %s mtu %u netns /proc/%d/fd/%d", client_end,
+             mtu_bytes, server_end, mtu_bytes, (int)getpid(), wire->server);
     int rc = run_tool(wire->client, text, error);
     rc = rc < 0 ? rc : set_up_end(wire->client, client_end, GB_NET_WIRE_CLIENT, error);
     rc = rc < 0 ? rc : set_up_end(wire->server, server_end, GB_NET_WIRE_SERVER, error);
-    snprintf(text, sizeof(text), "tc qdisc add dev %s root tbf rate %llubit burst %d latency %dms",
-             server_end, (unsigned long long)rate_bps, BURST_BYTES, LATENCY_MS);
+    snprintf(text, sizeof(text), "tc qdisc add dev %s root tbf rate %llubit burst %u latency %dms",
+             server_end, (unsigned long long)rate_bps, mtu_bytes + HEADER_BYTES + SLACK_BYTES,
+             LATENCY_MS);
     return rc < 0 ? rc : run_tool(wire->server, text, error);
 }
 
-int gb_net_wire_open(struct gb_net_wire *wire, uint64_t rate_bps, struct goblin_error *error)
+int gb_net_wire_open(struct gb_net_wire *wire, uint64_t rate_bps, unsigned mtu_bytes,
+                     struct goblin_error *error)
 {
     *wire = (struct gb_net_wire){.client = -1, .server = -1};
     wire->original = open_current_namespace();
@@ -111,7 +114,7 @@ int gb_net_wire_open(struct gb_net_wire *wire, uint64_t rate_bps, struct goblin_
     if (rc < 0) {
         gb_explain_set(error, "no network namespaces: %s", strerror(-rc));
     } else {
-        rc = set_up_link(wire, rate_bps, error);
+        rc = set_up_link(wire, rate_bps, mtu_bytes, error);
     }
     if (rc < 0) {
         gb_net_wire_close(wire);

@@ -1,8 +1,9 @@
 /*
  * Emulates a network link (the "wire") with two anonymous network namespaces joined by a veth pair.
  * The client runs in one and the servers in the other. A token bucket limits the rate at which the
- * servers send. The bucket holds only two frames and segmentation offload is off, so idle time
- * cannot be saved up for a burst, and the client sees the timing of a real link.
+ * servers send. The bucket holds one frame and 1,514 bytes, and segmentation offload is off, so
+ * little idle time can be saved up for a burst. Every frame costs a timer interrupt, so the CPU
+ * time falls as the MTU grows.
  *
  * The link is set up with ip(8) and tc(8), which need root, or CAP_NET_ADMIN and CAP_SYS_ADMIN. A
  * namespace disappears with its last process and descriptor.
@@ -31,7 +32,8 @@ struct gb_net_wire {
  * Errors: -EPERM; -ENOENT if ip or tc is not installed; -EIO if one of them fails. All are
  * explained in `error`.
  */
-int gb_net_wire_open(struct gb_net_wire *wire, uint64_t rate_bps, struct goblin_error *error);
+int gb_net_wire_open(struct gb_net_wire *wire, uint64_t rate_bps, unsigned mtu_bytes,
+                     struct goblin_error *error);
 
 /* Moves this thread back to its original namespace and closes the descriptors. */
 void gb_net_wire_close(struct gb_net_wire *wire);

@@ -158,14 +158,15 @@ fi
 holds out 'lost 0 of 10000'
 
 # ---- a wire --------------------------------------------------------------------------------------
-measure --cases link --peers rocksdb,null || fail "the wire ended with $?: $(cat err)"
+measure --cases link --link-mtu 9001 --peers rocksdb,null || fail "the wire ended with $?: $(cat err)"
 nothing_left
 if grep -q 'left out: link' err; then
     skip_part "$(grep 'left out' err)"
 else
     all_zero wrong errors unanswered misses
     above link get null got_bytes 0
-    above link get rocksdb got_bytes 0
+    [ "$(figure link get rocksdb got_bytes)" = "$(figure link get null got_bytes)" ] ||
+        fail 'the servers behind the link got different requests'
 fi
 
 # ---- files ---------------------------------------------------------------------------------------

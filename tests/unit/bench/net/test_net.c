@@ -526,7 +526,7 @@ static void wire__carries_no_more_than_its_rate_and_is_gone_when_closed(void **s
     memset(before, 0, sizeof(before));
     memset(after, 0, sizeof(after));
     assert_true(readlink("/proc/thread-self/ns/net", before, sizeof(before) - 1) > 0);
-    if (gb_net_wire_open(&wire, RATE_BPS, &error) < 0) {
+    if (gb_net_wire_open(&wire, RATE_BPS, 9001, &error) < 0) {
         print_message("skipped: %s\n", error.text);
         skip();
     }
