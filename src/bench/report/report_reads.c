@@ -15,7 +15,7 @@
 
 enum {
     SAMPLES_MAX = 600, /* points of the scatter plot, per engine */
-    SPANS_MAX = 128,   /* points of the throughput plot, per engine */
+    SPANS_MAX = 64,    /* points of the throughput plot, per engine */
 };
 
 #define FIRST_SPAN_NS UINT64_C(1000000)
