@@ -14,16 +14,18 @@ import sys
 from pathlib import Path
 
 import cluster
+import kv
+import objects
 from markdown import Error, find_block, replace_block, table_rows
-from parts import Part, Results, Run
+from parts import Part, Results, Run, rocksdb_prefix
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGES = {"cluster": cluster.PARTS}
+PAGES = {"cluster": cluster.PARTS, "study": objects.PARTS, "kv": kv.PARTS}
 
 
 def install_rocksdb(release: str, libraries: Path) -> None:
     """Installs a release such as 11.8.1, or 11.8.1=*default for one of its builds."""
-    prefix = libraries / release.partition("=")[0]
+    prefix = libraries / rocksdb_prefix(release)
     if not (prefix / "lib/librocksdb.so").exists():
         if not shutil.which("micromamba"):
             raise Error("micromamba is needed to install RocksDB from conda-forge")
@@ -40,14 +42,14 @@ def measure(part: Part, options: argparse.Namespace) -> None:
     shutil.rmtree(new, ignore_errors=True)
     scratch = options.scratch or options.results / "scratch"
     scratch.mkdir(parents=True, exist_ok=True)
-    for seed in range(1, (options.runs or part.runs) + 1):
+    for number in range(1, (options.runs or part.runs) + 1):
         unfinished = new / "unfinished"
         unfinished.mkdir(parents=True)
         try:
-            part.measure(Run(unfinished, seed, options.build / "goblin-bench", scratch, libraries, options.flags))
+            part.measure(Run(unfinished, number, options.build / "goblin-bench", scratch, libraries, options.flags))
         except Error as error:
-            raise Error(f"run {seed}: {error}; the results so far are in {new}") from error
-        unfinished.rename(new / f"run-{seed:02}")
+            raise Error(f"run {number}: {error}; the results so far are in {new}") from error
+        unfinished.rename(new / f"run-{number:02}")
     shutil.rmtree(kept, ignore_errors=True)
     new.rename(kept)
 

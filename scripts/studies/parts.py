@@ -12,12 +12,22 @@ from typing import Any
 
 from markdown import Error
 
+ROCKSDB = "11.8.1=*default"  # the current release, in its build without jemalloc
+
+
+def rocksdb_prefix(release: str) -> str:
+    return release.partition("=")[0]
+
+
+def rocksdb_library(release: str) -> str:
+    return f"LIBS/{rocksdb_prefix(release)}/lib/librocksdb.so"
+
 
 @dataclass(frozen=True)
 class Run:
     """One repetition of a part. Its results are stored in `directory`."""
     directory: Path
-    seed: int
+    number: int  # from 1
     program: Path
     scratch: Path
     libraries: Path

@@ -112,5 +112,89 @@ class Cluster(PageTest):
         self.assertNotIn(str(self.root), page)
 
 
+def study_report(speeds: dict[str, int], scale: float, misses: int = 0) -> dict[str, Any]:
+    summary = [{"name": name, "objects": 1000, "bytes": 1 << 30, "requests": 4000, "replay_bytes": 4 << 30,
+                "populate_mib_s": 200, "replay_mib_s": speed, "ttlb_us": {"p99": 9}, "disk_ttlb_us": {"mean": 8},
+                "rss_peak_bytes": 7 << 20, "memory_budget_bytes": 6 << 20,
+                "link": {"storage_s": 1000 / speed, "wire_s": 40, "overlap_s": 1, "total_s": 39 + 1000 / speed,
+                         "mib_s": 90}} for name, speed in speeds.items()]
+    extras = [{"name": name, "misses": misses, "disk_requests": 1000, "disk_ttfb_us": {"mean": 2}} for name in speeds]
+    return {"summary.json": {"engines": summary}, "metadata.json": {"engines": extras, "run": {"scale": scale}},
+            "latency_cdf.svg": "", "throughput.svg": speeds["goblin"], "link.svg": ""}
+
+
+def link_report(left_out: str) -> dict[str, Any]:
+    rows = [{"work": work, "peer": peer, "mib_s": sum(rounds) / 2 if work == "get" else 1, "turns": 2,
+             "runs": [{"mib_s": each} for each in rounds], "requests": 500, "seconds": 2, "throttled": True,
+             "server_cpu_s": 0.5, "server_cpu_us_per_op": 1000, "first_byte_us": {"mean": 50, "p99": 70},
+             "get_us": {"mean": 400, "p99": 900}} for work in ("warm", "get")
+            for peer, rounds in (("goblin", (90, 110)), ("rocksdb", (95, 65)), ("null", (111, 111)))]
+    return {"net.json": {"left_out": left_out, "rows": rows}}
+
+
+class Study(PageTest):
+    name = "study"
+
+    def test_ratios_pair_the_engines_of_a_run_in_any_order(self) -> None:
+        for run, speeds in enumerate(({"goblin": 500, "goblin-fixed": 50, "rocksdb": 100, "rocksdb-tuned": 250},
+                                      {"rocksdb-tuned": 100, "goblin": 100, "goblin-fixed": 50, "rocksdb": 100},
+                                      {"rocksdb": 100, "rocksdb-tuned": 50, "goblin": 200, "goblin-fixed": 50})):
+            self.keep("sixteenth", run, study_report(speeds, 0.0625))
+        page = self.studies("write", "sixteenth")
+        self.assertIn("| replay | 2.00 (1.00 to 4.00) | 2.00 (1.00 to 5.00) | **0.50** (0.50 to 0.50) | 1.720 |", page)
+        self.assertIn("| storage, s | 5.0 | 20.0 | 10.0 | 10.0 | 946.484 | 1,628.405 |", page)
+        self.assertIn("| = total, s | 44.0 | 59.0 | 49.0 | 49.0 | 2,772.919 | 4,068.172 |", page)
+        self.assertEqual((self.root / "study/throughput.svg").read_text(), "500")
+        self.page.write_text(page.replace("| − overlap, s |", "| other |"))
+        self.studies("check", "sixteenth", error="− overlap, s | 613.333 | 0")
+
+    def test_full_size_names_its_scale_and_refuses_misses(self) -> None:
+        self.keep("full", 1, study_report({"goblin": 300, "rocksdb-tuned": 100}, 0.9))
+        page = self.studies("write", "full")
+        self.assertIn("One run, at 0.9 of the original's size", page)
+        self.assertIn("| replay | 3.00 | 1.720 |", page)
+        self.keep("full", 2, study_report({"goblin": 300, "rocksdb-tuned": 100}, 0.9, misses=4))
+        self.studies("write", "full", error="goblin missed 4 requests")
+
+    def test_link_counts_rounds_and_refuses_a_missing_peer(self) -> None:
+        self.keep("link", 1, link_report(""))
+        page = self.studies("write", "link")
+        self.assertIn("| Goblin's rate over this |  | 1.25 | **0.90** |", page)
+        self.assertIn("| rounds that Goblin won |  | 1 of 2 | 0 of 2 |", page)
+        self.assertIn("| server CPU, % of a core | 25.0 |", page)
+        self.keep("link", 2, link_report("rocksdb (no library)"))
+        self.studies("write", "link", error="left out rocksdb")
+
+
+def kv_rows(builds: dict[tuple[str, str], float], page_cache_bytes: int = 1) -> dict[str, Any]:
+    return {"kv.json": [
+        {"engine": engine, "version": version, "workload": workload, "step": step, "qps": qps, "p99_us": qps / 10,
+         "longest_gap_ms": 1, "write_amp": 2, "space_amp": 3, "cpu_us_per_op": 4, "puts": 10, "memory_bytes": 1 << 20,
+         "page_cache_bytes": page_cache_bytes, "handicaps": ["assertions"] if "debian" in version else []}
+        for (engine, version), qps in builds.items() for workload in ("byrx", "iobuf", "iodir")
+        for step in ("fillseq", "overwritesome", "revrangeww", "fwdrangeww", "readww", "overwrite")]}
+
+
+class Kv(PageTest):
+    name = "kv"
+
+    def test_a_workload_has_all_steps_and_needs_its_cgroup(self) -> None:
+        builds = {("goblin-packed", "0.6.0"): 300.0, ("rocksdb-tuned", "11.8.1"): 400.0}
+        self.keep("iobuf", 1, kv_rows(builds))
+        page = self.studies("write", "iobuf")
+        self.assertIn("| iobuf readww | **0.75** | 300 | 400 | 30.0, 40.0 | 1.0, 1.0 | 2.0, 2.0 |", page)
+        self.page.write_text(page.replace("| iobuf readww |", "| other |", 1))
+        self.studies("check", "iobuf", error="lacks:\n  iobuf readww\n")
+        self.keep("iobuf", 2, kv_rows(builds, page_cache_bytes=0))
+        self.studies("write", "iobuf", error="without a cgroup")
+
+    def test_releases_are_relative_to_the_oldest(self) -> None:
+        self.keep("releases", 1, kv_rows({("rocksdb", "10.9.1"): 900, ("rocksdb", "6.29.5"): 1000,
+                                          ("rocksdb", "7.8.3 debian"): 500}))
+        page = self.studies("write", "releases")
+        self.assertIn("| Step | 6.29.5, ops/s | 7.8.3 debian | 10.9.1 | The original's 10.8 |", page)
+        self.assertIn("| iodir overwrite | 1,000 | 0.50 | 0.90 | 0.93 |", page)
+
+
 if __name__ == "__main__":
     unittest.main()
