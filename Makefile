@@ -33,7 +33,7 @@ export JOBS FUZZ_SECONDS
 .PHONY: endurance
 .PHONY: recipes need-recipes test-container need-container
 .PHONY: dist test-host test-debian13 need-dist need-test-host need-test-debian13
-.PHONY: bench-cluster need-studies
+.PHONY: bench-cluster bench-study bench-kv need-studies
 
 COMMON_TARGETS := help-all|build|demo|cluster|test|install|deb|dist|clean
 
@@ -268,6 +268,12 @@ clients: need-clients ## all third-party clients and tools against the server; a
 
 bench-cluster: need-studies build ## eBay's benchmark with etcd as the peer, and its page; 11 minutes; root
 	/usr/bin/python3 -B scripts/studies measure cluster $(PARTS) $(STUDY_OPTIONS)
+
+bench-study: need-studies build ## the object-cache study, and its page; 40 minutes, 73 GiB of disk; root
+	/usr/bin/python3 -B scripts/studies measure study $(PARTS) $(STUDY_OPTIONS)
+
+bench-kv: need-studies build ## the study of RocksDB's workloads and releases, and its page; 50 minutes; root
+	/usr/bin/python3 -B scripts/studies measure kv $(PARTS) $(STUDY_OPTIONS)
 
 reference: need-test ## write the manual's lists of options and metrics from the program
 	@scripts/build dev goblin
