@@ -62,7 +62,7 @@ test-arm64: need-arm64 ## the engine's quick tests on aarch64 with pages of 64 K
 	scripts/build arm64 quick
 	ctest --preset arm64 -R '$(TESTS)' --no-tests=error --parallel $(JOBS)
 
-check: need-check ## format, sizes, includes, headers, words, links, shares, shellcheck, pyflakes
+check: need-check ## format, sizes, includes, headers, words, links, shares, shellcheck, pyflakes, mypy
 	scripts/check
 
 quick: need-test

@@ -31,6 +31,11 @@ for file in tests/e2e/new.py scripts/new; do
     refuses "an unused import in $file" 'imported but unused' "$house/scripts/check-python" "$root"
     rm "$root/$file"
 done
+mistyped='#!/usr/bin/env python3\ncount: int = ""\n'
+printf '%b' "$mistyped" >"$root/tests/e2e/new.py"
+passes 'a type error in a test' "$house/scripts/check-python" "$root"
+printf '%b' "$mistyped" >"$root/scripts/new"
+refuses 'a type error in a script' 'Incompatible types' "$house/scripts/check-python" "$root"
 
 # The checkout is below a directory named src, which must not make every header one of src/.
 tree=$root/src/checkout
