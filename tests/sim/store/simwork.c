@@ -446,7 +446,7 @@ static bool commit_stream(struct simrun *run, struct simstream *stream)
     simlimits_begin_call(run);
     int rc = goblin_writer_commit(stream->writer, &version);
     stream->writer = NULL;
-    if (rc < 0 && !simoutage_recovering(run) && !simrun_dark(run) &&
+    if (rc < 0 && !simoutage_explains(run, rc) && !simrun_dark(run) &&
         count_failures(run) > stream->failures) {
         /* A sync failed while it was unfinished, however long ago. It must have had no effect. */
         simrun_trace(run, "commit of write %u: %d", stream->state.flags, rc);
@@ -455,10 +455,7 @@ static bool commit_stream(struct simrun *run, struct simstream *stream)
     if (rc == GOBLIN_OK) {
         commit.state.version = version;
     }
-    /* The same during a later outage. -ENOSPC is then the error of that sync, and says nothing
-     * about the space in the store. */
-    bool is_sync_error = rc == -ENOSPC && count_failures(run) > stream->failures;
-    return settle(run, &commit, is_sync_error ? -EIO : rc);
+    return settle(run, &commit, rc);
 }
 
 static bool step_stream(struct simrun *run, unsigned key)
