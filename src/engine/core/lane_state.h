@@ -183,6 +183,10 @@ struct gb_lane {
     bool syncing;
     uint64_t synced_serial; /* blocks up to this serial are durable */
 
+    /* The sequence of a CLEAR record that must begin the next segment (recovery/clears.h); 0: none.
+     * Guarded by `lock`. */
+    uint64_t owed_clear;
+
     /* Segments written since their last sync; guarded by `lock`. If there are more than fit,
      * dirty_overflow is set, and the others are found by the `dirty` flag that every segment
      * has. */

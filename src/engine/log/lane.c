@@ -418,6 +418,19 @@ void gb_lane_cancel(struct gb_lane *lane, struct gb_append *append)
 
 /* ---- segments ------------------------------------------------------------------------------ */
 
+/* The record fits in the first block of the new segment, so this does not wait. */
+static int append_owed_clear(struct gb_lane *lane, bool nowait)
+{
+    struct gb_append append = {
+        .record = {.type = GB_RECORD_CLEAR}, .claim = GB_CLAIM_MOVE, .nowait = nowait};
+    int rc = append_record(lane, &append);
+    if (rc == 0) {
+        (void)gb_lane_commit(lane, &append, lane->owed_clear);
+        lane->owed_clear = 0;
+    }
+    return rc;
+}
+
 int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
 {
     GB_ASSERT_LOCKED(&lane->lock);
@@ -468,7 +481,8 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
     gb_headers_encode(&store->segments, lane->segment, block);
     gb_lane_reserve_update(lane);
     start_block(lane, first);
-    return append_bytes(lane, block, sizeof(block));
+    rc = append_bytes(lane, block, sizeof(block));
+    return rc == 0 && lane->owed_clear != 0 ? append_owed_clear(lane, nowait) : rc;
 }
 
 /* Encodes the open header and key, and updates the footer. Submits the record's first block if it

@@ -94,7 +94,11 @@ static int append_clear(struct gb_lane *lane, uint64_t sequence)
     int rc = gb_lane_begin(lane, &append);
     uint64_t serial = rc == 0 ? gb_lane_commit(lane, &append, sequence) : 0;
     gb_lane_unlock(lane);
-    return rc < 0 ? rc : gb_lane_synced(lane, serial);
+    rc = rc < 0 ? rc : gb_lane_synced(lane, serial);
+    gb_lane_lock(lane);
+    lane->owed_clear = rc < 0 ? sequence : 0;
+    gb_lane_unlock(lane);
+    return rc;
 }
 
 int gb_clears_persist(struct goblin *store)

@@ -8,6 +8,8 @@
  * gained enough objects to pay for the walk, when memory is short, and at the end of the log.
  *
  * A crash can leave a clear in some lanes only. It is then completed in those that end before it.
+ * A later record would hide that a lane lacks it. So if the open cannot write the CLEAR, the lane
+ * begins its next segment with it.
  *
  * Invariants: Until its walk, a cleared object only takes memory: later records of its key win.
  */

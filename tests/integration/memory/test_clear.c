@@ -280,6 +280,48 @@ static void clear_that_a_crash_interrupts__removes_all_objects_or_none(void **st
     }
 }
 
+/* Cuts the power at a clear's `nth` operation. Returns whether the clear had finished. */
+static bool cut_clear(struct gb_simstore *sim, unsigned nth)
+{
+    put_many(sim, 0, 100, 4);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, nth);
+    const int rc = goblin_clear(sim->store);
+    simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, 0);
+    goblin_reader_destroy(sim->reader);
+    sim->reader = NULL;
+    gb_store_abandon(sim->store);
+    sim->store = NULL;
+    simdisk_crash_process(sim->disk);
+    simdisk_restart(sim->disk);
+    return rc == GOBLIN_OK;
+}
+
+static void clear_that_the_open_cannot_complete__precedes_later_writes(void **state)
+{
+    enum { OPEN_WRITES = 12 };
+    unsigned incomplete = 0;
+    bool finished = false;
+    for (unsigned step = 0; !finished; step++) {
+        struct gb_simstore *sim = open_kind(state, 0, 32, 32);
+        finished = cut_clear(sim, 1 + step / OPEN_WRITES);
+        simdisk_outage(sim->disk, 1u << SIMDISK_WRITE, -ENOMEM);
+        simdisk_limit_outage(sim->disk, step % OPEN_WRITES, 1);
+        const int rc = gb_simstore_try_open(sim, &(struct goblin_error){0});
+        simdisk_outage(sim->disk, 0, 0);
+        if (rc != GOBLIN_OK) {
+            gb_simstore_open(sim);
+        }
+        incomplete += sim->store->cleared.torn.lanes != 0;
+        const uint64_t left = gb_simstore_stats(sim).objects;
+        put_many(sim, 100, 20, 4);
+        assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+        gb_simstore_crash(sim);
+        expect_objects(sim, left + 20);
+    }
+    assert_true(incomplete > 0);
+}
+
 /* Finds the object of key 0, as a thread without the lane's lock does, and then clears. */
 static struct gb_item *find_and_clear(struct gb_simstore *sim, struct gb_lookup *lookup)
 {
@@ -330,6 +372,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(recovery__does_not_walk_the_index_for_every_clear),
         GB_ON_A_SIMULATED_DISK(clears_during_an_upload__do_not_fill_the_disk),
         GB_ON_A_SIMULATED_DISK(clear_that_a_crash_interrupts__removes_all_objects_or_none),
+        GB_ON_A_SIMULATED_DISK(clear_that_the_open_cannot_complete__precedes_later_writes),
         GB_ON_A_SIMULATED_DISK(eviction_that_a_clear_overtakes__is_not_counted),
         GB_ON_A_SIMULATED_DISK(promotion_that_a_clear_overtakes__adds_no_item),
     };
