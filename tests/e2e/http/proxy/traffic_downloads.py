@@ -101,7 +101,19 @@ def is_probe(download, fetch):
             and download.file.size > WHOLE_MAX)
 
 
-def check_cost(download, streams):
+def has_left_a_shared_run(download, others):
+    """A client discards its own response for an earlier run with the same bytes. If stored pages then take it
+    ahead of that run for 250 ms, it requests the rest."""
+    def span_of(fetch):
+        return (spans_of(fetch.range, download.file.size) if fetch.range else [(0, download.file.size)])[0]
+    if len(download.fetches) != 2 or not all(fetch.cost for fetch in download.fetches):
+        return False
+    (first, end), (rest, rest_end) = map(span_of, download.fetches)
+    shared = (span_of(fetch) for other in others if other is not download for fetch in other.fetches if fetch.cost)
+    return first < rest and end == rest_end and any(start < rest and end <= stop for start, stop in shared)
+
+
+def check_cost(download, streams, others):
     """Oracles 4 and 5, once the origin has seen all that a request causes."""
     file, fetches, requested = download.file, download.fetches, download.fields.get("Range")
     if file.broken:  # repairs are extra
@@ -121,7 +133,7 @@ def check_cost(download, streams):
     expect(len(fetches) - min(2, len(background)) <= 2 + parallel, 4, "too many origin requests", download)
     if file.kind == "signed" and requested:
         expect(all(fetch.range == requested for fetch in fetches), 4, "a signed range was changed", download)
-    is_first_discarded = any(fetch.unchanged for fetch in fetches[1:])
+    is_first_discarded = any(fetch.unchanged for fetch in fetches[1:]) or has_left_a_shared_run(download, others)
     cost = sum(fetch.cost for fetch in fetches[is_first_discarded:] if not is_whole_fetch(fetch))
     expect(parallel or cost <= wanted + 2 * PAGE, 5, "more than its range and two pages", download)
 
@@ -264,7 +276,7 @@ def run_round(site, number, streams):
         downloads += check_one_version(site, file, chance)
         site.await_rest()
     for download in downloads:
-        check_cost(download, streams)
+        check_cost(download, streams, downloads)
 
 
 def check_probe_is_discarded(site):
