@@ -158,7 +158,7 @@ struct gb_record {
     uint16_t key_len;      /* 1..4096; 0 for VOID, STANDIN, CLEAR and SUMMARY */
     uint16_t meta_len;     /* length of the user metadata at the start of the payload */
     uint8_t marks;         /* PUT, META: GB_MARKS_BITS bits that belong to the application */
-    uint32_t flags;        /* belong to the application */
+    uint32_t flags;        /* belong to the application; CLEAR: GB_CLEAR_ALL_LANES or 0 */
     uint32_t extent_count; /* PUT: number of extents listed in the inline payload; 0: none */
     uint64_t sequence;
     uint64_t version;
@@ -169,7 +169,9 @@ struct gb_record {
     uint32_t member;  /* index of this record in the batch */
 };
 
-#define GB_MEMBERS_MAX 65536u
+#define GB_MEMBERS_MAX     65536u
+/* The flag of a CLEAR that holds for every lane. Those of releases up to 0.5 lack it. */
+#define GB_CLEAR_ALL_LANES 1u
 
 /* Returns whether the record belongs to a batch, and so is valid only if the batch is complete. */
 static inline bool gb_record_is_member(const struct gb_record *record)

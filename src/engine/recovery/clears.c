@@ -57,6 +57,9 @@ void gb_clears_note(struct gb_clears *clears, struct goblin *store, unsigned lan
     clears->ends[lane] = gb_max(clears->ends[lane], record->sequence);
     if (record->type == GB_RECORD_CLEAR) {
         clears->last = gb_max(clears->last, record->sequence);
+        if ((record->flags & GB_CLEAR_ALL_LANES) != 0) {
+            clears->last_for_all = gb_max(clears->last_for_all, record->sequence);
+        }
         clear->before = gb_max(clear->before, record->sequence);
     }
     if (clear->before != 0 && clear->objects * STEPS_PER_OBJECT >= walk_steps(store)) {
@@ -64,11 +67,17 @@ void gb_clears_note(struct gb_clears *clears, struct goblin *store, unsigned lan
     }
 }
 
+/* Returns whether the last clear also holds for `lane` if that has no record of it. */
+static bool reaches(const struct gb_clears *clears, unsigned lane)
+{
+    return clears->last_for_all == clears->last || clears->ends[lane] < clears->last;
+}
+
 static void remove_if_torn(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     const struct walk *walk = arg;
     unsigned lane = gb_store_lane(walk->store, gb_item_key(item), gb_item_key_len(item))->number;
-    if (gb_max(walk->clears->ends[lane], atomic_load(&item->sequence)) < walk->clears->last) {
+    if (atomic_load(&item->sequence) < walk->clears->last && reaches(walk->clears, lane)) {
         gb_store_forget_locked(walk->store, locked, item);
         walk->store->cleared.torn.lanes |= UINT32_C(1) << lane;
     }
@@ -79,7 +88,7 @@ void gb_clears_finish(struct gb_clears *clears, struct goblin *store)
     (void)gb_clears_apply(clears, store);
     bool may_be_torn = false;
     for (unsigned i = 0; i < store->lane_count; i++) {
-        may_be_torn |= gb_max(clears->ends[i], store->checkpoint_sequence) < clears->last;
+        may_be_torn |= store->checkpoint_sequence < clears->last && reaches(clears, i);
     }
     if (may_be_torn && gb_catalog_count(store) > 0) {
         store->cleared.torn.sequence = clears->last;

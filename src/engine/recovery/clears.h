@@ -7,9 +7,11 @@
  * Method: A CLEAR is only noted. One walk applies all noted ones: once a lane with one has
  * gained enough objects to pay for the walk, when memory is short, and at the end of the log.
  *
- * A crash can leave a clear in some lanes only. It is then completed in those that end before it.
- * A later record would hide that a lane lacks it. So if the open cannot write the CLEAR, the lane
- * begins its next segment with it.
+ * A crash can leave a clear in some lanes only. It is then completed in the others, even in one
+ * with later records, since blocks reach the drive in any order. A CLEAR without GB_CLEAR_ALL_LANES
+ * is completed only in lanes that end before it: an earlier release may have gone on serving the
+ * others. Lanes are collected independently, so each needs its own record. If the open cannot write
+ * that, the lane begins its next segment with it.
  *
  * Invariants: Until its walk, a cleared object only takes memory: later records of its key win.
  */
@@ -27,6 +29,7 @@ struct gb_clears {
     struct gb_lane_clear lanes[GB_LANES_MAX];
     uint64_t ends[GB_LANES_MAX]; /* the highest sequence in each lane */
     uint64_t last;               /* the highest sequence of a CLEAR */
+    uint64_t last_for_all;       /* the same among those with GB_CLEAR_ALL_LANES */
 };
 
 /* Begins a replay on top of the objects that the catalog has. */

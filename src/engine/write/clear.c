@@ -22,7 +22,8 @@ static int append_clears(struct goblin *store, uint64_t serials[GB_LANES_MAX])
     while (rc == 0 && begun < store->lane_count) {
         GB_ASSERT_LOCKED(&store->lanes[begun].lock);
         appends[begun] =
-            (struct gb_append){.record = {.type = GB_RECORD_CLEAR}, .claim = GB_CLAIM_MOVE};
+            (struct gb_append){.record = {.type = GB_RECORD_CLEAR, .flags = GB_CLEAR_ALL_LANES},
+                               .claim = GB_CLAIM_MOVE};
         gb_lane_stall_end(&store->lanes[begun]);
         rc = gb_lane_begin(&store->lanes[begun], &appends[begun]);
         gb_lane_stall_begin(&store->lanes[begun]);

@@ -10,6 +10,7 @@
 
 #include "base/rng.h"
 #include "engine/keeper.h"
+#include "engine/log/lane.h"
 #include "engine/util/steps.h"
 #include "lib/simstore.h"
 #include "lib/stubs.h"
@@ -297,22 +298,30 @@ static bool cut_clear(struct gb_simstore *sim, unsigned nth)
     return rc == GOBLIN_OK;
 }
 
+enum { OPEN_WRITES = 12 };
+
+/* Opens the store while its write number `nth`, from 0, fails. Returns whether a clear stays
+ * torn. */
+static bool open_with_failing_write(struct gb_simstore *sim, unsigned nth)
+{
+    simdisk_outage(sim->disk, 1u << SIMDISK_WRITE, -ENOMEM);
+    simdisk_limit_outage(sim->disk, nth, 1);
+    const int rc = gb_simstore_try_open(sim, &(struct goblin_error){0});
+    simdisk_outage(sim->disk, 0, 0);
+    if (rc != GOBLIN_OK) {
+        gb_simstore_open(sim);
+    }
+    return sim->store->cleared.torn.lanes != 0;
+}
+
 static void clear_that_the_open_cannot_complete__precedes_later_writes(void **state)
 {
-    enum { OPEN_WRITES = 12 };
     unsigned incomplete = 0;
     bool finished = false;
     for (unsigned step = 0; !finished; step++) {
         struct gb_simstore *sim = open_kind(state, 0, 32, 32);
         finished = cut_clear(sim, 1 + step / OPEN_WRITES);
-        simdisk_outage(sim->disk, 1u << SIMDISK_WRITE, -ENOMEM);
-        simdisk_limit_outage(sim->disk, step % OPEN_WRITES, 1);
-        const int rc = gb_simstore_try_open(sim, &(struct goblin_error){0});
-        simdisk_outage(sim->disk, 0, 0);
-        if (rc != GOBLIN_OK) {
-            gb_simstore_open(sim);
-        }
-        incomplete += sim->store->cleared.torn.lanes != 0;
+        incomplete += open_with_failing_write(sim, step % OPEN_WRITES);
         const uint64_t left = gb_simstore_stats(sim).objects;
         put_many(sim, 100, 20, 4);
         assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
@@ -320,6 +329,67 @@ static void clear_that_the_open_cannot_complete__precedes_later_writes(void **st
         expect_objects(sim, left + 20);
     }
     assert_true(incomplete > 0);
+}
+
+/* Closes the store, and creates it again on a disk with other random choices. */
+static void reseed(struct gb_simstore *sim, uint64_t seed)
+{
+    gb_simstore_close(sim);
+    sim->disk->ops->destroy(sim->disk);
+    sim->disk = simdisk_create(seed);
+    gb_simstore_open(sim);
+}
+
+/* The power cut may keep later blocks of a lane, and lose the one with its CLEAR. */
+static void torn_clear__holds_after_a_power_cut_among_later_writes(void **state)
+{
+    enum { SEEDS = 24 };
+    unsigned incomplete = 0;
+    for (unsigned seed = 1; seed <= SEEDS; seed++) {
+        bool finished = false;
+        for (unsigned step = 0; !finished; step++) {
+            struct gb_simstore *sim = open_kind(state, 0, 32, 32);
+            reseed(sim, seed);
+            finished = cut_clear(sim, 1 + step / OPEN_WRITES);
+            if (!open_with_failing_write(sim, step % OPEN_WRITES)) {
+                continue;
+            }
+            incomplete++;
+            put_many(sim, 100, 4000, 4);
+            gb_store_abandon(sim->store);
+            simdisk_power_cut(sim->disk);
+            simdisk_restart(sim->disk);
+            gb_simstore_open(sim);
+            for (unsigned i = 0; i < 100; i++) {
+                assert_int_equal(goblin_stat(sim->store, KEY(i), NULL), GOBLIN_MISS);
+            }
+        }
+    }
+    assert_true(incomplete > 0);
+}
+
+/* An earlier release may have gone on serving the objects of a lane that its clear had missed. */
+static void clear_in_one_lane__reaches_a_used_lane_only_with_its_flag(void **state)
+{
+    for (uint32_t flags = 0; flags <= GB_CLEAR_ALL_LANES; flags++) {
+        struct gb_simstore *sim = open_kind(state, 0, 32, 32);
+        struct gb_lane *lane = &sim->store->lanes[0];
+        put_many(sim, 0, 100, 4);
+        unsigned elsewhere = 0;
+        for (unsigned i = 0; i < 100; i++) {
+            elsewhere += gb_store_lane(sim->store, KEY(i).data, sizeof(struct key)) != lane;
+        }
+        assert_in_range(elsewhere, 1, 99);
+        struct gb_append append = {.record = {.type = GB_RECORD_CLEAR, .flags = flags}};
+        gb_lane_lock(lane);
+        assert_int_equal(gb_lane_begin(lane, &append), 0);
+        (void)gb_lane_commit(lane, &append, gb_store_next_sequence(sim->store));
+        gb_lane_unlock(lane);
+        put_many(sim, 100, 20, 4);
+        assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+        gb_simstore_crash(sim);
+        expect_objects(sim, flags == 0 ? elsewhere + 20 : 20);
+    }
 }
 
 /* Finds the object of key 0, as a thread without the lane's lock does, and then clears. */
@@ -373,6 +443,8 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(clears_during_an_upload__do_not_fill_the_disk),
         GB_ON_A_SIMULATED_DISK(clear_that_a_crash_interrupts__removes_all_objects_or_none),
         GB_ON_A_SIMULATED_DISK(clear_that_the_open_cannot_complete__precedes_later_writes),
+        GB_ON_A_SIMULATED_DISK(torn_clear__holds_after_a_power_cut_among_later_writes),
+        GB_ON_A_SIMULATED_DISK(clear_in_one_lane__reaches_a_used_lane_only_with_its_flag),
         GB_ON_A_SIMULATED_DISK(eviction_that_a_clear_overtakes__is_not_counted),
         GB_ON_A_SIMULATED_DISK(promotion_that_a_clear_overtakes__adds_no_item),
     };
