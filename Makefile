@@ -52,7 +52,7 @@ demo: need-demo build ## compare with RocksDB on the files in DATA (/usr/share);
 cluster: build ## three nodes on loopback: write, kill the leader, read everything back
 	scripts/cluster-demo build/release/goblin
 
-test: need-test ## library, CLI and server end to end; about 7 minutes, no root
+test: need-test ## library, CLI and server end to end; 5 to 6 minutes, no root
 	@scripts/run-steps quick
 
 test-all: need-test-all ## before a release: all that .ci/run does, with all sanitizer runs, and fuzzing
