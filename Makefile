@@ -266,7 +266,7 @@ clients: need-clients ## all third-party clients and tools against the server; a
 	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/http/http_tools.sh
 	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/http/http_caches.sh
 
-bench-cluster: need-studies build ## eBay's benchmark with etcd as the peer, and its page; 11 minutes; root
+bench-cluster: need-studies build ## eBay's benchmark with etcd as the peer, and its page; 12 minutes; root
 	/usr/bin/python3 -B scripts/studies measure cluster $(PARTS) $(STUDY_OPTIONS)
 
 bench-study: need-studies build ## the object-cache study, and its page; 40 minutes, 73 GiB of disk; root

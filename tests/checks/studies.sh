@@ -4,3 +4,5 @@
 . "$(dirname "$0")/lib.sh"
 
 /usr/bin/python3 -B "$house/tests/checks/studies.py"
+
+passes 'the cluster page' /usr/bin/python3 -B "$house/scripts/studies" check cluster
