@@ -269,7 +269,7 @@ clients: need-clients ## all third-party clients and tools against the server; a
 bench-cluster: need-studies build ## eBay's benchmark with etcd as the peer, and its page; 12 minutes; root
 	/usr/bin/python3 -B scripts/studies measure cluster $(PARTS) $(STUDY_OPTIONS)
 
-bench-study: need-studies build ## the object-cache study, and its page; 50 minutes, 73 GiB of disk; root
+bench-study: need-studies build ## the object-cache study, and its page; 55 minutes, 73 GiB of disk; root
 	/usr/bin/python3 -B scripts/studies measure study $(PARTS) $(STUDY_OPTIONS)
 
 bench-kv: need-studies build ## the study of RocksDB's workloads and releases, and its page; 50 minutes; root

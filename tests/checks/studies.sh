@@ -6,4 +6,4 @@
 /usr/bin/python3 -B "$house/tests/checks/studies.py"
 
 passes 'the cluster page' /usr/bin/python3 -B "$house/scripts/studies" check cluster
-passes 'the study' /usr/bin/python3 -B "$house/scripts/studies" check study sixteenth link
+passes 'the study' /usr/bin/python3 -B "$house/scripts/studies" check study
