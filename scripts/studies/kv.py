@@ -1,8 +1,9 @@
 """Mark Callaghan's study of RocksDB: its three workloads with Goblin, and its comparison of releases."""
+import statistics
 from functools import partial
 from typing import Any
 
-from markdown import Error, count_runs, median, paragraph, rate, ratio, ratios, spread, table
+from markdown import Error, bold_if, count_runs, median, paragraph, rate, ratio, ratios, spread, table
 from parts import ROCKSDB, Part, Published, Results, Run, rocksdb_library
 
 WORKLOADS = {"byrx": "all in memory", "iobuf": "buffered I/O", "iodir": "direct I/O"}
@@ -64,6 +65,12 @@ def rates(rows: list[Row]) -> list[float]:
     return [row["qps"] for row in rows]
 
 
+def cost_pair(ours: list[Row], theirs: list[Row], key: str) -> str:
+    """Returns both medians, with Goblin's in bold if it is the higher."""
+    first, second = (round(statistics.median(row[key] for row in each), 1) for each in (ours, theirs))
+    return f"{bold_if(first > second, f'{first:,.1f}')}, {second:,.1f}"
+
+
 def write_workload(workload: str, results: Results) -> list[str]:
     rows = select(load_rows(results), workload=workload)
     engines = engines_of(workload)
@@ -72,8 +79,7 @@ def write_workload(workload: str, results: Results) -> list[str]:
         ours, theirs = (select(rows, engine=engine, step=step) for engine in engines)
         lines.append([f"{workload} {step}", ratios(rates(ours), rates(theirs)),
                       spread(rates(ours), rate), spread(rates(theirs), rate),
-                      *(", ".join(median((row[key] for row in each), "{:,.1f}".format) for each in (ours, theirs))
-                        for key in COSTS.values())])
+                      *(cost_pair(ours, theirs, key) for key in COSTS.values())])
     overwrite = select(rows, engine=engines[1], step="overwrite")
     turnover = median((row["puts"] / select(rows, step="fillseq")[0]["puts"] for row in overwrite), "{:.1f}".format)
     return [f"### `{workload}`: {WORKLOADS[workload]}", results.commands(),

@@ -188,6 +188,10 @@ class Kv(PageTest):
         self.keep("iobuf", 2, kv_rows(builds, page_cache_bytes=0))
         self.studies("write", "iobuf", error="without a cgroup")
 
+    def test_a_higher_cost_is_bold(self) -> None:
+        self.keep("byrx", 1, kv_rows({("goblin", "0.6.0"): 500.0, ("rocksdb-tuned", "11.8.1"): 400.0}))
+        self.assertIn("| byrx readww | 1.25 | 500 | 400 | **50.0**, 40.0 | 1.0, 1.0 |", self.studies("write", "byrx"))
+
     def test_releases_are_relative_to_the_oldest(self) -> None:
         self.keep("releases", 1, kv_rows({("rocksdb", "10.9.1"): 900, ("rocksdb", "6.29.5"): 1000,
                                           ("rocksdb", "7.8.3 debian"): 500}))
