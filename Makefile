@@ -272,7 +272,7 @@ bench-cluster: need-studies build ## eBay's benchmark with etcd as the peer, and
 bench-study: need-studies build ## the object-cache study, and its page; 55 minutes, 73 GiB of disk; root
 	/usr/bin/python3 -B scripts/studies measure study $(PARTS) $(STUDY_OPTIONS)
 
-bench-kv: need-studies build ## the study of RocksDB's workloads and releases, and its page; 50 minutes; root
+bench-kv: need-studies build ## the study of RocksDB's workloads and releases, and its page; an hour; root
 	/usr/bin/python3 -B scripts/studies measure kv $(PARTS) $(STUDY_OPTIONS)
 
 reference: need-test ## write the manual's lists of options and metrics from the program
