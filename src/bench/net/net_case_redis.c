@@ -4,17 +4,30 @@
 #include <string.h>
 
 #include "base/bits.h"
+#include "bench/util/process.h"
 
 #define MEMORY_BYTES (256 * GB_MIB)
 #define CAP_BYTES    (320 * GB_MIB)
 #define IN_RAM_BYTES (50000 * GB_KIB)
 #define DRIVE_BYTES  (1536 * GB_MIB)
 
-/* Releases before 0.5 have no Redis listener, so --baseline must not end the run. */
-static void drop_baseline(struct gb_net_fixture *fixture)
+/* Releases before 0.5 have no Redis listener, and such a baseline must not end the run. */
+static void drop_old_baseline(struct gb_net_fixture *fixture)
 {
     struct gb_net_instance *baseline = gb_net_fixture_find(fixture, "baseline");
-    if (baseline != NULL) {
+    if (baseline == NULL) {
+        return;
+    }
+    char *const arguments[] = {"goblin",     "serve",   "--check-config", "--store",
+                               fixture->dir, "--redis", "127.0.0.1:0",    NULL};
+    const struct gb_process probe = {
+        .arguments = arguments,
+        .program = fixture->net->options.programs[GB_NET_PROGRAM_baseline],
+        .out = GB_PROCESS_DEV_NULL,
+        .err = GB_PROCESS_DEV_NULL,
+    };
+    if (gb_process_run(&probe) > 0) {
+        gb_net_record_skipped(fixture->net, "baseline in the Redis cases", "it refuses --redis");
         baseline->peer = fixture->instances[--fixture->count].peer;
     }
 }
@@ -51,7 +64,7 @@ static int compare(struct gb_net *net, const char *name, const char *peer, uint6
     struct gb_net_fixture fixture;
     int rc = gb_net_fixture_open(&fixture, net, name, (const char *const[]){"goblin", peer, NULL},
                                  error);
-    drop_baseline(&fixture);
+    drop_old_baseline(&fixture);
     fixture.check_connections = value_bytes > GB_MIB ? 1 : 0;
     rc = rc < 0 ? rc : gb_net_set_init(&fixture.set, &set, error);
     rc = rc < 0 ? rc : gb_net_fixture_start_all(&fixture, &plan, error);

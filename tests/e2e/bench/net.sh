@@ -309,6 +309,12 @@ if ! grep -q __asan_init "$GOBLIN_BENCH"; then
     above redis 'get, pipelined' valkey values_s 0
     above redis set goblin values_s 0
     above redis-4m check goblin hit_ratio 0.99
+    measure --cases redis --scale 0.02 --peers goblin --baseline "$GOBLIN" ||
+        fail "the Redis case with a baseline ended with $?: $(cat err)"
+    above redis set baseline values_s 0
+    net --cases redis --scale 0.02 --peers goblin --baseline "$(type -P false)" >out 2>err ||
+        fail "a baseline without Redis ended the run with $?: $(cat err)"
+    holds err 'left out: baseline in the Redis cases'
 fi
 for fio in ./nosuch "$(command -v false)"; do
     net --cases flash --scale 0.001 --peers extstore,fio --fio "$fio" >out 2>err ||
