@@ -113,6 +113,12 @@ def select(runs: Sequence[list[Row]], system: str, pressure: str, line: Line) ->
     return [row for row in own if row["clients"] == chosen]
 
 
+def highest_rate(run: Sequence[Row], system: str, line: Line) -> float:
+    """For a line that both systems run in the same mode."""
+    return max(float(row["qps"]) for row in run
+               if (row["system"], row["case"], row["read_mode"]) == (system, line.case, line.goblin_mode))
+
+
 def medians(rows: Sequence[Row]) -> Figures:
     return Figures(*(statistics.median(row[key] for row in rows) for key in ("qps", "p50_ms", "p99_ms")))
 
@@ -153,10 +159,11 @@ def write(results: Results) -> list[str]:
         f"{failed['etcd']:,} with etcd.")]
     for topology, pressure in TABLES:
         pieces += write_table(runs[topology], topology, pressure)
-    pieces += ["### By the number of clients", "Each plot shows the run with Goblin's median rate."]
+    pieces += ["### By the number of clients",
+               "Each plot shows the run with the median ratio. Its title compares the highest rates measured."]
     for (name, description), line in zip(PLOTS.items(), (WRITE, QUORUM_READ)):
-        rates = [row["qps"] for row in select(runs["cross-dc"], "goblin", "extreme", line)]
-        pieces.append(results.plot(name, description, rates))
+        leads = [highest_rate(run, "goblin", line) / highest_rate(run, "etcd", line) for run in runs["cross-dc"]]
+        pieces.append(results.plot(name, description, leads))
     return pieces
 
 

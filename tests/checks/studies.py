@@ -41,10 +41,39 @@ class PageTest(unittest.TestCase):
         (self.root / "goblin-bench").chmod(0o755)
 
 
-def cluster_rows(factor: float) -> list[dict[str, Any]]:
+class Pages(unittest.TestCase):
+    """The real pages. These expectations are independent of the lists in scripts/studies."""
+
+    def check_tables(self, name: str, columns: list[str], rows: list[int]) -> None:
+        """Requires as many tables with all of `columns` as `rows` gives their lengths."""
+        text = (HOUSE / f"docs/benchmarks/{name}-benchmarks.md").read_text()
+        tables = [piece.splitlines() for piece in text.split("\n\n") if piece.startswith("|")]
+        self.assertEqual([len(lines) - 2 for lines in tables if all(f"| {each} |" in lines[0] for each in columns)],
+                         rows)
+
+    def test_ebay_has_three_tables_beside_etcd(self) -> None:
+        self.check_tables("cluster", ["Goblin, QPS", "etcd, QPS", "eBay's, QPS"], [9, 6, 9])
+
+    def test_the_study_has_four_engines_a_full_size_and_a_real_link(self) -> None:
+        best = ["`goblin`", "`rocksdb-tuned`", "The original's cache", "Its RocksDB"]
+        self.check_tables("study", [*best, "`goblin-fixed`", "`rocksdb`"], [7, 6])
+        self.check_tables("study", best, [7, 6, 7, 6])
+        self.check_tables("study", ["Goblin", "Minimal server on RocksDB", "Minimal server, all in RAM"], [10])
+
+    def test_rocksdb_has_three_workloads_and_its_releases(self) -> None:
+        self.check_tables("kv", ["Goblin, ops/s", "RocksDB, ops/s"], [5, 5, 5])
+        self.check_tables("kv", ["6.29.5, ops/s", "7.8.3 debian", "8.5.3", "9.11.2", "10.9.1", "11.8.1"], [15])
+
+    def test_every_plot_draws_goblin_in_its_colour(self) -> None:
+        plots = list((HOUSE / "docs/benchmarks/study").glob("*.svg"))
+        self.assertGreaterEqual(len(plots), 10)
+        self.assertEqual([plot.name for plot in plots if "rgb(  0, 158, 115)" not in plot.read_text()], [])
+
+
+def cluster_rows(factor: float, etcd_scale: float = 0.1) -> list[dict[str, Any]]:
     """Goblin saturates at 64 clients. Its reads in a mixed case would do so at 16."""
     rows = []
-    for system, leader_mode, scale in ("goblin", "lease", factor), ("etcd", "quorum", 0.1):
+    for system, leader_mode, scale in ("goblin", "lease", factor), ("etcd", "quorum", etcd_scale):
         kinds = {("write", None), ("delete", None), ("follower-read", "stale"), ("leader-read", "quorum"),
                  ("leader-read", leader_mode),
                  *((case, mode) for case in ("read-existing", "read-absent") for mode in (None, leader_mode))}
@@ -75,6 +104,11 @@ class Cluster(PageTest):
         self.assertIn("| existing keys: reads | **20.0k** (10.0k to 40.0k) | **30.0** / **40.0** | 64 |", page)
         self.assertIn("| 64 |  |  |  | 26k | 1.38 / 10 |", page)
         self.assertEqual((self.root / "study/cluster_cross-dc_writes.svg").read_text(), "1")
+
+    def test_a_plot_shows_the_run_with_the_median_ratio(self) -> None:
+        (self.root / "ebay/run-02/cross-dc.json").write_text(json.dumps(cluster_rows(1, etcd_scale=0.01)))
+        self.studies("write")
+        self.assertEqual((self.root / "study/cluster_cross-dc_writes.svg").read_text(), "2")
 
     def test_only_the_block_is_rewritten(self) -> None:
         before = self.page.read_text()
