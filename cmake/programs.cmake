@@ -39,6 +39,13 @@ endif()
 
 goblin_program(goblin cli goblin_server goblin_client PkgConfig::JANSSON
     $<TARGET_NAME_IF_EXISTS:goblin_cluster>)
+# A request calls many small functions in different files of the server. Inlining them at link time
+# saves about 5% of a short request's CPU time. Each test program would have to repeat that link.
+if(NOT GOBLIN_TESTS AND NOT DEFINED CMAKE_INTERPROCEDURAL_OPTIMIZATION)
+    include(CheckIPOSupported)
+    check_ipo_supported(RESULT has_ipo)
+    set_target_properties(goblin_server goblin PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${has_ipo})
+endif()
 goblin_program(goblin-bench bench goblin_backup goblin_client goblin_proto PkgConfig::JANSSON
     PkgConfig::GNUTLS ${CMAKE_DL_LIBS} m)
 goblin_protos(goblin_bench ${PROJECT_SOURCE_DIR}/src/bench/cluster/etcd.proto)
