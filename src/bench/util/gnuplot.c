@@ -86,10 +86,14 @@ double gb_gnuplot_ratio(const struct gb_gnuplot_legend *legend)
     return goblin != NULL && peer != NULL ? goblin->figure / peer->figure : 0;
 }
 
-/* Returns the decimals for three significant digits of a figure from 0.1 on. */
+/* Returns the decimals for three significant digits, but at most nine. */
 static int decimals(double figure)
 {
-    return (figure < 100) + (figure < 10) + (figure < 1);
+    int count = 0;
+    for (; count < 9 && figure < 100; count++) {
+        figure *= 10;
+    }
+    return count;
 }
 
 const char *gb_gnuplot_title(char text[GB_GNUPLOT_TEXT], const struct gb_gnuplot_legend *legend)
@@ -102,7 +106,7 @@ const char *gb_gnuplot_title(char text[GB_GNUPLOT_TEXT], const struct gb_gnuplot
         double ratio = goblin->figure / peer->figure;
         (void)snprintf(text, GB_GNUPLOT_TEXT, "'%s: %s %.*f %s, %.*f times that of %s'",
                        legend->subject, goblin->name, decimals(goblin->figure), goblin->figure,
-                       legend->unit, ratio < 0.1 ? 3 : 2, ratio, peer->name);
+                       legend->unit, ratio < 0.1 ? decimals(ratio) - 1 : 2, ratio, peer->name);
     }
     /* A name from a file must not end the string or the line. */
     for (char *at = text + 1; at[0] != '\0' && at[1] != '\0'; at++) {

@@ -50,11 +50,26 @@ static void title__compares_the_default_goblin_with_the_best_peer(void **state)
     assert_string_equal(gb_gnuplot_title(text, &legend), "'it s alone'");
 }
 
+static void title__keeps_the_digits_of_a_small_figure_and_ratio(void **state)
+{
+    (void)state;
+    char text[GB_GNUPLOT_TEXT];
+    const struct gb_gnuplot_legend legend = {
+        .subject = "p99",
+        .unit = "s",
+        .is_cost = true,
+        .count = 2,
+        .series = {{.name = "goblin", .figure = 0.00036}, {.name = "rocksdb", .figure = 0.973}}};
+    assert_string_equal(gb_gnuplot_title(text, &legend),
+                        "'p99: goblin 0.000360 s, 0.00037 times that of rocksdb'");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(colours__give_goblin_the_same_green_in_any_position),
         cmocka_unit_test(title__compares_the_default_goblin_with_the_best_peer),
+        cmocka_unit_test(title__keeps_the_digits_of_a_small_figure_and_ratio),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
