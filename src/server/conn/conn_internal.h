@@ -262,9 +262,8 @@ static inline bool gb_conn_is_awaiting_listing(const struct gb_conn *conn)
 void gb_conn_flush(struct gb_conn *conn);
 /* Appends a copy of the bytes to `pieces`. Aborts the connection if malloc fails. */
 void gb_conn_put(struct gb_conn *conn, struct gb_pieces *pieces, const void *data, size_t len);
-/* Appends a chunk as a held piece, without copying it. Returns NULL if malloc fails. */
-struct gb_piece_out *gb_conn_put_held(struct gb_conn *conn, struct gb_pieces *pieces,
-                                      const struct goblin_chunk *chunk);
+/* Appends a chunk to `main` as a held piece, without copying it. Returns false if malloc fails. */
+bool gb_conn_put_held(struct gb_conn *conn, const struct goblin_chunk *chunk);
 /* Appends a copy of a chunk of any length to send->own. Returns false if neither the send's
  * reservation nor the budget has the memory. */
 bool gb_conn_put_copy(struct gb_send *send, const struct goblin_chunk *chunk);

@@ -97,17 +97,12 @@ static void free_owned(struct gb_conn *conn, struct gb_piece_out *piece)
     gb_loop_give_bytes(conn->loop, charge);
 }
 
-/* Returns a held piece's chunk to the reader. If the chunk's on_chunk call is still running, sets a
- * flag instead, so that the call returns GOBLIN_CHUNK_DONE. */
+/* Returns a held piece's chunk to the reader. */
 static void release_held(struct gb_conn *conn, struct gb_piece_out *piece)
 {
     GB_DEV_ASSERT(piece->kind == GB_PIECE_HELD);
-    if (piece->in_callback) {
-        conn->sends->released = true;
-    } else {
-        goblin_release(conn->loop->reader, piece->hold);
-        gb_loop_schedule_poll(conn->loop);
-    }
+    goblin_release(conn->loop->reader, piece->hold);
+    gb_loop_schedule_poll(conn->loop);
     free(piece);
 }
 
@@ -205,13 +200,12 @@ void gb_conn_put(struct gb_conn *conn, struct gb_pieces *pieces, const void *dat
     schedule_flush(conn);
 }
 
-struct gb_piece_out *gb_conn_put_held(struct gb_conn *conn, struct gb_pieces *pieces,
-                                      const struct goblin_chunk *chunk)
+bool gb_conn_put_held(struct gb_conn *conn, const struct goblin_chunk *chunk)
 {
-    GB_DEV_ASSERT(pieces == &conn->main && conn->sends != NULL);
+    GB_DEV_ASSERT(conn->sends != NULL);
     struct gb_piece_out *piece = malloc(sizeof(*piece));
     if (piece == NULL) {
-        return NULL;
+        return false;
     }
     *piece = (struct gb_piece_out){
         .data = chunk->data,
@@ -220,12 +214,11 @@ struct gb_piece_out *gb_conn_put_held(struct gb_conn *conn, struct gb_pieces *pi
         .offset = chunk->offset,
         .kind = GB_PIECE_HELD,
         .place = chunk->resident ? GB_DOWNLOAD_RESIDENT : GB_DOWNLOAD_BUFFER,
-        .in_callback = true,
     };
-    append_piece(pieces, piece);
+    append_piece(&conn->main, piece);
     conn->unsent += chunk->len;
     schedule_flush(conn);
-    return piece;
+    return true;
 }
 
 /* Like alloc_owned, but uses the send's reservation if that is large enough. */

@@ -29,8 +29,7 @@ struct gb_piece_out {
     size_t space;    /* blocks only: free bytes after the data */
     uint64_t charge; /* bytes charged to the network budget */
     uint8_t kind;
-    uint8_t place;    /* held pieces only: enum gb_download_place */
-    bool in_callback; /* on_chunk has not yet returned GOBLIN_CHUNK_HOLD for this piece */
+    uint8_t place; /* held pieces only: enum gb_download_place */
     unsigned char bytes[];
 };
 
@@ -67,7 +66,6 @@ struct gb_send {
 
     bool head_called; /* on_head has been called */
     bool body_called; /* on_body has been called */
-    bool released;    /* the chunk in the current on_chunk call has already been freed */
     /* submit_read is on the stack, and cancels the read if the connection closes. */
     bool submitting;
     bool rereading; /* counted by gb_loop_begin_reread */

@@ -318,33 +318,19 @@ static bool begin_body(struct gb_send *send, const struct goblin_chunk *chunk, b
     return true;
 }
 
-/* Appends a chunk of the first send to `main` without copying it, and tries to write it. Returns
- * the result for on_chunk: DONE if the socket accepted all of it, HOLD if not, STOP if the
- * connection has closed. */
+/* Appends a chunk of the first send to `main` without copying it, and returns the result for
+ * on_chunk. The flush after the reader's poll writes all chunks that it has delivered in one call.
+ * Writes of single chunks keep TCP's window small, and with it the read-ahead. */
 static int deliver_held(struct gb_send *send, const struct goblin_chunk *chunk)
 {
     GB_DEV_ASSERT(writes_to_main(send));
     struct gb_conn *conn = send->conn;
-    struct gb_piece_out *piece = gb_conn_put_held(conn, &conn->main, chunk);
-    if (piece == NULL) {
+    if (!gb_conn_put_held(conn, chunk)) {
         gb_conn_abort(conn, GB_CONN_END_session);
         return GOBLIN_CHUNK_STOP;
     }
     send->holds++;
     send->next_offset += chunk->len;
-    send->released = false;
-    /* During a submit or an iteration, the later flush writes this chunk together with the
-     * connection's other output. */
-    if (!send->submitting && !conn->in_iteration) {
-        gb_conn_flush(conn);
-    }
-    if (conn->closed) {
-        return GOBLIN_CHUNK_STOP;
-    }
-    if (send->released) {
-        return GOBLIN_CHUNK_DONE;
-    }
-    piece->in_callback = false;
     return GOBLIN_CHUNK_HOLD;
 }
 
