@@ -10,6 +10,7 @@ import collections
 import concurrent.futures
 import contextlib
 import gc
+import itertools
 import math
 import os
 import pathlib
@@ -31,6 +32,7 @@ from model import ABSENT, add_member, assign, delete
 from overload import ANY_PORT, Deployment, check_memory, links, main
 
 PERIODS, BRIEF_PERIODS = 4, 2
+FULL_S = 3600  # a run of this length must make every check
 KEY_BYTES, BRIEF_KEY_BYTES = 100, 250  # long keys fill the memory sooner
 STEP_BYTES = 256 * 1024  # of keys in one step of eviction, by ADR 51
 TICK_S, UNPACED_BATCHES = 0.04, 25
@@ -194,9 +196,19 @@ class Tags(Values):
             self.invalidate(tag)
 
 
-class HttpWithMisses(Http):
-    def outcome(self, data, size):
-        return "missing" if data.startswith(b"HTTP/1.1 404") else super().outcome(data, size)
+class HttpGet(Http):
+    """Expects `value`, or a miss."""
+
+    def __init__(self, port, host, value):
+        super().__init__(port, host=host)
+        self.value = value
+
+    def outcome(self, data, _size):
+        if data.startswith(b"HTTP/1.1 404"):
+            return "missing"
+        outcome = super().outcome(data, None)
+        assert outcome != "served" or data.partition(b"\r\n\r\n")[2] == self.value, "wrong bytes"
+        return outcome
 
 
 class Downloads:
@@ -223,7 +235,8 @@ class Downloads:
         serial, protocol = self.ledger.next_serial(), Http(port)
         effects = [(key, assign(serial))]
         try:
-            parts = protocol.put(key, len(value_of(key, serial)))
+            value = value_of(key, serial)
+            parts = [protocol.head("PUT", key, {"content-length": len(value)}), value]
             resp.expect(self.finish(Client(protocol, parts, narrow=False)), "served")
         except ConnectionError:
             self.ledger.leave_open(effects)
@@ -231,8 +244,8 @@ class Downloads:
         self.ledger.acknowledge(effects)
 
     def download(self, port, key):
-        protocol, size = HttpWithMisses(port, host=self.host), len(value_of(key, self.ledger.state(key).value))
-        client = Client(protocol, [protocol.get(key)], size, narrow=False)
+        protocol = HttpGet(port, self.host, value_of(key, self.ledger.state(key).value))
+        client = Client(protocol, [protocol.get(key)], narrow=False)
         self.is_downloading = True
         outcome = self.finish(client)
         self.is_downloading = False
@@ -240,7 +253,7 @@ class Downloads:
             self.ledger.observe(key, None, time.time())
         else:
             resp.expect(outcome, "served")
-            self.run.downloads.append(size)
+            self.run.downloads.append(len(protocol.value))
 
     def work(self):
         port, self.is_downloading = self.run.site.process.ports["http"], False
@@ -343,9 +356,9 @@ class Run:
         resp.expect(self.site.process.wait(), -signal.SIGKILL)
         return samples, evictions, writes
 
-    def check_keys(self, keys):
+    def check_keys(self, keys, reads_all=False):
         """Reads the expiry of each key, but only the newest values and some others: a read delays eviction."""
-        ledger, newest = self.ledger, self.ledger.writes - self.capacity // 20
+        ledger, newest = self.ledger, 0 if reads_all else self.ledger.writes - self.capacity // 20
 
         def command_for(key):
             if key.startswith(TAG):
@@ -362,6 +375,16 @@ class Run:
                         ledger.observe(key, None if reply == -2 else reply, sent_at, has_expiry)
                     else:
                         ledger.observe(key, (set(reply) or None) if verb == "SMEMBERS" else reply, sent_at)
+
+    def check_store(self):
+        """Reads every value, also under the keys that the ledger has forgotten as absent."""
+        keys, cursor = set(self.ledger.acknowledged), None
+        with self.connect() as redis:
+            while cursor != b"0":
+                cursor, page = redis("SCAN", cursor or 0, "COUNT", 1000)
+                keys.update(key.decode() for key in page)
+        self.check_keys(sorted(keys), reads_all=True)
+        self.ledger.forget_absent()
 
     def check_losses(self, evictions, uncounted):
         lost = len(self.ledger.loss_ages)
@@ -396,6 +419,7 @@ class Run:
                 "evicted": evictions, "lost": len(ledger.loss_ages), "youngest": min(ledger.loss_ages, default=0),
                 "invalidated": self.invalidated, "downloads": len(self.downloads),
                 "hit %": 100 * sum(self.hits) / len(self.hits), "p99 ms": median("p99 ms", 0, 1),
+                "first p99": median("p99 ms", 0, 0.2), "last p99": median("p99 ms", 0.8, 1),
                 "mid MiB": median("MiB", 0.4, 0.6), "MiB": median("MiB", 0.8, 1),
                 "first fds": median("descriptors", 0, 0.2), "fds": median("descriptors", 0.8, 1)}
 
@@ -406,21 +430,25 @@ def report(name, row, has_head=False):
     return row
 
 
+def has_turnover(row):
+    """A kill loses recent reads, which lowers the hit ratio until the cache has turned over."""
+    return row["writes"] >= row["kept"]
+
+
 def find_drift(rows, has_time_bounds):
     """Compares each period with the first. A kill ends any leak, so also a period's end with an earlier part."""
     first, found = rows[0], []
-    # A kill loses recent reads, which lowers the hit ratio until the cache has turned over.
-    has_turnover = first["writes"] >= first["kept"]
-    if not has_turnover:
-        print("the hit ratio is not checked, because a period is too short to turn the cache over")
     for number, row in enumerate(rows, 1):
         drifts = {"memory": row["MiB"] > min(first["MiB"], row["mid MiB"]) + 8,
                   "descriptors": row["fds"] > min(first["fds"], row["first fds"]) + 4,
-                  "hit ratio": has_turnover and abs(row["hit %"] - first["hit %"]) > 2}
+                  "hit ratio": has_turnover(first) and abs(row["hit %"] - first["hit %"]) > 2}
         found += [f"{name} in period {number}" for name, has_drifted in drifts.items() if has_drifted]
     # A drift lasts, unlike other work on the machine.
-    early, late = ([row["p99 ms"] for row in half] for half in (rows[:len(rows) // 2], rows[len(rows) // 2:]))
-    return found + ["p99"] * (has_time_bounds and min(late) > 2 * max(early) + 1)
+    pairs = list(itertools.product(rows[:len(rows) // 2], rows[len(rows) // 2:]))
+    drifts = {"p99": all(late["p99 ms"] > 2 * early["p99 ms"] + 1 for early, late in pairs),
+              "p99 within the periods": all(row["last p99"] > 2 * row["first p99"] + 1 for row in rows),
+              **{name: all(2 * late[name] < early[name] for early, late in pairs) for name in ("writes", "downloads")}}
+    return found + [name for name, has_drifted in drifts.items() if has_drifted and has_time_bounds]
 
 
 # ---- the checks can fail ------------------------------------------------------------------------
@@ -448,6 +476,13 @@ def tamper(run):
                        tag: "wrong value", "expired": "after its expiry"}.items():
         expect_failure(words, run.check_keys, [key])
     run.check_keys(["kept"])
+    ledger.acknowledge([("a damaged value", assign(1))])
+    for key in "a damaged value", "a forgotten key":  # these sort first
+        with run.connect() as redis:
+            redis("SET", key, "x")
+            expect_failure(f"{key} has a wrong value", run.check_store)
+            redis("DEL", key)
+    assert value_of(FILE, 1)[:4096] != value_of(FILE, 2)[:4096], "two versions of a file share their blocks"
     run.site.process.end()
     run.start("--max-downtime", "0")
     expect_failure("lost after only", run.check_keys, ["kept"])
@@ -455,10 +490,13 @@ def tamper(run):
     run.check_keys([oldest])
     expect_failure("but only 0 evicted", run.check_losses, run.evictions(), 0)
 
-    steady = {"writes": 2, "kept": 1, "MiB": 100, "mid MiB": 100, "fds": 30, "first fds": 30, "hit %": 50, "p99 ms": 1}
+    steady = {"writes": 9, "kept": 1, "downloads": 9, "MiB": 100, "mid MiB": 100, "fds": 30, "first fds": 30,
+              "hit %": 50, "p99 ms": 1, "first p99": 1, "last p99": 1}
     resp.expect(find_drift([steady] * 2, True), [])
-    for name, value in ("MiB", 110), ("mid MiB", 90), ("fds", 35), ("first fds", 25), ("hit %", 47), ("p99 ms", 4):
+    for name, value in {"MiB": 110, "mid MiB": 90, "fds": 35, "first fds": 25, "hit %": 47, "p99 ms": 4, "writes": 4,
+                        "downloads": 4}.items():
         assert find_drift([steady, {**steady, name: value}], True), name
+    assert find_drift([{**steady, "last p99": 4}] * 2, True), "last p99"
 
 
 def endure(seconds, mib, options):
@@ -475,6 +513,7 @@ def endure(seconds, mib, options):
             length = {"seconds": seconds / PERIODS} if seconds else {"writes": run.capacity // 4}
             rows = [report(str(1 + i), run.period(**length)) for i in range(PERIODS if seconds else BRIEF_PERIODS)]
             assert any(row["evicted"] for row in rows), "the periods were too short for an eviction"
+            run.check_store()
             check_memory(site)
         except AssertionError:
             print(pathlib.Path(site.directory, "log").read_text()[-3000:])
@@ -482,6 +521,9 @@ def endure(seconds, mib, options):
         if seconds:
             drift = find_drift(rows, os.environ.get("GOBLIN_TIME_BOUNDS") == "1")
             assert not drift, "drift of " + ", ".join(drift)
+            if not has_turnover(rows[0]):
+                assert seconds < FULL_S, "the first period did not turn the cache over, so the hit ratio says nothing"
+                print("the hit ratio is not checked, because a period is too short to turn the cache over")
         else:
             tamper(run)
         site.process.stop()

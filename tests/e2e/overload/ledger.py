@@ -27,7 +27,8 @@ FILE, TAG = "file/", "tag/"
 
 def value_of(key, serial):
     if key.startswith(FILE):
-        return content(CONTENT_BYTES - serial * 7919 % (CONTENT_BYTES * 3 // 4))
+        # Files differ at every offset, so a block of another one is noticed.
+        return content(CONTENT_BYTES)[serial * 7919 % (CONTENT_BYTES * 3 // 4):]
     return (b"%d," % serial).ljust(20 + serial % 180, b"v")
 
 
