@@ -9,6 +9,7 @@ Without a PART, all parts of the page are used.
 import argparse
 import re
 import shutil
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -17,7 +18,7 @@ import cluster
 import kv
 import objects
 from markdown import Error, find_block, replace_block, table_rows
-from parts import Part, Results, Run, rocksdb_prefix
+from parts import STOP_SIGNALS, Part, Results, Run, rocksdb_prefix
 
 ROOT = Path(__file__).resolve().parents[2]
 PAGES = {"cluster": cluster.PARTS, "study": objects.PARTS, "kv": kv.PARTS}
@@ -33,8 +34,21 @@ def install_rocksdb(release: str, libraries: Path) -> None:
                        check=True)
 
 
+def render(part: Part, directory: Path) -> tuple[list[str], dict[str, bytes]]:
+    """Returns the pieces of a block and its plots, from the runs in `directory`."""
+    results = Results(sorted(directory.glob("run-*")))
+    if not results.runs:
+        raise Error(f"{directory} has no results; measure first")
+    try:
+        return part.write(results), results.plots
+    except KeyError as error:
+        raise Error(f"the results in {directory} lack {error}") from error
+    except (IndexError, TypeError, ValueError, ZeroDivisionError) as error:
+        raise Error(f"the results in {directory} are incomplete: {error}") from error
+
+
 def measure(part: Part, options: argparse.Namespace) -> None:
-    """Replaces the kept results of `part`, but only if all its runs succeed."""
+    """Replaces the kept results of `part`, but only if all its runs succeed and suit the page."""
     libraries = options.results / "rocksdb"
     for release in part.rocksdb:
         install_rocksdb(release, libraries)
@@ -47,23 +61,25 @@ def measure(part: Part, options: argparse.Namespace) -> None:
         unfinished.mkdir(parents=True)
         try:
             part.measure(Run(unfinished, number, options.build / "goblin-bench", scratch, libraries, options.flags))
-        except Error as error:
+            unfinished.rename(new / f"run-{number:02}")
+            render(part, new)
+        except (Error, OSError) as error:
             raise Error(f"run {number}: {error}; the results so far are in {new}") from error
-        unfinished.rename(new / f"run-{number:02}")
     shutil.rmtree(kept, ignore_errors=True)
     new.rename(kept)
 
 
 def write(part: Part, page: Path, results: Path) -> None:
-    runs = sorted((results / part.name).glob("run-*"))
-    if not runs:
-        raise Error(f"{results / part.name} has no results; measure first")
-    text = replace_block(page.read_text(encoding="utf-8"), part.name, part.write(Results(runs, page.parent)))
+    pieces, plots = render(part, results / part.name)
+    text = replace_block(page.read_text(encoding="utf-8"), part.name, pieces)
+    for name, content in plots.items():
+        (page.parent / "study").mkdir(exist_ok=True)
+        (page.parent / "study" / name).write_bytes(content)
     page.write_text(text, encoding="utf-8")
 
 
 def check(part: Part, page: Path) -> None:
-    """Requires a table row for each published one, with the original's figures and one more."""
+    """Requires a table row for each published one, with the original's figures and ours."""
     text = page.read_text(encoding="utf-8")
     block = text[find_block(text, part.name)]
     rows = table_rows(block)
@@ -74,7 +90,7 @@ def check(part: Part, page: Path) -> None:
             if row[0] == published.label and all(cell in ours for cell in published.cells):
                 for cell in published.cells:
                     ours.remove(cell)
-                if re.search(r"\d", "".join(ours)):
+                if ours and sum(not re.search(r"\d", cell) for cell in ours) <= published.blanks:
                     rows.remove(row)
                     break
         else:
@@ -100,7 +116,8 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--scratch", type=absolute, help="on the drive to measure (default: RESULTS/scratch)")
     parser.add_argument("--docs", type=absolute, default=ROOT / "docs/benchmarks", help="default: docs/benchmarks")
     parser.add_argument("--runs", type=int, choices=range(1, 100), metavar="N", help="default: set by each part")
-    parser.add_argument("--flags", default="", help="appended to every command, as in --flags='--duration 30'")
+    parser.add_argument("--flags", default="",
+                        help="appended to every command, such as --flags='--duration 30' for the pages cluster and kv")
     options = parser.parse_intermixed_args()
     for name in set(options.parts) - {part.name for part in PAGES[options.page]}:
         parser.error(f"the page {options.page} has no part {name}")
@@ -127,4 +144,10 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    for signal_number in STOP_SIGNALS:
+        signal.signal(signal_number, signal.default_int_handler)
+    try:
+        sys.exit(main())
+    except KeyboardInterrupt:
+        print("studies: interrupted", file=sys.stderr)
+        sys.exit(130)

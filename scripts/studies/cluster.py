@@ -150,6 +150,8 @@ def write_table(runs: Sequence[list[Row]], topology: str, pressure: str) -> list
 
 def write(results: Results) -> list[str]:
     runs = {topology: results.load(f"{topology}.json") for topology in ("cross-dc", "same-dc")}
+    for each in runs.values():
+        results.require_same_rows(each, "system", "pressure", "case", "read_mode", "operation", "clients")
     failed = {system: sum(row["failed"] for each in runs.values() for run in each for row in run
                           if row["system"] == system) for system in ("goblin", "etcd")}
     pieces = [results.commands(), paragraph(
@@ -168,4 +170,5 @@ def write(results: Results) -> list[str]:
 
 
 PARTS = [Part("ebay", 3, measure, write, plots=list(PLOTS), published=[
-    Published(line.label, ebay.cells()) for lines in TABLES.values() for line, ebay in lines.items() if ebay])]
+    Published(line.label, ebay.cells(), blanks=3 if line.etcd_mode == "" else 0)
+    for lines in TABLES.values() for line, ebay in lines.items() if ebay])]

@@ -48,7 +48,9 @@ def measure_releases(run: Run) -> None:
 
 
 def load_rows(results: Results) -> list[Row]:
-    rows = [row for run in results.load("kv.json") for row in run]
+    runs = results.load("kv.json")
+    results.require_same_rows(runs, "engine", "version", "workload", "step")
+    rows = [row for run in runs for row in run]
     if any(row["workload"] == "iobuf" and not row["page_cache_bytes"] for row in rows):
         raise Error("iobuf ran without a cgroup, so the page cache held all data; run it as root")
     return rows

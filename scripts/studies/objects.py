@@ -72,7 +72,9 @@ def measure_full(run: Run) -> None:
 def load_engines(results: Results) -> dict[str, list[Record]]:
     """Returns each engine's figures in every run, from both files of the report."""
     engines: dict[str, list[Record]] = {name: [] for name in ENGINES}
-    for summary, metadata in zip(results.load("summary.json"), results.load("metadata.json")):
+    summaries = results.load("summary.json")
+    results.require_same_rows([summary["engines"] for summary in summaries], "name")
+    for summary, metadata in zip(summaries, results.load("metadata.json")):
         for engine, extras in zip(summary["engines"], metadata["engines"], strict=True):
             if extras["misses"]:
                 raise Error(f"{engine['name']} missed {extras['misses']} requests, so its rates do not count")
@@ -154,6 +156,7 @@ def write_link(results: Results) -> list[str]:
     reports = results.load("net.json")
     if left_out := next((report["left_out"] for report in reports if report["left_out"]), ""):
         raise Error(f"goblin-bench left out {left_out}")
+    results.require_same_rows([report["rows"] for report in reports], "work", "peer")
     servers = {peer: [row for report in reports for row in report["rows"]
                       if (row["work"], row["peer"]) == ("get", peer)] for peer in SERVERS}
     rates = {peer: [row["mib_s"] for row in rows] for peer, rows in servers.items()}

@@ -1,18 +1,20 @@
 """A page consists of parts. A part measures, keeps its results, and writes one block from them."""
 import json
 import os
+import re
 import shlex
-import shutil
+import signal
 import subprocess
 import textwrap
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 from markdown import Error
 
 ROCKSDB = "11.8.1=*default"  # the current release, in its build without jemalloc
+STOP_SIGNALS = signal.SIGINT, signal.SIGTERM  # both raise KeyboardInterrupt
 
 
 def rocksdb_prefix(release: str) -> str:
@@ -21,6 +23,26 @@ def rocksdb_prefix(release: str) -> str:
 
 def rocksdb_library(release: str) -> str:
     return f"LIBS/{rocksdb_prefix(release)}/lib/librocksdb.so"
+
+
+def call(command: Sequence[str], variables: dict[str, str]) -> int:
+    """After an interrupt, waits until the benchmark has removed its servers, cgroups and scratch data."""
+    def unblock() -> None:
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+
+    signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)  # until the process is known
+    try:
+        process = subprocess.Popen(command, env=os.environ | variables, preexec_fn=unblock)
+    except OSError:
+        unblock()
+        raise
+    try:
+        unblock()
+        return process.wait()
+    except KeyboardInterrupt:
+        process.terminate()
+        process.wait()
+        raise
 
 
 @dataclass(frozen=True)
@@ -39,15 +61,16 @@ class Run:
         paths = {"SCRATCH": self.scratch, "RESULTS": self.directory, "LIBS": self.libraries}
 
         def expand(word: str) -> str:
-            for name, path in paths.items():
-                word = word.replace(name, str(path))
-            return word
+            return re.sub("|".join(paths), lambda match: str(paths[match[0]]), word)
 
         variables = environment or {}
         line = " ".join([*(f"{name}={value}" for name, value in variables.items()), "goblin-bench", command])
         print(line, flush=True)
-        status = subprocess.call([self.program, *map(expand, shlex.split(command))],
-                                 env=os.environ | {name: expand(value) for name, value in variables.items()})
+        try:
+            words = [expand(word) for word in shlex.split(command)]
+        except ValueError as error:
+            raise Error(f"--flags: {error}") from error
+        status = call([str(self.program), *words], {name: expand(value) for name, value in variables.items()})
         if status != 0:
             raise Error(f"goblin-bench ended with {status}")
         with open(self.directory / "commands.txt", "a", encoding="utf-8") as file:
@@ -56,13 +79,26 @@ class Run:
 
 @dataclass(frozen=True)
 class Results:
-    """The kept runs of a part, and the directory of the page that shows them."""
+    """The runs of a part, and the plots that its block has chosen from them."""
     runs: Sequence[Path]
-    docs: Path
+    plots: dict[str, bytes] = field(default_factory=dict)
 
     def load(self, name: str) -> list[Any]:
         """Returns the JSON file `name` of each run."""
-        return [json.loads((run / name).read_text(encoding="utf-8")) for run in self.runs]
+        contents = []
+        for run in self.runs:
+            try:
+                contents.append(json.loads((run / name).read_text(encoding="utf-8")))
+            except ValueError as error:
+                raise Error(f"{run / name} is damaged: {error}") from error
+        return contents
+
+    def require_same_rows(self, runs: Sequence[Sequence[Mapping[str, Any]]], *keys: str) -> None:
+        """A page states one number of runs for all its figures. `keys` identify a row."""
+        names = [sorted(str([row[key] for key in keys]) for row in rows) for rows in runs]
+        for run, each in zip(self.runs, names, strict=True):
+            if each != names[0]:
+                raise Error(f"{run.name} and {self.runs[0].name} have different rows")
 
     def commands(self) -> str:
         """Returns the commands of the first run as a block of code."""
@@ -72,10 +108,9 @@ class Results:
                          for line in lines)
 
     def plot(self, name: str, description: str, figures: Sequence[float]) -> str:
-        """Copies a plot from the run with the median of `figures`, and returns a link to it."""
+        """Takes a plot from the run with the median of `figures`, and returns a link to it."""
         _, run = sorted(zip(figures, self.runs, strict=True))[(len(figures) - 1) // 2]
-        (self.docs / "study").mkdir(exist_ok=True)
-        shutil.copyfile(run / name, self.docs / "study" / name)
+        self.plots[name] = (run / name).read_bytes()
         return f"![{description}](study/{name})"
 
 
@@ -84,6 +119,7 @@ class Published:
     """A row of an original: its first cell on our page, and the cells with the original's figures."""
     label: str
     cells: Sequence[str] = ()
+    blanks: int = 0  # our cells that may lack a figure
 
 
 @dataclass(frozen=True)

@@ -1,6 +1,7 @@
 """Runs scripts/studies on made-up results, and on copies of the real pages."""
 import json
 import shutil
+import signal
 import subprocess
 import sys
 import tempfile
@@ -26,11 +27,13 @@ class PageTest(unittest.TestCase):
         for name, content in files.items():
             (directory / name).write_text(json.dumps(content))
 
+    def command(self, action: str, *arguments: str) -> list[str]:
+        return [sys.executable, "-B", str(HOUSE / "scripts/studies"), action, self.name, *arguments,
+                *(f"--{option}={self.root}" for option in ("docs", "results", "build"))]
+
     def studies(self, action: str, *arguments: str, error: str = "") -> str:
         """Runs the script, which must fail with `error` if that is given. Returns the page."""
-        done = subprocess.run([sys.executable, "-B", HOUSE / "scripts/studies", action, self.name, *arguments,
-                               *(f"--{option}={self.root}" for option in ("docs", "results", "build"))],
-                              capture_output=True, text=True)
+        done = subprocess.run(self.command(action, *arguments), capture_output=True, text=True)
         self.assertEqual(done.returncode, 1 if error else 0, done.stderr)
         self.assertIn(error, done.stderr)
         self.assertNotIn("Traceback", done.stderr)
@@ -123,7 +126,8 @@ class Cluster(PageTest):
         page = self.studies("write")
         self.studies("check")
         row = next(line for line in page.splitlines() if line.endswith("| 317 | 8 / 20.7 |"))
-        for replacement in "", row.replace("317", "318"), "| leader delete | | | 317 | 8 / 20.7 |":
+        for replacement in ("", row.replace("317", "318"), "| leader delete | | | 317 | 8 / 20.7 |",
+                            "| leader delete | | | 4 | | | 4 | 317 | 8 / 20.7 |"):
             self.page.write_text(page.replace(row, replacement))
             self.studies("check", error="lacks:\n  leader delete | 317 | 8 / 20.7\n")
         self.page.write_text(page)
@@ -135,6 +139,44 @@ class Cluster(PageTest):
         self.fake_bench("exit 3")
         self.assertEqual(self.studies("measure", error="run 1: goblin-bench ended with 3"), page)
         self.assertEqual(self.studies("write"), page)
+
+    def test_unusable_results_do_not_replace_the_kept_ones(self) -> None:
+        page = self.studies("write")
+        self.fake_bench('while [ "$1" != --json ]; do shift; done; echo [] >"$2"')
+        self.assertEqual(self.studies("measure", error="run 1: the results lack"), page)
+        self.assertEqual(self.studies("write"), page)
+
+    def test_damaged_results_change_neither_page_nor_plots(self) -> None:
+        page = self.page.read_text()
+        for content, error in (("[{", "run-02/same-dc.json is damaged"), ("[{}]", "lack 'system'"),
+                               (json.dumps(cluster_rows(1)[1:]), "run-02 and run-00 have different rows")):
+            (self.root / "ebay/run-02/same-dc.json").write_text(content)
+            self.assertEqual(self.studies("write", error=error), page)
+        (self.root / "ebay/run-02/same-dc.json").write_text(json.dumps(cluster_rows(1)))
+        (self.root / "ebay/run-02/cluster_cross-dc_reads.svg").unlink()
+        self.assertEqual(self.studies("write", error="cluster_cross-dc_reads.svg"), page)
+        self.assertEqual(list(self.root.glob("study/*")), [])
+
+    def test_a_signal_lets_the_benchmark_clean_up(self) -> None:
+        cleaned = self.root / "cleaned"
+        self.fake_bench(f"trap 'sleep 0.5; touch {cleaned}; exit 1' TERM; echo started\n"
+                        "for _ in $(seq 600); do sleep 0.1; done")
+        for number in signal.SIGINT, signal.SIGTERM:
+            with subprocess.Popen(self.command("measure"), stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+                                  text=True) as script:
+                assert script.stdout
+                next(line for line in script.stdout if line == "started\n")
+                script.send_signal(number)
+                self.assertEqual(script.communicate()[1], "studies: interrupted\n")
+            self.assertEqual(script.returncode, 130)
+            cleaned.unlink()
+
+    def test_paths_may_contain_the_names_of_placeholders(self) -> None:
+        scratch = self.root / "RESULTS/LIBS"
+        self.fake_bench('while [ "$1" != --dir ]; do shift; done; touch "$2/used"; exit 3')
+        self.studies("measure", f"--scratch={scratch}", error="ended with 3")
+        self.assertTrue((scratch / "used").exists())
+        self.studies("measure", "--flags=it's", error="--flags: No closing quotation")
 
     def test_a_measurement_replaces_the_results_and_shows_no_path(self) -> None:
         shutil.copytree(self.root / "ebay/run-00", self.root / "made-up", ignore=shutil.ignore_patterns("*.txt"))
@@ -221,6 +263,12 @@ class Kv(PageTest):
         self.studies("check", "iobuf", error="lacks:\n  iobuf readww\n")
         self.keep("iobuf", 2, kv_rows(builds, page_cache_bytes=0))
         self.studies("write", "iobuf", error="without a cgroup")
+
+    def test_every_run_needs_every_step(self) -> None:
+        rows = kv_rows({("goblin", "0.6.0"): 500.0, ("rocksdb-tuned", "11.8.1"): 400.0})
+        self.keep("byrx", 1, rows)
+        self.keep("byrx", 2, {"kv.json": [row for row in rows["kv.json"] if row["step"] != "readww"]})
+        self.studies("write", "byrx", error="different rows")
 
     def test_a_higher_cost_is_bold(self) -> None:
         self.keep("byrx", 1, kv_rows({("goblin", "0.6.0"): 500.0, ("rocksdb-tuned", "11.8.1"): 400.0}))
