@@ -62,7 +62,9 @@ class Client:
             if signed:
                 check_cut_body(self.connection, page_of(signed))
             changed = self.site.paged and signed and page_of(signed).version < self.site.origin.versions[path]
-            assert kind_of(path) == "flaky" or changed, "the response was cut while the origin was healthy"
+            assert kind_of(path) == "flaky" or changed, (
+                f"the response was cut while the origin was healthy: {sys.exc_info()[1]!r} after status "
+                f"{self.connection.status}, {signed}, {self.connection.begun.get('cache-status')}")
             self.drop_connection()
             self.site.count("cut")
             return None
@@ -203,7 +205,7 @@ def check_end(site, gauges):
     print(dict(site.counts))
     for failure, count in site.failures.most_common():
         print(f"FAILED: {count} times: {failure}")
-    assert not site.failures, f"seed {SEED}"
+    assert not site.failures, f"seed {SEED}; {({name: value for name, value in gauges.read().items() if value})}"
     assert all(site.counts[what] for what in (200, 204, 206, 304, 502, "hit", "hung up"))
     assert gauges.read()["left_disk_total"] > 0, "the store has not evicted"
     until(lambda: site.origin.busy == 0, "the origin's requests to end", PATIENCE_S)
