@@ -127,6 +127,14 @@ def a_cluster_without_a_leader_names_a_server(nodes, network):
     assert connect(old)('CLUSTER', 'SLOTS')[0][2][1] in ports_of(*others)
 
 
+def ask_across_step_down(node, *command):
+    """A leader that steps down closes its connections once, also one that has sent nothing yet."""
+    try:
+        return connect(node)(*command)
+    except ConnectionError:
+        return connect(node)(*command)
+
+
 def a_leader_that_is_cut_off_claims_nothing(nodes, network):
     """Only a plain ERR may leave a write's outcome open, because clients repeat the others."""
     for attempt in range(20):
@@ -147,9 +155,10 @@ def a_leader_that_is_cut_off_claims_nothing(nodes, network):
         new = settle([node for node in nodes if node is not old])
         until('a write', lambda: connect(new)('SET', 'k', 'new') == 'OK')
         reader = connect(old)
-        reader.send(['GET', 'k'])
-        expect_error(connect(old)('SET', 'k', 'lost'), 'READONLY')
-        expect(connect(old)('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', 'mymaster'), None)
+        with contextlib.suppress(ConnectionError):
+            reader.send(['GET', 'k'])
+        expect_error(ask_across_step_down(old, 'SET', 'k', 'lost'), 'READONLY')
+        expect(ask_across_step_down(old, 'SENTINEL', 'GET-MASTER-ADDR-BY-NAME', 'mymaster'), None)
         with contextlib.suppress(ConnectionError):  # it may have stepped down first
             expect_error(writer.read(), ('ERR the node lost its quorum', 'READONLY', 'CLUSTERDOWN'))
         checked_at = time.monotonic()
@@ -159,7 +168,11 @@ def a_leader_that_is_cut_off_claims_nothing(nodes, network):
             assert is_closed(waiter)
         assert time.monotonic() < max(cut_at + REQUEST_TIMEOUT_S, checked_at + 1), 'the clients waited for the timeout'
         network.heal()
-        assert (value := reader.read()) == b'new' or value.startswith('CLUSTERDOWN'), value
+        try:
+            value = reader.read()
+        except ConnectionError:  # it stepped down before the GET arrived
+            value = connect(old)('GET', 'k')
+        assert value == b'new' or value.startswith('CLUSTERDOWN'), value
         return
     raise AssertionError('no leader lasted')
 
