@@ -383,7 +383,9 @@ class Run:
             while cursor != b"0":
                 cursor, page = redis("SCAN", cursor or 0, "COUNT", 1000)
                 keys.update(key.decode() for key in page)
+        self.ledger.loss_ages.clear()
         self.check_keys(sorted(keys), reads_all=True)
+        self.check_losses(self.evictions(), 0)  # a cache reports a damaged value as a miss
         self.ledger.forget_absent()
 
     def check_losses(self, evictions, uncounted):
