@@ -84,7 +84,8 @@ class Gauges:
     def read(self):
         with self.opener.open(self.url, timeout=PATIENCE_S) as response:
             text = response.read().decode()
-        return {name: float(value) for name, value in re.findall(r"^goblin_(\w+) (\S+)$", text, re.M)}
+        return {name: float(value)
+                for name, value in re.findall(r"^goblin_(\w+|server_closed_total\S+) (\S+)$", text, re.M)}
 
     def is_at_rest(self):
         now = self.read()
