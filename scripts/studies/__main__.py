@@ -65,8 +65,12 @@ def measure(part: Part, options: argparse.Namespace) -> None:
             render(part, new)
         except (Error, OSError) as error:
             raise Error(f"run {number}: {error}; the results so far are in {new}") from error
-    shutil.rmtree(kept, ignore_errors=True)
+    old = options.results / f"{part.name}.old"
+    shutil.rmtree(old, ignore_errors=True)
+    if kept.exists():
+        kept.rename(old)
     new.rename(kept)
+    shutil.rmtree(old, ignore_errors=True)
 
 
 def write(part: Part, page: Path, results: Path) -> None:
