@@ -243,12 +243,14 @@ static uint32_t read_memory_info(const struct gb_allowance *socket, unsigned whi
     return memory[which];
 }
 
-/* A socket whose packets exceed its buffer drops further ones, even within its window. */
+/* A socket whose packets exceed its buffer drops further ones, even within its window. Once that is
+ * closed, only their contents count: a full socket often has slightly more packets than buffer, and
+ * each offload would let the origin fill it again. */
 static void offload_excess(struct gb_allowance *socket, uint64_t waiting)
 {
     const uint64_t used = read_memory_info(socket, SK_MEMINFO_RMEM_ALLOC);
     const uint64_t size = buffer_size(socket);
-    if (used > size) {
+    if (used > size && (waiting > size || get_state(socket).own_window_bytes != 0)) {
         struct gb_offloading_allowance *owner =
             GB_CONTAINER_OF(socket, struct gb_offloading_allowance, socket);
         owner->offload(owner, waiting - waiting * size / used);

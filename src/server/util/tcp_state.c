@@ -4,20 +4,29 @@
 
 #include <linux/tcp.h>
 #include <netinet/in.h>
+#include <stddef.h>
 #include <sys/socket.h>
+
+/* tcpi_rcv_wnd follows tcpi_snd_wnd from Linux 6.2 on, which may be newer than the headers. */
+#define RCV_WND_WORD (offsetof(struct tcp_info, tcpi_snd_wnd) / sizeof(uint32_t) + 1)
 
 bool gb_tcp_state_read(struct gb_tcp_state *state, int fd)
 {
-    struct tcp_info info = {.tcpi_snd_wnd = GB_TCP_STATE_UNKNOWN};
-    const int rc = getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){sizeof(info)});
+    union {
+        uint32_t words[RCV_WND_WORD + 1];
+        struct tcp_info info;
+    } reply = {.words = {[RCV_WND_WORD - 1] = GB_TCP_STATE_UNKNOWN, GB_TCP_STATE_UNKNOWN}};
+    const int rc = getsockopt(fd, IPPROTO_TCP, TCP_INFO, &reply, &(socklen_t){sizeof(reply)});
+    const struct tcp_info *info = &reply.info;
     *state = (struct gb_tcp_state){
-        .congestion_bytes = (uint64_t)info.tcpi_snd_cwnd * info.tcpi_snd_mss,
-        .window_bytes = info.tcpi_snd_wnd,
-        .unsent_bytes = info.tcpi_notsent_bytes,
-        .packet_bytes = info.tcpi_rcv_mss,
-        .own_packet_bytes = info.tcpi_snd_mss,
-        .round_trip_us = info.tcpi_rtt,
-        .timeouts = info.tcpi_retransmits,
+        .congestion_bytes = (uint64_t)info->tcpi_snd_cwnd * info->tcpi_snd_mss,
+        .window_bytes = info->tcpi_snd_wnd,
+        .own_window_bytes = reply.words[RCV_WND_WORD],
+        .unsent_bytes = info->tcpi_notsent_bytes,
+        .packet_bytes = info->tcpi_rcv_mss,
+        .own_packet_bytes = info->tcpi_snd_mss,
+        .round_trip_us = info->tcpi_rtt,
+        .timeouts = info->tcpi_retransmits,
     };
     return rc == 0;
 }

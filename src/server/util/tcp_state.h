@@ -12,14 +12,15 @@ struct gb_tcp_state {
     /* What the peer has offered to receive, from the first unacknowledged byte on. It is
      * GB_TCP_STATE_UNKNOWN before Linux 5.4. */
     uint32_t window_bytes;
-    uint32_t unsent_bytes; /* output that has not been transmitted even once */
-    uint32_t packet_bytes; /* of the peer's full packets */
+    uint32_t own_window_bytes; /* announced to the peer; GB_TCP_STATE_UNKNOWN before Linux 6.2 */
+    uint32_t unsent_bytes;     /* output that has not been transmitted even once */
+    uint32_t packet_bytes;     /* of the peer's full packets */
     uint32_t own_packet_bytes;
     uint32_t round_trip_us;
     uint32_t timeouts; /* of the oldest unacknowledged packet */
 };
 
-/* Returns false for any other socket. Its window is then unknown, and the other fields are 0. */
+/* Returns false for any other socket. Its windows are then unknown, and the other fields are 0. */
 bool gb_tcp_state_read(struct gb_tcp_state *state, int fd);
 
 #endif

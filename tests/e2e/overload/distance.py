@@ -242,8 +242,10 @@ def pause_in_response(site, http, key):
 
 def expect_quick_miss(site, behaviour, size):
     http, depths, before = site.protocols()[0], overload.links().depths, None
+    deadline = time.monotonic() + TIMEOUT_S
     # Only the next miss may have many round trips. A probe of a closed window adds one.
     while before is None or any(now > depth + 2 for now, depth in zip(depths, before)):
+        assert time.monotonic() < deadline, "a paused response keeps arriving from the origin"
         before = depths.tolist()
         time.sleep(2.5)
     before = depths.tolist()
