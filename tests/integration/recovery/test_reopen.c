@@ -10,6 +10,7 @@
 
 #include "base/rng.h"
 #include "engine/core/store.h"
+#include "engine/recovery/heads_codec.h"
 #include "lib/fixture.h"
 #include "lib/pattern.h"
 
@@ -237,6 +238,26 @@ static void reopen__reads_the_log_where_the_checkpoint_is_missing(void **state)
     }
 }
 
+/* Returns `at`, or the start of its record if it lies before the resident bytes. A record whose key
+ * or sequence number is damaged matches no object, so the load skips it without a warning. */
+static off_t noticeable_place(const char *dir, off_t at)
+{
+    char path[400];
+    (void)snprintf(path, sizeof(path), "%s/HEADS", dir);
+    int fd = open(path, O_RDONLY);
+    assert_true(fd >= 0);
+    for (off_t start = GB_BLOCK; start <= at;) {
+        unsigned char encoded[GB_HEAD_SIZE];
+        struct gb_head head;
+        assert_int_equal(pread(fd, encoded, sizeof(encoded), start), sizeof(encoded));
+        assert_int_equal(gb_head_decode(&head, encoded), 0);
+        at = at < start + (off_t)(GB_HEAD_SIZE + head.key_len) ? start : at;
+        start += (off_t)gb_align_up(GB_HEAD_SIZE + head.key_len + head.resident, 8);
+    }
+    (void)close(fd);
+    return at;
+}
+
 static void reopen__does_without_a_damaged_heads_file(void **state)
 {
     struct gb_fixture *fixture = *state;
@@ -247,7 +268,7 @@ static void reopen__does_without_a_damaged_heads_file(void **state)
     fill(fixture, infos);
     for (unsigned i = 0; i < 3; i++) {
         gb_fixture_close(fixture);
-        damage(fixture->dirs[0], "HEADS", places[i]);
+        damage(fixture->dirs[0], "HEADS", noticeable_place(fixture->dirs[0], places[i]));
         fixture->log_len = 0;
         gb_fixture_open(fixture);
         gb_fixture_await_warm(fixture);
