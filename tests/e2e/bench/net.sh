@@ -158,7 +158,8 @@ fi
 holds out 'lost 0 of 10000'
 
 # ---- a wire --------------------------------------------------------------------------------------
-measure --cases link --link-mtu 9001 --peers rocksdb,null || fail "the wire ended with $?: $(cat err)"
+measure --cases link --link-mtu 9001 --peers rocksdb,null "${uncapped[@]}" ||
+    fail "the wire ended with $?: $(cat err)"
 nothing_left
 if grep -q 'left out: link' err; then
     skip_part "$(grep 'left out' err)"
