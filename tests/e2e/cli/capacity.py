@@ -7,7 +7,7 @@ import re
 import sys
 
 sys.path += [os.path.join(os.path.dirname(__file__), folder) for folder in ("../lib", "../redis")]
-from launch import Process, metric_in
+from launch import Process, metric_in, until
 from resp import expect, run_tests
 
 BATCH = 2000
@@ -21,20 +21,20 @@ def logged(site):
 
 
 def fill(site, value_bytes):
-    """Adds objects until one is evicted or refused. Returns their number, and the metrics."""
+    """Adds objects until one is evicted or refused. Returns their number."""
     memcached, rng = site.memcached(), random.Random(1)
     request = b"set user%%016d 0 9999 %d noreply\r\n%b\r\n" % (value_bytes, b"v" * value_bytes)
     for count in itertools.count(BATCH, BATCH):
         memcached(b"".join(request % rng.getrandbits(48) for _ in range(BATCH)) + b"version")
         metrics = site.http("metrics").read().decode()
         if metric_in(metrics, "goblin_objects") < count:
-            return count, metrics
+            return count
 
 
 def test_about_as_many_objects_fit(site):
     for mode, index in itertools.product(("cache", "store"), ("hashed", "packed")):
         site.start("--memory", "16M", "--threads", "2", "--store-mode", mode, "--index", index, store=mode + index)
-        estimate, count = logged(site)[-1][0], fill(site, 1)[0]
+        estimate, count = logged(site)[-1][0], fill(site, 1)
         print(f"  {mode}, {index}: {count} objects, estimated {estimate}")
         assert 0.7 < estimate / count < 1.3
         site.process.stop()
@@ -43,9 +43,12 @@ def test_about_as_many_objects_fit(site):
 def test_values_of_the_logged_size_would_fill_the_disk(site):
     site.start("--memory", "16M", "--threads", "2", size="64M")
     estimate, value_bytes = logged(site)[0]
-    count, metrics = fill(site, 2 * value_bytes)
+    count = fill(site, 2 * value_bytes)
     print(f"  {count} values of {2 * value_bytes} bytes, estimated {estimate} of half the size")
-    assert metric_in(metrics, "goblin_left_disk_total") > 0 and 0.5 < count / estimate < 0.75
+    assert 0.5 < count / estimate < 0.75
+    # One scrape can show the lower number of objects before it shows their eviction.
+    until(lambda: metric_in(site.http("metrics").read().decode(), "goblin_left_disk_total") > 0, "an eviction")
+    expect(metric_in(site.http("metrics").read().decode(), "goblin_left_ram_total"), 0)
 
 
 def test_every_start_logs_it(site):
