@@ -127,14 +127,6 @@ def a_cluster_without_a_leader_names_a_server(nodes, network):
     assert connect(old)('CLUSTER', 'SLOTS')[0][2][1] in ports_of(*others)
 
 
-def ask_across_step_down(node, *command):
-    """A leader that steps down closes its connections once, also one that has sent nothing yet."""
-    try:
-        return connect(node)(*command)
-    except ConnectionError:
-        return connect(node)(*command)
-
-
 def a_leader_that_is_cut_off_claims_nothing(nodes, network):
     """Only a plain ERR may leave a write's outcome open, because clients repeat the others."""
     for attempt in range(20):
@@ -157,8 +149,6 @@ def a_leader_that_is_cut_off_claims_nothing(nodes, network):
         reader = connect(old)
         with contextlib.suppress(ConnectionError):
             reader.send(['GET', 'k'])
-        expect_error(ask_across_step_down(old, 'SET', 'k', 'lost'), 'READONLY')
-        expect(ask_across_step_down(old, 'SENTINEL', 'GET-MASTER-ADDR-BY-NAME', 'mymaster'), None)
         with contextlib.suppress(ConnectionError):  # it may have stepped down first
             expect_error(writer.read(), ('ERR the node lost its quorum', 'READONLY', 'CLUSTERDOWN'))
         checked_at = time.monotonic()
@@ -167,6 +157,9 @@ def a_leader_that_is_cut_off_claims_nothing(nodes, network):
                 expect_error(waiter.read(), ('ERR the node lost its quorum', 'READONLY', 'CLUSTERDOWN'))
             assert is_closed(waiter)
         assert time.monotonic() < max(cut_at + REQUEST_TIMEOUT_S, checked_at + 1), 'the clients waited for the timeout'
+        # Only now has it stepped down for certain: the others may elect a leader before that.
+        expect_error(connect(old)('SET', 'k', 'lost'), 'READONLY')
+        expect(connect(old)('SENTINEL', 'GET-MASTER-ADDR-BY-NAME', 'mymaster'), None)
         network.heal()
         try:
             value = reader.read()
