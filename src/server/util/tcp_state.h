@@ -1,4 +1,4 @@
-/* What the kernel knows about a TCP connection. Threads: any. */
+/* The state of a TCP connection in the kernel. Threads: any. */
 #ifndef GB_SERVER_TCP_STATE_H
 #define GB_SERVER_TCP_STATE_H
 
@@ -8,8 +8,8 @@
 #define GB_TCP_STATE_UNKNOWN UINT32_MAX
 
 struct gb_tcp_state {
-    uint64_t congestion_bytes; /* the most that the path may have in flight */
-    /* What the peer has offered to receive, from the first unacknowledged byte on. It is
+    uint64_t congestion_bytes; /* the maximum that the path may have in flight */
+    /* The receive window of the peer, from the first unacknowledged byte on. It is
      * GB_TCP_STATE_UNKNOWN before Linux 5.4. */
     uint32_t window_bytes;
     uint32_t own_window_bytes; /* announced to the peer; GB_TCP_STATE_UNKNOWN before Linux 6.2 */
