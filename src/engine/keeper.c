@@ -53,25 +53,12 @@ static void maintain_lanes(struct goblin *store)
     }
 }
 
-/* While the budget is tight, takes the arena blocks of idle lanes, so that the clock hand can reach
- * their dead items. A busy lane gives its block up when that is full. */
-static void seal_lane_cursors(struct goblin *store)
-{
-    for (unsigned i = 0; i < store->lane_count && gb_budget_is_tight(store); i++) {
-        struct gb_lane *lane = &store->lanes[i];
-        if (gb_lane_try_lock(lane)) {
-            gb_cursor_seal(&store->arena, &lane->cursor);
-            gb_lane_unlock(lane);
-        }
-    }
-}
-
 /* Brings the arena within its limit, and frees blocks for future puts and for the claim. */
 static void maintain_memory(struct goblin *store)
 {
     gb_catalog_maintain(store);
     gb_store_rebudget(store);
-    seal_lane_cursors(store);
+    gb_residency_seal_lanes(store);
     uint32_t spare = gb_residency_update_spare_target(store);
     (void)gb_residency_reclaim(store, spare);
     gb_residency_recycle(store, spare);

@@ -22,7 +22,7 @@
 
 #include "engine/disk/config.h"
 
-#define TIGHT_BLOCKS   2u /* in addition to one for each lane */
+#define TIGHT_BLOCKS   2u /* in addition to those of the lanes */
 /* Options can make a default reader huge. Its reserve is at most the larger of these two. */
 #define READ_SHARE     8u
 #define READ_MIN_BYTES (2 * GB_MIB)
@@ -144,7 +144,7 @@ static uint32_t arena_share(struct goblin *store)
 {
     uint64_t block_bytes = store->arena.block_bytes;
     uint64_t remaining = gb_budget_remaining_bytes(store);
-    uint64_t lane_bytes = (store->lane_count + TIGHT_BLOCKS) * block_bytes;
+    uint64_t lane_bytes = (store->lane_count * GB_CURSOR_BLOCKS + TIGHT_BLOCKS) * block_bytes;
     bool tight = gb_budget_has_reserves(store) &&
                  !gb_catalog_keys_fit(store, excess(remaining, lane_bytes), GB_KEYS_GROWING);
     if (tight != gb_budget_is_tight(store)) {

@@ -53,7 +53,7 @@ bool gb_budget_barely_fits(const struct goblin *store, enum gb_buffers buffers, 
  * that are not in use. Negative if the accounts and the catalog alone exceed the budget. */
 int64_t gb_budget_arena_bytes(const struct goblin *store);
 
-/* Returns whether the arena has too little memory besides keys to give each lane a block. */
+/* Returns whether the arena has too little memory besides keys for the lanes' open blocks. */
 static inline bool gb_budget_is_tight(const struct goblin *store)
 {
     return atomic_load_explicit(&store->budget.tight, memory_order_relaxed);

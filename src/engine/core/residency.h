@@ -177,6 +177,10 @@ void gb_residency_tick(struct goblin *store, uint64_t requests);
  * Threads: the maintenance thread, once per round. */
 uint32_t gb_residency_update_spare_target(struct goblin *store);
 
+/* While the budget is tight, seals the arena blocks of idle lanes, so that the hand can reach them.
+ * A busy lane gives its blocks up when they are full. Never waits for a lane's lock. */
+void gb_residency_seal_lanes(struct goblin *store);
+
 /* Returns a cursor with space for an item of `bytes`, which does not fit in the lane's cursor
  * `own`. That is `own` with a new block, or else the hand's, with the residency lock held. Pass it
  * to gb_residency_release_cursor. Returns NULL if memory is full. With `nowait`, never waits or

@@ -14,7 +14,9 @@
  *
  * Invariants: The maintenance thread offers the residency lock to callers after each slice. The
  * work of a caller depends on the bytes that it needs and on the share of a block that can be
- * freed, for which the limit on keys sets a minimum (hashed_memory.c).
+ * freed, for which the limit on keys sets a minimum (hashed_memory.c). The hand cannot walk a
+ * lane's open blocks, so either they all fit beside the keys, or the budget is tight and the hand
+ * seals them.
  */
 #include <sched.h>
 #include <time.h>
@@ -84,6 +86,17 @@ void gb_residency_finish_block(struct goblin *store, const struct gb_demand *dem
     }
 }
 
+void gb_residency_seal_lanes(struct goblin *store)
+{
+    for (unsigned i = 0; i < store->lane_count && gb_budget_is_tight(store); i++) {
+        struct gb_lane *lane = &store->lanes[i];
+        if (pthread_mutex_trylock(&lane->lock) == 0) {
+            gb_cursor_seal(&store->arena, &lane->cursor);
+            (void)pthread_mutex_unlock(&lane->lock);
+        }
+    }
+}
+
 /* The slices that one caller has taken. */
 struct effort {
     uint64_t freed_bytes;
@@ -99,6 +112,7 @@ static bool take_slice(struct goblin *store, struct effort *effort)
         if (atomic_load(&store->arena.used) > atomic_load(&store->arena.allowed)) {
             gb_residency_release(store);
         }
+        gb_residency_seal_lanes(store);
         if (!gb_residency_begin_walk(store, GB_AIM_BYTES)) {
             return false;
         }

@@ -142,6 +142,8 @@ struct gb_cursor {
     uint8_t kind; /* enum gb_block_kind */
 };
 
+#define GB_CURSOR_BLOCKS 2u
+
 static inline void gb_cursor_init(struct gb_cursor *cursor, enum gb_block_kind kind)
 {
     *cursor =

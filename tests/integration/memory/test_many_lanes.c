@@ -1,0 +1,141 @@
+/*
+ * Stores with as many lanes as their memory allows. The clock hand cannot reach the arena blocks
+ * that lanes have open, and those must not be the reason for a refusal.
+ */
+#include <errno.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <goblin/resize.h>
+
+#include "base/rng.h"
+#include "engine/core/budget.h"
+#include "engine/core/catalog_inline.h"
+#include "engine/core/store.h"
+#include "engine/keeper.h"
+#include "lib/fixture.h"
+
+#define LANES       16u
+#define MEMORY      (28 * GB_MIB)
+#define SIZE        (256 * GB_MIB)
+#define KEY_WORDS   120u /* long keys, so that few fill the memory */
+#define VALUE_BYTES 2000u
+
+struct key {
+    uint64_t words[KEY_WORDS];
+};
+
+static int put(struct gb_fixture *fixture, uint64_t number)
+{
+    static const unsigned char value[VALUE_BYTES];
+    struct key key;
+    for (unsigned i = 0; i < KEY_WORDS; i++) {
+        key.words[i] = gb_rng_mix(number * KEY_WORDS + i);
+    }
+    return goblin_put(fixture->store, (struct goblin_slice){&key, sizeof(key)},
+                      (struct goblin_slice){value, sizeof(value)}, NULL, NULL);
+}
+
+/* Without the maintenance thread, as on a host that gives it no CPU time. */
+static void create(struct gb_fixture *fixture, enum goblin_index index)
+{
+    (void)snprintf(fixture->drive[0], sizeof(fixture->drive[0]), "%s/s%d", fixture->root, index);
+    fixture->options.create = true;
+    fixture->options.mode = GOBLIN_MODE_STORE;
+    fixture->options.index = index;
+    fixture->options.size_bytes = SIZE;
+    fixture->options.segment_bytes = 0;
+    fixture->options.memory_bytes = MEMORY;
+    fixture->options.lanes = LANES;
+    gb_fixture_open(fixture);
+    gb_keeper_stop(fixture->store);
+}
+
+/* Puts keys until one is refused, which only the limit on keys may cause. Returns their number. */
+static uint64_t fill(struct gb_fixture *fixture)
+{
+    uint64_t count = 0;
+    int rc = GOBLIN_OK;
+    while ((rc = put(fixture, count)) == GOBLIN_OK) {
+        count++;
+    }
+    assert_int_equal(rc, -ENOMEM);
+    assert_int_equal(gb_catalog_ensure_memory(fixture->store, 1, sizeof(struct key), false),
+                     -ENOMEM);
+    return count;
+}
+
+static const enum goblin_index indexes[] = {GOBLIN_INDEX_HASHED, GOBLIN_INDEX_PACKED};
+
+static void put__is_refused_only_at_the_limit_on_keys(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    for (unsigned i = 0; i < 2; i++) {
+        create(fixture, indexes[i]);
+        uint64_t count = fill(fixture);
+        for (uint64_t key = 0; key < count; key += 7) {
+            assert_int_equal(put(fixture, key), GOBLIN_OK);
+        }
+        gb_fixture_close(fixture);
+    }
+}
+
+/* A loan takes all but `blocks` of the arena's blocks, before or after the lanes have theirs. */
+static void put_beside_a_loan(struct gb_fixture *fixture, uint32_t blocks, uint64_t earlier_puts)
+{
+    struct goblin *store = fixture->store;
+    for (uint64_t i = 0; i < earlier_puts; i++) {
+        assert_int_equal(put(fixture, i % 64), GOBLIN_OK);
+    }
+    uint64_t bytes = gb_budget_remaining_bytes(store) - (uint64_t)blocks * store->arena.block_bytes;
+    assert_true(gb_store_take_memory(store, &store->budget.other, bytes, MEMORY));
+    for (uint64_t i = 0; i < 2000; i++) {
+        assert_int_equal(put(fixture, i % 64), GOBLIN_OK);
+    }
+    assert_in_range(gb_fixture_stats(fixture).memory_used_bytes, 0, MEMORY);
+    store->budget.other -= bytes;
+    gb_store_rebudget(store);
+}
+
+static void overwrites__succeed_in_an_arena_of_any_size(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    for (unsigned i = 0; i < 2; i++) {
+        create(fixture, indexes[i]);
+        for (uint32_t blocks = LANES; blocks <= 3 * LANES; blocks += 4) {
+            put_beside_a_loan(fixture, blocks, blocks % 8 == 0 ? 2000 : 0);
+        }
+        gb_fixture_close(fixture);
+    }
+}
+
+static void resize__keeps_all_keys(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    for (unsigned i = 0; i < 2; i++) {
+        struct goblin_error error;
+        create(fixture, indexes[i]);
+        uint64_t count = fill(fixture);
+        gb_fixture_close(fixture);
+        fixture->options.size_bytes = 2 * SIZE;
+        if (goblin_resize(&(struct goblin_resize_options){.store = &fixture->options}, &error) <
+            0) {
+            fail_msg("%s", error.text);
+        }
+        gb_fixture_open(fixture);
+        assert_int_equal(gb_fixture_stats(fixture).objects, count);
+        gb_fixture_close(fixture);
+    }
+}
+
+#define TEST(test) cmocka_unit_test_setup_teardown(test, gb_fixture_setup_sync, gb_fixture_teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(put__is_refused_only_at_the_limit_on_keys),
+        TEST(overwrites__succeed_in_an_arena_of_any_size),
+        TEST(resize__keeps_all_keys),
+    };
+    return gb_fixture_run("many_lanes", tests);
+}
