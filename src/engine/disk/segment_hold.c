@@ -40,7 +40,9 @@ void gb_segment_count_pin(struct gb_segment *segment, uint64_t generation, bool 
     uint64_t next = 0;
     do {
         uint64_t count = pin_count(word, generation);
-        if (!add && count == 0) {
+        /* A pin of a value that has lost this segment must not replace the later pins' count. */
+        bool is_lost = word >> PIN_BITS > generation << PIN_BITS >> PIN_BITS;
+        if (is_lost || (!add && count == 0)) {
             return;
         }
         next = generation << PIN_BITS | (add ? count + 1 : count - 1) % (1u << PIN_BITS);

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "engine/core/store.h"
+#include "engine/disk/segment_hold.h"
 #include "lib/fixture.h"
 #include "lib/pattern.h"
 
@@ -138,6 +139,43 @@ static void pins__lose_their_oldest_space_beyond_a_quarter_of_the_store(void **s
     goblin_unpin(fixture->reader, pinned);
 }
 
+/* A second pin of a value names segments that the first one has lost, and that hold other values. */
+static void pin_of_lost_space__leaves_other_pins_alone(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    open_small(fixture, GOBLIN_MODE_CACHE);
+    assert_int_equal(gb_fixture_put(fixture, 0, 14 * GB_MIB, 1), GOBLIN_OK);
+    struct goblin_pin *first = pin(fixture, 0, 0);
+    assert_int_equal(gb_fixture_put(fixture, 0, 10, 2), GOBLIN_OK);
+    churn(fixture);
+    struct goblin_pin *others[40];
+    for (unsigned i = 0; i < 40; i++) {
+        others[i] = pin(fixture, 1000 + i, 0);
+    }
+    struct gb_segments *segments = &fixture->store->segments;
+    bool was_in_use[32] = {false};
+    assert_in_range(segments->count, 1, 32);
+    for (uint32_t i = 0; i < segments->count; i++) {
+        was_in_use[i] = gb_segment_is_in_use(&segments->table[i]);
+    }
+    struct reading second = {.fixture = fixture};
+    second.request = (struct goblin_request){.key = gb_key_at(&second.key, 0),
+                                             .offset = UINT64_MAX,
+                                             .flags = GOBLIN_GET_PIN,
+                                             .on_chunk = take_pin,
+                                             .arg = &second};
+    assert_int_equal(goblin_submit_pinned(fixture->reader, &second.request, first), GOBLIN_OK);
+    assert_non_null(second.pin);
+    for (uint32_t i = 0; i < segments->count; i++) {
+        assert_true(!was_in_use[i] || gb_segment_is_in_use(&segments->table[i]));
+    }
+    goblin_unpin(fixture->reader, first);
+    goblin_unpin(fixture->reader, second.pin);
+    for (unsigned i = 0; i < 40; i++) {
+        goblin_unpin(fixture->reader, others[i]);
+    }
+}
+
 static unsigned fill_up(struct gb_fixture *fixture)
 {
     unsigned count = 0;
@@ -181,6 +219,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         GB_ON_BOTH_PATHS(value__outlives_overwrite_delete_expiry_and_collection),
         GB_ON_BOTH_PATHS(pins__lose_their_oldest_space_beyond_a_quarter_of_the_store),
+        GB_ON_BOTH_PATHS(pin_of_lost_space__leaves_other_pins_alone),
         GB_ON_BOTH_PATHS(pins__never_make_a_store_refuse_a_write),
         GB_ON_BOTH_PATHS(value_in_ram_only__is_copied),
     };
