@@ -30,6 +30,10 @@ GOBLIN_NODISCARD int goblin_peek(struct goblin *store, struct goblin_slice key, 
 GOBLIN_NODISCARD int goblin_pin_version(struct goblin *store, struct goblin_slice key,
                                         uint64_t version, uint64_t size, struct goblin_pin **out);
 
+/* Adds an owner to a pin, which may be NULL, and returns it. Each owner may use the pin with
+ * another reader of the store, and calls goblin_unpin once. */
+GOBLIN_NODISCARD struct goblin_pin *goblin_pin_share(struct goblin_pin *pin);
+
 #ifdef __cplusplus
 }
 #endif

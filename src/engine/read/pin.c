@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <goblin/peek.h>
+
 #include "base/assert.h"
 #include "engine/disk/segment_hold.h"
 
@@ -68,6 +70,7 @@ int gb_pin_create(struct goblin_pin **out, struct goblin *store, const struct go
     *pin = *state;
     pin->copied_bytes = copied;
     pin->on_disk = on_disk;
+    atomic_init(&pin->owners, 1);
     pin->item = (struct gb_item *)(void *)(pin + 1);
     gb_item_copy(pin->item, item, &shape);
     atomic_init(&pin->item->place, state->place);
@@ -97,9 +100,17 @@ int goblin_pin(struct goblin_reader *reader, const struct goblin_request *reques
     return gb_pin_create(out, reader->store, &state, get->item);
 }
 
-void goblin_unpin(struct goblin_reader *reader, struct goblin_pin *pin)
+struct goblin_pin *goblin_pin_share(struct goblin_pin *pin)
 {
     if (pin != NULL) {
+        atomic_fetch_add(&pin->owners, 1);
+    }
+    return pin;
+}
+
+void goblin_unpin(struct goblin_reader *reader, struct goblin_pin *pin)
+{
+    if (pin != NULL && atomic_fetch_sub(&pin->owners, 1) == 1) {
         count_pin(reader->store, pin, false);
         refund_memory(reader->store, pin->copied_bytes);
         free(pin);

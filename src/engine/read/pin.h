@@ -16,6 +16,7 @@ struct goblin_pin {
     uint32_t extent_count;
     uint32_t copied_bytes; /* payload bytes copied into `item`, of a value in RAM only */
     bool on_disk;
+    _Atomic uint32_t owners;
     struct gb_item *item; /* copy of header, key and extents, in the same allocation */
 };
 

@@ -9,6 +9,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <goblin/peek.h>
+
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/macros.h"
@@ -298,7 +300,7 @@ void gb_origin_release_window(struct gb_origin_fill *fill, struct gb_loop *loop)
     /* Setting the pin needs no lock: no follower uses it while the window holds the whole
      * object. */
     if (fill->window.result == GB_ORIGIN_STORE_DONE && fill->window.received <= fill->window.size) {
-        fill->object.pin = gb_origin_pin(fill, loop, NULL);
+        fill->object.pin = gb_origin_pin(fill);
     }
     if (fill->object.pin != NULL) {
         gb_origin_window_free(fill, loop);
@@ -457,40 +459,14 @@ struct goblin_slice gb_origin_peek(struct gb_origin_follower *follower, uint64_t
     return bytes;
 }
 
-struct pin_request {
-    struct goblin_request request;
-    struct goblin_reader *reader;
-    uint64_t version;
-    struct goblin_pin *pin;
-};
-
-/* Pins the object that the lookup found, if it has the expected version. */
-static int pin_if_same_version(void *arg, const struct goblin_chunk *chunk)
+/* This takes no request of the loop's reader, which may have none free. */
+struct goblin_pin *gb_origin_pin(const struct gb_origin_fill *fill)
 {
-    struct pin_request *pin_request = arg;
-    if (chunk->info->version != pin_request->version ||
-        goblin_pin(pin_request->reader, &pin_request->request, &pin_request->pin) < 0) {
-        pin_request->pin = NULL;
-    }
-    return GOBLIN_CHUNK_DONE;
-}
-
-/* A read request for no bytes completes within the submit call, so its state can be on the
- * stack. */
-struct goblin_pin *gb_origin_pin(const struct gb_origin_fill *fill, struct gb_loop *loop,
-                                 const struct goblin_pin *from)
-{
-    struct pin_request pin_request = {.reader = loop->reader, .version = fill->object.version};
-    pin_request.request = (struct goblin_request){
-        .key = {fill->object.key, fill->object.key_len},
-        .offset = UINT64_MAX,
-        .flags = GOBLIN_GET_PIN | GOBLIN_GET_QUIET | GOBLIN_GET_RESIDENT,
-        .on_chunk = pin_if_same_version,
-        .arg = &pin_request,
-    };
-    int rc = from != NULL ? goblin_submit_pinned(loop->reader, &pin_request.request, from)
-                          : goblin_submit(loop->reader, &pin_request.request);
-    return rc < 0 ? NULL : pin_request.pin;
+    const struct goblin_slice key = {fill->object.key, fill->object.key_len};
+    struct goblin_pin *pin = NULL;
+    int rc = goblin_pin_version(fill->loop->store, key, fill->object.version, fill->window.received,
+                                &pin);
+    return rc == GOBLIN_OK ? pin : NULL;
 }
 
 bool gb_origin_is_pinned(struct gb_origin_follower *follower)
@@ -513,7 +489,7 @@ struct goblin_pin *gb_origin_stored(struct gb_origin_follower *follower, struct 
                                  .size = fill->window.received,
                                  .expires_ms = fill->object.expires_ms};
     (void)pthread_mutex_unlock(&fill->lock);
-    return fill->object.pin != NULL ? gb_origin_pin(fill, follower->loop, fill->object.pin) : NULL;
+    return goblin_pin_share(fill->object.pin);
 }
 
 /* ---- backlogs ------------------------------------------------------------------------------ */

@@ -72,10 +72,8 @@ bool gb_origin_next_slow_follower(struct gb_origin_fill *fill, uint64_t *positio
  * follower requests a backlog again when it is next woken. */
 void gb_origin_deliver_backlog(struct gb_origin_fill *fill, struct gb_origin_backlog *backlog);
 void gb_origin_free_backlog(struct gb_loop *loop, struct gb_origin_backlog *backlog);
-/* Pins the fill's stored object, or the value that `from` pins. Returns NULL if that fails; the
- * object is then read by its key. */
-struct goblin_pin *gb_origin_pin(const struct gb_origin_fill *fill, struct gb_loop *loop,
-                                 const struct goblin_pin *from);
+/* Pins the fill's stored object. Returns NULL if that fails; the object is then read by its key. */
+struct goblin_pin *gb_origin_pin(const struct gb_origin_fill *fill);
 /* Frees the window early, if the whole body is in the store and can be pinned there. */
 void gb_origin_release_window(struct gb_origin_fill *fill, struct gb_loop *loop);
 /* Adds a follower on `loop`. The caller must add a reference to the fill for it. Returns NULL if

@@ -98,7 +98,7 @@ static void on_store_result(struct gb_origin_fill *fill, int result, uint64_t ve
     /* If bytes have left the window, slow followers need the stored object. Pin it for them;
      * without a pin they can read it by key only if it has not been replaced. */
     bool outgrown = fill->window.received > fill->window.size;
-    fill->object.pin = outgrown ? gb_origin_pin(fill, fill->loop, NULL) : NULL;
+    fill->object.pin = outgrown ? gb_origin_pin(fill) : NULL;
     bool readable = !outgrown || fill->object.pin != NULL || stored_version(fill) == version;
     (void)pthread_mutex_lock(&fill->lock);
     fill->window.result = readable ? GB_ORIGIN_STORE_DONE : GB_ORIGIN_STORE_NEVER;

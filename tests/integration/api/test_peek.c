@@ -62,6 +62,9 @@ static void pin__outlasts_an_overwrite(void **state)
     assert_int_equal(goblin_pin_version(sim->store, key, info.version, SIZE, &pin), GOBLIN_OK);
     assert_int_equal(gb_simstore_try_put(sim, 1, SIZE, 2, GOBLIN_DURABILITY_NONE), GOBLIN_OK);
     assert_int_equal(goblin_pin_version(sim->store, key, info.version, SIZE, &pin), GOBLIN_CHANGED);
+    struct goblin_pin *shared = goblin_pin_share(pin);
+    assert_ptr_equal(shared, pin);
+    goblin_unpin(sim->reader, shared);
     size_t left = SIZE;
     struct goblin_request request = {
         .key = key, .on_chunk = check_chunk, .on_done = check_result, .arg = &left};

@@ -1,5 +1,7 @@
 """Which clients share a response or a fetch, and that each gets all of it."""
 import os
+import random
+import selectors
 import socket
 import threading
 import time
@@ -255,6 +257,46 @@ class Proxy(Shared, Rig):
         responses = self.herd("/guess-b", self.page, {"Cookie": "a"}, [{"Cookie": "b"}] + [{}] * 6)
         self.assertEqual([r.body for r in responses], [b"a", b"b"] + [b"public"] * 6)
         self.assertLessEqual(len(self.seen), 4)
+
+
+class BusyDrive(Rig):
+    more = "--admin", "127.0.0.1:0", "--threads", "1"
+
+    def keep_the_reader_full(self, target):
+        """Twice as many connections as the reader has requests pipeline reads from the drive."""
+        done, selector = threading.Event(), selectors.DefaultSelector()
+        def send(client, left):
+            starts = [random.randrange(len(LARGE) - 1) for _ in range(200)]
+            client.sendall("".join(f"GET {target} HTTP/1.1\r\nHost: 127.0.0.1:{self.ports[0]}\r\n"
+                                   f"Range: bytes={at}-{at}\r\n\r\n" for at in starts).encode())
+            left[0] = len(starts)
+        def run():
+            while not done.is_set():
+                for key, _ in selector.select(0.1):
+                    key.data[0] -= key.fileobj.recv(MIB).count(b"HTTP/1.1 ")
+                    if key.data[0] <= 20:
+                        send(key.fileobj, key.data)
+        for _ in range(128):
+            client = self.enterContext(socket.create_connection(("127.0.0.1", self.ports[0]), 60))
+            send(client, selector.register(client, selectors.EVENT_READ, [0]).data)
+        thread = threading.Thread(target=run)
+        thread.start()
+        self.addCleanup(thread.join)
+        self.addCleanup(done.set)
+
+    def test_a_purge_cuts_no_slow_client_while_the_reader_is_full(self):
+        self.script(lambda o: o.reply(LARGE))
+        self.ask("/load")
+        self.stored("/load")
+        self.keep_the_reader_full("/load")
+        for number in range(6):
+            waits = self.metric(r"\w*waits_request\w*")
+            self.until(lambda waits=waits: self.metric(r"\w*waits_request\w*") > waits)
+            slow = self.begin(f"/slow{number}")
+            self.until(lambda number=number: self.poll(f"/slow{number}", ONLY, "HEAD").status == 200)
+            start = slow.read(6 * MIB * (number % 2))
+            self.assertEqual(self.ask(f"/purge?url=/slow{number}", method="POST", port=1).status, 200)
+            self.assertTrue(start + slow.read() == LARGE)
 
 
 class Bypass(Rig):
