@@ -199,13 +199,13 @@ static int extend_grant(struct goblin *store, uint64_t bytes, bool nowait)
         gb_store_wake(store, GB_MAINTENANCE);
         return -EAGAIN;
     }
-    uint64_t deficit = nowait ? 0 : gb_residency_deficit(store);
+    const uint64_t granted_before = granted;
     while (granted < needed &&
            !atomic_compare_exchange_weak(&packed->granted_bytes, &granted, needed + GRANT_BYTES)) {
     }
     gb_store_tighten(store);
     if (!nowait) {
-        (void)gb_residency_shrink(store, deficit, UINT64_MAX);
+        (void)gb_residency_shrink(store, 0, needed + GRANT_BYTES - granted_before);
     }
     return 0;
 }

@@ -215,8 +215,9 @@ void gb_residency_recycle(struct goblin *store, uint32_t blocks);
  * pin do not count. */
 uint64_t gb_residency_deficit(struct goblin *store);
 
-/* Moves the hand until the deficit is at most `max_deficit`, or until this call has freed
- * `enough_bytes`, which leaves the rest to concurrent callers. Returns false if it can do neither.
+/* Moves the hand until there is no deficit, or until this call has freed `enough_bytes`, which
+ * leaves the rest to concurrent callers. If it can do neither, returns whether the deficit is at
+ * most `max_deficit`. That is no target, because other threads may have reduced it since.
  * Blocks: may wait for an RCU grace period. */
 bool gb_residency_shrink(struct goblin *store, uint64_t max_deficit, uint64_t enough_bytes);
 

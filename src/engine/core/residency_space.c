@@ -221,7 +221,7 @@ bool gb_residency_shrink(struct goblin *store, uint64_t max_deficit, uint64_t en
         return true;
     }
     lock_as_caller(&store->residency);
-    bool fits = walk_until(store, -(int64_t)max_deficit, enough_bytes);
+    bool fits = walk_until(store, 0, enough_bytes) || free_bytes(store) >= -(int64_t)max_deficit;
     (void)pthread_mutex_unlock(&store->residency.lock);
     gb_residency_release(store);
     return fits;

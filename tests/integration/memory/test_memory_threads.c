@@ -11,6 +11,7 @@
 #include "base/rng.h"
 #include "engine/core/residency_internal.h"
 #include "engine/core/store.h"
+#include "engine/keeper.h"
 #include "lib/fixture.h"
 #include "lib/pattern.h"
 #include "lib/sanitized.h"
@@ -330,6 +331,25 @@ static void memory__is_exceeded_only_by_a_block_held_while_it_is_emptied(void **
                 fixture->options.memory_bytes + fixture->store->arena.block_bytes);
 }
 
+/* Another thread has removed the deficit that a caller saw before it announced its own bytes. */
+static void grant__frees_its_bytes_although_an_earlier_deficit_is_gone(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    open_with_heads(fixture);
+    struct goblin *store = fixture->store;
+    gb_keeper_stop(store);
+    for (uint64_t i = 0; i < HELD_KEYS; i++) {
+        assert_int_equal(gb_fixture_put(fixture, i, HELD_BYTES, i), GOBLIN_OK);
+    }
+    const uint64_t bytes = 4 * GB_MIB;
+    store->budget.incoming += bytes;
+    gb_store_tighten(store);
+    assert_true(gb_residency_deficit(store) > 0);
+    assert_true(gb_residency_shrink(store, bytes, bytes));
+    assert_int_equal(gb_residency_deficit(store), 0);
+    store->budget.incoming -= bytes;
+}
+
 /* A cache whose keys alone are too many for its memory lets objects go; it never fails. */
 static void memory__lets_objects_go_where_keys_fill_it(void **state)
 {
@@ -376,6 +396,7 @@ int main(void)
         GB_ON_BOTH_PATHS(memory__holds_with_keys_in_order),
         GB_ON_BOTH_PATHS(memory__holds_while_readers_hold_many_blocks),
         GB_ON_BOTH_PATHS(memory__is_exceeded_only_by_a_block_held_while_it_is_emptied),
+        GB_ON_BOTH_PATHS(grant__frees_its_bytes_although_an_earlier_deficit_is_gone),
         GB_ON_BOTH_PATHS(memory__lets_objects_go_where_keys_fill_it),
         GB_WITH_PACKED_INDEX(memory__lets_objects_go_where_keys_fill_it),
         GB_ON_BOTH_PATHS(open__refuses_memory_that_cannot_work),
