@@ -139,7 +139,7 @@ static void pins__lose_their_oldest_space_beyond_a_quarter_of_the_store(void **s
     goblin_unpin(fixture->reader, pinned);
 }
 
-/* A second pin of a value names segments that the first one has lost, and that hold other values. */
+/* A second pin of a value names segments that the first has lost, and that hold other values. */
 static void pin_of_lost_space__leaves_other_pins_alone(void **state)
 {
     struct gb_fixture *fixture = *state;
