@@ -261,12 +261,12 @@ static void unlock_lanes(struct batch *batch)
     (void)pthread_mutex_unlock(&batch->store->batches.lock);
 }
 
-/* Takes the lock of the batches, then the batch's lanes in order. Returns a lane without space for
- * its part, or NULL if all have space. The locks are held in both cases. */
-static struct gb_lane *lock_lanes(struct batch *batch)
+/* Takes the lock of the batches, then the batch's lanes in order. Returns a mask of the lanes that
+ * have no space for their part. The locks are held in any case. */
+static uint32_t lock_lanes(struct batch *batch)
 {
     struct goblin *store = batch->store;
-    struct gb_lane *full_lane = NULL;
+    uint32_t full_lanes = 0;
     (void)pthread_mutex_lock(&store->batches.lock);
     /* Under that lock, so that two batches cannot count on the same memory. */
     if (batch->index.keys > 0) {
@@ -282,10 +282,10 @@ static struct gb_lane *lock_lanes(struct batch *batch)
             struct gb_lane *lane = &store->lanes[i];
             gb_lane_lock(lane);
             (void)gb_lane_rescue(lane); /* first append the records of failed blocks again */
-            full_lane = gb_lane_load_fits(lane, &batch->loads[i], batch->claim) ? full_lane : lane;
+            full_lanes |= gb_lane_load_fits(lane, &batch->loads[i], batch->claim) ? 0 : 1u << i;
         }
     }
-    return full_lane;
+    return full_lanes;
 }
 
 /* Waits until the lane has space for its part. Call with no lock held: the cleaner may need any
@@ -689,11 +689,11 @@ static int commit_with_retries(struct batch *batch)
     struct goblin *store = batch->store;
     int rc = -EAGAIN;
     for (unsigned i = 0; rc == -EAGAIN && i < TRIES; i++) {
-        struct gb_lane *full_lane = lock_lanes(batch);
-        rc = full_lane == NULL ? commit_locked(batch) : -EAGAIN;
+        uint32_t full_lanes = lock_lanes(batch);
+        rc = full_lanes == 0 ? commit_locked(batch) : -EAGAIN;
         unlock_lanes(batch);
-        if (full_lane != NULL) {
-            int waited = wait_for_space(batch, full_lane);
+        for (unsigned lane = 0; rc == -EAGAIN && lane < store->lane_count; lane++) {
+            int waited = full_lanes >> lane & 1 ? wait_for_space(batch, &store->lanes[lane]) : 0;
             rc = waited < 0 ? waited : rc;
         }
     }

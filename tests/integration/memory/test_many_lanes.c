@@ -1,11 +1,12 @@
 /*
- * Stores with as many lanes as their memory allows. The clock hand cannot reach the arena blocks
- * that lanes have open, and those must not be the reason for a refusal.
+ * Stores with the most lanes, as large hosts have them by default, in little memory. The arena
+ * blocks and the segments that the lanes need must not be the reason for a refusal.
  */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
 
+#include <goblin/batch.h>
 #include <goblin/resize.h>
 
 #include "base/rng.h"
@@ -128,6 +129,24 @@ static void resize__keeps_all_keys(void **state)
     }
 }
 
+/* After an open, no lane has a segment. */
+static void batch__commits_in_all_lanes_after_an_open(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    struct gb_key keys[200];
+    struct goblin_change changes[200];
+    for (unsigned i = 0; i < 200; i++) {
+        changes[i] =
+            (struct goblin_change){.key = gb_key_at(&keys[i], i), .value = GOBLIN_LITERAL("v")};
+    }
+    create(fixture, GOBLIN_INDEX_HASHED);
+    for (unsigned round = 0; round < 2; round++) {
+        assert_int_equal(goblin_batch_commit(fixture->store, changes, 200, 0, NULL), GOBLIN_OK);
+        gb_fixture_reopen(fixture);
+        assert_int_equal(gb_fixture_stats(fixture).objects, 200);
+    }
+}
+
 #define TEST(test) cmocka_unit_test_setup_teardown(test, gb_fixture_setup_sync, gb_fixture_teardown)
 
 int main(void)
@@ -136,6 +155,7 @@ int main(void)
         TEST(put__is_refused_only_at_the_limit_on_keys),
         TEST(overwrites__succeed_in_an_arena_of_any_size),
         TEST(resize__keeps_all_keys),
+        TEST(batch__commits_in_all_lanes_after_an_open),
     };
     return gb_fixture_run("many_lanes", tests);
 }
