@@ -127,16 +127,6 @@ static uint64_t whole_limit(const struct goblin *store)
     return gb_max(limit, (uint64_t)MIN_TREE_BLOCKS * store->arena.block_bytes);
 }
 
-/* Returns the limit for new keys, which with `shrink_reserve` leave memory for first expiries. */
-static uint64_t tree_limit(const struct goblin *store)
-{
-    uint64_t limit = whole_limit(store);
-    if (store->packed->stage == GB_PACKED_SERVING && !gb_budget_is_restoring(store)) {
-        limit -= gb_min(limit / 2, gb_catalog_expiry_reserve_bytes(store));
-    }
-    return limit;
-}
-
 /* Returns the size that counts against the limit. Free nodes in used pages count only beyond a
  * margin, because new nodes take them first. */
 static uint64_t tree_size(const struct goblin *store)
@@ -144,6 +134,36 @@ static uint64_t tree_size(const struct goblin *store)
     const struct gb_keymap *tree = store->packed->tree;
     uint64_t bytes = gb_keymap_bytes(tree);
     return gb_max(gb_keymap_allocated_bytes(tree), bytes - bytes / MARGIN_SHARE);
+}
+
+/* Returns how much first expiries can enlarge the tree, beyond an overdraft. Longer entries may
+ * fit the leaves worse, so that each takes another unit. With long keys, that outweighs the
+ * expiries themselves. */
+static uint64_t expiry_reserve_bytes(const struct goblin *store)
+{
+    uint64_t expiries = gb_catalog_expiry_reserve_bytes(store);
+    if (expiries == 0) {
+        return 0;
+    }
+    const struct gb_keymap *tree = store->packed->tree;
+    uint64_t entries = gb_keymap_entry_bytes(tree) + expiries;
+    uint64_t worst =
+        (uint64_t)((double)entries * NODE_OVERHEAD) + gb_keymap_max_unused_bytes(tree, entries);
+    uint64_t size = tree_size(store);
+    uint64_t growth = worst - gb_min(worst, size + size / OVERDRAFT_SHARE);
+    /* Each expiry makes at most one leaf grow. */
+    uint64_t max_growth = gb_groups_count_without_expiry(&store->groups) * LEAF_BYTES;
+    return gb_max(expiries, gb_min(growth, max_growth));
+}
+
+/* Returns the limit for new keys, which with `shrink_reserve` leave memory for first expiries. */
+static uint64_t tree_limit(const struct goblin *store)
+{
+    uint64_t limit = whole_limit(store);
+    if (store->packed->stage == GB_PACKED_SERVING && !gb_budget_is_restoring(store)) {
+        limit -= gb_min(limit / 2, expiry_reserve_bytes(store));
+    }
+    return limit;
 }
 
 /* Returns whether the tree is within the margin of its limit, or would be with `bytes` more. */

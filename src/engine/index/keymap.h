@@ -35,6 +35,9 @@ uint64_t gb_keymap_bytes(const struct gb_keymap *map);
 uint64_t gb_keymap_allocated_bytes(const struct gb_keymap *map);
 /* Returns the bytes of all entries, which is what full leaves would take. */
 uint64_t gb_keymap_entry_bytes(const struct gb_keymap *map);
+/* Returns about the most that compaction leaves unused, in and between the leaves, if the entries
+ * grow to `entry_bytes` in all. */
+uint64_t gb_keymap_max_unused_bytes(const struct gb_keymap *map, uint64_t entry_bytes);
 
 /* ---- one key -------------------------------------------------------------------------------- */
 
