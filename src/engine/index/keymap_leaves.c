@@ -55,10 +55,13 @@ uint64_t gb_keymap_max_unused_bytes(const struct gb_keymap *map, uint64_t entry_
     uint64_t mean = gb_min(entry_bytes / (gb_keymap_count(map) + 1), GB_KEYMAP_ENTRY_MAX);
     uint32_t limit = leaf_limit((uint32_t)mean);
     uint64_t padding = gb_min(mean, GB_KEYPAGES_UNIT); /* the last entry may just not fit */
-    /* A leaf that takes another unit moves, and the gap that it leaves fits no leaf of that size.
-     * About one in eight such gaps stays. */
-    uint64_t gap = limit > leaf_limit(0) ? limit / 8 : 0;
-    return entry_bytes / (limit - padding) * (padding + gap);
+    uint64_t leaves = entry_bytes / (limit - padding);
+    /* A long leaf that takes another unit moves, and the gap that it leaves fits no leaf of that
+     * size. About one in eight such gaps stays. Short entries can be in long leaves too, if their
+     * keys share a long prefix. */
+    uint64_t long_bytes = gb_max(limit > leaf_limit(0) ? leaves * limit : 0,
+                                 gb_keypages_long_bytes(&map->tree.pages));
+    return leaves * padding + long_bytes / 8;
 }
 
 static struct gb_keynode *leaf_of(const struct gb_keymap *map, const struct gb_keypath *path)

@@ -54,6 +54,7 @@ static void reset_counts(struct gb_keypages *pages)
 {
     atomic_store(&pages->bytes, 0);
     atomic_store(&pages->units, 0);
+    atomic_store(&pages->long_units, 0);
     atomic_store(&pages->words_used, 0);
 }
 
@@ -148,6 +149,9 @@ uint32_t gb_keypages_alloc(struct gb_keypages *pages, uint32_t units)
     }
     pages->used[word] |= run_mask(bit, units);
     atomic_fetch_add_explicit(&pages->units, units, memory_order_relaxed);
+    if (units > GB_KEYPAGES_SHORT_RUN) {
+        atomic_fetch_add_explicit(&pages->long_units, units, memory_order_relaxed);
+    }
     atomic_store_explicit(&pages->bytes, bytes, memory_order_relaxed);
     if (word >= atomic_load_explicit(&pages->words_used, memory_order_relaxed)) {
         atomic_store_explicit(&pages->words_used, word + 1, memory_order_relaxed);
@@ -163,6 +167,9 @@ void gb_keypages_free(struct gb_keypages *pages, uint32_t first, uint32_t units)
     GB_ASSERT((pages->used[word] & mask) == mask);
     pages->used[word] &= ~mask;
     atomic_fetch_sub_explicit(&pages->units, units, memory_order_relaxed);
+    if (units > GB_KEYPAGES_SHORT_RUN) {
+        atomic_fetch_sub_explicit(&pages->long_units, units, memory_order_relaxed);
+    }
     for (uint32_t i = 1; i <= GB_KEYPAGES_RUN_MAX; i++) {
         pages->search[i] = (uint32_t)gb_min(pages->search[i], word);
     }

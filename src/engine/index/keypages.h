@@ -18,7 +18,9 @@
 #define GB_KEYPAGES_NONE UINT32_MAX
 
 /* The longest run that can be allocated, in units. */
-#define GB_KEYPAGES_RUN_MAX 64u
+#define GB_KEYPAGES_RUN_MAX   64u
+/* Runs of up to this many units fill the gaps that others leave. */
+#define GB_KEYPAGES_SHORT_RUN 2u
 
 struct gb_keypages {
     unsigned char *base; /* NULL: nothing is reserved */
@@ -31,6 +33,7 @@ struct gb_keypages {
     uint64_t max_bytes;
     _Atomic uint64_t bytes;      /* bytes of the pages that contain allocated units */
     _Atomic uint32_t units;      /* allocated units */
+    _Atomic uint32_t long_units; /* those in runs above GB_KEYPAGES_SHORT_RUN */
     _Atomic uint32_t words_used; /* leading words of `used` that have ever been written */
 };
 
@@ -60,6 +63,13 @@ uint64_t gb_keypages_bytes(const struct gb_keypages *pages);
 static inline uint64_t gb_keypages_allocated_bytes(const struct gb_keypages *pages)
 {
     return (uint64_t)atomic_load_explicit(&pages->units, memory_order_relaxed) * GB_KEYPAGES_UNIT;
+}
+
+/* Returns the part of those bytes that is in long runs. Threads: any. */
+static inline uint64_t gb_keypages_long_bytes(const struct gb_keypages *pages)
+{
+    return (uint64_t)atomic_load_explicit(&pages->long_units, memory_order_relaxed) *
+           GB_KEYPAGES_UNIT;
 }
 
 /* Returns false if an allocation of `units` would not be noticeably lower than `number`. */

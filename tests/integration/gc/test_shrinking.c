@@ -312,13 +312,18 @@ static void full_memory__takes_first_expiries_and_renames(void **state)
     expect_deletes_to_make_space(&run);
 }
 
-static int put_long_key(const struct run *run, uint64_t number, size_t len, bool touches)
+struct long_keys {
+    size_t len;
+    size_t shared; /* the bytes of their common prefix; a multiple of 8 */
+};
+
+static int put_long_key(const struct run *run, uint64_t number, struct long_keys keys, bool touches)
 {
-    uint64_t words[1024 / sizeof(uint64_t)];
-    for (unsigned i = 0; i < len / sizeof(uint64_t) + 1; i++) {
+    uint64_t words[1024 / sizeof(uint64_t)] = {0};
+    for (size_t i = keys.shared / sizeof(uint64_t); i < keys.len / sizeof(uint64_t) + 1; i++) {
         words[i] = gb_rng_mix(number * 1024 + i);
     }
-    const struct goblin_slice key = {words, len};
+    const struct goblin_slice key = {words, keys.len};
     return touches ? goblin_touch(run->sim->store, key, run->sim->now_ms + DAY_MS, 0)
                    : goblin_put(run->sim->store, key, (struct goblin_slice){zeros, 1}, NULL, NULL);
 }
@@ -326,21 +331,20 @@ static int put_long_key(const struct run *run, uint64_t number, size_t len, bool
 /* With these lengths, the packed index fills its leaves well only until the keys have expiries. */
 static void full_memory__takes_first_expiries_of_long_keys(void **state)
 {
-    static const size_t lengths[] = {131, 232, 400, 490, 1000};
+    static const struct long_keys lengths[] = {{104, 0}, {232, 0}, {400, 0}, {1000, 0}, {416, 400}};
     struct gb_simstore *sim = *state;
-    sim->options.size_bytes = 256 * GB_MIB;
+    sim->options.size_bytes = 512 * GB_MIB;
     struct run run = open_store(state);
     for (size_t i = 0; i < sizeof(lengths) / sizeof(lengths[0]); i++) {
         uint64_t count = 0;
-        while (put_long_key(&run, count, lengths[i], false) == GOBLIN_OK) {
+        int rc = GOBLIN_OK;
+        while ((rc = put_long_key(&run, count, lengths[i], false)) == GOBLIN_OK) {
             count++;
         }
-        uint64_t refused = 0;
+        assert_true(rc == -ENOMEM && count > 1000);
         for (uint64_t key = 0; key < count; key++) {
-            refused += put_long_key(&run, key, lengths[i], true) != GOBLIN_OK;
+            assert_int_equal(put_long_key(&run, key, lengths[i], true), GOBLIN_OK);
         }
-        assert_true(count > 1000);
-        assert_int_equal(refused, 0);
         assert_int_equal(goblin_clear(sim->store), GOBLIN_OK);
         restart(&run);
     }
