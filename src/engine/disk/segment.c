@@ -14,6 +14,7 @@
 #include "base/clock.h"
 #include "engine/disk/drive_files.h"
 #include "engine/disk/file_list.h"
+#include "engine/disk/segment_hold.h"
 #include "engine/io/io_many.h"
 #include "engine/util/error_kinds.h"
 
@@ -391,7 +392,7 @@ int gb_segments_take(struct gb_segments *segments, const struct gb_segment_reque
     GB_DEV_ASSERT(segment->status == GB_SEGMENT_FREE);
     bool had_no_file = segment->file == NULL;
     segment->lane = (uint8_t)lane;
-    segment->generation = request->generation;
+    gb_segment_begin_generation(segment, request->generation);
     segment->salt = salt;
     reset_locked(segment);
     gb_segments_set_status_locked(segments, segment, GB_SEGMENT_OPEN);

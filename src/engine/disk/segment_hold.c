@@ -27,22 +27,21 @@ static void free_locked(struct gb_segments *segments, struct gb_segment *segment
     (void)pthread_cond_broadcast(&segments->freed);
 }
 
-/* Returns the count in `word` if the word belongs to `generation`, or else 0. Because of the
- * generation, a pin whose segment was freed by force does not hold the segment's next contents. */
-static uint64_t pin_count(uint64_t word, uint64_t generation)
+void gb_segment_begin_generation(struct gb_segment *segment, uint64_t generation)
 {
-    return word >> PIN_BITS == generation << PIN_BITS >> PIN_BITS ? word % (1u << PIN_BITS) : 0;
+    segment->generation = generation;
+    atomic_store(&segment->pins, generation << PIN_BITS);
 }
 
+/* Because of the generation, a pin whose segment was freed by force neither holds nor releases the
+ * segment's next contents. */
 void gb_segment_count_pin(struct gb_segment *segment, uint64_t generation, bool add)
 {
     uint64_t word = atomic_load(&segment->pins);
     uint64_t next = 0;
     do {
-        uint64_t count = pin_count(word, generation);
-        /* A pin of a value that has lost this segment must not replace the later pins' count. */
-        bool is_lost = word >> PIN_BITS > generation << PIN_BITS >> PIN_BITS;
-        if (is_lost || (!add && count == 0)) {
+        uint64_t count = word % (1u << PIN_BITS);
+        if (word - count != generation << PIN_BITS || (!add && count == 0)) {
             return;
         }
         next = generation << PIN_BITS | (add ? count + 1 : count - 1) % (1u << PIN_BITS);
@@ -52,7 +51,7 @@ void gb_segment_count_pin(struct gb_segment *segment, uint64_t generation, bool 
 /* Returns whether pins hold the segment. They do not hold a failing one. */
 static bool is_pinned(const struct gb_segment *segment)
 {
-    return pin_count(atomic_load(&segment->pins), segment->generation) > 0 &&
+    return atomic_load(&segment->pins) % (1u << PIN_BITS) > 0 &&
            !atomic_load(&segment->health.failing);
 }
 

@@ -8,6 +8,9 @@
 
 #include "engine/disk/segment.h"
 
+/* Sets the generation of the segment's contents, which have no pins yet. */
+void gb_segment_begin_generation(struct gb_segment *segment, uint64_t generation);
+
 /* Increments (`add`) or decrements the number of pins on this generation of the segment.
  * Lock-free. */
 void gb_segment_count_pin(struct gb_segment *segment, uint64_t generation, bool add);

@@ -15,6 +15,7 @@
 #include "engine/disk/drive.h"
 #include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
+#include "engine/disk/segment_hold.h"
 #include "engine/io/io_many.h"
 #include "engine/util/error_kinds.h"
 
@@ -111,7 +112,7 @@ static void adopt_header(struct goblin *store, struct gb_segment *segment,
 {
     gb_segments_set_status(&store->segments, segment, GB_SEGMENT_SEALED);
     segment->lane = (uint8_t)header->lane;
-    segment->generation = header->generation;
+    gb_segment_begin_generation(segment, header->generation);
     segment->salt = header->salt;
     segment->used_bytes = store->segments.segment_bytes;
     segment->writing.has_extents = true;

@@ -3,6 +3,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <goblin/backup.h>
+
 #include "engine/core/store.h"
 #include "engine/disk/segment_hold.h"
 #include "lib/fixture.h"
@@ -176,6 +178,26 @@ static void pin_of_lost_space__leaves_other_pins_alone(void **state)
     }
 }
 
+/* A segment keeps only the low 40 bits of the generation with its count of pins. */
+static void pin__holds_a_segment_whose_generation_has_wrapped_around(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    open_small(fixture, GOBLIN_MODE_CACHE);
+    assert_int_equal(goblin_skip_versions(fixture->store, UINT64_C(1) << 39), GOBLIN_OK);
+    for (unsigned i = 0; i < 64 * GB_MIB / FILLER; i++) {
+        assert_int_equal(gb_fixture_put(fixture, 1000 + i % 40, FILLER, 9), GOBLIN_OK);
+        goblin_unpin(fixture->reader, pin(fixture, 1000 + i % 40, 0));
+    }
+    assert_int_equal(goblin_skip_versions(fixture->store, UINT64_C(1) << 40), GOBLIN_OK);
+    churn(fixture);
+    assert_int_equal(gb_fixture_put(fixture, 0, 3 * GB_MIB, 1), GOBLIN_OK);
+    struct goblin_pin *pinned = pin(fixture, 0, 0);
+    assert_int_equal(gb_fixture_put(fixture, 0, 10, 2), GOBLIN_OK);
+    churn(fixture);
+    assert_int_equal(read_pinned(fixture, pinned, 0, 0, 1), GOBLIN_OK);
+    goblin_unpin(fixture->reader, pinned);
+}
+
 static unsigned fill_up(struct gb_fixture *fixture)
 {
     unsigned count = 0;
@@ -220,6 +242,7 @@ int main(void)
         GB_ON_BOTH_PATHS(value__outlives_overwrite_delete_expiry_and_collection),
         GB_ON_BOTH_PATHS(pins__lose_their_oldest_space_beyond_a_quarter_of_the_store),
         GB_ON_BOTH_PATHS(pin_of_lost_space__leaves_other_pins_alone),
+        GB_ON_BOTH_PATHS(pin__holds_a_segment_whose_generation_has_wrapped_around),
         GB_ON_BOTH_PATHS(pins__never_make_a_store_refuse_a_write),
         GB_ON_BOTH_PATHS(value_in_ram_only__is_copied),
     };
