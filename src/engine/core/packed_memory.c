@@ -149,8 +149,7 @@ static uint64_t expiry_reserve_bytes(const struct goblin *store)
     uint64_t entries = gb_keymap_entry_bytes(tree) + expiries;
     uint64_t worst =
         (uint64_t)((double)entries * NODE_OVERHEAD) + gb_keymap_max_unused_bytes(tree, entries);
-    uint64_t size = tree_size(store);
-    uint64_t growth = worst - gb_min(worst, size + size / OVERDRAFT_SHARE);
+    uint64_t growth = worst - gb_min(worst, tree_size(store) + entries / OVERDRAFT_SHARE);
     /* Each expiry makes at most one leaf grow. */
     uint64_t max_growth = gb_groups_count_without_expiry(&store->groups) * LEAF_BYTES;
     return gb_max(expiries, gb_min(growth, max_growth));

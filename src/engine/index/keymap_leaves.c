@@ -24,6 +24,8 @@
 #define NEIGHBOURHOOD     3u  /* a leaf and its two neighbours */
 #define SHARED_FILL       15u /* fuller leaves would overflow again at once */
 #define ENTRIES_PER_LEAF  8u  /* a leaf with long keys is enlarged to hold about this many */
+#define LONG_ENTRY        (GB_KEYTREE_VALUE_LEAF / ENTRIES_PER_LEAF) /* longer ones enlarge their leaf */
+#define LONG_RAMP         16u /* with a mean up to this far below, some entries are longer */
 
 /* Adjacent children of one parent. */
 struct window {
@@ -53,14 +55,17 @@ static uint32_t leaf_limit(uint32_t first_bytes)
 uint64_t gb_keymap_max_unused_bytes(const struct gb_keymap *map, uint64_t entry_bytes)
 {
     uint64_t mean = gb_min(entry_bytes / (gb_keymap_count(map) + 1), GB_KEYMAP_ENTRY_MAX);
-    uint32_t limit = leaf_limit((uint32_t)mean);
+    /* This has no steps, unlike leaf_limit, or a delete could lower the limit on keys. */
+    uint64_t limit = gb_max(ENTRIES_PER_LEAF * mean + GB_KEYPAGES_UNIT / 2, leaf_limit(0));
+    limit = gb_min(limit, GB_KEYMAP_LEAF_MAX);
     uint64_t padding = gb_min(mean, GB_KEYPAGES_UNIT); /* the last entry may just not fit */
     uint64_t leaves = entry_bytes / (limit - padding);
     /* A long leaf that takes another unit moves, and the gap that it leaves fits no leaf of that
      * size. About one in eight such gaps stays. Short entries can be in long leaves too, if their
      * keys share a long prefix. */
-    uint64_t long_bytes = gb_max(limit > leaf_limit(0) ? leaves * limit : 0,
-                                 gb_keypages_long_bytes(&map->tree.pages));
+    uint64_t long_share = gb_min(mean - gb_min(mean, LONG_ENTRY - LONG_RAMP), LONG_RAMP);
+    uint64_t long_bytes =
+        gb_max(leaves * limit / LONG_RAMP * long_share, gb_keypages_long_bytes(&map->tree.pages));
     return leaves * padding + long_bytes / 8;
 }
 
