@@ -208,8 +208,8 @@ struct goblin_options {
      * blocks. */
     bool kill_safe;
     /* In store mode, new data leaves enough disk space and memory for any number of changes that
-     * add none, such as an expiry for every key. That takes a few percent of the disk, and up to 24
-     * bytes of memory for each key without an expiry. */
+     * add none, such as an expiry for every key. That takes a few percent of the disk, and up to a
+     * fifth of the memory while the keys have no expiry. */
     bool shrink_reserve;
     uint8_t spare[6];
 };

@@ -1,7 +1,7 @@
 /*
  * Reads from RAM, and pins, for threads that have no reader. Since 0.6.
  *
- * Each call names the version that goblin_stat has returned, so that several see the same value.
+ * A call names a value by the version that goblin_stat has returned, so several see the same one.
  *
  * Threads: any.
  * Blocks:  never.

@@ -180,7 +180,8 @@ struct goblin_pin;
 GOBLIN_NODISCARD int goblin_pin(struct goblin_reader *reader, const struct goblin_request *request,
                                 struct goblin_pin **out);
 
-/* Frees a pin, which may be NULL. Requests that have already started through it continue. */
+/* Frees a pin, which may be NULL, unless it has other owners (goblin_pin_share). Requests that have
+ * already started through it continue. */
 void goblin_unpin(struct goblin_reader *reader, struct goblin_pin *pin);
 
 /* Like goblin_submit, for a range of the pinned value. The result is a miss only if the pin has

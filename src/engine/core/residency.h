@@ -15,7 +15,8 @@
  * - claim.c moves the hand on the maintenance thread, for a hot candidate that needs more memory
  *   than one read can wait for.
  *
- * Lock order: residency -> bucket -> arena. A caller may hold a lane's lock.
+ * Lock order: residency -> bucket -> arena. A caller may hold a lane's lock, so the hand only tries
+ * those of the lanes.
  */
 #ifndef GB_ENGINE_RESIDENCY_H
 #define GB_ENGINE_RESIDENCY_H
