@@ -24,8 +24,10 @@
 #define NEIGHBOURHOOD     3u  /* a leaf and its two neighbours */
 #define SHARED_FILL       15u /* fuller leaves would overflow again at once */
 #define ENTRIES_PER_LEAF  8u  /* a leaf with long keys is enlarged to hold about this many */
-#define LONG_ENTRY        (GB_KEYTREE_VALUE_LEAF / ENTRIES_PER_LEAF) /* longer ones enlarge their leaf */
-#define LONG_RAMP         16u /* with a mean up to this far below, some entries are longer */
+
+/* A longer entry enlarges its leaf. With a mean of up to LONG_RAMP less, some entries do. */
+#define LONG_ENTRY (GB_KEYTREE_VALUE_LEAF / ENTRIES_PER_LEAF)
+#define LONG_RAMP  16u
 
 /* Adjacent children of one parent. */
 struct window {
