@@ -110,6 +110,10 @@ void gb_packed_sweep_init(struct gb_sweep *sweep);
 /* Returns the memory to set aside for the tree. */
 uint64_t gb_packed_reserved_bytes(const struct gb_packed *packed);
 
+/* Returns how much first expiries can enlarge the tree from `tree_bytes`, beyond an overdraft; 0
+ * without `shrink_reserve`. */
+uint64_t gb_packed_expiry_reserve_bytes(const struct goblin *store, uint64_t tree_bytes);
+
 /* Returns whether the keys of a store have used up half of their overdraft. */
 bool gb_packed_is_overdrawn(const struct goblin *store);
 

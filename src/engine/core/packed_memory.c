@@ -136,10 +136,9 @@ static uint64_t tree_size(const struct goblin *store)
     return gb_max(gb_keymap_allocated_bytes(tree), bytes - bytes / MARGIN_SHARE);
 }
 
-/* Returns how much first expiries can enlarge the tree, beyond an overdraft. Longer entries may
- * fit the leaves worse, so that each takes another unit. With long keys, that outweighs the
- * expiries themselves. */
-static uint64_t expiry_reserve_bytes(const struct goblin *store)
+/* Longer entries may fit the leaves worse, so that each takes another unit. With long keys, that
+ * outweighs the expiries themselves. */
+uint64_t gb_packed_expiry_reserve_bytes(const struct goblin *store, uint64_t tree_bytes)
 {
     uint64_t expiries = gb_catalog_expiry_reserve_bytes(store);
     if (expiries == 0) {
@@ -149,7 +148,7 @@ static uint64_t expiry_reserve_bytes(const struct goblin *store)
     uint64_t entries = gb_keymap_entry_bytes(tree) + expiries;
     uint64_t worst =
         (uint64_t)((double)entries * NODE_OVERHEAD) + gb_keymap_max_unused_bytes(tree, entries);
-    uint64_t growth = worst - gb_min(worst, tree_size(store) + entries / OVERDRAFT_SHARE);
+    uint64_t growth = worst - gb_min(worst, tree_bytes + entries / OVERDRAFT_SHARE);
     /* Each expiry makes at most one leaf grow. */
     uint64_t max_growth = gb_groups_count_without_expiry(&store->groups) * LEAF_BYTES;
     return gb_max(expiries, gb_min(growth, max_growth));
@@ -160,7 +159,7 @@ static uint64_t tree_limit(const struct goblin *store)
 {
     uint64_t limit = whole_limit(store);
     if (store->packed->stage == GB_PACKED_SERVING && !gb_budget_is_restoring(store)) {
-        limit -= gb_min(limit / 2, expiry_reserve_bytes(store));
+        limit -= gb_min(limit / 2, gb_packed_expiry_reserve_bytes(store, tree_size(store)));
     }
     return limit;
 }

@@ -4,6 +4,7 @@
 #include "base/explain.h"
 #include "base/units.h"
 #include "engine/core/budget.h"
+#include "engine/core/packed.h"
 #include "engine/disk/config.h"
 #include "engine/gc/relocate.h"
 #include "engine/read/reader.h"
@@ -60,7 +61,9 @@ static bool suffices(struct goblin *store, uint64_t key_bytes, uint64_t memory_b
 /* Returns a limit, in whole MiB, with which the store opens and takes new keys. */
 static uint64_t needed_bytes(struct goblin *store)
 {
-    uint64_t key_bytes = gb_catalog_key_bytes(store) + gb_catalog_expiry_reserve_bytes(store);
+    uint64_t key_bytes = gb_catalog_key_bytes(store);
+    key_bytes += store->packed != NULL ? gb_packed_expiry_reserve_bytes(store, key_bytes)
+                                       : gb_catalog_expiry_reserve_bytes(store);
     key_bytes <<= store->budget.overflow.sample_bits;
     key_bytes += key_bytes / MARGIN_SHARE;
     uint64_t bytes = gb_align_up(gb_max(key_bytes, store->budget.total + 1), GB_MIB);
