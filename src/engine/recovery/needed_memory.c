@@ -62,7 +62,8 @@ static bool suffices(struct goblin *store, uint64_t key_bytes, uint64_t memory_b
 static uint64_t needed_bytes(struct goblin *store)
 {
     uint64_t key_bytes = gb_catalog_key_bytes(store);
-    key_bytes += store->packed != NULL ? gb_packed_expiry_reserve_bytes(store, key_bytes)
+    uint64_t items = gb_catalog_fixed_arena_bytes(store) / 4 * 5; /* outside a packed tree */
+    key_bytes += store->packed != NULL ? gb_packed_expiry_reserve_bytes(store, key_bytes - items)
                                        : gb_catalog_expiry_reserve_bytes(store);
     key_bytes <<= store->budget.overflow.sample_bits;
     key_bytes += key_bytes / MARGIN_SHARE;

@@ -8,15 +8,17 @@ set -uo pipefail
 need python3
 
 # Sets keys of 240 bytes until a hundred in a row are refused, and prints how many were stored.
-fill() {
-    python3 - "$(sed -n 's/^memcache //p' ports)" <<'PYTHON'
+fill() { # the size of every tenth value, the TTL of every second key
+    python3 - "$(sed -n 's/^memcache //p' ports)" "$@" <<'PYTHON'
 import os, socket, sys
 host, port = sys.argv[1].rsplit(":", 1)
 link = socket.create_connection((host, int(port)))
 replies, total, stored = link.makefile("rb"), 0, 1
+sizes, ttl = ([int(sys.argv[2])] + [1] * 9) * 10, int(sys.argv[3])
 while stored:
-    link.sendall(b"".join(b"set %s 0 %d 1\r\nv\r\n" % (os.urandom(120).hex().encode(), i % 2 * 9999)
-                          for i in range(100)))
+    link.sendall(b"".join(b"set %s 0 %d %d\r\n%s\r\n"
+                          % (os.urandom(120).hex().encode(), i % 2 * ttl, size, b"v" * size)
+                          for i, size in enumerate(sizes)))
     stored = sum(replies.readline() == b"STORED\r\n" for _ in range(100))
     total += stored
 print(total)
@@ -34,7 +36,7 @@ needed() { sed -n 's/.*increase the memory limit to \([0-9]*\)M.*/\1/p' out; }
 a_full_store_moves() { # index
     index=$1
     start full 20M
-    count=$(fill)
+    count=$(fill 1 9999)
     run 0 "saved $count objects" backup --server "$http" online
     start second 20M
     run 0 "restored $count objects" restore online --server "$http"
@@ -55,6 +57,18 @@ a_full_store_moves() { # index
 hashed() { a_full_store_moves hashed; }
 packed() { a_full_store_moves packed; }
 
+# The packed index keeps values in extents outside its tree.
+extents() {
+    index=packed
+    start full 20M
+    fill 66000 0 >count
+    end_server
+    "$GOBLIN" serve --store full --memory 10M --http 127.0.0.1:0 >out 2>&1 && fail 'it started'
+    start full "$(needed)M"
+    expect 201 -X PUT --data-binary new "http://$http/new"
+}
+
 scenario hashed
 scenario packed
+scenario extents
 finish
