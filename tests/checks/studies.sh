@@ -8,3 +8,4 @@
 passes 'the cluster page' /usr/bin/python3 -B "$house/scripts/studies" check cluster
 passes 'the study' /usr/bin/python3 -B "$house/scripts/studies" check study
 passes 'the key-value page' /usr/bin/python3 -B "$house/scripts/studies" check kv
+passes "the README's chart" "$house/scripts/readme-chart" --check
