@@ -15,9 +15,9 @@ scratch readme-test 'stop || true'
 cd "$work"
 PATH=$(dirname "$GOBLIN"):$PATH
 
-example() { # section, number of the shell block in it
-    awk -v section="## $1" -v wanted="$2" '
-        /^## / { inside = $0 == section }
+example() { # heading, number of the shell block below it
+    awk -v section="$1" -v wanted="$2" '
+        /^##? / { inside = $0 == section }
         /^```$/ { printing = 0 }
         printing { print }
         inside && /^```sh$/ { printing = ++count == wanted }' "$GOBLIN_SOURCE/README.md"
@@ -39,10 +39,15 @@ prints_hello() { # commands, [retries after a 503, which an election can cause]
 }
 
 # The example's fixed ports may be in use, so the system chooses them.
-start "$(example Server 1 | sed -E 's/:(8080|11211)/:0/g') --port-file ports"
-prints_hello "$(example Server 2 | sed "s/127.0.0.1:8080/$(sed -n 's/^http //p' ports)/")"
+start "$(example '# Goblin' 1 | sed -E 's/:(8080|6380)/:0/g; s|~/.local/bin/||') --port-file ports"
+chosen="s/8080/$(sed -n 's/^http .*://p' ports)/; s/6380/$(sed -n 's/^redis .*://p' ports)/"
+if have redis-cli "the README's first client"; then
+    prints_hello "{ $(example '# Goblin' 2 | sed "$chosen")
+        } | grep -vx OK"
+fi
+prints_hello "$(example '## Server' 1 | sed "$chosen")"
 stop
 
-start "$(example Cluster 1)"
-prints_hello "$(example Cluster 2)" 10
+start "$(example '## Cluster' 1)"
+prints_hello "$(example '## Cluster' 2)" 10
 stop
