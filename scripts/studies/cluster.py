@@ -8,6 +8,7 @@ from markdown import Error, bold_if, count_runs, median, number, paragraph, rate
 from parts import Part, Published, Results, Run
 
 SATURATED = 0.95  # as in the tables of goblin-bench
+LATENCIES = ("p50, ms", "p99, ms")
 PLOTS = {"cluster_cross-dc_writes.svg": "Writes by the number of clients",
          "cluster_cross-dc_reads.svg": "Reads by the number of clients"}
 
@@ -42,7 +43,7 @@ class Figures:
 
     def cells(self) -> list[str]:
         return [f"{self.qps / 1000:g}k" if self.qps > 3000 and self.qps % 100 == 0 else rate(self.qps),
-                f"{self.p50_ms:g} / {self.p99_ms:g}"]
+                f"{self.p50_ms:g}", f"{self.p99_ms:g}"]
 
 
 # eBay's tables, by topology and pressure. It gives "20s" as the p50 of ABSENT_WRITES in the first,
@@ -126,12 +127,12 @@ def medians(rows: Sequence[Row]) -> Figures:
 def cells(rows: Sequence[Row], peers: Sequence[Figures]) -> list[str]:
     """Returns a system's cells, in bold where one of `peers` did better."""
     if not rows:
-        return ["", "", ""]
+        return ["", "", "", ""]
     own = medians(rows)
     p50 = bold_if(any(peer.p50_ms < own.p50_ms for peer in peers), number(own.p50_ms))
     p99 = bold_if(any(peer.p99_ms < own.p99_ms for peer in peers), number(own.p99_ms))
     return [spread([row["qps"] for row in rows], rate, max((peer.qps for peer in peers), default=0)),
-            f"{p50} / {p99}", f"{rows[0]['clients']:,}"]
+            p50, p99, f"{rows[0]['clients']:,}"]
 
 
 def write_table(runs: Sequence[list[Row]], topology: str, pressure: str) -> list[str]:
@@ -139,13 +140,13 @@ def write_table(runs: Sequence[list[Row]], topology: str, pressure: str) -> list
     for line, ebay in TABLES[topology, pressure].items():
         goblin, etcd = (select(runs, system, pressure, line) for system in ("goblin", "etcd"))
         peers = ([medians(etcd)] if etcd else []) + ([ebay] if ebay else [])
-        rows.append([line.label, *cells(goblin, peers), *cells(etcd, []), *(ebay.cells() if ebay else ["", ""])])
+        rows.append([line.label, *cells(goblin, peers), *cells(etcd, []), *(ebay.cells() if ebay else ["", "", ""])])
     place = "Across data centres" if topology == "cross-dc" else "In one data centre"
     round_trip = median(row["round_trip_ms"] for run in runs for row in run if row["pressure"] == pressure)
     return [f"### {place}, {pressure} pressure",
             f"The round trip to the farthest node was {round_trip} ms.",
-            table(["Case", "Goblin, QPS", "p50 / p99, ms", "Clients", "etcd, QPS", "p50 / p99, ms", "Clients",
-                   "eBay's, QPS", "p50 / p99, ms"], rows)]
+            table(["Case", "Goblin, QPS", *LATENCIES, "Clients", "etcd, QPS", *LATENCIES, "Clients",
+                   "eBay's, QPS", *LATENCIES], rows)]
 
 
 def write(results: Results) -> list[str]:
@@ -170,5 +171,5 @@ def write(results: Results) -> list[str]:
 
 
 PARTS = [Part("ebay", 3, measure, write, plots=list(PLOTS), published=[
-    Published(line.label, ebay.cells(), blanks=3 if line.etcd_mode == "" else 0)
+    Published(line.label, ebay.cells(), blanks=4 if line.etcd_mode == "" else 0)
     for lines in TABLES.values() for line, ebay in lines.items() if ebay])]

@@ -7,7 +7,8 @@ from markdown import Error, bold_if, count_runs, median, paragraph, rate, ratio,
 from parts import ROCKSDB, Part, Published, Results, Run, rocksdb_library
 
 WORKLOADS = {"byrx": "all in memory", "iobuf": "buffered I/O", "iodir": "direct I/O"}
-STEPS = ("fillseq", "revrangeww", "fwdrangeww", "readww", "overwrite")
+STEPS = {"fillseq": "load in key order", "revrangeww": "reverse scans", "fwdrangeww": "forward scans",
+         "readww": "point reads", "overwrite": "overwrites"}
 COSTS = {"p99, µs": "p99_us", "Longest stall, ms": "longest_gap_ms", "Write amplification": "write_amp",
          "Space amplification": "space_amp", "CPU, µs per op": "cpu_us_per_op"}
 
@@ -67,29 +68,40 @@ def rates(rows: list[Row]) -> list[float]:
     return [row["qps"] for row in rows]
 
 
-def cost_pair(ours: list[Row], theirs: list[Row], key: str) -> str:
-    """Returns both medians, with Goblin's in bold if it is the higher."""
-    first, second = (round(statistics.median(row[key] for row in each), 1) for each in (ours, theirs))
-    return f"{bold_if(first > second, f'{first:,.1f}')}, {second:,.1f}"
+def cost_rows(step: str, ours: list[Row], theirs: list[Row]) -> list[list[str]]:
+    """Returns a row of medians for each engine, with Goblin's in bold where they are the higher."""
+    first, second = ([round(statistics.median(row[key] for row in each), 1) for key in COSTS.values()]
+                     for each in (ours, theirs))
+    return [[STEPS[step], "Goblin", *(bold_if(own > other, f"{own:,.1f}") for own, other in zip(first, second))],
+            [STEPS[step], "RocksDB", *(f"{cost:,.1f}" for cost in second)]]
+
+
+def step_label(step: str) -> str:
+    return f"{STEPS[step]} (`{step}`)"
+
+
+def release_label(workload: str, step: str) -> str:
+    return f"{WORKLOADS[workload]}: {STEPS[step]}"
 
 
 def write_workload(workload: str, results: Results) -> list[str]:
     rows = select(load_rows(results), workload=workload)
     engines = engines_of(workload)
-    lines = []
+    lines, costs = [], []
     for step in STEPS:
         ours, theirs = (select(rows, engine=engine, step=step) for engine in engines)
-        lines.append([f"{workload} {step}", ratios(rates(ours), rates(theirs)),
-                      spread(rates(ours), rate), spread(rates(theirs), rate),
-                      *(cost_pair(ours, theirs, key) for key in COSTS.values())])
+        lines.append([step_label(step), ratios(rates(ours), rates(theirs)),
+                      spread(rates(ours), rate), spread(rates(theirs), rate)])
+        costs += cost_rows(step, ours, theirs)
     overwrite = select(rows, engine=engines[1], step="overwrite")
     turnover = median((row["puts"] / select(rows, step="fillseq")[0]["puts"] for row in overwrite), "{:.1f}".format)
     return [f"### `{workload}`: {WORKLOADS[workload]}", results.commands(),
             paragraph(f"{count_runs(len(results.runs))}, against RocksDB {overwrite[0]['version']} with "
                       f"{overwrite[0]['memory_bytes'] >> 20:,} MiB for each engine. A ratio pairs the rates of one "
-                      "run, and losses are **bold**. In each pair, Goblin's figure is first. In `overwrite`, RocksDB "
+                      "run, and losses are **bold**. In `overwrite`, RocksDB "
                       f"takes {turnover} times as many puts as there are keys."),
-            table(["Step", "Ratio", "Goblin, ops/s", "RocksDB, ops/s", *COSTS], lines)]
+            table(["Step", "Ratio", "Goblin, ops/s", "RocksDB, ops/s"], lines),
+            table(["Step", "Engine", *COSTS], costs)]
 
 
 def write_releases(results: Results) -> list[str]:
@@ -101,22 +113,23 @@ def write_releases(results: Results) -> list[str]:
         for step in STEPS:
             first, *rest = (rates(select(rows, workload=workload, step=step, version=version))
                             for version in (base, *others))
-            lines.append([f"{workload} {step}", median(first, rate),
+            lines.append([release_label(workload, step), median(first, rate),
                           *(spread([a / b for a, b in zip(each, first, strict=True)], ratio) for each in rest),
                           original(workload, step)])
     with_assertions = sorted({row["version"] for row in rows if "assertions" in row["handicaps"]})
     return [results.commands(),
             paragraph(f"{count_runs(len(results.runs))}. Each rate is divided by that of {base} in the same run, "
-                      "with the original's settings but smaller memtables, files and levels, so that short steps "
+                      "with Callaghan's settings but smaller memtables, files and levels, so that short steps "
                       "compact. All builds use jemalloc here, because some need it. They differ "
                       "in their compilers, and the steps are short, so a difference within the ranges says little. "
                       f"Builds with assertions: {', '.join(with_assertions) or 'none'}."),
-            table(["Step", f"{base}, ops/s", *others, "The original's 10.8"], lines)]
+            table(["Step", f"{base}, ops/s", *others, "Callaghan's 10.8"], lines)]
 
 
 PARTS = [
     *(Part(workload, 3, partial(measure_workload, workload), partial(write_workload, workload),
-           [Published(f"{workload} {step}") for step in STEPS], rocksdb=[ROCKSDB]) for workload in WORKLOADS),
+           [Published(step_label(step)) for step in STEPS], rocksdb=[ROCKSDB]) for workload in WORKLOADS),
     Part("releases", 2, measure_releases, write_releases, rocksdb=RELEASES, published=[
-        Published(f"{workload} {step}", [original(workload, step)]) for workload in WORKLOADS for step in STEPS]),
+        Published(release_label(workload, step), [original(workload, step)])
+        for workload in WORKLOADS for step in STEPS]),
 ]

@@ -19,7 +19,7 @@ PLOTS = {"latency_cdf.svg": "Latency distributions", "throughput.svg": "Throughp
 Record = dict[str, Any]
 Figure = Callable[[Record], float]
 
-# The rows of each table. Their cells are the figures of the original's cache and of its RocksDB.
+# The rows of each table. Their cells are the figures of the study's cache and of its RocksDB.
 FIGURES: list[tuple[Published, Figure]] = [
     (Published("load, MiB/s", ("", "")), lambda e: e["populate_mib_s"]),
     (Published("replay, MiB/s", ("287.9", "167.4")), lambda e: e["replay_mib_s"]),
@@ -86,12 +86,12 @@ def write_tables(engines: dict[str, list[Record]]) -> list[str]:
     def values(name: str, figure: Figure) -> list[float]:
         return [figure(run) for run in engines[name]]
 
-    columns = [*(f"`{name}`" for name in engines), "The original's cache", "Its RocksDB"]
+    columns = [*(f"`{name}`" for name in engines), "The study's cache", "The study's RocksDB"]
     pairs = [pair for pair in PAIRS if set(pair) <= set(engines)]
     by_total = {name: sorted(runs, key=lambda run: run["link"]["total_s"]) for name, runs in engines.items()}
     middle = [runs[(len(runs) - 1) // 2] for runs in by_total.values()]
     return [
-        table(["Ratio", *(f"`{ours}` over `{theirs}`" for ours, theirs in pairs), "The original's"],
+        table(["Ratio", *(f"`{ours}` over `{theirs}`" for ours, theirs in pairs), "The study's"],
               [[row.label, *(ratios(values(ours, figure), values(theirs, figure)) for ours, theirs in pairs),
                 *row.cells] for row, figure in RATIOS]),
         table(["Figure", *columns], [[row.label, *(spread(values(name, figure)) for name in engines), *row.cells]
@@ -105,11 +105,11 @@ def write_tables(engines: dict[str, list[Record]]) -> list[str]:
 
 def describe(results: Results, goblin: Record) -> str:
     scale = results.load("metadata.json")[0]["run"]["scale"]
-    size = "the original's full size" if scale == 1 else f"{scale:g} of the original's size"
+    size = "the study's full size" if scale == 1 else f"{scale:g} of the study's size"
     return (f"{count_runs(len(results.runs))}, at {size}: {goblin['objects']:,} objects "
             f"({number(goblin['bytes'] / GIB)} GiB), {goblin['requests']:,} requests "
             f"({number(goblin['replay_bytes'] / GIB)} GiB) and {goblin['memory_budget_bytes'] / MIB:,.0f} MiB of "
-            "memory. The original's figures are from one run at full size on its own host.")
+            "memory. The study's figures are from one run at full size on its own host.")
 
 
 def write_sixteenth(results: Results) -> list[str]:
@@ -126,8 +126,8 @@ def write_sixteenth(results: Results) -> list[str]:
 
 def write_full(results: Results) -> list[str]:
     engines = load_engines(results)
-    return ["## Under the original's limits", results.commands(),
-            paragraph(f"{describe(results, engines['goblin'][0])} Cgroups impose the original's 8 GiB of RAM, and "
+    return ["## Under the study's limits", results.commands(),
+            paragraph(f"{describe(results, engines['goblin'][0])} Cgroups impose the study's 8 GiB of RAM, and "
                       "its 33,542 reads and 16,771 writes a second. The engines run one after the other, so a change "
                       "in the drive's speed affects the ratios. The scale is the largest, up to 1, at which the disk "
                       f"holds one engine: {FULL_SIZE_DISK_GIB} GiB at full size, where `rocksdb` would need 137."),
@@ -165,11 +165,11 @@ def write_link(results: Results) -> list[str]:
     wins = [sum(ours > theirs for ours, theirs in zip(rounds["goblin"], rounds[peer])) for peer in peers]
     is_limited = all(row["throttled"] for rows in servers.values() for row in rows)
     return ["## Behind a real link", results.commands(),
-            paragraph("The original only simulated its link. Here one HTTP connection crosses "
+            paragraph("The study only simulated its link. Here one HTTP connection crosses "
                       "two network namespaces, and the kernel shapes the servers' packets to 937 Mbit/s. Frames are "
                       "jumbo, to keep the shaping from taking the CPU; after a pause, 90 µs of traffic leave at once. "
                       f"Goblin and RocksDB have memory for 8% of the corpus, and run "
-                      f"{'with' if is_limited else 'without'} the original's IOPS limits. The server with all in RAM "
+                      f"{'with' if is_limited else 'without'} the study's IOPS limits. The server with all in RAM "
                       "shows what the link and the client allow. A server's CPU time includes the packets that the "
                       "kernel handles while it runs."),
             paragraph(f"{count_runs(len(reports))}. In a run, each server gets the same "

@@ -58,7 +58,7 @@ class Pages(unittest.TestCase):
         self.check_tables("cluster", ["Goblin, QPS", "etcd, QPS", "eBay's, QPS"], [9, 6, 9])
 
     def test_the_study_has_four_engines_a_full_size_and_a_real_link(self) -> None:
-        best = ["`goblin`", "`rocksdb-tuned`", "The original's cache", "Its RocksDB"]
+        best = ["`goblin`", "`rocksdb-tuned`", "The study's cache", "The study's RocksDB"]
         self.check_tables("study", [*best, "`goblin-fixed`", "`rocksdb`"], [7, 6])
         self.check_tables("study", best, [7, 6, 7, 6])
         self.check_tables("study", ["Goblin", "Minimal server on RocksDB", "Minimal server, all in RAM"], [10])
@@ -102,10 +102,10 @@ class Cluster(PageTest):
     def test_tables_have_medians_at_saturation_and_bold_losses(self) -> None:
         page = self.studies("write")
         self.assertIn("Medians of 3 runs", page)
-        self.assertIn("| leader write | 29.0k (14.5k to 58.0k) | **30.0** / 40.0 | 64 "
-                      "| 2,900 (2,900 to 2,900) | 30.0 / 40.0 | 64 | 23k | 26 / 136 |", page)
-        self.assertIn("| existing keys: reads | **20.0k** (10.0k to 40.0k) | **30.0** / **40.0** | 64 |", page)
-        self.assertIn("| 64 |  |  |  | 26k | 1.38 / 10 |", page)
+        self.assertIn("| leader write | 29.0k (14.5k to 58.0k) | **30.0** | 40.0 | 64 "
+                      "| 2,900 (2,900 to 2,900) | 30.0 | 40.0 | 64 | 23k | 26 | 136 |", page)
+        self.assertIn("| existing keys: reads | **20.0k** (10.0k to 40.0k) | **30.0** | **40.0** | 64 |", page)
+        self.assertIn("| 64 |  |  |  |  | 26k | 1.38 | 10 |", page)
         self.assertEqual((self.root / "study/cluster_cross-dc_writes.svg").read_text(), "1")
 
     def test_a_plot_shows_the_run_with_the_median_ratio(self) -> None:
@@ -125,11 +125,11 @@ class Cluster(PageTest):
     def test_check_refuses_a_lost_row_figure_or_plot(self) -> None:
         page = self.studies("write")
         self.studies("check")
-        row = next(line for line in page.splitlines() if line.endswith("| 317 | 8 / 20.7 |"))
-        for replacement in ("", row.replace("317", "318"), "| leader delete | | | 317 | 8 / 20.7 |",
-                            "| leader delete | | | 4 | | | 4 | 317 | 8 / 20.7 |"):
+        row = next(line for line in page.splitlines() if line.endswith("| 317 | 8 | 20.7 |"))
+        for replacement in ("", row.replace("317", "318"), "| leader delete | | | 317 | 8 | 20.7 |",
+                            "| leader delete | | | 4 | | | 4 | 317 | 8 | 20.7 |"):
             self.page.write_text(page.replace(row, replacement))
-            self.studies("check", error="lacks:\n  leader delete | 317 | 8 / 20.7\n")
+            self.studies("check", error="lacks:\n  leader delete | 317 | 8 | 20.7\n")
         self.page.write_text(page)
         (self.root / "study/cluster_cross-dc_reads.svg").unlink()
         self.studies("check", error="lacks:\n  cluster_cross-dc_reads.svg\n")
@@ -227,7 +227,7 @@ class Study(PageTest):
     def test_full_size_names_its_scale_and_refuses_misses(self) -> None:
         self.keep("full", 1, study_report({"goblin": 300, "rocksdb-tuned": 100}, 0.9))
         page = self.studies("write", "full")
-        self.assertIn("One run, at 0.9 of the original's size", page)
+        self.assertIn("One run, at 0.9 of the study's size", page)
         self.assertIn("| replay | 3.00 | 1.720 |", page)
         self.keep("full", 2, study_report({"goblin": 300, "rocksdb-tuned": 100}, 0.9, misses=4))
         self.studies("write", "full", error="goblin missed 4 requests")
@@ -258,9 +258,10 @@ class Kv(PageTest):
         builds = {("goblin-packed", "0.6.0"): 300.0, ("rocksdb-tuned", "11.8.1"): 400.0}
         self.keep("iobuf", 1, kv_rows(builds))
         page = self.studies("write", "iobuf")
-        self.assertIn("| iobuf readww | **0.75** | 300 | 400 | 30.0, 40.0 | 1.0, 1.0 | 2.0, 2.0 |", page)
-        self.page.write_text(page.replace("| iobuf readww |", "| other |", 1))
-        self.studies("check", "iobuf", error="lacks:\n  iobuf readww\n")
+        self.assertIn("| point reads (`readww`) | **0.75** | 300 | 400 |", page)
+        self.assertIn("| point reads | Goblin | 30.0 | 1.0 | 2.0 | 3.0 | 4.0 |\n| point reads | RocksDB | 40.0 |", page)
+        self.page.write_text(page.replace("| point reads (`readww`) | **0.75** |", "| other | **0.75** |"))
+        self.studies("check", "iobuf", error="lacks:\n  point reads (`readww`)\n")
         self.keep("iobuf", 2, kv_rows(builds, page_cache_bytes=0))
         self.studies("write", "iobuf", error="without a cgroup")
 
@@ -272,14 +273,14 @@ class Kv(PageTest):
 
     def test_a_higher_cost_is_bold(self) -> None:
         self.keep("byrx", 1, kv_rows({("goblin", "0.6.0"): 500.0, ("rocksdb-tuned", "11.8.1"): 400.0}))
-        self.assertIn("| byrx readww | 1.25 | 500 | 400 | **50.0**, 40.0 | 1.0, 1.0 |", self.studies("write", "byrx"))
+        self.assertIn("| point reads | Goblin | **50.0** | 1.0 |", self.studies("write", "byrx"))
 
     def test_releases_are_relative_to_the_oldest(self) -> None:
         self.keep("releases", 1, kv_rows({("rocksdb", "10.9.1"): 900, ("rocksdb", "6.29.5"): 1000,
                                           ("rocksdb", "7.8.3 debian"): 500}))
         page = self.studies("write", "releases")
-        self.assertIn("| Step | 6.29.5, ops/s | 7.8.3 debian | 10.9.1 | The original's 10.8 |", page)
-        self.assertIn("| iodir overwrite | 1,000 | 0.50 | 0.90 | 0.93 |", page)
+        self.assertIn("| Step | 6.29.5, ops/s | 7.8.3 debian | 10.9.1 | Callaghan's 10.8 |", page)
+        self.assertIn("| direct I/O: overwrites | 1,000 | 0.50 | 0.90 | 0.93 |", page)
 
 
 if __name__ == "__main__":

@@ -5,7 +5,7 @@
 
 Three nodes of 2.5 GiB hold 1,150 MiB; a journal holds 112 MiB. Four clients overwrite values of
 16 KiB at the leader, first alone and then beside the copy. DIR needs 8 GiB; what is created in it
-is removed.
+is removed. Each round prints the longest wait for a write, which should stay below 250 ms.
 """
 import contextlib
 import json

@@ -1,6 +1,6 @@
 /*
  * The command `goblin-bench cluster`: starts and measures one cluster at a time, then writes the
- * reports. docs/benchmarks/cluster-benchmarks.md describes the method.
+ * reports. docs/man/goblin-bench.1 describes the method.
  *
  *     options.c                        the command line
  *     wan.c, router.c, ping.c          the simulated network
