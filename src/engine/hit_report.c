@@ -21,11 +21,10 @@
 
 #include "engine/gc/reclaim.h"
 #include "engine/read/reader_internal.h"
+#include "engine/util/memory_shares.h"
 
 #define SAMPLE_KEYS_MAX   8192u
-#define STORE_SAMPLE_KEYS 512u /* store mode needs no curve, and all its memory for keys */
-#define MEMORY_PER_KEY    (4 * GB_KIB)
-#define MEMORY_PER_HOT    (128 * GB_KIB)
+#define STORE_SAMPLE_KEYS 512u    /* store mode needs no curve, and all its memory for keys */
 #define OWED_SAMPLES_MAX  16      /* limits the effect of a hot key that is in the sample */
 #define OWED_LATE_MAX     4096    /* for the misses that arrive during an update */
 #define GETS_PER_OBJECT   16u     /* recent gets halve at this many, */
@@ -393,10 +392,11 @@ int gb_hit_report_init(struct goblin *store)
     }
     uint64_t memory = store->budget.total;
     uint32_t keys = store->options.mode == GOBLIN_MODE_CACHE ? SAMPLE_KEYS_MAX : STORE_SAMPLE_KEYS;
-    while (keys * MEMORY_PER_KEY > memory) {
+    while (keys > gb_memory_share(GB_MEMORY_SAMPLE_COUNT, memory)) {
         keys /= 2;
     }
-    int rc = gb_hot_keys_create(store, (uint32_t)gb_min(memory / MEMORY_PER_HOT, GB_HOT_KEYS_MAX));
+    int rc = gb_hot_keys_create(
+        store, (uint32_t)gb_min(gb_memory_share(GB_MEMORY_HOT_KEY_COUNT, memory), GB_HOT_KEYS_MAX));
     rc = rc < 0 ? rc : gb_key_sample_init(store, keys);
     struct gb_hit_history *history = rc < 0 ? NULL : calloc(1, sizeof(*history));
     if (history == NULL) {

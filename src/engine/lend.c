@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "engine/core/store.h"
+#include "engine/util/memory_shares.h"
 
 /* The borrower frees this much itself. An event loop cannot wait for more. */
 #define PROMPT_BYTES (8 * GB_MIB)
@@ -18,7 +19,7 @@ static bool can_spare(struct goblin *store, uint64_t bytes, enum margin margin)
 {
     uint64_t headers = gb_catalog_fixed_arena_bytes(store);
     uint64_t capacity = (uint64_t)atomic_load(&store->arena.allowed) * store->arena.block_bytes;
-    uint64_t min_bytes = store->budget.total / 4;
+    uint64_t min_bytes = gb_memory_share(GB_MEMORY_NOT_LENT, store->budget.total);
     /* Store mode cannot evict, so it also keeps space for the keys that arrive during the loan. */
     uint64_t needed = store->options.mode == GOBLIN_MODE_CACHE ? gb_max(2 * headers, min_bytes)
                                                                : 2 * headers + min_bytes;

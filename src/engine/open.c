@@ -40,6 +40,7 @@
 #include "engine/recovery/run_state.h"
 #include "engine/recovery/unwritten.h"
 #include "engine/util/error_kinds.h"
+#include "engine/util/memory_shares.h"
 #include "engine/volumes.h"
 #include "engine/write/admission.h"
 
@@ -110,7 +111,7 @@ static int build_lanes(struct goblin *store, struct goblin_error *error)
     /* A lane allocates its write blocks on demand, but needs at least two. */
     uint64_t blocks = 2 * (uint64_t)store->lane_count * store->options.write_block_bytes;
     uint64_t spent = blocks + atomic_load(&store->budget.other);
-    if (spent > store->budget.total / 2) {
+    if (spent > gb_memory_share(GB_MEMORY_TABLES, store->budget.total)) {
         char total[GB_UNITS_TEXT];
         char taken[GB_UNITS_TEXT];
         gb_explain_set(error,

@@ -1,13 +1,23 @@
 #!/usr/bin/env bash
-# scripts/check-shares refuses a fraction of the network pool outside the table of shares.
+# scripts/check-shares refuses a fraction of the network pool or of a store's memory outside its table.
 # shellcheck source=tests/checks/lib.sh
 . "$(dirname "$0")/lib.sh"
 check=("$house/scripts/check-shares" "$root")
 
-fresh src/server
+fresh src/server src/engine
 echo 'count = gb_limits_share(limits, GB_SHARE_BLOCKS) / BLOCK_BYTES;' >"$root/src/server/f.c"
 passes 'a share' "${check[@]}"
 for fraction in 'set->network_bytes / 4' 'gb_limits_budget(limits) / MY_DIVISOR'; do
     echo "bytes = $fraction;" >"$root/src/server/f.c"
     refuses "$fraction" 'a fraction of the pool' "${check[@]}"
+done
+
+fresh src/server src/engine
+echo 'count = gb_memory_share(GB_MEMORY_WARMER, store->budget.total) / CHUNK;' >"$root/src/engine/f.c"
+echo 'count = memory_bytes / REGION_BYTES;' >>"$root/src/engine/f.c"
+passes "a share of a store's memory" "${check[@]}"
+for fraction in 'store->budget.total / 4' 'options->memory_bytes / MY_SHARE' 'memory_bytes >> 3' \
+    'budget->total * 3 / 4' 'gb_budget_remaining_bytes(store) / 4' 'atomic_load(&arena->allowed) / 8'; do
+    echo "bytes = $fraction;" >"$root/src/engine/f.c"
+    refuses "$fraction" "a fraction of a store's memory" "${check[@]}"
 done

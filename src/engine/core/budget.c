@@ -21,10 +21,10 @@
 #include <time.h>
 
 #include "engine/disk/config.h"
+#include "engine/util/memory_shares.h"
 
 #define TIGHT_BLOCKS   2u /* in addition to those of the lanes */
 /* Options can make a default reader huge. Its reserve is at most the larger of these two. */
-#define READ_SHARE     8u
 #define READ_MIN_BYTES (2 * GB_MIB)
 /* The reserve also takes at most a quarter of the memory above this. A default reader that is
  * refused falls back on one buffer. */
@@ -45,10 +45,11 @@ void gb_budget_reserve(struct goblin *store, uint64_t reader_bytes, uint64_t cle
     uint64_t stream = 2 * (uint64_t)gb_config_stream_block_bytes(options) + options->head_bytes;
     uint64_t total = store->budget.total;
     uint64_t max_read =
-        gb_min(gb_max(total / READ_SHARE, READ_MIN_BYTES), excess(total, SMALL_BUDGET) / 4);
+        gb_min(gb_max(gb_memory_share(GB_MEMORY_READ_RESERVE, total), READ_MIN_BYTES),
+               gb_memory_share(GB_MEMORY_SMALL_RESERVE, excess(total, SMALL_BUDGET)));
     store->budget.reserved = (struct gb_reserves){
         .lanes = lanes,
-        .streams = gb_min(stream, excess(total / 4, lanes)), /* the limit of pool.h */
+        .streams = gb_min(stream, excess(gb_memory_share(GB_MEMORY_WRITES, total), lanes)),
         .read = gb_min(reader_bytes, gb_max(max_read, GB_SMALL_READER_BYTES)),
         .other = atomic_load(&store->budget.other) + cleaner_bytes,
     };

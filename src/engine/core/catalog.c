@@ -6,10 +6,10 @@
 #include "engine/core/hashed_memory.h"
 #include "engine/core/packed.h"
 #include "engine/core/store.h"
+#include "engine/util/memory_shares.h"
 
 #define SLOT_BYTES   16u /* of the hash table, for each key */
 #define EXPIRY_BYTES 8u  /* that a first expiry adds to the tree */
-#define NODE_SHARE   8u  /* a compacted tree is up to 1/8 larger than its entries */
 
 int gb_catalog_open(struct goblin *store)
 {
@@ -27,8 +27,9 @@ void gb_catalog_reserve(struct goblin *store, uint64_t objects, uint64_t bytes)
 {
     if (store->packed == NULL && objects > 0) {
         uint64_t each = bytes / objects + GB_HEADER_WIDE_BYTES + SLOT_BYTES;
-        gb_index_reserve(store->index,
-                         gb_min(objects, gb_budget_remaining_bytes(store) / 4 * 3 / each));
+        uint64_t share =
+            gb_memory_share(GB_MEMORY_CHECKPOINT_KEYS, gb_budget_remaining_bytes(store));
+        gb_index_reserve(store->index, gb_min(objects, share / each));
         gb_index_form_huge_pages(store->index, UINT32_MAX);
     }
 }
@@ -184,7 +185,8 @@ uint64_t gb_catalog_key_bytes(const struct goblin *store)
     if (store->packed != NULL) {
         uint64_t entries = gb_keymap_entry_bytes(store->packed->tree);
         entries -= ram_only > 0 ? entries / count * ram_only : 0;
-        return entries + entries / NODE_SHARE + fixed + fixed / 4;
+        return entries + gb_memory_share(GB_MEMORY_TREE_NODES, entries) + fixed +
+               gb_memory_share(GB_MEMORY_EXTENTS_SLACK, fixed);
     }
     return fixed + (count - ram_only) * SLOT_BYTES;
 }

@@ -18,12 +18,11 @@
 #include <errno.h>
 
 #include "engine/core/budget.h"
+#include "engine/util/memory_shares.h"
 
-#define GROWING_SLACK_SHARE 20u
-#define PRESENT_SLACK_SHARE 32u
 /* Besides the blocks outside the arena's limit: the hand's two open blocks, and a free one. */
-#define WORKING_BLOCKS      (GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN + 3)
-#define SLOT_BYTES          16u /* the hash table's growth for each key */
+#define WORKING_BLOCKS (GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN + 3)
+#define SLOT_BYTES     16u /* the hash table's growth for each key */
 
 static uint64_t active_ordered_bytes(const struct goblin *store)
 {
@@ -34,14 +33,16 @@ static uint64_t active_ordered_bytes(const struct goblin *store)
 static uint64_t expiry_reserve_bytes(const struct goblin *store)
 {
     uint64_t bytes = gb_catalog_expiry_reserve_bytes(store);
-    return bytes + bytes / GROWING_SLACK_SHARE;
+    return bytes + gb_memory_share(GB_MEMORY_GROWING_SLACK, bytes);
 }
 
 bool gb_hashed_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum gb_keys keys)
 {
     uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
-    uint64_t slack = fixed / (keys == GB_KEYS_GROWING ? GROWING_SLACK_SHARE : PRESENT_SLACK_SHARE);
-    slack += keys == GB_KEYS_GROWING ? expiry_reserve_bytes(store) : 0;
+    uint64_t slack = gb_memory_share(GB_MEMORY_PRESENT_SLACK, fixed);
+    if (keys == GB_KEYS_GROWING) {
+        slack = gb_memory_share(GB_MEMORY_GROWING_SLACK, fixed) + expiry_reserve_bytes(store);
+    }
     slack = gb_budget_is_restoring(store) ? 0 : slack; /* a restore overwrites nothing */
     return fixed + slack + gb_index_bytes(store->index) + active_ordered_bytes(store) +
                (uint64_t)WORKING_BLOCKS * store->arena.block_bytes <=
@@ -52,7 +53,7 @@ bool gb_hashed_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum 
 double gb_hashed_fill(const struct goblin *store)
 {
     uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
-    uint64_t slack = fixed / GROWING_SLACK_SHARE + expiry_reserve_bytes(store);
+    uint64_t slack = gb_memory_share(GB_MEMORY_GROWING_SLACK, fixed) + expiry_reserve_bytes(store);
     uint64_t table = gb_min(gb_index_bytes(store->index), gb_catalog_count(store) * 2 * SLOT_BYTES);
     uint64_t unavailable =
         (uint64_t)WORKING_BLOCKS * store->arena.block_bytes + gb_index_bytes(store->index) - table;
@@ -111,7 +112,9 @@ int gb_hashed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_by
 int gb_hashed_overdraw(struct goblin *store, uint32_t keys)
 {
     uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
-    int64_t overdraft = (int64_t)(fixed / GROWING_SLACK_SHARE - fixed / PRESENT_SLACK_SHARE) / 2;
+    int64_t overdraft = (int64_t)(gb_memory_share(GB_MEMORY_GROWING_SLACK, fixed) -
+                                  gb_memory_share(GB_MEMORY_PRESENT_SLACK, fixed)) /
+                        2;
     int64_t bytes = (int64_t)keys * (GB_HEADER_WIDE_BYTES - GB_HEADER_SHORT_BYTES);
     uint64_t memory_bytes =
         gb_budget_remaining_after(store, overdraft - bytes) + expiry_reserve_bytes(store);

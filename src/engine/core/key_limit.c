@@ -3,10 +3,7 @@
 
 #include "base/assert.h"
 #include "engine/core/budget.h"
-
-/* More keys give more hits, but fewer of them from RAM, and make the clock hand copy more. */
-#define KEYS_PERCENT 72u
-#define AHEAD_SHARE  16u /* writers may pass the limit by 1/16 */
+#include "engine/util/memory_shares.h"
 
 void gb_key_limit_init(struct gb_key_limit *limit)
 {
@@ -24,8 +21,9 @@ void gb_key_limit_fini(struct gb_key_limit *limit)
 static uint64_t compute_limit(const struct goblin *store)
 {
     uint64_t capacity = gb_catalog_key_capacity(store);
-    capacity += gb_min(gb_budget_passing_bytes(store), capacity / 4);
-    return gb_max(capacity / 100 * KEYS_PERCENT, store->arena.block_bytes);
+    capacity +=
+        gb_min(gb_budget_passing_bytes(store), gb_memory_share(GB_MEMORY_CACHE_PASSING, capacity));
+    return gb_max(gb_memory_share(GB_MEMORY_CACHE_KEYS, capacity), store->arena.block_bytes);
 }
 
 /* A restore may fill all memory, because its source may have. */
@@ -90,7 +88,8 @@ int gb_key_limit_admit(struct goblin *store, int result, uint64_t bytes)
         activate(limit);
     }
     gb_store_wake(store, GB_CLEANER);
-    max_bytes = gb_max(max_bytes + max_bytes / AHEAD_SHARE, atomic_load(&limit->refill_bytes));
+    max_bytes += gb_memory_share(GB_MEMORY_CACHE_AHEAD, max_bytes);
+    max_bytes = gb_max(max_bytes, atomic_load(&limit->refill_bytes));
     return key_bytes > max_bytes ? GB_MUST_EVICT : result;
 }
 

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "engine/core/budget.h"
+#include "engine/util/memory_shares.h"
 
 #define SLICE_BUCKETS 2048u /* index buckets per call of gb_ordered_build: about 9,000 keys */
 
@@ -142,11 +143,13 @@ static int begin_build(struct goblin *store)
     if (state == GB_ORDERED_DROPPED) {
         free_dropped_tree(store);
         if (gb_catalog_count(store) > ordered->failed_count / 4 * 3 &&
-            gb_budget_remaining_bytes(store) / 4 * 3 <= ordered->failed_bytes) {
+            gb_memory_share(GB_MEMORY_ORDERED_RETRY, gb_budget_remaining_bytes(store)) <=
+                ordered->failed_bytes) {
             return -ENOMEM;
         }
     }
-    int rc = gb_keytree_init(&ordered->tree, store->budget.total / 2);
+    int rc = gb_keytree_init(&ordered->tree,
+                             gb_memory_share(GB_MEMORY_ORDERED_SET, store->budget.total));
     if (rc == 0) {
         ordered->cursor = 0;
         (void)change_state(ordered, state, GB_ORDERED_BUILDING);

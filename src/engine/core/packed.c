@@ -7,9 +7,9 @@
 
 #include "base/assert.h"
 #include "engine/core/store.h"
+#include "engine/util/memory_shares.h"
 #include "engine/util/steps.h"
 
-#define CURSOR_SHARE   32u /* the keys of cursors may take 1/32 of the memory */
 #define STEP_KEY_BYTES ((size_t)2 * GOBLIN_KEY_MAX) /* for the keys that one step copies out */
 
 int gb_packed_create(struct goblin *store)
@@ -27,7 +27,8 @@ int gb_packed_create(struct goblin *store)
     gb_keymap_track_expiries(packed->tree, &store->expiry.earliest, gb_stub_expiry,
                              &packed->layout);
     gb_packed_sweep_init(&packed->sweep);
-    gb_saved_keys_init(&packed->cursors, store->budget.total / CURSOR_SHARE, &store->budget.other);
+    gb_saved_keys_init(&packed->cursors, gb_memory_share(GB_MEMORY_CURSORS, store->budget.total),
+                       &store->budget.other);
     atomic_fetch_add(&store->budget.other, sizeof(*packed));
     store->packed = packed;
     return 0;

@@ -22,12 +22,9 @@
 
 #include "engine/core/budget.h"
 #include "engine/core/packed.h"
+#include "engine/util/memory_shares.h"
 
-#define ARENA_SHARE      8u  /* the arena and the hash table keep 1/8 of the memory */
-#define MARGIN_SHARE     32u /* a sweep begins 1/32 below the limit */
-#define STEPS_PER_ROUND  64u /* the maintenance thread has other work too */
-#define OVERDRAFT_SHARE  64u
-#define SLACK_SHARE      20u  /* covers the overdraft, and the free nodes that tree_size omits */
+#define STEPS_PER_ROUND  64u  /* the maintenance thread has other work too */
 #define BYTES_PER_STEP   256u /* a caller takes one step for this many bytes that it needs */
 #define CALLER_STEPS_MIN 2u
 #define KEY_STEPS_MAX    8u /* longer keys have larger leaves, so a step covers more bytes */
@@ -38,7 +35,7 @@
 #define NODE_OVERHEAD    1.04 /* for headers and inner nodes */
 #define LEAF_BYTES       1024u
 /* A longer stub can split a leaf, and only one leaf in this many may have space to give back. */
-#define SPLIT_STEPS_MAX  (2 * OVERDRAFT_SHARE)
+#define SPLIT_STEPS_MAX  128u
 
 /* Blocks that the arena needs in addition to two for each lane: four for the cursors of the clock
  * hand, the reserves of residency.h, two for puts and two for the grant. */
@@ -56,7 +53,7 @@ struct gb_sweep_policy {
 };
 
 /* Compacts as far as possible, to avoid refusing keys or losing them during recovery. */
-static const struct gb_sweep_policy tight = {GB_KEYMAP_FULL, MARGIN_SHARE};
+static const struct gb_sweep_policy tight = {GB_KEYMAP_FULL, 32};
 /* A full cache sweeps all the time. Full leaves would split at once, and cause more sweeps. */
 static const struct gb_sweep_policy loose = {14, 8};
 
@@ -85,7 +82,7 @@ static uint64_t uncharged_bytes(const struct goblin *store)
 static uint64_t extent_items_bytes(const struct goblin *store)
 {
     uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
-    return fixed + fixed / 4;
+    return fixed + gb_memory_share(GB_MEMORY_EXTENTS_SLACK, fixed);
 }
 
 /* Returns the part of `memory_bytes` that is left for the tree if the arena and the hash table keep
@@ -114,13 +111,13 @@ static uint64_t whole_limit(const struct goblin *store)
     uint64_t limit = 0;
     if (gb_budget_is_restoring(store)) {
         limit = memory_left(store, gb_budget_remaining_bytes(store), MINIMUM_BLOCKS, 0);
-        limit -= limit / OVERDRAFT_SHARE;
+        limit -= gb_memory_share(GB_MEMORY_TREE_OVERDRAFT, limit);
     } else if (store->packed->stage == GB_PACKED_SERVING) {
         uint64_t max_bytes =
             memory_left(store, gb_budget_remaining_bytes(store), MINIMUM_BLOCKS, 0);
-        limit = gb_min(max_bytes - max_bytes / SLACK_SHARE,
+        limit = gb_min(max_bytes - gb_memory_share(GB_MEMORY_TREE_SLACK, max_bytes),
                        memory_left(store, uncharged, 2 * store->lane_count + WORKING_BLOCKS,
-                                   store->budget.total / ARENA_SHARE));
+                                   gb_memory_share(GB_MEMORY_PACKED_ARENA, store->budget.total)));
     } else {
         limit = memory_left(store, uncharged, RECOVERY_BLOCKS, 0);
     }
@@ -133,7 +130,8 @@ static uint64_t tree_size(const struct goblin *store)
 {
     const struct gb_keymap *tree = store->packed->tree;
     uint64_t bytes = gb_keymap_bytes(tree);
-    return gb_max(gb_keymap_allocated_bytes(tree), bytes - bytes / MARGIN_SHARE);
+    return gb_max(gb_keymap_allocated_bytes(tree),
+                  bytes - gb_memory_share(GB_MEMORY_TREE_MARGIN, bytes));
 }
 
 /* Longer entries may fit the leaves worse, so that each takes another unit. With long keys, that
@@ -148,7 +146,8 @@ uint64_t gb_packed_expiry_reserve_bytes(const struct goblin *store, uint64_t tre
     uint64_t entries = gb_keymap_entry_bytes(tree) + expiries;
     uint64_t worst =
         (uint64_t)((double)entries * NODE_OVERHEAD) + gb_keymap_max_unused_bytes(tree, entries);
-    uint64_t growth = worst - gb_min(worst, tree_bytes + entries / OVERDRAFT_SHARE);
+    uint64_t growth =
+        worst - gb_min(worst, tree_bytes + gb_memory_share(GB_MEMORY_TREE_OVERDRAFT, entries));
     /* Each expiry makes at most one leaf grow. */
     uint64_t max_growth = gb_groups_count_without_expiry(&store->groups) * LEAF_BYTES;
     return gb_max(expiries, gb_min(growth, max_growth));
@@ -168,7 +167,7 @@ static uint64_t tree_limit(const struct goblin *store)
 static bool is_near_limit(const struct goblin *store, uint64_t bytes)
 {
     uint64_t limit = tree_limit(store);
-    return tree_size(store) + bytes > limit - limit / MARGIN_SHARE;
+    return tree_size(store) + bytes > limit - gb_memory_share(GB_MEMORY_TREE_MARGIN, limit);
 }
 
 /* Below the limit, space that a sweep would free does not count. */
@@ -177,8 +176,9 @@ double gb_packed_fill(const struct goblin *store)
     uint64_t limit = tree_limit(store);
     uint64_t size = tree_size(store);
     uint64_t entries = gb_keymap_entry_bytes(store->packed->tree);
-    uint64_t swept = entries + entries / 8;
-    size = size + limit / OVERDRAFT_SHARE < limit ? gb_min(size, swept) : size;
+    uint64_t swept = entries + gb_memory_share(GB_MEMORY_TREE_NODES, entries);
+    size = size + gb_memory_share(GB_MEMORY_TREE_OVERDRAFT, limit) < limit ? gb_min(size, swept)
+                                                                           : size;
     uint64_t items = extent_items_bytes(store);
     return (double)(size + items) / (double)(limit + items);
 }
@@ -189,7 +189,7 @@ uint64_t gb_packed_key_capacity(const struct goblin *store)
     uint64_t memory_bytes = uncharged_bytes(store);
     memory_bytes -= gb_min(memory_bytes, gb_budget_idle_buffer_bytes(store));
     uint64_t busy_limit = memory_left(store, memory_bytes, 2 * store->lane_count + WORKING_BLOCKS,
-                                      store->budget.total / ARENA_SHARE);
+                                      gb_memory_share(GB_MEMORY_PACKED_ARENA, store->budget.total));
     return gb_min(
         gb_min(tree_limit(store),
                gb_max(busy_limit, (uint64_t)MIN_TREE_BLOCKS * store->arena.block_bytes)) +
@@ -310,7 +310,8 @@ static bool sweep_step(struct goblin *store, uint64_t bytes)
 static bool fits_in_limit(const struct goblin *store, uint64_t bytes, unsigned halves)
 {
     uint64_t limit = tree_limit(store);
-    return tree_size(store) + bytes <= limit + limit / OVERDRAFT_SHARE / 2 * halves;
+    return tree_size(store) + bytes <=
+           limit + gb_memory_share(GB_MEMORY_TREE_OVERDRAFT, limit) / 2 * halves;
 }
 
 bool gb_packed_is_overdrawn(const struct goblin *store)
@@ -478,7 +479,7 @@ int gb_packed_overdraw(struct goblin *store, uint32_t keys)
 {
     uint64_t bytes = (uint64_t)keys * USUAL_STUB_BYTES;
     uint64_t limit = whole_limit(store);
-    uint64_t overdraft = limit / OVERDRAFT_SHARE;
+    uint64_t overdraft = gb_memory_share(GB_MEMORY_TREE_OVERDRAFT, limit);
     /* A step copies more if the keys are longer than a usual leaf. */
     uint64_t entry_bytes =
         gb_keymap_entry_bytes(store->packed->tree) / (gb_catalog_count(store) + 1);

@@ -5,6 +5,7 @@
 #include "engine/core/store.h"
 #include "engine/disk/config.h"
 #include "engine/io/iomem.h"
+#include "engine/util/memory_shares.h"
 
 void gb_pool_init(struct gb_pool *pool)
 {
@@ -58,12 +59,13 @@ bool gb_pool_can_supply(struct goblin *store, unsigned count, uint64_t more_byte
     (void)pthread_mutex_unlock(&pool->lock);
     uint64_t bytes =
         (uint64_t)(count - spare) * gb_config_stream_block_bytes(&store->options) + more_bytes;
-    return atomic_load(&store->budget.write) + bytes <= store->budget.total / 4;
+    return atomic_load(&store->budget.write) + bytes <=
+           gb_memory_share(GB_MEMORY_WRITES, store->budget.total);
 }
 
 void *gb_pool_take(struct goblin *store)
 {
-    return take_block(store, store->budget.total / 4);
+    return take_block(store, gb_memory_share(GB_MEMORY_WRITES, store->budget.total));
 }
 
 void *gb_pool_take_unlimited(struct goblin *store)

@@ -26,6 +26,7 @@
 #include "engine/core/residency_internal.h"
 #include "engine/core/store.h"
 #include "engine/index/span.h"
+#include "engine/util/memory_shares.h"
 
 #define SURVIVORS_MAX    4u   /* more valuable items met before a refusal */
 #define FUTILE_WALKS_MAX 8u   /* blocks compacted without a gain before memory counts as full */
@@ -198,7 +199,8 @@ static uint64_t place_in_span(struct goblin *store, const struct candidate *cand
      * accesses must leave half of the arena free. */
     uint32_t reserve = claimed ? GB_RESIDENCY_RESERVE : gb_residency_reserve(store);
     if (!claimed && candidate->count < CLAIM_COUNT) {
-        reserve += atomic_load(&store->arena.allowed) / 2;
+        reserve +=
+            (uint32_t)gb_memory_share(GB_MEMORY_FREE_OF_SPANS, atomic_load(&store->arena.allowed));
     }
     uint64_t place =
         gb_arena_span_open(&store->arena, gb_shape_footprint(&candidate->shape), reserve);
@@ -369,8 +371,9 @@ static int allocate_restored(struct goblin *store, const struct gb_item *item, u
     struct gb_cursor *cursor = hot ? &residency->hot : &residency->cold;
     const struct gb_shape shape = gb_shape_of(item, resident);
     uint32_t bytes = gb_shape_footprint(&shape);
-    uint32_t reserve = atomic_load(&residency->spare_target) +
-                       (uint32_t)gb_max(RESTORE_RESERVE, atomic_load(&store->arena.allowed) / 32);
+    uint64_t share = gb_memory_share(GB_MEMORY_NOT_WARMED, atomic_load(&store->arena.allowed));
+    uint32_t reserve =
+        atomic_load(&residency->spare_target) + (uint32_t)gb_max(RESTORE_RESERVE, share);
     if (bytes > gb_arena_item_max(&store->arena)) {
         bool spans = resident == size && fits_span(store, &shape);
         promotion->place = spans ? gb_arena_span_open(&store->arena, bytes, reserve) : 0;

@@ -30,6 +30,7 @@
 #include "engine/core/residency_internal.h"
 #include "engine/core/store.h"
 #include "engine/index/span.h"
+#include "engine/util/memory_shares.h"
 #include "engine/util/steps.h"
 
 /* The cost model of a device read: a fixed time, plus a time per byte. Only the ratio matters: it
@@ -39,8 +40,6 @@
 
 #define MIN_HEAD_BONUS 4.0 /* multiplies a minimum head's worth: it also hides latency */
 #define EPOCH_REQUESTS 6u  /* requests per object until access counts are halved */
-/* The hot share is 1/4 of the arena; see gb_residency_within_hot_share. */
-#define HOT_SHARE      4u
 #define THRESHOLD_MIN  0.2 /* below the worth of anything that was read recently */
 
 void gb_residency_init(struct gb_residency *residency)
@@ -90,7 +89,8 @@ bool gb_residency_within_hot_share(const struct goblin *store, uint64_t more)
 {
     const struct gb_arena *arena = &store->arena;
     return atomic_load_explicit(&arena->promoted_bytes, memory_order_relaxed) + more <=
-           (uint64_t)atomic_load(&arena->allowed) * arena->block_bytes / HOT_SHARE;
+           gb_memory_share(GB_MEMORY_HOT_BLOCKS,
+                           (uint64_t)atomic_load(&arena->allowed) * arena->block_bytes);
 }
 
 void gb_residency_tick(struct goblin *store, uint64_t requests)

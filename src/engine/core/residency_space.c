@@ -24,19 +24,18 @@
 #include "base/assert.h"
 #include "engine/core/budget.h"
 #include "engine/core/residency_internal.h"
+#include "engine/util/memory_shares.h"
 #include "engine/util/rcu.h"
 
-#define SLICE_BYTES         ((uint32_t)(128 * GB_KIB)) /* the smallest block */
-#define FUTILE_SHARE        64u /* a futile slice frees less than 1/64 of its bytes */
-#define FUTILE_SLICES       4u
-#define SPARE_MAX           8u  /* limits the spare blocks that follow from the rate of puts */
-#define SPARE_MAX_SHARE     8u  /* as does 1/8 of the arena */
-#define SPARE_STARVED_SHARE 32u /* 1/32 of the arena may stay spare if puts still find no block */
-#define SPARE_CALM_ROUNDS   16u /* rounds with a surplus until the target falls by one */
-#define DEAD_BYTES_MIN      (8 * GB_MIB) /* less is not worth recycling */
-#define PINNED_TRIES        32u
-#define PINNED_NS           100000 /* pause while readers pin the walked blocks */
-#define YIELDS_MAX          64u
+#define SLICE_BYTES       ((uint32_t)(128 * GB_KIB)) /* the smallest block */
+#define FUTILE_SHARE      64u /* a futile slice frees less than 1/64 of its bytes */
+#define FUTILE_SLICES     4u
+#define SPARE_MAX         8u  /* limits the spare blocks that follow from the rate of puts */
+#define SPARE_CALM_ROUNDS 16u /* rounds with a surplus until the target falls by one */
+#define DEAD_BYTES_MIN    (8 * GB_MIB) /* less is not worth recycling */
+#define PINNED_TRIES      32u
+#define PINNED_NS         100000 /* pause while readers pin the walked blocks */
+#define YIELDS_MAX        64u
 
 /* ---- slices ---------------------------------------------------------------------------------- */
 
@@ -391,8 +390,9 @@ uint32_t gb_residency_update_spare_target(struct goblin *store)
     uint32_t taken = atomic_exchange(&residency->renewals, 0);
     bool starved = atomic_exchange(&residency->starved, false);
     uint32_t target = atomic_load(&residency->spare_target);
-    uint32_t share = atomic_load(&store->arena.allowed) / SPARE_STARVED_SHARE;
-    share = (uint32_t)gb_max(1, gb_min(share, UINT64_C(2) * SPARE_MAX));
+    uint32_t allowed = atomic_load(&store->arena.allowed);
+    uint64_t share = gb_memory_share(GB_MEMORY_STARVED_BLOCKS, allowed);
+    share = gb_max(1, gb_min(share, UINT64_C(2) * SPARE_MAX));
     /* If puts used up the spare blocks, aim at one more than they took, and double the target, up
      * to `share`, if a put found none. Otherwise lower the target by one: at once if it is above
      * `share`, else after SPARE_CALM_ROUNDS rounds. */
@@ -400,8 +400,7 @@ uint32_t gb_residency_update_spare_target(struct goblin *store)
         target = 1; /* each further free block would make the walks less productive */
     } else if (starved || taken >= target) {
         /* A small arena cannot afford to keep many blocks free. */
-        uint32_t max_blocks =
-            (uint32_t)gb_max(2, atomic_load(&store->arena.allowed) / SPARE_MAX_SHARE);
+        uint32_t max_blocks = (uint32_t)gb_max(2, gb_memory_share(GB_MEMORY_SPARE_BLOCKS, allowed));
         uint32_t wanted = (uint32_t)gb_min(gb_min(taken + 1, SPARE_MAX), max_blocks);
         uint32_t kept = (uint32_t)gb_min(starved ? 2 * target : target, share);
         target = (uint32_t)gb_max(wanted, kept);

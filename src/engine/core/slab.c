@@ -6,6 +6,7 @@
 #include "base/page_size.h"
 #include "engine/core/store.h"
 #include "engine/io/iomem.h"
+#include "engine/util/memory_shares.h"
 
 void gb_slabs_init(struct gb_slabs *slabs)
 {
@@ -43,7 +44,8 @@ static uint64_t max_slabs(const struct goblin_options *options)
 {
     size_t page = gb_buffer_page_bytes();
     bool shared = options->write_block_bytes <= page / 2;
-    return shared ? gb_min(options->memory_bytes / GB_SLABS_SHARE / page, GB_SLABS_MAX) : 0;
+    uint64_t share = gb_memory_share(GB_MEMORY_WRITE_BLOCKS, options->memory_bytes);
+    return shared ? gb_min(share / page, GB_SLABS_MAX) : 0;
 }
 
 uint64_t gb_slabs_bytes_for(const struct goblin *store, uint64_t blocks)

@@ -14,8 +14,7 @@
 
 struct goblin;
 
-#define GB_SLABS_SHARE 24u /* the write blocks of all lanes get 1/24 of the budget */
-#define GB_SLABS_MAX   16u
+#define GB_SLABS_MAX 16u
 
 struct gb_slab {
     unsigned char *base; /* NULL: this entry is unused */

@@ -12,6 +12,7 @@
 #include "base/macros.h"
 #include "base/page_size.h"
 #include "base/units.h"
+#include "engine/util/memory_shares.h"
 #include "engine/util/native.h"
 
 #define MEMORY_MIN        (8 * GB_MIB)
@@ -19,7 +20,6 @@
 #define LARGE_BLOCK       (2 * GB_MIB)
 #define SEGMENTS_MIN      8u
 #define SLOTS_FEW         32u
-#define LANE_MEMORY       (32 * GB_MIB) /* memory needed per lane, for more than four lanes */
 /* Slots needed per lane, for more than four lanes. */
 #define LANE_SLOTS        30u
 #define STORE_SEGMENT_MIN (8 * GB_MIB)
@@ -231,7 +231,8 @@ unsigned gb_config_lanes(const struct goblin_options *options, unsigned cpus)
     uint64_t lane_slots = o->mode == GOBLIN_MODE_STORE && o->segment_bytes >= STORE_SEGMENT_MIN
                               ? 2 * LANE_SLOTS
                               : LANE_SLOTS;
-    uint64_t affordable = gb_min(o->memory_bytes / LANE_MEMORY, slots / lane_slots);
+    uint64_t affordable =
+        gb_min(gb_memory_share(GB_MEMORY_LANE_COUNT, o->memory_bytes), slots / lane_slots);
     uint64_t lanes = clamp(power_of_two_below(gb_min(cpus, affordable)), 4, GB_LANES_MAX);
     if (o->memory_bytes < 32 * GB_MIB || slots < 32) {
         lanes = 2;
@@ -251,7 +252,8 @@ unsigned gb_config_lanes(const struct goblin_options *options, unsigned cpus)
 /* Returns the size of a write block that suits the memory. */
 static uint64_t usual_block_bytes(const struct goblin_options *options)
 {
-    return clamp(power_of_two_below(options->memory_bytes / 256), 64 * GB_KIB, 2 * GB_MIB);
+    uint64_t share = gb_memory_share(GB_MEMORY_WRITE_BLOCK, options->memory_bytes);
+    return clamp(power_of_two_below(share), 64 * GB_KIB, 2 * GB_MIB);
 }
 
 /* Aims at 256 segments per drive: each is then a small part of the store, and a large store does
@@ -289,7 +291,8 @@ static uint64_t block_for_records(const struct goblin_options *options)
     uint64_t record = options->record_bytes;
     uint64_t block = 2 * power_of_two_below(record + UINT64_C(3) * GB_BLOCK - 1);
     bool affordable = block <= 8 * GB_MIB && 16 * record <= options->segment_bytes &&
-                      2 * block * options->lanes <= options->memory_bytes / 10;
+                      2 * block * options->lanes <=
+                          gb_memory_share(GB_MEMORY_RECORD_BLOCKS, options->memory_bytes);
     return affordable ? block : 0;
 }
 
@@ -303,7 +306,8 @@ uint32_t gb_config_arena_block_bytes(const struct goblin_options *options)
     bool fixed = options->residency == GOBLIN_RESIDENCY_FIXED;
     uint64_t memory = options->memory_bytes;
     bool large = memory >= 64 * LARGE_BLOCK && options->index != GOBLIN_INDEX_PACKED;
-    uint64_t wanted = gb_max(memory / 256, large ? LARGE_BLOCK : 0);
+    uint64_t wanted =
+        gb_max(gb_memory_share(GB_MEMORY_ARENA_BLOCK, memory), large ? LARGE_BLOCK : 0);
     uint64_t block = gb_whole_pages(128 * GB_KIB);
     while (block * 2 <= wanted && block < (fixed ? GB_MIB : 8 * GB_MIB)) {
         block *= 2;

@@ -19,16 +19,17 @@
 #include "engine/log/lane_internal.h"
 #include "engine/log/refresh.h"
 #include "engine/log/throttle.h"
+#include "engine/util/memory_shares.h"
 #include "engine/util/rcu.h"
 #include "engine/write/put.h"
 #include "engine/write/writer_internal.h"
 
-#define PART_BYTES  GB_RELOCATE_GROUP_BYTES /* a large payload is copied in parts of this size */
-#define AHEAD_SHARE 64u                     /* read-ahead takes at most 1/64 of the memory budget */
+#define PART_BYTES GB_RELOCATE_GROUP_BYTES /* a large payload is copied in parts of this size */
 
 static unsigned chunk_count(const struct goblin *store)
 {
-    uint64_t count = store->budget.total / AHEAD_SHARE / GB_READAHEAD_CHUNK;
+    uint64_t count =
+        gb_memory_share(GB_MEMORY_READ_AHEAD, store->budget.total) / GB_READAHEAD_CHUNK;
     return (unsigned)gb_min(gb_max(count, 2), GB_READAHEAD_CHUNKS);
 }
 

@@ -6,13 +6,12 @@
 #include "base/assert.h"
 #include "base/mapping.h"
 #include "base/page_size.h"
-
-/* One span may take at most 1/SHARE of the allowed blocks. */
-#define SHARE 5u
+#include "engine/util/memory_shares.h"
 
 uint32_t gb_arena_span_max(const struct gb_arena *arena)
 {
-    uint64_t share = (uint64_t)(atomic_load(&arena->allowed) / SHARE) * arena->block_bytes;
+    uint64_t share =
+        gb_memory_share(GB_MEMORY_SPAN, atomic_load(&arena->allowed)) * arena->block_bytes;
     return arena->span_slots == 0 ? 0 : (uint32_t)gb_min(share, GB_RESIDENT_MAX);
 }
 

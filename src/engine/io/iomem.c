@@ -8,14 +8,14 @@
 #include "base/mapping.h"
 #include "base/page_size.h"
 #include "engine/format/format.h"
-
-#define WASTE_SHARE 32u /* rounding up may waste at most 1/32 of the budget */
+#include "engine/util/memory_shares.h"
 
 size_t gb_iomem_size(size_t bytes, uint64_t budget)
 {
     size_t page = gb_buffer_page_bytes();
     size_t rounded = gb_align_up(bytes, page);
-    bool use_huge = bytes > page / 2 && rounded - bytes <= budget / WASTE_SHARE;
+    bool use_huge =
+        bytes > page / 2 && rounded - bytes <= gb_memory_share(GB_MEMORY_HUGE_WASTE, budget);
     return use_huge ? rounded : gb_whole_pages(bytes);
 }
 

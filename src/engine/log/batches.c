@@ -15,8 +15,8 @@
 #include "engine/disk/drive_files.h"
 #include "engine/log/batches_internal.h"
 #include "engine/log/lane.h"
+#include "engine/util/memory_shares.h"
 
-#define MEMBER_BYTES     2048u /* one member may be unsettled per this many bytes of memory */
 #define MEMBER_LIMIT_MIN 4096u
 #define MEMBER_LIMIT_MAX 65536u
 #define OVERDUE_FACTOR   4u /* writers settle at this multiple of the limit */
@@ -339,7 +339,7 @@ int gb_batches_settle(struct goblin *store)
 
 uint64_t gb_batches_members_max(const struct goblin *store)
 {
-    uint64_t members = store->options.memory_bytes / MEMBER_BYTES;
+    uint64_t members = gb_memory_share(GB_MEMORY_MEMBER_COUNT, store->options.memory_bytes);
     return gb_min(gb_max(members, MEMBER_LIMIT_MIN), MEMBER_LIMIT_MAX);
 }
 

@@ -21,6 +21,7 @@
 #include "engine/log/pending.h"
 #include "engine/log/twins.h"
 #include "engine/util/error_kinds.h"
+#include "engine/util/memory_shares.h"
 #include "engine/util/prefetch.h"
 
 #define LANE_UNITS_MAX  512u /* most units in a record: those of the largest write block */
@@ -52,7 +53,8 @@ int gb_lane_init(struct gb_lane *lane, struct goblin *store, unsigned number)
     (void)pthread_mutex_init(&lane->twins.lock, NULL);
     (void)pthread_mutex_init(&lane->sync_lock, NULL);
     (void)pthread_cond_init(&lane->sync_done, NULL);
-    uint64_t share = store->options.memory_bytes / GB_SLABS_SHARE / store->lane_count;
+    uint64_t share =
+        gb_memory_share(GB_MEMORY_WRITE_BLOCKS, store->options.memory_bytes) / store->lane_count;
     if (store->options.kill_safe) {
         uint64_t drive_bytes = store->options.size_bytes / store->drive_count;
         share = gb_min(share, drive_bytes / TWINS_SHARE / store->lane_count);

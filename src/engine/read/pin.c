@@ -8,9 +8,7 @@
 
 #include "base/assert.h"
 #include "engine/disk/segment_hold.h"
-
-/* The pins' copies of values that are in RAM only may take 1/COPY_SHARE of the memory budget. */
-#define COPY_SHARE 16u
+#include "engine/util/memory_shares.h"
 
 /* Returns extent `number` of the pinned value. A contiguous value counts as one extent. */
 static struct gb_extent extent_of(const struct goblin_pin *pin, uint32_t number)
@@ -39,7 +37,8 @@ static void count_pin(struct goblin *store, const struct goblin_pin *pin, bool a
  * their share. */
 static uint32_t charge_memory(struct goblin *store, uint32_t bytes)
 {
-    if (atomic_fetch_add(&store->pinned_bytes, bytes) + bytes > store->budget.total / COPY_SHARE) {
+    uint64_t pinned = atomic_fetch_add(&store->pinned_bytes, bytes) + bytes;
+    if (pinned > gb_memory_share(GB_MEMORY_PIN_COPIES, store->budget.total)) {
         atomic_fetch_sub(&store->pinned_bytes, bytes);
         return 0;
     }

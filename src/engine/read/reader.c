@@ -15,12 +15,12 @@
 #include "engine/read/pin.h"
 #include "engine/read/reader.h"
 #include "engine/read/reader_internal.h"
+#include "engine/util/memory_shares.h"
 
 #define DEFAULT_REQUESTS 64u
 #define FEW_REQUESTS     8u
 #define REQUESTS_MAX     65536u
 #define EVENT_BATCH      32u
-#define HUGE_PAGES_SHARE 16u /* huge pages are used while readers take under 1/16 of the budget */
 
 /* ---- creation and buffers ------------------------------------------------------------------- */
 
@@ -49,7 +49,8 @@ static int make_queue(struct goblin_reader *reader, unsigned threads)
  * gb_iomem_size no waste. */
 static size_t mapping_bytes(struct goblin *store, size_t bytes)
 {
-    bool within_share = atomic_load(&store->budget.read) < store->budget.total / HUGE_PAGES_SHARE;
+    bool within_share = atomic_load(&store->budget.read) <
+                        gb_memory_share(GB_MEMORY_HUGE_READERS, store->budget.total);
     return gb_iomem_size(bytes, within_share ? store->budget.total : 0);
 }
 
@@ -120,7 +121,7 @@ static void set_sizes(struct goblin_reader *reader, unsigned buffers, unsigned r
 static bool take_memory(struct goblin_reader *reader)
 {
     struct goblin *store = reader->store;
-    uint64_t max_bytes = store->budget.total / 2;
+    uint64_t max_bytes = gb_memory_share(GB_MEMORY_READERS, store->budget.total);
     size_t rounded = mapping_bytes(store, reader->memory_bytes);
     size_t more = rounded - reader->memory_bytes;
     if (more > 0 &&

@@ -7,10 +7,10 @@
 
 #include "base/assert.h"
 #include "engine/read/scan_internal.h"
+#include "engine/util/memory_shares.h"
 
 #define FIRST_KEYS     16384u /* callbacks often end a scan that has no limit */
 #define GROWTH         8u
-#define MEMORY_SHARE   32u
 #define PAGE_MIN_BYTES (64 * GB_KIB) /* taken even if keys leave nothing to grant */
 #define KEY_OVERHEAD   32u           /* the length, and the allocator's header and padding */
 
@@ -114,7 +114,7 @@ static void select_item(void *arg, struct gb_locked *locked, struct gb_item *ite
 static uint64_t take_memory(struct goblin *store, uint64_t bytes)
 {
     struct gb_budget *budget = &store->budget;
-    for (bytes = gb_min(bytes, budget->total / MEMORY_SHARE);; bytes /= 2) {
+    for (bytes = gb_min(bytes, gb_memory_share(GB_MEMORY_SCAN_PAGE, budget->total));; bytes /= 2) {
         bytes = gb_max(bytes, PAGE_MIN_BYTES);
         atomic_fetch_add(&budget->scans, bytes); /* first, so that a cache evicts nothing for it */
         if (gb_store_take_memory(store, &budget->other, bytes,

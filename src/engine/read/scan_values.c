@@ -23,6 +23,7 @@
 #include "engine/core/catalog_inline.h"
 #include "engine/read/reader_internal.h"
 #include "engine/read/scan_internal.h"
+#include "engine/util/memory_shares.h"
 #include "engine/util/rcu.h"
 
 /* Maximum number of started requests. Each may pin an arena block, and puts need those blocks. */
@@ -96,10 +97,8 @@ static int alloc_scan(struct goblin_reader *reader)
     if (scan != NULL) {
         return scan->running ? -EBUSY : 0;
     }
-    /* Readers may take half of the budget. Allow more here, so that every existing reader can
-     * scan. */
     if (!gb_store_take_memory(store, &store->budget.read, sizeof(*scan),
-                              store->budget.total / 4 * 3)) {
+                              gb_memory_share(GB_MEMORY_VALUE_SCANS, store->budget.total))) {
         return -ENOMEM;
     }
     scan = malloc(sizeof(*scan));

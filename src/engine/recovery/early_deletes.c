@@ -4,12 +4,10 @@
 #include "engine/core/catalog.h"
 #include "engine/log/batches.h"
 #include "engine/recovery/recover.h"
+#include "engine/util/memory_shares.h"
 
-#define TARGET_SHARE   8u /* reading stops once 1/8 of the objects is gone */
-/* If the whole log frees less than 1/64 of the memory, the keys do not fit. Without this limit, an
- * open that must fail could read the log once for every few keys. */
-#define MIN_GAIN_SHARE 64u
-#define OBJECT_BYTES   64u /* the estimated memory of an object, without its key */
+#define TARGET_SHARE 8u  /* reading stops once 1/8 of the objects is gone */
+#define OBJECT_BYTES 64u /* the estimated memory of an object, without its key */
 
 struct pass {
     struct goblin *store;
@@ -86,9 +84,11 @@ int gb_early_deletes_apply(struct goblin *store, struct gb_remaining_log log)
     while (gb_catalog_count(store) >= count - count / TARGET_SHARE) {
         const struct gb_segment *segment = find_oldest(&store->segments, log);
         if (segment == NULL) {
-            /* The deleted keys may also have enlarged the hash table. */
-            bool gained = pass.freed_bytes >= store->budget.total / MIN_GAIN_SHARE ||
-                          gb_index_shrink(store->index);
+            /* Without a minimum gain, an open that must fail could read the log once for every few
+             * keys. The deleted keys may also have enlarged the hash table. */
+            bool gained =
+                pass.freed_bytes >= gb_memory_share(GB_MEMORY_DELETES_GAIN, store->budget.total) ||
+                gb_index_shrink(store->index);
             gb_store_rebudget(store);
             return gained ? 0 : GB_RECOVER_KEYS_DO_NOT_FIT;
         }

@@ -8,12 +8,12 @@
 #include "engine/disk/config.h"
 #include "engine/gc/relocate.h"
 #include "engine/read/reader.h"
+#include "engine/util/memory_shares.h"
 
 #define SAMPLE_BITS_MAX 40u
 #define MARGIN_SHARE    12u /* for the catalog's slack, and the error of the sample */
 #define HASHED_BLOCKS   8u  /* the arena blocks that the catalog needs to work */
 #define PACKED_BLOCKS   13u
-#define PACKED_SHARE    8u  /* of the memory, which the tree leaves to the arena */
 #define STEP_SHARE      64u /* the precision of the result */
 
 static void drop_if_not_sampled(void *arg, struct gb_locked *locked, struct gb_item *item)
@@ -43,16 +43,20 @@ static bool suffices(struct goblin *store, uint64_t key_bytes, uint64_t memory_b
     options.write_block_bytes = 0;
     gb_config_resolve(&options);
     uint64_t write_block = gb_max(options.write_block_bytes, store->options.write_block_bytes);
-    uint64_t lanes = gb_max(2 * write_block * store->lane_count, memory_bytes / GB_SLABS_SHARE);
+    uint64_t lanes = gb_max(2 * write_block * store->lane_count,
+                            gb_memory_share(GB_MEMORY_WRITE_BLOCKS, memory_bytes));
     uint64_t tables = atomic_load(&store->budget.other);
-    uint64_t cleaner = gb_max(gb_mover_bytes(store), gb_min(memory_bytes / 64, 4 * GB_MIB));
+    uint64_t cleaner =
+        gb_max(gb_mover_bytes(store),
+               gb_min(gb_memory_share(GB_MEMORY_READ_AHEAD, memory_bytes), 4 * GB_MIB));
     uint64_t buffers = lanes + 3 * write_block + cleaner + gb_reader_default_bytes(store);
     uint64_t block = gb_config_arena_block_bytes(&options);
     uint64_t other = buffers + HASHED_BLOCKS * block;
     if (options.index == GOBLIN_INDEX_PACKED) {
         uint64_t arena = (2 * (uint64_t)store->lane_count + PACKED_BLOCKS) * block;
-        other = gb_max(buffers + PACKED_BLOCKS * block,
-                       lanes + gb_max(arena, memory_bytes / PACKED_SHARE));
+        other =
+            gb_max(buffers + PACKED_BLOCKS * block,
+                   lanes + gb_max(arena, gb_memory_share(GB_MEMORY_PACKED_ARENA, memory_bytes)));
     }
     other += options.kill_safe ? lanes : 0; /* the twins of the write blocks */
     return key_bytes + tables + other <= memory_bytes && 2 * (lanes + tables) <= memory_bytes;

@@ -7,10 +7,8 @@
 #include "base/rng.h"
 #include "engine/recovery/recover.h"
 #include "engine/recovery/run_state.h"
+#include "engine/util/memory_shares.h"
 
-/* The filter takes 1/64 of the memory, about 12 bits for each key that fits. The write blocks,
- * which recovery does not use, take more. */
-#define FILTER_SHARE   64u
 #define MIN_GAIN_SHARE 64u /* of the objects; less is not worth reading the log */
 
 struct gb_renewals {
@@ -96,7 +94,10 @@ static int build_filter(struct goblin *store, struct gb_remaining_log log)
     const struct gb_renewals *old = store->budget.overflow.renewals;
     uint64_t seed = gb_rng_mix(old != NULL ? old->seed + 1 : 1);
     gb_renewals_free(store);
-    uint64_t word_count = store->budget.total / FILTER_SHARE / sizeof(uint64_t);
+    /* This is about 12 bits for each key that fits. The write blocks, which recovery does not use,
+     * take more. */
+    uint64_t word_count =
+        gb_memory_share(GB_MEMORY_RENEWALS, store->budget.total) / sizeof(uint64_t);
     struct gb_renewals *renewals = calloc(1, sizeof(*renewals) + word_count * sizeof(uint64_t));
     if (renewals == NULL) {
         return -ENOMEM;

@@ -27,12 +27,12 @@
 #include "engine/read/reader_internal.h"
 #include "engine/recovery/heads.h"
 #include "engine/recovery/recover.h"
+#include "engine/util/memory_shares.h"
 #include "engine/util/rcu.h"
 
 #define GETS_MAX        8u             /* gets in flight at once */
 #define BATCH_BYTES_MIN (128 * GB_KIB) /* memory for a batch and its keys */
 #define BATCH_BYTES_MAX (64 * GB_MIB)
-#define BATCH_DIVISOR   32u /* a batch takes 1/32 of the store's memory */
 /* Largest small object, and largest range that is read together. */
 #define NEAR_BYTES      (64 * GB_KIB)
 #define NEAR_COUNT_MIN  4u /* objects that a range needs to be read together */
@@ -383,7 +383,8 @@ static int run_pass(struct warming *warming)
 static uint32_t reserve_batch_memory(struct goblin *store, uint64_t *taken)
 {
     const struct gb_arena *arena = &store->arena;
-    uint64_t share = gb_min(store->budget.total / BATCH_DIVISOR, BATCH_BYTES_MAX);
+    uint64_t share =
+        gb_min(gb_memory_share(GB_MEMORY_WARMER, store->budget.total), BATCH_BYTES_MAX);
     uint64_t allowed = atomic_load(&arena->allowed);
     uint64_t used = atomic_load(&arena->used);
     uint64_t left = allowed > used ? (allowed - used) * arena->block_bytes : 0;

@@ -17,14 +17,13 @@
 #include "engine/core/budget.h"
 #include "engine/gc/relocate.h"
 #include "engine/resize/resize.h"
+#include "engine/util/memory_shares.h"
 
 /* The arena blocks in which a shedding store works, with each index. */
 #define HASHED_BLOCKS 8u
 #define PACKED_BLOCKS 12u
 #define BUFFER_BYTES  (2 * GB_MIB) /* for reading the old store */
 #define KEY_BYTES     64u          /* memory of an object without its key and extents, at most */
-#define KEPT_SHARE    2u  /* the new store keeps keys that take less than half of its memory */
-#define RESUMED_SHARE 32u /* and, after an interruption, less than 1/32 of the limit */
 
 /* Charges the new store for up to `bytes`, and returns that memory to the system. */
 static void charge(struct goblin *to, uint64_t bytes)
@@ -77,7 +76,7 @@ int gb_resize_count_key(struct gb_copy_job *copy, size_t key_len, uint64_t size)
 int gb_resize_yield_memory(struct gb_copy_job *copy)
 {
     struct goblin *to = copy->to;
-    if (gb_catalog_key_bytes(to) <= to->budget.total / RESUMED_SHARE) {
+    if (gb_catalog_key_bytes(to) <= gb_memory_share(GB_MEMORY_RESUMED_KEYS, to->budget.total)) {
         return 0;
     }
     begin_shedding(to);
@@ -122,7 +121,7 @@ void gb_resize_share_memory(const struct gb_copy_job *copy)
     uint64_t key_bytes = gb_catalog_key_bytes(copy->from) + gb_catalog_key_bytes(to);
     uint64_t left = gb_budget_remaining_after(
         to, -(int64_t)(bytes + (uint64_t)PACKED_BLOCKS * to->arena.block_bytes));
-    if (key_bytes > gb_max(left / KEPT_SHARE, to->arena.block_bytes)) {
+    if (key_bytes > gb_max(gb_memory_share(GB_MEMORY_RESIZE_KEYS, left), to->arena.block_bytes)) {
         begin_shedding(to);
     }
     charge(to, bytes);

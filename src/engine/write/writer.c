@@ -24,6 +24,7 @@
 #include "engine/core/budget.h"
 #include "engine/core/catalog_inline.h"
 #include "engine/disk/config.h"
+#include "engine/util/memory_shares.h"
 #include "engine/write/admission.h"
 #include "engine/write/put.h"
 #include "engine/write/writer_internal.h"
@@ -54,7 +55,7 @@ static bool take_buffers(struct goblin *store, struct buffers *buffers)
     /* Check the pool first, so that the arena does not shrink for a writer that is then refused. */
     if (!gb_pool_can_supply(store, 2, store->options.head_bytes) ||
         !gb_store_take_memory(store, &store->budget.write, store->options.head_bytes,
-                              store->budget.total / 4)) {
+                              gb_memory_share(GB_MEMORY_WRITES, store->budget.total))) {
         return false;
     }
     buffers->blocks[0] = gb_pool_take(store);

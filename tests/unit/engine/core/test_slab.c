@@ -25,7 +25,7 @@ static void blocks__fill_the_slabs_there_may_be_and_then_come_alone(void **state
     if (gb_buffer_page_bytes() != 2 * GB_MIB) {
         skip(); /* the counts below are those of such slabs */
     }
-    struct goblin *store = open_with(*state, 2 * gb_buffer_page_bytes() * GB_SLABS_SHARE);
+    struct goblin *store = open_with(*state, 2 * gb_buffer_page_bytes() * 24);
     unsigned char *blocks[BLOCKS];
     for (unsigned i = 0; i < BLOCKS; i++) {
         blocks[i] = gb_slabs_take(store);
