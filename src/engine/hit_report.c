@@ -19,6 +19,7 @@
 
 #include <goblin/hit_ratio.h>
 
+#include "engine/core/budget.h"
 #include "engine/gc/reclaim.h"
 #include "engine/read/reader_internal.h"
 #include "engine/util/memory_shares.h"
@@ -402,7 +403,7 @@ int gb_hit_report_init(struct goblin *store)
     if (history == NULL) {
         return -ENOMEM;
     }
-    atomic_fetch_add(&store->budget.other, sizeof(*history));
+    gb_budget_charge(store, GB_ACCOUNT_OTHER, sizeof(*history));
     (void)pthread_mutex_init(&history->lock, NULL);
     bool was_full = gb_segments_live_bytes(&store->segments) > usable_disk_bytes(store) / 2 ||
                     gb_catalog_fill(store) > 0.5;

@@ -3,7 +3,7 @@
 
 #include <goblin/goblin.h>
 
-#include "base/assert.h"
+#include "engine/core/budget.h"
 #include "engine/core/store.h"
 #include "engine/util/memory_shares.h"
 
@@ -40,11 +40,10 @@ static int lend(struct goblin *store, uint64_t bytes, enum margin margin)
     }
     uint64_t prompt = gb_min(bytes, PROMPT_BYTES);
     if (!can_spare(store, bytes, margin) ||
-        !gb_store_take_memory(store, &store->budget.other, prompt, store->budget.total)) {
+        !gb_budget_take(store, GB_ACCOUNT_LOANS, prompt, store->budget.total)) {
         return -ENOMEM;
     }
-    atomic_fetch_add(&store->budget.other, bytes - prompt);
-    atomic_fetch_add(&store->budget.lent, bytes);
+    gb_budget_charge(store, GB_ACCOUNT_LOANS, bytes - prompt);
     gb_store_rebudget(store);
     gb_store_wake(store, GB_MAINTENANCE);
     return GOBLIN_OK;
@@ -65,8 +64,6 @@ void goblin_return_memory(struct goblin *store, uint64_t bytes)
     if (gb_store_is_inherited(store)) {
         return;
     }
-    uint64_t lent = atomic_fetch_sub(&store->budget.lent, bytes);
-    GB_ASSERT(lent >= bytes);
-    atomic_fetch_sub(&store->budget.other, bytes);
+    gb_budget_refund(store, GB_ACCOUNT_LOANS, bytes);
     gb_store_rebudget(store);
 }

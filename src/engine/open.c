@@ -70,7 +70,7 @@ static int build_memory(struct goblin *store, struct goblin_error *error)
     gb_cover_init(&store->residency.cover,
                   options->residency == GOBLIN_RESIDENCY_ADAPTIVE ? options->link_rate_bps : 0);
     uint64_t entries = (uint64_t)store->arena.block_count + store->arena.span_slots;
-    atomic_fetch_add(&store->budget.other, entries * sizeof(struct gb_block) + sizeof(*store));
+    gb_budget_charge(store, GB_ACCOUNT_OTHER, entries * sizeof(struct gb_block) + sizeof(*store));
     return 0;
 }
 
@@ -81,7 +81,7 @@ static int build_segments(struct goblin *store, struct goblin_error *error)
         gb_explain_set(error, "table of segments: %s", goblin_strerror(rc));
         return rc;
     }
-    atomic_fetch_add(&store->budget.other, store->segments.count * sizeof(struct gb_segment));
+    gb_budget_charge(store, GB_ACCOUNT_OTHER, store->segments.count * sizeof(struct gb_segment));
     store->segments.counters = &store->tally;
     if (store->segments.count > gb_descriptors_share()) {
         gb_store_log(store, GOBLIN_LOG_INFO,

@@ -21,3 +21,10 @@ for fraction in 'store->budget.total / 4' 'options->memory_bytes / MY_SHARE' 'me
     echo "bytes = $fraction;" >"$root/src/engine/f.c"
     refuses "$fraction" "a fraction of a store's memory" "${check[@]}"
 done
+
+echo 'bytes = atomic_load(&store->budget.read);' >"$root/src/engine/f.c"
+passes 'reading an account' "${check[@]}"
+for change in 'atomic_fetch_add(&lane->store->budget.other, bytes)' 'budget->read -= bytes'; do
+    echo "$change;" >"$root/src/engine/f.c"
+    refuses "$change" 'a change of an account' "${check[@]}"
+done

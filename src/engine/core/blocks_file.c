@@ -20,13 +20,11 @@ static void map_if_keys_fit(struct goblin *store, uint64_t len)
     struct gb_blocks_file *blocks = &store->pending.blocks;
     if (!gb_catalog_keys_fit(store, gb_budget_remaining_after(store, -(int64_t)len),
                              GB_KEYS_PRESENT) ||
-        !gb_store_take_memory(store, &store->budget.other, len, store->budget.total)) {
+        !gb_budget_take(store, GB_ACCOUNT_LOANS, len, store->budget.total)) {
         return;
     }
-    if (gb_io_map(blocks->file, len, store->options.catch_sigbus, &blocks->mapping) == 0) {
-        atomic_fetch_add(&store->budget.lent, len);
-    } else {
-        atomic_fetch_sub(&store->budget.other, len);
+    if (gb_io_map(blocks->file, len, store->options.catch_sigbus, &blocks->mapping) != 0) {
+        gb_budget_refund(store, GB_ACCOUNT_LOANS, len);
     }
     gb_store_rebudget(store);
 }
@@ -83,8 +81,7 @@ bool gb_blocks_file_unmap(struct goblin *store)
     for (unsigned i = 0; i < store->lane_count; i++) {
         (void)pthread_mutex_unlock(&store->lanes[i].twins.lock);
     }
-    atomic_fetch_sub(&store->budget.lent, len);
-    atomic_fetch_sub(&store->budget.other, len);
+    gb_budget_refund(store, GB_ACCOUNT_LOANS, len);
     gb_store_rebudget(store);
     return len > 0;
 }

@@ -20,6 +20,7 @@
 
 #include <time.h>
 
+#include "base/assert.h"
 #include "engine/disk/config.h"
 #include "engine/util/memory_shares.h"
 
@@ -54,6 +55,51 @@ void gb_budget_reserve(struct goblin *store, uint64_t reader_bytes, uint64_t cle
         .other = atomic_load(&store->budget.other) + cleaner_bytes,
     };
     gb_store_rebudget(store);
+}
+
+/* ---- accounts -------------------------------------------------------------------------------- */
+
+/* The counters of an account. `part` is NULL unless the account is a part of another. */
+struct counters {
+    _Atomic uint64_t *whole;
+    _Atomic uint64_t *part;
+};
+
+static struct counters counters_of(struct gb_budget *budget, enum gb_account account)
+{
+    const struct counters counters[] = {
+        [GB_ACCOUNT_WRITE] = {&budget->write, NULL},
+        [GB_ACCOUNT_LANES] = {&budget->write, &budget->lanes},
+        [GB_ACCOUNT_READ] = {&budget->read, NULL},
+        [GB_ACCOUNT_OTHER] = {&budget->other, NULL},
+        [GB_ACCOUNT_LOANS] = {&budget->other, &budget->lent},
+        [GB_ACCOUNT_SCANS] = {&budget->other, &budget->scans},
+    };
+    return counters[account];
+}
+
+static void subtract(_Atomic uint64_t *counter, uint64_t bytes)
+{
+    uint64_t before = atomic_fetch_sub(counter, bytes);
+    GB_ASSERT(before >= bytes);
+}
+
+void gb_budget_charge(struct goblin *store, enum gb_account account, uint64_t bytes)
+{
+    const struct counters counters = counters_of(&store->budget, account);
+    atomic_fetch_add(counters.whole, bytes);
+    if (counters.part != NULL) {
+        atomic_fetch_add(counters.part, bytes);
+    }
+}
+
+void gb_budget_refund(struct goblin *store, enum gb_account account, uint64_t bytes)
+{
+    const struct counters counters = counters_of(&store->budget, account);
+    if (counters.part != NULL) {
+        subtract(counters.part, bytes);
+    }
+    subtract(counters.whole, bytes);
 }
 
 /* One reading of the accounts. */
@@ -263,9 +309,10 @@ static bool may_evict_for(const struct goblin *store, const _Atomic uint64_t *ac
                bytes + (uint64_t)MIN_KEY_BLOCKS * store->arena.block_bytes;
 }
 
-bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint64_t bytes,
-                          uint64_t max_bytes)
+/* Does the work of gb_budget_take, but charges only the counter of the whole. */
+static bool grant(struct goblin *store, enum gb_account use, uint64_t bytes, uint64_t max_bytes)
 {
+    _Atomic uint64_t *account = counters_of(&store->budget, use).whole;
     if (atomic_load(account) + bytes > max_bytes) {
         return false;
     }
@@ -282,7 +329,7 @@ bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint6
     /* Free only these bytes, and leave an earlier deficit to the thread that caused it. */
     uint64_t deficit = gb_residency_deficit(store);
     struct gb_budget *budget = &store->budget;
-    uint64_t reserved = forced && account == &budget->other
+    uint64_t reserved = forced && account == &budget->other && use != GB_ACCOUNT_LOANS
                             ? gb_min(bytes, unused_reserves(budget, load_charges(budget)).other)
                             : 0;
     atomic_fetch_add(&budget->incoming_reserved, reserved);
@@ -308,6 +355,24 @@ bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint6
     atomic_fetch_sub(&budget->incoming_reserved, reserved);
     gb_store_rebudget(store);
     return granted && taken + bytes <= max_bytes;
+}
+
+bool gb_budget_take(struct goblin *store, enum gb_account account, uint64_t bytes,
+                    uint64_t max_bytes)
+{
+    _Atomic uint64_t *part = counters_of(&store->budget, account).part;
+    /* A scan's page is counted in advance, or a cache would evict during the grant. */
+    bool in_advance = account == GB_ACCOUNT_SCANS;
+    if (in_advance) {
+        atomic_fetch_add(part, bytes);
+    }
+    bool granted = grant(store, account, bytes, max_bytes);
+    if (in_advance && !granted) {
+        subtract(part, bytes);
+    } else if (!in_advance && granted && part != NULL) {
+        atomic_fetch_add(part, bytes);
+    }
+    return granted;
 }
 
 bool gb_budget_stop_warmer(struct goblin *store)

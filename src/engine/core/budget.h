@@ -1,6 +1,6 @@
 /*
  * The memory budget: how it is divided among the accounts (budget_state.h), the keys and the arena.
- * The top of budget.c explains the rules. store.h declares the calls that charge an account.
+ * The top of budget.c explains the rules.
  */
 #ifndef GB_ENGINE_BUDGET_H
 #define GB_ENGINE_BUDGET_H
@@ -14,6 +14,26 @@
  * writable store, before it has threads. `reader_bytes` are those of a default reader, and
  * `cleaner_bytes` those of the cleaner's buffers. */
 void gb_budget_reserve(struct goblin *store, uint64_t reader_bytes, uint64_t cleaner_bytes);
+
+/* The uses of memory besides the catalog and the arena. */
+enum gb_account {
+    GB_ACCOUNT_WRITE,
+    GB_ACCOUNT_LANES, /* the lanes' write blocks, which also count as GB_ACCOUNT_WRITE */
+    GB_ACCOUNT_READ,
+    GB_ACCOUNT_OTHER,
+    GB_ACCOUNT_LOANS, /* these also count as GB_ACCOUNT_OTHER, but use none of its reserve */
+    GB_ACCOUNT_SCANS, /* these also count as GB_ACCOUNT_OTHER, but a cache evicts no key for them */
+};
+
+/* Shrinks the arena and charges `bytes` to `account`. Fails if that would pass max_bytes or take
+ * memory that keys need, but never if max_bytes is UINT64_MAX: such memory has a reserve.
+ * Blocks: may wait for an RCU grace period. */
+bool gb_budget_take(struct goblin *store, enum gb_account account, uint64_t bytes,
+                    uint64_t max_bytes);
+
+/* These only change the account. The arena's limit follows at the next gb_store_rebudget. */
+void gb_budget_charge(struct goblin *store, enum gb_account account, uint64_t bytes);
+void gb_budget_refund(struct goblin *store, enum gb_account account, uint64_t bytes);
 
 /* Returns whether gb_budget_reserve has been called: the store is recovered and writable. */
 static inline bool gb_budget_has_reserves(const struct goblin *store)

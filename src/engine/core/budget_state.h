@@ -1,4 +1,4 @@
-/* The accounts of the memory budget. The functions that charge them are in store.h. */
+/* The accounts of the memory budget. Only budget.c changes them. */
 #ifndef GB_ENGINE_BUDGET_STATE_H
 #define GB_ENGINE_BUDGET_STATE_H
 

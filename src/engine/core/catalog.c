@@ -2,6 +2,7 @@
 #include "engine/core/catalog.h"
 
 #include "base/assert.h"
+#include "engine/core/budget.h"
 #include "engine/core/catalog_inline.h"
 #include "engine/core/hashed_memory.h"
 #include "engine/core/packed.h"
@@ -17,7 +18,7 @@ int gb_catalog_open(struct goblin *store)
     if (rc < 0) {
         return rc;
     }
-    atomic_fetch_add(&store->budget.other, gb_earliest_bytes(&store->expiry.earliest));
+    gb_budget_charge(store, GB_ACCOUNT_OTHER, gb_earliest_bytes(&store->expiry.earliest));
     store->arena.holds_all_keys = store->options.index != GOBLIN_INDEX_PACKED;
     return store->arena.holds_all_keys ? 0 : gb_packed_create(store);
 }

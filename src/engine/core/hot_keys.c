@@ -21,6 +21,7 @@
 
 #include "base/assert.h"
 #include "base/rng.h"
+#include "engine/core/budget.h"
 #include "engine/core/store.h"
 
 #define WAYS           16u /* counters in a set */
@@ -55,7 +56,7 @@ int gb_hot_keys_create(struct goblin *store, uint32_t count)
     if (hot == NULL) {
         return -ENOMEM;
     }
-    atomic_fetch_add(&store->budget.other, bytes);
+    gb_budget_charge(store, GB_ACCOUNT_OTHER, bytes);
     (void)pthread_mutex_init(&hot->lock, NULL);
     gb_rng_init(&hot->rng, store->io->seed);
     hot->count = count;

@@ -24,6 +24,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "engine/core/budget.h"
 #include "engine/core/store.h"
 
 #define PRESENT_SHARE 4u   /* the store's objects take at most 1/4 of a full table */
@@ -231,7 +232,7 @@ int gb_key_sample_init(struct goblin *store, uint32_t capacity)
     if (table == NULL) {
         return -ENOMEM;
     }
-    atomic_fetch_add(&store->budget.other, bytes);
+    gb_budget_charge(store, GB_ACCOUNT_OTHER, bytes);
     table->store = store;
     table->capacity = capacity;
     table->buckets = (_Atomic uint16_t *)&table->entries[GB_ZONES + capacity];

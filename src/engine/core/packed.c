@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "engine/core/budget.h"
 #include "engine/core/store.h"
 #include "engine/util/memory_shares.h"
 #include "engine/util/steps.h"
@@ -27,9 +28,9 @@ int gb_packed_create(struct goblin *store)
     gb_keymap_track_expiries(packed->tree, &store->expiry.earliest, gb_stub_expiry,
                              &packed->layout);
     gb_packed_sweep_init(&packed->sweep);
-    gb_saved_keys_init(&packed->cursors, gb_memory_share(GB_MEMORY_CURSORS, store->budget.total),
-                       &store->budget.other);
-    atomic_fetch_add(&store->budget.other, sizeof(*packed));
+    gb_saved_keys_init(&packed->cursors, store,
+                       gb_memory_share(GB_MEMORY_CURSORS, store->budget.total));
+    gb_budget_charge(store, GB_ACCOUNT_OTHER, sizeof(*packed));
     store->packed = packed;
     return 0;
 }

@@ -2,6 +2,7 @@
 #include "engine/core/pool.h"
 
 #include "base/assert.h"
+#include "engine/core/budget.h"
 #include "engine/core/store.h"
 #include "engine/disk/config.h"
 #include "engine/io/iomem.h"
@@ -17,7 +18,7 @@ static void unmap_block(struct goblin *store, void *block)
 {
     uint32_t bytes = gb_config_stream_block_bytes(&store->options);
     gb_iomem_unmap(block, bytes);
-    atomic_fetch_sub(&store->budget.write, bytes);
+    gb_budget_refund(store, GB_ACCOUNT_WRITE, bytes);
 }
 
 /* Returns a spare block, or else maps a new one if write memory stays within `max_bytes`. */
@@ -32,12 +33,12 @@ static void *take_block(struct goblin *store, uint64_t max_bytes)
     }
     (void)pthread_mutex_unlock(&pool->lock);
     uint32_t bytes = gb_config_stream_block_bytes(&store->options);
-    if (block != NULL || !gb_store_take_memory(store, &store->budget.write, bytes, max_bytes)) {
+    if (block != NULL || !gb_budget_take(store, GB_ACCOUNT_WRITE, bytes, max_bytes)) {
         return block;
     }
     block = gb_iomem_map(bytes);
     if (block == NULL) {
-        atomic_fetch_sub(&store->budget.write, bytes);
+        gb_budget_refund(store, GB_ACCOUNT_WRITE, bytes);
         return NULL;
     }
     return block;

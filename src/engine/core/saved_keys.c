@@ -7,6 +7,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
+#include "engine/core/budget.h"
 
 struct gb_saved_key {
     uint64_t number;
@@ -14,10 +15,10 @@ struct gb_saved_key {
     unsigned char bytes[];
 };
 
-void gb_saved_keys_init(struct gb_saved_keys *saved, uint64_t max_bytes, _Atomic uint64_t *account)
+void gb_saved_keys_init(struct gb_saved_keys *saved, struct goblin *store, uint64_t max_bytes)
 {
     GB_ASSERT(max_bytes >= sizeof(struct gb_saved_key) + GOBLIN_KEY_MAX);
-    *saved = (struct gb_saved_keys){.max_bytes = max_bytes, .account = account};
+    *saved = (struct gb_saved_keys){.max_bytes = max_bytes, .store = store};
     (void)pthread_mutex_init(&saved->lock, NULL);
 }
 
@@ -26,7 +27,7 @@ static void clear_slot(struct gb_saved_keys *saved, uint64_t slot)
     if (saved->slots[slot] != NULL) {
         uint64_t bytes = sizeof(struct gb_saved_key) + saved->slots[slot]->len;
         saved->bytes -= bytes;
-        atomic_fetch_sub(saved->account, bytes);
+        gb_budget_refund(saved->store, GB_ACCOUNT_OTHER, bytes);
         free(saved->slots[slot]);
         saved->slots[slot] = NULL;
     }
@@ -93,7 +94,7 @@ int gb_saved_keys_replace(struct gb_saved_keys *saved, uint64_t *number, struct 
         memcpy(entry->bytes, key.data, key.len);
         saved->slots[slot] = entry;
         saved->bytes += sizeof(*entry) + key.len;
-        atomic_fetch_add(saved->account, sizeof(*entry) + key.len);
+        gb_budget_charge(saved->store, GB_ACCOUNT_OTHER, sizeof(*entry) + key.len);
     }
     (void)pthread_mutex_unlock(&saved->lock);
     return 0;

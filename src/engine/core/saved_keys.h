@@ -9,7 +9,6 @@
 #define GB_ENGINE_SAVED_KEYS_H
 
 #include <pthread.h>
-#include <stdatomic.h>
 #include <stdint.h>
 
 #include "engine/index/keytree.h"
@@ -24,10 +23,10 @@ struct gb_saved_keys {
     uint64_t bytes;
     struct gb_saved_key *slots[GB_SAVED_KEYS];
     uint64_t max_bytes;
-    _Atomic uint64_t *account; /* is charged for the keys' memory */
+    struct goblin *store; /* its budget is charged for the keys' memory */
 };
 
-void gb_saved_keys_init(struct gb_saved_keys *saved, uint64_t max_bytes, _Atomic uint64_t *account);
+void gb_saved_keys_init(struct gb_saved_keys *saved, struct goblin *store, uint64_t max_bytes);
 void gb_saved_keys_fini(struct gb_saved_keys *saved);
 
 /* Copies the key that has this number. If there is none, sets `key` to the empty key. */

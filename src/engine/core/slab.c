@@ -4,6 +4,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/page_size.h"
+#include "engine/core/budget.h"
 #include "engine/core/store.h"
 #include "engine/io/iomem.h"
 #include "engine/util/memory_shares.h"
@@ -26,8 +27,7 @@ static unsigned char *map_and_charge(struct goblin *store, size_t bytes)
 {
     unsigned char *memory = gb_iomem_map(bytes);
     if (memory != NULL) {
-        (void)gb_store_take_memory(store, &store->budget.write, gb_whole_pages(bytes), UINT64_MAX);
-        atomic_fetch_add(&store->budget.lanes, gb_whole_pages(bytes));
+        (void)gb_budget_take(store, GB_ACCOUNT_LANES, gb_whole_pages(bytes), UINT64_MAX);
     }
     return memory;
 }
@@ -35,8 +35,7 @@ static unsigned char *map_and_charge(struct goblin *store, size_t bytes)
 static void unmap_and_refund(struct goblin *store, unsigned char *memory, size_t bytes)
 {
     gb_iomem_unmap(memory, bytes);
-    atomic_fetch_sub(&store->budget.lanes, gb_whole_pages(bytes));
-    atomic_fetch_sub(&store->budget.write, gb_whole_pages(bytes));
+    gb_budget_refund(store, GB_ACCOUNT_LANES, gb_whole_pages(bytes));
 }
 
 /* Returns the maximum number of slabs, or 0 if a huge page cannot hold two blocks. */

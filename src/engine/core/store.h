@@ -238,12 +238,6 @@ void gb_store_rebudget(struct goblin *store);
 /* Only lowers that limit, so outdated counts cannot release what another thread has reserved. */
 void gb_store_tighten(struct goblin *store);
 
-/* Shrinks the arena and charges `bytes` to `account`. Fails if that would pass max_bytes or take
- * memory that keys need, but never if max_bytes is UINT64_MAX: budget.c reserves such memory. To
- * refund, subtract and call gb_store_rebudget. Blocks: may wait for an RCU grace period. */
-bool gb_store_take_memory(struct goblin *store, _Atomic uint64_t *account, uint64_t bytes,
-                          uint64_t max_bytes);
-
 /* Wakes the background threads in `threads`, a mask of GB_MAINTENANCE and its relatives. */
 void gb_store_wake(struct goblin *store, uint32_t threads);
 

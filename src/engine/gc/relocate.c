@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "engine/core/budget.h"
 #include "engine/core/catalog_inline.h"
 #include "engine/gc/damaged.h"
 #include "engine/gc/sparing.h"
@@ -53,15 +54,15 @@ static void free_buffers(struct goblin *store)
     gb_iomem_unmap(store->cleaning.moving.chunks, chunks_bytes(store));
     free(store->cleaning.moving.buffer);
     store->cleaning.moving = (struct gb_moving){.chunks = NULL};
-    atomic_fetch_sub(&store->budget.other, chunks_bytes(store) + buffer_bytes(store));
+    gb_budget_refund(store, GB_ACCOUNT_OTHER, chunks_bytes(store) + buffer_bytes(store));
     gb_store_rebudget(store);
 }
 
 /* Allocates the read-ahead chunks and the copy buffer, and charges them to the memory budget. */
 static int alloc_buffers(struct goblin *store)
 {
-    (void)gb_store_take_memory(store, &store->budget.other,
-                               chunks_bytes(store) + buffer_bytes(store), UINT64_MAX);
+    (void)gb_budget_take(store, GB_ACCOUNT_OTHER, chunks_bytes(store) + buffer_bytes(store),
+                         UINT64_MAX);
     store->cleaning.moving.chunks = gb_iomem_map(chunks_bytes(store));
     store->cleaning.moving.buffer = malloc(buffer_bytes(store));
     if (store->cleaning.moving.chunks == NULL || store->cleaning.moving.buffer == NULL) {

@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "engine/core/budget.h"
 #include "engine/core/store.h"
 #include "engine/disk/drive.h"
 #include "engine/io/iomem.h"
@@ -68,7 +69,7 @@ int gb_lane_init(struct gb_lane *lane, struct goblin *store, unsigned number)
     if (lane->summary == NULL || lane->spare_rescue == NULL) {
         return -ENOMEM;
     }
-    atomic_fetch_add(&store->budget.other, summary_bytes);
+    gb_budget_charge(store, GB_ACCOUNT_OTHER, summary_bytes);
     return store->io->ops->queue_create(store->io, GB_LANE_WRITES_MAX, &lane->queue);
 }
 

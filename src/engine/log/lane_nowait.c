@@ -19,6 +19,7 @@
 #include "base/assert.h"
 #include "base/page_size.h"
 #include "base/pause.h"
+#include "engine/core/budget.h"
 #include "engine/core/store.h"
 #include "engine/io/iomem.h"
 #include "engine/log/lane_internal.h"
@@ -100,7 +101,7 @@ static bool has_header_block(struct gb_lane *lane)
         free(header);
         return false;
     }
-    atomic_fetch_add(&lane->store->budget.other, gb_whole_pages(GB_BLOCK) + sizeof(*header));
+    gb_budget_charge(lane->store, GB_ACCOUNT_OTHER, gb_whole_pages(GB_BLOCK) + sizeof(*header));
     lane->header = header;
     return true;
 }

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "engine/core/budget.h"
 #include "engine/disk/drive_files.h"
 #include "engine/format/format_pending.h"
 #include "engine/log/twins.h"
@@ -199,7 +200,7 @@ static int map_file(struct goblin *store)
     rc =
         rc < 0 ? rc : gb_io_map(pending->file, len, store->options.catch_sigbus, &pending->mapping);
     if (rc == 0) {
-        (void)gb_store_take_memory(store, &store->budget.other, len, UINT64_MAX);
+        (void)gb_budget_take(store, GB_ACCOUNT_OTHER, len, UINT64_MAX);
     }
     return rc;
 }
@@ -218,7 +219,7 @@ static void allocate_deferred_queues(struct goblin *store)
         deferred->entries = calloc(capacity, sizeof(*deferred->entries));
     }
     uint64_t bytes = (uint64_t)store->lane_count * capacity * sizeof(struct gb_deferred_entry);
-    (void)gb_store_take_memory(store, &store->budget.other, bytes, UINT64_MAX);
+    (void)gb_budget_take(store, GB_ACCOUNT_OTHER, bytes, UINT64_MAX);
 }
 
 void gb_pending_open(struct goblin *store)

@@ -7,6 +7,7 @@
 #include <goblin/peek.h>
 
 #include "base/assert.h"
+#include "engine/core/budget.h"
 #include "engine/disk/segment_hold.h"
 #include "engine/util/memory_shares.h"
 
@@ -42,7 +43,7 @@ static uint32_t charge_memory(struct goblin *store, uint32_t bytes)
         atomic_fetch_sub(&store->pinned_bytes, bytes);
         return 0;
     }
-    atomic_fetch_add(&store->budget.read, bytes);
+    gb_budget_charge(store, GB_ACCOUNT_READ, bytes);
     return bytes;
 }
 
@@ -50,7 +51,7 @@ static void refund_memory(struct goblin *store, uint32_t bytes)
 {
     if (bytes > 0) {
         GB_DEV_ASSERT(atomic_load(&store->pinned_bytes) >= bytes);
-        atomic_fetch_sub(&store->budget.read, bytes);
+        gb_budget_refund(store, GB_ACCOUNT_READ, bytes);
         atomic_fetch_sub(&store->pinned_bytes, bytes);
     }
 }

@@ -96,7 +96,7 @@ static void free_reader(struct goblin_reader *reader)
     }
     free(reader->buffers);
     free(reader->gets);
-    atomic_fetch_sub(&store->budget.read, reader->budget_bytes);
+    gb_budget_refund(store, GB_ACCOUNT_READ, reader->budget_bytes);
     atomic_store(&store->budget.has_last_reader, false);
     gb_store_rebudget(store);
     free(reader);
@@ -125,12 +125,12 @@ static bool take_memory(struct goblin_reader *reader)
     size_t rounded = mapping_bytes(store, reader->memory_bytes);
     size_t more = rounded - reader->memory_bytes;
     if (more > 0 &&
-        gb_store_take_memory(store, &store->budget.read, reader->budget_bytes + more, max_bytes)) {
+        gb_budget_take(store, GB_ACCOUNT_READ, reader->budget_bytes + more, max_bytes)) {
         reader->memory_bytes += more;
         reader->budget_bytes += more;
         return true;
     }
-    return gb_store_take_memory(store, &store->budget.read, reader->budget_bytes, max_bytes);
+    return gb_budget_take(store, GB_ACCOUNT_READ, reader->budget_bytes, max_bytes);
 }
 
 uint64_t gb_reader_default_bytes(struct goblin *store)

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "engine/core/budget.h"
 #include "engine/read/scan_internal.h"
 
 #define SKIPPED_MAX 1024u
@@ -227,7 +228,7 @@ int gb_native_scan(struct goblin *store, const struct goblin_range *range, gobli
     if (info_scan == NULL) {
         return -ENOMEM;
     }
-    atomic_fetch_add(&store->budget.other, sizeof(*info_scan));
+    gb_budget_charge(store, GB_ACCOUNT_OTHER, sizeof(*info_scan));
     info_scan->left = gb_scan_limit(range);
     int rc = gb_scan_init(&info_scan->scan, store, range);
     while (rc == 0 && info_scan->left > 0) {
@@ -240,7 +241,7 @@ int gb_native_scan(struct goblin *store, const struct goblin_range *range, gobli
         rc = visit_batch(info_scan, visit, arg);
     }
     gb_scan_page_fini(&info_scan->scan);
-    atomic_fetch_sub(&store->budget.other, sizeof(*info_scan));
+    gb_budget_refund(store, GB_ACCOUNT_OTHER, sizeof(*info_scan));
     free(info_scan);
     return rc != 0 ? rc : GOBLIN_OK;
 }

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "engine/core/budget.h"
 #include "engine/read/scan_internal.h"
 #include "engine/util/memory_shares.h"
 
@@ -113,15 +114,13 @@ static void select_item(void *arg, struct gb_locked *locked, struct gb_item *ite
 /* Charges up to `bytes` to the budget, and returns how many. */
 static uint64_t take_memory(struct goblin *store, uint64_t bytes)
 {
-    struct gb_budget *budget = &store->budget;
+    const struct gb_budget *budget = &store->budget;
     for (bytes = gb_min(bytes, gb_memory_share(GB_MEMORY_SCAN_PAGE, budget->total));; bytes /= 2) {
         bytes = gb_max(bytes, PAGE_MIN_BYTES);
-        atomic_fetch_add(&budget->scans, bytes); /* first, so that a cache evicts nothing for it */
-        if (gb_store_take_memory(store, &budget->other, bytes,
-                                 bytes > PAGE_MIN_BYTES ? budget->total : UINT64_MAX)) {
+        if (gb_budget_take(store, GB_ACCOUNT_SCANS, bytes,
+                           bytes > PAGE_MIN_BYTES ? budget->total : UINT64_MAX)) {
             return bytes;
         }
-        atomic_fetch_sub(&budget->scans, bytes);
     }
 }
 
@@ -169,8 +168,7 @@ void gb_scan_page_fini(struct gb_scan *scan)
         free(page->keys[i]);
     }
     free(page->keys);
-    atomic_fetch_sub(&scan->store->budget.other, page->charged_bytes);
-    atomic_fetch_sub(&scan->store->budget.scans, page->charged_bytes);
+    gb_budget_refund(scan->store, GB_ACCOUNT_SCANS, page->charged_bytes);
     gb_store_rebudget(scan->store);
     *page = (struct gb_scan_page){.wanted = page->wanted};
 }

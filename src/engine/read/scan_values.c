@@ -20,6 +20,7 @@
 #include <goblin/scan.h>
 
 #include "base/assert.h"
+#include "engine/core/budget.h"
 #include "engine/core/catalog_inline.h"
 #include "engine/read/reader_internal.h"
 #include "engine/read/scan_internal.h"
@@ -97,13 +98,13 @@ static int alloc_scan(struct goblin_reader *reader)
     if (scan != NULL) {
         return scan->running ? -EBUSY : 0;
     }
-    if (!gb_store_take_memory(store, &store->budget.read, sizeof(*scan),
-                              gb_memory_share(GB_MEMORY_VALUE_SCANS, store->budget.total))) {
+    if (!gb_budget_take(store, GB_ACCOUNT_READ, sizeof(*scan),
+                        gb_memory_share(GB_MEMORY_VALUE_SCANS, store->budget.total))) {
         return -ENOMEM;
     }
     scan = malloc(sizeof(*scan));
     if (scan == NULL) {
-        atomic_fetch_sub(&store->budget.read, sizeof(*scan));
+        gb_budget_refund(store, GB_ACCOUNT_READ, sizeof(*scan));
         gb_store_rebudget(store);
         return -ENOMEM;
     }

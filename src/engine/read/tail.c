@@ -21,6 +21,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "engine/core/budget.h"
 #include "engine/disk/drive_read.h"
 #include "engine/log/drive_cache.h"
 #include "engine/log/lane.h"
@@ -200,7 +201,7 @@ static int get_window(struct gb_get *get, const struct extent_view *view, uint64
         }
         spare->data = data;
         get->reader->budget_bytes += GB_WINDOW_BYTES;
-        atomic_fetch_add(&get->reader->store->budget.read, GB_WINDOW_BYTES);
+        gb_budget_charge(get->reader->store, GB_ACCOUNT_READ, GB_WINDOW_BYTES);
     }
     /* Read as much of the table as fits, from the aligned offset before the first checksum, so that
      * later pieces can use the same window. */

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "engine/core/budget.h"
 #include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
 #include "engine/disk/segment_reader.h"
@@ -172,7 +173,7 @@ static int merge_overlay(struct goblin *store, struct gb_segment *segment)
     for (const struct gb_segment_overlay *range = segment->overlay; range != NULL;
          range = range->next) {
         atomic_store(&segment->written, gb_min(atomic_load(&segment->written), range->offset));
-        atomic_fetch_add(&store->budget.other, range->len);
+        gb_budget_charge(store, GB_ACCOUNT_OTHER, range->len);
     }
     return rc;
 }

@@ -390,7 +390,7 @@ static uint32_t reserve_batch_memory(struct goblin *store, uint64_t *taken)
     uint64_t left = allowed > used ? (allowed - used) * arena->block_bytes : 0;
     *taken = 0;
     if (share > BATCH_BYTES_MIN && left > 4 * share &&
-        gb_store_take_memory(store, &store->budget.write, share, store->budget.total)) {
+        gb_budget_take(store, GB_ACCOUNT_WRITE, share, store->budget.total)) {
         *taken = share;
     }
     return (uint32_t)gb_align_down(gb_max(BATCH_BYTES_MIN, *taken), GB_BLOCK);
@@ -418,7 +418,7 @@ static void warm_from_log(struct goblin *store)
     goblin_reader_destroy(warming.reader);
     free(warming.payload);
     free(warming.batch);
-    atomic_fetch_sub(&store->budget.write, taken);
+    gb_budget_refund(store, GB_ACCOUNT_WRITE, taken);
     gb_store_rebudget(store);
 }
 

@@ -31,8 +31,7 @@ static void charge(struct goblin *to, uint64_t bytes)
     uint64_t blocks = to->options.index == GOBLIN_INDEX_PACKED ? PACKED_BLOCKS : HASHED_BLOCKS;
     uint64_t spare = gb_budget_remaining_after(to, -(int64_t)(blocks * to->arena.block_bytes));
     bytes = gb_min(bytes, spare);
-    atomic_fetch_add(&to->budget.lent, bytes); /* a loan leaves the cleaner's reserve alone */
-    (void)gb_store_take_memory(to, &to->budget.other, bytes, UINT64_MAX);
+    (void)gb_budget_take(to, GB_ACCOUNT_LOANS, bytes, UINT64_MAX);
     gb_arena_trim(&to->arena, 0);
 }
 

@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "base/parts.h"
+#include "engine/core/budget.h"
 #include "engine/core/catalog_inline.h"
 #include "engine/log/lane_internal.h"
 #include "engine/util/rcu.h"
@@ -35,7 +36,7 @@ int gb_admission_init(struct goblin *store)
     gb_write_budget_init(store);
     admission->requested.bytes = malloc(QUEUE_BYTES);
     admission->taken.bytes = malloc(QUEUE_BYTES);
-    atomic_fetch_add(&store->budget.other, 2 * QUEUE_BYTES);
+    gb_budget_charge(store, GB_ACCOUNT_OTHER, 2 * QUEUE_BYTES);
     return admission->requested.bytes != NULL && admission->taken.bytes != NULL ? 0 : -ENOMEM;
 }
 

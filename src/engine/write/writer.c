@@ -44,7 +44,7 @@ static void give_buffers(struct goblin *store, const struct buffers *buffers)
             gb_pool_give(store, buffers->blocks[i]);
         }
     }
-    atomic_fetch_sub(&store->budget.write, store->options.head_bytes);
+    gb_budget_refund(store, GB_ACCOUNT_WRITE, store->options.head_bytes);
     gb_store_rebudget(store);
 }
 
@@ -54,8 +54,8 @@ static bool take_buffers(struct goblin *store, struct buffers *buffers)
     *buffers = (struct buffers){.blocks = {NULL}};
     /* Check the pool first, so that the arena does not shrink for a writer that is then refused. */
     if (!gb_pool_can_supply(store, 2, store->options.head_bytes) ||
-        !gb_store_take_memory(store, &store->budget.write, store->options.head_bytes,
-                              gb_memory_share(GB_MEMORY_WRITES, store->budget.total))) {
+        !gb_budget_take(store, GB_ACCOUNT_WRITE, store->options.head_bytes,
+                        gb_memory_share(GB_MEMORY_WRITES, store->budget.total))) {
         return false;
     }
     buffers->blocks[0] = gb_pool_take(store);
@@ -70,7 +70,7 @@ static bool take_buffers(struct goblin *store, struct buffers *buffers)
 /* Like take_buffers, but exceeds that share. Returns false if the system is out of memory. */
 static bool take_buffers_anyway(struct goblin *store, struct buffers *buffers)
 {
-    (void)gb_store_take_memory(store, &store->budget.write, store->options.head_bytes, UINT64_MAX);
+    (void)gb_budget_take(store, GB_ACCOUNT_WRITE, store->options.head_bytes, UINT64_MAX);
     for (unsigned i = 0; i < 2; i++) {
         buffers->blocks[i] = gb_pool_take_unlimited(store);
     }

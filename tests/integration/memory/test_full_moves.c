@@ -216,7 +216,7 @@ static void *take_as_cleaner(void *arg)
 {
     struct taking *taking = arg;
     struct goblin *store = taking->store;
-    (void)gb_store_take_memory(store, &store->budget.other, taking->bytes, UINT64_MAX);
+    (void)gb_budget_take(store, GB_ACCOUNT_OTHER, taking->bytes, UINT64_MAX);
     taking->ended = true;
     return NULL;
 }

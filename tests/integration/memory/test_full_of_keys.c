@@ -11,6 +11,7 @@
 #include <goblin/batch.h>
 
 #include "base/rng.h"
+#include "engine/core/budget.h"
 #include "engine/keeper.h"
 #include "engine/util/steps.h"
 #include "lib/seed.h"
@@ -337,10 +338,10 @@ static void full_store__takes_a_stream_whose_blocks_are_idle(void **state)
     goblin_writer_abort(writers[0]);
     gb_pool_give(store, spare);
     uint64_t windows = SMALL_MEMORY / 32 + store->budget.reserved.read;
-    assert_true(gb_store_take_memory(store, &store->budget.read, windows, UINT64_MAX));
+    assert_true(gb_budget_take(store, GB_ACCOUNT_READ, windows, UINT64_MAX));
     assert_int_equal(goblin_writer_begin(&writers[1], store, key_at(&run, 0), 1, NULL), GOBLIN_OK);
     goblin_writer_abort(writers[1]);
-    atomic_fetch_sub(&store->budget.read, windows);
+    gb_budget_refund(store, GB_ACCOUNT_READ, windows);
 }
 
 /* A restore, or a run with larger write blocks, stores values whole that a server would stream. */

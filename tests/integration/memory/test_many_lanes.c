@@ -89,7 +89,7 @@ static void put_beside_a_loan(struct gb_fixture *fixture, uint32_t blocks, uint6
         assert_int_equal(put(fixture, i % 64), GOBLIN_OK);
     }
     uint64_t bytes = gb_budget_remaining_bytes(store) - (uint64_t)blocks * store->arena.block_bytes;
-    assert_true(gb_store_take_memory(store, &store->budget.other, bytes, MEMORY));
+    assert_true(gb_budget_take(store, GB_ACCOUNT_OTHER, bytes, MEMORY));
     for (uint64_t i = 0; i < 2000; i++) {
         assert_int_equal(put(fixture, i % 64), GOBLIN_OK);
     }
