@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures what grows with the number of objects and of nodes, for docs/reference/scaling.md.
+"""Measures what grows with the number of objects and of nodes, for docs/benchmarks/engine-benchmarks.md.
 
     scaling.py GOBLIN DIR [ROUNDS]
 
