@@ -5,8 +5,11 @@
 
 redis-*.txz hold every type, with and without an expiry, in several databases. In full-*.txz, keys
 fill the memory. Each of those also lists the keys that the release itself found in a copy of it.
-large-*.txz hold collections of about 1 MiB.
+large-*.txz hold collections of about 1 MiB, and tables-*.txz collections that consist of several
+tables. In clears-*.txz, only the file CLEARS hides the keys of flushed databases. In twins-*.txz,
+only the file BLOCKS holds the last acknowledged changes.
 """
+import collections
 import itertools
 import json
 import pathlib
@@ -99,6 +102,126 @@ def check_large(site, manifest):
             expect(redis(remove, key, MEMBERS[i]), 1)
 
 
+# ---- collections of several tables ----
+
+def table_steps():
+    """Yields the members that each step removes, and the scores that it sets. The steps shrink, so
+    that each leaves a smaller table, and the last stays in the root."""
+    for step, count in enumerate((30000, 3000, 200, 5)):
+        numbers = range(step, 30000 + count * step, 30000 // count)
+        yield [b"%040d" % n for n in numbers[::5]], {b"%040d" % n: b"%d" % (n % 7 + step) for n in numbers[1:count]}
+
+
+def write_tables(site, manifest):
+    redis = start(site, manifest)
+    for removed, scores in table_steps():
+        pairs = list(itertools.chain(*scores.items()))
+        replies = redis.pipeline(["HSET", "H", *pairs], ["SADD", "S", *scores], ["ZADD", "Z", *pairs[::-1]],
+                                 ["HDEL", "H", *removed], ["SREM", "S", *removed], ["ZREM", "Z", *removed])
+        assert all(isinstance(reply, int) for reply in replies), replies
+    expect(redis("PEXPIREAT", "S", FAR_MS), 1)
+    assert statistic(site, "objects") >= 3 * 3, "each collection needs a root and two tables"
+
+
+def expect_collections(redis, scores):
+    fields = redis("HGETALL", "H")
+    expect(sorted(zip(fields[::2], fields[1::2])), sorted(scores.items()))
+    expect(sorted(redis("SMEMBERS", "S")), sorted(scores))
+    ranked = sorted(scores.items(), key=lambda pair: (int(pair[1]), pair[0]))
+    expect(redis("ZRANGE", "Z", 0, -1, "WITHSCORES"), list(itertools.chain(*ranked)))
+    expect(redis.pipeline(["HLEN", "H"], ["SCARD", "S"], ["ZCARD", "Z"], ["DBSIZE"]), [len(scores)] * 3 + [3])
+    assert redis("TTL", "S") > 0
+
+
+def check_tables(site, manifest):
+    scores = {}
+    for removed, added in table_steps():
+        scores.update(added)
+        for name in removed:
+            scores.pop(name, None)
+    redis = start(site, manifest)
+    expect_collections(redis, scores)
+    # So many removals merge the release's tables into new ones.
+    removed = list(scores)[::2]
+    expect(redis.pipeline(["HDEL", "H", *removed], ["SREM", "S", *removed], ["ZREM", "Z", *removed]), [len(removed)] * 3)
+    end(site, "killed")
+    expect_collections(start(site, manifest), {name: scores[name] for name in list(scores)[1::2]})
+
+
+# ---- changes that only one file records ----
+
+def contents(redis):
+    """Returns the strings of each database."""
+    found = {}
+    for database in DATABASES:
+        redis("SELECT", database)
+        found[database] = {key.decode(): redis("GET", key).decode() for key in redis("KEYS", "*")}
+    return found
+
+
+def fill_databases(redis, prefix):
+    for database in DATABASES:
+        redis("SELECT", database)
+        expect(redis.pipeline(*(["SET", f"{prefix}-{n}", prefix] for n in range(BATCH))), ["OK"] * BATCH)
+
+
+def strings(prefix, numbers=range(BATCH), value=None):
+    return {f"{prefix}-{n}": value or prefix for n in numbers}
+
+
+def check_contents(site, manifest, wanted):
+    """The second and third start show that an open preserves what it has recovered."""
+    for ending in "killed", "closed", "closed":
+        expect(contents(start(site, manifest)), wanted)
+        end(site, ending)
+
+
+def contents_without(site, manifest, name):
+    """Returns what a copy of the store holds if it lacks the named file."""
+    subprocess.run(["cp", "-a", "--sparse=always", "store", "copy"], cwd=site.directory, check=True)
+    pathlib.Path(site.directory, "copy", name).unlink()
+    return contents(start(site, manifest, store="copy"))
+
+
+def write_clears(site, manifest):
+    """One database is flushed before a checkpoint, and one after it."""
+    redis = start(site, manifest)
+    fill_databases(redis, "old")
+    expect(redis.pipeline(["SELECT", 15], ["FLUSHDB"]), ["OK"] * 2)
+    end(site, "closed")
+    redis = start(site, manifest)
+    expect(redis.pipeline(["SELECT", 1], ["FLUSHDB"]), ["OK"] * 2)
+    fill_databases(redis, "new")
+
+
+def verify_clears(site, manifest):
+    assert "old-0" in contents_without(site, manifest, "CLEARS")[1], "the archive does not depend on CLEARS"
+
+
+def check_clears(site, manifest):
+    check_contents(site, manifest, {0: strings("old") | strings("new"), 1: strings("new"), 15: strings("new")})
+
+
+def write_twins(site, manifest):
+    """Adds, replaces and deletes keys, singly and in a batch, while no write block is flushed."""
+    fill_databases(start(site, manifest), "old")
+    end(site, "closed")
+    redis = start(site, manifest, "--flush", "1h")
+    fill_databases(redis, "new")
+    for database in DATABASES:
+        expect(redis.pipeline(["SELECT", database], ["DEL", "old-0"], ["SET", "old-2", "replaced"]), ["OK", 1, "OK"])
+        expect(redis.multi(["DEL", "old-1"], ["SET", "old-3", "replaced"]), [1, "OK"])
+
+
+def verify_twins(site, manifest):
+    expect(contents_without(site, manifest, "BLOCKS"), dict.fromkeys(DATABASES, strings("old")))
+
+
+def check_twins(site, manifest):
+    wanted = strings("old", range(4, BATCH)) | strings("old", (2, 3), "replaced") | strings("new")
+    check_contents(site, manifest, dict.fromkeys(DATABASES, wanted))
+
+
 # ---- memory that is full of keys ----
 
 def key_of(number):
@@ -165,15 +288,27 @@ def check_full(site, manifest):
 
 # ---- archives ----
 
+# `inspect` runs at the recording, after the server that wrote the store has ended.
+Kind = collections.namedtuple("Kind", "write check inspect", defaults=[None])
+KINDS = {
+    "redis": Kind(write_types, check_types),
+    "large": Kind(write_large, check_large),
+    "tables": Kind(write_tables, check_tables),
+    "clears": Kind(write_clears, check_clears, verify_clears),
+    "twins": Kind(write_twins, check_twins, verify_twins),
+    "full": Kind(write_full, check_full, list_found),
+}
+
+
 def record(output, kind, mode, index, ending):
     archive = output / f"{kind}-{mode}-{index}-{ending}.txz"
     print(archive.name, flush=True)
     manifest = {"options": ["--memory", "16M", "--threads", "2", "--store-mode", mode, "--index", index]}
     with new_site() as site:
-        {"full": write_full, "large": write_large, "redis": write_types}[kind](site, manifest)
+        KINDS[kind].write(site, manifest)
         end(site, ending)
-        if kind == "full":
-            list_found(site, manifest)
+        if KINDS[kind].inspect:
+            KINDS[kind].inspect(site, manifest)
         pathlib.Path(site.directory, "manifest.json").write_text(json.dumps(manifest))
         subprocess.run(["tar", "--create", "--sparse", "--owner=0", "--group=0", "--numeric-owner", "--xz",
                         "--file", archive, "manifest.json", "store"], cwd=site.directory, check=True)
@@ -181,6 +316,12 @@ def record(output, kind, mode, index, ending):
 
 def record_all(output):
     record(output, "large", "store", "hashed", "closed")
+    record(output, "tables", "store", "packed", "closed")
+    record(output, "tables", "cache", "hashed", "killed")
+    record(output, "clears", "store", "hashed", "killed")
+    record(output, "clears", "cache", "packed", "killed")
+    record(output, "twins", "store", "hashed", "killed")
+    record(output, "twins", "cache", "packed", "killed")
     record(output, "redis", "cache", "hashed", "killed")
     record(output, "redis", "store", "packed", "closed")
     record(output, "full", "cache", "hashed", "closed")
@@ -190,14 +331,14 @@ def record_all(output):
 
 
 def check_all():
-    for kind, check in ("redis", check_types), ("large", check_large), ("full", check_full):
-        archives = sorted(RELEASES.glob(f"*/{kind}-*.txz"))
+    for name, kind in KINDS.items():
+        archives = sorted(RELEASES.glob(f"*/{name}-*.txz"))
         assert archives
         for archive in archives:
             print(archive.relative_to(RELEASES), flush=True)
             with new_site() as site:
                 subprocess.run(["tar", "xf", archive, "--no-same-owner"], cwd=site.directory, check=True)
-                check(site, json.loads(pathlib.Path(site.directory, "manifest.json").read_text()))
+                kind.check(site, json.loads(pathlib.Path(site.directory, "manifest.json").read_text()))
 
 
 if __name__ == "__main__":
