@@ -25,9 +25,9 @@ extern "C" {
 
 /* Of these headers. */
 #define GOBLIN_VERSION_MAJOR  0
-#define GOBLIN_VERSION_MINOR  6
+#define GOBLIN_VERSION_MINOR  7
 #define GOBLIN_VERSION_PATCH  0
-#define GOBLIN_VERSION_STRING "0.6.0"
+#define GOBLIN_VERSION_STRING "0.7.0"
 
 /* For comparisons: #if GOBLIN_VERSION_NUMBER >= GOBLIN_MAKE_VERSION(0, 2, 0) */
 #define GOBLIN_MAKE_VERSION(major, minor, patch) ((major)*1000000 + (minor)*1000 + (patch))

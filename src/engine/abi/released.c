@@ -208,3 +208,33 @@ void goblin_hit_report(struct goblin *store, struct goblin_hit_report *report)
 {
     goblin_hit_report_sized(store, report, GB_FIRST_HIT_REPORT_SIZE);
 }
+
+/* ---- the symbols of release 0.6 -------------------------------------------------------------- */
+
+void goblin_options_init_v6(struct goblin_options *options)
+{
+    goblin_options_init_sized(options, GB_V6_OPTIONS_SIZE);
+}
+
+int goblin_options_check_v6(const struct goblin_options *options, struct goblin_error *error)
+{
+    return goblin_options_check_sized(options, error, GB_V6_OPTIONS_SIZE);
+}
+
+int goblin_open_v6(struct goblin **out, const struct goblin_options *options,
+                   struct goblin_error *error)
+{
+    return goblin_open_sized(out, options, error, GB_V6_OPTIONS_SIZE);
+}
+
+int goblin_check_v6(const struct goblin_check_options *options, struct goblin_check_result *result,
+                    struct goblin_error *error)
+{
+    return goblin_check_sized(options, result, error, GB_FIRST_CHECK_OPTIONS_SIZE,
+                              GB_V6_OPTIONS_SIZE, GB_FIRST_CHECK_RESULT_SIZE);
+}
+
+int goblin_resize_v6(const struct goblin_resize_options *options, struct goblin_error *error)
+{
+    return goblin_resize_sized(options, error, GB_V4_RESIZE_OPTIONS_SIZE, GB_V6_OPTIONS_SIZE);
+}

@@ -37,4 +37,7 @@
 #define GB_V5_STATS_SIZE         GB_SIZE_THROUGH(goblin_stats, memory_fill_permille, uint64_t)
 #define GB_FIRST_HIT_REPORT_SIZE GB_SIZE_THROUGH(goblin_hit_report, reserved, uint64_t)
 
+/* Sizes for the symbols that end in _v6. */
+#define GB_V6_OPTIONS_SIZE GB_SIZE_THROUGH(goblin_options, spare, uint64_t)
+
 #endif

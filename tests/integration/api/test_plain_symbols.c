@@ -37,6 +37,9 @@ enum {
     HIT_REPORT_BYTES = 112,
 };
 
+/* The one that had grown in release 0.6. */
+enum { V6_OPTIONS_BYTES = V4_OPTIONS_BYTES + 8 };
+
 struct stream {
     unsigned char bytes[4096];
     size_t written;
@@ -164,6 +167,29 @@ static void v5_symbols__use_exactly_the_fields_of_their_release(void **state)
     assert_false(report->has_curve);
 }
 
+static void v6_symbols__use_exactly_the_fields_of_their_release(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    struct goblin_options *options = copy_to_page_end(&fixture->options, V6_OPTIONS_BYTES);
+    options->shrink_reserve = true;
+    goblin_options_init_v6(options);
+    assert_false(options->shrink_reserve);
+
+    memcpy(options, &fixture->options, V6_OPTIONS_BYTES);
+    assert_int_equal(goblin_options_check_v6(options, NULL), GOBLIN_OK);
+    assert_int_equal(goblin_open_v6(&fixture->store, options, NULL), GOBLIN_OK);
+    gb_fixture_close(fixture);
+
+    const struct goblin_check_options check = {.store = options};
+    struct goblin_check_result found;
+    assert_int_equal(goblin_check_v6(&check, &found, NULL), GOBLIN_OK);
+
+    options->size_bytes *= 2;
+    const struct goblin_resize_options resize = {.store = options};
+    assert_int_equal(goblin_resize_v6(copy_to_page_end(&resize, V4_RESIZE_OPTIONS_BYTES), NULL),
+                     GOBLIN_OK);
+}
+
 #define ON_A_STORE(test)                                                                           \
     cmocka_unit_test_setup_teardown(test, gb_fixture_setup_sync, gb_fixture_teardown)
 
@@ -174,6 +200,7 @@ int main(void)
         ON_A_STORE(backup_and_restore__use_only_the_fields_of_their_release),
         ON_A_STORE(v4_symbols__use_exactly_the_fields_of_their_release),
         ON_A_STORE(v5_symbols__use_exactly_the_fields_of_their_release),
+        ON_A_STORE(v6_symbols__use_exactly_the_fields_of_their_release),
     };
     return cmocka_run_group_tests_name("plain_symbols", tests, NULL, NULL);
 }
