@@ -47,6 +47,21 @@ enum gb_origin_signed gb_origin_client_signed_query(struct gb_http_text query)
     return found;
 }
 
+/* A lenient origin may accept a list of credentials, or any separator after the scheme. So only the
+ * start of each element is compared. "Nego" also covers Nego2 and NegoEx. */
+bool gb_origin_client_authenticates_connection(struct gb_http_text authorization)
+{
+    struct gb_http_text element;
+    while (gb_http_text_next(&authorization, &element)) {
+        if (gb_http_text_has_prefix(element, GB_HTTP_TEXT("NTLM")) ||
+            gb_http_text_has_prefix(element, GB_HTTP_TEXT("Nego")) ||
+            gb_http_text_has_prefix(element, GB_HTTP_TEXT("Kerberos"))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Some servers also split cookies at commas or spaces, so a name is recognized after these too. */
 bool gb_origin_client_has_cookie(struct gb_http_text cookies, struct gb_http_text name)
 {

@@ -24,6 +24,10 @@ enum gb_origin_signed gb_origin_client_signed_field(struct gb_http_text name,
                                                     struct gb_http_text value);
 enum gb_origin_signed gb_origin_client_signed_query(struct gb_http_text query);
 
+/* Returns whether the value of an Authorization field has a scheme that authenticates the whole
+ * connection, such as NTLM or Negotiate (RFC 4559). */
+bool gb_origin_client_authenticates_connection(struct gb_http_text authorization);
+
 /* Returns whether the value of a Cookie field has a cookie called `name`. A trailing `*` in `name`
  * matches any suffix. */
 bool gb_origin_client_has_cookie(struct gb_http_text cookies, struct gb_http_text name);

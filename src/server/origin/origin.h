@@ -24,6 +24,7 @@
 #include "proto/cache/path_rules.h"
 #include "server/loop/loop.h"
 #include "server/origin/origin_gate.h"
+#include "server/origin/origin_login.h"
 #include "server/origin/origin_match.h"
 #include "server/s3/s3_host.h"
 
@@ -158,6 +159,7 @@ struct gb_origin_fetch_args {
     struct gb_origin_pages pages;    /* for GB_ORIGIN_ROLE_PAGES */
     uint64_t stamp;                  /* gb_origin_stamp before the lookup that missed; 0: unknown */
     struct gb_origin_ticket *ticket; /* NULL for an optional request */
+    struct gb_origin_login *login;   /* NULL: none; otherwise `unshared` and `unstored` are set */
 
     /* For a request that is only forwarded, which must also be `unshared` and `unstored`. */
     const char *method;  /* NULL: GET */

@@ -95,7 +95,8 @@ struct gb_origin_charge {
 
 /* The HTTP exchange with the origin. Owned by the home loop. */
 struct gb_origin_transfer {
-    CURL *easy; /* NULL: not started, or finished */
+    CURL *easy;                    /* NULL: not started, or finished */
+    struct gb_origin_login *login; /* whose pool `easy` uses; NULL: the loop's */
     struct curl_slist *fields;
     struct gb_origin_body body;
     struct gb_origin_attempt attempt;

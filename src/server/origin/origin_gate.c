@@ -149,11 +149,18 @@ void gb_origin_share_give(struct gb_origin_share *share, struct gb_loop *loop,
  * transfer ends, before the gate hears of that. */
 static void publish_counts(struct gb_origin_gate *gate)
 {
-    const unsigned kept = gate->running + gate->idle_max - 1;
+    const unsigned idle = gate->idle_max - (unsigned)gb_min(gate->idle_logins, gate->idle_max - 1);
+    const unsigned kept = gate->running + idle - 1;
     atomic_store_explicit(&gate->share->loops[gate->loop->number].running, gate->running,
                           memory_order_relaxed);
     (void)curl_multi_setopt(gate->multi, CURLMOPT_MAX_TOTAL_CONNECTIONS, (long)gate->connections);
     (void)curl_multi_setopt(gate->multi, CURLMOPT_MAXCONNECTS, (long)gb_max(kept, 1));
+}
+
+void gb_origin_gate_set_idle_logins(struct gb_origin_gate *gate, unsigned count)
+{
+    gate->idle_logins = count;
+    publish_counts(gate);
 }
 
 /* Returns the smallest margin of a loop's waiting tickets, or UINT_MAX if it has none. */

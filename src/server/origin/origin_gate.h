@@ -113,6 +113,7 @@ struct gb_origin_gate {
     unsigned running;     /* transfers, including those of called tickets */
     unsigned connections; /* one for each transfer, and the idle ones */
     unsigned idle_max;    /* also the number of connections that need no memory of the pool */
+    unsigned idle_logins; /* their connections count towards idle_max (origin_login.h) */
     unsigned waiting;
     enum gb_origin_shortage shortage; /* what the waiting tickets lack */
     unsigned next_lane;
@@ -140,6 +141,9 @@ int gb_origin_gate_enter(struct gb_origin_gate *gate, struct gb_origin_ticket *t
  * `route` is a copy of the ticket's from after gb_origin_gate_enter, or zero without a ticket. */
 void gb_origin_gate_leave(struct gb_origin_gate *gate, const struct gb_origin_route *route,
                           uint64_t bytes);
+
+/* Makes libcurl's common pool keep `count` fewer idle connections. */
+void gb_origin_gate_set_idle_logins(struct gb_origin_gate *gate, unsigned count);
 
 /* Gives up the ticket's place in the queue, or the price that was set aside for it. */
 void gb_origin_ticket_cancel(struct gb_origin_ticket *ticket);

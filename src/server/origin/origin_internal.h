@@ -3,6 +3,7 @@
  *
  *     origin.c            options, and the table of fills
  *     origin_loop.c       libcurl's sockets and timer on an event loop
+ *     origin_login.c      the private connections of clients that use NTLM or Negotiate
  *     origin_fill.c       the life of a fill: start, headers, body, end
  *     origin_request.c    the headers and body that are sent
  *     origin_head_price.c the memory of the headers that are received

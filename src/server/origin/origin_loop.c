@@ -476,6 +476,7 @@ int gb_origin_start(struct gb_origin *origin, struct gb_loop *loop)
     (void)uv_timer_init(&loop->uv, &home->timer);
     home->timer.data = home;
     home->refs = 1;
+    TAILQ_INIT(&home->idle_logins);
     gb_origin_gate_init(&home->gate, &origin->share, loop, home->multi, choose_terms(origin));
     gb_origin_windows_init(&home->windows, &origin->share, loop, origin->options.page_bytes);
     origin->loops[loop->number] = home;
@@ -513,6 +514,7 @@ void gb_origin_stop(struct gb_origin *origin, struct gb_loop *loop)
     while (home->spare.count > 0) {
         gb_origin_loop_destroy_handle(home->spare.handles[--home->spare.count]);
     }
+    gb_origin_login_limit_idle(home, 0);
     gb_origin_gate_fini(&home->gate);
     gb_origin_windows_fini(&home->windows);
     (void)uv_timer_stop(&home->timer);

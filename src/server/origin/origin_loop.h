@@ -19,6 +19,7 @@
 
 #include "server/origin/origin_buffers.h"
 #include "server/origin/origin_gate.h"
+#include "server/origin/origin_login.h"
 #include "server/origin/origin_window.h"
 
 #define GB_ORIGIN_SPARE_HANDLES 32u
@@ -65,6 +66,7 @@ struct gb_origin_loop {
     struct gb_origin_sockets sockets;
     struct gb_origin_buffers buffers;
     struct gb_origin_spare_handles spare;
+    struct gb_origin_logins idle_logins;
     struct gb_origin_gate gate;
     struct gb_origin_windows windows; /* for whole pages */
     /* The list of unfinished fills whose home is this loop. */

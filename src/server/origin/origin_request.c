@@ -428,6 +428,26 @@ uint64_t gb_origin_request_price(const struct gb_origin_fetch_args *args)
     return 2 * (uint64_t)RECEIVE_BYTES + 4 * head + (args->has_body ? BODY_MIN + UPLOAD_BYTES : 0);
 }
 
+/* Lets the request use a connection of the loop, that of its login, or one that serves only it. */
+static int choose_connection(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args)
+{
+    /* Behind a load balancer, another connection may reach another replica. */
+    const bool is_repair = args->purpose == GB_ORIGIN_FOR_REPAIR;
+    const long is_alone = is_repair || (UNSAFE_NEEDS_NEW_CONNECTION && args->unsafe);
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FRESH_CONNECT, is_alone);
+    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FORBID_REUSE, is_alone);
+    if (args->login == NULL) {
+        return GOBLIN_OK;
+    }
+    GB_ASSERT(args->unshared && args->unstored);
+    fill->transfer.attempt.reusable = false;
+    const int rc = gb_origin_login_begin_transfer(args->login, fill->home, fill->transfer.easy);
+    if (rc >= 0) {
+        fill->transfer.login = args->login;
+    }
+    return rc;
+}
+
 int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args)
 {
     fill->transfer.easy = acquire_handle(fill);
@@ -442,11 +462,6 @@ int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origi
     fill->transfer.attempt.no_retry = args->unsafe;
     fill->transfer.attempt.socket = CURL_SOCKET_BAD;
     fill->transfer.attempt.reusable = args->method == NULL && args->role != GB_ORIGIN_ROLE_HEAD;
-    /* Behind a load balancer, another connection may reach another replica. */
-    const bool is_repair = args->purpose == GB_ORIGIN_FOR_REPAIR;
-    const long is_alone = is_repair || (UNSAFE_NEEDS_NEW_CONNECTION && args->unsafe);
-    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FRESH_CONNECT, is_alone);
-    (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FORBID_REUSE, is_alone);
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_HTTPHEADER, fill->transfer.fields);
     const unsigned running = fill->home->gate.running;
     size_t receive_bytes = LARGE_RECEIVE_BYTES / (running <= LARGE_RECEIVERS ? 1 : 2);
@@ -464,7 +479,7 @@ int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origi
                                                         args->method) != CURLE_OK) {
         return -ENOMEM;
     }
-    return GOBLIN_OK;
+    return choose_connection(fill, args);
 }
 
 void gb_origin_request_close(struct gb_origin_fill *fill)
@@ -473,6 +488,10 @@ void gb_origin_request_close(struct gb_origin_fill *fill)
     struct gb_origin_handle *handle = gb_origin_loop_handle(fill->transfer.easy);
     GB_DEV_ASSERT(handle->fill == fill);
     (void)curl_multi_remove_handle(fill->home->multi, handle->easy);
+    if (fill->transfer.login != NULL) {
+        gb_origin_login_end_transfer(fill->transfer.login, handle->easy);
+        fill->transfer.login = NULL;
+    }
     /* Reuse the handle only after a plain GET that completed. */
     if (fill->transfer.attempt.reusable && fill->window.flow == GB_ORIGIN_FLOW_COMPLETE &&
         spare->count < gb_min(GB_ORIGIN_SPARE_HANDLES, fill->home->gate.idle_max)) {

@@ -165,6 +165,7 @@ struct gb_http_conn {
     struct gb_http *http;
     struct gb_conn *socket;
     const struct gb_listener *listener;
+    struct gb_origin_login *login; /* owned; NULL until the client sends NTLM or Negotiate */
     struct gb_http_session session;
     struct gb_http_request request;
 };

@@ -44,6 +44,27 @@ static void inspect_header(const struct gb_http_conn *conn, struct gb_http_text 
     }
 }
 
+/* Creates the connection's login if the request begins one. The origin takes each later request for
+ * that user's, even without Authorization, so all of them get the rules of the first.
+ * Errors: -ENOMEM. */
+static int apply_login(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    if (conn->login == NULL && origin->client.authorized &&
+        gb_origin_client_authenticates_connection(conn->request.fields.authorization)) {
+        conn->login = gb_origin_login_create();
+        if (conn->login == NULL) {
+            return -ENOMEM;
+        }
+    }
+    if (conn->login != NULL) {
+        origin->client.authorized = true;
+        origin->client.signed_parts = GB_ORIGIN_SIGNED_ABSENCE;
+        gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSTORED);
+    }
+    return GOBLIN_OK;
+}
+
 /* Returns whether the request has a range or a condition. */
 static bool has_range_or_condition(const struct gb_http_conn *conn)
 {
@@ -141,7 +162,7 @@ int gb_http_origin_create(struct gb_http_conn *conn)
     } else if (origin->client.authorized) {
         origin->use = GB_HTTP_CACHE_UNSHARED;
     }
-    return GOBLIN_OK;
+    return request->s3 == NULL ? apply_login(conn) : GOBLIN_OK;
 }
 
 /* Returns the path and query to request from the origin, for the caller to free, or NULL without
@@ -265,6 +286,10 @@ int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args 
     args->path = origin->path;
     args->lines = args->lines.at != NULL ? args->lines : origin->headers.lines;
     args->extra = origin->headers.extra;
+    if (conn->login != NULL && conn->request.s3 == NULL) {
+        args->login = conn->login;
+        args->unshared = args->unstored = true;
+    }
     rc = conn->request.s3 != NULL ? gb_http_s3_sign(conn, args) : GOBLIN_OK;
     rc = rc < 0 ? rc : gb_origin_follow(conn->http->origin, conn->http->loop, args, out);
     if (rc >= 0) {

@@ -384,6 +384,7 @@ static void on_free(struct gb_conn *socket)
 {
     struct gb_http_conn *conn = gb_conn_state(socket);
     free_partial_head(conn);
+    gb_origin_login_release(conn->login);
     gb_http_release(conn->http);
 }
 

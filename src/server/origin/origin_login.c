@@ -1,0 +1,135 @@
+/* Keeps the origin connections of logged-in clients apart: see origin_login.h. */
+#include "server/origin/origin_login.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "server/origin/origin_loop.h"
+
+struct gb_origin_login {
+    TAILQ_ENTRY(gb_origin_login) link;
+    struct gb_origin_loop *home; /* valid while there is a pool */
+    CURLSH *pool;                /* NULL: the login has no connection */
+    long connects;               /* how many connections the pool has opened */
+    unsigned transfers;          /* a client's request may begin before the previous one ends */
+    bool is_released;
+};
+
+struct gb_origin_login *gb_origin_login_create(void)
+{
+    return calloc(1, sizeof(struct gb_origin_login));
+}
+
+static bool is_idle(const struct gb_origin_login *login)
+{
+    return login->pool != NULL && login->transfers == 0;
+}
+
+static void enter_idle_list(struct gb_origin_login *login)
+{
+    struct gb_origin_loop *home = login->home;
+    TAILQ_INSERT_TAIL(&home->idle_logins, login, link);
+    gb_origin_gate_set_idle_logins(&home->gate, home->gate.idle_logins + 1);
+}
+
+static void leave_idle_list(struct gb_origin_login *login)
+{
+    struct gb_origin_loop *home = login->home;
+    TAILQ_REMOVE(&home->idle_logins, login, link);
+    gb_origin_gate_set_idle_logins(&home->gate, home->gate.idle_logins - 1);
+}
+
+static int open_pool(struct gb_origin_login *login)
+{
+    CURLSH *pool = curl_share_init();
+    if (pool == NULL) {
+        return -ENOMEM;
+    }
+    if (curl_share_setopt(pool, CURLSHOPT_SHARE, CURL_LOCK_DATA_CONNECT) != CURLSHE_OK) {
+        (void)curl_share_cleanup(pool);
+        return -ENOMEM;
+    }
+    login->pool = pool;
+    login->connects = 0;
+    return GOBLIN_OK;
+}
+
+static void close_pool(struct gb_origin_login *login)
+{
+    GB_ASSERT(login->transfers == 0);
+    (void)curl_share_cleanup(login->pool);
+    login->pool = NULL;
+}
+
+void gb_origin_login_release(struct gb_origin_login *login)
+{
+    if (login == NULL) {
+        return;
+    }
+    if (login->transfers > 0) {
+        login->is_released = true;
+        return;
+    }
+    if (is_idle(login)) {
+        leave_idle_list(login);
+        close_pool(login);
+    }
+    free(login);
+}
+
+int gb_origin_login_begin_transfer(struct gb_origin_login *login, struct gb_origin_loop *home,
+                                   CURL *easy)
+{
+    GB_ASSERT(!login->is_released);
+    if (is_idle(login)) {
+        leave_idle_list(login);
+    }
+    if (login->pool == NULL) {
+        const int rc = open_pool(login);
+        if (rc < 0) {
+            return rc;
+        }
+    }
+    login->home = home;
+    login->transfers++;
+    if (curl_easy_setopt(easy, CURLOPT_SHARE, login->pool) != CURLE_OK) {
+        gb_origin_login_end_transfer(login, easy);
+        return -ENOMEM;
+    }
+    return GOBLIN_OK;
+}
+
+void gb_origin_login_end_transfer(struct gb_origin_login *login, CURL *easy)
+{
+    long connects = 0;
+    long redirects = 0;
+    GB_ASSERT(login->transfers > 0);
+    (void)curl_easy_getinfo(easy, CURLINFO_NUM_CONNECTS, &connects);
+    (void)curl_easy_getinfo(easy, CURLINFO_REDIRECT_COUNT, &redirects);
+    (void)curl_easy_setopt(easy, CURLOPT_SHARE, NULL);
+    login->connects += connects;
+    login->transfers--;
+    if (login->transfers > 0) {
+        return;
+    }
+    if (login->is_released) {
+        close_pool(login);
+        free(login);
+    } else if (redirects > 0 && login->connects > 1) {
+        /* The pool may have connections to several hosts, but an idle login counts as one. */
+        close_pool(login);
+    } else {
+        enter_idle_list(login);
+        gb_origin_login_limit_idle(login->home, login->home->gate.idle_max);
+    }
+}
+
+void gb_origin_login_limit_idle(struct gb_origin_loop *home, unsigned count_max)
+{
+    while (home->gate.idle_logins > count_max) {
+        struct gb_origin_login *login = TAILQ_FIRST(&home->idle_logins);
+        leave_idle_list(login);
+        close_pool(login);
+    }
+}
