@@ -110,6 +110,9 @@ void gb_node_update_role(struct gb_node *node)
     if (term != 0) {
         update_peers(node);
     }
+    if (node->leader != 0) {
+        node->counts.last_leader = node->leader;
+    }
     if (node->view->leader != node->leader) {
         node->view->leader_format = gb_contacts_format(node, node->leader);
         gb_apply_publish_quota(node);

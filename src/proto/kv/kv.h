@@ -252,7 +252,8 @@ enum gb_kv_role { GB_KV_FOLLOWER, GB_KV_CANDIDATE, GB_KV_LEADER };
 struct gb_kv_status {
     uint64_t cluster_id;
     uint64_t id;
-    uint64_t leader; /* the leader's id; 0: unknown */
+    uint64_t leader;      /* the leader's id; 0: unknown */
+    uint64_t last_leader; /* the latest one that the node has known since its start; 0: none */
     enum gb_kv_role role;
     bool ready;
     struct gb_kv_wait wait;

@@ -198,6 +198,9 @@ static bool route(struct gb_redis_call *call, bool is_queued)
     const bool is_exec = call->command->run == run_exec && multi->state == GB_REDIS_MULTI_OPEN;
     struct gb_redis_needs needs = is_exec ? multi->needs : (struct gb_redis_needs){0};
     gb_redis_route_add(&needs, call);
+    if ((call->command->flags & (GB_REDIS_READS | GB_REDIS_WRITES | GB_REDIS_COUNTED_KEYS)) != 0) {
+        call->client->uses_keys = true;
+    }
     if (!gb_redis_route_admit(call, needs)) {
         gb_redis_multi_note_failure(call->client, call->command);
         return false;

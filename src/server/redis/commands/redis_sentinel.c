@@ -5,6 +5,8 @@
 #include "server/redis/commands/commands.h"
 #include "server/redis/core/redis_route.h"
 
+#define NO_SUCH_MASTER "ERR No such master with that name"
+
 enum role { MASTER, REPLICA, SENTINEL };
 
 static void reply_field(struct gb_redis_call *call, const char *name, const char *text)
@@ -19,11 +21,11 @@ static void reply_count(struct gb_redis_call *call, const char *name, uint64_t n
     gb_reply_digits(call, (int64_t)number);
 }
 
-static void describe(struct gb_redis_call *call, const struct gb_redis_members *members, unsigned i,
-                     enum role role)
+static void describe(struct gb_redis_call *call, const struct gb_redis_members *members,
+                     const struct gb_redis_server *server, enum role role)
 {
     static const char *const flags[] = {"master", "slave", "sentinel"};
-    const struct gb_redis_server *server = &members->list[i];
+    const bool is_presumed = role == MASTER && !members->has_leader;
     char id[GB_REDIS_ID_BYTES];
     char address[GB_SLOTS_ADDRESS_MAX + 16];
     (void)snprintf(address, sizeof(address), "%s:%u", server->host, server->port);
@@ -34,11 +36,11 @@ static void describe(struct gb_redis_call *call, const struct gb_redis_members *
     reply_field(call, "ip", server->host);
     reply_count(call, "port", server->port);
     reply_field(call, "runid", id);
-    reply_field(call, "flags", flags[role]);
+    reply_field(call, "flags", is_presumed ? "master,s_down" : flags[role]);
     if (role == MASTER) {
         reply_field(call, "role-reported", flags[role]);
         reply_count(call, "config-epoch", members->term);
-        reply_count(call, "num-slaves", members->count - 1);
+        reply_count(call, "num-slaves", is_presumed ? members->count : members->count - 1);
         reply_count(call, "num-other-sentinels", members->count - (members->own != 0));
         reply_count(call, "quorum", members->voters / 2 + 1);
     } else if (role == REPLICA) {
@@ -50,49 +52,70 @@ static void describe(struct gb_redis_call *call, const struct gb_redis_members *
     }
 }
 
-/* Returns false if the command names another master. */
-static bool begin(struct gb_redis_call *call, struct gb_redis_members *members)
+static bool names_other_master(const struct gb_redis_call *call)
 {
     const char *name = call->redis->options.name;
-    call->client->purpose = GB_REDIS_FOR_SENTINEL;
-    gb_redis_find_members(call, members);
-    return call->argc < 3 || (call->argv[2].len == strlen(name) &&
-                              memcmp(call->argv[2].data, name, strlen(name)) == 0);
+    return call->argc >= 3 && (call->argv[2].len != strlen(name) ||
+                               memcmp(call->argv[2].data, name, strlen(name)) != 0);
 }
 
-static bool refuse_name(struct gb_redis_call *call)
+/*
+ * Lists the members, and returns the one to name as the master, or NULL.
+ *
+ * A node without a leader names the presumed one, but only for a connection's first question. Some
+ * clients ask only one Sentinel, on a new connection each time, and fail without an address. Those
+ * that keep their connection turn to another Sentinel instead, which may know better.
+ */
+static const struct gb_redis_server *find_master(struct gb_redis_call *call,
+                                                 struct gb_redis_members *members)
 {
-    return gb_reply_error(call, "ERR No such master with that name");
+    const bool is_first_question = !call->client->uses_sentinel;
+    call->client->uses_sentinel = true;
+    gb_redis_find_members(call, members);
+    if (members->has_leader) {
+        return &members->list[0];
+    }
+    if (is_first_question && members->presumed.port != 0) {
+        return &members->presumed;
+    }
+    return NULL;
 }
 
 static void run_address(struct gb_redis_call *call)
 {
     struct gb_redis_members members;
-    if (!begin(call, &members) || !members.has_leader) {
+    const struct gb_redis_server *master = find_master(call, &members);
+    if (master == NULL || names_other_master(call)) {
         gb_reply_null_array(call);
         return;
     }
     gb_reply_array(call, 2);
-    gb_reply_text(call, members.list[0].host);
-    gb_reply_digits(call, members.list[0].port);
+    gb_reply_text(call, master->host);
+    gb_reply_digits(call, master->port);
 }
 
 static void run_masters(struct gb_redis_call *call)
 {
     struct gb_redis_members members;
-    begin(call, &members);
-    gb_reply_array(call, members.has_leader);
-    if (members.has_leader) {
-        describe(call, &members, 0, MASTER);
+    const struct gb_redis_server *master = find_master(call, &members);
+    if (master == NULL) {
+        gb_reply_array(call, 0);
+        return;
     }
+    gb_reply_array(call, 1);
+    describe(call, &members, master, MASTER);
 }
 
 static void run_master(struct gb_redis_call *call)
 {
     struct gb_redis_members members;
-    if ((begin(call, &members) || refuse_name(call)) &&
-        (members.has_leader || gb_reply_error(call, GB_REDIS_CLUSTER_DOWN))) {
-        describe(call, &members, 0, MASTER);
+    const struct gb_redis_server *master = find_master(call, &members);
+    if (names_other_master(call)) {
+        gb_reply_error(call, NO_SUCH_MASTER);
+    } else if (master == NULL) {
+        gb_reply_error(call, GB_REDIS_CLUSTER_DOWN);
+    } else {
+        describe(call, &members, master, MASTER);
     }
 }
 
@@ -100,14 +123,17 @@ static void run_others(struct gb_redis_call *call)
 {
     const enum role role = (enum role)call->command->variant;
     struct gb_redis_members members;
-    if (!begin(call, &members) && !refuse_name(call)) {
+    call->client->uses_sentinel = true;
+    if (names_other_master(call)) {
+        gb_reply_error(call, NO_SUCH_MASTER);
         return;
     }
+    gb_redis_find_members(call, &members);
     const unsigned left_out = role == REPLICA ? members.has_leader : members.own;
-    gb_reply_array(call, members.count - (left_out != 0));
+    gb_reply_array(call, left_out != 0 ? members.count - 1 : members.count);
     for (unsigned i = 0; i < members.count; i++) {
         if (i + 1 != left_out) {
-            describe(call, &members, i, role);
+            describe(call, &members, &members.list[i], role);
         }
     }
 }

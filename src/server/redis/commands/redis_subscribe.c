@@ -107,7 +107,7 @@ static bool begin(struct gb_redis_call *call)
             gb_txn_fail(call->txn, -ENOMEM);
         }
     }
-    call->client->purpose = GB_REDIS_FOR_SENTINEL;
+    call->client->uses_sentinel = true;
     return gb_txn_is_running(call->txn) && peer->subscriptions != NULL;
 }
 

@@ -72,6 +72,7 @@ struct gb_redis {
     uint8_t command_slots[512]; /* a hash table of their positions plus one */
     bool is_packed;             /* the store has the packed index */
     _Atomic uint64_t last_client_id;
+    _Atomic uint32_t dismissals; /* of misdirected clients (session/redis_leader.c); relaxed */
     char address[GB_SLOTS_ADDRESS_MAX];               /* as in struct gb_kv_member_status */
     const char *addresses[GB_LOOP_LISTENERS_MAX + 2]; /* that the map may have for this server */
     struct gb_slot_manager *slot_manager;             /* NULL: no map */
@@ -97,9 +98,12 @@ struct gb_redis_leader {
     struct gb_deadline timer;
     struct gb_redis_server current;
     struct gb_redis_server former;
+    uint64_t term; /* of `current` */
     bool is_own;
+    uint32_t dismissals; /* the value of gb_redis.dismissals that has been acted on */
+    int64_t dismiss_ms;  /* when the next misdirected client is due; INT64_MAX: none is */
     struct gb_redis_changes {
-        uint32_t switches;
+        uint32_t announcements;
         uint32_t losses; /* of this node's leadership */
     } changes;
 };
@@ -137,7 +141,8 @@ struct gb_redis_needs {
 /* The state of a connection that commands change. */
 struct gb_redis_client {
     enum { GB_REDIS_ANONYMOUS, GB_REDIS_LOGGED_IN, GB_REDIS_LEAVING } access;
-    enum { GB_REDIS_FOR_DATA, GB_REDIS_FOR_SENTINEL } purpose;
+    bool uses_sentinel; /* it has sent SENTINEL or a subscription */
+    bool uses_keys;     /* it has sent a node a command that reads or writes */
     enum { GB_REDIS_READS_LEADER, GB_REDIS_READS_ANYWHERE } reads; /* in Redis Cluster */
     uint8_t database;
     uint8_t protocol; /* 2 or 3 */
@@ -167,6 +172,7 @@ struct gb_redis_peer {
     struct gb_stream *upload; /* has the current command's value instead of `input`; or NULL */
     struct gb_origin_cutoff cutoff; /* of the current command */
     unsigned slot;                  /* of that command, for a redirect; GB_SLOTS: none */
+    bool is_misdirected; /* a command was refused because this node is no working leader */
     struct gb_redis_subscriptions *subscriptions; /* NULL before the first */
 };
 

@@ -87,6 +87,30 @@ static struct gb_redis_server find_elsewhere(const struct gb_kv_status *status, 
     return 2 * unreachable >= voters ? chosen : (struct gb_redis_server){.port = 0};
 }
 
+/* Returns the last leader. If that was this node, any other voter may have succeeded it, so one is
+ * chosen at random. A client that is sent to a follower is disconnected there, and asks again. */
+static struct gb_redis_server presume_leader(const struct gb_kv_status *status)
+{
+    struct gb_redis_server chosen = {.port = 0};
+    unsigned candidates = 0;
+    for (unsigned i = 0; i < status->members.count; i++) {
+        const uint64_t id = status->members.list[i].id;
+        if (id == status->id) {
+            continue;
+        }
+        if (id == status->last_leader) {
+            return server_of(status, i);
+        }
+        if (status->last_leader == status->id && status->members.list[i].voter) {
+            candidates++;
+            if (gb_rng_mix(gb_clock_ns() + i) % candidates == 0) {
+                chosen = server_of(status, i);
+            }
+        }
+    }
+    return chosen;
+}
+
 void gb_redis_list_members(const struct gb_loop *loop, struct gb_redis_members *out)
 {
     struct gb_kv_status status;
@@ -99,7 +123,10 @@ void gb_redis_list_members(const struct gb_loop *loop, struct gb_redis_members *
         }
     }
     out->has_leader = out->count > 0;
-    out->elsewhere = out->has_leader ? out->elsewhere : find_elsewhere(&status, out->voters);
+    if (!out->has_leader) {
+        out->elsewhere = find_elsewhere(&status, out->voters);
+        out->presumed = presume_leader(&status);
+    }
     for (unsigned i = 0; i < status.members.count; i++) {
         const enum gb_kv_health health = status.member_status[i].health;
         if (status.members.list[i].id != status.leader &&
@@ -121,6 +148,7 @@ void gb_redis_find_members(const struct gb_redis_call *call, struct gb_redis_mem
         out->list[i].port = gb_redis_port_for(call->peer, &out->list[i]);
     }
     out->elsewhere.port = gb_redis_port_for(call->peer, &out->elsewhere);
+    out->presumed.port = gb_redis_port_for(call->peer, &out->presumed);
 }
 
 /* ---- commands ------------------------------------------------------------------------------- */
@@ -215,6 +243,7 @@ bool gb_redis_route_admit(struct gb_redis_call *call, struct gb_redis_needs need
                                      : slot == GB_SLOTS || owns_slot(call, slot)) {
         return gb_txn_is_running(call->txn);
     }
+    call->peer->is_misdirected = true;
     char text[GB_REPLY_ERROR_MAX];
     return gb_reply_error(call, "%s", gb_redis_route_redirect(call->redis, call->peer, text));
 }

@@ -32,6 +32,8 @@ struct gb_redis_members {
     bool has_leader;
     /* A member that may know a leader, if this node reaches no majority; otherwise port 0. */
     struct gb_redis_server elsewhere;
+    /* The likeliest leader, if this node has lost the one that it knew; otherwise port 0. */
+    struct gb_redis_server presumed;
     unsigned voters;
     uint64_t term;
     uint64_t applied_index;

@@ -1,40 +1,110 @@
 /*
- * Notifies the clients of a node that speaks Sentinel of a new leader.
+ * Leads the clients of a node that speaks Sentinel to the leader.
  *
- * Subscribers get Sentinel's events. Other clients ask for the leader only when they connect, so a
- * former leader closes their connections, each after the reply to its current command.
+ * Problem: Clients keep an address until something makes them ask again. Some wait for their data
+ * connection to close (Lettuce), and others for the event +switch-master (Jedis). Neither kind
+ * reacts to READONLY. A client can also have an outdated address without any change at this node,
+ * for example from a Sentinel that is cut off, or that has not noticed this node's restart.
+ *
+ * Method: Each loop polls the cluster's state.
+ *
+ * - The leader of each new term is announced to the subscribers, also the first after a start.
+ * - A node that loses the leadership closes all connections except those used only for Sentinel.
+ * - A client whose command is refused because this node is no working leader is *misdirected*. It
+ *   is *dismissed*, that is disconnected, after a short time in which it can finish its pipeline or
+ *   MULTI. The leader is then announced again, in case the client would return to this address.
+ *
+ * Invariant: A connection is closed only between two commands, so what got no reply has not run.
  */
 #include <stdio.h>
 
 #include "server/redis/commands/commands.h"
 #include "server/redis/session/redis_session.h"
 
-#define PERIOD_MS 50
+#define PERIOD_MS  50
+#define DISMISS_MS 250
+
+static bool is_same_server(const struct gb_redis_server *a, const struct gb_redis_server *b)
+{
+    return a->port == b->port && strcmp(a->host, b->host) == 0;
+}
+
+static void send_events(struct gb_redis_session *session)
+{
+    const struct gb_redis_leader *leader = &session->redis_loop->leader;
+    const char *name = session->redis_loop->redis->options.name;
+    const unsigned former_port = gb_redis_port_for(&session->peer, &leader->former);
+    const unsigned port = gb_redis_port_for(&session->peer, &leader->current);
+    char text[3 * GB_SLOTS_ADDRESS_MAX + 32];
+    if (!is_same_server(&leader->former, &leader->current)) {
+        (void)snprintf(text, sizeof(text), "master %.127s %s %u", name, leader->former.host,
+                       former_port);
+        gb_redis_send_event(&session->peer, &session->client, "+sdown", text);
+    }
+    (void)snprintf(text, sizeof(text), "%.127s %s %u %s %u", name, leader->former.host, former_port,
+                   leader->current.host, port);
+    gb_redis_send_event(&session->peer, &session->client, "+switch-master", text);
+}
+
+/* A client may ask for the master first, and subscribe afterwards. An announcement between the two
+ * is kept for it. */
+static void pass_announcement(struct gb_redis_session *session)
+{
+    const uint32_t announcements = session->redis_loop->leader.changes.announcements;
+    if (session->seen.announcements == announcements) {
+        return;
+    }
+    const bool is_subscribed = gb_redis_count_subscriptions(&session->peer) > 0;
+    if (!is_subscribed && session->client.uses_sentinel) {
+        return;
+    }
+    session->seen.announcements = announcements;
+    if (is_subscribed && gb_conn_full(session->peer.conn)) {
+        gb_conn_finish(session->peer.conn); /* it will ask again when it reconnects */
+    } else if (is_subscribed) {
+        send_events(session);
+    }
+}
+
+static void disconnect(struct gb_redis_session *session)
+{
+    /* In this stage, further input does not reset the connection before its replies are sent. */
+    gb_conn_set_stage(session->peer.conn, GB_CONN_RECEIVING);
+    gb_conn_finish(session->peer.conn);
+}
+
+/* Disconnects a misdirected client if that is due, and otherwise schedules that. */
+static void dismiss_when_due(struct gb_redis_session *session)
+{
+    struct gb_redis_leader *leader = &session->redis_loop->leader;
+    if (session->dismiss_ms == 0) {
+        session->dismiss_ms = leader->loop->now_ms + DISMISS_MS;
+    }
+    if (leader->loop->now_ms < session->dismiss_ms) {
+        if (session->dismiss_ms < leader->dismiss_ms) {
+            leader->dismiss_ms = session->dismiss_ms;
+        }
+        return;
+    }
+    session->peer.is_misdirected = false;
+    session->dismiss_ms = 0;
+    if (!leader->is_own) {
+        atomic_fetch_add_explicit(&session->redis_loop->redis->dismissals, 1, memory_order_relaxed);
+        disconnect(session);
+    }
+}
 
 void gb_redis_leader_notify(struct gb_redis_session *session)
 {
     const struct gb_redis_leader *leader = &session->redis_loop->leader;
-    const struct gb_redis_changes seen = session->seen;
-    struct gb_conn *conn = session->peer.conn;
-    session->seen = leader->changes;
-    if (seen.switches != leader->changes.switches && gb_conn_full(conn) &&
-        gb_redis_count_subscriptions(&session->peer) > 0) {
-        gb_conn_finish(conn); /* it will ask again when it reconnects */
-    } else if (seen.switches != leader->changes.switches) {
-        const char *name = session->redis_loop->redis->options.name;
-        const unsigned former_port = gb_redis_port_for(&session->peer, &leader->former);
-        const unsigned port = gb_redis_port_for(&session->peer, &leader->current);
-        char text[3 * GB_SLOTS_ADDRESS_MAX + 32];
-        (void)snprintf(text, sizeof(text), "master %.127s %s %u", name, leader->former.host,
-                       former_port);
-        gb_redis_send_event(&session->peer, &session->client, "+sdown", text);
-        (void)snprintf(text, sizeof(text), "%.127s %s %u %s %u", name, leader->former.host,
-                       former_port, leader->current.host, port);
-        gb_redis_send_event(&session->peer, &session->client, "+switch-master", text);
-    }
-    if (seen.losses != leader->changes.losses && session->client.purpose == GB_REDIS_FOR_DATA) {
-        gb_conn_set_stage(conn, GB_CONN_RECEIVING); /* so that further input resets no reply */
-        gb_conn_finish(conn);
+    const bool has_lost = session->seen.losses != leader->changes.losses;
+    session->seen.losses = leader->changes.losses;
+    pass_announcement(session);
+    if (has_lost && (session->client.uses_keys || !session->client.uses_sentinel)) {
+        session->peer.is_misdirected = false;
+        disconnect(session);
+    } else if (session->peer.is_misdirected) {
+        dismiss_when_due(session);
     }
 }
 
@@ -52,24 +122,39 @@ static void notify_idle_clients(struct gb_loop *loop)
     }
 }
 
+/* Decides whether there is a leader to announce. */
+static void follow_leader(struct gb_redis_leader *leader, const struct gb_redis *redis)
+{
+    struct gb_redis_members members;
+    gb_redis_list_members(leader->loop, &members);
+    const struct gb_redis_server *current = &members.list[0];
+    const uint32_t dismissals = atomic_load_explicit(&redis->dismissals, memory_order_relaxed);
+    if (!members.has_leader || (members.term == leader->term && dismissals == leader->dismissals &&
+                                is_same_server(current, &leader->current))) {
+        return;
+    }
+    leader->former = leader->current.port != 0 ? leader->current : *current;
+    leader->current = *current;
+    leader->term = members.term;
+    leader->dismissals = dismissals;
+    leader->changes.announcements++;
+}
+
 static void check_leader(struct gb_deadline *timer)
 {
-    struct gb_redis_leader *leader = GB_CONTAINER_OF(timer, struct gb_redis_leader, timer);
+    struct gb_redis_loop *redis_loop = GB_CONTAINER_OF(timer, struct gb_redis_loop, leader.timer);
+    struct gb_redis_leader *leader = &redis_loop->leader;
     struct gb_loop *loop = leader->loop;
     const struct gb_redis_changes before = leader->changes;
-    struct gb_redis_members members;
-    gb_redis_list_members(loop, &members);
-    const struct gb_redis_server *current = &members.list[0];
-    if (members.has_leader && (current->port != leader->current.port ||
-                               strcmp(current->host, leader->current.host) != 0)) {
-        leader->former = leader->current.port != 0 ? leader->current : *current;
-        leader->changes.switches += leader->current.port != 0;
-        leader->current = *current;
-    }
+    follow_leader(leader, redis_loop->redis);
     const bool leads = loop->backend->ops->replicated->replica(loop->backend).leads;
-    leader->changes.losses += leader->is_own && !leads;
+    if (leader->is_own && !leads) {
+        leader->changes.losses++;
+    }
     leader->is_own = leads;
-    if (memcmp(&before, &leader->changes, sizeof(before)) != 0) {
+    if (memcmp(&before, &leader->changes, sizeof(before)) != 0 ||
+        loop->now_ms >= leader->dismiss_ms) {
+        leader->dismiss_ms = INT64_MAX; /* the clients that are not yet due set it again */
         notify_idle_clients(loop);
     }
     gb_loop_arm(loop, timer, loop->now_ms + PERIOD_MS);
@@ -77,6 +162,7 @@ static void check_leader(struct gb_deadline *timer)
 
 void gb_redis_leader_watch(struct gb_redis_leader *leader, struct gb_loop *loop)
 {
-    *leader = (struct gb_redis_leader){.loop = loop, .timer.fire = check_leader};
+    *leader =
+        (struct gb_redis_leader){.loop = loop, .timer.fire = check_leader, .dismiss_ms = INT64_MAX};
     gb_loop_arm(loop, &leader->timer, 0);
 }

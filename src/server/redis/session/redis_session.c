@@ -102,6 +102,9 @@ static void reply_failure(struct gb_redis_session *session, size_t joined)
         session->repeats.offset = gb_reply_format_header(header, '*', (int64_t)queued);
         (void)gb_spoolbuf_try_append(&session->reply.text, header, session->repeats.offset);
     }
+    if (txn->error == GB_KV_ENOTLEADER || txn->error == GB_KV_EUNAVAILABLE) {
+        session->peer.is_misdirected = true;
+    }
     session->record.outcome = GB_REDIS_REFUSED;
     if (!gb_spoolbuf_try_append(&session->reply.text, text, (size_t)len)) {
         gb_conn_abort(session->peer.conn, GB_CONN_END_session);

@@ -83,6 +83,7 @@ struct gb_redis_session {
     struct gb_redis_joined joined;
     struct gb_redis_hold hold;
     struct gb_redis_changes seen; /* of the leader */
+    int64_t dismiss_ms; /* when a misdirected client is disconnected; 0: not yet decided */
     struct gb_redis_record record;
     char logged_key[GB_REDIS_LOGGED_KEY_BYTES];
 };

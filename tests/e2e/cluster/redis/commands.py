@@ -36,7 +36,7 @@ def test_followers_read_but_write_nothing(leader, follower):
     expect(reader('EVAL', "return redis.call('get', 'a')", 0), b'199')
     for command in (['SET', 'a', 1], ['SET', 'a', bytes(5 * MIB)], ['DEL', 'a'], ['FLUSHALL'],
                     ['EVAL', "redis.pcall('del', 'a') return 1", 0]):
-        expect_error(reader(*command), 'READONLY')
+        expect_error(connect(follower)(*command), 'READONLY')
     replies = reader.pipeline(['MULTI'], ['GET', 'a'], ['INCR', 'a'], ['EXEC'])
     expect_error(replies[2], 'READONLY')
     expect_error(replies[3], 'EXECABORT')

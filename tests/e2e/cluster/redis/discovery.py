@@ -1,0 +1,191 @@
+"""Clients that look for the master as the common libraries do, and that must all reach the leader.
+
+    Lettuce      asks the first Sentinel on a new connection, and again only when its data connection closes
+    Jedis        asks each Sentinel once, subscribes there, and uses the last address that it was told
+    Redisson     polls on connections that stay open, as go-redis does for each new data connection
+"""
+import contextlib
+import select
+import signal
+import sys
+
+from network import Network
+from nodes import Node, Program, free_ports, make_leader, settle, until
+from resp import Client, expect, expect_error
+
+QUESTION = 'SENTINEL', 'GET-MASTER-ADDR-BY-NAME', 'mymaster'
+
+
+def port_of(node):
+    return node.ports['redis']
+
+
+def connect(node):
+    return until(f'a connection to node {node.id}', lambda: Client(port_of(node)))
+
+
+def ask(client):
+    address = client(*QUESTION)
+    return address and int(address[1])
+
+
+def others(nodes, node):
+    return [other for other in nodes if other is not node]
+
+
+def has_input(client):
+    return select.select([client.socket], [], [], 0)[0]
+
+
+def await_close(client):
+    until('the connection to close', lambda: has_input(client))
+    with contextlib.suppress(ConnectionError):
+        expect(client.input.read(1), b'')
+
+
+def subscribe(client):
+    """The reader is unbuffered afterwards, so that has_input sees each event."""
+    client.input = client.socket.makefile('rb', buffering=0)
+    expect(client('SUBSCRIBE', '+switch-master'), [b'subscribe', b'+switch-master', 1])
+    return client
+
+
+def await_announcement(subscriber, nodes):
+    def is_leader_announced():
+        return has_input(subscriber) and int(subscriber.read()[2].split()[4]) == port_of(settle(nodes))
+    until('an event that names the leader', is_leader_announced)
+
+
+def write_like_lettuce(sentinel, writer=None):
+    def attempt():
+        nonlocal writer
+        if writer is None:
+            port = ask(connect(sentinel))
+            assert port, 'Lettuce cannot start without an address'
+            writer = Client(port)
+        try:
+            return writer('SET', 'k', 'v') == 'OK'
+        except ConnectionError:
+            writer = None
+            return False
+    until('a write', attempt)
+
+
+def a_follower_closes_a_connection_that_it_has_refused(nodes, _):
+    """A client may have been given the address just before the node restarted or handed over."""
+    for commands in ([['SET', 'k', 'v']], [['SENTINEL', 'MASTERS'], ['DEL', 'k']], [['MULTI'], ['INCR', 'n']],
+                     [['EVAL', "return redis.call('del', 'k')", 0]], [['FLUSHALL']]):
+        def is_refused():
+            follower = others(nodes, settle(nodes))[0]
+            reader, writer = connect(follower), connect(follower)
+            if not str(writer.pipeline(*commands)[-1]).startswith('READONLY'):
+                return False
+            await_close(writer)
+            return reader('PING') == 'PONG'
+        until('a refusal', is_refused)
+
+
+def a_restarted_leader_sends_its_writers_away(nodes, network):
+    old = settle(nodes)
+    network.partition([old])
+    old.end(signal.SIGKILL)
+    old.start()
+    writer = connect(old)
+    sentinel = settle(others(nodes, old))
+    network.heal()
+    write_like_lettuce(sentinel, writer)
+
+
+def a_former_leader_closes_data_connections_that_sent_sentinel(nodes, _):
+    def connect_to_leader():
+        old = settle(nodes)
+        before, after = connect(old), connect(old)
+        replies = before.pipeline(QUESTION, ['SET', 'k', 'v']) + after.pipeline(['SET', 'k', 'v'], QUESTION)
+        return replies[1:3] == ['OK', 'OK'] and (old, before, after)
+    old, *writers = until('two writes', connect_to_leader)
+    make_leader(nodes, others(nodes, old)[0])
+    for writer in writers:
+        await_close(writer)
+
+
+def the_first_leader_is_announced(nodes, _):
+    for node in nodes:
+        node.end(signal.SIGKILL)
+    nodes[0].start()
+    early, late = connect(nodes[0]), connect(nodes[0])
+    expect((ask(early), ask(late)), (None, None))
+    subscribe(early)
+    for node in nodes[1:]:
+        node.start()
+    await_announcement(early, nodes)
+    # This leader was elected between the client's question and its subscription.
+    await_announcement(subscribe(late), nodes)
+
+
+def a_refused_writer_causes_an_announcement(nodes, _):
+    """Jedis reconnects to the same address until an event gives it another."""
+    follower = others(nodes, settle(nodes))[0]
+    subscriber = subscribe(connect(follower))
+    writer = connect(follower)
+    if str(writer('SET', 'k', 'v')).startswith('READONLY'):
+        await_announcement(subscriber, nodes)
+
+
+def cut_off(node, network):
+    """Returns once the node has told a polling client that it knows no leader."""
+    poller = connect(node)
+    until('a leader', lambda: ask(poller))
+    network.partition([node])
+    until('the loss of the leader', lambda: ask(poller) is None)
+
+
+def a_follower_that_is_cut_off_names_its_last_leader(nodes, network):
+    def is_named():
+        network.heal()
+        leader = settle(nodes)
+        lonely = others(nodes, leader)[0]
+        cut_off(lonely, network)
+        return ask(connect(lonely)) == port_of(leader) and (leader, lonely)
+    leader, lonely = until('the address of the last leader', is_named)
+    for master in connect(lonely)('SENTINEL', 'MASTER', 'mymaster'), *connect(lonely)('SENTINEL', 'MASTERS'):
+        fields = dict(zip(master[::2], master[1::2]))
+        expect((int(fields[b'port']), fields[b'flags']), (port_of(leader), b'master,s_down'))
+    network.heal()
+
+
+def a_leader_that_is_cut_off_leads_clients_to_its_successor(nodes, network):
+    def is_replaced():
+        network.heal()
+        old = settle(nodes)
+        cut_off(old, network)
+        return {ask(connect(old)) for _ in range(50)} == set(map(port_of, others(nodes, old))) and old
+    old = until('the addresses of the other nodes', is_replaced)
+    write_like_lettuce(old)
+    reader = connect(old)
+    expect_error(reader('GET', 'k'), 'CLUSTERDOWN')
+    await_close(reader)
+    network.heal()
+
+
+SCENARIOS = (a_follower_closes_a_connection_that_it_has_refused, a_restarted_leader_sends_its_writers_away,
+             a_former_leader_closes_data_connections_that_sent_sentinel, the_first_leader_is_announced,
+             a_refused_writer_causes_an_announcement, a_follower_that_is_cut_off_names_its_last_leader,
+             a_leader_that_is_cut_off_leads_clients_to_its_successor)
+
+
+def main(goblin, work, *names):
+    ports = free_ports()
+    nodes = [Node(Program(goblin), n, f'{work}/{n}').configure(ports, 'redis') for n in (1, 2, 3)]
+    network = Network(nodes)
+    for node in nodes:
+        node.init('--size=128M', *(f'--member={i}={at}' for i, at in network.addresses.items()))
+        node.start()
+    for scenario in SCENARIOS:
+        if not names or scenario.__name__ in names:
+            print(scenario.__name__, flush=True)
+            scenario(nodes, network)
+    for node in nodes:
+        node.end(signal.SIGTERM)
+
+
+main(*sys.argv[1:])
