@@ -158,6 +158,7 @@ target_link_options(server_allowance PRIVATE
     LINKER:--wrap=gb_tcp_state_read)
 goblin_tests(unit/client/test_*.c client unit)
 goblin_tests(integration/test_*.c integration integration)
+target_link_options(integration_ordered_race PRIVATE LINKER:--wrap=gb_residency_acquire)
 goblin_tests(fault/test_*.c fault fault)
 goblin_tests(crash/test_*.c crash crash)
 if(TARGET goblin_bench)

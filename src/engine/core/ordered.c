@@ -152,6 +152,7 @@ static int begin_build(struct goblin *store)
                              gb_memory_share(GB_MEMORY_ORDERED_SET, store->budget.total));
     if (rc == 0) {
         ordered->cursor = 0;
+        atomic_fetch_add(&ordered->builds, 1);
         (void)change_state(ordered, state, GB_ORDERED_BUILDING);
     }
     return rc;

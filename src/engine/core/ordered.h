@@ -38,7 +38,10 @@ enum gb_ordered_state {
 struct gb_ordered {
     pthread_rwlock_t lock; /* guards the tree and every change of state */
     struct gb_keytree tree;
-    _Atomic unsigned state;   /* enum gb_ordered_state */
+    _Atomic unsigned state; /* enum gb_ordered_state */
+    /* Counts the trees that were created, each after its first allocation. Sequentially consistent;
+     * gb_lane_acquire_cursor reads it. */
+    _Atomic uint64_t builds;
     pthread_mutex_t building; /* guards the next three fields, and creating and freeing the tree */
     uint64_t cursor;          /* position of the walk over the index */
     uint64_t failed_count;    /* number of objects when the set was dropped; 0: unknown */

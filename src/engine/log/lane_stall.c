@@ -36,11 +36,17 @@ struct gb_cursor *gb_lane_acquire_cursor(struct gb_lane *lane, uint32_t bytes, b
         return gb_residency_acquire(lane->store, &lane->cursor, bytes, true);
     }
     gb_lane_stall_begin(lane);
-    /* Another thread may free the ordered set between the two attempts. */
-    const bool had_ordered = gb_ordered_bytes(&lane->store->ordered) > 0;
-    struct gb_cursor *cursor = gb_residency_acquire(lane->store, &lane->cursor, bytes, false);
-    if (cursor == NULL && (gb_ordered_drop(lane->store) || had_ordered)) {
-        cursor = gb_residency_acquire(lane->store, &lane->cursor, bytes, false);
+    /* Other threads may build and free the ordered set at any time. So a failed attempt is repeated
+     * if a set existed at its start, or was created since. */
+    struct goblin *store = lane->store;
+    const uint64_t builds = atomic_load(&store->ordered.builds);
+    const bool had_ordered = gb_ordered_bytes(&store->ordered) > 0;
+    struct gb_cursor *cursor = gb_residency_acquire(store, &lane->cursor, bytes, false);
+    if (cursor == NULL) {
+        const bool has_dropped = gb_ordered_drop(store);
+        if (has_dropped || had_ordered || atomic_load(&store->ordered.builds) != builds) {
+            cursor = gb_residency_acquire(store, &lane->cursor, bytes, false);
+        }
     }
     gb_lane_stall_end(lane);
     return cursor;
