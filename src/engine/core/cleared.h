@@ -38,6 +38,7 @@ struct gb_cleared_sweep {
 /* A clear that a crash has kept from reaching all lanes; see recovery/clears.h. */
 struct gb_torn_clear {
     uint64_t sequence;
+    uint32_t flags; /* of the CLEAR record that was found, which its copies keep */
     uint32_t lanes; /* a bit for each that needs its CLEAR record */
 };
 

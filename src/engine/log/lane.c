@@ -425,7 +425,9 @@ void gb_lane_cancel(struct gb_lane *lane, struct gb_append *append)
 static int append_owed_clear(struct gb_lane *lane, bool nowait)
 {
     struct gb_append append = {
-        .record = {.type = GB_RECORD_CLEAR}, .claim = GB_CLAIM_MOVE, .nowait = nowait};
+        .record = {.type = GB_RECORD_CLEAR, .flags = lane->store->cleared.torn.flags},
+        .claim = GB_CLAIM_MOVE,
+        .nowait = nowait};
     int rc = append_record(lane, &append);
     if (rc == 0) {
         (void)gb_lane_commit(lane, &append, lane->owed_clear);

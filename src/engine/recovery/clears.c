@@ -92,13 +92,16 @@ void gb_clears_finish(struct gb_clears *clears, struct goblin *store)
     }
     if (may_be_torn && gb_catalog_count(store) > 0) {
         store->cleared.torn.sequence = clears->last;
+        store->cleared.torn.flags = clears->last_for_all == clears->last ? GB_CLEAR_ALL_LANES : 0;
         gb_catalog_walk(store, remove_if_torn, &(struct walk){store, clears});
     }
 }
 
 static int append_clear(struct gb_lane *lane, uint64_t sequence)
 {
-    struct gb_append append = {.record = {.type = GB_RECORD_CLEAR}, .claim = GB_CLAIM_MOVE};
+    struct gb_append append = {
+        .record = {.type = GB_RECORD_CLEAR, .flags = lane->store->cleared.torn.flags},
+        .claim = GB_CLAIM_MOVE};
     gb_lane_lock(lane);
     int rc = gb_lane_begin(lane, &append);
     uint64_t serial = rc == 0 ? gb_lane_commit(lane, &append, sequence) : 0;

@@ -9,6 +9,7 @@
 #include <goblin/scan.h>
 
 #include "base/rng.h"
+#include "engine/disk/segment_reader.h"
 #include "engine/keeper.h"
 #include "engine/log/lane.h"
 #include "engine/util/steps.h"
@@ -281,6 +282,16 @@ static void clear_that_a_crash_interrupts__removes_all_objects_or_none(void **st
     }
 }
 
+static void kill_store(struct gb_simstore *sim)
+{
+    goblin_reader_destroy(sim->reader);
+    sim->reader = NULL;
+    gb_store_abandon(sim->store);
+    sim->store = NULL;
+    simdisk_crash_process(sim->disk);
+    simdisk_restart(sim->disk);
+}
+
 /* Cuts the power at a clear's `nth` operation. Returns whether the clear had finished. */
 static bool cut_clear(struct gb_simstore *sim, unsigned nth)
 {
@@ -289,12 +300,7 @@ static bool cut_clear(struct gb_simstore *sim, unsigned nth)
     simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, nth);
     const int rc = goblin_clear(sim->store);
     simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, 0);
-    goblin_reader_destroy(sim->reader);
-    sim->reader = NULL;
-    gb_store_abandon(sim->store);
-    sim->store = NULL;
-    simdisk_crash_process(sim->disk);
-    simdisk_restart(sim->disk);
+    kill_store(sim);
     return rc == GOBLIN_OK;
 }
 
@@ -392,6 +398,52 @@ static void clear_in_one_lane__reaches_a_used_lane_only_with_its_flag(void **sta
     }
 }
 
+/* Returns the first record of the lane's open segment. */
+static struct gb_record read_first_record(struct gb_lane *lane)
+{
+    struct gb_segment_reader reader;
+    const unsigned char *bytes = NULL;
+    struct gb_record record;
+    assert_int_equal(gb_segment_reader_open_narrow(&reader, &lane->store->segments, lane->segment),
+                     0);
+    assert_int_equal(gb_segment_reader_at(&reader, GB_SEGMENT_HEADER, GB_RECORD_HEADER, &bytes), 0);
+    assert_int_equal(
+        gb_record_decode(&record, lane->segment->salt, GB_SEGMENT_HEADER, bytes, GB_RECORD_HEADER),
+        0);
+    gb_segment_reader_close(&reader);
+    return record;
+}
+
+/* The original may be collected while a third lane still lacks its record. A copy is then the only
+ * evidence that the clear holds for that lane. */
+static void torn_clear__is_completed_with_the_flags_of_its_record(void **state)
+{
+    for (uint32_t flags = 0; flags <= GB_CLEAR_ALL_LANES; flags++) {
+        unsigned incomplete = 0;
+        for (unsigned nth = 0; nth < OPEN_WRITES; nth++) {
+            struct gb_simstore *sim = open_kind(state, 0, 32, 32);
+            struct gb_lane *lane = &sim->store->lanes[0];
+            put_many(sim, 0, 100, 4);
+            struct gb_append append = {.record = {.type = GB_RECORD_CLEAR, .flags = flags}};
+            gb_lane_lock(lane);
+            assert_int_equal(gb_lane_begin(lane, &append), 0);
+            (void)gb_lane_commit(lane, &append, gb_store_next_sequence(sim->store));
+            gb_lane_unlock(lane);
+            assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+            kill_store(sim);
+            if (open_with_failing_write(sim, nth)) {
+                incomplete++;
+            }
+            put_many(sim, 100, 20, 4);
+            assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+            const struct gb_record copy = read_first_record(&sim->store->lanes[1]);
+            assert_int_equal(copy.type, GB_RECORD_CLEAR);
+            assert_int_equal(copy.flags, flags);
+        }
+        assert_true(incomplete > 0);
+    }
+}
+
 /* Finds the object of key 0, as a thread without the lane's lock does, and then clears. */
 static struct gb_item *find_and_clear(struct gb_simstore *sim, struct gb_lookup *lookup)
 {
@@ -445,6 +497,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(clear_that_the_open_cannot_complete__precedes_later_writes),
         GB_ON_A_SIMULATED_DISK(torn_clear__holds_after_a_power_cut_among_later_writes),
         GB_ON_A_SIMULATED_DISK(clear_in_one_lane__reaches_a_used_lane_only_with_its_flag),
+        GB_ON_A_SIMULATED_DISK(torn_clear__is_completed_with_the_flags_of_its_record),
         GB_ON_A_SIMULATED_DISK(eviction_that_a_clear_overtakes__is_not_counted),
         GB_ON_A_SIMULATED_DISK(promotion_that_a_clear_overtakes__adds_no_item),
     };
