@@ -133,11 +133,12 @@ void gb_run_state_begin(struct goblin *store)
 {
     GB_DEV_ASSERT(!store->sealer.running);
     if (store->state.copied) {
-        gb_store_log(store, GOBLIN_LOG_WARN,
-                     "%s: the store was copied while it was open, so objects may be missing or out "
-                     "of date; copy it with goblin backup instead, or accept it as it is with "
-                     "goblin check --repair",
-                     store->drives[0].dir);
+        gb_store_log(
+            store, GOBLIN_LOG_WARN,
+            "%s: the store was copied while it was open, or after a crash. If it was running, "
+            "objects may be missing or out of date: use goblin backup instead. But a copy that "
+            "began after a crash is complete: accept it with goblin check --repair",
+            store->drives[0].dir);
         gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, 1);
     }
     if (store->state.restoring) {

@@ -147,6 +147,28 @@ static void copy__is_reported_if_the_store_was_open_until_it_is_accepted(void **
     assert_false(warns(fixture));
 }
 
+/* Its files are the same as those of a copy of the running store, so only the user can accept it. */
+static void copy_of_a_killed_store__has_every_write_and_is_explained(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    fixture->options.mode = GOBLIN_MODE_STORE;
+    fixture->options.kill_safe = true;
+    assert_int_equal(gb_fixture_try_open(fixture, NULL), GOBLIN_OK);
+    const struct goblin_slice key = GOBLIN_LITERAL("key");
+    assert_int_equal(goblin_put(fixture->store, key, key, NULL, NULL), GOBLIN_OK);
+    gb_store_abandon(fixture->store);
+    fixture->store = NULL;
+    copy_store(fixture->drive[0], fixture->drive[1]);
+    fixture->dirs[0] = fixture->drive[1];
+    gb_fixture_open(fixture);
+    assert_true(gb_fixture_logged(fixture, "a copy that began after a crash is complete"));
+    gb_fixture_close(fixture);
+    assert_int_equal(check(fixture, true), 1);
+    assert_false(warns(fixture));
+    gb_fixture_open(fixture);
+    assert_int_equal(goblin_stat(fixture->store, key, NULL), GOBLIN_OK);
+}
+
 static void crash__is_no_copy_even_after_a_rename(void **state)
 {
     struct gb_fixture *fixture = *state;
@@ -169,6 +191,7 @@ int main(void)
         ON_FILES(maintenance__never_evicts_from_a_store_without_the_file),
         ON_FILES(resize__keeps_the_record_and_evicts_nothing),
         ON_FILES(copy__is_reported_if_the_store_was_open_until_it_is_accepted),
+        ON_FILES(copy_of_a_killed_store__has_every_write_and_is_explained),
         ON_FILES(crash__is_no_copy_even_after_a_rename),
     };
     return gb_fixture_run("state", tests);
