@@ -5,6 +5,7 @@ import unittest
 from rig import Rig
 
 SCHEMES = "NTLM ", "ntlm\t", "Negotiate ", "NEGOTIATE  ", "Kerberos ", "Nego2 ", "Basic eA==, NTLM "
+LARGE = bytes(8 << 20)
 
 
 class Logins:
@@ -34,6 +35,11 @@ class Logins:
         elif o.target.endswith("/stale"):
             o.reply(b"for all", 'ETag: "1"', f"X-User: {user}", status=304 if o.headers["If-None-Match"] else 200,
                     control="public, max-age=600" if user else "public, max-age=0, stale-while-revalidate=600")
+        elif user and o.target.endswith("/large"):
+            o.reply(LARGE)
+        elif user and o.target.endswith("/unfinished"):
+            o.head(200, 100)
+            o.wfile.write(b"part")
         elif user:
             o.reply(user.encode(), 'ETag: "1"', control="public, max-age=600")
         else:
@@ -48,7 +54,7 @@ class Logins:
             connection.request(method, target, body, fields or {})
             response = connection.getresponse()
             return response.status, response.read()
-        send.close = connection.close
+        send.connection = connection
         return send
 
     def log_in(self, user, scheme="NTLM ", name="Authorization"):
@@ -88,7 +94,21 @@ class Logins:
         self.assertEqual(self.connect()(self.path, {"Authorization": "NTLM proof:ann"})[0], 401)
 
     def test_the_connection_ends_with_its_client(self):
-        self.log_in("ann").close()
+        self.log_in("ann").connection.close()
+        self.until(lambda: self.is_disconnected("ann"), "the origin's connection to close")
+        self.expect_no_leak()
+
+    def test_a_login_outlasts_large_responses(self):
+        ann = self.log_in("ann")
+        for _ in range(10):
+            self.assertEqual(ann(self.path + "/large"), (200, LARGE))
+        self.assertEqual(self.poll(self.path + "/large").status, 401)
+
+    def test_a_client_may_leave_within_a_response(self):
+        connection = self.log_in("ann").connection
+        connection.request("GET", self.path + "/unfinished")
+        self.assertEqual(connection.getresponse().read(4), b"part")
+        connection.close()
         self.until(lambda: self.is_disconnected("ann"), "the origin's connection to close")
         self.expect_no_leak()
 
