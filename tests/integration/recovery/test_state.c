@@ -147,7 +147,7 @@ static void copy__is_reported_if_the_store_was_open_until_it_is_accepted(void **
     assert_false(warns(fixture));
 }
 
-/* Its files are the same as those of a copy of the running store, so only the user can accept it. */
+/* Its files equal those of a copy of the running store, so only the user can accept it. */
 static void copy_of_a_killed_store__has_every_write_and_is_explained(void **state)
 {
     struct gb_fixture *fixture = *state;
