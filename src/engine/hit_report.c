@@ -22,10 +22,7 @@
 #include "engine/core/budget.h"
 #include "engine/gc/reclaim.h"
 #include "engine/read/reader_internal.h"
-#include "engine/util/memory_shares.h"
 
-#define SAMPLE_KEYS_MAX   8192u
-#define STORE_SAMPLE_KEYS 512u    /* store mode needs no curve, and all its memory for keys */
 #define OWED_SAMPLES_MAX  16      /* limits the effect of a hot key that is in the sample */
 #define OWED_LATE_MAX     4096    /* for the misses that arrive during an update */
 #define GETS_PER_OBJECT   16u     /* recent gets halve at this many, */
@@ -391,14 +388,8 @@ int gb_hit_report_init(struct goblin *store)
     if (store->options.maintenance) {
         return 0;
     }
-    uint64_t memory = store->budget.total;
-    uint32_t keys = store->options.mode == GOBLIN_MODE_CACHE ? SAMPLE_KEYS_MAX : STORE_SAMPLE_KEYS;
-    while (keys > gb_memory_share(GB_MEMORY_SAMPLE_COUNT, memory)) {
-        keys /= 2;
-    }
-    int rc = gb_hot_keys_create(
-        store, (uint32_t)gb_min(gb_memory_share(GB_MEMORY_HOT_KEY_COUNT, memory), GB_HOT_KEYS_MAX));
-    rc = rc < 0 ? rc : gb_key_sample_init(store, keys);
+    int rc = gb_hot_keys_create(store, store->budget.plan.hot_keys);
+    rc = rc < 0 ? rc : gb_key_sample_init(store, store->budget.plan.sample_keys);
     struct gb_hit_history *history = rc < 0 ? NULL : calloc(1, sizeof(*history));
     if (history == NULL) {
         return -ENOMEM;

@@ -40,7 +40,6 @@
 #include "engine/recovery/run_state.h"
 #include "engine/recovery/unwritten.h"
 #include "engine/util/error_kinds.h"
-#include "engine/util/memory_shares.h"
 #include "engine/volumes.h"
 #include "engine/write/admission.h"
 
@@ -92,8 +91,19 @@ static int build_segments(struct goblin *store, struct goblin_error *error)
     return 0;
 }
 
+static void plan_memory(struct goblin *store)
+{
+    store->budget.geometry = (struct gb_geometry){
+        .segments = store->segments.count,
+        .drives = store->drive_count,
+        .default_reader_bytes = gb_reader_default_bytes(store),
+    };
+    store->budget.plan = gb_memory_plan_make(&store->options, &store->budget.geometry);
+}
+
 static int build_catalog(struct goblin *store, struct goblin_error *error)
 {
+    plan_memory(store);
     int rc = gb_catalog_open(store);
     return rc < 0 ? gb_explain_fail(error, rc, "the index: %s", goblin_strerror(rc)) : 0;
 }
@@ -108,10 +118,9 @@ static int build_lanes(struct goblin *store, struct goblin_error *error)
             return rc;
         }
     }
-    /* A lane allocates its write blocks on demand, but needs at least two. */
-    uint64_t blocks = 2 * (uint64_t)store->lane_count * store->options.write_block_bytes;
-    uint64_t spent = blocks + atomic_load(&store->budget.other);
-    if (spent > gb_memory_share(GB_MEMORY_TABLES, store->budget.total)) {
+    uint64_t tables_bytes = atomic_load(&store->budget.other);
+    if (!gb_memory_plan_allows_tables(&store->budget.plan, tables_bytes)) {
+        uint64_t spent = tables_bytes + store->budget.plan.min_lane_bytes;
         char total[GB_UNITS_TEXT];
         char taken[GB_UNITS_TEXT];
         gb_explain_set(error,
@@ -443,7 +452,7 @@ static int open_with_retries(struct goblin **out, const struct goblin_options *o
 static void reserve_memory(struct goblin *store)
 {
     if (!store->options.read_only) {
-        gb_budget_reserve(store, gb_reader_default_bytes(store), gb_mover_bytes(store));
+        gb_budget_reserve(store, store->budget.plan.reserves);
         gb_oldest_evict_for_reserves(store);
     }
 }

@@ -31,8 +31,7 @@ static void map_if_keys_fit(struct goblin *store, uint64_t len)
 
 uint64_t gb_blocks_file_bytes(const struct goblin *store)
 {
-    uint64_t twins = (uint64_t)store->lane_count * store->lanes[0].block_count;
-    return store->options.kill_safe ? GB_BLOCK + twins * store->options.write_block_bytes : 0;
+    return store->budget.plan.twins_bytes;
 }
 
 void gb_blocks_file_open(struct goblin *store)

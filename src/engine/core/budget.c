@@ -7,11 +7,13 @@
  *
  * Method: Buffers are charged to *accounts*, and the arena gets what they and the catalog leave.
  * Memory that a full store still needs is *reserved*: the lanes' write blocks, the cleaner's
- * buffers, one reader and one stream. Values may use a reserve until the budget is *tight*, but
- * keys never. Any other memory is *granted* only if the keys still fit afterwards. The catalog
- * decides that (gb_catalog_keys_fit), and applies a stricter limit to new keys, so a store that
- * they have filled grants the same readers again after a restart. A cache evicts for a grant that
- * the keys do not allow (key_limit.h).
+ * buffers, one reader and one stream, in the sizes of the plan (memory_plan.h). Values may use a
+ * reserve until the budget is *tight*, but keys never.
+ *
+ * Any other memory is *granted* only if the keys still fit afterwards. The catalog decides that
+ * (gb_catalog_keys_fit), and applies a stricter limit to new keys, so a store that they have filled
+ * grants the same readers again after a restart. A cache evicts for a grant that the keys do not
+ * allow (key_limit.h).
  *
  * Invariants: The arena has given up the memory before an account is charged. Meanwhile the bytes
  * count as `incoming`. The memory for keys does not change while the cleaner takes its reserve.
@@ -21,15 +23,8 @@
 #include <time.h>
 
 #include "base/assert.h"
-#include "engine/disk/config.h"
-#include "engine/util/memory_shares.h"
 
 #define TIGHT_BLOCKS   2u /* in addition to those of the lanes */
-/* Options can make a default reader huge. Its reserve is at most the larger of these two. */
-#define READ_MIN_BYTES (2 * GB_MIB)
-/* The reserve also takes at most a quarter of the memory above this. A default reader that is
- * refused falls back on one buffer. */
-#define SMALL_BUDGET   (8 * GB_MIB)
 #define WARMER_POLL_NS 200000
 #define MIN_KEY_BLOCKS 4u
 
@@ -38,22 +33,10 @@ static uint64_t excess(uint64_t a, uint64_t b)
     return a > b ? a - b : 0;
 }
 
-void gb_budget_reserve(struct goblin *store, uint64_t reader_bytes, uint64_t cleaner_bytes)
+void gb_budget_reserve(struct goblin *store, struct gb_reserves reserves)
 {
-    const struct goblin_options *options = &store->options;
-    uint64_t blocks = (uint64_t)store->lane_count * store->lanes[0].block_count;
-    uint64_t lanes = gb_slabs_bytes_for(store, blocks);
-    uint64_t stream = 2 * (uint64_t)gb_config_stream_block_bytes(options) + options->head_bytes;
-    uint64_t total = store->budget.total;
-    uint64_t max_read =
-        gb_min(gb_max(gb_memory_share(GB_MEMORY_READ_RESERVE, total), READ_MIN_BYTES),
-               gb_memory_share(GB_MEMORY_SMALL_RESERVE, excess(total, SMALL_BUDGET)));
-    store->budget.reserved = (struct gb_reserves){
-        .lanes = lanes,
-        .streams = gb_min(stream, excess(gb_memory_share(GB_MEMORY_WRITES, total), lanes)),
-        .read = gb_min(reader_bytes, gb_max(max_read, GB_SMALL_READER_BYTES)),
-        .other = atomic_load(&store->budget.other) + cleaner_bytes,
-    };
+    reserves.other += atomic_load(&store->budget.other);
+    store->budget.reserved = reserves;
     gb_store_rebudget(store);
 }
 

@@ -7,13 +7,9 @@
 
 #include "engine/core/store.h"
 
-/* Enough for a reader with one buffer and a few requests. Recovery leaves this much free. */
-#define GB_SMALL_READER_BYTES (384 * GB_KIB)
-
 /* Sets the reserves, and starts to enforce the limit on keys. Call it after the recovery of a
- * writable store, before it has threads. `reader_bytes` are those of a default reader, and
- * `cleaner_bytes` those of the cleaner's buffers. */
-void gb_budget_reserve(struct goblin *store, uint64_t reader_bytes, uint64_t cleaner_bytes);
+ * writable store, before it has threads. `reserves.other` is in addition to what is charged. */
+void gb_budget_reserve(struct goblin *store, struct gb_reserves reserves);
 
 /* The uses of memory besides the catalog and the arena. */
 enum gb_account {

@@ -6,13 +6,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* Memory that keys may not take, in bytes; see budget.c. */
-struct gb_reserves {
-    uint64_t lanes;
-    uint64_t streams;
-    uint64_t read;
-    uint64_t other;
-};
+#include "engine/core/memory_plan.h"
 
 /* How recovery copes with a log that has more keys than fit. Only the open uses this. */
 struct gb_overflow {
@@ -39,6 +33,8 @@ struct gb_budget {
     _Atomic bool has_last_reader; /* see budget.c; until any reader is destroyed */
     _Atomic bool restoring;       /* see gb_budget_is_restoring */
     struct gb_overflow overflow;
+    struct gb_geometry geometry; /* this and `plan` do not change after the open */
+    struct gb_memory_plan plan;
 };
 
 #endif

@@ -9,9 +9,6 @@
 #include "engine/core/store.h"
 #include "engine/util/memory_shares.h"
 
-#define SLOT_BYTES   16u /* of the hash table, for each key */
-#define EXPIRY_BYTES 8u  /* that a first expiry adds to the tree */
-
 int gb_catalog_open(struct goblin *store)
 {
     int rc = gb_earliest_init(&store->expiry.earliest, store->budget.total);
@@ -27,7 +24,7 @@ int gb_catalog_open(struct goblin *store)
 void gb_catalog_reserve(struct goblin *store, uint64_t objects, uint64_t bytes)
 {
     if (store->packed == NULL && objects > 0) {
-        uint64_t each = bytes / objects + GB_HEADER_WIDE_BYTES + SLOT_BYTES;
+        uint64_t each = bytes / objects + GB_HEADER_WIDE_BYTES + GB_SLOT_BYTES;
         uint64_t share =
             gb_memory_share(GB_MEMORY_CHECKPOINT_KEYS, gb_budget_remaining_bytes(store));
         gb_index_reserve(store->index, gb_min(objects, share / each));
@@ -156,7 +153,7 @@ uint64_t gb_catalog_expiry_reserve_bytes(const struct goblin *store)
         return 0;
     }
     return store->packed != NULL
-               ? gb_groups_count_without_expiry(&store->groups) * EXPIRY_BYTES
+               ? gb_groups_count_without_expiry(&store->groups) * GB_EXPIRY_BYTES
                : atomic_load_explicit(&store->hashed.widening_bytes, memory_order_relaxed);
 }
 
@@ -186,10 +183,10 @@ uint64_t gb_catalog_key_bytes(const struct goblin *store)
     if (store->packed != NULL) {
         uint64_t entries = gb_keymap_entry_bytes(store->packed->tree);
         entries -= ram_only > 0 ? entries / count * ram_only : 0;
-        return entries + gb_memory_share(GB_MEMORY_TREE_NODES, entries) + fixed +
-               gb_memory_share(GB_MEMORY_EXTENTS_SLACK, fixed);
+        return entries + gb_memory_share(GB_MEMORY_TREE_NODES, entries) +
+               gb_memory_plan_with_extents_slack(fixed);
     }
-    return fixed + (count - ram_only) * SLOT_BYTES;
+    return fixed + (count - ram_only) * GB_SLOT_BYTES;
 }
 
 uint64_t gb_catalog_key_capacity(const struct goblin *store)

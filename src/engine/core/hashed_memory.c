@@ -20,10 +20,6 @@
 #include "engine/core/budget.h"
 #include "engine/util/memory_shares.h"
 
-/* Besides the blocks outside the arena's limit: the hand's two open blocks, and a free one. */
-#define WORKING_BLOCKS (GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN + 3)
-#define SLOT_BYTES     16u /* the hash table's growth for each key */
-
 static uint64_t active_ordered_bytes(const struct goblin *store)
 {
     return gb_ordered_is_active(&store->ordered) ? gb_ordered_bytes(&store->ordered) : 0;
@@ -32,41 +28,39 @@ static uint64_t active_ordered_bytes(const struct goblin *store)
 /* Returns the memory that new keys must leave for first expiries, including its slack. */
 static uint64_t expiry_reserve_bytes(const struct goblin *store)
 {
-    uint64_t bytes = gb_catalog_expiry_reserve_bytes(store);
-    return bytes + gb_memory_share(GB_MEMORY_GROWING_SLACK, bytes);
+    return gb_memory_plan_with_slack(gb_catalog_expiry_reserve_bytes(store));
 }
 
 bool gb_hashed_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum gb_keys keys)
 {
     uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
-    uint64_t slack = gb_memory_share(GB_MEMORY_PRESENT_SLACK, fixed);
-    if (keys == GB_KEYS_GROWING) {
-        slack = gb_memory_share(GB_MEMORY_GROWING_SLACK, fixed) + expiry_reserve_bytes(store);
+    uint64_t items = fixed + gb_memory_share(GB_MEMORY_PRESENT_SLACK, fixed);
+    if (gb_budget_is_restoring(store)) {
+        items = fixed; /* a restore overwrites nothing, and so needs no slack */
+    } else if (keys == GB_KEYS_GROWING) {
+        items = gb_memory_plan_with_slack(fixed) + expiry_reserve_bytes(store);
     }
-    slack = gb_budget_is_restoring(store) ? 0 : slack; /* a restore overwrites nothing */
-    return fixed + slack + gb_index_bytes(store->index) + active_ordered_bytes(store) +
-               (uint64_t)WORKING_BLOCKS * store->arena.block_bytes <=
-           memory_bytes;
+    uint64_t tables = gb_index_bytes(store->index) + active_ordered_bytes(store);
+    return items + tables + store->budget.plan.working_bytes <= memory_bytes;
 }
 
 /* The ordered set does not count, because it gives way to keys. */
 double gb_hashed_fill(const struct goblin *store)
 {
     uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
-    uint64_t slack = gb_memory_share(GB_MEMORY_GROWING_SLACK, fixed) + expiry_reserve_bytes(store);
-    uint64_t table = gb_min(gb_index_bytes(store->index), gb_catalog_count(store) * 2 * SLOT_BYTES);
-    uint64_t unavailable =
-        (uint64_t)WORKING_BLOCKS * store->arena.block_bytes + gb_index_bytes(store->index) - table;
-    return (double)(fixed + slack + table) /
+    uint64_t items = gb_memory_plan_with_slack(fixed) + expiry_reserve_bytes(store);
+    uint64_t table =
+        gb_min(gb_index_bytes(store->index), gb_catalog_count(store) * 2 * GB_SLOT_BYTES);
+    uint64_t unavailable = store->budget.plan.working_bytes + gb_index_bytes(store->index) - table;
+    return (double)(items + table) /
            (double)gb_max(1, gb_budget_remaining_after(store, -(int64_t)unavailable));
 }
 
 uint64_t gb_hashed_key_capacity(const struct goblin *store)
 {
     /* The table never shrinks, so it may be much larger than the keys need. */
-    uint64_t slots = gb_catalog_count(store) * SLOT_BYTES;
-    uint64_t other =
-        (uint64_t)WORKING_BLOCKS * store->arena.block_bytes + gb_index_bytes(store->index);
+    uint64_t slots = gb_catalog_count(store) * GB_SLOT_BYTES;
+    uint64_t other = store->budget.plan.working_bytes + gb_index_bytes(store->index);
     other += store->options.ordered == GOBLIN_ORDERED_ALWAYS ? active_ordered_bytes(store) : 0;
     return gb_budget_remaining_after(store, (int64_t)slots - (int64_t)other);
 }
@@ -95,7 +89,7 @@ bool gb_hashed_shrink(struct goblin *store, int64_t change)
 
 int gb_hashed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait)
 {
-    uint64_t bytes = key_bytes + (uint64_t)keys * (GB_HEADER_WIDE_BYTES + SLOT_BYTES);
+    uint64_t bytes = key_bytes + (uint64_t)keys * (GB_HEADER_WIDE_BYTES + GB_SLOT_BYTES);
     uint64_t memory_bytes = gb_budget_remaining_bytes(store);
     memory_bytes -= gb_min(bytes, memory_bytes);
     if (nowait) {

@@ -48,10 +48,15 @@ struct gb_hot_keys {
     struct owner owners[];
 };
 
+size_t gb_hot_keys_bytes(uint32_t count)
+{
+    return sizeof(struct gb_hot_keys) + count * sizeof(struct owner);
+}
+
 int gb_hot_keys_create(struct goblin *store, uint32_t count)
 {
     GB_ASSERT(count >= WAYS && count <= GB_HOT_KEYS_MAX);
-    size_t bytes = sizeof(struct gb_hot_keys) + count * sizeof(struct owner);
+    size_t bytes = gb_hot_keys_bytes(count);
     struct gb_hot_keys *hot = calloc(1, bytes);
     if (hot == NULL) {
         return -ENOMEM;

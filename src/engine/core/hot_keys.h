@@ -18,6 +18,9 @@ struct gb_hot_sampler {
     uint32_t mean_skips; /* from which `skips_left` was drawn */
 };
 
+/* Returns the memory of `count` counters. */
+size_t gb_hot_keys_bytes(uint32_t count);
+
 /* Gives the store `count` counters, and charges their memory. Returns 0 or -ENOMEM.
  * Threads: one, without others. */
 int gb_hot_keys_create(struct goblin *store, uint32_t count);

@@ -223,11 +223,16 @@ static void move(struct gb_key_sample *sample, struct entry *entry, enum gb_zone
     }
 }
 
+size_t gb_key_sample_bytes(uint32_t capacity)
+{
+    return sizeof(struct gb_sample_table) + (GB_ZONES + capacity) * sizeof(struct entry) +
+           capacity * sizeof(uint16_t);
+}
+
 int gb_key_sample_init(struct goblin *store, uint32_t capacity)
 {
     GB_ASSERT(gb_is_power_of_two(capacity) && GB_ZONES + capacity <= UINT16_MAX);
-    size_t bytes = sizeof(struct gb_sample_table) + (GB_ZONES + capacity) * sizeof(struct entry) +
-                   capacity * sizeof(uint16_t);
+    size_t bytes = gb_key_sample_bytes(capacity);
     struct gb_sample_table *table = calloc(1, bytes);
     if (table == NULL) {
         return -ENOMEM;

@@ -9,6 +9,7 @@
 
 #include <stdatomic.h>
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 
 /* The reason why a key is not in the store. */
@@ -65,6 +66,9 @@ struct gb_key_sample {
     _Atomic uint64_t hit_limit;
     struct gb_sample_table *table;
 };
+
+/* Returns the memory of a sample of up to `capacity` keys. */
+size_t gb_key_sample_bytes(uint32_t capacity);
 
 /* Starts the store's sample with up to `capacity` keys, a power of two up to 32,768, and charges
  * its memory. Returns 0 or -ENOMEM. Threads: one, without others. */

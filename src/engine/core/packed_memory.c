@@ -37,13 +37,7 @@
 /* A longer stub can split a leaf, and only one leaf in this many may have space to give back. */
 #define SPLIT_STEPS_MAX  128u
 
-/* Blocks that the arena needs in addition to two for each lane: four for the cursors of the clock
- * hand, the reserves of residency.h, two for puts and two for the grant. */
-#define WORKING_BLOCKS  (4 + GB_RESIDENCY_RESERVE + GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN + 4)
-#define RECOVERY_BLOCKS 8u /* the same during recovery, which hardly uses the arena */
-/* The blocks that remain after all grants to readers: those outside the arena's limit, four within
- * it, two for the hash table's growth and two for the grant. */
-#define MINIMUM_BLOCKS  (GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN + 4 + 2 + 2)
+#define RECOVERY_BLOCKS 8u /* all that the arena needs during recovery, which hardly uses it */
 #define MIN_TREE_BLOCKS 4u /* the limit if other accounts leave nothing */
 
 struct gb_sweep_policy {
@@ -81,45 +75,51 @@ static uint64_t uncharged_bytes(const struct goblin *store)
 /* Items with extents stay in the arena, and the clock hand needs slack to move them. */
 static uint64_t extent_items_bytes(const struct goblin *store)
 {
-    uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
-    return fixed + gb_memory_share(GB_MEMORY_EXTENTS_SLACK, fixed);
+    return gb_memory_plan_with_extents_slack(gb_catalog_fixed_arena_bytes(store));
 }
 
-/* Returns the part of `memory_bytes` that is left for the tree if the arena and the hash table keep
- * `arena_blocks` in addition to the table, and at least `min_bytes` together. */
-static uint64_t memory_left(const struct goblin *store, uint64_t memory_bytes,
-                            uint32_t arena_blocks, uint64_t min_bytes)
+/* Returns the part of `memory_bytes` that is left for the tree if the arena keeps `arena_bytes`. */
+static uint64_t memory_left(const struct goblin *store, uint64_t memory_bytes, uint64_t arena_bytes)
 {
-    uint64_t block_bytes = store->arena.block_bytes;
-    uint64_t kept = gb_max(gb_index_bytes(store->index) + arena_blocks * block_bytes, min_bytes);
-    kept += extent_items_bytes(store);
+    uint64_t kept = gb_index_bytes(store->index) + arena_bytes + extent_items_bytes(store);
     return memory_bytes - gb_min(kept, memory_bytes);
+}
+
+/* Returns the limit of the tree during recovery. */
+static uint64_t recovery_limit(const struct goblin *store)
+{
+    return memory_left(store, uncharged_bytes(store),
+                       (uint64_t)RECOVERY_BLOCKS * store->arena.block_bytes);
+}
+
+/* Returns the limit of the tree after recovery, if the accounts leave `uncharged`. */
+static uint64_t serving_limit(const struct goblin *store, uint64_t uncharged)
+{
+    const struct gb_key_memory keys = {.table_bytes = gb_index_bytes(store->index),
+                                       .item_bytes = gb_catalog_fixed_arena_bytes(store)};
+    return gb_memory_plan_tree_limit(&store->budget.plan, &keys, uncharged,
+                                     gb_budget_remaining_bytes(store));
 }
 
 bool gb_packed_keys_fit(const struct goblin *store, uint64_t memory_bytes)
 {
     return gb_keymap_bytes(store->packed->tree) <
-           memory_left(store, memory_bytes, MINIMUM_BLOCKS, 0);
+           memory_left(store, memory_bytes, store->budget.plan.working_bytes);
 }
 
 /* Returns the size to which the tree may grow. The limit is higher during recovery, so that a full
- * store opens again although its keys arrive in another order. The arena's eighth may hold the
- * budget's reserves. */
+ * store opens again although its keys arrive in another order. */
 static uint64_t whole_limit(const struct goblin *store)
 {
-    uint64_t uncharged = uncharged_bytes(store);
     uint64_t limit = 0;
     if (gb_budget_is_restoring(store)) {
-        limit = memory_left(store, gb_budget_remaining_bytes(store), MINIMUM_BLOCKS, 0);
+        limit =
+            memory_left(store, gb_budget_remaining_bytes(store), store->budget.plan.working_bytes);
         limit -= gb_memory_share(GB_MEMORY_TREE_OVERDRAFT, limit);
     } else if (store->packed->stage == GB_PACKED_SERVING) {
-        uint64_t max_bytes =
-            memory_left(store, gb_budget_remaining_bytes(store), MINIMUM_BLOCKS, 0);
-        limit = gb_min(max_bytes - gb_memory_share(GB_MEMORY_TREE_SLACK, max_bytes),
-                       memory_left(store, uncharged, 2 * store->lane_count + WORKING_BLOCKS,
-                                   gb_memory_share(GB_MEMORY_PACKED_ARENA, store->budget.total)));
+        limit = serving_limit(store, uncharged_bytes(store));
     } else {
-        limit = memory_left(store, uncharged, RECOVERY_BLOCKS, 0);
+        limit = recovery_limit(store);
     }
     return gb_max(limit, (uint64_t)MIN_TREE_BLOCKS * store->arena.block_bytes);
 }
@@ -188,13 +188,11 @@ uint64_t gb_packed_key_capacity(const struct goblin *store)
 {
     uint64_t memory_bytes = uncharged_bytes(store);
     memory_bytes -= gb_min(memory_bytes, gb_budget_idle_buffer_bytes(store));
-    uint64_t busy_limit = memory_left(store, memory_bytes, 2 * store->lane_count + WORKING_BLOCKS,
-                                      gb_memory_share(GB_MEMORY_PACKED_ARENA, store->budget.total));
-    return gb_min(
-        gb_min(tree_limit(store),
-               gb_max(busy_limit, (uint64_t)MIN_TREE_BLOCKS * store->arena.block_bytes)) +
-            extent_items_bytes(store),
-        gb_budget_remaining_after(store, -(int64_t)MINIMUM_BLOCKS * store->arena.block_bytes));
+    uint64_t busy_limit = serving_limit(store, memory_bytes);
+    return gb_min(gb_min(tree_limit(store),
+                         gb_max(busy_limit, (uint64_t)MIN_TREE_BLOCKS * store->arena.block_bytes)) +
+                      extent_items_bytes(store),
+                  gb_budget_remaining_after(store, -(int64_t)store->budget.plan.working_bytes));
 }
 
 uint64_t gb_packed_reserved_bytes(const struct gb_packed *packed)
@@ -349,8 +347,7 @@ static bool may_overdraw(const struct goblin *store, uint64_t bytes)
     if (!gb_evict_is_enabled(store)) {
         return fits_in_limit(store, bytes, 2);
     }
-    return gb_keymap_bytes(store->packed->tree) + bytes <=
-           memory_left(store, uncharged_bytes(store), RECOVERY_BLOCKS, 0);
+    return gb_keymap_bytes(store->packed->tree) + bytes <= recovery_limit(store);
 }
 
 /* Takes a writer's steps of the sweep. Returns whether the tree may then grow by `bytes`. A cache
@@ -413,7 +410,9 @@ bool gb_packed_shrink(struct goblin *store, uint64_t bytes, int64_t change)
         }
         /* Refuse at once if the best possible sweep would not suffice. */
         double min_bytes = (double)gb_keymap_entry_bytes(tree) * NODE_OVERHEAD;
-        if (steps == 0 || min_bytes > (double)memory_left(store, memory_bytes, MINIMUM_BLOCKS, 0) ||
+        if (steps == 0 ||
+            min_bytes >
+                (double)memory_left(store, memory_bytes, store->budget.plan.working_bytes) ||
             !sweep_step(store, change < 0 ? (uint64_t)-change : 0)) {
             return false;
         }

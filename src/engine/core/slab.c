@@ -7,7 +7,6 @@
 #include "engine/core/budget.h"
 #include "engine/core/store.h"
 #include "engine/io/iomem.h"
-#include "engine/util/memory_shares.h"
 
 void gb_slabs_init(struct gb_slabs *slabs)
 {
@@ -36,22 +35,6 @@ static void unmap_and_refund(struct goblin *store, unsigned char *memory, size_t
 {
     gb_iomem_unmap(memory, bytes);
     gb_budget_refund(store, GB_ACCOUNT_LANES, gb_whole_pages(bytes));
-}
-
-/* Returns the maximum number of slabs, or 0 if a huge page cannot hold two blocks. */
-static uint64_t max_slabs(const struct goblin_options *options)
-{
-    size_t page = gb_buffer_page_bytes();
-    bool shared = options->write_block_bytes <= page / 2;
-    uint64_t share = gb_memory_share(GB_MEMORY_WRITE_BLOCKS, options->memory_bytes);
-    return shared ? gb_min(share / page, GB_SLABS_MAX) : 0;
-}
-
-uint64_t gb_slabs_bytes_for(const struct goblin *store, uint64_t blocks)
-{
-    uint64_t bytes = blocks * store->options.write_block_bytes;
-    uint64_t in_slabs = max_slabs(&store->options) * gb_buffer_page_bytes();
-    return bytes < in_slabs ? gb_align_up(bytes, gb_buffer_page_bytes()) : bytes;
 }
 
 /* Takes a block from the first slab that has a free one, so that later slabs can become empty.
@@ -97,7 +80,7 @@ unsigned char *gb_slabs_take(struct goblin *store)
     size_t block_bytes = store->options.write_block_bytes;
     (void)pthread_mutex_lock(&slabs->lock);
     unsigned char *block = take_locked(slabs, block_bytes);
-    bool adds = block == NULL && slabs->count < max_slabs(&store->options);
+    bool adds = block == NULL && slabs->count < store->budget.plan.slabs;
     slabs->count += adds;
     (void)pthread_mutex_unlock(&slabs->lock);
     if (block != NULL) {

@@ -31,9 +31,6 @@ void gb_slabs_init(struct gb_slabs *slabs);
 /* Destroys the allocator. All blocks must have been freed. */
 void gb_slabs_fini(struct gb_slabs *slabs);
 
-/* Returns the memory that is charged for this many write blocks. */
-uint64_t gb_slabs_bytes_for(const struct goblin *store, uint64_t blocks);
-
 /* Returns an uninitialized block of write_block_bytes, or NULL if the system is out of memory. The
  * budget never refuses a block; the arena shrinks instead. */
 unsigned char *gb_slabs_take(struct goblin *store);

@@ -6,6 +6,7 @@
 
 #include <goblin/options.h>
 
+#include "base/bits.h"
 #include "engine/format/format.h"
 
 #define GB_LANES_MAX 16u
@@ -23,6 +24,13 @@ uint64_t gb_config_batch_bytes(const struct goblin_options *options);
 /* Returns the size of a stream's blocks for resolved options. It does not grow with record_bytes,
  * which would leave memory for fewer streams. */
 uint32_t gb_config_stream_block_bytes(const struct goblin_options *options);
+
+/* Returns the largest payload that fits in one record, for resolved options. */
+static inline uint32_t gb_config_inline_max(const struct goblin_options *options)
+{
+    uint64_t block = gb_min(options->write_block_bytes, options->segment_bytes / 4);
+    return (uint32_t)gb_align_down(block - 3 * (uint64_t)GB_BLOCK, GB_BLOCK);
+}
 
 /* Returns the size of an arena block for resolved options. */
 uint32_t gb_config_arena_block_bytes(const struct goblin_options *options);

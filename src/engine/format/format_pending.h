@@ -29,4 +29,10 @@ static inline uint64_t gb_pending_horizon_hash(const unsigned char store_id[16],
     return gb_pending_hash(store_id, "", 0) + 1 + lane;
 }
 
+/* Returns the size of the file if each of `lanes` rings has `ring` entries. */
+static inline uint64_t gb_pending_bytes(unsigned lanes, uint32_t ring)
+{
+    return gb_align_up((GB_PENDING_RINGS + (uint64_t)lanes * ring) * GB_PENDING_ENTRY, GB_BLOCK);
+}
+
 #endif

@@ -20,33 +20,21 @@
 #include "engine/log/lane_internal.h"
 #include "engine/log/refresh.h"
 #include "engine/log/throttle.h"
-#include "engine/util/memory_shares.h"
 #include "engine/util/rcu.h"
 #include "engine/write/put.h"
 #include "engine/write/writer_internal.h"
 
 #define PART_BYTES GB_RELOCATE_GROUP_BYTES /* a large payload is copied in parts of this size */
 
-static unsigned chunk_count(const struct goblin *store)
-{
-    uint64_t count =
-        gb_memory_share(GB_MEMORY_READ_AHEAD, store->budget.total) / GB_READAHEAD_CHUNK;
-    return (unsigned)gb_min(gb_max(count, 2), GB_READAHEAD_CHUNKS);
-}
-
 static size_t chunks_bytes(const struct goblin *store)
 {
-    return chunk_count(store) * GB_READAHEAD_CHUNK;
+    return store->budget.plan.cleaner_chunks * GB_READAHEAD_CHUNK;
 }
 
 static size_t buffer_bytes(const struct goblin *store)
 {
-    return gb_max(PART_BYTES, gb_lane_inline_max(store));
-}
-
-uint64_t gb_mover_bytes(const struct goblin *store)
-{
-    return chunks_bytes(store) + buffer_bytes(store);
+    GB_DEV_ASSERT(store->budget.plan.cleaner_copy_bytes >= PART_BYTES);
+    return store->budget.plan.cleaner_copy_bytes;
 }
 
 static void free_buffers(struct goblin *store)
@@ -84,7 +72,7 @@ int gb_mover_init(struct gb_mover *mover, struct goblin *store, struct gb_segmen
         .ahead = {.queue = &store->cleaning.queue,
                   .tally = &store->tally,
                   .memory = store->cleaning.moving.chunks,
-                  .count = chunk_count(store)},
+                  .count = store->budget.plan.cleaner_chunks},
     };
     rc = rc < 0 ? rc : gb_segment_reader_open_narrow(&mover->payloads, &store->segments, segment);
     if (rc == 0) {

@@ -103,7 +103,4 @@ bool gb_relocate_has_extent_in(const struct gb_item *item, uint32_t slot);
  * nothing if the key has an object on disk again. Returns 0 or the error of the append. */
 int gb_relocate_write_tombstone(struct gb_mover *mover, struct goblin_slice key);
 
-/* Returns the memory that the cleaner's buffers take while it moves records. */
-uint64_t gb_mover_bytes(const struct goblin *store);
-
 #endif

@@ -24,12 +24,25 @@
 #define FANOUT 16u
 #define NEVER  INT64_MAX
 
-int gb_earliest_init(struct gb_earliest *earliest, uint64_t memory_bytes)
+/* Sets the numbers of inner nodes and of regions. Returns how many regions the memory calls for. */
+static uint64_t set_sizes(struct gb_earliest *earliest, uint64_t memory_bytes)
 {
     uint64_t regions = gb_min(gb_max(memory_bytes / GB_EARLIEST_REGION_BYTES, FANOUT), INT32_MAX);
     earliest->inner = (uint32_t)((regions - 1) / (FANOUT - 1));
     earliest->regions = earliest->inner * (FANOUT - 1) + 1; /* every inner node is full */
-    gb_rng_init(&earliest->rng, regions);
+    return regions;
+}
+
+uint64_t gb_earliest_bytes_for(uint64_t memory_bytes)
+{
+    struct gb_earliest earliest = {.nodes = NULL};
+    (void)set_sizes(&earliest, memory_bytes);
+    return gb_earliest_bytes(&earliest);
+}
+
+int gb_earliest_init(struct gb_earliest *earliest, uint64_t memory_bytes)
+{
+    gb_rng_init(&earliest->rng, set_sizes(earliest, memory_bytes));
     earliest->nodes =
         gb_mapping_create(gb_earliest_bytes(earliest), 0, PROT_READ | PROT_WRITE, MAP_NORESERVE);
     return earliest->nodes != NULL ? 0 : -ENOMEM;

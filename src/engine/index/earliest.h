@@ -41,6 +41,8 @@ struct gb_region_visit {
 int gb_earliest_init(struct gb_earliest *earliest, uint64_t memory_bytes);
 void gb_earliest_fini(struct gb_earliest *earliest);
 uint64_t gb_earliest_bytes(const struct gb_earliest *earliest);
+/* Returns what gb_earliest_bytes would, after gb_earliest_init with `memory_bytes`. */
+uint64_t gb_earliest_bytes_for(uint64_t memory_bytes);
 
 /* Notes an object's expiry, unless that is 0. Call it once a visit of the region can find the
  * object: the visit after gb_earliest_take_due then either finds it, or this call counts. */

@@ -12,6 +12,7 @@
 #include "base/clock.h"
 #include "engine/core/budget.h"
 #include "engine/core/store.h"
+#include "engine/disk/config.h"
 #include "engine/disk/drive.h"
 #include "engine/io/iomem.h"
 #include "engine/log/drive_cache.h"
@@ -22,26 +23,13 @@
 #include "engine/log/pending.h"
 #include "engine/log/twins.h"
 #include "engine/util/error_kinds.h"
-#include "engine/util/memory_shares.h"
 #include "engine/util/prefetch.h"
 
-#define LANE_UNITS_MAX  512u /* most units in a record: those of the largest write block */
-#define SUMMARY_PIECES  512u /* a segment's size divided by this is the size of a SUMMARY record */
-#define PIECE_BYTES_MIN (64 * GB_KIB)
-#define TWINS_SHARE     64u /* of a drive, beyond two blocks for each lane */
-
-/* Returns how many bytes of summary entries are gathered before they are appended as a record. */
-static uint32_t summary_piece_bytes(const struct gb_lane *lane)
-{
-    uint64_t bytes = gb_max(lane->store->segments.segment_bytes / SUMMARY_PIECES, PIECE_BYTES_MIN);
-    return (uint32_t)gb_min(bytes, lane->store->options.write_block_bytes / 4);
-}
+#define LANE_UNITS_MAX 512u /* most units in a record: those of the largest write block */
 
 uint32_t gb_lane_inline_max(const struct goblin *store)
 {
-    uint64_t block = store->options.write_block_bytes;
-    return (uint32_t)gb_align_down(
-        gb_min(block, store->segments.segment_bytes / 4) - 3 * (uint64_t)GB_BLOCK, GB_BLOCK);
+    return gb_config_inline_max(&store->options);
 }
 
 int gb_lane_init(struct gb_lane *lane, struct goblin *store, unsigned number)
@@ -54,15 +42,8 @@ int gb_lane_init(struct gb_lane *lane, struct goblin *store, unsigned number)
     (void)pthread_mutex_init(&lane->twins.lock, NULL);
     (void)pthread_mutex_init(&lane->sync_lock, NULL);
     (void)pthread_cond_init(&lane->sync_done, NULL);
-    uint64_t share =
-        gb_memory_share(GB_MEMORY_WRITE_BLOCKS, store->options.memory_bytes) / store->lane_count;
-    if (store->options.kill_safe) {
-        uint64_t drive_bytes = store->options.size_bytes / store->drive_count;
-        share = gb_min(share, drive_bytes / TWINS_SHARE / store->lane_count);
-    }
-    lane->block_count =
-        (unsigned)gb_max(2, gb_min(share / store->options.write_block_bytes, GB_LANE_BLOCKS_MAX));
-    lane->piece_bytes = summary_piece_bytes(lane);
+    lane->block_count = store->budget.plan.lane_blocks;
+    lane->piece_bytes = store->budget.plan.summary_piece_bytes;
     size_t summary_bytes = (size_t)lane->piece_bytes + GB_ENTRY_MAX;
     lane->summary = malloc(summary_bytes);
     lane->spare_rescue = malloc(sizeof(*lane->spare_rescue));

@@ -12,9 +12,7 @@
 #include "engine/format/format_pending.h"
 #include "engine/log/twins.h"
 
-#define SMALLEST_RECORD    (GB_RECORD_HEADER + 8u)
-#define DEFERRED_MAX       4096u /* most deferred entries of a lane */
-#define ENTRIES_PER_CHANGE 2u    /* most entries per change: its own and an overflow mark */
+#define ENTRIES_PER_CHANGE 2u /* most entries per change: its own and an overflow mark */
 
 _Static_assert(GB_LANES_MAX <= GB_PENDING_OVERFLOW_MARKS, "every lane has a mark");
 
@@ -194,8 +192,7 @@ void gb_pending_update_overflow(struct gb_lane *lane)
 static int map_file(struct goblin *store)
 {
     struct gb_pending_list *pending = &store->pending;
-    uint64_t entries = GB_PENDING_RINGS + (uint64_t)store->lane_count * pending->ring;
-    uint64_t len = gb_align_up(entries * GB_PENDING_ENTRY, GB_BLOCK);
+    uint64_t len = gb_pending_bytes(store->lane_count, pending->ring);
     int rc = gb_io_map_prepare(pending->file, len);
     rc =
         rc < 0 ? rc : gb_io_map(pending->file, len, store->options.catch_sigbus, &pending->mapping);
@@ -209,10 +206,7 @@ static int map_file(struct goblin *store)
  * immediately. */
 static void allocate_deferred_queues(struct goblin *store)
 {
-    uint32_t capacity = DEFERRED_MAX;
-    while (capacity > store->pending.ring / 4) {
-        capacity /= 2;
-    }
+    uint32_t capacity = store->budget.plan.deferred_entries;
     for (unsigned i = 0; i < store->lane_count; i++) {
         struct gb_deferred *deferred = &store->lanes[i].deferred;
         deferred->capacity = capacity;
@@ -228,8 +222,7 @@ void gb_pending_open(struct goblin *store)
     if (!gb_pending_is_enabled(store)) {
         return;
     }
-    uint64_t buffered = (uint64_t)store->lanes[0].block_count * store->options.write_block_bytes;
-    pending->ring = (uint32_t)(buffered / SMALLEST_RECORD + 2);
+    pending->ring = store->budget.plan.change_list_entries;
     int rc = gb_drive_open_named(gb_drives_first_present(store->drives), GB_PENDING_NAME,
                                  GB_OPEN_CREATE, &pending->file);
     if (rc < 0) {
@@ -238,7 +231,7 @@ void gb_pending_open(struct goblin *store)
         (void)map_file(store); /* without a mapping, each entry costs a write call */
     }
     gb_pending_file_put_horizons(store);
-    if (pending->file != NULL && store->options.defer_listing && !store->options.kill_safe) {
+    if (pending->file != NULL && store->budget.plan.deferred_entries > 0) {
         allocate_deferred_queues(store);
     }
 }

@@ -47,7 +47,7 @@ static bool suffices(struct goblin *store, uint64_t key_bytes, uint64_t memory_b
                             gb_memory_share(GB_MEMORY_WRITE_BLOCKS, memory_bytes));
     uint64_t tables = atomic_load(&store->budget.other);
     uint64_t cleaner =
-        gb_max(gb_mover_bytes(store),
+        gb_max(store->budget.plan.reserves.other,
                gb_min(gb_memory_share(GB_MEMORY_READ_AHEAD, memory_bytes), 4 * GB_MIB));
     uint64_t buffers = lanes + 3 * write_block + cleaner + gb_reader_default_bytes(store);
     uint64_t block = gb_config_arena_block_bytes(&options);

@@ -15,7 +15,6 @@
 #include "base/explain.h"
 #include "base/units.h"
 #include "engine/core/budget.h"
-#include "engine/gc/relocate.h"
 #include "engine/resize/resize.h"
 #include "engine/util/memory_shares.h"
 
@@ -43,7 +42,12 @@ static void begin_shedding(struct goblin *to)
     to->cleaning.shed.active = true;
     to->keeps_keys = true;
     /* It has no readers, and only a cache's cleaner has work. */
-    gb_budget_reserve(to, 1, to->options.mode == GOBLIN_MODE_CACHE ? gb_mover_bytes(to) : 0);
+    struct gb_reserves reserves = to->budget.plan.reserves;
+    reserves.read = 1; /* 0 would mean that the store has no reserves */
+    if (to->options.mode != GOBLIN_MODE_CACHE) {
+        reserves.other = 0;
+    }
+    gb_budget_reserve(to, reserves);
 }
 
 static void forget_item(void *arg, struct gb_locked *locked, struct gb_item *item)

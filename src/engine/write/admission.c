@@ -17,9 +17,6 @@
 #include "engine/write/put.h"
 #include "engine/write/write_budget.h"
 
-/* Size of the queue of keys to write. There are two: gets fill one while the cleaner empties the
- * other. */
-#define QUEUE_BYTES (64 * GB_KIB)
 #define BLOCK_SHARE 8u /* a RAM-only value takes at most 1/8 of an arena block */
 
 int gb_admission_init(struct goblin *store)
@@ -34,9 +31,11 @@ int gb_admission_init(struct goblin *store)
     admission->ram_max =
         (uint32_t)gb_min(store->arena.block_bytes / BLOCK_SHARE, gb_lane_inline_max(store));
     gb_write_budget_init(store);
-    admission->requested.bytes = malloc(QUEUE_BYTES);
-    admission->taken.bytes = malloc(QUEUE_BYTES);
-    gb_budget_charge(store, GB_ACCOUNT_OTHER, 2 * QUEUE_BYTES);
+    /* Gets fill one queue of keys while the cleaner empties the other. */
+    size_t queue_bytes = store->budget.plan.admission_queue_bytes;
+    admission->requested.bytes = malloc(queue_bytes);
+    admission->taken.bytes = malloc(queue_bytes);
+    gb_budget_charge(store, GB_ACCOUNT_OTHER, 2 * queue_bytes);
     return admission->requested.bytes != NULL && admission->taken.bytes != NULL ? 0 : -ENOMEM;
 }
 
@@ -120,7 +119,7 @@ void gb_admission_queue_write(struct goblin *store, struct gb_item *item)
     }
     struct gb_key_queue *queue = &admission->requested;
     bool queued =
-        queue->len + sizeof(len) + len <= QUEUE_BYTES &&
+        queue->len + sizeof(len) + len <= store->budget.plan.admission_queue_bytes &&
         atomic_compare_exchange_strong_explicit(&item->place, &unqueued, GB_PLACE_RAM_READ,
                                                 memory_order_relaxed, memory_order_relaxed);
     if (queued) {
@@ -128,7 +127,7 @@ void gb_admission_queue_write(struct goblin *store, struct gb_item *item)
         memcpy(queue->bytes + queue->len + sizeof(len), gb_item_key(item), len);
         queue->len += sizeof(len) + len;
     }
-    bool half_full = queue->len > QUEUE_BYTES / 2;
+    bool half_full = queue->len > store->budget.plan.admission_queue_bytes / 2;
     (void)pthread_mutex_unlock(&admission->lock);
     if (queued && half_full) {
         gb_store_wake(store, GB_CLEANER);

@@ -237,7 +237,10 @@ static void keys__keep_their_memory_while_the_cleaner_takes_its_reserve(void **s
     used = (uint64_t)store->arena.used * store->arena.block_bytes;
     struct taking taking = {store, (uint64_t)gb_budget_arena_bytes(store) - used + 2 * GB_MIB,
                             false};
-    gb_budget_reserve(store, 1, taking.bytes);
+    struct gb_reserves reserves = store->budget.plan.reserves;
+    reserves.read = 1;
+    reserves.other = taking.bytes;
+    gb_budget_reserve(store, reserves);
     uint64_t before = gb_budget_remaining_bytes(store);
     pthread_t thread;
     assert_int_equal(pthread_mutex_lock(&store->residency.lock), 0);
