@@ -93,7 +93,7 @@ const char *goblin_part_name(enum goblin_part part);
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_check(const struct goblin_check_options *options,
                                                struct goblin_check_result *result,
                                                struct goblin_error *error)
-    GOBLIN_SYMBOL(goblin_check_v6);
+    GOBLIN_SYMBOL(goblin_check_v7);
 
 /* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
 

@@ -95,7 +95,7 @@ struct goblin;
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_open(struct goblin **out,
                                               const struct goblin_options *options,
                                               struct goblin_error *error)
-    GOBLIN_SYMBOL(goblin_open_v6);
+    GOBLIN_SYMBOL(goblin_open_v7);
 
 /* Writes everything that is buffered, writes a checkpoint, and frees the store, which may be NULL.
  * Its readers and writers must have been destroyed; a remaining reader aborts the program.

@@ -82,6 +82,10 @@ typedef int64_t (*goblin_clock_fn)(void *arg);
  * Threads: any. */
 typedef void (*goblin_loss_fn)(void *arg, const void *key, size_t key_len);
 
+/* Returns the limit that the user must give the program so that the store gets `store_bytes`.
+ * Threads: the one that opens or resizes the store. */
+typedef uint64_t (*goblin_memory_fn)(void *arg, uint64_t store_bytes);
+
 struct goblin_options {
     /* One directory per drive; each on its own file system is fastest. The names are borrowed for
      * the call. An empty or absent directory becomes a store only with `create`. */
@@ -212,6 +216,13 @@ struct goblin_options {
      * fifth of the memory while the keys have no expiry. */
     bool shrink_reserve;
     uint8_t spare[6];
+
+    /* Since 0.7. */
+    /* If `memory_bytes` is too small, the error or warning names an amount that suffices. A program
+     * whose own limit covers more than the store converts that amount here. NULL: it is named as it
+     * is. */
+    goblin_memory_fn total_memory;
+    void *total_memory_arg;
 };
 
 #ifdef __cplusplus
@@ -227,14 +238,14 @@ struct goblin_options {
 
 /* Sets every option to its default, like GOBLIN_OPTIONS_INIT. */
 GOBLIN_SIZED void goblin_options_init(struct goblin_options *options)
-    GOBLIN_SYMBOL(goblin_options_init_v6);
+    GOBLIN_SYMBOL(goblin_options_init_v7);
 
 /* Validates the options without touching a disk.
  * Returns: GOBLIN_OK.
  * Errors:  GOBLIN_EOPTION, with the field, its limit and the remedy in `error`. */
 GOBLIN_SIZED int goblin_options_check(const struct goblin_options *options,
                                       struct goblin_error *error)
-    GOBLIN_SYMBOL(goblin_options_check_v6);
+    GOBLIN_SYMBOL(goblin_options_check_v7);
 
 /* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
 

@@ -59,7 +59,7 @@ struct goblin_resize_options {
  * Blocks: for as long as copying takes. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_resize(const struct goblin_resize_options *options,
                                                 struct goblin_error *error)
-    GOBLIN_SYMBOL(goblin_resize_v6);
+    GOBLIN_SYMBOL(goblin_resize_v7);
 
 /* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
 

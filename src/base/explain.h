@@ -36,11 +36,10 @@ void gb_explain_replace(struct goblin_error *error, const char *old, const char 
 
 /* In a message, these words are followed by the memory that suffices. */
 #define GB_EXPLAIN_MEMORY "increase the memory limit to "
-
-/* Returns that amount, or 0 if the message names none. */
-uint64_t gb_explain_needed_memory(const struct goblin_error *error);
-/* Replaces the amount, if there is one. Callers use this to add their own memory. */
-void gb_explain_set_needed_memory(struct goblin_error *error, uint64_t memory_bytes);
+/* This follows a memory limit that is too small for any keys. It takes the one that suffices. */
+#define GB_EXPLAIN_TABLES                                                                          \
+    "is too small for the write buffers and tables: " GB_EXPLAIN_MEMORY                            \
+    "%s, or use fewer lanes or a smaller store"
 
 /* Replaces tabs with spaces and other control characters with '?'. Use it on a message that quotes
  * a file. */

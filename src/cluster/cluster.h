@@ -122,8 +122,6 @@ int gb_cluster_check(const struct gb_cluster *cluster, char *peer, size_t peer_s
                      struct goblin_error *error);
 /* Recreates the directory of the data store if it was deleted. Call it before the server starts. */
 int gb_cluster_prepare(struct gb_cluster *cluster, struct goblin_error *error);
-/* If `error` names the memory that the node's server needs, adds the node's own share. */
-void gb_cluster_add_needed_memory(const struct gb_cluster *cluster, struct goblin_error *error);
 void gb_cluster_destroy(struct gb_cluster *cluster);
 
 #endif

@@ -11,7 +11,6 @@
 
 #include "base/assert.h"
 #include "base/explain.h"
-#include "base/units.h"
 #include "engine/core/budget.h"
 #include "engine/core/store.h"
 #include "engine/disk/config.h"
@@ -108,7 +107,7 @@ static int build_catalog(struct goblin *store, struct goblin_error *error)
     return rc < 0 ? gb_explain_fail(error, rc, "the index: %s", goblin_strerror(rc)) : 0;
 }
 
-static int build_lanes(struct goblin *store, struct goblin_error *error)
+static int build_lanes(struct goblin *store, bool has_default_lanes, struct goblin_error *error)
 {
     store->lane_count = store->options.lanes;
     for (unsigned i = 0; i < store->lane_count; i++) {
@@ -120,14 +119,7 @@ static int build_lanes(struct goblin *store, struct goblin_error *error)
     }
     uint64_t tables_bytes = atomic_load(&store->budget.other);
     if (!gb_memory_plan_allows_tables(&store->budget.plan, tables_bytes)) {
-        uint64_t spent = tables_bytes + store->budget.plan.min_lane_bytes;
-        char total[GB_UNITS_TEXT];
-        char taken[GB_UNITS_TEXT];
-        gb_explain_set(error,
-                       "memory %s is too small: write buffers and tables take %s; allow at least "
-                       "twice that, or use fewer lanes or a smaller store",
-                       gb_units_format_size_exact(total, sizeof(total), store->budget.total),
-                       gb_units_format_size(taken, sizeof(taken), spent));
+        gb_needed_memory_explain_tables(store, has_default_lanes, error);
         return GOBLIN_EOPTION;
     }
     gb_store_rebudget(store);
@@ -356,7 +348,7 @@ static int build_store(struct goblin *store, const struct goblin_options *option
     rc = build_memory(store, error);
     rc = rc == 0 ? build_segments(store, error) : rc;
     rc = rc == 0 ? build_catalog(store, error) : rc;
-    rc = rc == 0 ? build_lanes(store, error) : rc;
+    rc = rc == 0 ? build_lanes(store, options->lanes == 0, error) : rc;
     if (rc == GOBLIN_EOPTION) {
         gb_drives_undo_create(store->drives, store->drive_count);
     }

@@ -211,7 +211,9 @@ static int read_stats(const struct goblin_options *target, struct goblin_stats *
                                            .memory_bytes = target->memory_bytes,
                                            .index = target->index,
                                            .read_only = true,
-                                           .maintenance = true};
+                                           .maintenance = true,
+                                           .total_memory = target->total_memory,
+                                           .total_memory_arg = target->total_memory_arg};
     struct goblin *store = NULL;
     const int rc = goblin_open(&store, &options, error);
     if (rc < 0) {
@@ -246,27 +248,30 @@ static int check_conversion(const struct goblin_options *target, struct goblin_e
 }
 
 /* `state` is the result of comparing the store with the options, as goblin_resize returns it. */
-static int check_opening(struct gb_server_options options, int state, struct goblin_error *error)
+static int check_opening(const struct gb_server_options *options, int state,
+                         struct goblin_error *error)
 {
     struct gb_host host;
     struct gb_sizing sizing;
     gb_host_read(&host);
-    gb_sizing_plan(&sizing, &options, &host);
-    options.memory_bytes = sizing.memory_bytes;
-    options.store.memory_bytes = sizing.store_memory_bytes;
-    options.store.record_bytes = (uint32_t)options.origin.page_bytes;
+    gb_sizing_plan(&sizing, options, &host);
+    struct goblin_options store = options->store;
+    store.memory_bytes = sizing.store_memory_bytes;
+    store.record_bytes = (uint32_t)options->origin.page_bytes;
+    struct gb_memory_advice advice = {.options = options};
+    gb_memory_advice_attach(&advice, &store);
     int rc = GOBLIN_OK;
     if (state == GOBLIN_EXISTS) {
-        rc = try_open(options.store, true, error);
-        rc = rc == -EBUSY ? try_model(&options.store, true, error) : rc;
-    } else if (options.store.size_bytes != 0) {
-        rc = try_model(&options.store, false, error);
+        rc = try_open(store, true, error);
+        rc = rc == -EBUSY ? try_model(&store, true, error) : rc;
+    } else if (store.size_bytes != 0) {
+        rc = try_model(&store, false, error);
     }
-    if (rc >= 0 && state == GOBLIN_OK && options.store.mode == GOBLIN_MODE_STORE) {
-        rc = check_conversion(&options.store, error);
+    if (rc >= 0 && state == GOBLIN_OK && store.mode == GOBLIN_MODE_STORE) {
+        rc = check_conversion(&store, error);
     }
     if (rc < 0) {
-        gb_server_explain_memory(&options, error);
+        gb_memory_advice_explain(&advice, rc, error);
     }
     return rc;
 }
@@ -291,5 +296,5 @@ int gb_server_check_store(const struct gb_server_options *options, struct goblin
             rc = drive_rc;
         }
     }
-    return rc < 0 ? rc : check_opening(*options, state, error);
+    return rc < 0 ? rc : check_opening(options, state, error);
 }

@@ -42,6 +42,8 @@ static void resolve_options(struct gb_server *server, const struct gb_server_opt
     struct gb_server_options *set = &server->options;
     set->memory_bytes = server->sizing.memory_bytes;
     set->store.memory_bytes = server->sizing.store_memory_bytes;
+    server->advice.options = options;
+    gb_memory_advice_attach(&server->advice, &set->store);
     set->log.limits = &server->limits;
     set->threads = server->sizing.loops;
     set->unix_mode = set->unix_mode == 0 ? 0700 : set->unix_mode;

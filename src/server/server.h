@@ -59,6 +59,8 @@ struct gb_server_options {
     uint64_t memory_bytes;       /* engine and network together; 0: 256 MiB, less on a small host */
     uint64_t node_memory_bytes;  /* the part of a node's --memory that is not in memory_bytes */
     uint64_t node_key_bytes;     /* the store's memory for a node's largest quota of keys */
+    /* Returns the --memory of a node whose memory_bytes is `bytes`. It gets create_backend_arg. */
+    uint64_t (*node_memory_for)(void *arg, uint64_t bytes);
     const enum goblin_mode *requested_mode; /* as goblin_resize_options.mode; may be NULL */
     const char *no_create_flag; /* the option that cleared store.create, for messages; or NULL */
     struct gb_size_flags size_flags; /* NULL members: those of `goblin serve` */

@@ -10,12 +10,14 @@
 
 #include "server/loop/listen.h"
 #include "server/loop/loop.h"
+#include "server/memory_advice.h"
 #include "server/server.h"
 #include "server/sizing.h"
 
 struct gb_server {
     struct gb_server_options options; /* with all defaults filled in; constant */
     struct gb_sizing sizing;
+    struct gb_memory_advice advice;
     struct gb_limits limits;
     struct gb_log *log;
     struct goblin *store;
@@ -48,9 +50,6 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error);
 /* Adds advice to the error about an absent store, if an option forbids creating it. */
 void gb_server_explain_missing_store(const struct gb_server_options *options,
                                      struct goblin_error *error);
-/* Restates an error about the store's share of the memory in terms of --memory. `options` must have
- * their defaults filled in. */
-void gb_server_explain_memory(const struct gb_server_options *options, struct goblin_error *error);
 
 /* The file of each drive that holds the superblock, and that an open store keeps locked. */
 #define GB_SERVER_SUPERBLOCK "/GOBLIN"

@@ -197,42 +197,6 @@ static void fit_readers(struct gb_server *server)
     }
 }
 
-/* Returns the size of the buffers and tables, if the error is that they do not fit, or else 0. */
-static uint64_t find_tables_bytes(const struct goblin_error *error)
-{
-    char amount[32] = "";
-    uint64_t bytes = 0;
-    const char *at = strstr(error->text, "tables take ");
-    return at != NULL && sscanf(at, "tables take %31[^;]", amount) == 1 &&
-                   gb_units_parse_size(amount, &bytes) == 0
-               ? bytes
-               : 0;
-}
-
-void gb_server_explain_memory(const struct gb_server_options *options, struct goblin_error *error)
-{
-    char memory[GB_UNITS_TEXT];
-    (void)gb_units_format_size_exact(memory, sizeof(memory),
-                                     options->memory_bytes + options->node_memory_bytes);
-    uint64_t bytes = gb_explain_needed_memory(error);
-    uint64_t tables_bytes = find_tables_bytes(error);
-    if (tables_bytes > 0) {
-        /* They may take half of the memory, and the buffers grow with it. */
-        bytes = 3 * tables_bytes;
-        gb_explain_set(
-            error,
-            "--memory %s is too small for the write buffers and tables: " GB_EXPLAIN_MEMORY
-            ", or use fewer lanes or a smaller store",
-            memory);
-    } else if (strstr(error->text, "reserving addresses for ") != NULL) {
-        gb_explain_set(error, "--memory %s does not fit in the address space; see ulimit -v",
-                       memory);
-    }
-    /* The network's share is an eighth by default (limits.c). */
-    uint64_t network_bytes = options->limits.network_bytes;
-    gb_explain_set_needed_memory(error, bytes + (network_bytes != 0 ? network_bytes : bytes / 7));
-}
-
 int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
 {
     struct goblin_options options = server->options.store;
@@ -253,7 +217,7 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
     int rc = existed < 0 ? existed : goblin_open(&server->store, &options, error);
     gb_mapping_trim_heaps(); /* the allocator would keep what a resize or a recovery has freed */
     if (rc < 0) {
-        gb_server_explain_memory(&server->options, error);
+        gb_memory_advice_explain(&server->advice, rc, error);
     }
     if (existed == GOBLIN_MISS && rc == -ENOENT) {
         gb_server_explain_missing_store(&server->options, error);

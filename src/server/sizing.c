@@ -115,6 +115,14 @@ static uint64_t buffer_bytes(const struct gb_server_options *options)
     return gb_max(chunk, options->store.first_chunk_bytes) + 32 * GB_KIB;
 }
 
+/* Returns about how much memory a reader takes, at most. */
+static uint64_t reader_bytes(const struct gb_server_options *options, unsigned buffers,
+                             unsigned requests)
+{
+    return gb_align_up(buffers * buffer_bytes(options), gb_buffer_page_bytes()) +
+           (uint64_t)requests * REQUEST_BYTES;
+}
+
 static uint64_t files_per_loop(const struct gb_server_options *options)
 {
     return LOOP_FILES + ADDRESS_FILES * options->listen_count +
@@ -132,9 +140,7 @@ static bool loads_certificates(const struct gb_server_options *options)
 static void plan_loops(struct gb_sizing *sizing, const struct gb_server_options *options,
                        const struct gb_host *host, uint64_t memory_bytes)
 {
-    uint64_t smallest_reader =
-        gb_align_up(BUFFERS_MIN * buffer_bytes(options), gb_buffer_page_bytes()) +
-        (uint64_t)REQUESTS_MIN * REQUEST_BYTES;
+    uint64_t smallest_reader = reader_bytes(options, BUFFERS_MIN, REQUESTS_MIN);
     const struct {
         uint64_t loops;
         const char *reason;
@@ -211,9 +217,7 @@ static void plan_node(struct gb_sizing *sizing, const struct gb_server_options *
     if (options->node_key_bytes == 0) {
         return;
     }
-    uint64_t reader =
-        gb_align_up(sizing->reader.buffers * buffer_bytes(options), gb_buffer_page_bytes()) +
-        (uint64_t)sizing->reader.requests * REQUEST_BYTES;
+    uint64_t reader = reader_bytes(options, sizing->reader.buffers, sizing->reader.requests);
     uint64_t store = sizing->store_memory_bytes;
     uint64_t needed =
         options->node_key_bytes + sizing->loops * reader + NODE_STORE_BYTES + store / 32;
@@ -345,4 +349,22 @@ void gb_sizing_plan(struct gb_sizing *sizing, const struct gb_server_options *op
     plan_overhead(sizing, options);
     plan_connections(sizing, options, host);
     plan_sockets(sizing, options, host);
+}
+
+uint64_t gb_sizing_memory_for(const struct gb_server_options *options, const struct gb_host *host,
+                              uint64_t store_bytes)
+{
+    struct gb_server_options larger = *options;
+    larger.memory_bytes = gb_align_up(store_bytes, GB_MIB);
+    for (;;) {
+        struct gb_sizing sizing;
+        gb_sizing_plan(&sizing, &larger, host);
+        uint64_t readers =
+            sizing.loops * reader_bytes(options, sizing.reader.buffers, sizing.reader.requests);
+        uint64_t needed = store_bytes + readers - reader_bytes(options, BUFFERS_MIN, REQUESTS_MIN);
+        if (sizing.store_memory_bytes >= needed) {
+            return larger.memory_bytes;
+        }
+        larger.memory_bytes += gb_align_up(needed - sizing.store_memory_bytes, GB_MIB);
+    }
 }

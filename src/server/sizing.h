@@ -32,4 +32,9 @@ uint64_t gb_sizing_default_memory(const struct gb_host *host, uint64_t usual_byt
 void gb_sizing_plan(struct gb_sizing *sizing, const struct gb_server_options *options,
                     const struct gb_host *host);
 
+/* Returns a value of memory_bytes that leaves the store `store_bytes`. That amount includes one
+ * reader, so the loops' further memory for reads is added. */
+uint64_t gb_sizing_memory_for(const struct gb_server_options *options, const struct gb_host *host,
+                              uint64_t store_bytes);
+
 #endif

@@ -105,7 +105,6 @@ int gb_serve_cluster_run(struct gb_cluster *cluster, const struct gb_server_opti
 {
     if (only_check) {
         int result = gb_server_check_files(server, error);
-        gb_cluster_add_needed_memory(cluster, error);
         char peer[GB_KV_ADDRESS_MAX] = "";
         result = result < 0 ? result : gb_cluster_check(cluster, peer, sizeof(peer), error);
         return result < 0 ? result
@@ -113,9 +112,5 @@ int gb_serve_cluster_run(struct gb_cluster *cluster, const struct gb_server_opti
     }
     gb_mapping_restrict_process();
     int result = gb_cluster_prepare(cluster, error);
-    result = result < 0 ? result : gb_server_run(server, error);
-    if (result < 0) {
-        gb_cluster_add_needed_memory(cluster, error);
-    }
-    return result;
+    return result < 0 ? result : gb_server_run(server, error);
 }

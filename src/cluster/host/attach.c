@@ -43,6 +43,12 @@ static int create_backend(struct gb_backend **out, void *arg, struct goblin *sto
     return GOBLIN_OK;
 }
 
+static uint64_t node_memory_for(void *arg, uint64_t server_bytes)
+{
+    const struct gb_cluster *cluster = arg;
+    return gb_layout_memory_for(&cluster->plan, server_bytes);
+}
+
 /* Points the server's options at the node's data store and backend. The operator's options for
  * reads, the index and the device are kept; the journal inherits only the I/O and caching modes. */
 static void configure_server(struct gb_cluster *cluster, struct gb_server_options *server)
@@ -52,6 +58,7 @@ static void configure_server(struct gb_cluster *cluster, struct gb_server_option
     server->memory_bytes = data->memory_bytes;
     server->node_memory_bytes = cluster->plan.node_bytes;
     server->node_key_bytes = cluster->plan.key_bytes;
+    server->node_memory_for = node_memory_for;
     server->create_backend = create_backend;
     server->create_backend_arg = cluster;
     server->on_ready = gb_placement_set_server;
@@ -96,12 +103,6 @@ int gb_cluster_attach(struct gb_cluster **out, const struct gb_cluster_options *
     configure_server(cluster, server);
     *out = cluster;
     return GOBLIN_OK;
-}
-
-void gb_cluster_add_needed_memory(const struct gb_cluster *cluster, struct goblin_error *error)
-{
-    uint64_t bytes = gb_explain_needed_memory(error);
-    gb_explain_set_needed_memory(error, gb_layout_memory_for(&cluster->plan, bytes));
 }
 
 /* Fails if the cluster's quota exceeds the capacity of this node. */

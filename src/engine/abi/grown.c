@@ -31,4 +31,31 @@ ASSERT_NOT_GROWN(goblin_check_result, GB_FIRST_CHECK_RESULT_SIZE);
 ASSERT_NOT_GROWN(goblin_resize_options, GB_V4_RESIZE_OPTIONS_SIZE);
 ASSERT_NOT_GROWN(goblin_stats, GB_V5_STATS_SIZE);
 ASSERT_NOT_GROWN(goblin_hit_report, GB_FIRST_HIT_REPORT_SIZE);
-ASSERT_NOT_GROWN(goblin_options, GB_V6_OPTIONS_SIZE);
+
+void goblin_options_init(struct goblin_options *options)
+{
+    goblin_options_init_sized(options, sizeof(*options));
+}
+
+int goblin_options_check(const struct goblin_options *options, struct goblin_error *error)
+{
+    return goblin_options_check_sized(options, error, sizeof(*options));
+}
+
+int goblin_open(struct goblin **out, const struct goblin_options *options,
+                struct goblin_error *error)
+{
+    return goblin_open_sized(out, options, error, sizeof(*options));
+}
+
+int goblin_check(const struct goblin_check_options *options, struct goblin_check_result *result,
+                 struct goblin_error *error)
+{
+    return goblin_check_sized(options, result, error, sizeof(*options),
+                              sizeof(struct goblin_options), sizeof(*result));
+}
+
+int goblin_resize(const struct goblin_resize_options *options, struct goblin_error *error)
+{
+    return goblin_resize_sized(options, error, sizeof(*options), sizeof(struct goblin_options));
+}

@@ -6,7 +6,8 @@
  *
  * Method: When the keys fill the memory, recovery continues with a *sample*: the keys whose hash
  * begins with a zero bit. Each time that fills the memory, one more bit must be zero. At the end,
- * the sample's memory is scaled up. This takes no longer than a successful open.
+ * the sample's memory is scaled up. This takes no longer than a successful open. The advice is a
+ * limit whose plan (memory_plan.h) holds that much.
  *
  * Invariants: An open that has begun to sample fails, before it has written anything.
  *
@@ -15,6 +16,7 @@
 #ifndef GB_ENGINE_NEEDED_MEMORY_H
 #define GB_ENGINE_NEEDED_MEMORY_H
 
+#include "base/units.h"
 #include "engine/core/store.h"
 
 /* Returns whether recovery loads the key. */
@@ -27,6 +29,15 @@ static inline bool gb_needed_memory_is_sampled(const struct goblin *store, const
 
 /* Drops half of the sample. Returns false if it cannot be halved again. */
 bool gb_needed_memory_halve_sample(struct goblin *store);
+
+/* Writes a memory limit with which `store` would hold the keys of `holder` and take new ones, as
+ * the option `total_memory` converts it. Both have the same index. Returns `text`. */
+const char *gb_needed_memory_format(char text[GB_UNITS_TEXT], const struct goblin *store,
+                                    const struct goblin *holder);
+
+/* Explains that the write blocks and tables do not fit, with the memory that they need. */
+void gb_needed_memory_explain_tables(struct goblin *store, bool has_default_lanes,
+                                     struct goblin_error *error);
 
 /* Explains that the keys do not fit, with the memory that they need. */
 void gb_needed_memory_explain(struct goblin *store, struct goblin_error *error);

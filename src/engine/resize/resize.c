@@ -64,6 +64,8 @@ struct goblin_options gb_resize_base_options(const struct goblin_options *option
         .clock_arg = options->clock_arg,
         .keep_expired = options->keep_expired,
         .maintenance = options->maintenance,
+        .total_memory = options->total_memory,
+        .total_memory_arg = options->total_memory_arg,
     };
 }
 

@@ -13,22 +13,25 @@
  * writes no checkpoint; a cache still evicts its oldest segments. Only durable objects are shed.
  */
 #include "base/explain.h"
-#include "base/units.h"
 #include "engine/core/budget.h"
+#include "engine/recovery/needed_memory.h"
 #include "engine/resize/resize.h"
 #include "engine/util/memory_shares.h"
 
-/* The arena blocks in which a shedding store works, with each index. */
-#define HASHED_BLOCKS 8u
-#define PACKED_BLOCKS 12u
-#define BUFFER_BYTES  (2 * GB_MIB) /* for reading the old store */
-#define KEY_BYTES     64u          /* memory of an object without its key and extents, at most */
+#define KEY_BLOCKS   2u           /* for the keys that a shedding store holds, and their slack */
+#define BUFFER_BYTES (2 * GB_MIB) /* for reading the old store */
+#define KEY_BYTES    64u          /* memory of an object without its key and extents, at most */
+
+/* Returns the least memory in which the new store works, beside its accounts. */
+static uint64_t working_bytes(const struct goblin *to)
+{
+    return to->budget.plan.working_bytes + (uint64_t)KEY_BLOCKS * to->arena.block_bytes;
+}
 
 /* Charges the new store for up to `bytes`, and returns that memory to the system. */
 static void charge(struct goblin *to, uint64_t bytes)
 {
-    uint64_t blocks = to->options.index == GOBLIN_INDEX_PACKED ? PACKED_BLOCKS : HASHED_BLOCKS;
-    uint64_t spare = gb_budget_remaining_after(to, -(int64_t)(blocks * to->arena.block_bytes));
+    uint64_t spare = gb_budget_remaining_after(to, -(int64_t)working_bytes(to));
     bytes = gb_min(bytes, spare);
     (void)gb_budget_take(to, GB_ACCOUNT_LOANS, bytes, UINT64_MAX);
     gb_arena_trim(&to->arena, 0);
@@ -92,9 +95,8 @@ int gb_resize_yield_memory(struct gb_copy_job *copy)
 int gb_resize_check_memory(const struct gb_copy_job *copy, struct goblin_error *error)
 {
     const struct goblin *to = copy->to;
-    uint64_t blocks = to->options.index == GOBLIN_INDEX_PACKED ? PACKED_BLOCKS : HASHED_BLOCKS;
-    uint64_t needed = gb_catalog_key_bytes(copy->from) + atomic_load(&to->budget.other) +
-                      blocks * to->arena.block_bytes;
+    uint64_t needed =
+        gb_catalog_key_bytes(copy->from) + atomic_load(&to->budget.other) + working_bytes(to);
     /* The estimate is generous, so it must not refuse keys that fitted beside tables as large. */
     uint64_t growth =
         (uint64_t)(to->segments.count - gb_min(to->segments.count, copy->from->segments.count)) *
@@ -108,8 +110,7 @@ int gb_resize_check_memory(const struct gb_copy_job *copy, struct goblin_error *
         error, -ENOMEM,
         "the keys do not fit beside the larger table of segments: " GB_EXPLAIN_MEMORY
         "%s; nothing was changed",
-        gb_units_format_size_exact(amount, sizeof(amount),
-                                   gb_align_up(needed + needed / 8, GB_MIB)));
+        gb_needed_memory_format(amount, to, copy->from));
 }
 
 void gb_resize_share_memory(const struct gb_copy_job *copy)
@@ -122,8 +123,7 @@ void gb_resize_share_memory(const struct gb_copy_job *copy)
     gb_native_stats(copy->from, &old);
     uint64_t bytes = old.memory_used_bytes + BUFFER_BYTES;
     uint64_t key_bytes = gb_catalog_key_bytes(copy->from) + gb_catalog_key_bytes(to);
-    uint64_t left = gb_budget_remaining_after(
-        to, -(int64_t)(bytes + (uint64_t)PACKED_BLOCKS * to->arena.block_bytes));
+    uint64_t left = gb_budget_remaining_after(to, -(int64_t)(bytes + working_bytes(to)));
     if (key_bytes > gb_max(gb_memory_share(GB_MEMORY_RESIZE_KEYS, left), to->arena.block_bytes)) {
         begin_shedding(to);
     }

@@ -4,13 +4,16 @@ import os
 import pathlib
 import random
 import re
+import shutil
+import subprocess
 import sys
 
 sys.path += [os.path.join(os.path.dirname(__file__), folder) for folder in ("../lib", "../redis")]
 from launch import Process, metric_in, until
 from resp import expect, run_tests
 
-BATCH = 2000
+BATCH = 1000
+MODES, INDEXES = ("cache", "store"), ("hashed", "packed")
 
 
 def logged(site):
@@ -38,6 +41,25 @@ def test_about_as_many_objects_fit(site):
         print(f"  {mode}, {index}: {count} objects, estimated {estimate}")
         assert 0.7 < estimate / count < 1.3
         site.process.stop()
+
+
+def test_the_advised_memory_takes_a_new_key(site):
+    for index, threads in itertools.product(INDEXES, ("1", "16")):
+        options = ["--store-mode", "store", "--index", index]
+        site.start(*options, "--memory", "64M", "--threads", "1", size="1G")
+        fill(site, 1)
+        site.process.stop()
+        options += ["--threads", threads]
+        refusal = subprocess.run([os.environ["GOBLIN"], "serve", "--store", site.directory + "/store", *options,
+                                  "--memcache", "127.0.0.1:0", "--memory", "16M"],
+                                 capture_output=True, text=True, timeout=100, check=False).stderr
+        advice = re.findall(r"increase the memory limit to (\d+M)", refusal)[0]
+        print(f"  {index}, {threads} threads: {advice}")
+        site.start(*options, "--memory", advice, size="1G")
+        until(lambda: site.metric("warming") == 0, "the end of the warming")
+        expect(site.memcached()(b"set new 0 0 1\r\nv"), b"STORED")
+        site.process.stop()
+        shutil.rmtree(site.directory + "/store")
 
 
 def test_values_of_the_logged_size_would_fill_the_disk(site):

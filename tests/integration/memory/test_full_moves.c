@@ -354,8 +354,8 @@ static void open__names_the_memory_that_the_keys_need(void **state)
         fixture->options.memory_bytes = MEMORY / 8 * 7;
         gb_fixture_open(fixture);
         assert_true(gb_fixture_logged(fixture, "too little"));
-        assert_in_range(amount_after(fixture->log, "the store needs "), MEMORY / 8 * 7 + 1,
-                        MEMORY / 4 * 5);
+        assert_in_range(amount_after(fixture->log, "the store needs a limit of "),
+                        MEMORY / 8 * 7 + 1, MEMORY / 4 * 5);
         gb_fixture_close(fixture);
     }
 }

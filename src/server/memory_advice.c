@@ -1,0 +1,64 @@
+/* Converts the memory that the store needs into a value of --memory: see memory_advice.h. */
+#include "server/memory_advice.h"
+
+#include <errno.h>
+#include <sys/resource.h>
+
+#include "base/bits.h"
+#include "base/explain.h"
+#include "base/units.h"
+#include "server/sizing.h"
+
+static uint64_t total_memory(void *arg, uint64_t store_bytes)
+{
+    struct gb_memory_advice *advice = arg;
+    const struct gb_server_options *options = advice->options;
+    struct gb_host host;
+    gb_host_read(&host);
+    uint64_t bytes = gb_sizing_memory_for(options, &host, store_bytes);
+    if (options->node_memory_for != NULL) {
+        bytes = options->node_memory_for(options->create_backend_arg, bytes);
+    }
+    advice->needed_bytes = gb_align_up(bytes, GB_MIB);
+    return advice->needed_bytes;
+}
+
+void gb_memory_advice_attach(struct gb_memory_advice *advice, struct goblin_options *store)
+{
+    store->total_memory = total_memory;
+    store->total_memory_arg = advice;
+}
+
+static bool addresses_are_limited(void)
+{
+    struct rlimit limit;
+    return getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY;
+}
+
+/* Writes the value of --memory, or its default. */
+static const char *format_memory(char text[GB_UNITS_TEXT], const struct gb_server_options *options)
+{
+    struct gb_host host;
+    struct gb_sizing sizing;
+    gb_host_read(&host);
+    gb_sizing_plan(&sizing, options, &host);
+    return gb_units_format_size_exact(text, GB_UNITS_TEXT,
+                                      sizing.memory_bytes + options->node_memory_bytes);
+}
+
+/* The store asks for more memory with GOBLIN_EOPTION for its tables, and with -ENOMEM for its keys.
+ * The latter message names no present limit, so it is right as it is. */
+void gb_memory_advice_explain(const struct gb_memory_advice *advice, int rc,
+                              struct goblin_error *error)
+{
+    char memory[GB_UNITS_TEXT];
+    char needed[GB_UNITS_TEXT];
+    if (rc == GOBLIN_EOPTION && advice->needed_bytes > 0) {
+        gb_explain_set(error, "--memory %s " GB_EXPLAIN_TABLES,
+                       format_memory(memory, advice->options),
+                       gb_units_format_size_exact(needed, sizeof(needed), advice->needed_bytes));
+    } else if (rc == -ENOMEM && advice->needed_bytes == 0 && addresses_are_limited()) {
+        gb_explain_set(error, "--memory %s does not fit in the address space; see ulimit -v",
+                       format_memory(memory, advice->options));
+    }
+}
