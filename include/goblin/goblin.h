@@ -9,6 +9,7 @@
  *   <goblin/batch.h>     atomic batches            <goblin/backup.h>    backup and restore
  *   <goblin/scan.h>      keys in order             <goblin/check.h>     checking and repairing
  *   <goblin/hit_ratio.h> why gets miss             <goblin/groups.h>    counts by key space
+ *   <goblin/capacity.h>  how many objects fit
  *
  * Visibility. A value is visible to every thread when the call that stores it returns. Its
  * durability decides how soon it is safe on disk.

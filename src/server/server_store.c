@@ -1,29 +1,23 @@
 /* Opens the server's store, resizing a cache first if necessary. */
 #include <errno.h>
 #include <stdlib.h>
-#include <string.h>
 
+#include <goblin/capacity.h>
 #include <goblin/resize.h>
 #include <goblin/stats.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/macros.h"
 #include "base/mapping.h"
-#include "base/units.h"
 #include "server/server_internal.h"
 
-/* The capacity is estimated for keys of this length, with a TTL and no resident bytes. */
+/* The capacity is computed for keys of this length, with a TTL, that share their first half with a
+ * neighbour. The values have one byte, with which the fewest objects fit. */
 #define KEY_BYTES           20u
-/* The RAM that such an object takes with each index, and its disk space besides the value. */
-#define HASHED_BYTES        88u
-#define PACKED_BYTES        52u
+/* The disk space of such an object besides its value. */
 #define RECORD_BYTES        (110u + 2 * KEY_BYTES)
-/* The store's memory that cannot index objects: buffers, their twins and free blocks. */
-#define BUFFERS_PERCENT     19u
-#define BUFFERS_MIN_BYTES   (6 * GB_MIB)
-/* A cache evicts when its keys take this much of the rest. */
-#define CACHE_KEYS_PERCENT  80u
 /* The part of a full disk that holds live records. */
 #define LIVE_PERCENT        85u
 /* The smallest reader of a loop. */
@@ -64,14 +58,22 @@ static void log_start(struct gb_server *server, const struct goblin_stats *stats
                   stats->expired_at_open > 0 ? 4 : 3);
 }
 
-/* Returns about how many objects the store's memory can index. */
-static uint64_t estimate_objects(const struct goblin_stats *stats)
+/* Returns how many objects the store's memory can index beside the loops' readers. */
+static uint64_t capacity_objects(struct gb_server *server)
 {
-    const uint64_t memory = stats->memory_budget_bytes;
-    const uint64_t buffers = gb_max(memory / 100 * BUFFERS_PERCENT, BUFFERS_MIN_BYTES);
-    const uint64_t key_memory = memory - gb_min(buffers, memory / 4 * 3);
-    const uint64_t objects = key_memory / (stats->packed_index ? PACKED_BYTES : HASHED_BYTES);
-    return stats->store_mode ? objects : objects * CACHE_KEYS_PERCENT / 100;
+    const struct goblin_workload workload = {
+        .value_bytes = 1,
+        .key_bytes = KEY_BYTES,
+        .shared_key_bytes = KEY_BYTES / 2,
+        .readers = server->sizing.loops,
+        .reader_buffers = server->sizing.reader.buffers,
+        .reader_requests = server->sizing.reader.requests,
+        .expires = true,
+    };
+    uint64_t objects = 0;
+    int rc = goblin_capacity(server->store, &workload, &objects);
+    GB_ASSERT(rc == GOBLIN_OK);
+    return objects;
 }
 
 /* Logs how many objects fit, and the mean value size from which they would fill the disk. A cluster
@@ -81,7 +83,7 @@ static void log_capacity(struct gb_server *server, const struct goblin_stats *st
     if (server->options.node_memory_bytes != 0 && !gb_log_wants(server->log, GOBLIN_LOG_INFO)) {
         return;
     }
-    const uint64_t objects = estimate_objects(stats);
+    const uint64_t objects = capacity_objects(server);
     const uint64_t disk_each = stats->disk_bytes / 100 * LIVE_PERCENT / gb_max(objects, 1);
     const struct gb_log_field fields[] = {
         GB_LOG_NUMBER("objects", stats->objects),

@@ -151,6 +151,13 @@ static int remove_one(const char *path, const struct stat *status, int kind, str
     return remove(path);
 }
 
+void gb_fixture_erase(struct gb_fixture *fixture)
+{
+    for (size_t i = 0; i < fixture->options.dir_count; i++) {
+        assert_int_equal(nftw(fixture->dirs[i], remove_one, 16, FTW_DEPTH | FTW_PHYS), 0);
+    }
+}
+
 int gb_fixture_teardown(void **state)
 {
     struct gb_fixture *fixture = *state;

@@ -72,6 +72,8 @@ int gb_fixture_try_open(struct gb_fixture *fixture, struct goblin_error *error);
 void gb_fixture_open(struct gb_fixture *fixture);
 void gb_fixture_close(struct gb_fixture *fixture);
 void gb_fixture_reopen(struct gb_fixture *fixture);
+/* Removes the closed store, so that the next open can create another. */
+void gb_fixture_erase(struct gb_fixture *fixture);
 
 /* Whether a logged line contains `text`. */
 bool gb_fixture_logged(struct gb_fixture *fixture, const char *text);

@@ -6,6 +6,7 @@
 #define GOBLIN_NO_INLINE
 
 #include <goblin/backup.h>
+#include <goblin/capacity.h>
 #include <goblin/resize.h>
 
 #include "engine/abi/sizes.h"
@@ -58,4 +59,9 @@ int goblin_check(const struct goblin_check_options *options, struct goblin_check
 int goblin_resize(const struct goblin_resize_options *options, struct goblin_error *error)
 {
     return goblin_resize_sized(options, error, sizeof(*options), sizeof(struct goblin_options));
+}
+
+int goblin_capacity(struct goblin *store, const struct goblin_workload *workload, uint64_t *objects)
+{
+    return goblin_capacity_sized(store, workload, objects, sizeof(*workload));
 }

@@ -11,6 +11,7 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "engine/abi/sizes.h"
+#include "engine/capacity.h"
 #include "engine/resize/resize.h"
 
 /* ---- converting ---------------------------------------------------------------------------- */
@@ -111,6 +112,14 @@ void goblin_hit_report_sized(struct goblin *store, struct goblin_hit_report *rep
     struct goblin_hit_report own;
     gb_native_hit_report(store, &own);
     copy_resized(report, report_size, &own, sizeof(own));
+}
+
+int goblin_capacity_sized(struct goblin *store, const struct goblin_workload *workload,
+                          uint64_t *objects, size_t workload_size)
+{
+    struct goblin_workload own;
+    int rc = import_struct(&own, sizeof(own), workload, workload_size);
+    return rc < 0 ? rc : gb_native_capacity(store, &own, objects);
 }
 
 int goblin_check_sized(const struct goblin_check_options *options,

@@ -142,20 +142,13 @@ static uint64_t read_reserve(uint64_t total_bytes, uint64_t default_reader_bytes
     return gb_min(default_reader_bytes, gb_max(bytes, GB_SMALL_READER_BYTES));
 }
 
-/* Returns the limit less the tables, the twins and the reserves. */
-static uint64_t unreserved_bytes(const struct gb_memory_plan *plan)
-{
-    const struct gb_reserves *reserves = &plan->reserves;
-    return excess(plan->total_bytes, plan->tables_bytes + plan->twins_bytes + reserves->lanes +
-                                         reserves->streams + reserves->read + reserves->other);
-}
-
 struct gb_memory_plan gb_memory_plan_make(const struct goblin_options *options,
                                           const struct gb_geometry *geometry)
 {
     GB_ASSERT(options->lanes > 0 && options->write_block_bytes > 0 && geometry->drives > 0);
     struct gb_memory_plan plan = {
         .total_bytes = options->memory_bytes,
+        .is_cache = options->mode == GOBLIN_MODE_CACHE,
         .packed = options->index == GOBLIN_INDEX_PACKED,
         .arena_block_bytes = gb_config_arena_block_bytes(options),
     };
@@ -173,7 +166,6 @@ struct gb_memory_plan gb_memory_plan_make(const struct goblin_options *options,
     uint64_t block = plan.arena_block_bytes;
     plan.working_bytes = block * (plan.packed ? PACKED_BLOCKS : HASHED_BLOCKS);
     plan.busy_bytes = block * (2 * options->lanes + BUSY_BLOCKS);
-    plan.key_bytes = excess(unreserved_bytes(&plan), plan.working_bytes);
     return plan;
 }
 
@@ -198,16 +190,27 @@ uint64_t gb_memory_plan_tree_limit(const struct gb_memory_plan *plan,
     return gb_min(limit, excess(uncharged_bytes, items + arena));
 }
 
+uint64_t gb_memory_plan_uncharged_bytes(const struct gb_memory_plan *plan, uint64_t read_bytes)
+{
+    return excess(plan->total_bytes,
+                  plan->tables_bytes + plan->twins_bytes + plan->reserves.lanes + read_bytes);
+}
+
 uint64_t gb_memory_plan_key_limit(const struct gb_memory_plan *plan,
                                   const struct gb_key_memory *keys, uint64_t read_bytes)
 {
-    uint64_t beyond_reserve = excess(read_bytes, plan->reserves.read);
-    if (!plan->packed) {
-        return excess(plan->key_bytes, beyond_reserve);
+    const struct gb_reserves *reserves = &plan->reserves;
+    uint64_t uncharged = gb_memory_plan_uncharged_bytes(plan, read_bytes);
+    uint64_t unused = reserves->streams + reserves->other + excess(reserves->read, read_bytes);
+    uint64_t remaining = excess(uncharged, unused);
+    if (plan->packed) {
+        /* A cache's cleaner is always at work, and so holds its reserve. */
+        if (plan->is_cache) {
+            uncharged = excess(uncharged, reserves->other);
+        }
+        return gb_memory_plan_tree_limit(plan, keys, uncharged, remaining);
     }
-    uint64_t charged = plan->tables_bytes + plan->twins_bytes + plan->reserves.lanes + read_bytes;
-    return gb_memory_plan_tree_limit(plan, keys, excess(plan->total_bytes, charged),
-                                     excess(unreserved_bytes(plan), beyond_reserve));
+    return excess(remaining, plan->working_bytes);
 }
 
 bool gb_memory_plan_holds(const struct gb_memory_plan *plan, const struct gb_key_memory *keys,

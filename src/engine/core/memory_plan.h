@@ -46,6 +46,7 @@ struct gb_reserves {
 
 struct gb_memory_plan {
     uint64_t total_bytes;
+    bool is_cache;
     bool packed;
 
     /* The sizes of the parts. A part that the options do not call for has size 0. */
@@ -61,12 +62,11 @@ struct gb_memory_plan {
     uint32_t sample_keys;           /* a power of two */
     uint32_t hot_keys;
 
-    /* The division of the limit. */
+    /* The division of the limit. Keys may have the rest: see gb_memory_plan_key_limit. */
     uint64_t tables_bytes; /* all that stays allocated while the store is open */
     uint64_t twins_bytes;
     struct gb_reserves reserves; /* `other` is for the cleaner's buffers */
     uint64_t working_bytes;      /* the arena blocks without which the catalog cannot work */
-    uint64_t key_bytes;          /* the rest */
 
     /* The arena blocks with which the packed index lets all lanes write at full speed. */
     uint64_t busy_bytes;
@@ -109,6 +109,9 @@ static inline uint64_t gb_memory_plan_with_extents_slack(uint64_t bytes)
 uint64_t gb_memory_plan_tree_limit(const struct gb_memory_plan *plan,
                                    const struct gb_key_memory *keys, uint64_t uncharged_bytes,
                                    uint64_t remaining_bytes);
+
+/* Returns the limit less the accounts, while all lanes write and readers hold `read_bytes`. */
+uint64_t gb_memory_plan_uncharged_bytes(const struct gb_memory_plan *plan, uint64_t read_bytes);
 
 /* Returns the memory for keys while readers hold `read_bytes`. With the hashed index, that is for
  * the items and the table. With the packed one it is for the tree alone. */

@@ -44,13 +44,12 @@ static int make_queue(struct goblin_reader *reader, unsigned threads)
     return rc;
 }
 
-/* Returns the size of the mapping for `bytes` of buffers. Rounding up to huge pages can double a
- * reader's memory, so only the first readers get them. The others pass a budget of 0, which allows
- * gb_iomem_size no waste. */
-static size_t mapping_bytes(struct goblin *store, size_t bytes)
+/* Returns the size of the mapping for `bytes` of buffers, if other readers hold `read_bytes`.
+ * Rounding up to huge pages can double a reader's memory, so only the first readers get them. The
+ * others pass a budget of 0, which allows gb_iomem_size no waste. */
+static size_t mapping_bytes(const struct goblin *store, uint64_t read_bytes, size_t bytes)
 {
-    bool within_share = atomic_load(&store->budget.read) <
-                        gb_memory_share(GB_MEMORY_HUGE_READERS, store->budget.total);
+    bool within_share = read_bytes < gb_memory_share(GB_MEMORY_HUGE_READERS, store->budget.total);
     return gb_iomem_size(bytes, within_share ? store->budget.total : 0);
 }
 
@@ -122,7 +121,7 @@ static bool take_memory(struct goblin_reader *reader)
 {
     struct goblin *store = reader->store;
     uint64_t max_bytes = gb_memory_share(GB_MEMORY_READERS, store->budget.total);
-    size_t rounded = mapping_bytes(store, reader->memory_bytes);
+    size_t rounded = mapping_bytes(store, atomic_load(&store->budget.read), reader->memory_bytes);
     size_t more = rounded - reader->memory_bytes;
     if (more > 0 &&
         gb_budget_take(store, GB_ACCOUNT_READ, reader->budget_bytes + more, max_bytes)) {
@@ -138,6 +137,19 @@ uint64_t gb_reader_default_bytes(struct goblin *store)
     struct goblin_reader reader = {.store = store};
     set_sizes(&reader, 0, 0);
     return reader.budget_bytes;
+}
+
+uint64_t gb_reader_planned_bytes(struct goblin *store, const struct goblin_reader_options *options,
+                                 unsigned count)
+{
+    struct goblin_reader reader = {.store = store};
+    set_sizes(&reader, options->buffers, options->requests);
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < count && bytes < store->budget.total; i++) {
+        size_t padding = mapping_bytes(store, bytes, reader.memory_bytes) - reader.memory_bytes;
+        bytes += reader.budget_bytes + padding;
+    }
+    return bytes;
 }
 
 int gb_reader_try_create(struct goblin_reader **out, struct goblin *store,

@@ -23,24 +23,32 @@ def logged(site):
     return [tuple(map(int, line)) for line in lines]
 
 
-def fill(site, value_bytes):
-    """Adds objects until one is evicted or refused. Returns their number."""
+def fill(site, value_bytes, mode="store"):
+    """Adds objects until one is evicted or refused. Returns their number.
+
+    With `mode` "cache", it also ends at the limit on keys, which writers can pass before the first eviction."""
     memcached, rng = site.memcached(), random.Random(1)
     request = b"set user%%016d 0 9999 %d noreply\r\n%b\r\n" % (value_bytes, b"v" * value_bytes)
     for count in itertools.count(BATCH, BATCH):
         memcached(b"".join(request % rng.getrandbits(48) for _ in range(BATCH)) + b"version")
         metrics = site.http("metrics").read().decode()
-        if metric_in(metrics, "goblin_objects") < count:
+        is_at_limit = mode == "cache" and metric_in(metrics, "goblin_memory_fill_permille") == 1000
+        if is_at_limit or metric_in(metrics, "goblin_objects") < count:
             return count
 
 
-def test_about_as_many_objects_fit(site):
-    for mode, index in itertools.product(("cache", "store"), ("hashed", "packed")):
-        site.start("--memory", "16M", "--threads", "2", "--store-mode", mode, "--index", index, store=mode + index)
-        estimate, count = logged(site)[-1][0], fill(site, 1)
-        print(f"  {mode}, {index}: {count} objects, estimated {estimate}")
-        assert 0.7 < estimate / count < 1.3
+def test_as_many_objects_fit_within_5_percent(site):
+    errors = []
+    layouts = ("16M", "1", "1"), ("32M", "2", "4"), ("48M", "16", "2"), ("80M", "4", "8")
+    for (memory, lanes, threads), mode, index in itertools.product(layouts, MODES, INDEXES):
+        site.start("--memory", memory, "--lanes", lanes, "--threads", threads, "--store-mode", mode, "--index", index,
+                   size="1G")
+        estimate, count = logged(site)[-1][0], fill(site, 1, mode)
+        errors.append(estimate / count - 1)
+        print(f"  {memory}, {lanes} lanes, {mode}, {index}: {count} objects, estimated {estimate} ({errors[-1]:+.1%})")
         site.process.stop()
+        shutil.rmtree(site.directory + "/store")
+    assert max(map(abs, errors)) <= 0.05
 
 
 def test_the_advised_memory_takes_a_new_key(site):

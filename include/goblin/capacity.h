@@ -1,0 +1,58 @@
+/*
+ * How many objects a store's memory can index. Since 0.7.
+ *
+ * Threads: any.
+ * Blocks:  never.
+ */
+#ifndef GOBLIN_CAPACITY_H
+#define GOBLIN_CAPACITY_H
+
+#include <goblin/goblin.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/* The objects that the program puts, and the readers that it keeps meanwhile. */
+struct goblin_workload {
+    uint64_t value_bytes; /* with the packed index, somewhat fewer objects fit if this is small */
+    uint32_t key_bytes;
+    /* The mean prefix that a key shares with the one before it in sort order. The packed index and
+     * the ordered set do not store it. */
+    uint32_t shared_key_bytes;
+    unsigned readers;
+    unsigned reader_buffers; /* of each, as in struct goblin_reader_options */
+    unsigned reader_requests;
+    bool expires; /* every object has an expiry */
+    uint8_t reserved[3];
+};
+
+/* Sets *objects to the number at which the memory is full: store mode then refuses new keys, and a
+ * cache evicts. It depends neither on the present objects, nor on whether the disk holds so many.
+ * The error is about 5 % at most, but fewer objects fit if their values are streamed. The packed
+ * index also holds up to a fifth fewer if more than 50 bytes of a key are not shared.
+ * Returns: GOBLIN_OK.
+ * Errors:  GOBLIN_EKEY for an impossible key_bytes; -EINVAL unless shared_key_bytes is less. */
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_capacity(struct goblin *store,
+                                                  const struct goblin_workload *workload,
+                                                  uint64_t *objects);
+
+/* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
+
+GOBLIN_NODISCARD int goblin_capacity_sized(struct goblin *store,
+                                           const struct goblin_workload *workload,
+                                           uint64_t *objects, size_t workload_size);
+
+#ifndef GOBLIN_NO_INLINE
+static inline int goblin_capacity(struct goblin *store, const struct goblin_workload *workload,
+                                  uint64_t *objects)
+{
+    return goblin_capacity_sized(store, workload, objects, sizeof(struct goblin_workload));
+}
+#endif
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif
