@@ -220,7 +220,7 @@ static int fail_no_space(struct job *job, const char *reason, uint64_t bytes)
     job->refused = true;
     char text[GB_UNITS_TEXT];
     (void)gb_units_format_size(text, sizeof(text), bytes);
-    return gb_explain_fail(job->error, -ENOSPC, "%s about %s; nothing was changed", reason, text);
+    return gb_explain_fail(job->error, -ENOSPC, "%s about %s", reason, text);
 }
 
 /* Returns the space for the new store's open and spare segments. */
@@ -369,8 +369,10 @@ static int copy_objects(struct job *job)
     }
     rc = rc < 0 || resumes || !job->copy.consumes ? rc : prepare_to_consume(job);
     rc = rc < 0 || resumes ? rc : create_new(job);
-    rc = rc < 0 || resumes || !job->copy.consumes ? rc
-                                                  : gb_resize_check_memory(&job->copy, job->error);
+    if (rc >= 0 && !resumes && job->copy.consumes) {
+        rc = gb_resize_check_memory(&job->copy, job->error);
+        job->refused = rc < 0;
+    }
     if (rc >= 0) {
         plan_skipping(job);
         rc = start_new(job);
@@ -471,6 +473,7 @@ int gb_resize_recover_on(struct gb_io *io, const struct goblin_resize_options *o
 
 struct attempt {
     int rc;
+    bool refused;         /* it has found by calculation that the resize cannot fit */
     bool met_full_volume; /* a write found no space, and the resize has been undone */
 };
 
@@ -489,7 +492,8 @@ static struct attempt try_resize(struct gb_io *io, const struct gb_resize_inspec
     if (undoes) {
         (void)gb_resize_undo(&job->plan);
     }
-    struct attempt attempt = {.met_full_volume =
+    struct attempt attempt = {.refused = job->refused,
+                              .met_full_volume =
                                   undoes && gb_error_is_no_space(rc) && !job->refused};
     attempt.rc = finish_job(job, rc < 0 ? rc : gb_resize_replace(&job->plan));
     return attempt;
@@ -523,11 +527,10 @@ int gb_resize_on(struct gb_io *io, const struct goblin_resize_options *options, 
         attempt = try_resize(io, &inspection, options, threads, error);
     }
     if (attempt.rc < 0 && evicted > 0 && error != NULL) {
-        const struct goblin_error cause = *error;
-        const char *end = strstr(cause.text, "; nothing was changed");
-        gb_explain_set(error, "%.*s; %llu objects were evicted to make space for the attempt",
-                       (int)(end != NULL ? (size_t)(end - cause.text) : strlen(cause.text)),
-                       cause.text, (unsigned long long)evicted);
+        gb_explain_set(error, "%s; %llu objects were evicted to make space for the attempt",
+                       error->text, (unsigned long long)evicted);
+    } else if (attempt.refused && error != NULL) {
+        gb_explain_set(error, "%s; nothing was changed", error->text);
     }
     return attempt.rc;
 }

@@ -108,8 +108,7 @@ int gb_resize_check_memory(const struct gb_copy_job *copy, struct goblin_error *
     char amount[GB_UNITS_TEXT];
     return gb_explain_fail(
         error, -ENOMEM,
-        "the keys do not fit beside the larger table of segments: " GB_EXPLAIN_MEMORY
-        "%s; nothing was changed",
+        "the keys do not fit beside the larger table of segments: " GB_EXPLAIN_MEMORY "%s",
         gb_needed_memory_format(amount, to, copy->from));
 }
 
