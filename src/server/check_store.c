@@ -93,8 +93,8 @@ static bool make_scratch(char out[PATH_MAX], const char *parent)
            mkdtemp(out) != NULL;
 }
 
-/* Returns only errors that the real store would have too, not those of the temporary directory. */
-static int try_model(const struct goblin_options *store, bool copies, struct goblin_error *error)
+/* Opens a model of the store in a temporary directory: new, or `copies` of its superblocks. */
+static int open_model(const struct goblin_options *store, bool copies, struct goblin_error *error)
 {
     char root[PATH_MAX];
     char *dirs[DRIVES_MAX];
@@ -116,9 +116,23 @@ static int try_model(const struct goblin_options *store, bool copies, struct gob
         free(dirs[--count]);
     }
     (void)nftw(root, remove_entry, 4, FTW_DEPTH | FTW_PHYS);
-    return rc == GOBLIN_EOPTION || rc == -ENOMEM || strstr(error->text, "io_uring cannot") != NULL
-               ? rc
-               : GOBLIN_OK;
+    return rc;
+}
+
+/* Returns only errors that the real store would have too, not those of the temporary directory. */
+static int try_model(const struct goblin_options *store, bool copies, struct goblin_error *error)
+{
+    int rc = open_model(store, copies, error);
+    if (rc >= 0 || rc == GOBLIN_EOPTION || rc == -ENOMEM) {
+        return rc;
+    }
+    if (store->io != GOBLIN_IO_URING) {
+        return GOBLIN_OK;
+    }
+    /* The error is that of io_uring unless the model has the same one without it. */
+    struct goblin_options without = *store;
+    without.io = GOBLIN_IO_SYNC;
+    return open_model(&without, copies, NULL) == rc ? GOBLIN_OK : rc;
 }
 
 /* ---- the drives ----------------------------------------------------------------------------- */
