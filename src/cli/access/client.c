@@ -410,10 +410,7 @@ static int explain_failure(const struct gb_client *client, CURLcode code,
         return gb_explain_fail(
             error, -EKEYREJECTED,
             "%.*s: The certificate is NOT trusted. %s (use --ca-file to trust its CA)", name_len,
-            host,
-            strstr(client->curl_error, "subject name") != NULL
-                ? "The name in the certificate does not match the expected"
-                : client->curl_error);
+            host, client->curl_error);
     case CURLE_SSL_CONNECT_ERROR:
         return gb_explain_fail(error, -EPROTO, "%.*s: %s", name_len, host, client->curl_error);
     case CURLE_OUT_OF_MEMORY:
