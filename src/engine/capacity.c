@@ -24,7 +24,7 @@
 #define GROWING_PERCENT    120u /* the same before its first sweep */
 #define ORDERED_PERCENT    150u /* the ordered set */
 
-/* The memory of each object, and what else the search needs. */
+/* The memory of each object, and the other inputs of the search. */
 struct model {
     const struct goblin *store;
     struct gb_memory_plan plan;

@@ -27,8 +27,8 @@
 #define OUTSIDE_BLOCKS (GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN)
 /* The hashed index also needs the clock hand's two open blocks, and a free one. */
 #define HASHED_BLOCKS  (OUTSIDE_BLOCKS + 3)
-/* The packed index needs four within the limit, two for the hash table's growth and two for the
- * tree's. */
+/* The packed index needs four within the limit, and two each for the growth of the hash table
+ * and of the tree. */
 #define PACKED_BLOCKS  (OUTSIDE_BLOCKS + 4 + 2 + 2)
 /* At full speed it needs two for each lane, and these: four for the cursors of the clock hand, the
  * reserve of residency.h, two for puts and two for the tree's growth. */
@@ -177,7 +177,7 @@ bool gb_memory_plan_allows_tables(const struct gb_memory_plan *plan, uint64_t ta
 
 /* ---- the rules for keys ---------------------------------------------------------------------- */
 
-/* The reserves may be part of what the arena needs at full speed, because values use them too. */
+/* The arena's memory for full speed may include the reserves, because values use them too. */
 uint64_t gb_memory_plan_tree_limit(const struct gb_memory_plan *plan,
                                    const struct gb_key_memory *keys, uint64_t uncharged_bytes,
                                    uint64_t remaining_bytes)

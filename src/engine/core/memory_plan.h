@@ -6,7 +6,7 @@
  * memory limit or for keys that do not exist yet. Estimates of their own would drift from the rule.
  *
  * Method: One pure function computes all figures from the options and the table of shares
- * (memory_shares.h). The parts of a store allocate what its plan says. The limit is divided so:
+ * (memory_shares.h). The parts of a store take their sizes from it. It divides the limit:
  *
  *     tables | twins | reserves | working blocks | keys, with their slack
  *
@@ -29,7 +29,7 @@
 /* A first expiry makes an entry of the packed index this much longer, at most. */
 #define GB_EXPIRY_BYTES       8u
 
-/* What the plan must know besides the options. None of it depends on the memory limit. */
+/* The inputs of the plan other than the options. None depends on the memory limit. */
 struct gb_geometry {
     uint32_t segments;
     unsigned drives;
@@ -103,7 +103,7 @@ static inline uint64_t gb_memory_plan_with_extents_slack(uint64_t bytes)
     return bytes + gb_memory_share(GB_MEMORY_EXTENTS_SLACK, bytes);
 }
 
-/* Returns the size to which the packed index's tree may grow in a store that serves, beside the
+/* Returns the size to which the packed index's tree may grow in a store that serves, given the
  * table and the items of `keys`. `uncharged_bytes` is the limit less the accounts, and
  * `remaining_bytes` the same less the unused reserves. */
 uint64_t gb_memory_plan_tree_limit(const struct gb_memory_plan *plan,

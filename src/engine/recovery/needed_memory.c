@@ -102,7 +102,7 @@ static uint64_t next_limit(uint64_t bytes)
 }
 
 /* Writes the limit that the user should set. Blocks double at certain limits, so a higher limit can
- * hold fewer keys. The search therefore goes on until all limits up to twice its result suffice. */
+ * hold fewer keys. The search thus continues until all limits up to twice its result suffice. */
 static const char *format_advice(char text[GB_UNITS_TEXT], const struct need *need)
 {
     const struct goblin_options *options = &need->store->options;

@@ -20,27 +20,27 @@
     X(WRITE_BLOCKS, 1, 24)  /* those of all lanes, but at least two for each */                    \
     X(RECORD_BLOCKS, 1, 10) /* two for each lane, if record_bytes enlarges them */                 \
     X(READ_AHEAD, 1, 64)    /* the cleaner's reads */                                              \
-    X(READ_RESERVE, 1, 8)   /* the most that is reserved for a reader */                           \
+    X(READ_RESERVE, 1, 8)   /* the maximum reserve for a reader */                                 \
     X(SMALL_RESERVE, 1, 4)  /* the same, of the memory beyond the smallest limit */                \
-    X(PACKED_ARENA, 1, 8)   /* what the packed index leaves to the arena and the hash table */     \
-    X(TABLES, 1, 2)         /* the most for the tables and two write blocks for each lane */       \
-    /* Of the memory limit: the most that one use may take. */                                     \
+    X(PACKED_ARENA, 1, 8)   /* the packed index leaves this to arena and hash table */             \
+    X(TABLES, 1, 2)         /* the maximum for tables and two write blocks for each lane */        \
+    /* Of the memory limit: the maximum for each use. */                                           \
     X(WRITES, 1, 4)        /* write blocks and streams */                                          \
     X(READERS, 1, 2)       /* all readers */                                                       \
     X(VALUE_SCANS, 3, 4)   /* the same with their scans, so that every reader can scan */          \
     X(HUGE_READERS, 1, 16) /* the readers that get huge pages */                                   \
-    X(HUGE_WASTE, 1, 32)   /* what each of them may waste by that */                               \
+    X(HUGE_WASTE, 1, 32)   /* the padding of each such reader */                                   \
     X(PIN_COPIES, 1, 16)   /* pinned values that are in RAM only */                                \
     X(SCAN_PAGE, 1, 32)    /* the keys of one scan without the ordered set */                      \
     X(ORDERED_SET, 1, 2)   /* its address range */                                                 \
     X(CURSORS, 1, 32)      /* the keys at which iterations of the packed index resume */           \
     X(WARMER, 1, 32)       /* its batch of keys */                                                 \
     X(RENEWALS, 1, 64)     /* recovery's filter of keys that got a later expiry */                 \
-    X(RESUMED_KEYS, 1, 32) /* what the new store of an interrupted resize keeps */                 \
+    X(RESUMED_KEYS, 1, 32) /* the keys that an interrupted resize keeps in RAM */                  \
     /* Of the memory limit: minimums. */                                                           \
-    X(NOT_LENT, 1, 4)      /* what loans leave to the arena */                                     \
-    X(DELETES_GAIN, 1, 64) /* what recovery must gain by applying deletes early */                 \
-    /* Of the memory limit: numbers of things, one for so many bytes. */                           \
+    X(NOT_LENT, 1, 4)      /* loans leave this to the arena */                                     \
+    X(DELETES_GAIN, 1, 64) /* recovery must gain this by applying deletes early */                 \
+    /* Of the memory limit: counts, which grow by one with each denominator. */                    \
     X(LANE_COUNT, 1, 32 * GB_MIB)     /* default lanes, if there are more than four */             \
     X(HOT_KEY_COUNT, 1, 128 * GB_KIB) /* counters of the hottest keys */                           \
     X(SAMPLE_COUNT, 1, 4 * GB_KIB)    /* keys in the sample */                                     \
@@ -54,18 +54,18 @@
     X(TREE_MARGIN, 1, 32)    /* of that limit, below which a sweep begins */                       \
     X(CHECKPOINT_KEYS, 3, 4) /* those for which recovery sizes the hash table at once */           \
     X(ORDERED_RETRY, 3, 4)   /* a set that was dropped with less is built again */                 \
-    X(RESIZE_KEYS, 1, 2)     /* what the new store of a resize keeps */                            \
+    X(RESIZE_KEYS, 1, 2)     /* the keys that the new store of a resize keeps in RAM */            \
     /* Of the memory that keys take, in addition to it. */                                         \
-    X(GROWING_SLACK, 1, 20) /* what new keys leave to the clock hand */                            \
-    X(PRESENT_SLACK, 1, 32) /* what readers, streams and loans leave to it */                      \
+    X(GROWING_SLACK, 1, 20) /* new keys leave this to the clock hand */                            \
+    X(PRESENT_SLACK, 1, 32) /* readers, streams and loans leave this to it */                      \
     X(EXTENTS_SLACK, 1, 4)  /* the same for the packed index's items with extents */               \
-    X(TREE_NODES, 1, 8)     /* the most by which a compacted tree exceeds its entries */           \
+    X(TREE_NODES, 1, 8)     /* a compacted tree exceeds its entries by up to this */               \
     /* Of the blocks that the arena may use. */                                                    \
     X(HOT_BLOCKS, 1, 4)      /* see gb_residency_within_hot_share */                               \
     X(SPAN, 1, 5)            /* one object that is larger than a block */                          \
-    X(FREE_OF_SPANS, 1, 2)   /* what such an object leaves free, unless it is hot */               \
-    X(NOT_WARMED, 1, 32)     /* what the warmer leaves free */                                     \
-    X(SPARE_BLOCKS, 1, 8)    /* the most that are kept free for puts */                            \
+    X(FREE_OF_SPANS, 1, 2)   /* such an object leaves these free, unless it is hot */              \
+    X(NOT_WARMED, 1, 32)     /* the warmer leaves these free */                                    \
+    X(SPARE_BLOCKS, 1, 8)    /* the maximum that is kept free for puts */                          \
     X(STARVED_BLOCKS, 1, 32) /* those that may stay free if puts still find none */
 
 enum gb_memory_share {
