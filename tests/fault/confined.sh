@@ -91,4 +91,14 @@ ok close
 load_end
 said '199 segments, but RLIMIT_NOFILE allows 32 open at once'
 pass test "$(find disk/many -name '*.seg' | wc -l)" -gt 64
+
+# A server's check of its configuration names the confinement that would stop it.
+check=("$GOBLIN" serve --check-config --store "$work/disk/server" --store-size 64M --http 127.0.0.1:0)
+"$CONFINE" --refuse io_uring_setup=EPERM "${check[@]}" --io uring 2>said
+[ $? -eq 77 ] || said 'io_uring cannot be used'
+# A sanitized program cannot start in so few addresses.
+if (ulimit -v 1000000 && "$GOBLIN" --version) >/dev/null 2>&1; then
+    (ulimit -v 1000000 && "${check[@]}" --memory 4G) 2>said
+    said '--memory 4G does not fit in the address space'
+fi
 finish
