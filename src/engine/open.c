@@ -3,6 +3,8 @@
  * memory, recovers the index, begins a new epoch and starts the background threads. It starts over
  * if a drive turns out to be unwritable, or a batch incomplete.
  */
+#include "engine/open.h"
+
 #include <errno.h>
 #include <limits.h>
 #include <stdlib.h>
@@ -449,7 +451,7 @@ static void reserve_memory(struct goblin *store)
     }
 }
 
-int gb_store_open(struct goblin **out, const struct goblin_options *options, struct gb_io *io,
+int gb_store_load(struct goblin **out, const struct goblin_options *options, struct gb_io *io,
                   struct goblin_error *error)
 {
     int rc = open_with_retries(out, options, io, error);
@@ -465,49 +467,68 @@ int gb_store_open(struct goblin **out, const struct goblin_options *options, str
     return GOBLIN_OK;
 }
 
-int gb_native_open(struct goblin **out, const struct goblin_options *options,
-                   struct goblin_error *error)
+/* Adds to a loaded, writable store what it needs to take a program's changes. Returns 0 or
+ * -ENOMEM. */
+static int prepare_to_serve(struct goblin *store)
 {
-    int rc = gb_native_options_check(options, error);
+    int rc = gb_hit_report_init(store);
     if (rc < 0) {
-        gb_explain_wrap(error, "open store");
         return rc;
     }
-    struct gb_io *io = NULL;
-    rc = gb_drives_choose_io(&io, options, error);
-    if (rc < 0) {
-        gb_explain_wrap(error, "open store");
-        return rc;
-    }
+    gb_volumes_watch(store);
+    gb_pending_open(store);
+    reserve_memory(store); /* again, now that samples and change list have their memory */
+    gb_needed_memory_warn(store);
+    gb_twins_open(store);
+    gb_expire_count_at_open(store);
+    gb_catch_up_prepare(store);
+    gb_run_state_start_serving(store);
+    return 0;
+}
+
+int gb_store_open(struct goblin **out, const struct goblin_options *options, struct gb_io *io,
+                  struct goblin_error *error)
+{
     struct goblin_options fitted = *options;
-    rc = gb_volumes_fit_options(&fitted, io, error);
+    int rc = gb_volumes_fit_options(&fitted, io, error);
     if (rc < 0) {
         io->ops->destroy(io);
         gb_explain_wrap(error, "open store");
         return rc;
     }
-    rc = gb_store_open(out, &fitted, io, error);
-    if (rc >= 0 && !options->read_only) {
-        if (gb_hit_report_init(*out) < 0) {
-            (void)goblin_close(*out);
-            return gb_explain_fail(error, -ENOMEM, "open store: %s", goblin_strerror(-ENOMEM));
-        }
-        gb_volumes_watch(*out);
-        gb_pending_open(*out);
-        reserve_memory(*out); /* again, now that samples and change list have their memory */
-        gb_needed_memory_warn(*out);
-        gb_twins_open(*out);
-        gb_expire_count_at_open(*out);
-        gb_catch_up_prepare(*out);
-        gb_run_state_start_serving(*out);
-        int started = gb_keeper_start(*out);
-        if (started < 0) {
-            gb_explain_set(error, "open store: background threads: %s", goblin_strerror(started));
-            gb_store_abandon(*out);
-            return started;
-        }
+    rc = gb_store_load(out, &fitted, io, error);
+    if (rc < 0 || options->read_only) {
+        return rc;
     }
-    return rc;
+    rc = prepare_to_serve(*out);
+    if (rc < 0) {
+        (void)goblin_close(*out);
+        return gb_explain_fail(error, rc, "open store: %s", goblin_strerror(rc));
+    }
+    return GOBLIN_OK;
+}
+
+int gb_native_open(struct goblin **out, const struct goblin_options *options,
+                   struct goblin_error *error)
+{
+    struct gb_io *io = NULL;
+    int rc = gb_native_options_check(options, error);
+    rc = rc < 0 ? rc : gb_drives_choose_io(&io, options, error);
+    if (rc < 0) {
+        gb_explain_wrap(error, "open store");
+        return rc;
+    }
+    rc = gb_store_open(out, options, io, error);
+    if (rc < 0 || options->read_only) {
+        return rc;
+    }
+    rc = gb_keeper_start(*out);
+    if (rc < 0) {
+        gb_explain_set(error, "open store: background threads: %s", goblin_strerror(rc));
+        gb_store_abandon(*out);
+        return rc;
+    }
+    return GOBLIN_OK;
 }
 
 int goblin_close(struct goblin *store)

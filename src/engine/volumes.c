@@ -172,7 +172,7 @@ static bool is_spare(const struct gb_segment *segment)
 void gb_volumes_drop_copied_files(struct goblin *store)
 {
     const struct gb_io_ops *ops = store->io->ops;
-    for (unsigned d = 0; ops->file_overwrite != NULL && d < store->drive_count; d++) {
+    for (unsigned d = 0; d < store->drive_count; d++) {
         const struct gb_drive *drive = &store->drives[d];
         if (drive->missing || drive->newly_lost) {
             continue;

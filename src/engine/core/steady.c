@@ -11,8 +11,11 @@
 #define READING_MS 2   /* maximum time between the readings of the two clocks */
 
 /* Returns CLOCK_BOOTTIME. Unlike CLOCK_MONOTONIC, it advances while the machine is suspended. */
-static int64_t since_boot_ms(void)
+static int64_t since_boot_ms(const struct gb_steady *steady)
 {
+    if (steady->simulated_since_boot_ms != NULL) {
+        return *steady->simulated_since_boot_ms;
+    }
     struct timespec now;
     (void)clock_gettime(CLOCK_BOOTTIME, &now);
     return (int64_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
@@ -20,12 +23,12 @@ static int64_t since_boot_ms(void)
 
 /* Returns the clock minus the time since boot, which changes only when the clock is stepped.
  * Retries if the thread was preempted between the two readings. */
-static int64_t measure_boot_ms(const struct goblin_options *options)
+static int64_t measure_boot_ms(const struct gb_steady *steady, const struct goblin_options *options)
 {
     for (;;) {
-        int64_t before_ms = since_boot_ms();
+        int64_t before_ms = since_boot_ms(steady);
         int64_t clock_ms = options->clock(options->clock_arg);
-        if (since_boot_ms() - before_ms <= READING_MS) {
+        if (since_boot_ms(steady) - before_ms <= READING_MS) {
             return clock_ms - before_ms;
         }
     }
@@ -45,14 +48,15 @@ static int64_t skew_at_open(const struct gb_state_clock *recorded, int64_t clock
 }
 
 void gb_steady_init(struct gb_steady *steady, const struct goblin_options *options,
-                    const struct gb_state_clock *recorded)
+                    const struct gb_io *io, const struct gb_state_clock *recorded)
 {
-    *steady = (struct gb_steady){.lock = PTHREAD_MUTEX_INITIALIZER};
+    *steady = (struct gb_steady){.lock = PTHREAD_MUTEX_INITIALIZER,
+                                 .simulated_since_boot_ms = io->since_boot_ms};
     if (!options->steady_expiry) {
         return;
     }
-    int64_t boot_ms = measure_boot_ms(options);
-    int64_t skew_ms = skew_at_open(recorded, boot_ms + since_boot_ms());
+    int64_t boot_ms = measure_boot_ms(steady, options);
+    int64_t skew_ms = skew_at_open(recorded, boot_ms + since_boot_ms(steady));
     steady->set_back_ms = recorded->set_back_ms + skew_ms;
     steady->corrected_skew_ms = -recorded->set_back_ms;
     atomic_init(&steady->boot_ms, boot_ms + skew_ms);
@@ -65,7 +69,7 @@ void gb_steady_init(struct gb_steady *steady, const struct goblin_options *optio
 static void follow_step_locked(struct gb_steady *steady, const struct goblin_options *options)
 {
     GB_ASSERT_LOCKED(&steady->lock);
-    int64_t skew_ms = atomic_load(&steady->boot_ms) - measure_boot_ms(options);
+    int64_t skew_ms = atomic_load(&steady->boot_ms) - measure_boot_ms(steady, options);
     if (llabs(skew_ms - atomic_load(&steady->skew_ms)) <= STEP_MS - 2 * READING_MS) {
         return;
     }
@@ -91,13 +95,13 @@ int64_t gb_steady_now_ms(struct gb_steady *steady, const struct goblin_options *
     int64_t skew_ms = atomic_load_explicit(&steady->skew_ms, memory_order_relaxed);
     int64_t boot_ms = atomic_load_explicit(&steady->boot_ms, memory_order_relaxed);
     int64_t now_ms = options->clock(options->clock_arg) + skew_ms;
-    if (llabs(boot_ms + since_boot_ms() - now_ms) <= STEP_MS) {
+    if (llabs(boot_ms + since_boot_ms(steady) - now_ms) <= STEP_MS) {
         return now_ms;
     }
     (void)pthread_mutex_lock(&steady->lock);
     follow_step_locked(steady, options);
     (void)pthread_mutex_unlock(&steady->lock);
-    return atomic_load(&steady->boot_ms) + since_boot_ms();
+    return atomic_load(&steady->boot_ms) + since_boot_ms(steady);
 }
 
 int64_t gb_steady_import(struct gb_steady *steady, const struct goblin_options *options,
@@ -124,7 +128,7 @@ int64_t gb_steady_snapshot(struct gb_steady *steady, const struct goblin_options
     (void)pthread_mutex_lock(&steady->lock);
     int64_t skew_ms = atomic_load(&steady->skew_ms);
     int64_t behind_ms = skew_ms - steady->corrected_skew_ms;
-    clock->last_ms = atomic_load(&steady->boot_ms) + since_boot_ms() - skew_ms;
+    clock->last_ms = atomic_load(&steady->boot_ms) + since_boot_ms(steady) - skew_ms;
     (void)pthread_mutex_unlock(&steady->lock);
     /* Record only the part of the set-back that has not been corrected yet. */
     behind_ms = behind_ms < steady->set_back_ms ? behind_ms : steady->set_back_ms;

@@ -29,6 +29,7 @@
 
 #include "engine/core/catalog.h"
 #include "engine/format/format_state.h"
+#include "engine/io/io.h"
 
 enum gb_steady_phase {
     GB_STEADY_SETTLED, /* the normal phase: no downtime remains to be accounted for */
@@ -48,11 +49,12 @@ struct gb_steady {
     int64_t set_back_ms;       /* how far the clock was behind at the open */
     int64_t corrected_skew_ms; /* the skew once the clock has made up set_back_ms */
     int64_t recorded_ms;       /* the clock as last written to STATE; under the state_lock */
+    const int64_t *simulated_since_boot_ms; /* as in struct gb_io */
 };
 
 /* Starts store time. `recorded` is the clock state that the previous run left in STATE. */
 void gb_steady_init(struct gb_steady *steady, const struct goblin_options *options,
-                    const struct gb_state_clock *recorded);
+                    const struct gb_io *io, const struct gb_state_clock *recorded);
 
 /* Returns the current store time, and updates the skew if the clock has been stepped. */
 int64_t gb_steady_now_ms(struct gb_steady *steady, const struct goblin_options *options);

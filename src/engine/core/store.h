@@ -225,7 +225,7 @@ static inline int gb_check_key(struct goblin_slice key)
 void gb_store_log(const struct goblin *store, enum goblin_log_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* Opens a store on the given I/O backend without background threads (keeper.h), as tests need.
+/* Does what goblin_open does, on the given I/O backend and without background threads (keeper.h).
  * Owns: io, on success and on failure. */
 int gb_store_open(struct goblin **out, const struct goblin_options *options, struct gb_io *io,
                   struct goblin_error *error);

@@ -334,12 +334,9 @@ int gb_drive_erase(struct gb_drive *drive)
     rc = rc < 0 ? rc : remove_file(drive, GB_CHECKPOINT_NAME GB_CHECKPOINT_NEW);
     rc = rc < 0 ? rc : remove_file(drive, GB_BATCHES_NAME);
     rc = rc < 0 ? rc : remove_file(drive, GB_CLEARS_NAME);
-    if (rc >= 0 && drive->io->ops->file_fingerprint != NULL) {
-        /* Backends without fingerprints have none of these files. */
-        rc = remove_file(drive, GB_STATE_NAME);
-        rc = rc < 0 ? rc : remove_file(drive, GB_PENDING_NAME);
-        rc = rc < 0 ? rc : remove_file(drive, GB_BLOCKS_NAME);
-    }
+    rc = rc < 0 ? rc : remove_file(drive, GB_STATE_NAME);
+    rc = rc < 0 ? rc : remove_file(drive, GB_PENDING_NAME);
+    rc = rc < 0 ? rc : remove_file(drive, GB_BLOCKS_NAME);
     struct gb_io *io = drive->io;
     return rc < 0 ? rc : io->ops->sync_dir(io, drive->dir);
 }

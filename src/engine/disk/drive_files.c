@@ -47,9 +47,6 @@ bool gb_drive_parse_segment_name(const struct gb_drive *drive, const char *name,
 static int check_mounted(const struct gb_drive *drive)
 {
     const struct gb_io_ops *ops = drive->io->ops;
-    if (ops->file_fingerprint == NULL) {
-        return 0;
-    }
     char path[PATH_MAX];
     if (snprintf(path, sizeof(path), "%s/" GB_SUPERBLOCK_NAME, drive->dir) >= (int)sizeof(path)) {
         return -ENAMETOOLONG;

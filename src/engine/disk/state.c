@@ -17,11 +17,6 @@
 
 #define BOOT_OFFSET (UINT64_C(2) * GB_BLOCK)
 
-static bool has_state(const struct gb_drive *drive)
-{
-    return !drive->missing && drive->io->ops->file_fingerprint != NULL;
-}
-
 /* Opens the drive's STATE, and gets the fingerprint of the drive's superblock file. */
 static int open_state(const struct gb_drive *drive, unsigned flags, struct gb_file **file,
                       struct gb_fingerprint *fingerprint)
@@ -102,7 +97,7 @@ static int read_boot(struct gb_drive *drive)
     struct gb_fingerprint fingerprint = {0};
     unsigned char block[GB_BLOCK];
     struct gb_state_boot found;
-    uint64_t id = has_state(drive) ? drive->io->boot_id : 0;
+    uint64_t id = drive->missing ? 0 : drive->io->boot_id;
     int rc = id != 0 ? read_block(drive, BOOT_OFFSET, block, &fingerprint) : 0;
     drive->boot = (struct gb_drive_boot){.recorded = false};
     if (rc > 0) {
@@ -119,7 +114,7 @@ int gb_state_read(struct gb_drive *drives, unsigned count, struct gb_state_info 
 {
     *state = (struct gb_state_info){.memory_bytes = 0};
     for (unsigned i = 0; i < count; i++) {
-        int rc = has_state(&drives[i]) ? merge_drive_state(&drives[i], state) : 0;
+        int rc = drives[i].missing ? 0 : merge_drive_state(&drives[i], state);
         rc = rc < 0 ? rc : read_boot(&drives[i]);
         if (rc < 0) {
             return gb_explain_fail(error, rc,
@@ -163,7 +158,7 @@ int gb_state_write(const struct gb_drive *drives, unsigned count, const struct g
     };
     int error = 0;
     for (unsigned i = 0; i < count; i++) {
-        int rc = has_state(&drives[i]) ? write_drive_state(&drives[i], &block, sync) : 0;
+        int rc = drives[i].missing ? 0 : write_drive_state(&drives[i], &block, sync);
         error = rc < 0 ? rc : error;
     }
     return error;
@@ -173,7 +168,7 @@ int gb_state_read_files(const struct gb_drive *drive, struct gb_state_files *fil
 {
     struct gb_fingerprint fingerprint = {0};
     unsigned char block[GB_BLOCK];
-    int rc = has_state(drive) ? read_block(drive, GB_BLOCK, block, &fingerprint) : 0;
+    int rc = drive->missing ? 0 : read_block(drive, GB_BLOCK, block, &fingerprint);
     if (rc <= 0) {
         return rc < 0 ? rc : GB_STATE_LIST_NONE;
     }
@@ -187,7 +182,7 @@ int gb_state_read_files(const struct gb_drive *drive, struct gb_state_files *fil
 
 int gb_state_write_files(const struct gb_drive *drive, struct gb_state_files *files, bool sync)
 {
-    if (!has_state(drive)) {
+    if (drive->missing) {
         return 0;
     }
     struct gb_file *file = NULL;
@@ -222,7 +217,7 @@ void gb_state_record_boot(const struct gb_drive *drive, uint64_t sequence)
     struct gb_file *file = NULL;
     struct gb_fingerprint fingerprint = {0};
     struct gb_state_boot boot = {
-        .id = has_state(drive) ? drive->io->boot_id : 0,
+        .id = drive->missing ? 0 : drive->io->boot_id,
         .first_sequence = gb_min(drive->boot.first_sequence, sequence),
     };
     if (boot.id != 0 && !drive->boot.recorded &&

@@ -4,8 +4,8 @@
  * open has crashed or, if its superblock file has another fingerprint, was copied while it was
  * open.
  *
- * The file is advisory. An absent or damaged one is ignored, and a backend without fingerprints has
- * none. An unreadable one makes the open fail, because the open would otherwise overwrite it.
+ * The file is advisory. An absent or damaged one is ignored. An unreadable one makes the open fail,
+ * because the open would otherwise overwrite it.
  */
 #ifndef GB_ENGINE_STATE_H
 #define GB_ENGINE_STATE_H

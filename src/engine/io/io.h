@@ -94,7 +94,6 @@ struct gb_io_ops {
     int (*file_open)(struct gb_io *io, const char *path, unsigned flags, struct gb_file **out);
     void (*file_close)(struct gb_file *file);
     int (*file_size)(struct gb_file *file, uint64_t *bytes);
-    /* NULL in a backend whose files cannot be copied. */
     int (*file_fingerprint)(struct gb_file *file, struct gb_fingerprint *out);
     /* Gets the alignment that the kernel reports (statx), or 4096 if it reports none. */
     int (*file_alignment)(struct gb_file *file, struct gb_alignment *out);
@@ -102,9 +101,9 @@ struct gb_io_ops {
      * the file system cannot preallocate (-EOPNOTSUPP), leaves a sparse file of that size and
      * returns 1. */
     int (*file_allocate)(struct gb_file *file, uint64_t bytes);
-    /* These three are NULL in a simulated backend. The second returns whether the file system has
-     * less than `bytes` free. With `exact` it may find that out by allocating them. */
     enum gb_overwrite (*file_overwrite)(struct gb_file *file);
+    /* Returns whether the file system has less than `bytes` free. With `exact` it may find that out
+     * by allocating them. */
     bool (*file_lacks_space)(struct gb_file *file, uint64_t bytes, bool exact);
     /* Lets a small file system free what recent syncs have left in its log. Does not wait. */
     void (*file_trim_log)(struct gb_file *file);
@@ -125,8 +124,7 @@ struct gb_io_ops {
     int (*list)(struct gb_io *io, const char *dir, gb_list_fn visit, void *arg);
     int (*sync_dir)(struct gb_io *io, const char *dir);
     int (*free_space)(struct gb_io *io, const char *dir, uint64_t *bytes);
-    /* Gets an *id that is equal for directories that share their free space. NULL in a backend
-     * where all directories share it. */
+    /* Gets an *id that is equal for directories that share their free space. */
     int (*space_id)(struct gb_io *io, const char *dir, uint64_t *id);
 
     /* Queues. `depth` is the maximum number of operations in flight, up to GB_QUEUE_DEPTH_MAX (else
@@ -158,6 +156,8 @@ struct gb_io {
     /* For hash tables: random, but 0 on a simulated disk, whose runs must be repeatable. */
     uint64_t seed;
     uint64_t boot_id; /* changes when the system restarts, as after a power loss; 0: unknown */
+    /* The time since that restart on a simulated machine; NULL: CLOCK_BOOTTIME has it. */
+    const int64_t *since_boot_ms;
 };
 
 /* The first members of every backend's file and queue structs. */

@@ -214,8 +214,7 @@ static void finish(struct goblin *store, int error)
 int gb_completion_run(struct goblin *store)
 {
     bool found = false;
-    /* A backend without fingerprints has no such file. */
-    for (unsigned i = 0; store->io->ops->file_fingerprint != NULL && i < store->drive_count; i++) {
+    for (unsigned i = 0; i < store->drive_count; i++) {
         int rc = store->drives[i].missing ? 0 : load_twins(store, &store->drives[i]);
         if (rc < 0) {
             return rc;

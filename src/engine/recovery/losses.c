@@ -130,8 +130,7 @@ bool gb_losses_affect_lane(const struct goblin *store, unsigned lane)
  * last run had. The superblocks can disagree about that after an interrupted open. */
 static bool has_lost_buffered_changes(const struct goblin *store)
 {
-    /* A backend without fingerprints has no such files. */
-    bool may_be_next = store->io->ops->file_fingerprint != NULL;
+    bool may_be_next = true;
     for (unsigned i = 0; may_be_next && i < store->drive_count; i++) {
         if (store->drives[i].newly_lost) {
             return true;

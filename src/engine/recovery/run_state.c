@@ -102,7 +102,7 @@ int gb_run_state_load(struct goblin *store, struct goblin_options *options,
     if (rc < 0) {
         return rc;
     }
-    gb_steady_init(&store->uptime.steady, &store->options, &store->state.clock);
+    gb_steady_init(&store->uptime.steady, &store->options, store->io, &store->state.clock);
     uint64_t last = store->state.memory_bytes;
     if (options->memory_bytes == 0) {
         bool use_last = options->maintenance && last != 0;

@@ -246,10 +246,6 @@ static void apply_horizons(struct goblin *store)
 int gb_unwritten_load(struct goblin *store)
 {
     GB_DEV_ASSERT(store->unwritten == NULL);
-    /* A backend without fingerprints has no change list. */
-    if (store->io->ops->file_fingerprint == NULL) {
-        return 0;
-    }
     struct gb_unwritten *list = calloc(1, sizeof(*list));
     if (list == NULL) {
         return -ENOMEM;

@@ -22,6 +22,7 @@
 #include "base/explain.h"
 #include "base/units.h"
 #include "engine/keeper.h"
+#include "engine/open.h"
 #include "engine/recovery/epochs.h"
 #include "engine/recovery/recover.h"
 #include "engine/recovery/run_state.h"
@@ -47,7 +48,7 @@ static int open_store(struct job *job, struct goblin **out, const struct goblin_
                       const char *prefix)
 {
     struct gb_io *view = gb_resize_view(job->plan.io, prefix);
-    return view != NULL ? gb_store_open(out, options, view, job->error) : -ENOMEM;
+    return view != NULL ? gb_store_load(out, options, view, job->error) : -ENOMEM;
 }
 
 struct goblin_options gb_resize_base_options(const struct goblin_options *options)

@@ -130,7 +130,8 @@ struct gb_io *gb_resize_view(struct gb_io *disk, const char *prefix)
     if (view == NULL) {
         return NULL;
     }
-    *view = (struct view){{&view->ops, disk->seed, disk->boot_id}, *disk->ops, disk, prefix};
+    *view = (struct view){*disk, *disk->ops, disk, prefix};
+    view->base.ops = &view->ops;
     view->ops.destroy = view_destroy;
     view->ops.file_open = view_open;
     view->ops.rename = view_rename;

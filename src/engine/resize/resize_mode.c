@@ -15,6 +15,7 @@
 #include "engine/gc/reclaim.h"
 #include "engine/log/footers.h"
 #include "engine/log/lane.h"
+#include "engine/open.h"
 #include "engine/resize/resize.h"
 
 /* A segment to collect. The generation shows whether its slot has been freed and reused since it
@@ -127,7 +128,7 @@ static int open_store(struct goblin **out, struct gb_io *io, const struct goblin
         gb_explain_set(error, "%s", goblin_strerror(-ENOMEM));
         return -ENOMEM;
     }
-    return gb_store_open(out, &options, view, error);
+    return gb_store_load(out, &options, view, error);
 }
 
 static int explain_error(int rc, struct goblin_error *error)

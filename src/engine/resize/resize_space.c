@@ -4,6 +4,7 @@
  */
 #include "engine/gc/reclaim.h"
 #include "engine/gc/sparing.h"
+#include "engine/open.h"
 #include "engine/recovery/recover.h"
 #include "engine/resize/resize.h"
 
@@ -56,7 +57,7 @@ bool gb_resize_make_space(struct gb_io *io, const struct gb_resize_inspection *i
     old.degraded = inspection->target.degraded;
     struct gb_io *view = gb_resize_view(io, "");
     struct goblin *store = NULL;
-    if (view == NULL || gb_store_open(&store, &old, view, NULL) < 0) {
+    if (view == NULL || gb_store_load(&store, &old, view, NULL) < 0) {
         return false;
     }
     gb_sparing_stop(store);

@@ -35,10 +35,8 @@ static struct goblin_slice key_at(uint64_t number)
 
 static void open_cache(struct gb_simstore *sim)
 {
-    assert_int_equal(
-        gb_store_open(&sim->store, &sim->options, simshell_create_with_state(sim->disk), NULL),
-        GOBLIN_OK);
-    gb_pending_open(sim->store);
+    assert_int_equal(gb_store_open(&sim->store, &sim->options, simshell_create(sim->disk), NULL),
+                     GOBLIN_OK);
     assert_int_equal(goblin_reader_create(&sim->reader, sim->store, NULL), GOBLIN_OK);
 }
 

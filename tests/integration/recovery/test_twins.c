@@ -6,11 +6,9 @@
 
 #include <cmocka.h>
 
-#include "engine/log/pending.h"
 #include "engine/log/twins.h"
 #include "lib/fixture.h"
 #include "lib/simstore.h"
-#include "sim/store/simshell.h"
 
 #define OBJECTS 60u
 
@@ -18,17 +16,6 @@ static size_t size_at(uint64_t number)
 {
     static const size_t sizes[] = {0, 100, 3000, 20000, 40000, 150000, 10};
     return sizes[number % 7];
-}
-
-static void open_store(struct gb_simstore *sim)
-{
-    int rc = gb_store_open(&sim->store, &sim->options, simshell_create_with_state(sim->disk), NULL);
-    assert_int_equal(rc, GOBLIN_OK);
-    if (!sim->options.read_only) {
-        gb_pending_open(sim->store);
-        gb_twins_open(sim->store);
-    }
-    assert_int_equal(goblin_reader_create(&sim->reader, sim->store, NULL), GOBLIN_OK);
 }
 
 static void kill_store(struct gb_simstore *sim)
@@ -42,7 +29,7 @@ static void kill_store(struct gb_simstore *sim)
 static void reopen(struct gb_simstore *sim)
 {
     kill_store(sim);
-    open_store(sim);
+    gb_simstore_open(sim);
 }
 
 static struct gb_simstore *create(void **state)
@@ -53,7 +40,7 @@ static struct gb_simstore *create(void **state)
     sim->options.mode = GOBLIN_MODE_STORE;
     sim->options.dir_count = 1;
     sim->options.kill_safe = true;
-    open_store(sim);
+    gb_simstore_open(sim);
     return sim;
 }
 
@@ -112,7 +99,7 @@ static void failed_completion__serves_and_keeps_the_changes(void **state)
     put_all(sim, 0, OBJECTS);
     kill_store(sim);
     simdisk_fail_nth(sim->disk, SIMDISK_WRITE, 1);
-    open_store(sim);
+    gb_simstore_open(sim);
     assert_true(sim->store->pending.blocks.is_retained);
     expect_all(sim, OBJECTS);
     put_all(sim, OBJECTS, OBJECTS + 10);
@@ -181,7 +168,7 @@ static void delete_all_and_kill(struct gb_simstore *sim)
 
 static void expect_to_stay_empty(struct gb_simstore *sim)
 {
-    open_store(sim);
+    gb_simstore_open(sim);
     assert_int_equal(gb_simstore_stats(sim).objects, 0);
     simdisk_readable(sim->disk);
     reopen(sim);
@@ -196,7 +183,7 @@ static void cache__serves_nothing_stale_without_its_first_drive(void **state)
     sim->options.dir_count = sim->options.lanes = 3;
     sim->options.size_bytes = 96 * GB_MIB;
     sim->options.kill_safe = true;
-    open_store(sim);
+    gb_simstore_open(sim);
     for (unsigned i = 0; i < 2; i++) {
         delete_all_and_kill(sim);
         dirs[i] = i == 0 ? "/lost/one" : "/lost/two";
@@ -209,7 +196,7 @@ static void cache__serves_nothing_stale_if_its_changes_cannot_be_read(void **sta
     struct gb_simstore *sim = *state;
     for (unsigned kill_safe = 0; kill_safe < 2; kill_safe++) {
         sim->options.kill_safe = kill_safe;
-        open_store(sim);
+        gb_simstore_open(sim);
         delete_all_and_kill(sim);
         const char *path = kill_safe ? "/one/BLOCKS" : "/one/PENDING";
         assert_int_equal(simdisk_unreadable(sim->disk, path, 0, GB_BLOCK), 0);

@@ -27,6 +27,10 @@ static const struct gb_io_ops sim_ops = {
     .file_open = sim_file_open,
     .file_close = sim_file_close,
     .file_size = sim_file_size,
+    .file_fingerprint = sim_file_fingerprint,
+    .file_overwrite = sim_file_overwrite,
+    .file_lacks_space = sim_file_lacks_space,
+    .file_trim_log = sim_file_trim_log,
     .file_alignment = sim_file_alignment,
     .file_allocate = sim_file_allocate,
     .file_truncate = sim_file_truncate,
@@ -41,6 +45,7 @@ static const struct gb_io_ops sim_ops = {
     .list = sim_list,
     .sync_dir = sim_sync_dir,
     .free_space = sim_free_space,
+    .space_id = sim_space_id,
     .queue_create = sim_queue_create,
     .queue_destroy = sim_queue_destroy,
     .queue_prepare = sim_queue_prepare,
@@ -424,6 +429,7 @@ void simdisk_counts(struct gb_io *io, struct simdisk_counts *counts)
     struct simdisk *disk = simdisk_of(io);
     pthread_mutex_lock(&disk->mutex);
     *counts = disk->counts;
+    counts->changes = disk->sequence;
     pthread_mutex_unlock(&disk->mutex);
 }
 

@@ -123,6 +123,7 @@ struct simdisk_counts {
     uint64_t operations[SIMDISK_KINDS]; /* [SIMDISK_ANY]: all */
     uint64_t read_bytes;                /* of reads and writes that succeeded */
     uint64_t written_bytes;
+    uint64_t changes;      /* writes and changes of size, also those that failed half-way */
     uint64_t file_syncs;   /* operations[SIMDISK_SYNC] but those of directories */
     uint64_t failed;       /* injected errors */
     uint64_t failed_reads; /* of those */

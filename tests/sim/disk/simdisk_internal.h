@@ -99,6 +99,10 @@ int simdisk_sync_locked(struct simdisk *disk, struct sim_file *file, uint64_t se
 int sim_file_open(struct gb_io *io, const char *path, unsigned flags, struct gb_file **out);
 void sim_file_close(struct gb_file *file);
 int sim_file_size(struct gb_file *file, uint64_t *bytes);
+int sim_file_fingerprint(struct gb_file *file, struct gb_fingerprint *out);
+enum gb_overwrite sim_file_overwrite(struct gb_file *file);
+bool sim_file_lacks_space(struct gb_file *file, uint64_t bytes, bool exact);
+void sim_file_trim_log(struct gb_file *file);
 int sim_file_alignment(struct gb_file *file, struct gb_alignment *out);
 int sim_file_allocate(struct gb_file *file, uint64_t bytes);
 int sim_file_truncate(struct gb_file *file, uint64_t bytes);
@@ -113,6 +117,7 @@ int sim_make_dir(struct gb_io *io, const char *path);
 int sim_list(struct gb_io *io, const char *dir, gb_list_fn visit, void *arg);
 int sim_sync_dir(struct gb_io *io, const char *dir);
 int sim_free_space(struct gb_io *io, const char *dir, uint64_t *bytes);
+int sim_space_id(struct gb_io *io, const char *dir, uint64_t *id);
 
 /* ---- simqueue.c ---------------------------------------------------------------------------- */
 

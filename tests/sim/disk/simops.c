@@ -128,6 +128,40 @@ int sim_file_size(struct gb_file *file, uint64_t *bytes)
     return rc;
 }
 
+/* No file of the disk is ever copied, so one fingerprint serves for all. */
+int sim_file_fingerprint(struct gb_file *file, struct gb_fingerprint *out)
+{
+    (void)file;
+    *out = (struct gb_fingerprint){.inode = 1};
+    return 0;
+}
+
+enum gb_overwrite sim_file_overwrite(struct gb_file *file)
+{
+    (void)file;
+    return GB_OVERWRITE_IN_PLACE;
+}
+
+static uint64_t free_bytes_locked(const struct simdisk *disk)
+{
+    return (disk->capacity_pages - gb_min(disk->used_pages, disk->capacity_pages)) * SIM_PAGE;
+}
+
+bool sim_file_lacks_space(struct gb_file *file, uint64_t bytes, bool exact)
+{
+    (void)exact;
+    struct simdisk *disk = lock_of(file);
+    bool lacks = free_bytes_locked(disk) < bytes;
+    unlock(disk);
+    return lacks;
+}
+
+/* The simulated file system has no log. */
+void sim_file_trim_log(struct gb_file *file)
+{
+    (void)file;
+}
+
 int sim_file_alignment(struct gb_file *file, struct gb_alignment *out)
 {
     struct simdisk *disk = lock_of(file);
@@ -438,9 +472,17 @@ int sim_free_space(struct gb_io *io, const char *dir, uint64_t *bytes)
         rc = check_dir_locked(disk, normal);
     }
     if (rc == 0) {
-        uint64_t used = gb_min(disk->used_pages, disk->capacity_pages);
-        *bytes = (disk->capacity_pages - used) * SIM_PAGE;
+        *bytes = free_bytes_locked(disk);
     }
     unlock(disk);
     return rc;
+}
+
+/* All directories are on one file system. */
+int sim_space_id(struct gb_io *io, const char *dir, uint64_t *id)
+{
+    (void)io;
+    (void)dir;
+    *id = 1;
+    return 0;
 }

@@ -77,23 +77,8 @@ struct gb_io *simshell_create(struct gb_io *disk)
     shell->ops.free_space = free_space;
     shell->ops.queue_create = queue_create;
     shell->base.ops = &shell->ops;
-    return &shell->base;
-}
-
-/* No file of the disk is ever copied, so one fingerprint serves for all. */
-static int file_fingerprint(struct gb_file *file, struct gb_fingerprint *out)
-{
-    (void)file;
-    *out = (struct gb_fingerprint){.inode = 1};
-    return 0;
-}
-
-struct gb_io *simshell_create_with_state(struct gb_io *disk)
-{
-    struct gb_io *io = simshell_create(disk);
-    ((struct simshell *)io)->ops.file_fingerprint = file_fingerprint;
     struct simdisk_counts counts;
     simdisk_counts(disk, &counts);
-    io->boot_id = counts.cuts + 1;
-    return io;
+    shell->base.boot_id = counts.cuts + 1;
+    return &shell->base;
 }

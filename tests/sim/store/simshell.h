@@ -6,7 +6,5 @@
 #include "engine/io/io.h"
 
 struct gb_io *simshell_create(struct gb_io *disk);
-/* The same, but a store keeps its files STATE and PENDING behind it, as on a real file system. */
-struct gb_io *simshell_create_with_state(struct gb_io *disk);
 
 #endif
