@@ -12,6 +12,7 @@
 #include "base/macros.h"
 #include "base/mapping.h"
 #include "server/server_internal.h"
+#include "server/store_options.h"
 
 /* The capacity is computed for keys of this length, with a TTL, that share their first half with a
  * neighbour. The values have one byte, with which the fewest objects fit. */
@@ -206,15 +207,7 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
         options.log = gb_log_engine;
         options.log_arg = server->log;
     }
-    options.catch_sigbus = true;
-    options.defer_listing = true;
-    /* A cluster's node, which keeps expired objects, has its journal instead. */
-    options.kill_safe = !options.keep_expired;
-    options.shrink_reserve = !options.keep_expired; /* a node has its quota instead */
-    options.record_bytes = (uint32_t)server->options.origin.page_bytes;
-    /* Expiry times normally follow steps of the clock. Not in tests, which move their clock to make
-     * objects expire, or in a cluster, which has its own time. */
-    options.steady_expiry = options.clock == NULL && !options.keep_expired;
+    gb_store_options_complete(&options, (uint32_t)server->options.origin.page_bytes);
     int existed = adapt_store(server, &options, error);
     int rc = existed < 0 ? existed : goblin_open(&server->store, &options, error);
     gb_mapping_trim_heaps(); /* the allocator would keep what a resize or a recovery has freed */

@@ -1,0 +1,16 @@
+/* Chooses the engine options of a server's store: see store_options.h. */
+#include "server/store_options.h"
+
+void gb_store_options_complete(struct goblin_options *options, uint32_t page_bytes)
+{
+    /* Only a cluster's node keeps expired objects. It has its journal instead of twins, its quota
+     * instead of the reserve, and the cluster's time instead of the clock. */
+    const bool is_standalone = !options->keep_expired;
+    options->catch_sigbus = true;
+    options->defer_listing = true;
+    options->kill_safe = is_standalone;
+    options->shrink_reserve = is_standalone;
+    options->record_bytes = page_bytes;
+    /* A test that supplies a clock moves it to make objects expire, which must not be undone. */
+    options->steady_expiry = is_standalone && options->clock == NULL;
+}
