@@ -33,6 +33,7 @@
 #include "engine/log/pending.h"
 #include "engine/log/twins.h"
 #include "engine/read/reader.h"
+#include "engine/recovery/completion.h"
 #include "engine/recovery/epochs.h"
 #include "engine/recovery/heads.h"
 #include "engine/recovery/needed_memory.h"
@@ -273,11 +274,12 @@ static void warn_of_buffering(const struct goblin *store)
     }
 }
 
-/* Writes the corrections that recovery found necessary: repairs segment headers, reopens segments
+/* Writes the corrections that recovery found necessary: discards the old twins, repairs segment headers, reopens segments
  * if none is free, and records the keys that were dropped or have reverted. */
 static int apply_repairs(struct goblin *store, const struct gb_discards *discards,
                          struct goblin_error *error)
 {
+    gb_completion_discard_twins(store);
     int rc = gb_headers_repair(store);
     if (rc < 0) {
         return gb_explain_fail(error, rc, "wiping a segment header: %s", goblin_strerror(rc));
@@ -299,6 +301,7 @@ static int recover_and_repair(struct goblin *store, const struct gb_refusals *re
     int rc = gb_recover(store, &discards, error);
     if (rc == 0 && !store->options.read_only) {
         gb_volumes_drop_copied_files(store);
+        gb_completion_write(store);
         rc = begin_epoch(store, refusals, error);
         gb_epochs_advance_sequence(store);
         rc = rc == 0 ? apply_repairs(store, discards, error) : rc;

@@ -15,6 +15,7 @@ struct gb_blocks_file {
     struct gb_file *file;      /* NULL: the store keeps no twins */
     struct gb_mapping mapping; /* changes under the twins' locks of all lanes */
     int read_error;            /* of a bad block that the open has skipped; 0: none */
+    bool has_old_twins;        /* the open has found twins of an earlier run */
     bool is_retained; /* it has records that the open could not write, so it must not change */
     _Atomic bool warned;
 };

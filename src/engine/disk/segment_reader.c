@@ -139,8 +139,9 @@ int gb_segment_reader_at(struct gb_segment_reader *reader, uint64_t offset, uint
     if (offset < reader->window_offset ||
         offset + len > reader->window_offset + reader->window_len) {
         reader->window_len = 0;
-        if (reader->ahead != NULL && reader->segment->overlay == NULL &&
+        if (reader->ahead != NULL &&
             gb_readahead_copy(reader->ahead, offset, len, reader->window)) {
+            gb_segment_overlay_apply(reader->segment->overlay, offset, reader->window, len);
             *bytes = reader->window;
             return 0;
         }

@@ -197,42 +197,71 @@ static int empty_file(struct goblin *store, const struct gb_drive *drive)
     return rc;
 }
 
-static void finish(struct goblin *store, int error)
+static void retain_file(struct goblin *store, int error)
 {
-    for (unsigned i = 0; error == 0 && i < store->drive_count; i++) {
-        error = store->drives[i].missing ? 0 : empty_file(store, &store->drives[i]);
-    }
-    if (error < 0) {
-        store->pending.blocks.is_retained = true;
-        gb_store_log(store, GOBLIN_LOG_WARN,
-                     "the last changes before the crash could not be written (%s): they stay in "
-                     "the file " GB_BLOCKS_NAME ", and new changes are slower until the next start",
-                     goblin_strerror(error));
-    }
+    store->pending.blocks.is_retained = true;
+    gb_store_log(store, GOBLIN_LOG_WARN,
+                 "the last changes before the crash could not be written (%s): they stay in "
+                 "the file " GB_BLOCKS_NAME ", and new changes are slower until the next start",
+                 goblin_strerror(error));
 }
 
-int gb_completion_run(struct goblin *store)
+/* Returns 0, or the error of a segment that keeps its overlay. */
+static int merge_overlays(struct goblin *store)
 {
-    bool found = false;
+    int error = 0;
+    for (uint32_t i = 0; i < store->segments.count; i++) {
+        struct gb_segment *segment = &store->segments.table[i];
+        int rc = segment->overlay != NULL ? merge_overlay(store, segment) : 0;
+        error = rc < 0 ? rc : error;
+    }
+    return error;
+}
+
+/* ---- the three steps ------------------------------------------------------------------------ */
+
+int gb_completion_load(struct goblin *store)
+{
     for (unsigned i = 0; i < store->drive_count; i++) {
         int rc = store->drives[i].missing ? 0 : load_twins(store, &store->drives[i]);
         if (rc < 0) {
             return rc;
         }
-        found |= rc > 0;
+        store->pending.blocks.has_old_twins |= rc > 0;
     }
-    int error = 0;
-    for (uint32_t i = 0; found && i < store->segments.count; i++) {
+    for (uint32_t i = 0; i < store->segments.count; i++) {
         struct gb_segment *segment = &store->segments.table[i];
         int rc = segment->overlay != NULL ? verify_overlay(store, segment) : 0;
         if (rc < 0) {
             return rc;
         }
-        rc = segment->overlay != NULL ? merge_overlay(store, segment) : 0;
-        error = rc < 0 ? rc : error;
     }
-    if (found && !store->options.read_only) {
-        finish(store, error);
+    if (store->options.read_only) {
+        (void)merge_overlays(store); /* which only frees those that the files already hold */
     }
     return 0;
+}
+
+void gb_completion_write(struct goblin *store)
+{
+    GB_ASSERT(!store->options.read_only);
+    int rc = merge_overlays(store);
+    if (rc < 0) {
+        retain_file(store, rc);
+    }
+}
+
+void gb_completion_discard_twins(struct goblin *store)
+{
+    const struct gb_blocks_file *blocks = &store->pending.blocks;
+    if (!blocks->has_old_twins || blocks->is_retained) {
+        return;
+    }
+    int rc = 0;
+    for (unsigned i = 0; rc == 0 && i < store->drive_count; i++) {
+        rc = store->drives[i].missing ? 0 : empty_file(store, &store->drives[i]);
+    }
+    if (rc < 0) {
+        retain_file(store, rc);
+    }
 }

@@ -2,14 +2,18 @@
  * Completes the segments with the twins that a killed process has left (log/twins.h).
  *
  * Problem: A twin may be outdated, or torn by a power loss. Its segment may have been freed, or
- * have synced records in the same pages. A read-only open must see its records without writing.
+ * have synced records in the same pages. A read-only open must see its records without writing. And
+ * an open may yet be refused, as when a segment's headers cannot be read: that segment's twin is
+ * then the only copy of acknowledged changes, and must be there for the next attempt.
  *
  * Method: A twin counts only if the header of its segment has its salt, and the segment has no
  * footer. It becomes a range of the segment's overlay (disk/segment_overlay.h), and is cut before
- * its first record that does not verify. A writable open then merges the overlays into the files,
- * syncs those, and empties the file BLOCKS. If a write fails, overlay and file stay for this run.
+ * its first record that does not verify. Recovery reads the log through the overlays. Only when it
+ * has accepted the store does a writable open merge them into the files, sync those, and empty the
+ * file BLOCKS. If a write fails, overlay and file stay for this run.
  *
- * Invariants: Only bytes of whole, verified records replace bytes of a segment.
+ * Invariants: Only bytes of whole, verified records replace bytes of a segment. Nothing is written
+ * before recovery has succeeded.
  *
  * Threads: the one that opens the store.
  */
@@ -18,8 +22,16 @@
 
 #include "engine/core/store.h"
 
-/* Call this after the headers have been read, and before any record. Returns 0, -ENOMEM or the
- * error of a read, unless that has met a bad block. */
-int gb_completion_run(struct goblin *store);
+/* Builds the overlays. Call it after the headers have been read, and before any record. Returns 0,
+ * -ENOMEM or the error of a read, unless that has met a bad block. */
+int gb_completion_load(struct goblin *store);
+
+/* Writes the twins' records to their segments. Call it after recovery, and before a checkpoint can
+ * refer to them. A failure is logged. */
+void gb_completion_write(struct goblin *store);
+
+/* Empties the file BLOCKS, if all its records are in their segments. Call it once the new epoch is
+ * recorded, because a drive that refuses the epoch makes the open start again. */
+void gb_completion_discard_twins(struct goblin *store);
 
 #endif

@@ -18,7 +18,8 @@
  * - A key's records are all in one lane and in sequence order, so a deleted key needs no marker in
  *   the index: no older record follows its tombstone.
  * - An object enters the index only if all its extents are in segments of the expected generation.
- * - A writable open syncs every replayed segment that has no footer.
+ * - Recovery changes no file, so an open that it refuses can be repeated. A writable open only syncs
+ *   every replayed segment that has no footer.
  */
 #include "engine/recovery/recover.h"
 
@@ -636,7 +637,7 @@ static int recover_all(struct goblin *store, bool *covered, struct gb_discards *
         return gb_explain_fail(error, rc, GB_STATE_NAME ": could not be read: %s",
                                goblin_strerror(rc));
     }
-    rc = gb_completion_run(store);
+    rc = gb_completion_load(store);
     if (rc < 0) {
         return gb_explain_fail(error, rc, GB_BLOCKS_NAME ": %s", goblin_strerror(rc));
     }

@@ -3,9 +3,11 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 
 #include <cmocka.h>
 
+#include "engine/format/format_headers.h"
 #include "engine/log/twins.h"
 #include "lib/fixture.h"
 #include "lib/simstore.h"
@@ -73,6 +75,32 @@ static void read_only_open__sees_the_changes_and_writes_nothing(void **state)
         reopen(sim);
         expect_all(sim, count);
     }
+}
+
+static void flip_headers(struct gb_simstore *sim, uint32_t slot)
+{
+    char path[32];
+    (void)snprintf(path, sizeof(path), "/one/" GB_SEGMENT_NAME, slot);
+    for (unsigned copy = 0; copy < GB_HEADER_COPIES; copy++) {
+        uint64_t at = gb_segment_header_at(sim->options.segment_bytes, copy);
+        assert_int_equal(simdisk_flip(sim->disk, path, at + 40, 1), 0);
+    }
+}
+
+static void refused_open__keeps_the_changes_for_the_next(void **state)
+{
+    struct gb_simstore *sim = create(state);
+    put_all(sim, 0, OBJECTS);
+    const uint32_t slot = sim->store->lanes[0].segment->slot;
+    kill_store(sim);
+    flip_headers(sim, slot);
+    assert_int_equal(gb_simstore_try_open(sim, NULL), GOBLIN_ESEGMENT);
+    struct simdisk_counts counts;
+    simdisk_counts(sim->disk, &counts);
+    assert_int_equal(counts.changes, sim->before.changes);
+    flip_headers(sim, slot);
+    gb_simstore_open(sim);
+    expect_all(sim, OBJECTS);
 }
 
 static void failed_write__of_a_twin_or_a_block_loses_nothing(void **state)
@@ -209,6 +237,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(read_only_open__sees_the_changes_and_writes_nothing),
+        GB_ON_A_SIMULATED_DISK(refused_open__keeps_the_changes_for_the_next),
         GB_ON_A_SIMULATED_DISK(failed_write__of_a_twin_or_a_block_loses_nothing),
         GB_ON_A_SIMULATED_DISK(failed_completion__serves_and_keeps_the_changes),
         GB_ON_A_SIMULATED_DISK(damaged_twin__does_not_replace_synced_records),
