@@ -233,7 +233,9 @@ GOBLIN_NODISCARD int goblin_flush(struct goblin *store);
  * their keys' older values, so acknowledge them only afterwards. With `nowait` it records nothing.
  * Since 0.3.
  * Blocks:  only while the file system is frozen, or after a failed write.
- * Errors:  -EAGAIN with `nowait`, if there are changes to record. */
+ * Errors:  -EAGAIN with `nowait`, if there are changes to record;
+ *          since 0.7, an error of the device if a change could be neither recorded nor written. A
+ *          kill may then undo any of those changes. Calls fail until the device has taken them. */
 GOBLIN_NODISCARD int goblin_list_changes(struct goblin *store, bool nowait);
 
 /* Durably deletes every object: whatever was stored before the call is gone, also after a crash. A

@@ -32,6 +32,7 @@
 #include "engine/log/lane.h"
 #include "engine/log/pending.h"
 #include "engine/log/twins.h"
+#include "engine/log/write_through.h"
 #include "engine/read/reader.h"
 #include "engine/recovery/completion.h"
 #include "engine/recovery/epochs.h"
@@ -483,6 +484,9 @@ static int prepare_to_serve(struct goblin *store)
     reserve_memory(store); /* again, now that samples and change list have their memory */
     gb_needed_memory_warn(store);
     gb_twins_open(store);
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        gb_write_through_end(&store->lanes[i]);
+    }
     gb_expire_count_at_open(store);
     gb_catch_up_prepare(store);
     gb_run_state_start_serving(store);

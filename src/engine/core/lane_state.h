@@ -101,7 +101,13 @@ struct gb_twin {
 struct gb_twins {
     pthread_mutex_t lock; /* held while bytes are copied to the file */
     struct gb_twin of_block[GB_LANE_BLOCKS_MAX];
-    _Atomic bool suspended; /* changes wait for their writes; cleared under the lane's lock */
+};
+
+/* What a lane does once its twins or its change list have failed it; see log/write_through.h. Both
+ * flags are cleared under the lane's lock. */
+struct gb_write_through {
+    _Atomic bool is_on;           /* changes wait for the drive */
+    _Atomic bool has_unprotected; /* a kill would lose a change whose call may have returned */
 };
 
 /* While the thread that holds the lane's lock waits for the file system, readers may copy from the
@@ -174,6 +180,7 @@ struct gb_lane {
     bool overflows;
     struct gb_deferred deferred;
     struct gb_twins twins;
+    struct gb_write_through write_through;
 
     struct gb_cursor cursor; /* allocates this lane's new items in the arena */
     struct gb_tally tally;

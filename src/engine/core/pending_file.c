@@ -22,15 +22,16 @@ void gb_pending_file_warn(struct goblin *store, int error)
 {
     if (!atomic_exchange(&store->pending.warned, true)) {
         gb_store_log(store, GOBLIN_LOG_WARN,
-                     "the file " GB_PENDING_NAME " cannot be written (%s): if the process is "
-                     "killed, keys changed in its last moments may show their older values",
+                     "the file " GB_PENDING_NAME
+                     " cannot be written (%s): changes are slower, because each waits for the "
+                     "drive, and evicted objects may return after a kill",
                      goblin_strerror(error));
     }
 }
 
 /* The hash is stored first: if the process is killed between the two stores,
  * the new hash with the old sequence number can only drop the key that is being changed. */
-void gb_pending_file_put(struct goblin *store, uint64_t index, uint64_t hash, uint64_t sequence)
+int gb_pending_file_put(struct goblin *store, uint64_t index, uint64_t hash, uint64_t sequence)
 {
     struct gb_pending_list *pending = &store->pending;
     const uint64_t entry[2] = {htole64(hash), htole64(sequence)};
@@ -39,6 +40,7 @@ void gb_pending_file_put(struct goblin *store, uint64_t index, uint64_t hash, ui
     if (rc < 0) {
         gb_pending_file_warn(store, rc);
     }
+    return rc;
 }
 
 /* ---- horizons ------------------------------------------------------------------------------ */
@@ -46,8 +48,9 @@ void gb_pending_file_put(struct goblin *store, uint64_t index, uint64_t hash, ui
 static void put_horizon(struct goblin *store, unsigned lane, uint64_t sequence)
 {
     if (store->pending.file != NULL) {
-        gb_pending_file_put(store, GB_PENDING_OVERFLOW_MARKS + lane,
-                            gb_pending_horizon_hash(store->segments.store_id, lane), sequence);
+        (void)gb_pending_file_put(store, GB_PENDING_OVERFLOW_MARKS + lane,
+                                  gb_pending_horizon_hash(store->segments.store_id, lane),
+                                  sequence);
     }
 }
 

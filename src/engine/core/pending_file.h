@@ -43,8 +43,8 @@ struct gb_pending_list {
 void gb_pending_file_init(struct gb_pending_list *pending);
 void gb_pending_file_fini(struct gb_pending_list *pending);
 
-/* Writes the entry at position `index` of the file. A failure is logged. */
-void gb_pending_file_put(struct goblin *store, uint64_t index, uint64_t hash, uint64_t sequence);
+/* Writes the entry at position `index` of the file. Returns 0, or an error that it has logged. */
+int gb_pending_file_put(struct goblin *store, uint64_t index, uint64_t hash, uint64_t sequence);
 
 /* Logs that the file cannot be written, on the first call only. */
 void gb_pending_file_warn(struct goblin *store, int error);

@@ -22,6 +22,7 @@
 #include "engine/log/lane_reserve.h"
 #include "engine/log/pending.h"
 #include "engine/log/twins.h"
+#include "engine/log/write_through.h"
 #include "engine/util/error_kinds.h"
 #include "engine/util/prefetch.h"
 
@@ -584,7 +585,7 @@ static int prepare_append(struct gb_lane *lane, const struct gb_append *append)
     uint64_t need = space_needed(append);
     if (append->nowait) {
         bool ready = !gb_lane_rescue_pending(lane, UINT64_MAX) && gb_pending_has_space(lane) &&
-                     !gb_twins_are_suspended(lane) &&
+                     !gb_write_through_is_on(lane) &&
                      (gb_lane_has_space(lane, need, append->claim) ||
                       gb_lane_switch_nowait(lane, append->claim)) &&
                      gb_lane_has_blocks(lane, append);

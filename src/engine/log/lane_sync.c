@@ -12,6 +12,7 @@
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
 #include "engine/log/twins.h"
+#include "engine/log/write_through.h"
 
 #define RESCUES_MAX 8u /* consecutive rescues before a wait for a write fails */
 
@@ -110,11 +111,24 @@ static void rescue_in_background(struct gb_lane *lane)
     }
 }
 
+static bool is_all_written(const struct gb_lane *lane)
+{
+    for (unsigned i = 0; i < lane->block_count; i++) {
+        if (lane->blocks[i].state != GB_WRITE_FREE) {
+            return false;
+        }
+    }
+    return !gb_lane_rescue_pending(lane, UINT64_MAX) && lane->lost_serial == 0;
+}
+
 int gb_lane_flush(struct gb_lane *lane, int64_t min_age_ns)
 {
     int rc = 0;
     gb_lane_lock(lane);
     struct gb_write_block *block = lane->current;
+    if (gb_write_through_has_unprotected(lane)) {
+        min_age_ns = 0;
+    }
     if (block != NULL && block->fill > 0 && gb_now_ns() - block->since_ns >= min_age_ns) {
         rc = gb_lane_submit(lane, block);
     }
@@ -123,6 +137,9 @@ int gb_lane_flush(struct gb_lane *lane, int64_t min_age_ns)
         (void)gb_lane_seal(lane); /* so that the cleaner can empty it */
     }
     rescue_in_background(lane);
+    if (gb_write_through_is_on(lane) && is_all_written(lane)) {
+        gb_write_through_end(lane);
+    }
     gb_pending_update_overflow(lane);
     gb_lane_unlock(lane);
     return rc;
@@ -210,10 +227,10 @@ static int written_locked(struct gb_lane *lane, uint64_t serial)
 int gb_lane_written(struct gb_lane *lane, uint64_t serial)
 {
     gb_lane_lock(lane);
-    bool resumes = gb_twins_are_suspended(lane);
-    int rc = written_locked(lane, resumes ? lane->next_serial - 1 : serial);
-    if (rc == 0 && resumes) {
-        gb_twins_resume(lane);
+    bool is_write_through = gb_write_through_is_on(lane);
+    int rc = written_locked(lane, is_write_through ? lane->next_serial - 1 : serial);
+    if (rc == 0 && is_write_through) {
+        gb_write_through_end(lane);
     }
     gb_lane_unlock(lane);
     return rc;
@@ -463,7 +480,7 @@ int gb_make_durable(struct goblin *store, struct gb_lane *lane, uint64_t serial,
     case GOBLIN_DURABILITY_NONE:
     case GOBLIN_DURABILITY_DEFAULT:
     default:
-        return gb_twins_are_suspended(lane) ? gb_lane_written(lane, serial) : 0;
+        return gb_write_through_is_on(lane) ? gb_lane_written(lane, serial) : 0;
     }
 }
 

@@ -11,6 +11,7 @@
 #include "engine/disk/drive_files.h"
 #include "engine/format/format_pending.h"
 #include "engine/log/twins.h"
+#include "engine/log/write_through.h"
 
 #define ENTRIES_PER_CHANGE 2u /* most entries per change: its own and an overflow mark */
 
@@ -24,9 +25,19 @@ static uint32_t count_deferred(const struct gb_deferred *deferred)
     return atomic_load_explicit(&deferred->added, memory_order_acquire) - written;
 }
 
-/* Writes the lane's deferred entries to the file, in order. May block on the file system. It does
- * not need the lane's lock, so more entries may be queued meanwhile. */
-static void write_deferred(struct gb_lane *lane)
+bool gb_pending_has_deferred(const struct gb_lane *lane)
+{
+    return count_deferred(&lane->deferred) > 0;
+}
+
+static void write_entry(struct gb_lane *lane, uint64_t index, uint64_t hash, uint64_t sequence)
+{
+    if (gb_pending_file_put(lane->store, index, hash, sequence) < 0) {
+        gb_write_through_note_unprotected(lane);
+    }
+}
+
+void gb_pending_write_deferred(struct gb_lane *lane)
 {
     struct gb_deferred *deferred = &lane->deferred;
     if (count_deferred(deferred) == 0) {
@@ -36,20 +47,20 @@ static void write_deferred(struct gb_lane *lane)
     uint32_t end = atomic_load_explicit(&deferred->added, memory_order_acquire);
     for (uint32_t i = atomic_load(&deferred->written); i != end; i++) {
         const struct gb_deferred_entry *entry = &deferred->entries[i & (deferred->capacity - 1)];
-        gb_pending_file_put(lane->store, entry->index, entry->hash, entry->sequence);
+        write_entry(lane, entry->index, entry->hash, entry->sequence);
     }
     atomic_store_explicit(&deferred->written, end, memory_order_release);
     (void)pthread_mutex_unlock(&deferred->lock);
 }
 
-/* Like write_deferred, for the holder of the lane's lock: declares a stall, so that readers need
+/* Like gb_pending_write_deferred, for the holder of the lane's lock: declares a stall, so that readers need
  * not wait. */
 static void write_deferred_locked(struct gb_lane *lane)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     if (count_deferred(&lane->deferred) > 0) {
         gb_lane_stall_begin(lane);
-        write_deferred(lane);
+        gb_pending_write_deferred(lane);
         gb_lane_stall_end(lane);
     }
 }
@@ -60,7 +71,7 @@ static void add_entry(struct gb_lane *lane, uint64_t index, uint64_t hash, uint6
 {
     struct gb_deferred *deferred = &lane->deferred;
     if (deferred->entries == NULL) {
-        gb_pending_file_put(lane->store, index, hash, sequence);
+        write_entry(lane, index, hash, sequence);
         return;
     }
     if (count_deferred(deferred) == deferred->capacity) {
@@ -79,24 +90,6 @@ bool gb_pending_has_space(const struct gb_lane *lane)
     const struct gb_deferred *deferred = &lane->deferred;
     return deferred->entries == NULL ||
            count_deferred(deferred) + ENTRIES_PER_CHANGE <= deferred->capacity;
-}
-
-int goblin_list_changes(struct goblin *store, bool nowait)
-{
-    if (gb_store_is_inherited(store)) {
-        return GOBLIN_EFORKED;
-    }
-    if (store->options.kill_safe) {
-        return gb_twins_save_all(store, nowait);
-    }
-    for (unsigned i = 0; i < store->lane_count; i++) {
-        if (!nowait) {
-            write_deferred(&store->lanes[i]);
-        } else if (count_deferred(&store->lanes[i].deferred) > 0) {
-            return -EAGAIN;
-        }
-    }
-    return GOBLIN_OK;
 }
 
 /* ---- the rings ----------------------------------------------------------------------------- */
@@ -170,7 +163,7 @@ void gb_pending_add_eviction(struct gb_lane *lane, struct goblin_slice key, uint
     if (has_twin) {
         gb_twins_add(lane, false);
     }
-    if (lane->store->pending.file != NULL && (!has_twin || gb_twins_are_suspended(lane))) {
+    if (lane->store->pending.file != NULL && (!has_twin || gb_write_through_is_on(lane))) {
         gb_lane_stall_begin(lane);
         add_hash(lane, key.data, key.len, sequence, false);
         gb_lane_stall_end(lane);

@@ -11,7 +11,7 @@
  * drops the keys whose listed change is missing from the log (recovery/unwritten.h). A ring has an
  * entry for every record that the lane's write blocks can hold. Writing to the file can block, so
  * with `defer_listing` an event loop queues its entries in memory and writes them later. With
- * `kill_safe`, the records themselves are saved instead (twins.h).
+ * `kill_safe`, the records themselves are saved instead (twins.h). If the file cannot be written, changes wait for the drive (write_through.h).
  *
  * Invariants: An entry is never removed; its sequence shows whether it still matters. Entries reach
  * the file in order. Before the entry of an unwritten record is overwritten, the lane sets its
@@ -44,6 +44,11 @@ static inline bool gb_pending_is_required(const struct goblin *store,
 /* Returns whether the queue of deferred entries has space for one change, so that gb_pending_add
  * with `nowait` need not write to the file. The lane must be locked. */
 bool gb_pending_has_space(const struct gb_lane *lane);
+
+bool gb_pending_has_deferred(const struct gb_lane *lane);
+/* Writes the lane's deferred entries to the file, in order. May block on the file system. It does
+ * not need the lane's lock, so more entries may be queued meanwhile. */
+void gb_pending_write_deferred(struct gb_lane *lane);
 
 /* Lists a change. Call it after committing the record, with the lane still locked. With `nowait`
  * and the option `defer_listing`, the entry stays in memory until goblin_list_changes. */

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "engine/log/write_through.h"
 
 #define WRITEBACK_NS INT64_C(30000000000) /* after which Linux writes a dirty page, by default */
 
@@ -14,9 +15,6 @@ void gb_twins_open(struct goblin *store)
 {
     if (store->options.kill_safe) {
         gb_blocks_file_open(store);
-        for (unsigned i = 0; i < store->lane_count; i++) {
-            gb_twins_resume(&store->lanes[i]);
-        }
     }
 }
 
@@ -63,7 +61,7 @@ static bool write_twin(struct gb_lane *lane, unsigned block, uint64_t from, uint
            write_length(store, entry_at, to);
 }
 
-static bool has_unsaved(const struct gb_lane *lane)
+bool gb_twins_has_unsaved(const struct gb_lane *lane)
 {
     bool any = false;
     for (unsigned i = 0; i < lane->block_count; i++) {
@@ -72,8 +70,7 @@ static bool has_unsaved(const struct gb_lane *lane)
     return any;
 }
 
-/* Saves all wanted bytes, or else suspends the twins. Needs no lock. */
-static void save_lane(struct gb_lane *lane)
+void gb_twins_save(struct gb_lane *lane)
 {
     (void)pthread_mutex_lock(&lane->twins.lock);
     for (unsigned i = 0; i < lane->block_count; i++) {
@@ -81,7 +78,7 @@ static void save_lane(struct gb_lane *lane)
         uint64_t saved = atomic_load_explicit(&twin->saved, memory_order_relaxed);
         uint64_t wanted = atomic_load_explicit(&twin->wanted, memory_order_acquire);
         if (saved < wanted && !write_twin(lane, i, saved - twin->start, wanted - twin->start)) {
-            gb_twins_suspend(lane);
+            gb_write_through_note_unprotected(lane);
         }
         atomic_store_explicit(&twin->saved, wanted, memory_order_release);
     }
@@ -91,7 +88,7 @@ static void save_lane(struct gb_lane *lane)
 static void save_in_stall(struct gb_lane *lane)
 {
     gb_lane_stall_begin(lane);
-    save_lane(lane);
+    gb_twins_save(lane);
     gb_lane_stall_end(lane);
 }
 
@@ -121,7 +118,12 @@ static void want_block(struct gb_lane *lane, unsigned number)
 void gb_twins_add(struct gb_lane *lane, bool nowait)
 {
     GB_ASSERT_LOCKED(&lane->lock);
-    if (gb_twins_are_suspended(lane)) {
+    if (gb_write_through_is_on(lane)) {
+        /* A blocking call waits for the drive. A `nowait` call gets here only if write-through has
+         * begun during its append. */
+        if (nowait) {
+            gb_write_through_note_unprotected(lane);
+        }
         return;
     }
     for (unsigned i = 0; i < lane->block_count; i++) {
@@ -131,31 +133,9 @@ void gb_twins_add(struct gb_lane *lane, bool nowait)
             want_block(lane, i);
         }
     }
-    if (!(nowait && lane->store->options.defer_listing) && has_unsaved(lane)) {
+    if (!(nowait && lane->store->options.defer_listing) && gb_twins_has_unsaved(lane)) {
         save_in_stall(lane);
     }
-}
-
-int gb_twins_save_all(struct goblin *store, bool nowait)
-{
-    for (unsigned i = 0; i < store->lane_count; i++) {
-        struct gb_lane *lane = &store->lanes[i];
-        if (has_unsaved(lane)) {
-            if (nowait) {
-                return -EAGAIN;
-            }
-            save_lane(lane);
-        }
-        /* This is for the changes that were made just before the suspension. If the drive has
-         * failed too, nothing can protect them. */
-        if (gb_twins_are_suspended(lane) && atomic_load(&lane->rescue_error) == 0) {
-            if (nowait) {
-                return -EAGAIN;
-            }
-            (void)gb_lane_written(lane, 0);
-        }
-    }
-    return GOBLIN_OK;
 }
 
 void gb_twins_release(struct gb_lane *lane, const struct gb_write_block *block)

@@ -9,8 +9,8 @@
  * process dies. A change marks the bytes in all of its lane's unwritten blocks as *wanted*. They
  * are *saved*, that is copied, before it is acknowledged: at once, or by goblin_list_changes
  * without the lane's lock. The next open adds them to their segments (recovery/completion.h). After
- * a failed write of a block or a twin, the lane's twins are *suspended*: they stay as they are, and
- * changes wait for the drive, until the lane has written everything.
+ * a failed write of a block or a twin, the lane's twins stay as they are, and changes wait for the
+ * drive (write_through.h).
  *
  * Invariants:
  * - A twin is a prefix of its block, so it includes the cleaner's moves, which later records name.
@@ -31,8 +31,10 @@ void gb_twins_open(struct goblin *store);
  * open. */
 void gb_twins_add(struct gb_lane *lane, bool nowait);
 
-/* Implements goblin_list_changes. Hold no lock. */
-int gb_twins_save_all(struct goblin *store, bool nowait);
+/* Returns whether any wanted bytes are not saved yet. Needs no lock. */
+bool gb_twins_has_unsaved(const struct gb_lane *lane);
+/* Saves all wanted bytes, or else marks them as unprotected. Needs no lock. */
+void gb_twins_save(struct gb_lane *lane);
 
 /* Needs no lock. */
 static inline bool gb_twins_is_saved(const struct gb_lane *lane, const struct gb_write_block *block)
@@ -46,22 +48,5 @@ static inline bool gb_twins_is_saved(const struct gb_lane *lane, const struct gb
 void gb_twins_release(struct gb_lane *lane, const struct gb_write_block *block);
 /* Does the same without a copy or a wait, if it can, because the block has been written. */
 void gb_twins_skip(struct gb_lane *lane, const struct gb_write_block *block);
-
-/* These two need no lock. */
-static inline bool gb_twins_are_suspended(const struct gb_lane *lane)
-{
-    return atomic_load(&lane->twins.suspended);
-}
-
-static inline void gb_twins_suspend(struct gb_lane *lane)
-{
-    atomic_store(&lane->twins.suspended, lane->store->options.kill_safe);
-}
-
-/* Call this once all records of the lane are written. */
-static inline void gb_twins_resume(struct gb_lane *lane)
-{
-    atomic_store(&lane->twins.suspended, lane->store->pending.blocks.file == NULL);
-}
 
 #endif

@@ -11,6 +11,7 @@
 #include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
+#include "engine/log/write_through.h"
 #include "engine/write/admission.h"
 #include "engine/write/growth.h"
 #include "engine/write/put.h"
@@ -277,10 +278,14 @@ static int execute_change(struct goblin *store, struct goblin_slice key, struct 
         result = append_change(store, lane, hash, change, &serial);
         gb_lane_unlock(lane);
     }
-    if (change->append.nowait) {
-        return result == -EAGAIN ? gb_would_wait(store) : result;
+    if (change->append.nowait && result == -EAGAIN) {
+        return gb_would_wait(store);
     }
     int rc = 0;
+    if (change->append.nowait) {
+        rc = change->sequence != 0 ? gb_write_through_finish_nowait(lane, serial) : 0;
+        return rc < 0 ? rc : result;
+    }
     if (result == GOBLIN_OK && !erase &&
         gb_put_durability(store, durability) == GOBLIN_DURABILITY_SYNCED) {
         /* The whole object must become durable, and its extents may not have been synced. */

@@ -11,6 +11,7 @@
 #include "engine/core/catalog_inline.h"
 #include "engine/log/pending.h"
 #include "engine/log/throttle.h"
+#include "engine/log/write_through.h"
 #include "engine/util/prefetch.h"
 #include "engine/util/rcu.h"
 #include "engine/write/admission.h"
@@ -393,10 +394,14 @@ static int put_inline(struct goblin *store, struct gb_publication *publication, 
     }
     if (nowait) {
         gb_throttle_spend(store, result == GOBLIN_OK ? cost : 0);
-        return result == -EAGAIN ? gb_would_wait(store) : result;
+    }
+    if (nowait && result == -EAGAIN) {
+        return gb_would_wait(store);
     }
     int rc = 0;
-    if (result == GOBLIN_OK) {
+    if (result == GOBLIN_OK && nowait) {
+        rc = gb_write_through_finish_nowait(lane, publication->serial);
+    } else if (result == GOBLIN_OK) {
         rc = gb_make_durable(store, lane, publication->serial, publication->options->durability);
     }
     return rc < 0 ? rc : result;

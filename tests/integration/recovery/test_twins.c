@@ -8,6 +8,7 @@
 #include <cmocka.h>
 
 #include "engine/format/format_headers.h"
+#include "engine/keeper.h"
 #include "engine/log/twins.h"
 #include "lib/fixture.h"
 #include "lib/simstore.h"
@@ -167,6 +168,45 @@ static void deferred_change__is_saved_when_it_is_listed(void **state)
     assert_true(gb_simstore_has(sim, 1));
 }
 
+/* Deletes a key while the drive takes no write, in the way that the options ask for. Returns the
+ * result on which the caller would acknowledge the delete. */
+static int delete_in_outage(struct gb_simstore *sim, bool nowait)
+{
+    struct gb_key key;
+    const struct goblin_put_options options = {.nowait = nowait};
+    gb_simstore_put(sim, 0, 10);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    gb_simstore_put(sim, 0, 10); /* so that the lane has a write block */
+    simdisk_outage(sim->disk, 1u << SIMDISK_WRITE, -EIO);
+    int rc = goblin_delete(sim->store, gb_key_at(&key, 0), &options);
+    return rc < 0 ? rc : goblin_list_changes(sim->store, false);
+}
+
+static void change__that_is_neither_saved_nor_written_is_an_error(void **state)
+{
+    for (unsigned i = 0; i < 8; i++) {
+        struct gb_simstore *sim = create(state);
+        sim->options.kill_safe = (i & 1) != 0;
+        sim->options.never_stale = !sim->options.kill_safe;
+        sim->options.defer_listing = (i & 2) != 0;
+        reopen(sim);
+        assert_int_equal(delete_in_outage(sim, (i & 4) != 0), -EIO);
+        assert_int_equal(goblin_list_changes(sim->store, true), -EAGAIN);
+        assert_int_equal(goblin_list_changes(sim->store, false), -EIO);
+
+        /* The background work ends that state, without any further change. */
+        simdisk_outage(sim->disk, 0, 0);
+        for (unsigned round = 0; round < 30; round++) {
+            sim->now_ms += 1000;
+            simdisk_pass_time(sim->disk, 1000000);
+            gb_keeper_round(sim->store);
+        }
+        assert_int_equal(goblin_list_changes(sim->store, true), GOBLIN_OK);
+        reopen(sim);
+        assert_false(gb_simstore_has(sim, 0));
+    }
+}
+
 static void flush__keeps_changes_that_were_never_listed(void **state)
 {
     struct gb_simstore *sim = create(state);
@@ -242,6 +282,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(failed_completion__serves_and_keeps_the_changes),
         GB_ON_A_SIMULATED_DISK(damaged_twin__does_not_replace_synced_records),
         GB_ON_A_SIMULATED_DISK(deferred_change__is_saved_when_it_is_listed),
+        GB_ON_A_SIMULATED_DISK(change__that_is_neither_saved_nor_written_is_an_error),
         GB_ON_A_SIMULATED_DISK(flush__keeps_changes_that_were_never_listed),
         GB_ON_A_SIMULATED_DISK(cache__serves_nothing_stale_without_its_first_drive),
         GB_ON_A_SIMULATED_DISK(cache__serves_nothing_stale_if_its_changes_cannot_be_read),

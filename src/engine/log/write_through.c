@@ -1,0 +1,64 @@
+/* Ends write-through, and implements goblin_list_changes on top of the two kinds of protection. */
+#include "engine/log/write_through.h"
+
+#include "engine/log/pending.h"
+#include "engine/log/twins.h"
+
+static bool lacks_protecting_file(const struct goblin *store)
+{
+    if (store->options.kill_safe) {
+        return store->pending.blocks.file == NULL;
+    }
+    return gb_pending_is_enabled(store) && store->pending.file == NULL;
+}
+
+void gb_write_through_end(struct gb_lane *lane)
+{
+    atomic_store(&lane->write_through.has_unprotected, false);
+    atomic_store(&lane->write_through.is_on, lacks_protecting_file(lane->store));
+}
+
+int gb_write_through_finish_nowait(struct gb_lane *lane, uint64_t serial)
+{
+    if (lane->store->options.defer_listing || !gb_write_through_has_unprotected(lane)) {
+        return 0;
+    }
+    return gb_lane_written(lane, serial);
+}
+
+/* Protects the lane's deferred changes, or else writes them. Returns 0, -EAGAIN or an error. */
+static int protect_deferred_changes(struct gb_lane *lane, bool nowait)
+{
+    const bool has_twins = lane->store->options.kill_safe;
+    if (has_twins ? gb_twins_has_unsaved(lane) : gb_pending_has_deferred(lane)) {
+        if (nowait) {
+            return -EAGAIN;
+        }
+        if (has_twins) {
+            gb_twins_save(lane);
+        } else {
+            gb_pending_write_deferred(lane);
+        }
+    }
+    if (!gb_write_through_has_unprotected(lane)) {
+        return 0;
+    }
+    return nowait ? -EAGAIN : gb_lane_written(lane, gb_lane_serial(lane));
+}
+
+int goblin_list_changes(struct goblin *store, bool nowait)
+{
+    if (gb_store_is_inherited(store)) {
+        return GOBLIN_EFORKED;
+    }
+    /* After an error the other lanes still get their turn, so that fewer changes are at risk. */
+    int error = 0;
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        int rc = protect_deferred_changes(&store->lanes[i], nowait);
+        if (rc < 0 && nowait) {
+            return rc;
+        }
+        error = error < 0 ? error : rc;
+    }
+    return error < 0 ? error : GOBLIN_OK;
+}

@@ -1,0 +1,53 @@
+/*
+ * Keeps buffered changes safe from a kill when the usual protection fails.
+ *
+ * Problem: A change with durability `none` is acknowledged once it is in its block's twin (twins.h)
+ * or on the change list (pending.h). Writing either file can fail. With twins, so can the write of
+ * a block, whose twin must then stay as it is.
+ *
+ * Method: The lane switches to *write-through*: its changes wait until the drive has them, and fail
+ * if it does not take them. `nowait` changes are refused. A change that had already been made is
+ * *unprotected*. Its own call waits for the drive or, if it was deferred, goblin_list_changes does.
+ * Write-through ends when all records of the lane are written.
+ *
+ * Invariant: No call acknowledges a change that is neither protected nor written.
+ *
+ * Threads: any, without a lock, unless noted.
+ */
+#ifndef GB_ENGINE_WRITE_THROUGH_H
+#define GB_ENGINE_WRITE_THROUGH_H
+
+#include "engine/log/lane.h"
+
+static inline bool gb_write_through_is_on(const struct gb_lane *lane)
+{
+    return atomic_load(&lane->write_through.is_on);
+}
+
+static inline bool gb_write_through_has_unprotected(const struct gb_lane *lane)
+{
+    return atomic_load(&lane->write_through.has_unprotected);
+}
+
+static inline void gb_write_through_begin(struct gb_lane *lane)
+{
+    atomic_store(&lane->write_through.is_on, true);
+}
+
+/* Begins write-through because some change could not be protected. Call it before the change is
+ * marked as saved or listed. */
+static inline void gb_write_through_note_unprotected(struct gb_lane *lane)
+{
+    gb_write_through_begin(lane);
+    atomic_store(&lane->write_through.has_unprotected, true);
+}
+
+/* Ends write-through, unless the store could not open the file that protects changes. Call it with
+ * the lane locked, when all its records are written. */
+void gb_write_through_end(struct gb_lane *lane);
+
+/* Finishes a `nowait` change that has just been made in the block `serial`. If the change is
+ * unprotected and not left to goblin_list_changes, waits for the drive. Returns 0 or an error. */
+int gb_write_through_finish_nowait(struct gb_lane *lane, uint64_t serial);
+
+#endif
