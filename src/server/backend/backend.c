@@ -80,6 +80,8 @@ static void run_change(struct gb_job *job)
 static void on_change_listed(struct gb_waiter *waiter)
 {
     struct gb_change *change = GB_CONTAINER_OF(waiter, struct gb_change, listing_waiter);
+    const int rc = gb_loop_listing_error(change->loop);
+    change->result = rc < 0 ? rc : change->result;
     change->done(change);
 }
 
@@ -109,7 +111,7 @@ static int change(struct gb_backend *backend, struct gb_loop *loop, struct gb_ch
 {
     struct gb_local *local = gb_local_of(backend);
     change->loop = loop;
-    if (!needs_worker(local, change)) {
+    if (!needs_worker(local, change) && gb_loop_may_defer_listing(loop)) {
         change->result = apply_change(local->store, change, true);
         if (change->result != -EAGAIN) {
             /* Finished. Delay the acknowledgement until the change is on the change list

@@ -580,14 +580,23 @@ void gb_conn_release_holds(struct gb_conn *conn)
     }
 }
 
-/* Sends the output that was waiting for the change list. */
-static void on_changes_listed(struct gb_waiter *waiter)
+static void send_waiting_output(struct gb_conn *conn)
 {
-    struct gb_conn *conn = GB_CONTAINER_OF(waiter, struct gb_conn, listing_waiter);
     gb_conn_ref(conn);
     gb_conn_flush(conn);
     gb_conn_update_state(conn);
     gb_conn_unref(conn);
+}
+
+/* The waiting output acknowledges changes. If a kill could undo those, it must not be sent. */
+static void on_changes_listed(struct gb_waiter *waiter)
+{
+    struct gb_conn *conn = GB_CONTAINER_OF(waiter, struct gb_conn, listing_waiter);
+    if (gb_loop_listing_error(conn->loop) < 0) {
+        gb_conn_abort(conn, GB_CONN_END_broken);
+    } else {
+        send_waiting_output(conn);
+    }
 }
 
 void gb_conn_await_listing(struct gb_conn *conn)
@@ -639,6 +648,6 @@ void gb_conn_release_output(struct gb_conn *conn)
     if (!conn->closed) {
         GB_ASSERT(conn->listing_waiter.next == &conn->listing_waiter);
         gb_loop_leave_listing(conn->loop, &conn->listing_waiter);
-        on_changes_listed(&conn->listing_waiter);
+        send_waiting_output(conn);
     }
 }

@@ -39,6 +39,7 @@ struct gb_listing {
     struct gb_wait_queue next;
     bool due; /* changes were made since the last call began */
     bool in_progress;
+    int error; /* of the last call; 0: it succeeded, or the store has recovered since */
 };
 
 /* Returns free heap memory to the system, and then borrowed memory to the store; see

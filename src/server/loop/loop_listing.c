@@ -10,10 +10,14 @@
  * no lock, the loop's thread makes the call itself and then wakes the waiters. A fallback thread
  * watches it. If one call lasts too long, the fallback thread runs the loop until the call returns.
  *
+ * The call fails if the store can neither save nor write a change. Its waiters then get the error,
+ * and the loop leaves all changes to workers until the store has recovered.
+ *
  * Invariants: At most one thread is in uv_run; `runner` names it, and changes only under the
  * fallback lock. A waiter is woken only by a call that began after its change.
  */
 #include <errno.h>
+#include <string.h>
 #include <time.h>
 
 #include "base/assert.h"
@@ -129,8 +133,10 @@ static void stop_fallback(struct gb_fallback *fallback)
 bool gb_loop_await_listing(struct gb_loop *loop, struct gb_waiter *waiter)
 {
     struct gb_listing *listing = &loop->internal->listing;
-    /* With no unlisted changes, only a waiter that is already queued has to keep waiting. */
-    if (!listing->due && goblin_list_changes(loop->store, true) != -EAGAIN) {
+    /* With no unlisted changes, only a waiter that is already queued has to keep waiting. After an
+     * error, the loop has made none. */
+    if (!listing->due &&
+        (listing->error < 0 || goblin_list_changes(loop->store, true) != -EAGAIN)) {
         return waiter->next != NULL;
     }
     listing->due = true;
@@ -143,6 +149,22 @@ bool gb_loop_await_listing(struct gb_loop *loop, struct gb_waiter *waiter)
 void gb_loop_leave_listing(struct gb_loop *loop, struct gb_waiter *waiter)
 {
     gb_loop_leave(&loop->internal->listing.current, waiter); /* works for either queue */
+}
+
+int gb_loop_listing_error(const struct gb_loop *loop)
+{
+    return loop->internal->listing.error;
+}
+
+bool gb_loop_may_defer_listing(struct gb_loop *loop)
+{
+    struct gb_listing *listing = &loop->internal->listing;
+    /* The waiters of a failed call must all see its error, although they may go on to other changes. */
+    if (listing->error < 0 && listing->current.head.next == &listing->current.head &&
+        goblin_list_changes(loop->store, true) == GOBLIN_OK) {
+        listing->error = 0;
+    }
+    return listing->error == 0;
 }
 
 /* Lists the changes made so far, and wakes their waiters. Changes that the fallback thread makes
@@ -160,9 +182,13 @@ static void list_changes(struct gb_loop *loop)
     listing->in_progress = true;
     release_loop(loop);
     int rc = goblin_list_changes(loop->store, false);
-    GB_ASSERT(rc == GOBLIN_OK);
     reclaim_loop(loop);
     listing->in_progress = false;
+    if (rc < 0 && listing->error == 0) {
+        const struct gb_log_field fields[] = {GB_LOG_TEXT("error", goblin_strerror(rc))};
+        gb_log_event(loop->log, GOBLIN_LOG_ERROR, "writes_not_durable", fields, 1);
+    }
+    listing->error = rc < 0 ? rc : 0;
     while (listing->current.head.next != &listing->current.head) {
         struct gb_waiter *waiter = listing->current.head.next;
         gb_loop_leave(&listing->current, waiter);

@@ -184,11 +184,14 @@ static void run_job(struct gb_job *job)
 {
     struct gb_txn *txn = GB_CONTAINER_OF(job, struct gb_txn, job);
     run_body(txn);
+    if (txn->mode == GB_TXN_SINGLE_READ || txn->awaits_flush || gb_txn_is_on_node(txn)) {
+        return;
+    }
     /* The result may depend on a change that is not on the change list yet. */
-    int rc = txn->mode != GB_TXN_SINGLE_READ && !txn->awaits_flush && !gb_txn_is_on_node(txn)
-                 ? goblin_list_changes(txn->loop->store, false)
-                 : 0;
-    GB_ASSERT(rc >= 0);
+    const int rc = goblin_list_changes(txn->loop->store, false);
+    if (rc < 0 && gb_txn_is_running(txn)) {
+        gb_txn_fail(txn, rc);
+    }
 }
 
 static bool has_timed_out(struct gb_txn *txn)

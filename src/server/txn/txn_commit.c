@@ -228,6 +228,9 @@ bool gb_txn_commit_blocks(const struct gb_txn *txn)
 {
     const bool is_durable = gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE;
     const uint32_t writes = txn->attempt.write_count;
+    if (writes == 1 && txn->place == GB_TXN_ON_LOOP && !gb_loop_may_defer_listing(txn->loop)) {
+        return true;
+    }
     return writes > 1 || (writes == 1 && is_durable && !gb_txn_defers(txn));
 }
 
