@@ -197,7 +197,7 @@ static uint64_t available_bytes(const struct job *job, bool consumes)
     const struct gb_segments *old = &job->copy.from->segments;
     uint64_t ids[GB_PLAN_DIRS_MAX] = {0};
     uint64_t available = 0;
-    for (unsigned i = 0; plan->io->ops->space_id != NULL && i < plan->count; i++) {
+    for (unsigned i = 0; i < plan->count; i++) {
         (void)plan->io->ops->space_id(plan->io, plan->dirs[i].path, &ids[i]);
     }
     for (unsigned i = 0; i < plan->count; i++) {

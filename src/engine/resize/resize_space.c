@@ -48,7 +48,7 @@ bool gb_resize_make_space(struct gb_io *io, const struct gb_resize_inspection *i
                           const struct goblin_resize_options *options, uint64_t *evicted)
 {
     if (inspection->identity.mode != GOBLIN_MODE_CACHE ||
-        inspection->target.mode != GOBLIN_MODE_CACHE || io->ops->file_lacks_space == NULL) {
+        inspection->target.mode != GOBLIN_MODE_CACHE) {
         return false;
     }
     struct goblin_options old = gb_resize_base_options(&inspection->target);
