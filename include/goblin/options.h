@@ -170,8 +170,9 @@ struct goblin_options {
     bool maintenance;
     /* Lets a cache install a SIGBUS handler, which stays for the life of the process and passes on
      * signals that are not its own. The list of buffered changes is then memory-mapped on any file
-     * system. Otherwise it is mapped only on ext4 and tmpfs, and elsewhere each such change costs a
-     * write. */
+     * system. Otherwise it is mapped only on tmpfs and on ext4 with its default journaling and
+     * allocation, and elsewhere each such change costs a write. The same holds for the copy for
+     * `kill_safe`. */
     bool catch_sigbus;
     uint8_t reserved[4];
     /* A cache that was down for longer than this, or for an unknown time, opens empty. Opens with
@@ -184,7 +185,8 @@ struct goblin_options {
      * does not show its older value. */
     bool never_stale;
     /* Changes with `nowait` leave the list of buffered changes, or the copy for `kill_safe`, to
-     * goblin_list_changes, because writing either waits while the file system is frozen. */
+     * goblin_list_changes, because writing either waits while the file system is frozen. Before
+     * Linux 6.7 they are then not memory-mapped, or that wait would stop all threads. */
     bool defer_listing;
     /* When `clock` is stepped while the store is open, every expiry moves with it, so that objects
      * keep the time that they had left. Later opens see the moved expiries too. A clock that an
@@ -202,14 +204,15 @@ struct goblin_options {
     enum goblin_index index;
     /* The size of the large values that the program puts most often. If write_block_bytes is 0, the
      * lanes get blocks in which such a value is one record, as long as those take at most a tenth
-     * of the memory and a segment holds 16 such values. Such a put then allows `nowait`. 0:
-     * none. */
+     * of the memory and a segment holds 16 such values. Such a put then allows `nowait`, unless
+     * `kill_safe` makes it wait for the device. 0: none. */
     uint32_t record_bytes;
 
     /* Since 0.6. */
     /* Changes with GOBLIN_DURABILITY_NONE survive the death of the process, though not a power
      * loss. Each is copied to a file in the page cache, which takes as much memory as the write
-     * blocks. */
+     * blocks. To keep that copy small, a large value waits for the device instead: from 1 MiB with
+     * two lanes, and from 128 KiB with 16, or more with over 1 GiB of memory. */
     bool kill_safe;
     /* In store mode, new data leaves enough disk space and memory for any number of changes that
      * add none, such as an expiry for every key. That takes a few percent of the disk, and up to a

@@ -4,6 +4,8 @@
 #include "engine/core/budget.h"
 #include "engine/disk/drive_files.h"
 
+#define PADDED_BYTES_MAX (4 * GB_BLOCK)
+
 static void warn_once(struct goblin *store, int error)
 {
     if (!atomic_exchange(&store->pending.blocks.warned, true)) {
@@ -23,7 +25,7 @@ static void map_if_keys_fit(struct goblin *store, uint64_t len)
         !gb_budget_take(store, GB_ACCOUNT_LOANS, len, store->budget.total)) {
         return;
     }
-    if (gb_io_map(blocks->file, len, store->options.catch_sigbus, &blocks->mapping) != 0) {
+    if (gb_io_map(blocks->file, len, &store->options, &blocks->mapping) != 0) {
         gb_budget_refund(store, GB_ACCOUNT_LOANS, len);
     }
     gb_store_rebudget(store);
@@ -67,6 +69,26 @@ bool gb_blocks_file_write(struct goblin *store, uint64_t position, const void *d
         warn_once(store, rc);
     }
     return rc == 0;
+}
+
+bool gb_blocks_file_append(struct goblin *store, uint64_t position, const void *data, size_t len)
+{
+    const uint64_t end = position + len;
+    const uint64_t last_page = gb_align_down(end, GB_BLOCK);
+    if (gb_io_map_is_usable(&store->pending.blocks.mapping) || last_page < position ||
+        last_page == end) {
+        return gb_blocks_file_write(store, position, data, len);
+    }
+    /* The kernel may have reclaimed the last page, and would read it from the drive unless it is
+     * written whole. A short write is copied whole too, which saves a call. */
+    unsigned char padded[PADDED_BYTES_MAX];
+    const uint64_t from = len <= sizeof(padded) - GB_BLOCK ? position : last_page;
+    memcpy(padded, (const unsigned char *)data + (from - position), end - from);
+    memset(padded + (end - from), 0, last_page + GB_BLOCK - end);
+    if (from > position && !gb_blocks_file_write(store, position, data, from - position)) {
+        return false;
+    }
+    return gb_blocks_file_write(store, from, padded, last_page + GB_BLOCK - from);
 }
 
 bool gb_blocks_file_unmap(struct goblin *store)

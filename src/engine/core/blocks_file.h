@@ -32,6 +32,9 @@ void gb_blocks_file_close(struct gb_blocks_file *blocks);
  * aligned word, or reorder two writes. Hold the twins' lock of a lane. */
 bool gb_blocks_file_write(struct goblin *store, uint64_t position, const void *data, size_t len);
 
+/* The same for the end of a twin: the rest of the last page may be overwritten too. */
+bool gb_blocks_file_append(struct goblin *store, uint64_t position, const void *data, size_t len);
+
 /* Gives the mapping's memory back to the budget. Returns false if there is none. */
 bool gb_blocks_file_unmap(struct goblin *store);
 

@@ -2,12 +2,11 @@
 #include "engine/io/io_map.h"
 
 #include <errno.h>
-#include <linux/magic.h>
 #include <signal.h>
 #include <sys/mman.h>
-#include <sys/vfs.h>
 
 #include "engine/io/io_file.h"
+#include "engine/io/map_hazards.h"
 
 #define GUARDED_MAX 64u
 #define KEPT_BYTES  4096u
@@ -71,15 +70,6 @@ static bool guard_mapping(struct gb_mapping *mapping)
     return false;
 }
 
-/* Returns whether the file is on ext4 or tmpfs. These need neither the device nor free space to
- * make a resident, allocated page writable. */
-static bool never_raises_sigbus(int fd)
-{
-    struct statfs system;
-    return fstatfs(fd, &system) == 0 &&
-           (system.f_type == EXT4_SUPER_MAGIC || system.f_type == TMPFS_MAGIC);
-}
-
 static int write_zeros(struct gb_file *file, uint64_t from, uint64_t len)
 {
     static const unsigned char zeros[16 * KEPT_BYTES];
@@ -108,7 +98,8 @@ int gb_io_map_prepare(struct gb_file *file, uint64_t len)
     return rc < 0 ? rc : 0;
 }
 
-int gb_io_map(struct gb_file *file, size_t len, bool catch_sigbus, struct gb_mapping *mapping)
+int gb_io_map(struct gb_file *file, size_t len, const struct goblin_options *options,
+              struct gb_mapping *mapping)
 {
     if (file->io->ops->file_close != gb_io_file_close) {
         return -EOPNOTSUPP;
@@ -117,16 +108,21 @@ int gb_io_map(struct gb_file *file, size_t len, bool catch_sigbus, struct gb_map
     if (fd < 0) {
         return fd;
     }
+    /* A program that defers its writes to these files does so to keep its other threads running. */
+    if (options->defer_listing && gb_map_hazards_may_stop_threads(fd)) {
+        gb_io_file_release(file);
+        return -EOPNOTSUPP;
+    }
     void *bytes = mmap(NULL, len, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     int rc = bytes == MAP_FAILED ? -errno : 0;
-    bool safe = rc == 0 && mlock(bytes, len) == 0 && never_raises_sigbus(fd);
+    bool safe = rc == 0 && mlock(bytes, len) == 0 && !gb_map_hazards_may_raise_sigbus(fd);
     gb_io_file_release(file);
     if (rc < 0) {
         return rc;
     }
     mapping->bytes = bytes;
     mapping->len = len;
-    if ((catch_sigbus && guard_mapping(mapping)) || safe) {
+    if ((options->catch_sigbus && guard_mapping(mapping)) || safe) {
         return 0;
     }
     gb_io_unmap(mapping);

@@ -1,7 +1,7 @@
 /*
  * Shared, writable memory mappings of files.
  *
- * A write to such a mapping raises SIGBUS if the file system cannot accept it: XFS after a device
+ * A write to such a mapping raises SIGBUS if the file system cannot accept it: XFS or a journaling ext4 after a device
  * error, or Btrfs when it is full. A file is therefore mapped only where that cannot happen, or if
  * the caller allows a signal handler that sets the flag `failed` instead.
  */
@@ -26,15 +26,22 @@ int gb_io_map_prepare(struct gb_file *file, uint64_t len);
 
 /* Maps the first `len` bytes of a file. Those bytes must have been written and synced. *mapping
  * must not move until it is unmapped. Returns 0 or a negative errno; -EOPNOTSUPP if the backend has
- * no real files, or a write to the mapping could raise a SIGBUS that is not handled. */
-int gb_io_map(struct gb_file *file, size_t len, bool catch_sigbus, struct gb_mapping *mapping);
+ * no real files, or the mapping has a hazard (map_hazards.h) that the options `catch_sigbus` and
+ * `defer_listing` do not allow. */
+int gb_io_map(struct gb_file *file, size_t len, const struct goblin_options *options,
+              struct gb_mapping *mapping);
+
+static inline bool gb_io_map_is_usable(const struct gb_mapping *mapping)
+{
+    return mapping->bytes != NULL && !atomic_load_explicit(&mapping->failed, memory_order_relaxed);
+}
 
 /* Writes through the mapping, or with a system call if there is none or it has failed. Up to two
  * aligned words are stored whole and in order. Returns 0 or a negative errno. */
 static inline int gb_io_map_write(struct gb_mapping *mapping, struct gb_file *file,
                                   uint64_t position, const void *data, size_t len)
 {
-    if (mapping->bytes != NULL && !atomic_load_explicit(&mapping->failed, memory_order_relaxed)) {
+    if (gb_io_map_is_usable(mapping)) {
         if (len > 2 * sizeof(uint64_t) || (position | len) % sizeof(uint64_t) != 0) {
             memcpy(mapping->bytes + position, data, len);
         } else {

@@ -1,0 +1,62 @@
+"""A server on $DISK acknowledges no change after a write to $TRIGGER has made that read-only.
+
+The server is told that the kernel is old, so it saves changes with system calls, which then fail.
+"""
+import http.client
+import os
+import subprocess
+import unittest
+
+from harness import GOBLIN, PATIENCE_S, Case, Process, read, write
+
+DISK = os.environ["DISK"]
+
+
+class Changes(Case):
+    def check(self, change, success, error):
+        """`change` sets a key over a new connection, and returns the response, or "" for none."""
+        ports = os.path.join(self.work, "ports")
+        server = Process(
+            ["setarch", "--uname-2.6", GOBLIN, "serve", "--port-file", ports, "--store", f"{DISK}/store",
+             "--store-size", "64M", "--store-mode", "store", "--memory", "32M", "--threads", "1",
+             "--lanes", "2", "--flush", "60s", "--memcache", "127.0.0.1:0", "--redis", "127.0.0.1:0",
+             "--http", "127.0.0.1:0"], ports)
+        self.addCleanup(server.end)
+        self.ports = server.ports
+        for number in range(20):
+            self.assertEqual(change(f"old{number}"), success)
+        self.assertNotIn(f"{DISK}/store/BLOCKS", read(f"/proc/{server.pid}/maps"))
+        subprocess.run(["sync", "-f", DISK], check=True)
+        write(os.environ["TRIGGER"], "test")
+
+        # Only the first response can have been queued before the server knew of the error.
+        responses = [change(f"new{number}") for number in range(20)]
+        self.assertRegex(responses[0], f"^({error}.*|)$")
+        for response in responses[1:]:
+            self.assertRegex(response, f"^{error}")
+        self.assertEqual(self.connect(self.ports["memcache"]).get("old0"), "x")
+
+    def ask(self, protocol, text):
+        try:
+            return self.connect(self.ports[protocol]).ask(text)
+        except ConnectionResetError:
+            return ""
+
+    def put(self, key):
+        connection = http.client.HTTPConnection("127.0.0.1", self.ports["http"], PATIENCE_S)
+        self.addCleanup(connection.close)
+        connection.request("PUT", f"/{key}", b"x")
+        return str(connection.getresponse().status)
+
+    def test_memcache(self):
+        self.check(lambda key: self.ask("memcache", f"set {key} 0 0 1\r\nx"), "STORED", "SERVER_ERROR")
+
+    def test_redis(self):
+        self.check(lambda key: self.ask("redis", f"SET {key} x"), "+OK", "-")
+
+    def test_http(self):
+        self.check(self.put, "201", "5")
+
+
+if __name__ == "__main__":
+    unittest.main()

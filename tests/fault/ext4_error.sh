@@ -1,0 +1,53 @@
+#!/usr/bin/env bash
+# An ext4 file system meets an error and becomes read-only. A program that uses the library must
+# live on, however the file system is mounted: with some options, a write to a mapped file would
+# raise SIGBUS. A server must acknowledge no change that it can neither save nor write.
+here=$(cd "$(dirname "$0")" && pwd)
+# shellcheck source=tests/fault/lib.sh
+. "$here/lib.sh"
+need mkfs.ext4 tune2fs findmnt setarch python3
+
+mount_ext4() { # mount options, defaults for the superblock
+    umount --quiet --lazy disk
+    rm -f image
+    mkdir -p disk
+    truncate -s 256M image && mkfs.ext4 -q -b 4096 image && tune2fs -o "$2" image >/dev/null &&
+        mount -o "loop,errors=remount-ro,$1" image disk
+}
+
+trigger_file() {
+    echo "/sys/fs/ext4/$(basename "$(findmnt -no SOURCE disk)")/trigger_fs_error"
+}
+
+check_library() { # options of the store, how many of its files must be mapped
+    rm -f log
+    load_start log
+    ok open "$work/disk/store" create=1 size=64M memory=16M "$1"
+    tell put 0 50 8 1K none && whole
+    pass test "$(grep -c "$work/disk/store/\(BLOCKS\|PENDING\)" "/proc/$load_pid/maps")" -eq "$2"
+    sync -f disk
+    echo test >"$(trigger_file)"
+    tell put 50 150 8 1K none
+    alive
+    load_kill
+}
+
+mount_ext4 defaults user_xattr || { fail "no file system"; finish; }
+[ -w "$(trigger_file)" ] || skip "ext4 cannot be made to fail here"
+for store in "mode=store kill_safe=1" mode=cache; do
+    pass mount_ext4 defaults user_xattr
+    check_library "$store" 1
+    for options in data=journal nodelalloc; do
+        pass mount_ext4 "$options" user_xattr
+        check_library "$store" 0
+    done
+    pass mount_ext4 defaults journal_data
+    check_library "$store" 0
+done
+
+for protocol in memcache redis http; do
+    pass mount_ext4 defaults user_xattr
+    pass env PYTHONPATH="$here/../e2e/memcache/dropin" DISK="$work/disk" TRIGGER="$(trigger_file)" \
+        /usr/bin/python3 -B "$here/ext4_error.py" "Changes.test_$protocol"
+done
+finish
