@@ -12,8 +12,8 @@
  * tombstone and an entry in the change list (log/pending.h).
  *
  * Invariants: The horizon or the change list covers an object before it leaves the index. The
- * horizon passes no live record but that of the object that is being evicted, and no record whose
- * copy a crash could still lose.
+ * horizon passes no live record but those of the objects that are being evicted, and no record
+ * whose copy a crash could still lose.
  */
 #include "engine/gc/drop.h"
 
@@ -100,13 +100,9 @@ int gb_drop_with_tombstone(struct gb_mover *mover, struct goblin_slice key, bool
     return rc;
 }
 
-void gb_drop_below_horizon(struct gb_mover *mover, const struct gb_entry *entry,
-                           enum gb_counter reason)
+static void drop_record(struct goblin *store, const struct gb_entry *entry, enum gb_counter reason)
 {
-    struct goblin *store = mover->store;
     const struct gb_record *record = &entry->record;
-    GB_DEV_ASSERT(record->type == GB_RECORD_PUT);
-    gb_pending_file_raise(store, mover->segment->lane, record->sequence);
     struct gb_lookup lookup;
     const struct gb_item *item = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
     if (item != NULL &&
@@ -115,4 +111,18 @@ void gb_drop_below_horizon(struct gb_mover *mover, const struct gb_entry *entry,
         gb_drop_item_locked(store, &lookup.locked, item, expired ? GB_COUNT_left_expired : reason);
     }
     gb_catalog_unlock(&lookup);
+}
+
+void gb_drop_below_horizon(struct gb_mover *mover, const struct gb_entry *entries, size_t count,
+                           enum gb_counter reason)
+{
+    uint64_t last_sequence = 0;
+    for (size_t i = 0; i < count; i++) {
+        GB_DEV_ASSERT(entries[i].record.type == GB_RECORD_PUT);
+        last_sequence = gb_max(last_sequence, entries[i].record.sequence);
+    }
+    gb_pending_file_raise(mover->store, mover->segment->lane, last_sequence);
+    for (size_t i = 0; i < count; i++) {
+        drop_record(mover->store, &entries[i], reason);
+    }
 }

@@ -314,13 +314,29 @@ static int on_live_record(void *arg, const struct gb_entry *entry)
     return live ? on_record(arg, entry) : 0;
 }
 
-/* Visits one record in the second walk of an eviction. */
+/* The preview in the second walk of an eviction, which evicts a whole group of objects. */
+static uint32_t on_remaining_preview(void *arg, const struct gb_entry *entries, size_t count)
+{
+    struct emptying *emptying = arg;
+    const uint32_t replaced = on_preview(arg, entries, count);
+    struct gb_entry puts[GB_SEGMENT_READER_PREVIEW];
+    size_t put_count = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (entries[i].record.type == GB_RECORD_PUT && (replaced >> i & 1) == 0) {
+            puts[put_count++] = entries[i];
+        }
+    }
+    gb_drop_below_horizon(&emptying->mover, puts, put_count, GB_COUNT_left_disk);
+    return UINT32_MAX;
+}
+
+/* Visits one record in that walk, if the victim has no summary to preview. */
 static int on_remaining_record(void *arg, const struct gb_entry *entry)
 {
     struct emptying *emptying = arg;
     note_progress(emptying, entry->place);
     if (entry->record.type == GB_RECORD_PUT) {
-        gb_drop_below_horizon(&emptying->mover, entry, GB_COUNT_left_disk);
+        gb_drop_below_horizon(&emptying->mover, entry, 1, GB_COUNT_left_disk);
     }
     return 0;
 }
@@ -413,7 +429,7 @@ static int walk_victim(struct emptying *emptying, gb_segment_reader_fn visit)
     if (rc < 0) {
         return rc;
     }
-    records.preview = on_preview;
+    records.preview = visit == on_remaining_record ? on_remaining_preview : on_preview;
     records.checked_before = visit == on_remaining_record;
     emptying->records = 0;
     uint64_t used = 0;

@@ -236,9 +236,7 @@ static void evict_victims(struct step *step)
             at += (size_t)len;
         }
         gb_catalog_prefetch_entries(step->store, group, count);
-        for (size_t i = 0; i < count; i++) {
-            gb_drop_below_horizon(&step->mover, &group[i], step->reason);
-        }
+        gb_drop_below_horizon(&step->mover, group, count, step->reason);
     }
 }
 
