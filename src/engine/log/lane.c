@@ -44,6 +44,7 @@ int gb_lane_init(struct gb_lane *lane, struct goblin *store, unsigned number)
     (void)pthread_mutex_init(&lane->sync_lock, NULL);
     (void)pthread_cond_init(&lane->sync_done, NULL);
     lane->block_count = store->budget.plan.lane_blocks;
+    lane->cut_bytes = gb_twins_cut_bytes(lane);
     lane->piece_bytes = store->budget.plan.summary_piece_bytes;
     size_t summary_bytes = (size_t)lane->piece_bytes + GB_ENTRY_MAX;
     lane->summary = malloc(summary_bytes);
@@ -182,9 +183,7 @@ static int start_next_block(struct gb_lane *lane)
     return rc;
 }
 
-/* Submits a write. This counts as a stall only if the backend's submit blocks. Otherwise it must
- * not, because write_early calls it while some bytes are in no block, where readers would miss
- * them. */
+/* Submits a write. This counts as a stall only if the backend's submit blocks. */
 static int submit_write(struct gb_lane *lane, const struct gb_operation *write)
 {
     const struct gb_io_ops *ops = lane->queue->io->ops;
@@ -338,13 +337,12 @@ static int append_payload(struct gb_lane *lane, const struct gb_append *append)
     return rc < 0 ? rc : append_bytes(lane, table, units * GB_SUM_SIZE);
 }
 
-/* Ensures that the current block has `head_len` bytes left for a header and key. They must be in
- * one block, because they are encoded in place. */
+/* Ensures that the current block has `head_len` bytes left before its cut, for a header and key.
+ * They must be in one block, because they are encoded in place. */
 static int ensure_header_space(struct gb_lane *lane, uint32_t head_len)
 {
     int rc = 0;
-    if (lane->current != NULL &&
-        lane->current->fill + head_len > lane->store->options.write_block_bytes) {
+    if (lane->current != NULL && lane->current->fill + head_len > lane->cut_bytes) {
         rc = gb_lane_submit(lane, lane->current);
     }
     if (rc == 0 && lane->current == NULL) {
@@ -618,37 +616,70 @@ int gb_lane_begin(struct gb_lane *lane, struct gb_append *append)
     return rc;
 }
 
-/* Submits the current block before it is full, if it holds a step for a drive with readers
- * (drive_cache.h). To avoid padding, the block is cut at a GB_BLOCK boundary inside the record just
- * committed. The rest of that record moves to the next block, as if this block had been full. */
+/* Returns a free block that can be used without waiting for the device, or NULL. */
+static struct gb_write_block *find_ready_block(struct gb_lane *lane, bool nowait)
+{
+    struct gb_write_block *block = find_free_block(lane);
+    if (block == NULL || !gb_twins_is_saved(lane, block)) {
+        return NULL;
+    }
+    if (block->data == NULL && (nowait || allocate_block(lane, block) < 0)) {
+        return NULL;
+    }
+    return block;
+}
+
+/* Decides whether the current block is submitted with `fill` bytes, although it has space left.
+ * That is so if it has reached its cut, or holds a step for a drive with readers (drive_cache.h).
+ * Returns the block that follows it, or NULL if it goes on filling. */
+static struct gb_write_block *choose_early_successor(struct gb_lane *lane, uint32_t fill,
+                                                     bool nowait)
+{
+    const struct gb_io_ops *ops = lane->queue->io->ops;
+    struct gb_write_block *next = NULL;
+    if (fill >= lane->cut_bytes && lane->cut_bytes < lane->store->options.write_block_bytes) {
+        if (nowait) {
+            return ops->submit_waits ? NULL : find_ready_block(lane, true);
+        }
+        return await_free_block(lane, &next) == 0 ? next : NULL;
+    }
+    const struct gb_drive *drive = gb_store_drive(lane->store, lane->segment);
+    if (ops->submit_waits || !gb_drive_cache_is_due(&drive->cache, fill)) {
+        return NULL;
+    }
+    (void)gb_lane_reap(lane, 0);
+    /* If the device is behind, full blocks are the most efficient. */
+    return ops->queue_in_flight(lane->queue) > 0 ? NULL : find_ready_block(lane, nowait);
+}
+
+/* Submits the current block before it is full, if that is due. To avoid padding, the block ends at
+ * a GB_BLOCK boundary inside the record just committed. The rest of that record moves to the next
+ * block, as if this block had been full. */
 static void write_early(struct gb_lane *lane, const struct gb_append *append)
 {
     struct gb_write_block *block = lane->current;
-    const struct gb_drive *drive = gb_store_drive(lane->store, lane->segment);
     uint32_t aligned_fill = (uint32_t)gb_align_down(block->fill, GB_BLOCK);
     uint32_t rest = block->fill - aligned_fill;
-    /* The record must start in this block, with its header and key before the cut. */
-    if (!gb_drive_cache_is_due(&drive->cache, aligned_fill) || block != append->first_block ||
-        aligned_fill < append->first_fill + GB_RECORD_HEADER + append->record.key_len ||
-        lane->queue->io->ops->submit_waits) {
+    /* The record must start in this block, with its header and key before the boundary. */
+    if (block != append->first_block ||
+        aligned_fill < append->first_fill + GB_RECORD_HEADER + append->record.key_len) {
         return;
     }
-    (void)gb_lane_reap(lane, 0);
-    struct gb_write_block *next = find_free_block(lane);
-    if (lane->queue->io->ops->queue_in_flight(lane->queue) > 0 || next == NULL ||
-        !gb_twins_is_saved(lane, next)) {
-        return; /* the device is behind, and full blocks are the most efficient */
-    }
-    if (next->data == NULL && (append->nowait || allocate_block(lane, next) < 0)) {
+    struct gb_write_block *next = choose_early_successor(lane, aligned_fill, append->nowait);
+    if (next == NULL) {
         return;
     }
+    /* Readers may look at the blocks during the submit, so the rest moves first. */
     block->fill = aligned_fill;
-    memcpy(next->data, block->data + aligned_fill, rest);
-    (void)gb_lane_submit(lane, block); /* errors are reported as in stamp_header */
+    block->state = GB_WRITE_HELD;
+    lane->current = NULL;
+    lane->position -= rest;
     start_block(lane, next);
+    memcpy(next->data, block->data + aligned_fill, rest);
     next->spills_from = rest > 0 ? append->offset : 0;
     next->fill = rest;
     lane->position += rest;
+    (void)gb_lane_submit(lane, block); /* errors are reported as in stamp_header */
 }
 
 uint64_t gb_lane_commit(struct gb_lane *lane, struct gb_append *append, uint64_t sequence)

@@ -54,23 +54,25 @@ uint64_t gb_lane_padded_span(uint32_t key_len, uint64_t payload_len)
     return gb_span(key_len, payload_len) + (payload_len > GB_PACKED_MAX ? GB_BLOCK : 0) + 24;
 }
 
-/* Returns an upper bound on the bytes that the append adds to write blocks: the record, and the
- * SUMMARY record that its commit may append after it. */
-static uint64_t max_append_bytes(const struct gb_lane *lane, const struct gb_append *append)
+/* Returns an upper bound on the SUMMARY record that the append's commit adds after its record; 0 if
+ * it adds none. */
+static uint64_t max_summary_bytes(const struct gb_lane *lane, const struct gb_append *append)
 {
-    uint32_t key_len = append->record.key_len;
-    uint64_t bytes = gb_lane_padded_span(key_len, gb_record_inline_len(&append->record));
-    uint64_t summary = lane->summary_len + key_len + GB_LANE_ENTRY_BYTES;
-    return summary >= lane->piece_bytes ? bytes + gb_lane_padded_span(0, summary) : bytes;
+    uint64_t summary = lane->summary_len + append->record.key_len + GB_LANE_ENTRY_BYTES;
+    return summary >= lane->piece_bytes ? gb_lane_padded_span(0, summary) : 0;
 }
 
 bool gb_lane_has_blocks(struct gb_lane *lane, const struct gb_append *append)
 {
     GB_ASSERT_LOCKED(&lane->lock);
-    uint64_t bytes = max_append_bytes(lane, append);
-    uint64_t block_bytes = lane->store->options.write_block_bytes;
-    uint64_t left = lane->current != NULL ? block_bytes - lane->current->fill : 0;
-    if (bytes <= left) {
+    const uint32_t key_len = append->record.key_len;
+    const uint64_t record = gb_lane_padded_span(key_len, gb_record_inline_len(&append->record));
+    const uint64_t summary = max_summary_bytes(lane, append);
+    uint64_t left = 0;
+    if (lane->current != NULL && lane->current->fill < lane->cut_bytes) {
+        left = lane->cut_bytes - lane->current->fill;
+    }
+    if (record + summary <= left) {
         return true;
     }
     if (lane->queue->io->ops->submit_waits) {
@@ -78,8 +80,13 @@ bool gb_lane_has_blocks(struct gb_lane *lane, const struct gb_append *append)
     }
     /* A header that does not fit leaves the end of a block empty. Allow for that with both the
      * record and the SUMMARY record. */
-    bytes += GB_RECORD_HEADER + append->record.key_len + GB_RECORD_HEADER;
+    const uint64_t block_bytes = lane->store->options.write_block_bytes;
+    const uint64_t bytes = record + summary + GB_RECORD_HEADER + key_len + GB_RECORD_HEADER;
     uint64_t need = (bytes - left + block_bytes - 1) / block_bytes;
+    /* The record may pass the cut of the next block too, so that the summary begins another. */
+    if (lane->cut_bytes < block_bytes && summary > 0 && record > left) {
+        need++;
+    }
     if (count_free_blocks(lane) < need) {
         (void)gb_lane_reap(lane, 0);
     }

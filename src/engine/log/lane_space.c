@@ -304,7 +304,7 @@ static uint64_t load_space_needed(const struct gb_lane *lane, const struct gb_lo
     uint64_t pieces = count_pieces(lane, load);
     uint64_t bytes = load->record_bytes + load->entry_bytes +
                      gb_units(load->entry_bytes) * GB_SUM_SIZE + pieces * 2 * GB_BLOCK;
-    uint64_t blocks = bytes / lane->store->options.write_block_bytes + 2;
+    uint64_t blocks = bytes / lane->cut_bytes + 2;
     return bytes + (blocks + 4) * GB_BLOCK + GB_SEGMENT_TRAILER;
 }
 

@@ -6,10 +6,34 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "engine/log/write_through.h"
+#include "engine/util/memory_shares.h"
 
-#define WRITEBACK_NS INT64_C(30000000000) /* after which Linux writes a dirty page, by default */
+#define WRITEBACK_NS    INT64_C(30000000000) /* after which Linux writes a dirty page, by default */
+#define DIRTY_BYTES_MIN (4 * GB_MIB)         /* of all twins together */
+#define CUT_BYTES_MIN   (64 * GB_KIB)        /* smaller writes would waste the drive's time */
 
 _Static_assert(GB_TWINS_MAX / GB_LANES_MAX >= GB_LANE_BLOCKS_MAX, "each block has an entry");
+
+uint32_t gb_twins_cut_bytes(const struct gb_lane *lane)
+{
+    const struct goblin *store = lane->store;
+    const uint32_t block_bytes = store->options.write_block_bytes;
+    if (!store->options.kill_safe) {
+        return block_bytes;
+    }
+    const uint64_t share = gb_memory_share(GB_MEMORY_DIRTY_TWINS, store->options.memory_bytes);
+    const uint64_t part = gb_max(share, DIRTY_BYTES_MIN) / store->lane_count / lane->block_count;
+    return (uint32_t)gb_min(gb_max(gb_align_down(part, GB_BLOCK), CUT_BYTES_MIN), block_bytes);
+}
+
+uint32_t gb_twins_record_max(const struct goblin *store)
+{
+    /* A value of a round size may have metadata too. One that admission could keep in RAM only must
+     * not be streamed past it. */
+    const uint64_t wanted =
+        gb_max(store->lanes[0].cut_bytes + GOBLIN_META_MAX, store->admission.ram_max);
+    return (uint32_t)gb_min(wanted, gb_lane_inline_max(store));
+}
 
 void gb_twins_open(struct goblin *store)
 {
@@ -57,7 +81,8 @@ static bool write_twin(struct gb_lane *lane, unsigned block, uint64_t from, uint
     if (store->admission.day_bytes != 0) {
         charge_writeback(store, twin, to);
     }
-    return gb_blocks_file_write(store, twin->entry.position + from, twin->data + from, to - from) &&
+    return gb_blocks_file_append(store, twin->entry.position + from, twin->data + from,
+                                 to - from) &&
            write_length(store, entry_at, to);
 }
 

@@ -12,9 +12,14 @@
  * a failed write of a block or a twin, the lane's twins stay as they are, and changes wait for the
  * drive (write_through.h).
  *
+ * Twins must stay small: in a full cgroup the kernel writes their dirty pages at once, and the drive
+ * gets every byte twice. So all blocks divide a share of the memory. A block is *cut*, that is
+ * submitted, once it holds its part, and a value that is larger than that part is streamed instead.
+ *
  * Invariants:
  * - A twin is a prefix of its block, so it includes the cleaner's moves, which later records name.
  * - In the file, a twin's length is zeroed before its reuse, and grows only after its bytes.
+ * - A twin is no longer than the cut and one record.
  * - A block with wanted bytes is neither reused nor freed until they are saved.
  *
  * Locks: lane -> twins. The caller holds the lane's lock, unless noted.
@@ -23,6 +28,12 @@
 #define GB_ENGINE_TWINS_H
 
 #include "engine/log/lane.h"
+
+/* Returns the fill at which the lane's blocks are cut; their size if the store keeps no twins. */
+uint32_t gb_twins_cut_bytes(const struct gb_lane *lane);
+
+/* Returns the largest payload that a put or a writer stores as one record. It streams others. */
+uint32_t gb_twins_record_max(const struct goblin *store);
 
 /* Starts to keep twins, if the options call for them. Call it at the end of the open. */
 void gb_twins_open(struct goblin *store);

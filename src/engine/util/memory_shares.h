@@ -19,6 +19,7 @@
     X(WRITE_BLOCK, 1, 256)  /* one write block */                                                  \
     X(WRITE_BLOCKS, 1, 24)  /* those of all lanes, but at least two for each */                    \
     X(RECORD_BLOCKS, 1, 10) /* two for each lane, if record_bytes enlarges them */                 \
+    X(DIRTY_TWINS, 1, 256)  /* the pages of the file BLOCKS that are in use, but at least 4 MiB */ \
     X(READ_AHEAD, 1, 64)    /* the cleaner's reads */                                              \
     X(READ_RESERVE, 1, 8)   /* the maximum reserve for a reader */                                 \
     X(SMALL_RESERVE, 1, 4)  /* the same, of the memory beyond the smallest limit */                \

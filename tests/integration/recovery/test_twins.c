@@ -4,9 +4,11 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <string.h>
 
 #include <cmocka.h>
 
+#include "base/macros.h"
 #include "engine/format/format_headers.h"
 #include "engine/keeper.h"
 #include "engine/log/twins.h"
@@ -222,6 +224,51 @@ static void flush__keeps_changes_that_were_never_listed(void **state)
     assert_true(gb_simstore_has(sim, 1));
 }
 
+/* The file is created with zeros, so its other pages are those that a kernel would find dirty. */
+static uint64_t count_used_bytes_of_file(struct gb_simstore *sim)
+{
+    static const unsigned char zeros[GB_BLOCK];
+    struct gb_file *file = sim->store->pending.blocks.file;
+    unsigned char page[GB_BLOCK];
+    uint64_t bytes = 0;
+    for (uint64_t at = 0; file->io->ops->file_read(file, page, GB_BLOCK, at) == GB_BLOCK;
+         at += GB_BLOCK) {
+        if (memcmp(page, zeros, GB_BLOCK) != 0) {
+            bytes += GB_BLOCK;
+        }
+    }
+    return bytes;
+}
+
+static void twins__of_16_lanes_use_few_pages_for_values_of_any_size(void **state)
+{
+    static const size_t sizes[] = {1000, 10240, 102400, 132000, 1000000};
+    struct gb_simstore *sim = *state;
+    sim->options.dir_count = 1;
+    sim->options.size_bytes = 3900 * GB_MIB;
+    sim->options.segment_bytes = 16 * GB_MIB;
+    sim->options.memory_bytes = 600 * GB_MIB;
+    sim->options.write_block_bytes = 0;
+    sim->options.lanes = 16;
+    sim->options.kill_safe = true;
+    gb_simstore_open(sim);
+    uint64_t count = 0;
+    for (size_t i = 0; i < GB_ARRAY_LEN(sizes); i++) {
+        const uint64_t before = gb_simstore_stats(sim).device_write_bytes;
+        uint64_t bytes = 0;
+        for (; bytes < 24 * GB_MIB; bytes += sizes[i]) {
+            gb_simstore_put(sim, count++, sizes[i]);
+        }
+        assert_in_range(count_used_bytes_of_file(sim), 1, 9 * GB_MIB);
+        /* A cut adds no padding to a record that passes it. */
+        assert_true(sizes[i] != 102400 ||
+                    gb_simstore_stats(sim).device_write_bytes - before < bytes + bytes / 16);
+        reopen(sim);
+        assert_int_equal(gb_simstore_stats(sim).objects, count);
+        gb_simstore_expect(sim, count - 1, sizes[i], count - 1);
+    }
+}
+
 /* Leaves a killed cache in which all objects are synced, and their deletes only buffered. */
 static void delete_all_and_kill(struct gb_simstore *sim)
 {
@@ -284,6 +331,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(deferred_change__is_saved_when_it_is_listed),
         GB_ON_A_SIMULATED_DISK(change__that_is_neither_saved_nor_written_is_an_error),
         GB_ON_A_SIMULATED_DISK(flush__keeps_changes_that_were_never_listed),
+        GB_ON_A_SIMULATED_DISK(twins__of_16_lanes_use_few_pages_for_values_of_any_size),
         GB_ON_A_SIMULATED_DISK(cache__serves_nothing_stale_without_its_first_drive),
         GB_ON_A_SIMULATED_DISK(cache__serves_nothing_stale_if_its_changes_cannot_be_read),
     };
