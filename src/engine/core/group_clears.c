@@ -4,7 +4,9 @@
 #include "base/assert.h"
 #include "engine/core/store.h"
 
-#define SLICE_STEPS 512u
+#define SLICE_STEPS        512u
+/* A removal from the packed index may rewrite several leaves. */
+#define WRITE_REMOVALS_MAX 32u
 
 void gb_group_clears_init(struct gb_group_clears *clears)
 {
@@ -55,17 +57,30 @@ static void keep_object(void *arg, struct gb_locked *locked, struct gb_item *ite
     (void)item;
 }
 
-bool gb_group_clears_sweep(struct goblin *store)
+/* Takes one slice of the sweep, which ends early once it has removed `removals_max` leftovers. */
+static bool sweep_slice(struct goblin *store, uint64_t removals_max)
 {
     struct gb_group_clears *clears = &store->group_clears;
     if (atomic_load(&clears->leftovers) == 0) {
         return false;
     }
     (void)pthread_mutex_lock(&clears->sweep_lock);
-    for (unsigned i = 0; i < SLICE_STEPS && atomic_load(&clears->leftovers) > 0; i++) {
+    const uint64_t leftovers = atomic_load(&clears->leftovers);
+    const uint64_t goal = leftovers - gb_min(leftovers, removals_max);
+    for (unsigned i = 0; i < SLICE_STEPS && atomic_load(&clears->leftovers) > goal; i++) {
         (void)gb_catalog_step(store, &clears->cursor, keep_object, NULL);
     }
     (void)pthread_mutex_unlock(&clears->sweep_lock);
     gb_store_wake(store, GB_MAINTENANCE); /* start the next round without a pause */
     return true;
+}
+
+bool gb_group_clears_sweep(struct goblin *store)
+{
+    return sweep_slice(store, UINT64_MAX);
+}
+
+bool gb_group_clears_sweep_for_write(struct goblin *store)
+{
+    return sweep_slice(store, WRITE_REMOVALS_MAX);
 }

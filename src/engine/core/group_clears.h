@@ -48,6 +48,8 @@ void gb_group_clears_publish(struct goblin *store, unsigned group, uint64_t sequ
 /* Continues the sweep for some thousand keys. Returns false if there was no leftover.
  * Threads: any that holds no bucket. */
 bool gb_group_clears_sweep(struct goblin *store);
+/* The same for a write that lacks memory, and then tries again: it removes only a few. */
+bool gb_group_clears_sweep_for_write(struct goblin *store);
 
 /* ---- group_clears_file.c --------------------------------------------------------------------- */
 

@@ -11,6 +11,7 @@
 #include "engine/core/catalog_inline.h"
 #include "engine/log/pending.h"
 #include "engine/log/throttle.h"
+#include "engine/log/twins.h"
 #include "engine/log/write_through.h"
 #include "engine/util/prefetch.h"
 #include "engine/util/rcu.h"
@@ -349,7 +350,7 @@ bool gb_put_purge_for_retry(struct goblin *store, int *result, unsigned *tries)
         *result = -ENOMEM;
         return gb_key_limit_await(store) || (*tries)++ < PURGES_MAX;
     }
-    if (*result == -ENOMEM && gb_group_clears_sweep(store)) {
+    if (*result == -ENOMEM && gb_group_clears_sweep_for_write(store)) {
         return true;
     }
     /* Another thread may have finished that sweep since the attempt. */
@@ -416,7 +417,7 @@ int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_s
         return rc < 0 ? rc : -EINVAL;
     }
     uint64_t size = options->meta.len + value.len;
-    if (size > gb_lane_inline_max(store)) {
+    if (size > gb_twins_record_max(store)) {
         return options->nowait ? gb_would_wait(store)
                                : gb_put_streamed(store, key, value, options, version);
     }
