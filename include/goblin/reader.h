@@ -167,7 +167,8 @@ void goblin_release(struct goblin_reader *reader, uint64_t hold);
  *
  * A pin holds no RAM blocks and no buffers. It keeps the value's disk space from being reused,
  * within a limit: if space is needed and pins hold more than a quarter of the store, or all that
- * could still be freed, they lose their oldest space. A value that is in RAM only is copied; all
+ * could still be freed, they lose their oldest space. Nor do they keep a segment in which a write
+ * has failed. A value that is in RAM only is copied; all
  * such copies together may take a sixteenth of the memory. */
 struct goblin_pin;
 

@@ -355,6 +355,7 @@ static void reset_locked(struct gb_segment *segment)
     atomic_store(&segment->health.unsafe, false);
     atomic_store(&segment->health.failing, false);
     atomic_store(&segment->health.damaged, false);
+    atomic_store(&segment->health.failed_end, 0);
     atomic_store(&segment->health.resource_error, 0);
     atomic_store(&segment->written, 0);
     gb_segment_overlay_free(&segment->overlay);

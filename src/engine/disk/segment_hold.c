@@ -62,9 +62,7 @@ bool gb_segment_is_in_use(const struct gb_segment *segment)
 
 bool gb_segments_free(struct gb_segments *segments, struct gb_segment *segment)
 {
-    const struct gb_io_ops *ops = segments->io->ops;
-    bool copied = ops->file_overwrite != NULL &&
-                  ops->file_overwrite(segment->file) == GB_OVERWRITE_FILE_COPIES;
+    bool copied = segments->io->ops->file_overwrite(segment->file) == GB_OVERWRITE_FILE_COPIES;
     (void)pthread_mutex_lock(&segments->lock);
     GB_ASSERT(segment->status == GB_SEGMENT_DRAINING);
     bool held = gb_segment_is_in_use(segment);
@@ -85,12 +83,13 @@ bool gb_segments_free(struct gb_segments *segments, struct gb_segment *segment)
     return !held;
 }
 
-bool gb_segments_add_reader(struct gb_segments *segments, struct gb_segment *segment,
-                            uint64_t generation)
+bool gb_segments_add_reader(struct gb_segments *segments, uint64_t place, uint64_t generation)
 {
+    struct gb_segment *segment = gb_segment_at(segments, place);
     (void)pthread_mutex_lock(&segments->lock);
     bool intact = (gb_segment_is_log(segment) || segment->status == GB_SEGMENT_HELD) &&
-                  segment->generation == generation && !atomic_load(&segment->health.failing);
+                  segment->generation == generation && !atomic_load(&segment->health.failing) &&
+                  gb_place_offset(place) >= atomic_load(&segment->health.failed_end);
     atomic_fetch_add(&segment->readers, intact);
     (void)pthread_mutex_unlock(&segments->lock);
     return intact;

@@ -136,8 +136,7 @@ bool gb_pin_hold_segments(const struct goblin_pin *pin, struct gb_get *get)
     }
     for (uint32_t i = first; i < pin->extent_count; i++) {
         struct gb_extent extent = extent_of(pin, i);
-        if (!gb_segments_add_reader(segments, gb_segment_at(segments, extent.place),
-                                    extent.generation)) {
+        if (!gb_segments_add_reader(segments, extent.place, extent.generation)) {
             while (i-- > first) {
                 atomic_fetch_sub(&gb_segment_at(segments, extent_of(pin, i).place)->readers, 1);
             }
