@@ -567,10 +567,11 @@ int goblin_close(struct goblin *store)
         gb_checkpoint_reserve_space(store);
         int written = gb_checkpoint_write(store, GB_CHECKPOINT_CLEAN);
         /* Without a checkpoint the next open only takes longer. That is no reason to fail a
-         * command that deletes objects on a full file system. */
-        bool optional =
-            gb_error_is_no_space(written) && gb_headroom_is_kept(&store->segments.headroom);
-        rc = rc < 0 || optional ? rc : written;
+         * command that deletes objects on a full file system, as long as the log is durable. */
+        if (gb_error_is_no_space(written) && gb_headroom_is_kept(&store->segments.headroom)) {
+            written = goblin_sync(store);
+        }
+        rc = rc < 0 ? rc : written;
         gb_run_state_end(store);
     }
     destroy_store(store);

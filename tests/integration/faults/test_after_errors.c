@@ -1,0 +1,99 @@
+/* Calls that follow an error of the disk must not mistake what that error has left. */
+#include <errno.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "engine/keeper.h"
+#include "engine/log/footers.h"
+#include "lib/fixture.h"
+#include "lib/simstore.h"
+
+/* A close can do without the checkpoint for which a full file system has no space, but not without
+ * the sync of the log. */
+static void close__reports_a_sync_that_fails_for_lack_of_space(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.mode = GOBLIN_MODE_STORE;
+    gb_simstore_open(sim);
+    gb_simstore_put(sim, 0, 100);
+    assert_int_equal(goblin_flush(sim->store), GOBLIN_OK);
+    simdisk_outage(sim->disk, 1u << SIMDISK_SYNC, -ENOSPC);
+    assert_int_equal(goblin_sync(sim->store), -ENOSPC);
+    gb_keeper_round(sim->store);
+    goblin_reader_destroy(sim->reader);
+    sim->reader = NULL;
+    int rc = goblin_close(sim->store);
+    sim->store = NULL;
+    assert_int_equal(rc, -ENOSPC);
+}
+
+struct pinning {
+    struct goblin_reader *reader;
+    struct goblin_request request;
+    struct goblin_pin *pin;
+    int result;
+};
+
+static int pin_once(void *arg, const struct goblin_chunk *chunk)
+{
+    (void)chunk;
+    struct pinning *pinning = arg;
+    if (pinning->pin == NULL) {
+        assert_int_equal(goblin_pin(pinning->reader, &pinning->request, &pinning->pin), GOBLIN_OK);
+    }
+    return GOBLIN_CHUNK_DONE;
+}
+
+static void note_result(void *arg, int result, const struct goblin_info *info)
+{
+    (void)info;
+    struct pinning *pinning = arg;
+    pinning->result = result;
+}
+
+static void pin__of_a_block_that_was_never_written_finds_no_damage(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.mode = GOBLIN_MODE_STORE;
+    sim->options.lanes = 1;
+    gb_simstore_open(sim);
+    gb_simstore_put(sim, 1, 100);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    gb_simstore_put(sim, 0, 30000);
+    struct gb_segment *segment = sim->store->lanes[0].segment;
+    struct gb_key key;
+    struct pinning pinning = {.reader = sim->reader};
+    pinning.request = (struct goblin_request){
+        .key = gb_key_at(&key, 0), .on_chunk = pin_once, .on_done = note_result, .arg = &pinning};
+    assert_int_equal(goblin_get(sim->reader, &pinning.request), GOBLIN_OK);
+
+    /* This error keeps the write from reaching the file at all. */
+    simdisk_outage(sim->disk, 1u << SIMDISK_WRITE, -EMFILE);
+    simdisk_limit_outage(sim->disk, 0, 1);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    assert_int_equal(goblin_delete(sim->store, pinning.request.key, NULL), GOBLIN_OK);
+    assert_true(gb_footers_settle(sim->store, true) >= 0);
+    gb_segments_restore(&sim->store->segments, segment); /* as when the segment is resumed */
+
+    pinning.result = -EINPROGRESS;
+    assert_int_equal(goblin_submit_pinned(sim->reader, &pinning.request, pinning.pin), GOBLIN_OK);
+    while (pinning.result == -EINPROGRESS) {
+        assert_true(goblin_poll(sim->reader, -1) >= 0);
+    }
+    goblin_unpin(sim->reader, pinning.pin);
+    assert_int_equal(pinning.result, GOBLIN_MISS);
+    assert_int_equal(gb_simstore_stats(sim).checksum_errors, 0);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        GB_ON_A_SIMULATED_DISK(close__reports_a_sync_that_fails_for_lack_of_space),
+        GB_ON_A_SIMULATED_DISK(pin__of_a_block_that_was_never_written_finds_no_damage),
+    };
+    return cmocka_run_group_tests_name("after errors", tests, NULL, NULL);
+}
