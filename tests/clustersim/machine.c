@@ -7,6 +7,7 @@
 #include "engine/gc/health_probe.h"
 #include "engine/log/lane.h"
 #include "lib/stubs.h"
+#include "server/store_options.h"
 #include "sim/store/simshell.h"
 
 #define TURNS_MAX 4u /* in a millisecond */
@@ -22,7 +23,7 @@ int machine_open(struct machine *machine, enum gb_node_store store)
     const char *dir = store == GB_NODE_JOURNAL ? "/journal" : "/data";
     bool packed = store == GB_NODE_DATA && machine->world->options.packed &&
                   gb_rng_mix(machine->id + (uint64_t)machine->world->now_ms) % 4 != 0;
-    const struct goblin_options options = {
+    struct goblin_options options = {
         .dirs = &dir,
         .index = packed ? GOBLIN_INDEX_PACKED : GOBLIN_INDEX_HASHED,
         .dir_count = 1,
@@ -44,6 +45,9 @@ int machine_open(struct machine *machine, enum gb_node_store store)
         .clock = store_clock_ms,
         .clock_arg = machine->world,
     };
+    if (store == GB_NODE_DATA) {
+        gb_store_options_complete(&options, 0); /* the node's server opens this one */
+    }
     struct goblin_error error;
     int rc =
         gb_store_open(&machine->stores[store], &options, simshell_create(machine->disk), &error);

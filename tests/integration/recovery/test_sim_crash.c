@@ -26,6 +26,11 @@ static void run_seeds(uint64_t first, uint64_t count, struct simrun_result *sum)
             fail_msg("goblin-sim --seed %" PRIu64 ": %s", seed, result.why);
         }
         sum->operations += result.operations;
+        sum->servers += result.servers;
+        sum->group_clears += result.group_clears;
+        sum->read_only_opens += result.read_only_opens;
+        sum->reads_of_old_values += result.reads_of_old_values;
+        sum->failed_listings += result.failed_listings;
         sum->crashes_in_sweeps += result.crashes_in_sweeps;
         sum->clears_in_sweeps += result.clears_in_sweeps;
         sum->operations_full += result.operations_full;
@@ -63,6 +68,11 @@ static void store__keeps_its_promises_through_fixed_crashes(void **state)
     assert_true(sum.recoveries > 0);
     assert_true(sum.failed_opens > 0);
     assert_true(sum.damaged > 0);
+    assert_in_range(sum.servers, FIXED_SEEDS / 4, FIXED_SEEDS * 3 / 4);
+    assert_true(sum.group_clears > 0);
+    assert_true(sum.read_only_opens > 0);
+    assert_true(sum.reads_of_old_values > 0);
+    assert_true(sum.failed_listings > 0);
 }
 
 static void store__keeps_its_promises_of_batches_through_fixed_crashes(void **state)

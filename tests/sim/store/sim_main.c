@@ -92,6 +92,10 @@ static void add(struct simrun_result *sum, const struct simrun_result *one)
     sum->operations += one->operations;
     sum->operations_full += one->operations_full;
     sum->kills_in_calls += one->kills_in_calls;
+    sum->servers += one->servers;
+    sum->group_clears += one->group_clears;
+    sum->reads_of_old_values += one->reads_of_old_values;
+    sum->failed_listings += one->failed_listings;
     sum->crashes += one->crashes;
     sum->power_cuts += one->power_cuts;
     sum->clean_closes += one->clean_closes;
@@ -134,6 +138,9 @@ static int run_many(uint64_t first, uint64_t count, bool both)
     }
     (void)printf("%u outages, %u opens failed by one, %u recoveries checked, %u values damaged\n",
                  sum.outages, sum.failed_opens, sum.recoveries, sum.damaged);
+    (void)printf("%u seeds with a server's options, %u groups cleared, %u old values read through "
+                 "pins, %u listings of changes failed\n",
+                 sum.servers, sum.group_clears, sum.reads_of_old_values, sum.failed_listings);
     (void)printf("%" PRIu64 " operations on a full store, %u kills within a call\n",
                  sum.operations_full, sum.kills_in_calls);
     (void)printf("%" PRIu64 " seeds from %" PRIu64 ": %" PRIu64 " operations (%" PRIu64

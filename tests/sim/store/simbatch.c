@@ -256,7 +256,7 @@ static void append_all(struct simrun *run, const struct draft *draft,
 {
     for (unsigned i = 0; i < draft->count; i++) {
         if (!is_overruled(draft, i)) {
-            simloss_acknowledge(run, draft->keys[i], &draft->states[i], durability);
+            simloss_acknowledge(run, draft->keys[i], &draft->states[i], durability, false);
         }
     }
     note(run, draft);
@@ -275,7 +275,8 @@ static bool check_keys(struct simrun *run, const struct draft *draft)
 static bool doubt(struct simrun *run, const struct draft *draft)
 {
     for (unsigned i = 0; i < draft->count; i++) {
-        if (!is_overruled(draft, i) && !simwork_doubt(run, draft->keys[i], &draft->states[i])) {
+        if (!is_overruled(draft, i) && !simwork_doubt(run, draft->keys[i], &draft->states[i],
+                                                      simwork_promised(run, draft->durability))) {
             return false;
         }
     }

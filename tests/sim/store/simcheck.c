@@ -275,6 +275,23 @@ bool simcheck_all(struct simrun *run, enum simcrash crash)
     return simcheck_iteration(run);
 }
 
+static bool check_group_counts(struct simrun *run, uint64_t objects)
+{
+    uint64_t counted = 0;
+    for (unsigned group = 0; group < 3; group++) {
+        uint64_t expiring = 0;
+        const uint64_t count = goblin_group_count(run->store, group, &expiring);
+        if (expiring > count) {
+            return simrun_fail(run, "group %u has %llu objects, and %llu with an expiry", group,
+                               (unsigned long long)count, (unsigned long long)expiring);
+        }
+        counted += count;
+    }
+    return counted == objects ||
+           simrun_fail(run, "the groups have %llu of %llu objects", (unsigned long long)counted,
+                       (unsigned long long)objects);
+}
+
 bool simcheck_counters(struct simrun *run)
 {
     struct goblin_stats stats;
@@ -285,12 +302,8 @@ bool simcheck_counters(struct simrun *run)
     run->written_later = stats.admission_written;
     run->rescued = stats.streams_rescued;
     run->returned = stats.drive_returns;
-    uint64_t expiring = 0;
-    uint64_t counted = goblin_group_count(run->store, 0, &expiring);
-    if (counted != stats.objects || expiring > counted) {
-        return simrun_fail(run, "the group has %llu of %llu objects, %llu with an expiry",
-                           (unsigned long long)counted, (unsigned long long)stats.objects,
-                           (unsigned long long)expiring);
+    if (!check_group_counts(run, stats.objects)) {
+        return false;
     }
     if (simrun_dark(run)) {
         return true;

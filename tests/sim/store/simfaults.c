@@ -158,7 +158,7 @@ static bool has_failed_collection(void *arg, struct gb_segment *segment)
 }
 
 /* An error or a full file system may have stopped the eviction of a segment half-way. Its objects
- * are then still in the log, and the simulated disk has no file PENDING to keep them out. */
+ * are then still in the log, and the file PENDING may not keep them out. */
 static bool may_have_stopped_evicting(struct simrun *run)
 {
     return run->store != NULL &&
@@ -166,18 +166,20 @@ static bool may_have_stopped_evicting(struct simrun *run)
             gb_segments_visit(&run->store->segments, 0, has_failed_collection, NULL) != NULL);
 }
 
-void simfaults_all_synced(struct simrun *run, bool given_up)
+void simfaults_all_durable(struct simrun *run, bool given_up, enum goblin_durability durability)
 {
     given_up = given_up || may_have_stopped_evicting(run);
     for (unsigned key = 0; key < run->key_count; key++) {
         if (!given_up || !simkey_current(&run->keys[key])->evicted) {
-            simkey_acknowledge(&run->keys[key], GOBLIN_DURABILITY_SYNCED);
+            simkey_acknowledge(&run->keys[key], durability);
             simloss_note_residency(run, key);
         }
     }
-    struct simdisk_counts counts;
-    simdisk_counts(run->disk, &counts);
-    run->outage.doomed = counts.syncs_doomed;
+    if (durability == GOBLIN_DURABILITY_SYNCED) {
+        struct simdisk_counts counts;
+        simdisk_counts(run->disk, &counts);
+        run->outage.doomed = counts.syncs_doomed;
+    }
 }
 
 bool simfaults_explain(const struct simrun *run, const char *line)

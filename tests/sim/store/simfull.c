@@ -43,15 +43,11 @@ void simfull_init(struct simrun *run)
     }
     if (full->healthy) {
         options->degraded = options->readd_drives = false;
-        options->never_stale = options->mode == GOBLIN_MODE_STORE && simrun_chance(run, 25);
-        options->kill_safe = gb_rng_mix(~run->seed) % 2 == 0;
-        options->shrink_reserve = gb_rng_mix(~run->seed) / 2 % 2 == 0;
         run->fails = run->outage.enabled = run->damage.enabled = false;
         run->faults.fails_more = run->faults.fills = run->faults.refuses = false;
     }
-    simrun_trace(run, "full of %s%s%s%s", full->kind == SIMFULL_OF_KEYS ? "keys" : "bytes",
-                 full->healthy ? ", healthy" : "", options->never_stale ? ", never stale" : "",
-                 options->kill_safe ? ", kill-safe" : "");
+    simrun_trace(run, "full of %s%s", full->kind == SIMFULL_OF_KEYS ? "keys" : "bytes",
+                 full->healthy ? ", healthy" : "");
 }
 
 size_t simfull_name_len(const struct simrun *run, unsigned key)
@@ -78,7 +74,13 @@ uint64_t simfull_draw_size(struct simrun *run)
 
 bool simfull_explain(const struct simrun *run, const char *line)
 {
-    return run->full.kind == SIMFULL_OF_KEYS && strstr(line, "too small for the keys") != NULL;
+    bool is_about_order =
+        run->options.ordered == GOBLIN_ORDERED_ALWAYS && strstr(line, "keys in order") != NULL;
+    /* One index may need more memory for the keys with which the other was filled. */
+    bool is_about_index =
+        run->has_switched_index && strstr(line, "the keys leave too little memory") != NULL;
+    return run->full.kind == SIMFULL_OF_KEYS &&
+           (is_about_order || is_about_index || strstr(line, "too small for the keys") != NULL);
 }
 
 bool simfull_fill(struct simrun *run)

@@ -16,8 +16,7 @@ enum simfull_kind { SIMFULL_NOT, SIMFULL_OF_BYTES, SIMFULL_OF_KEYS };
 /* See simfull.c. */
 struct simfull {
     enum simfull_kind kind;
-    /* Nothing fails or is damaged; there are only crashes. The store then has its files STATE and
-     * PENDING, and every loss must be explained. */
+    /* Nothing fails or is damaged; there are only crashes. Every loss must then be explained. */
     bool healthy;
     bool reached;         /* it has evicted or refused since it was last cleared */
     unsigned next_key;    /* that fills it */
@@ -32,7 +31,9 @@ struct simloss {
         bool unchecked;
     } reports[SIMRUN_KEYS_MAX];
     unsigned unchecked_count;
+    const struct goblin *watched; /* the store that reports, also while it is being closed */
     unsigned reports_after_death;
+    uint64_t progress_at_death;
     bool log_has_evicted; /* an eviction for memory has left its record in the log */
     struct simconditions {
         enum goblin_index index;
@@ -79,9 +80,12 @@ void simloss_end_opening(struct simrun *run);
 /* The store is open, and has no reader yet. Fails the run if recovery has evicted without need. */
 void simloss_check_recovery(struct simrun *run);
 
-/* A change of the key has been acknowledged. */
+/* A change of the key has succeeded. With `nowait`, its protection from a kill may be deferred. */
 void simloss_acknowledge(struct simrun *run, unsigned key, const struct simstate *state,
-                         enum goblin_durability durability);
+                         enum goblin_durability durability, bool nowait);
+/* A change has returned an error, but may have been made. */
+void simloss_note_failed_change(struct simrun *run, unsigned key, const struct simstate *state,
+                                enum goblin_durability durability);
 /* The key's current state is durable, unless the value is in RAM only. */
 void simloss_note_residency(struct simrun *run, unsigned key);
 

@@ -95,7 +95,7 @@ void simheaders_draw(struct simrun *run)
     if (!run->opened || run->headers.count > 0 || !simrun_chance(run, 20)) {
         return;
     }
-    run->headers.cuts = run->cuts;
+    run->headers.crashes = run->cuts + run->kills;
     struct whole *whole = sim_alloc(sizeof(*whole));
     *whole = (struct whole){.run = run};
     for (unsigned i = 0; i < run->options.dir_count; i++) {
@@ -157,8 +157,8 @@ bool simheaders_opened(struct simrun *run)
     struct goblin_stats stats;
     goblin_stats(run->store, &stats);
     unsigned count = run->headers.both ? 0 : run->headers.count;
-    /* Some may have been mended before a power cut, or have gone with their drive. */
-    bool certain = run->headers.cuts == run->cuts && !run->losing;
+    /* Some may have been mended before a crash, or have gone with their drive. */
+    bool certain = run->headers.crashes == run->cuts + run->kills && !run->losing;
     forget(run);
     return !certain || stats.headers_by_copy == count ||
            (stats.headers_by_copy > count && may_be_torn(run)) ||

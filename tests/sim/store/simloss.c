@@ -21,11 +21,26 @@ static uint32_t write_of(const struct simstate *state)
 
 bool simloss_has_change_list(const struct simrun *run)
 {
-    return run->full.healthy &&
-           (run->options.mode == GOBLIN_MODE_CACHE || run->options.never_stale);
+    return run->options.mode == GOBLIN_MODE_CACHE || run->options.never_stale;
 }
 
 /* ---- evictions ----------------------------------------------------------------------------- */
+
+/* A dead process reports nothing, and only the eviction that it had begun may have had effect. That
+ * is one write of a horizon or one tombstone, and the next changes a horizon or the sequence. */
+static bool had_begun_eviction(struct simrun *run)
+{
+    struct simloss *loss = &run->loss;
+    const struct goblin *store = run->loss.watched;
+    uint64_t progress = atomic_load(&store->sequence);
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        progress += atomic_load(&store->pending.horizons.of_lane[i]);
+    }
+    if (loss->reports_after_death++ == 0) {
+        loss->progress_at_death = progress;
+    }
+    return progress == loss->progress_at_death;
+}
 
 static void on_eviction(void *arg, const struct goblin_eviction *eviction)
 {
@@ -44,8 +59,7 @@ static void on_eviction(void *arg, const struct goblin_eviction *eviction)
     run->full.reached |= eviction->cause != GOBLIN_EVICTION_ADMISSION;
     loss->unchecked_count += !loss->reports[key].unchecked;
     loss->reports[key] = (struct simreport){write, eviction->cause, true};
-    /* A dead process reports nothing. Only the eviction that it had begun may have had effect. */
-    if (simrun_dark(run) && loss->reports_after_death++ > 0) {
+    if (simrun_dark(run) && !had_begun_eviction(run)) {
         return;
     }
     struct simkey *model = &run->keys[key];
@@ -58,11 +72,12 @@ static void on_eviction(void *arg, const struct goblin_eviction *eviction)
     }
 }
 
-/* With a change list, only a power cut may bring the object back. */
+/* Only a power cut may bring the object back, unless the disk has kept the store from recording
+ * the eviction. */
 static void make_absent(struct simrun *run, unsigned key, bool in_log)
 {
     const struct simstate absent = {.evicted = true, .in_log = in_log};
-    bool final = simloss_has_change_list(run) && !simrun_dark(run);
+    bool final = simrun_failures(run) == 0 && !run->faults.was_full && !simrun_dark(run);
     simkey_append(&run->keys[key], &absent,
                   final ? GOBLIN_DURABILITY_WRITTEN : GOBLIN_DURABILITY_NONE);
 }
@@ -97,23 +112,54 @@ void simloss_note_residency(struct simrun *run, unsigned key)
     }
 }
 
-void simloss_acknowledge(struct simrun *run, unsigned key, const struct simstate *state,
-                         enum goblin_durability durability)
+/* Returns whether the store puts a change of this durability on its change list. */
+static bool lists_change(const struct simrun *run, enum goblin_durability durability)
+{
+    return durability == GOBLIN_DURABILITY_NONE && simloss_has_change_list(run) &&
+           !run->options.kill_safe;
+}
+
+/* Appends a state that the store protects from a kill: at once, or with the next listing. A dead
+ * process may or may not have done so. */
+static void append_protected(struct simrun *run, struct simkey *model, const struct simstate *state,
+                             bool nowait)
+{
+    const bool is_deferred = nowait && run->options.defer_listing;
+    simkey_append(model, state, GOBLIN_DURABILITY_NONE);
+    if (is_deferred) {
+        model->states[model->count - 1].deferred = !state->unrecorded;
+    } else if (!simrun_dark(run)) {
+        simkey_acknowledge(model, GOBLIN_DURABILITY_WRITTEN);
+    }
+}
+
+void simloss_note_failed_change(struct simrun *run, unsigned key, const struct simstate *state,
+                                enum goblin_durability durability)
 {
     struct simkey *model = &run->keys[key];
-    bool is_listed = durability == GOBLIN_DURABILITY_NONE && simloss_has_change_list(run) &&
-                     !run->options.kill_safe;
+    const bool is_listed = lists_change(run, durability);
     if (is_listed && simkey_current(model)->present) {
-        /* From now on a kill may leave the key absent, but not with an older value. A dead
-         * process may or may not have listed the change. */
-        const struct simstate dropped = {.dropped = true};
-        simkey_append(model, &dropped,
-                      simrun_dark(run) ? GOBLIN_DURABILITY_NONE : GOBLIN_DURABILITY_WRITTEN);
+        simkey_append(model, &(struct simstate){.dropped = true}, GOBLIN_DURABILITY_NONE);
+    }
+    simkey_append(model, state, GOBLIN_DURABILITY_NONE);
+    model->states[model->count - 1].listed = is_listed;
+}
+
+void simloss_acknowledge(struct simrun *run, unsigned key, const struct simstate *state,
+                         enum goblin_durability durability, bool nowait)
+{
+    struct simkey *model = &run->keys[key];
+    const bool is_listed = lists_change(run, durability);
+    if (is_listed && simkey_current(model)->present) {
+        /* From now on a kill may leave the key absent, but not with an older value. */
+        append_protected(run, model, &(struct simstate){.dropped = true}, nowait);
     }
     bool was_ram_only = simkey_current(model)->ram_only;
-    bool is_saved =
-        durability == GOBLIN_DURABILITY_NONE && run->options.kill_safe && !simrun_dark(run);
-    simkey_append(model, state, is_saved ? GOBLIN_DURABILITY_WRITTEN : durability);
+    if (durability == GOBLIN_DURABILITY_NONE && run->options.kill_safe) {
+        append_protected(run, model, state, nowait);
+    } else {
+        simkey_append(model, state, durability);
+    }
     model->states[model->count - 1].listed = is_listed;
     /* An amendment does not make a value durable that was written since it was stored. */
     if (!was_ram_only || durability > GOBLIN_DURABILITY_NONE ||
@@ -172,7 +218,8 @@ bool simloss_check_counted(struct simrun *run, unsigned key, enum simcrash crash
         certain &= state->dropped || (simstate_visible(state, run->now_ms) && !may_vanish(state));
         state->dropped &= !opening->checking;
     }
-    if (!certain || opening->interrupted || opening->evicted > 0 || !simloss_has_change_list(run)) {
+    if (!certain || opening->interrupted || opening->evicted > 0 || run->losing ||
+        !simloss_has_change_list(run)) {
         return true;
     }
     return opening->dropped-- > 0 ||
@@ -219,6 +266,7 @@ bool simloss_begin_opening(struct simrun *run)
     loss->opening.dropped = stats.crash_dropped;
     loss->opening.evicted = stats.left_disk + stats.left_ram;
     loss->log_has_evicted |= stats.left_ram > 0;
+    loss->watched = run->store;
     goblin_watch_evictions(run->store, on_eviction, run);
     return check_no_damage(run, &stats);
 }

@@ -43,6 +43,15 @@ void simkey_acknowledge(struct simkey *key, enum goblin_durability durability)
     }
 }
 
+void simkey_acknowledge_deferred(struct simkey *key)
+{
+    for (size_t i = key->written; i < key->count; i++) {
+        if (key->states[i].deferred) {
+            key->written = i;
+        }
+    }
+}
+
 /* States below both floors can never be seen again. */
 static void forget_old(struct simkey *key)
 {
@@ -63,7 +72,8 @@ void simkey_append(struct simkey *key, const struct simstate *state,
         key->capacity = key->count < 8 ? 16 : key->count * 2;
         key->states = sim_realloc(key->states, key->capacity * sizeof(*key->states));
     }
-    key->states[key->count++] = *state;
+    key->states[key->count] = *state;
+    key->states[key->count++].deferred = false;
     simkey_acknowledge(key, acknowledged);
 }
 
@@ -146,6 +156,9 @@ static bool survive_power_cut(struct simkey *key, const struct goblin_info *info
 bool simkey_survives(struct simkey *key, enum simcrash crash, const struct goblin_info *info,
                      int64_t now_ms)
 {
+    for (size_t i = 0; crash != SIMCRASH_NONE && i < key->count; i++) {
+        key->states[i].deferred = false;
+    }
     switch (crash) {
     case SIMCRASH_KILL:
         return survive_kill(key, info, now_ms);

@@ -33,7 +33,8 @@ struct simstate {
     uint64_t size;
     uint64_t version; /* 0: not known, its operation never returned */
     int64_t expires_ms;
-    bool listed; /* the change was put on the change list */
+    bool listed;   /* the change was put on the change list */
+    bool deferred; /* a kill cannot undo it once goblin_list_changes has succeeded */
 };
 
 struct simkey {
@@ -58,6 +59,8 @@ void simkey_append(struct simkey *key, const struct simstate *state,
                    enum goblin_durability acknowledged);
 /* The current state is now as safe as that. */
 void simkey_acknowledge(struct simkey *key, enum goblin_durability durability);
+/* goblin_list_changes has succeeded. */
+void simkey_acknowledge_deferred(struct simkey *key);
 
 /* The first state that may be seen after this crash. */
 size_t simkey_floor(const struct simkey *key, enum simcrash crash);

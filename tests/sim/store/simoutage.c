@@ -249,7 +249,7 @@ static bool expect_recovery(struct simrun *run)
     }
     forget_failures(run);
     run->result->recoveries++;
-    return simwork_sync(run) && simcheck_all(run, SIMCRASH_NONE) &&
+    return simwhole_sync(run) && simcheck_all(run, SIMCRASH_NONE) &&
            (!run->outage.enabled || !chance(run, 30) || simwork_churn(run, 40));
 }
 

@@ -7,9 +7,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <goblin/groups.h>
+
 #include "base/bits.h"
-#include "engine/log/pending.h"
-#include "engine/log/twins.h"
 #include "sim/disk/simpages.h"
 #include "sim/store/simrun_internal.h"
 #include "sim/store/simshell.h"
@@ -119,35 +119,48 @@ uint64_t simrun_failures(struct simrun *run)
     return counts.failed - run->failed;
 }
 
+#define GROUP_PREFIX_LEN (sizeof(GOBLIN_GROUP_PREFIX) - 1)
+
+static size_t name_len(const struct simrun *run, unsigned key)
+{
+    if (run->full.kind != SIMFULL_NOT) {
+        return simfull_name_len(run, key);
+    }
+    uint64_t mixed = gb_rng_mix(run->seed + key);
+    if (mixed >> 32 & 1 && key % 8 == 0) {
+        return SIMRUN_NAME_MAX - mixed % 200;
+    }
+    return 4 + mixed % 60;
+}
+
+/* A name has the prefix of its group, unless that is 0, then the key's number, and then filling. */
 struct goblin_slice simrun_name(struct simrun *run, unsigned key)
 {
     static unsigned char name[SIMRUN_NAME_MAX];
-    if (run->full.kind != SIMFULL_NOT) {
-        size_t len = simfull_name_len(run, key);
-        memset(name, 'k', len);
-        name[0] = (unsigned char)key;
-        name[1] = (unsigned char)(key >> 8);
-        return (struct goblin_slice){name, len};
+    size_t at = 0;
+    if (simrun_group(run, key) != 0) {
+        memcpy(name, GOBLIN_GROUP_PREFIX, GROUP_PREFIX_LEN);
+        name[GROUP_PREFIX_LEN] = (unsigned char)simrun_group(run, key);
+        at = GROUP_PREFIX_LEN + 1;
     }
-    uint64_t mixed = gb_rng_mix(run->seed + key);
-    size_t len = 4 + mixed % 60;
-    if (mixed >> 32 & 1 && key % 8 == 0) {
-        len = SIMRUN_NAME_MAX - mixed % 200;
-    }
-    memset(name, 'k', len);
-    name[0] = (unsigned char)('A' + key);
+    const size_t len = gb_max(name_len(run, key), at + 2);
+    memset(name + at, 'k', len - at);
+    name[at] = (unsigned char)key;
+    name[at + 1] = (unsigned char)(key >> 8);
     return (struct goblin_slice){name, len};
 }
 
 unsigned simrun_key(struct simrun *run, struct goblin_slice name)
 {
     const unsigned char *bytes = name.data;
-    if (name.len < 2) {
+    size_t at = 0;
+    if (name.len > GROUP_PREFIX_LEN && memcmp(bytes, GOBLIN_GROUP_PREFIX, GROUP_PREFIX_LEN) == 0) {
+        at = GROUP_PREFIX_LEN + 1;
+    }
+    if (name.len < at + 2) {
         return run->key_count;
     }
-    unsigned key = run->full.kind != SIMFULL_NOT ? bytes[0] | (unsigned)bytes[1] << 8
-                                                 : bytes[0] - (unsigned)'A';
-    return (unsigned)gb_min(key, run->key_count);
+    return (unsigned)gb_min(bytes[at] | (unsigned)bytes[at + 1] << 8, run->key_count);
 }
 
 bool simrun_check_step(struct simrun *run)
@@ -204,6 +217,7 @@ static void draw_world(struct simrun *run, bool full)
     if (full) {
         simfull_init(run);
     }
+    simoptions_draw(run);
     simrun_trace(run,
                  "%u drives, %llu segments, %u lanes, mode %d, residency %d, durability %d, "
                  "admit %d, budget %llu, %u keys",
@@ -218,6 +232,7 @@ static void draw_world(struct simrun *run, bool full)
 static void take_apart(struct simrun *run)
 {
     simwork_drop_streams(run);
+    simholds_release_all(run);
     goblin_reader_destroy(run->reader);
     run->reader = NULL;
     if (run->store != NULL) {
@@ -253,25 +268,29 @@ static void power_up(struct simrun *run)
     run->killed = false;
 }
 
+static struct gb_io *create_io(struct simrun *run)
+{
+    struct gb_io *io = simshell_create(run->disk);
+    io->since_boot_ms = &run->now_ms; /* the clock is never stepped */
+    return io;
+}
+
 static int open_once(struct simrun *run, struct goblin_error *error)
 {
     bool packed = run->packed && gb_rng_mix(run->seed + run->result->operations) % 8 != 0;
-    run->options.index = packed ? GOBLIN_INDEX_PACKED : GOBLIN_INDEX_HASHED;
+    const enum goblin_index index = packed ? GOBLIN_INDEX_PACKED : GOBLIN_INDEX_HASHED;
+    run->has_switched_index |= run->opened && index != run->options.index;
+    run->options.index = index;
     simdrives_note(run, false);
-    struct gb_io *io =
-        run->full.healthy ? simshell_create_with_state(run->disk) : simshell_create(run->disk);
-    int rc = gb_store_open(&run->store, &run->options, io, error);
+    int rc = gb_store_open(&run->store, &run->options, create_io(run), error);
     if (rc == GOBLIN_OK) {
-        if (run->full.healthy) {
-            gb_pending_open(run->store);
-            gb_twins_open(run->store);
-        }
         simlimits_watch(run);
         simdrives_note(run, true);
         for (unsigned i = 0; run->seed % 3 == 0 && i < run->store->drive_count; i++) {
             /* As small beside these write blocks as real ones are beside theirs. */
             atomic_store(&run->store->drives[i].cache.step, 8 * GB_KIB);
         }
+        simoptions_shrink_cut(run);
         const struct goblin_reader_options options = {
             .buffers = (unsigned)simrun_below(run, 4),
             .requests = 1,
@@ -301,13 +320,52 @@ static enum simcrash add_interruption(struct simrun *run, enum simcrash crash)
     return counts.cuts != run->cuts || crash == SIMCRASH_POWER ? SIMCRASH_POWER : SIMCRASH_KILL;
 }
 
+static uint64_t count_changes(const struct simrun *run)
+{
+    struct simdisk_counts counts;
+    simdisk_counts(run->disk, &counts);
+    return counts.changes;
+}
+
+/* An offline backup opens the store read-only. It must find what the next open will, also after a
+ * kill, and must change nothing. */
+static bool open_read_only(struct simrun *run, enum simcrash crash)
+{
+    struct goblin_options options = run->options;
+    options.read_only = true;
+    options.create = options.readd_drives = false;
+    struct goblin_error error = {""};
+    const uint64_t changes = count_changes(run);
+    int rc = gb_store_open(&run->store, &options, create_io(run), &error);
+    simrun_trace(run, "open read-only: %d %s", rc, error.text);
+    if (rc != GOBLIN_OK) {
+        run->store = NULL;
+        return simrun_fail(run, "cannot open read-only: %s", error.text);
+    }
+    rc = goblin_reader_create(&run->reader, run->store, NULL);
+    bool good = rc == GOBLIN_OK || simrun_fail(run, "no reader for a read-only store: %d", rc);
+    good = good && simbatch_check(run, crash) && simcheck_all(run, crash);
+    take_apart(run);
+    run->result->read_only_opens++;
+    return good && (count_changes(run) == changes ||
+                    simrun_fail(run, "a read-only open has changed a file"));
+}
+
+/* What a cache keeps, or a store without a drive, is decided by the writable open. */
+static bool may_open_read_only(const struct simrun *run)
+{
+    return run->opened && !simloss_has_change_list(run) && !run->losing;
+}
+
 /* Opens, perhaps with the power failing meanwhile, until it stays open. */
 static bool open_store(struct simrun *run, enum simcrash *crash)
 {
+    if (may_open_read_only(run) && simrun_chance(run, 20) && !open_read_only(run, *crash)) {
+        return false;
+    }
     for (;;) {
-        if (run->full.healthy) {
-            simdisk_set_cuts_only_kill(run->disk, simrun_chance(run, 60));
-        } else {
+        simdisk_set_cuts_only_kill(run->disk, simrun_chance(run, run->full.healthy ? 60 : 40));
+        if (!run->full.healthy) {
             simdrives_draw(run, *crash);
             simheaders_draw(run);
         }
@@ -318,9 +376,14 @@ static bool open_store(struct simrun *run, enum simcrash *crash)
         }
         struct goblin_error error = {""};
         simoutage_before_open(run);
+        const uint64_t changes = count_changes(run);
         int rc = open_once(run, &error);
         bool outage = simoutage_after_open(run, rc);
         if (rc != GOBLIN_OK && !simrun_dark(run)) {
+            /* Before it recovers the store, an open erases a drive that has come back. */
+            if (count_changes(run) != changes && !run->losing) {
+                return simrun_fail(run, "a refused open has changed a file: %s", error.text);
+            }
             bool misnamed = strstr(error.text, "too small") != NULL;
             if ((outage && !misnamed) || simheaders_refused(run, rc, error.text)) {
                 continue;
@@ -355,6 +418,7 @@ static bool open_store(struct simrun *run, enum simcrash *crash)
 static enum simcrash close_store(struct simrun *run)
 {
     simwork_drop_streams(run);
+    simholds_release_all(run);
     goblin_reader_destroy(run->reader);
     run->reader = NULL;
     if (simrun_chance(run, 20)) {
@@ -370,7 +434,7 @@ static enum simcrash close_store(struct simrun *run)
     simdisk_cut_at_nth(run->disk, SIMDISK_ANY, 0);
     simrun_trace(run, "close: %d", rc);
     if (rc == GOBLIN_OK) {
-        simfaults_all_synced(run, given_up);
+        simfaults_all_durable(run, given_up, GOBLIN_DURABILITY_SYNCED);
     } else if (!simrun_dark(run) && (healthy || !simoutage_explains_sync(run, rc))) {
         (void)simrun_fail(run, "close: %s", goblin_strerror(rc));
     }

@@ -15,6 +15,11 @@ struct simrun_result {
     char why[512]; /* empty: all promises were kept */
     uint64_t operations;
     uint64_t operations_full; /* of those: while the disk or the memory was full */
+    unsigned servers;         /* lives with a server's options */
+    unsigned group_clears;
+    unsigned read_only_opens;
+    unsigned reads_of_old_values; /* through pins */
+    unsigned failed_listings;     /* of changes that could be neither saved nor written */
     unsigned crashes;
     unsigned kills_in_calls;
     unsigned crashes_in_sweeps; /* of cleared items */

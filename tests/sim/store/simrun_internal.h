@@ -11,6 +11,7 @@
 #include "sim/disk/simdisk.h"
 #include "sim/store/simerrors.h"
 #include "sim/store/simfull.h"
+#include "sim/store/simholds.h"
 #include "sim/store/simmodel.h"
 #include "sim/store/simrun.h"
 
@@ -30,6 +31,7 @@ struct simstream {
     uint64_t failures; /* of the disk, other than reads, when it began */
     enum goblin_condition condition;
     enum goblin_durability durability;
+    bool learns_options_late; /* the writer gets the state's attributes just before its commit */
 };
 
 /* A batch whose changes were, or may have been, made. */
@@ -62,8 +64,8 @@ struct simwound {
 struct simheaders {
     struct simwound wounds[SIMRUN_WOUNDS_MAX];
     unsigned count;
-    bool both;     /* of one segment: it is lost */
-    uint64_t cuts; /* of power, before */
+    bool both;        /* of one segment: it is lost */
+    uint64_t crashes; /* power cuts and kills within calls, before */
 };
 
 /* What the disk does in a life besides what simrun.c draws. */
@@ -86,6 +88,7 @@ struct simfaults {
 struct simrun {
     uint64_t seed;
     bool packed;
+    bool has_switched_index;
     bool trace;
     struct simrun_result *result;
     struct gb_rng rng;
@@ -121,6 +124,8 @@ struct simrun {
     struct goblin *store;
     struct goblin_reader *reader;
     struct simstream streams[SIMRUN_STREAMS];
+    struct simpin pins[SIMRUN_PINS];
+    bool has_groups; /* two thirds of the keys are in groups 1 and 2 */
     bool batching;
     bool clearing; /* SIMRUN_CLEARS */
     bool churning; /* values are large, so that garbage has to be collected */
@@ -167,12 +172,24 @@ struct goblin_slice simrun_name(struct simrun *run, unsigned key);
 /* The key with this name; key_count if there is none. */
 unsigned simrun_key(struct simrun *run, struct goblin_slice name);
 
+static inline unsigned simrun_group(const struct simrun *run, unsigned key)
+{
+    return run->has_groups ? key % 3 : 0;
+}
+
 /* The power has been cut, or the process killed, since the store was opened. */
 bool simrun_dark(struct simrun *run);
 /* Checks what must hold after each operation. */
 bool simrun_check_step(struct simrun *run);
 /* Operations of the disk that have failed in this life. */
 uint64_t simrun_failures(struct simrun *run);
+
+/* ---- simoptions.c -------------------------------------------------------------------------- */
+
+/* Completes the options, once the mode has been drawn. */
+void simoptions_draw(struct simrun *run);
+/* The store has been opened. May cut its small write blocks as early as real ones are. */
+void simoptions_shrink_cut(struct simrun *run);
 
 /* ---- simdrives.c --------------------------------------------------------------------------- */
 
@@ -203,8 +220,8 @@ bool simfaults_bearable(struct simrun *run);
 bool simfaults_deletes_fit(struct simrun *run);
 /* Writes have failed and may still: what a cache evicts, it cannot record on the drive. */
 bool simfaults_given_up(const struct simrun *run);
-/* All that has been acknowledged is as safe as can be, but for that. */
-void simfaults_all_synced(struct simrun *run, bool given_up);
+/* All that has been acknowledged has this durability, but for that. */
+void simfaults_all_durable(struct simrun *run, bool given_up, enum goblin_durability durability);
 /* What the store may say about it. */
 bool simfaults_explain(const struct simrun *run, const char *line);
 
@@ -242,8 +259,6 @@ void simwork_drop_streams(struct simrun *run);
 bool simwork_put(struct simrun *run, unsigned key);
 /* Overwrites keys with large values. */
 bool simwork_churn(struct simrun *run, unsigned puts);
-/* goblin_sync, with its result checked. */
-bool simwork_sync(struct simrun *run);
 
 /* For whoever else draws operations. */
 struct simstate simwork_draw_state(struct simrun *run);
@@ -256,7 +271,17 @@ int simwork_expected(const struct simrun *run, unsigned key, enum goblin_conditi
 /* Faults that a store which is full, poor or thrifty may give; the operation then did nothing. */
 bool simwork_may_refuse(struct simrun *run, int rc);
 /* An operation failed because the disk did, but goes on: it has taken place or not. */
-bool simwork_doubt(struct simrun *run, unsigned key, const struct simstate *state);
+bool simwork_doubt(struct simrun *run, unsigned key, const struct simstate *state,
+                   enum goblin_durability durability);
+
+/* ---- simwhole.c: each makes one call, and checks its result --------------------------------- */
+
+bool simwhole_sync(struct simrun *run);
+bool simwhole_flush(struct simrun *run);
+bool simwhole_list_changes(struct simrun *run);
+bool simwhole_checkpoint(struct simrun *run);
+bool simwhole_clear(struct simrun *run);
+bool simwhole_clear_group(struct simrun *run, unsigned group);
 
 /* ---- simbatch.c ---------------------------------------------------------------------------- */
 

@@ -46,7 +46,8 @@ void simspace_step(struct simrun *run)
     struct goblin_stats stats;
     goblin_stats(run->store, &stats);
     run->space = (struct simspace){
-        .needed_bytes = stats.live_bytes - expired_bytes(run) + held_by_streams(run),
+        .needed_bytes = stats.live_bytes - expired_bytes(run) + held_by_streams(run) +
+                        simholds_pinned_segments(run) * run->options.segment_bytes,
         .evicted = stats.left_disk,
         /* Free segments are not kept on each drive: a missing one may have had them all. */
         .no_free_left = stats.drives_missing > 0 && stats.segments_free == 0,
@@ -92,12 +93,17 @@ static uint64_t repeated_key_bytes(struct simrun *run)
     return sum.bytes;
 }
 
-bool simspace_ran_out(struct simrun *run, const char *how)
+static bool may_be_short_of_space(struct simrun *run)
 {
     bool excused = simrun_dark(run) || run->faults.was_full || run->outage.no_files ||
                    run->outage.refused || run->space.no_free_left;
-    if (excused || run->space.needed_bytes > capacity(run) / 2 ||
-        run->space.needed_bytes + repeated_key_bytes(run) > capacity(run) / 2) {
+    return excused || run->space.needed_bytes > capacity(run) / 2 ||
+           run->space.needed_bytes + repeated_key_bytes(run) > capacity(run) / 2;
+}
+
+bool simspace_ran_out(struct simrun *run, const char *how)
+{
+    if (may_be_short_of_space(run)) {
         return true;
     }
     return simrun_fail(run, "%s for lack of space, with %llu bytes needed of %llu", how,
@@ -105,10 +111,23 @@ bool simspace_ran_out(struct simrun *run, const char *how)
                        (unsigned long long)capacity(run));
 }
 
+/* Pins lose their segments if they hold over a quarter of them, or all that can be freed. They do not
+ * hold one that has failed. */
+static void note_pressure_on_pins(struct simrun *run)
+{
+    const uint64_t pinned = simholds_pinned_segments(run);
+    if (simfaults_given_up(run) ||
+        (pinned > 0 && (4 * pinned > gb_segments_usable_count(&run->store->segments) ||
+                        may_be_short_of_space(run)))) {
+        simholds_allow_losses(run);
+    }
+}
+
 bool simspace_check(struct simrun *run)
 {
     struct goblin_stats stats;
     goblin_stats(run->store, &stats);
+    note_pressure_on_pins(run);
     if (stats.left_disk == run->space.evicted) {
         return true;
     }

@@ -5,6 +5,7 @@
 #include "base/bits.h"
 #include "engine/keeper.h"
 #include "engine/log/lane.h"
+#include "engine/recovery/run_state.h"
 #include "lib/pattern.h"
 #include "lib/stubs.h"
 #include "sim/store/simrun_internal.h"
@@ -52,7 +53,7 @@ enum goblin_durability simwork_draw_durability(struct simrun *run)
 /* An operation that must not wait asks for no durability. */
 static bool draw_nowait(struct simrun *run, enum goblin_durability *durability)
 {
-    if (!simrun_chance(run, 15)) {
+    if (!simrun_chance(run, run->options.defer_listing ? 50 : 15)) {
         return false;
     }
     *durability = GOBLIN_DURABILITY_NONE;
@@ -124,7 +125,8 @@ static bool left_meanwhile(struct simrun *run, unsigned key, int rc)
            simloss_apply_eviction(run, key);
 }
 
-bool simwork_doubt(struct simrun *run, unsigned key, const struct simstate *state)
+bool simwork_doubt(struct simrun *run, unsigned key, const struct simstate *state,
+                   enum goblin_durability durability)
 {
     struct simkey *model = &run->keys[key];
     const struct simstate before = *simkey_current(model);
@@ -137,7 +139,7 @@ bool simwork_doubt(struct simrun *run, unsigned key, const struct simstate *stat
         /* Nor does a miss if the operation may have evicted the key while it made room. */
         after.evicted = simstate_visible(&before, run->now_ms) ? before.reported : before.evicted;
     }
-    simkey_append(model, &after, GOBLIN_DURABILITY_NONE);
+    simloss_note_failed_change(run, key, &after, durability);
     if (!simkey_agrees(model, seen, run->now_ms)) {
         simkey_append(model, &before, GOBLIN_DURABILITY_NONE);
     }
@@ -185,26 +187,26 @@ static bool settle(struct simrun *run, const struct attempt *attempt, int rc)
     }
     if (rc == attempt->expected || left_meanwhile(run, key, rc)) {
         if (rc == GOBLIN_OK) {
-            simloss_acknowledge(run, key, state, attempt->durability);
+            simloss_acknowledge(run, key, state, attempt->durability, attempt->nowait);
         }
         return true;
     }
     if (rc < 0 && simrun_dark(run)) {
         if (attempt->expected == GOBLIN_OK) {
-            simkey_append(&run->keys[key], state, GOBLIN_DURABILITY_NONE);
+            simloss_note_failed_change(run, key, state, attempt->durability);
         }
         return true;
     }
     if (rc == -EIO && simfaults_bearable(run)) {
         return simrun_fail(run, "%s of key %u hears of a write that failed", attempt->what, key);
     }
-    /* A cache forgets a key even if it cannot record the delete. */
+    /* A cache, or a store that is never stale, forgets a key even if it cannot record the delete. */
     static const struct simstate forgotten = {.unrecorded = true};
     bool forgets =
-        attempt->erases && attempt->expected == GOBLIN_OK && run->options.mode == GOBLIN_MODE_CACHE;
+        attempt->erases && attempt->expected == GOBLIN_OK && simloss_has_change_list(run);
     state = forgets ? &forgotten : state;
     if (simoutage_explains(run, rc)) {
-        return attempt->expected == GOBLIN_OK ? simwork_doubt(run, key, state)
+        return attempt->expected == GOBLIN_OK ? simwork_doubt(run, key, state, attempt->durability)
                                               : simcheck_info(run, key);
     }
     if (rc == -ENOSPC && attempt->erases && simfaults_deletes_fit(run)) {
@@ -212,7 +214,8 @@ static bool settle(struct simrun *run, const struct attempt *attempt, int rc)
     }
     if (simwork_may_refuse(run, rc)) {
         return simcheck_counters(run) &&
-               (forgets ? simwork_doubt(run, key, state) : simcheck_info(run, key));
+               (forgets ? simwork_doubt(run, key, state, attempt->durability)
+                        : simcheck_info(run, key));
     }
     return simrun_fail(run, "%s of key %u answered %d (%s), not %d", attempt->what, key, rc,
                        goblin_strerror(rc), attempt->expected);
@@ -291,8 +294,9 @@ static bool step_delete(struct simrun *run, unsigned key)
     simlimits_begin_call(run);
     int rc = goblin_delete(run->store, simrun_name(run, key), &options);
     if (rc == GOBLIN_MISS && !there && options.condition == GOBLIN_ALWAYS) {
-        /* Then nothing is there as safely as was asked. */
-        simloss_acknowledge(run, key, &erase.state, erase.durability);
+        /* Then nothing is there as safely as was asked. The miss may rest on a deferred change, so
+         * a server lists the changes before it reports that. */
+        simloss_acknowledge(run, key, &erase.state, erase.durability, true);
     } else if (rc < 0 && simrun_dark(run) && !there && options.condition == GOBLIN_ALWAYS) {
         /* Its tombstone may have landed, and outlasts a batch that the power cut undoes. */
         simkey_append(&run->keys[key], &erase.state, GOBLIN_DURABILITY_NONE);
@@ -403,6 +407,12 @@ static bool begin_stream(struct simrun *run, struct simstream *stream, unsigned 
     stream->condition = options.condition;
     stream->durability = simwork_promised(run, options.durability);
     uint64_t size = simrun_chance(run, 50) ? GOBLIN_SIZE_UNKNOWN : stream->state.size;
+    /* A proxy learns these only at the end of the value. */
+    stream->learns_options_late = simrun_chance(run, 25);
+    if (stream->learns_options_late) {
+        options =
+            (struct goblin_put_options){.meta = options.meta, .durability = options.durability};
+    }
     int rc =
         goblin_writer_begin(&stream->writer, run->store, simrun_name(run, key), size, &options);
     simrun_trace(run, "begin key %u write %u size %llu: %d", key, stream->state.flags,
@@ -433,6 +443,30 @@ static bool feed_stream(struct simrun *run, struct simstream *stream)
            simrun_fail(run, "write to key %u: %s", stream->key, goblin_strerror(rc));
 }
 
+static bool set_late_options(struct simrun *run, const struct simstream *stream)
+{
+    const struct simstate *state = &stream->state;
+    int rc = goblin_writer_amend(stream->writer, state->version, state->expires_ms, state->flags,
+                                 state->marks);
+    if (rc == GOBLIN_OK) {
+        rc = goblin_writer_set_condition(stream->writer, stream->condition, 0);
+    }
+    return rc == GOBLIN_OK || simrun_fail(run, "setting a stream's options: %d", rc);
+}
+
+/* Commits in either of the two ways, and frees the writer. */
+static int commit_writer(struct simrun *run, struct goblin_writer *writer, uint64_t *version)
+{
+    if (simrun_chance(run, 50)) {
+        return goblin_writer_commit(writer, version);
+    }
+    int rc = goblin_writer_try_commit(writer, version);
+    if (rc != GOBLIN_OK) {
+        goblin_writer_abort(writer);
+    }
+    return rc;
+}
+
 static bool commit_stream(struct simrun *run, struct simstream *stream)
 {
     struct attempt commit = {
@@ -443,8 +477,11 @@ static bool commit_stream(struct simrun *run, struct simstream *stream)
         .state = stream->state,
     };
     uint64_t version = 0;
+    if (stream->learns_options_late && !set_late_options(run, stream)) {
+        return false;
+    }
     simlimits_begin_call(run);
-    int rc = goblin_writer_commit(stream->writer, &version);
+    int rc = commit_writer(run, stream->writer, &version);
     stream->writer = NULL;
     if (rc < 0 && !simoutage_explains(run, rc) && !simrun_dark(run) &&
         count_failures(run) > stream->failures) {
@@ -456,6 +493,40 @@ static bool commit_stream(struct simrun *run, struct simstream *stream)
         commit.state.version = version;
     }
     return settle(run, &commit, rc);
+}
+
+/* Stores a value that is all at hand, as a server does with the table of a collection. One that
+ * is no larger than the value that it replaces may use the reserve of a full store. */
+static bool step_copy(struct simrun *run, unsigned key)
+{
+    const struct simstate *old = simkey_current(&run->keys[key]);
+    struct simstream stream = {.key = key,
+                               .state = simwork_draw_state(run),
+                               .failures = count_failures(run),
+                               .durability = run->options.durability,
+                               .learns_options_late = true};
+    stream.state.meta_len = 0;
+    int rc = goblin_writer_begin_copy(&stream.writer, run->store, simrun_name(run, key),
+                                      stream.state.size);
+    simrun_trace(run, "begin copy of key %u write %u: %d", key, stream.state.flags, rc);
+    if (rc != GOBLIN_OK) {
+        return simwork_may_refuse(run, rc) || simrun_dark(run) ||
+               simrun_fail(run, "begin of a copy of key %u: %s", key, goblin_strerror(rc));
+    }
+    if (simstate_visible(old, run->now_ms) && stream.state.size <= old->size &&
+        goblin_writer_use_reserve(stream.writer) != GOBLIN_OK) {
+        goblin_writer_abort(stream.writer);
+        return simrun_fail(run, "a copy may not use the reserve");
+    }
+    bool good = true;
+    while (good && stream.writer != NULL && stream.given < stream.state.size) {
+        good = feed_stream(run, &stream);
+    }
+    if (good && stream.writer != NULL) {
+        good = simcheck_info(run, key) && commit_stream(run, &stream);
+    }
+    goblin_writer_abort(stream.writer);
+    return good;
 }
 
 static bool step_stream(struct simrun *run, unsigned key)
@@ -481,53 +552,7 @@ static bool step_stream(struct simrun *run, unsigned key)
     return simcheck_info(run, stream->key) && commit_stream(run, stream);
 }
 
-/* ---- the whole store ----------------------------------------------------------------------- */
-
-bool simwork_sync(struct simrun *run)
-{
-    int rc = goblin_sync(run->store);
-    simrun_trace(run, "sync: %d", rc);
-    if (rc != GOBLIN_OK) {
-        return simrun_dark(run) || simoutage_explains_sync(run, rc) ||
-               simrun_fail(run, "sync: %s", goblin_strerror(rc));
-    }
-    simfaults_all_synced(run, simfaults_given_up(run));
-    return true;
-}
-
-static bool step_clear(struct simrun *run)
-{
-    run->result->clears_in_sweeps += gb_cleared_is_sweeping(&run->store->cleared);
-    int rc = goblin_clear(run->store);
-    simrun_trace(run, "clear: %d", rc);
-    if (!simoutage_explains(run, rc) && simwork_may_refuse(run, rc)) {
-        return true;
-    }
-    if (rc != GOBLIN_OK && !simrun_dark(run) && !simoutage_explains(run, rc)) {
-        return simrun_fail(run, "clear: %s", goblin_strerror(rc));
-    }
-    const struct simstate absent = {0};
-    run->full.reached = false;
-    bool good = true;
-    for (unsigned key = 0; good && key < run->key_count; key++) {
-        if (rc == GOBLIN_OK || simrun_dark(run)) {
-            simkey_append(&run->keys[key], &absent,
-                          rc == GOBLIN_OK ? GOBLIN_DURABILITY_SYNCED : GOBLIN_DURABILITY_NONE);
-        } else {
-            good = simwork_doubt(run, key, &absent);
-        }
-    }
-    return good;
-}
-
-static bool step_checkpoint(struct simrun *run)
-{
-    int rc = goblin_checkpoint(run->store);
-    simrun_trace(run, "checkpoint: %d", rc);
-    return rc == GOBLIN_OK || simrun_dark(run) || simoutage_explains_sync(run, rc) ||
-           (rc == -ENOSPC && run->faults.was_full) ||
-           simrun_fail(run, "checkpoint: %s", goblin_strerror(rc));
-}
+/* ---- steps --------------------------------------------------------------------------------- */
 
 static bool step_background(struct simrun *run)
 {
@@ -535,6 +560,7 @@ static bool step_background(struct simrun *run)
     switch (simrun_below(run, 4)) {
     case 0:
         gb_keeper_round(run->store);
+        gb_run_state_record_time(run->store);
         simrun_trace(run, "round");
         return true;
     case 1: {
@@ -574,6 +600,22 @@ bool simwork_churn(struct simrun *run, unsigned puts)
     return good;
 }
 
+/* The calls that a server makes besides those of most programs. */
+static bool step_server_call(struct simrun *run, unsigned key)
+{
+    uint64_t roll = simrun_below(run, 100);
+    if (roll < 55) {
+        return simholds_step_pin(run, key);
+    } else if (roll < 65) {
+        return simholds_step_chunk(run, key);
+    } else if (roll < 80) {
+        return step_copy(run, key);
+    } else if (roll < 92 || !run->has_groups) {
+        return simwhole_flush(run);
+    }
+    return simwhole_clear_group(run, simrun_group(run, key));
+}
+
 bool simwork_step(struct simrun *run)
 {
     unsigned key = (unsigned)simrun_below(run, run->key_count);
@@ -581,6 +623,12 @@ bool simwork_step(struct simrun *run)
     run->result->operations_full += run->full.reached;
     if (simrun_failures(run) > 0 && !simcheck_info(run, key)) {
         return false;
+    }
+    if (run->options.defer_listing && simrun_chance(run, 15)) {
+        return simwhole_list_changes(run);
+    }
+    if (simrun_chance(run, 8)) {
+        return step_server_call(run, key);
     }
     if (run->batching && simrun_chance(run, 12)) {
         return simbatch_step(run);
@@ -591,7 +639,7 @@ bool simwork_step(struct simrun *run)
     if (run->clearing) {
         gb_cleared_sweep(run->store, (uint32_t)simrun_below(run, 4));
         if (simrun_chance(run, 2)) {
-            return step_clear(run);
+            return simwhole_clear(run);
         }
     }
     uint64_t roll = simrun_below(run, 1000);
@@ -610,11 +658,11 @@ bool simwork_step(struct simrun *run)
     } else if (roll < 850) {
         return simcheck_range(run, key);
     } else if (roll < 880) {
-        return simwork_sync(run);
+        return simwhole_sync(run);
     } else if (roll < 892) {
-        return step_checkpoint(run);
+        return simwhole_checkpoint(run);
     } else if (roll < 895) {
-        return step_clear(run);
+        return simwhole_clear(run);
     }
     return step_background(run);
 }
