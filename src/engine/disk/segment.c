@@ -355,7 +355,6 @@ static void reset_locked(struct gb_segment *segment)
     atomic_store(&segment->health.unsafe, false);
     atomic_store(&segment->health.failing, false);
     atomic_store(&segment->health.damaged, false);
-    atomic_store(&segment->health.failed_end, 0);
     atomic_store(&segment->health.resource_error, 0);
     atomic_store(&segment->written, 0);
     gb_segment_overlay_free(&segment->overlay);
@@ -565,6 +564,7 @@ void gb_segments_restore(struct gb_segments *segments, struct gb_segment *segmen
     (void)pthread_mutex_lock(&segment->sync_lock);
     (void)pthread_mutex_lock(&segments->lock);
     GB_ASSERT(segment->status == GB_SEGMENT_SEALED);
+    segment->health.restored_at = atomic_fetch_add(&segments->restores, 1) + 1;
     atomic_store(&segment->health.unsafe, false);
     atomic_store(&segment->health.failing, false);
     atomic_store(&segment->health.resource_error, 0);

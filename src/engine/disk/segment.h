@@ -63,6 +63,7 @@ struct gb_segments {
     uint32_t free_count;
     uint32_t draining_count;
     _Atomic uint32_t held_count;
+    _Atomic uint64_t restores;        /* times that a failing segment became usable again */
     _Atomic uint32_t failing_count;   /* segments that have failed since open */
     unsigned next_drive;              /* where the search for a free segment begins */
     _Atomic uint64_t live_user_bytes; /* keys, metadata and values of live objects */

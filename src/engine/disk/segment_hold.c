@@ -83,13 +83,13 @@ bool gb_segments_free(struct gb_segments *segments, struct gb_segment *segment)
     return !held;
 }
 
-bool gb_segments_add_reader(struct gb_segments *segments, uint64_t place, uint64_t generation)
+bool gb_segments_add_reader(struct gb_segments *segments, struct gb_segment *segment,
+                            uint64_t generation, uint64_t restores)
 {
-    struct gb_segment *segment = gb_segment_at(segments, place);
     (void)pthread_mutex_lock(&segments->lock);
     bool intact = (gb_segment_is_log(segment) || segment->status == GB_SEGMENT_HELD) &&
                   segment->generation == generation && !atomic_load(&segment->health.failing) &&
-                  gb_place_offset(place) >= atomic_load(&segment->health.failed_end);
+                  segment->health.restored_at <= restores;
     atomic_fetch_add(&segment->readers, intact);
     (void)pthread_mutex_unlock(&segments->lock);
     return intact;

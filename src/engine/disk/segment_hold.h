@@ -18,9 +18,11 @@ void gb_segment_count_pin(struct gb_segment *segment, uint64_t generation, bool 
 /* Returns whether a read or a pin would keep the segment from being reused. */
 bool gb_segment_is_in_use(const struct gb_segment *segment);
 
-/* Increments the readers of the segment at `place` and returns true, if it still holds the data of
- * `generation` there, and no write of it has failed. Otherwise returns false. */
-bool gb_segments_add_reader(struct gb_segments *segments, uint64_t place, uint64_t generation);
+/* Increments segment->readers and returns true, if the segment still holds the data of `generation`
+ * and has not failed since the table had counted `restores`. A segment that works again still lacks
+ * the blocks whose records were appended elsewhere. Otherwise returns false. */
+bool gb_segments_add_reader(struct gb_segments *segments, struct gb_segment *segment,
+                            uint64_t generation, uint64_t restores);
 
 /* Frees the held segments that have neither pins nor readers. If there are none and `force` is set,
  * frees the oldest one that has pins but no readers. Returns the number freed. Threads: the

@@ -112,9 +112,8 @@ struct gb_segment_health {
     _Atomic bool damaged;       /* a value in it has failed its checksum */
     _Atomic int resource_error; /* why it is failing, if for a resource error; otherwise 0 */
     uint32_t failed_in_period;  /* the drive's `reinstatements` then; guarded by the table's lock */
-    /* The end of its last write block that failed; 0: none has. The file may lack the bytes before
-     * it even when the segment works again, because their records were appended elsewhere. */
-    _Atomic uint64_t failed_end;
+    /* The table's `restores` when it last stopped failing; guarded by the table's lock. */
+    uint64_t restored_at;
 };
 
 /* Whether the file list (file_list.h) requires a segment's file. */

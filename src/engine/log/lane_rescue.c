@@ -42,8 +42,6 @@ void gb_lane_detach(struct gb_lane *lane, struct gb_write_block *block)
         lane->position = block->offset + gb_align_up(block->fill, GB_BLOCK);
         lane->current = NULL;
     }
-    _Atomic uint64_t *failed_end = &block->segment->health.failed_end;
-    atomic_store(failed_end, gb_max(atomic_load(failed_end), block->offset + block->fill));
     struct gb_rescue *rescue = lane->spare_rescue;
     lane->spare_rescue = NULL;
     if (rescue == NULL) {

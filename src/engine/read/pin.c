@@ -70,6 +70,7 @@ int gb_pin_create(struct goblin_pin **out, struct goblin *store, const struct go
     *pin = *state;
     pin->copied_bytes = copied;
     pin->on_disk = on_disk;
+    pin->restores = atomic_load(&store->segments.restores);
     atomic_init(&pin->owners, 1);
     pin->item = (struct gb_item *)(void *)(pin + 1);
     gb_item_copy(pin->item, item, &shape);
@@ -136,7 +137,8 @@ bool gb_pin_hold_segments(const struct goblin_pin *pin, struct gb_get *get)
     }
     for (uint32_t i = first; i < pin->extent_count; i++) {
         struct gb_extent extent = extent_of(pin, i);
-        if (!gb_segments_add_reader(segments, extent.place, extent.generation)) {
+        if (!gb_segments_add_reader(segments, gb_segment_at(segments, extent.place),
+                                    extent.generation, pin->restores)) {
             while (i-- > first) {
                 atomic_fetch_sub(&gb_segment_at(segments, extent_of(pin, i).place)->readers, 1);
             }

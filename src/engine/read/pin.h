@@ -15,6 +15,7 @@ struct goblin_pin {
     uint64_t generation; /* of the segment at `place` */
     uint32_t extent_count;
     uint32_t copied_bytes; /* payload bytes copied into `item`, of a value in RAM only */
+    uint64_t restores;     /* of the table of segments, when the pin was made */
     bool on_disk;
     _Atomic uint32_t owners;
     struct gb_item *item; /* copy of header, key and extents, in the same allocation */
