@@ -84,6 +84,8 @@ struct gb_operation {
  * result. */
 typedef int (*gb_list_fn)(void *arg, const char *name);
 
+struct gb_mapping;
+
 struct gb_io_ops {
     const char *name;
     bool submit_waits; /* queue_submit executes the operations itself, so it blocks on the device */
@@ -115,6 +117,10 @@ struct gb_io_ops {
      * block. */
     int64_t (*file_read)(struct gb_file *file, void *buffer, size_t len, uint64_t offset);
     int64_t (*file_write)(struct gb_file *file, const void *buffer, size_t len, uint64_t offset);
+    /* See gb_io_map and gb_io_unmap (io_map.h). */
+    int (*file_map)(struct gb_file *file, size_t len, const struct goblin_options *options,
+                    struct gb_mapping *mapping);
+    void (*file_unmap)(struct gb_mapping *mapping);
 
     /* Directories and file names. */
     int (*rename)(struct gb_io *io, const char *from, const char *to);

@@ -68,6 +68,11 @@ int gb_io_file_make_dir(struct gb_io *io, const char *path);
 int gb_io_file_list(struct gb_io *io, const char *dir, gb_list_fn visit, void *arg);
 int gb_io_file_sync_dir(struct gb_io *io, const char *dir);
 
+/* In io_map.c. */
+int gb_io_file_map(struct gb_file *file, size_t len, const struct goblin_options *options,
+                   struct gb_mapping *mapping);
+void gb_io_file_unmap(struct gb_mapping *mapping);
+
 /* In io_volume.c. */
 enum gb_overwrite gb_io_file_overwrite(struct gb_file *file);
 bool gb_io_file_lacks_space(struct gb_file *file, uint64_t bytes, bool exact);
@@ -88,7 +93,8 @@ void gb_io_volume_avoid_copies(int fd);
     .make_dir = gb_io_file_make_dir, .list = gb_io_file_list, .sync_dir = gb_io_file_sync_dir,     \
     .free_space = gb_io_file_free_space, .space_id = gb_io_file_space_id,                          \
     .file_overwrite = gb_io_file_overwrite, .file_lacks_space = gb_io_file_lacks_space,            \
-    .file_trim_log = gb_io_file_trim_log
+    .file_trim_log = gb_io_file_trim_log, .file_map = gb_io_file_map,                              \
+    .file_unmap = gb_io_file_unmap
 
 /* Creates a file in `dir` that has no name, or is unlinked before this returns. If `dir` is NULL,
  * creates the file in memory. The only flag that counts is GB_OPEN_DIRECT. Owns: the caller owns

@@ -98,12 +98,9 @@ int gb_io_map_prepare(struct gb_file *file, uint64_t len)
     return rc < 0 ? rc : 0;
 }
 
-int gb_io_map(struct gb_file *file, size_t len, const struct goblin_options *options,
-              struct gb_mapping *mapping)
+int gb_io_file_map(struct gb_file *file, size_t len, const struct goblin_options *options,
+                   struct gb_mapping *mapping)
 {
-    if (file->io->ops->file_close != gb_io_file_close) {
-        return -EOPNOTSUPP;
-    }
     int fd = gb_io_file_acquire(file);
     if (fd < 0) {
         return fd;
@@ -125,19 +122,30 @@ int gb_io_map(struct gb_file *file, size_t len, const struct goblin_options *opt
     if ((options->catch_sigbus && guard_mapping(mapping)) || safe) {
         return 0;
     }
-    gb_io_unmap(mapping);
+    gb_io_file_unmap(mapping);
     return -EOPNOTSUPP;
 }
 
-void gb_io_unmap(struct gb_mapping *mapping)
+void gb_io_file_unmap(struct gb_mapping *mapping)
 {
-    if (mapping->bytes == NULL) {
-        return;
-    }
     for (unsigned i = 0; i < GUARDED_MAX; i++) {
         struct gb_mapping *expected = mapping;
         (void)atomic_compare_exchange_strong(&guarded[i], &expected, NULL);
     }
     (void)munmap(mapping->bytes, mapping->len);
     mapping->bytes = NULL;
+}
+
+int gb_io_map(struct gb_file *file, size_t len, const struct goblin_options *options,
+              struct gb_mapping *mapping)
+{
+    mapping->file = file;
+    return file->io->ops->file_map(file, len, options, mapping);
+}
+
+void gb_io_unmap(struct gb_mapping *mapping)
+{
+    if (mapping->bytes != NULL) {
+        mapping->file->io->ops->file_unmap(mapping);
+    }
 }

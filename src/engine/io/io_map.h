@@ -16,7 +16,8 @@
 struct gb_mapping {
     unsigned char *bytes; /* NULL: nothing is mapped */
     size_t len;
-    _Atomic bool failed; /* a SIGBUS occurred; `bytes` is now anonymous memory, not the file */
+    struct gb_file *file; /* stays open while it is mapped */
+    _Atomic bool failed;  /* a SIGBUS occurred; `bytes` is now anonymous memory, not the file */
 };
 
 /* Gives the file a length of `len` and allocates all its blocks, so that a store into a mapping
@@ -25,8 +26,8 @@ struct gb_mapping {
 int gb_io_map_prepare(struct gb_file *file, uint64_t len);
 
 /* Maps the first `len` bytes of a file. Those bytes must have been written and synced. *mapping
- * must not move until it is unmapped. Returns 0 or a negative errno; -EOPNOTSUPP if the backend has
- * no real files, or the mapping has a hazard (map_hazards.h) that the options `catch_sigbus` and
+ * must not move until it is unmapped. Returns 0 or a negative errno; -EOPNOTSUPP if
+ * the mapping has a hazard (map_hazards.h) that the options `catch_sigbus` and
  * `defer_listing` do not allow. */
 int gb_io_map(struct gb_file *file, size_t len, const struct goblin_options *options,
               struct gb_mapping *mapping);

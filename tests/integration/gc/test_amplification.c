@@ -41,15 +41,21 @@ static void sim_expect_exact(struct gb_simstore *sim)
     assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
     goblin_stats(sim->store, &stats);
     simdisk_counts(sim->disk, &now);
-    assert_int_equal(stats.device_write_bytes, now.written_bytes - sim->before.written_bytes);
-    assert_int_equal(stats.device_writes,
-                     now.operations[SIMDISK_WRITE] - sim->before.operations[SIMDISK_WRITE]);
-    assert_int_equal(stats.device_read_bytes, now.read_bytes - sim->before.read_bytes);
-    assert_int_equal(stats.device_syncs, now.file_syncs - sim->before.file_syncs);
+    const struct simdisk_counts *before = &sim->before;
+    const uint64_t written = now.written_bytes - before->written_bytes -
+                             (now.side.written_bytes - before->side.written_bytes);
+    assert_int_equal(stats.device_write_bytes, written);
+    assert_int_equal(stats.device_writes, now.operations[SIMDISK_WRITE] -
+                                              before->operations[SIMDISK_WRITE] -
+                                              (now.side.writes - before->side.writes));
+    assert_int_equal(stats.device_read_bytes, now.read_bytes - before->read_bytes -
+                                                  (now.side.read_bytes - before->side.read_bytes));
+    /* Of the other files' syncs, the store counts those that protect objects. */
+    const uint64_t syncs = now.file_syncs - before->file_syncs;
+    assert_in_range(stats.device_syncs, syncs - (now.side.syncs - before->side.syncs), syncs);
     assert_int_equal(stats.put_bytes, sim->value_bytes);
     assert_int_equal(stats.put_key_bytes, sim->key_bytes);
     uint64_t user = sim->value_bytes + sim->key_bytes;
-    uint64_t written = now.written_bytes - sim->before.written_bytes;
     assert_int_equal(stats.write_amplification_permille,
                      user == 0 ? 0 : (2000 * written + user) / (2 * user));
 }

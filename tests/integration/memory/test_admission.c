@@ -310,7 +310,8 @@ static uint64_t device_bytes(const struct gb_simstore *sim)
 {
     struct simdisk_counts counts;
     simdisk_counts(sim->disk, &counts);
-    return counts.written_bytes - sim->before.written_bytes;
+    return counts.written_bytes - sim->before.written_bytes -
+           (counts.side.written_bytes - sim->before.side.written_bytes);
 }
 
 static void budget__holds_over_every_day_and_every_hour(void **state)

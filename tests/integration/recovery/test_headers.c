@@ -342,7 +342,7 @@ static void lose_second(struct scene *scene, struct gb_simstore *sim)
     hurt(scene, scene->slots[1], 1, UNREADABLE);
 }
 
-/* How many writes there are in opening such a store; the last two wipe the segment. */
+/* How many writes there are in opening such a store, before those of STATE and PENDING; the last two wipe the segment. */
 static uint64_t count_writes(void)
 {
     void *state = NULL;
@@ -354,6 +354,7 @@ static uint64_t count_writes(void)
     gb_simstore_open(sim);
     simdisk_counts(sim->disk, &counts);
     uint64_t writes = counts.operations[SIMDISK_WRITE] - sim->before.operations[SIMDISK_WRITE];
+    writes -= counts.side.writes - sim->before.side.writes;
     assert_int_equal(gb_simstore_teardown(&state), 0);
     return writes;
 }

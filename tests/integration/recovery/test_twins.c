@@ -45,6 +45,7 @@ static struct gb_simstore *create(void **state)
     sim->options.mode = GOBLIN_MODE_STORE;
     sim->options.dir_count = 1;
     sim->options.kill_safe = true;
+    simdisk_set_mappable(sim->disk, false); /* so that writes of twins can fail */
     gb_simstore_open(sim);
     return sim;
 }
@@ -250,6 +251,7 @@ static void twins__of_16_lanes_use_few_pages_for_values_of_any_size(void **state
     sim->options.memory_bytes = 600 * GB_MIB;
     sim->options.write_block_bytes = 0;
     sim->options.lanes = 16;
+    simdisk_set_mappable(sim->disk, false); /* a mapped file is slow to read page by page */
     sim->options.kill_safe = true;
     gb_simstore_open(sim);
     uint64_t count = 0;

@@ -39,6 +39,8 @@ static const struct gb_io_ops sim_ops = {
     .file_advise_away = sim_file_advise_away,
     .file_read = sim_file_read,
     .file_write = sim_file_write,
+    .file_map = sim_file_map,
+    .file_unmap = sim_file_unmap,
     .rename = sim_rename,
     .unlink = sim_unlink,
     .make_dir = sim_make_dir,
@@ -89,6 +91,7 @@ static void end_program_locked(struct simdisk *disk)
 
 static void power_cut_keeping_locked(struct simdisk *disk, unsigned keep_percent)
 {
+    sim_maps_store_locked(disk, NULL);
     if (!disk->down) {
         sim_queues_abandon_locked(disk, true);
     }
@@ -127,6 +130,7 @@ void simdisk_power_cut(struct gb_io *io)
 static void crash_process_locked(struct simdisk *disk)
 {
     if (!disk->down) {
+        sim_maps_store_locked(disk, NULL);
         sim_queues_abandon_locked(disk, false);
         end_program_locked(disk);
     }
@@ -464,6 +468,13 @@ static bool is_misaligned(const struct simdisk *disk, const struct sim_file *fil
             offset % disk->alignment.offset != 0);
 }
 
+static bool is_side_file(const struct sim_file *file)
+{
+    const char *name = strrchr(file->path, '/');
+    return name != NULL && (strcmp(name, "/STATE") == 0 || strcmp(name, "/PENDING") == 0 ||
+                            strcmp(name, "/BLOCKS") == 0);
+}
+
 int64_t simdisk_read_locked(struct simdisk *disk, struct sim_file *file, void *to, size_t len,
                             uint64_t offset)
 {
@@ -480,8 +491,12 @@ int64_t simdisk_read_locked(struct simdisk *disk, struct sim_file *file, void *t
     if (sim_inode_is_bad(file->inode, offset, len)) {
         return -EIO;
     }
+    sim_maps_store_locked(disk, file->inode);
     uint64_t n = sim_inode_read(file->inode, to, len, offset);
     disk->counts.read_bytes += n;
+    if (is_side_file(file)) {
+        disk->counts.side.read_bytes += n;
+    }
     return (int64_t)n;
 }
 
@@ -538,6 +553,7 @@ int64_t simdisk_write_locked(struct simdisk *disk, struct sim_file *file, const 
     if (error_of(disk, gate) == -EMFILE) {
         return -EMFILE;
     }
+    sim_maps_store_locked(disk, inode);
     simdisk_discharge_locked(disk, inode);
     if (gate == SIM_GATE_FAIL || gate == SIM_GATE_OUTAGE) {
         sim_inode_write_some(inode, from, len, offset, ++disk->sequence, &disk->rng);
@@ -546,8 +562,13 @@ int64_t simdisk_write_locked(struct simdisk *disk, struct sim_file *file, const 
         sim_inode_write(inode, from, len, offset, ++disk->sequence);
     }
     simdisk_charge_locked(disk, inode);
+    sim_maps_load_locked(disk, inode);
     if (gate == SIM_GATE_CUT) {
         cut_locked(disk);
+    }
+    if (gate == SIM_GATE_GO && is_side_file(file)) {
+        disk->counts.side.writes++;
+        disk->counts.side.written_bytes += len;
     }
     disk->counts.written_bytes += gate == SIM_GATE_GO ? len : 0;
     return gate == SIM_GATE_GO ? (int64_t)len : error_of(disk, gate);
@@ -559,6 +580,9 @@ int simdisk_sync_locked(struct simdisk *disk, struct sim_file *file, uint64_t se
         return -EIO;
     }
     disk->counts.file_syncs++;
+    if (is_side_file(file)) {
+        disk->counts.side.syncs++;
+    }
     enum sim_gate gate = simdisk_gate_locked(disk, SIMDISK_SYNC);
     if (gate == SIM_GATE_GO) {
         sim_inode_sync(file->inode, sequence);

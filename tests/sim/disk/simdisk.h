@@ -100,6 +100,9 @@ void simdisk_set_alignment(struct gb_io *io, uint32_t bytes);
 /* false: file_allocate answers 1, as on file systems that cannot. */
 void simdisk_set_allocate(struct gb_io *io, bool possible);
 
+/* false: no file can be mapped, as where that is not safe. */
+void simdisk_set_mappable(struct gb_io *io, bool possible);
+
 /* One write in `one_in` lands elsewhere in its file and says nothing. 0, the default: none. */
 void simdisk_set_misdirection(struct gb_io *io, unsigned one_in);
 
@@ -140,6 +143,14 @@ struct simdisk_counts {
     uint64_t syncs_doomed; /* writes that a failed sync left behind */
     uint64_t waits;        /* reaps that waited while the disk held back */
     uint64_t clock_us;     /* virtual time */
+    /* The part of the above that concerns the files STATE, PENDING and BLOCKS. A store keeps those
+     * in the page cache, and does not count their transfers as the device's. */
+    struct {
+        uint64_t read_bytes;
+        uint64_t written_bytes;
+        uint64_t writes;
+        uint64_t syncs;
+    } side;
 };
 
 void simdisk_counts(struct gb_io *io, struct simdisk_counts *counts);

@@ -22,6 +22,7 @@ struct sim_outage {
 };
 
 struct sim_queue;
+struct sim_map;
 
 /* All under `mutex`. */
 struct simdisk {
@@ -35,6 +36,7 @@ struct simdisk {
     struct sim_inode *inodes;
     struct sim_names names;
     struct sim_queue *queues;
+    struct sim_map *maps;
     struct sim_trigger triggers[SIMDISK_KINDS];
     struct sim_outage outage;
     char refusing[SIM_PATH_MAX]; /* directory whose files take no writes; "": none */
@@ -44,6 +46,7 @@ struct simdisk {
     bool can_allocate;
     unsigned misdirect_one_in;
     bool holds_back;
+    bool refuses_maps;
     bool cuts_only_kill;
     struct simdisk_counts counts;
 };
@@ -118,6 +121,16 @@ int sim_list(struct gb_io *io, const char *dir, gb_list_fn visit, void *arg);
 int sim_sync_dir(struct gb_io *io, const char *dir);
 int sim_free_space(struct gb_io *io, const char *dir, uint64_t *bytes);
 int sim_space_id(struct gb_io *io, const char *dir, uint64_t *id);
+
+/* ---- simmaps.c ----------------------------------------------------------------------------- */
+
+int sim_file_map(struct gb_file *file, size_t len, const struct goblin_options *options,
+                 struct gb_mapping *mapping);
+void sim_file_unmap(struct gb_mapping *mapping);
+/* Writes what has been stored into the mappings of an inode to that inode; with NULL, of all. */
+void sim_maps_store_locked(struct simdisk *disk, const struct sim_inode *only);
+/* Makes the inode's mappings show its bytes. */
+void sim_maps_load_locked(struct simdisk *disk, const struct sim_inode *inode);
 
 /* ---- simqueue.c ---------------------------------------------------------------------------- */
 

@@ -228,6 +228,7 @@ int sim_file_allocate(struct gb_file *file, uint64_t bytes)
 int sim_file_sync(struct gb_file *file)
 {
     struct simdisk *disk = lock_of(file);
+    sim_maps_store_locked(disk, sim_file_of(file)->inode);
     int rc = simdisk_sync_locked(disk, sim_file_of(file), disk->sequence);
     unlock(disk);
     return rc;

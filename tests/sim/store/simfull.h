@@ -52,6 +52,7 @@ struct simlimits {
     struct gb_steps start; /* of the call that is being measured */
     uint64_t rounds;       /* of background work that calls have done */
     uint64_t rounds_at_start;
+    uint64_t leftovers_at_start; /* of cleared groups */
 };
 
 /* ---- simfull.c ----------------------------------------------------------------------------- */

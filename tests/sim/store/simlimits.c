@@ -15,8 +15,9 @@
 #include "sim/store/simrun_internal.h"
 
 /* A fraction of the memory, in which the keys of a full store take over 5 MiB. */
-#define MOVED_BYTES_MAX (2 * GB_MIB)
-#define STEPS_MAX       4096u
+#define MOVED_BYTES_MAX   (2 * GB_MIB)
+#define BYTES_PER_REMOVAL (16 * GB_KIB) /* the leaves that one merge rewrites */
+#define STEPS_MAX         4096u
 
 void simlimits_begin_call(struct simrun *run)
 {
@@ -24,6 +25,7 @@ void simlimits_begin_call(struct simrun *run)
         .start = gb_steps_get(),
         .rounds = run->limits.rounds,
         .rounds_at_start = run->limits.rounds,
+        .leftovers_at_start = atomic_load(&run->store->group_clears.leftovers),
     };
 }
 
@@ -35,7 +37,11 @@ bool simlimits_end_call(struct simrun *run, const char *what, uint64_t value_byt
         simrun_dark(run)) {
         return true;
     }
-    return (work.steps <= STEPS_MAX && work.moved_bytes <= MOVED_BYTES_MAX + 32 * value_bytes) ||
+    /* A write that needs the memory of a cleared group waits for it (<goblin/groups.h>). */
+    const uint64_t removed =
+        limits->leftovers_at_start - atomic_load(&run->store->group_clears.leftovers);
+    const uint64_t bytes_max = MOVED_BYTES_MAX + 32 * value_bytes + removed * BYTES_PER_REMOVAL;
+    return (work.steps <= STEPS_MAX && work.moved_bytes <= bytes_max) ||
            simrun_fail(run, "one %s took %llu steps and moved %llu bytes", what,
                        (unsigned long long)work.steps, (unsigned long long)work.moved_bytes);
 }

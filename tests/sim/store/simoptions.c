@@ -65,14 +65,16 @@ void simoptions_draw(struct simrun *run)
         draw_servers_options(options, &rng);
     }
     draw_users_options(options, &rng);
+    const bool is_mapped = chance(&rng, 50);
+    simdisk_set_mappable(run->disk, is_mapped);
     run->has_groups = chance(&rng, 50);
     run->result->servers = is_server;
     simrun_trace(run,
                  "%s: kill_safe %d, defer_listing %d, shrink_reserve %d, steady_expiry %d, "
-                 "never_stale %d, ordered %d; groups %d",
+                 "never_stale %d, ordered %d; groups %d, mapped %d",
                  is_server ? "a server" : "a library", options->kill_safe, options->defer_listing,
                  options->shrink_reserve, options->steady_expiry, options->never_stale,
-                 (int)options->ordered, run->has_groups);
+                 (int)options->ordered, run->has_groups, is_mapped);
 }
 
 void simoptions_shrink_cut(struct simrun *run)
