@@ -1,4 +1,4 @@
-/* The first half of an open, for the parts of the engine that work on a store without serving it. */
+/* The first half of an open, for a check or a resize, which do not serve the store. */
 #ifndef GB_ENGINE_OPEN_H
 #define GB_ENGINE_OPEN_H
 

@@ -1,4 +1,4 @@
-/* The engine options that a server chooses itself. The simulators open their stores with them too. */
+/* The engine options that a server chooses itself. The simulators use them too. */
 #ifndef GB_SERVER_STORE_OPTIONS_H
 #define GB_SERVER_STORE_OPTIONS_H
 

@@ -5,7 +5,7 @@
 check=("$house/scripts/check-simulator" "$root")
 
 copy_tree() {
-    fresh
+    fresh src
     (cd "$house" && cp -r --parents include/goblin src/server tests/sim/store "$root")
 }
 

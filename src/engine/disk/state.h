@@ -57,8 +57,8 @@ int gb_state_erase_files(const struct gb_drive *drive);
  * recorded this boot already. After an error, its records count as those of an earlier boot. */
 void gb_state_record_boot(const struct gb_drive *drive, uint64_t sequence);
 
-/* Has the kernel mark the drive's STATE if the calling thread is killed, so that a later copy of the
- * store is known to be whole. `epoch` is that of this run. After an error, *mark is not armed. */
+/* Has the kernel mark the drive's STATE if the calling thread is killed, so that a later copy of
+ * the store is known to be whole. `epoch` is that of this run. An error leaves *mark unarmed. */
 void gb_state_arm_death_mark(const struct gb_drive *drive, uint64_t epoch,
                              struct gb_death_mark *mark);
 

@@ -1,9 +1,9 @@
 /*
  * Shared, writable memory mappings of files.
  *
- * A write to such a mapping raises SIGBUS if the file system cannot accept it: XFS or a journaling ext4 after a device
- * error, or Btrfs when it is full. A file is therefore mapped only where that cannot happen, or if
- * the caller allows a signal handler that sets the flag `failed` instead.
+ * A write to such a mapping raises SIGBUS if the file system cannot accept it: XFS or a journaling
+ * ext4 after a device error, or Btrfs when it is full. A file is therefore mapped only where that
+ * cannot happen, or if the caller allows a signal handler that sets the flag `failed` instead.
  */
 #ifndef GB_ENGINE_IO_MAP_H
 #define GB_ENGINE_IO_MAP_H

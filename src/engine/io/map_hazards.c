@@ -16,8 +16,8 @@
 
 #include "base/low_fds.h"
 
-/* From this release on, a write fault in a shared mapping locks only that mapping. Earlier ones hold
- * the lock of the whole address space, for which every mmap and then every other fault waits. */
+/* From this release on, a write fault in a shared mapping locks only that mapping. Earlier ones
+ * hold the lock of the whole address space, for which every mmap and then every fault waits. */
 #define FIRST_ISOLATING_RELEASE "6.7"
 
 static bool is_on(int fd, long type)

@@ -53,8 +53,8 @@ void gb_pending_write_deferred(struct gb_lane *lane)
     (void)pthread_mutex_unlock(&deferred->lock);
 }
 
-/* Like gb_pending_write_deferred, for the holder of the lane's lock: declares a stall, so that readers need
- * not wait. */
+/* Like gb_pending_write_deferred, for the holder of the lane's lock: declares a stall, so that
+ * readers need not wait. */
 static void write_deferred_locked(struct gb_lane *lane)
 {
     GB_ASSERT_LOCKED(&lane->lock);

@@ -12,9 +12,10 @@
  * a failed write of a block or a twin, the lane's twins stay as they are, and changes wait for the
  * drive (write_through.h).
  *
- * Twins must stay small: in a full cgroup the kernel writes their dirty pages at once, and the drive
- * gets every byte twice. So all blocks divide a share of the memory. A block is *cut*, that is
- * submitted, once it holds its part, and a value that is larger than that part is streamed instead.
+ * Twins must stay small: in a full cgroup the kernel writes their dirty pages at once, and the
+ * drive gets every byte twice. So all blocks divide a share of the memory. A block is *cut*, that
+ * is submitted, once it holds its part, and a value that is larger than that part is streamed
+ * instead.
  *
  * Invariants:
  * - A twin is a prefix of its block, so it includes the cleaner's moves, which later records name.

@@ -18,8 +18,8 @@
  * - A key's records are all in one lane and in sequence order, so a deleted key needs no marker in
  *   the index: no older record follows its tombstone.
  * - An object enters the index only if all its extents are in segments of the expected generation.
- * - Recovery changes no file, so an open that it refuses can be repeated. A writable open only syncs
- *   every replayed segment that has no footer.
+ * - Recovery changes no file, so an open that it refuses can be repeated. A writable open only
+ *   syncs every replayed segment that has no footer.
  */
 #include "engine/recovery/recover.h"
 

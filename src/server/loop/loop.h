@@ -215,7 +215,7 @@ void gb_loop_leave(struct gb_wait_queue *queue, struct gb_waiter *waiter);
  * the waiter is queued. */
 bool gb_loop_await_listing(struct gb_loop *loop, struct gb_waiter *waiter);
 void gb_loop_leave_listing(struct gb_loop *loop, struct gb_waiter *waiter);
-/* For a waiter that is being woken: returns 0, or the error for which a kill may undo its change. */
+/* For a woken waiter: returns 0, or the error for which a kill may undo its change. */
 int gb_loop_listing_error(const struct gb_loop *loop);
 /* Returns false after such an error, until the store has recovered. Changes must then be made on a
  * worker, which learns of an error before the response is written. */

@@ -159,7 +159,8 @@ int gb_loop_listing_error(const struct gb_loop *loop)
 bool gb_loop_may_defer_listing(struct gb_loop *loop)
 {
     struct gb_listing *listing = &loop->internal->listing;
-    /* The waiters of a failed call must all see its error, although they may go on to other changes. */
+    /* The waiters of a failed call must all see its error, although they may go on to other
+     * changes. */
     if (listing->error < 0 && listing->current.head.next == &listing->current.head &&
         goblin_list_changes(loop->store, true) == GOBLIN_OK) {
         listing->error = 0;

@@ -342,7 +342,8 @@ static void lose_second(struct scene *scene, struct gb_simstore *sim)
     hurt(scene, scene->slots[1], 1, UNREADABLE);
 }
 
-/* How many writes there are in opening such a store, before those of STATE and PENDING; the last two wipe the segment. */
+/* How many writes there are in opening such a store, before those of STATE and PENDING; the last
+ * two wipe the segment. */
 static uint64_t count_writes(void)
 {
     void *state = NULL;

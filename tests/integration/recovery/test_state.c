@@ -207,7 +207,7 @@ static void copy_of_a_killed_store__has_every_write_and_no_damage(void **state)
     assert_true(warns(fixture));
 }
 
-/* Its files are the same as those of a copy of the running store, so only the user can accept it. */
+/* Its files equal those of a copy of the running store, so only the user can accept it. */
 static void copy_after_a_crash_of_the_system__is_explained(void **state)
 {
     struct gb_fixture *fixture = *state;

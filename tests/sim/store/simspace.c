@@ -111,8 +111,8 @@ bool simspace_ran_out(struct simrun *run, const char *how)
                        (unsigned long long)capacity(run));
 }
 
-/* Pins lose their segments if they hold over a quarter of them, or all that can be freed. They do not
- * hold one that has failed. */
+/* Pins lose their segments if they hold over a quarter of them, or all that can be freed. They do
+ * not hold one that has failed. */
 static void note_pressure_on_pins(struct simrun *run)
 {
     const uint64_t pinned = simholds_pinned_segments(run);

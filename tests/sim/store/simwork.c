@@ -200,7 +200,7 @@ static bool settle(struct simrun *run, const struct attempt *attempt, int rc)
     if (rc == -EIO && simfaults_bearable(run)) {
         return simrun_fail(run, "%s of key %u hears of a write that failed", attempt->what, key);
     }
-    /* A cache, or a store that is never stale, forgets a key even if it cannot record the delete. */
+    /* A store with a change list forgets a key even if it cannot record the delete. */
     static const struct simstate forgotten = {.unrecorded = true};
     bool forgets =
         attempt->erases && attempt->expected == GOBLIN_OK && simloss_has_change_list(run);
