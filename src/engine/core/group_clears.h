@@ -28,8 +28,8 @@ enum gb_clears_file {
 
 /* The published sequences are in struct gb_cleared, which every lookup reads anyway. */
 struct gb_group_clears {
-    pthread_mutex_t lock; /* held throughout a clear; guards `file`; comes before the lanes */
-    enum gb_clears_file file;
+    pthread_mutex_t lock;             /* held throughout a clear; comes before the lanes */
+    _Atomic enum gb_clears_file file; /* changes under `lock` */
     _Atomic uint64_t leftovers;
     pthread_mutex_t sweep_lock; /* guards `cursor`; between `lock` and the buckets */
     struct gb_catalog_cursor cursor;
@@ -62,5 +62,8 @@ int gb_group_clears_save_locked(struct goblin *store, unsigned group, uint64_t s
 /* Saves the published clears if the file is behind, unless a clear is under way. Returns 0 or an
  * error. */
 int gb_group_clears_persist(struct goblin *store);
+/* The same, but waits for such a clear. Call it before reporting anything as durable that may rest
+ * on the absence of a cleared object. Hold no lane. */
+int gb_group_clears_make_durable(struct goblin *store);
 
 #endif

@@ -168,13 +168,28 @@ int gb_group_clears_save_locked(struct goblin *store, unsigned group, uint64_t s
     return result < 0 ? result : 0;
 }
 
-int gb_group_clears_persist(struct goblin *store)
+/* Saves the clears if the file is behind, and releases the lock. */
+static int persist_and_unlock(struct goblin *store)
 {
     struct gb_group_clears *clears = &store->group_clears;
-    if (pthread_mutex_trylock(&clears->lock) != 0) {
-        return 0;
-    }
     int rc = clears->file == GB_CLEARS_FILE_BEHIND ? gb_group_clears_save_locked(store, 0, 0) : 0;
     (void)pthread_mutex_unlock(&clears->lock);
     return rc;
+}
+
+int gb_group_clears_persist(struct goblin *store)
+{
+    if (pthread_mutex_trylock(&store->group_clears.lock) != 0) {
+        return 0;
+    }
+    return persist_and_unlock(store);
+}
+
+int gb_group_clears_make_durable(struct goblin *store)
+{
+    if (store->options.read_only || store->group_clears.file != GB_CLEARS_FILE_BEHIND) {
+        return 0;
+    }
+    (void)pthread_mutex_lock(&store->group_clears.lock);
+    return persist_and_unlock(store);
 }

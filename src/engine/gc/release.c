@@ -80,11 +80,13 @@ void gb_release_sync(struct goblin *store, struct gb_emptied_group *group)
     for (unsigned i = 0; i < store->lane_count; i++) {
         errors[i] = due[i] ? sync_lane(store, &store->lanes[i]) : 0;
     }
-    int batches = gb_batches_make_durable(store, GOBLIN_DURABILITY_SYNCED);
+    /* The clear of a group replaces objects too. */
+    int others = gb_batches_make_durable(store, GOBLIN_DURABILITY_SYNCED);
+    others = others < 0 ? others : gb_group_clears_make_durable(store);
     for (unsigned i = 0; i < group->count; i++) {
         const struct gb_victim *victim = &group->entries[i].victim;
         int rc = errors[victim->segment->lane];
-        rc = rc < 0 ? rc : batches;
+        rc = rc < 0 ? rc : others;
         bool evicted = may_evict_without_sync(&group->entries[i]);
         /* A segment that failed before its first record has nothing to wait for, and may be the
          * only space in which its lane can recover. */

@@ -496,7 +496,7 @@ int goblin_flush(struct goblin *store)
         serials[i] = gb_lane_serial(&store->lanes[i]);
         (void)gb_lane_flush(&store->lanes[i], 0);
     }
-    int rc = 0;
+    int rc = gb_group_clears_make_durable(store);
     for (unsigned i = 0; i < count; i++) {
         int written = gb_lane_written(&store->lanes[i], serials[i]);
         rc = rc < 0 ? rc : written;
@@ -511,6 +511,8 @@ int goblin_sync(struct goblin *store)
     }
     /* Sync streamed bytes before the records that refer to them. */
     int rc = gb_segments_sync_streams(&store->segments);
+    const int cleared = gb_group_clears_make_durable(store);
+    rc = rc < 0 ? rc : cleared;
     for (unsigned i = 0; i < store->lane_count; i++) {
         int synced = gb_lane_synced(&store->lanes[i], gb_lane_serial(&store->lanes[i]));
         rc = rc < 0 ? rc : synced;

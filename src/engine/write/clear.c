@@ -134,6 +134,10 @@ static int clear_group_locked(struct goblin *store, unsigned group)
     lock_lanes(store);
     uint64_t sequence = gb_store_next_sequence(store);
     int rc = gb_group_clears_save_locked(store, group, sequence);
+    if (rc < 0) {
+        /* A crash would bring the objects back, so a delete of one must write a tombstone. */
+        atomic_store(&store->log_has_unindexed, true);
+    }
     gb_group_clears_publish(store, group, sequence);
     unlock_lanes(store);
     gb_store_wake(store, GB_MAINTENANCE);

@@ -7,6 +7,8 @@
 
 #include <cmocka.h>
 
+#include <goblin/groups.h>
+
 #include "engine/keeper.h"
 #include "engine/log/footers.h"
 #include "lib/fixture.h"
@@ -29,6 +31,41 @@ static void close__reports_a_sync_that_fails_for_lack_of_space(void **state)
     int rc = goblin_close(sim->store);
     sim->store = NULL;
     assert_int_equal(rc, -ENOSPC);
+}
+
+#define GROUP_KEY GOBLIN_LITERAL(GOBLIN_GROUP_PREFIX "\001key")
+
+/* Leaves an object that a clear of its group has hidden, but not durably. */
+static void fail_to_clear_group(struct gb_simstore *sim)
+{
+    sim->options.mode = GOBLIN_MODE_STORE;
+    sim->options.kill_safe = true;
+    gb_simstore_open(sim);
+    assert_int_equal(goblin_put(sim->store, GROUP_KEY, GOBLIN_LITERAL("old"), NULL, NULL),
+                     GOBLIN_OK);
+    assert_int_equal(goblin_group_prepare_clears(sim->store), GOBLIN_OK);
+    simdisk_outage(sim->disk, 1u << SIMDISK_NAME, -EIO);
+    assert_int_equal(goblin_group_clear(sim->store, 1), -EIO);
+    simdisk_outage(sim->disk, 0, 0);
+    assert_int_equal(goblin_stat(sim->store, GROUP_KEY, NULL), GOBLIN_MISS);
+}
+
+static void sync__saves_a_clear_that_has_failed(void **state)
+{
+    struct gb_simstore *sim = *state;
+    fail_to_clear_group(sim);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    gb_simstore_crash(sim);
+    assert_int_equal(goblin_stat(sim->store, GROUP_KEY, NULL), GOBLIN_MISS);
+}
+
+static void delete__does_not_rest_on_a_clear_that_has_failed(void **state)
+{
+    struct gb_simstore *sim = *state;
+    fail_to_clear_group(sim);
+    assert_int_equal(goblin_delete(sim->store, GROUP_KEY, NULL), GOBLIN_MISS);
+    gb_simstore_crash(sim);
+    assert_int_equal(goblin_stat(sim->store, GROUP_KEY, NULL), GOBLIN_MISS);
 }
 
 struct pinning {
@@ -93,6 +130,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(close__reports_a_sync_that_fails_for_lack_of_space),
+        GB_ON_A_SIMULATED_DISK(sync__saves_a_clear_that_has_failed),
+        GB_ON_A_SIMULATED_DISK(delete__does_not_rest_on_a_clear_that_has_failed),
         GB_ON_A_SIMULATED_DISK(pin__of_a_block_that_was_never_written_finds_no_damage),
     };
     return cmocka_run_group_tests_name("after errors", tests, NULL, NULL);
