@@ -19,6 +19,7 @@ struct simoutage {
     unsigned errors;          /* a bit for each kind of error since the last recovery */
     bool no_files;            /* since then, creating files has failed as on a full file system */
     bool refused;             /* since then, a drive has refused writes */
+    bool has_unsaved_clear;   /* of a group, when the present operation began */
     unsigned lines[2];        /* of the log about this one, for reads and writes */
     struct simdisk_counts at; /* when the store was opened, or last seen to have recovered */
     uint64_t doomed;          /* syncs_doomed at the last goblin_sync that succeeded */
@@ -53,6 +54,8 @@ void simoutage_before_open(struct simrun *run);
 bool simoutage_after_open(struct simrun *run, int rc);
 /* Before each operation: starts or ends an outage, and checks how the store copes. */
 bool simoutage_step(struct simrun *run);
+/* Before each call that makes all changes durable. */
+void simoutage_note_clears(struct simrun *run);
 /* The process has ended, or the power has failed. */
 void simoutage_end(struct simrun *run, enum simcrash crash);
 /* An operation of the disk has failed, and the store has not had its time to recover since. */

@@ -172,7 +172,9 @@ void simfaults_all_durable(struct simrun *run, bool given_up, enum goblin_durabi
     for (unsigned key = 0; key < run->key_count; key++) {
         if (!given_up || !simkey_current(&run->keys[key])->evicted) {
             simkey_acknowledge(&run->keys[key], durability);
-            simloss_note_residency(run, key);
+            if (durability == GOBLIN_DURABILITY_SYNCED) {
+                simloss_note_residency(run, key);
+            }
         }
     }
     if (durability == GOBLIN_DURABILITY_SYNCED) {

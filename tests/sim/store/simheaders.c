@@ -152,6 +152,20 @@ static bool may_be_torn(const struct simrun *run)
     return counts.failed > counts.failed_reads;
 }
 
+/* An open that was killed may have left its repair in the page cache, where the next one sees no
+ * damage. A power cut would then bring back a wound that has been forgotten here. */
+static void sync_wounded_files(struct simrun *run)
+{
+    const struct gb_io_ops *ops = run->disk->ops;
+    for (unsigned i = 0; i < run->headers.count; i++) {
+        struct gb_file *file = NULL;
+        if (ops->file_open(run->disk, run->headers.wounds[i].path, 0, &file) == 0) {
+            (void)ops->file_sync(file);
+            ops->file_close(file);
+        }
+    }
+}
+
 bool simheaders_opened(struct simrun *run)
 {
     struct goblin_stats stats;
@@ -159,6 +173,9 @@ bool simheaders_opened(struct simrun *run)
     unsigned count = run->headers.both ? 0 : run->headers.count;
     /* Some may have been mended before a crash, or have gone with their drive. */
     bool certain = run->headers.crashes == run->cuts + run->kills && !run->losing;
+    if (!certain) {
+        sync_wounded_files(run);
+    }
     forget(run);
     return !certain || stats.headers_by_copy == count ||
            (stats.headers_by_copy > count && may_be_torn(run)) ||

@@ -81,7 +81,14 @@ bool simoutage_explains(struct simrun *run, int rc)
 
 bool simoutage_explains_sync(struct simrun *run, int rc)
 {
-    return simfaults_given_up(run) && was_injected(run, rc);
+    /* Saving the clear of a group includes a read. */
+    return (simfaults_given_up(run) && was_injected(run, rc)) ||
+           (run->outage.has_unsaved_clear && simoutage_explains(run, rc));
+}
+
+void simoutage_note_clears(struct simrun *run)
+{
+    run->outage.has_unsaved_clear = run->store->group_clears.file == GB_CLEARS_FILE_BEHIND;
 }
 
 uint64_t simoutage_failed_reads(struct simrun *run)

@@ -425,6 +425,7 @@ static enum simcrash close_store(struct simrun *run)
         simdisk_cut_at_nth(run->disk, SIMDISK_ANY, 1 + simrun_below(run, 40));
     }
     bool given_up = simfaults_given_up(run);
+    simoutage_note_clears(run);
     struct goblin *store = run->store;
     run->store = NULL;
     uint64_t failures = simrun_failures(run);

@@ -18,6 +18,7 @@ static bool may_fail(struct simrun *run, const char *what, int rc)
 
 bool simwhole_sync(struct simrun *run)
 {
+    simoutage_note_clears(run);
     int rc = goblin_sync(run->store);
     simrun_trace(run, "sync: %d", rc);
     if (rc != GOBLIN_OK) {
@@ -29,6 +30,7 @@ bool simwhole_sync(struct simrun *run)
 
 bool simwhole_flush(struct simrun *run)
 {
+    simoutage_note_clears(run);
     int rc = goblin_flush(run->store);
     simrun_trace(run, "flush: %d", rc);
     if (rc != GOBLIN_OK) {
@@ -61,6 +63,7 @@ bool simwhole_list_changes(struct simrun *run)
 
 bool simwhole_checkpoint(struct simrun *run)
 {
+    simoutage_note_clears(run);
     int rc = goblin_checkpoint(run->store);
     simrun_trace(run, "checkpoint: %d", rc);
     return rc == GOBLIN_OK || (rc == -ENOSPC && run->faults.was_full) ||
