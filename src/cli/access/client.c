@@ -375,6 +375,19 @@ static CURLcode run_transfer(struct transfer *transfer, struct curl_slist *heade
     return curl_easy_perform(curl);
 }
 
+/* Returns why the server's certificate was rejected. libcurl has one code for all reasons, but it
+ * checks the name itself. The TLS library then reports no error of the chain: 0, or OpenSSL's 1 for
+ * an unspecified one. */
+static const char *rejection_reason(const struct gb_client *client)
+{
+    long chain_error = 0;
+    (void)curl_easy_getinfo(client->curl, CURLINFO_SSL_VERIFYRESULT, &chain_error);
+    if (chain_error > 1) {
+        return client->curl_error;
+    }
+    return "The name in the certificate does not match the expected";
+}
+
 /* Translates the libcurl result of a failed transfer into an explained error. */
 static int explain_failure(const struct gb_client *client, CURLcode code,
                            struct goblin_error *error)
@@ -410,7 +423,7 @@ static int explain_failure(const struct gb_client *client, CURLcode code,
         return gb_explain_fail(
             error, -EKEYREJECTED,
             "%.*s: The certificate is NOT trusted. %s (use --ca-file to trust its CA)", name_len,
-            host, client->curl_error);
+            host, rejection_reason(client));
     case CURLE_SSL_CONNECT_ERROR:
         return gb_explain_fail(error, -EPROTO, "%.*s: %s", name_len, host, client->curl_error);
     case CURLE_OUT_OF_MEMORY:

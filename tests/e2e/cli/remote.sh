@@ -144,6 +144,7 @@ if have openssl 'TLS'; then
     run 3 'the server returned 401' get --server "https://$https" --ca-file one.pem tls/small
     run 3 'Protocol error' get --server "$https" tls/small
     run 3 'NOT trusted' get --server "https://$https" tls/small
+    ! grep -q 'does not match' out || fail 'an unknown CA is reported as a wrong name'
     run 3 'use --ca-file to trust its CA' get --server "https://$https" --ca-file other.pem tls/small
     run 3 'absent: No such file' get --server "https://$https" --ca-file absent tls/small
     run 3 'empty: contains no certificate' get --server "https://$https" --ca-file empty tls/small
