@@ -26,6 +26,7 @@
 #include "server/loop/work.h"
 #include "server/origin/origin_source.h"
 #include "server/server_internal.h"
+#include "server/txn/local/local.h"
 #include "server/txn/sweep.h"
 
 #define DRAIN_STEP_NS 5000000
@@ -438,7 +439,7 @@ static int start_sweep(struct gb_server *server)
     if (has_sweep || server->options.create_backend != NULL) {
         return GOBLIN_OK;
     }
-    server->sweep = gb_part_sweep_start_alone(loop);
+    server->sweep = gb_part_sweep_start_alone(loop, &gb_local_txn_ops);
     return server->sweep != NULL ? GOBLIN_OK : -ENOMEM;
 }
 

@@ -115,8 +115,8 @@ static void remove_unused(struct gb_part_sweep *sweep)
             gb_txn_delete(txn, keys[i]);
         }
     }
-    if (!gb_txn_is_on_node(txn)) { /* a round deletes them itself */
-        gb_txn_drop_parts(txn, keys, suspects->count);
+    if (gb_txn_ops_of(txn)->drop_parts != NULL) {
+        gb_txn_ops_of(txn)->drop_parts(txn, keys, suspects->count);
     }
 }
 
@@ -132,12 +132,14 @@ static void run_step(struct gb_txn *txn)
         const int64_t took_ms = gb_clock_read_ms(CLOCK_THREAD_CPUTIME_ID) - began_ms;
         sweep->rest_ms = rc == STOP ? 0 : took_ms * REST_FACTOR;
     }
-    if (!gb_txn_is_on_node(txn)) {
-        txn->place = GB_TXN_ON_WORKER; /* a holder of locks must not queue behind walks */
-    } else if (sweep->suspects.count == 0 || !gb_txn_expect_writes(txn)) {
+    if (sweep->suspects.count == 0) {
         return;
     }
-    if (txn->loop->backend->restores == 0) {
+    if (txn->place == GB_TXN_ON_LONG_WORKER) {
+        txn->place = GB_TXN_ON_WORKER; /* a holder of locks must not queue behind walks */
+    }
+    gb_txn_expect_writes(txn);
+    if (gb_txn_is_running(txn) && txn->loop->backend->restores == 0) {
         remove_unused(sweep);
     }
 }
@@ -172,7 +174,7 @@ static void on_timer(struct gb_deadline *timer)
     /* The loss of the last part still needs a walk, for its owner. */
     bool is_needed = sweep->cursor != 0 || sweep->seen.parts > 0 ||
                      goblin_group_count_parts(sweep->txn.loop->store) > 0;
-    is_needed &= !gb_txn_is_on_node(&sweep->txn) || gb_txn_replica(&sweep->txn).leads;
+    is_needed &= gb_txn_may_write(&sweep->txn);
     if (!is_needed || gb_txn_start(&sweep->txn)) {
         end_step(&sweep->txn);
     }
@@ -184,7 +186,6 @@ struct gb_part_sweep *gb_part_sweep_start(struct gb_txns *txns, struct gb_loop *
     if (sweep == NULL) {
         return NULL;
     }
-    gb_txns_init(&sweep->own_txns);
     sweep->txn = (struct gb_txn){.txns = txns != NULL ? txns : &sweep->own_txns,
                                  .loop = loop,
                                  .body = run_step,
@@ -211,11 +212,12 @@ static void on_loop_stopped(struct gb_loop *loop, void *state)
     gb_part_sweep_stop(state);
 }
 
-struct gb_part_sweep *gb_part_sweep_start_alone(struct gb_loop *loop)
+struct gb_part_sweep *gb_part_sweep_start_alone(struct gb_loop *loop, const struct gb_txn_ops *ops)
 {
     static const struct gb_protocol service = {.name = "sweep", .stop = on_loop_stopped};
     struct gb_part_sweep *sweep = gb_part_sweep_start(NULL, loop);
     if (sweep != NULL) {
+        gb_txns_init(&sweep->own_txns, ops);
         gb_loop_serve(loop, &service, sweep);
     }
     return sweep;
@@ -223,8 +225,8 @@ struct gb_part_sweep *gb_part_sweep_start_alone(struct gb_loop *loop)
 
 void gb_part_sweep_destroy(struct gb_part_sweep *sweep)
 {
-    if (sweep != NULL) {
+    if (sweep != NULL && sweep->txn.txns == &sweep->own_txns) {
         gb_txns_fini(&sweep->own_txns);
-        free(sweep);
     }
+    free(sweep);
 }

@@ -26,7 +26,7 @@ struct gb_part_sweep *gb_part_sweep_start(struct gb_txns *txns, struct gb_loop *
 void gb_part_sweep_stop(struct gb_part_sweep *sweep);
 /* The same pair for a server without other transactions: this sweep stops with the loop. Call it
  * after the loop's protocols have started, whose positions must be the same on all loops. */
-struct gb_part_sweep *gb_part_sweep_start_alone(struct gb_loop *loop);
+struct gb_part_sweep *gb_part_sweep_start_alone(struct gb_loop *loop, const struct gb_txn_ops *ops);
 void gb_part_sweep_destroy(struct gb_part_sweep *sweep); /* takes NULL */
 
 #endif

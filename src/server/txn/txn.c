@@ -2,13 +2,14 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/macros.h"
-#include "server/txn/rounds.h"
+#include "server/txn/txn_internal.h"
 
 #define WRITERS 4u
 #define LOOP_NS 500000 /* see gb_txn_begin_limit */
 
-void gb_txns_init(struct gb_txns *txns)
+void gb_txns_init(struct gb_txns *txns, const struct gb_txn_ops *ops)
 {
+    txns->ops = ops;
     gb_locks_init(&txns->locks);
     (void)sem_init(&txns->writers, 0, WRITERS);
 }
@@ -20,7 +21,9 @@ void gb_txns_cancel(struct gb_txns *txns)
 
 void gb_txns_fini(struct gb_txns *txns)
 {
-    gb_rounds_destroy(txns->rounds);
+    if (txns->ops->fini != NULL) {
+        txns->ops->fini(txns);
+    }
     gb_locks_fini(&txns->locks);
     (void)sem_destroy(&txns->writers);
 }
@@ -107,34 +110,12 @@ bool gb_txn_resume(struct gb_txn *txn)
 
 /* ---- attempts ------------------------------------------------------------------------------- */
 
-int64_t gb_txn_read_clock_ms(const struct gb_txn *txn)
-{
-    if (!gb_txn_is_on_node(txn)) {
-        return gb_loop_read_wall_ms(txn->loop);
-    }
-    const struct gb_replica replica = gb_txn_replica(txn);
-    return txn->node.round != NULL ? gb_round_time_ms(txn->node.round, replica.steady_ms)
-                                   : replica.now_ms;
-}
-
 int64_t gb_txn_now_ms(struct gb_txn *txn)
 {
     if (txn->attempt.now_ms == 0) {
-        txn->attempt.now_ms = gb_txn_read_clock_ms(txn);
+        txn->attempt.now_ms = gb_txn_ops_of(txn)->read_clock_ms(txn);
     }
     return txn->attempt.now_ms;
-}
-
-/* Commits. Returns false if only that needs a worker, which then need not repeat the body. */
-static bool commit_here(struct gb_txn *txn)
-{
-    const bool may_move = gb_txn_is_running(txn) && txn->place == GB_TXN_ON_LOOP;
-    if (may_move && gb_txn_commit_blocks(txn) && gb_txn_keep_attempt(txn)) {
-        txn->place = GB_TXN_ON_WORKER;
-        return gb_txn_stop(txn, GB_TXN_NEEDS_COMMIT);
-    }
-    gb_txn_commit(txn);
-    return true;
 }
 
 void gb_txn_run_body(struct gb_txn *txn)
@@ -155,42 +136,15 @@ static void run_body(struct gb_txn *txn)
     } else {
         gb_txn_run_body(txn);
     }
-    if (gb_txn_is_on_node(txn)) {
-        gb_txn_end_reads(txn);
-        return;
-    }
-    if (!commit_here(txn)) {
-        return;
-    }
-    if (txn->status != GB_TXN_FAILED || txn->error == GB_TXN_ETOOLARGE) {
-        gb_txn_split(txn);
-    }
-    gb_txn_settle(txn);
-    if (txn->mode >= GB_TXN_FIRST_PIECE) {
-        atomic_fetch_add(&txn->txns->pieces_ended, 1);
-    }
-    if (gb_txn_resume(txn)) {
-        gb_txn_fail(txn, GB_TXN_EBUSY);
-    }
-    if (gb_txn_is_running(txn) && txn->place == GB_TXN_ON_LOOP && txn->lock_waits > 0) {
-        gb_locks_pass_on(&txn->txns->locks, &txn->locks);
-    } else if (gb_txn_is_running(txn)) {
-        gb_locks_release(&txn->txns->locks, &txn->locks);
-    }
-    gb_txn_free_attempt(txn);
+    gb_txn_ops_of(txn)->commit(txn);
 }
 
 static void run_job(struct gb_job *job)
 {
     struct gb_txn *txn = GB_CONTAINER_OF(job, struct gb_txn, job);
     run_body(txn);
-    if (txn->mode == GB_TXN_SINGLE_READ || txn->awaits_flush || gb_txn_is_on_node(txn)) {
-        return;
-    }
-    /* The result may depend on a change that is not on the change list yet. */
-    const int rc = goblin_list_changes(txn->loop->store, false);
-    if (rc < 0 && gb_txn_is_running(txn)) {
-        gb_txn_fail(txn, rc);
+    if (gb_txn_ops_of(txn)->finish_job != NULL) {
+        gb_txn_ops_of(txn)->finish_job(txn);
     }
 }
 
@@ -209,7 +163,7 @@ static void on_memory_returned(struct gb_retry *retry);
 static bool conclude(struct gb_txn *txn)
 {
     struct gb_loop *loop = txn->loop;
-    if (txn->status == GB_TXN_NEEDS_CHECK && gb_txn_check_reads(txn)) {
+    if (txn->status == GB_TXN_NEEDS_CHECK && gb_txn_ops_of(txn)->check_reads(txn)) {
         return false;
     }
     if (gb_txn_is_running(txn)) {
@@ -249,7 +203,8 @@ static bool conclude(struct gb_txn *txn)
         gb_loop_arm(loop, &txn->retry_timer, loop->now_ms + GB_TXN_RETRY_MS);
         return false;
     case GB_TXN_NEEDS_FENCE:
-        return !gb_txn_await_fence(txn) && (txn->status == GB_TXN_FAILED || attempt(txn));
+        return !gb_txn_ops_of(txn)->await_fence(txn) &&
+               (txn->status == GB_TXN_FAILED || attempt(txn));
     case GB_TXN_FAILED:
         gb_locks_release(&txn->txns->locks, &txn->locks);
         return true;
@@ -266,7 +221,7 @@ static bool attempt(struct gb_txn *txn)
     }
     gb_metrics_add(txn->loop->metrics, GB_METRICS_to_workers, 1);
     if (txn->place == GB_TXN_IN_ROUND) {
-        gb_rounds_submit(txn->txns->rounds, txn);
+        gb_txn_ops_of(txn)->submit(txn);
         return false;
     }
     txn->job.kind = txn->place == GB_TXN_ON_LONG_WORKER ? GB_JOB_WALK : GB_JOB_SHORT;

@@ -1,5 +1,5 @@
 /*
- * Transactions on the store (docs/adr/0060). txn_node.h describes how they differ on a cluster.
+ * Transactions on the store (docs/adr/0060). node/txn_node.h describes those of a cluster.
  *
  * Problem: Commands that read and write several keys must be isolated, and may be far larger than a
  * batch. Each should be written once, as a plain function, and still run on the loop when it can.
@@ -25,6 +25,8 @@
 #define GB_TXN_EBUSY     (-EBUSY)     /* conflicts, or a lack of memory, lasted for ten seconds */
 #define GB_TXN_ETOOLARGE (-E2BIG)     /* it needs more memory than a transaction may have */
 #define GB_TXN_ETIME     (-ETIMEDOUT) /* see gb_txn_begin_limit */
+#define GB_TXN_EREQUEST  (-EOVERFLOW) /* it exceeds the keys or the bytes of one request */
+#define GB_TXN_EWALK     (-ENOTSUP)   /* see gb_txn_publish */
 
 /* Bytes that need not be in RAM. */
 struct gb_bytes {
@@ -61,12 +63,14 @@ struct gb_txn_object {
     int64_t expires_ms;
 };
 
-void gb_txns_init(struct gb_txns *txns);
+void gb_txns_init(struct gb_txns *txns, const struct gb_txn_ops *ops);
 /* Makes gb_txn_check fail from now on, unless that would tear a transaction. For a shutdown. */
 void gb_txns_cancel(struct gb_txns *txns);
 void gb_txns_fini(struct gb_txns *txns);
 /* Gives all earlier writes the server's durability. Blocks. Returns the result of the store. */
 int gb_txns_flush(struct gb_txns *txns, const struct gb_loop *loop);
+/* Returns whether a value may be GB_BYTES_UPLOADED. If not, a commit may have to be repeated. */
+bool gb_txn_takes_uploads(const struct gb_txn *txn);
 /* Returns the durability for the stream of a GB_BYTES_UPLOADED value. */
 enum goblin_durability gb_txn_upload_durability(const struct gb_txn *txn);
 
@@ -76,6 +80,14 @@ enum goblin_durability gb_txn_upload_durability(const struct gb_txn *txn);
  * again. Returns true if it has ended, and otherwise calls `done` later. If it ends on the loop,
  * the caller must await the listing of its changes (gb_conn_await_listing). */
 bool gb_txn_start(struct gb_txn *txn);
+
+/* Call before each start. `own_end` is where the transaction ends in the client's input, of which
+ * `received` bytes have arrived. Reads that arrived together then share a wait for current data. */
+static inline void gb_txn_set_input(struct gb_txn *txn, uint64_t own_end, uint64_t received)
+{
+    txn->node.own_end = own_end;
+    txn->node.received = received;
+}
 
 static inline bool gb_txn_is_running(const struct gb_txn *txn)
 {
@@ -165,14 +177,33 @@ void gb_txn_count_get(struct gb_txn *txn, struct gb_txn_key *key);
 struct gb_bytes gb_txn_patch(struct gb_txn *txn, struct gb_txn_key *key, uint64_t offset,
                              const struct gb_bytes *patch);
 
-/* ---- commits (txn_commit.c); each returns gb_txn_is_running --------------------------------- */
+/* ---- commits (txn_ops.c) -------------------------------------------------------------------- */
 
-bool gb_txn_commit(struct gb_txn *txn);
+/* Returns whether the server takes writes, as far as it knows. Threads: any. */
+bool gb_txn_may_write(const struct gb_txn *txn);
+/* Returns whether the body can clear the store itself, after gb_txn_write_through. */
+bool gb_txn_has_clears(const struct gb_txn *txn);
+/* Announces that the body may write, so that it moves to the place for that before it does its
+ * work. Returns false if it has to move. */
+bool gb_txn_prepare_writes(struct gb_txn *txn);
+
+/* The remaining functions return gb_txn_is_running. */
+
+/* Moves the transaction to where it can write, or fails it with GB_KV_ENOTLEADER. */
+bool gb_txn_expect_writes(struct gb_txn *txn);
+/* Call before the body reads the store itself. Such reads are not isolated. */
+bool gb_txn_begin_reads(struct gb_txn *txn);
+/* Call before a body that does nothing else reads the store's counts of keys. */
+bool gb_txn_begin_count(struct gb_txn *txn);
 /* Bounds the time of a long body, and its memory by a piece if necessary. Call between steps. */
 bool gb_txn_trim(struct gb_txn *txn);
 /* Takes all locks and commits the writes so far, so that the store itself can be read. */
 bool gb_txn_publish(struct gb_txn *txn);
 /* The same, before the body changes the store itself. A node refuses both. */
 bool gb_txn_write_through(struct gb_txn *txn);
+/* Deletes the keys that `selects` returns true for, in any number of steps. Only for a server
+ * without clears, and a body that does nothing else. */
+bool gb_txn_delete_all(struct gb_txn *txn, bool (*selects)(void *arg, struct goblin_slice key),
+                       void *arg);
 
 #endif

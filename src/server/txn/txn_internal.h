@@ -4,7 +4,7 @@
 
 #include "base/bits.h"
 #include "base/parts.h"
-#include "server/txn/txn_node.h"
+#include "server/txn/txn_ops.h"
 
 #define GB_TXN_TIMEOUT_MS     10000
 #define GB_TXN_RETRY_MS       5
@@ -39,12 +39,24 @@ static inline struct goblin_info gb_txn_pending_info(const struct gb_txn_key *ke
         .size = object->size, .resident = object->size, .flags = object->flags};
 }
 
+static inline unsigned gb_txn_lowest_slot(unsigned slots)
+{
+    return (unsigned)__builtin_ctz(slots);
+}
+
 static inline bool gb_txn_is_pending_part(const struct gb_txn_key *key)
 {
     return key->write == GB_TXN_PUT && gb_parts_slot_of(gb_txn_name(key)) >= 0;
 }
 
-/* Returns the key of a part that the attempt or its round has yet to commit, or NULL. */
+/* Returns the key of that name if the attempt has opened it, or NULL. */
+struct gb_txn_key *gb_txn_find_key(const struct gb_txn_attempt *attempt, struct goblin_slice name,
+                                   uint64_t hash);
+/* Adds a key to the attempt. Returns NULL if that has ended. */
+struct gb_txn_key *gb_txn_add_key(struct gb_txn *txn, struct goblin_slice name, uint64_t hash);
+/* Makes the new expiry of a key its pending write, unless it has one. */
+void gb_txn_keep_expiry(struct gb_txn *txn, struct gb_txn_key *key);
+/* Returns the key of a part that has been written but not yet stored, or NULL. */
 const struct gb_txn_key *gb_txn_find_pending_part(struct gb_txn *txn,
                                                   const struct gb_txn_key *owner, unsigned slot);
 
@@ -52,8 +64,6 @@ const struct gb_txn_key *gb_txn_find_pending_part(struct gb_txn *txn,
 void gb_txn_run_body(struct gb_txn *txn);
 /* Continues a transaction on its loop, after an attempt that has ended elsewhere. */
 void gb_txn_conclude(struct gb_txn *txn);
-/* Reads the clock by which the store's objects expire. */
-int64_t gb_txn_read_clock_ms(const struct gb_txn *txn);
 
 /* Looks the key up again, and keeps a new expiry if the object still exists. */
 void gb_txn_look_up(struct gb_txn *txn, struct gb_txn_key *key);
@@ -83,36 +93,18 @@ void gb_txn_count_use(struct gb_txn *txn, const struct gb_txn_key *key);
 
 /* Counts an access to each part of an object that has been looked up. */
 void gb_txn_use_parts(struct gb_txn *txn, const struct gb_txn_key *key);
-/* Call after a key's write. A put resets the count of accesses, so a cache would evict a tag before
- * any item that was read once. This counts one for a set that has changed, and its new parts. */
-void gb_txn_use_changed(struct gb_txn *txn, const struct gb_txn_key *key);
-/* Call these before the pending writes are made, and after those of `keys` have succeeded. The
- * first returns false if it has ended the attempt. */
-bool gb_txn_prepare_parts(struct gb_txn *txn);
-void gb_txn_drop_parts(struct gb_txn *txn, struct gb_txn_key *const *keys, size_t count);
-/* Instead of those two on a node: adds the deletes of the parts to the pending writes. */
-void gb_txn_delete_parts(struct gb_txn *txn);
-/* In pieces, gives a stored owner the later expiry of its pending put at once. Otherwise the parts
- * that the put keeps could expire before it. */
-void gb_txn_extend_owner(struct gb_txn *txn, struct gb_txn_key *key);
-/* These enclose the use of a streaming writer. */
-void gb_txn_enter_writers(struct gb_txn *txn);
-void gb_txn_leave_writers(struct gb_txn *txn);
-
-/* Keeps the versions of the keys that gb_txn_forget_reads would free, for gb_txn_validate. */
-void gb_txn_save_reads(struct gb_txn *txn);
-/* Ends the attempt and returns false if a key that it has read has changed, or if it has
- * replaced a value that it should have copied. */
-bool gb_txn_validate(struct gb_txn *txn);
-
-/* Returns whether the pending writes leave their durability to a flush. */
-bool gb_txn_defers(const struct gb_txn *txn);
-/* Call before any write. Makes durable what it may depend on, or ends the attempt. */
-bool gb_txn_flush_sources(struct gb_txn *txn);
-/* Call after a write or a batch has been made. */
-void gb_txn_note_write(struct gb_txn *txn);
-/* Call at the end of an attempt, before its locks are released. */
-void gb_txn_settle(struct gb_txn *txn);
+/* Looks up the stored part in part->slot. `flags` says whether this counts as an access. */
+bool gb_txn_stat_part(struct goblin *store, struct goblin_slice owner, struct gb_txn_part *part,
+                      unsigned flags);
+/* These return the slots of a key's parts: those that it listed when it was looked up, that it
+ * lists after its pending write, that it lists in the store now, and that its write drops. */
+unsigned gb_txn_seen_slots(const struct gb_txn_key *key);
+unsigned gb_txn_pending_slots(const struct gb_txn_key *key);
+unsigned gb_txn_stored_slots(const struct gb_txn *txn, const struct gb_txn_key *key);
+unsigned gb_txn_dropped_slots(const struct gb_txn_key *key);
+/* Finds the parts of the keys that are overwritten unseen. A cache leaves those to the sweep, and
+ * saves a lookup. */
+void gb_txn_find_unseen_parts(struct gb_txn *txn);
 
 /* If an attempt with joined transactions has ended, prepares its repeat. Its error must not be one
  * after which the batch may be stored. */
@@ -120,15 +112,5 @@ void gb_txn_split(struct gb_txn *txn);
 /* Call if a commit has ended before it stored anything. With joined transactions, an error then
  * leads to a split, so that only its cause gets it. */
 void gb_txn_blame_any(struct gb_txn *txn);
-
-uint64_t gb_txn_batch_bytes(const struct gb_txn *txn);
-/* Returns whether the pending writes suit a joined batch of at most `bytes`, in any store. */
-bool gb_txn_fits(const struct gb_txn *txn, uint64_t bytes);
-/* Returns whether the pending writes are known to need a worker. */
-bool gb_txn_commit_blocks(const struct gb_txn *txn);
-/* Returns the options of a key's write, with the condition that the transaction's mode needs. */
-struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct gb_txn_key *key);
-/* Makes one key's write. Returns the result of the store. */
-int gb_txn_write_key(struct gb_txn *txn, struct gb_txn_key *key);
 
 #endif

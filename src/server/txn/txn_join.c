@@ -2,10 +2,7 @@
 #include "server/txn/txn_join.h"
 
 #include "base/assert.h"
-#include "server/backend/backend_local.h"
 #include "server/txn/txn_internal.h"
-
-#define NODE_JOINED_MAX 254u /* other clients wait meanwhile */
 
 /* The attempt keeps what it has seen of a key, so a later transaction would still find it. */
 static bool has_expired_key(const struct gb_txn *txn, int64_t now_ms)
@@ -18,29 +15,17 @@ static bool has_expired_key(const struct gb_txn *txn, int64_t now_ms)
     return false;
 }
 
-/* Most of a batch or a request is left for the next transaction, whose size is unknown. */
-static bool shares_wait(const struct gb_txn *txn)
-{
-    if (gb_txn_is_on_node(txn)) {
-        return txn->node.round != NULL && txn->joined.count < NODE_JOINED_MAX &&
-               txn->attempt.key_count < GB_KV_ITEMS_MAX / 4 &&
-               txn->attempt.value_bytes < GB_TXN_WINDOW_BYTES;
-    }
-    return gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE &&
-           gb_txn_commit_blocks(txn) && gb_txn_fits(txn, gb_txn_batch_bytes(txn) / 2);
-}
-
 bool gb_txn_may_join(const struct gb_txn *txn)
 {
     return gb_txn_is_running(txn) && txn->mode == GB_TXN_LOCKING &&
-           txn->joined.count + 1 != txn->joined.total_max && shares_wait(txn) &&
-           !has_expired_key(txn, gb_txn_read_clock_ms(txn));
+           txn->joined.count + 1 != txn->joined.total_max && gb_txn_ops_of(txn)->shares_wait(txn) &&
+           !has_expired_key(txn, gb_txn_ops_of(txn)->read_clock_ms(txn));
 }
 
 bool gb_txn_join(struct gb_txn *txn)
 {
     GB_ASSERT(txn->mode == GB_TXN_LOCKING &&
-              (txn->attempt.write_count > 0 || txn->node.round != NULL));
+              (txn->attempt.write_count > 0 || txn->place == GB_TXN_IN_ROUND));
     txn->joined.count++;
     txn->attempt.now_ms = 0; /* its TTLs count from its own start */
     return gb_txn_trim(txn);

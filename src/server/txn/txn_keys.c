@@ -19,7 +19,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "server/txn/rounds.h"
+#include "server/txn/txn_internal.h"
 #include "server/txn/txn_parts.h"
 
 #define FEW_KEYS 16u /* are searched in their list */
@@ -30,7 +30,7 @@ struct goblin_slice gb_txn_name(const struct gb_txn_key *key)
     return (struct goblin_slice){key->name, key->name_len};
 }
 
-static struct gb_txn_key *find_key(const struct gb_txn_attempt *attempt, struct goblin_slice name,
+struct gb_txn_key *gb_txn_find_key(const struct gb_txn_attempt *attempt, struct goblin_slice name,
                                    uint64_t hash)
 {
     bool has_table = attempt->buckets != NULL;
@@ -65,23 +65,21 @@ void gb_txn_expect_key(struct gb_txn *txn, struct goblin_slice name)
 
 struct gb_txn_key *gb_txn_open(struct gb_txn *txn, struct goblin_slice name)
 {
-    struct gb_txn_attempt *attempt = &txn->attempt;
     if (!gb_txn_is_running(txn) || name.len == 0) {
         return NULL;
     }
     uint64_t hash = gb_key_filter_hash(name);
-    struct gb_txn_key *key = find_key(attempt, name, hash);
+    struct gb_txn_key *key = gb_txn_find_key(&txn->attempt, name, hash);
     if (key != NULL) {
         return key;
     }
-    if (gb_txn_is_on_node(txn)) {
-        gb_txn_begin_reads(txn);
-    } else if (txn->mode != GB_TXN_SINGLE_READ && !gb_locks_want(&txn->locks, hash) &&
-               !gb_locks_try(&txn->txns->locks, &txn->locks)) {
-        GB_ASSERT(txn->mode == GB_TXN_LOCKING); /* a body in pieces holds all locks */
-        gb_txn_stop(txn, GB_TXN_NEEDS_LOCKS);
-    }
-    key = gb_txn_alloc(txn, NULL, sizeof(*key) + name.len);
+    return gb_txn_ops_of(txn)->open_key(txn, name, hash);
+}
+
+struct gb_txn_key *gb_txn_add_key(struct gb_txn *txn, struct goblin_slice name, uint64_t hash)
+{
+    struct gb_txn_attempt *attempt = &txn->attempt;
+    struct gb_txn_key *key = gb_txn_alloc(txn, NULL, sizeof(*key) + name.len);
     if (key == NULL) {
         return NULL;
     }
@@ -90,9 +88,6 @@ struct gb_txn_key *gb_txn_open(struct gb_txn *txn, struct goblin_slice name)
     memcpy(key->name, name.data, name.len);
     attempt->keys = key;
     attempt->key_count++;
-    if (txn->node.round != NULL) {
-        gb_round_inherit(txn, key);
-    }
     if (attempt->buckets != NULL) {
         add_to_table(attempt, key);
     } else if (attempt->key_count > FEW_KEYS) {
@@ -105,15 +100,10 @@ struct gb_txn_key *gb_txn_open(struct gb_txn *txn, struct goblin_slice name)
 const struct gb_txn_key *gb_txn_find_pending_part(struct gb_txn *txn,
                                                   const struct gb_txn_key *owner, unsigned slot)
 {
-    if (txn->node.round == NULL) {
+    if (gb_txn_ops_of(txn)->find_pending_part == NULL) {
         return NULL;
     }
-    unsigned char buffer[GB_PARTS_KEY_BYTES];
-    const struct goblin_slice name = gb_parts_key(gb_txn_name(owner), slot, buffer);
-    const uint64_t hash = gb_key_filter_hash(name);
-    const struct gb_txn_key *key = find_key(&txn->attempt, name, hash);
-    key = key != NULL ? key : gb_round_find(txn->node.round, name, hash);
-    return key != NULL && key->write == GB_TXN_PUT ? key : NULL;
+    return gb_txn_ops_of(txn)->find_pending_part(txn, owner, slot);
 }
 
 void gb_txn_forget_reads(struct gb_txn *txn)
@@ -136,10 +126,7 @@ void gb_txn_forget_reads(struct gb_txn *txn)
 void gb_txn_look_up(struct gb_txn *txn, struct gb_txn_key *key)
 {
     const struct goblin_info *info = &key->info;
-    /* A transaction that was admitted keeps its keys if their slot leaves meanwhile. */
-    const int rc = gb_txn_is_on_node(txn)
-                       ? gb_backend_stat(txn->loop, gb_txn_name(key), &key->info)
-                       : goblin_stat(txn->loop->store, gb_txn_name(key), &key->info);
+    const int rc = gb_txn_ops_of(txn)->stat(txn, gb_txn_name(key), &key->info);
     if (rc == GB_KV_EUNAVAILABLE) {
         gb_txn_fail(txn, rc);
     }
@@ -195,7 +182,7 @@ static void free_value(struct gb_txn *txn, const struct gb_bytes *value)
 void gb_txn_set_write(struct gb_txn *txn, struct gb_txn_key *key, enum gb_txn_write write)
 {
     GB_ASSERT(write == GB_TXN_NO_WRITE || txn->mode != GB_TXN_SINGLE_READ);
-    if (write != GB_TXN_NO_WRITE && gb_txn_is_on_node(txn) && txn->node.round == NULL) {
+    if (write != GB_TXN_NO_WRITE && txn->place < gb_txn_ops_of(txn)->write_place) {
         gb_txn_expect_writes(txn);
     }
     if (write == GB_TXN_PUT || write == GB_TXN_DELETE) {
@@ -264,36 +251,23 @@ void gb_txn_delete_renamed(struct gb_txn *txn, struct gb_txn_key *key)
     }
 }
 
-/* In pieces the attempt cannot be repeated if the object expires before the commit. */
-static void write_expiry_now(struct gb_txn *txn, struct gb_txn_key *key)
-{
-    GB_ASSERT(txn->mode == GB_TXN_IN_PIECES && txn->place != GB_TXN_ON_LOOP);
-    int rc = gb_txn_write_key(txn, key);
-    gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
-    gb_txn_look_up(txn, key);
-    if (rc < 0) {
-        gb_txn_fail(txn, rc);
-    } else if (!key->object.exists) {
-        gb_txn_stop(txn, GB_TXN_CONFLICT);
-    }
-}
-
 void gb_txn_set_expiry(struct gb_txn *txn, struct gb_txn_key *key, int64_t expires_ms)
 {
     if (!gb_txn_stat(txn, key).exists) {
         return;
     }
     key->object.expires_ms = expires_ms;
-    gb_txn_extend_owner(txn, key);
-    if (key->write == GB_TXN_NO_WRITE) {
-        /* A first expiry belongs to the write that made the key. */
-        if (key->info.expires_ms != 0) {
-            gb_txn_count_use(txn, key);
-        }
-        gb_txn_set_write(txn, key, GB_TXN_EXPIRY);
-        if (txn->mode == GB_TXN_IN_PIECES && key->info.expires_ms != 0 &&
-            (expires_ms == 0 || expires_ms > key->info.expires_ms)) {
-            write_expiry_now(txn, key);
-        }
+    gb_txn_ops_of(txn)->write_expiry(txn, key);
+}
+
+void gb_txn_keep_expiry(struct gb_txn *txn, struct gb_txn_key *key)
+{
+    if (key->write != GB_TXN_NO_WRITE) {
+        return;
     }
+    /* A first expiry belongs to the write that made the key. */
+    if (key->info.expires_ms != 0) {
+        gb_txn_count_use(txn, key);
+    }
+    gb_txn_set_write(txn, key, GB_TXN_EXPIRY);
 }

@@ -14,7 +14,7 @@
 
 #include "base/assert.h"
 #include "base/macros.h"
-#include "server/txn/rounds.h"
+#include "server/txn/txn_internal.h"
 
 #define WORKER_BYTES    (16 * GB_KIB) /* covered like the worker's stack */
 #define STEP_BYTES      (32 * GB_KIB)
@@ -81,9 +81,9 @@ static bool take_from_pool(struct gb_txn *txn, uint64_t bytes)
         return ++txn->refused_loans < LOAN_TRIES ? gb_txn_stop(txn, GB_TXN_NEEDS_MEMORY)
                                                  : gb_txn_fail(txn, GB_TXN_ETOOLARGE);
     }
-    /* The earlier members of its round keep their memory until it has ended. */
-    if (txn->node.round != NULL && !gb_round_is_empty(txn->node.round)) {
-        return gb_round_leave(txn);
+    if (gb_txn_ops_of(txn)->prepare_memory_wait != NULL &&
+        !gb_txn_ops_of(txn)->prepare_memory_wait(txn)) {
+        return false;
     }
     struct gb_txn *holder = NULL;
     if (!atomic_compare_exchange_strong(&txn->txns->privileged, &holder, txn) && holder != txn &&

@@ -67,6 +67,8 @@ int gb_txn_write_part(struct gb_txn *txn, struct gb_txn_key *owner,
 
 /* Returns the size that a part may have. */
 uint64_t gb_txn_part_max_bytes(const struct gb_txn *txn);
+/* Returns whether the parts that a transaction replaces keep their space until it commits. */
+bool gb_txn_holds_reserve(const struct gb_txn *txn);
 
 /* Returns the bytes of the parts that an object lists, or -1 if it lacks one. */
 int64_t gb_txn_parts_bytes(struct goblin *store, struct goblin_slice key, uint8_t marks,

@@ -12,6 +12,7 @@
 
 /* What the transactions of one server share. */
 struct gb_txns {
+    const struct gb_txn_ops *ops;
     struct gb_rounds *rounds; /* NULL unless the server is a cluster node */
     struct gb_locks locks;
     /* Transactions that have begun their pieces, and ended them. Sequentially consistent. */
@@ -20,7 +21,7 @@ struct gb_txns {
     _Atomic(struct gb_txn *) privileged; /* the one that may wait for memory while it holds some */
     sem_t writers;                       /* limits their use of the engine's write blocks */
     _Atomic bool is_cancelled;
-    struct { /* see txn_flush.c; sequentially consistent */
+    struct { /* see local/txn_flush.c; sequentially consistent */
         _Atomic uint64_t last;
         _Atomic uint64_t covered;
         uint64_t of_lock[GB_LOCKS_COUNT]; /* each guarded by that lock */
@@ -36,7 +37,7 @@ enum gb_txn_status {
     GB_TXN_NEEDS_MEMORY,
     GB_TXN_NEEDS_PAUSE, /* for something that the body checks itself */
     GB_TXN_NEEDS_SPLIT, /* see txn_join.h */
-    GB_TXN_NEEDS_FENCE, /* this and the next: see txn_node.h */
+    GB_TXN_NEEDS_FENCE, /* this and the next: see node/txn_node.h */
     GB_TXN_NEEDS_CHECK, /* the attempt is kept */
     GB_TXN_CONFLICT,
     GB_TXN_FAILED,
@@ -96,8 +97,8 @@ struct gb_txn_attempt {
 
 /* The state of a transaction on a cluster node. */
 struct gb_txn_node {
-    /* Positions in the client's input, so that one fence serves a pipeline. The owner sets the
-     * first two before each start. */
+    /* Positions in the client's input, so that one fence serves a pipeline. gb_txn_set_input sets
+     * the first two. */
     uint64_t own_end;
     uint64_t received;
     uint64_t fenced;
@@ -112,7 +113,7 @@ struct gb_txn_node {
 struct gb_txn {
     struct gb_txns *txns;
     struct gb_loop *loop;
-    void (*body)(struct gb_txn *txn); /* gb_txn_commit follows it */
+    void (*body)(struct gb_txn *txn); /* the commit follows it */
     void (*undo)(struct gb_txn *txn); /* after each attempt that has not committed */
     void (*done)(struct gb_txn *txn);
 

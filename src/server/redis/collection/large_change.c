@@ -5,7 +5,6 @@
 #include "base/clock.h"
 #include "base/rng.h"
 #include "server/redis/collection/large.h"
-#include "server/txn/txn_node.h"
 
 #define ROOT_BYTES       GB_TXN_OWNER_BYTES
 #define CLASS_BYTES      (48 * GB_KIB) /* the end of the first class */
@@ -304,7 +303,7 @@ static int merge_into_reserve(struct gb_large *large, int error, enum flush flus
     /* If others use the reserve meanwhile, a removal leaves the merge to a later command. On a node
      * any change does, because its transaction's earlier tables hold the reserve. */
     bool may_postpone = postponing != freeing && (large->totals.count < large->opened.count ||
-                                                  gb_txn_is_on_node(large->call->txn));
+                                                  gb_txn_holds_reserve(large->call->txn));
     return rc == -ENOSPC && may_postpone ? merge(large, postponing, GB_TXN_PART_REPLACES) : rc;
 }
 

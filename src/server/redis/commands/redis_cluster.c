@@ -77,7 +77,7 @@ static bool find_layout(struct layout *layout, struct gb_redis_call *call)
     if (members == NULL) {
         return false;
     }
-    if (gb_txn_is_on_node(call->txn)) {
+    if (call->redis->options.is_node) {
         gb_redis_find_members(call, members);
     } else {
         *members = (struct gb_redis_members){

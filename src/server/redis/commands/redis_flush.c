@@ -36,7 +36,7 @@ static void run_flush(struct gb_redis_call *call)
         gb_reply_error(call, GB_REDIS_SYNTAX);
         return;
     }
-    if (gb_txn_is_on_node(call->txn) && call->origin == GB_REDIS_FROM_CLIENT) {
+    if (!gb_txn_has_clears(call->txn) && call->origin == GB_REDIS_FROM_CLIENT) {
         gb_txn_delete_all(call->txn, is_flushed, call);
         gb_reply_ok(call);
         return;

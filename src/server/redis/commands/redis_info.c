@@ -134,7 +134,7 @@ static void print_stats(struct report *report)
 static void print_replication(struct report *report)
 {
     struct gb_redis_members members = {.count = 0};
-    if (gb_txn_is_on_node(report->call->txn)) {
+    if (report->call->redis->options.is_node) {
         gb_redis_find_members(report->call, &members);
     }
     const bool is_master = gb_redis_is_master(report->call);

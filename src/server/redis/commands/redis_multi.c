@@ -209,9 +209,9 @@ static bool route(struct gb_redis_call *call, bool is_queued)
         gb_redis_route_add(&multi->needs, call);
         return true;
     }
-    const bool needs_round = gb_txn_is_on_node(call->txn) && needs.access != GB_REDIS_ONLY_READS &&
-                             (is_exec || call->command->keys.first > 0) && gb_redis_is_master(call);
-    return !needs_round || gb_txn_require(call->txn, GB_TXN_IN_ROUND);
+    const bool may_write =
+        needs.access != GB_REDIS_ONLY_READS && (is_exec || call->command->keys.first > 0);
+    return !may_write || gb_txn_prepare_writes(call->txn);
 }
 
 void gb_redis_multi_submit(struct gb_redis_call *call)

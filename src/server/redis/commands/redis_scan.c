@@ -266,8 +266,12 @@ static void run_dbsize(struct gb_redis_call *call)
         gb_slot_manager_is_cleaning(call->redis->slot_manager) && txn->mode != GB_TXN_IN_PIECES) {
         gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);
     }
-    const bool has_no_locks = gb_txn_is_on_node(txn) && call->origin == GB_REDIS_FROM_CLIENT;
-    if (has_no_locks ? gb_txn_begin_reads(txn) : gb_txn_publish(txn)) {
+    if (call->origin == GB_REDIS_FROM_CLIENT) {
+        gb_txn_begin_count(txn);
+    } else {
+        gb_txn_publish(txn);
+    }
+    if (gb_txn_is_running(txn)) {
         gb_reply_integer(call,
                          (int64_t)gb_redis_count_keys(txn->loop, call->client->database, NULL));
     }

@@ -141,7 +141,7 @@ static void run_others(struct gb_redis_call *call)
 static void run_role(struct gb_redis_call *call)
 {
     struct gb_redis_members members = {.count = 1, .own = 1, .has_leader = true};
-    if (gb_txn_is_on_node(call->txn)) {
+    if (call->redis->options.is_node) {
         gb_redis_find_members(call, &members);
     }
     if (!gb_redis_is_master(call)) {

@@ -16,7 +16,7 @@
 #include "proto/redis/slots.h"
 #include "server/origin/origin_keys.h"
 #include "server/redis/redis.h"
-#include "server/txn/txn_node.h"
+#include "server/txn/txn.h"
 
 #define GB_REDIS_PREFIX_BYTES sizeof(GOBLIN_GROUP_PREFIX) /* with the database's byte */
 #define GB_REDIS_KEY_MAX      (GOBLIN_KEY_MAX - GB_REDIS_PREFIX_BYTES)
@@ -245,7 +245,7 @@ const char *gb_redis_type_name(unsigned marks);
 /* Returns whether the server takes writes, as far as it knows. */
 static inline bool gb_redis_is_master(const struct gb_redis_call *call)
 {
-    return !gb_txn_is_on_node(call->txn) || gb_txn_replica(call->txn).leads;
+    return gb_txn_may_write(call->txn);
 }
 uint64_t gb_redis_count_keys(const struct gb_loop *loop, unsigned database, uint64_t *expiring);
 

@@ -229,7 +229,7 @@ static bool may_run_on_node(const struct gb_redis_call *call, struct gb_redis_ne
     const bool needs_leader =
         needs.access == GB_REDIS_WILL_WRITE ||
         (needs.slots == GB_REDIS_ONE_SLOT && call->client->reads == GB_REDIS_READS_LEADER);
-    return !needs_leader || gb_txn_replica(call->txn).leads;
+    return !needs_leader || gb_redis_is_master(call);
 }
 
 bool gb_redis_route_admit(struct gb_redis_call *call, struct gb_redis_needs needs)
@@ -239,7 +239,7 @@ bool gb_redis_route_admit(struct gb_redis_call *call, struct gb_redis_needs need
         return gb_reply_error(call, "CROSSSLOT Keys in request don't hash to the same slot");
     }
     call->peer->slot = slot;
-    if (gb_txn_is_on_node(call->txn) ? may_run_on_node(call, needs)
+    if (call->redis->options.is_node ? may_run_on_node(call, needs)
                                      : slot == GB_SLOTS || owns_slot(call, slot)) {
         return gb_txn_is_running(call->txn);
     }

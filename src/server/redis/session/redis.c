@@ -10,6 +10,8 @@
 #include "server/redis/core/slot_manager.h"
 #include "server/redis/script/script.h"
 #include "server/redis/session/redis_session.h"
+#include "server/txn/local/local.h"
+#include "server/txn/node/txn_node.h"
 #include "server/txn/sweep.h"
 
 #define HEAPS 2u /* each keeps some megabytes that scripts have freed */
@@ -61,7 +63,7 @@ int gb_redis_create(struct gb_redis **out, const struct gb_redis_options *option
         options->value_max_bytes != 0 ? options->value_max_bytes : GB_GIB;
     redis->options.name = options->name != NULL ? options->name : "mymaster";
     gb_mapping_limit_heaps(HEAPS);
-    gb_txns_init(&redis->txns);
+    gb_txns_init(&redis->txns, &gb_local_txn_ops); /* a node changes that in start_shared */
     build_table(redis);
     (void)pthread_mutex_init(&redis->passwords_lock, NULL);
     redis->cursors = gb_cursors_create();

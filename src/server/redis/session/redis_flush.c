@@ -1,5 +1,5 @@
 /*
- * Holds back replies until their deferred writes are durable (server/txn/txn_flush.c).
+ * Holds back replies until their deferred writes are durable (server/txn/local/txn_flush.c).
  *
  * Method: A connection's output is held, while its commands continue. When it has no more to run,
  * it joins the loop's next flush, which runs on a worker. Long values arrive slowly, so commands

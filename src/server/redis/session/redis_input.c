@@ -81,9 +81,8 @@ static size_t try_upload(struct gb_redis_session *session, struct goblin_slice i
                          const struct gb_resp_scan *scan)
 {
     struct gb_resp_scanner *scanner = &session->incoming.scanner;
-    /* A node sends the value from the spool, because its commit may have to be repeated. */
     if (scanner->begun < 3 || scanner->bulk_left == 0 || session->incoming.error < 0 ||
-        gb_txn_is_on_node(&session->txn)) {
+        !gb_txn_takes_uploads(&session->txn)) {
         return 0;
     }
     const struct gb_redis_command *command =

@@ -71,14 +71,15 @@ static const char *explain_failure(const struct gb_redis_session *session, const
                                    char buffer[GB_REPLY_ERROR_MAX])
 {
     const struct gb_txn *txn = &session->txn;
+    const struct gb_redis_options *options = &session->redis_loop->redis->options;
     const char *text = gb_reply_explain(txn->error);
     if (txn->error == GB_KV_ENOTLEADER || txn->error == GB_BACKEND_EFOREIGN) {
         text = gb_redis_route_redirect(session->redis_loop->redis, &session->peer, buffer);
     }
     /* Clients take the other codes of a cluster to mean that nothing was written. */
-    const bool needs_err =
-        text != NULL && txn->mode == GB_TXN_IN_PIECES && !gb_has_prefix(text, "ERR") &&
-        (gb_txn_is_on_node(txn) || session->redis_loop->redis->options.speaks_cluster);
+    const bool needs_err = text != NULL && txn->mode == GB_TXN_IN_PIECES &&
+                           !gb_has_prefix(text, "ERR") &&
+                           (options->is_node || options->speaks_cluster);
     *code = text == NULL || needs_err ? "ERR " : "";
     return text != NULL ? text : gb_backend_explain(txn->loop->backend, txn->error);
 }
@@ -166,8 +167,8 @@ static bool advance(struct gb_redis_session *session, struct goblin_slice next)
             (struct gb_redis_record){.begun_ns = gb_clock_ns(), .key = {session->logged_key, 0}};
         session->peer.cutoff = (struct gb_origin_cutoff){0};
         session->joined.input = next;
-        session->txn.node.received = gb_conn_bytes_in(session->peer.conn);
-        session->txn.node.own_end = session->txn.node.received - next.len;
+        const uint64_t received = gb_conn_bytes_in(session->peer.conn);
+        gb_txn_set_input(&session->txn, received - next.len, received);
         swap_with_spare(session);
         if (!gb_txn_start(&session->txn)) {
             gb_conn_pause(session->peer.conn);

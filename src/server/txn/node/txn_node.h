@@ -20,33 +20,13 @@
 
 #include "server/txn/txn.h"
 
-#define GB_TXN_EREQUEST (-EOVERFLOW) /* it exceeds the keys or the bytes of one request */
-#define GB_TXN_EWALK    (-ENOTSUP)   /* see gb_txn_publish */
-
 /* Makes them the transactions of a node. Call before any starts. Errors: -ENOMEM, -EAGAIN. */
 int gb_txns_replicate(struct gb_txns *txns);
 
-static inline bool gb_txn_is_on_node(const struct gb_txn *txn)
-{
-    return txn->txns->rounds != NULL;
-}
-
-/* Only for a node. Threads: any. */
+/* Threads: any. */
 static inline struct gb_replica gb_txn_replica(const struct gb_txn *txn)
 {
     return txn->loop->backend->ops->replicated->replica(txn->loop->backend);
 }
-
-/* These return gb_txn_is_running, and do nothing else on a standalone server. */
-
-/* Moves the transaction to a round, or fails it with GB_KV_ENOTLEADER. */
-bool gb_txn_expect_writes(struct gb_txn *txn);
-/* Call before the body reads the store itself. Such reads are not isolated. */
-bool gb_txn_begin_reads(struct gb_txn *txn);
-
-/* Deletes the keys that `selects` returns true for, in any number of requests. Only for a node, and
- * a body that does nothing else. */
-bool gb_txn_delete_all(struct gb_txn *txn, bool (*selects)(void *arg, struct goblin_slice key),
-                       void *arg);
 
 #endif

@@ -20,6 +20,11 @@
 
 #include "server/txn/txn_parts.h"
 
+/* Returns the size that a part may have. */
+uint64_t gb_node_parts_max_bytes(const struct gb_txn *txn);
+/* Returns the key of a part that the attempt or its round has yet to commit, or NULL. */
+const struct gb_txn_key *gb_node_parts_find_pending(struct gb_txn *txn,
+                                                    const struct gb_txn_key *owner, unsigned slot);
 /* Like gb_txn_write_part, for the slot in `out`. */
 int gb_node_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
                         const struct gb_txn_new_part *part, struct gb_txn_part *out);
@@ -27,6 +32,8 @@ int gb_node_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
 int gb_node_parts_delete(struct gb_txn *txn, struct goblin_slice name);
 /* Deletes the parts that a failed attempt has stored, which would take the quota until a sweep. */
 void gb_node_parts_abandon(struct gb_txn *txn);
+/* Adds the deletes of the parts that are no longer listed to the pending writes. */
+void gb_node_parts_drop(struct gb_txn *txn);
 /* Stores the attempt's pending parts, after its body. Returns gb_txn_is_running. */
 bool gb_node_parts_store(struct gb_txn *txn);
 

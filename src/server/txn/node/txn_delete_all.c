@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "server/txn/node_calls.h"
-#include "server/txn/txn_internal.h"
+#include "server/txn/node/node_calls.h"
+#include "server/txn/node/rounds.h"
 
 #define OPS_MAX     512u
 #define NAMES_BYTES (32 * GB_KIB)
@@ -48,10 +48,10 @@ static int collect(void *arg, struct goblin_slice key, const struct goblin_info 
     return deletes->count >= OPS_MAX || deletes->names_len >= NAMES_BYTES ? STOP : 0;
 }
 
-bool gb_txn_delete_all(struct gb_txn *txn, bool (*selects)(void *arg, struct goblin_slice key),
-                       void *arg)
+bool gb_node_delete_all(struct gb_txn *txn, bool (*selects)(void *arg, struct goblin_slice key),
+                        void *arg)
 {
-    GB_ASSERT(gb_txn_is_on_node(txn) && txn->attempt.key_count == 0);
+    GB_ASSERT(txn->attempt.key_count == 0);
     const bool may_begin = gb_txn_begin_reads(txn) && gb_txn_require(txn, GB_TXN_ON_LONG_WORKER);
     struct deletes *deletes = may_begin ? gb_txn_alloc(txn, NULL, sizeof(*deletes)) : NULL;
     if (deletes == NULL) {

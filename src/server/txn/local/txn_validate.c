@@ -1,6 +1,6 @@
 /* Checks before a commit that no other protocol has changed a key that the attempt has read. */
 #include "base/parts.h"
-#include "server/txn/txn_internal.h"
+#include "server/txn/local/local_internal.h"
 
 /* What the attempt saw of a key. In gb_txn.old_reads the name follows. */
 struct observation {

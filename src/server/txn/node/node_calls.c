@@ -1,5 +1,5 @@
 /* Makes calls to the replicated backend for other threads: see node_calls.h. */
-#include "server/txn/node_calls.h"
+#include "server/txn/node/node_calls.h"
 
 #include <string.h>
 

@@ -1,7 +1,7 @@
 /* Makes the write of one key of a transaction, wherever its value is. */
 #include "base/assert.h"
 #include "server/backend/backend_local.h"
-#include "server/txn/txn_internal.h"
+#include "server/txn/local/local_internal.h"
 
 struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct gb_txn_key *key)
 {

@@ -24,13 +24,15 @@
 #ifndef GB_SERVER_TXN_ROUNDS_H
 #define GB_SERVER_TXN_ROUNDS_H
 
+#include "server/txn/node/txn_node.h"
 #include "server/txn/txn_internal.h"
-#include "server/txn/txn_parts.h"
 
-/* Takes NULL. No transaction may be running. */
+/* Starts the thread. Errors: -ENOMEM, -EAGAIN. */
+int gb_rounds_create(struct gb_rounds **out);
+/* No transaction may be running. */
 void gb_rounds_destroy(struct gb_rounds *rounds);
 /* Queues an attempt. gb_txn_conclude follows its round. Threads: the transaction's loop. */
-void gb_rounds_submit(struct gb_rounds *rounds, struct gb_txn *txn);
+void gb_rounds_submit(struct gb_txn *txn);
 
 /* ---- round.c. Threads: that of the rounds --------------------------------------------------- */
 
@@ -91,11 +93,10 @@ bool gb_round_check_quota(struct gb_round *round, struct gb_txn *txn);
 struct gb_kv_condition gb_txn_condition(const struct gb_txn_key *key, unsigned char expiry[8]);
 /* Fails the attempt if the node has lost its data since the first read. */
 bool gb_txn_check_epoch(struct gb_txn *txn);
-/* Ends an attempt outside a round. Frees it, unless its status becomes GB_TXN_NEEDS_CHECK. */
-void gb_txn_end_reads(struct gb_txn *txn);
-/* These return true if gb_txn_conclude will follow. Otherwise they have updated the status.
- * Threads: the loop's. */
-bool gb_txn_await_fence(struct gb_txn *txn);
-bool gb_txn_check_reads(struct gb_txn *txn);
+
+/* ---- txn_delete_all.c ----------------------------------------------------------------------- */
+
+bool gb_node_delete_all(struct gb_txn *txn, bool (*selects)(void *arg, struct goblin_slice key),
+                        void *arg);
 
 #endif

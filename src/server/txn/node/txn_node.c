@@ -1,27 +1,31 @@
-/* Runs the transactions of a cluster node that need no round: see txn_node.h. */
-#include "server/txn/txn_node.h"
+/* Fills in the table of operations for a cluster node, and runs the transactions that need no
+ * round: see txn_node.h. */
+#include "server/txn/node/txn_node.h"
 
 #include "base/assert.h"
 #include "base/macros.h"
-#include "server/txn/rounds.h"
+#include "server/txn/node/node_parts.h"
+#include "server/txn/node/rounds.h"
+
+#define JOINED_MAX 254u /* other clients wait meanwhile */
 
 static const struct gb_replicated_ops *ops_of(const struct gb_txn *txn)
 {
     return txn->loop->backend->ops->replicated;
 }
 
-bool gb_txn_expect_writes(struct gb_txn *txn)
+static bool expect_writes(struct gb_txn *txn)
 {
-    if (!gb_txn_is_on_node(txn) || txn->node.round != NULL) {
+    if (txn->node.round != NULL) {
         return gb_txn_is_running(txn);
     }
     return gb_txn_replica(txn).leads ? gb_txn_require(txn, GB_TXN_IN_ROUND)
                                      : gb_txn_fail(txn, GB_KV_ENOTLEADER);
 }
 
-bool gb_txn_begin_reads(struct gb_txn *txn)
+static bool begin_reads(struct gb_txn *txn)
 {
-    if (!gb_txn_is_on_node(txn) || txn->attempt.epoch != 0) {
+    if (txn->attempt.epoch != 0) {
         return gb_txn_is_running(txn);
     }
     if (txn->node.round == NULL && txn->node.fenced < txn->node.own_end) {
@@ -57,7 +61,7 @@ static void on_fenced(struct gb_fence *fence, int result)
     gb_txn_conclude(fence->arg);
 }
 
-bool gb_txn_await_fence(struct gb_txn *txn)
+static bool await_fence(struct gb_txn *txn)
 {
     txn->node.fence = (struct gb_fence){
         .done = on_fenced, .arg = txn, .ends_with_term = gb_txn_replica(txn).leads};
@@ -107,7 +111,8 @@ static void describe_reads(struct gb_txn *txn)
     txn->node.check.request = request;
 }
 
-void gb_txn_end_reads(struct gb_txn *txn)
+/* Ends an attempt outside a round. Frees it, unless its status becomes GB_TXN_NEEDS_CHECK. */
+static void end_reads(struct gb_txn *txn)
 {
     GB_ASSERT(!gb_txn_is_running(txn) || txn->attempt.write_count == 0);
     if (gb_txn_check_epoch(txn) && txn->mode == GB_TXN_LOCKING && txn->attempt.key_count > 0) {
@@ -139,7 +144,7 @@ static void on_checked(struct gb_transaction *check, const struct gb_kv_response
     gb_txn_conclude(check->arg);
 }
 
-bool gb_txn_check_reads(struct gb_txn *txn)
+static bool check_reads(struct gb_txn *txn)
 {
     txn->node.check.done = on_checked;
     txn->node.check.arg = txn;
@@ -149,4 +154,113 @@ bool gb_txn_check_reads(struct gb_txn *txn)
         end_check(txn, rc);
     }
     return rc == GB_PENDING;
+}
+
+/* ---- the table of operations ---------------------------------------------------------------- */
+
+static bool may_write(const struct gb_txn *txn)
+{
+    return gb_txn_replica(txn).leads;
+}
+
+static bool trim(struct gb_txn *txn)
+{
+    if (txn->attempt.key_count > GB_KV_LOCAL_ITEMS_MAX) {
+        return gb_txn_fail(txn, GB_TXN_EREQUEST);
+    }
+    return gb_txn_check(txn);
+}
+
+static bool publish(struct gb_txn *txn)
+{
+    return gb_txn_fail(txn, GB_TXN_EWALK);
+}
+
+static bool write_through(struct gb_txn *txn)
+{
+    return gb_txn_require(txn, GB_TXN_ON_WORKER) && publish(txn);
+}
+
+static int64_t read_clock_ms(const struct gb_txn *txn)
+{
+    const struct gb_replica replica = gb_txn_replica(txn);
+    if (txn->node.round == NULL) {
+        return replica.now_ms;
+    }
+    return gb_round_time_ms(txn->node.round, replica.steady_ms);
+}
+
+static struct gb_txn_key *open_key(struct gb_txn *txn, struct goblin_slice name, uint64_t hash)
+{
+    begin_reads(txn);
+    struct gb_txn_key *key = gb_txn_add_key(txn, name, hash);
+    if (key != NULL && txn->node.round != NULL) {
+        gb_round_inherit(txn, key);
+    }
+    return key;
+}
+
+/* A transaction that was admitted keeps its keys if their slot leaves meanwhile. */
+static int stat_key(struct gb_txn *txn, struct goblin_slice name, struct goblin_info *info)
+{
+    return gb_backend_stat(txn->loop, name, info);
+}
+
+/* Most of a request is left for the next transaction, whose size is unknown. */
+static bool shares_wait(const struct gb_txn *txn)
+{
+    return txn->node.round != NULL && txn->joined.count < JOINED_MAX &&
+           txn->attempt.key_count < GB_KV_ITEMS_MAX / 4 &&
+           txn->attempt.value_bytes < GB_TXN_WINDOW_BYTES;
+}
+
+/* The earlier members of its round keep their memory until it has ended. */
+static bool prepare_memory_wait(struct gb_txn *txn)
+{
+    if (txn->node.round != NULL && !gb_round_is_empty(txn->node.round)) {
+        return gb_round_leave(txn);
+    }
+    return gb_txn_is_running(txn);
+}
+
+static void fini(struct gb_txns *txns)
+{
+    gb_rounds_destroy(txns->rounds);
+}
+
+static const struct gb_txn_ops node_ops = {
+    .write_place = GB_TXN_IN_ROUND,
+    .holds_reserve = true,
+    .may_write = may_write,
+    .expect_writes = expect_writes,
+    .begin_reads = begin_reads,
+    .begin_count = begin_reads,
+    .trim = trim,
+    .publish = publish,
+    .write_through = write_through,
+    .part_max_bytes = gb_node_parts_max_bytes,
+    .read_clock_ms = read_clock_ms,
+    .open_key = open_key,
+    .stat = stat_key,
+    .write_expiry = gb_txn_keep_expiry,
+    .write_part = gb_node_parts_write,
+    .delete_part = gb_node_parts_delete,
+    .shares_wait = shares_wait,
+    .commit = end_reads,
+    .delete_all = gb_node_delete_all,
+    .find_pending_part = gb_node_parts_find_pending,
+    .prepare_memory_wait = prepare_memory_wait,
+    .submit = gb_rounds_submit,
+    .await_fence = await_fence,
+    .check_reads = check_reads,
+    .fini = fini,
+};
+
+int gb_txns_replicate(struct gb_txns *txns)
+{
+    const int rc = gb_rounds_create(&txns->rounds);
+    if (rc == GOBLIN_OK) {
+        txns->ops = &node_ops;
+    }
+    return rc;
 }

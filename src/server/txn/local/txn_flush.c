@@ -15,9 +15,9 @@
  */
 #include "base/assert.h"
 #include "server/backend/backend_local.h"
-#include "server/txn/txn_internal.h"
+#include "server/txn/local/local_internal.h"
 
-int gb_txns_flush(struct gb_txns *txns, const struct gb_loop *loop)
+int gb_local_txn_flush(struct gb_txns *txns, const struct gb_loop *loop)
 {
     const uint64_t stamp = atomic_load(&txns->stamps.last);
     const bool syncs = gb_local_of(loop->backend)->durability == GOBLIN_DURABILITY_SYNCED;
@@ -34,8 +34,7 @@ static bool is_enabled(const struct gb_txn *txn)
 {
     /* Admission could keep a buffered value in RAM only, where no flush finds it. */
     const struct gb_context *context = txn->loop->context;
-    return !gb_txn_is_on_node(txn) &&
-           gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE &&
+    return gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE &&
            context->admit != GOBLIN_ADMIT_SECOND && context->write_budget_day_bytes == 0;
 }
 
@@ -53,7 +52,7 @@ bool gb_txn_defers(const struct gb_txn *txn)
            (txn->mode >= GB_TXN_FIRST_PIECE || has_one_key(txn));
 }
 
-enum goblin_durability gb_txn_upload_durability(const struct gb_txn *txn)
+enum goblin_durability gb_local_txn_upload_durability(const struct gb_txn *txn)
 {
     return is_enabled(txn) ? GOBLIN_DURABILITY_NONE : GOBLIN_DURABILITY_DEFAULT;
 }
@@ -73,7 +72,7 @@ static bool holds_uncovered_stamp(const struct gb_txn *txn)
 static bool flush_now(struct gb_txn *txn)
 {
     GB_ASSERT(txn->place != GB_TXN_ON_LOOP);
-    const int rc = gb_txns_flush(txn->txns, txn->loop);
+    const int rc = gb_local_txn_flush(txn->txns, txn->loop);
     return rc >= 0 || gb_txn_fail(txn, rc);
 }
 

@@ -17,7 +17,7 @@
 
 #include "base/assert.h"
 #include "server/backend/backend_local.h"
-#include "server/txn/txn_internal.h"
+#include "server/txn/local/local_internal.h"
 
 #define REWRITE_MAX_BYTES (64 * GB_KIB)
 #define KEYS_MAX          4096u /* reads that an attempt keeps in memory, and as many writes */
@@ -282,11 +282,8 @@ bool gb_txn_commit(struct gb_txn *txn)
     return gb_txn_is_running(txn) && (txn->attempt.write_count == 0 || write_all(txn));
 }
 
-bool gb_txn_publish(struct gb_txn *txn)
+bool gb_local_txn_publish(struct gb_txn *txn)
 {
-    if (gb_txn_is_on_node(txn)) {
-        return gb_txn_fail(txn, GB_TXN_EWALK);
-    }
     if (gb_txn_lock_all(txn) && txn->attempt.write_count > 0 &&
         gb_txn_require(txn, GB_TXN_ON_WORKER) && begin_pieces(txn) && write_all(txn)) {
         gb_txn_forget_reads(txn);
@@ -295,22 +292,18 @@ bool gb_txn_publish(struct gb_txn *txn)
     return gb_txn_is_running(txn);
 }
 
-bool gb_txn_write_through(struct gb_txn *txn)
+bool gb_local_txn_write_through(struct gb_txn *txn)
 {
-    if (gb_txn_require(txn, GB_TXN_ON_WORKER) && gb_txn_publish(txn) && begin_pieces(txn)) {
+    if (gb_txn_require(txn, GB_TXN_ON_WORKER) && gb_local_txn_publish(txn) && begin_pieces(txn)) {
         txn->mode = GB_TXN_IN_PIECES;
         gb_txn_forget_reads(txn);
     }
     return gb_txn_is_running(txn);
 }
 
-bool gb_txn_trim(struct gb_txn *txn)
+bool gb_local_txn_trim(struct gb_txn *txn)
 {
     const struct gb_txn_attempt *attempt = &txn->attempt;
-    if (gb_txn_is_on_node(txn)) {
-        return attempt->key_count > GB_KV_LOCAL_ITEMS_MAX ? gb_txn_fail(txn, GB_TXN_EREQUEST)
-                                                          : gb_txn_check(txn);
-    }
     if (attempt->key_count - attempt->write_count > KEYS_MAX) {
         gb_txn_save_reads(txn);
         gb_txn_forget_reads(txn);
@@ -320,5 +313,5 @@ bool gb_txn_trim(struct gb_txn *txn)
     bool ends_rename =
         attempt->renames != GB_TXN_NO_RENAME &&
         (txn->mode == GB_TXN_IN_PIECES || txn->grouping == GB_TXN_COMMITS_EACH_RENAME);
-    return gb_txn_check(txn) && ((!is_large && !ends_rename) || gb_txn_publish(txn));
+    return gb_txn_check(txn) && ((!is_large && !ends_rename) || gb_local_txn_publish(txn));
 }

@@ -11,7 +11,7 @@
  */
 #include "backup/effect.h"
 #include "base/parts.h"
-#include "server/txn/rounds.h"
+#include "server/txn/node/rounds.h"
 
 #define OBJECT_BYTES_MAX (8 * GB_KIB) /* that the quota charges besides a key and its value */
 

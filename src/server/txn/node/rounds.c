@@ -1,13 +1,13 @@
 /* The queue and the thread of the rounds: see rounds.h. */
-#include "server/txn/rounds.h"
+#include "server/txn/node/rounds.h"
 
 #include <stdlib.h>
 
 #include "base/assert.h"
 #include "base/macros.h"
 #include "base/thread.h"
-#include "server/txn/node_calls.h"
-#include "server/txn/node_parts.h"
+#include "server/txn/node/node_calls.h"
+#include "server/txn/node/node_parts.h"
 
 TAILQ_HEAD(members, gb_txn);
 
@@ -197,8 +197,9 @@ static void *run_rounds(void *arg)
     return NULL;
 }
 
-void gb_rounds_submit(struct gb_rounds *rounds, struct gb_txn *txn)
+void gb_rounds_submit(struct gb_txn *txn)
 {
+    struct gb_rounds *rounds = txn->txns->rounds;
     (void)pthread_mutex_lock(&rounds->lock);
     TAILQ_INSERT_TAIL(&rounds->waiting, txn, node.link);
     (void)pthread_mutex_unlock(&rounds->lock);
@@ -212,7 +213,7 @@ static void free_rounds(struct gb_rounds *rounds)
     free(rounds);
 }
 
-int gb_txns_replicate(struct gb_txns *txns)
+int gb_rounds_create(struct gb_rounds **out)
 {
     struct gb_rounds *rounds = calloc(1, sizeof(*rounds));
     if (rounds == NULL) {
@@ -226,15 +227,12 @@ int gb_txns_replicate(struct gb_txns *txns)
         free_rounds(rounds);
         return rc;
     }
-    txns->rounds = rounds;
+    *out = rounds;
     return GOBLIN_OK;
 }
 
 void gb_rounds_destroy(struct gb_rounds *rounds)
 {
-    if (rounds == NULL) {
-        return;
-    }
     (void)pthread_mutex_lock(&rounds->lock);
     GB_ASSERT(TAILQ_EMPTY(&rounds->waiting));
     rounds->is_ending = true;

@@ -1,20 +1,31 @@
 /* Keeps, uploads and commits the parts of values on a node: see node_parts.h. */
-#include "server/txn/node_parts.h"
+#include "server/txn/node/node_parts.h"
 
 #include <string.h>
 
 #include "base/assert.h"
-#include "server/txn/node_calls.h"
-#include "server/txn/rounds.h"
+#include "server/txn/node/node_calls.h"
+#include "server/txn/node/rounds.h"
 
-uint64_t gb_txn_part_max_bytes(const struct gb_txn *txn)
+uint64_t gb_node_parts_max_bytes(const struct gb_txn *txn)
 {
-    if (!gb_txn_is_on_node(txn)) {
-        return UINT64_MAX;
-    }
     struct gb_kv_status status;
     txn->loop->backend->ops->replicated->status(txn->loop->backend, &status);
     return gb_max(status.max_value_bytes, GB_KV_BYTES_MAX - GOBLIN_KEY_MAX);
+}
+
+const struct gb_txn_key *gb_node_parts_find_pending(struct gb_txn *txn,
+                                                    const struct gb_txn_key *owner, unsigned slot)
+{
+    if (txn->node.round == NULL) {
+        return NULL;
+    }
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    const struct goblin_slice name = gb_parts_key(gb_txn_name(owner), slot, buffer);
+    const uint64_t hash = gb_key_filter_hash(name);
+    const struct gb_txn_key *key = gb_txn_find_key(&txn->attempt, name, hash);
+    key = key != NULL ? key : gb_round_find(txn->node.round, name, hash);
+    return key != NULL && key->write == GB_TXN_PUT ? key : NULL;
 }
 
 /* Deletes a part that an abandoned attempt has left, unless the owner lists it by now. Returns
@@ -124,6 +135,10 @@ static int keep_pending(struct gb_txn *txn, struct gb_txn_key *key,
 int gb_node_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
                         const struct gb_txn_new_part *part, struct gb_txn_part *out)
 {
+    owner->new_slots |= 1u << out->slot;
+    if (!gb_txn_expect_writes(txn)) {
+        return -ECANCELED;
+    }
     unsigned char buffer[GB_PARTS_KEY_BYTES];
     (void)gb_txn_stat(txn, owner);
     struct gb_txn_key *key = gb_txn_open(txn, gb_parts_key(gb_txn_name(owner), out->slot, buffer));
@@ -154,6 +169,22 @@ int gb_node_parts_delete(struct gb_txn *txn, struct goblin_slice name)
 }
 
 /* ---- after the body ------------------------------------------------------------------------- */
+
+void gb_node_parts_drop(struct gb_txn *txn)
+{
+    gb_txn_find_unseen_parts(txn);
+    /* The keys of the parts are added in front. */
+    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        const bool is_judged = key->write != GB_TXN_NO_WRITE || key->seen != GB_TXN_UNSEEN;
+        unsigned slots = key->write != GB_TXN_NO_WRITE ? gb_txn_dropped_slots(key)
+                                                       : key->new_slots & ~gb_txn_seen_slots(key);
+        for (; is_judged && slots != 0; slots &= slots - 1) {
+            unsigned char buffer[GB_PARTS_KEY_BYTES];
+            gb_txn_delete(txn, gb_txn_open(txn, gb_parts_key(gb_txn_name(key),
+                                                             gb_txn_lowest_slot(slots), buffer)));
+        }
+    }
+}
 
 /* Stores as many pending parts as a request takes, from *next on, and advances that. They may use
  * the reserve, because the quota has admitted each. */

@@ -3,9 +3,9 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "server/txn/node_calls.h"
-#include "server/txn/node_parts.h"
-#include "server/txn/rounds.h"
+#include "server/txn/node/node_calls.h"
+#include "server/txn/node/node_parts.h"
+#include "server/txn/node/rounds.h"
 
 /* The memory of the request for each key. */
 #define ITEM_BYTES      (sizeof(struct gb_kv_condition) + sizeof(struct gb_kv_op) + 8)
@@ -114,7 +114,7 @@ bool gb_round_add(struct gb_round *round, struct gb_txn *txn)
     if (txn->attempt.replaced_pins > 0) {
         gb_txn_stop(txn, GB_TXN_NEEDS_WORKER); /* see gb_txn_must_copy */
     }
-    gb_txn_delete_parts(txn);
+    gb_node_parts_drop(txn);
     if (!gb_txn_check_epoch(txn)) {
         return true;
     }
@@ -241,7 +241,7 @@ static int upload(const struct gb_txn_key *key, struct gb_txn *txn)
                               .arg = &source};
     if (key->object.expires_ms != 0) {
         put.options.expires_ms =
-            gb_loop_read_wall_ms(txn->loop) + ttl_of(key, gb_txn_read_clock_ms(txn));
+            gb_loop_read_wall_ms(txn->loop) + ttl_of(key, gb_txn_ops_of(txn)->read_clock_ms(txn));
     }
     if (key->seen != GB_TXN_UNSEEN) {
         put.options.condition = key->seen == GB_TXN_PRESENT ? GOBLIN_IF_VERSION : GOBLIN_IF_ABSENT;

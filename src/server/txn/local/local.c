@@ -1,0 +1,152 @@
+/* Fills in the table of operations for a standalone server, and ends each attempt there: it commits
+ * the writes and releases the locks. local.h has the overview. */
+#include "server/txn/local/local.h"
+
+#include "base/assert.h"
+#include "server/backend/backend_local.h"
+#include "server/txn/local/local_internal.h"
+
+static bool may_write(const struct gb_txn *txn)
+{
+    (void)txn;
+    return true;
+}
+
+/* The store is always current, and a body may write wherever it runs. */
+static bool proceed(struct gb_txn *txn)
+{
+    return gb_txn_is_running(txn);
+}
+
+static uint64_t part_max_bytes(const struct gb_txn *txn)
+{
+    (void)txn;
+    return UINT64_MAX;
+}
+
+static int64_t read_clock_ms(const struct gb_txn *txn)
+{
+    return gb_loop_read_wall_ms(txn->loop);
+}
+
+static struct gb_txn_key *open_key(struct gb_txn *txn, struct goblin_slice name, uint64_t hash)
+{
+    if (txn->mode != GB_TXN_SINGLE_READ && !gb_locks_want(&txn->locks, hash) &&
+        !gb_locks_try(&txn->txns->locks, &txn->locks)) {
+        GB_ASSERT(txn->mode == GB_TXN_LOCKING); /* a body in pieces holds all locks */
+        gb_txn_stop(txn, GB_TXN_NEEDS_LOCKS);
+    }
+    return gb_txn_add_key(txn, name, hash);
+}
+
+static int stat_key(struct gb_txn *txn, struct goblin_slice name, struct goblin_info *info)
+{
+    return goblin_stat(txn->loop->store, name, info);
+}
+
+/* In pieces the attempt cannot be repeated if the object expires before the commit. */
+static void write_expiry_now(struct gb_txn *txn, struct gb_txn_key *key)
+{
+    GB_ASSERT(txn->mode == GB_TXN_IN_PIECES && txn->place != GB_TXN_ON_LOOP);
+    int rc = gb_txn_write_key(txn, key);
+    gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
+    gb_txn_look_up(txn, key);
+    if (rc < 0) {
+        gb_txn_fail(txn, rc);
+    } else if (!key->object.exists) {
+        gb_txn_stop(txn, GB_TXN_CONFLICT);
+    }
+}
+
+static void write_expiry(struct gb_txn *txn, struct gb_txn_key *key)
+{
+    const int64_t expires_ms = key->object.expires_ms;
+    if (key->write != GB_TXN_NO_WRITE) {
+        gb_txn_extend_owner(txn, key);
+        return;
+    }
+    gb_txn_keep_expiry(txn, key);
+    if (txn->mode == GB_TXN_IN_PIECES && key->info.expires_ms != 0 &&
+        (expires_ms == 0 || expires_ms > key->info.expires_ms)) {
+        write_expiry_now(txn, key);
+    }
+}
+
+/* Most of a batch is left for the next transaction, whose size is unknown. */
+static bool shares_wait(const struct gb_txn *txn)
+{
+    return gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE &&
+           gb_txn_commit_blocks(txn) && gb_txn_fits(txn, gb_txn_batch_bytes(txn) / 2);
+}
+
+/* Commits. Returns false if only that needs a worker, which then need not repeat the body. */
+static bool commit_here(struct gb_txn *txn)
+{
+    const bool may_move = gb_txn_is_running(txn) && txn->place == GB_TXN_ON_LOOP;
+    if (may_move && gb_txn_commit_blocks(txn) && gb_txn_keep_attempt(txn)) {
+        txn->place = GB_TXN_ON_WORKER;
+        return gb_txn_stop(txn, GB_TXN_NEEDS_COMMIT);
+    }
+    gb_txn_commit(txn);
+    return true;
+}
+
+static void commit(struct gb_txn *txn)
+{
+    if (!commit_here(txn)) {
+        return;
+    }
+    if (txn->status != GB_TXN_FAILED || txn->error == GB_TXN_ETOOLARGE) {
+        gb_txn_split(txn);
+    }
+    gb_txn_settle(txn);
+    if (txn->mode >= GB_TXN_FIRST_PIECE) {
+        atomic_fetch_add(&txn->txns->pieces_ended, 1);
+    }
+    if (gb_txn_resume(txn)) {
+        gb_txn_fail(txn, GB_TXN_EBUSY);
+    }
+    if (gb_txn_is_running(txn) && txn->place == GB_TXN_ON_LOOP && txn->lock_waits > 0) {
+        gb_locks_pass_on(&txn->txns->locks, &txn->locks);
+    } else if (gb_txn_is_running(txn)) {
+        gb_locks_release(&txn->txns->locks, &txn->locks);
+    }
+    gb_txn_free_attempt(txn);
+}
+
+static void finish_job(struct gb_txn *txn)
+{
+    if (txn->mode == GB_TXN_SINGLE_READ || txn->awaits_flush) {
+        return;
+    }
+    /* The result may depend on a change that is not on the change list yet. */
+    const int rc = goblin_list_changes(txn->loop->store, false);
+    if (rc < 0 && gb_txn_is_running(txn)) {
+        gb_txn_fail(txn, rc);
+    }
+}
+
+const struct gb_txn_ops gb_local_txn_ops = {
+    .write_place = GB_TXN_ON_LOOP,
+    .takes_uploads = true,
+    .may_write = may_write,
+    .expect_writes = proceed,
+    .begin_reads = proceed,
+    .begin_count = gb_local_txn_publish,
+    .trim = gb_local_txn_trim,
+    .publish = gb_local_txn_publish,
+    .write_through = gb_local_txn_write_through,
+    .part_max_bytes = part_max_bytes,
+    .read_clock_ms = read_clock_ms,
+    .open_key = open_key,
+    .stat = stat_key,
+    .write_expiry = write_expiry,
+    .write_part = gb_local_parts_write,
+    .delete_part = gb_local_parts_delete,
+    .shares_wait = shares_wait,
+    .commit = commit,
+    .flush = gb_local_txn_flush,
+    .upload_durability = gb_local_txn_upload_durability,
+    .drop_parts = gb_txn_drop_parts,
+    .finish_job = finish_job,
+};

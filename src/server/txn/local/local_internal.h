@@ -1,0 +1,59 @@
+/* Declares the functions that the files of the standalone commit share. local.h describes it. */
+#ifndef GB_SERVER_TXN_LOCAL_INTERNAL_H
+#define GB_SERVER_TXN_LOCAL_INTERNAL_H
+
+#include "server/txn/txn_internal.h"
+
+/* These are members of struct gb_txn_ops. */
+bool gb_local_txn_trim(struct gb_txn *txn);
+bool gb_local_txn_publish(struct gb_txn *txn);
+bool gb_local_txn_write_through(struct gb_txn *txn);
+int gb_local_txn_flush(struct gb_txns *txns, const struct gb_loop *loop);
+enum goblin_durability gb_local_txn_upload_durability(const struct gb_txn *txn);
+int gb_local_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
+                         const struct gb_txn_new_part *part, struct gb_txn_part *out);
+int gb_local_parts_delete(struct gb_txn *txn, struct goblin_slice name);
+
+/* Makes the pending writes. Returns gb_txn_is_running. */
+bool gb_txn_commit(struct gb_txn *txn);
+
+/* Call after a key's write. A put resets the count of accesses, so a cache would evict a tag before
+ * any item that was read once. This counts one for a set that has changed, and its new parts. */
+void gb_txn_use_changed(struct gb_txn *txn, const struct gb_txn_key *key);
+/* Call these before the pending writes are made, and after those of `keys` have succeeded. The
+ * first returns false if it has ended the attempt. */
+bool gb_txn_prepare_parts(struct gb_txn *txn);
+void gb_txn_drop_parts(struct gb_txn *txn, struct gb_txn_key *const *keys, size_t count);
+/* In pieces, gives a stored owner the later expiry of its pending put at once. Otherwise the parts
+ * that the put keeps could expire before it. */
+void gb_txn_extend_owner(struct gb_txn *txn, struct gb_txn_key *key);
+/* These enclose the use of a streaming writer. */
+void gb_txn_enter_writers(struct gb_txn *txn);
+void gb_txn_leave_writers(struct gb_txn *txn);
+
+/* Keeps the versions of the keys that gb_txn_forget_reads would free, for gb_txn_validate. */
+void gb_txn_save_reads(struct gb_txn *txn);
+/* Ends the attempt and returns false if a key that it has read has changed, or if it has
+ * replaced a value that it should have copied. */
+bool gb_txn_validate(struct gb_txn *txn);
+
+/* Returns whether the pending writes leave their durability to a flush. */
+bool gb_txn_defers(const struct gb_txn *txn);
+/* Call before any write. Makes durable what it may depend on, or ends the attempt. */
+bool gb_txn_flush_sources(struct gb_txn *txn);
+/* Call after a write or a batch has been made. */
+void gb_txn_note_write(struct gb_txn *txn);
+/* Call at the end of an attempt, before its locks are released. */
+void gb_txn_settle(struct gb_txn *txn);
+
+uint64_t gb_txn_batch_bytes(const struct gb_txn *txn);
+/* Returns whether the pending writes suit a joined batch of at most `bytes`, in any store. */
+bool gb_txn_fits(const struct gb_txn *txn, uint64_t bytes);
+/* Returns whether the pending writes are known to need a worker. */
+bool gb_txn_commit_blocks(const struct gb_txn *txn);
+/* Returns the options of a key's write, with the condition that the transaction's mode needs. */
+struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct gb_txn_key *key);
+/* Makes one key's write. Returns the result of the store. */
+int gb_txn_write_key(struct gb_txn *txn, struct gb_txn_key *key);
+
+#endif

@@ -1,0 +1,77 @@
+/*
+ * A standalone server and a cluster node isolate and commit a transaction in different ways. Each
+ * fills in this table, in local/local.c and node/txn_node.c. The other files of this folder reach
+ * them only through it, and the Redis commands only through txn.h.
+ *
+ * Threads: the body's, unless stated.
+ */
+#ifndef GB_SERVER_TXN_OPS_H
+#define GB_SERVER_TXN_OPS_H
+
+#include "server/txn/txn_parts.h"
+
+struct gb_txn_ops {
+    enum gb_txn_place write_place; /* the first place at which a body may write */
+    bool takes_uploads;            /* see gb_txn_takes_uploads */
+    bool holds_reserve;            /* see gb_txn_holds_reserve */
+
+    /* Each of these is the function of the same name in txn.h or txn_parts.h. */
+    bool (*may_write)(const struct gb_txn *txn);
+    bool (*expect_writes)(struct gb_txn *txn);
+    bool (*begin_reads)(struct gb_txn *txn);
+    bool (*begin_count)(struct gb_txn *txn);
+    bool (*trim)(struct gb_txn *txn);
+    bool (*publish)(struct gb_txn *txn);
+    bool (*write_through)(struct gb_txn *txn);
+    uint64_t (*part_max_bytes)(const struct gb_txn *txn);
+
+    /* Reads the clock by which the store's objects expire. */
+    int64_t (*read_clock_ms)(const struct gb_txn *txn);
+    /* Isolates a key that the attempt has not opened yet, and returns gb_txn_add_key. */
+    struct gb_txn_key *(*open_key)(struct gb_txn *txn, struct goblin_slice name, uint64_t hash);
+    /* Looks an object up, with the results of goblin_stat or GB_KV_EUNAVAILABLE. */
+    int (*stat)(struct gb_txn *txn, struct goblin_slice name, struct goblin_info *info);
+    /* Makes the new expiry in key->object a write. */
+    void (*write_expiry)(struct gb_txn *txn, struct gb_txn_key *key);
+    /* Writes a part into the slot in `out`, as gb_txn_write_part does. */
+    int (*write_part)(struct gb_txn *txn, struct gb_txn_key *owner,
+                      const struct gb_txn_new_part *part, struct gb_txn_part *out);
+    /* Deletes a part that the attempt has written. */
+    int (*delete_part)(struct gb_txn *txn, struct goblin_slice name);
+    /* Returns whether a joined transaction would share the attempt's wait (txn_join.h). */
+    bool (*shares_wait)(const struct gb_txn *txn);
+    /* Follows the body on a loop or a worker. Frees the attempt, unless its status keeps it. */
+    void (*commit)(struct gb_txn *txn);
+
+    /* ---- The remaining members may be NULL. ---- */
+
+    /* These three are the functions of the same name in txn.h. */
+    int (*flush)(struct gb_txns *txns, const struct gb_loop *loop);
+    enum goblin_durability (*upload_durability)(const struct gb_txn *txn);
+    bool (*delete_all)(struct gb_txn *txn, bool (*selects)(void *arg, struct goblin_slice key),
+                       void *arg);
+
+    /* Returns the key of a part that has been written but not yet stored, or NULL. */
+    const struct gb_txn_key *(*find_pending_part)(struct gb_txn *txn,
+                                                  const struct gb_txn_key *owner, unsigned slot);
+    /* Deletes the parts that these keys no longer list. Without it, the commit does that. */
+    void (*drop_parts)(struct gb_txn *txn, struct gb_txn_key *const *keys, size_t count);
+    /* Ends an attempt that must not wait for memory where it runs. Returns gb_txn_is_running. */
+    bool (*prepare_memory_wait)(struct gb_txn *txn);
+    /* Follows `commit` on a worker, and may block. */
+    void (*finish_job)(struct gb_txn *txn);
+    /* Queues an attempt at GB_TXN_IN_ROUND. gb_txn_conclude follows. Threads: the loop's. */
+    void (*submit)(struct gb_txn *txn);
+    /* These serve GB_TXN_NEEDS_FENCE and GB_TXN_NEEDS_CHECK. They return true if gb_txn_conclude
+     * will follow. Otherwise they have updated the status. Threads: the loop's. */
+    bool (*await_fence)(struct gb_txn *txn);
+    bool (*check_reads)(struct gb_txn *txn);
+    void (*fini)(struct gb_txns *txns);
+};
+
+static inline const struct gb_txn_ops *gb_txn_ops_of(const struct gb_txn *txn)
+{
+    return txn->txns->ops;
+}
+
+#endif
