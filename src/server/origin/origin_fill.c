@@ -144,6 +144,14 @@ int gb_origin_fill_admit(struct gb_origin_fill **out, struct gb_origin_loop *hom
                          GB_ORIGIN_HEAD_PRICE_BYTES + 3 * args->key.len + args->lines.len +
                          args->meta.len;
     uint64_t price = own + gb_origin_request_price(args);
+    if (args->ticket != NULL) {
+        if (gb_origin_login_take_interruption(args->login)) {
+            gb_origin_ticket_cancel(args->ticket);
+            args->ticket->shortage = GB_ORIGIN_SHORT_OF_LOGINS;
+            return -EBUSY;
+        }
+        args->ticket->has_place = gb_origin_login_has_place(args->login);
+    }
     int rc = gb_origin_gate_enter(&home->gate, args->ticket, &price);
     if (rc < 0) {
         return rc;

@@ -18,7 +18,8 @@
  *
  * Invariants: The prices of clients and transfers are at most half of the pool. Neither kind can
  * take all of that half, so a queue has space and keeps moving. No new transfer passes a waiting
- * ticket of its loop unless its margin is smaller, and no ticket waits longer than the timeout.
+ * ticket of its loop unless its margin is smaller or its login has a place (origin_login.h), and no
+ * ticket waits longer than the timeout.
  */
 #include "server/origin/origin_gate.h"
 
@@ -245,13 +246,22 @@ static enum gb_origin_shortage check_margin_locked(const struct gb_origin_gate *
                : GB_ORIGIN_SHORT_OF_MEMORY;
 }
 
+/* Returns whether --origin-connections allows the ticket, which may be NULL, a transfer. */
+static bool is_place_free(const struct gb_origin_gate *gate, const struct gb_origin_ticket *ticket)
+{
+    if (ticket != NULL && ticket->has_place && ticket->state != GB_ORIGIN_TICKET_WAITING) {
+        return gate->running < gate->terms.running_max;
+    }
+    return gate->running + gate->kept_places < gate->terms.running_max;
+}
+
 /* Pays for a transfer of `bytes`, and for a connection unless an idle one is paid for. Returns the
  * resource that is short, if any. Every loop may have one connection, whatever the limits. */
 static enum gb_origin_shortage pay(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket,
                                    unsigned margin, uint64_t bytes)
 {
     struct gb_origin_share *share = gate->share;
-    if (gate->running >= gate->terms.running_max) {
+    if (!is_place_free(gate, ticket)) {
         return GB_ORIGIN_SHORT_OF_TRANSFERS;
     }
     const bool connects = gate->running == gate->connections;
@@ -473,6 +483,8 @@ const char *gb_origin_shortage_text(enum gb_origin_shortage shortage)
         return "all connections to the origin are in use; see --origin-connections";
     case GB_ORIGIN_SHORT_OF_CONNECTIONS:
         return "too many connections are waiting for the origin; see --connections";
+    case GB_ORIGIN_SHORT_OF_LOGINS:
+        return "too many logins at once; try again, or see --origin-connections and --memory";
     default:
         return "out of memory for requests to the origin; see --memory";
     }
@@ -606,7 +618,7 @@ int gb_origin_gate_enter(struct gb_origin_gate *gate, struct gb_origin_ticket *t
         const unsigned margin = margin_of(gate, &ticket->route);
         enum gb_origin_shortage shortage = gate->shortage;
         const bool is_first = margin < waiting_margin(gate->share, gate->loop->number);
-        if (is_first) {
+        if (is_first || ticket->has_place) {
             shortage = pay(gate, ticket, margin, *bytes);
         }
         if (shortage != GB_ORIGIN_SHORT_OF_NOTHING) {

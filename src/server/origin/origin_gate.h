@@ -30,6 +30,7 @@ enum gb_origin_shortage {
     GB_ORIGIN_SHORT_OF_DESCRIPTORS,
     GB_ORIGIN_SHORT_OF_TRANSFERS,   /* --origin-connections */
     GB_ORIGIN_SHORT_OF_CONNECTIONS, /* --connections */
+    GB_ORIGIN_SHORT_OF_LOGINS,      /* a handshake has lost its connection (origin_login.h) */
 };
 
 /* The kinds of memory that work for the origin holds. */
@@ -70,6 +71,7 @@ struct gb_origin_ticket {
     struct gb_origin_gate *gate; /* NULL: the request is not counted as a client */
     enum gb_origin_ticket_state state;
     enum gb_origin_shortage shortage; /* why it last had to wait, or was refused */
+    bool has_place;                   /* one of the gate's kept_places is for this request */
     struct gb_deadline deadline;
     int64_t until_ms;       /* the end of its wait; 0: it is not waiting for a transfer */
     uint64_t price_bytes;   /* of the transfer that it waits for */
@@ -114,6 +116,7 @@ struct gb_origin_gate {
     unsigned connections; /* one for each transfer, and the idle ones */
     unsigned idle_max;    /* also the number of connections that need no memory of the pool */
     unsigned idle_logins; /* their connections count towards idle_max (origin_login.h) */
+    unsigned kept_places; /* for idle logins in a handshake; they count towards running_max */
     unsigned waiting;
     enum gb_origin_shortage shortage; /* what the waiting tickets lack */
     unsigned next_lane;

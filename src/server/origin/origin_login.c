@@ -5,7 +5,11 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "base/bits.h"
+#include "base/macros.h"
 #include "server/origin/origin_loop.h"
+
+#define STALL_MS 5000 /* a client that continues its handshake does so without asking its user */
 
 struct gb_origin_login {
     TAILQ_ENTRY(gb_origin_login) link;
@@ -13,6 +17,10 @@ struct gb_origin_login {
     CURLSH *pool;                /* NULL: the login has no connection */
     long connects;               /* how many connections the pool has opened */
     unsigned transfers;          /* a client's request may begin before the previous one ends */
+    struct gb_deadline stall;    /* armed while it is idle in a handshake */
+    bool is_handshaking;
+    bool has_place;
+    bool is_interrupted;
     bool is_released;
 };
 
@@ -30,6 +38,9 @@ static void enter_idle_list(struct gb_origin_login *login)
 {
     struct gb_origin_loop *home = login->home;
     TAILQ_INSERT_TAIL(&home->idle_logins, login, link);
+    if (login->has_place) {
+        home->gate.kept_places++;
+    }
     gb_origin_gate_set_idle_logins(&home->gate, home->gate.idle_logins + 1);
 }
 
@@ -37,7 +48,44 @@ static void leave_idle_list(struct gb_origin_login *login)
 {
     struct gb_origin_loop *home = login->home;
     TAILQ_REMOVE(&home->idle_logins, login, link);
+    gb_wheel_drop(&home->loop->wheel, &login->stall);
+    if (login->has_place) {
+        home->gate.kept_places--;
+    }
     gb_origin_gate_set_idle_logins(&home->gate, home->gate.idle_logins - 1);
+}
+
+/* The login must not be in the idle list. */
+static void end_handshake(struct gb_origin_login *login)
+{
+    login->is_handshaking = false;
+    if (login->has_place) {
+        login->has_place = false;
+        login->home->handshake_places--;
+        gb_retry_notify(login->home->loop);
+    }
+}
+
+static void on_stall(struct gb_deadline *stall)
+{
+    struct gb_origin_login *login = GB_CONTAINER_OF(stall, struct gb_origin_login, stall);
+    leave_idle_list(login);
+    end_handshake(login);
+    enter_idle_list(login);
+}
+
+/* Waits for the client's answer to a 401, with a place if one is free. */
+static void continue_handshake(struct gb_origin_login *login)
+{
+    struct gb_origin_loop *home = login->home;
+    const uint64_t places_max = gb_min(home->gate.terms.running_max / 2, home->gate.idle_max);
+    login->is_handshaking = true;
+    if (!login->has_place && home->handshake_places < places_max) {
+        login->has_place = true;
+        home->handshake_places++;
+    }
+    login->stall.fire = on_stall;
+    gb_loop_arm(home->loop, &login->stall, home->loop->now_ms + STALL_MS);
 }
 
 static int open_pool(struct gb_origin_login *login)
@@ -58,6 +106,7 @@ static int open_pool(struct gb_origin_login *login)
 static void close_pool(struct gb_origin_login *login)
 {
     GB_ASSERT(login->transfers == 0);
+    end_handshake(login);
     (void)curl_share_cleanup(login->pool);
     login->pool = NULL;
 }
@@ -76,6 +125,20 @@ void gb_origin_login_release(struct gb_origin_login *login)
         close_pool(login);
     }
     free(login);
+}
+
+bool gb_origin_login_has_place(const struct gb_origin_login *login)
+{
+    return login != NULL && login->has_place && is_idle(login);
+}
+
+bool gb_origin_login_take_interruption(struct gb_origin_login *login)
+{
+    if (login == NULL || !login->is_interrupted) {
+        return false;
+    }
+    login->is_interrupted = false;
+    return true;
 }
 
 int gb_origin_login_begin_transfer(struct gb_origin_login *login, struct gb_origin_loop *home,
@@ -104,9 +167,11 @@ void gb_origin_login_end_transfer(struct gb_origin_login *login, CURL *easy)
 {
     long connects = 0;
     long redirects = 0;
+    long status = 0;
     GB_ASSERT(login->transfers > 0);
     (void)curl_easy_getinfo(easy, CURLINFO_NUM_CONNECTS, &connects);
     (void)curl_easy_getinfo(easy, CURLINFO_REDIRECT_COUNT, &redirects);
+    (void)curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &status);
     (void)curl_easy_setopt(easy, CURLOPT_SHARE, NULL);
     login->connects += connects;
     login->transfers--;
@@ -120,15 +185,37 @@ void gb_origin_login_end_transfer(struct gb_origin_login *login, CURL *easy)
         /* The pool may have connections to several hosts, but an idle login counts as one. */
         close_pool(login);
     } else {
+        if (status == 401) {
+            continue_handshake(login);
+        } else {
+            end_handshake(login);
+        }
         enter_idle_list(login);
         gb_origin_login_limit_idle(login->home, login->home->gate.idle_max);
     }
 }
 
+/* Returns the finished login that has been idle longest, or else the newest handshake. One with a
+ * place is chosen last. */
+static struct gb_origin_login *choose_victim(struct gb_origin_loop *home)
+{
+    struct gb_origin_login *victim = TAILQ_FIRST(&home->idle_logins);
+    for (struct gb_origin_login *login = victim; login != NULL; login = TAILQ_NEXT(login, link)) {
+        if (!login->is_handshaking) {
+            return login;
+        }
+        if (!login->has_place) {
+            victim = login;
+        }
+    }
+    return victim;
+}
+
 void gb_origin_login_limit_idle(struct gb_origin_loop *home, unsigned count_max)
 {
     while (home->gate.idle_logins > count_max) {
-        struct gb_origin_login *login = TAILQ_FIRST(&home->idle_logins);
+        struct gb_origin_login *login = choose_victim(home);
+        login->is_interrupted = login->is_handshaking;
         leave_idle_list(login);
         close_pool(login);
     }

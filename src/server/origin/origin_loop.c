@@ -34,6 +34,7 @@ struct gb_origin_socket {
     int wanted;       /* the libuv events that libcurl wants; 0: none */
     /* The events that libuv is polling for. */
     int polled;
+    bool is_private; /* it is in the pool of a login */
 };
 
 struct gb_origin_handle *gb_origin_loop_handle(CURL *easy)
@@ -262,15 +263,50 @@ bool gb_origin_loop_is_dead(const struct gb_origin_loop *home, int local_port)
     return false;
 }
 
+/* Shuts down all but `count_max` of the common pool's idle connections. libcurl has no call that
+ * closes one, but it discards those that it finds dead. */
+static void limit_common_pool(struct gb_origin_loop *home, unsigned count_max)
+{
+    unsigned count = 0;
+    for (size_t i = 0; i < GB_ARRAY_LEN(home->sockets.by_port); i++) {
+        struct gb_origin_socket *socket = home->sockets.by_port[i];
+        for (; socket != NULL; socket = socket->chain) {
+            if (socket->is_private || socket->wanted != 0 || is_paused(socket) ||
+                !is_quiet(socket)) {
+                continue;
+            }
+            count++;
+            if (count > count_max) {
+                poll_for(socket, 0);
+                (void)shutdown(socket->fd, SHUT_RDWR);
+            }
+        }
+    }
+}
+
+void gb_origin_loop_limit_connections(struct gb_origin_loop *home, bool can_reuse)
+{
+    const struct gb_origin_gate *gate = &home->gate;
+    GB_DEV_ASSERT(gate->running <= gate->terms.running_max);
+    const unsigned idle_max = gate->terms.running_max - gate->running;
+    gb_origin_login_limit_idle(home, idle_max);
+    if (!can_reuse && idle_max - gate->idle_logins < gate->connections) {
+        limit_common_pool(home, idle_max - gate->idle_logins);
+    }
+}
+
 /* Registers a connected socket as kept: polled through libcurl's own descriptor until libcurl
  * closes it. */
-static void keep_socket(struct gb_origin_loop *home, curl_socket_t fd, int local_port)
+static void keep_socket(struct gb_origin_loop *home, curl_socket_t fd,
+                        const struct gb_origin_handle *handle)
 {
+    const int local_port = handle->local_port;
     struct gb_origin_socket *socket = open_socket(home, fd, fd);
     if (socket != NULL) {
         struct gb_origin_socket **chain =
             &home->sockets.by_port[port_bucket(&home->sockets, local_port)];
         socket->local_port = local_port;
+        socket->is_private = handle->fill->transfer.login != NULL;
         socket->chain = *chain;
         *chain = socket;
     }
@@ -377,7 +413,7 @@ static void unwatch_socket(struct gb_origin_socket *socket, const struct gb_orig
     if (!is_kept(socket)) {
         close_socket(socket);
         if (has_response) {
-            keep_socket(home, fd, handle->local_port);
+            keep_socket(home, fd, handle);
         }
     }
 }

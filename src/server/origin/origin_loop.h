@@ -67,6 +67,7 @@ struct gb_origin_loop {
     struct gb_origin_buffers buffers;
     struct gb_origin_spare_handles spare;
     struct gb_origin_logins idle_logins;
+    unsigned handshake_places; /* of logins, whether idle or not */
     struct gb_origin_gate gate;
     struct gb_origin_windows windows; /* for whole pages */
     /* The list of unfinished fills whose home is this loop. */
@@ -84,6 +85,9 @@ struct gb_origin_handle *gb_origin_loop_handle(CURL *easy);
 bool gb_origin_loop_is_dead(const struct gb_origin_loop *home, int local_port);
 /* Polls the socket of a finished transfer for unexpected bytes. Accepts CURL_SOCKET_BAD. */
 void gb_origin_loop_watch_idle(struct gb_origin_loop *home, curl_socket_t fd);
+/* Closes idle connections, so that a transfer that is starting stays within --origin-connections.
+ * `can_reuse` says that it may take a connection of the common pool. */
+void gb_origin_loop_limit_connections(struct gb_origin_loop *home, bool can_reuse);
 void gb_origin_loop_unref(struct gb_origin_loop *home);
 
 #endif

@@ -437,6 +437,7 @@ static int choose_connection(struct gb_origin_fill *fill, const struct gb_origin
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FRESH_CONNECT, is_alone);
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FORBID_REUSE, is_alone);
     if (args->login == NULL) {
+        gb_origin_loop_limit_connections(fill->home, !is_alone);
         return GOBLIN_OK;
     }
     GB_ASSERT(args->unshared && args->unstored);
@@ -444,6 +445,7 @@ static int choose_connection(struct gb_origin_fill *fill, const struct gb_origin
     const int rc = gb_origin_login_begin_transfer(args->login, fill->home, fill->transfer.easy);
     if (rc >= 0) {
         fill->transfer.login = args->login;
+        gb_origin_loop_limit_connections(fill->home, false);
     }
     return rc;
 }

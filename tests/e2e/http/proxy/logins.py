@@ -1,5 +1,7 @@
 """An origin at which a login holds for the connection, as with NTLM and Negotiate."""
+import concurrent.futures
 import http.client
+import threading
 import unittest
 
 from rig import Rig
@@ -8,8 +10,8 @@ SCHEMES = "NTLM ", "ntlm\t", "Negotiate ", "NEGOTIATE  ", "Kerberos ", "Nego2 ",
 LARGE = bytes(8 << 20)
 
 
-class Logins:
-    """The tests of both modes. With one event loop, all clients share its connections to the origin."""
+class Clients(Rig):
+    """The origin and its clients. With one event loop, all clients share its connections to the origin."""
     more = "--threads", "1", "--admin", "0"
 
     def setUp(self):
@@ -70,6 +72,17 @@ class Logins:
 
     def is_disconnected(self, user):
         return self.connections[user].rfile.closed
+
+    def overlap_handshakes(self, count):
+        """Begins all handshakes before it finishes the first. Returns the final statuses."""
+        clients = [self.connect() for _ in range(count)]
+        for step in "hello", "proof":
+            statuses = [send(self.path, {"Authorization": f"NTLM {step}:ann"})[0] for send in clients]
+        return statuses
+
+
+class Logins:
+    """The tests of both modes."""
 
     def test_a_login_serves_only_its_client(self):
         for scheme in SCHEMES:
@@ -154,8 +167,8 @@ class Logins:
         self.start(*self.more)
 
 
-class Origin(Logins, Rig):
-    mode, more = "--origin", (*Logins.more, "--origin-redirects", "2")
+class Origin(Logins, Clients):
+    mode, more = "--origin", (*Clients.more, "--origin-redirects", "2")
 
     def test_a_handshake_follows_redirects(self):
         send = self.connect()
@@ -166,13 +179,81 @@ class Origin(Logins, Rig):
         self.assertEqual(self.poll(self.path + "/moved").status, 401)
 
 
-class Proxy(Logins, Rig):
+class Proxy(Logins, Clients):
     def test_other_methods_use_the_login(self):
         ann = self.connect()
         ann(self.path, {"Authorization": "NTLM hello:ann"}, "POST", b"")
         self.assertEqual(ann(self.path, {"Authorization": "NTLM proof:ann"}, "POST", b"form"), (200, b"ann"))
         self.assertEqual([ann(self.path, method="HEAD"), ann(self.path, None, "PUT", b"file")], [(200, b""), (200, b"ann")])
         self.expect_no_leak()
+
+    def test_some_of_a_crowd_log_in(self):
+        self.until(lambda: set(self.overlap_handshakes(300)) == {200, 503}, "logins and refusals, but no 401")
+
+
+class FewConnections(Clients):
+    more = *Clients.more, "--origin-connections", "4"
+
+    def setUp(self):
+        self.handlers = set()
+        self.gather = None
+        super().setUp()
+
+    def answer(self, o):
+        self.handlers.add(o)
+        if o.target.endswith("/together"):
+            self.gather.wait(60)
+        super().answer(o)
+
+    def expect_the_limit(self):
+        self.until(lambda: sum(not o.rfile.closed for o in list(self.handlers)) <= 4, "at most 4 connections")
+
+    def ask_together(self, count):
+        """Sends ordinary requests that the origin answers only once it has all of them."""
+        self.gather = threading.Barrier(count)
+        with concurrent.futures.ThreadPoolExecutor(count) as pool:
+            statuses = pool.map(lambda i: self.ask(f"{self.path}/{i}/together").status, range(count))
+            self.assertEqual(list(statuses), [401] * count)
+
+    def test_logins_and_other_requests_share_the_limit(self):
+        for _ in range(2):
+            self.ask_together(4)
+            self.expect_the_limit()
+            for count in range(6):
+                self.log_in(f"user{count}")
+                self.expect_the_limit()
+
+    def test_finished_logins_make_way_for_a_handshake(self):
+        def is_undisturbed():
+            ann = self.connect()
+            ann(self.path, {"Authorization": "NTLM hello:ann"})
+            for count in range(6):
+                self.log_in(f"user{count}")
+            return ann(self.path, {"Authorization": "NTLM proof:ann"}) == (200, b"ann")
+        self.until(is_undisturbed, "a handshake to outlast other logins")
+
+    def test_some_of_a_crowd_log_in(self):
+        self.until(lambda: set(self.overlap_handshakes(20)) == {200, 503}, "logins and refusals, but no 401")
+        self.expect_the_limit()
+
+    def test_a_handshake_outlasts_a_queue(self):
+        def is_undisturbed():
+            ann = self.connect()
+            ann(self.path, {"Authorization": "NTLM hello:ann"})
+            with concurrent.futures.ThreadPoolExecutor(16) as pool:
+                list(pool.map(lambda i: self.ask(f"{self.path}/{i}"), range(64)))
+            return ann(self.path, {"Authorization": "NTLM proof:ann"}) == (200, b"ann")
+        self.until(is_undisturbed, "a handshake to outlast other requests")
+
+    def test_unfinished_handshakes_starve_no_other_client(self):
+        for _ in range(20):
+            self.connect()(self.path, {"Authorization": "NTLM hello:ann"})
+        self.assertEqual(self.ask(self.path + "/public").status, 200)
+        self.stored(self.path + "/public")
+        self.ask_together(2)
+        self.ask_together(4)  # once the handshakes have stalled
+        self.log_in("bob")
+        self.expect_the_limit()
 
 
 if __name__ == "__main__":
