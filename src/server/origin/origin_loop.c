@@ -318,6 +318,9 @@ static curl_socket_t create_socket(void *arg, curlsocktype purpose, struct curl_
 {
     struct gb_origin_fill *fill = ((struct gb_origin_handle *)arg)->fill;
     (void)purpose;
+    if (fill->transfer.attempt.no_connect) {
+        return CURL_SOCKET_BAD;
+    }
     const int fd = socket(address->family, address->socktype | SOCK_CLOEXEC, address->protocol);
     const int duplicate = fd >= 0 ? fcntl(fd, F_DUPFD_CLOEXEC, 0) : -1;
     if (duplicate < 0) {

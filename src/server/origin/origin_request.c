@@ -295,7 +295,8 @@ static void watch_sending(struct gb_origin_handle *handle)
 #else
 
 /* An older libcurl reports a request only after sending it (CURLOPT_DEBUGFUNCTION), too late to
- * prevent a repetition. It repeats none on a new connection, so each unsafe request gets one. */
+ * prevent a repetition. It repeats none on a new connection, so each unsafe request gets one.
+ * That of a login must use the login's connection, so it may open no other after it was sent. */
 static int after_sending(CURL *easy, curl_infotype type, char *data, size_t len, void *arg)
 {
     struct gb_origin_handle *handle = arg;
@@ -311,6 +312,7 @@ static int after_sending(CURL *easy, curl_infotype type, char *data, size_t len,
         /* If this connection is dead, the other idle ones probably are too. */
         (void)curl_easy_setopt(easy, CURLOPT_FRESH_CONNECT, 1L);
         if (attempt->no_retry) {
+            attempt->no_connect = handle->fill->transfer.login != NULL;
             gb_origin_fill_reset_timeout(handle->fill);
         }
     }
@@ -433,7 +435,8 @@ static int choose_connection(struct gb_origin_fill *fill, const struct gb_origin
 {
     /* Behind a load balancer, another connection may reach another replica. */
     const bool is_repair = args->purpose == GB_ORIGIN_FOR_REPAIR;
-    const long is_alone = is_repair || (UNSAFE_NEEDS_NEW_CONNECTION && args->unsafe);
+    const long is_alone =
+        is_repair || (UNSAFE_NEEDS_NEW_CONNECTION && args->unsafe && args->login == NULL);
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FRESH_CONNECT, is_alone);
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_FORBID_REUSE, is_alone);
     if (args->login == NULL) {

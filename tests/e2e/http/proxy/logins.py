@@ -187,6 +187,14 @@ class Proxy(Logins, Clients):
         self.assertEqual([ann(self.path, method="HEAD"), ann(self.path, None, "PUT", b"file")], [(200, b""), (200, b"ann")])
         self.expect_no_leak()
 
+    def test_a_post_is_not_repeated_when_the_connection_closes(self):
+        def hang_up(o):
+            o.body()
+            o.close_connection = True
+        ann = self.log_in("ann")
+        self.script(hang_up)
+        self.assertEqual((ann(self.path, None, "POST", b"")[0], len(self.seen)), (502, 1))
+
     def test_some_of_a_crowd_log_in(self):
         self.until(lambda: set(self.overlap_handshakes(300)) == {200, 503}, "logins and refusals, but no 401")
 
