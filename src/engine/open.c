@@ -303,8 +303,13 @@ static int recover_and_repair(struct goblin *store, const struct gb_refusals *re
     int rc = gb_recover(store, &discards, error);
     if (rc == 0 && !store->options.read_only) {
         gb_volumes_drop_copied_files(store);
-        gb_completion_write(store);
+        const int completed = gb_completion_write(store);
+        /* This comes even after an error, because it finds a drive that a cache can do without. */
         rc = begin_epoch(store, refusals, error);
+        if (rc == 0 && completed < 0) {
+            rc = gb_explain_fail(error, completed, "the last changes before the crash: %s",
+                                 goblin_strerror(completed));
+        }
         gb_epochs_advance_sequence(store);
         rc = rc == 0 ? apply_repairs(store, discards, error) : rc;
     }

@@ -197,6 +197,19 @@ static int empty_file(struct goblin *store, const struct gb_drive *drive)
     return rc;
 }
 
+static int sync_file(struct goblin *store, const struct gb_drive *drive)
+{
+    struct gb_file *file = NULL;
+    int rc = gb_drive_open_named(drive, GB_BLOCKS_NAME, 0, &file);
+    if (rc < 0) {
+        return rc == -ENOENT ? 0 : rc;
+    }
+    rc = store->io->ops->file_sync(file);
+    gb_store_count_sync(store);
+    store->io->ops->file_close(file);
+    return rc < 0 ? rc : store->io->ops->sync_dir(store->io, drive->dir);
+}
+
 static void retain_file(struct goblin *store, int error)
 {
     store->pending.blocks.is_retained = true;
@@ -242,13 +255,20 @@ int gb_completion_load(struct goblin *store)
     return 0;
 }
 
-void gb_completion_write(struct goblin *store)
+int gb_completion_write(struct goblin *store)
 {
     GB_ASSERT(!store->options.read_only);
     int rc = merge_overlays(store);
-    if (rc < 0) {
-        retain_file(store, rc);
+    if (rc == 0) {
+        return 0;
     }
+    retain_file(store, rc);
+    /* From now on the store counts the twins' records as durable, and lists them in checkpoints. */
+    rc = 0;
+    for (unsigned i = 0; rc == 0 && i < store->drive_count; i++) {
+        rc = store->drives[i].missing ? 0 : sync_file(store, &store->drives[i]);
+    }
+    return rc;
 }
 
 void gb_completion_discard_twins(struct goblin *store)

@@ -10,7 +10,7 @@
  * footer. It becomes a range of the segment's overlay (disk/segment_overlay.h), and is cut before
  * its first record that does not verify. Recovery reads the log through the overlays. Only when it
  * has accepted the store does a writable open merge them into the files, sync those, and empty the
- * file BLOCKS. If a write fails, overlay and file stay for this run.
+ * file BLOCKS. If a write fails, overlay and file stay for this run, and the file is synced.
  *
  * Invariants: Only bytes of whole, verified records replace bytes of a segment. Nothing is written
  * before recovery has succeeded.
@@ -27,8 +27,9 @@
 int gb_completion_load(struct goblin *store);
 
 /* Writes the twins' records to their segments. Call it after recovery, and before a checkpoint can
- * refer to them. A failure is logged. */
-void gb_completion_write(struct goblin *store);
+ * refer to them. If that fails, logs it and syncs the file BLOCKS instead. Returns 0, or the error
+ * of that sync, which must fail the open. */
+int gb_completion_write(struct goblin *store);
 
 /* Empties the file BLOCKS, if all its records are in their segments. Call it once the new epoch is
  * recorded, because a drive that refuses the epoch makes the open start again. */

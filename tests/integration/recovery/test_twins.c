@@ -140,6 +140,22 @@ static void failed_completion__serves_and_keeps_the_changes(void **state)
     expect_all(sim, OBJECTS + 10);
 }
 
+static void failed_completion__and_a_clean_close_survive_a_power_cut(void **state)
+{
+    struct gb_simstore *sim = create(state);
+    put_all(sim, 0, 5);
+    kill_store(sim);
+    simdisk_outage(sim->disk, 1u << SIMDISK_WRITE, -EMFILE); /* which leaves the segment as it is */
+    simdisk_limit_outage(sim->disk, 0, 1);
+    gb_simstore_open(sim);
+    assert_true(sim->store->pending.blocks.is_retained);
+    gb_simstore_close(sim);
+    simdisk_power_cut_tearing_all(sim->disk);
+    simdisk_restart(sim->disk);
+    gb_simstore_open(sim);
+    expect_all(sim, 5);
+}
+
 static void damaged_twin__does_not_replace_synced_records(void **state)
 {
     static const unsigned char garbage[100] = {1};
@@ -329,6 +345,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(refused_open__keeps_the_changes_for_the_next),
         GB_ON_A_SIMULATED_DISK(failed_write__of_a_twin_or_a_block_loses_nothing),
         GB_ON_A_SIMULATED_DISK(failed_completion__serves_and_keeps_the_changes),
+        GB_ON_A_SIMULATED_DISK(failed_completion__and_a_clean_close_survive_a_power_cut),
         GB_ON_A_SIMULATED_DISK(damaged_twin__does_not_replace_synced_records),
         GB_ON_A_SIMULATED_DISK(deferred_change__is_saved_when_it_is_listed),
         GB_ON_A_SIMULATED_DISK(change__that_is_neither_saved_nor_written_is_an_error),
