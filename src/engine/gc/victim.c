@@ -266,9 +266,15 @@ static struct yield yield_of(const struct goblin *store, const struct overview *
     uint64_t unpacked =
         unused_bytes(store, overview, segment, move_bytes + segment->packing.overhead_bytes);
     uint64_t sure_garbage = garbage - gb_min(garbage, segment->packing.uncertain_bytes);
+    /* A dropped tombstone also frees its summary entry, which repeats the key and is at least half
+     * as long. A cache that overlooked those would evict from a segment that is mostly garbage. */
+    uint64_t entries = 0;
+    if (store->options.mode == GOBLIN_MODE_CACHE) {
+        entries = (atomic_load(&segment->tombstone_bytes) - kept) / 2;
+    }
     return (struct yield){.move_bytes = move_bytes,
                           .unwritten = unwritten,
-                          .gain = gb_max(garbage + unwritten, unpacked),
+                          .gain = gb_max(garbage + entries + unwritten, unpacked),
                           .sure_garbage = sure_garbage,
                           .sure_gain = gb_max(sure_garbage + unwritten, unpacked)};
 }
