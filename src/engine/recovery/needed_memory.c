@@ -153,8 +153,11 @@ void gb_needed_memory_explain_tables(struct goblin *store, bool has_default_lane
 
 void gb_needed_memory_warn(struct goblin *store)
 {
+    /* The ordered set gives way to keys and readers. */
+    const uint64_t memory_bytes =
+        gb_budget_remaining_bytes(store) + gb_ordered_bytes(&store->ordered);
     if (gb_evict_is_enabled(store) || gb_catalog_count(store) == 0 ||
-        gb_catalog_keys_fit(store, gb_budget_remaining_bytes(store), GB_KEYS_PRESENT)) {
+        gb_catalog_keys_fit(store, memory_bytes, GB_KEYS_PRESENT)) {
         return;
     }
     char bytes[GB_UNITS_TEXT];
