@@ -25,6 +25,7 @@
 #include "base/explain.h"
 #include "base/units.h"
 #include "server/server_internal.h"
+#include "server/store_options.h"
 
 #define DRIVES_MAX   255u
 #define SEGMENTS_MAX 4096u /* per drive, when a new store makes them smaller to fit a volume */
@@ -271,7 +272,7 @@ static int check_opening(const struct gb_server_options *options, int state,
     gb_sizing_plan(&sizing, options, &host);
     struct goblin_options store = options->store;
     store.memory_bytes = sizing.store_memory_bytes;
-    store.record_bytes = (uint32_t)options->origin.page_bytes;
+    gb_store_options_complete(&store, (uint32_t)options->origin.page_bytes);
     struct gb_memory_advice advice = {.options = options};
     gb_memory_advice_attach(&advice, &store);
     int rc = GOBLIN_OK;
