@@ -93,6 +93,10 @@ void simdrives_draw(struct simrun *run, enum simcrash crash)
         return;
     }
     unsigned i = (unsigned)simrun_below(run, count);
+    /* After a kill, the first drive has the buffered changes of all lanes. */
+    if (crash == SIMCRASH_KILL && simrun_chance(run, 50)) {
+        i = 0;
+    }
     /* A store in store mode serves what is left after a crash, though it may be out of date. */
     bool exact = run->options.mode == GOBLIN_MODE_CACHE || crash == SIMCRASH_NONE;
     if (run->drives[i].away) {

@@ -210,7 +210,10 @@ static bool expect_report(struct simrun *run)
         return false;
     }
     bool unreadable = (kinds & READS) != 0 && stats_of(run).read_errors > read_errors;
-    bool unwritable = (kinds & (WRITES | SYNCS)) != 0 && goblin_sync(run->store) < 0;
+    /* With a clear to save, a sync may fail in a read, before it has tried to write. */
+    simoutage_note_clears(run);
+    bool unwritable = (kinds & (WRITES | SYNCS)) != 0 && goblin_sync(run->store) < 0 &&
+                      !((kinds & READS) != 0 && run->outage.has_unsaved_clear);
     if (!run_background(run, RECOVERY_S / 5, 1000) || !run_background(run, IDLE_ROUNDS, 0)) {
         return false;
     }

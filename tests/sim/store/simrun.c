@@ -199,6 +199,10 @@ static void draw_world(struct simrun *run, bool full)
         .clock = tell_time,
         .clock_arg = run,
     };
+    /* Only then does each lane keep to one drive, so that it can outlast the loss of another. */
+    if (drives > 1 && simrun_chance(run, 60)) {
+        options->lanes = drives;
+    }
     if (options->mode == GOBLIN_MODE_CACHE && simrun_chance(run, 50)) {
         options->admit = simrun_chance(run, 70) ? GOBLIN_ADMIT_SECOND : GOBLIN_ADMIT_ALL;
         /* Of a day's budget some hundred KiB are there at first, and a few come with the steps. */
@@ -501,7 +505,9 @@ static bool work(struct simrun *run, uint64_t steps_max)
     simfaults_begin(run);
     uint64_t steps = simrun_below(run, steps_max);
     bool good = true;
-    for (uint64_t i = 0; i < steps && good && !simrun_dark(run); i++) {
+    run->is_ending = false;
+    run->life_steps = 0;
+    for (uint64_t i = 0; i < steps && good && !simrun_dark(run) && !run->is_ending; i++) {
         simfaults_step(run);
         if (!simoutage_step(run) || simrun_dark(run)) {
             good = !simrun_failed(run);

@@ -126,6 +126,8 @@ struct simrun {
     struct simstream streams[SIMRUN_STREAMS];
     struct simpin pins[SIMRUN_PINS];
     bool has_groups; /* two thirds of the keys are in groups 1 and 2 */
+    unsigned life_steps;
+    bool is_ending; /* the life takes no further step */
     bool batching;
     bool clearing; /* SIMRUN_CLEARS */
     bool churning; /* values are large, so that garbage has to be collected */
@@ -282,6 +284,10 @@ bool simwhole_list_changes(struct simrun *run);
 bool simwhole_checkpoint(struct simrun *run);
 bool simwhole_clear(struct simrun *run);
 bool simwhole_clear_group(struct simrun *run, unsigned group);
+
+/* ---- simcollect.c -------------------------------------------------------------------------- */
+
+bool simcollect_step(struct simrun *run);
 
 /* ---- simbatch.c ---------------------------------------------------------------------------- */
 

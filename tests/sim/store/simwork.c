@@ -627,6 +627,9 @@ bool simwork_step(struct simrun *run)
     if (run->options.defer_listing && simrun_chance(run, 15)) {
         return simwhole_list_changes(run);
     }
+    if (run->full.kind == SIMFULL_NOT && simrun_chance(run, run->life_steps++ == 0 ? 30 : 2)) {
+        return simcollect_step(run);
+    }
     if (simrun_chance(run, 8)) {
         return step_server_call(run, key);
     }

@@ -1,0 +1,61 @@
+/*
+ * Garbage collection at the worst moments.
+ *
+ * The cleaner chooses its victims by their gain, so it seldom moves a record that is still at risk,
+ * and a crash seldom follows at once. This step collects segments that the cleaner may choose,
+ * whatever they gain. It may be killed while it frees one, and the life may end right after it.
+ */
+#include "engine/gc/reclaim.h"
+#include "engine/log/footers.h"
+#include "engine/log/lane.h"
+#include "sim/store/simrun_internal.h"
+
+/* Returns the oldest sealed segment of at least this generation, or NULL. */
+static struct gb_segment *find_sealed(struct goblin *store, uint64_t generation)
+{
+    struct gb_segment *oldest = NULL;
+    for (uint32_t i = 0; i < store->segments.count; i++) {
+        struct gb_segment *segment = &store->segments.table[i];
+        if (segment->status == GB_SEGMENT_SEALED && segment->generation >= generation &&
+            (oldest == NULL || segment->generation < oldest->generation)) {
+            oldest = segment;
+        }
+    }
+    return oldest;
+}
+
+/* The cleaner leaves a failing disk alone, and needs free segments for what it moves. */
+static bool may_collect(struct simrun *run)
+{
+    return !simrun_dark(run) && !simoutage_recovering(run) && !run->faults.was_full &&
+           gb_segments_free_count(&run->store->segments) > gb_reclaim_target(run->store);
+}
+
+bool simcollect_step(struct simrun *run)
+{
+    if (!may_collect(run)) {
+        return true;
+    }
+    struct goblin *store = run->store;
+    if (simrun_chance(run, 50)) {
+        (void)gb_lane_roll(&store->lanes[simrun_below(run, store->lane_count)]);
+        (void)gb_footers_settle(store, true);
+    }
+    if (simrun_chance(run, 25)) {
+        simdisk_cut_at_nth(run->disk, SIMDISK_SYNC, 1 + simrun_below(run, 6));
+    }
+    /* In the order of age no tombstone is kept. One that skips segments must be moved. */
+    const unsigned skip_percent = simrun_chance(run, 50) ? 0 : 50;
+    const uint64_t end = atomic_load(&store->sequence);
+    struct gb_segment *segment = find_sealed(store, 0);
+    while (segment != NULL && segment->generation < end && may_collect(run)) {
+        const uint64_t generation = segment->generation;
+        if (!simrun_chance(run, skip_percent)) {
+            int rc = gb_reclaim_segment(store, segment);
+            simrun_trace(run, "collect segment %u: %d", segment->slot, rc);
+        }
+        segment = find_sealed(store, generation + 1);
+    }
+    run->is_ending = simrun_chance(run, 25);
+    return true;
+}
