@@ -9,7 +9,6 @@
 #include "base/thread.h"
 
 #include "engine/core/budget.h"
-#include "engine/disk/drive_files.h"
 #include "engine/disk/file_list.h"
 #include "engine/disk/segment_hold.h"
 #include "engine/gc/catch_up.h"
@@ -409,9 +408,6 @@ static void *run_maintenance(void *arg)
 static void *run_sealer(void *arg)
 {
     struct goblin *store = await_start(arg);
-    /* This thread ends early only together with the process. */
-    struct gb_death_mark mark;
-    gb_state_arm_death_mark(gb_drives_first_present(store->drives), store->epoch, &mark);
     int64_t pause_ns = SEAL_NS;
     int64_t until_ns = gb_now_ns() + pause_ns;
     while (!atomic_load(&store->stopping)) {
@@ -433,7 +429,6 @@ static void *run_sealer(void *arg)
         pause_ns = due && pause_ns < SEAL_NS ? pause_ns : SEAL_NS;
         until_ns = gb_now_ns() + pause_ns;
     }
-    gb_death_mark_disarm(&mark);
     return NULL;
 }
 

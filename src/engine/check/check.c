@@ -32,12 +32,11 @@ static const struct {
         {GOBLIN_PART_DRIVE, false, "the drive is missing: it is stale, or its directory is empty",
          "its objects are lost; the others are intact",
          "erases and reuses the directory, if confirmed (--yes, or readd_drives in the library)"},
-    [GB_PROBLEM_COPIED] =
-        {GOBLIN_PART_DRIVE, false,
-         "the store was copied while it was open, or after the system crashed",
-         "none if the copy began after the crash; otherwise objects may be missing "
-         "or out of date, so use goblin backup instead",
-         "accepts the copy as it is"},
+    [GB_PROBLEM_COPIED] = {GOBLIN_PART_DRIVE, false,
+                           "the store was copied while it was open, or after a crash",
+                           "none if the copy began after a crash; otherwise objects may be missing "
+                           "or out of date, so use goblin backup instead",
+                           "accepts the copy as it is"},
     [GB_PROBLEM_RESTORING] = {GOBLIN_PART_DRIVE, false, "a restore into the store did not finish",
                               "objects are missing; repeat the restore with --overwrite",
                               "accepts the store as it is"},

@@ -1,6 +1,6 @@
 /*
  * Reads and writes the file STATE (see state.h). Its first block holds the run state, its second
- * the list of segment files, its third the boot, and its fourth the mark of a killed process.
+ * the list of segment files, and its third the boot.
  */
 #include "engine/disk/state.h"
 
@@ -8,7 +8,6 @@
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
 #include "base/bits.h"
 #include "base/explain.h"
@@ -16,9 +15,7 @@
 #include "engine/disk/drive_read.h"
 #include "engine/format/format_state.h"
 
-#define BOOT_OFFSET    (UINT64_C(2) * GB_BLOCK)
-#define DEATH_OFFSET   (UINT64_C(3) * GB_BLOCK)
-#define DEATH_EPOCH_AT 8u /* in that block, which begins with the word that the kernel marks */
+#define BOOT_OFFSET (UINT64_C(2) * GB_BLOCK)
 
 /* Opens the drive's STATE, and gets the fingerprint of the drive's superblock file. */
 static int open_state(const struct gb_drive *drive, unsigned flags, struct gb_file **file,
@@ -63,29 +60,9 @@ static int write_block(const struct gb_drive *drive, struct gb_file *file, uint6
     return rc == 0 && sync ? io->ops->sync_dir(io, drive->dir) : rc;
 }
 
-/* Returns whether some drive shows that the last process to open the store has been killed. */
-static bool was_killed(const struct gb_drive *drives, unsigned count)
-{
-    for (unsigned i = 0; i < count; i++) {
-        struct gb_fingerprint fingerprint = {0};
-        unsigned char block[GB_BLOCK];
-        if (drives[i].missing || read_block(&drives[i], DEATH_OFFSET, block, &fingerprint) <= 0) {
-            continue;
-        }
-        uint32_t word = 0;
-        memcpy(&word, block, sizeof(word));
-        if (gb_death_mark_is_set(word) &&
-            gb_load_le64(block + DEATH_EPOCH_AT) == drives[i].identity.epoch) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Merges the run state of one drive into `state`, and sets *is_open_copy if that is a copy which is
- * marked as open. Ignores a block that is absent, invalid or from another store. */
-static int merge_drive_state(const struct gb_drive *drive, struct gb_state_info *state,
-                             bool *is_open_copy)
+/* Merges the run state of one drive into `state`. Ignores a block that is absent, invalid or from
+ * another store. */
+static int merge_drive_state(const struct gb_drive *drive, struct gb_state_info *state)
 {
     struct gb_fingerprint fingerprint = {0};
     unsigned char block[GB_BLOCK];
@@ -95,12 +72,12 @@ static int merge_drive_state(const struct gb_drive *drive, struct gb_state_info 
         memcmp(found.store_id, drive->identity.store_id, sizeof(found.store_id)) != 0) {
         return rc < 0 ? rc : 0;
     }
-    /* The store was copied if the superblock is no longer the file that STATE recorded. */
+    /* The store was copied while open if the superblock is no longer the file that STATE
+     * recorded. */
     bool have_birth_times = found.birth_ns != 0 && fingerprint.born_ns != 0;
     bool same_file = found.inode == fingerprint.inode &&
                      (!have_birth_times || found.birth_ns == fingerprint.born_ns);
-    *is_open_copy |= found.open && !same_file;
-    state->copied |= found.copied;
+    state->copied |= found.copied || (found.open && !same_file);
     state->packed |= found.packed;
     state->restoring = state->restoring || found.restoring;
     state->memory_bytes = gb_max(state->memory_bytes, found.memory_bytes);
@@ -136,9 +113,8 @@ int gb_state_read(struct gb_drive *drives, unsigned count, struct gb_state_info 
                   struct goblin_error *error)
 {
     *state = (struct gb_state_info){.memory_bytes = 0};
-    bool is_open_copy = false;
     for (unsigned i = 0; i < count; i++) {
-        int rc = drives[i].missing ? 0 : merge_drive_state(&drives[i], state, &is_open_copy);
+        int rc = drives[i].missing ? 0 : merge_drive_state(&drives[i], state);
         rc = rc < 0 ? rc : read_boot(&drives[i]);
         if (rc < 0) {
             return gb_explain_fail(error, rc,
@@ -147,7 +123,6 @@ int gb_state_read(struct gb_drive *drives, unsigned count, struct gb_state_info 
                                    drives[i].dir, goblin_strerror(rc));
         }
     }
-    state->copied |= is_open_copy && !was_killed(drives, count);
     return 0;
 }
 
@@ -252,23 +227,4 @@ void gb_state_record_boot(const struct gb_drive *drive, uint64_t sequence)
         gb_state_boot_encode(&boot, block);
         (void)write_block(drive, file, BOOT_OFFSET, block, true);
     }
-}
-
-void gb_state_arm_death_mark(const struct gb_drive *drive, uint64_t epoch,
-                             struct gb_death_mark *mark)
-{
-    *mark = (struct gb_death_mark){.mapping = NULL};
-    struct gb_file *file = NULL;
-    struct gb_fingerprint fingerprint = {0};
-    if (open_state(drive, 0, &file, &fingerprint) < 0) {
-        return;
-    }
-    unsigned char block[GB_BLOCK] = {0};
-    const uint32_t thread = (uint32_t)gettid();
-    memcpy(block, &thread, sizeof(thread));
-    gb_store_le64(block + DEATH_EPOCH_AT, epoch);
-    if (drive->io->ops->file_write(file, block, GB_BLOCK, DEATH_OFFSET) == GB_BLOCK) {
-        gb_death_mark_arm(mark, file, DEATH_OFFSET);
-    }
-    drive->io->ops->file_close(file);
 }

@@ -2,7 +2,7 @@
  * Reads and writes the file STATE on each drive, which carries the run state to the next open: for
  * example, how much memory the store had, and whether it is open. A store that is still marked as
  * open has crashed or, if its superblock file has another fingerprint, was copied while it was
- * open, unless the kernel has marked its process as killed.
+ * open.
  *
  * The file is advisory. An absent or damaged one is ignored. An unreadable one makes the open fail,
  * because the open would otherwise overwrite it.
@@ -12,7 +12,6 @@
 
 #include "engine/disk/drive_state.h"
 #include "engine/format/format_state.h"
-#include "engine/io/death_mark.h"
 
 /* The run state, merged from the files of all drives. docs/internals/format.md defines the
  * fields. */
@@ -56,10 +55,5 @@ int gb_state_erase_files(const struct gb_drive *drive);
 /* Durably records that the running boot of the system begins at `sequence`, unless the drive has
  * recorded this boot already. After an error, its records count as those of an earlier boot. */
 void gb_state_record_boot(const struct gb_drive *drive, uint64_t sequence);
-
-/* Has the kernel mark the drive's STATE if the calling thread is killed, so that a later copy of
- * the store is known to be whole. `epoch` is that of this run. An error leaves *mark unarmed. */
-void gb_state_arm_death_mark(const struct gb_drive *drive, uint64_t epoch,
-                             struct gb_death_mark *mark);
 
 #endif

@@ -135,10 +135,9 @@ void gb_run_state_begin(struct goblin *store)
     if (store->state.copied) {
         gb_store_log(
             store, GOBLIN_LOG_WARN,
-            "%s: the store was copied while it was open, or after the system crashed. If it was "
-            "running, "
+            "%s: the store was copied while it was open, or after a crash. If it was running, "
             "objects may be missing or out of date: use goblin backup instead. But a copy that "
-            "began after the crash is complete: accept it with goblin check --repair",
+            "began after a crash is complete: accept it with goblin check --repair",
             store->drives[0].dir);
         gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, 1);
     }

@@ -2,12 +2,10 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <glob.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/sendfile.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <goblin/check.h>
@@ -149,82 +147,26 @@ static void copy__is_reported_if_the_store_was_open_until_it_is_accepted(void **
     assert_false(warns(fixture));
 }
 
-static void put_key(struct goblin *store)
-{
-    const struct goblin_slice key = GOBLIN_LITERAL("key");
-    assert_int_equal(goblin_put(store, key, key, NULL, NULL), GOBLIN_OK);
-}
-
-static bool has_key(struct gb_fixture *fixture)
-{
-    gb_fixture_open(fixture);
-    bool has = goblin_stat(fixture->store, GOBLIN_LITERAL("key"), NULL) == GOBLIN_OK;
-    gb_fixture_close(fixture);
-    return has;
-}
-
-/* The sealer arms the mark before it first records that the cache has made a change. */
-static void run_until_killed(struct gb_fixture *fixture)
-{
-    assert_int_equal(gb_fixture_try_open(fixture, NULL), GOBLIN_OK);
-    put_key(fixture->store);
-    fixture->now_ms += 2000; /* so that a record is due */
-    for (bool has_run = false; !has_run; (void)usleep(1000)) {
-        (void)pthread_mutex_lock(&fixture->store->uptime.state_lock);
-        has_run = fixture->store->uptime.sequence == atomic_load(&fixture->store->sequence);
-        (void)pthread_mutex_unlock(&fixture->store->uptime.state_lock);
-    }
-    (void)raise(SIGKILL);
-}
-
-static void copy_of_a_killed_store__has_every_write_and_no_damage(void **state)
-{
-    struct gb_fixture *fixture = *state;
-    fixture->options.mode = GOBLIN_MODE_CACHE;
-    fixture->options.kill_safe = true;
-    const pid_t child = fork();
-    if (child == 0) {
-        run_until_killed(fixture);
-    }
-    int status = 0;
-    assert_int_equal(waitpid(child, &status, 0), child);
-    assert_true(WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL);
-    copy_store(fixture->drive[0], fixture->drive[1]);
-    fixture->dirs[0] = fixture->drive[1];
-    assert_int_equal(check(fixture, false), 0);
-    assert_false(warns(fixture));
-    assert_true(has_key(fixture));
-
-    /* The mark is of no use to a copy of a later run, even if that arms none of its own. */
-    struct gb_io *io = NULL;
-    struct goblin *store = NULL;
-    fixture->dirs[0] = fixture->drive[0];
-    assert_int_equal(gb_io_sync_create(&io), 0);
-    assert_int_equal(gb_store_open(&store, &fixture->options, io, NULL), GOBLIN_OK);
-    copy_store(fixture->drive[0], fixture->drive[2]);
-    assert_int_equal(goblin_close(store), GOBLIN_OK);
-    fixture->dirs[0] = fixture->drive[2];
-    assert_true(warns(fixture));
-}
-
 /* Its files equal those of a copy of the running store, so only the user can accept it. */
-static void copy_after_a_crash_of_the_system__is_explained(void **state)
+static void copy_of_a_killed_store__has_every_write_and_is_explained(void **state)
 {
     struct gb_fixture *fixture = *state;
     fixture->options.mode = GOBLIN_MODE_STORE;
     fixture->options.kill_safe = true;
     assert_int_equal(gb_fixture_try_open(fixture, NULL), GOBLIN_OK);
-    put_key(fixture->store);
+    const struct goblin_slice key = GOBLIN_LITERAL("key");
+    assert_int_equal(goblin_put(fixture->store, key, key, NULL, NULL), GOBLIN_OK);
     gb_store_abandon(fixture->store);
     fixture->store = NULL;
     copy_store(fixture->drive[0], fixture->drive[1]);
     fixture->dirs[0] = fixture->drive[1];
     gb_fixture_open(fixture);
-    assert_true(gb_fixture_logged(fixture, "a copy that began after the crash is complete"));
+    assert_true(gb_fixture_logged(fixture, "a copy that began after a crash is complete"));
     gb_fixture_close(fixture);
     assert_int_equal(check(fixture, true), 1);
     assert_false(warns(fixture));
-    assert_true(has_key(fixture));
+    gb_fixture_open(fixture);
+    assert_int_equal(goblin_stat(fixture->store, key, NULL), GOBLIN_OK);
 }
 
 static void crash__is_no_copy_even_after_a_rename(void **state)
@@ -249,8 +191,7 @@ int main(void)
         ON_FILES(maintenance__never_evicts_from_a_store_without_the_file),
         ON_FILES(resize__keeps_the_record_and_evicts_nothing),
         ON_FILES(copy__is_reported_if_the_store_was_open_until_it_is_accepted),
-        ON_FILES(copy_of_a_killed_store__has_every_write_and_no_damage),
-        ON_FILES(copy_after_a_crash_of_the_system__is_explained),
+        ON_FILES(copy_of_a_killed_store__has_every_write_and_is_explained),
         ON_FILES(crash__is_no_copy_even_after_a_rename),
     };
     return gb_fixture_run("state", tests);
