@@ -103,11 +103,11 @@ struct gb_twins {
     struct gb_twin of_block[GB_LANE_BLOCKS_MAX];
 };
 
-/* What a lane does once its twins or its change list have failed it; see log/write_through.h. Both
- * flags are cleared under the lane's lock. */
-struct gb_write_through {
-    _Atomic bool is_on;           /* changes wait for the drive */
-    _Atomic bool has_unprotected; /* a kill would lose a change whose call may have returned */
+/* The bits of a lane's `write_through`; see log/write_through.h. They are cleared together, under
+ * the lane's lock. */
+enum gb_write_through {
+    GB_WRITE_THROUGH_ON = 1,          /* changes wait for the drive */
+    GB_WRITE_THROUGH_UNPROTECTED = 2, /* a kill would lose a change whose call may have returned */
 };
 
 /* While the thread that holds the lane's lock waits for the file system, readers may copy from the
@@ -183,7 +183,7 @@ struct gb_lane {
     bool overflows;
     struct gb_deferred deferred;
     struct gb_twins twins;
-    struct gb_write_through write_through;
+    _Atomic unsigned write_through; /* bits of enum gb_write_through */
 
     struct gb_cursor cursor; /* allocates this lane's new items in the arena */
     struct gb_tally tally;

@@ -14,8 +14,8 @@ static bool lacks_protecting_file(const struct goblin *store)
 
 void gb_write_through_end(struct gb_lane *lane)
 {
-    atomic_store(&lane->write_through.has_unprotected, false);
-    atomic_store(&lane->write_through.is_on, lacks_protecting_file(lane->store));
+    atomic_store(&lane->write_through,
+                 lacks_protecting_file(lane->store) ? GB_WRITE_THROUGH_ON : 0);
 }
 
 int gb_write_through_finish_nowait(struct gb_lane *lane, uint64_t serial)

@@ -21,25 +21,24 @@
 
 static inline bool gb_write_through_is_on(const struct gb_lane *lane)
 {
-    return atomic_load(&lane->write_through.is_on);
+    return (atomic_load(&lane->write_through) & GB_WRITE_THROUGH_ON) != 0;
 }
 
 static inline bool gb_write_through_has_unprotected(const struct gb_lane *lane)
 {
-    return atomic_load(&lane->write_through.has_unprotected);
+    return (atomic_load(&lane->write_through) & GB_WRITE_THROUGH_UNPROTECTED) != 0;
 }
 
 static inline void gb_write_through_begin(struct gb_lane *lane)
 {
-    atomic_store(&lane->write_through.is_on, true);
+    atomic_fetch_or(&lane->write_through, GB_WRITE_THROUGH_ON);
 }
 
 /* Begins write-through because some change could not be protected. Call it before the change is
  * marked as saved or listed. */
 static inline void gb_write_through_note_unprotected(struct gb_lane *lane)
 {
-    gb_write_through_begin(lane);
-    atomic_store(&lane->write_through.has_unprotected, true);
+    atomic_store(&lane->write_through, GB_WRITE_THROUGH_ON | GB_WRITE_THROUGH_UNPROTECTED);
 }
 
 /* Ends write-through, unless the store could not open the file that protects changes. Call it with
