@@ -583,7 +583,7 @@ static int prepare_append(struct gb_lane *lane, const struct gb_append *append)
     uint64_t need = space_needed(append);
     if (append->nowait) {
         bool ready = !gb_lane_rescue_pending(lane, UINT64_MAX) && gb_pending_has_space(lane) &&
-                     !gb_write_through_is_on(lane) &&
+                     !gb_write_through_is_on(lane) && !gb_twins_is_too_large(lane, append) &&
                      (gb_lane_has_space(lane, need, append->claim) ||
                       gb_lane_switch_nowait(lane, append->claim)) &&
                      gb_lane_has_blocks(lane, append);
@@ -688,7 +688,11 @@ uint64_t gb_lane_commit(struct gb_lane *lane, struct gb_append *append, uint64_t
     GB_DEV_ASSERT(lane->position == append->layout.end);
     GB_DEV_ASSERT(append->layout.end <= lane->store->segments.segment_bytes - GB_SEGMENT_TRAILER);
     stamp_header(lane, append, sequence);
-    write_early(lane, append);
+    if (gb_twins_is_too_large(lane, append)) {
+        gb_write_through_begin(lane);
+    } else {
+        write_early(lane, append);
+    }
     gb_segment_count_appended(lane->segment, &append->record);
     if (lane->current != NULL) {
         gb_prefetch_for_write(lane->current->data + lane->current->fill,

@@ -26,15 +26,6 @@ uint32_t gb_twins_cut_bytes(const struct gb_lane *lane)
     return (uint32_t)gb_min(gb_max(gb_align_down(part, GB_BLOCK), CUT_BYTES_MIN), block_bytes);
 }
 
-uint32_t gb_twins_record_max(const struct goblin *store)
-{
-    /* A value of a round size may have metadata too. One that admission could keep in RAM only must
-     * not be streamed past it. */
-    const uint64_t wanted =
-        gb_max(store->lanes[0].cut_bytes + GOBLIN_META_MAX, store->admission.ram_max);
-    return (uint32_t)gb_min(wanted, gb_lane_inline_max(store));
-}
-
 void gb_twins_open(struct goblin *store)
 {
     if (store->options.kill_safe) {

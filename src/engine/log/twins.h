@@ -14,8 +14,8 @@
  *
  * Twins must stay small: in a full cgroup the kernel writes their dirty pages at once, and the
  * drive gets every byte twice. So all blocks divide a share of the memory. A block is *cut*, that
- * is submitted, once it holds its part, and a value that is larger than that part is streamed
- * instead.
+ * is submitted, once it holds its part. A record that is larger than that part is not copied:
+ * it begins write-through.
  *
  * Invariants:
  * - A twin is a prefix of its block, so it includes the cleaner's moves, which later records name.
@@ -33,8 +33,12 @@
 /* Returns the fill at which the lane's blocks are cut; their size if the store keeps no twins. */
 uint32_t gb_twins_cut_bytes(const struct gb_lane *lane);
 
-/* Returns the largest payload that a put or a writer stores as one record. It streams others. */
-uint32_t gb_twins_record_max(const struct goblin *store);
+/* Returns whether the record is too large for a twin. A value of a round size still fits with its
+ * metadata. Needs no lock. */
+static inline bool gb_twins_is_too_large(const struct gb_lane *lane, const struct gb_append *append)
+{
+    return append->part_len[0] + append->part_len[1] > lane->cut_bytes + GOBLIN_META_MAX;
+}
 
 /* Starts to keep twins, if the options call for them. Call it at the end of the open. */
 void gb_twins_open(struct goblin *store);

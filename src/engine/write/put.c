@@ -11,7 +11,6 @@
 #include "engine/core/catalog_inline.h"
 #include "engine/log/pending.h"
 #include "engine/log/throttle.h"
-#include "engine/log/twins.h"
 #include "engine/log/write_through.h"
 #include "engine/util/prefetch.h"
 #include "engine/util/rcu.h"
@@ -417,7 +416,7 @@ int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_s
         return rc < 0 ? rc : -EINVAL;
     }
     uint64_t size = options->meta.len + value.len;
-    if (size > gb_twins_record_max(store)) {
+    if (size > gb_lane_inline_max(store)) {
         return options->nowait ? gb_would_wait(store)
                                : gb_put_streamed(store, key, value, options, version);
     }

@@ -24,7 +24,6 @@
 #include "engine/core/budget.h"
 #include "engine/core/catalog_inline.h"
 #include "engine/disk/config.h"
-#include "engine/log/twins.h"
 #include "engine/util/memory_shares.h"
 #include "engine/write/admission.h"
 #include "engine/write/put.h"
@@ -118,7 +117,7 @@ static int create_writer(struct goblin_writer **out, struct goblin *store,
     writer->blocks[1].data = buffers->blocks[1];
     /* Limit the block size: an extent holds whole blocks, so up to one block is wasted at the end
      * of each segment. A value that may fit in one record needs a block of that record's size. */
-    bool is_large = size != GOBLIN_SIZE_UNKNOWN && size > gb_twins_record_max(store);
+    bool is_large = size != GOBLIN_SIZE_UNKNOWN && size > gb_lane_inline_max(store);
     writer->block_bytes = (uint32_t)gb_min(gb_config_stream_block_bytes(&store->options),
                                            store->segments.segment_bytes / (is_large ? 8 : 4));
     writer->store = store;
@@ -426,8 +425,7 @@ static int finish_value(struct goblin_writer *writer, uint64_t *version)
         writer->payload_len != writer->expected_len) {
         rc = GOBLIN_ESIZE;
     }
-    bool extents =
-        writer->queue != NULL || writer->payload_len > gb_twins_record_max(writer->store);
+    bool extents = writer->queue != NULL || writer->payload_len > gb_lane_inline_max(writer->store);
     if (rc == 0 && extents) {
         rc = finish_extents(writer);
     }

@@ -259,7 +259,7 @@ static uint64_t count_used_bytes_of_file(struct gb_simstore *sim)
 
 static void twins__of_16_lanes_use_few_pages_for_values_of_any_size(void **state)
 {
-    static const size_t sizes[] = {1000, 10240, 102400, 132000, 1000000};
+    static const size_t sizes[] = {1000, 10240, 102400, 132000, 140000, 1000000};
     struct gb_simstore *sim = *state;
     sim->options.dir_count = 1;
     sim->options.size_bytes = 3900 * GB_MIB;
@@ -272,15 +272,20 @@ static void twins__of_16_lanes_use_few_pages_for_values_of_any_size(void **state
     gb_simstore_open(sim);
     uint64_t count = 0;
     for (size_t i = 0; i < GB_ARRAY_LEN(sizes); i++) {
-        const uint64_t before = gb_simstore_stats(sim).device_write_bytes;
+        const struct goblin_stats before = gb_simstore_stats(sim);
         uint64_t bytes = 0;
         for (; bytes < 24 * GB_MIB; bytes += sizes[i]) {
             gb_simstore_put(sim, count++, sizes[i]);
         }
         assert_in_range(count_used_bytes_of_file(sim), 1, 9 * GB_MIB);
-        /* A cut adds no padding to a record that passes it. */
-        assert_true(sizes[i] != 102400 ||
-                    gb_simstore_stats(sim).device_write_bytes - before < bytes + bytes / 16);
+        /* Neither a cut nor the wait for the drive adds much padding, or splits a record. */
+        const struct goblin_stats after = gb_simstore_stats(sim);
+        if (sizes[i] >= 102400 && sizes[i] <= 140000) {
+            assert_in_range(after.device_write_bytes - before.device_write_bytes, 1,
+                            bytes + bytes / 16);
+            assert_in_range(after.device_writes - before.device_writes, 1,
+                            bytes / sizes[i] * 5 / 4);
+        }
         reopen(sim);
         assert_int_equal(gb_simstore_stats(sim).objects, count);
         gb_simstore_expect(sim, count - 1, sizes[i], count - 1);
