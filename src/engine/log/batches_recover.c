@@ -73,17 +73,38 @@ static int read_batches_file(struct goblin *store, const struct gb_drive *drive,
     return never_completed ? 0 : GOBLIN_ECORRUPT;
 }
 
+/* Makes a drive's BATCHES file durable as it is, and returns whether that has succeeded. A killed
+ * process may have written it without syncing it. */
+static bool sync_batches_file(struct goblin *store, const struct gb_drive *drive)
+{
+    struct gb_io *io = store->io;
+    struct gb_file *file = NULL;
+    int rc = gb_drive_open_named(drive, GB_BATCHES_NAME, GB_OPEN_READ_ONLY, &file);
+    if (rc == 0) {
+        rc = io->ops->file_sync(file);
+        gb_store_count_sync(store);
+        io->ops->file_close(file);
+    }
+    return rc >= 0 && io->ops->sync_dir(io, drive->dir) >= 0;
+}
+
 int gb_batches_load(struct goblin *store)
 {
     struct gb_batches *batches = &store->batches;
-    uint64_t settled = 0;
+    uint64_t known = 0;
+    uint64_t settled = 0; /* lets the cleaner drop members, so it must survive a power cut */
     bool found_valid = false;
     int error = 0;
     for (unsigned i = 0; i < store->drive_count; i++) {
-        int rc =
-            store->drives[i].missing ? 0 : read_batches_file(store, &store->drives[i], &settled);
+        const struct gb_drive *drive = &store->drives[i];
+        uint64_t recorded = 0;
+        int rc = drive->missing ? 0 : read_batches_file(store, drive, &recorded);
         if (rc < 0 && rc != GOBLIN_ECORRUPT) {
             return rc;
+        }
+        known = gb_max(known, recorded);
+        if (recorded > settled && (store->options.read_only || sync_batches_file(store, drive))) {
+            settled = recorded;
         }
         found_valid |= rc == 1;
         error = rc < 0 ? rc : error;
@@ -99,8 +120,8 @@ int gb_batches_load(struct goblin *store)
         return 0;
     }
     atomic_store(&batches->settled, settled);
-    batches->known = settled;
-    atomic_store(&batches->last, settled);
+    batches->known = known;
+    atomic_store(&batches->last, known);
     return 0;
 }
 
@@ -165,7 +186,7 @@ int gb_batches_replay(struct goblin *store, const struct gb_record *record, unsi
     if (record->link > batches->known) {
         rc = remember_member(batches, record, lane);
     } else if (record->link > atomic_load(&batches->settled)) {
-        batches->unsettled_members++; /* only the checkpoint has settled it */
+        batches->unsettled_members++; /* BATCHES does not durably record it */
     }
     return rc < 0 ? rc : (int)gb_batches_verdict(store, record);
 }

@@ -543,6 +543,40 @@ static void batch__stays_whole_when_it_could_not_be_settled_before(void **state)
     expect_half_replaced(sim, "again");
 }
 
+static int skip_sync(struct gb_file *file)
+{
+    (void)file;
+    return 0;
+}
+
+/* The kill leaves the file BATCHES written but not synced. The cleaner of the next run
+ * frees the members of settled batches, so a power cut must not unsettle them. */
+static void batch__that_an_open_finds_settled_stays_so_after_a_power_cut(void **state)
+{
+    for (unsigned seed = 0; seed < 16; seed++) { /* a cut keeps some of what is not durable */
+        assert_int_equal(gb_simstore_teardown(state), 0);
+        assert_int_equal(gb_simstore_setup(state), 0);
+        struct gb_simstore *sim = *state;
+        sim->disk->ops->destroy(sim->disk);
+        sim->disk = simdisk_create(seed);
+        sim->options.mode = GOBLIN_MODE_STORE;
+        gb_simstore_open(sim);
+        put_all(sim, "before");
+        assert_int_equal(change_all(sim, "after", GOBLIN_DURABILITY_SYNCED), GOBLIN_OK);
+        real_ops = sim->store->io->ops;
+        struct gb_io_ops ops = *real_ops;
+        ops.file_sync = skip_sync;
+        sim->store->io->ops = &ops;
+        assert_int_equal(gb_batches_settle(sim->store), 0);
+        sim->store->io->ops = real_ops;
+        gb_simstore_crash(sim);
+        assert_true(gb_batches_are_settled(&sim->store->batches));
+        simdisk_power_cut(sim->disk);
+        gb_simstore_crash(sim);
+        assert_true(gb_batches_are_settled(&sim->store->batches));
+    }
+}
+
 static void batch__that_came_to_nothing_stays_so_when_its_segments_are_emptied(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -651,6 +685,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(batch__that_came_to_nothing_may_be_begun_again),
         GB_ON_A_SIMULATED_DISK(batch__stays_whole_when_its_segments_are_emptied),
         GB_ON_A_SIMULATED_DISK(batch__stays_whole_when_it_could_not_be_settled_before),
+        GB_ON_A_SIMULATED_DISK(batch__that_an_open_finds_settled_stays_so_after_a_power_cut),
         GB_ON_A_SIMULATED_DISK(batch__that_came_to_nothing_stays_so_when_its_segments_are_emptied),
         GB_ON_A_SIMULATED_DISK(batches__are_settled_before_there_are_too_many),
         GB_ON_A_SIMULATED_DISK(batch__is_taken_to_be_whole_when_the_note_is_lost),
