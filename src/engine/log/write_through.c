@@ -26,8 +26,7 @@ int gb_write_through_finish_nowait(struct gb_lane *lane, uint64_t serial)
     return gb_lane_written(lane, serial);
 }
 
-/* Protects the lane's deferred changes, or else writes them. Returns 0, -EAGAIN or an error. */
-static int protect_deferred_changes(struct gb_lane *lane, bool nowait)
+int gb_write_through_protect_deferred(struct gb_lane *lane, bool nowait)
 {
     const bool has_twins = lane->store->options.kill_safe;
     if (has_twins ? gb_twins_has_unsaved(lane) : gb_pending_has_deferred(lane)) {
@@ -54,7 +53,7 @@ int goblin_list_changes(struct goblin *store, bool nowait)
     /* After an error the other lanes still get their turn, so that fewer changes are at risk. */
     int error = 0;
     for (unsigned i = 0; i < store->lane_count; i++) {
-        int rc = protect_deferred_changes(&store->lanes[i], nowait);
+        int rc = gb_write_through_protect_deferred(&store->lanes[i], nowait);
         if (rc < 0 && nowait) {
             return rc;
         }

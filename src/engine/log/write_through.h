@@ -49,4 +49,8 @@ void gb_write_through_end(struct gb_lane *lane);
  * unprotected and not left to goblin_list_changes, waits for the drive. Returns 0 or an error. */
 int gb_write_through_finish_nowait(struct gb_lane *lane, uint64_t serial);
 
+/* Protects the lane's deferred changes, or else writes them. Returns 0, an error, or -EAGAIN if
+ * there is something to do and `nowait` is set. */
+int gb_write_through_protect_deferred(struct gb_lane *lane, bool nowait);
+
 #endif

@@ -187,6 +187,20 @@ static void deferred_change__is_saved_when_it_is_listed(void **state)
     assert_true(gb_simstore_has(sim, 1));
 }
 
+static void change_that_finds_its_work_done__saves_the_deferred_one(void **state)
+{
+    struct gb_simstore *sim = create(state);
+    const struct goblin_put_options nowait = {.nowait = true};
+    struct gb_key key;
+    sim->options.defer_listing = true;
+    reopen(sim);
+    put_all(sim, 0, 1);
+    assert_int_equal(goblin_delete(sim->store, gb_key_at(&key, 0), &nowait), GOBLIN_OK);
+    assert_int_equal(goblin_delete(sim->store, gb_key_at(&key, 0), NULL), GOBLIN_MISS);
+    reopen(sim);
+    assert_false(gb_simstore_has(sim, 0));
+}
+
 /* Deletes a key while the drive takes no write, in the way that the options ask for. Returns the
  * result on which the caller would acknowledge the delete. */
 static int delete_in_outage(struct gb_simstore *sim, bool nowait)
@@ -353,6 +367,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(failed_completion__and_a_clean_close_survive_a_power_cut),
         GB_ON_A_SIMULATED_DISK(damaged_twin__does_not_replace_synced_records),
         GB_ON_A_SIMULATED_DISK(deferred_change__is_saved_when_it_is_listed),
+        GB_ON_A_SIMULATED_DISK(change_that_finds_its_work_done__saves_the_deferred_one),
         GB_ON_A_SIMULATED_DISK(change__that_is_neither_saved_nor_written_is_an_error),
         GB_ON_A_SIMULATED_DISK(flush__keeps_changes_that_were_never_listed),
         GB_ON_A_SIMULATED_DISK(twins__of_16_lanes_use_few_pages_for_values_of_any_size),
