@@ -60,10 +60,9 @@ static void draw_put(struct simrun *run, struct draft *draft, unsigned at)
     draft->changes[at].value = (struct goblin_slice){value, state->size};
 }
 
-static void draw_change(struct simrun *run, struct draft *draft)
+static void draw_change(struct simrun *run, struct draft *draft, unsigned key)
 {
     unsigned at = draft->count++;
-    unsigned key = (unsigned)simrun_below(run, run->key_count);
     struct goblin_change *change = &draft->changes[at];
     const struct goblin_slice name = simrun_name(run, key);
     memcpy(draft->names[at], name.data, name.len);
@@ -73,7 +72,7 @@ static void draw_change(struct simrun *run, struct draft *draft)
     *change = (struct goblin_change){
         .key = {draft->names[at], name.len},
         .options = &draft->options[at],
-        .remove = simrun_chance(run, 25),
+        .remove = simrun_chance(run, run->is_in_chain ? 60 : 25),
     };
     if (change->remove) {
         draft->states[at].flags = ++run->next_write;
@@ -111,13 +110,14 @@ static uint64_t cost_of(const struct draft *draft)
     return cost;
 }
 
-static void draw(struct simrun *run, struct draft *draft)
+static void draw(struct simrun *run, struct draft *draft, unsigned key)
 {
     unsigned count = 1 + (unsigned)simrun_below(run, simrun_chance(run, 15) ? SIMRUN_BATCH_MAX : 6);
     draft->count = 0;
     draft->bytes = 0;
     while (draft->count < count && draft->bytes < 120 * GB_KIB) {
-        draw_change(run, draft);
+        draw_change(run, draft, key);
+        key = (unsigned)simrun_below(run, run->key_count);
     }
     while (cost_of(draft) > goblin_batch_room(run->store)) {
         draft->count--;
@@ -333,10 +333,10 @@ static bool settle(struct simrun *run, struct draft *draft, int rc, size_t which
                        goblin_strerror(rc), which, draft->expected, draft->which);
 }
 
-bool simbatch_step(struct simrun *run)
+bool simbatch_step(struct simrun *run, unsigned key)
 {
     struct draft *draft = sim_alloc(sizeof(*draft));
-    draw(run, draft);
+    draw(run, draft, key);
     size_t which = 0;
     int rc =
         goblin_batch_commit(run->store, draft->changes, draft->count, draft->durability, &which);

@@ -25,15 +25,21 @@ static struct gb_segment *find_sealed(struct goblin *store, uint64_t generation)
 }
 
 /* The cleaner leaves a failing disk alone, and needs free segments for what it moves. */
-static bool may_collect(struct simrun *run)
+bool simcollect_is_allowed(struct simrun *run)
 {
     return !simrun_dark(run) && !simoutage_recovering(run) && !run->faults.was_full &&
            gb_segments_free_count(&run->store->segments) > gb_reclaim_target(run->store);
 }
 
+void simcollect_segment(struct simrun *run, struct gb_segment *segment)
+{
+    int rc = gb_reclaim_segment(run->store, segment);
+    simrun_trace(run, "collect segment %u: %d", segment->slot, rc);
+}
+
 bool simcollect_step(struct simrun *run)
 {
-    if (!may_collect(run)) {
+    if (!simcollect_is_allowed(run)) {
         return true;
     }
     struct goblin *store = run->store;
@@ -48,11 +54,10 @@ bool simcollect_step(struct simrun *run)
     const unsigned skip_percent = simrun_chance(run, 50) ? 0 : 50;
     const uint64_t end = atomic_load(&store->sequence);
     struct gb_segment *segment = find_sealed(store, 0);
-    while (segment != NULL && segment->generation < end && may_collect(run)) {
+    while (segment != NULL && segment->generation < end && simcollect_is_allowed(run)) {
         const uint64_t generation = segment->generation;
         if (!simrun_chance(run, skip_percent)) {
-            int rc = gb_reclaim_segment(store, segment);
-            simrun_trace(run, "collect segment %u: %d", segment->slot, rc);
+            simcollect_segment(run, segment);
         }
         segment = find_sealed(store, generation + 1);
     }

@@ -210,7 +210,7 @@ static void draw_world(struct simrun *run, bool full)
             simrun_chance(run, 50) ? (64 + simrun_below(run, 1024)) * GB_MIB : 0;
     }
     run->now_ms = INT64_C(1700000000000);
-    run->fails = simrun_chance(run, 20);
+    run->fails = simrun_chance(run, 35);
     run->key_count = 3 + (unsigned)simrun_below(run, FEW_KEYS - 3);
     simdisk_set_alignment(run->disk, simrun_chance(run, 50) ? 512 : 4096);
     bool reserves = simrun_chance(run, 80);
@@ -532,6 +532,7 @@ static void live(struct simrun *run)
         if (!open_store(run, &crash) || !work(run, i < cycles ? STEPS_MAX : RESTART_STEPS_MAX)) {
             break;
         }
+        cycles += run->is_ending && i < cycles; /* a life that was ended early does not count */
         crash = end_life(run);
         if (simrun_failed(run)) {
             break;

@@ -22,6 +22,8 @@
 #define SIMRUN_BATCH_MAX  24u
 #define SIMRUN_BATCHES    64u
 
+#define SIMRUN_EXPIRY_MS_MAX 5000 /* the longest life of a new value that expires */
+
 /* A value that is being streamed in. */
 struct simstream {
     struct goblin_writer *writer; /* NULL: none */
@@ -127,7 +129,9 @@ struct simrun {
     struct simpin pins[SIMRUN_PINS];
     bool has_groups; /* two thirds of the keys are in groups 1 and 2 */
     unsigned life_steps;
-    bool is_ending; /* the life takes no further step */
+    bool is_ending;   /* the life takes no further step */
+    bool is_in_chain; /* more values expire or are streamed, and batches delete more */
+    enum goblin_durability forced_durability; /* GOBLIN_DURABILITY_DEFAULT: it is drawn */
     bool batching;
     bool clearing; /* SIMRUN_CLEARS */
     bool churning; /* values are large, so that garbage has to be collected */
@@ -259,6 +263,8 @@ bool simwork_step(struct simrun *run);
 void simwork_drop_streams(struct simrun *run);
 /* One random put of this key. */
 bool simwork_put(struct simrun *run, unsigned key);
+/* One random change of this key, of any kind but a batch. */
+bool simwork_change(struct simrun *run, unsigned key);
 /* Overwrites keys with large values. */
 bool simwork_churn(struct simrun *run, unsigned puts);
 
@@ -288,11 +294,18 @@ bool simwhole_clear_group(struct simrun *run, unsigned group);
 /* ---- simcollect.c -------------------------------------------------------------------------- */
 
 bool simcollect_step(struct simrun *run);
+/* Returns whether the cleaner might collect a segment now. */
+bool simcollect_is_allowed(struct simrun *run);
+void simcollect_segment(struct simrun *run, struct gb_segment *segment);
+
+/* ---- simchain.c ---------------------------------------------------------------------------- */
+
+bool simchain_step(struct simrun *run, unsigned key);
 
 /* ---- simbatch.c ---------------------------------------------------------------------------- */
 
-/* One random batch. */
-bool simbatch_step(struct simrun *run);
+/* One random batch, whose first change is of this key. */
+bool simbatch_step(struct simrun *run, unsigned key);
 /* None of them is there by half, after the store has been opened. */
 bool simbatch_check(struct simrun *run, enum simcrash crash);
 

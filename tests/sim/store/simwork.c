@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/bits.h"
+#include "base/macros.h"
 #include "engine/keeper.h"
 #include "engine/log/lane.h"
 #include "engine/recovery/run_state.h"
@@ -19,6 +20,9 @@ static uint64_t draw_size(struct simrun *run)
     }
     if (run->full.kind != SIMFULL_NOT) {
         return simfull_draw_size(run);
+    }
+    if (run->is_in_chain && simrun_chance(run, 40)) {
+        return 64 * GB_KIB + simrun_below(run, 64 * GB_KIB);
     }
     switch (simrun_below(run, 32)) {
     case 0:
@@ -47,6 +51,9 @@ enum goblin_durability simwork_draw_durability(struct simrun *run)
         GOBLIN_DURABILITY_DEFAULT, GOBLIN_DURABILITY_NONE,    GOBLIN_DURABILITY_NONE,
         GOBLIN_DURABILITY_NONE,    GOBLIN_DURABILITY_WRITTEN, GOBLIN_DURABILITY_SYNCED,
     };
+    if (run->forced_durability != GOBLIN_DURABILITY_DEFAULT) {
+        return run->forced_durability;
+    }
     return choices[simrun_below(run, 6)];
 }
 
@@ -62,10 +69,10 @@ static bool draw_nowait(struct simrun *run, enum goblin_durability *durability)
 
 static int64_t draw_expiry(struct simrun *run)
 {
-    if (!simrun_chance(run, 12)) {
+    if (!simrun_chance(run, run->is_in_chain ? 50 : 12)) {
         return 0;
     }
-    return run->now_ms - 200 + (int64_t)simrun_below(run, 5000);
+    return run->now_ms - 200 + (int64_t)simrun_below(run, SIMRUN_EXPIRY_MS_MAX);
 }
 
 enum goblin_durability simwork_promised(const struct simrun *run, enum goblin_durability asked)
@@ -585,6 +592,16 @@ bool simwork_put(struct simrun *run, unsigned key)
     return simcheck_info(run, key) && step_put(run, key) && simrun_check_step(run);
 }
 
+bool simwork_change(struct simrun *run, unsigned key)
+{
+    static bool (*const steps[])(struct simrun *, unsigned) = {step_put,    step_put,   step_delete,
+                                                               step_delete, step_touch, step_amend};
+    if (!simstate_visible(simkey_current(&run->keys[key]), run->now_ms)) {
+        return step_put(run, key);
+    }
+    return steps[simrun_below(run, GB_ARRAY_LEN(steps))](run, key);
+}
+
 bool simwork_churn(struct simrun *run, unsigned puts)
 {
     bool good = true;
@@ -630,11 +647,14 @@ bool simwork_step(struct simrun *run)
     if (run->full.kind == SIMFULL_NOT && simrun_chance(run, run->life_steps++ == 0 ? 30 : 2)) {
         return simcollect_step(run);
     }
+    if (run->full.kind == SIMFULL_NOT && simrun_chance(run, 5)) {
+        return simchain_step(run, key);
+    }
     if (simrun_chance(run, 8)) {
         return step_server_call(run, key);
     }
     if (run->batching && simrun_chance(run, 12)) {
-        return simbatch_step(run);
+        return simbatch_step(run, key);
     }
     if (run->full.kind != SIMFULL_NOT && simrun_chance(run, 1)) {
         return simlimits_step(run);

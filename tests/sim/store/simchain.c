@@ -1,0 +1,102 @@
+/*
+ * Chains of troubles for one key.
+ *
+ * Old values return when several rare things happen to one key in a row: a durable value, two
+ * changes that are still buffered, a failed write, an expiry, a collection of the segment between
+ * them, and a crash. Steps that are drawn one by one for any key almost never do all that. A chain
+ * goes through these stages in order, and skips each by chance. Its changes are the usual steps,
+ * with the usual checks.
+ */
+#include "engine/keeper.h"
+#include "engine/log/footers.h"
+#include "engine/log/lane.h"
+#include "sim/store/simrun_internal.h"
+
+static void maybe_fail_next_write(struct simrun *run)
+{
+    if (run->fails && simrun_chance(run, 45)) {
+        simrun_trace(run, "the next write fails");
+        simdisk_fail_nth(run->disk, SIMDISK_WRITE, 1);
+    }
+}
+
+static bool change(struct simrun *run, unsigned key, unsigned batch_percent)
+{
+    if (simrun_dark(run)) {
+        return true;
+    }
+    simspace_step(run);
+    if (!simcheck_info(run, key)) {
+        return false;
+    }
+    if (run->batching && simrun_chance(run, batch_percent)) {
+        return simbatch_step(run, key) && simrun_check_step(run);
+    }
+    return simwork_change(run, key) && simrun_check_step(run);
+}
+
+/* Returns the segment that the key's lane was filling, which is sealed now, or NULL. */
+static struct gb_segment *seal_segment_of(struct simrun *run, unsigned key)
+{
+    const struct goblin_slice name = simrun_name(run, key);
+    struct gb_lane *lane = gb_store_lane(run->store, name.data, name.len);
+    struct gb_segment *segment = lane->segment;
+    simrun_trace(run, "seal the segment of key %u", key);
+    (void)gb_lane_roll(lane);
+    (void)gb_footers_settle(run->store, true);
+    return segment;
+}
+
+/* Lets the expiries of new values pass, and the background work notice that. */
+static bool pass_time(struct simrun *run)
+{
+    run->now_ms += SIMRUN_EXPIRY_MS_MAX;
+    simrun_trace(run, "now %lld", (long long)run->now_ms);
+    gb_keeper_round(run->store);
+    return simrun_check_step(run);
+}
+
+static bool run_stages(struct simrun *run, unsigned key)
+{
+    run->forced_durability = GOBLIN_DURABILITY_SYNCED;
+    if (simrun_chance(run, 75) && !simwork_put(run, key)) {
+        return false;
+    }
+    run->is_in_chain = true;
+    run->forced_durability =
+        simrun_chance(run, 80) ? GOBLIN_DURABILITY_NONE : GOBLIN_DURABILITY_DEFAULT;
+    maybe_fail_next_write(run);
+    if (!change(run, key, 10)) {
+        return false;
+    }
+    struct gb_segment *sealed = NULL;
+    if (simcollect_is_allowed(run) && simrun_chance(run, 40)) {
+        sealed = seal_segment_of(run, key);
+    }
+    if (simrun_chance(run, sealed != NULL ? 90 : 60) &&
+        !change(run, key, sealed != NULL ? 80 : 20)) {
+        return false;
+    }
+    maybe_fail_next_write(run);
+    if (sealed != NULL && simcollect_is_allowed(run) && sealed->status == GB_SEGMENT_SEALED) {
+        if (simrun_chance(run, 50)) {
+            simdisk_cut_at_nth(run->disk, SIMDISK_ANY, 1 + simrun_below(run, 16));
+        }
+        simcollect_segment(run, sealed);
+    }
+    if (!simrun_dark(run) && simrun_chance(run, 50) &&
+        !(simrun_check_step(run) && simwhole_sync(run))) {
+        return false;
+    }
+    return simrun_dark(run) || simrun_chance(run, 40) || pass_time(run);
+}
+
+bool simchain_step(struct simrun *run, unsigned key)
+{
+    const uint64_t failures = simrun_failures(run);
+    const bool good = run_stages(run, key);
+    run->is_in_chain = false;
+    run->forced_durability = GOBLIN_DURABILITY_DEFAULT;
+    run->is_ending = simrun_chance(run, simrun_failures(run) > failures ? 50 : 15);
+    return good;
+}
