@@ -76,7 +76,8 @@ static struct model make_model(struct goblin *store, const struct goblin_workloa
     }
     if (gb_budget_has_shrink_reserve(store) && !workload->expires) {
         uint64_t wide_bytes = gb_align_up(gb_shape_fixed(&shape), 8);
-        model.expiry_bytes = model.plan.packed ? GB_EXPIRY_BYTES : wide_bytes - model.bare_bytes;
+        model.expiry_bytes =
+            model.plan.packed ? GB_KEY_EXPIRY_BYTES : wide_bytes - model.bare_bytes;
     }
     shape.resident = gb_residency_initial(store, workload->value_bytes);
     model.resident_bytes = gb_shape_footprint(&shape);

@@ -153,7 +153,7 @@ uint64_t gb_catalog_expiry_reserve_bytes(const struct goblin *store)
         return 0;
     }
     return store->packed != NULL
-               ? gb_groups_count_without_expiry(&store->groups) * GB_EXPIRY_BYTES
+               ? gb_groups_count_without_expiry(&store->groups) * GB_KEY_EXPIRY_BYTES
                : atomic_load_explicit(&store->hashed.widening_bytes, memory_order_relaxed);
 }
 

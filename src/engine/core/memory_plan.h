@@ -27,7 +27,7 @@
 /* The hash table grows by this much for each item. */
 #define GB_SLOT_BYTES         16u
 /* A first expiry makes an entry of the packed index this much longer, at most. */
-#define GB_EXPIRY_BYTES       8u
+#define GB_KEY_EXPIRY_BYTES   8u
 
 /* The inputs of the plan other than the options. None depends on the memory limit. */
 struct gb_geometry {
