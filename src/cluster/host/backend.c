@@ -154,6 +154,7 @@ static struct gb_replica read_replica(struct gb_backend *backend)
     const int64_t offset_ms = view->clock_offset_ms;
     return (struct gb_replica){
         .epoch = epoch % 2 == 1 && !is_stalled ? epoch : 0,
+        .index = applying,
         .now_ms = steady_ms + view->clock_ahead_ms + offset_ms,
         .steady_ms = steady_ms,
         .offset_ms = offset_ms,

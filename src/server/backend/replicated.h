@@ -111,6 +111,7 @@ struct gb_fence {
 struct gb_replica {
     /* 0: it cannot be read. Reads of the store are valid between two equal nonzero values. */
     uint64_t epoch;
+    uint64_t index;    /* of a committed entry that no applied write follows */
     int64_t now_ms;    /* the clock by which the expiries of gb_backend_stat end */
     int64_t steady_ms; /* the same instant on the node's monotonic clock */
     int64_t offset_ms; /* of now_ms from cluster time; it changes when the wall clock steps */

@@ -38,6 +38,19 @@ def switch(site, name):
     path.unlink()
 
 
+def test_wait_reports_only_what_is_synced(site):
+    for level, local in ("none", 0), ("written", 0), ("synced", 1):
+        redis = site.start("--durability", level, store=level)
+        expect(redis.pipeline(["SET", "a", 1], ["WAIT", 1, 0], ["WAITAOF", 0, 1, 0]), ["OK", 0, [local, 0]])
+        if local:
+            expect(redis("WAITAOF", 1, 0, 0), [1, 0])
+        else:
+            expect_error(redis("WAITAOF", 1, 0, 0), "ERR WAITAOF cannot be used when numlocal is set")
+        for command in ["WAIT", "x", 0], ["WAIT", 0, "x"], ["WAIT", 0, -1], ["WAITAOF", 2, 0, 0], ["WAITAOF", "x", 0, 0]:
+            expect_error(redis(*command), "ERR")
+        site.process.end()
+
+
 def test_a_pipeline_or_a_script_shares_its_wait(site):
     for level, counter in COUNTERS.items():
         redis = site.start("--durability", level, store=level)

@@ -26,6 +26,7 @@ extern const struct gb_redis_command gb_redis_scan_commands[];
 extern const struct gb_redis_command gb_redis_set_algebra_commands[];
 extern const struct gb_redis_command gb_redis_set_commands[];
 extern const struct gb_redis_command gb_redis_string_commands[];
+extern const struct gb_redis_command gb_redis_wait_commands[];
 extern const struct gb_redis_command gb_redis_zset_commands[];
 /* These depend on the kind of server. */
 extern const struct gb_redis_command gb_redis_cluster_commands[];

@@ -173,6 +173,10 @@ struct gb_redis_peer {
     struct gb_origin_cutoff cutoff; /* of the current command */
     unsigned slot;                  /* of that command, for a redirect; GB_SLOTS: none */
     bool is_misdirected; /* a command was refused because this node is no working leader */
+    struct gb_redis_wait {
+        uint64_t index;   /* of the log entry for which a WAIT on a node is waiting */
+        int64_t until_ms; /* 0: the current command has not begun to wait */
+    } wait;
     struct gb_redis_subscriptions *subscriptions; /* NULL before the first */
 };
 

@@ -42,6 +42,7 @@ static void build_table(struct gb_redis *redis)
         gb_redis_set_algebra_commands,
         gb_redis_set_commands,
         gb_redis_string_commands,
+        gb_redis_wait_commands,
         gb_redis_zset_commands,
         options->speaks_cluster ? gb_redis_cluster_commands : gb_redis_no_cluster_commands,
         options->speaks_cluster || options->is_node ? gb_redis_role_commands : none,

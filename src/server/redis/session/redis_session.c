@@ -166,6 +166,7 @@ static bool advance(struct gb_redis_session *session, struct goblin_slice next)
         session->record =
             (struct gb_redis_record){.begun_ns = gb_clock_ns(), .key = {session->logged_key, 0}};
         session->peer.cutoff = (struct gb_origin_cutoff){0};
+        session->peer.wait.until_ms = 0;
         session->joined.input = next;
         const uint64_t received = gb_conn_bytes_in(session->peer.conn);
         gb_txn_set_input(&session->txn, received - next.len, received);

@@ -2,6 +2,7 @@
 import contextlib
 import functools
 import os
+import pathlib
 import random
 import signal
 import sys
@@ -41,6 +42,25 @@ def test_followers_read_but_write_nothing(leader, follower):
     expect_error(replies[2], 'READONLY')
     expect_error(replies[3], 'EXECABORT')
     expect(writer('GET', 'a'), b'199')
+
+
+def test_wait_counts_the_members_that_have_the_write(leader, follower):
+    redis = connect(leader)
+    assert redis.pipeline(['SET', 'a', 1], ['WAIT', 1, 0])[1] in (1, 2)
+    until('all members', lambda: redis.pipeline(['SET', 'a', 2], ['WAITAOF', 1, 9, 0]) == ['OK', [1, 2]])
+    expect_error(connect(follower)('WAIT', 0, 0), 'ERR WAIT cannot be used with replica')
+    follower.send(signal.SIGSTOP)
+    try:
+        until('the stop', lambda: all(
+            stat.read_text().rsplit(') ', 1)[1][0] == 'T' for stat in pathlib.Path(f'/proc/{follower.pid}/task').glob('*/stat')))
+        for _ in range(20):
+            expect(redis.pipeline(['SET', 'a', 3], ['WAIT', 2, 1], ['WAITAOF', 1, 1, 0]), ['OK', 1, [1, 1]])
+        expect(redis.multi(['SET', 'a', 4], ['WAIT', 2, 0]), ['OK', 1])
+        redis.send(['WAIT', 2, 0])
+    finally:
+        follower.send(signal.SIGCONT)
+    assert redis.read() in (1, 2)
+    until('the follower', lambda: redis('WAIT', 2, 0) == 2)
 
 
 def test_a_slow_read_of_two_keys_is_not_torn(leader, follower):
