@@ -110,6 +110,9 @@ int gb_server_check(const struct gb_server_options *options, struct goblin_error
 
 const char *gb_server_listener_name(const struct gb_listener *listener)
 {
+    if (listener->sentinel) {
+        return listener->tls ? "redis-sentinel-tls" : "redis-sentinel";
+    }
     if (listener->tls && listener->protocol->tls_name != NULL) {
         return listener->protocol->tls_name;
     }
@@ -151,6 +154,7 @@ static int add_listener(struct gb_server *server, const struct gb_server_listen 
             .number = number,
             .tls = listen->tls,
             .admin = listen->admin,
+            .sentinel = listen->sentinel,
             .is_unix = places[i].is_unix,
             .idle_ms = listen->keeps_idle && server->options.limits.idle_ms == 0
                            ? -1

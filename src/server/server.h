@@ -43,6 +43,7 @@ struct gb_server_listen {
     struct gb_anonymous_access access;
     bool tls;
     bool admin;
+    bool sentinel;
     bool keeps_idle;     /* no idle timeout unless limits.idle_ms is set explicitly */
     enum gb_scope scope; /* the server sets it once, so that a reload resolves no name */
 };

@@ -96,8 +96,8 @@ static void print_start(struct gb_server *server)
         const struct gb_listener *listener = &server->listeners[i];
         (void)printf("  %-9s %s%s\n", gb_server_listener_name(listener), listener->address,
                      listener->tls ? " (TLS)" : "");
-        if (!listener->admin && listener->protocol->example != NULL && !listener->is_unix &&
-            !listener->tls) {
+        if (!listener->admin && !listener->sentinel && listener->protocol->example != NULL &&
+            !listener->is_unix && !listener->tls) {
             (void)fputs("            ", stdout);
             print_example(listener, choose_example(server, listener));
             (void)fputc('\n', stdout);

@@ -209,9 +209,11 @@ static void print_ports(FILE *out, const struct dev *dev)
     static const char *const names[] = {[GB_PORT_GRPC] = "grpc",
                                         [GB_PORT_HTTP] = "http",
                                         [GB_PORT_MEMCACHE] = "memcache",
-                                        [GB_PORT_REDIS] = "redis"};
+                                        [GB_PORT_REDIS] = "redis",
+                                        [GB_PORT_SENTINEL] = "redis-sentinel"};
+    const unsigned end = dev->layout.has_sentinels ? GB_PORT_COUNT : GB_PORT_SENTINEL;
     for (unsigned i = 0; i < dev->layout.nodes; i++) {
-        for (unsigned port = GB_PORT_GRPC; port < GB_PORT_COUNT; port++) {
+        for (unsigned port = GB_PORT_GRPC; port < end; port++) {
             (void)fprintf(out, "%u %ld %s 127.0.0.1:%u\n", i + 1, (long)dev->pids[i], names[port],
                           dev->layout.ports[i][port]);
         }

@@ -99,8 +99,8 @@ static int create_nodes(const struct gb_cluster_layout *layout, struct goblin_er
     return result;
 }
 
-/* Writes the layout file: a line "NODES SIZE MEMORY", one line of ports for each node, and a line
- * with their Redis ports. */
+/* Writes the layout file: a line "NODES SIZE MEMORY", one line of ports for each node, a line
+ * with their Redis ports, and one with their Sentinel ports. */
 static int save_layout(const struct gb_cluster_layout *layout, const char *path,
                        struct goblin_error *error)
 {
@@ -115,9 +115,10 @@ static int save_layout(const struct gb_cluster_layout *layout, const char *path,
             (void)fprintf(file, "%u%c", layout->ports[i][j], j + 1 < GB_PORT_REDIS ? ' ' : '\n');
         }
     }
-    for (unsigned i = 0; i < layout->nodes; i++) {
-        (void)fprintf(file, "%u%c", layout->ports[i][GB_PORT_REDIS],
-                      i + 1 < layout->nodes ? ' ' : '\n');
+    for (unsigned j = GB_PORT_REDIS; j < GB_PORT_COUNT; j++) {
+        for (unsigned i = 0; i < layout->nodes; i++) {
+            (void)fprintf(file, "%u%c", layout->ports[i][j], i + 1 < layout->nodes ? ' ' : '\n');
+        }
     }
     return fclose(file) == 0 ? GOBLIN_OK : fail_with_errno(error, path);
 }
@@ -149,7 +150,7 @@ static uint64_t read_number(FILE *file, uint64_t max)
 }
 
 /* Reads the file that save_layout wrote. Returns false if it is malformed. Before 0.6 it had no
- * Redis ports. */
+ * Redis ports, and before 0.7 no Sentinel ports. */
 static bool load_layout(struct gb_cluster_layout *layout, FILE *file)
 {
     layout->nodes = (unsigned)read_number(file, GB_KV_MEMBERS_MAX);
@@ -161,8 +162,10 @@ static bool load_layout(struct gb_cluster_layout *layout, FILE *file)
         layout->ports[i / GB_PORT_REDIS][i % GB_PORT_REDIS] = port;
         good = port != 0;
     }
-    for (unsigned i = 0; good && i < layout->nodes; i++) {
-        layout->ports[i][GB_PORT_REDIS] = (unsigned)read_number(file, UINT16_MAX);
+    for (unsigned j = GB_PORT_REDIS; good && j < GB_PORT_COUNT; j++) {
+        for (unsigned i = 0; i < layout->nodes; i++) {
+            layout->ports[i][j] = (unsigned)read_number(file, UINT16_MAX);
+        }
     }
     return good;
 }
@@ -226,8 +229,12 @@ static int write_config(const struct gb_cluster_layout *layout,
                   gb_units_format_size_exact(memory, sizeof(memory), layout->memory_bytes),
                   options->leader_reads != 0 ? "lease" : "quorum", ports[GB_PORT_GRPC],
                   ports[GB_PORT_HTTP], ports[GB_PORT_MEMCACHE]);
-    (void)fprintf(file, "redis = 127.0.0.1:%u\n%s", ports[GB_PORT_REDIS],
-                  options->redis_cluster ? "redis-cluster = true\n" : "");
+    (void)fprintf(file, "redis = 127.0.0.1:%u\n", ports[GB_PORT_REDIS]);
+    if (layout->has_sentinels) {
+        (void)fprintf(file, "redis-sentinel = 127.0.0.1:%u\n", ports[GB_PORT_SENTINEL]);
+    } else {
+        (void)fputs("redis-cluster = true\n", file);
+    }
     if (options->election_ms != 0) {
         (void)fprintf(file, "election-timeout = %" PRId64 "ms\n", options->election_ms);
     }
@@ -246,6 +253,7 @@ int gb_cluster_layout_open(struct gb_cluster_layout *layout,
     if (layout->lock_fd < 0) {
         return fail_with_errno(error, options->dir);
     }
+    layout->has_sentinels = !options->redis_cluster;
     int result = flock(layout->lock_fd, LOCK_EX | LOCK_NB) == 0
                      ? load_or_create(layout, options, error)
                      : gb_explain_fail(error, -EBUSY, "%s: in use by another goblin cluster dev",

@@ -21,6 +21,7 @@ enum gb_cluster_port {
     GB_PORT_HTTP,
     GB_PORT_MEMCACHE,
     GB_PORT_REDIS,
+    GB_PORT_SENTINEL,
     GB_PORT_COUNT
 };
 
@@ -42,6 +43,7 @@ struct gb_cluster_layout {
     unsigned nodes;     /* the number of nodes; ids start at 1 */
     uint64_t size_bytes;
     uint64_t memory_bytes;
+    bool has_sentinels; /* false: GB_PORT_SENTINEL is unused in this run */
     unsigned ports[GB_KV_MEMBERS_MAX][GB_PORT_COUNT]; /* on 127.0.0.1; indexed by id - 1 */
 };
 

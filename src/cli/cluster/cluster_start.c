@@ -35,6 +35,8 @@ struct start_settings {
     bool tls;
     const char *redis_port;
     const char *redis_tls_port;
+    const char *sentinel_port;
+    const char *sentinel_tls_port;
     struct gb_redis_discovery redis_discovery;
 };
 
@@ -60,6 +62,10 @@ static const struct gb_option start_options[] = {
     GB_OPTION_ROW(NAME, "redis", start_settings, redis_port, ":PORT",
                   "this host's port for Redis and Sentinel clients (default: none)"),
     GB_OPTION_ROW(NAME, "redis-tls", start_settings, redis_tls_port, ":PORT", "the same over TLS"),
+    GB_OPTION_ROW(NAME, "redis-sentinel", start_settings, sentinel_port, ":PORT",
+                  "this host's port that is only a Redis Sentinel (default: none)"),
+    GB_OPTION_ROW(NAME, "redis-sentinel-tls", start_settings, sentinel_tls_port, ":PORT",
+                  "the same over TLS"),
     GB_REDIS_DISCOVERY_ROWS(start_settings),
     {0},
 };
@@ -131,6 +137,12 @@ static int describe_node(struct start *start, const struct gb_verb_call *call,
     result = result < 0 ? result : check_port("http", settings->http_port, error);
     result = result < 0 ? result : check_port("redis", settings->redis_port, error);
     result = result < 0 ? result : check_port("redis-tls", settings->redis_tls_port, error);
+    if (result >= 0) {
+        result = check_port("redis-sentinel", settings->sentinel_port, error);
+    }
+    if (result >= 0) {
+        result = check_port("redis-sentinel-tls", settings->sentinel_tls_port, error);
+    }
     if (result >= 0) {
         result = gb_cluster_hosts_parse(&start->init.members, settings->hosts, settings->peer_port,
                                         settings->grpc_port, error);
@@ -270,9 +282,9 @@ static enum gb_exit run_serve(const struct gb_verb_call *call, const char *const
 
 /* Option names and values in turn, up to a NULL. */
 struct presets {
-    const char *words[32];
+    const char *words[40];
     size_t count;
-    char addresses[16][GB_KV_ADDRESS_MAX + 8]; /* by the number of their option */
+    char addresses[20][GB_KV_ADDRESS_MAX + 8]; /* by the number of their option */
 };
 
 static void add_preset(struct presets *presets, const char *option, const char *value)
@@ -302,6 +314,8 @@ static void add_listeners(struct presets *presets, const struct start_settings *
     add_address(presets, settings->tls ? "https" : "http", host, settings->http_port);
     add_address(presets, "redis", host, settings->redis_port);
     add_address(presets, "redis-tls", host, settings->redis_tls_port);
+    add_address(presets, "redis-sentinel", host, settings->sentinel_port);
+    add_address(presets, "redis-sentinel-tls", host, settings->sentinel_tls_port);
 }
 
 static enum gb_exit run_start(const struct gb_verb_call *call)

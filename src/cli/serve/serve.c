@@ -115,6 +115,7 @@ struct service {
     const void *options;
     bool tls;
     bool admin;
+    bool sentinel;
 };
 
 static int add_service(struct gb_server_options *out, const struct service *service,
@@ -135,6 +136,7 @@ static int add_service(struct gb_server_options *out, const struct service *serv
             .option = service->option,
             .tls = service->tls,
             .admin = service->admin,
+            .sentinel = service->sentinel,
             /* Connection pools and routers expect idle connections to stay open. */
             .keeps_idle = found == &gb_memcache_protocol || found == &gb_redis_protocol,
         };
@@ -166,6 +168,9 @@ static int add_services(struct gb_server_options *out, const struct gb_serve_set
         {"memcache-tls", "memcache", &settings->memcache_tls, protocols->memcache, .tls = true},
         {"redis", "redis", &settings->redis, protocols->redis, .tls = false},
         {"redis-tls", "redis", &settings->redis_tls, protocols->redis, .tls = true},
+        {"redis-sentinel", "redis", &settings->redis_sentinel, protocols->redis, .sentinel = true},
+        {"redis-sentinel-tls", "redis", &settings->redis_sentinel_tls, protocols->redis,
+         .tls = true, .sentinel = true},
         {"http", "http", plain_http, http, .tls = false},
         {"https", "http", &settings->https, http, .tls = true},
         {"grpc", "grpc", &settings->cluster.grpc, &protocols->grpc, .tls = false},

@@ -11,6 +11,7 @@
 struct access {
     struct gb_anonymous_access memcache_tls;
     struct gb_anonymous_access by_password;
+    struct gb_anonymous_access sentinel;
     struct gb_anonymous_access http;
     struct gb_anonymous_access grpc;
     struct gb_anonymous_access grpc_tls;
@@ -61,7 +62,11 @@ static int find_all(struct access *out, const struct gb_serve_settings *settings
     static const struct gb_anonymous_access refused = {.level = GB_ANONYMOUS_DENIED};
     static const struct gb_anonymous_access no_password = {
         GB_ANONYMOUS_WRITE, "anyone can read, write and flush; use --auth-file"};
+    static const struct gb_anonymous_access open_sentinel = {
+        GB_ANONYMOUS_WRITE,
+        "anyone can list the nodes, and is sent to their Redis ports; use --auth-file"};
     out->by_password = settings->auth_file != NULL ? refused : no_password;
+    out->sentinel = settings->auth_file != NULL ? refused : open_sentinel;
     out->memcache_tls = settings->memcache_ca_file != NULL ? refused : out->by_password;
     out->admin.warning = "anyone can list keys and purge; use --http-tokens";
     out->grpc.warning = "anyone can read, write and delete every key; use --grpc-tokens";
@@ -80,6 +85,9 @@ static struct gb_anonymous_access access_of(const struct access *all, const char
     }
     if (gb_has_prefix(option, "grpc")) {
         return strcmp(option, "grpc") == 0 ? all->grpc : all->grpc_tls;
+    }
+    if (gb_has_prefix(option, "redis-sentinel")) {
+        return all->sentinel;
     }
     return strcmp(option, "memcache-tls") == 0 ? all->memcache_tls : all->by_password;
 }

@@ -16,6 +16,8 @@ struct gb_serve_settings {
     int memcache_binding;
     struct gb_option_list redis;
     struct gb_option_list redis_tls;
+    struct gb_option_list redis_sentinel;
+    struct gb_option_list redis_sentinel_tls;
     bool no_redis_scripts;
     struct gb_redis_discovery redis_discovery;
     const char *redis_slots;

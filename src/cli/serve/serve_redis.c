@@ -34,18 +34,52 @@ static bool is_name(const char *name)
     return len > 0 && len <= NAME_MAX_BYTES && name[len] == '\0';
 }
 
-/* On a node, the port for TLS clients may follow after a slash. */
+/* On a node, more ports may follow: HOST:PORT[/TLS_PORT][+SENTINEL_PORT[/TLS_PORT]]. */
 static bool is_announcement(const char *text, bool is_node)
 {
-    const char *slash = is_node ? strchr(text, '/') : NULL;
-    if (slash == NULL || strlen(text) >= GB_SLOTS_ADDRESS_MAX) {
+    if (!is_node || strlen(text) >= GB_SLOTS_ADDRESS_MAX) {
         return gb_slots_is_address(text);
     }
-    char plain[GB_SLOTS_ADDRESS_MAX];
-    char tls[GB_SLOTS_ADDRESS_MAX];
-    (void)snprintf(plain, sizeof(plain), "%.*s", (int)(slash - text), text);
-    (void)snprintf(tls, sizeof(tls), "h:%s", slash + 1);
-    return gb_slots_is_address(plain) && gb_slots_is_address(tls);
+    char address[GB_SLOTS_ADDRESS_MAX];
+    size_t len = strcspn(text, "/+");
+    (void)snprintf(address, sizeof(address), "%.*s", (int)len, text);
+    for (char previous = '\0'; gb_slots_is_address(address);) {
+        text += len;
+        const char separator = *text++;
+        if (separator == '\0') {
+            return true;
+        }
+        if (separator == previous || (separator == '+' && strchr(text, '+') != NULL)) {
+            return false;
+        }
+        previous = separator;
+        len = strcspn(text, "/+");
+        (void)snprintf(address, sizeof(address), "h:%.*s", (int)len, text);
+    }
+    return false;
+}
+
+static int check_sentinel(const struct gb_serve_settings *settings,
+                          const struct gb_redis_options *options, struct goblin_error *error)
+{
+    if (settings->redis_sentinel.count + settings->redis_sentinel_tls.count == 0) {
+        return GOBLIN_OK;
+    }
+    const char *option =
+        settings->redis_sentinel.count > 0 ? "redis-sentinel" : "redis-sentinel-tls";
+    if (!options->is_node || options->speaks_cluster) {
+        return gb_explain_option(
+            error, "--%s needs --cluster, and cannot be used with --redis-cluster", option);
+    }
+    if (settings->redis_sentinel.count > 0 && settings->redis.count == 0) {
+        return gb_explain_option(error,
+                                 "--redis-sentinel needs a --redis ADDRESS to send its clients to");
+    }
+    if (settings->redis_sentinel_tls.count > 0 && settings->redis_tls.count == 0) {
+        return gb_explain_option(
+            error, "--redis-sentinel-tls needs a --redis-tls ADDRESS to send its clients to");
+    }
+    return GOBLIN_OK;
 }
 
 /* Checks the options through which clients find the right server. */
@@ -54,7 +88,7 @@ static int check_discovery(const struct gb_redis_options *options, struct goblin
     if (options->announce != NULL && !is_announcement(options->announce, options->is_node)) {
         return gb_explain_option(error,
                                  "--redis-announce %s: expected HOST:PORT or [IPV6]:PORT, and on a "
-                                 "node an optional /TLS_PORT",
+                                 "node an optional /TLS_PORT and +SENTINEL_PORT",
                                  options->announce);
     }
     if (options->announce != NULL && !options->is_node && !options->speaks_cluster) {
@@ -109,6 +143,10 @@ int gb_serve_redis_create(struct gb_redis **out, const struct gb_serve_settings 
         .listen = find_tcp_address(settings),
         .name = settings->redis_discovery.name,
     };
+    int result = check_sentinel(settings, &options, error);
+    if (result < 0) {
+        return result;
+    }
     if (settings->redis.count + settings->redis_tls.count == 0) {
         return options.speaks_cluster || options.announce != NULL || options.name != NULL
                    ? gb_explain_option(error, "the Redis options need a --redis ADDRESS")
@@ -126,7 +164,7 @@ int gb_serve_redis_create(struct gb_redis **out, const struct gb_serve_settings 
                                               .certificate_count = http->certificate_count,
                                               .clients = GB_TLS_CLIENTS_ANY};
     }
-    int result = check_discovery(&options, error);
+    result = check_discovery(&options, error);
     if (result >= 0 && options.slots_file != NULL) {
         result = check_slots(settings, &options, error);
     }

@@ -99,8 +99,9 @@ struct gb_kv_member_status {
     uint64_t capacity_keys;
     uint64_t capacity_bytes;
     struct gb_kv_reach reach;
-    /* Where it serves Redis clients, as HOST:PORT[/TLS_PORT]; empty: nowhere, or unknown. An empty
-     * host is that of its peer address. */
+    /* Where it serves Redis clients, as HOST:PORT[/TLS_PORT][+PORT[/TLS_PORT]]; empty: nowhere, or
+     * unknown. An empty host is that of its peer address. The ports after the plus are those of its
+     * Sentinel listeners; release 0.6 ignores them. */
     char redis[GB_KV_ADDRESS_MAX];
 };
 

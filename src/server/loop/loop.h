@@ -48,6 +48,7 @@ struct gb_listener {
     bool tls;
     bool is_unix;
     bool admin;      /* HTTP only: serves the operator's routes, and no objects */
+    bool sentinel;   /* Redis only: tells clients where the leader is, and serves no objects */
     int64_t idle_ms; /* idle timeout of its connections; < 0: no limit */
     char address[GB_LOOP_ADDRESS_TEXT]; /* as bound: "127.0.0.1:43211", "[::1]:80", a path */
 };

@@ -38,6 +38,11 @@ extern const struct gb_redis_command gb_redis_subscribe_commands[];
 /* Returns the state of a new connection. */
 struct gb_redis_client gb_redis_client_initial(const struct gb_redis *redis);
 
+/* Returns whether a listener that is only a Sentinel has the call's command. */
+bool gb_redis_sentinel_offers(const struct gb_redis_call *call);
+/* Returns the kind of server that INFO and HELLO report to this client. */
+const char *gb_redis_mode_name(const struct gb_redis_call *call);
+
 /* Refuses, queues or runs a command that a client has sent. */
 void gb_redis_multi_submit(struct gb_redis_call *call);
 /* Updates a MULTI after a command, which may be NULL, was refused or its transaction failed. */

@@ -5,6 +5,7 @@
 #include "server/conn/conn.h"
 #include "server/conn/passwords.h"
 #include "server/redis/commands/commands.h"
+#include "server/redis/core/redis_route.h"
 
 struct gb_redis_client gb_redis_client_initial(const struct gb_redis *redis)
 {
@@ -230,8 +231,11 @@ static void run_hello(struct gb_redis_call *call)
         gb_reply_integer(call, call->client->protocol);
         gb_reply_text(call, "id");
         run_id(call);
-        const char *mode = call->redis->options.speaks_cluster ? "cluster" : "standalone";
+        const char *mode = gb_redis_mode_name(call);
         const char *role = gb_redis_is_master(call) ? "master" : "replica";
+        if (gb_redis_is_at_sentinel(call->redis, call->peer)) {
+            role = "sentinel";
+        }
         reply_texts(call, (const char *const[]){"mode", mode, "role", role, "modules", NULL});
         gb_reply_array(call, 0);
     }

@@ -68,7 +68,7 @@ static void print_server(struct report *report)
     uint64_t uptime_s = (uint64_t)gb_context_uptime_ms(report->loop->context) / 1000;
     print(report, "redis_version:" GB_REDIS_VERSION "\r\nserver_name:goblin\r\n");
     print(report, "goblin_version:" GOBLIN_VERSION_STRING "\r\nredis_mode:%s\r\nos:Linux\r\n",
-          report->call->redis->options.speaks_cluster ? "cluster" : "standalone");
+          gb_redis_mode_name(report->call));
     print_number(report, "arch_bits", 8 * sizeof(void *));
     print_number(report, "process_id", (uint64_t)getpid());
     print(report, "tcp_port%s\r\n", listener->is_unix ? ":0" : strrchr(listener->address, ':'));
@@ -203,6 +203,23 @@ static void print_keyspace(struct report *report)
     }
 }
 
+static void print_sentinel(struct report *report)
+{
+    struct gb_redis_members members;
+    struct gb_redis_server others[GB_KV_MEMBERS_MAX];
+    gb_redis_find_members(report->call, &members);
+    const unsigned sentinels = gb_redis_list_sentinels(report->call, &members, others) + 1;
+    const struct gb_redis_server *master =
+        members.has_leader ? &members.list[0] : &members.presumed;
+    print_number(report, "sentinel_masters", master->port != 0 ? 1 : 0);
+    print_number(report, "sentinel_tilt", 0);
+    if (master->port != 0) {
+        print(report, "master0:name=%s,status=%s,address=%s:%u,slaves=%u,sentinels=%u\r\n",
+              report->call->redis->options.name, members.has_leader ? "ok" : "sdown", master->host,
+              master->port, members.has_leader ? members.count - 1 : members.count, sentinels);
+    }
+}
+
 static bool is_named(const struct gb_redis_call *call, const char *section)
 {
     for (size_t i = 1; i < call->argc; i++) {
@@ -215,14 +232,23 @@ static bool is_named(const struct gb_redis_call *call, const char *section)
 
 static void run_info(struct gb_redis_call *call)
 {
+    enum { DATA = 1, SENTINEL = 2, BOTH = DATA | SENTINEL };
     static const struct {
         const char *name;
         void (*print)(struct report *report);
-    } sections[] = {{"Server", print_server},   {"Clients", print_clients},
-                    {"Memory", print_memory},   {"Persistence", print_persistence},
-                    {"Stats", print_stats},     {"Replication", print_replication},
-                    {"CPU", print_cpu},         {"Commandstats", print_commands},
-                    {"Cluster", print_cluster}, {"Keyspace", print_keyspace}};
+        unsigned listeners; /* the kinds that have this section */
+    } sections[] = {{"Server", print_server, BOTH},
+                    {"Clients", print_clients, BOTH},
+                    {"Memory", print_memory, DATA},
+                    {"Persistence", print_persistence, DATA},
+                    {"Stats", print_stats, BOTH},
+                    {"Replication", print_replication, DATA},
+                    {"CPU", print_cpu, BOTH},
+                    {"Commandstats", print_commands, DATA},
+                    {"Cluster", print_cluster, DATA},
+                    {"Keyspace", print_keyspace, DATA},
+                    {"Sentinel", print_sentinel, SENTINEL}};
+    const unsigned listener = gb_redis_is_at_sentinel(call->redis, call->peer) ? SENTINEL : DATA;
     struct report *report = gb_txn_alloc(call->txn, &call->heap, sizeof(*report));
     if (report == NULL) {
         return;
@@ -235,6 +261,9 @@ static void run_info(struct gb_redis_call *call)
     bool wants_all = is_named(call, "all") || is_named(call, "everything");
     bool wants_usual = call->argc == 1 || is_named(call, "default");
     for (size_t i = 0; i < GB_ARRAY_LEN(sections); i++) {
+        if ((sections[i].listeners & listener) == 0) {
+            continue;
+        }
         if (wants_all || (wants_usual && sections[i].print != print_commands) ||
             is_named(call, sections[i].name)) {
             print(report, "%s# %s\r\n", report->len > 0 ? "\r\n" : "", sections[i].name);

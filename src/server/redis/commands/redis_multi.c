@@ -165,10 +165,11 @@ static void refuse_unknown(struct gb_redis_call *call)
                                 (int)gb_min(call->argv[i].len, QUOTE_MAX - len),
                                 (const char *)call->argv[i].data);
     }
-    gb_reply_error(call,
-                   "ERR unknown command '%.*s', with args beginning with: %s(Goblin does not "
-                   "support this command)",
-                   GB_REDIS_QUOTE(call, 0), quoted);
+    const char *reason = gb_redis_is_at_sentinel(call->redis, call->peer)
+                             ? "this port is only a Sentinel"
+                             : "Goblin does not support this command";
+    gb_reply_error(call, "ERR unknown command '%.*s', with args beginning with: %s(%s)",
+                   GB_REDIS_QUOTE(call, 0), quoted, reason);
 }
 
 static void refuse(struct gb_redis_call *call, enum gb_redis_match match)
@@ -218,6 +219,10 @@ void gb_redis_multi_submit(struct gb_redis_call *call)
 {
     struct gb_redis_multi *multi = &call->client->multi;
     enum gb_redis_match match = gb_redis_table_match(call);
+    if (gb_redis_is_at_sentinel(call->redis, call->peer) && !gb_redis_sentinel_offers(call)) {
+        call->command = NULL;
+        match = GB_REDIS_UNKNOWN;
+    }
     if (match != GB_REDIS_MATCHED || (call->client->access == GB_REDIS_ANONYMOUS &&
                                       (call->command->flags & GB_REDIS_NO_LOGIN) == 0)) {
         refuse(call, match);

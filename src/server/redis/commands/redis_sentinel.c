@@ -1,5 +1,6 @@
 /* SENTINEL and ROLE, through which clients find the leader of a cluster. Every node is also a
- * Sentinel, at the same address. */
+ * Sentinel, at the same address. Some clients insist that a Sentinel is nothing else, so a node can
+ * also have listeners that offer only a Sentinel's commands. */
 #include <stdio.h>
 
 #include "server/redis/commands/commands.h"
@@ -41,7 +42,8 @@ static void describe(struct gb_redis_call *call, const struct gb_redis_members *
         reply_field(call, "role-reported", flags[role]);
         reply_count(call, "config-epoch", members->term);
         reply_count(call, "num-slaves", is_presumed ? members->count : members->count - 1);
-        reply_count(call, "num-other-sentinels", members->count - (members->own != 0));
+        struct gb_redis_server others[GB_KV_MEMBERS_MAX];
+        reply_count(call, "num-other-sentinels", gb_redis_list_sentinels(call, members, others));
         reply_count(call, "quorum", members->voters / 2 + 1);
     } else if (role == REPLICA) {
         reply_field(call, "role-reported", flags[role]);
@@ -129,17 +131,31 @@ static void run_others(struct gb_redis_call *call)
         return;
     }
     gb_redis_find_members(call, &members);
-    const unsigned left_out = role == REPLICA ? members.has_leader : members.own;
-    gb_reply_array(call, left_out != 0 ? members.count - 1 : members.count);
-    for (unsigned i = 0; i < members.count; i++) {
-        if (i + 1 != left_out) {
-            describe(call, &members, &members.list[i], role);
+    if (role == SENTINEL) {
+        struct gb_redis_server others[GB_KV_MEMBERS_MAX];
+        const unsigned count = gb_redis_list_sentinels(call, &members, others);
+        gb_reply_array(call, count);
+        for (unsigned i = 0; i < count; i++) {
+            describe(call, &members, &others[i], SENTINEL);
         }
+        return;
+    }
+    const unsigned first = members.has_leader ? 1 : 0;
+    gb_reply_array(call, members.count - first);
+    for (unsigned i = first; i < members.count; i++) {
+        describe(call, &members, &members.list[i], REPLICA);
     }
 }
 
 static void run_role(struct gb_redis_call *call)
 {
+    if (gb_redis_is_at_sentinel(call->redis, call->peer)) {
+        gb_reply_array(call, 2);
+        gb_reply_text(call, "sentinel");
+        gb_reply_array(call, 1);
+        gb_reply_text(call, call->redis->options.name);
+        return;
+    }
     struct gb_redis_members members = {.count = 1, .own = 1, .has_leader = true};
     if (call->redis->options.is_node) {
         gb_redis_find_members(call, &members);
@@ -162,6 +178,23 @@ static void run_role(struct gb_redis_call *call)
         gb_reply_digits(call, members.list[i].port);
         gb_reply_digits(call, 0);
     }
+}
+
+bool gb_redis_sentinel_offers(const struct gb_redis_call *call)
+{
+    static const char *const names[] = {"acl",       "auth",        "client",     "hello",
+                                        "info",      "ping",        "psubscribe", "punsubscribe",
+                                        "quit",      "reset",       "role",       "sentinel",
+                                        "subscribe", "unsubscribe", NULL};
+    return gb_redis_arg_among(call, 0, names) >= 0;
+}
+
+const char *gb_redis_mode_name(const struct gb_redis_call *call)
+{
+    if (gb_redis_is_at_sentinel(call->redis, call->peer)) {
+        return "sentinel";
+    }
+    return call->redis->options.speaks_cluster ? "cluster" : "standalone";
 }
 
 #define COMMAND(name, run, arity, variant)                                                         \

@@ -89,7 +89,9 @@ struct gb_redis {
 struct gb_redis_server {
     char host[GB_SLOTS_ADDRESS_MAX]; /* without brackets */
     unsigned port;
-    unsigned tls_port; /* the same, unless a node has listeners of both kinds */
+    unsigned tls_port;      /* the same, unless a node has listeners of both kinds */
+    unsigned sentinel_port; /* 0: it has no such listener */
+    unsigned sentinel_tls_port;
 };
 
 /* A loop's view of the cluster's leader (session/redis_leader.c). */

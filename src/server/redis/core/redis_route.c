@@ -14,15 +14,28 @@
 
 /* ---- servers -------------------------------------------------------------------------------- */
 
+/* Parses PORT or PORT/TLS_PORT, and returns the text after it. */
+static const char *parse_ports(const char *text, unsigned *port, unsigned *tls_port)
+{
+    char *end = NULL;
+    *port = (unsigned)strtoul(text, &end, 10);
+    *tls_port = *port;
+    if (*end == '/') {
+        *tls_port = (unsigned)strtoul(end + 1, &end, 10);
+    }
+    return end;
+}
+
 struct gb_redis_server gb_redis_server_at(const char *address)
 {
     struct gb_redis_server server = {.port = 0};
     struct gb_address parts;
     if (gb_address_split(&parts, address, strlen(address))) {
         (void)snprintf(server.host, sizeof(server.host), "%.*s", parts.host_len, parts.host);
-        char *end = NULL;
-        server.port = (unsigned)strtoul(parts.port, &end, 10);
-        server.tls_port = *end == '/' ? (unsigned)strtoul(end + 1, NULL, 10) : server.port;
+        const char *rest = parse_ports(parts.port, &server.port, &server.tls_port);
+        if (*rest == '+') {
+            (void)parse_ports(rest + 1, &server.sentinel_port, &server.sentinel_tls_port);
+        }
     }
     return server;
 }
@@ -139,6 +152,29 @@ void gb_redis_list_members(const struct gb_loop *loop, struct gb_redis_members *
 unsigned gb_redis_port_for(const struct gb_redis_peer *peer, const struct gb_redis_server *server)
 {
     return gb_conn_listener(peer->conn)->tls ? server->tls_port : server->port;
+}
+
+bool gb_redis_is_at_sentinel(const struct gb_redis *redis, const struct gb_redis_peer *peer)
+{
+    return redis->options.is_node && gb_conn_listener(peer->conn)->sentinel;
+}
+
+unsigned gb_redis_list_sentinels(const struct gb_redis_call *call,
+                                 const struct gb_redis_members *members,
+                                 struct gb_redis_server out[GB_KV_MEMBERS_MAX])
+{
+    const struct gb_listener *listener = gb_conn_listener(call->peer->conn);
+    unsigned count = 0;
+    for (unsigned i = 0; i < members->count; i++) {
+        struct gb_redis_server server = members->list[i];
+        if (listener->sentinel) {
+            server.port = listener->tls ? server.sentinel_tls_port : server.sentinel_port;
+        }
+        if (i + 1 != members->own && server.port != 0) {
+            out[count++] = server;
+        }
+    }
+    return count;
 }
 
 void gb_redis_find_members(const struct gb_redis_call *call, struct gb_redis_members *out)

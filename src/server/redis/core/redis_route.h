@@ -44,7 +44,14 @@ void gb_redis_list_members(const struct gb_loop *loop, struct gb_redis_members *
 /* The same, with the ports for this client. */
 void gb_redis_find_members(const struct gb_redis_call *call, struct gb_redis_members *out);
 unsigned gb_redis_port_for(const struct gb_redis_peer *peer, const struct gb_redis_server *server);
-/* Parses HOST:PORT or HOST:PORT/TLS_PORT. */
+/* Returns whether the peer has connected to a listener that is only a Sentinel. */
+bool gb_redis_is_at_sentinel(const struct gb_redis *redis, const struct gb_redis_peer *peer);
+/* Lists the other members that have a listener like the client's, with its port. Returns their
+ * number. `members` is from gb_redis_find_members. */
+unsigned gb_redis_list_sentinels(const struct gb_redis_call *call,
+                                 const struct gb_redis_members *members,
+                                 struct gb_redis_server out[GB_KV_MEMBERS_MAX]);
+/* Parses an address in the form of gb_kv_member_status.redis. */
 struct gb_redis_server gb_redis_server_at(const char *address);
 /* Returns the address of a server that is no node, as this client can reach it. */
 struct gb_redis_server gb_redis_own_server(const struct gb_redis_call *call);

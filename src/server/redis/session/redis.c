@@ -133,7 +133,7 @@ static void find_addresses(struct gb_redis *redis, const struct gb_context *cont
     redis->addresses[count++] = redis->address;
     for (unsigned i = 0; announce == NULL && i < context->listener_count; i++) {
         const struct gb_listener *listener = &context->listeners[i];
-        if (listener->protocol == &gb_redis_protocol && !listener->is_unix) {
+        if (listener->protocol == &gb_redis_protocol && !listener->is_unix && !listener->sentinel) {
             redis->addresses[count++] = listener->address;
             if (listener->tls && tls_port[0] == '\0' && redis->slot_manager == NULL) {
                 tls_port = strrchr(listener->address, ':') + 1;
@@ -149,6 +149,37 @@ static void find_addresses(struct gb_redis *redis, const struct gb_context *cont
             gb_slots_is_address(redis->addresses[1]) ? (int)(strrchr(given, ':') - given) : 0;
         (void)snprintf(redis->address, sizeof(redis->address), "%.*s%s%s%s", host_len, given, port,
                        tls_port[0] != '\0' ? "/" : "", tls_port);
+    }
+}
+
+/* Returns the port of the first Sentinel listener of one kind, or NULL. */
+static const char *find_sentinel_port(const struct gb_context *context, bool tls)
+{
+    for (unsigned i = 0; i < context->listener_count; i++) {
+        const struct gb_listener *listener = &context->listeners[i];
+        if (listener->sentinel && listener->tls == tls && !listener->is_unix) {
+            return strrchr(listener->address, ':') + 1;
+        }
+    }
+    return NULL;
+}
+
+/* Appends the Sentinel ports to the node's address, unless --redis-announce has given them. A port
+ * of 0 means that there is no listener of that kind. */
+static void add_sentinel_ports(struct gb_redis *redis, const struct gb_context *context)
+{
+    const char *plain = find_sentinel_port(context, false);
+    const char *tls = find_sentinel_port(context, true);
+    if ((plain == NULL && tls == NULL) || redis->address[0] == '\0' ||
+        strchr(redis->address, '+') != NULL) {
+        return;
+    }
+    const size_t len = strlen(redis->address);
+    const size_t space = sizeof(redis->address) - len;
+    const int added = snprintf(redis->address + len, space, "+%s/%s", plain != NULL ? plain : "0",
+                               tls != NULL ? tls : "0");
+    if ((size_t)added >= space) {
+        redis->address[len] = '\0'; /* a part of a port would be a wrong one */
     }
 }
 
@@ -170,6 +201,7 @@ static int start_shared(struct gb_redis *redis, struct gb_loop *loop, struct gob
     int result = GOBLIN_OK;
     find_addresses(redis, loop->context);
     if (redis->options.is_node) {
+        add_sentinel_ports(redis, loop->context);
         loop->backend->ops->replicated->announce(loop->backend, redis->address);
         result = gb_txns_replicate(&redis->txns);
     } else {

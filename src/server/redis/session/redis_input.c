@@ -82,7 +82,8 @@ static size_t try_upload(struct gb_redis_session *session, struct goblin_slice i
 {
     struct gb_resp_scanner *scanner = &session->incoming.scanner;
     if (scanner->begun < 3 || scanner->bulk_left == 0 || session->incoming.error < 0 ||
-        !gb_txn_takes_uploads(&session->txn)) {
+        !gb_txn_takes_uploads(&session->txn) ||
+        gb_redis_is_at_sentinel(session->redis_loop->redis, &session->peer)) {
         return 0;
     }
     const struct gb_redis_command *command =

@@ -100,6 +100,9 @@ void gb_redis_leader_notify(struct gb_redis_session *session)
     const bool has_lost = session->seen.losses != leader->changes.losses;
     session->seen.losses = leader->changes.losses;
     pass_announcement(session);
+    if (gb_redis_is_at_sentinel(session->redis_loop->redis, &session->peer)) {
+        return;
+    }
     if (has_lost && (session->client.uses_keys || !session->client.uses_sentinel)) {
         session->peer.is_misdirected = false;
         disconnect(session);
