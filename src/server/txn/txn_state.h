@@ -88,6 +88,7 @@ struct gb_txn_attempt {
     uint32_t new_parts;     /* since the last commit */
     uint32_t reserve_parts; /* on a node: stored with the right to exceed the quota */
     int64_t growth_bytes;   /* the body counts here how it changes values with parts */
+    bool has_extended;      /* an expiry, ahead of its pieces */
     enum gb_txn_renames renames;
     uint64_t pieces_ended; /* of gb_txns, when a single read began */
     uint64_t epoch;        /* of struct gb_replica, at the first read; 0 before */

@@ -184,6 +184,14 @@ def test_a_tag_that_is_renewed_in_pieces_keeps_its_tables(site):
     expect(redis.pipeline(["TTL", "tag"], ["SCARD", "tag"]), [-1, 15000])  # the expiry did not wait for the put
 
 
+def test_a_key_that_is_renewed_in_pieces_gets_its_expiry_at_once(site):
+    redis = site.start(*STORE)
+    redis("SET", "item", 1, "EX", 900)
+    script = "redis.call('SET', 'k', 1) redis.call('DBSIZE') redis.call('EXPIRE', 'item', 800) redis.call('PERSIST', 'item')"
+    expect_error(redis("EVAL", script + " string.rep('x', 1e9)", 0), "ERR Script stopped")
+    expect(redis("TTL", "item"), -1)  # the expiry did not wait for the next piece
+
+
 def test_ranges_skip_many_removed_members(site):
     redis, members = site.start(), names(30000)
     redis("ZADD", "z", *(word for pair in enumerate(members) for word in pair))

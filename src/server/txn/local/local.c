@@ -62,7 +62,7 @@ static void write_expiry(struct gb_txn *txn, struct gb_txn_key *key)
 {
     const int64_t expires_ms = key->object.expires_ms;
     if (key->write != GB_TXN_NO_WRITE) {
-        gb_txn_extend_owner(txn, key);
+        gb_txn_extend_expiry(txn, key);
         return;
     }
     gb_txn_keep_expiry(txn, key);
@@ -102,6 +102,9 @@ static void commit(struct gb_txn *txn)
     gb_txn_settle(txn);
     if (txn->mode >= GB_TXN_FIRST_PIECE) {
         atomic_fetch_add(&txn->txns->pieces_ended, 1);
+    }
+    if (txn->status == GB_TXN_FAILED && txn->attempt.has_extended) {
+        txn->mode = GB_TXN_IN_PIECES; /* so that its error mentions that write */
     }
     if (gb_txn_resume(txn)) {
         gb_txn_fail(txn, GB_TXN_EBUSY);

@@ -24,9 +24,9 @@ void gb_txn_use_changed(struct gb_txn *txn, const struct gb_txn_key *key);
  * first returns false if it has ended the attempt. */
 bool gb_txn_prepare_parts(struct gb_txn *txn);
 void gb_txn_drop_parts(struct gb_txn *txn, struct gb_txn_key *const *keys, size_t count);
-/* In pieces, gives a stored owner the later expiry of its pending put at once. Otherwise the parts
- * that the put keeps could expire before it. */
-void gb_txn_extend_owner(struct gb_txn *txn, struct gb_txn_key *key);
+/* In pieces, gives a stored object the later expiry of its pending write at once. Otherwise the
+ * object, or the parts that a put keeps, could expire before that write. */
+void gb_txn_extend_expiry(struct gb_txn *txn, struct gb_txn_key *key);
 /* These enclose the use of a streaming writer. */
 void gb_txn_enter_writers(struct gb_txn *txn);
 void gb_txn_leave_writers(struct gb_txn *txn);

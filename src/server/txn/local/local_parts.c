@@ -86,11 +86,19 @@ int gb_local_parts_delete(struct gb_txn *txn, struct goblin_slice name)
     return goblin_delete(txn->loop->store, name, &options);
 }
 
-void gb_txn_extend_owner(struct gb_txn *txn, struct gb_txn_key *key)
+/* Returns whether the key's pending write is lost if its stored object expires first. */
+static bool needs_stored_object(const struct gb_txn_key *key)
+{
+    if (key->write == GB_TXN_PUT) {
+        return (gb_txn_seen_slots(key) & gb_txn_pending_slots(key)) != 0;
+    }
+    return key->write == GB_TXN_EXPIRY;
+}
+
+void gb_txn_extend_expiry(struct gb_txn *txn, struct gb_txn_key *key)
 {
     const int64_t expires_ms = key->object.expires_ms;
-    if (txn->mode < GB_TXN_FIRST_PIECE || key->write != GB_TXN_PUT ||
-        (gb_txn_seen_slots(key) & gb_txn_pending_slots(key)) == 0 || key->info.expires_ms == 0 ||
+    if (txn->mode < GB_TXN_FIRST_PIECE || !needs_stored_object(key) || key->info.expires_ms == 0 ||
         (expires_ms != 0 && expires_ms <= key->info.expires_ms)) {
         return;
     }
@@ -101,9 +109,14 @@ void gb_txn_extend_owner(struct gb_txn *txn, struct gb_txn_key *key)
     int rc = goblin_amend(txn->loop->store, gb_txn_name(key), &amendment, NULL);
     if (rc == GOBLIN_OK) {
         key->info.expires_ms = expires_ms;
+        txn->attempt.has_extended = true;
     } else if (rc < 0) {
         gb_txn_fail(txn, rc);
     } else {
+        if (rc == GOBLIN_MISS) { /* it has expired, and its pending change with it */
+            gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
+            gb_txn_look_up(txn, key);
+        }
         gb_txn_stop(txn, GB_TXN_CONFLICT);
     }
 }

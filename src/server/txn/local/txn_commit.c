@@ -42,7 +42,7 @@ static bool begin_pieces(struct gb_txn *txn)
         atomic_fetch_add(&txn->txns->pieces_begun, 1);
         txn->mode = GB_TXN_FIRST_PIECE;
         for (struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
-            gb_txn_extend_owner(txn, key);
+            gb_txn_extend_expiry(txn, key);
         }
     }
     return gb_txn_is_running(txn);
