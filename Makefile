@@ -26,6 +26,7 @@ export JOBS FUZZ_SECONDS
 .PHONY: help help-all build demo test test-all check quick full units
 .PHONY: asan tsan tidy fuzz fuzz-brief coverage sim soak crash restarts netkills netfuzz differences
 .PHONY: busy sanitize asan-quick tsan-brief ci-builds tidy-newest
+.PHONY: redis-sim
 .PHONY: cluster cluster-sim cluster-chaos netmany jitter pressure throttled clients format install clean
 .PHONY: cache-tests proxy-traffic need-build need-demo need-format need-check need-test need-test-all need-clients
 .PHONY: sanitizer-builds newest oldest s3 crowds outages need-coverage deb test-deb need-deb need-test-deb
@@ -144,6 +145,10 @@ outages: need-test-all ## as root: read and write outages of a real block device
 	@scripts/build dev goblin faultload
 	GOBLIN=$(CURDIR)/build/dev/goblin FAULTLOAD=$(CURDIR)/build/dev/tests/faultload \
 	    bash tests/fault/outages.sh
+
+redis-sim: need-test ## SEEDS (10,000) runs of simulated Redis clients, from a fresh seed or SEED=
+	@scripts/build dev goblin-redis-sim
+	build/dev/tests/goblin-redis-sim $(FRESH_SEED) $(SEEDS)
 
 cluster-sim: need-test ## SEEDS (10,000) runs of a simulated cluster, from a fresh seed or SEED=
 	@scripts/build dev goblin-cluster-sim

@@ -46,7 +46,7 @@ set(e2e_timeout_s 600)
 
 file(GLOB_RECURSE support CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/lib/*.c
     ${CMAKE_CURRENT_SOURCE_DIR}/sim/*.c ${CMAKE_CURRENT_SOURCE_DIR}/crash/*.c)
-list(FILTER support EXCLUDE REGEX "_main\\.c$|/test_[^/]*$")
+list(FILTER support EXCLUDE REGEX "_main\\.c$|/test_[^/]*$|/sim/redis/")
 add_library(goblin_testlib STATIC ${support})
 target_include_directories(goblin_testlib PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 target_link_libraries(goblin_testlib PUBLIC goblin_server goblin_client goblin_proto goblin_engine
@@ -112,6 +112,18 @@ function(goblin_add_test test label timeout_s source)
         set_tests_properties(${test} PROPERTIES RUN_SERIAL TRUE)
     endif()
 endfunction()
+
+# Redis clients on the simulated disk: make redis-sim. The program has connections of its own, so
+# its files are not part of goblin_testlib.
+file(GLOB sources CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/sim/redis/*.c)
+add_executable(goblin-redis-sim ${sources})
+target_link_libraries(goblin-redis-sim PRIVATE goblin_testlib)
+target_link_options(goblin-redis-sim PRIVATE
+    LINKER:--wrap=gb_work_submit,--wrap=sem_wait,--wrap=gb_retry_block
+    LINKER:--wrap=gb_txn_trim,--wrap=gb_txn_drop_parts)
+add_dependencies(quick goblin-redis-sim)
+goblin_add_test(integration_redis_simulator integration ${unit_timeout_s} sim/redis/sim_main.c
+    goblin-redis-sim)
 
 # For the fault loops: what is tested, with every call that takes memory redirected to
 # lib/memfault.c.

@@ -1,0 +1,329 @@
+/* Searches for an order and outcomes of a trial's transactions that explain it: see model.h. */
+#include <string.h>
+
+#include "base/assert.h"
+#include "base/bits.h"
+#include "sim/redis/model_internal.h"
+
+#define CHOICES_MAX 512u
+
+/* The limits of one batch (docs/adr/0060), for segments of 1 MiB. */
+#define BATCH_BYTES       (256 * GB_KIB)
+#define BATCH_VALUE_BYTES (52 * GB_KIB)
+#define BATCH_KEY_BYTES   (5 * GB_KIB)
+
+/* The values that a key may have. */
+struct choices {
+    unsigned count;
+    struct model_value of[CHOICES_MAX];
+};
+
+struct state {
+    struct choices keys[MODEL_KEYS];
+};
+
+/* What became of a transaction. The last three stop among the writes of that rank. */
+enum fate { WHOLE, NOTHING, TORN_EARLY, TORN_USUAL, TORN_LATE, FATES };
+
+struct search {
+    struct model *model;
+    const struct model_trial *trial;
+    struct state states[MODEL_TXNS_MAX + 1]; /* after so many transactions */
+    struct state passed; /* each value that a key has had during the last transaction */
+    struct choices scratch;
+};
+
+static const struct model_value absent;
+
+static void add_choice(struct choices *choices, const struct model_value *value)
+{
+    for (unsigned i = 0; i < choices->count; i++) {
+        if (memcmp(&choices->of[i], value, sizeof(*value)) == 0) {
+            return;
+        }
+    }
+    GB_ASSERT(choices->count < CHOICES_MAX);
+    choices->of[choices->count++] = *value;
+}
+
+static void add_choices(struct choices *to, const struct choices *from)
+{
+    for (unsigned i = 0; i < from->count; i++) {
+        add_choice(to, &from->of[i]);
+    }
+}
+
+static void copy_choices(struct choices *to, const struct choices *from)
+{
+    to->count = from->count;
+    memcpy(to->of, from->of, from->count * sizeof(from->of[0]));
+}
+
+static void copy_state(struct state *to, const struct state *from)
+{
+    for (unsigned key = 0; key < MODEL_KEYS; key++) {
+        copy_choices(&to->keys[key], &from->keys[key]);
+    }
+}
+
+static bool is_expired(const struct search *search, const struct model_value *value)
+{
+    return value->expires_ms != 0 && value->expires_ms <= search->trial->end_ms;
+}
+
+/* Lets a key be absent if it may have expired or been evicted by now. */
+static void allow_loss(const struct search *search, struct choices *choices)
+{
+    for (unsigned i = 0; i < choices->count; i++) {
+        if (search->trial->has_evicted || is_expired(search, &choices->of[i])) {
+            add_choice(choices, &absent);
+        }
+    }
+}
+
+/* ---- one transaction ------------------------------------------------------------------------ */
+
+/* Applies a command to one key. Returns false if no value of that key explains the reply. */
+static bool apply_to_key(struct search *search, struct state *state, const struct model_op *op,
+                         unsigned key)
+{
+    const bool has_target = op->kind == MODEL_COPY || op->kind == MODEL_RENAME;
+    struct choices *choices = &state->keys[key];
+    struct choices *before = &search->scratch;
+    allow_loss(search, choices);
+    copy_choices(before, choices);
+    choices->count = 0;
+    unsigned sources = 0; /* the values that go to the target are collected in `before` */
+    bool may_keep_target = false;
+    for (unsigned i = 0; i < before->count; i++) {
+        struct model_value value = before->of[i];
+        const uint64_t reply = model_apply(search->model, op, &value);
+        if (op->status == MODEL_ANSWERED && reply != op->reply) {
+            continue;
+        }
+        add_choice(choices, &value);
+        if (before->of[i].type == MODEL_ABSENT) {
+            may_keep_target = true;
+        } else {
+            before->of[sources++] = before->of[i];
+        }
+    }
+    before->count = sources;
+    if (has_target && may_keep_target) {
+        add_choices(&state->keys[op->target], before);
+    } else if (has_target) {
+        copy_choices(&state->keys[op->target], before);
+    }
+    return choices->count > 0;
+}
+
+/* In pieces, a key gets a later expiry before its other changes. */
+static void pass_expiry(struct choices *passed, const struct model_op *op)
+{
+    for (unsigned i = 0; i < passed->count; i++) {
+        struct model_value value = passed->of[i];
+        if (value.expires_ms != 0 && (op->expires_ms == 0 || op->expires_ms > value.expires_ms)) {
+            value.expires_ms = op->expires_ms;
+            add_choice(passed, &value);
+        }
+    }
+}
+
+static bool apply_txn(struct search *search, struct state *state, const struct model_txn *txn)
+{
+    copy_state(&search->passed, state);
+    for (const struct model_op *op = txn->ops; op < txn->ops + txn->op_count; op++) {
+        if (op->status == MODEL_REFUSED) {
+            continue;
+        }
+        for (unsigned key = 0; key < MODEL_KEYS; key++) {
+            if ((key == op->key || op->kind == MODEL_FLUSH) &&
+                !apply_to_key(search, state, op, key)) {
+                return false;
+            }
+        }
+        for (unsigned key = 0; key < MODEL_KEYS; key++) {
+            add_choices(&search->passed.keys[key], &state->keys[key]);
+        }
+        if (op->kind == MODEL_EXPIRE || op->kind == MODEL_PERSIST) {
+            pass_expiry(&search->passed.keys[op->key], op);
+        }
+    }
+    return true;
+}
+
+bool model_txn_adds_data(const struct model_txn *txn)
+{
+    for (unsigned i = 0; i < txn->op_count; i++) {
+        if (txn->ops[i].kind >= MODEL_SET_STRING && txn->ops[i].kind < MODEL_DEL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns whether the manual lets the transaction that has just been applied have pieces. */
+static bool may_have_pieces(const struct search *search, const struct model_txn *txn)
+{
+    const struct model_trial *trial = search->trial;
+    unsigned written = 0;
+    for (const struct model_op *op = txn->ops; op < txn->ops + txn->op_count; op++) {
+        if (op->kind == MODEL_FLUSH || (op->kind == MODEL_KEYS_NONE && written != 0)) {
+            return true;
+        }
+        if (op->kind >= MODEL_SET_STRING) {
+            written |= 1u << op->key;
+        }
+        if (op->kind == MODEL_COPY || op->kind == MODEL_RENAME) {
+            written |= 1u << op->target;
+        }
+    }
+    if (__builtin_popcount(written) < 2) {
+        return false;
+    }
+    uint64_t total_bytes = 0;
+    for (unsigned key = 0; key < MODEL_KEYS; key++) {
+        const struct choices *passed = &search->passed.keys[key];
+        uint64_t bytes = 0;
+        for (unsigned i = 0; (written >> key & 1) != 0 && i < passed->count; i++) {
+            bytes =
+                gb_max(bytes, model_object_bytes(search->model, &passed->of[i], trial->is_full));
+        }
+        if (bytes > BATCH_VALUE_BYTES) {
+            return true;
+        }
+        total_bytes += bytes + BATCH_KEY_BYTES;
+    }
+    return total_bytes > BATCH_BYTES ||
+           (trial->is_full && (trial->is_cache || !model_txn_adds_data(txn)));
+}
+
+/* Returns whether the transaction's pieces have the promised order. That of a tag holds only for
+ * kills, and only if it gains a member or is a set that loses some. */
+static bool is_ordered(const struct search *search, const struct model_txn *txn,
+                       const struct state *before, const struct state *after)
+{
+    const struct model_trial *trial = search->trial;
+    if (txn->early_key != MODEL_NO_KEY && txn->late_key != MODEL_NO_KEY) {
+        return !trial->is_cache; /* a RENAME */
+    }
+    const unsigned tag = (unsigned)gb_min(txn->early_key, txn->late_key);
+    if (tag == MODEL_NO_KEY || trial->has_lost_power || before->keys[tag].count > 1 ||
+        after->keys[tag].count > 1) {
+        return false;
+    }
+    const struct model_value *old = &before->keys[tag].of[0];
+    if (tag == txn->late_key) {
+        return old->type == MODEL_SET || old->type == MODEL_ZSET;
+    }
+    for (unsigned i = 0; i < MODEL_MEMBERS; i++) {
+        if (old->members[i] == 0 && after->keys[tag].of[0].members[i] != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Turns the state after a whole transaction into that after some of its pieces. */
+static bool tear(struct search *search, const struct model_txn *txn, struct state *state,
+                 enum fate fate)
+{
+    const struct state *before = state - 1;
+    if (!may_have_pieces(search, txn)) {
+        return false;
+    }
+    if (!is_ordered(search, txn, before, state)) {
+        copy_state(state, &search->passed);
+        return fate == TORN_USUAL;
+    }
+    for (unsigned key = 0; key < MODEL_KEYS; key++) {
+        enum fate rank = TORN_USUAL;
+        if (key == txn->early_key) {
+            rank = TORN_EARLY;
+        } else if (key == txn->late_key) {
+            rank = TORN_LATE;
+        }
+        if (rank > fate) {
+            copy_choices(&state->keys[key], &before->keys[key]);
+        } else if (rank == fate) {
+            add_choices(&state->keys[key], &before->keys[key]);
+        }
+    }
+    return true;
+}
+
+/* Computes `state` from the one before it. Returns false if the transaction had another fate. */
+static bool try_fate(struct search *search, const struct model_txn *txn, struct state *state,
+                     enum fate fate)
+{
+    if ((txn->outcome == MODEL_ENDED && fate != WHOLE) ||
+        (txn->outcome == MODEL_PARTLY_MADE && fate < TORN_EARLY)) {
+        return false;
+    }
+    copy_state(state, state - 1);
+    if (fate == NOTHING) {
+        return true;
+    }
+    if (!apply_txn(search, state, txn)) {
+        return false;
+    }
+    return fate == WHOLE || tear(search, txn, state, fate);
+}
+
+/* ---- all transactions ----------------------------------------------------------------------- */
+
+static bool explains_read_back(struct search *search, struct state *state)
+{
+    for (unsigned key = 0; key < MODEL_KEYS; key++) {
+        for (unsigned i = 0; i < state->keys[key].count; i++) {
+            if (is_expired(search, &state->keys[key].of[i])) {
+                state->keys[key].of[i] = absent;
+            }
+        }
+    }
+    if (!apply_txn(search, state, &search->trial->read_back)) {
+        return false;
+    }
+    for (unsigned key = 0; key < MODEL_KEYS; key++) {
+        search->model->values[key] = state->keys[key].of[0];
+    }
+    return true;
+}
+
+/* A client's transactions are next to each other in the trial, in the order that it sent them. */
+static bool may_be_next(const struct model_trial *trial, unsigned placed, unsigned i)
+{
+    const bool follows_another = i > 0 && trial->txns[i - 1].client == trial->txns[i].client;
+    return (placed >> i & 1) == 0 && (!follows_another || (placed >> (i - 1) & 1) != 0);
+}
+
+/* `placed` has a bit for each transaction that is in the order already. */
+static bool explain(struct search *search, unsigned placed)
+{
+    const struct model_trial *trial = search->trial;
+    const unsigned depth = (unsigned)__builtin_popcount(placed);
+    if (depth == trial->txn_count) {
+        return explains_read_back(search, &search->states[depth]);
+    }
+    for (unsigned i = 0; i < trial->txn_count; i++) {
+        for (enum fate fate = WHOLE; may_be_next(trial, placed, i) && fate < FATES; fate++) {
+            if (try_fate(search, &trial->txns[i], &search->states[depth + 1], fate) &&
+                explain(search, placed | 1u << i)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+bool model_check(struct model *model, const struct model_trial *trial)
+{
+    static struct search search;
+    search.model = model;
+    search.trial = trial;
+    for (unsigned key = 0; key < MODEL_KEYS; key++) {
+        search.states[0].keys[key].count = 1;
+        search.states[0].keys[key].of[0] = model->values[key];
+    }
+    return explain(&search, 0);
+}
