@@ -430,6 +430,7 @@ static void arm(struct loop_case *at)
         simdisk_counts(disk, &counts);
         at->failed_before = counts.no_space;
         assert_int_equal(disk->ops->free_space(disk, "/", &free_bytes), 0);
+        simdisk_set_overstates_space(disk, true); /* or no store would be begun */
         /* By pages at first, then in longer and longer steps. */
         simdisk_set_capacity(disk,
                              SIMDISK_CAPACITY - free_bytes + PAGE * (at->nth * (at->nth - 1) / 2));
@@ -455,6 +456,7 @@ static bool disarm(struct loop_case *at)
         return counts.failed != at->failed_before;
     case SPACE:
         simdisk_set_capacity(at->world.disk, SIMDISK_CAPACITY);
+        simdisk_set_overstates_space(at->world.disk, false);
         simdisk_counts(at->world.disk, &counts);
         return counts.no_space != at->failed_before;
     case MEMORY_SIMULATED:

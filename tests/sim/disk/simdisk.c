@@ -299,6 +299,14 @@ int simdisk_pass_locked(struct simdisk *disk, enum simdisk_kind kind)
     return gate == SIM_GATE_GO ? 0 : error_of(disk, gate);
 }
 
+void simdisk_set_overstates_space(struct gb_io *io, bool overstates)
+{
+    struct simdisk *disk = simdisk_of(io);
+    pthread_mutex_lock(&disk->mutex);
+    disk->overstates_space = overstates;
+    pthread_mutex_unlock(&disk->mutex);
+}
+
 void simdisk_set_capacity(struct gb_io *io, uint64_t bytes)
 {
     struct simdisk *disk = simdisk_of(io);

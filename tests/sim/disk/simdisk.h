@@ -91,6 +91,8 @@ void simdisk_set_cuts_only_kill(struct gb_io *io, bool only_kill);
  * and what is written, in pages of 4096. */
 #define SIMDISK_CAPACITY (UINT64_C(1) << 40) /* at first */
 void simdisk_set_capacity(struct gb_io *io, uint64_t bytes);
+/* Makes free_space report SIMDISK_CAPACITY, as if others filled the disk right after that call. */
+void simdisk_set_overstates_space(struct gb_io *io, bool overstates);
 /* Others take all of it but so many bytes. */
 void simdisk_fill(struct gb_io *io, uint64_t but_bytes);
 

@@ -41,6 +41,7 @@ struct simdisk {
     struct sim_outage outage;
     char refusing[SIM_PATH_MAX]; /* directory whose files take no writes; "": none */
     uint64_t capacity_pages;
+    bool overstates_space;
     uint64_t used_pages;
     struct gb_alignment alignment;
     bool can_allocate;

@@ -473,7 +473,7 @@ int sim_free_space(struct gb_io *io, const char *dir, uint64_t *bytes)
         rc = check_dir_locked(disk, normal);
     }
     if (rc == 0) {
-        *bytes = free_bytes_locked(disk);
+        *bytes = disk->overstates_space ? SIMDISK_CAPACITY : free_bytes_locked(disk);
     }
     unlock(disk);
     return rc;
