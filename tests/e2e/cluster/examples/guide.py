@@ -132,8 +132,9 @@ def main():
     request(1, 'PUT', '/greeting', b'hello')
 
     replace_node_3(nodes, cluster_id)
-    members = re.findall(r'^(\d) +(?:leader|voter) ', healthy_status(status), re.M)
-    expect(members, ['1', '2', '4'])
+    # Node 1 may be a follower, which hears of the promotion a little later than the leader.
+    until('the voters 1, 2 and 4',
+          lambda: re.findall(r'^(\d) +(?:leader|voter) ', healthy_status(status), re.M) == ['1', '2', '4'])
     expect(request(4, 'GET', '/greeting'), b'hello')
 
     insist(command('cluster-recovery.md', 'Backup and restore', 'goblin cluster backup'))
