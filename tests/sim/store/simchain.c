@@ -38,6 +38,9 @@ static bool change(struct simrun *run, unsigned key, unsigned batch_percent)
 /* Returns the segment that the key's lane was filling, which is sealed now, or NULL. */
 static struct gb_segment *seal_segment_of(struct simrun *run, unsigned key)
 {
+    if (!simcollect_is_allowed(run)) {
+        return NULL;
+    }
     const struct goblin_slice name = simrun_name(run, key);
     struct gb_lane *lane = gb_store_lane(run->store, name.data, name.len);
     struct gb_segment *segment = lane->segment;
@@ -56,36 +59,55 @@ static bool pass_time(struct simrun *run)
     return simrun_check_step(run);
 }
 
-static bool run_stages(struct simrun *run, unsigned key)
+/* Leaves a metadata update in a sealed segment, changes the key again, and collects that segment. */
+static bool collect_between_changes(struct simrun *run, unsigned key)
 {
-    run->forced_durability = GOBLIN_DURABILITY_SYNCED;
-    if (simrun_chance(run, 75) && !simwork_put(run, key)) {
+    if (!simrun_dark(run) &&
+        !(simcheck_info(run, key) && simwork_amend(run, key) && simrun_check_step(run))) {
         return false;
     }
-    run->is_in_chain = true;
-    run->forced_durability =
-        simrun_chance(run, 80) ? GOBLIN_DURABILITY_NONE : GOBLIN_DURABILITY_DEFAULT;
-    maybe_fail_next_write(run);
-    if (!change(run, key, 10)) {
-        return false;
-    }
-    struct gb_segment *sealed = NULL;
-    if (simcollect_is_allowed(run) && simrun_chance(run, 40)) {
-        sealed = seal_segment_of(run, key);
-    }
-    if (simrun_chance(run, sealed != NULL ? 90 : 60) &&
-        !change(run, key, sealed != NULL ? 80 : 20)) {
+    struct gb_segment *sealed = seal_segment_of(run, key);
+    if (!change(run, key, 80)) {
         return false;
     }
     maybe_fail_next_write(run);
     if (sealed != NULL && simcollect_is_allowed(run) && sealed->status == GB_SEGMENT_SEALED) {
         if (simrun_chance(run, 50)) {
-            simdisk_cut_at_nth(run->disk, SIMDISK_ANY, 1 + simrun_below(run, 16));
+            simdisk_cut_at_nth(run->disk, SIMDISK_ANY, 1 + simrun_below(run, 8));
         }
         simcollect_segment(run, sealed);
     }
-    if (!simrun_dark(run) && simrun_chance(run, 50) &&
-        !(simrun_check_step(run) && simwhole_sync(run))) {
+    return simrun_check_step(run);
+}
+
+/* Changes the key once or twice, and fails the write of either change. */
+static bool fail_under_changes(struct simrun *run, unsigned key)
+{
+    maybe_fail_next_write(run);
+    if (!change(run, key, 10) || (simrun_chance(run, 50) && !change(run, key, 20))) {
+        return false;
+    }
+    maybe_fail_next_write(run);
+    return true;
+}
+
+static bool run_stages(struct simrun *run, unsigned key)
+{
+    run->forced_durability = GOBLIN_DURABILITY_SYNCED;
+    if (simrun_chance(run, 80) && !simwork_put(run, key)) {
+        return false;
+    }
+    if (simrun_chance(run, 50)) {
+        (void)seal_segment_of(run, key);
+    }
+    run->is_in_chain = true;
+    run->forced_durability =
+        simrun_chance(run, 80) ? GOBLIN_DURABILITY_NONE : GOBLIN_DURABILITY_DEFAULT;
+    const bool collects = simrun_chance(run, run->batching ? 50 : 20);
+    if (!(collects ? collect_between_changes(run, key) : fail_under_changes(run, key))) {
+        return false;
+    }
+    if (!simrun_dark(run) && simrun_chance(run, 60) && !simwhole_sync(run)) {
         return false;
     }
     return simrun_dark(run) || simrun_chance(run, 40) || pass_time(run);

@@ -265,6 +265,8 @@ void simwork_drop_streams(struct simrun *run);
 bool simwork_put(struct simrun *run, unsigned key);
 /* One random change of this key, of any kind but a batch. */
 bool simwork_change(struct simrun *run, unsigned key);
+/* One random metadata update of this key. */
+bool simwork_amend(struct simrun *run, unsigned key);
 /* Overwrites keys with large values. */
 bool simwork_churn(struct simrun *run, unsigned puts);
 

@@ -349,7 +349,7 @@ static struct goblin_amendment draw_amendment(struct simrun *run, unsigned key,
     return amendment;
 }
 
-static bool step_amend(struct simrun *run, unsigned key)
+bool simwork_amend(struct simrun *run, unsigned key)
 {
     struct attempt amend = {.what = "amend", .key = key, .state = *simkey_current(&run->keys[key])};
     struct goblin_amendment amendment = draw_amendment(run, key, &amend.state);
@@ -594,8 +594,8 @@ bool simwork_put(struct simrun *run, unsigned key)
 
 bool simwork_change(struct simrun *run, unsigned key)
 {
-    static bool (*const steps[])(struct simrun *, unsigned) = {step_put,    step_put,   step_delete,
-                                                               step_delete, step_touch, step_amend};
+    static bool (*const steps[])(struct simrun *, unsigned) = {
+        step_put, step_put, step_delete, step_delete, step_touch, simwork_amend};
     if (!simstate_visible(simkey_current(&run->keys[key]), run->now_ms)) {
         return step_put(run, key);
     }
@@ -675,7 +675,7 @@ bool simwork_step(struct simrun *run)
     } else if (roll < 660) {
         return step_touch(run, key);
     } else if (roll < 720) {
-        return step_amend(run, key);
+        return simwork_amend(run, key);
     } else if (roll < 800) {
         return simcheck_bytes(run, key, SIMCRASH_NONE);
     } else if (roll < 850) {
