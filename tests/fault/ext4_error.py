@@ -53,6 +53,10 @@ class Changes(Case):
 
     def test_redis(self):
         self.check(lambda key: self.ask("redis", f"SET {key} x"), "+OK", "-")
+        # These run on a worker.
+        self.assertEqual(self.ask("redis", "KEYS old0"), "*1")
+        self.assertEqual(self.ask("redis", "EVAL \"return redis.call('strlen', 'old0')\" 0"), ":1")
+        self.assertRegex(self.ask("redis", "EVAL \"return redis.call('del', 'old0')\" 0"), "^-")
 
     def test_http(self):
         self.check(self.put, "201", "5")

@@ -182,6 +182,7 @@ static void free_value(struct gb_txn *txn, const struct gb_bytes *value)
 void gb_txn_set_write(struct gb_txn *txn, struct gb_txn_key *key, enum gb_txn_write write)
 {
     GB_ASSERT(write == GB_TXN_NO_WRITE || txn->mode != GB_TXN_SINGLE_READ);
+    txn->is_writer |= write != GB_TXN_NO_WRITE;
     if (write != GB_TXN_NO_WRITE && txn->place < gb_txn_ops_of(txn)->write_place) {
         gb_txn_expect_writes(txn);
     }

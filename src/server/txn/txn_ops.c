@@ -37,6 +37,7 @@ bool gb_txn_prepare_writes(struct gb_txn *txn)
 
 bool gb_txn_expect_writes(struct gb_txn *txn)
 {
+    txn->is_writer = true;
     return gb_txn_ops_of(txn)->expect_writes(txn);
 }
 

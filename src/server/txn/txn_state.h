@@ -123,6 +123,7 @@ struct gb_txn {
     enum gb_txn_mode mode;
     int error;         /* with GB_TXN_FAILED */
     bool awaits_flush; /* at its end: reply only after a later gb_txns_flush has succeeded */
+    bool is_writer;    /* some attempt has written, or meant to */
     int64_t limit_ms;  /* of CLOCK_MONOTONIC_COARSE, from gb_txn_begin_limit; 0: none */
     struct {
         uint32_t count;     /* the further transactions that share its result (txn_join.h) */

@@ -122,9 +122,10 @@ static void finish_job(struct gb_txn *txn)
     if (txn->mode == GB_TXN_SINGLE_READ || txn->awaits_flush) {
         return;
     }
-    /* The result may depend on a change that is not on the change list yet. */
+    /* The result may depend on a change that is not on the change list yet. Reads go on while
+     * writes fail, as they do on the loop. */
     const int rc = goblin_list_changes(txn->loop->store, false);
-    if (rc < 0 && gb_txn_is_running(txn)) {
+    if (rc < 0 && txn->is_writer && gb_txn_is_running(txn)) {
         gb_txn_fail(txn, rc);
     }
 }
