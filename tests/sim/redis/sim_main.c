@@ -17,7 +17,7 @@
 #include "lib/seed.h"
 #include "sim/redis/sim.h"
 
-#define TEST_SEEDS 30u
+#define TEST_SEEDS 40u
 
 /* These two replace the C library's functions, so that a seed always gives the same run. */
 

@@ -10,7 +10,8 @@
 static uint64_t draw_long_len(void)
 {
     static const uint64_t thresholds_kib[] = {4, 16, 48, 52, 64, 64, 100, 256};
-    return thresholds_kib[sim_below(GB_ARRAY_LEN(thresholds_kib))] * GB_KIB - 2 + sim_below(5);
+    const uint64_t threshold = thresholds_kib[sim_below(GB_ARRAY_LEN(thresholds_kib))] * GB_KIB;
+    return threshold - 2 + sim_below(5);
 }
 
 static int64_t draw_expiry(void)
@@ -113,7 +114,8 @@ static void add_items(struct model_txn *txn, unsigned tag)
     for (unsigned count = sim_below(4); count > 0; count--) {
         const unsigned key = (tag + 1 + sim_below(3)) % MODEL_KEYS;
         if (sim_chance(80)) {
-            add_op(txn, MODEL_SET_STRING, key)->text.len = draw_long_len();
+            struct model_op *op = add_op(txn, MODEL_SET_STRING, key);
+            op->text.len = draw_long_len();
         } else {
             add_op(txn, MODEL_DEL, key);
         }
@@ -179,8 +181,8 @@ static void draw_txn(struct model_txn *txn, unsigned client)
         draw_renewal(txn);
     } else if (roll < 3) {
         txn->form = MODEL_ALONE; /* so its value is uploaded while it arrives */
-        add_op(txn, MODEL_SET_STRING, sim_below(MODEL_KEYS))->text.len =
-            256 * GB_KIB + sim_below(3);
+        struct model_op *op = add_op(txn, MODEL_SET_STRING, sim_below(MODEL_KEYS));
+        op->text.len = 256 * GB_KIB + sim_below(3);
     } else if (roll < 7) {
         txn->form = MODEL_ALONE;
         add_op(txn, MODEL_DEL, draw_tag());
