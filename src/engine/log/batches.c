@@ -15,6 +15,7 @@
 #include "engine/disk/drive_files.h"
 #include "engine/log/batches_internal.h"
 #include "engine/log/lane.h"
+#include "engine/log/write_through.h"
 #include "engine/util/memory_shares.h"
 
 #define MEMBER_LIMIT_MIN 4096u
@@ -207,13 +208,14 @@ void gb_batches_appended(struct goblin *store, uint64_t batch, uint32_t members)
 int gb_batches_make_durable(struct goblin *store, enum goblin_durability durability)
 {
     struct gb_batches *batches = &store->batches;
-    if (gb_put_durability(store, durability) <= GOBLIN_DURABILITY_NONE) {
-        return 0;
-    }
+    const bool is_buffered = gb_put_durability(store, durability) <= GOBLIN_DURABILITY_NONE;
     bool all_settled = gb_batches_are_settled(batches);
     int rc = 0;
     for (unsigned i = 0; !all_settled && i < store->lane_count; i++) {
         struct gb_lane *lane = &store->lanes[i];
+        if (is_buffered && !gb_write_through_has_unprotected(lane)) {
+            continue;
+        }
         int lane_rc = gb_make_durable(store, lane, gb_lane_serial(lane), durability);
         rc = rc < 0 ? rc : lane_rc;
     }

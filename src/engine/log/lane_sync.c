@@ -480,7 +480,11 @@ int gb_make_durable(struct goblin *store, struct gb_lane *lane, uint64_t serial,
     case GOBLIN_DURABILITY_NONE:
     case GOBLIN_DURABILITY_DEFAULT:
     default:
-        return gb_write_through_is_on(lane) ? gb_lane_written(lane, serial) : 0;
+        if (gb_write_through_is_on(lane)) {
+            return gb_lane_written(lane, serial);
+        }
+        /* A change that has needed no record rests on earlier ones, which may be deferred. */
+        return store->options.defer_listing ? gb_write_through_protect_deferred(lane, false) : 0;
     }
 }
 

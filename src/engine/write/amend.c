@@ -298,10 +298,6 @@ static int execute_change(struct goblin *store, struct goblin_slice key, struct 
     }
     if (rc >= 0 && (result == GOBLIN_OK || (erase && result == GOBLIN_MISS))) {
         rc = gb_make_durable(store, lane, serial, durability);
-        /* Without a record of its own, the result rests on changes that may be deferred. */
-        if (rc >= 0 && change->sequence == 0) {
-            rc = gb_write_through_protect_deferred(lane, false);
-        }
     }
     return rc < 0 ? rc : result;
 }

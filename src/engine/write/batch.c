@@ -29,6 +29,7 @@
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
 #include "engine/log/throttle.h"
+#include "engine/log/write_through.h"
 #include "engine/write/batch_check.h"
 #include "engine/write/growth.h"
 #include "engine/write/put.h"
@@ -678,6 +679,11 @@ static int commit_locked(struct batch *batch)
     for (uint32_t i = 0; batch->buffered && i < batch->count; i++) {
         const struct member *member = &batch->members[i];
         gb_pending_add(member->lane, member->change->key.data, key_len(member), first + i, false);
+        /* Changes in other lanes may rest on the batch before this call has waited for the drive.
+         */
+        if (gb_write_through_is_on(member->lane)) {
+            gb_write_through_note_unprotected(member->lane);
+        }
     }
     gb_tally_add_shared(&store->tally, GB_COUNT_batches, 1);
     return GOBLIN_OK;

@@ -8,10 +8,13 @@
 
 #include <cmocka.h>
 
+#include <goblin/batch.h>
+
 #include "base/macros.h"
 #include "engine/format/format_headers.h"
 #include "engine/keeper.h"
 #include "engine/log/twins.h"
+#include "engine/log/write_through.h"
 #include "lib/fixture.h"
 #include "lib/simstore.h"
 
@@ -201,6 +204,56 @@ static void change_that_finds_its_work_done__saves_the_deferred_one(void **state
     assert_false(gb_simstore_has(sim, 0));
 }
 
+static void put_in_ram_only__saves_the_deferred_delete_of_the_old_value(void **state)
+{
+    struct gb_simstore *sim = *state;
+    const struct goblin_put_options nowait = {.nowait = true};
+    struct gb_key key;
+    sim->options.kill_safe = sim->options.defer_listing = true;
+    sim->options.admit = GOBLIN_ADMIT_SECOND;
+    gb_simstore_open(sim);
+    assert_int_equal(gb_simstore_try_put(sim, 0, 10, 0, GOBLIN_DURABILITY_SYNCED), GOBLIN_OK);
+    assert_int_equal(goblin_delete(sim->store, gb_key_at(&key, 0), &nowait), GOBLIN_OK);
+    gb_simstore_put(sim, 0, 20);
+    assert_int_equal(gb_simstore_stats(sim).ram_only_objects, 1);
+    reopen(sim);
+    assert_false(gb_simstore_has(sim, 0));
+}
+
+static struct gb_lane *lane_of(struct gb_simstore *sim, uint64_t number)
+{
+    struct gb_key text;
+    const struct goblin_slice key = gb_key_at(&text, number);
+    return gb_store_lane(sim->store, key.data, key.len);
+}
+
+/* One member has a twin, and the other is in a lane that cannot write it through. */
+static void delete_that_misses__fails_if_a_kill_would_undo_the_batch_before_it(void **state)
+{
+    struct gb_simstore *sim = create(state);
+    simdisk_set_mappable(sim->disk, true);
+    reopen(sim);
+    uint64_t other = 1;
+    while (lane_of(sim, other) == lane_of(sim, 0)) {
+        other++;
+    }
+    gb_simstore_put(sim, 0, 10);
+    gb_simstore_put(sim, other, 10);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    gb_write_through_begin(lane_of(sim, other));
+    simdisk_outage(sim->disk, 1u << SIMDISK_WRITE, -EIO);
+    struct gb_key keys[2];
+    struct goblin_change changes[2] = {{.key = gb_key_at(&keys[0], 0), .remove = true},
+                                       {.key = gb_key_at(&keys[1], other), .remove = true}};
+    assert_int_equal(goblin_batch_commit(sim->store, changes, 2, GOBLIN_DURABILITY_NONE, NULL),
+                     -EIO);
+    assert_false(gb_simstore_has(sim, 0));
+    assert_int_equal(goblin_delete(sim->store, changes[0].key, NULL), -EIO);
+    assert_int_equal(goblin_list_changes(sim->store, false), -EIO);
+    kill_store(sim);
+    sim->store = NULL;
+}
+
 /* Deletes a key while the drive takes no write, in the way that the options ask for. Returns the
  * result on which the caller would acknowledge the delete. */
 static int delete_in_outage(struct gb_simstore *sim, bool nowait)
@@ -368,6 +421,8 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(damaged_twin__does_not_replace_synced_records),
         GB_ON_A_SIMULATED_DISK(deferred_change__is_saved_when_it_is_listed),
         GB_ON_A_SIMULATED_DISK(change_that_finds_its_work_done__saves_the_deferred_one),
+        GB_ON_A_SIMULATED_DISK(put_in_ram_only__saves_the_deferred_delete_of_the_old_value),
+        GB_ON_A_SIMULATED_DISK(delete_that_misses__fails_if_a_kill_would_undo_the_batch_before_it),
         GB_ON_A_SIMULATED_DISK(change__that_is_neither_saved_nor_written_is_an_error),
         GB_ON_A_SIMULATED_DISK(flush__keeps_changes_that_were_never_listed),
         GB_ON_A_SIMULATED_DISK(twins__of_16_lanes_use_few_pages_for_values_of_any_size),

@@ -59,7 +59,8 @@ static bool pass_time(struct simrun *run)
     return simrun_check_step(run);
 }
 
-/* Leaves a metadata update in a sealed segment, changes the key again, and collects that segment. */
+/* Leaves a metadata update in a sealed segment, changes the key again, and collects that segment.
+ */
 static bool collect_between_changes(struct simrun *run, unsigned key)
 {
     if (!simrun_dark(run) &&
