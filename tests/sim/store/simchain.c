@@ -59,8 +59,7 @@ static bool pass_time(struct simrun *run)
     return simrun_check_step(run);
 }
 
-/* Leaves a metadata update in a sealed segment, changes the key again, and collects that segment.
- */
+/* Seals a segment after a metadata update, changes the key again, and collects the segment. */
 static bool collect_between_changes(struct simrun *run, unsigned key)
 {
     if (!simrun_dark(run) &&
