@@ -11,6 +11,8 @@
 #define WRITEBACK_NS    INT64_C(30000000000) /* after which Linux writes a dirty page, by default */
 #define DIRTY_BYTES_MIN (4 * GB_MIB)         /* of all twins together */
 #define CUT_BYTES_MIN   (64 * GB_KIB)        /* smaller writes would waste the drive's time */
+/* A lane fills one block while another is written. It uses more only while the drive is behind. */
+#define BLOCKS_IN_USE   2u
 
 _Static_assert(GB_TWINS_MAX / GB_LANES_MAX >= GB_LANE_BLOCKS_MAX, "each block has an entry");
 
@@ -22,7 +24,7 @@ uint32_t gb_twins_cut_bytes(const struct gb_lane *lane)
         return block_bytes;
     }
     const uint64_t share = gb_memory_share(GB_MEMORY_DIRTY_TWINS, store->options.memory_bytes);
-    const uint64_t part = gb_max(share, DIRTY_BYTES_MIN) / store->lane_count / lane->block_count;
+    const uint64_t part = gb_max(share, DIRTY_BYTES_MIN) / store->lane_count / BLOCKS_IN_USE;
     return (uint32_t)gb_min(gb_max(gb_align_down(part, GB_BLOCK), CUT_BYTES_MIN), block_bytes);
 }
 

@@ -13,9 +13,9 @@
  * drive (write_through.h).
  *
  * Twins must stay small: in a full cgroup the kernel writes their dirty pages at once, and the
- * drive gets every byte twice. So all blocks divide a share of the memory. A block is *cut*, that
- * is submitted, once it holds its part. A record that is larger than that part is not copied:
- * it begins write-through.
+ * drive gets every byte twice. So two blocks of each lane divide a share of the memory. A block is
+ * *cut*, that is submitted, once it holds its part. A record that is larger than that part is not
+ * copied: it begins write-through.
  *
  * Invariants:
  * - A twin is a prefix of its block, so it includes the cleaner's moves, which later records name.
