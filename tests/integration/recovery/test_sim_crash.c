@@ -89,7 +89,8 @@ static void store__keeps_its_promises_through_clears_and_crashes_in_sweeps(void 
     (void)state;
     for (unsigned i = 0; i < 4; i++) {
         struct simrun_result sum = {0};
-        run_seeds(SIMRUN_CLEARS + i % 2 * SIMRUN_PACKED + i / 2 * SIMRUN_WITH_BATCHES + 1, 6, &sum);
+        run_seeds(SIMRUN_CLEARS + i % 2 * SIMRUN_PACKED + i / 2 * SIMRUN_WITH_BATCHES + 1, 12,
+                  &sum);
         assert_true(sum.clears_in_sweeps > 0);
         assert_true(sum.crashes_in_sweeps > 0);
     }
