@@ -157,7 +157,14 @@ int gb_group_clears_save_locked(struct goblin *store, unsigned group, uint64_t s
     gb_clears_block_encode(&contents, block);
     int result = -EIO;
     for (unsigned i = 0; i < store->drive_count; i++) {
-        int rc = store->drives[i].missing ? result : write_drive(store, &store->drives[i], block);
+        struct gb_drive *drive = &store->drives[i];
+        if (drive->missing) {
+            continue;
+        }
+        int rc = write_drive(store, drive, block);
+        if (rc < 0) {
+            gb_outage_suspect(&drive->write_outage, rc);
+        }
         result = result < 0 ? rc : result;
     }
     if (result >= 0) {

@@ -98,6 +98,8 @@ static void store__keeps_its_promises_through_clears_and_crashes_in_sweeps(void 
 
 /* Each of these has found a defect. */
 static const uint64_t defect_seeds[] = {
+    /* A group's clear could not be saved, so every sync failed, but no outage was reported. */
+    1689951838707889,
     /* A put waited for ever for a reserve that the cleaner had lowered meanwhile. */
     282578386413415,
     /* The last space went to a victim that did not fit in it, although another did. */
