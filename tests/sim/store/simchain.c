@@ -55,8 +55,12 @@ static bool pass_time(struct simrun *run)
 {
     run->now_ms += SIMRUN_EXPIRY_MS_MAX;
     simrun_trace(run, "now %lld", (long long)run->now_ms);
-    gb_keeper_round(run->store);
-    return simrun_check_step(run);
+    bool good = true;
+    for (unsigned i = 0; good && i < 3 && !simrun_dark(run); i++) {
+        gb_keeper_round(run->store);
+        good = simrun_check_step(run);
+    }
+    return good;
 }
 
 /* Seals a segment after a metadata update, changes the key again, and collects the segment. */
@@ -97,8 +101,10 @@ static bool run_stages(struct simrun *run, unsigned key)
     if (simrun_chance(run, 80) && !simwork_put(run, key)) {
         return false;
     }
-    if (simrun_chance(run, 50)) {
-        (void)seal_segment_of(run, key);
+    /* The key may also have a value in the open segment, which a failed write takes with it. */
+    if (simrun_chance(run, 70) && seal_segment_of(run, key) != NULL && !simrun_dark(run) &&
+        simrun_chance(run, 70) && !simwork_put(run, key)) {
+        return false;
     }
     run->is_in_chain = true;
     run->forced_durability =
