@@ -149,7 +149,7 @@ static bool is_deleted_by_batch(struct gb_lane *lane, const struct gb_record *re
 enum outcome {
     APPENDED,
     OUTDATED,    /* not appended: its key has a newer record */
-    NOT_INDEXED, /* not appended: its key is not in the index */
+    NOT_INDEXED, /* not appended: its key is not in the index, or its value is in RAM only */
 };
 
 /* Buffers for the record that is being appended again. */
@@ -188,6 +188,8 @@ static int append_if_current(struct gb_lane *lane, const struct gb_record *recor
         struct gb_item *item = gb_catalog_lock(lane->store, key, record->key_len, &lookup);
         if (item == NULL && is_deleted_by_batch(lane, record, key)) {
             outcome = OUTDATED;
+        } else if (item != NULL && gb_item_ram_only(item) && record->type == GB_RECORD_PUT) {
+            outcome = NOT_INDEXED; /* an unchanged copy would outlast the tombstone that hides it */
         } else if (!refresh_record(lane, &append, item) &&
                    !may_become_current(lane->store, record, item)) {
             outcome = item != NULL ? OUTDATED : NOT_INDEXED;

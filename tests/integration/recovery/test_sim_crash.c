@@ -98,6 +98,8 @@ static void store__keeps_its_promises_through_clears_and_crashes_in_sweeps(void 
 
 /* Each of these has found a defect. */
 static const uint64_t defect_seeds[] = {
+    /* A rescue copied a batch's member past the tombstone of a value in RAM only. */
+    1103435339262,
     /* A group's clear could not be saved, so every sync failed, but no outage was reported. */
     1689951838707889,
     /* A put waited for ever for a reserve that the cleaner had lowered meanwhile. */
