@@ -145,7 +145,8 @@ GOBLIN_SIZED const struct goblin_stats_field *goblin_stats_fields(size_t *count)
 
 /* For bindings of 0.4 and 0.5, the library also exports goblin_stats_v4, goblin_stats_fields_v4,
  * goblin_options_init_v4, goblin_options_check_v4, goblin_open_v4, goblin_check_v4 and
- * goblin_resize_v4. For those of 0.6, it exports the last five with _v6. */
+ * goblin_resize_v4. For those of 0.6, it exports goblin_options_init_v6, goblin_options_check_v6,
+ * goblin_open_v6, goblin_check_v6 and goblin_resize_v6. */
 
 /* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
 
