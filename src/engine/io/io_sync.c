@@ -124,7 +124,7 @@ static const struct gb_io_ops sync_ops = {
 
 int gb_io_sync_create(struct gb_io **out)
 {
-    struct gb_real_io *io = malloc(sizeof(*io));
+    struct gb_real_io *io = calloc(1, sizeof(*io));
     if (io == NULL) {
         return -ENOMEM;
     }
