@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/assert.h"
 #include "base/bits.h"
 #include "engine/io/io_map.h"
 #include "sim/disk/simdisk_internal.h"
@@ -83,10 +84,11 @@ void sim_file_unmap(struct gb_mapping *mapping)
     pthread_mutex_lock(&disk->mutex);
     sim_maps_store_locked(disk, sim_file_of(mapping->file)->inode);
     struct sim_map **at = &disk->maps;
-    while ((*at)->mapping != mapping) {
+    while (*at != NULL && (*at)->mapping != mapping) {
         at = &(*at)->next;
     }
     struct sim_map *map = *at;
+    GB_ASSERT(map != NULL);
     *at = map->next;
     pthread_mutex_unlock(&disk->mutex);
     free(map);
