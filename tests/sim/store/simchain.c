@@ -95,22 +95,53 @@ static bool fail_under_changes(struct simrun *run, unsigned key)
     return true;
 }
 
+/* Fails the write that holds a stream's EXTENT record. The stream itself goes on. */
+static void fail_write_of_lanes(struct simrun *run)
+{
+    if (simrun_dark(run)) {
+        return;
+    }
+    simrun_trace(run, "the next write fails, and the lanes are flushed");
+    simdisk_fail_nth(run->disk, SIMDISK_WRITE, 1);
+    (void)simwhole_flush(run); /* a broken promise is noted in `run` */
+}
+
+static bool fail_under_stream(struct simrun *run, unsigned key)
+{
+    if (simrun_dark(run)) {
+        return true;
+    }
+    simspace_step(run);
+    return simwork_stream(run, key, fail_write_of_lanes) && simrun_check_step(run);
+}
+
+static bool make_trouble(struct simrun *run, unsigned key, bool streams)
+{
+    if (streams) {
+        return fail_under_stream(run, key);
+    }
+    if (simrun_chance(run, run->batching ? 50 : 20)) {
+        return collect_between_changes(run, key);
+    }
+    return fail_under_changes(run, key);
+}
+
 static bool run_stages(struct simrun *run, unsigned key)
 {
+    const bool streams = run->fails && simrun_chance(run, 35);
     run->forced_durability = GOBLIN_DURABILITY_SYNCED;
     if (simrun_chance(run, 80) && !simwork_put(run, key)) {
         return false;
     }
     /* The key may also have a value in the open segment, which a failed write takes with it. */
     if (simrun_chance(run, 70) && seal_segment_of(run, key) != NULL && !simrun_dark(run) &&
-        simrun_chance(run, 70) && !simwork_put(run, key)) {
+        simrun_chance(run, streams ? 20 : 70) && !simwork_put(run, key)) {
         return false;
     }
     run->is_in_chain = true;
     run->forced_durability =
         simrun_chance(run, 80) ? GOBLIN_DURABILITY_NONE : GOBLIN_DURABILITY_DEFAULT;
-    const bool collects = simrun_chance(run, run->batching ? 50 : 20);
-    if (!(collects ? collect_between_changes(run, key) : fail_under_changes(run, key))) {
+    if (!make_trouble(run, key, streams)) {
         return false;
     }
     if (!simrun_dark(run) && simrun_chance(run, 60) && !simwhole_sync(run)) {

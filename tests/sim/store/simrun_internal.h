@@ -227,6 +227,9 @@ bool simwork_step(struct simrun *run);
 void simwork_drop_streams(struct simrun *run);
 /* One random put of this key. */
 bool simwork_put(struct simrun *run, unsigned key);
+/* One random stream to this key, from its start to its commit. Calls `midway` once the stream has
+ * reserved its first extent. */
+bool simwork_stream(struct simrun *run, unsigned key, void (*midway)(struct simrun *run));
 /* One random change of this key, of any kind but a batch. */
 bool simwork_change(struct simrun *run, unsigned key);
 /* One random metadata update of this key. */

@@ -111,6 +111,16 @@ bool simspace_ran_out(struct simrun *run, const char *how)
                        (unsigned long long)capacity(run));
 }
 
+/* A segment that cannot be read cannot be collected either, whatever garbage it holds. */
+static bool is_short_of_readable_segments(struct goblin *store)
+{
+    bool has_outage = false;
+    for (unsigned i = 0; i < store->drive_count; i++) {
+        has_outage |= gb_outage_error(&store->drives[i].read_outage) < 0;
+    }
+    return has_outage && gb_segments_free_count(&store->segments) < gb_reclaim_target(store);
+}
+
 /* Pins lose their segments if they hold over a quarter of them, or all that can be freed. They do
  * not hold one that has failed. */
 static void note_pressure_on_pins(struct simrun *run)
@@ -118,7 +128,7 @@ static void note_pressure_on_pins(struct simrun *run)
     const uint64_t pinned = simholds_pinned_segments(run);
     if (simfaults_given_up(run) ||
         (pinned > 0 && (4 * pinned > gb_segments_usable_count(&run->store->segments) ||
-                        may_be_short_of_space(run)))) {
+                        may_be_short_of_space(run) || is_short_of_readable_segments(run->store)))) {
         simholds_allow_losses(run);
     }
 }

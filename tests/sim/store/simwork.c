@@ -4,6 +4,7 @@
 
 #include "base/bits.h"
 #include "base/macros.h"
+#include "engine/disk/config.h"
 #include "engine/keeper.h"
 #include "engine/log/lane.h"
 #include "engine/recovery/run_state.h"
@@ -403,10 +404,11 @@ static uint64_t count_failures(struct simrun *run)
     return counts.failed - counts.failed_reads;
 }
 
-static bool begin_stream(struct simrun *run, struct simstream *stream, unsigned key)
+static bool begin_stream(struct simrun *run, struct simstream *stream, unsigned key,
+                         struct simstate state)
 {
     unsigned char meta[GOBLIN_META_MAX];
-    *stream = (struct simstream){.key = key, .state = simwork_draw_state(run)};
+    *stream = (struct simstream){.key = key, .state = state};
     stream->failures = count_failures(run);
     struct goblin_put_options options = draw_options(run, key, &stream->state, meta);
     /* A version that was right at begin is not worth much at commit. */
@@ -502,6 +504,20 @@ static bool commit_stream(struct simrun *run, struct simstream *stream)
     return settle(run, &commit, rc);
 }
 
+/* Writes the rest of the value and commits it. */
+static bool finish_stream(struct simrun *run, struct simstream *stream)
+{
+    bool good = true;
+    while (good && stream->writer != NULL && stream->given < stream->state.size) {
+        good = feed_stream(run, stream);
+    }
+    if (good && stream->writer != NULL) {
+        good = simcheck_info(run, stream->key) && commit_stream(run, stream);
+    }
+    goblin_writer_abort(stream->writer);
+    return good;
+}
+
 /* Stores a value that is all at hand, as a server does with the table of a collection. One that
  * is no larger than the value that it replaces may use the reserve of a full store. */
 static bool step_copy(struct simrun *run, unsigned key)
@@ -525,22 +541,37 @@ static bool step_copy(struct simrun *run, unsigned key)
         goblin_writer_abort(stream.writer);
         return simrun_fail(run, "a copy may not use the reserve");
     }
-    bool good = true;
-    while (good && stream.writer != NULL && stream.given < stream.state.size) {
+    return finish_stream(run, &stream);
+}
+
+bool simwork_stream(struct simrun *run, unsigned key, void (*midway)(struct simrun *run))
+{
+    struct simstream stream;
+    struct simstate state = simwork_draw_state(run);
+    /* A value that fits in one block is stored without extents. */
+    const uint64_t block_bytes = gb_config_stream_block_bytes(&run->store->options);
+    state.size = gb_min(state.size + block_bytes, SIMRUN_VALUE_MAX);
+    run->space.needed_bytes += block_bytes;
+    if (state.expires_ms == 0) {
+        state.expires_ms = draw_expiry(run);
+    }
+    bool good = begin_stream(run, &stream, key, state);
+    while (good && stream.writer != NULL && stream.given < block_bytes) {
         good = feed_stream(run, &stream);
     }
-    if (good && stream.writer != NULL) {
-        good = simcheck_info(run, key) && commit_stream(run, &stream);
+    if (!good) {
+        goblin_writer_abort(stream.writer);
+        return false;
     }
-    goblin_writer_abort(stream.writer);
-    return good;
+    midway(run);
+    return finish_stream(run, &stream);
 }
 
 static bool step_stream(struct simrun *run, unsigned key)
 {
     struct simstream *stream = &run->streams[simrun_below(run, SIMRUN_STREAMS)];
     if (stream->writer == NULL) {
-        return begin_stream(run, stream, key);
+        return begin_stream(run, stream, key, simwork_draw_state(run));
     }
     if (simrun_chance(run, 5)) {
         simrun_trace(run, "abort write %u", stream->state.flags);
