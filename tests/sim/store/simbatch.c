@@ -72,7 +72,7 @@ static void draw_change(struct simrun *run, struct draft *draft, unsigned key)
     *change = (struct goblin_change){
         .key = {draft->names[at], name.len},
         .options = &draft->options[at],
-        .remove = simrun_chance(run, run->is_in_chain ? 60 : 25),
+        .remove = simrun_chance(run, run->is_in_chain ? 40 : 25),
     };
     if (change->remove) {
         draft->states[at].flags = ++run->next_write;

@@ -9,7 +9,7 @@
  */
 #include "engine/keeper.h"
 #include "engine/log/footers.h"
-#include "engine/log/lane.h"
+#include "engine/log/lane_internal.h"
 #include "sim/store/simrun_internal.h"
 
 static void maybe_fail_next_write(struct simrun *run)
@@ -84,11 +84,32 @@ static bool collect_between_changes(struct simrun *run, unsigned key)
     return simrun_check_step(run);
 }
 
+/* Starts the write of the key's block without waiting for it, so that the next change goes into
+ * another block. Either write may then fail while the other succeeds. */
+static void submit_block_of(struct simrun *run, unsigned key)
+{
+    const struct goblin_slice name = simrun_name(run, key);
+    struct gb_lane *lane = gb_store_lane(run->store, name.data, name.len);
+    simrun_trace(run, "submit the block of key %u", key);
+    gb_lane_lock(lane);
+    if (lane->current != NULL && lane->current->fill > 0) {
+        (void)gb_lane_submit(lane, lane->current);
+    }
+    gb_lane_unlock(lane);
+}
+
 /* Changes the key once or twice, and fails the write of either change. */
 static bool fail_under_changes(struct simrun *run, unsigned key)
 {
+    const unsigned batch_percent = simrun_chance(run, 50) ? 10 : 90;
     maybe_fail_next_write(run);
-    if (!change(run, key, 10) || (simrun_chance(run, 50) && !change(run, key, 20))) {
+    if (!change(run, key, batch_percent)) {
+        return false;
+    }
+    if (!simrun_dark(run) && simrun_chance(run, 50)) {
+        submit_block_of(run, key);
+    }
+    if (simrun_chance(run, 70) && !change(run, key, batch_percent)) {
         return false;
     }
     maybe_fail_next_write(run);

@@ -20,6 +20,7 @@ struct simoutage {
     bool no_files;            /* since then, creating files has failed as on a full file system */
     bool refused;             /* since then, a drive has refused writes */
     bool has_unsaved_clear;   /* of a group, when the present operation began */
+    bool hit_open;            /* reads failed during the open that began this life */
     unsigned lines[2];        /* of the log about this one, for reads and writes */
     struct simdisk_counts at; /* when the store was opened, or last seen to have recovered */
     uint64_t doomed;          /* syncs_doomed at the last goblin_sync that succeeded */

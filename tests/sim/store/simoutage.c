@@ -168,6 +168,7 @@ bool simoutage_after_open(struct simrun *run, int rc)
     bool explained = rc < 0 && simoutage_recovering(run) &&
                      (rc == run->outage.error || (rc == -EIO && run->headers.count > 0));
     run->result->failed_opens += explained;
+    run->outage.hit_open = counts_of(run).failed_reads > run->outage.at.failed_reads;
     end(run);
     forget_failures(run);
     run->outage.doomed = run->outage.at.syncs_doomed;

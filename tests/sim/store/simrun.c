@@ -73,12 +73,17 @@ void simrun_trace(const struct simrun *run, const char *format, ...)
 }
 
 /* The store complains only of what the disk did to it; so it may of a segment whose list of records
- * a power cut has torn. */
-/* The oracle judges what is served instead. */
+ * a power cut has torn. The oracle judges what is served instead. */
 static bool is_torn_record(const struct simrun *run, const char *line)
 {
     return run->result->crashes > 0 && strstr(line, "is discarded") != NULL &&
            (!run->full.healthy || strstr(line, "a damaged") == NULL);
+}
+
+/* A read that fails during the open is reported later, once the cleaner has probed the drive. */
+static bool is_failed_read_of_open(const struct simrun *run, const char *line)
+{
+    return run->outage.hit_open && strstr(line, "but the rest of the drive can") != NULL;
 }
 
 static void listen(void *arg, enum goblin_log_level level, const char *line)
@@ -94,7 +99,7 @@ static void listen(void *arg, enum goblin_log_level level, const char *line)
         !run->killed && !damage && strstr(line, "missing from its summary") == NULL &&
         !simdrives_explain(line) && !simfaults_explain(run, line) &&
         !simheaders_explain(run, line) && !simfull_explain(run, line) &&
-        !is_torn_record(run, line)) {
+        !is_torn_record(run, line) && !is_failed_read_of_open(run, line)) {
         (void)simrun_fail(run, "the store says: %s", line);
     }
 }
