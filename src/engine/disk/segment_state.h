@@ -103,6 +103,9 @@ struct gb_segment_writing {
     enum gb_failed_headers failed_headers;
     bool block_written; /* a block of records has been written to it */
     bool has_extents;   /* may contain extents of streams; final once sealed */
+    /* One of its records replaces a record that a rescue has copied to a later segment. The cleaner
+     * reads this without the lock. */
+    _Atomic bool overrides_later;
 };
 
 /* The device errors of this generation. Any thread may report one. */

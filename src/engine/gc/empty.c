@@ -120,11 +120,13 @@ static int evict(struct emptying *emptying, struct goblin_slice key)
 }
 
 /* Writes a tombstone for a dropped object, unless no other segment can hold a record of its key.
- * That is the case if the victim is the oldest of its lane and `elsewhere` is false. `elsewhere` is
- * set for an extent, whose PUT may be in a later segment, and for an unlisted object. */
+ * That is the case if the victim is the oldest of its lane, no rescue has copied a record past it,
+ * and `elsewhere` is false. `elsewhere` is set for an extent, whose PUT may be in a later segment,
+ * and for an unlisted object. */
 static int write_tombstone(struct emptying *emptying, struct goblin_slice key, bool elsewhere)
 {
-    if (emptying->victim.oldest && !elsewhere) {
+    if (emptying->victim.oldest && !elsewhere &&
+        !atomic_load(&emptying->victim.segment->writing.overrides_later)) {
         return 0;
     }
     int rc = gb_relocate_write_tombstone(&emptying->mover, key);

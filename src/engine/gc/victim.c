@@ -721,6 +721,7 @@ bool gb_victim_is_obsolete(const struct goblin *store, const struct gb_victim *v
         !victim->oldest && (atomic_load(&segment->tombstone_bytes) > 0 ||
                             atomic_load_explicit(&store->log_has_unindexed, memory_order_relaxed));
     return !overrides && atomic_load(&segment->live_bytes) == 0 && !segment->writing.has_extents &&
+           !atomic_load(&segment->writing.overrides_later) &&
            !atomic_load(&segment->health.failing) &&
            atomic_load(&segment->batch) <= atomic_load(&store->batches.settled);
 }

@@ -130,6 +130,17 @@ static bool may_become_current(const struct goblin *store, const struct gb_recor
                                atomic_load_explicit(&item->sequence, memory_order_relaxed));
 }
 
+/* The copy of a replaced member will follow its replacement in the log. The replacement must then
+ * not be dropped without a tombstone, even from the lane's oldest segment. */
+static void note_copy_behind(struct goblin *store, const struct gb_item *replacement)
+{
+    if (!gb_item_ram_only(replacement)) {
+        struct gb_segment *segment =
+            gb_segment_at(&store->segments, atomic_load(&replacement->place));
+        atomic_store(&segment->writing.overrides_later, true);
+    }
+}
+
 /* Returns whether a later batch has deleted the record's absent key, and a crash could undo that. A
  * tombstone in the record's place would then keep a part of the batch. */
 static bool is_deleted_by_batch(struct gb_lane *lane, const struct gb_record *record,
@@ -190,8 +201,11 @@ static int append_if_current(struct gb_lane *lane, const struct gb_record *recor
             outcome = OUTDATED;
         } else if (item != NULL && gb_item_ram_only(item) && record->type == GB_RECORD_PUT) {
             outcome = NOT_INDEXED; /* an unchanged copy would outlast the tombstone that hides it */
-        } else if (!refresh_record(lane, &append, item) &&
-                   !may_become_current(lane->store, record, item)) {
+        } else if (refresh_record(lane, &append, item)) {
+            outcome = APPENDED;
+        } else if (may_become_current(lane->store, record, item)) {
+            note_copy_behind(lane->store, item);
+        } else {
             outcome = item != NULL ? OUTDATED : NOT_INDEXED;
         }
         gb_catalog_unlock(&lookup);

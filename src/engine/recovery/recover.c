@@ -138,6 +138,13 @@ static int add_object(struct goblin *store, const struct gb_entry *entry,
     struct gb_lookup lookup;
     const struct gb_item *old = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
     bool newer = old == NULL || atomic_load(&old->sequence) < record->sequence;
+    if (!newer && atomic_load(&old->sequence) > record->sequence) {
+        /* This may be a copy that a rescue has put behind its replacement (lane_rescue.c). */
+        struct gb_segment *segment = gb_segment_at(&store->segments, atomic_load(&old->place));
+        if (segment->generation < gb_segment_at(&store->segments, entry->place)->generation) {
+            atomic_store(&segment->writing.overrides_later, true);
+        }
+    }
     int rc = newer && memory < 0 && gb_catalog_would_grow(store, old, record) ? memory : 0;
     if (newer && rc == 0) {
         rc = gb_catalog_set_locked(store, &lookup.locked, item);
