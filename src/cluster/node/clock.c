@@ -49,14 +49,25 @@ void gb_clock_init(struct gb_node *node)
     /* Subtract the possible error of the saved offset, so that the estimate is not ahead. */
     clock->ahead_ms = node->wall_ms - clock->saved.offset_ms - SAVED_WITHIN_MS - node->now_ms;
     clock->majority_offset_ms = stable_offset(0, clock->saved.offset_ms);
+    clock->wall_ahead_ms = node->wall_ms - node->now_ms;
     gb_clock_publish(node);
 }
 
 void gb_clock_publish(struct gb_node *node)
 {
     node->view->clock_ahead_ms = node->clock.ahead_ms;
-    int64_t shown_ms = node->view->clock_offset_ms;
-    int64_t offset_ms = stable_offset(shown_ms, node->wall_ms - gb_clock_time_ms(node));
+    const int64_t shown_ms = node->view->clock_offset_ms;
+    const int64_t measured_ms = node->wall_ms - gb_clock_time_ms(node);
+    const int64_t wall_ahead_ms = node->wall_ms - node->now_ms;
+    int64_t offset_ms = stable_offset(shown_ms, measured_ms);
+    /* The tolerance is for drift. A step of the wall clock is followed exactly, because every later
+     * absolute expiry would be off by it. */
+    if (llabs(measured_ms) <= STEP_MS) {
+        offset_ms = 0;
+    } else if (llabs(wall_ahead_ms - node->clock.wall_ahead_ms) > STEP_MS) {
+        offset_ms = measured_ms;
+    }
+    node->clock.wall_ahead_ms = wall_ahead_ms;
     if (offset_ms != shown_ms) {
         node->view->clock_offset_ms = offset_ms;
     }

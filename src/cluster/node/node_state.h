@@ -46,7 +46,8 @@ struct gb_lag {
 
 /* This node's estimate of cluster time. */
 struct gb_clock {
-    int64_t ahead_ms; /* the estimate minus the monotonic clock */
+    int64_t wall_ahead_ms; /* the wall clock minus this node's own, when last published */
+    int64_t ahead_ms;      /* the estimate minus the monotonic clock */
     /* The term of the leader that supplied the estimate; 0: it derives from `saved`. */
     uint64_t term;
     /* When the leader's last round arrived. */
