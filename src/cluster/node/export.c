@@ -133,13 +133,17 @@ void gb_export_end_job(struct gb_node *node, struct gb_export *export)
 static int add_effects(struct gb_node *node, struct gb_export *export, size_t bytes)
 {
     GB_ASSERT(export->index + 1 >= gb_journal_oldest(&node->journal));
-    size_t end = node->body.len + bytes;
+    const size_t start = node->body.len;
+    const size_t end = start + bytes;
     gb_slice_begin(node, gb_slice_bulk_us(node));
     while (export->index < node->applied.index && node->body.len < end &&
            !gb_slice_has_expired(node)) {
         struct gb_message_entry entry;
         if (!gb_journal_outage_read(node, export->index + 1, &entry)) {
             return GB_KV_EREAD;
+        }
+        if (entry.payload.len > GB_KV_BYTES_MAX && node->body.len > start) {
+            break; /* after other entries, it could exceed a message or a page of a backup */
         }
         export->index++;
         if (entry.type == GB_ENTRY_EFFECTS) {
