@@ -48,7 +48,7 @@ static void draw_key_job(struct world *world, struct client *client)
 static void draw_job(struct world *world, struct client *client)
 {
     uint64_t roll = world_below(world, 100);
-    client->part = (struct gb_call_part){.size = 0};
+    client->part = (struct gb_kv_part){.size = 0};
     client->uploads = 0;
     if (!world->rough && world->read_back < world->key) { /* a lost write would show here */
         client->job = JOB_KEY;
@@ -100,6 +100,8 @@ struct draft {
     char key[16];
     unsigned char value[PART_BYTES];
     struct ranges_draft range;
+    size_t later_ops;             /* that follow in fragments of their own */
+    struct gb_kv_condition guard; /* of the last fragment */
 };
 
 static struct goblin_slice key_of(char text[16], unsigned key)
@@ -196,6 +198,35 @@ static struct gb_kv_admin draw_admin(struct world *world)
     return admin;
 }
 
+/* Gives each further operation a fragment, and ends with one that has only a condition. */
+static void next_fragment(struct gb_kv_request *fragment)
+{
+    struct draft *draft = fragment->fragments;
+    fragment->ops += fragment->op_count;
+    fragment->op_count = gb_min(draft->later_ops, 1);
+    draft->later_ops -= fragment->op_count;
+    if (fragment->op_count == 0) {
+        fragment->conditions = &draft->guard;
+        fragment->condition_count = 1;
+        fragment->next_fragment = NULL;
+    }
+}
+
+/* Turns a write into a request with fragments, as a large Redis transaction is. It also puts a key
+ * that no client reads. Sometimes its last fragment fails, which must undo the write. */
+static void draft_fragments(struct world *world, struct client *client, struct draft *draft)
+{
+    client->must_fail = world_one_in(world, 3);
+    draft->ops[1] = (struct gb_kv_op){.kind = GB_KV_PUT, .key = GOBLIN_LITERAL("fragment")};
+    draft->later_ops = world->options.quota_keys == 0 ? 1 : 0;
+    draft->guard =
+        (struct gb_kv_condition){.kind = client->must_fail ? GB_KV_IF_PRESENT : GB_KV_IF_ABSENT,
+                                 .key = GOBLIN_LITERAL("absent")};
+    draft->request.next_fragment = next_fragment;
+    draft->request.fragments = draft;
+    draft->request.leader_only = true;
+}
+
 static void prepare_call(struct world *world, struct client *client)
 {
     struct draft draft = {.request = {.timeout_ms = TIMEOUT_MS}};
@@ -211,6 +242,7 @@ static void prepare_call(struct world *world, struct client *client)
     }
     gb_call_fini(&client->call);
     client->call = (struct gb_call){.next = NULL};
+    client->must_fail = false;
     if (client->job == JOB_FENCE) {
         gb_call_init_fence(&client->call, request);
     } else if (client->job == JOB_ADMIN) {
@@ -226,6 +258,9 @@ static void prepare_call(struct world *world, struct client *client)
         }
         draft_key(client, &draft);
         request->leader_only = false;
+        if (client->part.offset + client->part_len == client->part.size && world_one_in(world, 3)) {
+            draft_fragments(world, client, &draft);
+        }
         GB_ASSERT(gb_call_init_part(&client->call, &client->part, request) == 0);
     } else {
         if (client->job == JOB_KEY) {
@@ -236,6 +271,10 @@ static void prepare_call(struct world *world, struct client *client)
             draft_other(world, client, &draft);
         }
         ranges_draft(client, request, &draft.range);
+        if (client->job == JOB_KEY && client->op.kind == HISTORY_WRITE && !client->identified &&
+            world_one_in(world, 2)) {
+            draft_fragments(world, client, &draft);
+        }
         GB_ASSERT(gb_kv_check(request) == GOBLIN_OK && gb_call_init(&client->call, request) == 0);
     }
 }
@@ -292,7 +331,7 @@ static uint32_t value_of(struct world *world, const struct gb_kv_result *result)
 /* Whether a long value goes on, with its next part or from its start. */
 static bool continues(struct world *world, struct client *client, int status)
 {
-    struct gb_call_part *part = &client->part;
+    struct gb_kv_part *part = &client->part;
     part->offset += client->part_len;
     if (part->offset == part->size && status != -EAGAIN) {
         return false;
@@ -346,6 +385,9 @@ static void take_answer(struct world *world, struct client *client)
     GB_ASSERT(gb_call_decode_response(&answer, gb_codec_slice(&client->call.response),
                                       &world->scratch) == 0);
     check_deadline(world, client, answer.status);
+    if (client->must_fail && answer.status == GOBLIN_OK) {
+        world_fail(world, "a request has succeeded although its last fragment fails");
+    }
     if (answer.status == GOBLIN_ECORRUPT &&
         (client->job != JOB_KEY || !damage_has_hit(world, client->key))) {
         world_fail(world, "job %d is told of damage that its keys do not have", client->job);

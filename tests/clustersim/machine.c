@@ -355,6 +355,13 @@ void machine_turn(struct machine *machine)
         gb_health_probe_round(machine->stores[GB_NODE_JOURNAL]);
         gb_health_probe_round(machine->stores[GB_NODE_DATA]);
     }
+    /* A large read of the server pauses the applying of entries for a few ticks. */
+    if (machine->view.pauses > 0 && (!world->rough || world_one_in(world, 8))) {
+        machine->view.pauses = 0;
+        machine->has_events = true;
+    } else if (world->rough && world_one_in(world, 500)) {
+        machine->view.pauses = 1;
+    }
     machine->has_events |= world->now_ms - machine->turned_ms >= GB_NODE_TICK_MS / 2;
     for (unsigned i = 0; i < TURNS_MAX && machine->has_events; i++) {
         int64_t began_us = now_us(machine);

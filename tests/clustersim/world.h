@@ -52,10 +52,11 @@ struct client {
     unsigned key;
     struct history_op op;
     bool identified;
-    bool in_doubt; /* a try may have taken effect */
+    bool must_fail; /* its call has a fragment with a false condition */
+    bool in_doubt;  /* a try may have taken effect */
     uint64_t serial;
     uint64_t known_version;
-    struct gb_call_part part; /* of a long value; size 0: the job has none */
+    struct gb_kv_part part; /* of a long value; size 0: the job has none */
     size_t part_len;
     unsigned uploads; /* that the job has begun */
 };

@@ -13,8 +13,9 @@ static void check_request(struct goblin_slice bytes, struct gb_call_scratch *scr
         GB_ASSERT(gb_call_init(&call, &request) == 0 && call.request.len == bytes.len);
         GB_ASSERT(memcmp(call.request.data + 1, (const char *)bytes.data + 1, bytes.len - 1) == 0);
     }
-    struct gb_call_part part;
-    if (gb_call_decode_part(&part, &request, bytes, scratch) == 0) {
+    struct gb_kv_part part;
+    struct goblin_slice rest = bytes;
+    if (gb_call_decode_part(&part, &request, &rest, scratch) == 0 && rest.len == 0) {
         GB_ASSERT(gb_call_init_part(&call, &part, &request) == 0 && call.request.len == bytes.len);
         GB_ASSERT(part.offset + request.ops[0].value.len <= GB_KV_LONG_MAX);
     }

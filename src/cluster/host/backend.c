@@ -186,6 +186,17 @@ static void hold_writes(struct gb_backend *backend, const struct gb_key_filter *
     gb_run_wake(cluster);
 }
 
+static void pause_log(struct gb_backend *backend)
+{
+    gb_run_cluster_of(backend)->view.pauses++;
+}
+
+static void resume_log(struct gb_backend *backend)
+{
+    gb_run_cluster_of(backend)->view.pauses--;
+    gb_run_wake(gb_run_cluster_of(backend));
+}
+
 static void announce(struct gb_backend *backend, const char *redis)
 {
     struct gb_cluster *cluster = gb_run_cluster_of(backend);
@@ -272,6 +283,8 @@ static const struct gb_replicated_ops replicated_ops = {
     .replica = read_replica,
     .quota_left = read_quota_left,
     .hold_writes = hold_writes,
+    .pause_log = pause_log,
+    .resume_log = resume_log,
     .count_refusal = count_refusal,
     .announce = announce,
     .drain = drain,

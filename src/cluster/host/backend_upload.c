@@ -28,8 +28,8 @@ struct upload {
     struct gb_loop *loop;
     struct gb_change *change;
     struct gb_spool_file *file;
-    struct gb_call_part part; /* the current part; `part.upload` is 0 if the value is sent whole */
-    size_t len;               /* the length of the current part */
+    struct gb_kv_part part; /* the current part; `part.upload` is 0 if the value is sent whole */
+    size_t len;             /* the length of the current part */
     int64_t deadline_ms;
     struct gb_local_call *local_call; /* while its bytes are being read */
     struct gb_retry retry;
@@ -167,7 +167,7 @@ static int begin_parts(struct upload *upload)
  * otherwise the result of the change. */
 static int advance_upload(struct upload *upload, const struct gb_kv_response *response)
 {
-    struct gb_call_part *part = &upload->part;
+    struct gb_kv_part *part = &upload->part;
     part->offset += upload->len;
     GB_DEV_ASSERT(part->offset <= part->size);
     bool was_last = part->offset == part->size;

@@ -110,7 +110,12 @@ int gb_local_call_init(struct gb_local_call *local_call, const struct gb_kv_requ
     for (size_t i = 0; i < request->op_count; i++) {
         bytes += request->ops[i].value.len;
     }
-    if (bytes < LONG_BYTES || cluster->call_bytes + bytes <= gb_run_call_limit(cluster, bytes)) {
+    local_call->is_paid = request->is_paid;
+    if (request->is_paid || bytes < LONG_BYTES ||
+        cluster->call_bytes + bytes <= gb_run_call_limit(cluster, bytes)) {
+        if (request->part != NULL) {
+            return gb_call_init_part(&local_call->call, request->part, request);
+        }
         return gb_call_init(&local_call->call, request);
     }
     (void)pthread_mutex_lock(&cluster->lock);
@@ -124,7 +129,12 @@ int gb_local_call_send(struct gb_local_call *local_call)
     GB_DEV_ASSERT(!gb_wheel_is_armed(&local_call->deadline));
     struct gb_cluster *cluster = local_call->cluster;
     int64_t due_ms = local_call->loop->now_ms + local_call->call.timeout_ms + GRACE_MS;
-    uint64_t bytes = sizeof(*local_call) + local_call->call.request.len + CALL_SLACK_BYTES;
+    uint64_t bytes = sizeof(*local_call) + CALL_SLACK_BYTES;
+    if (local_call->is_paid) {
+        gb_margin_notice(&cluster->margin, local_call->call.request.len);
+    } else {
+        bytes += local_call->call.request.len;
+    }
     bool reserved = gb_run_reserve_bytes(cluster, bytes);
     local_call->counted_bytes += reserved ? bytes : 0;
     local_call->kind = local_call->call.kind;

@@ -329,7 +329,8 @@ static bool can_apply(const struct gb_node *node)
         (node->now_ms < copy->offered_until_ms ||
          (node->journal.last < copy->offered_index && !gb_apply_journal_is_at(node, 100)));
     return node->applied.index < node->commit && !node->damaged && !node->failed && !awaits_offer &&
-           !gb_journal_outage_blocks(node, node->applied.index + 1) && !gb_data_outage_blocks(node);
+           node->view->pauses == 0 && !gb_journal_outage_blocks(node, node->applied.index + 1) &&
+           !gb_data_outage_blocks(node);
 }
 
 bool gb_apply_tick(struct gb_node *node)

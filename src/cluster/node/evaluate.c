@@ -10,6 +10,10 @@
  * overlay and the leader's totals, so later operations and requests see it. A read uses the same
  * code on the applied state only.
  *
+ * A request with several fragments can have 100,000 effects. They are not added to the overlay,
+ * which would take more memory than the entry. The leader instead evaluates nothing else until it
+ * has applied that entry.
+ *
  * Invariants: A request yields all of its effects or none: an error restores the open entry, the
  * overlay and the totals. All puts of one request have the same version, unless
  * GB_KV_NEXT_WRITE separates them.
@@ -96,9 +100,13 @@ static int add_effect(struct gb_evaluation *eval, struct gb_effect *effect,
                                 after.stored ? &after.info : NULL);
     }
     gb_effect_encode(&leading->open_entry, effect);
-    return leading->open_entry.failed
-               ? -ENOMEM
-               : gb_overlay_add(&node->overlay, effect->key, node->journal.last + 1, &after);
+    if (leading->open_entry.failed) {
+        return -ENOMEM;
+    }
+    if (eval->has_fragments) {
+        return 0;
+    }
+    return gb_overlay_add(&node->overlay, effect->key, node->journal.last + 1, &after);
 }
 
 /* A put over an expired object is preceded by a delete, because watchers must see the expiry before
@@ -139,14 +147,42 @@ static int evaluate_request(struct gb_evaluation *eval)
     return eval->call->response.failed ? -ENOMEM : status;
 }
 
+/* Decodes the call's first fragment, and leaves the others in *rest. Returns 0 or an error. */
+static int decode_first(struct gb_evaluation *eval, struct gb_kv_request *request,
+                        struct goblin_slice *rest)
+{
+    struct gb_call_scratch *scratch = &eval->node->scratch;
+    *rest = gb_codec_slice(&eval->call->request);
+    const int rc = eval->call->kind == GB_CALL_PART
+                       ? gb_call_decode_part(&eval->part, request, rest, scratch)
+                       : gb_call_decode_fragment(request, rest, scratch);
+    eval->request = request;
+    eval->has_fragments = rest->len > 0;
+    return rc == 0 && eval->has_fragments && eval->call->from != 0 ? -EINVAL : rc;
+}
+
+/* Like evaluate_request, for the first fragment and then for those in `rest`. */
+static int evaluate_fragments(struct gb_evaluation *eval, struct gb_kv_request *request,
+                              struct goblin_slice rest)
+{
+    int status = evaluate_request(eval);
+    while (status == GOBLIN_OK && rest.len > 0) {
+        eval->part.upload = 0; /* only the first fragment can end a long value */
+        const int rc = gb_call_decode_fragment(request, &rest, &eval->node->scratch);
+        status = rc < 0 ? rc : evaluate_request(eval);
+    }
+    return status;
+}
+
 void gb_evaluate_read(struct gb_node *node, struct gb_call *call)
 {
     GB_DEV_ASSERT(node->ready);
     struct gb_kv_request request;
+    struct goblin_slice rest;
     struct gb_evaluation eval = {
-        .node = node, .call = call, .request = &request, .time_ms = node->applied.state.time_ms};
-    int rc = gb_call_decode(&request, gb_codec_slice(&call->request), &node->scratch);
-    rc = rc < 0 ? rc : evaluate_request(&eval);
+        .node = node, .call = call, .time_ms = node->applied.state.time_ms};
+    int rc = decode_first(&eval, &request, &rest);
+    rc = rc < 0 ? rc : evaluate_fragments(&eval, &request, rest);
     if (rc < 0) {
         gb_call_set_status(call, rc);
     }
@@ -156,18 +192,30 @@ void gb_evaluate_read(struct gb_node *node, struct gb_call *call)
 
 /* Evaluates a write and checks the quota, unless the write is a retry. The response to a request
  * with a client id is stored, so that a retry gets it again (Raft paper, section 8). Returns a
- * negative error, or at least 0 if the call has its response. */
-static int evaluate_once(struct gb_evaluation *eval, const struct gb_usage *before)
+ * negative error, GOBLIN_CHANGED if earlier fragments must be undone, or else 0. */
+static int evaluate_once(struct gb_evaluation *eval, struct gb_kv_request *request,
+                         const struct gb_usage *before)
 {
+    struct goblin_slice rest;
+    int rc = decode_first(eval, request, &rest);
+    if (rc < 0) {
+        return rc;
+    }
     unsigned char key_bytes[GB_RESPONSE_KEY_MAX];
-    bool has_client_id = eval->request->client.len > 0;
-    const struct goblin_slice key = gb_evaluate_response_key(key_bytes, eval->request);
-    int rc = has_client_id ? gb_evaluate_load_response(eval, key) : 0;
-    if (rc != 0) {
+    bool has_client_id = request->client.len > 0;
+    const struct goblin_slice key = gb_evaluate_response_key(key_bytes, request);
+    rc = has_client_id ? gb_evaluate_load_response(eval, key) : 0;
+    if (rc > 0) {
+        return 0;
+    }
+    if (rc < 0) {
         /* If the stored response is lost, a new request cannot be distinguished from a retry. */
         return rc == GOBLIN_ECORRUPT ? GB_KV_EUNKNOWN : rc;
     }
-    rc = evaluate_request(eval);
+    rc = evaluate_fragments(eval, request, rest);
+    if (rc == GOBLIN_CHANGED && eval->has_fragments) {
+        return rc;
+    }
     rc = rc >= 0 && has_client_id ? gb_evaluate_store_response(eval, key) : rc;
     return rc < 0 ? rc : gb_evaluate_check_quota(eval, before);
 }
@@ -195,19 +243,13 @@ bool gb_evaluate_write(struct gb_node *node, struct gb_call *call)
     struct gb_kv_request request;
     struct gb_evaluation eval = next_evaluation(node);
     eval.call = call;
-    eval.request = &request;
-    const struct goblin_slice bytes = gb_codec_slice(&call->request);
-    int rc = call->kind == GB_CALL_PART
-                 ? gb_call_decode_part(&eval.part, &request, bytes, &node->scratch)
-                 : gb_call_decode(&request, bytes, &node->scratch);
-    rc = rc < 0 ? rc : evaluate_once(&eval, &usage);
-    if (rc >= 0 && eval.expired_deletes > 0 &&
-        leading->open_entry.len - len > 2 * (size_t)GB_KV_BYTES_MAX) {
-        /* With the added deletes, the entry would not fit in a message. The request can succeed
-         * once the sweep has deleted the expired objects. */
-        rc = -EBUSY;
+    int rc = evaluate_once(&eval, &request, &usage);
+    if (rc == 0 && leading->open_entry.len - len > GB_KV_EFFECTS_MAX) {
+        /* The entry would not fit in a message. If deletes of expired objects were added, the
+         * request can succeed once the sweep has deleted those. */
+        rc = eval.expired_deletes > 0 ? -EBUSY : GOBLIN_ETOOBIG;
     }
-    if (rc < 0) {
+    if (rc != 0) {
         /* Undo the request's effects. */
         leading->state.totals = usage.all;
         leading->responses = usage.responses;
@@ -221,6 +263,9 @@ bool gb_evaluate_write(struct gb_node *node, struct gb_call *call)
         /* Local failures can be reported at once. Other errors may depend on uncommitted writes. */
         return rc != -ENOMEM && rc != GB_KV_EUNAVAILABLE && rc != GB_KV_EREAD &&
                rc != GB_FETCH_INTERRUPTED;
+    }
+    if (eval.has_fragments) {
+        leading->fragments_index = node->journal.last + 1;
     }
     leading->state.version = eval.wrote ? eval.version : leading->state.version;
     gb_call_stamp(call, leading->state.version, node->id);

@@ -7,9 +7,10 @@
 struct gb_evaluation {
     struct gb_node *node;
     struct gb_call *call;
-    const struct gb_kv_request *request;
+    const struct gb_kv_request *request; /* the current fragment */
+    bool has_fragments;                  /* there are several, so the overlay gets no effects */
     /* If part.upload is not 0, the request's value is the last part of a long value. */
-    struct gb_call_part part;
+    struct gb_kv_part part;
     /* True for a write, which sees all earlier evaluations through the overlay. A read sees the
      * applied state. */
     bool writes;
@@ -21,7 +22,7 @@ struct gb_evaluation {
     unsigned expired_deletes;
     uint64_t read_bytes; /* bytes of values and metadata read so far; limits the response */
     /* A bit for each operation: a put that a failed metadata condition skips. */
-    unsigned char skips[GB_KV_LOCAL_ITEMS_MAX / 8];
+    unsigned char skips[GB_KV_ITEMS_MAX / 8];
 };
 
 /* Looks up a key, and returns whether it has an object that has not expired. `object` is filled in

@@ -72,6 +72,8 @@ struct gb_leading {
      * is none. */
     struct gb_outbuf open_entry;
     uint64_t window_bytes; /* the size of the entries that are closed but not applied */
+    /* The last entry with effects that the overlay lacks: see evaluate.c. */
+    uint64_t fragments_index;
     /* The long responses that wait for a commit. All count until the last one's entry is
      * applied. */
     struct gb_long_responses {

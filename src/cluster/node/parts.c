@@ -1,6 +1,6 @@
 /*
  * Logs a long value in parts, at the leader. The series of calls for one value is an *upload*
- * (struct gb_call_part).
+ * (struct gb_kv_part).
  *
  * Problem: A value can be too long for one entry, and other writes must continue while it is
  * logged. No snapshot can be taken between its parts, so every member's journal must hold all
@@ -120,8 +120,8 @@ void gb_parts_admit(struct gb_node *node)
 
 /* Handles the first call of an upload, which has no bytes. Starts the upload, or queues the call
  * until the current upload or the hold of its key ends. */
-static void begin_upload(struct gb_node *node, struct gb_call *call,
-                         const struct gb_call_part *part, bool is_held)
+static void begin_upload(struct gb_node *node, struct gb_call *call, const struct gb_kv_part *part,
+                         bool is_held)
 {
     if (part->size > gb_parts_max_value(node)) {
         gb_route_respond_status(node, call, GOBLIN_ETOOBIG);
@@ -140,7 +140,7 @@ static void begin_upload(struct gb_node *node, struct gb_call *call,
 
 /* Logs a part. The last part is evaluated as a write. An earlier part promises the client nothing,
  * so its response need not wait for a commit. */
-static void log_part(struct gb_node *node, struct gb_call *call, const struct gb_call_part *part,
+static void log_part(struct gb_node *node, struct gb_call *call, const struct gb_kv_part *part,
                      const struct gb_kv_op *op)
 {
     struct gb_parts *parts = &node->leading.parts;
@@ -173,10 +173,11 @@ void gb_parts_call(struct gb_node *node, struct gb_call *call)
 {
     GB_DEV_ASSERT(node->leading.evaluating);
     const struct gb_parts *parts = &node->leading.parts;
-    struct gb_call_part part;
+    struct gb_kv_part part;
     struct gb_kv_request request;
     const bool is_held = gb_route_is_held(node, call);
-    int rc = gb_call_decode_part(&part, &request, gb_codec_slice(&call->request), &node->scratch);
+    struct goblin_slice bytes = gb_codec_slice(&call->request);
+    int rc = gb_call_decode_part(&part, &request, &bytes, &node->scratch);
     if (rc < 0) {
         gb_route_respond_status(node, call, rc);
     } else if (request.ops[0].value.len == 0) {

@@ -78,6 +78,7 @@ bool gb_propose_is_evaluating(struct gb_node *node)
 bool gb_propose_can_evaluate(struct gb_node *node)
 {
     return gb_propose_is_evaluating(node) && window_used(node) < node->options.window_bytes &&
+           node->applied.index >= node->leading.fragments_index &&
            !gb_apply_journal_is_at(node, 100);
 }
 

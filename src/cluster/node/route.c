@@ -326,9 +326,9 @@ static void evaluate_write(struct gb_node *node, struct gb_call *call)
 static bool decode_write(struct gb_node *node, const struct gb_call *call,
                          struct gb_kv_request *request)
 {
-    const struct goblin_slice bytes = gb_codec_slice(&call->request);
+    struct goblin_slice bytes = gb_codec_slice(&call->request);
     if (call->kind == GB_CALL_PART) {
-        return gb_call_decode_part(&(struct gb_call_part){0}, request, bytes, &node->scratch) >= 0;
+        return gb_call_decode_part(&(struct gb_kv_part){0}, request, &bytes, &node->scratch) >= 0;
     }
     return call->kind == GB_CALL_WRITE && gb_call_decode(request, bytes, &node->scratch) >= 0;
 }

@@ -7,7 +7,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 
-_Static_assert(GB_KV_LOCAL_ITEMS_MAX <= UINT16_MAX, "a request counts its items in two bytes");
+_Static_assert(GB_KV_ITEMS_MAX <= UINT16_MAX, "a request counts its items in two bytes");
 
 #define TIMEOUT_MS_MAX  10000u
 #define RESPONSE_HEADER 20u /* status, latest version, leader */
@@ -114,17 +114,13 @@ int gb_call_decode_range(struct gb_kv_range *range, struct goblin_slice bytes)
                                                                                        : -EINVAL;
 }
 
-int gb_call_init(struct gb_call *call, const struct gb_kv_request *request)
+/* Appends one fragment, and makes the call a write if the fragment is one. */
+static void encode_fragment(struct gb_call *call, const struct gb_kv_request *request)
 {
     struct gb_outbuf *out = &call->request;
-    gb_call_init_fence(call, request);
-    if (request->range != NULL) {
-        return init_range(call, request->range);
+    if (!gb_kv_is_read_only(request)) {
+        call->kind = GB_CALL_WRITE;
     }
-    call->kind = gb_kv_is_read_only(request) ? GB_CALL_READ : GB_CALL_WRITE;
-    call->allow_stale &= call->kind == GB_CALL_READ;
-    GB_ASSERT(gb_max(request->op_count, request->condition_count) <= GB_KV_ITEMS_MAX ||
-              request->leader_only || call->kind == GB_CALL_READ);
     gb_codec_put(out, call->kind, 1);
     gb_codec_put(out, request->condition_count, 2);
     gb_codec_put(out, request->op_count, 2);
@@ -144,7 +140,23 @@ int gb_call_init(struct gb_call *call, const struct gb_kv_request *request)
         encode_op(out, &request->ops[i]);
         call->format = (unsigned)gb_max(call->format, format_of(&request->ops[i]));
     }
-    return out->failed ? -ENOMEM : 0;
+}
+
+int gb_call_init(struct gb_call *call, const struct gb_kv_request *request)
+{
+    gb_call_init_fence(call, request);
+    if (request->range != NULL) {
+        return init_range(call, request->range);
+    }
+    call->kind = GB_CALL_READ;
+    encode_fragment(call, request);
+    for (struct gb_kv_request fragment = *request; fragment.next_fragment != NULL;) {
+        fragment.next_fragment(&fragment);
+        encode_fragment(call, &fragment);
+        GB_ASSERT(request->client.len == 0 && (request->leader_only || call->kind == GB_CALL_READ));
+    }
+    call->allow_stale &= call->kind == GB_CALL_READ;
+    return call->request.failed ? -ENOMEM : 0;
 }
 
 void gb_call_announce_value(struct gb_call *call, size_t len)
@@ -161,14 +173,14 @@ static void *reset_array(struct gb_outbuf *array, size_t count, size_t size)
     return gb_codec_extend(array, count * size);
 }
 
-int gb_call_decode(struct gb_kv_request *request, struct goblin_slice bytes,
-                   struct gb_call_scratch *scratch)
+int gb_call_decode_fragment(struct gb_kv_request *request, struct goblin_slice *rest,
+                            struct gb_call_scratch *scratch)
 {
-    struct gb_inbuf in = gb_codec_reader(bytes);
+    struct gb_inbuf in = gb_codec_reader(*rest);
     *request = (struct gb_kv_request){.op_count = 0};
     (void)gb_codec_get_bounded(&in, 1, GB_CALL_WRITE);
-    request->condition_count = gb_codec_get_bounded(&in, 2, GB_KV_LOCAL_ITEMS_MAX);
-    request->op_count = gb_codec_get_bounded(&in, 2, GB_KV_LOCAL_ITEMS_MAX);
+    request->condition_count = gb_codec_get_bounded(&in, 2, GB_KV_ITEMS_MAX);
+    request->op_count = gb_codec_get_bounded(&in, 2, GB_KV_ITEMS_MAX);
     request->slot = (uint32_t)gb_codec_get(&in, 4);
     request->serial = gb_codec_get(&in, 8);
     request->client = gb_codec_get_sized(&in);
@@ -191,10 +203,18 @@ int gb_call_decode(struct gb_kv_request *request, struct goblin_slice bytes,
     }
     request->conditions = conditions;
     request->ops = ops;
-    return gb_codec_is_done(&in) && gb_kv_check(request) == GOBLIN_OK ? 0 : -EINVAL;
+    *rest = (struct goblin_slice){in.at, in.left};
+    return !in.failed && gb_kv_check(request) == GOBLIN_OK ? 0 : -EINVAL;
 }
 
-int gb_call_init_part(struct gb_call *call, const struct gb_call_part *part,
+int gb_call_decode(struct gb_kv_request *request, struct goblin_slice bytes,
+                   struct gb_call_scratch *scratch)
+{
+    const int rc = gb_call_decode_fragment(request, &bytes, scratch);
+    return rc == 0 && bytes.len > 0 ? -EINVAL : rc;
+}
+
+int gb_call_init_part(struct gb_call *call, const struct gb_kv_part *part,
                       const struct gb_kv_request *request)
 {
     GB_DEV_ASSERT(call->request.len == 0);
@@ -208,10 +228,10 @@ int gb_call_init_part(struct gb_call *call, const struct gb_call_part *part,
     return rc;
 }
 
-int gb_call_decode_part(struct gb_call_part *part, struct gb_kv_request *request,
-                        struct goblin_slice bytes, struct gb_call_scratch *scratch)
+int gb_call_decode_part(struct gb_kv_part *part, struct gb_kv_request *request,
+                        struct goblin_slice *rest, struct gb_call_scratch *scratch)
 {
-    struct gb_inbuf in = gb_codec_reader(bytes);
+    struct gb_inbuf in = gb_codec_reader(*rest);
     bool kind_matches = gb_codec_get(&in, 1) == GB_CALL_PART;
     part->upload = gb_codec_get(&in, 8);
     part->offset = gb_codec_get_bounded(&in, 8, GB_KV_LONG_MAX);
@@ -219,7 +239,8 @@ int gb_call_decode_part(struct gb_call_part *part, struct gb_kv_request *request
     if (!kind_matches || in.failed || part->upload == 0 || part->size == 0) {
         return -EINVAL;
     }
-    int rc = gb_call_decode(request, (struct goblin_slice){in.at, in.left}, scratch);
+    *rest = (struct goblin_slice){in.at, in.left};
+    int rc = gb_call_decode_fragment(request, rest, scratch);
     /* The write must be a single PUT with no conditions, no client id, and no options other than
      * those for the TTL and the reserve. */
     if (rc < 0 || request->op_count != 1 || request->condition_count + request->client.len > 0) {
@@ -229,7 +250,9 @@ int gb_call_decode_part(struct gb_call_part *part, struct gb_kv_request *request
     bool is_plain_put =
         op->kind == GB_KV_PUT &&
         (op->options & ~(unsigned)(GB_KV_SET_TTL | GB_KV_KEEP_TTL | GB_KV_USE_RESERVE)) == 0;
-    return is_plain_put && part->offset + op->value.len <= part->size ? 0 : -EINVAL;
+    const uint64_t end = part->offset + op->value.len;
+    const bool fits = end == part->size || (end < part->size && rest->len == 0);
+    return is_plain_put && fits ? 0 : -EINVAL;
 }
 
 int gb_call_init_admin(struct gb_call *call, const struct gb_kv_admin *admin)
@@ -366,7 +389,7 @@ int gb_call_decode_response(struct gb_kv_response *response, struct goblin_slice
     response->latest_version = gb_codec_get(&in, 8);
     response->leader = gb_codec_get(&in, 8);
     gb_codec_reset(&scratch->items);
-    for (; !in.failed && in.left > 0 && response->result_count < GB_KV_LOCAL_ITEMS_MAX;
+    for (; !in.failed && in.left > 0 && response->result_count < GB_KV_ITEMS_MAX;
          response->result_count++) {
         struct gb_kv_result *result = (void *)gb_codec_extend(&scratch->items, sizeof(*result));
         if (result == NULL) {

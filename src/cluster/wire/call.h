@@ -17,7 +17,7 @@ enum gb_call_kind {
     GB_CALL_READ,
     GB_CALL_WRITE,
     GB_CALL_ADMIN,
-    /* One part of a long value: see struct gb_call_part. */
+    /* One part of a long value: see struct gb_kv_part. */
     GB_CALL_PART,
     GB_CALL_RANGE, /* like GB_CALL_READ, it is never forwarded */
 };
@@ -63,25 +63,11 @@ struct gb_call {
     uint32_t backup_token; /* of the backup that this call has begun; 0: none */
 };
 
-/*
- * A long value is written by a series of GB_CALL_PART calls, each sent after the previous one has
- * succeeded. All carry the same PUT, with the next bytes of the value. The first call has no bytes;
- * it waits until the leader, which logs one long value at a time, can start this one. The last call
- * gets the response of an ordinary write.
- *
- * The status -EAGAIN means that nothing was written: start again with another upload id.
- */
-struct gb_call_part {
-    uint64_t upload; /* identifies the series; not 0 */
-    uint64_t offset;
-    uint64_t size;
-};
-
 /* Initialize a zeroed call from a request, which must have passed gb_kv_check. A fence takes only
  * the request's read options and timeout. The others return 0 or -ENOMEM. */
 void gb_call_init_fence(struct gb_call *call, const struct gb_kv_request *request);
 int gb_call_init(struct gb_call *call, const struct gb_kv_request *request);
-int gb_call_init_part(struct gb_call *call, const struct gb_call_part *part,
+int gb_call_init_part(struct gb_call *call, const struct gb_kv_part *part,
                       const struct gb_kv_request *request);
 int gb_call_init_admin(struct gb_call *call, const struct gb_kv_admin *admin);
 /* Initializes a zeroed call with a copy of the encoded request that another node has forwarded.
@@ -106,12 +92,15 @@ void gb_call_scratch_free(struct gb_call_scratch *scratch);
  * 0, -EINVAL or -ENOMEM. */
 int gb_call_decode(struct gb_kv_request *request, struct goblin_slice bytes,
                    struct gb_call_scratch *scratch);
-int gb_call_decode_part(struct gb_call_part *part, struct gb_kv_request *request,
-                        struct goblin_slice bytes, struct gb_call_scratch *scratch);
 int gb_call_decode_range(struct gb_kv_range *range, struct goblin_slice bytes);
 int gb_call_decode_admin(struct gb_kv_admin *admin, struct goblin_slice bytes);
 int gb_call_decode_response(struct gb_kv_response *response, struct goblin_slice bytes,
                             struct gb_call_scratch *scratch);
+/* These two decode the first fragment of a request, and leave the others in *rest. */
+int gb_call_decode_fragment(struct gb_kv_request *request, struct goblin_slice *rest,
+                            struct gb_call_scratch *scratch);
+int gb_call_decode_part(struct gb_kv_part *part, struct gb_kv_request *request,
+                        struct goblin_slice *rest, struct gb_call_scratch *scratch);
 
 /* Replaces the response with one that has `status` and no results. */
 void gb_call_set_status(struct gb_call *call, int status);

@@ -65,8 +65,7 @@ int gb_kv_check(const struct gb_kv_request *request)
         bool alone = request->op_count + request->condition_count == 0;
         return alone ? check_range(&request->range->keys) : -EINVAL;
     }
-    if (request->op_count > GB_KV_LOCAL_ITEMS_MAX ||
-        request->condition_count > GB_KV_LOCAL_ITEMS_MAX) {
+    if (request->op_count > GB_KV_ITEMS_MAX || request->condition_count > GB_KV_ITEMS_MAX) {
         return GOBLIN_ETOOBIG;
     }
     int rc = request->client.len <= GB_KV_CLIENT_MAX ? GOBLIN_OK : -EINVAL;

@@ -17,8 +17,9 @@
 #define GB_KV_LONG_MAX        (64u << 20) /* length of a value that is written in parts */
 #define GB_KV_ITEMS_MAX       4096u       /* operations in a request, and also conditions */
 #define GB_KV_CLIENT_MAX      64u         /* bytes of a client id */
-/* The same for a request that is never forwarded, as those of Redis transactions are. */
-#define GB_KV_LOCAL_ITEMS_MAX 16384u
+/* The most bytes that one request adds to a log entry. Every release accepts such an entry. */
+#define GB_KV_EFFECTS_MAX     (9u << 20)
+#define GB_KV_EFFECT_BYTES    30u /* that a write adds besides its key, value and metadata */
 /* The longest TTL with GB_KV_STAMP, or for a leader before message format 5. Any other TTL may
  * reach to the end of a store's time. */
 #define GB_KV_TTL_MS_MAX      (UINT64_C(1000) * UINT32_MAX)
@@ -133,6 +134,20 @@ struct gb_kv_op {
     uint8_t marks_clear;
 };
 
+/*
+ * A long value is written by a series of requests, each sent after the previous one has succeeded.
+ * All carry the same PUT, with the next bytes of the value. The first has no bytes; it waits until
+ * the leader, which logs one long value at a time, can start this one. The last gets the response
+ * of an ordinary write, and may have further fragments.
+ *
+ * The status -EAGAIN means that nothing was written: start again with another upload id.
+ */
+struct gb_kv_part {
+    uint64_t upload; /* identifies the series; not 0 */
+    uint64_t offset;
+    uint64_t size;
+};
+
 /* A request. All conditions are checked first. Then the operations run in order, each seeing the
  * effects of the earlier ones, and commit together under one version. */
 struct gb_kv_request {
@@ -142,6 +157,17 @@ struct gb_kv_request {
     /* Without operations or conditions, the request only tests that the node can serve. */
     size_t op_count;
     const struct gb_kv_range *range; /* a range read (kv_range.h) in place of the above, or NULL */
+    const struct gb_kv_part *part;   /* the only operation puts this part of a value, or NULL */
+    /*
+     * A request that exceeds the limits continues in further *fragments*, each within the limits.
+     * This function replaces the conditions and operations of `fragment` by the next ones, and
+     * clears its `next_fragment` at the last. All fragments see the state before the request, and
+     * commit together or not at all. They may write a key only once, and read no value. Such a
+     * request has no client id and is never forwarded. Only the status of its response counts.
+     */
+    void (*next_fragment)(struct gb_kv_request *fragment);
+    void *fragments; /* for that function */
+    bool is_paid; /* the caller has charged the memory of the encoded request to its own budget */
 
     bool allow_stale; /* accept possibly outdated data; ignored if the request writes */
     bool leader_only; /* a follower responds GB_KV_ENOTLEADER instead of serving or forwarding */

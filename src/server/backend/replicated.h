@@ -166,8 +166,12 @@ struct gb_replicated_ops {
     /* Reports a write that was not sent because of that. Threads: any. */
     void (*count_refusal)(struct gb_backend *backend);
     /* Makes this leader postpone the writes of these keys, except requests with ends_with_term,
-     * until the next call. Threads: any one. */
+     * until the next call. Threads: one at a time. */
     void (*hold_writes)(struct gb_backend *backend, const struct gb_key_filter *keys);
+    /* Between these two calls, this node starts to apply no entry. It still takes part in commits.
+     * Pauses may overlap. Threads: any. */
+    void (*pause_log)(struct gb_backend *backend);
+    void (*resume_log)(struct gb_backend *backend);
     /* Tells the other members where this node serves Redis clients. Threads: any. */
     void (*announce)(struct gb_backend *backend, const char *redis);
 

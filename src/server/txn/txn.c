@@ -288,7 +288,7 @@ bool gb_txn_start(struct gb_txn *txn)
     txn->grouping = GB_TXN_JOINS_RENAMES;
     txn->copied = txn->node.contended = (struct gb_key_filter){{0}};
     txn->deadline_ms = 0;
-    txn->awaits_flush = txn->is_writer = false;
+    txn->awaits_flush = txn->is_writer = txn->node.pauses_log = txn->node.is_long = false;
     txn->old_reads.loop = txn->locks.loop = txn->loop;
     txn->locks.wanted = (struct gb_lock_set){{0}};
     txn->locks.granted.run = on_granted;

@@ -25,8 +25,8 @@
 #define GB_TXN_EBUSY     (-EBUSY)     /* conflicts, or a lack of memory, lasted for ten seconds */
 #define GB_TXN_ETOOLARGE (-E2BIG)     /* it needs more memory than a transaction may have */
 #define GB_TXN_ETIME     (-ETIMEDOUT) /* see gb_txn_begin_limit */
-#define GB_TXN_EREQUEST  (-EOVERFLOW) /* it exceeds the keys or the bytes of one request */
-#define GB_TXN_EWALK     (-ENOTSUP)   /* see gb_txn_publish */
+#define GB_TXN_EREQUEST  (-EOVERFLOW) /* its writes exceed one entry of a cluster's log */
+#define GB_TXN_ECLEAR    (-ENOTSUP)   /* see gb_txn_write_through */
 
 /* Bytes that need not be in RAM. */
 struct gb_bytes {
@@ -109,6 +109,13 @@ bool gb_txn_require(struct gb_txn *txn, enum gb_txn_place place);
 /* Returns the store's clock as it was at the attempt's first call. */
 int64_t gb_txn_now_ms(struct gb_txn *txn);
 
+/* Announces that the body compares that clock with a time that the client has taken from the wall
+ * clock. A node then repeats the attempt if the wall clock has stepped since its round began. */
+static inline void gb_txn_note_wall_time(struct gb_txn *txn)
+{
+    txn->attempt.has_wall_time = true;
+}
+
 /* Promises that the body only reads one key. */
 void gb_txn_expect_single_read(struct gb_txn *txn);
 /* Announces a key, so that the next lock is taken together with this one. */
@@ -142,6 +149,15 @@ struct gb_txn_key *gb_txn_open(struct gb_txn *txn, struct goblin_slice name);
 struct goblin_slice gb_txn_name(const struct gb_txn_key *key);
 /* Looks the key up, which makes the commit depend on its version. */
 struct gb_txn_object gb_txn_stat(struct gb_txn *txn, struct gb_txn_key *key);
+
+/* These two let a walk of the store see the writes that gb_txn_publish has left pending. The first
+ * returns whether a stored key still exists, and updates its marks. The second visits each key that
+ * has a pending put or delete. */
+bool gb_txn_keeps_key(const struct gb_txn *txn, struct goblin_slice name, uint8_t *marks);
+void gb_txn_visit_writes(const struct gb_txn *txn,
+                         void (*visit)(void *arg, struct goblin_slice name,
+                                       const struct gb_txn_object *object),
+                         void *arg);
 
 /* Stores a value with the expiry, flags and marks of `like`. */
 void gb_txn_put(struct gb_txn *txn, struct gb_txn_key *key, struct gb_bytes value,
@@ -197,9 +213,10 @@ bool gb_txn_begin_reads(struct gb_txn *txn);
 bool gb_txn_begin_count(struct gb_txn *txn);
 /* Bounds the time of a long body, and its memory by a piece if necessary. Call between steps. */
 bool gb_txn_trim(struct gb_txn *txn);
-/* Takes all locks and commits the writes so far, so that the store itself can be read. */
+/* Isolates all keys from other transactions, so that the store itself can be read. A standalone
+ * server commits the writes so far, and a node leaves them pending. */
 bool gb_txn_publish(struct gb_txn *txn);
-/* The same, before the body changes the store itself. A node refuses both. */
+/* The same, before the body changes the store itself. A node refuses that. */
 bool gb_txn_write_through(struct gb_txn *txn);
 /* Deletes the keys that `selects` returns true for, in any number of steps. Only for a server
  * without clears, and a body that does nothing else. */

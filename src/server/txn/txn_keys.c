@@ -22,19 +22,25 @@
 #include "server/txn/txn_internal.h"
 #include "server/txn/txn_parts.h"
 
-#define FEW_KEYS 16u /* are searched in their list */
-#define BUCKETS  1024u
+#define FEW_KEYS 16u   /* are searched in their list */
+#define BUCKETS  1024u /* at first */
+#define GROWTH   8u    /* the table grows by this factor, when it has half as many keys a bucket */
 
 struct goblin_slice gb_txn_name(const struct gb_txn_key *key)
 {
     return (struct goblin_slice){key->name, key->name_len};
 }
 
+static struct gb_txn_key **bucket_of(const struct gb_txn_attempt *attempt, uint64_t hash)
+{
+    return &attempt->buckets[hash & (attempt->bucket_count - 1)];
+}
+
 struct gb_txn_key *gb_txn_find_key(const struct gb_txn_attempt *attempt, struct goblin_slice name,
                                    uint64_t hash)
 {
     bool has_table = attempt->buckets != NULL;
-    struct gb_txn_key *key = has_table ? attempt->buckets[hash % BUCKETS] : attempt->keys;
+    struct gb_txn_key *key = has_table ? *bucket_of(attempt, hash) : attempt->keys;
     while (key != NULL && (key->hash != hash || key->name_len != name.len ||
                            memcmp(key->name, name.data, name.len) != 0)) {
         key = has_table ? key->next_in_bucket : key->next;
@@ -44,18 +50,27 @@ struct gb_txn_key *gb_txn_find_key(const struct gb_txn_attempt *attempt, struct 
 
 static void add_to_table(struct gb_txn_attempt *attempt, struct gb_txn_key *key)
 {
-    key->next_in_bucket = attempt->buckets[key->hash % BUCKETS];
-    attempt->buckets[key->hash % BUCKETS] = key;
+    key->next_in_bucket = *bucket_of(attempt, key->hash);
+    *bucket_of(attempt, key->hash) = key;
 }
 
 static void rebuild_table(struct gb_txn_attempt *attempt)
 {
     if (attempt->buckets != NULL) {
-        memset(attempt->buckets, 0, BUCKETS * sizeof(struct gb_txn_key *));
+        memset(attempt->buckets, 0, attempt->bucket_count * sizeof(struct gb_txn_key *));
         for (struct gb_txn_key *key = attempt->keys; key != NULL; key = key->next) {
             add_to_table(attempt, key);
         }
     }
+}
+
+static void grow_table(struct gb_txn *txn)
+{
+    struct gb_txn_attempt *attempt = &txn->attempt;
+    gb_txn_free(txn, attempt->buckets);
+    attempt->bucket_count = (uint32_t)gb_max((uint64_t)attempt->bucket_count * GROWTH, BUCKETS);
+    attempt->buckets = gb_txn_alloc(txn, NULL, attempt->bucket_count * sizeof(struct gb_txn_key *));
+    rebuild_table(attempt);
 }
 
 void gb_txn_expect_key(struct gb_txn *txn, struct goblin_slice name)
@@ -88,11 +103,10 @@ struct gb_txn_key *gb_txn_add_key(struct gb_txn *txn, struct goblin_slice name, 
     memcpy(key->name, name.data, name.len);
     attempt->keys = key;
     attempt->key_count++;
-    if (attempt->buckets != NULL) {
+    if (attempt->key_count > gb_max((uint64_t)attempt->bucket_count * GROWTH / 2, FEW_KEYS)) {
+        grow_table(txn);
+    } else if (attempt->buckets != NULL) {
         add_to_table(attempt, key);
-    } else if (attempt->key_count > FEW_KEYS) {
-        attempt->buckets = gb_txn_alloc(txn, NULL, BUCKETS * sizeof(struct gb_txn_key *));
-        rebuild_table(attempt);
     }
     return key;
 }
@@ -167,6 +181,31 @@ struct gb_txn_object gb_txn_stat(struct gb_txn *txn, struct gb_txn_key *key)
         gb_txn_look_up(txn, key);
     }
     return key->object;
+}
+
+bool gb_txn_keeps_key(const struct gb_txn *txn, struct goblin_slice name, uint8_t *marks)
+{
+    if (txn->attempt.write_count == 0) {
+        return true;
+    }
+    const struct gb_txn_key *key = gb_txn_find_key(&txn->attempt, name, gb_key_filter_hash(name));
+    if (key == NULL || key->write == GB_TXN_NO_WRITE) {
+        return true;
+    }
+    *marks = key->object.marks;
+    return key->object.exists;
+}
+
+void gb_txn_visit_writes(const struct gb_txn *txn,
+                         void (*visit)(void *arg, struct goblin_slice name,
+                                       const struct gb_txn_object *object),
+                         void *arg)
+{
+    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        if (key->write == GB_TXN_PUT || key->write == GB_TXN_DELETE) {
+            visit(arg, gb_txn_name(key), &key->object);
+        }
+    }
 }
 
 static void free_value(struct gb_txn *txn, const struct gb_bytes *value)

@@ -56,6 +56,8 @@ struct gb_txn_ops {
                                                   const struct gb_txn_key *owner, unsigned slot);
     /* Deletes the parts that these keys no longer list. Without it, the commit does that. */
     void (*drop_parts)(struct gb_txn *txn, struct gb_txn_key *const *keys, size_t count);
+    /* Precedes the copying of a value of that size. Returns gb_txn_is_running. */
+    bool (*expect_value)(struct gb_txn *txn, uint64_t size);
     /* Ends an attempt that must not wait for memory where it runs. Returns gb_txn_is_running. */
     bool (*prepare_memory_wait)(struct gb_txn *txn);
     /* Follows `commit` on a worker, and may block. */

@@ -304,6 +304,9 @@ struct gb_bytes gb_txn_patch(struct gb_txn *txn, struct gb_txn_key *key, uint64_
     const struct patching patching = {key, gb_txn_stat(txn, key).size, offset, patch};
     uint64_t size = gb_max(patching.old_size, offset + patch->len);
     bool is_short = size <= GB_TXN_WINDOW_BYTES;
+    if (gb_txn_ops_of(txn)->expect_value != NULL) {
+        gb_txn_ops_of(txn)->expect_value(txn, size);
+    }
     unsigned char *window = gb_txn_alloc(txn, NULL, gb_min(size, GB_TXN_WINDOW_BYTES));
     if (window == NULL || (!is_short && !gb_txn_require(txn, GB_TXN_ON_WORKER))) {
         return (struct gb_bytes){0};

@@ -80,6 +80,7 @@ struct gb_txn_attempt {
     uint64_t charged_bytes;
     struct gb_txn_key *keys;
     struct gb_txn_key **buckets; /* NULL while there are few keys */
+    uint32_t bucket_count;       /* a power of two */
     uint32_t key_count;
     uint32_t write_count;
     uint64_t value_bytes;          /* of written values in the heap */
@@ -92,6 +93,13 @@ struct gb_txn_attempt {
     enum gb_txn_renames renames;
     uint64_t pieces_ended; /* of gb_txns, when a single read began */
     uint64_t epoch;        /* of struct gb_replica, at the first read; 0 before */
+    struct {
+        uint64_t
+            index; /* of the entry that was applied at the first read; 0: one was in progress */
+        bool needs_index;  /* its keys do not describe all that it has read */
+        bool has_paused;   /* it keeps the node from applying entries */
+    } reads;               /* on a node: see node/node_reads.h */
+    bool has_wall_time;    /* see gb_txn_note_wall_time */
     int64_t now_ms;        /* 0 before gb_txn_now_ms */
     int64_t leave_loop_ns; /* 0 on a worker, and before gb_txn_begin_limit */
 };
@@ -107,6 +115,9 @@ struct gb_txn_node {
     struct gb_transaction check;
     struct gb_round *round;         /* while it runs in one */
     unsigned members_max;           /* of its next round; 0: no limit */
+    bool pauses_log;                /* its next attempt does, unless that runs in a round */
+    bool is_long;                   /* its rounds run on the thread for long transactions */
+    uint16_t awaited_round;         /* the long round that has one of its keys; 0: none */
     struct gb_key_filter contended; /* the keys that may have caused its conflicts */
     TAILQ_ENTRY(gb_txn) link;
 };

@@ -17,7 +17,7 @@ LARGE_STEPS = 60
 UNORDERED = {"KEYS": 1, "SMEMBERS": 1, "SUNION": 1, "SINTER": 1, "SDIFF": 1, "SPOP": 1, "HKEYS": 1, "HVALS": 1,
              "HGETALL": 2}
 SCANS = {"SCAN": 1, "SSCAN": 1, "HSCAN": 2, "ZSCAN": 2}
-WALKS = ("KEYS", "SCAN", "RANDOMKEY", "DBSIZE", "FLUSHDB", "FLUSHALL")
+FLUSHES = ("FLUSHDB", "FLUSHALL")
 SERVERS = [[], ["--index", "packed", "--store-mode", "store", "--durability", "written"]]
 FIXED = """HELLO 4; HELLO x; HELLO 2 x; AUTH a; AUTH default a; AUTH a b; AUTH a b c; CLIENT; CLIENT ID x; SCRIPT
 EVAL return -1; EVAL return 1; EVAL return x; SCRIPT FLUSH x; SCRIPT LOAD return; SCRIPT LOAD (
@@ -88,11 +88,11 @@ def fixed_commands(is_valkey):
     return [*(["EVAL", script, 1, "k", 5] for script in scripts), *map(str.split, text.replace("\n", ";").split(";"))]
 
 
-def without_inner_walks(commands):
+def without_inner_flushes(commands):
     """A cluster refuses these commands within MULTI and scripts."""
-    def walks(command):
-        return (command[3:] if command[0] == "EVAL" else command)[:1] in [[name] for name in WALKS]
-    return [c for c in commands if not walks(c) or c[0] != "EVAL" and ["MULTI"] not in commands]
+    def flushes(command):
+        return (command[3:] if command[0] == "EVAL" else command)[:1] in [[name] for name in FLUSHES]
+    return [c for c in commands if not flushes(c) or c[0] != "EVAL" and ["MULTI"] not in commands]
 
 
 def run_seed(ports, seed, is_valkey, adapt):

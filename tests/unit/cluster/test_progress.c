@@ -137,7 +137,7 @@ static void backlog__crosses_a_slow_link_once(void **state)
 
 /* ---- long values and stored answers -------------------------------------------------------- */
 
-static void send_part(struct scene *scene, struct client *client, const struct gb_call_part *part,
+static void send_part(struct scene *scene, struct client *client, const struct gb_kv_part *part,
                       size_t len)
 {
     const struct gb_kv_op op = {.kind = GB_KV_PUT, .key = KEY, .value = {bytes, len}};
@@ -155,7 +155,7 @@ static void long_value__is_stored_among_other_writers(void **state)
     struct scene *scene = *state;
     struct client *uploader = &scene->world->backup.client;
     const struct client *writers = scene->world->clients;
-    struct gb_call_part part = {.upload = 1, .size = 600000};
+    struct gb_kv_part part = {.upload = 1, .size = 600000};
     unsigned written = 0;
     for (unsigned i = 0; i < WORLD_CLIENTS; i++) {
         (void)begin_numbered(scene, i, 8000);
@@ -181,12 +181,11 @@ static void long_value__whose_turn_comes_late_is_asked_for_again(void **state)
     struct scene *scene = *state;
     struct client *first = &scene->world->backup.client;
     struct client *second = scene->world->clients;
-    const struct gb_call_part part = {.upload = 1,
-                                      .size = scene->leader->node->options.window_bytes};
+    const struct gb_kv_part part = {.upload = 1, .size = scene->leader->node->options.window_bytes};
     assert_true(part.size <= sizeof(bytes));
     send_part(scene, first, &part, 0);
     (void)expect_ok(scene, first);
-    send_part(scene, second, &(struct gb_call_part){.upload = 2, .size = 1000}, 0);
+    send_part(scene, second, &(struct gb_kv_part){.upload = 2, .size = 1000}, 0);
     pass_time(scene, 2 * WORLD_ELECTION_MS - 2 * GB_NODE_TICK_MS);
     lose(scene, scene->leader, ONLY(APPENDED));
     send_part(scene, first, &part, part.size);
@@ -197,7 +196,7 @@ static void long_value__has_two_parts_in_flight_at_most(void **state)
 {
     struct scene *scene = *state;
     struct client *uploader = &scene->world->backup.client;
-    struct gb_call_part part = {.upload = 1, .size = 10000};
+    struct gb_kv_part part = {.upload = 1, .size = 10000};
     lose(scene, scene->leader, ONLY(APPENDED));
     for (unsigned i = 0; i <= 3; i++) {
         send_part(scene, uploader, &part, i == 0 ? 0 : 1000);
@@ -213,7 +212,7 @@ static void long_value__whose_part_is_late_holds_no_write_for_long(void **state)
 {
     struct scene *scene = *state;
     struct client *uploader = &scene->world->backup.client;
-    const struct gb_call_part part = {.upload = 1, .size = 600000};
+    const struct gb_kv_part part = {.upload = 1, .size = 600000};
     for (size_t len = 0; len <= 1000; len += 1000) {
         send_part(scene, uploader, &part, len);
         (void)expect_ok(scene, uploader);

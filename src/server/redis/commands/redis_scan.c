@@ -259,6 +259,25 @@ static void run_randomkey(struct gb_redis_call *call)
     }
 }
 
+struct key_count {
+    const struct gb_redis_call *call;
+    int64_t keys;
+};
+
+/* Corrects the store's count for a pending write. */
+static void count_write(void *arg, struct goblin_slice name, const struct gb_txn_object *object)
+{
+    struct key_count *count = arg;
+    struct goblin_slice key = name;
+    if (gb_redis_decode_key(&key) != count->call->client->database) {
+        return;
+    }
+    const bool is_stored = goblin_stat(count->call->txn->loop->store, name, NULL) == GOBLIN_OK;
+    if (object->exists != is_stored) {
+        count->keys += object->exists ? 1 : -1;
+    }
+}
+
 static void run_dbsize(struct gb_redis_call *call)
 {
     struct gb_txn *txn = call->txn;
@@ -272,8 +291,10 @@ static void run_dbsize(struct gb_redis_call *call)
         gb_txn_publish(txn);
     }
     if (gb_txn_is_running(txn)) {
-        gb_reply_integer(call,
-                         (int64_t)gb_redis_count_keys(txn->loop, call->client->database, NULL));
+        struct key_count count = {
+            call, (int64_t)gb_redis_count_keys(txn->loop, call->client->database, NULL)};
+        gb_txn_visit_writes(txn, count_write, &count);
+        gb_reply_integer(call, count.keys);
     }
 }
 

@@ -50,6 +50,9 @@ bool gb_redis_arg_expiry(struct gb_redis_call *call, size_t i, enum gb_redis_tim
     if (!gb_redis_arg_integer(call, i, &time)) {
         return false;
     }
+    if (unit >= GB_REDIS_AT_S) {
+        gb_txn_note_wall_time(call->txn);
+    }
     if (time < min ||
         __builtin_mul_overflow(time, (unit & GB_REDIS_IN_MS) != 0 ? 1 : 1000, &time) ||
         __builtin_add_overflow(time, unit >= GB_REDIS_AT_S ? 0 : gb_txn_now_ms(call->txn), at_ms)) {

@@ -65,9 +65,10 @@ const char *gb_reply_explain(int error)
     case GB_SCRIPT_EMEMORY:
         return "ERR Script stopped: it exceeded its memory limit";
     case GB_TXN_EREQUEST:
-        return "ERR a transaction on a cluster has at most 16384 keys and 4 MiB; split it";
-    case GB_TXN_EWALK:
-        return "ERR a cluster cannot list, count or flush keys within MULTI or a script";
+        return "ERR a transaction on a cluster writes at most 9 MiB, and one value above 4 MiB; "
+               "split it";
+    case GB_TXN_ECLEAR:
+        return "ERR a cluster cannot flush keys within MULTI or a script";
     case GB_KV_EUNAVAILABLE:
         return GB_REDIS_CLUSTER_DOWN;
     case GB_KV_EUNKNOWN:

@@ -27,9 +27,10 @@ static int visit_any(void *arg, struct goblin_slice key, const struct goblin_inf
     struct goblin_info shown = *info;
     step->passed++;
     if (gb_backend_is_visible(step->walk->call->txn->loop->backend, key, &shown) &&
+        gb_txn_keeps_key(step->walk->call->txn, key, &shown.marks) &&
         gb_redis_decode_key(&key) == step->walk->call->client->database) {
         step->own++;
-        step->walk->visit(step->walk, key, info);
+        step->walk->visit(step->walk, key, &shown);
     }
     return gb_txn_check(step->walk->call->txn) ? 0 : STOP;
 }
@@ -96,7 +97,7 @@ static int step_packed(struct step *step, struct goblin_slice after)
     return rc == STOP && walk->cursor == 0 ? -ENOMEM : rc;
 }
 
-bool gb_redis_walk(struct gb_redis_walk *walk)
+static bool walk_store(struct gb_redis_walk *walk)
 {
     struct gb_redis_call *call = walk->call;
     struct step step = {.walk = walk};
@@ -115,4 +116,25 @@ bool gb_redis_walk(struct gb_redis_walk *walk)
         gb_txn_fail(call->txn, rc);
     }
     return true;
+}
+
+/* Visits a key that only the transaction's pending writes have. */
+static void visit_if_new(void *arg, struct goblin_slice name, const struct gb_txn_object *object)
+{
+    struct gb_redis_walk *walk = arg;
+    struct goblin_slice key = name;
+    struct goblin_info stored;
+    if (object->exists && gb_redis_decode_key(&key) == walk->call->client->database &&
+        gb_backend_stat(walk->call->txn->loop, name, &stored) != GOBLIN_OK) {
+        walk->visit(walk, key, &(struct goblin_info){.marks = object->marks});
+    }
+}
+
+bool gb_redis_walk(struct gb_redis_walk *walk)
+{
+    const bool is_known = walk_store(walk);
+    if (is_known && walk->cursor == 0) {
+        gb_txn_visit_writes(walk->call->txn, visit_if_new, walk);
+    }
+    return is_known;
 }

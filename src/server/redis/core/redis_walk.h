@@ -1,4 +1,6 @@
-/* Walks the keys of the client's database in the store, with either index. Threads: a worker. */
+/* Walks the keys of the client's database in the store, with either index. The transaction's
+ * pending writes count too: the keys that they create follow in the last step. Threads: not a
+ * loop. */
 #ifndef GB_SERVER_REDIS_WALK_H
 #define GB_SERVER_REDIS_WALK_H
 

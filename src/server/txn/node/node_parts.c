@@ -95,6 +95,9 @@ static int upload(struct gb_txn *txn, struct gb_txn_key *key, const struct gb_tx
                                   part->effect == GB_TXN_PART_REPLACES ? GB_BACKEND_USE_RESERVE : 0,
                               .fill = part->fill,
                               .arg = part->arg};
+    if (!gb_round_require_long(txn)) {
+        return -ECANCELED;
+    }
     int rc = empty_slot(txn, put.key);
     rc = rc != GOBLIN_OK ? rc : gb_node_put(txn, &put);
     if (rc == GOBLIN_OK) {
@@ -151,8 +154,10 @@ int gb_node_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
     }
     const bool may_wait =
         part->size <= GB_TXN_BATCH_BYTES && gb_txn_try_reserve(txn, part->size + part->fill_bytes);
-    const int rc = (may_wait ? keep_pending : upload)(txn, key, part, out);
-    txn->attempt.reserve_parts += rc == GOBLIN_OK && part->effect == GB_TXN_PART_REPLACES;
+    const int rc = may_wait ? keep_pending(txn, key, part, out) : upload(txn, key, part, out);
+    if (rc == GOBLIN_OK && part->effect == GB_TXN_PART_REPLACES) {
+        txn->attempt.reserve_parts++;
+    }
     return rc;
 }
 
@@ -200,7 +205,7 @@ static int store_some(struct gb_txn *txn, struct gb_txn_key **next, struct gb_kv
             continue;
         }
         bytes += 2 * name.len + (*next)->value.len;
-        if (bytes > GB_KV_BYTES_MAX) {
+        if (bytes > GB_KV_BYTES_MAX || count == GB_KV_ITEMS_MAX) {
             break;
         }
         conditions[count] = (struct gb_kv_condition){.kind = GB_KV_IF_ABSENT, .key = name};

@@ -7,13 +7,13 @@
  * Method: A short part is a pending put, which the attempt and the later members of its round read
  * from memory. It normally commits with its owner. If the request or the quota may be too small for
  * that, the parts that remain at the end of the body are stored first, many in one request. A long
- * part, or one for which memory is short, is uploaded at once.
+ * part, or one for which memory is short, is uploaded at once, by the thread for long transactions.
  *
  * Invariants: The request that puts a pending part writes its owner, or shows that it is unchanged.
  * Any other part is put only into an empty slot, and the commit depends on its version. No member
  * deletes a stored part on which an earlier one depends, because it may yet leave the round.
  *
- * Threads: that of the rounds.
+ * Threads: that of the round.
  */
 #ifndef GB_SERVER_NODE_PARTS_H
 #define GB_SERVER_NODE_PARTS_H

@@ -53,7 +53,7 @@ static void count_write(struct gb_quota_use *use, const struct gb_txn_key *key,
 /* Starts the count with the members that have joined without one. */
 static void count_earlier_members(struct gb_round *round, struct goblin *store)
 {
-    for (size_t i = 0; i < GB_ROUND_BUCKETS; i++) {
+    for (size_t i = 0; i < round->bucket_count; i++) {
         for (const struct gb_txn_key *key = round->buckets[i]; key != NULL;
              key = key->next_in_bucket) {
             struct goblin_info stored;

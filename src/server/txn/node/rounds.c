@@ -1,4 +1,4 @@
-/* The queue and the thread of the rounds: see rounds.h. */
+/* The queues and the threads of the rounds: see rounds.h. */
 #include "server/txn/node/rounds.h"
 
 #include <stdlib.h>
@@ -11,36 +11,99 @@
 
 TAILQ_HEAD(members, gb_txn);
 
-/* The thread is not one of the workers, because an upload waits for those. */
-struct gb_rounds {
-    pthread_mutex_t lock; /* guards the next two members; a leaf lock */
+/* A thread that runs one kind of round. It is not one of the workers, because an upload waits for
+ * those. The lock of the rounds guards `waiting`, `held`, `begun` and `is_running`. */
+struct runner {
+    struct gb_rounds *rounds;
+    enum gb_round_kind kind;
     struct members waiting;
-    bool is_ending;
+    struct gb_key_filter held; /* against other protocols, by its round */
+    uint64_t begun;            /* counts its rounds */
+    bool is_running;
     pthread_cond_t wake;
     pthread_t thread;
+    bool has_thread;
     struct gb_round round;
+};
+
+struct gb_rounds {
+    pthread_mutex_t lock;   /* guards the next three members; a leaf lock */
+    struct members blocked; /* short transactions that need a key of the long round */
+    uint64_t unblocked_for; /* the short round that takes those of the last long round */
+    bool is_ending;
+    struct runner runners[GB_ROUND_KINDS];
+    struct gb_round_locks locks;
 };
 
 static unsigned limit_of(const struct gb_txn *txn)
 {
+    if (txn->node.is_long) {
+        return 1;
+    }
     return txn->node.members_max != 0 ? txn->node.members_max : GB_KV_ITEMS_MAX;
 }
 
-/* Returns the next transaction if it accepts a round with `count` earlier ones. With none, waits
- * for it, and returns NULL only at the end. */
-static struct gb_txn *take_next(struct gb_rounds *rounds, unsigned count)
+/* The transactions that a long round has blocked run before the next one, which could otherwise
+ * take their keys again. */
+static bool may_begin_locked(const struct runner *runner)
 {
-    (void)pthread_mutex_lock(&rounds->lock);
-    while (count == 0 && TAILQ_EMPTY(&rounds->waiting) && !rounds->is_ending) {
-        (void)pthread_cond_wait(&rounds->wake, &rounds->lock);
+    if (TAILQ_EMPTY(&runner->waiting) || runner->kind == GB_ROUND_SHORT) {
+        return !TAILQ_EMPTY(&runner->waiting);
     }
-    struct gb_txn *txn = TAILQ_FIRST(&rounds->waiting);
-    txn = txn != NULL && count < limit_of(txn) ? txn : NULL;
+    const struct runner *other = &runner->rounds->runners[GB_ROUND_SHORT];
+    if (other->is_running) {
+        return other->begun > runner->rounds->unblocked_for;
+    }
+    return other->begun >= runner->rounds->unblocked_for || TAILQ_EMPTY(&other->waiting);
+}
+
+/* Waits for the first transaction of a round. Returns NULL only at the end. */
+static struct gb_txn *take_first(struct runner *runner)
+{
+    struct gb_rounds *rounds = runner->rounds;
+    (void)pthread_mutex_lock(&rounds->lock);
+    runner->is_running = false;
+    if (may_begin_locked(&rounds->runners[GB_ROUND_LONG])) {
+        (void)pthread_cond_signal(&rounds->runners[GB_ROUND_LONG].wake);
+    }
+    while (!may_begin_locked(runner) && !rounds->is_ending) {
+        (void)pthread_cond_wait(&runner->wake, &rounds->lock);
+    }
+    struct gb_txn *txn = TAILQ_FIRST(&runner->waiting);
     if (txn != NULL) {
-        TAILQ_REMOVE(&rounds->waiting, txn, node.link);
+        TAILQ_REMOVE(&runner->waiting, txn, node.link);
+        runner->is_running = true;
+        runner->begun++;
     }
     (void)pthread_mutex_unlock(&rounds->lock);
     return txn;
+}
+
+/* Returns the next transaction if it accepts a round with `count` earlier ones, or NULL. */
+static struct gb_txn *take_next(struct runner *runner, unsigned count)
+{
+    (void)pthread_mutex_lock(&runner->rounds->lock);
+    struct gb_txn *txn = TAILQ_FIRST(&runner->waiting);
+    txn = txn != NULL && count < limit_of(txn) ? txn : NULL;
+    if (txn != NULL) {
+        TAILQ_REMOVE(&runner->waiting, txn, node.link);
+    }
+    (void)pthread_mutex_unlock(&runner->rounds->lock);
+    return txn;
+}
+
+/* Puts the transactions that have waited for the long round at the front of their queue. */
+static void unblock(struct gb_rounds *rounds)
+{
+    struct runner *runner = &rounds->runners[GB_ROUND_SHORT];
+    (void)pthread_mutex_lock(&rounds->lock);
+    if (!TAILQ_EMPTY(&rounds->blocked)) {
+        TAILQ_CONCAT(&rounds->blocked, &runner->waiting, node.link);
+        TAILQ_CONCAT(&runner->waiting, &rounds->blocked, node.link);
+        rounds->unblocked_for = runner->begun + 1;
+        (void)pthread_cond_signal(&runner->wake);
+    }
+    (void)pthread_mutex_unlock(&rounds->lock);
 }
 
 /* ---- conflicts with other protocols --------------------------------------------------------- */
@@ -71,11 +134,12 @@ static void note_conflict(struct gb_txn *txn)
 }
 
 /* Returns the contended keys of all transactions that may join the round of `first`. */
-static struct gb_key_filter collect_contended(struct gb_rounds *rounds, const struct gb_txn *first)
+static struct gb_key_filter collect_contended(struct runner *runner, const struct gb_txn *first)
 {
+    struct gb_rounds *rounds = runner->rounds;
     struct gb_key_filter keys = first->node.contended;
     (void)pthread_mutex_lock(&rounds->lock);
-    const struct gb_txn *txn = TAILQ_FIRST(&rounds->waiting);
+    const struct gb_txn *txn = TAILQ_FIRST(&runner->waiting);
     for (unsigned count = 1; txn != NULL && count < gb_min(limit_of(first), limit_of(txn));
          count++) {
         gb_key_filter_add_all(&keys, &txn->node.contended);
@@ -85,13 +149,26 @@ static struct gb_key_filter collect_contended(struct gb_rounds *rounds, const st
     return keys;
 }
 
+/* Replaces the keys that this thread holds. The leader holds those of both threads. */
+static void set_held(struct runner *runner, struct gb_backend *backend, struct gb_key_filter keys)
+{
+    struct gb_rounds *rounds = runner->rounds;
+    (void)pthread_mutex_lock(&rounds->lock);
+    runner->held = keys;
+    for (enum gb_round_kind kind = 0; kind < GB_ROUND_KINDS; kind++) {
+        gb_key_filter_add_all(&keys, &rounds->runners[kind].held);
+    }
+    backend->ops->replicated->hold_writes(backend, &keys);
+    (void)pthread_mutex_unlock(&rounds->lock);
+}
+
 /* Returns once the store has every write that the leader evaluated before the hold. That takes a
  * write without an effect: no object has version 0. After an error, the round just conflicts. */
-static void hold_writes(struct gb_loop *loop, const struct gb_key_filter *keys)
+static void hold_writes(struct runner *runner, struct gb_loop *loop, struct gb_key_filter keys)
 {
     const struct gb_kv_op barrier = {
         .kind = GB_KV_DELETE, .key = GOBLIN_LITERAL("-"), .condition = GOBLIN_IF_VERSION};
-    loop->backend->ops->replicated->hold_writes(loop->backend, keys);
+    set_held(runner, loop->backend, keys);
     (void)gb_node_transact(
         loop, &(struct gb_kv_request){
                   .ops = &barrier, .op_count = 1, .leader_only = true, .ends_with_term = true});
@@ -124,7 +201,7 @@ static void settle(const struct gb_round *round, struct gb_txn *txn, int status)
 {
     const bool is_shared = round->members > 1 || txn->joined.count > 0;
     /* Near the quota, a repeat stores its parts in another way. */
-    const bool is_surprise = !round->quota.is_counted && round->long_put == NULL;
+    const bool is_surprise = !round->quota.is_counted;
     if (status == GOBLIN_OK) {
         txn->joined.total_max = 0;
     } else if (status == GOBLIN_CHANGED || (status == -ENOSPC && (is_shared || is_surprise))) {
@@ -157,27 +234,35 @@ static void on_round_ended(struct gb_post *post)
     gb_txn_conclude(txn);
 }
 
-static void run_round(struct gb_rounds *rounds, struct gb_txn *txn)
+static void run_round(struct runner *runner, struct gb_txn *txn)
 {
-    struct gb_round *round = &rounds->round;
+    struct gb_round *round = &runner->round;
     struct members members = TAILQ_HEAD_INITIALIZER(members);
     struct gb_txn *committer = NULL;
     struct gb_backend *backend = txn->loop->backend;
-    const struct gb_key_filter contended = collect_contended(rounds, txn);
+    const struct gb_key_filter contended = collect_contended(runner, txn);
     if (!gb_key_filter_is_empty(&contended)) {
-        hold_writes(txn->loop, &contended);
+        hold_writes(runner, txn->loop, contended);
     }
-    *round = (struct gb_round){.start = gb_txn_replica(txn)};
+    *round = (struct gb_round){.start = gb_txn_replica(txn),
+                               .locks = &runner->rounds->locks,
+                               .buckets = round->own_buckets,
+                               .bucket_count = GB_ROUND_BUCKETS};
+    gb_round_locks_begin(round->locks, runner->kind);
     for (unsigned count = 1, max = UINT_MAX; txn != NULL; count++) {
         max = (unsigned)gb_min(max, limit_of(txn));
         TAILQ_INSERT_TAIL(&members, txn, node.link);
         const bool has_space = run_member(round, txn);
         committer = gb_txn_is_running(txn) ? txn : committer;
-        txn = has_space && count < max ? take_next(rounds, count) : NULL;
+        txn = has_space && count < max ? take_next(runner, count) : NULL;
     }
     const int status = committer != NULL ? gb_round_commit(round, committer) : GOBLIN_OK;
     if (!gb_key_filter_is_empty(&contended)) {
-        backend->ops->replicated->hold_writes(backend, &(struct gb_key_filter){{0}});
+        set_held(runner, backend, (struct gb_key_filter){{0}});
+    }
+    gb_round_locks_end(round->locks, runner->kind);
+    if (runner->kind == GB_ROUND_LONG) {
+        unblock(runner->rounds);
     }
     while ((txn = TAILQ_FIRST(&members)) != NULL) {
         TAILQ_REMOVE(&members, txn, node.link);
@@ -191,7 +276,7 @@ static void run_round(struct gb_rounds *rounds, struct gb_txn *txn)
 
 static void *run_rounds(void *arg)
 {
-    for (struct gb_txn *first = NULL; (first = take_next(arg, 0)) != NULL;) {
+    for (struct gb_txn *first = take_first(arg); first != NULL; first = take_first(arg)) {
         run_round(arg, first);
     }
     return NULL;
@@ -200,32 +285,45 @@ static void *run_rounds(void *arg)
 void gb_rounds_submit(struct gb_txn *txn)
 {
     struct gb_rounds *rounds = txn->txns->rounds;
+    struct runner *runner = &rounds->runners[txn->node.is_long ? GB_ROUND_LONG : GB_ROUND_SHORT];
+    const uint16_t awaited = txn->node.awaited_round;
+    txn->node.awaited_round = 0;
     (void)pthread_mutex_lock(&rounds->lock);
-    TAILQ_INSERT_TAIL(&rounds->waiting, txn, node.link);
+    /* A long round ends its locks before it takes this lock to unblock the others. */
+    if (awaited != 0 && awaited == rounds->locks.running[GB_ROUND_LONG]) {
+        TAILQ_INSERT_TAIL(&rounds->blocked, txn, node.link);
+    } else {
+        TAILQ_INSERT_TAIL(&runner->waiting, txn, node.link);
+    }
     (void)pthread_mutex_unlock(&rounds->lock);
-    (void)pthread_cond_signal(&rounds->wake);
-}
-
-static void free_rounds(struct gb_rounds *rounds)
-{
-    (void)pthread_cond_destroy(&rounds->wake);
-    (void)pthread_mutex_destroy(&rounds->lock);
-    free(rounds);
+    (void)pthread_cond_signal(&runner->wake);
 }
 
 int gb_rounds_create(struct gb_rounds **out)
 {
+    static const char *const names[GB_ROUND_KINDS] = {"goblin-rounds", "goblin-uploads"};
     struct gb_rounds *rounds = calloc(1, sizeof(*rounds));
     if (rounds == NULL) {
         return -ENOMEM;
     }
     (void)pthread_mutex_init(&rounds->lock, NULL);
-    (void)pthread_cond_init(&rounds->wake, NULL);
-    TAILQ_INIT(&rounds->waiting);
-    const int rc = gb_thread_start(&rounds->thread, "goblin-rounds", run_rounds, rounds);
-    if (rc < 0) {
-        free_rounds(rounds);
-        return rc;
+    TAILQ_INIT(&rounds->blocked);
+    gb_round_locks_init(&rounds->locks);
+    for (enum gb_round_kind kind = 0; kind < GB_ROUND_KINDS; kind++) {
+        struct runner *runner = &rounds->runners[kind];
+        runner->rounds = rounds;
+        runner->kind = kind;
+        TAILQ_INIT(&runner->waiting);
+        (void)pthread_cond_init(&runner->wake, NULL);
+    }
+    for (enum gb_round_kind kind = 0; kind < GB_ROUND_KINDS; kind++) {
+        struct runner *runner = &rounds->runners[kind];
+        const int rc = gb_thread_start(&runner->thread, names[kind], run_rounds, runner);
+        if (rc < 0) {
+            gb_rounds_destroy(rounds);
+            return rc;
+        }
+        runner->has_thread = true;
     }
     *out = rounds;
     return GOBLIN_OK;
@@ -234,10 +332,22 @@ int gb_rounds_create(struct gb_rounds **out)
 void gb_rounds_destroy(struct gb_rounds *rounds)
 {
     (void)pthread_mutex_lock(&rounds->lock);
-    GB_ASSERT(TAILQ_EMPTY(&rounds->waiting));
+    GB_ASSERT(TAILQ_EMPTY(&rounds->blocked));
     rounds->is_ending = true;
-    (void)pthread_cond_signal(&rounds->wake);
+    for (enum gb_round_kind kind = 0; kind < GB_ROUND_KINDS; kind++) {
+        GB_ASSERT(TAILQ_EMPTY(&rounds->runners[kind].waiting));
+        (void)pthread_cond_signal(&rounds->runners[kind].wake);
+    }
     (void)pthread_mutex_unlock(&rounds->lock);
-    (void)pthread_join(rounds->thread, NULL);
-    free_rounds(rounds);
+    for (enum gb_round_kind kind = 0; kind < GB_ROUND_KINDS; kind++) {
+        if (rounds->runners[kind].has_thread) {
+            (void)pthread_join(rounds->runners[kind].thread, NULL);
+        }
+    }
+    for (enum gb_round_kind kind = 0; kind < GB_ROUND_KINDS; kind++) {
+        (void)pthread_cond_destroy(&rounds->runners[kind].wake);
+    }
+    gb_round_locks_fini(&rounds->locks);
+    (void)pthread_mutex_destroy(&rounds->lock);
+    free(rounds);
 }

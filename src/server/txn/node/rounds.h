@@ -14,27 +14,32 @@
  * Other protocols could change a hot key before every commit. So during a round that repeats a
  * conflict, the leader *holds* their writes of the keys that had changed.
  *
+ * An upload can take a second. So a *long* transaction, which writes more than one request takes or
+ * uploads a table, leaves its round. It is repeated on a second thread, in a round of its own,
+ * while the first continues with the transactions that use other keys (round_locks.h).
+ *
  * For example, three INCRs of a key at version 7 with the value 10 give the replies 11, 12 and 13,
  * and the request "if its version is 7, put 13".
  *
- * Invariants: No member ends before its round. The next round begins only after the node has
- * applied this one, so Redis clients cause no conflicts among themselves. A hold ends with its
- * round, and only progress depends on it.
+ * Invariants: No member ends before its round. A thread's next round begins only after the node has
+ * applied this one, and the two threads use different keys, so Redis clients cause no conflicts
+ * among themselves. A hold ends with its round, and only progress depends on it.
  */
 #ifndef GB_SERVER_TXN_ROUNDS_H
 #define GB_SERVER_TXN_ROUNDS_H
 
+#include "server/txn/node/round_locks.h"
 #include "server/txn/node/txn_node.h"
 #include "server/txn/txn_internal.h"
 
-/* Starts the thread. Errors: -ENOMEM, -EAGAIN. */
+/* Starts the threads. Errors: -ENOMEM, -EAGAIN. */
 int gb_rounds_create(struct gb_rounds **out);
 /* No transaction may be running. */
 void gb_rounds_destroy(struct gb_rounds *rounds);
 /* Queues an attempt. gb_txn_conclude follows its round. Threads: the transaction's loop. */
 void gb_rounds_submit(struct gb_txn *txn);
 
-/* ---- round.c. Threads: that of the rounds --------------------------------------------------- */
+/* ---- round.c. Threads: that of the round ---------------------------------------------------- */
 
 #define GB_ROUND_BUCKETS 1024u
 
@@ -49,9 +54,20 @@ struct gb_round {
     } quota;
     struct gb_replica start; /* the round's clock continues from here, whatever steps follow */
     unsigned members;        /* whose keys are in the buckets */
-    struct gb_txn_key *buckets[GB_ROUND_BUCKETS]; /* each key as its last member has left it */
-    struct gb_txn_key *long_put; /* the only key, if its value needs an upload; or NULL */
+    bool has_wall_time;      /* of any member's attempt */
+    struct gb_round_locks *locks;
+    /* Each key as its last member has left it. A member with many keys brings a larger table. */
+    struct gb_txn_key **buckets;
+    size_t bucket_count; /* a power of two */
+    struct gb_txn_key *own_buckets[GB_ROUND_BUCKETS];
+    struct gb_txn_key *long_put; /* the key whose value is uploaded, or NULL */
 };
+
+/* Returns whether the request of such a round needs several fragments. */
+static inline bool gb_round_is_large(struct gb_round_size size)
+{
+    return size.keys > GB_KV_ITEMS_MAX || size.bytes > GB_KV_BYTES_MAX;
+}
 
 static inline bool gb_round_is_empty(const struct gb_round *round)
 {
@@ -72,10 +88,20 @@ void gb_round_inherit(struct gb_txn *txn, struct gb_txn_key *key);
 bool gb_round_add(struct gb_round *round, struct gb_txn *txn);
 /* Ends an attempt, so that the next one has a round of its own. Returns false. */
 bool gb_round_leave(struct gb_txn *txn);
+/* Returns whether the attempt runs on the thread for long transactions. If not, it ends. */
+bool gb_round_require_long(struct gb_txn *txn);
+
+/* ---- round_commit.c. Threads: that of the round --------------------------------------------- */
+
+#define GB_ROUND_PART_BYTES (512 * GB_KIB) /* of an uploaded value, in each request */
+
+/* Returns the memory that the commit needs for a member with that many keys. */
+uint64_t gb_round_commit_bytes(const struct gb_round *round, struct gb_round_size size,
+                               size_t key_count);
 /* Returns the status of the round's request. `txn` is any of its members. */
 int gb_round_commit(struct gb_round *round, struct gb_txn *txn);
 
-/* ---- round_quota.c. Threads: that of the rounds --------------------------------------------- */
+/* ---- round_quota.c. Threads: that of the round ---------------------------------------------- */
 
 /* Returns false if a round of that size surely fits. */
 bool gb_round_is_near_quota(const struct gb_round *round, const struct gb_txn *txn,
@@ -86,13 +112,6 @@ bool gb_round_admits_part(const struct gb_txn *txn, const struct gb_txn_key *key
 /* Fails an attempt with -ENOSPC if the quota cannot take it after the earlier members.
  * Returns gb_txn_is_running. */
 bool gb_round_check_quota(struct gb_round *round, struct gb_txn *txn);
-
-/* ---- txn_node.c ----------------------------------------------------------------------------- */
-
-/* Returns the condition that a key is as it was seen. That points to `expiry`. */
-struct gb_kv_condition gb_txn_condition(const struct gb_txn_key *key, unsigned char expiry[8]);
-/* Fails the attempt if the node has lost its data since the first read. */
-bool gb_txn_check_epoch(struct gb_txn *txn);
 
 /* ---- txn_delete_all.c ----------------------------------------------------------------------- */
 

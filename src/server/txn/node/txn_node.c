@@ -1,18 +1,12 @@
-/* Fills in the table of operations for a cluster node, and runs the transactions that need no
- * round: see txn_node.h. */
+/* Fills in the table of operations for a cluster node: see txn_node.h. */
 #include "server/txn/node/txn_node.h"
 
-#include "base/assert.h"
-#include "base/macros.h"
+#include "server/txn/node/node_calls.h"
 #include "server/txn/node/node_parts.h"
+#include "server/txn/node/node_reads.h"
 #include "server/txn/node/rounds.h"
 
 #define JOINED_MAX 254u /* other clients wait meanwhile */
-
-static const struct gb_replicated_ops *ops_of(const struct gb_txn *txn)
-{
-    return txn->loop->backend->ops->replicated;
-}
 
 static bool expect_writes(struct gb_txn *txn)
 {
@@ -23,141 +17,6 @@ static bool expect_writes(struct gb_txn *txn)
                                      : gb_txn_fail(txn, GB_KV_ENOTLEADER);
 }
 
-static bool begin_reads(struct gb_txn *txn)
-{
-    if (txn->attempt.epoch != 0) {
-        return gb_txn_is_running(txn);
-    }
-    if (txn->node.round == NULL && txn->node.fenced < txn->node.own_end) {
-        return gb_txn_stop(txn, GB_TXN_NEEDS_FENCE);
-    }
-    txn->attempt.epoch = gb_txn_replica(txn).epoch;
-    return txn->attempt.epoch != 0 ? gb_txn_is_running(txn) : gb_txn_fail(txn, GB_KV_EUNAVAILABLE);
-}
-
-bool gb_txn_check_epoch(struct gb_txn *txn)
-{
-    const struct gb_replica replica = gb_txn_replica(txn);
-    /* If it has seen the start of an entry, the pipeline's next read must wait for the rest. */
-    txn->node.fenced = replica.is_applying ? 0 : txn->node.fenced;
-    return txn->attempt.epoch == 0 || txn->attempt.epoch == replica.epoch
-               ? gb_txn_is_running(txn)
-               : gb_txn_fail(txn, GB_KV_EUNAVAILABLE);
-}
-
-/* ---- fences --------------------------------------------------------------------------------- */
-
-static void end_fence(struct gb_txn *txn, int result)
-{
-    GB_ASSERT(txn->node.received >= txn->node.own_end);
-    txn->node.fenced = result == GOBLIN_OK ? txn->node.received : 0;
-    txn->status = result == GOBLIN_OK ? GB_TXN_NEEDS_WORKER : GB_TXN_FAILED;
-    txn->error = result;
-}
-
-static void on_fenced(struct gb_fence *fence, int result)
-{
-    end_fence(fence->arg, result);
-    gb_txn_conclude(fence->arg);
-}
-
-static bool await_fence(struct gb_txn *txn)
-{
-    txn->node.fence = (struct gb_fence){
-        .done = on_fenced, .arg = txn, .ends_with_term = gb_txn_replica(txn).leads};
-    const int rc = ops_of(txn)->fence(txn->loop, &txn->node.fence);
-    if (rc != GB_PENDING) {
-        end_fence(txn, rc);
-    }
-    return rc == GB_PENDING;
-}
-
-/* ---- checks --------------------------------------------------------------------------------- */
-
-struct gb_kv_condition gb_txn_condition(const struct gb_txn_key *key, unsigned char expiry[8])
-{
-    GB_DEV_ASSERT(key->seen != GB_TXN_UNSEEN);
-    if (key->seen == GB_TXN_ABSENT) {
-        return (struct gb_kv_condition){.kind = GB_KV_IF_ABSENT, .key = gb_txn_name(key)};
-    }
-    gb_store_le64(expiry, (uint64_t)key->info.expires_ms);
-    return (struct gb_kv_condition){.kind = GB_KV_IF_UNCHANGED,
-                                    .key = gb_txn_name(key),
-                                    .number = key->info.version,
-                                    .meta = {expiry, 8}};
-}
-
-/* At the leader, a round keeps other Redis clients from changing the keys again. */
-static void prepare_repeat(struct gb_txn *txn)
-{
-    if (txn->status == GB_TXN_CONFLICT && gb_txn_replica(txn).leads) {
-        txn->place = GB_TXN_IN_ROUND;
-    }
-}
-
-static void describe_reads(struct gb_txn *txn)
-{
-    const size_t count = txn->attempt.key_count;
-    struct gb_kv_condition *conditions = gb_txn_alloc(txn, NULL, count * (sizeof(*conditions) + 8));
-    /* The fence has made the store current, so no other node needs to be asked. */
-    struct gb_kv_request request = {.conditions = conditions, .allow_stale = true};
-    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
-        if (key->seen != GB_TXN_UNSEEN && conditions != NULL) {
-            unsigned char *expiry =
-                (unsigned char *)(conditions + count) + 8 * request.condition_count;
-            conditions[request.condition_count++] = gb_txn_condition(key, expiry);
-        }
-    }
-    txn->node.check.request = request;
-}
-
-/* Ends an attempt outside a round. Frees it, unless its status becomes GB_TXN_NEEDS_CHECK. */
-static void end_reads(struct gb_txn *txn)
-{
-    GB_ASSERT(!gb_txn_is_running(txn) || txn->attempt.write_count == 0);
-    if (gb_txn_check_epoch(txn) && txn->mode == GB_TXN_LOCKING && txn->attempt.key_count > 0) {
-        describe_reads(txn);
-        gb_txn_stop(txn, GB_TXN_NEEDS_CHECK);
-    }
-    if (txn->status != GB_TXN_NEEDS_CHECK) {
-        gb_txn_free_attempt(txn);
-        prepare_repeat(txn);
-    }
-}
-
-static void end_check(struct gb_txn *txn, int status)
-{
-    txn->status = GB_TXN_RUNNING;
-    if (status == GOBLIN_CHANGED) {
-        gb_txn_stop(txn, GB_TXN_CONFLICT);
-        prepare_repeat(txn);
-    } else if (status == -EBUSY) {
-        gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);
-    } else if (status != GOBLIN_OK) {
-        gb_txn_fail(txn, status == GOBLIN_ETOOBIG ? GB_TXN_EREQUEST : status);
-    }
-}
-
-static void on_checked(struct gb_transaction *check, const struct gb_kv_response *response)
-{
-    end_check(check->arg, response->status);
-    gb_txn_conclude(check->arg);
-}
-
-static bool check_reads(struct gb_txn *txn)
-{
-    txn->node.check.done = on_checked;
-    txn->node.check.arg = txn;
-    const int rc = ops_of(txn)->transact(txn->loop, &txn->node.check);
-    gb_txn_free_attempt(txn);
-    if (rc != GB_PENDING) {
-        end_check(txn, rc);
-    }
-    return rc == GB_PENDING;
-}
-
-/* ---- the table of operations ---------------------------------------------------------------- */
-
 static bool may_write(const struct gb_txn *txn)
 {
     return gb_txn_replica(txn).leads;
@@ -165,20 +24,42 @@ static bool may_write(const struct gb_txn *txn)
 
 static bool trim(struct gb_txn *txn)
 {
-    if (txn->attempt.key_count > GB_KV_LOCAL_ITEMS_MAX) {
-        return gb_txn_fail(txn, GB_TXN_EREQUEST);
+    if (txn->node.round == NULL) {
+        gb_node_reads_trim(txn);
     }
     return gb_txn_check(txn);
 }
 
+/* A walk adds no conditions to its round. So the store must be current, the round must have no
+ * earlier writes, and the other thread must not commit meanwhile. */
+static bool prepare_walk_in_round(struct gb_txn *txn)
+{
+    if (!gb_round_is_empty(txn->node.round)) {
+        return gb_round_leave(txn);
+    }
+    return gb_round_lock_walk(txn) && gb_node_reads_await_store(txn);
+}
+
 static bool publish(struct gb_txn *txn)
 {
-    return gb_txn_fail(txn, GB_TXN_EWALK);
+    if (!gb_node_reads_begin(txn) || txn->attempt.reads.needs_index) {
+        return gb_txn_is_running(txn);
+    }
+    txn->attempt.reads.needs_index = true;
+    return txn->node.round == NULL || prepare_walk_in_round(txn);
 }
 
 static bool write_through(struct gb_txn *txn)
 {
-    return gb_txn_require(txn, GB_TXN_ON_WORKER) && publish(txn);
+    return gb_txn_require(txn, GB_TXN_ON_WORKER) && gb_txn_fail(txn, GB_TXN_ECLEAR);
+}
+
+static bool expect_value(struct gb_txn *txn, uint64_t size)
+{
+    if (size <= GB_KV_BYTES_MAX) {
+        return gb_txn_is_running(txn);
+    }
+    return gb_txn_expect_writes(txn) && gb_round_require_long(txn);
 }
 
 static int64_t read_clock_ms(const struct gb_txn *txn)
@@ -192,7 +73,9 @@ static int64_t read_clock_ms(const struct gb_txn *txn)
 
 static struct gb_txn_key *open_key(struct gb_txn *txn, struct goblin_slice name, uint64_t hash)
 {
-    begin_reads(txn);
+    if (gb_node_reads_begin(txn) && txn->node.round != NULL) {
+        gb_round_lock_key(txn, hash);
+    }
     struct gb_txn_key *key = gb_txn_add_key(txn, name, hash);
     if (key != NULL && txn->node.round != NULL) {
         gb_round_inherit(txn, key);
@@ -209,7 +92,7 @@ static int stat_key(struct gb_txn *txn, struct goblin_slice name, struct goblin_
 /* Most of a request is left for the next transaction, whose size is unknown. */
 static bool shares_wait(const struct gb_txn *txn)
 {
-    return txn->node.round != NULL && txn->joined.count < JOINED_MAX &&
+    return txn->node.round != NULL && !txn->node.is_long && txn->joined.count < JOINED_MAX &&
            txn->attempt.key_count < GB_KV_ITEMS_MAX / 4 &&
            txn->attempt.value_bytes < GB_TXN_WINDOW_BYTES;
 }
@@ -233,8 +116,8 @@ static const struct gb_txn_ops node_ops = {
     .holds_reserve = true,
     .may_write = may_write,
     .expect_writes = expect_writes,
-    .begin_reads = begin_reads,
-    .begin_count = begin_reads,
+    .begin_reads = gb_node_reads_begin,
+    .begin_count = gb_node_reads_begin,
     .trim = trim,
     .publish = publish,
     .write_through = write_through,
@@ -246,13 +129,14 @@ static const struct gb_txn_ops node_ops = {
     .write_part = gb_node_parts_write,
     .delete_part = gb_node_parts_delete,
     .shares_wait = shares_wait,
-    .commit = end_reads,
+    .commit = gb_node_reads_end,
     .delete_all = gb_node_delete_all,
     .find_pending_part = gb_node_parts_find_pending,
+    .expect_value = expect_value,
     .prepare_memory_wait = prepare_memory_wait,
     .submit = gb_rounds_submit,
-    .await_fence = await_fence,
-    .check_reads = check_reads,
+    .await_fence = gb_node_reads_await_fence,
+    .check_reads = gb_node_reads_check,
     .fini = fini,
 };
 

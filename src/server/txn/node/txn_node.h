@@ -6,8 +6,7 @@
  *
  * Method: The body reads the node's own store, and takes no locks. One that writes runs in a round
  * at the leader (rounds.h), whose request has a condition for each key that was read. One that only
- * reads first waits for a *fence*, after which the store has every acknowledged write. Unless it is
- * a single read, a *check* follows: the same conditions, tested between two entries of the log.
+ * reads needs no entry in the log (node_reads.h).
  *
  * Invariants: Every key that a transaction has read was unchanged at one moment between its start
  * and its end, at which its writes took effect. All errors but GB_KV_EUNKNOWN mean that nothing

@@ -4,6 +4,7 @@ import functools
 import os
 import pathlib
 import random
+import select
 import signal
 import sys
 import threading
@@ -123,9 +124,9 @@ def test_watch_notices_an_earlier_write_of_its_round(leader, _):
 
 def test_a_failed_member_leaves_its_round(leader, _):
     first, second, third = (connect(leader) for _ in range(3))
-    script = "redis.call('incrby', 'n', 100) redis.call('keys', '*')"
+    script = "redis.call('incrby', 'n', 100) redis.call('flushall')"
     replies = in_one_round(leader, (first, [['INCR', 'n']]), (second, [['EVAL', script, 0]]), (third, [['INCR', 'n']]))
-    expect_error(replies[1][0], 'ERR a cluster cannot list')
+    expect_error(replies[1][0], 'ERR a cluster cannot flush')
     expect((sorted(replies[0] + replies[2]), first('GET', 'n')), ([1, 2], b'2'))
 
 
@@ -166,18 +167,77 @@ def test_expiries(leader, follower):
 
 
 def test_limits_of_a_transaction(leader, follower):
-    client, reader = connect(leader), connect(follower)
-    pairs = [word for number in range(16385) for word in (number, 1)]
-    for reply in (client('MSET', *pairs), client('MSET', 'a', bytes(2 * MIB), 'b', bytes(2 * MIB)),
-                  reader('MGET', *pairs[::2])):
-        expect_error(reply, 'ERR a transaction on a cluster has at most')
-    for command in ['KEYS', '*'], ['SCAN', 0], ['DBSIZE'], ['RANDOMKEY'], ['FLUSHDB']:
-        for reply in client.multi(['SET', 'a', 1], command):
-            expect_error(reply, 'ERR a cluster cannot list')
+    client = connect(leader)
+    for reply in (client('MSET', *(word for key in 'abcde' for word in (key, bytes(3 * MIB)))),
+                  client('MSET', 'a', bytes(5 * MIB), 'b', bytes(5 * MIB))):
+        expect_error(reply, 'ERR a transaction on a cluster writes at most')
+    for reply in client.multi(['SET', 'a', 1], ['FLUSHDB']):
+        expect_error(reply, 'ERR a cluster cannot flush')
     expect(client('DBSIZE'), 0)
-    expect((client('MSET', *pairs[2:]), reader('MGET', *pairs[2::2])), ('OK', [b'1'] * 16384))
     value = bytes(300000)
     expect(client.pipeline(*(['SET', number, value] for number in range(30))), ['OK'] * 30)
+    expect(connect(follower)('DBSIZE'), 30)
+
+
+def test_a_transaction_lists_keys_with_its_own_writes(leader, follower):
+    client = connect(leader)
+    expect(client.multi(['SET', 'first', 1], ['KEYS', '*'], ['RANDOMKEY'], ['DBSIZE']), ['OK', [b'first'], b'first', 1])
+    expect(client('MSET', 'kept', 1, 'retyped', 1), 'OK')
+    *_, keys, sets, count = client.multi(['DEL', 'first', 'retyped'], ['SADD', 'retyped', 1], ['SADD', 'new', *range(9000)],
+                                         ['INCR', 'kept'], ['KEYS', '*'], ['SCAN', 0, 'COUNT', 10 ** 6, 'TYPE', 'set'], ['DBSIZE'])
+    expect((sorted(keys), sorted(sets[1]), count), ([b'kept', b'new', b'retyped'], [b'new', b'retyped'], 3))
+    expect(client('MSET', *(word for number in range(500) for word in (f'n:{number}', 0))), 'OK')
+    scan = """local at, count = '0', 0
+        repeat
+            local page = redis.call('scan', at, 'match', 'n:*')
+            for _, key in ipairs(page[2]) do count = count + redis.call(ARGV[1], key) end
+            at = page[1]
+        until at == '0' return count"""
+    expect((client('EVAL', scan, 0, 'incr'), connect(follower)('EVAL', scan, 0, 'exists')), (500, 500))
+    expect((client('EVAL', scan, 0, 'del'), client('DBSIZE')), (500, 3))
+    # It sees the earlier members of its round.
+    _, (listed,) = in_one_round(leader, (client, [['SET', 'n:last', 1]]),
+                                (connect(leader), [['EVAL', "redis.call('incr', 'kept') return redis.call('keys', 'n:*')", 0]]))
+    expect(listed, [b'n:last'])
+
+
+def beside_redis(leader, commands, work):
+    """Returns the result of `work`, during which clients of the leader repeat commands(turn)."""
+    is_done = threading.Event()
+
+    def own():
+        try:
+            return work()
+        finally:
+            is_done.set()
+
+    def write():
+        client = connect(leader)
+        for turn, _ in enumerate(iter(is_done.is_set, True)):
+            assert not isinstance(reply := client(*commands(turn)), Error), reply
+    return in_parallel(own, write, write)[0]
+
+
+def test_a_listing_is_not_torn(leader, follower):
+    script = "local before = redis.call('keys', '*') for i = 1, 1e6 do end return {before, redis.call('keys', '*')}"
+    move = "redis.call('rename', redis.call('keys', '*')[1], ARGV[1])"
+    expect(connect(leader)('SET', 'only', 1), 'OK')
+    for node in leader, follower:
+        reader = connect(node)
+        for before, after in beside_redis(leader, lambda turn: ['EVAL', move, 0, turn],
+                                          lambda: [reader('EVAL_RO', script, 0) for _ in range(10)]):
+            assert before == after and len(before) == 1, (before, after)
+
+
+def test_a_read_of_many_busy_keys_is_one_snapshot(leader, follower):
+    expect(connect(leader)('MSET', *(word for number in range(20000) for word in (number, 0))), 'OK')
+    for node in leader, follower:
+        for count in 3000, 20000:
+            reader = connect(node)
+            for values in beside_redis(leader, lambda turn: ['MSET', 0, turn, count - 1, turn],
+                                       lambda: [reader('MGET', *range(count)) for _ in range(3)]):
+                assert isinstance(values, list) and values[0] == values[-1] is not None, values[:80]
+            expect(connect(leader)('MSET', 0, 0, count - 1, 0), 'OK')
 
 
 def test_long_values(leader, follower):
@@ -187,7 +247,35 @@ def test_long_values(leader, follower):
     expect((client('APPEND', 'v', 'x'), reader('GET', 'v')), (len(value) + 1, value + b'x'))
     assert 900 < reader('TTL', 'v') <= 1000
     expect_error(client('SET', 'w', bytes(65 * MIB)), 'ERR value is too large')
-    expect_error(client('RENAME', 'v', 'w'), 'ERR a transaction on a cluster has at most')
+    expect((client('RENAME', 'v', 'w'), client('COPY', 'w', 'x'), reader('MGET', 'v', 'x')), ('OK', 1, [None, value + b'x']))
+    assert 900 < reader('TTL', 'x') <= 1000
+    expect(client.multi(['SET', 'v', value, 'PXAT', 1 << 42], ['DEL', 'w'], ['INCR', 'n']), ['OK', 1, 1])
+    expect(reader.pipeline(['PEXPIRETIME', 'v'], ['MGET', 'v', 'w', 'n']), [1 << 42, [value, None, b'1']])
+    expect(client.pipeline(['INCR', 'n'], ['INCR', 'n'], ['MSET', 'v', value[1:], 'n', 7], ['INCR', 'n']), [2, 3, 'OK', 8])
+
+
+def test_other_writers_continue_during_a_transaction_with_an_upload(leader, follower):
+    client, other, value = connect(leader), connect(leader), bytes(6 * MIB)
+    expect(client('SET', 'long', value), 'OK')
+    for write in "redis.call('copy', 'long', 'copy')", "redis.call('hset', 'hash', 'field', ARGV[1])":
+        client.send(['EVAL', write + slow_loop(other) * 2, 0, value[:2 * MIB]])
+        time.sleep(0.1)
+        renewals = 0
+        while not select.select([client.socket], [], [], 0)[0]:
+            expect(other('SET', 'lock', 1, 'PX', 1000), 'OK')
+            renewals += 1
+        expect((client.read(), renewals > 2), (None, True))
+    expect(connect(follower).pipeline(['STRLEN', 'copy'], ['HSTRLEN', 'hash', 'field']), [6 * MIB, 2 * MIB])
+
+
+def test_busy_keys_cannot_starve_an_upload(leader, follower):
+    client, value = connect(leader), bytes(5 * MIB)
+    expect(client('SET', 'n', 0), 'OK')
+
+    def upload():
+        return [client.multi(['SET', 'v', value], ['INCRBY', 'n', 10 ** 6])[1] // 10 ** 6 for _ in range(3)]
+    expect(beside_redis(leader, lambda _: ['INCR', 'n'], upload), [1, 2, 3])
+    expect(beside_memcached([leader, follower], b'incr n 1', upload), [4, 5, 6])
 
 
 def test_large_collections_are_whole_and_leave_nothing(leader, follower):
@@ -301,7 +389,7 @@ def test_a_transaction_commits_its_short_tables_together(leader, follower):
     expect(commits_of(leader, lambda: replies.extend(client.multi(*commands, *reads))), 1)
     expect(replies, [1] * 4000 + [value.encode(), reader('MEMORY', 'USAGE', 'h'), 1])
     expect(reader('HVALS', 'copy'), [value.encode()] * 4000)
-    # Tables do not count against the 4 MiB of a transaction.
+    # Tables do not count against the bytes of a transaction.
     commands = [['COPY', 'h', number] for number in range(15)] + [['SET', 'v', bytes(3 * MIB)]]
     assert commits_of(leader, lambda: expect(client.multi(*commands), [1] * 15 + ['OK'])) <= 4
     expect([len(reader('HVALS', number)) for number in range(15)], [4000] * 15)
@@ -312,10 +400,10 @@ def test_a_transaction_commits_its_short_tables_together(leader, follower):
 def test_members_of_a_round_read_the_tables_of_earlier_ones(leader, follower):
     def adding(start):
         return [['SADD', 's', *(f'{number:040}' for number in range(start, start + 600))]]
-    failing = "for i = 1, 900 do redis.call('sadd', 's', string.rep('x', 40) .. i) end redis.call('keys', '*')"
+    failing = "for i = 1, 900 do redis.call('sadd', 's', string.rep('x', 40) .. i) end redis.call('flushall')"
     sent = adding(0), adding(300), [['EVAL', failing, 0]], adding(600), adding(900)
     replies = in_one_round(leader, *((connect(leader), commands) for commands in sent))
-    expect_error(replies.pop(2)[0], 'ERR a cluster cannot list')
+    expect_error(replies.pop(2)[0], 'ERR a cluster cannot flush')
     expect(sum(reply for (reply,) in replies), 1500)
     expect(sorted(connect(follower)('SMEMBERS', 's')), [b'%040d' % number for number in range(1500)])
 

@@ -1,0 +1,312 @@
+/*
+ * Commits the keys of a round as one request: see rounds.h.
+ *
+ * A large round is described one fragment at a time, so that it needs no array of all its keys. If
+ * it has a long value, all parts but the last are logged first. The last part is the first fragment
+ * of the request, so the value becomes visible with the other writes, or not at all.
+ */
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "base/clock.h"
+#include "base/rng.h"
+#include "server/txn/node/node_calls.h"
+#include "server/txn/node/node_reads.h"
+#include "server/txn/node/rounds.h"
+
+/* For each key: the memory of a fragment, and that of the encoded request besides keys and
+ * values. */
+#define ITEM_BYTES     (sizeof(struct gb_kv_condition) + sizeof(struct gb_kv_op) + 8)
+#define ENCODED_BYTES  56u
+#define UPLOAD_WAIT_MS 60000 /* for the uploads of other clients */
+/* A node's clock follows the wall clock within half a second, once it has noticed a step. */
+#define WALL_DRIFT_MS  520
+#define WALL_STEP_MS   50
+
+uint64_t gb_round_commit_bytes(const struct gb_round *round, struct gb_round_size size,
+                               size_t key_count)
+{
+    if (!gb_round_is_large(size)) {
+        return key_count * ITEM_BYTES;
+    }
+    uint64_t encoded = size.bytes + size.keys * ENCODED_BYTES;
+    if (round->long_put != NULL) {
+        /* Only one part is in memory, as it is read and as it is encoded. */
+        encoded = encoded - round->long_put->value.len + 2 * GB_ROUND_PART_BYTES;
+    }
+    return gb_min(size.keys, GB_KV_ITEMS_MAX) * ITEM_BYTES + encoded;
+}
+
+/* ---- conditions and operations -------------------------------------------------------------- */
+
+static bool keeps_expiry(const struct gb_txn_key *key)
+{
+    return key->seen == GB_TXN_PRESENT && key->object.expires_ms == key->info.expires_ms;
+}
+
+/* A negative TTL has passed. */
+static int64_t ttl_of(const struct gb_txn_key *key, int64_t now_ms)
+{
+    const int64_t expires_ms = key->object.expires_ms;
+    if (expires_ms == 0 || expires_ms <= now_ms) {
+        return expires_ms == 0 ? 0 : -1;
+    }
+    return (int64_t)gb_min((uint64_t)(expires_ms - now_ms), GB_KV_LONG_TTL_MS_MAX);
+}
+
+static struct gb_kv_op describe_write(const struct gb_txn_key *key, int64_t now_ms)
+{
+    struct gb_kv_op op = {.kind = GB_KV_DELETE, .key = gb_txn_name(key)};
+    if (key->write == GB_TXN_EXPIRY) {
+        op.kind = GB_KV_AMEND;
+        op.options = GB_KV_NEW_VERSION | (keeps_expiry(key) ? 0 : GB_KV_SET_TTL);
+    } else if (key->write == GB_TXN_PUT) {
+        op.kind = GB_KV_PUT;
+        op.options = keeps_expiry(key) ? GB_KV_KEEP_TTL : GB_KV_SET_TTL;
+        op.value = (struct goblin_slice){key->value.data, key->value.len};
+        op.flags = key->object.flags;
+        op.marks = key->object.marks;
+    }
+    op.ttl_ms = ttl_of(key, now_ms);
+    return op;
+}
+
+/* Readers see each write as it is applied, so an owner changes after its new parts are put, and
+ * before its old ones are deleted. */
+enum stage { CONDITIONS, NEW_PARTS, OTHER_KEYS, OLD_PARTS, STAGES };
+
+static enum stage stage_of(const struct gb_txn_key *key)
+{
+    if (gb_parts_slot_of(gb_txn_name(key)) < 0) {
+        return OTHER_KEYS;
+    }
+    return key->write == GB_TXN_PUT ? NEW_PARTS : OLD_PARTS;
+}
+
+/* ---- fragments ------------------------------------------------------------------------------- */
+
+/* A position in the round's keys, which are visited once for each stage. */
+struct fragments {
+    const struct gb_round *round;
+    int64_t now_ms;
+    enum stage stage;
+    size_t next_bucket;
+    const struct gb_txn_key *key; /* NULL: before the first, or after the last */
+    size_t capacity;              /* of each array */
+    struct gb_kv_op *ops;
+    struct gb_kv_condition *conditions;
+    unsigned char *expiries;
+};
+
+static bool is_in_stage(const struct fragments *fragments, const struct gb_txn_key *key)
+{
+    if (fragments->stage == CONDITIONS) {
+        return key->seen != GB_TXN_UNSEEN;
+    }
+    return key->write != GB_TXN_NO_WRITE && key != fragments->round->long_put &&
+           stage_of(key) == fragments->stage;
+}
+
+/* Moves to the next key that needs a condition or an operation. */
+static void advance(struct fragments *fragments)
+{
+    const struct gb_round *round = fragments->round;
+    const struct gb_txn_key *key = fragments->key != NULL ? fragments->key->next_in_bucket : NULL;
+    size_t bucket = fragments->next_bucket;
+    while (fragments->stage < STAGES) {
+        while (key == NULL && bucket < round->bucket_count) {
+            key = round->buckets[bucket++];
+        }
+        if (key == NULL) {
+            fragments->stage++;
+            bucket = 0;
+        } else if (is_in_stage(fragments, key)) {
+            break;
+        } else {
+            key = key->next_in_bucket;
+        }
+    }
+    fragments->key = key;
+    fragments->next_bucket = bucket;
+}
+
+/* Adds the current key to a fragment that has `*bytes`. Returns false if it does not fit. */
+static bool add_item(const struct fragments *fragments, struct gb_kv_request *fragment,
+                     uint64_t *bytes)
+{
+    const struct gb_txn_key *key = fragments->key;
+    if (fragments->stage == CONDITIONS) {
+        const size_t at = fragment->condition_count;
+        *bytes += key->name_len + 8;
+        if (at == fragments->capacity || *bytes > GB_KV_BYTES_MAX) {
+            return false;
+        }
+        fragments->conditions[at] = gb_txn_condition(key, fragments->expiries + 8 * at);
+        fragment->condition_count++;
+        return true;
+    }
+    const struct gb_kv_op op = describe_write(key, fragments->now_ms);
+    *bytes += op.key.len + op.value.len;
+    if (fragment->op_count == fragments->capacity || *bytes > GB_KV_BYTES_MAX) {
+        return false;
+    }
+    fragments->ops[fragment->op_count++] = op;
+    return true;
+}
+
+static void next_fragment(struct gb_kv_request *fragment)
+{
+    struct fragments *fragments = fragment->fragments;
+    fragment->conditions = fragments->conditions;
+    fragment->ops = fragments->ops;
+    fragment->condition_count = fragment->op_count = 0;
+    uint64_t bytes = 0;
+    while (fragments->key != NULL && add_item(fragments, fragment, &bytes)) {
+        advance(fragments);
+    }
+    GB_ASSERT(fragments->key == NULL || fragment->condition_count + fragment->op_count > 0);
+    fragment->next_fragment = fragments->key != NULL ? next_fragment : NULL;
+}
+
+static bool has_writes(const struct gb_round *round)
+{
+    for (size_t i = 0; i < round->bucket_count; i++) {
+        for (const struct gb_txn_key *key = round->buckets[i]; key != NULL;
+             key = key->next_in_bucket) {
+            if (key->write != GB_TXN_NO_WRITE) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* ---- the request ---------------------------------------------------------------------------- */
+
+/* Returns whether the times that the members have read and written are still right. */
+static bool is_clock_valid(const struct gb_round *round, const struct gb_txn *txn,
+                           const struct gb_replica *replica)
+{
+    if (replica->offset_ms != round->start.offset_ms) {
+        return false; /* the expiries that were read since then refer to another clock */
+    }
+    if (!round->has_wall_time) {
+        return true;
+    }
+    /* A duration is right on any steady clock, but an absolute time only on the wall clock. */
+    return llabs(replica->now_ms - gb_round_time_ms(round, replica->steady_ms)) <= WALL_STEP_MS &&
+           llabs(replica->now_ms - gb_loop_read_wall_ms(txn->loop)) <= WALL_DRIFT_MS;
+}
+
+/* Sends a part that cannot complete the value, so the transaction can be repeated after any
+ * error. */
+static int send_part(struct gb_txn *txn, const struct gb_kv_part *part, const struct gb_kv_op *put)
+{
+    const int rc = gb_node_transact(txn->loop, &(struct gb_kv_request){.ops = put,
+                                                                       .op_count = 1,
+                                                                       .part = part,
+                                                                       .is_paid = true,
+                                                                       .leader_only = true,
+                                                                       .ends_with_term = true});
+    return rc == GB_KV_EUNKNOWN ? -EAGAIN : rc;
+}
+
+/* Ends an upload without a write, so that the leader can admit the next one at once. No object has
+ * version 0. Returns GOBLIN_CHANGED. */
+static int cancel_upload(const struct gb_round *round, struct gb_txn *txn,
+                         const struct gb_kv_part *last, const void *last_bytes)
+{
+    const struct gb_kv_op put = {.kind = GB_KV_PUT,
+                                 .key = gb_txn_name(round->long_put),
+                                 .value = {last_bytes, last->size - last->offset},
+                                 .condition = GOBLIN_IF_VERSION};
+    (void)send_part(txn, last, &put);
+    return GOBLIN_CHANGED;
+}
+
+/* Sends the round's request. If it has a long value, `last` has the last part of that. */
+static int send_request(struct gb_round *round, struct gb_txn *txn, const struct gb_kv_part *last,
+                        const void *last_bytes)
+{
+    const struct gb_replica replica = gb_txn_replica(txn);
+    if (!is_clock_valid(round, txn, &replica)) {
+        return last != NULL ? cancel_upload(round, txn, last, last_bytes) : GOBLIN_CHANGED;
+    }
+    struct fragments fragments = {.round = round,
+                                  .now_ms = gb_round_time_ms(round, replica.steady_ms),
+                                  .capacity = gb_min(round->size.keys, GB_KV_ITEMS_MAX)};
+    if (fragments.capacity == 0) {
+        return GOBLIN_OK;
+    }
+    fragments.ops = malloc(fragments.capacity * ITEM_BYTES);
+    if (fragments.ops == NULL) {
+        return -ENOMEM;
+    }
+    fragments.conditions = (void *)(fragments.ops + fragments.capacity);
+    fragments.expiries = (void *)(fragments.conditions + fragments.capacity);
+    advance(&fragments);
+
+    struct gb_kv_request request = {.part = last,
+                                    .fragments = &fragments,
+                                    .is_paid = gb_round_is_large(round->size),
+                                    .leader_only = has_writes(round),
+                                    .ends_with_term = true,
+                                    .ttl_start_ms = replica.steady_ms};
+    struct gb_kv_op put;
+    if (last == NULL) {
+        next_fragment(&request);
+    } else {
+        put = describe_write(round->long_put, fragments.now_ms);
+        put.value = (struct goblin_slice){last_bytes, last->size - last->offset};
+        request.ops = &put;
+        request.op_count = 1;
+        request.next_fragment = fragments.key != NULL ? next_fragment : NULL;
+    }
+    const int rc = gb_node_transact(txn->loop, &request);
+    free(fragments.ops);
+    return rc;
+}
+
+/* ---- uploads -------------------------------------------------------------------------------- */
+
+static int upload(struct gb_round *round, struct gb_txn *txn, unsigned char *window)
+{
+    const struct gb_bytes *value = &round->long_put->value;
+    struct gb_kv_part part = {.upload = gb_rng_mix(gb_clock_ns()) | 1, .size = value->len};
+    const int64_t until_ms = round->start.steady_ms + UPLOAD_WAIT_MS;
+    struct gb_kv_op put = {
+        .kind = GB_KV_PUT, .key = gb_txn_name(round->long_put), .value = {window, 0}};
+    int rc = 0;
+    do {
+        rc = send_part(txn, &part, &put);
+    } while (rc == -EAGAIN && gb_txn_replica(txn).steady_ms < until_ms);
+
+    while (rc == GOBLIN_OK) {
+        const size_t len = gb_min(part.size - part.offset, GB_ROUND_PART_BYTES);
+        if (!gb_txn_copy(txn, value, part.offset, window, len)) {
+            return -EIO;
+        }
+        if (part.offset + len == part.size) {
+            rc = send_request(round, txn, &part, window);
+            break;
+        }
+        put.value.len = len;
+        rc = send_part(txn, &part, &put);
+        part.offset += len;
+    }
+    return rc == -EAGAIN ? -EBUSY : rc;
+}
+
+int gb_round_commit(struct gb_round *round, struct gb_txn *txn)
+{
+    if (txn->node.is_long) {
+        gb_round_lock_commit(txn);
+    }
+    if (round->long_put == NULL) {
+        return send_request(round, txn, NULL, NULL);
+    }
+    unsigned char *window = malloc(GB_ROUND_PART_BYTES);
+    const int rc = window != NULL ? upload(round, txn, window) : -ENOMEM;
+    free(window);
+    return rc;
+}

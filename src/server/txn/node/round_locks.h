@@ -1,0 +1,55 @@
+/*
+ * Keeps the rounds of the two threads (rounds.h) from using the same keys.
+ *
+ * Problem: The conditions of a round make it safe beside the other thread's. But a long transaction
+ * would lose against every short one on a busy key, and upload its value again each time.
+ *
+ * Method: Each round has a number, which it writes into a table at the hash of each key that it
+ * opens. A slot with the number of a running round is that round's lock, so no lock is released
+ * one by one. A short transaction that meets a lock leaves its round, and waits for the long one's
+ * end. A long one takes the slot anyway, and waits for the end of the short round that had it.
+ *
+ * A walk of the store depends on all keys. A short one takes a slot that the long round needs for
+ * its commit, and a long one locks every slot.
+ *
+ * Invariants: Only the thread for long transactions blocks here, so there is no deadlock. Short
+ * rounds have odd numbers, and long ones even numbers above 0. A collision of hashes or numbers
+ * only causes a wait.
+ *
+ * Threads: that of the round. All atomics are sequentially consistent.
+ */
+#ifndef GB_SERVER_ROUND_LOCKS_H
+#define GB_SERVER_ROUND_LOCKS_H
+
+#include <pthread.h>
+
+#include "server/txn/txn.h"
+
+#define GB_ROUND_LOCK_SLOTS 32768u
+
+enum gb_round_kind { GB_ROUND_SHORT, GB_ROUND_LONG, GB_ROUND_KINDS };
+
+struct gb_round_locks {
+    _Atomic uint16_t running[GB_ROUND_KINDS]; /* the number of each thread's round; 0: none */
+    uint16_t last[GB_ROUND_KINDS];            /* each used by that thread */
+    _Atomic bool long_has_all;
+    pthread_mutex_t lock; /* for `short_ended`; a leaf lock */
+    pthread_cond_t short_ended;
+    _Atomic uint16_t slots[GB_ROUND_LOCK_SLOTS];
+};
+
+/* The struct must be zeroed before. */
+void gb_round_locks_init(struct gb_round_locks *locks);
+void gb_round_locks_fini(struct gb_round_locks *locks);
+/* These enclose a round. The second releases all its locks. */
+void gb_round_locks_begin(struct gb_round_locks *locks, enum gb_round_kind kind);
+void gb_round_locks_end(struct gb_round_locks *locks, enum gb_round_kind kind);
+
+/* These take a lock for the transaction's round. A short transaction that has to wait ends its
+ * attempt, and gets an `awaited_round`. They return gb_txn_is_running. */
+bool gb_round_lock_key(struct gb_txn *txn, uint64_t hash);
+bool gb_round_lock_walk(struct gb_txn *txn);
+/* Only for a long transaction. */
+void gb_round_lock_commit(struct gb_txn *txn);
+
+#endif
