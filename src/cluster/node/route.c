@@ -170,10 +170,11 @@ static void expire_queue(struct gb_node *node, struct gb_calls *calls, int64_t n
     }
 }
 
-/* Gives the cluster one election timeout to decide the calls that end with their term. */
+/* Gives the cluster a short time to decide the calls that end with their term. Their clients have
+ * already waited for this node to step down. */
 static void shorten_calls(struct gb_node *node, const struct gb_calls *calls)
 {
-    const int64_t soon_ms = node->now_ms + node->options.election_ms;
+    const int64_t soon_ms = node->now_ms + live_ms(node);
     for (struct gb_call *call = calls->first; call != NULL; call = call->next) {
         if (call->ends_with_term && call->deadline_ms > soon_ms) {
             call->deadline_ms = soon_ms;
@@ -192,7 +193,8 @@ void gb_route_expire(struct gb_node *node, int64_t now_ms)
             call->deadline_ms = host->can_send(host->arg, call->to) ? soon_ms : node->now_ms;
         }
     }
-    if (!gb_node_leads(node) && !gb_route_reaches_leader(node)) {
+    /* It is not enough that a former leader hears its successor. The link may work only one way. */
+    if (!gb_node_leads(node)) {
         const struct gb_calls *queues[] = {
             &node->waiting,         &node->urgent,  &node->uploads, &node->reads.unconfirmed,
             &node->reads.unapplied, &node->pending, &node->proposed};
