@@ -148,6 +148,11 @@ static void run_job(struct gb_job *job)
     }
 }
 
+void gb_txn_restart_timeout(struct gb_txn *txn)
+{
+    txn->deadline_ms = 0;
+}
+
 static bool has_timed_out(struct gb_txn *txn)
 {
     if (txn->deadline_ms == 0) {

@@ -97,6 +97,8 @@ static inline bool gb_txn_is_running(const struct gb_txn *txn)
 /* These end the attempt, unless it has ended already. They return false. */
 bool gb_txn_stop(struct gb_txn *txn, enum gb_txn_status status);
 bool gb_txn_fail(struct gb_txn *txn, int error);
+/* A transaction that is repeated for too long fails. This gives it the whole time again. */
+void gb_txn_restart_timeout(struct gb_txn *txn);
 /* These enclose work of unknown length, which calls gb_txn_check often. On a worker it fails after
  * `limit_ms`. On the loop, the attempt moves to a worker after half a millisecond. */
 void gb_txn_begin_limit(struct gb_txn *txn, int64_t limit_ms);

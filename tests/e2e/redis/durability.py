@@ -41,7 +41,8 @@ def switch(site, name):
 def test_wait_reports_only_what_is_synced(site):
     for level, local in ("none", 0), ("written", 0), ("synced", 1):
         redis = site.start("--durability", level, store=level)
-        expect(redis.pipeline(["SET", "a", 1], ["WAIT", 1, 0], ["WAITAOF", 0, 1, 0]), ["OK", 0, [local, 0]])
+        expect(redis.pipeline(["SET", "a", 1], ["WAIT", 1, 20], ["WAITAOF", 0, 1, 20]), ["OK", 0, [local, 0]])
+        expect(redis.multi(["WAIT", 1, 0]), [0])
         if local:
             expect(redis("WAITAOF", 1, 0, 0), [1, 0])
         else:
@@ -49,6 +50,18 @@ def test_wait_reports_only_what_is_synced(site):
         for command in ["WAIT", "x", 0], ["WAIT", 0, "x"], ["WAIT", 0, -1], ["WAITAOF", 2, 0, 0], ["WAITAOF", "x", 0, 0]:
             expect_error(redis(*command), "ERR")
         site.process.end()
+
+
+def test_wait_without_a_timeout_ends_with_its_client_or_the_server(site):
+    staying, leaving = site.start("--durability", "synced"), site.connect()
+    for client in staying, leaving:
+        client.send(["SET", "a", 1], ["WAIT", 1, 0])
+        expect(client.read(), "OK")
+    expect(select.select([staying.socket, leaving.socket], [], [], 0.3)[0], [])
+    leaving.socket.shutdown(socket.SHUT_WR)
+    expect(leaving.read(), 0)
+    site.process.stop()
+    expect(staying.read(), 0)
 
 
 def test_a_pipeline_or_a_script_shares_its_wait(site):

@@ -43,6 +43,10 @@ bool gb_redis_sentinel_offers(const struct gb_redis_call *call);
 /* Returns the kind of server that INFO and HELLO report to this client. */
 const char *gb_redis_mode_name(const struct gb_redis_call *call);
 
+/* Lets a WAIT go on until its own timeout, unless its client has left or the server is stopping.
+ * Threads: the loop, between two attempts of any command. */
+void gb_redis_wait_continue(struct gb_redis_peer *peer, struct gb_txn *txn);
+
 /* Refuses, queues or runs a command that a client has sent. */
 void gb_redis_multi_submit(struct gb_redis_call *call);
 /* Updates a MULTI after a command, which may be NULL, was refused or its transaction failed. */

@@ -3,13 +3,15 @@
  *
  * A cluster acknowledges a write only after a majority has synced it, so most calls need not wait.
  * A call that asks for more is repeated until the leader knows that enough members have synced the
- * log as far as it was applied when the call arrived. A server on its own has no replicas, and
- * waits for none.
+ * log as far as it was applied when the call arrived. As in Redis, it waits for its whole timeout
+ * even if so many replicas do not exist, and it never waits within a MULTI.
  */
-#include "server/backend/backend_local.h"
-#include "server/redis/commands/commands.h"
+#include <poll.h>
 
-#define WAIT_MAX_MS 5000 /* below the time after which a repeated transaction fails */
+#include "base/clock.h"
+#include "server/backend/backend_local.h"
+#include "server/conn/conn.h"
+#include "server/redis/commands/commands.h"
 
 enum variant { WAIT, WAITAOF };
 
@@ -38,6 +40,9 @@ static bool parse_arguments(struct gb_redis_call *call, struct copies *wanted, i
     if (*timeout_ms < 0) {
         return gb_reply_error(call, "ERR timeout is negative");
     }
+    if (*timeout_ms > INT64_MAX - gb_clock_read_ms(CLOCK_REALTIME)) {
+        return gb_reply_error(call, "ERR timeout is out of range");
+    }
     return true;
 }
 
@@ -51,84 +56,133 @@ static void reply_copies(struct gb_redis_call *call, struct copies copies)
 }
 
 /* With `synced`, this reply cannot leave before those of the earlier writes, which await a sync. */
-static void wait_alone(struct gb_redis_call *call, struct copies wanted)
+static bool count_alone(struct gb_redis_call *call, struct copies wanted, struct copies *out)
 {
     if (gb_local_of(call->txn->loop->backend)->durability == GOBLIN_DURABILITY_SYNCED) {
-        reply_copies(call, (struct copies){.local = 1});
-    } else if (wanted.local == 0) {
-        reply_copies(call, (struct copies){.local = 0});
-    } else {
-        gb_reply_error(call, "ERR WAITAOF cannot be used when numlocal is set but appendonly is "
-                             "disabled. Goblin needs --durability synced for it.");
+        out->local = 1;
+    } else if (wanted.local != 0) {
+        return gb_reply_error(call, "ERR WAITAOF cannot be used when numlocal is set but "
+                                    "appendonly is disabled. Goblin needs --durability synced "
+                                    "for it.");
     }
+    return true;
 }
 
-/* Counts the members that have synced the log up to a committed entry. The status may be a moment
- * old, but a majority has that entry in any case. */
+/*
+ * Counts the members that have synced the log up to a committed entry. A member that is out of
+ * reach or withdrawn does not count, because it may have lost its disk since.
+ *
+ * The match indexes may be a moment old. But a majority of the voters has synced the entry, so the
+ * count is at least that majority without this node and without the voters that do not count.
+ */
 static struct copies count_copies(const struct gb_kv_status *status, uint64_t index)
 {
     struct copies copies = {0};
     int64_t voters = 0;
+    int64_t absent_voters = 0;
     for (unsigned i = 0; i < status->members.count; i++) {
-        if (status->members.list[i].voter) {
+        const struct gb_kv_member *member = &status->members.list[i];
+        const enum gb_kv_health health = status->member_status[i].health;
+        const bool is_absent =
+            health == GB_KV_HEALTH_UNREACHABLE || health == GB_KV_HEALTH_WITHDRAWN;
+        if (member->voter) {
             voters++;
         }
-        if (status->match_index[i] < index) {
+        if (member->voter && is_absent) {
+            absent_voters++;
+        }
+        if (is_absent || status->match_index[i] < index) {
             continue;
         }
-        if (status->members.list[i].id == status->id) {
+        if (member->id == status->id) {
             copies.local = 1;
         } else {
             copies.replicas++;
         }
     }
-    if (copies.replicas < voters / 2) {
-        copies.replicas = voters / 2;
+    if (copies.replicas < voters / 2 - absent_voters) {
+        copies.replicas = voters / 2 - absent_voters;
     }
     return copies;
 }
 
-static void wait_on_node(struct gb_redis_call *call, struct copies wanted, int64_t timeout_ms)
+static bool count_on_node(struct gb_redis_call *call, struct copies *out)
 {
     struct gb_backend *backend = call->txn->loop->backend;
     const struct gb_replica replica = backend->ops->replicated->replica(backend);
     struct gb_redis_wait *wait = &call->peer->wait;
+    const bool has_waited = wait->until_ms != 0;
     if (!replica.leads) {
         call->peer->is_misdirected = true;
-        gb_reply_error(call, "ERR %s cannot be used with replica instances.",
-                       call->command->variant == WAIT ? "WAIT" : "WAITAOF");
-        return;
-    }
-    if (wait->until_ms == 0) {
-        if (timeout_ms == 0 || timeout_ms > WAIT_MAX_MS) {
-            timeout_ms = WAIT_MAX_MS;
+        if (has_waited) {
+            return gb_reply_error(call, "UNBLOCKED this node is no longer the master");
         }
-        *wait = (struct gb_redis_wait){replica.index, replica.steady_ms + timeout_ms};
+        return gb_reply_error(call, "ERR %s cannot be used with replica instances.",
+                              call->command->variant == WAIT ? "WAIT" : "WAITAOF");
+    }
+    if (!has_waited) {
+        wait->index = replica.index;
     }
     struct gb_kv_status status;
     backend->ops->replicated->status(backend, &status);
-    const struct copies copies = count_copies(&status, wait->index);
-    const bool lacks_replicas =
-        copies.replicas < wanted.replicas && copies.replicas + 1 < status.members.count;
-    if ((lacks_replicas || copies.local < wanted.local) && call->origin == GB_REDIS_FROM_CLIENT &&
-        replica.steady_ms < wait->until_ms) {
-        gb_txn_stop(call->txn, GB_TXN_NEEDS_PAUSE);
-        return;
+    *out = count_copies(&status, wait->index);
+    return true;
+}
+
+/* Starts the timeout at a command's first attempt. Returns whether any of it is left. */
+static bool has_time_left(struct gb_redis_wait *wait, int64_t timeout_ms)
+{
+    const int64_t now_ms = gb_clock_read_ms(CLOCK_MONOTONIC);
+    if (wait->until_ms == 0) {
+        wait->until_ms = timeout_ms == 0 ? INT64_MAX : now_ms + timeout_ms;
     }
-    reply_copies(call, copies);
+    return now_ms <= wait->until_ms;
 }
 
 static void run_wait(struct gb_redis_call *call)
 {
     struct copies wanted = {0};
+    struct copies copies = {0};
     int64_t timeout_ms = 0;
     if (!parse_arguments(call, &wanted, &timeout_ms)) {
         return;
     }
-    if (call->redis->options.is_node) {
-        wait_on_node(call, wanted, timeout_ms);
+    const bool is_counted = call->redis->options.is_node ? count_on_node(call, &copies)
+                                                         : count_alone(call, wanted, &copies);
+    if (!is_counted) {
+        return;
+    }
+    const bool is_enough = copies.replicas >= wanted.replicas && copies.local >= wanted.local;
+    if (is_enough || call->origin != GB_REDIS_FROM_CLIENT) {
+        reply_copies(call, copies);
+        return;
+    }
+    const bool may_wait = has_time_left(&call->peer->wait, timeout_ms);
+    if (may_wait) {
+        gb_txn_stop(call->txn, GB_TXN_NEEDS_PAUSE);
     } else {
-        wait_alone(call, wanted);
+        reply_copies(call, copies);
+    }
+}
+
+/* A paused connection reads nothing, so it would not notice the end of its input. */
+static bool has_hung_up(const struct gb_conn *conn)
+{
+    if (gb_conn_is_closed(conn)) {
+        return true;
+    }
+    struct pollfd peer = {.fd = gb_conn_fd(conn), .events = POLLRDHUP};
+    return poll(&peer, 1, 0) > 0;
+}
+
+void gb_redis_wait_continue(struct gb_redis_peer *peer, struct gb_txn *txn)
+{
+    if (peer->wait.until_ms == 0) {
+        return;
+    }
+    gb_txn_restart_timeout(txn);
+    if (txn->loop->draining || has_hung_up(peer->conn)) {
+        peer->wait.until_ms = -1;
     }
 }
 

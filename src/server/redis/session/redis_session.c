@@ -64,6 +64,7 @@ static void undo_attempt(struct gb_txn *txn)
     struct gb_redis_session *session = session_of(txn);
     session->client = session->client_before;
     gb_reply_clear(&session->reply);
+    gb_redis_wait_continue(&session->peer, txn);
 }
 
 /* Returns the text of a failed transaction's error, and sets the code that must precede it. */

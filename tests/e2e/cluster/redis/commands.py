@@ -48,7 +48,7 @@ def test_followers_read_but_write_nothing(leader, follower):
 def test_wait_counts_the_members_that_have_the_write(leader, follower):
     redis = connect(leader)
     assert redis.pipeline(['SET', 'a', 1], ['WAIT', 1, 0])[1] in (1, 2)
-    until('all members', lambda: redis.pipeline(['SET', 'a', 2], ['WAITAOF', 1, 9, 0]) == ['OK', [1, 2]])
+    until('all members', lambda: redis.pipeline(['SET', 'a', 2], ['WAITAOF', 1, 9, 50]) == ['OK', [1, 2]])
     expect_error(connect(follower)('WAIT', 0, 0), 'ERR WAIT cannot be used with replica')
     follower.send(signal.SIGSTOP)
     try:
@@ -60,7 +60,7 @@ def test_wait_counts_the_members_that_have_the_write(leader, follower):
         redis.send(['WAIT', 2, 0])
     finally:
         follower.send(signal.SIGCONT)
-    assert redis.read() in (1, 2)
+    expect(redis.read(), 2)
     until('the follower', lambda: redis('WAIT', 2, 0) == 2)
 
 

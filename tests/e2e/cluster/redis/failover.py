@@ -1,5 +1,6 @@
 """How Redis clients find the leader, as with Sentinel and as with Redis Cluster."""
 import contextlib
+import select
 import signal
 import socket
 import sys
@@ -87,6 +88,26 @@ def a_handover_reaches_every_client(nodes):
     expect(ports_in(asker('SENTINEL', 'MASTERS')), [ports[1]])
     third.end(signal.SIGKILL)
     until('a shorter list', lambda: ports_in(asker('SENTINEL', 'REPLICAS', 'shop')) == ports_of(old))
+
+
+def wait_counts_only_the_replicas_that_are_there(nodes):
+    """Returns a client that waits for the dead node, and the time since which it does."""
+    leader, _, dead = nodes
+    client = connect(leader)
+    expect(client.pipeline(['SET', 'w', 1], ['WAIT', 2, 0]), ['OK', 2])
+    dead.end(signal.SIGKILL)
+    until('a lower count', lambda: client('WAIT', 2, 1) == 1)
+    client.send(['WAIT', 2, 0])
+    return client, time.monotonic()
+
+
+def wait_lasts_until_the_leader_changes(nodes, client, since):
+    """It outlasts the time after which other commands fail."""
+    left_s = max(0, since + REQUEST_TIMEOUT_S + 1.5 - time.monotonic())
+    expect(select.select([client.socket], [], [], left_s)[0], [])
+    make_leader(nodes[:2], nodes[1])
+    expect_error(client.read(), 'UNBLOCKED')
+    assert is_closed(client)
 
 
 def a_cluster_redirects(nodes):
@@ -204,6 +225,9 @@ def addresses_are_announced(program, work):
 
 def main():
     program, work = Program(sys.argv[1]), sys.argv[2]
+    waiting, _ = create(program, work, 'wait')
+    start_steady(waiting)
+    waiter = wait_counts_only_the_replicas_that_are_there(waiting)  # it waits during the other scenarios
     addresses_are_announced(program, work)
     nodes, _ = create(program, work, 'sentinel', redis_name='shop')
     start_steady(nodes)
@@ -225,6 +249,8 @@ def main():
     a_leader_that_is_cut_off_claims_nothing(nodes, network)
     a_restarted_node_never_reads_as_empty(nodes)
     stop(nodes)
+    wait_lasts_until_the_leader_changes(waiting, *waiter)
+    stop(waiting)
 
 
 main()
