@@ -232,7 +232,7 @@ static void run_hello(struct gb_redis_call *call)
         gb_reply_text(call, "id");
         run_id(call);
         const char *mode = gb_redis_mode_name(call);
-        const char *role = gb_redis_is_master(call) ? "master" : "replica";
+        const char *role = gb_redis_report_role(call) ? "master" : "replica";
         if (gb_redis_is_at_sentinel(call->redis, call->peer)) {
             role = "sentinel";
         }

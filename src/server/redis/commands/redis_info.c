@@ -137,7 +137,7 @@ static void print_replication(struct report *report)
     if (report->call->redis->options.is_node) {
         gb_redis_find_members(report->call, &members);
     }
-    const bool is_master = gb_redis_is_master(report->call);
+    const bool is_master = gb_redis_report_role(report->call);
     print(report, "role:%s\r\n", is_master ? "master" : "slave");
     if (!is_master) {
         print(report, "master_host:%s\r\nmaster_port:%u\r\nmaster_link_status:%s\r\n",

@@ -160,7 +160,8 @@ static void run_role(struct gb_redis_call *call)
     if (call->redis->options.is_node) {
         gb_redis_find_members(call, &members);
     }
-    if (!gb_redis_is_master(call)) {
+    const bool is_master = gb_redis_report_role(call);
+    if (!is_master) {
         gb_reply_array(call, 5);
         reply_field(call, "slave", members.has_leader ? members.list[0].host : "?");
         gb_reply_integer(call, members.has_leader ? members.list[0].port : 0);

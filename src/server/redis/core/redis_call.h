@@ -145,6 +145,7 @@ struct gb_redis_client {
     enum { GB_REDIS_ANONYMOUS, GB_REDIS_LOGGED_IN, GB_REDIS_LEAVING } access;
     bool uses_sentinel; /* it has sent SENTINEL or a subscription */
     bool uses_keys;     /* it has sent a node a command that reads or writes */
+    bool saw_replica;   /* INFO, ROLE or HELLO has told it that this node is a replica */
     enum { GB_REDIS_READS_LEADER, GB_REDIS_READS_ANYWHERE } reads; /* in Redis Cluster */
     uint8_t database;
     uint8_t protocol; /* 2 or 3 */
@@ -252,6 +253,13 @@ const char *gb_redis_type_name(unsigned marks);
 static inline bool gb_redis_is_master(const struct gb_redis_call *call)
 {
     return gb_txn_may_write(call->txn);
+}
+/* The same, for a reply that gives the role to the client, which may remember it. */
+static inline bool gb_redis_report_role(const struct gb_redis_call *call)
+{
+    const bool is_master = gb_redis_is_master(call);
+    call->client->saw_replica = !is_master;
+    return is_master;
 }
 uint64_t gb_redis_count_keys(const struct gb_loop *loop, unsigned database, uint64_t *expiring);
 

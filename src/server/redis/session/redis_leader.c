@@ -10,6 +10,8 @@
  *
  * - The leader of each new term is announced to the subscribers, also the first after a start.
  * - A node that loses the leadership closes all connections except those used only for Sentinel.
+ * - A node that gains it closes those that it has told that it is a replica. StackExchange.Redis
+ *   connects to all replicas, and would remember their roles for up to a minute.
  * - A client whose command is refused because this node is no working leader is *misdirected*. It
  *   is *dismissed*, that is disconnected, after a short time in which it can finish its pipeline or
  *   MULTI. The leader is then announced again, in case the client would return to this address.
@@ -103,7 +105,9 @@ void gb_redis_leader_notify(struct gb_redis_session *session)
     if (gb_redis_is_at_sentinel(session->redis_loop->redis, &session->peer)) {
         return;
     }
-    if (has_lost && (session->client.uses_keys || !session->client.uses_sentinel)) {
+    const bool has_outdated_role = has_lost || (leader->is_own && session->client.saw_replica);
+    const bool is_for_data = session->client.uses_keys || !session->client.uses_sentinel;
+    if (has_outdated_role && is_for_data) {
         session->peer.is_misdirected = false;
         disconnect(session);
     } else if (session->peer.is_misdirected) {
@@ -154,8 +158,9 @@ static void check_leader(struct gb_deadline *timer)
     if (leader->is_own && !leads) {
         leader->changes.losses++;
     }
+    const bool has_gained = leads && !leader->is_own;
     leader->is_own = leads;
-    if (memcmp(&before, &leader->changes, sizeof(before)) != 0 ||
+    if (has_gained || memcmp(&before, &leader->changes, sizeof(before)) != 0 ||
         loop->now_ms >= leader->dismiss_ms) {
         leader->dismiss_ms = INT64_MAX; /* the clients that are not yet due set it again */
         notify_idle_clients(loop);

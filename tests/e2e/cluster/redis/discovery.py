@@ -8,6 +8,7 @@ import contextlib
 import select
 import signal
 import sys
+import time
 
 from network import Network
 from nodes import Node, Program, free_ports, make_leader, settle, until
@@ -108,6 +109,19 @@ def a_former_leader_closes_data_connections_that_sent_sentinel(nodes, _):
         await_close(writer)
 
 
+def a_new_leader_closes_connections_that_know_it_as_a_replica(nodes, _):
+    """StackExchange.Redis reads a server's role when it connects."""
+    def connect_to_follower():
+        follower = others(nodes, settle(nodes))[0]
+        clients = [connect(follower) for _ in range(3)]
+        roles = [client(*command) for client, command in zip(clients, (['ROLE'], ['INFO'], ['HELLO']))]
+        return roles[0][0] == b'slave' and b'role:slave' in roles[1] and b'replica' in roles[2] and (follower, clients)
+    follower, clients = until('three replies of a replica', connect_to_follower)
+    make_leader(nodes, follower)
+    for client in clients:
+        await_close(client)
+
+
 def the_first_leader_is_announced(nodes, _):
     for node in nodes:
         node.end(signal.SIGKILL)
@@ -167,10 +181,32 @@ def a_leader_that_is_cut_off_leads_clients_to_its_successor(nodes, network):
     network.heal()
 
 
+def a_leader_that_only_hears_its_successor_releases_its_clients(nodes, network):
+    """It cannot learn the outcome of its last commands. Their own timeout would be 10 s."""
+    def connect_to_leader():
+        old = settle(nodes)
+        clients = connect(old), connect(old)
+        return all(client('SET', 'k', 'v') == 'OK' for client in clients) and (old, clients)
+    old, clients = until('two writes', connect_to_leader)
+    network.partition([old], one_way=True)
+    begun = time.monotonic()
+    for client, command in zip(clients, (['SET', 'k', 'w'], ['GET', 'k'])):
+        with contextlib.suppress(ConnectionError):
+            client.send(command)
+    for client in clients:
+        with contextlib.suppress(ConnectionError):
+            expect_error(client.read(), ('ERR the node lost its quorum', 'READONLY', 'CLUSTERDOWN'))
+        await_close(client)
+    assert time.monotonic() < begun + 9.5, 'the clients waited for the timeout'
+    network.heal()
+
+
 SCENARIOS = (a_follower_closes_a_connection_that_it_has_refused, a_restarted_leader_sends_its_writers_away,
-             a_former_leader_closes_data_connections_that_sent_sentinel, the_first_leader_is_announced,
+             a_former_leader_closes_data_connections_that_sent_sentinel,
+             a_new_leader_closes_connections_that_know_it_as_a_replica, the_first_leader_is_announced,
              a_refused_writer_causes_an_announcement, a_follower_that_is_cut_off_names_its_last_leader,
-             a_leader_that_is_cut_off_leads_clients_to_its_successor)
+             a_leader_that_is_cut_off_leads_clients_to_its_successor,
+             a_leader_that_only_hears_its_successor_releases_its_clients)
 
 
 def main(goblin, work, *names):
