@@ -1,6 +1,6 @@
 """Stock clients with a password go on by themselves after a failover, and after a change of the slot map.
 
-CLIENTS_ALL=yes (make clients) adds the clients from npm.
+CLIENTS_ALL=yes (make clients) adds the clients from npm, and go-redis.
 """
 import collections
 import contextlib
@@ -10,8 +10,10 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 
 from mapped import new_fleet
+from network import Network
 from nodes import PATIENCE_S, Node, Program, free_ports, make_leader, settle, until
 from resp import Client
 
@@ -30,6 +32,13 @@ def find_clients(work):
         program = shutil.copy(PROGRAMS / 'count.mjs', work)  # beside node_modules
         lines.update({name: ['node', program, name] for name in ('ioredis', 'node-redis')})
     return lines
+
+
+def build_go_client(work):
+    variables = {'GOPATH': '/usr/share/gocode', 'GO111MODULE': 'off', 'GOCACHE': f'{work}/go', 'GOFLAGS': ''}
+    subprocess.run(['go', 'build', '-o', f'{work}/count-go', PROGRAMS / 'count.go'], env=os.environ | variables,
+                   check=True, timeout=PATIENCE_S)
+    return {'go-redis': [f'{work}/count-go']}
 
 
 class Counters(contextlib.ExitStack):
@@ -65,16 +74,27 @@ class Counters(contextlib.ExitStack):
 
 def through_failovers(program, work, lines, listener='redis', variables={}, **options):
     ports = free_ports()
-    nodes = [Node(program, n, f'{work}/{listener}-{n}').configure(
-        ports, *{'redis', listener}, auth_file=f'{work}/passwords', election_timeout='1s', **options) for n in (1, 2, 3)]
+    directory = tempfile.mkdtemp(dir=work)
+    nodes = [Node(program, n, f'{directory}/{n}').configure(ports, *{'redis', listener}, election_timeout='1s', **options)
+             for n in (1, 2, 3)]
+    network = Network(nodes)
     for node in nodes:
-        node.init('--size=128M', *(f'--member={member.id}={member.at("peer-listen")}' for member in nodes))
+        node.init('--size=128M', *(f'--member={i}={at}' for i, at in network.addresses.items()))
         node.start()
     settle(nodes)
     with Counters(work, lines, 'sentinel', [node.ports[listener] for node in nodes], **variables) as counters:
         counters.progress('at first')
         make_leader(nodes, nodes[settle(nodes).id % 3])
         counters.progress('after a handover')
+        for name, victims in ('the leader', [settle(nodes)]), ('all nodes', nodes):
+            for node in victims:
+                node.end(signal.SIGKILL)
+            for node in victims:
+                node.start()
+            counters.progress(f'after a restart of {name}')
+        network.partition([settle(nodes)])
+        counters.progress('while the former leader has no quorum')
+        network.heal()
         leader = settle(nodes)
         leader.end(signal.SIGKILL)
         counters.progress('after a kill')
@@ -111,12 +131,14 @@ def main():
     program, work = Program(sys.argv[1]), sys.argv[2]
     pathlib.Path(work, 'passwords').write_text(f'default:{PASSWORD}\n')
     lines = find_clients(work)
-    through_failovers(program, work, lines)
+    if os.environ.get('CLIENTS_ALL') == 'yes':
+        through_failovers(program, work, build_go_client(work))
+    through_failovers(program, work, lines, auth_file=f'{work}/passwords')
     subprocess.run(['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes',
                     '-days', '2', '-subj', '/CN=node', '-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', 'key.pem',
                     '-out', 'node.pem'], cwd=work, check=True, capture_output=True)
     through_failovers(program, work, {'redis-py': lines['redis-py']}, 'redis-tls', {'CA_FILE': f'{work}/node.pem'},
-                      certificate=f'{work}/node.pem:{work}/key.pem')
+                      certificate=f'{work}/node.pem:{work}/key.pem', auth_file=f'{work}/passwords')
     through_map_changes(work, lines)
 
 
