@@ -1,7 +1,8 @@
 """Five real nodes under load, one fault per round; the clients' history must be linearizable.
 
 Clients write and read a few shared keys, which shows stale reads, and write keys that nobody
-overwrites, which shows lost writes. Redis clients run beside them (appends.py). The seed picks
+overwrites, which shows lost writes. Redis clients run beside them (appends.py), and so do
+imitations of Sentinel clients, which must reach the leader after each fault (seekers.py). The seed picks
 faults and victims; timing is the machine's.
 """
 import argparse
@@ -14,6 +15,7 @@ import time
 
 import appends
 import disks
+import seekers
 from history import OK, REFUSED, UNKNOWN, Op, test_checker, violations
 from network import Link, Network
 from nodes import NETWORK_ERRORS, Node, Program, free_ports, settle, until
@@ -37,6 +39,7 @@ class Load:
         for thread in self.threads:
             thread.start()
         self.redis = appends.Appends(nodes, seed)
+        self.seekers = seekers.Seekers(nodes, seed)
 
     def run(self, client, rng):
         protocols = (by_http, by_memcached, Grpc(self.nodes, f'client-{client}', rng).by_grpc)
@@ -99,9 +102,16 @@ class Faults:
         victims = self.victims()
         for node in victims:
             node.end(signal.SIGKILL)
+        self.load.seekers.expect_writes()
         self.load.progress()
         for node in victims:
             node.start()
+
+    def quick_restart(self):
+        """The leader is back before the others have elected its successor."""
+        leader = settle(self.nodes)
+        leader.end(signal.SIGKILL)
+        leader.start()
 
     def pause(self):
         victims = self.victims()
@@ -114,6 +124,7 @@ class Faults:
     def partition(self, one_way=False):
         victims = self.victims()
         self.network.partition(victims, one_way)
+        self.load.seekers.expect_writes(cut_off=victims)
         self.load.progress()
         with contextlib.suppress(*NETWORK_ERRORS):
             assert by_http(victims[0], 'shared-0', None)[0] != OK, 'a minority served a read'
@@ -159,8 +170,9 @@ class Faults:
             disks.empty(node)
 
     def forever(self):
-        kinds = [self.kill, self.pause, self.partition, self.one_way_partition, self.slow_members,
-                 self.distant_members, self.rolling_restart, self.kill_all] + [self.full_disk] * bool(self.small)
+        kinds = [self.kill, self.quick_restart, self.pause, self.partition, self.one_way_partition,
+                 self.slow_members, self.distant_members, self.rolling_restart, self.kill_all]
+        kinds += [self.full_disk] * bool(self.small)
         while True:
             yield from self.rng.sample(kinds, len(kinds))
 
@@ -177,10 +189,12 @@ def main():
     print(f'GOBLIN_SEED={options.seed}', flush=True)
     test_checker()
     appends.test_checker()
+    seekers.test_checker()
 
     program, ports = Program(options.goblin), free_ports()
     nodes = [Node(program, i, f'{options.work}/node-{i}')
-             .configure(ports, 'grpc', 'redis', leader_reads=options.leader_reads) for i in range(1, 6)]
+             .configure(ports, 'grpc', 'redis', 'redis-sentinel', leader_reads=options.leader_reads)
+             for i in range(1, 6)]
     small = nodes[:SMALL_DISKS] if options.may_mount else []
     for node in small:
         disks.mount(node, '144M')
@@ -195,9 +209,10 @@ def main():
     for number, fault in zip(range(1, options.rounds + 1), faults.forever()):
         print(f'round {number}: {fault.__name__}', flush=True)
         fault()
+        load.seekers.expect_writes()
         settle(nodes)
         load.progress(OPS_PER_FAULT // 2)
-    found = load.redis.finish()
+    found = load.seekers.finish() + load.redis.finish()
     load.finish()
     for node in nodes:
         node.end(signal.SIGTERM)

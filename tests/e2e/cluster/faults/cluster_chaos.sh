@@ -8,7 +8,7 @@ set -uo pipefail
 need_grpc goblin_kv.proto
 export GRPC_ENABLE_FORK_SUPPORT=0 # the children only exec
 
-options=(--seed "${GOBLIN_SEED:-1}" --rounds "${GOBLIN_ROUNDS:-9}"
+options=(--seed "${GOBLIN_SEED:-1}" --rounds "${GOBLIN_ROUNDS:-10}"
     --leader-reads "${GOBLIN_LEADER_READS:-quorum}")
 if isolate -m mount -t tmpfs probe "$work"; then
     options+=(--may-mount)
