@@ -190,6 +190,16 @@ bool gb_redis_sentinel_offers(const struct gb_redis_call *call)
     return gb_redis_arg_among(call, 0, names) >= 0;
 }
 
+bool gb_redis_sentinel_is_cut_off(const struct gb_redis_call *call)
+{
+    if (!call->redis->options.is_node || call->redis->options.speaks_cluster) {
+        return false;
+    }
+    struct gb_redis_members members;
+    gb_redis_find_members(call, &members);
+    return members.presumed.port != 0 && members.elsewhere.port != 0;
+}
+
 const char *gb_redis_mode_name(const struct gb_redis_call *call)
 {
     if (gb_redis_is_at_sentinel(call->redis, call->peer)) {

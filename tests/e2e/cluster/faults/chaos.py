@@ -124,7 +124,7 @@ class Faults:
     def partition(self, one_way=False):
         victims = self.victims()
         self.network.partition(victims, one_way)
-        self.load.seekers.expect_writes(cut_off=victims)
+        self.load.seekers.expect_writes()
         self.load.progress()
         with contextlib.suppress(*NETWORK_ERRORS):
             assert by_http(victims[0], 'shared-0', None)[0] != OK, 'a minority served a read'

@@ -164,6 +164,7 @@ def a_follower_that_is_cut_off_names_its_last_leader(nodes, network):
     for master in connect(lonely)('SENTINEL', 'MASTER', 'mymaster'), *connect(lonely)('SENTINEL', 'MASTERS'):
         fields = dict(zip(master[::2], master[1::2]))
         expect((int(fields[b'port']), fields[b'flags']), (port_of(leader), b'master,s_down'))
+    until('a failed handshake', lambda: str(connect(lonely)('HELLO', 3)).startswith('CLUSTERDOWN'))
     network.heal()
 
 

@@ -80,13 +80,15 @@ class Strategy:
 
 
 class Lettuce(Strategy):
-    """Asks only when its data connection has closed, and only the first Sentinel that accepts a new connection."""
+    """Asks only when its data connection has closed, and only the first Sentinel that completes a new handshake."""
 
     def find_master(self):
         if self.master in self.data:
             return self.master
         for port in self.sentinels:
             with contextlib.suppress(OSError), contextlib.closing(connect(port)) as client:
+                if isinstance(client('HELLO', 2), Error):
+                    continue
                 self.master = ask(client)
                 return self.master
         return None
@@ -201,7 +203,7 @@ class Writer(threading.Thread):
     def __init__(self, strategy, first):
         """`first` is the node that the strategy asks first."""
         super().__init__(name=f'{type(strategy).__name__}-{first.id}', daemon=True)
-        self.strategy, self.first, self.stopping = strategy, first, False
+        self.strategy, self.stopping = strategy, False
         self.outcomes = []
         self.successes = []  # when each acknowledged write began and ended
         self.start()
@@ -264,19 +266,16 @@ class Seekers:
             ports = [node.ports[listener] for node in sorted(nodes, key=lambda node: node is not first)]
             self.writers.append(Writer(kind(ports, random.Random(rng.random())), first))
 
-    def expect_writes(self, cut_off=()):
+    def expect_writes(self):
         """Call after a fault, or after its repair. The time counts from when all running nodes listen.
 
         The bound is three election timeouts, and two of the writer's own pauses. Raft cannot bound the number of
         elections, so each one after the first counts as a further fault.
-
-        A Lettuce whose first Sentinel is cut off must wait for the repair: see ADR 64.
         """
         running = [node for node in self.nodes if node.pid is not None]
         term = max(until(f'the status of node {node.id}', node.status)['term'] for node in running)
         since = time.monotonic()
-        times = {writer.name: writer.await_write(since) for writer in self.writers
-                 if not (isinstance(writer.strategy, Lettuce) and writer.first in cut_off)}
+        times = {writer.name: writer.await_write(since) for writer in self.writers}
         elections = max(node.status()['term'] for node in running) - term
         slowest = max(times, key=times.get)
         bound_s = 3 * ELECTION_S * max(elections, 1) + 2 * PAUSE_S
