@@ -55,6 +55,7 @@ def test_wait_reports_only_what_is_synced(site):
 def test_wait_without_a_timeout_ends_with_its_client_or_the_server(site):
     staying, leaving = site.start("--durability", "synced"), site.connect()
     for client in staying, leaving:
+        client.input = client.socket.makefile("rb", buffering=0)  # so that select sees each reply
         client.send(["SET", "a", 1], ["WAIT", 1, 0])
         expect(client.read(), "OK")
     expect(select.select([staying.socket, leaving.socket], [], [], 0.3)[0], [])
