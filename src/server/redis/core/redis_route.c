@@ -159,18 +159,40 @@ bool gb_redis_is_at_sentinel(const struct gb_redis *redis, const struct gb_redis
     return redis->options.is_node && gb_conn_listener(peer->conn)->sentinel;
 }
 
+/* Redisson forgets the Sentinels that are not listed, so a list of a minority could keep it there.
+ * If `members` may lack a majority of the voters, this replaces its list by all known members. */
+static void ensure_majority(const struct gb_redis_call *call, struct gb_redis_members *members)
+{
+    struct gb_backend *backend = call->txn->loop->backend;
+    struct gb_kv_status status;
+    backend->ops->replicated->status(backend, &status);
+    const int unlisted = (int)status.members.count - (int)members->count;
+    if (2 * unlisted < (int)members->voters) {
+        return;
+    }
+    members->count = members->own = 0;
+    for (unsigned i = 0; i < status.members.count; i++) {
+        add_member(members, &status, i);
+    }
+    for (unsigned i = 0; i < members->count; i++) {
+        members->list[i].port = gb_redis_port_for(call->peer, &members->list[i]);
+    }
+}
+
 unsigned gb_redis_list_sentinels(const struct gb_redis_call *call,
                                  const struct gb_redis_members *members,
                                  struct gb_redis_server out[GB_KV_MEMBERS_MAX])
 {
     const struct gb_listener *listener = gb_conn_listener(call->peer->conn);
+    struct gb_redis_members listed = *members;
+    ensure_majority(call, &listed);
     unsigned count = 0;
-    for (unsigned i = 0; i < members->count; i++) {
-        struct gb_redis_server server = members->list[i];
+    for (unsigned i = 0; i < listed.count; i++) {
+        struct gb_redis_server server = listed.list[i];
         if (listener->sentinel) {
             server.port = listener->tls ? server.sentinel_tls_port : server.sentinel_port;
         }
-        if (i + 1 != members->own && server.port != 0) {
+        if (i + 1 != listed.own && server.port != 0) {
             out[count++] = server;
         }
     }

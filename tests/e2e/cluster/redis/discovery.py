@@ -165,6 +165,7 @@ def a_follower_that_is_cut_off_names_its_last_leader(nodes, network):
         fields = dict(zip(master[::2], master[1::2]))
         expect((int(fields[b'port']), fields[b'flags']), (port_of(leader), b'master,s_down'))
     until('a failed handshake', lambda: str(connect(lonely)('HELLO', 3)).startswith('CLUSTERDOWN'))
+    expect(len(connect(lonely)('SENTINEL', 'SENTINELS', 'mymaster')), 2)  # Redisson forgets those that are not listed
     network.heal()
 
 
