@@ -217,7 +217,11 @@ static void next_fragment(struct gb_kv_request *fragment)
 static void draft_fragments(struct world *world, struct client *client, struct draft *draft)
 {
     client->must_fail = world_one_in(world, 3);
-    draft->ops[1] = (struct gb_kv_op){.kind = GB_KV_PUT, .key = GOBLIN_LITERAL("fragment")};
+    /* The longest values make an entry that copies and backups divide. */
+    static const unsigned char zeros[4 * PART_BYTES];
+    draft->ops[1] = (struct gb_kv_op){.kind = GB_KV_PUT,
+                                      .key = GOBLIN_LITERAL("fragment"),
+                                      .value = {zeros, world_below(world, sizeof(zeros))}};
     draft->later_ops = world->options.quota_keys == 0 ? 1 : 0;
     draft->guard =
         (struct gb_kv_condition){.kind = client->must_fail ? GB_KV_IF_PRESENT : GB_KV_IF_ABSENT,

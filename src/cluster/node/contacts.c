@@ -142,6 +142,16 @@ unsigned gb_contacts_format(const struct gb_node *node, uint64_t id)
     return contact != NULL ? contact->sender.format : 1;
 }
 
+bool gb_contacts_has_old_member(const struct gb_node *node)
+{
+    for (unsigned i = 0; i < node->members.count; i++) {
+        if (gb_contacts_format(node, node->members.list[i].id) < 6) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool gb_contacts_is_excluded(const struct gb_node *node, uint64_t id)
 {
     const struct gb_contact *contact = latest_contact(node, id);

@@ -21,6 +21,7 @@ struct gb_export {
     bool with_log; /* the stream includes the log's effects */
     /* With `with_log`, the last entry included so far. Otherwise the applied index at the start. */
     uint64_t index;
+    size_t offset;        /* the bytes of the next entry's effects that are included too */
     unsigned gentle_jobs; /* so many more jobs make way for writes */
     /* Hashes of the keys that got long values since the last job began. */
     struct gb_outbuf rewritten;

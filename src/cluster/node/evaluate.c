@@ -88,6 +88,13 @@ static int add_effect(struct gb_evaluation *eval, struct gb_effect *effect,
         effect->kind = GB_EFFECT_PART;
         effect->offset = eval->part.offset;
         effect->info.size = eval->part.size;
+    } else if (eval->has_fragments && effect->value.len > GB_KV_BYTES_MAX) {
+        /* Watchers expect no longer value in a put, so it is logged as its own only part. That
+         * would discard an unfinished value, but this request has just finished the only one. */
+        if (eval->call->kind != GB_CALL_PART || effect->value.len > GB_KV_INLINE_MAX) {
+            return GOBLIN_ETOOBIG;
+        }
+        effect->kind = GB_EFFECT_PART;
     }
     after.stored = effect->kind != GB_EFFECT_DELETE;
     after.info = effect->info;
@@ -168,7 +175,7 @@ static int evaluate_fragments(struct gb_evaluation *eval, struct gb_kv_request *
     int status = evaluate_request(eval);
     while (status == GOBLIN_OK && rest.len > 0) {
         eval->part.upload = 0; /* only the first fragment can end a long value */
-        const int rc = gb_call_decode_fragment(request, &rest, &eval->node->scratch);
+        const int rc = gb_call_decode_later(request, &rest, &eval->node->scratch);
         status = rc < 0 ? rc : evaluate_request(eval);
     }
     return status;
@@ -233,6 +240,13 @@ static struct gb_evaluation next_evaluation(struct gb_node *node)
     };
 }
 
+/* Returns whether every member can receive and store an entry with that many bytes of effects. */
+static bool fits_entry(const struct gb_node *node, uint64_t bytes)
+{
+    return bytes <= GB_KV_EFFECTS_MIN ||
+           (bytes <= gb_parts_max_effects(node) && !gb_contacts_has_old_member(node));
+}
+
 bool gb_evaluate_write(struct gb_node *node, struct gb_call *call)
 {
     struct gb_leading *leading = &node->leading;
@@ -244,7 +258,7 @@ bool gb_evaluate_write(struct gb_node *node, struct gb_call *call)
     struct gb_evaluation eval = next_evaluation(node);
     eval.call = call;
     int rc = evaluate_once(&eval, &request, &usage);
-    if (rc == 0 && leading->open_entry.len - len > GB_KV_EFFECTS_MAX) {
+    if (rc == 0 && !fits_entry(node, leading->open_entry.len - len)) {
         /* The entry would not fit in a message. If deletes of expired objects were added, the
          * request can succeed once the sweep has deleted those. */
         rc = eval.expired_deletes > 0 ? -EBUSY : GOBLIN_ETOOBIG;

@@ -27,6 +27,7 @@
  * write, only GENTLE_READS are in flight. */
 #define GENTLE_JOBS         8u
 #define GENTLE_READS        16u
+#define LONG_BATCHES        16u /* an entry above this many times batch_bytes is divided */
 
 void gb_export_end(struct gb_node *node, struct gb_export *export)
 {
@@ -129,12 +130,25 @@ void gb_export_end_job(struct gb_node *node, struct gb_export *export)
 
 /* ---- taking the stream ---------------------------------------------------------------------- */
 
-/* Appends the effects of the next applied entries to node->body. Returns 0 or GB_KV_EREAD. */
+/* Returns the first effects of a long entry: those that fit `bytes`, or else one. */
+static struct goblin_slice first_effects(struct goblin_slice effects, size_t bytes)
+{
+    struct gb_inbuf in = gb_codec_reader(effects);
+    struct gb_effect effect;
+    size_t len = 0;
+    while (gb_effect_next(&in, &effect) && (len == 0 || effects.len - in.left <= bytes)) {
+        len = effects.len - in.left;
+    }
+    return (struct goblin_slice){effects.data, in.failed ? effects.len : len};
+}
+
+/* Appends the effects of the next applied entries to node->body. A long entry is divided, because
+ * it could exceed a message or a page of a backup. Returns 0 or GB_KV_EREAD. */
 static int add_effects(struct gb_node *node, struct gb_export *export, size_t bytes)
 {
     GB_ASSERT(export->index + 1 >= gb_journal_oldest(&node->journal));
-    const size_t start = node->body.len;
-    const size_t end = start + bytes;
+    const size_t end = node->body.len + bytes;
+    const size_t long_bytes = LONG_BATCHES * node->options.batch_bytes;
     gb_slice_begin(node, gb_slice_bulk_us(node));
     while (export->index < node->applied.index && node->body.len < end &&
            !gb_slice_has_expired(node)) {
@@ -142,15 +156,20 @@ static int add_effects(struct gb_node *node, struct gb_export *export, size_t by
         if (!gb_journal_outage_read(node, export->index + 1, &entry)) {
             return GB_KV_EREAD;
         }
-        if (entry.payload.len > GB_KV_BYTES_MAX && node->body.len > start) {
-            break; /* after other entries, it could exceed a message or a page of a backup */
-        }
-        export->index++;
         if (entry.type == GB_ENTRY_EFFECTS) {
             struct gb_inbuf in = gb_codec_reader(entry.payload);
-            (void)gb_codec_get_raw(&in, GB_STATE_BYTES);
-            gb_codec_put_raw(&node->body, gb_codec_get_raw(&in, in.left));
+            (void)gb_codec_get_raw(&in, GB_STATE_BYTES + export->offset);
+            const struct goblin_slice rest = gb_codec_get_raw(&in, in.left);
+            const struct goblin_slice taken =
+                rest.len > long_bytes ? first_effects(rest, long_bytes) : rest;
+            gb_codec_put_raw(&node->body, taken);
+            if (taken.len < rest.len) {
+                export->offset += taken.len;
+                return 0;
+            }
         }
+        export->index++;
+        export->offset = 0;
     }
     return 0;
 }

@@ -482,6 +482,8 @@ void gb_node_status(const struct gb_node *node, struct gb_kv_status *status)
     status->quota_bytes = node->applied.quota.bytes;
     status->quota_key_bytes = node->applied.quota.keys * GB_QUOTA_KEY_BYTES;
     status->max_value_bytes = gb_parts_max_value(node);
+    status->effects_max_bytes = gb_parts_max_effects(node);
+    status->has_old_member = gb_contacts_has_old_member(node);
     status->copying = node->damaged || node->copy_in.id != 0;
     status->damaged_values = node->view->repairs.damaged;
     status->complete = !status->copying && status->damaged_values == 0 &&

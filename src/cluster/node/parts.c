@@ -27,6 +27,7 @@
 #define JOURNAL_ENTRIES 16384u
 #define SPAN_PERCENT    90u /* the share of such a journal that a span may take */
 #define VALUE_PERCENT   70u /* the value's share of the span; the rest is for other writes */
+#define KEY_ENTRY_BYTES 24u /* that an entry may have for each key of the quota */
 /* An upload waits this many election timeouts for the previous one to end. It may then take three
  * times as long for each part. */
 #define IDLE_ELECTIONS  2
@@ -51,6 +52,14 @@ uint64_t gb_parts_max_value(const struct gb_node *node)
 {
     uint64_t bytes = span_bytes(node) / 100 * VALUE_PERCENT / GB_MIB * GB_MIB;
     return gb_min(gb_max(bytes, GB_KV_BYTES_MAX), GB_KV_LONG_MAX);
+}
+
+/* A follower's journal has space for one entry beyond its limit, which half a span fits. The quota
+ * of keys stands for the memory of the smallest member. */
+uint64_t gb_parts_max_effects(const struct gb_node *node)
+{
+    const uint64_t bytes = gb_min(span_bytes(node) / 2, node->applied.quota.keys * KEY_ENTRY_BYTES);
+    return gb_min(gb_max(bytes / GB_MIB * GB_MIB, GB_KV_EFFECTS_MIN), GB_KV_EFFECTS_MAX);
 }
 
 /* Other writes may use an eighth of the span's spare space at once, and another three quarters in

@@ -173,8 +173,9 @@ static void *reset_array(struct gb_outbuf *array, size_t count, size_t size)
     return gb_codec_extend(array, count * size);
 }
 
-int gb_call_decode_fragment(struct gb_kv_request *request, struct goblin_slice *rest,
-                            struct gb_call_scratch *scratch)
+/* Returns the result of gb_kv_check for the next fragment, or -EINVAL or -ENOMEM. */
+static int decode_next(struct gb_kv_request *request, struct goblin_slice *rest,
+                       struct gb_call_scratch *scratch)
 {
     struct gb_inbuf in = gb_codec_reader(*rest);
     *request = (struct gb_kv_request){.op_count = 0};
@@ -204,7 +205,24 @@ int gb_call_decode_fragment(struct gb_kv_request *request, struct goblin_slice *
     request->conditions = conditions;
     request->ops = ops;
     *rest = (struct goblin_slice){in.at, in.left};
-    return !in.failed && gb_kv_check(request) == GOBLIN_OK ? 0 : -EINVAL;
+    return in.failed ? -EINVAL : gb_kv_check(request);
+}
+
+int gb_call_decode_fragment(struct gb_kv_request *request, struct goblin_slice *rest,
+                            struct gb_call_scratch *scratch)
+{
+    const int rc = decode_next(request, rest, scratch);
+    if (rc == GOBLIN_OK) {
+        return 0;
+    }
+    return rc == -ENOMEM ? rc : -EINVAL;
+}
+
+int gb_call_decode_later(struct gb_kv_request *request, struct goblin_slice *rest,
+                         struct gb_call_scratch *scratch)
+{
+    const int rc = decode_next(request, rest, scratch);
+    return rc == GOBLIN_OK || rc == GOBLIN_ETOOBIG ? 0 : rc;
 }
 
 int gb_call_decode(struct gb_kv_request *request, struct goblin_slice bytes,

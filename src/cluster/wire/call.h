@@ -101,6 +101,9 @@ int gb_call_decode_fragment(struct gb_kv_request *request, struct goblin_slice *
                             struct gb_call_scratch *scratch);
 int gb_call_decode_part(struct gb_kv_part *part, struct gb_kv_request *request,
                         struct goblin_slice *rest, struct gb_call_scratch *scratch);
+/* Decodes a further fragment, whose bytes only the size of an entry limits. */
+int gb_call_decode_later(struct gb_kv_request *request, struct goblin_slice *rest,
+                         struct gb_call_scratch *scratch);
 
 /* Replaces the response with one that has `status` and no results. */
 void gb_call_set_status(struct gb_call *call, int status);

@@ -44,13 +44,13 @@
 
 #include "cluster/wire/effect.h"
 
-/* The largest message: one entry with a request's effects and its stored response, after a batch of
- * other requests. */
-#define GB_MESSAGE_BYTES_MAX (2 * GB_KV_BYTES_MAX + (2u << 20))
+/* The largest message: one entry with a request's effects, after a batch of other requests. Before
+ * format 6, it was 10 MiB. */
+#define GB_MESSAGE_BYTES_MAX (GB_KV_EFFECTS_MAX + (1u << 20))
 
 /* A node reads the message formats from 1 to this one, and announces this number in its greeting.
  * It sends a message of a format above 1 only to a peer that reads that format. */
-#define GB_MESSAGE_FORMAT 5u
+#define GB_MESSAGE_FORMAT 6u
 
 #define GB_MESSAGE_SECTIONS 16u /* of a copy that can be resumed (store/store_walk.h) */
 

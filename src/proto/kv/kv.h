@@ -17,9 +17,11 @@
 #define GB_KV_LONG_MAX        (64u << 20) /* length of a value that is written in parts */
 #define GB_KV_ITEMS_MAX       4096u       /* operations in a request, and also conditions */
 #define GB_KV_CLIENT_MAX      64u         /* bytes of a client id */
-/* The most bytes that one request adds to a log entry. Every release accepts such an entry. */
-#define GB_KV_EFFECTS_MAX     (9u << 20)
-#define GB_KV_EFFECT_BYTES    30u /* that a write adds besides its key, value and metadata */
+/* The bytes that one request may add to a log entry: in any cluster, and in the largest. */
+#define GB_KV_EFFECTS_MIN     (9u << 20)
+#define GB_KV_EFFECTS_MAX     (16u << 20)
+#define GB_KV_INLINE_MAX      (8u << 20) /* the longest value in a single effect */
+#define GB_KV_EFFECT_BYTES    30u        /* that a write adds besides its key, value and metadata */
 /* The longest TTL with GB_KV_STAMP, or for a leader before message format 5. Any other TTL may
  * reach to the end of a store's time. */
 #define GB_KV_TTL_MS_MAX      (UINT64_C(1000) * UINT32_MAX)
@@ -134,14 +136,11 @@ struct gb_kv_op {
     uint8_t marks_clear;
 };
 
-/*
- * A long value is written by a series of requests, each sent after the previous one has succeeded.
+/* A long value is written by a series of requests, each sent after the previous one has succeeded.
  * All carry the same PUT, with the next bytes of the value. The first has no bytes; it waits until
  * the leader, which logs one long value at a time, can start this one. The last gets the response
- * of an ordinary write, and may have further fragments.
- *
- * The status -EAGAIN means that nothing was written: start again with another upload id.
- */
+ * of an ordinary write, and may have further fragments. The status -EAGAIN means that nothing was
+ * written: start again with another upload id. */
 struct gb_kv_part {
     uint64_t upload; /* identifies the series; not 0 */
     uint64_t offset;
@@ -160,6 +159,7 @@ struct gb_kv_request {
     const struct gb_kv_part *part;   /* the only operation puts this part of a value, or NULL */
     /*
      * A request that exceeds the limits continues in further *fragments*, each within the limits.
+     * After the last part of a long value, a fragment may also put one of up to GB_KV_INLINE_MAX.
      * This function replaces the conditions and operations of `fragment` by the next ones, and
      * clears its `next_fragment` at the last. All fragments see the state before the request, and
      * commit together or not at all. They may write a key only once, and read no value. Such a
@@ -283,6 +283,9 @@ struct gb_kv_status {
     enum gb_kv_role role;
     bool ready;
     struct gb_kv_wait wait;
+    /* What one request may add to an entry. Above GB_KV_EFFECTS_MIN, no member may be old. */
+    uint64_t effects_max_bytes;
+    bool has_old_member;    /* or one whose release is unknown, because it has not been reached */
     uint64_t route_version; /* at least 1; rises with every membership change */
     struct gb_kv_members members;
     uint64_t match_index[GB_KV_MEMBERS_MAX]; /* leader only: Raft's matchIndex */

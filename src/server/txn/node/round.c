@@ -111,26 +111,38 @@ static struct gb_txn_key *choose_long_put(const struct gb_txn *txn)
     return longest;
 }
 
+/* Returns the bytes of a key's value in the entry that makes it visible. */
+static uint64_t bytes_in_entry(const struct gb_round *round, const struct gb_txn_key *key)
+{
+    if (key == round->long_put) {
+        return PART_EFFECT_BYTES + GB_ROUND_PART_BYTES;
+    }
+    if (key->write != GB_TXN_PUT) {
+        return 0;
+    }
+    return key->value.len > GB_KV_BYTES_MAX ? PART_EFFECT_BYTES + key->value.len : key->value.len;
+}
+
 /* Fails the attempt unless one entry of the log can make all its writes visible. */
 static bool check_entry(const struct gb_round *round, struct gb_txn *txn)
 {
+    struct gb_kv_status status;
+    txn->loop->backend->ops->replicated->status(txn->loop->backend, &status);
+    if (round->long_put != NULL && round->long_put->value.len > gb_node_parts_max_bytes(txn)) {
+        return gb_txn_fail(txn, GOBLIN_ETOOBIG);
+    }
     uint64_t total = 0;
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
-        uint64_t bytes = key->name_len;
-        if (key == round->long_put) {
-            if (key->value.len > gb_node_parts_max_bytes(txn)) {
-                return gb_txn_fail(txn, GOBLIN_ETOOBIG);
-            }
-            bytes += PART_EFFECT_BYTES + GB_ROUND_PART_BYTES;
-        } else if (key->write == GB_TXN_PUT) {
-            bytes += key->value.len;
-        }
         if (key->write != GB_TXN_NO_WRITE) {
-            total += GB_KV_EFFECT_BYTES + bytes;
+            total += GB_KV_EFFECT_BYTES + key->name_len + bytes_in_entry(round, key);
         }
-        if (bytes > GB_KV_BYTES_MAX || total > GB_KV_EFFECTS_MAX) {
+        if (total > status.effects_max_bytes ||
+            bytes_in_entry(round, key) > PART_EFFECT_BYTES + GB_KV_INLINE_MAX) {
             return gb_txn_fail(txn, GB_TXN_EREQUEST);
         }
+    }
+    if (total > GB_KV_EFFECTS_MIN && status.has_old_member) {
+        return gb_txn_fail(txn, GB_TXN_EUPGRADE);
     }
     return true;
 }

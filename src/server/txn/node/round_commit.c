@@ -147,7 +147,8 @@ static bool add_item(const struct fragments *fragments, struct gb_kv_request *fr
     }
     const struct gb_kv_op op = describe_write(key, fragments->now_ms);
     *bytes += op.key.len + op.value.len;
-    if (fragment->op_count == fragments->capacity || *bytes > GB_KV_BYTES_MAX) {
+    const bool is_first = fragment->condition_count + fragment->op_count == 0;
+    if (fragment->op_count == fragments->capacity || (*bytes > GB_KV_BYTES_MAX && !is_first)) {
         return false;
     }
     fragments->ops[fragment->op_count++] = op;

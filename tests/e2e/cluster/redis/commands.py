@@ -169,7 +169,7 @@ def test_expiries(leader, follower):
 def test_limits_of_a_transaction(leader, follower):
     client = connect(leader)
     for reply in (client('MSET', *(word for key in 'abcde' for word in (key, bytes(3 * MIB)))),
-                  client('MSET', 'a', bytes(5 * MIB), 'b', bytes(5 * MIB))):
+                  client('MSET', 'a', bytes(9 * MIB), 'b', bytes(8 * MIB + 1))):
         expect_error(reply, 'ERR a transaction on a cluster writes at most')
     for reply in client.multi(['SET', 'a', 1], ['FLUSHDB']):
         expect_error(reply, 'ERR a cluster cannot flush')
@@ -252,6 +252,7 @@ def test_long_values(leader, follower):
     expect(client.multi(['SET', 'v', value, 'PXAT', 1 << 42], ['DEL', 'w'], ['INCR', 'n']), ['OK', 1, 1])
     expect(reader.pipeline(['PEXPIRETIME', 'v'], ['MGET', 'v', 'w', 'n']), [1 << 42, [value, None, b'1']])
     expect(client.pipeline(['INCR', 'n'], ['INCR', 'n'], ['MSET', 'v', value[1:], 'n', 7], ['INCR', 'n']), [2, 3, 'OK', 8])
+    expect((client('MSET', 'v', value[:8 * MIB], 'w', value), reader('MGET', 'v', 'w')), ('OK', [value[:8 * MIB], value]))
 
 
 def test_other_writers_continue_during_a_transaction_with_an_upload(leader, follower):

@@ -7,8 +7,8 @@ import signal
 import sys
 import time
 
-from nodes import STEADY, Node, Program, free_ports, settle, start_steady, until
-from resp import MIB, Client, expect, new_site
+from nodes import STEADY, Node, Program, free_ports, make_leader, settle, start_steady, until
+from resp import MIB, Client, expect, expect_error, in_parallel, new_site
 
 program, work, wrong_clock, words = Program(sys.argv[1]), sys.argv[2], sys.argv[3], sys.argv[4:]
 PORTS = free_ports()
@@ -37,8 +37,8 @@ def invalidate_a_tag(client, reader):
 
 
 def set_many(client, reader):
-    values = {f':1:page{number}': os.urandom(4200) for number in range(2000)}
-    expect(client.multi(*(['SET', key, value, 'PX', 300000] for key, value in values.items())), ['OK'] * 2000)
+    values = {f':1:page{number}': os.urandom(290) for number in range(30000)}
+    expect(client.multi(*(['SET', key, value, 'PX', 300000] for key, value in values.items())), ['OK'] * len(values))
     assert reader('MGET', *values) == list(values.values())
     return values
 
@@ -46,7 +46,7 @@ def set_many(client, reader):
 def test_transactions_are_bounded_by_bytes():
     nodes = [Node(program, n, f'{work}/large-{n}').configure(PORTS, 'redis', memory='256M') for n in (1, 2, 3)]
     for node in nodes:
-        node.init(*(f'--member={other.id}={other.at("peer-listen")}' for other in nodes), '--size', '512M', '--memory', '256M')
+        node.init(*(f'--member={other.id}={other.at("peer-listen")}' for other in nodes), '--size', '1G', '--memory', '256M')
     start_steady(nodes)
     leader, follower, absent = nodes
     absent.end(signal.SIGKILL)
@@ -55,7 +55,23 @@ def test_transactions_are_bounded_by_bytes():
     absent.start('--election-timeout', STEADY)
     until('the node that was absent', lambda: connect(absent)('MGET', *values) == list(values.values()))
     expect(connect(absent)('DBSIZE'), len(values))
-    for node in nodes:
+    # A backup takes the entries that are logged while it runs.
+    client, backup = connect(leader), f'{work}/backup'
+    in_parallel(lambda: program.run('cluster', 'backup', backup, '--server', follower.at('http')),
+                lambda: client('MSET', *(word for key in 'abcde' for word in (key, bytes(3 * MIB)))))
+    program.run('restore', backup, f'{work}/restored')
+    assert len(program.run('ls', f'{work}/restored').split()) in (len(values), len(values) + 5)
+    expect(connect(absent)('STRLEN', 'e'), 3 * MIB)
+    # A new leader cannot know the release of a member that it has never reached.
+    absent.end(signal.SIGTERM)
+    follower.end(signal.SIGTERM)
+    follower.start('--election-timeout', STEADY)
+    make_leader([leader, follower], follower)
+    client = connect(follower)
+    expect_error(client('MSET', *(word for key in 'abcde' for word in (key, bytes(3 * MIB)))),
+                 'ERR a transaction of more than 9 MiB needs release 0.7')
+    expect(client('MSET', *(word for key in 'abc' for word in (key, bytes(3 * MIB)))), 'OK')
+    for node in follower, leader:
         node.end(signal.SIGTERM)
 
 
