@@ -107,6 +107,19 @@ static void ttl__with_a_start_outlives_a_jump_of_cluster_time(void **state)
     expect_life(scene, scene->leader, until_ms, WORLD_ELECTION_MS);
 }
 
+/* An absolute expiry is converted with this offset, and would be late by what it ignores. */
+static void offset__follows_a_small_step_of_the_wall_clock(void **state)
+{
+    struct scene *scene = *state;
+    (void)lock(scene, scene->leader, HOUR_MS);
+    scene->leader->wall_ahead_ms += 300;
+    pass_time(scene, WORLD_ELECTION_MS);
+    assert_in_range(scene->leader->view.clock_offset_ms, 290, 350);
+    scene->leader->wall_ahead_ms -= 300;
+    pass_time(scene, WORLD_ELECTION_MS);
+    assert_int_equal(scene->leader->view.clock_offset_ms, 0);
+}
+
 static void ttl__runs_on_while_all_nodes_are_down(void **state)
 {
     struct scene *scene = *state;
@@ -239,6 +252,7 @@ int main(void)
         TEST(ttl__is_whole_as_a_new_leaders_first_write_after_idle_hours, of_three),
         TEST(ttl__ignores_wall_clocks_that_step, of_three),
         TEST(ttl__with_a_start_outlives_a_jump_of_cluster_time, of_three),
+        TEST(offset__follows_a_small_step_of_the_wall_clock, of_three),
         TEST(ttl__runs_on_while_all_nodes_are_down, of_three),
         TEST(ttl__outlives_a_clock_that_jumps_ahead_while_all_are_down, of_three),
         TEST(ttl__outlives_steps_without_a_quorum_and_the_restarts_after_them, of_three),
