@@ -32,6 +32,9 @@ bool gb_txn_prepare_writes(struct gb_txn *txn)
     if (place == GB_TXN_ON_LOOP || !gb_txn_may_write(txn)) {
         return true;
     }
+    if (txn->node.pauses_log) {
+        return true; /* it has been a read so far, and moves only if it does write */
+    }
     return gb_txn_require(txn, place);
 }
 

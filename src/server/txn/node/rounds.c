@@ -176,6 +176,17 @@ static void hold_writes(struct runner *runner, struct gb_loop *loop, struct gb_k
 
 /* ---- rounds --------------------------------------------------------------------------------- */
 
+/* A script starts in a round because it may write. If it has only read when its keys exceed its
+ * memory, it is repeated as a read, which forgets its keys. */
+static void retry_as_read(struct gb_txn *txn)
+{
+    if (txn->error == GB_TXN_ETOOLARGE && !txn->is_writer && !txn->node.pauses_log) {
+        txn->node.pauses_log = true;
+        txn->place = GB_TXN_ON_LONG_WORKER;
+        txn->status = GB_TXN_NEEDS_WORKER;
+    }
+}
+
 /* Runs the body. Returns whether other members may follow. */
 static bool run_member(struct gb_round *round, struct gb_txn *txn)
 {
@@ -188,6 +199,7 @@ static bool run_member(struct gb_round *round, struct gb_txn *txn)
     const bool has_space = !gb_txn_is_running(txn) || gb_round_add(round, txn);
     if (txn->status == GB_TXN_FAILED) {
         gb_node_parts_abandon(txn);
+        retry_as_read(txn);
     }
     if (!gb_txn_is_running(txn)) {
         gb_txn_split(txn);

@@ -240,6 +240,13 @@ def test_a_read_of_many_busy_keys_is_one_snapshot(leader, follower):
             expect(connect(leader)('MSET', 0, 0, count - 1, 0), 'OK')
 
 
+def test_a_script_that_only_reads_has_no_limit_of_keys(leader, follower):
+    script = "local n = 0 for i = 1, 200000 do n = n + redis.call('exists', i) end return n"
+    expect(connect(leader)('MSET', 1, 1, 200000, 1), 'OK')
+    expect([connect(node)('EVAL', script, 1, 1) for node in (leader, follower)], [2, 2])
+    expect_error(connect(leader)('EVAL', script.replace('return n', "redis.call('del', 1)"), 1, 1), 'OOM')
+
+
 def test_long_values(leader, follower):
     client, reader = connect(leader), connect(follower)
     value = random.Random(1).randbytes(9 * MIB)
