@@ -161,6 +161,9 @@ static bool prepare_large(struct gb_round *round, struct gb_txn *txn, struct gb_
 static void add_keys(struct gb_round *round, struct gb_txn *txn)
 {
     struct gb_txn_attempt *attempt = &txn->attempt;
+    for (const struct gb_txn_key *key = attempt->keys; key != NULL; key = key->next) {
+        round->has_parts |= gb_parts_slot_of(gb_txn_name(key)) >= 0;
+    }
     if (gb_round_is_empty(round) && attempt->bucket_count > round->bucket_count) {
         round->buckets = attempt->buckets;
         round->bucket_count = attempt->bucket_count;
@@ -216,6 +219,7 @@ bool gb_round_add(struct gb_round *round, struct gb_txn *txn)
     add_keys(round, txn);
     round->size = size;
     round->members++;
+    round->has_writes |= txn->attempt.write_count > 0;
     round->has_wall_time |= txn->attempt.has_wall_time;
     /* The other half is left for the next member, whose size is unknown. */
     return gb_txn_keep_in_round(txn) && size.keys <= GB_KV_ITEMS_MAX / 2 &&

@@ -119,7 +119,8 @@ static void advance(struct fragments *fragments)
         }
         if (key == NULL) {
             fragments->stage++;
-            bucket = 0;
+            /* Most rounds have no parts, and skip the walks for those. */
+            bucket = round->has_parts || fragments->stage == OTHER_KEYS ? 0 : round->bucket_count;
         } else if (is_in_stage(fragments, key)) {
             break;
         } else {
@@ -167,19 +168,6 @@ static void next_fragment(struct gb_kv_request *fragment)
     }
     GB_ASSERT(fragments->key == NULL || fragment->condition_count + fragment->op_count > 0);
     fragment->next_fragment = fragments->key != NULL ? next_fragment : NULL;
-}
-
-static bool has_writes(const struct gb_round *round)
-{
-    for (size_t i = 0; i < round->bucket_count; i++) {
-        for (const struct gb_txn_key *key = round->buckets[i]; key != NULL;
-             key = key->next_in_bucket) {
-            if (key->write != GB_TXN_NO_WRITE) {
-                return true;
-            }
-        }
-    }
-    return false;
 }
 
 /* ---- the request ---------------------------------------------------------------------------- */
@@ -250,7 +238,7 @@ static int send_request(struct gb_round *round, struct gb_txn *txn, const struct
     struct gb_kv_request request = {.part = last,
                                     .fragments = &fragments,
                                     .is_paid = gb_round_is_large(round->size),
-                                    .leader_only = has_writes(round),
+                                    .leader_only = round->has_writes,
                                     .ends_with_term = true,
                                     .ttl_start_ms = replica.steady_ms};
     struct gb_kv_op put;

@@ -55,6 +55,8 @@ struct gb_round {
     struct gb_replica start; /* the round's clock continues from here, whatever steps follow */
     unsigned members;        /* whose keys are in the buckets */
     bool has_wall_time;      /* of any member's attempt */
+    bool has_writes;
+    bool has_parts; /* some key is that of a part */
     struct gb_round_locks *locks;
     /* Each key as its last member has left it. A member with many keys brings a larger table. */
     struct gb_txn_key **buckets;
