@@ -23,6 +23,8 @@ extern "C" {
 enum goblin_mode {
     GOBLIN_MODE_CACHE = 0, /* when it is full, the oldest unread objects are evicted */
     GOBLIN_MODE_STORE = 1, /* nothing live is evicted; a full store refuses to grow: -ENOSPC */
+    /* Store mode, except that objects with an expiry are evicted as in a cache. Since 0.7. */
+    GOBLIN_MODE_VOLATILE = 2,
 };
 
 enum goblin_residency {
@@ -119,7 +121,7 @@ struct goblin_options {
     uint64_t segment_bytes; /* a power of two from 1 MiB to 1 GiB; 0: chosen from size_bytes */
     unsigned lanes;         /* independent append streams, 1 to 16, best a multiple of the drives;
                                0: chosen from the CPUs, the drives, the memory and the size */
-    /* GOBLIN_MODE_CACHE is 0, so it opens an existing store of either mode. */
+    /* GOBLIN_MODE_CACHE is 0, so it opens an existing store of any mode. */
     enum goblin_mode mode;
 
     /* All memory that the library allocates for this store, from 8 MiB to 1 TiB. 0: what the store

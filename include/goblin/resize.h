@@ -26,8 +26,8 @@ struct goblin_resize_result {
 
 struct goblin_resize_options {
     /* As the store is to be opened afterwards. size_bytes 0 keeps the size; segment_bytes and lanes
-     * 0 are chosen as for a new store. GOBLIN_MODE_STORE makes a cache a store; mode 0 keeps the
-     * mode. */
+     * 0 are chosen as for a new store. Mode 0 keeps the mode, and any other becomes the
+     * store's. */
     const struct goblin_options *store;
     /* The directories that it has now, in order. NULL: those of `store` that hold a drive, so this
      * is needed only to remove one. */
@@ -40,8 +40,8 @@ struct goblin_resize_options {
 
     /* Only compares the options with the superblocks: locks nothing and changes nothing. */
     bool check_only;
-    /* Changes only a cache, and only for its size, drives or mode. Any other difference is the
-     * error that goblin_open would give. */
+    /* Changes only the size, drives or mode of a cache, the size of a volatile store, and between
+     * store and volatile mode. Any other difference is the error that goblin_open would give. */
     bool caches_only;
     uint8_t reserved[6];
 
@@ -52,7 +52,8 @@ struct goblin_resize_options {
     struct goblin_resize_result *result;
 };
 
-/* A cache that shrinks keeps its most recently written objects. Needs memory for the index twice.
+/* A cache that shrinks keeps its newest and its most read objects, and a volatile store also all
+ * that have no expiry. Needs memory for the index twice.
  * Returns GOBLIN_OK, or GOBLIN_EXISTS if the store is already as described.
  * Errors: those of goblin_open; -ENOSPC: the file system is too full, or in store mode the objects
  *         do not fit. Unless `error` says that the resize is unfinished, the store is unchanged.

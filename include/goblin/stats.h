@@ -26,7 +26,7 @@ extern "C" {
     GAUGE(downtime_ms, "how long a cache was down before this open, at most; 0: unknown")          \
     COUNTER(damage_at_open, "damage found at open that may have cost objects beyond left_drive")   \
     GAUGE(restore_unfinished, "1 while the store holds part of a restore")                         \
-    GAUGE(store_mode, "1 in store mode, 0 for a cache")                                            \
+    GAUGE(store_mode, "1 in store or volatile mode, 0 for a cache")                                \
     GAUGE(disk_fill_permille, "disk space that puts cannot use; at 1000 store mode refuses them")  \
     COUNTER(misses_expired, "first misses of keys that had recently expired")                      \
     COUNTER(misses_cleared, "first misses of keys that had recently been cleared")                 \
@@ -34,7 +34,10 @@ extern "C" {
     GAUGE(writes_failing, "1 while errors prevent writes or syncs; 0 if the store is just full")   \
     COUNTER(expired_at_open, "objects that had expired when the store was opened")                 \
     GAUGE(packed_index, "1 with the packed index, 0 with the hashed one")                          \
-    GAUGE(memory_fill_permille, "memory for keys in use; near 1000 they are refused or evicted")
+    GAUGE(memory_fill_permille, "memory for keys in use; near 1000 they are refused or evicted")   \
+    GAUGE(volatile_mode, "1 in volatile mode, in which store_mode is 1 too")                       \
+    GAUGE(lasting_objects, "objects that the store's mode does not allow it to evict")             \
+    GAUGE(lasting_bytes, "the part of live_bytes that belongs to lasting_objects")
 
 /* Those of one kind, as X(name, help). */
 #define GOBLIN_COUNTERS(X) GOBLIN_STATS(X, GOBLIN_STATS_SKIP)
@@ -130,7 +133,7 @@ struct goblin_stats {
 
 /* A consistent enough snapshot: each number is exact at some moment of the call. */
 GOBLIN_SIZED void goblin_stats(struct goblin *store, struct goblin_stats *stats)
-    GOBLIN_SYMBOL(goblin_stats_v5);
+    GOBLIN_SYMBOL(goblin_stats_v7);
 
 struct goblin_stats_field {
     const char *name;
@@ -141,12 +144,13 @@ struct goblin_stats_field {
 
 /* The fields of the caller's struct goblin_stats, in order; *count is their number. Static. */
 GOBLIN_SIZED const struct goblin_stats_field *goblin_stats_fields(size_t *count)
-    GOBLIN_SYMBOL(goblin_stats_fields_v5);
+    GOBLIN_SYMBOL(goblin_stats_fields_v7);
 
 /* For bindings of 0.4 and 0.5, the library also exports goblin_stats_v4, goblin_stats_fields_v4,
  * goblin_options_init_v4, goblin_options_check_v4, goblin_open_v4, goblin_check_v4 and
  * goblin_resize_v4. For those of 0.6, it exports goblin_options_init_v6, goblin_options_check_v6,
- * goblin_open_v6, goblin_check_v6 and goblin_resize_v6. */
+ * goblin_open_v6, goblin_check_v6, goblin_resize_v6, goblin_stats_v5 and
+ * goblin_stats_fields_v5. */
 
 /* ---- with the sizes of structs: see <goblin/version.h> --------------------------------------- */
 

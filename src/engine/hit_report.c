@@ -192,7 +192,7 @@ static struct contents find_capacity(struct goblin *store, enum goblin_limit lim
     const struct contents *full = &store->evictions.history->full;
     struct gb_segments *segments = &store->segments;
     double disk = record_space_bytes(store);
-    double fill = now.keys > 0 ? gb_catalog_fill(store) : 0;
+    double fill = now.keys > 0 ? lesser(gb_key_limit_fill(store), 1) : 0;
     double user_share = (now.bytes + 1) / ((double)gb_segments_live_bytes(segments) + 1);
     return (struct contents){
         .bytes = limit == GOBLIN_LIMIT_DISK ? full->bytes : disk * lesser(user_share, 1),
@@ -214,7 +214,7 @@ static struct gb_zone_limits size_zones(struct goblin *store, struct contents no
 {
     static const double factors[GB_ZONE_BEYOND] = {0.125, 0.5, 1, 2, 4};
     enum goblin_limit limit = find_limit(store->evictions.history);
-    const struct contents capacity = store->options.mode == GOBLIN_MODE_CACHE
+    const struct contents capacity = store->options.mode != GOBLIN_MODE_STORE
                                          ? find_capacity(store, limit, now)
                                          : (struct contents){FLT_MAX, FLT_MAX};
     struct gb_zone_limits limits = {.objects = (uint64_t)now.keys};

@@ -13,6 +13,7 @@
 #include "engine/disk/segment_hold.h"
 #include "engine/gc/catch_up.h"
 #include "engine/gc/evict_keys.h"
+#include "engine/gc/evict_volatile.h"
 #include "engine/gc/expire.h"
 #include "engine/gc/health_probe.h"
 #include "engine/gc/hide.h"
@@ -113,7 +114,7 @@ static bool may_wait_for_lanes(struct goblin *store)
  * full. Returns the result of gb_reclaim_some, or 1 if a cache has reopened a segment instead. */
 static int seal_and_reclaim(struct goblin *store)
 {
-    bool all = store->options.mode == GOBLIN_MODE_STORE || has_garbage(store);
+    bool all = store->options.mode != GOBLIN_MODE_CACHE || has_garbage(store);
     (void)gb_footers_settle(store, all && may_wait_for_lanes(store));
     /* Emptied segments may be waiting for the rewrite of a failing segment that was sealed after
      * this round's rewrites. */
@@ -128,6 +129,14 @@ static int seal_and_reclaim(struct goblin *store)
         gb_hide_streaming_segments(store);
     }
     return gb_reclaim_some(store, GB_EFFORT_ANY);
+}
+
+/* The same for a volatile store, before it turns to segments with little garbage. */
+static int reclaim_or_evict(struct goblin *store)
+{
+    (void)gb_footers_settle(store, has_garbage(store) && may_wait_for_lanes(store));
+    int rc = gb_reclaim_some(store, GB_EFFORT_MOVE);
+    return rc != 0 ? rc : gb_evict_volatile_for_disk(store);
 }
 
 /* Takes an emptied segment away from the pins that hold it; returns 1 if a segment was freed. Pins
@@ -149,7 +158,7 @@ static uint32_t count_unwritable(struct goblin *store)
 {
     struct gb_segments *segments = &store->segments;
     uint32_t count = 0;
-    for (unsigned d = 0; store->options.mode == GOBLIN_MODE_STORE && d < store->drive_count; d++) {
+    for (unsigned d = 0; store->options.mode != GOBLIN_MODE_CACHE && d < store->drive_count; d++) {
         const struct gb_drive *drive = &store->drives[d];
         const struct gb_segment *first = &segments->table[drive->identity.first_slot];
         uint32_t slots = gb_outage_error(&drive->write_outage) < 0 ? drive->identity.slot_count : 0;
@@ -181,7 +190,7 @@ static bool needs_segments(struct goblin *store)
 static void report_no_space(struct goblin *store)
 {
     atomic_fetch_add(&store->cleaning.failures, 1);
-    if (store->options.mode == GOBLIN_MODE_STORE) {
+    if (store->options.mode != GOBLIN_MODE_CACHE) {
         gb_segments_wake_waiters(&store->segments);
     }
 }
@@ -205,6 +214,9 @@ static void collect_garbage(struct goblin *store)
         /* Try the least harmful way first. Each returns 0 if it finds nothing to do. */
         int rc = free_pinned_segment(store, false);
         rc = rc != 0 ? rc : gb_reclaim_some(store, GB_EFFORT_MOVE);
+        if (rc == 0 && store->options.mode == GOBLIN_MODE_VOLATILE) {
+            rc = reclaim_or_evict(store);
+        }
         rc = rc != 0 ? rc : seal_and_reclaim(store);
         rc = rc != 0 ? rc : free_pinned_segment(store, true);
         found = rc > 0 || resume_if_none_free(store);
@@ -317,7 +329,7 @@ static void maintain_disk(struct goblin *store)
     if (atomic_load(&store->segments.failing_count) > 0) {
         gb_rewrite_round(store);
     }
-    if (store->options.mode == GOBLIN_MODE_STORE &&
+    if (store->options.mode != GOBLIN_MODE_CACHE &&
         atomic_exchange(&store->device_log.damage_found, false)) {
         seal_damaged(store);
     }

@@ -453,12 +453,14 @@ static int open_with_retries(struct goblin **out, const struct goblin_options *o
     }
 }
 
-static void reserve_memory(struct goblin *store)
+/* Returns 0, or the error that has kept a volatile store from recording its evictions. */
+static int reserve_memory(struct goblin *store)
 {
-    if (!store->options.read_only) {
-        gb_budget_reserve(store, store->budget.plan.reserves);
-        gb_oldest_evict_for_reserves(store);
+    if (store->options.read_only) {
+        return 0;
     }
+    gb_budget_reserve(store, store->budget.plan.reserves);
+    return gb_oldest_evict_for_reserves(store);
 }
 
 int gb_store_load(struct goblin **out, const struct goblin_options *options, struct gb_io *io,
@@ -473,12 +475,18 @@ int gb_store_load(struct goblin **out, const struct goblin_options *options, str
     gb_index_form_huge_pages((*out)->index, UINT32_MAX);
     gb_run_state_begin(*out);
     gb_sparing_reserve(*out);
-    reserve_memory(*out);
+    rc = reserve_memory(*out);
+    if (rc < 0) {
+        gb_store_abandon(*out);
+        *out = NULL;
+        return gb_explain_fail(error, rc, "open store: evicting for the memory limit: %s",
+                               goblin_strerror(rc));
+    }
     return GOBLIN_OK;
 }
 
-/* Adds to a loaded, writable store what it needs to take a program's changes. Returns 0 or
- * -ENOMEM. */
+/* Adds to a loaded, writable store what it needs to take a program's changes. Returns 0 or an
+ * error. */
 static int prepare_to_serve(struct goblin *store)
 {
     int rc = gb_hit_report_init(store);
@@ -487,7 +495,10 @@ static int prepare_to_serve(struct goblin *store)
     }
     gb_volumes_watch(store);
     gb_pending_open(store);
-    reserve_memory(store); /* again, now that samples and change list have their memory */
+    rc = reserve_memory(store); /* again, now that samples and change list have their memory */
+    if (rc < 0) {
+        return rc;
+    }
     gb_needed_memory_warn(store);
     gb_twins_open(store);
     for (unsigned i = 0; i < store->lane_count; i++) {

@@ -124,7 +124,8 @@ static bool count_supply(void *arg, struct gb_segment *segment)
 
 /* Returns how full the disk is, where 1000 means that puts are refused. A put is refused when its
  * lane finds no free segment beyond the reserve, and garbage collection gains none. Open segments
- * count as full, because no lane can use the rest of another lane's segment. */
+ * count as full, because no lane can use the rest of another lane's segment. What a volatile store
+ * can evict counts as free. */
 static uint64_t disk_fill_permille(struct goblin *store)
 {
     struct supply supply = {.store = store};
@@ -188,6 +189,18 @@ static void count_memory(struct goblin *store, struct goblin_stats *stats)
         memory.arena + memory.index + memory.ordered + memory.write + memory.read + memory.other;
 }
 
+static void count_lasting(struct goblin *store, struct goblin_stats *stats)
+{
+    if (store->options.mode != GOBLIN_MODE_CACHE) {
+        uint64_t evictable_bytes = gb_segments_evictable_bytes(&store->segments);
+        stats->lasting_bytes = stats->live_bytes - gb_min(stats->live_bytes, evictable_bytes);
+        stats->lasting_objects = stats->objects;
+    }
+    if (store->options.mode == GOBLIN_MODE_VOLATILE) {
+        stats->lasting_objects = gb_groups_count_without_expiry(&store->groups);
+    }
+}
+
 void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
 {
     *stats = (struct goblin_stats){0};
@@ -211,7 +224,8 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
     stats->writes_failing =
         gb_lane_lacks_files(store) ||
         gb_device_write_error(store, gb_lane_reserved_segments(store, GB_CLAIM_PLAIN)) < 0;
-    stats->store_mode = store->options.mode == GOBLIN_MODE_STORE;
+    stats->store_mode = store->options.mode != GOBLIN_MODE_CACHE;
+    stats->volatile_mode = store->options.mode == GOBLIN_MODE_VOLATILE;
     stats->packed_index = store->options.index == GOBLIN_INDEX_PACKED;
     stats->write_amplification_permille =
         permille(stats->device_write_bytes, stats->put_bytes + stats->put_key_bytes);
@@ -219,6 +233,7 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
     struct gb_arena *arena = &store->arena;
     stats->objects = gb_catalog_count(store);
     stats->objects -= gb_min(stats->objects, atomic_load(&store->group_clears.leftovers));
+    count_lasting(store, stats);
     stats->ordered_keys = gb_catalog_ordered_count(store);
     stats->ram_only_objects = atomic_load(&store->admission.objects);
     stats->write_budget_left_bytes = gb_write_budget_left(&store->admission);

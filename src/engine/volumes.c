@@ -37,7 +37,7 @@
 /* Returns the segments that a store needs to work: one for each lane, the reserve, and one more. */
 static uint32_t min_segments(const struct goblin_options *options)
 {
-    return options->lanes + 2 + (options->mode == GOBLIN_MODE_STORE ? options->lanes : 0);
+    return options->lanes + 2 + (options->mode != GOBLIN_MODE_CACHE ? options->lanes : 0);
 }
 
 /* ---- measuring ------------------------------------------------------------------------------ */

@@ -8,6 +8,7 @@
 #include <goblin/backup.h>
 #include <goblin/capacity.h>
 #include <goblin/resize.h>
+#include <goblin/stats.h>
 
 #include "engine/abi/sizes.h"
 
@@ -30,7 +31,6 @@ ASSERT_NOT_GROWN(goblin_backup_result, GB_FIRST_BACKUP_RESULT_SIZE);
 ASSERT_NOT_GROWN(goblin_check_options, GB_FIRST_CHECK_OPTIONS_SIZE);
 ASSERT_NOT_GROWN(goblin_check_result, GB_FIRST_CHECK_RESULT_SIZE);
 ASSERT_NOT_GROWN(goblin_resize_options, GB_V4_RESIZE_OPTIONS_SIZE);
-ASSERT_NOT_GROWN(goblin_stats, GB_V5_STATS_SIZE);
 ASSERT_NOT_GROWN(goblin_hit_report, GB_FIRST_HIT_REPORT_SIZE);
 
 void goblin_options_init(struct goblin_options *options)
@@ -59,6 +59,16 @@ int goblin_check(const struct goblin_check_options *options, struct goblin_check
 int goblin_resize(const struct goblin_resize_options *options, struct goblin_error *error)
 {
     return goblin_resize_sized(options, error, sizeof(*options), sizeof(struct goblin_options));
+}
+
+void goblin_stats(struct goblin *store, struct goblin_stats *stats)
+{
+    goblin_stats_sized(store, stats, sizeof(*stats));
+}
+
+const struct goblin_stats_field *goblin_stats_fields(size_t *count)
+{
+    return goblin_stats_fields_sized(count, sizeof(struct goblin_stats));
 }
 
 int goblin_capacity(struct goblin *store, const struct goblin_workload *workload, uint64_t *objects)

@@ -398,7 +398,7 @@ void gb_check_files(struct gb_check *check)
     }
     /* A replay start means that data was lost earlier, and only a checkpoint records which. */
     if (check->error == 0 && !has_checkpoint && store->drives[0].identity.floor != 0 &&
-        store->options.mode == GOBLIN_MODE_STORE) {
+        store->options.mode != GOBLIN_MODE_CACHE) {
         report_in_store(check, GB_PROBLEM_CHECKPOINT_LOST);
     }
     for (uint32_t i = 0; i < store->segments.count && check->error == 0; i++) {

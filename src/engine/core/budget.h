@@ -95,7 +95,7 @@ bool gb_budget_stop_warmer(struct goblin *store);
 /* Returns whether new data must leave space and memory for changes that add none (ADR 16). */
 static inline bool gb_budget_has_shrink_reserve(const struct goblin *store)
 {
-    return store->options.shrink_reserve && store->options.mode == GOBLIN_MODE_STORE;
+    return store->options.shrink_reserve && store->options.mode != GOBLIN_MODE_CACHE;
 }
 
 #endif

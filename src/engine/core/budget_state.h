@@ -6,13 +6,14 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "engine/core/cutoff.h"
 #include "engine/core/memory_plan.h"
 
 /* How recovery copes with a log that has more keys than fit. Only the open uses this. */
 struct gb_overflow {
     unsigned sample_bits;         /* see recovery/needed_memory.h */
     struct gb_renewals *renewals; /* see recovery/renewals.h; NULL until memory is short */
-    uint64_t evicted_sequence;    /* see recovery/oldest.h; 0: nothing was evicted */
+    struct gb_cutoff evicted;     /* see recovery/oldest.h */
 };
 
 /* The memory budget and its uses, in bytes. The catalog counts its own memory,

@@ -196,9 +196,15 @@ uint64_t gb_catalog_key_capacity(const struct goblin *store)
 
 double gb_catalog_fill(const struct goblin *store)
 {
-    double fill = gb_evict_is_enabled(store) ? gb_key_limit_fill(store)
-                  : store->packed != NULL    ? gb_packed_fill(store)
-                                             : gb_hashed_fill(store);
+    double fill = 0;
+    if (gb_evict_is_enabled(store)) {
+        fill = gb_key_limit_fill(store);
+    } else {
+        fill = store->packed != NULL ? gb_packed_fill(store) : gb_hashed_fill(store);
+    }
+    if (store->options.mode == GOBLIN_MODE_VOLATILE) {
+        fill *= gb_evict_lasting_share(store);
+    }
     return fill < 1 ? fill : 1;
 }
 
@@ -210,12 +216,16 @@ const char *gb_catalog_memory_advice(const struct goblin *store)
 void gb_catalog_warn_full(struct goblin *store)
 {
     if (!atomic_exchange(&store->evictions.warned, true)) {
+        const char *effect = "new keys will soon be refused";
+        if (gb_evict_is_enabled(store)) {
+            effect = "objects are being evicted";
+        } else if (gb_evict_serves_memory(store)) {
+            effect = "objects with an expiry are evicted, and then new keys are refused";
+        }
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "memory of %llu bytes is too small for the keys of this store: %s; increase "
                      "the memory limit or store fewer objects%s",
-                     (unsigned long long)store->budget.total,
-                     gb_evict_is_enabled(store) ? "objects are being evicted"
-                                                : "new keys will soon be refused",
+                     (unsigned long long)store->budget.total, effect,
                      gb_catalog_memory_advice(store));
     }
 }

@@ -74,6 +74,8 @@ void gb_cleared_publish(struct goblin *store, struct gb_keypages *old_tree)
     atomic_store(&store->hashed.widening_bytes, 0);
     atomic_store(&store->admission.objects, 0);
     atomic_store(&store->admission.key_bytes, 0);
+    atomic_store(&store->evictions.lasting_key_bytes, 0);
+    atomic_store(&store->evictions.evictable_key_bytes, 0);
     gb_groups_reset(&store->groups);
     gb_segments_reset_live(&store->segments);
     replace_tree(store, old_tree);

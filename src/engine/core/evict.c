@@ -69,6 +69,30 @@ bool gb_evict_is_enabled(const struct goblin *store)
     return store->options.mode == GOBLIN_MODE_CACHE && !store->keeps_keys;
 }
 
+bool gb_evict_serves_memory(const struct goblin *store)
+{
+    return store->options.mode != GOBLIN_MODE_STORE && !store->keeps_keys;
+}
+
+uint64_t gb_evict_count_candidates(const struct goblin *store)
+{
+    if (store->options.mode == GOBLIN_MODE_STORE) {
+        return 0;
+    }
+    if (store->options.mode == GOBLIN_MODE_VOLATILE) {
+        return gb_groups_count_expiring(&store->groups);
+    }
+    return gb_catalog_count(store);
+}
+
+double gb_evict_lasting_share(const struct goblin *store)
+{
+    GB_DEV_ASSERT(store->options.mode == GOBLIN_MODE_VOLATILE);
+    const uint64_t lasting = atomic_load(&store->evictions.lasting_key_bytes);
+    const uint64_t all = lasting + atomic_load(&store->evictions.evictable_key_bytes);
+    return all > 0 ? (double)lasting / (double)all : 1;
+}
+
 bool gb_evict_forget_locked(struct goblin *store, struct gb_locked *locked,
                             const struct gb_item *item, enum gb_absence cause)
 {

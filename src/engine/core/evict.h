@@ -35,6 +35,9 @@ struct gb_evictions {
     struct gb_hit_history *history;
     struct gb_miss_causes miss_causes; /* needs no lock */
     struct gb_key_limit key_limit;
+    /* Volatile mode: the keys of the lasting and of the evictable objects, each with a header. */
+    _Atomic uint64_t lasting_key_bytes;
+    _Atomic uint64_t evictable_key_bytes;
     _Atomic bool warned; /* gb_catalog_warn_full has logged its warning */
 };
 
@@ -43,6 +46,12 @@ void gb_evict_fini(struct gb_evictions *evictions);
 
 /* Returns whether the store may evict objects for lack of RAM. */
 bool gb_evict_is_enabled(const struct goblin *store);
+/* Returns whether it evicts at least some objects for that, as a volatile store does. */
+bool gb_evict_serves_memory(const struct goblin *store);
+/* Returns the number of objects that the store's mode allows it to evict. */
+uint64_t gb_evict_count_candidates(const struct goblin *store);
+/* Returns the share of the keys' memory that a volatile store may not evict. */
+double gb_evict_lasting_share(const struct goblin *store);
 
 /* Records a new value of `bytes`, with its key, for the causes of later misses. */
 static inline void gb_evict_note_put(struct gb_evictions *evictions, uint64_t hash, uint64_t bytes)

@@ -65,6 +65,15 @@ uint64_t gb_groups_largest_part_bound(const struct gb_groups *groups)
     return gb_min(total, bound);
 }
 
+uint64_t gb_groups_count_expiring(const struct gb_groups *groups)
+{
+    int64_t count = 0;
+    for (unsigned i = 0; i < GOBLIN_GROUPS; i++) {
+        count += atomic_load_explicit(&groups->of[i].expiring, memory_order_relaxed);
+    }
+    return count > 0 ? (uint64_t)count : 0;
+}
+
 uint64_t gb_groups_count_without_expiry(const struct gb_groups *groups)
 {
     int64_t count = 0;

@@ -22,6 +22,7 @@ void gb_groups_weigh_part(struct gb_groups *groups, const struct gb_item *item, 
 /* Returns between one and two times the size of the largest part. */
 uint64_t gb_groups_largest_part_bound(const struct gb_groups *groups);
 uint64_t gb_groups_count_without_expiry(const struct gb_groups *groups);
+uint64_t gb_groups_count_expiring(const struct gb_groups *groups);
 /* Resets the counts of a group and its parts. Returns how many objects they had. */
 uint64_t gb_groups_clear(struct gb_groups *groups, unsigned group);
 void gb_groups_reset(struct gb_groups *groups);

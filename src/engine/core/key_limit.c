@@ -23,14 +23,21 @@ static uint64_t compute_limit(const struct goblin *store)
     uint64_t capacity = gb_catalog_key_capacity(store);
     capacity +=
         gb_min(gb_budget_passing_bytes(store), gb_memory_share(GB_MEMORY_CACHE_PASSING, capacity));
-    return gb_max(gb_memory_share(GB_MEMORY_CACHE_KEYS, capacity), store->arena.block_bytes);
+    /* In a volatile store, the keys that can be evicted get that share of what the others leave. */
+    uint64_t lasting = 0;
+    if (store->options.mode == GOBLIN_MODE_VOLATILE) {
+        lasting = gb_min(capacity, (uint64_t)((double)gb_catalog_key_bytes(store) *
+                                              gb_evict_lasting_share(store)));
+    }
+    return gb_max(lasting + gb_memory_share(GB_MEMORY_CACHE_KEYS, capacity - lasting),
+                  store->arena.block_bytes);
 }
 
 /* A restore may fill all memory, because its source may have. */
 void gb_key_limit_update(struct goblin *store)
 {
     uint64_t bytes = 0;
-    if (gb_evict_is_enabled(store) && gb_budget_has_reserves(store)) {
+    if (gb_evict_serves_memory(store) && gb_budget_has_reserves(store)) {
         bytes = gb_budget_is_restoring(store) ? store->budget.total : compute_limit(store);
     }
     atomic_store_explicit(&store->evictions.key_limit.bytes, bytes, memory_order_relaxed);
@@ -75,6 +82,9 @@ int gb_key_limit_admit(struct goblin *store, int result, uint64_t bytes)
 {
     struct gb_key_limit *limit = &store->evictions.key_limit;
     uint64_t max_bytes = atomic_load_explicit(&limit->bytes, memory_order_relaxed);
+    if (result == -ENOMEM && !gb_evict_is_enabled(store) && gb_evict_count_candidates(store) == 0) {
+        return result;
+    }
     if (result == -ENOMEM) {
         /* A batch that may never fit must not empty the cache. */
         return bytes < compute_limit(store) / 2 ? GB_MUST_EVICT : result;

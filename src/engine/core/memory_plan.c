@@ -71,7 +71,7 @@ static void plan_lanes(struct gb_memory_plan *plan, const struct goblin_options 
 /* The list has an entry for every record that a lane's write blocks can hold. */
 static void plan_change_list(struct gb_memory_plan *plan, const struct goblin_options *options)
 {
-    if (options->mode != GOBLIN_MODE_CACHE && !options->never_stale) {
+    if (options->mode == GOBLIN_MODE_STORE && !options->never_stale) {
         return;
     }
     uint64_t buffered = (uint64_t)plan->lane_blocks * options->write_block_bytes;

@@ -135,6 +135,13 @@ static inline unsigned gb_heat_stored(uint8_t heat)
     return heat >> 4;
 }
 
+/* Returns the further rounds through the log that the count has earned: from 0 to 4. */
+static inline unsigned gb_heat_rounds(uint8_t heat)
+{
+    const unsigned count = gb_heat_stored(heat);
+    return count > 0 ? 32 - (unsigned)__builtin_clz(count) : 0;
+}
+
 static inline uint8_t gb_heat_halved(uint8_t heat)
 {
     return (uint8_t)(gb_heat_stored(heat) / 2 << 4 | (heat & 15u));

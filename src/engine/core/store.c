@@ -91,6 +91,54 @@ static void for_each_disk_range(struct goblin *store, const struct gb_item *item
     }
 }
 
+static void add_evictable(struct gb_segments *segments, uint64_t place, uint64_t amount,
+                          int64_t expires_ms)
+{
+    (void)expires_ms;
+    atomic_fetch_add(&gb_segment_at(segments, place)->expiry.evictable, amount);
+}
+
+static void sub_evictable(struct gb_segments *segments, uint64_t place, uint64_t amount,
+                          int64_t expires_ms)
+{
+    (void)expires_ms;
+    atomic_fetch_sub(&gb_segment_at(segments, place)->expiry.evictable, amount);
+}
+
+static _Atomic uint64_t *key_bytes_of_kind(struct goblin *store, int64_t expires_ms)
+{
+    struct gb_evictions *evictions = &store->evictions;
+    return expires_ms != 0 ? &evictions->evictable_key_bytes : &evictions->lasting_key_bytes;
+}
+
+/* These two add an object to, or remove it from, the accounts that only volatile mode has. */
+static void add_volatile(struct goblin *store, const struct gb_item *item)
+{
+    if (store->options.mode != GOBLIN_MODE_VOLATILE) {
+        return;
+    }
+    const int64_t expires_ms = gb_item_expiry(item);
+    atomic_fetch_add(key_bytes_of_kind(store, expires_ms),
+                     GB_HEADER_WIDE_BYTES + gb_item_key_len(item));
+    if (expires_ms != 0) {
+        add_evictable(&store->segments, atomic_load(&item->place), GB_EVICTABLE_OBJECT, expires_ms);
+        for_each_disk_range(store, item, add_evictable);
+    }
+}
+
+static void remove_volatile(struct goblin *store, const struct gb_item *item, int64_t expires_ms)
+{
+    if (store->options.mode != GOBLIN_MODE_VOLATILE) {
+        return;
+    }
+    atomic_fetch_sub(key_bytes_of_kind(store, expires_ms),
+                     GB_HEADER_WIDE_BYTES + gb_item_key_len(item));
+    if (expires_ms != 0) {
+        sub_evictable(&store->segments, atomic_load(&item->place), GB_EVICTABLE_OBJECT, expires_ms);
+        for_each_disk_range(store, item, sub_evictable);
+    }
+}
+
 static uint64_t user_bytes(const struct gb_item *item)
 {
     return gb_item_key_len(item) + gb_item_size(item);
@@ -106,6 +154,7 @@ void gb_store_disk_add_live(struct goblin *store, const struct gb_item *item)
         return;
     }
     for_each_disk_range(store, item, gb_segments_add_live);
+    add_volatile(store, item);
     atomic_fetch_add_explicit(&store->segments.live_user_bytes, user_bytes(item),
                               memory_order_relaxed);
 }
@@ -120,6 +169,7 @@ void gb_store_disk_remove_live(struct goblin *store, const struct gb_item *item)
                                   memory_order_relaxed);
         return;
     }
+    remove_volatile(store, item, gb_item_expiry(item));
     for_each_disk_range(store, item, gb_segments_sub_live);
     atomic_fetch_sub_explicit(&store->segments.live_user_bytes, user_bytes(item),
                               memory_order_relaxed);
@@ -143,6 +193,8 @@ static void note_new_expiry(struct goblin *store, const struct gb_item *item,
                             int64_t old_expires_ms)
 {
     gb_groups_add(&store->groups, item, 0, (gb_item_expiry(item) != 0) - (old_expires_ms != 0));
+    add_volatile(store, item);
+    remove_volatile(store, item, old_expires_ms);
     if (!gb_item_ram_only(item) && (old_expires_ms == 0 || gb_item_expiry(item) < old_expires_ms)) {
         for_each_disk_range(store, item, gb_segments_note_expiry);
     }
@@ -185,6 +237,8 @@ void gb_store_disk_replace_live(struct goblin *store, const struct gb_item *old,
         return;
     }
     for_each_disk_range(store, item, gb_segments_add_live);
+    add_volatile(store, item);
+    remove_volatile(store, old, gb_item_expiry(old));
     for_each_disk_range(store, old, gb_segments_sub_live);
     /* Wraps around if the new object is smaller. */
     uint64_t growth = user_bytes(item) - user_bytes(old);

@@ -61,6 +61,8 @@ struct gb_lane_end {
     uint64_t generation; /* of the segment */
     uint64_t offset;     /* of the next record in it */
     uint64_t sequence;   /* of the last record that was passed */
+    /* Volatile mode: the segment's evictable objects when its walk began; 0 once it found any. */
+    uint32_t objects_at_start;
     struct gb_backoff backoff;
 };
 

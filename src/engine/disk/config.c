@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/explain.h"
 #include "base/macros.h"
+#include "base/modes.h"
 #include "base/page_size.h"
 #include "base/units.h"
 #include "engine/util/memory_shares.h"
@@ -87,7 +88,7 @@ static int check_enums(const struct goblin_options *options, struct goblin_error
         unsigned value;
         unsigned max;
     } enums[] = {
-        {"mode", (unsigned)options->mode, GOBLIN_MODE_STORE},
+        {"mode", (unsigned)options->mode, GOBLIN_MODE_VOLATILE},
         {"residency", (unsigned)options->residency, GOBLIN_RESIDENCY_FIXED},
         {"durability", (unsigned)options->durability, GOBLIN_DURABILITY_SYNCED},
         {"admit", (unsigned)options->admit, GOBLIN_ADMIT_SECOND},
@@ -110,13 +111,13 @@ static int check_enums(const struct goblin_options *options, struct goblin_error
 static int check_admission(const struct goblin_options *options, enum goblin_mode mode,
                            struct goblin_error *error)
 {
-    if (mode == GOBLIN_MODE_STORE &&
+    if (mode != GOBLIN_MODE_CACHE &&
         (options->admit != GOBLIN_ADMIT_ALL || options->write_budget_day_bytes != 0)) {
         gb_explain_set(error, "%s: only for a cache; store mode writes every value",
                        options->admit != GOBLIN_ADMIT_ALL ? "admit" : "write_budget_day_bytes");
         return GOBLIN_EOPTION;
     }
-    if (mode == GOBLIN_MODE_STORE && options->max_downtime_ms != 0) {
+    if (mode != GOBLIN_MODE_CACHE && options->max_downtime_ms != 0) {
         gb_explain_set(error, "max_downtime_ms: only for a cache; store mode never drops objects");
         return GOBLIN_EOPTION;
     }
@@ -228,7 +229,7 @@ unsigned gb_config_lanes(const struct goblin_options *options, unsigned cpus)
     uint64_t slots = per_drive * o->dir_count;
     /* Each lane holds write blocks and arena blocks, and needs one free and one partly filled
      * segment. Memory and slots therefore limit the number of lanes. */
-    uint64_t lane_slots = o->mode == GOBLIN_MODE_STORE && o->segment_bytes >= STORE_SEGMENT_MIN
+    uint64_t lane_slots = o->mode != GOBLIN_MODE_CACHE && o->segment_bytes >= STORE_SEGMENT_MIN
                               ? 2 * LANE_SLOTS
                               : LANE_SLOTS;
     uint64_t affordable =
@@ -272,7 +273,7 @@ static uint64_t choose_segment_bytes(const struct goblin_options *options)
     uint64_t usual = usual_segment_bytes(options);
     uint64_t block = gb_max(options->write_block_bytes, usual_block_bytes(options));
     uint64_t min_bytes = gb_max(STORE_SEGMENT_MIN, 8 * block);
-    bool halves = options->mode == GOBLIN_MODE_STORE && usual / 2 >= min_bytes &&
+    bool halves = options->mode != GOBLIN_MODE_CACHE && usual / 2 >= min_bytes &&
                   options->size_bytes / options->dir_count / usual < 512;
     return halves ? usual / 2 : usual;
 }
@@ -362,6 +363,12 @@ static int report_conflict(struct goblin_error *error, const char *name, const c
         name, value, format_value(actual_text, name, actual), flag, value);
 }
 
+const char *gb_config_mode_phrase(enum goblin_mode mode)
+{
+    static const char *const phrases[] = {"a cache", "in store mode", "in volatile mode"};
+    return phrases[mode];
+}
+
 int gb_config_adopt_superblock(struct goblin_options *options, const struct gb_identity *identity,
                                struct goblin_error *error)
 {
@@ -376,9 +383,13 @@ int gb_config_adopt_superblock(struct goblin_options *options, const struct gb_i
     if (options->lanes != 0 && options->lanes != identity->lanes) {
         return report_conflict(error, "lanes", "lanes", options->lanes, identity->lanes);
     }
-    if (options->mode == GOBLIN_MODE_STORE && identity->mode == GOBLIN_MODE_CACHE) {
-        return gb_explain_option(error, "mode store: the store is a cache; omit the option, or "
-                                        "convert it with goblin resize --mode store");
+    if (options->mode != GOBLIN_MODE_CACHE && identity->mode != (uint32_t)options->mode) {
+        const char *wanted = gb_modes_name(options->mode);
+        return gb_explain_option(error,
+                                 "mode %s: the store is %s; omit the option, or convert it with "
+                                 "goblin resize --mode %s",
+                                 wanted, gb_config_mode_phrase((enum goblin_mode)identity->mode),
+                                 wanted);
     }
     int rc = check_admission(options, (enum goblin_mode)identity->mode, error);
     if (rc < 0) {

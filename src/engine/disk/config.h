@@ -54,4 +54,7 @@ uint32_t gb_config_slots(uint64_t size_bytes, uint64_t segment_bytes, unsigned d
 int gb_config_check_dirs(const char *name, const char *const *dirs, size_t count,
                          struct goblin_error *error);
 
+/* Returns the words that follow "the store is" for a valid mode. */
+const char *gb_config_mode_phrase(enum goblin_mode mode);
+
 #endif

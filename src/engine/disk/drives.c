@@ -160,7 +160,7 @@ static int continue_without(struct drive_set *set, struct gb_drive *drive, const
     derive_identity(set, drive);
     drive->missing = true;
     unsigned number = drive->identity.drive + 1;
-    if (set->newest.mode == GOBLIN_MODE_STORE && !set->options->degraded) {
+    if (set->newest.mode != GOBLIN_MODE_CACHE && !set->options->degraded) {
         gb_explain_set(
             set->error,
             "%s: drive %u of %u %s; %s, or open the store without it using `degraded` "

@@ -348,6 +348,7 @@ static void reset_locked(struct gb_segment *segment)
     atomic_store(&segment->expiry.remaining.due_ms, 0);
     atomic_store(&segment->expiry.dead_bytes, 0);
     segment->cleaning.phase = GB_PHASE_NONE;
+    segment->cleaning.unfound_objects = 0;
     segment->cleaning.failures = segment->cleaning.sync_failures = 0;
     segment->cleaning.collect = segment->cleaning.rewrite = (struct gb_backoff){0};
     segment->cleaning.replacements_synced = false;

@@ -53,6 +53,22 @@ static inline void gb_segments_note_expiry(struct gb_segments *segments, uint64_
     }
 }
 
+/* A volatile store counts the evictable objects of each segment in one word, so that the table of
+ * segments stays small. The lower half has their bytes, and the upper half their PUT records. */
+#define GB_EVICTABLE_OBJECT (UINT64_C(1) << 32)
+
+static inline uint32_t gb_segment_evictable_objects(const struct gb_segment *segment)
+{
+    return (uint32_t)(atomic_load(&segment->expiry.evictable) / GB_EVICTABLE_OBJECT);
+}
+
+static inline uint64_t gb_segment_evictable_bytes(const struct gb_segment *segment)
+{
+    return atomic_load(&segment->expiry.evictable) % GB_EVICTABLE_OBJECT;
+}
+
+uint64_t gb_segments_evictable_bytes(const struct gb_segments *segments);
+
 /* These two add a record's span to, or subtract it from, the live bytes of the segment at
  * `place`. */
 static inline void gb_segments_add_live(struct gb_segments *segments, uint64_t place, uint64_t span,

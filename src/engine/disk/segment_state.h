@@ -69,6 +69,7 @@ struct gb_segment_cleaning {
     enum gb_segment_wait wait;
     uint64_t clear_sequence;   /* of the record that causes GB_WAIT_FOR_OLDER */
     bool replacements_synced;  /* the records that replaced all of its contents are durable */
+    uint32_t unfound_objects;  /* evictable objects that the last walk for them did not find */
     unsigned failures;         /* failed attempts to collect the segment */
     unsigned sync_failures;    /* those of them in which its replacements could not be synced */
     struct gb_backoff collect; /* delays collection, from the second failure on */
@@ -88,7 +89,9 @@ struct gb_expiring {
 struct gb_segment_expiry {
     struct gb_expiring noted;     /* since the last measurement */
     struct gb_expiring remaining; /* unexpired at the last measurement */
-    _Atomic uint64_t dead_bytes;  /* of the whole segment: no unexpired record had them then */
+    /* Only in volatile mode, and exact: the live objects that have an expiry (segment_space.h). */
+    _Atomic uint64_t evictable;
+    _Atomic uint64_t dead_bytes; /* of the whole segment: no unexpired record had them then */
 };
 
 /* Which of a segment's two headers could not be written. */

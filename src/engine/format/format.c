@@ -133,7 +133,7 @@ static bool identity_valid(const struct gb_identity *identity)
     return identity->drive < identity->drive_count && identity->drive_count <= GB_DRIVES_MAX &&
            identity->slot_count > 0 && identity->first_slot < GB_SLOTS_MAX &&
            identity->slot_count <= GB_SLOTS_MAX - identity->first_slot && identity->lanes > 0 &&
-           identity->lanes <= LANES_MAX && identity->mode <= GOBLIN_MODE_STORE &&
+           identity->lanes <= LANES_MAX && identity->mode <= GOBLIN_MODE_VOLATILE &&
            gb_format_segment_bytes_valid(identity->segment_bytes) && identity_bits_valid(identity);
 }
 

@@ -54,7 +54,7 @@ static int read_unit(struct goblin *store, struct gb_segment_reader *reader,
 int gb_damaged_read(struct goblin *store, struct gb_segment_reader *reader,
                     const struct gb_damaged_part *request, unsigned char *out)
 {
-    GB_DEV_ASSERT(store->options.mode == GOBLIN_MODE_STORE);
+    GB_DEV_ASSERT(store->options.mode != GOBLIN_MODE_CACHE);
     GB_DEV_ASSERT(request->part.from % GB_UNIT == 0 && request->part.to <= request->part.len);
     struct gb_readahead *ahead = reader->ahead;
     /* Bypass the buffered bytes: they may have been damaged in transfer, not on the device. */

@@ -170,7 +170,7 @@ static int move_or_drop(struct emptying *emptying, struct goblin_slice key, bool
         return rc;
     }
     bool immovable = bad_block || rc == GOBLIN_ECORRUPT || rc == GOBLIN_ETOOBIG;
-    if (immovable && emptying->store->options.mode == GOBLIN_MODE_STORE) {
+    if (immovable && emptying->store->options.mode != GOBLIN_MODE_CACHE) {
         emptying->obstacle = GB_OBSTACLE_BAD_BLOCK;
         return 0;
     }

@@ -20,10 +20,12 @@
 
 #include "base/assert.h"
 #include "engine/gc/drop.h"
+#include "engine/gc/evict_volatile.h"
 #include "engine/gc/expire.h"
 #include "engine/gc/health_probe.h"
 #include "engine/gc/reclaim.h"
 #include "engine/gc/sparing.h"
+#include "engine/gc/stretch.h"
 #include "engine/log/batches.h"
 #include "engine/log/footers.h"
 #include "engine/log/lane_internal.h"
@@ -43,8 +45,7 @@ struct step {
     enum gb_counter reason; /* of its evictions */
     struct gb_mover mover;
     struct gb_sparing_limits limits;
-    struct gb_stretch stretch; /* the walk shortens it */
-    struct gb_segment_footer footer;
+    struct gb_stretch_walk walk; /* the step shortens its stretch if it ends early */
     uint64_t max_live;
     uint64_t sequence; /* of the last record of the stretch */
     /* The encoded entries of the objects to evict, in log order; at most STEP_KEY_BYTES. */
@@ -96,30 +97,6 @@ static struct gb_segment *choose_segment(struct goblin *store, uint32_t tried)
         }
     }
     return best;
-}
-
-/* Extends the stretch to the segment's last record, and waits until that is written. */
-static int find_stretch(struct step *step, struct gb_segment *segment)
-{
-    struct gb_lane *lane = &step->store->lanes[segment->lane];
-    const struct gb_segment_footer *footer = NULL;
-    gb_lane_lock(lane);
-    if (lane->segment == segment && !lane->omits_footer) {
-        footer = &lane->footer;
-    }
-    for (const struct gb_sealing *at = lane->sealing; at != NULL; at = at->next) {
-        footer = at->segment == segment && at->summary_complete ? &at->footer : footer;
-    }
-    if (footer != NULL) {
-        step->footer = *footer;
-        step->stretch.footer = &step->footer;
-    }
-    step->stretch.to = lane->segment == segment ? lane->position : segment->used_bytes;
-    gb_lane_unlock(lane);
-    int rc = atomic_load(&segment->written) < step->stretch.to
-                 ? gb_lane_written(lane, gb_lane_serial(lane))
-                 : 0;
-    return rc >= 0 && atomic_load(&segment->health.failing) ? -EIO : rc;
 }
 
 /* ---- the walk ------------------------------------------------------------------------------- */
@@ -179,7 +156,7 @@ static int spare_record(void *arg, const struct gb_entry *entry)
     if (step->live >= step->max_live || step->records++ >= STEP_RECORDS ||
         step->mover.cost_bytes >= step->limits.victim_bytes ||
         step->victims_len + GB_ENTRY_MAX > STEP_KEY_BYTES) {
-        step->stretch.to = entry->place;
+        step->walk.stretch.to = entry->place;
         return 1;
     }
     step->sequence = gb_max(step->sequence, entry->record.sequence);
@@ -189,40 +166,6 @@ static int spare_record(void *arg, const struct gb_entry *entry)
         list_victim(step, entry);
     }
     return fate == FATE_SPARED ? move_object(step, entry) : 0;
-}
-
-static uint32_t prefetch_entries(void *arg, const struct gb_entry *entries, size_t count)
-{
-    const struct step *step = arg;
-    gb_catalog_prefetch_entries(step->store, entries, count);
-    return 0;
-}
-
-static int probe_drive(void *arg, const struct gb_segment *segment)
-{
-    return gb_health_probe_reads(arg, segment->drive);
-}
-
-/* The objects in a bad block stay until they are read, or their segment is collected. */
-static int skip_bad_block(void *arg, const struct gb_segment *segment, int error)
-{
-    gb_device_read_failed(arg, gb_place(segment->slot, 0), error);
-    return 0;
-}
-
-static int walk_stretch(struct step *step)
-{
-    static const struct gb_segment_reader_losses losses = {probe_drive, skip_bad_block};
-    struct gb_segment_reader reader;
-    int rc = gb_segment_reader_open_narrow(&reader, &step->store->segments, step->mover.segment);
-    if (rc == 0) {
-        reader.preview = prefetch_entries;
-        reader.losses = &losses;
-        reader.losses_arg = step->store;
-        rc = gb_segment_reader_stretch(&reader, step->stretch, spare_record, step);
-        gb_segment_reader_close(&reader);
-    }
-    return rc < 0 ? rc : 0;
 }
 
 static void evict_victims(struct step *step)
@@ -255,7 +198,7 @@ static int spare_and_evict(struct step *step)
     /* The moves free no segment, so they must leave most of one to garbage collection. */
     step->limits =
         gb_sparing_begin(mover, gb_min(STEP_MOVED_BYTES, store->segments.segment_bytes / 4));
-    int rc = walk_stretch(step);
+    int rc = gb_stretch_visit(&step->walk, store, spare_record, step);
     /* Each key frees as much memory as any other, whatever the size of its value. */
     gb_sparing_end(&step->limits, mover,
                    step->moved > 0 ? mover->cost_bytes / step->moved * step->live
@@ -279,15 +222,9 @@ static int spare_and_evict(struct step *step)
 static uint64_t objects_per_step(const struct goblin *store)
 {
     uint64_t steps = gb_max(STEPS_MIN, (uint64_t)STEPS_PER_LANE * store->lane_count);
-    return gb_catalog_count(store) / gb_max(steps, gb_catalog_key_bytes(store) / STEP_KEY_BYTES) +
-           1;
-}
-
-static bool is_newer_in_lane(void *arg, struct gb_segment *segment)
-{
-    const struct gb_segment *older = arg;
-    return gb_segment_is_log(segment) && segment->lane == older->lane &&
-           segment->generation > older->generation;
+    uint64_t by_bytes =
+        gb_catalog_count(store) / gb_max(1, gb_catalog_key_bytes(store) / STEP_KEY_BYTES);
+    return gb_min(gb_evict_count_candidates(store) / steps, by_bytes) + 1;
 }
 
 int gb_evict_keys_advance_end(struct goblin *store, struct gb_segment *segment,
@@ -297,13 +234,11 @@ int gb_evict_keys_advance_end(struct goblin *store, struct gb_segment *segment,
     struct step step = {.store = store,
                         .reason = reason,
                         .mover = {.store = store, .segment = segment},
-                        .stretch.from = end->generation == segment->generation ? end->offset : 0,
                         .max_live = objects_per_step(store),
                         .sequence = end->sequence};
-    /* A lane's newest segment may still grow, even if it is sealed (recovery/resume.c). */
-    bool is_final = gb_segments_visit(&store->segments, 0, is_newer_in_lane, segment) != NULL;
-    int rc = find_stretch(&step, segment);
-    uint64_t last = step.stretch.to;
+    int rc = gb_stretch_begin(&step.walk, store, segment,
+                              end->generation == segment->generation ? end->offset : 0);
+    uint64_t last = step.walk.stretch.to;
     /* It does without the cleaner's buffers, whose memory an overfull cache may lack. */
     unsigned char buffer[GB_PACKED_MAX];
     step.mover.buffer = buffer;
@@ -319,10 +254,10 @@ int gb_evict_keys_advance_end(struct goblin *store, struct gb_segment *segment,
     if (rc < 0) {
         return rc;
     }
-    bool leaves = is_final && step.stretch.to == last;
+    bool leaves = step.walk.is_final && step.walk.stretch.to == last;
     *end =
         (struct gb_lane_end){.generation = leaves ? segment->generation + 1 : segment->generation,
-                             .offset = leaves ? 0 : step.stretch.to,
+                             .offset = leaves ? 0 : step.walk.stretch.to,
                              .sequence = step.sequence};
     return leaves || step.records > 0;
 }
@@ -330,6 +265,9 @@ int gb_evict_keys_advance_end(struct goblin *store, struct gb_segment *segment,
 /* Returns whether the end of some lane has moved. */
 static bool take_step(struct goblin *store)
 {
+    if (store->options.mode == GOBLIN_MODE_VOLATILE) {
+        return gb_evict_volatile_for_memory(store, objects_per_step(store));
+    }
     uint32_t tried = 0;
     for (struct gb_segment *segment;
          gb_device_can_write(store) && (segment = choose_segment(store, tried)) != NULL;) {

@@ -93,7 +93,7 @@ static void note_removal(struct removal *removal, const struct gb_item *item)
  * the key's previous value, so store mode must not write a tombstone for the key yet. */
 static bool must_wait_for_batch(const struct goblin *store, const struct gb_item *item)
 {
-    return store->options.mode == GOBLIN_MODE_STORE &&
+    return store->options.mode != GOBLIN_MODE_CACHE &&
            gb_batches_may_undo(&store->batches,
                                atomic_load_explicit(&item->sequence, memory_order_relaxed));
 }
@@ -169,7 +169,7 @@ static void expire_without_record(struct goblin *store, const unsigned char *key
 
 static int remove_one(struct goblin *store, struct goblin_slice key, struct removal *removal)
 {
-    if (store->options.mode == GOBLIN_MODE_STORE) {
+    if (store->options.mode != GOBLIN_MODE_CACHE) {
         return expire_with_tombstone(store, key.data, (uint32_t)key.len, removal);
     }
     expire_without_record(store, key.data, (uint32_t)key.len, removal);

@@ -52,7 +52,7 @@ static void keep_victim(struct goblin *store, struct gb_segment *segment,
          * attempt that lacked memory may have left unused copies of extents, and store mode cannot
          * evict to get that space back. */
         if (atomic_load(&segment->health.failing) ||
-            (result->obstacle == GB_OBSTACLE_MEMORY && store->options.mode == GOBLIN_MODE_STORE)) {
+            (result->obstacle == GB_OBSTACLE_MEMORY && store->options.mode != GOBLIN_MODE_CACHE)) {
             gb_victim_defer(store, segment, result->error);
         }
         break;

@@ -13,7 +13,7 @@ static bool is_gain_uncertain(const struct goblin *store, const struct gb_victim
     }
     /* Only the oldest segment's tombstones are sure to be garbage. */
     return !victim->oldest ||
-           (store->options.mode == GOBLIN_MODE_STORE &&
+           (store->options.mode != GOBLIN_MODE_CACHE &&
             gb_expired_space_unexpired(store, segment) + uncertain + gb_victim_min_gain(store) >
                 atomic_load(&segment->appended_bytes));
 }

@@ -316,7 +316,7 @@ static int read_part(struct gb_mover *mover, const struct source *source,
     uint64_t place = gb_place(mover->segment->slot, part->offset);
     int rc = gb_segment_reader_part(&mover->payloads, part, buffer);
     rc = rc == -ENODATA ? GOBLIN_ECORRUPT : rc;
-    if (rc == GOBLIN_ECORRUPT && store->options.mode == GOBLIN_MODE_STORE) {
+    if (rc == GOBLIN_ECORRUPT && store->options.mode != GOBLIN_MODE_CACHE) {
         struct gb_damaged_part request = {
             .part = *part, .key = source->key, .units = damaged, .first_unit = first_unit};
         if (position < source->resident_len) {

@@ -47,7 +47,6 @@
 #define FREED_SHARE          8u           /* waiting writers get 1/8 of each victim */
 #define ARREARS_MIN_BYTES    (4 * GB_MIB) /* by which the victims may fall short of that */
 #define RESERVE_MIN_SEGMENTS 24u          /* a smaller cache cannot afford a reserve */
-#define ROUNDS_MAX           4u           /* of the highest access count */
 
 /*
  * By the rounds that an object has left: how far it may exceed max_arrears, in quarters of that.
@@ -64,7 +63,7 @@
  * may stand for any number of reads. It is finite, because it bounds a writer's wait: 16 victims
  * and the usual share of the next are 270 MiB of moves.
  */
-static const int64_t wait_overdrafts[ROUNDS_MAX + 1] = {0, 0, 1, 4, 28};
+static const int64_t wait_overdrafts[GB_ROUNDS_MAX + 1] = {0, 0, 1, 4, 28};
 
 static int64_t max_arrears(uint64_t victim_bytes)
 {
@@ -147,7 +146,7 @@ static unsigned find_min_rounds(struct gb_segments *segments, uint32_t usable)
 {
     uint32_t streaming = 0;
     (void)gb_segments_visit(segments, 0, count_if_streaming, &streaming);
-    return 2 * streaming <= usable ? 1 : ROUNDS_MAX + (3 * streaming > 2 * usable);
+    return 2 * streaming <= usable ? 1 : GB_ROUNDS_MAX + (3 * streaming > 2 * usable);
 }
 
 struct gb_sparing_limits gb_sparing_begin(const struct gb_mover *mover, uint64_t victim_bytes)
@@ -173,7 +172,7 @@ struct gb_sparing_limits gb_sparing_begin(const struct gb_mover *mover, uint64_t
     return (struct gb_sparing_limits){
         .budget_bytes = gb_write_budget_begin_moves(store),
         .credit_bytes = credit,
-        .overdraft_bytes = (int64_t)(max_credit / ROUNDS_MAX),
+        .overdraft_bytes = (int64_t)(max_credit / GB_ROUNDS_MAX),
         .min_rounds = find_min_rounds(segments, usable),
         .victim_bytes = victim_bytes,
         .wait_bytes =
@@ -196,7 +195,7 @@ void gb_sparing_end(const struct gb_sparing_limits *limits, const struct gb_move
     uint64_t arrears = sparing->arrears_bytes + mover->cost_bytes;
     arrears -= gb_min(arrears, (uint64_t)usual_share(passed_bytes));
     /* Other objects do not pay for the whole of a long value. */
-    int64_t max = max_arrears(limits->victim_bytes) / 4 * (4 + wait_overdrafts[ROUNDS_MAX]) +
+    int64_t max = max_arrears(limits->victim_bytes) / 4 * (4 + wait_overdrafts[GB_ROUNDS_MAX]) +
                   usual_share(limits->victim_bytes);
     sparing->arrears_bytes = gb_min(arrears, (uint64_t)max);
 }
@@ -239,9 +238,10 @@ static bool has_only_old_beginning(const struct gb_mover *mover, const struct gb
 bool gb_sparing_keeps(const struct gb_sparing_limits *limits, const struct gb_mover *mover,
                       const struct gb_item *item)
 {
-    unsigned count = gb_heat_stored(atomic_load_explicit(&item->accesses, memory_order_relaxed));
-    unsigned rounds =
-        count > 0 ? 32 - (unsigned)__builtin_clz(count) : has_only_old_beginning(mover, item);
+    unsigned rounds = gb_heat_rounds(atomic_load_explicit(&item->accesses, memory_order_relaxed));
+    if (rounds == 0 && has_only_old_beginning(mover, item)) {
+        rounds = 1;
+    }
     if (rounds < limits->min_rounds) {
         return false;
     }
@@ -254,7 +254,7 @@ bool gb_sparing_keeps(const struct gb_sparing_limits *limits, const struct gb_mo
                                      only_list ? gb_item_side_len(item) : gb_item_size(item));
     int64_t cost = (int64_t)mover->cost_bytes;
     return cost + bytes <= limits->budget_bytes &&
-           bytes <= credit + (rounds - (rounds < ROUNDS_MAX)) * limits->overdraft_bytes &&
+           bytes <= credit + (rounds - (rounds < GB_ROUNDS_MAX)) * limits->overdraft_bytes &&
            cost <
                limits->wait_bytes + max_arrears(limits->victim_bytes) / 4 * wait_overdrafts[rounds];
 }

@@ -13,7 +13,8 @@
  *
  * Store mode moves all live objects, so a segment is worth collecting as soon as a little of it is
  * dead. A cache does that only for mostly dead segments, so that overwritten objects do not push
- * out the others. Without such a segment, it evicts the oldest.
+ * out the others. Without such a segment, it evicts the oldest. A volatile store likewise leaves
+ * segments with little garbage alone for as long as it can evict (evict_volatile.c).
  *
  * Tombstones are dropped only with the oldest segment of their lane. Moving the live segments
  * before them frees nothing, so it begins while writers still have free space.
@@ -67,6 +68,7 @@ struct overview {
     uint64_t newest; /* generation of the newest segment */
     unsigned newest_lane;
     uint32_t free_count;
+    bool would_evict; /* a volatile store evicts if it finds no segment that gains much */
     struct obstacles {
         int64_t now_ms;
         bool unreleased;   /* an emptied segment waits for its copies to become durable */
@@ -295,6 +297,19 @@ static bool holds_up_tombstones(const struct overview *overview, const struct gb
            lane->kept_bytes > lane->log_bytes / TOMBSTONE_SHARE;
 }
 
+/* A volatile store moves what a cache would, and the lasting objects among enough garbage. It
+ * evicts from any other segment first, or unread objects would stay for another round. */
+static bool is_better_than_evicting(const struct overview *overview,
+                                    const struct gb_segment *segment, const struct yield *yield)
+{
+    uint64_t whole = overview->store->segments.segment_bytes;
+    if (gb_segment_evictable_objects(segment) == 0) {
+        return yield->gain >= whole / GB_VOLATILE_GAIN_SHARE;
+    }
+    return yield->gain >= whole / CACHE_GARBAGE_SHARE &&
+           yield->move_bytes <= whole / CACHE_LIVE_SHARE;
+}
+
 /* Returns space gained × age ÷ (segment size + bytes to move), or a negative number if the segment
  * is not worth collecting. Urgent, dead and failing segments rank above all others. */
 static double score_segment(const struct goblin *store, const struct overview *overview,
@@ -321,15 +336,18 @@ static double score_segment(const struct goblin *store, const struct overview *o
     }
     /* A long copy and a rescue may not both fit the last segment, and store mode cannot evict. */
     if (overview->obstacles.unrescued && overview->free_count <= 1 && move_bytes > whole / 2 &&
-        store->options.mode == GOBLIN_MODE_STORE) {
+        store->options.mode != GOBLIN_MODE_CACHE) {
         return -1;
     }
     uint64_t gain = yield.gain;
     /* Otherwise a cache would evict while tombstones take its space. */
     uint64_t min_gain = holds_up_tombstones(overview, segment) ? whole / STORE_GARBAGE_SHARE
                                                                : gb_victim_min_gain(store);
-    bool worth = gain >= min_gain && (store->options.mode == GOBLIN_MODE_STORE ||
+    bool worth = gain >= min_gain && (store->options.mode != GOBLIN_MODE_CACHE ||
                                       move_bytes <= whole / CACHE_LIVE_SHARE);
+    if (overview->would_evict) {
+        worth = worth && is_better_than_evicting(overview, segment, &yield);
+    }
     /* An unwritten end justifies copying more live data than a cache otherwise would: each restart
      * leaves only one such segment per lane. */
     if (!worth && yield.unwritten == 0) {
@@ -545,6 +563,16 @@ static bool frees_tombstones_cheaply(void *arg, struct gb_segment *segment)
            frees_tombstones(arg, segment);
 }
 
+/* A volatile store need not move objects that it is about to evict. */
+static bool frees_tombstones_in_store(void *arg, struct gb_segment *segment)
+{
+    const struct overview *overview = arg;
+    if (overview->would_evict && gb_segment_evictable_objects(segment) > 0) {
+        return frees_tombstones_cheaply(arg, segment);
+    }
+    return frees_tombstones(arg, segment);
+}
+
 /* Returns the segment to collect for its lane's tombstones, or NULL. While segments are short,
  * that happens only in every second choice, so that other victims get their share. */
 static struct gb_segment *choose_for_tombstones(struct goblin *store, struct overview *overview,
@@ -557,8 +585,8 @@ static struct gb_segment *choose_for_tombstones(struct goblin *store, struct ove
         (!ahead && !store->cleaning.prefer_tombstones)) {
         return NULL;
     }
-    if (!ahead && store->options.mode == GOBLIN_MODE_STORE) {
-        return gb_segments_visit(&store->segments, 0, frees_tombstones, overview);
+    if (!ahead && store->options.mode != GOBLIN_MODE_CACHE) {
+        return gb_segments_visit(&store->segments, 0, frees_tombstones_in_store, overview);
     }
     /* A cache that has fallen behind evicts, so that its writers do not wait for all the moves. */
     if (effort >= GB_EFFORT_ANY || gb_write_budget_is_spent(store)) {
@@ -627,12 +655,22 @@ static void take_overview_for_cleaner(struct goblin *store, struct overview *ove
     (void)gb_segments_visit(&store->segments, 0, find_obstacle, &overview->obstacles);
 }
 
+bool gb_victim_awaits_errors(struct goblin *store)
+{
+    struct overview overview;
+    take_overview_for_cleaner(store, &overview);
+    return overview.obstacles.unreleased || overview.obstacles.recent_error ||
+           has_write_only_drive(store) || !gb_device_can_write(store);
+}
+
 bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_victim *victim)
 {
     struct gb_segments *segments = &store->segments;
     struct overview overview;
     *victim = (struct gb_victim){.segment = NULL};
     take_overview_for_cleaner(store, &overview);
+    overview.would_evict = store->options.mode == GOBLIN_MODE_VOLATILE &&
+                           effort == GB_EFFORT_MOVE && gb_evict_count_candidates(store) > 0;
     bool evict = false;
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
     struct choice choice = {.overview = &overview, .failing = effort == GB_EFFORT_RESCUE};
@@ -699,6 +737,13 @@ static bool add_gain(void *arg, struct gb_segment *segment)
         !atomic_load(&segment->health.failing)) {
         const struct yield yield = yield_of(store, gains->overview, segment);
         uint64_t gain = yield.move_bytes == 0 ? whole : yield.sure_gain;
+        if (gb_segment_evictable_bytes(segment) > 0) {
+            /* The tombstones are dropped as evictions pass through the lane. */
+            uint64_t live = atomic_load(&segment->live_bytes);
+            uint64_t lasting = live - gb_min(live, gb_segment_evictable_bytes(segment));
+            uint64_t overhead = live > 0 ? segment->packing.overhead_bytes * lasting / live : 0;
+            gain = gb_max(gain, whole - gb_min(whole, lasting + overhead));
+        }
         gains->bytes += gain >= whole / STORE_GARBAGE_SHARE ? gain : 0;
     }
     return false;

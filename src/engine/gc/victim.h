@@ -43,10 +43,18 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
  * emptied now. */
 bool gb_victim_claim(struct goblin *store, struct gb_segment *segment, struct gb_victim *victim);
 
+/* While a volatile store can evict, it does not move a segment to gain less than this share. */
+#define GB_VOLATILE_GAIN_SHARE 8u
+
+/* Returns whether errors keep segments from being freed for now, so that evictions would not
+ * help. */
+bool gb_victim_awaits_errors(struct goblin *store);
+
 /* Returns the fewest bytes that a segment must gain to be worth collecting. */
 uint64_t gb_victim_min_gain(const struct goblin *store);
 
-/* Returns the space that store mode would gain from the segments worth collecting.
+/* Returns the space that store mode would gain from the segments worth collecting, and volatile
+ * mode also from evictions.
  * Threads: any. */
 uint64_t gb_victim_gains_bytes(struct goblin *store);
 

@@ -385,7 +385,7 @@ int gb_headers_check_lost(struct goblin *store, bool exact, struct goblin_error 
                          "segment %u is unexpectedly empty: its objects are lost", i);
         }
     }
-    bool strict = store->options.mode == GOBLIN_MODE_STORE && !store->options.degraded;
+    bool strict = store->options.mode != GOBLIN_MODE_CACHE && !store->options.degraded;
     return count > 0 && strict ? refuse_open(store, first, count, error) : 0;
 }
 

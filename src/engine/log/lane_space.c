@@ -195,7 +195,7 @@ uint64_t gb_lane_delete_reserve(const struct gb_lane *lane, enum gb_claim claim)
         return lane->reserve.move_bytes;
     }
     const struct goblin *store = lane->store;
-    bool applies = claim < GB_CLAIM_DELETE && store->options.mode == GOBLIN_MODE_STORE &&
+    bool applies = claim < GB_CLAIM_DELETE && store->options.mode != GOBLIN_MODE_CACHE &&
                    gb_lane_reserve_for_deletes(store) <= store->lane_count;
     uint64_t bytes = applies ? store->segments.segment_bytes / DELETE_RESERVE_SHARE : 0;
     return claim == GB_CLAIM_PLAIN ? bytes : bytes / 2;

@@ -211,7 +211,7 @@ static void allocate_deferred_queues(struct goblin *store)
 void gb_pending_open(struct goblin *store)
 {
     struct gb_pending_list *pending = &store->pending;
-    if (!gb_pending_is_enabled(store)) {
+    if (!gb_pending_needs_file(store)) {
         return;
     }
     pending->ring = store->budget.plan.change_list_entries;

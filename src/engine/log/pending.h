@@ -29,6 +29,13 @@ static inline bool gb_pending_is_enabled(const struct goblin *store)
     return store->options.mode == GOBLIN_MODE_CACHE || store->options.never_stale;
 }
 
+/* Returns whether the store has the file. A volatile store lists its evictions there in any
+ * case. */
+static inline bool gb_pending_needs_file(const struct goblin *store)
+{
+    return gb_pending_is_enabled(store) || store->options.mode == GOBLIN_MODE_VOLATILE;
+}
+
 /* Opens the list for writing. Call it after recovery has read the old entries. A failure is logged,
  * and the store continues. */
 void gb_pending_open(struct goblin *store);
@@ -38,7 +45,8 @@ void gb_pending_close(struct goblin *store);
 static inline bool gb_pending_is_required(const struct goblin *store,
                                           enum goblin_durability durability)
 {
-    return (store->pending.file != NULL || store->pending.blocks.file != NULL) &&
+    const bool has_list = store->pending.file != NULL && gb_pending_is_enabled(store);
+    return (has_list || store->pending.blocks.file != NULL) &&
            gb_put_durability(store, durability) <= GOBLIN_DURABILITY_NONE;
 }
 

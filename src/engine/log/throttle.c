@@ -52,7 +52,7 @@ void gb_throttle_begin(struct goblin *store, uint32_t free, uint32_t target)
     /* The share falls below 100% when writers have fewer free segments than half of their target.
      * The reserve counts towards neither number. */
     uint64_t usable = free > reserve ? free - reserve : 0;
-    uint64_t half_target = store->options.mode == GOBLIN_MODE_STORE ? (target - reserve) / 2 : 0;
+    uint64_t half_target = store->options.mode != GOBLIN_MODE_CACHE ? (target - reserve) / 2 : 0;
     throttle->share = (unsigned)gb_min(100, 100 * (usable + 1) / (half_target + 1));
     /* The slack is half of the free segments that writers may use. It is never lowered during
      * throttling, because writers that have used it would stop until the difference is earned. */

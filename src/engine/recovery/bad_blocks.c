@@ -14,7 +14,7 @@ static int on_bad_block(void *arg, const struct gb_segment *segment, int error)
     struct gb_bad_blocks *blocks = arg;
     struct goblin *store = blocks->store;
     struct gb_drive *drive = &store->drives[segment->drive];
-    if (store->options.mode == GOBLIN_MODE_STORE && !store->options.degraded) {
+    if (store->options.mode != GOBLIN_MODE_CACHE && !store->options.degraded) {
         return gb_explain_fail(
             blocks->error, GOBLIN_ESEGMENT,
             "%s/" GB_SEGMENT_NAME ": a block could not be read (%s), and may hold the last changes "

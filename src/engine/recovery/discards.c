@@ -58,7 +58,7 @@ static bool may_be_lost(struct goblin *store, const struct gb_discard *discard)
 {
     const struct gb_record *record = &discard->entry.record;
     struct goblin_info info;
-    return store->options.mode == GOBLIN_MODE_STORE && record->type == GB_RECORD_PUT &&
+    return store->options.mode != GOBLIN_MODE_CACHE && record->type == GB_RECORD_PUT &&
            discard->verified && !discard->torn &&
            gb_native_stat(store, (struct goblin_slice){discard->entry.key, record->key_len},
                           &info) == GOBLIN_MISS;

@@ -172,7 +172,7 @@ void gb_losses_drop_outdated(struct goblin *store, bool exact)
     if (lanes == 0) {
         return;
     }
-    if (store->options.mode == GOBLIN_MODE_STORE) {
+    if (store->options.mode != GOBLIN_MODE_CACHE) {
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "a drive or segment was lost after an unclean shutdown: objects last written "
                      "to it may have reverted to older values");

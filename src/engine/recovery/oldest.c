@@ -1,58 +1,135 @@
-/* Evicts by age during an open. oldest.h describes the method. */
+/* Evicts during an open. oldest.h describes the method. */
 #include "engine/recovery/oldest.h"
 
-#include <stdlib.h>
-
 #include "base/assert.h"
+#include "base/parts.h"
 #include "engine/core/budget.h"
+#include "engine/gc/dropped_keys.h"
 #include "engine/recovery/renewals.h"
-#include "engine/util/compare.h"
 
 #define EVICTED_SHARE 8u
 
-struct sequences {
-    unsigned count;
-    uint64_t list[GB_CATALOG_SAMPLES];
-};
-
-static void add_sequence(void *arg, const struct gb_item *item, double weight)
+static bool may_evict(const struct goblin *store, uint64_t sequence, int64_t expires_ms)
 {
-    (void)weight;
-    struct sequences *sequences = arg;
-    if (sequences->count < GB_CATALOG_SAMPLES) {
-        sequences->list[sequences->count++] = atomic_load(&item->sequence);
+    return store->options.mode == GOBLIN_MODE_CACHE ||
+           (expires_ms != 0 && !gb_renewals_may_persist(store, sequence));
+}
+
+/* A part (base/parts.h) must not go before its owner, which may not be loaded yet. */
+static unsigned rounds_of(struct goblin_slice key, uint8_t marks, uint32_t flags, uint8_t heat)
+{
+    return gb_parts_is_part(key, marks, flags) ? GB_ROUNDS_MAX : gb_heat_rounds(heat);
+}
+
+static struct gb_standing standing_of(const struct goblin *store, const struct gb_item *item)
+{
+    struct goblin_info info;
+    gb_item_describe(item, &info);
+    return (struct gb_standing){
+        .weight = may_evict(store, atomic_load(&item->sequence), info.expires_ms) ? 1 : 0,
+        .rounds = rounds_of(gb_item_key_slice(item), info.marks, info.flags,
+                            atomic_load(&item->accesses)),
+    };
+}
+
+bool gb_oldest_covers(const struct goblin *store, const struct gb_entry *entry)
+{
+    const struct gb_cutoff *cutoff = &store->budget.overflow.evicted;
+    const struct gb_record *record = &entry->record;
+    if (!gb_cutoff_covers(cutoff, record->sequence, 0)) {
+        return false;
+    }
+    const struct goblin_slice key = {entry->key, record->key_len};
+    return may_evict(store, record->sequence, record->expires_ms) &&
+           gb_cutoff_covers(cutoff, record->sequence,
+                            rounds_of(key, record->marks, record->flags, entry->heat));
+}
+
+static void evict_if_covered(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    struct goblin *store = arg;
+    const struct gb_standing standing = standing_of(store, item);
+    if (standing.weight > 0 && gb_cutoff_covers(&store->budget.overflow.evicted,
+                                                atomic_load(&item->sequence), standing.rounds)) {
+        gb_evict_locked(store, locked, item, GOBLIN_EVICTION_RAM);
     }
 }
 
-static void evict_if_old(void *arg, struct gb_locked *locked, struct gb_item *item)
+static void cover_all(struct gb_cutoff *cutoff, uint64_t sequence)
 {
-    struct goblin *store = arg;
-    if (atomic_load(&item->sequence) <= store->budget.overflow.evicted_sequence) {
-        gb_evict_locked(store, locked, item, GOBLIN_EVICTION_RAM);
+    for (unsigned rounds = 0; rounds <= GB_ROUNDS_MAX; rounds++) {
+        cutoff->sequences[rounds] = sequence;
     }
 }
 
 bool gb_oldest_evict(struct goblin *store)
 {
     GB_DEV_ASSERT(!store->cleaner.running);
-    struct sequences sample = {.count = 0};
-    if (gb_evict_is_enabled(store)) {
-        gb_catalog_sample(store, add_sequence, &sample);
-    }
-    if (sample.count == 0) {
+    struct gb_cutoff *cutoff = &store->budget.overflow.evicted;
+    const uint64_t wanted = gb_catalog_count(store) / EVICTED_SHARE + 1;
+    if (!gb_evict_serves_memory(store)) {
         return false;
     }
-    qsort(sample.list, sample.count, sizeof(sample.list[0]), gb_compare_u64);
-    uint64_t sequence = sample.list[sample.count / EVICTED_SHARE];
-    GB_ASSERT(sequence > store->budget.overflow.evicted_sequence);
-    store->budget.overflow.evicted_sequence = sequence;
+    const uint64_t candidates = gb_cutoff_raise(cutoff, store, standing_of, wanted);
+    if (candidates == 0) {
+        return false;
+    }
+    /* Otherwise each of the remaining records might need a walk of its own. */
+    if (candidates < wanted && store->options.mode == GOBLIN_MODE_VOLATILE) {
+        cover_all(cutoff, UINT64_MAX);
+    }
     gb_catalog_warn_full(store);
+    gb_catalog_walk(store, evict_if_covered, store);
+    gb_catalog_compact(store);
+    return true;
+}
+
+/* ---- recording the evictions ----------------------------------------------------------------- */
+
+struct older {
+    uint64_t sequence;
+    bool exists;
+};
+
+static void note_if_older(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    (void)locked;
+    struct older *older = arg;
+    older->exists |= atomic_load(&item->sequence) <= older->sequence;
+}
+
+/* A cache that cannot move the older objects, as on a failing drive, evicts them too. */
+static void record_in_cache(struct goblin *store, uint64_t sequence)
+{
+    struct older older = {sequence, false};
+    gb_catalog_walk(store, note_if_older, &older);
+    if (older.exists) {
+        (void)gb_dropped_keys_collect(store, sequence, GB_DROPPED_MOVE_ALL, NULL, NULL);
+        cover_all(&store->budget.overflow.evicted, sequence);
+        gb_catalog_walk(store, evict_if_covered, store);
+    }
     for (unsigned lane = 0; lane < store->lane_count; lane++) {
         gb_pending_file_raise(store, lane, sequence);
     }
-    gb_catalog_walk(store, evict_if_old, store);
-    gb_catalog_compact(store);
-    return true;
+    gb_pending_file_sync_horizons(store);
+}
+
+static int record_evictions(struct goblin *store)
+{
+    const uint64_t sequence = store->budget.overflow.evicted.sequences[0];
+    if (sequence == 0) {
+        return 0;
+    }
+    const bool had_unindexed = atomic_exchange(&store->log_has_unindexed, true);
+    int rc = 0;
+    if (store->options.mode == GOBLIN_MODE_CACHE) {
+        record_in_cache(store, sequence);
+    } else {
+        rc = gb_dropped_keys_collect(store, sequence, GB_DROPPED_MOVE_STALE, NULL, NULL);
+        atomic_store(&store->log_has_unindexed, had_unindexed);
+    }
+    store->budget.overflow.evicted = (struct gb_cutoff){{0}};
+    return rc < 0 ? rc : 0;
 }
 
 static bool leaves_buffers(const struct goblin *store)
@@ -60,10 +137,10 @@ static bool leaves_buffers(const struct goblin *store)
     return gb_budget_barely_fits(store, GB_BUFFERS_OF_CLEANER_TOO, 0);
 }
 
-void gb_oldest_evict_for_reserves(struct goblin *store)
+int gb_oldest_evict_for_reserves(struct goblin *store)
 {
-    if (!gb_evict_is_enabled(store)) {
-        return;
+    if (!gb_evict_serves_memory(store)) {
+        return 0;
     }
     if (gb_key_limit_fill(store) > 1) {
         gb_renewals_finish(store);
@@ -73,7 +150,8 @@ void gb_oldest_evict_for_reserves(struct goblin *store)
         while (!leaves_buffers(store) && gb_oldest_evict(store)) {
         }
         (void)gb_residency_shrink(store, 0, UINT64_MAX);
-        gb_pending_file_sync_horizons(store);
     }
+    int rc = record_evictions(store);
     gb_key_limit_start(store);
+    return rc;
 }

@@ -1,12 +1,15 @@
 /*
- * Evicts the oldest objects of a cache that is opened with less memory than its keys need.
+ * Evicts from a cache or a volatile store that is opened with less memory than its keys need.
  *
- * Problem: The open cannot move objects, and it does not meet them in the order of their age.
+ * Problem: Recovery cannot move objects, and it does not meet them in the order of their age.
  *
- * Method: A sample gives the sequence that ends the oldest eighth of the loaded objects. All
- * horizons rise to it, and every object up to it is evicted, whether it is loaded yet or not.
+ * Method: Whenever the memory is full, a cutoff (core/cutoff.h) rises over an eighth of the loaded
+ * objects. All that it covers are evicted, whether they are loaded yet or not. A volatile store
+ * evicts only objects with an expiry that no later record removes (renewals.h). Afterwards the
+ * evictions are recorded: by the horizons if no older object has stayed, and otherwise by
+ * collecting the segments that hold the evicted records.
  *
- * Invariants: What remains is the newest part of the log, so a kill drops nothing more.
+ * Invariants: Once the open has returned, no kill brings back an evicted object or drops another.
  *
  * Threads: the one that opens the store.
  */
@@ -15,11 +18,14 @@
 
 #include "engine/core/store.h"
 
-/* Evicts once. Returns false if the store may not evict, or is empty. */
+/* Evicts once. Returns false if the store may not evict, or has nothing to evict. */
 bool gb_oldest_evict(struct goblin *store);
 
-/* Evicts until the keys leave the cleaner the memory that it needs to evict others. Call it after
- * gb_budget_reserve. */
-void gb_oldest_evict_for_reserves(struct goblin *store);
+/* Returns whether the object of a PUT record has been evicted before it was loaded. */
+bool gb_oldest_covers(const struct goblin *store, const struct gb_entry *entry);
+
+/* Evicts until the keys leave the cleaner the memory that it needs to evict others, and records all
+ * evictions. Call it after gb_budget_reserve. Returns 0, or in volatile mode an error. */
+int gb_oldest_evict_for_reserves(struct goblin *store);
 
 #endif

@@ -166,7 +166,7 @@ static int free_memory(struct goblin *store, struct gb_remaining_log log)
     }
     const struct gb_overflow *overflow = &store->budget.overflow;
     int rc = GB_RECOVER_KEYS_DO_NOT_FIT;
-    bool may_fit = overflow->sample_bits == 0 && overflow->evicted_sequence == 0;
+    bool may_fit = overflow->sample_bits == 0 && overflow->evicted.sequences[0] == 0;
     if (may_fit || overflow->renewals == NULL) {
         rc = gb_renewals_drop_expired(store, log);
     }
@@ -175,6 +175,12 @@ static int free_memory(struct goblin *store, struct gb_remaining_log log)
     }
     if (rc == 0 && store->options.mode == GOBLIN_MODE_CACHE) {
         gb_catalog_compact(store);
+    }
+    if (rc == GB_RECOVER_KEYS_DO_NOT_FIT && store->options.mode == GOBLIN_MODE_VOLATILE) {
+        const int noted = gb_renewals_note_persisted(store, log);
+        if (noted < 0) {
+            return noted;
+        }
     }
     if (rc == GB_RECOVER_KEYS_DO_NOT_FIT &&
         (gb_oldest_evict(store) || gb_needed_memory_halve_sample(store))) {
@@ -189,7 +195,7 @@ static bool is_kept(struct goblin *store, const struct gb_entry *entry)
 {
     const struct gb_record *record = &entry->record;
     bool expired = gb_renewals_is_final(store, record->sequence, record->expires_ms);
-    if (expired || record->sequence <= store->budget.overflow.evicted_sequence) {
+    if (expired || gb_oldest_covers(store, entry)) {
         gb_tally_add_shared(&store->tally, expired ? GB_COUNT_left_expired : GB_COUNT_left_ram, 1);
         gb_recover_delete(store, entry);
         return false;
@@ -349,7 +355,7 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
     }
     int rc = read_payload(replay, layout.payload_offset, layout.payload_len, list);
     if (rc == GOBLIN_ECORRUPT && replay->sealed &&
-        replay->store->options.mode == GOBLIN_MODE_STORE) {
+        replay->store->options.mode != GOBLIN_MODE_CACHE) {
         /* The extent list is damaged, so the extents cannot be found. Treat the list itself as the
          * value: the key then stays, and every read of it fails. */
         free(list);

@@ -32,14 +32,23 @@ static struct probe probe_of(const struct gb_renewals *renewals, uint64_t sequen
                           one << (hash & 63) | one << (hash >> 6 & 63) | one << (hash >> 12 & 63)};
 }
 
+static bool is_noted(const struct gb_renewals *renewals, uint64_t sequence)
+{
+    const struct probe probe = probe_of(renewals, sequence);
+    return (renewals->words[probe.word] & probe.bits) == probe.bits;
+}
+
 bool gb_renewals_is_final(const struct goblin *store, uint64_t sequence, int64_t expires_ms)
 {
     const struct gb_renewals *renewals = store->budget.overflow.renewals;
-    if (renewals == NULL || !gb_expired(expires_ms, renewals->now_ms)) {
-        return false;
-    }
-    const struct probe probe = probe_of(renewals, sequence);
-    return (renewals->words[probe.word] & probe.bits) != probe.bits;
+    return renewals != NULL && store->options.mode == GOBLIN_MODE_CACHE &&
+           gb_expired(expires_ms, renewals->now_ms) && !is_noted(renewals, sequence);
+}
+
+bool gb_renewals_may_persist(const struct goblin *store, uint64_t sequence)
+{
+    const struct gb_renewals *renewals = store->budget.overflow.renewals;
+    return renewals != NULL && is_noted(renewals, sequence);
 }
 
 struct reading {
@@ -89,7 +98,8 @@ static int read_renewals(struct goblin *store, struct gb_remaining_log log)
     return rc;
 }
 
-static int build_filter(struct goblin *store, struct gb_remaining_log log)
+/* Notes the objects that a META record of `log` keeps alive beyond `now_ms`. */
+static int build_filter(struct goblin *store, struct gb_remaining_log log, int64_t now_ms)
 {
     const struct gb_renewals *old = store->budget.overflow.renewals;
     uint64_t seed = gb_rng_mix(old != NULL ? old->seed + 1 : 1);
@@ -102,7 +112,7 @@ static int build_filter(struct goblin *store, struct gb_remaining_log log)
     if (renewals == NULL) {
         return -ENOMEM;
     }
-    *renewals = (struct gb_renewals){gb_store_expiry_now_ms(store), seed, word_count};
+    *renewals = (struct gb_renewals){now_ms, seed, word_count};
     store->budget.overflow.renewals = renewals;
     return read_renewals(store, log);
 }
@@ -131,13 +141,22 @@ static bool may_have_expired(struct goblin *store)
 int gb_renewals_drop_expired(struct goblin *store, struct gb_remaining_log log)
 {
     uint64_t count = gb_catalog_count(store);
-    int rc = may_have_expired(store) ? build_filter(store, log) : GB_RECOVER_KEYS_DO_NOT_FIT;
+    if (!may_have_expired(store)) {
+        return GB_RECOVER_KEYS_DO_NOT_FIT;
+    }
+    int rc = build_filter(store, log, gb_store_expiry_now_ms(store));
     if (rc < 0) {
         return rc;
     }
     gb_catalog_walk(store, drop_if_final, store);
     return gb_catalog_count(store) < count - count / MIN_GAIN_SHARE ? 0
                                                                     : GB_RECOVER_KEYS_DO_NOT_FIT;
+}
+
+int gb_renewals_note_persisted(struct goblin *store, struct gb_remaining_log log)
+{
+    GB_DEV_ASSERT(store->options.mode == GOBLIN_MODE_VOLATILE);
+    return store->budget.overflow.renewals == NULL ? build_filter(store, log, INT64_MAX) : 0;
 }
 
 struct last_walk {

@@ -26,6 +26,13 @@ int gb_renewals_drop_expired(struct goblin *store, struct gb_remaining_log log);
 /* Returns whether the object of the PUT at `sequence` is known to stay expired. */
 bool gb_renewals_is_final(const struct goblin *store, uint64_t sequence, int64_t expires_ms);
 
+/* A volatile store uses the same filter for the META records that remove an expiry. The first call
+ * builds it for `log`. Returns 0 or an error. */
+int gb_renewals_note_persisted(struct goblin *store, struct gb_remaining_log log);
+
+/* Returns whether a record that is yet to be replayed may make that object a lasting one. */
+bool gb_renewals_may_persist(const struct goblin *store, uint64_t sequence);
+
 /* Drops the expired objects after the last record, so that none takes the memory of a live one. */
 void gb_renewals_finish(struct goblin *store);
 void gb_renewals_free(struct goblin *store);

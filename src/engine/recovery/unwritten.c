@@ -52,8 +52,9 @@ struct gb_unwritten {
     struct bytes keys;      /* the dropped keys, each preceded by its length as a uint16_t */
     uint64_t horizons[GB_LANES_MAX]; /* as read from the files */
     uint64_t dropped;
-    bool found; /* some drive has the file */
-    bool all;   /* all objects must be dropped */
+    bool found;    /* some drive has the file */
+    bool all;      /* all objects must be dropped */
+    bool expiring; /* all objects with an expiry must be, because evictions are missing */
     int error;
 };
 
@@ -154,6 +155,20 @@ static struct change *find_change(const struct goblin *store, const void *key, s
 
 /* ---- reading the files --------------------------------------------------------------------- */
 
+static bool lists_only_evictions(const struct goblin *store)
+{
+    return store->options.mode == GOBLIN_MODE_VOLATILE && !store->options.never_stale;
+}
+
+static const char *effect_of_unreadable_list(const struct gb_unwritten *list)
+{
+    if (list->all) {
+        return "all objects are dropped, because they may be out of date";
+    }
+    return list->expiring ? "objects with an expiry are dropped, because they may have been evicted"
+                          : "keys changed just before a crash may show their older values";
+}
+
 /* Parses entries of the file. Horizons and overflow marks are entries with reserved hashes
  * (format/format_pending.h). Changes that the checkpoint already includes are ignored. */
 static int parse_entries(struct goblin *store, const unsigned char *bytes, size_t len)
@@ -173,7 +188,8 @@ static int parse_entries(struct goblin *store, const unsigned char *bytes, size_
                     : &store->pending.horizons.of_replay[lane - GB_PENDING_REPLAY_HORIZONS];
             *horizon = store->options.mode == GOBLIN_MODE_CACHE ? gb_max(*horizon, sequence) : 0;
         } else if (!store->closed_cleanly && sequence > store->checkpoint_sequence) {
-            list->all |= hash == overflow_hash;
+            list->all |= hash == overflow_hash && !lists_only_evictions(store);
+            list->expiring |= hash == overflow_hash && lists_only_evictions(store);
             rc = add_change(list, hash, sequence);
             rc = rc < 0 ? rc : append_bytes(&list->sequences, &sequence, sizeof(sequence));
         }
@@ -262,11 +278,10 @@ int gb_unwritten_load(struct goblin *store)
         if (rc < 0 && rc != -ENOENT) {
             /* A horizon may have taken the place of tombstones (gc/hide.c). */
             list->all |= is_crashed_cache;
+            list->expiring |= store->options.mode == GOBLIN_MODE_VOLATILE && !store->closed_cleanly;
             gb_store_log(store, GOBLIN_LOG_WARN, "%s/" GB_PENDING_NAME " cannot be read (%s): %s",
                          store->drives[i].dir, goblin_strerror(rc),
-                         list->all
-                             ? "all objects are dropped, because they may be out of date"
-                             : "keys changed just before a crash may show their older values");
+                         effect_of_unreadable_list(list));
         }
     }
     if (list->sequences.len > 0) {
@@ -338,7 +353,8 @@ static void drop_if_outdated(void *arg, struct gb_locked *locked, struct gb_item
     uint16_t len = (uint16_t)gb_item_key_len(item);
     if (!list->all) {
         const struct change *change = find_change(store, gb_item_key(item), len);
-        if (change == NULL || change->sequence <= atomic_load(&item->sequence)) {
+        const bool is_listed = change != NULL && change->sequence > atomic_load(&item->sequence);
+        if (!is_listed && !(list->expiring && gb_item_expiry(item) != 0)) {
             return;
         }
         if (append_bytes(&list->keys, &len, sizeof(len)) < 0 ||
@@ -358,7 +374,7 @@ int gb_unwritten_drop(struct goblin *store)
     }
     bool overdue = store->options.mode == GOBLIN_MODE_CACHE && gb_run_state_check_downtime(store);
     list->all |= overdue;
-    if (list->all || list->count > 0) {
+    if (list->all || list->expiring || list->count > 0) {
         gb_catalog_walk(store, drop_if_outdated, store);
     }
     gb_tally_add_shared(&store->tally, overdue ? GB_COUNT_downtime_dropped : GB_COUNT_crash_dropped,
@@ -418,12 +434,12 @@ void gb_unwritten_persist_drops(struct goblin *store)
     } else if (list->keys.len > 0) {
         rc = write_tombstones(store, &list->keys);
     }
-    if (rc >= 0 && store->options.mode == GOBLIN_MODE_STORE) {
+    if (rc >= 0 && store->options.mode != GOBLIN_MODE_CACHE) {
         atomic_store(&store->log_has_unindexed, had_unindexed); /* the log now records all drops */
     }
     /* An overflow mark that stayed would make a later open drop everything again. */
-    bool overflowed = list->all && list->count > 0;
-    if (rc >= 0 && (overflowed || (list->found && !gb_pending_is_enabled(store)))) {
+    bool overflowed = (list->all || list->expiring) && list->count > 0;
+    if (rc >= 0 && (overflowed || (list->found && !gb_pending_needs_file(store)))) {
         remove_files(store);
     }
     if (rc < 0) {

@@ -28,8 +28,6 @@
 #include "engine/recovery/run_state.h"
 #include "engine/util/error_kinds.h"
 
-#define USABLE_PERCENT 80u /* of a store's size is usable, whatever the objects are */
-
 /* State of one resize. */
 struct job {
     struct gb_plan plan;
@@ -270,12 +268,12 @@ static int choose_method(struct job *job)
     GB_DEV_ASSERT(job->plan.phase == GB_RESIZE_TENTATIVE);
     struct goblin *old = job->copy.from;
     const struct goblin_options *target = &job->target;
-    const struct gb_resize_estimate estimate = gb_resize_estimate_space(old);
-    uint64_t safe_size = estimate.bytes / USABLE_PERCENT * 100;
+    const struct gb_resize_estimate estimate = gb_resize_estimate_space(old, target->mode);
+    uint64_t safe_size = estimate.bytes / GB_RESIZE_USABLE_PERCENT * 100;
     job->safe_size_bytes = safe_size;
     uint64_t live = gb_segments_live_bytes(&old->segments);
     bool cache = target->mode == GOBLIN_MODE_CACHE;
-    if (!cache && live > target->size_bytes) {
+    if (target->mode == GOBLIN_MODE_STORE && live > target->size_bytes) {
         return fail_no_space(job, "the objects do not fit: they need a size of", safe_size);
     }
     uint64_t target_bytes = target->size_bytes / target->dir_count * target->dir_count;
@@ -343,7 +341,7 @@ static int rebuild_index(struct job *job, bool resumes)
     gb_native_stats(copy->to, &stats);
     uint64_t found = stats.objects + stats.left_expired + stats.left_ram;
     uint64_t missing = resumes ? 0 : copy->shed_objects - gb_min(found, copy->shed_objects);
-    if (missing > 0 && copy->to->options.mode == GOBLIN_MODE_STORE) {
+    if (missing > 0 && copy->to->options.mode != GOBLIN_MODE_CACHE) {
         return gb_explain_fail(job->error, -EIO, "the copy lacks %llu objects",
                                (unsigned long long)missing);
     }
@@ -377,6 +375,7 @@ static int copy_objects(struct job *job)
     if (rc >= 0) {
         plan_skipping(job);
         rc = start_new(job);
+        gb_resize_choose_evictions(&job->copy);
     }
     rc = rc < 0 || !job->copy.consumes ? rc : gb_plan_enter_phase(&job->plan, GB_RESIZE_CONSUMING);
     if (rc >= 0) {

@@ -138,21 +138,32 @@ struct gb_copy_job {
     struct goblin *to;
     bool consumes;       /* remove the segment files of `from` once they have been copied */
     uint64_t skip_bytes; /* of the oldest segments of a cache, which are removed without a copy */
+    struct gb_cutoff cutoff; /* the objects for which the new store has no space */
     const struct goblin_resize_options *options;
     struct goblin_resize_result *result; /* counts the objects that are not copied */
     uint64_t key_bytes; /* memory of the keys that `to` has got since it last shed them */
     uint64_t shed_objects;
 };
 
+/* Copies all objects. Returns 0 or an error. */
+int gb_resize_copy(struct gb_copy_job *copy);
+
+/* ---- resize_fit.c -------------------------------------------------------------------------- */
+
+#define GB_RESIZE_USABLE_PERCENT 80u /* of a store's size is usable, whatever the objects are */
+
 struct gb_resize_estimate {
     uint64_t bytes;         /* upper bound for objects and checkpoint, in full segments */
     uint64_t largest_bytes; /* the largest payload */
 };
 
-/* Estimates the disk space that a copy of the store's objects needs. */
-struct gb_resize_estimate gb_resize_estimate_space(struct goblin *store);
-/* Copies all objects. Returns 0 or an error. */
-int gb_resize_copy(struct gb_copy_job *copy);
+/* Estimates the disk space that a copy of the store's objects needs. For a copy in volatile `mode`,
+ * leaves out those with an expiry. */
+struct gb_resize_estimate gb_resize_estimate_space(struct goblin *store, enum goblin_mode mode);
+/* Sets the cutoff so that the objects that are left fit in the new store. */
+void gb_resize_choose_evictions(struct gb_copy_job *copy);
+/* Returns whether the cutoff covers the old store's object. */
+bool gb_resize_evicts(const struct gb_copy_job *copy, const struct gb_item *item);
 
 /* ---- resize_memory.c ----------------------------------------------------------------------- */
 

@@ -1,6 +1,6 @@
 /*
  * Copies the objects of one store into another, segment by segment, oldest first. That order reads
- * the device sequentially, lets a smaller cache keep the newest objects, and empties whole files
+ * the device sequentially, keeps the order in which a cache will evict, and empties whole files
  * early so that they can be removed.
  *
  * Each copied object is removed from the old store's index, in memory only. A segment's live bytes
@@ -16,7 +16,6 @@
 #include "engine/resize/resize.h"
 
 #define SMALL_BYTES (256 * GB_KIB) /* larger payloads are streamed instead of read in one piece */
-#define ENTRY_BYTES 32u            /* per entry in a summary or checkpoint, without the key */
 
 /* State of a copy in progress. */
 struct copying {
@@ -29,29 +28,9 @@ struct copying {
     struct goblin_slice key; /* of the object that is being copied */
     int write_error;         /* result of writing that object to the new store */
     int error;               /* the error that ended the walk over a segment */
-    bool skips; /* drop this segment's objects: the smaller cache would evict them anyway */
+    bool skips; /* drop this segment's objects, to make space for the copy of the others */
     unsigned char buffer[SMALL_BYTES];
 };
-
-static int add_to_estimate(void *arg, struct goblin_slice key, const struct goblin_info *info)
-{
-    uint64_t payload = info->size + info->meta_len;
-    struct gb_resize_estimate *estimate = arg;
-    estimate->largest_bytes = gb_max(estimate->largest_bytes, payload);
-    estimate->bytes += gb_span((uint32_t)key.len, payload) + (payload > GB_UNIT ? GB_BLOCK : 8) +
-                       2 * (key.len + ENTRY_BYTES);
-    return 0;
-}
-
-struct gb_resize_estimate gb_resize_estimate_space(struct goblin *store)
-{
-    struct gb_resize_estimate estimate = {.bytes = 0};
-    uint64_t cursor = 0;
-    if (goblin_iterate(store, &cursor, 0, add_to_estimate, &estimate) < 0) {
-        estimate.bytes = store->options.size_bytes;
-    }
-    return estimate;
-}
 
 /* ---- one object ---------------------------------------------------------------------------- */
 
@@ -153,8 +132,13 @@ static int handle_copy_result(struct copying *copying, const struct goblin_info 
     if (write_rc < 0) {
         bool too_large = write_rc == GOBLIN_ETOOBIG ||
                          (write_rc == -ENOSPC && info->size > copy->to->options.size_bytes / 4);
-        copy->result->dropped += cache && too_large;
-        return cache && too_large ? 0 : write_rc;
+        const bool is_evictable =
+            cache || (copy->to->options.mode == GOBLIN_MODE_VOLATILE && info->expires_ms != 0);
+        if (is_evictable && too_large) {
+            copy->result->dropped++;
+            return 0;
+        }
+        return write_rc;
     }
     if (read_rc == GOBLIN_ECORRUPT && !cache && copy->consumes) {
         return copy_as_damaged(copying, info);
@@ -221,7 +205,7 @@ static int copy_object(struct copying *copying, struct goblin_slice key)
     int rc = 0;
     copying->key = key;
     bool current = gb_native_stat(from, key, &info) == GOBLIN_OK;
-    if (current && copying->skips) {
+    if (current && (copying->skips || gb_resize_evicts(copying->copy, item))) {
         copying->copy->result->dropped++;
     } else if (current) {
         rc = copy_value(copying, item, &info);
@@ -373,13 +357,9 @@ static int copy_in_order(struct copying *copying, struct gb_segment **order)
         if (rc < 0 || atomic_load(&order[i]->live_bytes) == 0) {
             continue;
         }
-        /* A cache skips old segments until the rest is about as small as its new size, and until
-         * it has space to work in. */
         uint64_t left = gb_segments_live_bytes(segments);
         GB_DEV_ASSERT(left <= total);
-        copying->skips =
-            copy->to->options.mode == GOBLIN_MODE_CACHE &&
-            (makes_space || left > copy->to->options.size_bytes + segments->segment_bytes);
+        copying->skips = makes_space;
         if (copy->options->on_progress != NULL) {
             copy->options->on_progress(copy->options->arg, total - left, total);
         }

@@ -106,8 +106,8 @@ static enum goblin_mode wanted_mode(const struct inspect_context *context)
     if (context->options->mode != NULL) {
         return *context->options->mode;
     }
-    return context->options->store->mode == GOBLIN_MODE_STORE
-               ? GOBLIN_MODE_STORE
+    return context->options->store->mode != GOBLIN_MODE_CACHE
+               ? context->options->store->mode
                : (enum goblin_mode)context->inspection->identity.mode;
 }
 
@@ -122,7 +122,7 @@ static int check_drive(const struct inspect_context *context, size_t position)
     int rc = inspect_dir(context->io, dir, &identity, NULL);
     if (rc != GOBLIN_OK) {
         bool needed =
-            inspection->identity.mode == GOBLIN_MODE_STORE && !context->options->store->degraded;
+            inspection->identity.mode != GOBLIN_MODE_CACHE && !context->options->store->degraded;
         if (needed && gb_error_is_errno(rc) &&
             inspection->from_count == inspection->identity.drive_count) {
             return gb_explain_fail(context->error, rc, "%s: could not be read: %s", dir,
@@ -223,22 +223,26 @@ static int compare_with_options(const struct inspect_context *context)
     bool changes =
         other_drives || (target->size_bytes != 0 && target->size_bytes != identity->size_bytes);
     target->mode = wanted_mode(context);
-    /* With `caches_only`, only a cache may change, and only in its size, drives or mode. */
+    /* With `caches_only`, only a cache may change its drives, and a volatile store its size. */
     if (!context->options->caches_only) {
         changes |= target->segment_bytes != 0 && target->segment_bytes != identity->segment_bytes;
         changes |= target->lanes != 0 && target->lanes != identity->lanes;
-    } else if (identity->mode == GOBLIN_MODE_STORE && other_drives) {
+    } else if (identity->mode != GOBLIN_MODE_CACHE && other_drives) {
         return gb_explain_fail(context->error, GOBLIN_EIDENTITY,
                                "%s: the store has %u drive(s), but %zu were given; goblin resize "
                                "adds drives",
                                context->inspection->from[0], identity->drive_count,
                                target->dir_count);
-    } else if (identity->mode == GOBLIN_MODE_STORE && target->mode == GOBLIN_MODE_CACHE) {
+    } else if (identity->mode != GOBLIN_MODE_CACHE && target->mode == GOBLIN_MODE_CACHE) {
         return gb_explain_option(context->error,
-                                 "mode cache: the store is in store mode; omit the option, or let "
-                                 "it evict objects with goblin resize --mode cache");
+                                 "mode cache: the store is %s; omit the option, or let it evict "
+                                 "any object with goblin resize --mode cache",
+                                 gb_config_mode_phrase((enum goblin_mode)identity->mode));
     }
-    if (!changes || (context->options->caches_only && identity->mode == GOBLIN_MODE_STORE)) {
+    const bool may_shrink =
+        identity->mode == GOBLIN_MODE_CACHE ||
+        (identity->mode == GOBLIN_MODE_VOLATILE && identity->mode == target->mode);
+    if (!changes || (context->options->caches_only && !may_shrink)) {
         return compare_modes(context);
     }
     /* A copy is needed. Options that are 0 are chosen as for a new store, except the size. */

@@ -704,7 +704,7 @@ static int commit_with_retries(struct batch *batch)
         }
     }
     if (rc == -EAGAIN) {
-        return store->options.mode == GOBLIN_MODE_STORE ? -ENOSPC : -EIO;
+        return store->options.mode != GOBLIN_MODE_CACHE ? -ENOSPC : -EIO;
     }
     return rc;
 }

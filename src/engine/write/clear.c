@@ -68,7 +68,7 @@ static void unlock_lanes(struct goblin *store)
 static void prepare_lanes(struct goblin *store)
 {
     const struct gb_load nothing = {.record_bytes = 0};
-    for (unsigned i = 0; i < store->lane_count && store->options.mode == GOBLIN_MODE_STORE &&
+    for (unsigned i = 0; i < store->lane_count && store->options.mode != GOBLIN_MODE_CACHE &&
                          gb_segments_free_count(&store->segments) < store->lane_count;
          i++) {
         struct gb_lane *lane = &store->lanes[i];

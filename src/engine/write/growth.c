@@ -41,7 +41,7 @@ void gb_growth_add(struct gb_growth *growth, struct goblin *store, struct goblin
 
 bool gb_growth_may_use_reserve(const struct gb_growth *growth, const struct goblin *store)
 {
-    return store->options.mode == GOBLIN_MODE_STORE && growth->objects <= 0 && growth->bytes <= 0;
+    return store->options.mode != GOBLIN_MODE_CACHE && growth->objects <= 0 && growth->bytes <= 0;
 }
 
 bool gb_growth_put_may_use_reserve(struct goblin *store, struct goblin_slice key, uint64_t size)

@@ -335,7 +335,8 @@ int gb_would_wait(struct goblin *store)
 
 bool gb_put_purge_for_retry(struct goblin *store, int *result, unsigned *tries)
 {
-    if (*result == -ENOMEM && gb_key_limit_applies(&store->evictions.key_limit)) {
+    if (*result == -ENOMEM && gb_key_limit_applies(&store->evictions.key_limit) &&
+        (gb_evict_is_enabled(store) || gb_evict_count_candidates(store) > 0)) {
         /* A grant can take the memory for an item before the cache has evicted for it. */
         if (store->packed != NULL) {
             gb_packed_trim_grant(store);

@@ -389,7 +389,7 @@ int goblin_writer_use_reserve(struct goblin_writer *writer)
     if (writer->kind != GB_WRITER_PUT) {
         return -EINVAL;
     }
-    if (writer->store->options.mode == GOBLIN_MODE_STORE) {
+    if (writer->store->options.mode != GOBLIN_MODE_CACHE) {
         writer->replaces = GB_WRITER_REPLACES_OTHERS;
     }
     return GOBLIN_OK;
@@ -397,7 +397,7 @@ int goblin_writer_use_reserve(struct goblin_writer *writer)
 
 int goblin_writer_mark_damaged(struct goblin_writer *writer)
 {
-    if (writer->store->options.mode != GOBLIN_MODE_STORE ||
+    if (writer->store->options.mode == GOBLIN_MODE_CACHE ||
         writer->expected_len == GOBLIN_SIZE_UNKNOWN ||
         writer->payload_len > writer->options.meta.len) {
         return -EINVAL;

@@ -237,7 +237,7 @@ static bool check_one(struct simrun *run, const struct simbatch *batch, enum sim
 bool simbatch_check(struct simrun *run, enum simcrash crash)
 {
     /* What a store keeps of a lost drive's batches is what lay on others. */
-    bool torn = run->losing && run->options.mode == GOBLIN_MODE_STORE;
+    bool torn = run->losing && run->options.mode != GOBLIN_MODE_CACHE;
     unsigned count = run->batch_count < SIMRUN_BATCHES ? run->batch_count : SIMRUN_BATCHES;
     bool good = true;
     for (unsigned i = 0; good && !torn && i < count; i++) {

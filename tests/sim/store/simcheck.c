@@ -292,6 +292,36 @@ static bool check_group_counts(struct simrun *run, uint64_t objects)
                        (unsigned long long)objects);
 }
 
+static void count_if_expiring(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    (void)locked;
+    if (gb_item_expiry(item) != 0) {
+        ++*(uint64_t *)arg;
+    }
+}
+
+/* A volatile store finds what it can evict by the counts of its segments. */
+static bool check_evictable_counts(struct simrun *run)
+{
+    struct goblin *store = run->store;
+    if (run->options.mode != GOBLIN_MODE_VOLATILE || run->full.kind == SIMFULL_OF_KEYS ||
+        atomic_load(&store->group_clears.leftovers) > 0) {
+        return true;
+    }
+    uint64_t counted = 0;
+    for (uint32_t i = 0; i < store->segments.count; i++) {
+        const struct gb_segment *segment = &store->segments.table[i];
+        counted += gb_segment_evictable_objects(segment);
+        if (gb_segment_evictable_bytes(segment) > atomic_load(&segment->live_bytes)) {
+            return simrun_fail(run, "segment %u has more evictable bytes than live ones", i);
+        }
+    }
+    uint64_t found = 0;
+    gb_catalog_walk(store, count_if_expiring, &found);
+    return counted == found || simrun_fail(run, "the segments count %llu evictable objects of %llu",
+                                           (unsigned long long)counted, (unsigned long long)found);
+}
+
 bool simcheck_counters(struct simrun *run)
 {
     struct goblin_stats stats;
@@ -302,7 +332,7 @@ bool simcheck_counters(struct simrun *run)
     run->written_later = stats.admission_written;
     run->rescued = stats.streams_rescued;
     run->returned = stats.drive_returns;
-    if (!check_group_counts(run, stats.objects)) {
+    if (!check_group_counts(run, stats.objects) || !check_evictable_counts(run)) {
         return false;
     }
     if (simrun_dark(run)) {

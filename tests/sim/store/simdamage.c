@@ -15,7 +15,7 @@ void simdamage_init(struct simrun *run)
 {
     gb_rng_init(&run->damage.rng, run->seed ^ MARK);
     run->damage.enabled =
-        gb_rng_below(&run->damage.rng, 100) < 50 && run->options.mode == GOBLIN_MODE_STORE;
+        gb_rng_below(&run->damage.rng, 100) < 50 && run->options.mode != GOBLIN_MODE_CACHE;
 }
 
 static int stop(void *arg, const struct gb_entry *entry)

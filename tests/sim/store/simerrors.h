@@ -41,7 +41,8 @@ struct simdamage {
 
 /* As of the start of an operation. */
 struct simspace {
-    uint64_t needed_bytes; /* live, held by streams, and what the operation writes */
+    uint64_t needed_bytes;    /* live, held by streams, and what the operation writes */
+    uint64_t evictable_bytes; /* the part of that which a volatile store may evict */
     uint64_t evicted;
     bool no_free_left; /* a drive is missing, and it had all the free segments */
 };
@@ -88,5 +89,7 @@ void simspace_step(struct simrun *run);
 bool simspace_check(struct simrun *run);
 /* The store has refused or evicted for lack of space. False if it is far from full. */
 bool simspace_ran_out(struct simrun *run, const char *how);
+/* The same for a write that was refused. */
+bool simspace_may_refuse(struct simrun *run);
 
 #endif

@@ -81,7 +81,7 @@ static bool any_away(const struct simrun *run)
 
 static void draw_both(struct simrun *run, const char *path)
 {
-    bool store = run->options.mode == GOBLIN_MODE_STORE;
+    bool store = run->options.mode != GOBLIN_MODE_CACHE;
     wound(run, path, 0, simrun_chance(run, 50));
     wound(run, path, 1, simrun_chance(run, 50));
     run->headers.both = true;

@@ -72,7 +72,8 @@ void simlimits_watch(struct simrun *run)
 
 bool simlimits_may_lack_memory(struct simrun *run, const char *what, bool grows)
 {
-    bool evicts = run->options.mode == GOBLIN_MODE_CACHE;
+    bool evicts =
+        run->options.mode == GOBLIN_MODE_CACHE || gb_evict_count_candidates(run->store) > 0;
     /* Nobody sees the result of a call in which the process has died. */
     return !run->full.healthy || simrun_dark(run) ||
            (run->full.kind == SIMFULL_OF_KEYS && grows && !evicts) ||

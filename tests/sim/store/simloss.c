@@ -42,6 +42,23 @@ static bool had_begun_eviction(struct simrun *run)
     return progress == loss->progress_at_death;
 }
 
+/* A volatile store writes a tombstone for each eviction, which a sync makes durable. */
+static bool stays_in_log(const struct simrun *run, enum goblin_eviction_cause cause)
+{
+    return cause == GOBLIN_EVICTION_RAM && run->options.mode == GOBLIN_MODE_CACHE;
+}
+
+/* A write's last state is its present one. */
+static bool has_expiry(const struct simkey *model, uint32_t write)
+{
+    for (size_t i = model->count; i-- > 0;) {
+        if (model->states[i].present && write_of(&model->states[i]) == write) {
+            return model->states[i].expires_ms != 0;
+        }
+    }
+    return false;
+}
+
 static void on_eviction(void *arg, const struct goblin_eviction *eviction)
 {
     struct simrun *run = arg;
@@ -56,6 +73,10 @@ static void on_eviction(void *arg, const struct goblin_eviction *eviction)
         (void)simrun_fail(run, "key %u is reported as evicted, but has no such object", key);
         return;
     }
+    if (run->options.mode == GOBLIN_MODE_VOLATILE && !has_expiry(&run->keys[key], write)) {
+        (void)simrun_fail(run, "key %u is evicted, although it has no expiry", key);
+        return;
+    }
     run->full.reached |= eviction->cause != GOBLIN_EVICTION_ADMISSION;
     loss->unchecked_count += !loss->reports[key].unchecked;
     loss->reports[key] = (struct simreport){write, eviction->cause, true};
@@ -67,7 +88,7 @@ static void on_eviction(void *arg, const struct goblin_eviction *eviction)
         struct simstate *state = &model->states[i];
         if (state->present && write_of(state) == write) {
             state->reported = true;
-            loss->log_has_evicted |= eviction->cause == GOBLIN_EVICTION_RAM;
+            loss->log_has_evicted |= stays_in_log(run, eviction->cause);
         }
     }
 }
@@ -92,7 +113,7 @@ bool simloss_apply_eviction(struct simrun *run, unsigned key)
 {
     bool reported = is_reported(run, key);
     if (reported) {
-        make_absent(run, key, run->loss.reports[key].cause == GOBLIN_EVICTION_RAM);
+        make_absent(run, key, stays_in_log(run, run->loss.reports[key].cause));
     }
     return reported;
 }
@@ -186,12 +207,23 @@ static bool has_state_that_may_vanish(const struct simrun *run, unsigned key, en
     return any;
 }
 
+/* A volatile store may evict a key only if it can have found it with an expiry. */
+static bool may_be_evicted(const struct simrun *run, unsigned key, enum simcrash crash)
+{
+    const struct simkey *model = &run->keys[key];
+    bool may = run->options.mode == GOBLIN_MODE_CACHE;
+    for (size_t i = simkey_floor(model, crash); i < model->count; i++) {
+        may |= model->states[i].present && model->states[i].expires_ms != 0;
+    }
+    return may;
+}
+
 bool simloss_may_be_absent(const struct simrun *run, unsigned key, enum simcrash crash)
 {
     const struct simopening *opening = &run->loss.opening;
     return is_reported(run, key) ||
-           (opening->checking &&
-            (opening->evicted > 0 || has_state_that_may_vanish(run, key, crash)));
+           (opening->checking && ((opening->evicted > 0 && may_be_evicted(run, key, crash)) ||
+                                  has_state_that_may_vanish(run, key, crash)));
 }
 
 bool simloss_accept_absence(struct simrun *run, unsigned key, enum simcrash crash)
@@ -265,7 +297,7 @@ bool simloss_begin_opening(struct simrun *run)
     loss->opening.checking = true;
     loss->opening.dropped = stats.crash_dropped;
     loss->opening.evicted = stats.left_disk + stats.left_ram;
-    loss->log_has_evicted |= stats.left_ram > 0;
+    loss->log_has_evicted |= stats.left_ram > 0 && stays_in_log(run, GOBLIN_EVICTION_RAM);
     loss->watched = run->store;
     goblin_watch_evictions(run->store, on_eviction, run);
     return check_no_damage(run, &stats);

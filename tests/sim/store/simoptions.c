@@ -34,7 +34,7 @@ static void draw_servers_options(struct goblin_options *options, struct gb_rng *
     options->shrink_reserve = chance(rng, 50);
     options->steady_expiry = chance(rng, 50);
     options->record_bytes = chance(rng, 50) ? 32 * GB_KIB : 0;
-    options->never_stale = options->mode == GOBLIN_MODE_STORE && chance(rng, 25);
+    options->never_stale = options->mode != GOBLIN_MODE_CACHE && chance(rng, 25);
 }
 
 /* These are the ones that a server takes from its user. */
@@ -59,6 +59,9 @@ void simoptions_draw(struct simrun *run)
     struct gb_rng rng;
     gb_rng_init(&rng, run->seed ^ MARK);
     const bool is_server = chance(&rng, 50);
+    if (options->mode == GOBLIN_MODE_STORE && gb_rng_mix(run->seed + MARK) % 100 < 45) {
+        options->mode = GOBLIN_MODE_VOLATILE;
+    }
     if (is_server) {
         take_servers_options(options, &rng);
     } else {

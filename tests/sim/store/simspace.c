@@ -41,6 +41,24 @@ static uint64_t expired_bytes(struct simrun *run)
     return sum.bytes;
 }
 
+static void add_if_evictable(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    (void)locked;
+    struct expired_sum *sum = arg;
+    if (gb_item_expiry(item) > sum->now_ms) {
+        sum->bytes += gb_item_key_len(item) + gb_item_size(item);
+    }
+}
+
+static uint64_t unexpired_evictable_bytes(struct simrun *run)
+{
+    struct expired_sum sum = {.now_ms = run->now_ms};
+    if (run->full.kind != SIMFULL_OF_KEYS) {
+        gb_catalog_walk(run->store, add_if_evictable, &sum);
+    }
+    return sum.bytes;
+}
+
 void simspace_step(struct simrun *run)
 {
     struct goblin_stats stats;
@@ -48,6 +66,7 @@ void simspace_step(struct simrun *run)
     run->space = (struct simspace){
         .needed_bytes = stats.live_bytes - expired_bytes(run) + held_by_streams(run) +
                         simholds_pinned_segments(run) * run->options.segment_bytes,
+        .evictable_bytes = stats.volatile_mode != 0 ? unexpired_evictable_bytes(run) : 0,
         .evicted = stats.left_disk,
         /* Free segments are not kept on each drive: a missing one may have had them all. */
         .no_free_left = stats.drives_missing > 0 && stats.segments_free == 0,
@@ -109,6 +128,19 @@ bool simspace_ran_out(struct simrun *run, const char *how)
     return simrun_fail(run, "%s for lack of space, with %llu bytes needed of %llu", how,
                        (unsigned long long)run->space.needed_bytes,
                        (unsigned long long)capacity(run));
+}
+
+/* A volatile store refuses a write only if its lasting objects leave too little. While the disk
+ * has errors, it waits for their end instead of evicting, as store mode would. */
+bool simspace_may_refuse(struct simrun *run)
+{
+    const uint64_t needed_bytes = run->space.needed_bytes;
+    if (simrun_failures(run) == 0) {
+        run->space.needed_bytes -= gb_min(needed_bytes, run->space.evictable_bytes);
+    }
+    const bool may = simspace_ran_out(run, "a write was refused");
+    run->space.needed_bytes = needed_bytes;
+    return may;
 }
 
 /* A segment that cannot be read cannot be collected either, whatever garbage it holds. */

@@ -12,6 +12,8 @@
 #include "lib/stubs.h"
 #include "sim/store/simrun_internal.h"
 
+#define DISTANT_MS INT64_C(1000000000)
+
 /* ---- drawing ------------------------------------------------------------------------------- */
 
 static uint64_t draw_size(struct simrun *run)
@@ -68,8 +70,18 @@ static bool draw_nowait(struct simrun *run, enum goblin_durability *durability)
     return true;
 }
 
+/* In volatile mode, from a third to all of the values have an expiry that no run reaches. */
+static bool draw_distant_expiry(struct simrun *run)
+{
+    return run->options.mode == GOBLIN_MODE_VOLATILE &&
+           simrun_chance(run, 33 + (unsigned)(gb_rng_mix(run->seed) % 80));
+}
+
 static int64_t draw_expiry(struct simrun *run)
 {
+    if (draw_distant_expiry(run)) {
+        return run->now_ms + DISTANT_MS;
+    }
     if (!simrun_chance(run, run->is_in_chain ? 50 : 12)) {
         return 0;
     }
@@ -105,7 +117,7 @@ bool simwork_may_refuse(struct simrun *run, int rc)
                    (rc == -EDQUOT && run->options.write_budget_day_bytes != 0);
     run->result->refused += refused;
     run->full.reached |= refused && rc != -EDQUOT;
-    return refused && (rc != -ENOSPC || simspace_ran_out(run, "a write was refused"));
+    return refused && (rc != -ENOSPC || simspace_may_refuse(run));
 }
 
 int simwork_expected(const struct simrun *run, unsigned key, enum goblin_condition condition,
@@ -314,6 +326,9 @@ static bool step_delete(struct simrun *run, unsigned key)
 
 static int64_t draw_later(struct simrun *run)
 {
+    if (draw_distant_expiry(run) && simrun_chance(run, 50)) {
+        return run->now_ms + DISTANT_MS;
+    }
     return simrun_chance(run, 40) ? 0 : run->now_ms - 50 + (int64_t)simrun_below(run, 5000);
 }
 

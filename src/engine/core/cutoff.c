@@ -1,0 +1,88 @@
+/* Computes a cutoff from a histogram of the objects' ages: see cutoff.h. */
+#include "engine/core/cutoff.h"
+
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "engine/core/store.h"
+#include "engine/util/compare.h"
+
+#define CLASSES_MAX (GB_CATALOG_SAMPLES + 1)
+
+/* The objects by class of age, oldest first. Each sampled sequence ends a class. */
+struct histogram {
+    const struct goblin *store;
+    gb_standing_fn standing;
+    unsigned count;
+    uint64_t ends[CLASSES_MAX]; /* the highest sequence of each class */
+    uint64_t weights[GB_ROUNDS_MAX + 1][CLASSES_MAX];
+    uint64_t total;
+};
+
+static void add_class(void *arg, const struct gb_item *item, double share)
+{
+    (void)share;
+    struct histogram *histogram = arg;
+    if (histogram->count < GB_CATALOG_SAMPLES &&
+        histogram->standing(histogram->store, item).weight > 0) {
+        histogram->ends[histogram->count++] = atomic_load(&item->sequence);
+    }
+}
+
+/* The last class takes all objects that are newer than the sample. */
+static void add_object(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    (void)locked;
+    struct histogram *histogram = arg;
+    const struct gb_standing standing = histogram->standing(histogram->store, item);
+    const uint64_t sequence = atomic_load(&item->sequence);
+    if (standing.weight == 0) {
+        return;
+    }
+    unsigned low = 0;
+    for (unsigned high = histogram->count - 1; low < high;) {
+        const unsigned middle = low + (high - low) / 2;
+        if (histogram->ends[middle] < sequence) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    GB_DEV_ASSERT(standing.rounds <= GB_ROUNDS_MAX);
+    histogram->ends[low] = gb_max(histogram->ends[low], sequence);
+    histogram->weights[standing.rounds][low] += standing.weight;
+    histogram->total += standing.weight;
+}
+
+/* Returns the age of a class for objects with these rounds. The unit keeps it a whole number. */
+static uint64_t age_of(const struct histogram *histogram, unsigned rounds, unsigned class)
+{
+    return (uint64_t)(histogram->count - class) << 2 * (GB_ROUNDS_MAX - rounds);
+}
+
+uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_standing_fn standing,
+                         uint64_t wanted)
+{
+    struct histogram histogram = {.store = store, .standing = standing};
+    gb_catalog_sample(store, add_class, &histogram);
+    qsort(histogram.ends, histogram.count, sizeof(histogram.ends[0]), gb_compare_u64);
+    histogram.count++;
+    gb_catalog_walk(store, add_object, &histogram);
+
+    /* Merge the lists of classes, oldest first. */
+    unsigned next[GB_ROUNDS_MAX + 1] = {0};
+    for (uint64_t taken = 0; taken < gb_min(wanted, histogram.total);) {
+        unsigned oldest = 0;
+        for (unsigned rounds = 1; rounds <= GB_ROUNDS_MAX; rounds++) {
+            if (age_of(&histogram, rounds, next[rounds]) >
+                age_of(&histogram, oldest, next[oldest])) {
+                oldest = rounds;
+            }
+        }
+        GB_ASSERT(next[oldest] < histogram.count);
+        taken += histogram.weights[oldest][next[oldest]];
+        cutoff->sequences[oldest] = gb_max(cutoff->sequences[oldest], histogram.ends[next[oldest]]);
+        next[oldest]++;
+    }
+    return histogram.total;
+}

@@ -1,0 +1,436 @@
+/*
+ * Eviction in volatile mode (ADR 67).
+ *
+ * Problem: Only objects with an expiry may be evicted. The others, the *lasting* ones, must keep
+ * all guarantees of store mode, although they share their segments with evictable ones. A writer
+ * must not wait for the copy of much lasting data.
+ *
+ * Method: An eviction is a delete that the cleaner makes, with an ordinary tombstone. Recovery and
+ * garbage collection therefore work as in store mode, and need not know about it. Each segment
+ * counts its evictable objects, so those without any are never read. A *step* walks a stretch of
+ * the oldest segment that has some. It moves the ones that the cache's policy would keep
+ * (sparing.c), deletes the other evictable ones, and leaves lasting ones where they are.
+ *
+ * For memory, one step is taken at a time, and each lane remembers where its last one ended. For
+ * disk space, a step covers a whole segment, which garbage collection then frees. If the oldest
+ * segment has little to evict, the oldest one that has much is taken as well, so that the writers
+ * gain space however much lasting data comes first.
+ *
+ * Invariants: The expiry is checked under the locks that remove the object. An evicted key never
+ * returns after a kill, because its tombstone is saved or listed before the key leaves the index.
+ */
+#include "engine/gc/evict_volatile.h"
+
+#include "base/assert.h"
+#include "base/macros.h"
+#include "base/parts.h"
+#include "engine/gc/reclaim.h"
+#include "engine/gc/sparing.h"
+#include "engine/gc/stretch.h"
+#include "engine/gc/victim.h"
+#include "engine/log/batches.h"
+#include "engine/log/footers.h"
+#include "engine/log/pending.h"
+
+/* A step for memory ends at either of these, because writers may be waiting for it. */
+#define STEP_MOVED_BYTES (4 * GB_MIB)
+#define STEP_RECORDS     65536u
+
+struct step {
+    struct goblin *store;
+    enum goblin_eviction_cause cause;
+    struct gb_mover mover;
+    struct gb_sparing_limits limits;
+    struct gb_stretch_walk walk; /* the step shortens its stretch if it ends early */
+    uint64_t max_objects;
+    uint64_t max_records;
+    uint64_t sequence; /* of the last record that was passed */
+    /* Counts of the walk. */
+    uint64_t records;
+    uint64_t objects; /* that were moved or evicted */
+    uint64_t moved;
+    bool has_ended_early;
+};
+
+/* ---- one object ------------------------------------------------------------------------------ */
+
+/* Returns whether the item is still the one to delete: the object of the record at `sequence`, or
+ * with an `owner` a part of that value (base/parts.h). */
+static bool is_to_delete(const struct goblin *store, const struct gb_item *item, uint64_t sequence,
+                         const struct goblin_info *owner)
+{
+    if (item == NULL) {
+        return false;
+    }
+    if (owner != NULL) {
+        struct goblin_info part;
+        gb_item_describe(item, &part);
+        /* A part with a higher version has been written for a new owner. */
+        return part.version < owner->version &&
+               gb_parts_is_part(gb_item_key_slice(item), part.marks, part.flags);
+    }
+    /* If a crash undid the object's batch, the tombstone would delete the key's previous value. */
+    return atomic_load(&item->sequence) == sequence && gb_item_expiry(item) != 0 &&
+           !gb_batches_may_undo(&store->batches, sequence);
+}
+
+static void remove_item(const struct step *step, struct goblin_slice key, bool is_part)
+{
+    struct goblin *store = step->store;
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
+    if (item != NULL && !is_part && !gb_store_expired(store, gb_item_expiry(item))) {
+        gb_evict_locked(store, &lookup.locked, item, step->cause);
+    } else if (item != NULL && gb_store_forget_locked(store, &lookup.locked, item)) {
+        gb_tally_add_shared(&store->tally, is_part ? GB_COUNT_left_deleted : GB_COUNT_left_expired,
+                            1);
+    }
+    gb_catalog_unlock(&lookup);
+}
+
+/* Deletes the key's object if is_to_delete agrees, and describes it in *deleted. The lane's lock
+ * keeps the key from changing meanwhile. Returns 1 if it did, 0 if not, or an error. */
+static int delete_object(struct step *step, struct goblin_slice key, uint64_t sequence,
+                         const struct goblin_info *owner, struct goblin_info *deleted)
+{
+    struct goblin *store = step->store;
+    struct gb_lane *lane = gb_store_lane(store, key.data, key.len);
+    struct gb_append append = {
+        .record = {.type = GB_RECORD_DELETE, .key_len = (uint16_t)key.len},
+        .key = key.data,
+        .claim = GB_CLAIM_DELETE,
+    };
+    gb_lane_lock(lane);
+    int rc = gb_lane_begin(lane, &append);
+    if (rc == 0) {
+        struct gb_lookup lookup;
+        const struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
+        if (is_to_delete(store, item, sequence, owner)) {
+            gb_item_describe(item, deleted);
+            rc = 1;
+        }
+        gb_catalog_unlock(&lookup);
+        if (rc == 1) {
+            const uint64_t tombstone = gb_store_next_sequence(store);
+            append.record.version = deleted->version;
+            (void)gb_lane_commit(lane, &append, tombstone);
+            gb_pending_add_eviction(lane, key, tombstone, true);
+            remove_item(step, key, owner != NULL);
+        } else {
+            gb_lane_cancel(lane, &append);
+        }
+    }
+    gb_lane_unlock(lane);
+    return rc;
+}
+
+/* Parts have no expiry of their own, and leave with their owner. Its tombstone is synced first, so
+ * that no crash leaves an owner that lacks a part. */
+static int delete_parts(struct step *step, struct goblin_slice key, const struct goblin_info *owner)
+{
+    struct gb_lane *lane = gb_store_lane(step->store, key.data, key.len);
+    unsigned slots = gb_parts_slots(owner->marks, owner->flags);
+    int rc = slots != 0 ? gb_lane_synced(lane, gb_lane_serial(lane)) : 0;
+    for (; rc >= 0 && slots != 0; slots &= slots - 1) {
+        unsigned char buffer[GB_PARTS_KEY_BYTES];
+        const struct goblin_slice part = gb_parts_key(key, (unsigned)__builtin_ctz(slots), buffer);
+        struct goblin_info deleted;
+        if (part.len > 0) {
+            rc = delete_object(step, part, 0, owner, &deleted);
+        }
+    }
+    return rc < 0 ? rc : 0;
+}
+
+static int evict_object(struct step *step, const struct gb_entry *entry)
+{
+    const struct goblin_slice key = {entry->key, entry->record.key_len};
+    struct goblin_info deleted;
+    int rc = delete_object(step, key, entry->record.sequence, NULL, &deleted);
+    if (rc <= 0) {
+        return rc;
+    }
+    step->objects++;
+    return delete_parts(step, key, &deleted);
+}
+
+/* An object that cannot be moved is evicted, unless a read has failed. */
+static int move_object(struct step *step, const struct gb_entry *entry)
+{
+    struct gb_mover *mover = &step->mover;
+    mover->sequence = entry->record.sequence;
+    /* A payload that stays must be synced before a footer vouches for it, like that of a stream. */
+    if (gb_mover_leaves_payload(mover, GB_FORM_DIRECT, entry->record.size)) {
+        atomic_store(&mover->segment->stream_dirty, true);
+    }
+    int rc = gb_relocate_object(mover, (struct goblin_slice){entry->key, entry->record.key_len});
+    if (rc == 0) {
+        step->objects++;
+        step->moved++;
+        return 0;
+    }
+    if (mover->read_error < 0 && !mover->payloads.bad_block) {
+        return rc;
+    }
+    if (rc == -ENOSPC || rc == -ENOMEM) {
+        gb_sparing_exhaust(&step->limits);
+    }
+    return evict_object(step, entry);
+}
+
+/* ---- one step -------------------------------------------------------------------------------- */
+
+enum fate { FATE_STAYS, FATE_SPARED, FATE_EVICTED };
+
+/* Also chooses how the object would move. Extents always stay where they are. So does any long
+ * payload if the step is for memory, or in the lane's last segment. Garbage collection moves those
+ * once it needs their segments. */
+static enum fate find_fate(struct step *step, const struct gb_entry *entry)
+{
+    struct goblin *store = step->store;
+    const uint64_t sequence = entry->record.sequence;
+    struct gb_lookup lookup;
+    const struct gb_item *item = gb_catalog_lock(store, entry->key, entry->record.key_len, &lookup);
+    enum fate fate = FATE_STAYS;
+    if (is_to_delete(store, item, sequence, NULL)) {
+        const bool moves_payload = step->cause == GOBLIN_EVICTION_DISK && step->walk.is_final &&
+                                   gb_item_form(item) != GB_FORM_EXTENTS;
+        step->mover.purpose = moves_payload ? GB_MOVE_TO_SPARE : GB_MOVE_PAST_HORIZON;
+        const bool is_spared = gb_sparing_keeps(&step->limits, &step->mover, item) &&
+                               !gb_store_expired(store, gb_item_expiry(item));
+        fate = is_spared ? FATE_SPARED : FATE_EVICTED;
+    }
+    gb_catalog_unlock(&lookup);
+    return fate;
+}
+
+/* The moves free no segment by themselves, so they must leave the last one to garbage collection,
+ * and the lane's segment to the tombstones. */
+static bool has_space_for_move(struct goblin *store)
+{
+    return gb_segments_free_count(&store->segments) > 1;
+}
+
+static int visit_record(void *arg, const struct gb_entry *entry)
+{
+    struct step *step = arg;
+    const bool is_over =
+        step->objects >= step->max_objects || step->records >= step->max_records ||
+        (step->cause == GOBLIN_EVICTION_RAM && step->mover.cost_bytes >= step->limits.victim_bytes);
+    if (is_over) {
+        step->walk.stretch.to = entry->place;
+        step->has_ended_early = true;
+        return 1;
+    }
+    step->records++;
+    step->sequence = gb_max(step->sequence, entry->record.sequence);
+    const enum fate fate =
+        entry->record.type == GB_RECORD_PUT ? find_fate(step, entry) : FATE_STAYS;
+    if (fate == FATE_SPARED && has_space_for_move(step->store)) {
+        return move_object(step, entry);
+    }
+    return fate == FATE_STAYS ? 0 : evict_object(step, entry);
+}
+
+/* Walks the segment from the record at offset `from`. `step->mover` is ready. */
+static int walk_from(struct step *step, uint64_t from, uint64_t max_moved_bytes)
+{
+    struct goblin *store = step->store;
+    struct gb_mover *mover = &step->mover;
+    step->limits = gb_sparing_begin(mover, max_moved_bytes);
+    int rc = gb_batches_are_settled(&store->batches) ? 0 : gb_batches_settle(store);
+    if (rc >= 0) {
+        rc = gb_stretch_begin(&step->walk, store, mover->segment, from);
+    }
+    if (rc >= 0) {
+        rc = gb_stretch_visit(&step->walk, store, visit_record, step);
+    }
+    uint64_t passed_bytes = max_moved_bytes;
+    if (step->cause == GOBLIN_EVICTION_RAM && step->moved > 0) {
+        /* Each key frees as much memory as any other, whatever the size of its value. */
+        passed_bytes = mover->cost_bytes / step->moved * step->objects;
+    }
+    gb_sparing_end(&step->limits, mover, passed_bytes);
+    return rc;
+}
+
+/* A segment can count objects that no walk finds: those of a cleared group, or in a bad block. It
+ * is not walked again until its count changes. */
+static void note_walk_in_vain(struct gb_segment *segment, uint32_t objects_before)
+{
+    segment->cleaning.unfound_objects = objects_before;
+}
+
+/* ---- choosing the segment -------------------------------------------------------------------- */
+
+struct search {
+    struct goblin *store;
+    int64_t now_ms;
+    uint64_t min_bytes;
+    struct gb_segment *oldest[GB_LANES_MAX];
+    struct gb_segment *begun[GB_LANES_MAX]; /* the segment in which the lane's last step ended */
+};
+
+static bool note_if_oldest(void *arg, struct gb_segment *segment)
+{
+    struct search *search = arg;
+    const uint32_t objects = gb_segment_evictable_objects(segment);
+    if ((segment->status != GB_SEGMENT_SEALED && segment->status != GB_SEGMENT_OPEN) ||
+        objects == 0 || objects == segment->cleaning.unfound_objects ||
+        gb_segment_evictable_bytes(segment) < search->min_bytes ||
+        atomic_load(&segment->health.failing)) {
+        return false;
+    }
+    const struct gb_lane_end *end = &search->store->cleaning.ends[segment->lane];
+    if (!gb_backoff_is_due(&end->backoff, search->now_ms)) {
+        return false;
+    }
+    struct gb_segment **oldest = &search->oldest[segment->lane];
+    if (*oldest == NULL || segment->generation < (*oldest)->generation) {
+        *oldest = segment;
+    }
+    if (end->offset > 0 && end->generation == segment->generation) {
+        search->begun[segment->lane] = segment;
+    }
+    return false;
+}
+
+/* Returns the oldest segment with at least `min_bytes` of evictable objects, or NULL. With
+ * `resumes`, a lane first finishes the segment that it has begun, and counts as old as its end. */
+static struct gb_segment *choose_segment(struct goblin *store, uint64_t min_bytes, bool resumes)
+{
+    struct search search = {
+        .store = store, .now_ms = gb_device_now_ms(store), .min_bytes = min_bytes};
+    (void)gb_segments_visit(&store->segments, 0, note_if_oldest, &search);
+    struct gb_segment *best = NULL;
+    uint64_t best_sequence = UINT64_MAX;
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        struct gb_segment *segment = search.oldest[i];
+        uint64_t sequence = segment != NULL ? segment->generation : UINT64_MAX;
+        if (resumes && search.begun[i] != NULL) {
+            segment = search.begun[i];
+            sequence = store->cleaning.ends[i].sequence;
+        }
+        if (sequence < best_sequence) {
+            best = segment;
+            best_sequence = sequence;
+        }
+    }
+    return best;
+}
+
+static void back_off(struct goblin *store, const struct gb_segment *segment)
+{
+    gb_backoff_extend(&store->cleaning.ends[segment->lane].backoff, gb_device_now_ms(store));
+}
+
+/* ---- for disk space -------------------------------------------------------------------------- */
+
+/* Returns 0 or an error. */
+static int evict_segment(struct goblin *store, struct gb_segment *segment)
+{
+    const uint32_t objects = gb_segment_evictable_objects(segment);
+    struct step step = {.store = store,
+                        .cause = GOBLIN_EVICTION_DISK,
+                        .max_objects = UINT64_MAX,
+                        .max_records = UINT64_MAX};
+    int rc = gb_mover_init(&step.mover, store, segment);
+    if (rc < 0) {
+        return rc;
+    }
+    step.mover.purpose = GB_MOVE_TO_SPARE;
+    rc = walk_from(&step, 0, store->segments.segment_bytes);
+    gb_mover_fini(&step.mover);
+    if (rc == 0 && step.objects == 0) {
+        note_walk_in_vain(segment, objects);
+    }
+    return rc;
+}
+
+int gb_evict_volatile_for_disk(struct goblin *store)
+{
+    const uint64_t min_bytes[] = {0, store->segments.segment_bytes / GB_VOLATILE_GAIN_SHARE};
+    int result = 0;
+    for (size_t i = 0; i < GB_ARRAY_LEN(min_bytes) && !gb_victim_awaits_errors(store); i++) {
+        struct gb_segment *segment = choose_segment(store, min_bytes[i], false);
+        if (segment == NULL) {
+            break;
+        }
+        int rc = evict_segment(store, segment);
+        if (rc == 0) {
+            store->cleaning.ends[segment->lane].backoff = (struct gb_backoff){0};
+            result = 1;
+        } else if (rc != -ENOSPC) { /* which the next collection may end */
+            back_off(store, segment);
+        }
+        (void)gb_footers_settle(store, false);
+        rc = gb_reclaim_some(store, GB_EFFORT_MOVE);
+        if (rc != 0) {
+            return rc;
+        }
+    }
+    return result;
+}
+
+/* ---- for memory ------------------------------------------------------------------------------ */
+
+/* Takes a step from the lane's end, and moves that end. After the segment's last record it returns
+ * to the start, because objects that it has passed may have got an expiry since. */
+static int step_for_memory(struct goblin *store, struct gb_segment *segment, uint64_t max_objects)
+{
+    struct gb_lane_end *end = &store->cleaning.ends[segment->lane];
+    if (end->offset == 0 || end->generation != segment->generation) {
+        *end = (struct gb_lane_end){.generation = segment->generation, .backoff = end->backoff};
+        end->objects_at_start = gb_segment_evictable_objects(segment);
+    }
+    /* It does without the cleaner's buffers, whose memory an overfull store may lack. */
+    unsigned char buffer[GB_PACKED_MAX];
+    struct step step = {
+        .store = store,
+        .cause = GOBLIN_EVICTION_RAM,
+        .mover = {.store = store, .segment = segment, .purpose = GB_MOVE_PAST_HORIZON},
+        .max_objects = max_objects,
+        .max_records = STEP_RECORDS,
+    };
+    step.mover.buffer = buffer;
+    int rc = gb_segment_reader_open_narrow(&step.mover.payloads, &store->segments, segment);
+    if (rc < 0) {
+        return rc;
+    }
+    rc = walk_from(&step, end->offset, gb_min(STEP_MOVED_BYTES, store->segments.segment_bytes / 4));
+    gb_segment_reader_close(&step.mover.payloads);
+    if (rc < 0) {
+        return rc;
+    }
+    end->backoff = (struct gb_backoff){0};
+    end->sequence = step.sequence;
+    end->offset = step.has_ended_early ? step.walk.stretch.to : 0;
+    if (step.objects > 0) {
+        end->objects_at_start = 0;
+    } else if (!step.has_ended_early) {
+        note_walk_in_vain(segment, end->objects_at_start);
+    }
+    if (step.objects > step.moved) {
+        gb_catalog_warn_full(store);
+    }
+    return 0;
+}
+
+bool gb_evict_volatile_for_memory(struct goblin *store, uint64_t max_objects)
+{
+    for (unsigned tries = 0; tries < store->lane_count && gb_device_can_write(store); tries++) {
+        struct gb_segment *segment = choose_segment(store, 0, true);
+        if (segment == NULL) {
+            break;
+        }
+        int rc = step_for_memory(store, segment, max_objects);
+        if (rc == 0) {
+            return true;
+        }
+        if (rc == -ENOSPC) {
+            return gb_reclaim_some(store, GB_EFFORT_ANY) > 0; /* for the tombstones */
+        }
+        back_off(store, segment);
+    }
+    return false;
+}

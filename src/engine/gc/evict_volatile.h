@@ -1,0 +1,20 @@
+/*
+ * Evicts from a volatile store, which may give up only the objects that have an expiry.
+ * evict_volatile.c describes the method.
+ *
+ * Threads: the cleaner.
+ */
+#ifndef GB_ENGINE_EVICT_VOLATILE_H
+#define GB_ENGINE_EVICT_VOLATILE_H
+
+#include "engine/core/store.h"
+
+/* Evicts until a segment is worth collecting, and collects it. Returns as gb_reclaim_some does, or
+ * 1 if it has only evicted so far. */
+int gb_evict_volatile_for_disk(struct goblin *store);
+
+/* Evicts or moves up to `max_objects` of the oldest objects that have an expiry. Returns whether it
+ * has got any further. */
+bool gb_evict_volatile_for_memory(struct goblin *store, uint64_t max_objects);
+
+#endif

@@ -1,0 +1,107 @@
+/* Estimates the space that a copy of the objects needs, and chooses those that a smaller cache or
+ * volatile store leaves out. */
+#include "base/parts.h"
+#include "engine/resize/resize.h"
+
+#define ENTRY_BYTES 32u /* per entry in a summary or checkpoint, without the key */
+
+/* Returns an upper bound for an object's share of full segments and of the checkpoint. */
+static uint64_t bytes_at_most(size_t key_len, uint64_t payload)
+{
+    return gb_span((uint32_t)key_len, payload) + (payload > GB_UNIT ? GB_BLOCK : 8) +
+           2 * (key_len + ENTRY_BYTES);
+}
+
+struct estimating {
+    enum goblin_mode mode;
+    struct gb_resize_estimate estimate;
+};
+
+static int add_to_estimate(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    struct estimating *estimating = arg;
+    struct gb_resize_estimate *estimate = &estimating->estimate;
+    uint64_t payload = info->size + info->meta_len;
+    estimate->largest_bytes = gb_max(estimate->largest_bytes, payload);
+    if (estimating->mode != GOBLIN_MODE_VOLATILE || info->expires_ms == 0) {
+        estimate->bytes += bytes_at_most(key.len, payload);
+    }
+    return 0;
+}
+
+struct gb_resize_estimate gb_resize_estimate_space(struct goblin *store, enum goblin_mode mode)
+{
+    struct estimating estimating = {.mode = mode};
+    uint64_t cursor = 0;
+    if (goblin_iterate(store, &cursor, 0, add_to_estimate, &estimating) < 0) {
+        estimating.estimate.bytes = store->options.size_bytes;
+    }
+    return estimating.estimate;
+}
+
+/* ---- evictions ------------------------------------------------------------------------------- */
+
+static struct gb_standing standing_in_cache(const struct goblin *store, const struct gb_item *item)
+{
+    (void)store;
+    return (struct gb_standing){.weight = bytes_at_most(gb_item_key_len(item), gb_item_size(item)),
+                                .rounds = gb_heat_rounds(atomic_load(&item->accesses))};
+}
+
+static struct gb_standing standing_in_volatile(const struct goblin *store,
+                                               const struct gb_item *item)
+{
+    return gb_item_expiry(item) != 0 ? standing_in_cache(store, item) : (struct gb_standing){0};
+}
+
+static gb_standing_fn standing_for(const struct goblin *to)
+{
+    return to->options.mode == GOBLIN_MODE_CACHE ? standing_in_cache : standing_in_volatile;
+}
+
+/* The new store evicts any excess by itself, and spares what has been read. One that sheds its keys
+ * cannot do that (resize_memory.c), so it gets no more than certainly fits. */
+void gb_resize_choose_evictions(struct gb_copy_job *copy)
+{
+    struct goblin *to = copy->to;
+    if (to->options.mode == GOBLIN_MODE_STORE) {
+        return;
+    }
+    uint64_t capacity = to->options.size_bytes;
+    uint64_t bytes = gb_resize_estimate_space(copy->from, GOBLIN_MODE_STORE).bytes;
+    if (to->cleaning.shed.active) {
+        capacity = capacity / 100 * GB_RESIZE_USABLE_PERCENT;
+        capacity -= gb_min(capacity, atomic_load(&to->cleaning.shed.bytes));
+    } else {
+        /* Scale the capacity as the estimate exceeds the records themselves. */
+        uint64_t live = gb_max(1, gb_segments_live_bytes(&copy->from->segments));
+        capacity = (uint64_t)((double)capacity * (double)bytes / (double)live);
+    }
+    if (bytes > capacity) {
+        (void)gb_cutoff_raise(&copy->cutoff, copy->from, standing_for(to), bytes - capacity);
+    }
+}
+
+static bool is_covered(const struct gb_copy_job *copy, const struct gb_item *item)
+{
+    const struct gb_standing standing = standing_for(copy->to)(copy->from, item);
+    return standing.weight > 0 &&
+           gb_cutoff_covers(&copy->cutoff, atomic_load(&item->sequence), standing.rounds);
+}
+
+/* A part (base/parts.h) shares the fate of its owner. It is kept if the owner has been passed. */
+bool gb_resize_evicts(const struct gb_copy_job *copy, const struct gb_item *item)
+{
+    struct goblin_info info;
+    gb_item_describe(item, &info);
+    if (!gb_parts_is_part(gb_item_key_slice(item), info.marks, info.flags)) {
+        return is_covered(copy, item);
+    }
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    const struct goblin_slice key = gb_parts_owner(gb_item_key_slice(item), buffer);
+    struct gb_lookup lookup;
+    const struct gb_item *owner = gb_catalog_lock(copy->from, key.data, key.len, &lookup);
+    const bool evicts = owner != NULL && is_covered(copy, owner);
+    gb_catalog_unlock(&lookup);
+    return evicts;
+}

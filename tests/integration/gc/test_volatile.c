@@ -1,0 +1,270 @@
+/* Volatile mode: objects with an expiry are evicted, and the others stay whatever runs short. */
+#include <errno.h>
+#include <string.h>
+
+#include "base/parts.h"
+#include "engine/keeper.h"
+#include "lib/pattern.h"
+#include "lib/simstore.h"
+
+#define DAY_MS     INT64_C(86400000)
+#define FIRST_PAGE UINT64_C(1000000) /* lower numbers are lasting objects */
+
+static unsigned char value[64 * GB_KIB];
+
+static void open_volatile(struct gb_simstore *sim, enum goblin_index index, uint64_t size_bytes)
+{
+    sim->options.mode = GOBLIN_MODE_VOLATILE;
+    sim->options.index = index;
+    sim->options.dir_count = 1;
+    sim->options.size_bytes = size_bytes;
+    sim->options.shrink_reserve = true;
+    gb_simstore_open(sim);
+}
+
+/* Long keys let few objects fill the memory. */
+static struct goblin_slice key_of(uint64_t number, size_t len)
+{
+    static unsigned char key[1000];
+    gb_pattern_fill(key, len, number, 0);
+    return (struct goblin_slice){key, len};
+}
+
+static int put(struct gb_simstore *sim, uint64_t number, size_t key_len, size_t size)
+{
+    const struct goblin_put_options options = {.expires_ms =
+                                                   number >= FIRST_PAGE ? sim->now_ms + DAY_MS : 0};
+    int rc = goblin_put(sim->store, key_of(number, key_len), (struct goblin_slice){value, size},
+                        &options, NULL);
+    if (number % 64 == 0) {
+        gb_keeper_round(sim->store);
+    }
+    return rc;
+}
+
+static void put_range(struct gb_simstore *sim, uint64_t first, uint64_t count, size_t key_len,
+                      size_t size)
+{
+    for (uint64_t i = first; i < first + count; i++) {
+        assert_int_equal(put(sim, i, key_len, size), GOBLIN_OK);
+    }
+}
+
+static uint64_t count_present(struct gb_simstore *sim, uint64_t first, uint64_t count,
+                              size_t key_len)
+{
+    uint64_t present = 0;
+    for (uint64_t i = first; i < first + count; i++) {
+        struct goblin_info info;
+        if (goblin_stat(sim->store, key_of(i, key_len), &info) == GOBLIN_OK) {
+            present++;
+        }
+    }
+    return present;
+}
+
+static void read_once(struct gb_simstore *sim, struct goblin_slice key)
+{
+    struct goblin_buffer buffer = {0};
+    assert_int_equal(goblin_load(sim->reader, key, &buffer, NULL, NULL), GOBLIN_OK);
+    goblin_buffer_free(&buffer);
+}
+
+static void disk__keeps_lasting_and_read_objects_through_turnovers_and_a_kill(void **state)
+{
+    struct gb_simstore *sim = *state;
+    open_volatile(sim, GOBLIN_INDEX_HASHED, 24 * GB_MIB);
+    put_range(sim, 0, 1000, 20, 8000);
+    for (uint64_t round = 0; round < 40; round++) {
+        put_range(sim, FIRST_PAGE + round * 250, 250, 20, 8000);
+        read_once(sim, key_of(FIRST_PAGE, 20));
+    }
+    const struct goblin_stats stats = gb_simstore_stats(sim);
+    assert_int_equal(stats.lasting_objects, 1000);
+    assert_in_range(stats.lasting_bytes, 1000 * 8000, 1000 * 8200);
+    assert_in_range(stats.disk_fill_permille, 400, 650);
+    assert_true(stats.left_disk > 8000);
+    const uint64_t pages = count_present(sim, FIRST_PAGE, 10000, 20);
+    assert_int_equal(goblin_flush(sim->store), GOBLIN_OK);
+    gb_simstore_crash(sim);
+    assert_int_equal(count_present(sim, 0, 1000, 20), 1000);
+    assert_int_equal(count_present(sim, FIRST_PAGE, 10000, 20), pages);
+    assert_int_equal(count_present(sim, FIRST_PAGE + 9800, 200, 20), 200);
+}
+
+static void disk__refuses_only_once_lasting_objects_fill_it(void **state)
+{
+    struct gb_simstore *sim = *state;
+    open_volatile(sim, GOBLIN_INDEX_HASHED, 24 * GB_MIB);
+    put_range(sim, FIRST_PAGE, 4000, 20, 8000);
+    uint64_t count = 0;
+    while (put(sim, count, 20, 8000) == GOBLIN_OK) {
+        count++;
+    }
+    const struct goblin_stats stats = gb_simstore_stats(sim);
+    assert_int_equal(stats.objects, count);
+    assert_true(count * 8000 > 16 * GB_MIB);
+    assert_true(stats.disk_fill_permille > 900);
+    /* An expiry makes old objects evictable. */
+    for (uint64_t i = 0; i < count / 2; i++) {
+        assert_int_equal(
+            goblin_touch(sim->store, key_of(i, 20), sim->now_ms + DAY_MS, GOBLIN_DURABILITY_NONE),
+            GOBLIN_OK);
+    }
+    put_range(sim, count, count / 4, 20, 8000);
+    assert_int_equal(count_present(sim, count / 2, count / 2, 20), count / 2);
+}
+
+/* The lasting objects are at the end of the log, with a few evictable ones among them. */
+static void writer__does_not_wait_for_a_copy_of_the_lasting_data(void **state)
+{
+    struct gb_simstore *sim = *state;
+    open_volatile(sim, GOBLIN_INDEX_HASHED, 96 * GB_MIB);
+    for (uint64_t i = 0; i < 70; i++) {
+        put_range(sim, i * 32, 32, 20, 32000);
+        put_range(sim, 2 * FIRST_PAGE + i, 1, 20, 100);
+    }
+    for (uint64_t i = 0; i < 3000; i++) {
+        const uint64_t moved = gb_simstore_stats(sim).reinserted_bytes;
+        assert_int_equal(put(sim, FIRST_PAGE + i, 20, 32000), GOBLIN_OK);
+        assert_in_range(gb_simstore_stats(sim).reinserted_bytes - moved, 0, 4 * GB_MIB);
+    }
+    assert_int_equal(count_present(sim, 0, 70 * 32, 20), 70 * 32);
+}
+
+static void check_memory(struct gb_simstore *sim, enum goblin_index index)
+{
+    open_volatile(sim, index, 96 * GB_MIB);
+    put_range(sim, 0, 2000, 1000, 1);
+    put_range(sim, FIRST_PAGE, 20000, 1000, 1);
+    assert_true(gb_simstore_stats(sim).left_ram > 10000);
+    assert_int_equal(count_present(sim, FIRST_PAGE + 19500, 500, 1000), 500);
+    uint64_t count = 2000;
+    int rc = GOBLIN_OK;
+    while ((rc = put(sim, count, 1000, 1)) == GOBLIN_OK) {
+        count++;
+    }
+    assert_int_equal(rc, -ENOMEM);
+    assert_int_equal(gb_simstore_stats(sim).objects, count);
+    assert_int_equal(goblin_flush(sim->store), GOBLIN_OK);
+    gb_simstore_crash(sim);
+    assert_int_equal(gb_simstore_stats(sim).objects, count);
+    assert_int_equal(count_present(sim, 0, count, 1000), count);
+}
+
+static void memory__is_freed_from_keys_with_an_expiry_alone(void **state)
+{
+    check_memory(*state, GOBLIN_INDEX_HASHED);
+}
+
+static void packed_memory__is_freed_from_keys_with_an_expiry_alone(void **state)
+{
+    check_memory(*state, GOBLIN_INDEX_PACKED);
+}
+
+/* The first pages lose their expiry only at the end of the log. */
+static void check_less_memory(struct gb_simstore *sim, bool is_killed)
+{
+    sim->options.memory_bytes = 48 * GB_MIB;
+    open_volatile(sim, GOBLIN_INDEX_HASHED, 96 * GB_MIB);
+    put_range(sim, 0, 1000, 1000, 1);
+    put_range(sim, FIRST_PAGE, 18000, 1000, 1);
+    for (uint64_t i = 0; i < 500; i++) {
+        assert_int_equal(
+            goblin_touch(sim->store, key_of(FIRST_PAGE + i, 1000), 0, GOBLIN_DURABILITY_WRITTEN),
+            GOBLIN_OK);
+    }
+    assert_int_equal(gb_simstore_stats(sim).left_ram, 0);
+    sim->options.memory_bytes = 16 * GB_MIB;
+    if (is_killed) {
+        gb_simstore_crash(sim);
+    } else {
+        gb_simstore_close(sim);
+        gb_simstore_open(sim);
+    }
+    assert_int_equal(count_present(sim, 0, 1000, 1000), 1000);
+    assert_int_equal(count_present(sim, FIRST_PAGE, 500, 1000), 500);
+    assert_int_equal(count_present(sim, FIRST_PAGE + 17000, 1000, 1000), 1000);
+    const uint64_t objects = gb_simstore_stats(sim).objects;
+    assert_in_range(objects, 4000, 14000);
+    sim->options.memory_bytes = 48 * GB_MIB;
+    gb_simstore_crash(sim);
+    assert_int_equal(gb_simstore_stats(sim).objects, objects);
+}
+
+static void less_memory__evicts_for_good_and_only_what_has_an_expiry(void **state)
+{
+    check_less_memory(*state, false);
+}
+
+static void less_memory_after_a_kill__keeps_what_lost_its_expiry_later(void **state)
+{
+    check_less_memory(*state, true);
+}
+
+/* Stores a value of one owner and three parts, which have no expiry of their own. */
+static void put_with_parts(struct gb_simstore *sim, uint64_t number)
+{
+    struct goblin_put_options options = {.marks = GB_PARTS_MARKS};
+    uint32_t flags = 0;
+    for (unsigned slot = 0; slot < 3; slot++) {
+        unsigned char buffer[GB_PARTS_KEY_BYTES];
+        options.flags = gb_parts_flags(slot);
+        flags = gb_parts_add(flags, slot, options.flags);
+        assert_int_equal(goblin_put(sim->store, gb_parts_key(key_of(number, 20), slot, buffer),
+                                    (struct goblin_slice){value, 60000}, &options, NULL),
+                         GOBLIN_OK);
+    }
+    options.flags = flags;
+    options.expires_ms = number >= FIRST_PAGE ? sim->now_ms + DAY_MS : 0;
+    assert_int_equal(
+        goblin_put(sim->store, key_of(number, 20), GOBLIN_LITERAL("root"), &options, NULL),
+        GOBLIN_OK);
+}
+
+static void parts__leave_with_their_owner_and_only_then(void **state)
+{
+    struct gb_simstore *sim = *state;
+    open_volatile(sim, GOBLIN_INDEX_HASHED, 24 * GB_MIB);
+    for (uint64_t i = 0; i < 20; i++) {
+        put_with_parts(sim, i);
+    }
+    for (uint64_t i = 0; i < 400; i++) {
+        put_with_parts(sim, FIRST_PAGE + i);
+        gb_keeper_round(sim->store);
+    }
+    const uint64_t owners = 20 + count_present(sim, FIRST_PAGE, 400, 20);
+    assert_int_equal(count_present(sim, 0, 20, 20), 20);
+    assert_in_range(owners, 50, 130);
+    assert_int_equal(gb_simstore_stats(sim).objects, 4 * owners);
+}
+
+static void mode__must_match_the_store(void **state)
+{
+    struct gb_simstore *sim = *state;
+    struct goblin_error error;
+    open_volatile(sim, GOBLIN_INDEX_HASHED, 24 * GB_MIB);
+    gb_simstore_close(sim);
+    sim->options.mode = GOBLIN_MODE_STORE;
+    assert_int_equal(gb_simstore_try_open(sim, &error), GOBLIN_EOPTION);
+    assert_non_null(strstr(error.text, "the store is in volatile mode"));
+    sim->options.mode = GOBLIN_MODE_CACHE; /* which opens a store of any mode */
+    gb_simstore_open(sim);
+    assert_int_equal(gb_simstore_stats(sim).volatile_mode, 1);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        GB_ON_A_SIMULATED_DISK(disk__keeps_lasting_and_read_objects_through_turnovers_and_a_kill),
+        GB_ON_A_SIMULATED_DISK(disk__refuses_only_once_lasting_objects_fill_it),
+        GB_ON_A_SIMULATED_DISK(writer__does_not_wait_for_a_copy_of_the_lasting_data),
+        GB_ON_A_SIMULATED_DISK(memory__is_freed_from_keys_with_an_expiry_alone),
+        GB_ON_A_SIMULATED_DISK(packed_memory__is_freed_from_keys_with_an_expiry_alone),
+        GB_ON_A_SIMULATED_DISK(less_memory__evicts_for_good_and_only_what_has_an_expiry),
+        GB_ON_A_SIMULATED_DISK(less_memory_after_a_kill__keeps_what_lost_its_expiry_later),
+        GB_ON_A_SIMULATED_DISK(parts__leave_with_their_owner_and_only_then),
+        GB_ON_A_SIMULATED_DISK(mode__must_match_the_store),
+    };
+    return gb_fixture_run("volatile", tests);
+}
