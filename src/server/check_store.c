@@ -193,7 +193,7 @@ static int check_space(const struct goblin_options *store, struct goblin_error *
     uint64_t smallest =
         gb_min(store->size_bytes / gb_max(store->dir_count, 1) / SEGMENTS_MAX, GB_GIB);
     uint64_t segment = store->segment_bytes != 0 ? store->segment_bytes : gb_max(smallest, GB_MIB);
-    uint64_t lanes = gb_max(store->lanes, 1) * (store->mode == GOBLIN_MODE_STORE ? 2 : 1);
+    uint64_t lanes = gb_max(store->lanes, 1) * (store->mode == GOBLIN_MODE_CACHE ? 1 : 2);
     if (free_bytes >= gb_min((lanes + 2) * segment, store->size_bytes)) {
         return GOBLIN_OK;
     }
@@ -206,15 +206,19 @@ static int check_space(const struct goblin_options *store, struct goblin_error *
 
 enum goblin_mode gb_server_store_mode(const struct goblin_options *store)
 {
-    const struct goblin_options same = {
-        .dirs = store->dirs, .dir_count = store->dir_count, .mode = GOBLIN_MODE_STORE};
+    struct goblin_options same = {.dirs = store->dirs, .dir_count = store->dir_count};
     const struct goblin_resize_options check = {.store = &same, .check_only = true};
-    return goblin_resize(&check, NULL) == GOBLIN_EXISTS ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
+    for (same.mode = GOBLIN_MODE_STORE; same.mode <= GOBLIN_MODE_VOLATILE; same.mode++) {
+        if (goblin_resize(&check, NULL) == GOBLIN_EXISTS) {
+            return same.mode;
+        }
+    }
+    return GOBLIN_MODE_CACHE;
 }
 
 static bool needs_all_drives(const struct goblin_options *store)
 {
-    return !store->degraded && gb_server_store_mode(store) == GOBLIN_MODE_STORE;
+    return !store->degraded && gb_server_store_mode(store) != GOBLIN_MODE_CACHE;
 }
 
 /* Opens the existing store read-only, whatever layout `target` asks for. */
@@ -248,18 +252,21 @@ bool gb_server_store_is_empty(const struct goblin_options *store)
     return rc == -ENOENT || (rc >= 0 && stats.objects == 0);
 }
 
-/* A cache that becomes a store must keep all its objects. One that is in use cannot be checked. */
+/* A cache that becomes a store must keep all its objects, and a volatile store that shrinks its
+ * lasting ones. One that is in use cannot be checked. */
 static int check_conversion(const struct goblin_options *target, struct goblin_error *error)
 {
     struct goblin_stats stats = {.objects = 0};
     const int rc = read_stats(target, &stats, error);
-    if (rc < 0 || target->size_bytes == 0 || stats.live_bytes <= target->size_bytes) {
+    const uint64_t kept_bytes =
+        target->mode == GOBLIN_MODE_STORE ? stats.live_bytes : stats.lasting_bytes;
+    if (rc < 0 || target->size_bytes == 0 || kept_bytes <= target->size_bytes) {
         return rc == -ENOMEM ? rc : GOBLIN_OK;
     }
     char text[2][GB_UNITS_TEXT];
     return gb_explain_fail(error, -ENOSPC, "the objects do not fit in %s: they take %s",
                            gb_units_format_size_exact(text[0], GB_UNITS_TEXT, target->size_bytes),
-                           gb_units_format_size(text[1], GB_UNITS_TEXT, stats.live_bytes));
+                           gb_units_format_size(text[1], GB_UNITS_TEXT, kept_bytes));
 }
 
 /* `state` is the result of comparing the store with the options, as goblin_resize returns it. */
@@ -282,7 +289,7 @@ static int check_opening(const struct gb_server_options *options, int state,
     } else if (store.size_bytes != 0) {
         rc = try_model(&store, false, error);
     }
-    if (rc >= 0 && state == GOBLIN_OK && store.mode == GOBLIN_MODE_STORE) {
+    if (rc >= 0 && state == GOBLIN_OK && store.mode != GOBLIN_MODE_CACHE) {
         rc = check_conversion(&store, error);
     }
     if (rc < 0) {

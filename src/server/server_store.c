@@ -11,6 +11,7 @@
 #include "base/explain.h"
 #include "base/macros.h"
 #include "base/mapping.h"
+#include "base/modes.h"
 #include "server/server_internal.h"
 #include "server/store_options.h"
 
@@ -95,12 +96,20 @@ static void log_capacity(struct gb_server *server, const struct goblin_stats *st
     gb_log_always(server->log, GOBLIN_LOG_INFO, "capacity", fields, GB_ARRAY_LEN(fields));
 }
 
+static enum goblin_mode mode_of(const struct goblin_stats *stats)
+{
+    if (stats->volatile_mode != 0) {
+        return GOBLIN_MODE_VOLATILE;
+    }
+    return stats->store_mode != 0 ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
+}
+
 static void log_creation(struct gb_server *server, const struct goblin_options *options,
                          const struct goblin_stats *stats)
 {
     const struct gb_log_field fields[] = {
         GB_LOG_TEXT("store", options->dirs[0]),
-        GB_LOG_TEXT("mode", stats->store_mode != 0 ? "store" : "cache"),
+        GB_LOG_TEXT("mode", gb_modes_name(mode_of(stats))),
         GB_LOG_NUMBER("size_bytes", stats->disk_bytes),
     };
     gb_log_always(server->log, GOBLIN_LOG_INFO, "created", fields, 3);
@@ -220,7 +229,7 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
     if (rc >= 0) {
         struct goblin_stats stats;
         goblin_stats(server->store, &stats);
-        server->context.mode = stats.store_mode != 0 ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
+        server->context.mode = mode_of(&stats);
         server->context.disk_bytes = stats.disk_bytes;
         server->context.value_limit_bytes = stats.disk_bytes / 2;
         if (existed == GOBLIN_MISS) {

@@ -10,6 +10,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/modes.h"
 #include "base/progress.h"
 #include "cli/access/verbs.h"
 
@@ -33,8 +34,8 @@ static const struct gb_option resize_options[] = {
                       "segment size, a power of two (default: chosen from the size)"),
     GB_OPTION_LIMITED(COUNT, "lanes", resize_settings, lanes, 1, 16, "N",
                       "independent append streams (default: as for a new store)"),
-    GB_OPTION_ROW(CHOICE, "mode", resize_settings, mode, "cache|store",
-                  "when full, a cache evicts and a store refuses writes (default: as it is)"),
+    GB_OPTION_ROW(CHOICE, "mode", resize_settings, mode, GB_MODES_CHOICES,
+                  "when full, evict any object, none, or those with an expiry (default: as it is)"),
     {0},
 };
 
@@ -153,7 +154,7 @@ const struct gb_verb gb_verbs_resize = {
     .summary = "Changes the size, drives or mode of a closed store",
     .details =
         "Copies every object, and prints the directories to use from now on. A cache that\n"
-        "shrinks keeps its newest objects and reports how many it dropped; store mode refuses\n"
+        "shrinks keeps its newest and most read objects, and counts the rest; store mode refuses\n"
         "to lose any. --mode alone needs no copy. After a kill, the next command on the\n"
         "store finishes the change or undoes it.",
     .options = resize_options,

@@ -21,6 +21,7 @@
 #include "base/bits.h"
 #include "base/explain.h"
 #include "base/fd.h"
+#include "base/modes.h"
 #include "base/units.h"
 #include "cli/access/remote_backup.h"
 #include "cli/access/verbs.h"
@@ -34,7 +35,7 @@
 struct restore_settings {
     uint64_t size_bytes;
     uint64_t rate_bytes_s;
-    int mode; /* 0: store, 1: cache; negative: not given */
+    int mode; /* enum goblin_mode; negative: not given */
     bool verify;
     bool overwrite;
 };
@@ -57,7 +58,7 @@ static const struct gb_option restore_options[] = {
     {.name = "mode",
      .kind = GB_OPTION_CHOICE,
      .offset = offsetof(struct restore_settings, mode),
-     .value = "store|cache",
+     .value = GB_MODES_CHOICES,
      .help = "mode of a new store (default: store)"},
     {.name = "rate",
      .kind = GB_OPTION_SIZE,
@@ -174,7 +175,7 @@ static int read_totals(struct restoring *restoring)
 
 static enum goblin_mode mode_of(const struct restore_settings *settings)
 {
-    return settings->mode == 1 ? GOBLIN_MODE_CACHE : GOBLIN_MODE_STORE;
+    return settings->mode < 0 ? GOBLIN_MODE_STORE : (enum goblin_mode)settings->mode;
 }
 
 /* Checks that an existing store has the mode given by --mode; otherwise prints an error and closes
@@ -189,10 +190,10 @@ static enum gb_exit check_mode(struct gb_session *session, const struct restore_
     if (settings->mode < 0 || goblin_resize(&options, NULL) != GOBLIN_OK) {
         return GB_EXIT_OK;
     }
-    const char *name = mode == GOBLIN_MODE_CACHE ? "cache" : "store";
+    const char *name = gb_modes_name(mode);
     return gb_session_close(session,
                             gb_print_error(GB_EXIT_USAGE,
-                                           "--mode %s: %s has the other mode; omit the option, or "
+                                           "--mode %s: %s has another mode; omit the option, or "
                                            "convert it with goblin resize --mode %s",
                                            name, session->name, name));
 }

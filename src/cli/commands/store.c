@@ -7,6 +7,7 @@
 
 #include "base/bits.h"
 #include "base/json.h"
+#include "base/modes.h"
 #include "base/units.h"
 #include "cli/access/verbs.h"
 #include "cli/commands/topview.h"
@@ -44,8 +45,8 @@ static const struct gb_option init_options[] = {
     {.name = "mode",
      .kind = GB_OPTION_CHOICE,
      .offset = offsetof(struct init_settings, mode),
-     .value = "cache|store",
-     .help = "when full, a cache evicts and a store refuses writes (default: cache)"},
+     .value = GB_MODES_CHOICES,
+     .help = "when full, evict any object, none, or those with an expiry (default: cache)"},
     {0},
 };
 

@@ -2,6 +2,7 @@
 #include "cli/serve/serve_options.h"
 
 #include "base/bits.h"
+#include "base/modes.h"
 
 #define AT(member) offsetof(struct gb_serve_settings, member)
 
@@ -57,8 +58,9 @@ const struct gb_option gb_serve_options[] = {
     {.name = "store-mode",
      .kind = GB_OPTION_CHOICE,
      .offset = AT(storage.store_mode),
-     .value = "cache|store",
-     .help = "when full, a cache evicts and a store refuses writes (default: as it is, or cache)"},
+     .value = GB_MODES_CHOICES,
+     .help = "when full, evict any object, none, or those with an expiry (default: as it is, or "
+             "cache)"},
     {.name = "no-create",
      .kind = GB_OPTION_FLAG,
      .offset = AT(storage.no_create),

@@ -6,6 +6,7 @@
 
 #include "base/explain.h"
 #include "base/macros.h"
+#include "base/modes.h"
 #include "proto/redis/slots.h"
 #include "server/loop/listen.h"
 
@@ -112,9 +113,10 @@ static int check_discovery(const struct gb_redis_options *options, struct goblin
 static int check_slots(const struct gb_serve_settings *settings,
                        const struct gb_redis_options *options, struct goblin_error *error)
 {
-    if (settings->storage.store_mode == GOBLIN_MODE_STORE) {
-        return gb_explain_option(error, "--redis-slots deletes keys, so it cannot be used with "
-                                        "--store-mode store");
+    if (settings->storage.store_mode > GOBLIN_MODE_CACHE) {
+        return gb_explain_option(
+            error, "--redis-slots deletes keys, so it cannot be used with --store-mode %s",
+            gb_modes_name((unsigned)settings->storage.store_mode));
     }
     if (settings->origin.url != NULL || settings->origin.proxy != NULL) {
         return gb_explain_option(error, "--redis-slots cannot be used with --origin or --proxy: "

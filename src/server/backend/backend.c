@@ -208,7 +208,8 @@ int gb_backend_create_local(struct gb_backend **out, const struct gb_backend_loc
     local->streams_max = options->streams;
     local->direct_max = (unsigned)gb_min((options->streams + 1) / 2, affordable);
     gb_backend_open_spool(&local->backend, local->store, options->spool_dir, options->log);
-    const bool protects_cache = stats.store_mode == 0 && local->backend.spool.max_bytes > 0;
+    const bool evicts = stats.store_mode == 0 || stats.volatile_mode != 0;
+    const bool protects_cache = evicts && local->backend.spool.max_bytes > 0;
     local->unsized_max_bytes = protects_cache ? stats.disk_bytes / 16 : UINT64_MAX;
     local->durability = options->durability == GOBLIN_DURABILITY_DEFAULT ? GOBLIN_DURABILITY_NONE
                                                                          : options->durability;

@@ -253,7 +253,7 @@ static bool is_in_key_line(const struct gb_mc_request *request)
 static bool reports_read_errors(const struct gb_mc_session *session)
 {
     return session->replicated != NULL ||
-           session->mc_loop->loop->context->mode == GOBLIN_MODE_STORE;
+           session->mc_loop->loop->context->mode != GOBLIN_MODE_CACHE;
 }
 
 /* Handles the result of a lookup: writes the header of a hit or the response to a miss, or saves an

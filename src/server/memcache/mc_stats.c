@@ -317,7 +317,7 @@ static void add_settings(struct gb_mc_session *session, const struct snapshot *s
     add_number(session, "udpport", 0);
     add_stat(session, "inter", listener->is_unix ? "NULL" : listener->address);
     add_number(session, "verbosity", 0);
-    add_stat(session, "evictions", context->mode == GOBLIN_MODE_CACHE ? "on" : "off");
+    add_stat(session, "evictions", context->mode == GOBLIN_MODE_STORE ? "off" : "on");
     add_stat(session, "domain_socket", listener->is_unix ? listener->address : "NULL");
     add_number(session, "num_threads", snapshot->gauges.loops);
     add_number(session, "tcp_backlog", (uint64_t)context->backlog);

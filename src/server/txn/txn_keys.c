@@ -285,7 +285,7 @@ void gb_txn_delete_renamed(struct gb_txn *txn, struct gb_txn_key *key)
 {
     gb_txn_set_order(key, GB_TXN_LATE);
     gb_txn_delete(txn, key);
-    if (gb_txn_is_running(txn) && txn->loop->context->mode == GOBLIN_MODE_STORE &&
+    if (gb_txn_is_running(txn) && txn->loop->context->mode != GOBLIN_MODE_CACHE &&
         txn->attempt.renames == GB_TXN_NO_RENAME) {
         txn->attempt.renames = GB_TXN_RENAMED;
     }

@@ -154,7 +154,7 @@ int gb_txn_write_part(struct gb_txn *txn, struct gb_txn_key *owner,
 
 void gb_txn_find_unseen_parts(struct gb_txn *txn)
 {
-    if (txn->loop->context->mode != GOBLIN_MODE_STORE ||
+    if (txn->loop->context->mode == GOBLIN_MODE_CACHE ||
         goblin_group_count_parts(txn->loop->store) == 0) {
         return;
     }

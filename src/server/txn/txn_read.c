@@ -252,7 +252,7 @@ void gb_txn_count_get(struct gb_txn *txn, struct gb_txn_key *key)
 
 void gb_txn_count_use(struct gb_txn *txn, const struct gb_txn_key *key)
 {
-    if (txn->loop->context->mode == GOBLIN_MODE_CACHE) {
+    if (txn->loop->context->mode != GOBLIN_MODE_STORE) {
         (void)read_key(txn, key, (struct gb_txn_range){.flags = GOBLIN_GET_AUXILIARY}, NULL);
         gb_txn_use_parts(txn, key);
     }

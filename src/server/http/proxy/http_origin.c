@@ -331,7 +331,7 @@ static enum gb_http_outcome handle_lookup(struct gb_http_conn *conn)
     /* A cache treats any failed lookup as a miss. Store mode reports a read error, since the store
      * may hold the only copy. */
     if (gb_backend_classify_read(conn->request.lookup.result) != GB_READ_FAILURE_OTHER &&
-        conn->http->loop->context->mode == GOBLIN_MODE_STORE) {
+        conn->http->loop->context->mode != GOBLIN_MODE_CACHE) {
         return gb_http_respond_read_error(conn, conn->request.lookup.result);
     }
     if (conn->request.lookup.result != GOBLIN_OK) {

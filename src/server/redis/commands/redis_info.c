@@ -59,7 +59,10 @@ static void print_counter(struct report *report, const char *name, enum gb_metri
 
 static const char *policy_of(const struct gb_loop *loop)
 {
-    return loop->context->mode == GOBLIN_MODE_CACHE ? "allkeys-lru" : "noeviction";
+    static const char *const policies[] = {[GOBLIN_MODE_CACHE] = "allkeys-lru",
+                                           [GOBLIN_MODE_STORE] = "noeviction",
+                                           [GOBLIN_MODE_VOLATILE] = "volatile-lru"};
+    return policies[loop->context->mode];
 }
 
 static void print_server(struct report *report)

@@ -8,6 +8,7 @@
 #include "base/assert.h"
 #include "base/explain.h"
 #include "base/macros.h"
+#include "base/modes.h"
 #include "server/backend/backend_local.h"
 #include "server/redis/core/slot_record.h"
 
@@ -231,8 +232,9 @@ int gb_slot_manager_check(struct gb_slot_manager *manager, const struct gb_conte
                           struct goblin_error *error)
 {
     if (context->mode != GOBLIN_MODE_CACHE) {
-        return gb_explain_option(error, "--redis-slots deletes keys, so it needs a cache; this "
-                                        "store is in store mode");
+        return gb_explain_option(
+            error, "--redis-slots deletes keys, so it needs a cache; this store is in %s mode",
+            gb_modes_name(context->mode));
     }
     manager->addresses = addresses;
     manager->own = find_own(manager, manager->map);

@@ -95,6 +95,16 @@ void gb_redis_record_count(struct gb_redis_session *session, const struct gb_red
 
 /* ---- pinned values -------------------------------------------------------------------------- */
 
+/* Returns whether a pinned value that cannot be sent any more is a miss. A cache reports any
+ * unreadable value so, and a volatile store one whose key has left. */
+static bool may_be_evicted(const struct gb_loop *loop, struct goblin_slice key)
+{
+    struct goblin_info info;
+    return loop->context->mode == GOBLIN_MODE_CACHE ||
+           (loop->context->mode == GOBLIN_MODE_VOLATILE &&
+            goblin_stat(loop->store, key, &info) == GOBLIN_MISS);
+}
+
 static enum gb_send_answer on_head(struct gb_send *send, int result, const struct goblin_info *info,
                                    struct goblin_slice meta)
 {
@@ -109,8 +119,7 @@ static enum gb_send_answer on_head(struct gb_send *send, int result, const struc
                        gb_reply_format_header(text, '$', (int64_t)gb_send_tag(send)[TAG_LEN]));
         return GB_SEND_BODY;
     }
-    /* A cache reports an unreadable value as a miss. */
-    if (result == GOBLIN_MISS && loop->context->mode == GOBLIN_MODE_CACHE) {
+    if (result == GOBLIN_MISS && may_be_evicted(loop, gb_send_key(send))) {
         bool is_resp3 = gb_send_tag(send)[TAG_PROTOCOL] == 3;
         (void)snprintf(text, sizeof(text), is_resp3 ? "_\r\n" : "$-1\r\n");
     } else if (result == GOBLIN_MISS) {
@@ -155,7 +164,7 @@ static void send_value(struct gb_redis_session *session, struct gb_reply_value *
         .offset = value->range.offset,
         .length = value->range.len,
         .continues = !is_whole_reply,
-        .withhold_bytes = context->mode == GOBLIN_MODE_STORE ? WITHHOLD_BYTES : 0,
+        .withhold_bytes = context->mode != GOBLIN_MODE_CACHE ? WITHHOLD_BYTES : 0,
         .on_head = on_head,
         .on_body = on_body,
         .tag = {[TAG_LEN] = value->range.len,

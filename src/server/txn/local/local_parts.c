@@ -11,7 +11,7 @@ void gb_txn_use_changed(struct gb_txn *txn, const struct gb_txn_key *key)
     struct goblin *store = txn->loop->store;
     const struct goblin_slice name = gb_txn_name(key);
     struct goblin_info info;
-    if (txn->loop->context->mode != GOBLIN_MODE_CACHE || key->write != GB_TXN_PUT ||
+    if (txn->loop->context->mode == GOBLIN_MODE_STORE || key->write != GB_TXN_PUT ||
         key->order == GB_TXN_USUAL || key->seen != GB_TXN_PRESENT ||
         goblin_stat(store, name, &info) != GOBLIN_OK ||
         goblin_peek(store, name, info.version, 0, (struct iovec){0}, GOBLIN_GET_AUXILIARY) !=
@@ -31,7 +31,7 @@ void gb_txn_use_changed(struct gb_txn *txn, const struct gb_txn_key *key)
 static int separate_writes(const struct gb_txn *txn)
 {
     GB_DEV_ASSERT(txn->place != GB_TXN_ON_LOOP);
-    bool must_sync = txn->loop->context->mode == GOBLIN_MODE_STORE ||
+    bool must_sync = txn->loop->context->mode != GOBLIN_MODE_CACHE ||
                      gb_local_of(txn->loop->backend)->durability == GOBLIN_DURABILITY_SYNCED;
     return must_sync ? goblin_sync(txn->loop->store) : goblin_list_changes(txn->loop->store, false);
 }

@@ -217,7 +217,7 @@ static bool has_delete(const struct plan *plan, size_t count)
 static void sync_puts(struct gb_txn *txn, struct plan *plan)
 {
     GB_ASSERT(txn->place != GB_TXN_ON_LOOP);
-    int rc = txn->loop->context->mode == GOBLIN_MODE_STORE ? goblin_sync(txn->loop->store) : 0;
+    int rc = txn->loop->context->mode != GOBLIN_MODE_CACHE ? goblin_sync(txn->loop->store) : 0;
     plan->unsynced_puts = 0;
     if (rc < 0) {
         gb_txn_fail(txn, rc);
