@@ -11,6 +11,7 @@
 #include "base/page_size.h"
 
 #define CALLS_BYTES (32 * GB_KIB) /* of stack, for the calls of keep_stack_small */
+#define DEEP_BYTES  (8 * GB_MIB)
 
 struct start {
     void *(*work)(void *);
@@ -46,7 +47,8 @@ static void *run_thread(void *arg)
     return start.work(start.arg);
 }
 
-int gb_thread_start(pthread_t *thread, const char *name, void *(*work)(void *), void *arg)
+static int start_thread(pthread_t *thread, const pthread_attr_t *attributes, const char *name,
+                        void *(*work)(void *), void *arg)
 {
     struct start *start = malloc(sizeof(*start));
     if (start == NULL) {
@@ -59,7 +61,7 @@ int gb_thread_start(pthread_t *thread, const char *name, void *(*work)(void *), 
     /* If SIGBUS were blocked, a bus error would kill the process even if it has a handler. */
     (void)sigdelset(&all, SIGBUS);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
-    int rc = pthread_create(thread, NULL, run_thread, start);
+    int rc = pthread_create(thread, attributes, run_thread, start);
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     if (rc == 0) {
         bool acquired = gb_low_fds_acquire(); /* setting the name opens a file in /proc */
@@ -69,4 +71,26 @@ int gb_thread_start(pthread_t *thread, const char *name, void *(*work)(void *), 
         free(start);
     }
     return -rc;
+}
+
+int gb_thread_start(pthread_t *thread, const char *name, void *(*work)(void *), void *arg)
+{
+    return start_thread(thread, NULL, name, work, arg);
+}
+
+int gb_thread_start_deep(pthread_t *thread, const char *name, void *(*work)(void *), void *arg)
+{
+    pthread_attr_t attributes;
+    size_t default_bytes = 0;
+    int rc = -pthread_attr_init(&attributes);
+    if (rc < 0) {
+        return rc;
+    }
+    (void)pthread_attr_getstacksize(&attributes, &default_bytes);
+    rc = -pthread_attr_setstacksize(&attributes, gb_max(default_bytes, DEEP_BYTES));
+    if (rc == 0) {
+        rc = start_thread(thread, &attributes, name, work, arg);
+    }
+    (void)pthread_attr_destroy(&attributes);
+    return rc;
 }

@@ -11,5 +11,8 @@
 /* Starts a thread that runs work(arg). `name` has at most 15 characters. Returns 0 or a negative
  * errno. */
 int gb_thread_start(pthread_t *thread, const char *name, void *(*work)(void *), void *arg);
+/* The same for a thread that may run scripts, whose limits of depth assume a stack of 8 MiB. It
+ * gets that much even if the process's default is smaller, as under `ulimit -s unlimited`. */
+int gb_thread_start_deep(pthread_t *thread, const char *name, void *(*work)(void *), void *arg);
 
 #endif

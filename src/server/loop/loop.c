@@ -575,7 +575,7 @@ int gb_loop_start(struct gb_loop *loop)
     }
     char name[16];
     (void)snprintf(name, sizeof(name), "goblin-loop-%u", loop->number % 1000);
-    rc = gb_thread_start(&internal->thread, name, run_thread, loop);
+    rc = gb_thread_start_deep(&internal->thread, name, run_thread, loop);
     internal->started = rc == 0;
     return rc == 0 ? GOBLIN_OK : rc;
 }

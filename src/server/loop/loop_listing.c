@@ -92,7 +92,7 @@ static void release_loop(struct gb_loop *loop)
         fallback->state = GB_FALLBACK_WATCHING;
         (void)pthread_cond_broadcast(&fallback->changed);
     } else if (fallback->state == GB_FALLBACK_NONE &&
-               gb_thread_start(&fallback->thread, "goblin-relief", run_fallback, loop) == 0) {
+               gb_thread_start_deep(&fallback->thread, "goblin-relief", run_fallback, loop) == 0) {
         fallback->state = GB_FALLBACK_WATCHING;
     }
     (void)pthread_mutex_unlock(&fallback->lock);

@@ -99,7 +99,7 @@ static int start_worker_locked(struct gb_work *work)
 {
     GB_ASSERT_LOCKED(&work->lock);
     GB_DEV_ASSERT(work->threads < work->max_threads);
-    int rc = gb_thread_start(&work->ids[work->threads], "goblin-worker", run_worker, work);
+    int rc = gb_thread_start_deep(&work->ids[work->threads], "goblin-worker", run_worker, work);
     work->threads += rc == 0;
     return rc;
 }

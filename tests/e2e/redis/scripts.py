@@ -1,5 +1,6 @@
 """A script stays within its time, its memory and its commands. differ.py checks what scripts return."""
 import pathlib
+import resource
 
 from resp import expect, expect_error, in_parallel, run_tests
 from launch import until
@@ -211,6 +212,20 @@ def test_known_crashes_of_the_libraries_are_errors_or_results(site):
             "local function f() return 1 + f() end f()", "return " + "(" * 5000:
         expect_error(redis("EVAL", script, 0), "ERR")
     assert "stack limit" in str(redis("EVAL", "local t = {} t[1] = t return t", 0))
+
+
+def test_the_deepest_script_fits_whatever_the_limit_of_the_stack(site):
+    limits = resource.getrlimit(resource.RLIMIT_STACK)
+    resource.setrlimit(resource.RLIMIT_STACK, (1 << 20, limits[1]))
+    try:
+        redis = site.start()
+    finally:
+        resource.setrlimit(resource.RLIMIT_STACK, limits)
+    script = ("local nested = ('['):rep(900) .. (']'):rep(900) "
+              "local function f() cjson.decode(nested) return (('a'):gsub('a', f)) end xpcall(f, f) ")
+    for start in "", "redis.call('MSET', 'a', 1, 'b', 2) ":
+        redis("EVAL", start + script, 0)
+        expect(redis("PING"), "PONG")
 
 
 def test_a_script_keeps_its_writes_after_its_own_error_and_beyond_a_batch(site):

@@ -330,7 +330,7 @@ int gb_rounds_create(struct gb_rounds **out)
     }
     for (enum gb_round_kind kind = 0; kind < GB_ROUND_KINDS; kind++) {
         struct runner *runner = &rounds->runners[kind];
-        const int rc = gb_thread_start(&runner->thread, names[kind], run_rounds, runner);
+        const int rc = gb_thread_start_deep(&runner->thread, names[kind], run_rounds, runner);
         if (rc < 0) {
             gb_rounds_destroy(rounds);
             return rc;
