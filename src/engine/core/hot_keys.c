@@ -20,6 +20,7 @@
 #include <goblin/hit_ratio.h>
 
 #include "base/assert.h"
+#include "base/parts.h"
 #include "base/rng.h"
 #include "engine/core/budget.h"
 #include "engine/core/store.h"
@@ -117,7 +118,8 @@ void gb_hot_keys_count(struct goblin *store, struct gb_hot_sampler *sampler,
         return;
     }
     int64_t now_ms = gb_store_now_ms(store);
-    if (pthread_mutex_trylock(&hot->lock) != 0) {
+    /* No client knows the key of a part, and the request has counted for its owner. */
+    if (gb_parts_slot_of(key) >= 0 || pthread_mutex_trylock(&hot->lock) != 0) {
         sampler->skips_left = (int32_t)sampler->mean_skips;
         return;
     }
