@@ -231,7 +231,10 @@ static int begin_object(struct gb_dump *dump, struct goblin_slice key)
                     .on_done = on_done,
                     .arg = dump}};
     int rc = gb_joined_open(&dump->joined, dump->store, dump->reader, key);
-    return rc < 0 ? rc : submit_request(dump);
+    if (rc < 0 || gb_joined_is_broken(&dump->joined)) {
+        return rc;
+    }
+    return submit_request(dump);
 }
 
 /* Handles a read that ended in a miss or in corruption: the object was deleted, was replaced and

@@ -24,6 +24,15 @@ int gb_joined_open(struct gb_joined *joined, struct goblin *store, struct goblin
                    struct goblin_slice key);
 void gb_joined_close(struct gb_joined *joined, struct goblin_reader *reader);
 
+/* After gb_joined_open, returns whether the key's object is an owner that lacks a part. Such a
+ * value counts as absent. The size tells an owner from a program's object with the same flags. */
+static inline bool gb_joined_is_broken(const struct gb_joined *joined)
+{
+    const struct goblin_info *info = &joined->info;
+    return joined->count == 0 && gb_parts_slots(info->marks, info->flags) != 0 && info->size > 0 &&
+           info->size % GB_PARTS_OWNER_BYTES == 0;
+}
+
 static inline bool gb_joined_has_next(const struct gb_joined *joined)
 {
     return joined->submitted < joined->count;

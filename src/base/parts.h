@@ -20,11 +20,12 @@
 
 #include <goblin/slice.h>
 
-#define GB_PARTS_SLOTS     13u
-#define GB_PARTS_MARKS     0x0cu /* a part has both, and an owner at least one */
-#define GB_PARTS_OWNER_TAG 0xc5u
-#define GB_PARTS_PART_TAG  0xc6u
-#define GB_PARTS_KEY_BYTES 4096u /* GOBLIN_KEY_MAX */
+#define GB_PARTS_SLOTS       13u
+#define GB_PARTS_MARKS       0x0cu /* a part has both, and an owner at least one */
+#define GB_PARTS_OWNER_TAG   0xc5u
+#define GB_PARTS_PART_TAG    0xc6u
+#define GB_PARTS_OWNER_BYTES 4096u /* an owner is padded to a multiple of this */
+#define GB_PARTS_KEY_BYTES   4096u /* GOBLIN_KEY_MAX */
 
 /* Returns a bit for each slot that an object uses; 0 for an ordinary object. */
 static inline unsigned gb_parts_slots(uint8_t marks, uint32_t flags)

@@ -165,6 +165,20 @@ static const char *failure_reason(bool is_plain, int result)
     return result == GOBLIN_MISS ? "it cannot be read" : goblin_strerror(result);
 }
 
+/* Returns whether the object is what remains of a collection that has lost a table. */
+static bool is_broken(struct export_run *run, struct goblin_slice key,
+                      const struct goblin_info *info)
+{
+    if (gb_parts_slots(info->marks, info->flags) == 0) {
+        return false;
+    }
+    struct gb_joined joined = {.count = 0};
+    const int rc = gb_joined_open(&joined, run->session.store, run->reader, key);
+    const bool lacks_part = rc == 0 && gb_joined_is_broken(&joined);
+    gb_joined_close(&joined, run->reader);
+    return lacks_part;
+}
+
 /* Exports one object, as the callback of goblin_iterate. A failure is printed and counted, and the
  * iteration continues. */
 static int export_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
@@ -174,7 +188,7 @@ static int export_object(void *arg, struct goblin_slice key, const struct goblin
     /* Skip keys without the prefix, parts, and the server's internal record of a delayed clear. */
     if (key.len < prefix_len || memcmp(key.data, run->prefix, prefix_len) != 0 ||
         gb_clear_note_matches(key.data, key.len, info->marks) ||
-        gb_parts_is_part(key, info->marks, info->flags)) {
+        gb_parts_is_part(key, info->marks, info->flags) || is_broken(run, key, info)) {
         return 0;
     }
     char path[GOBLIN_KEY_MAX + 1];

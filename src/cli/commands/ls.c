@@ -7,6 +7,7 @@
 #include <goblin/scan.h>
 
 #include "base/json.h"
+#include "base/parts.h"
 #include "cli/access/verbs.h"
 #include "cli/util/text.h"
 
@@ -100,6 +101,9 @@ static int print_object(void *arg, struct goblin_slice key, const struct goblin_
 {
     struct listing *listing = arg;
     char text[GB_TEXT_KEY];
+    if (gb_parts_is_part(key, info->marks, info->flags)) {
+        return 0;
+    }
     if (listing->settings->json) {
         print_json(key, info);
     } else {

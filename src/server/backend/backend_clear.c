@@ -173,15 +173,22 @@ int gb_backend_resume(struct gb_loop *loop, struct goblin_error *error)
     return GOBLIN_OK;
 }
 
+/* The parts of values are no objects to a client. */
+static void read_visible_stats(struct goblin *store, struct goblin_stats *stats)
+{
+    goblin_stats(store, stats);
+    stats->objects -= gb_min(stats->objects, goblin_group_count_parts(store));
+}
+
 void gb_backend_stats(struct gb_loop *loop, struct goblin_stats *stats)
 {
     if (gb_backend_is_replicated(loop->backend)) {
-        goblin_stats(loop->store, stats);
+        read_visible_stats(loop->store, stats);
         return;
     }
     struct gb_local_clear *clear = &gb_local_of(loop->backend)->clear;
     uint64_t notes = atomic_load_explicit(&clear->notes, memory_order_relaxed);
-    goblin_stats(loop->store, stats);
+    read_visible_stats(loop->store, stats);
     stats->puts -= gb_min(notes, stats->puts);
     /* While a clear is pending, its note is one of the objects. */
     stats->objects -= stats->objects > 0 && atomic_load(&clear->at_ms) != 0;

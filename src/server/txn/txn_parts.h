@@ -22,7 +22,7 @@
 #include "base/parts.h"
 #include "server/txn/txn.h"
 
-#define GB_TXN_OWNER_BYTES 4096u          /* an owner is padded to a multiple of this */
+#define GB_TXN_OWNER_BYTES GB_PARTS_OWNER_BYTES
 #define GB_TXN_OWNER       GB_PARTS_SLOTS /* instead of a slot: the owner's own bytes */
 
 struct gb_txn_part {

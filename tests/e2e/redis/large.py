@@ -1,6 +1,7 @@
 """A large collection is cheap to change, is whole or absent after anything, and leaves no space behind."""
 import contextlib
 import itertools
+import json
 import os
 import pathlib
 import random
@@ -366,6 +367,36 @@ def test_a_cache_that_has_become_a_full_store_lets_its_collections_shrink(site):
         while "OK" in redis.pipeline(*(["SET", rng.randbytes(20), bytes(value_bytes)] for _ in range(50))):
             pass
     expect(redis.pipeline(*(["SREM", count, *names(1)] for count in SIZES[2:])), [1, 1, 1])
+
+
+def output_of(*arguments):
+    return subprocess.check_output([os.environ["GOBLIN"], *arguments], timeout=120)
+
+
+def test_tables_are_in_no_count_or_list(site):
+    redis = site.start()
+    for first in range(0, 9000, 300):
+        expect(redis.pipeline(["SADD", "tag", *names(first, first + 300)], ["SISMEMBER", "tag", "x"]), [300, 0])
+    assert metric(site, "objects") > 1
+    expect([entry["key"] for entry in json.load(site.http("?hot"))["hot"]], ["tag"])
+    memcached = site.memcached()
+    lines = [memcached(b"stats")]
+    while lines[-1] != b"END":
+        lines.append(memcached(b"mn"))
+    assert b"STAT curr_items 1" in lines, lines
+    site.process.stop()
+    for options in [], ["--unsorted"]:
+        expect(output_of("ls", f"{site.directory}/store", *options), b"tag\n")
+
+
+def test_a_collection_that_lacks_a_table_is_neither_exported_nor_backed_up(site):
+    redis, store = site.start(), f"{site.directory}/store"
+    expect(redis.pipeline(["SADD", "tag", *names(3000)], ["SET", "plain", 1]), [3000, "OK"])
+    site.process.stop()
+    goblin("rm", store, "--hex", b"\xffrd\x20tag".hex())
+    goblin("export", store, f"{site.directory}/out")
+    expect(os.listdir(f"{site.directory}/out"), ["plain"])
+    assert b" 1 object" in output_of("backup", store, f"{site.directory}/backup")
 
 
 run_tests(globals())
