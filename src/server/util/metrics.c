@@ -68,6 +68,16 @@ static uint64_t load_relaxed(const _Atomic uint64_t *at)
     return atomic_load_explicit(at, memory_order_relaxed);
 }
 
+uint64_t gb_metrics_count(const struct gb_metrics *metrics, enum gb_metrics_op op,
+                          enum gb_metrics_tier tier)
+{
+    uint64_t count = 0;
+    for (unsigned i = 0; i < GB_METRICS_BUCKETS; i++) {
+        count += load_relaxed(&metrics->latency[op][tier].buckets[i]);
+    }
+    return count;
+}
+
 static void sum_times(struct gb_metrics_times *times, const struct gb_metrics_histogram *from)
 {
     for (unsigned i = 0; i < GB_METRICS_BUCKETS; i++) {

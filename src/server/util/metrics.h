@@ -124,6 +124,10 @@ static inline uint64_t gb_metrics_get(const struct gb_metrics *metrics,
 void gb_metrics_time(struct gb_metrics *metrics, enum gb_metrics_op op, enum gb_metrics_tier tier,
                      uint64_t duration_ns);
 
+/* Returns the number of requests that gb_metrics_time has recorded. Threads: any. */
+uint64_t gb_metrics_count(const struct gb_metrics *metrics, enum gb_metrics_op op,
+                          enum gb_metrics_tier tier);
+
 /* Counts a closed connection; `why` is an enum gb_conn_end. Threads: the loop that owns
  * `metrics`. */
 void gb_metrics_end(struct gb_metrics *metrics, unsigned why);

@@ -61,9 +61,9 @@ static bool open_key(struct gb_collection *out, struct gb_redis_call *call, size
     const bool is_on_drive = object->is_stored && object->resident < object->size;
     whole_max = gb_max(whole_max, is_on_drive ? GB_RUN_READ_BYTES : 0);
     const size_t len = object->size <= whole_max ? object->size : HEAD_BYTES;
-    const bool is_get = (call->command->flags & GB_REDIS_READS) != 0;
+    const bool is_get = gb_redis_counts_reads(call);
     if (is_get) {
-        gb_reply_note_read(call->reply, object, object->size);
+        gb_reply_note_read(call, &out->key, object->size);
     }
     unsigned char *bytes = read_start(out, len, is_get ? 0 : GOBLIN_GET_AUXILIARY);
     if (bytes != NULL && len > 0 && bytes[0] == GB_RUNS_VERSION) {

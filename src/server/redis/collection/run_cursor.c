@@ -35,7 +35,7 @@ void gb_run_consider_warming(struct gb_run *run)
     if (is_resident(run) || !gb_txn_require(txn, GB_TXN_ON_WORKER)) {
         return;
     }
-    run->call->reply->reads.tier = GB_METRICS_TIER_disk;
+    gb_reply_note_drive(run->call);
     if (info->size <= GB_RUN_READ_BYTES ||
         (info->accesses >= POPULAR_ACCESSES && fits_ram(run) &&
          gb_rng_mix(gb_clock_ns()) % info->size < GB_RUN_READ_BYTES)) {

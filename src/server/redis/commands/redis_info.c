@@ -117,6 +117,17 @@ static void print_persistence(struct report *report)
     print_size(report, "maxdisk", report->stats.disk_bytes);
 }
 
+/* The store's own counts would include the attempts that were repeated. */
+static uint64_t count_gets(const struct report *report, enum gb_metrics_tier tier)
+{
+    const struct gb_context *context = report->loop->context;
+    uint64_t sum = 0;
+    for (unsigned i = 0; i < context->loop_count; i++) {
+        sum += gb_metrics_count(context->loops[i]->metrics, GB_METRICS_OP_get, tier);
+    }
+    return sum;
+}
+
 static void print_stats(struct report *report)
 {
     const struct goblin_stats *stats = &report->stats;
@@ -128,8 +139,10 @@ static void print_stats(struct report *report)
     print_number(report, "expired_keys", stats->left_expired);
     print_number(report, "evicted_keys",
                  stats->left_disk + stats->left_ram + stats->left_admission);
-    print_number(report, "keyspace_hits", stats->hits);
-    print_number(report, "keyspace_misses", stats->misses);
+    print_number(report, "keyspace_hits",
+                 count_gets(report, GB_METRICS_TIER_ram) +
+                     count_gets(report, GB_METRICS_TIER_disk));
+    print_number(report, "keyspace_misses", count_gets(report, GB_METRICS_TIER_miss));
     print_counter(report, "total_error_replies", GB_METRICS_bad_requests);
     print(report, "pubsub_channels:0\r\npubsub_patterns:0\r\nlatest_fork_usec:0\r\n");
 }

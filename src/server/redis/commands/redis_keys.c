@@ -18,7 +18,7 @@ static void run_visit(struct gb_redis_call *call)
             }
             gb_txn_delete(call->txn, key.handle);
         } else if (call->command->variant == TOUCH) {
-            gb_txn_count_get(call->txn, key.handle);
+            gb_reply_note_lookup(call, &key);
         }
     }
     gb_reply_integer(call, count);

@@ -18,8 +18,9 @@ enum operation { UNION, INTERSECTION, DIFFERENCE };
 
 struct slices {
     struct gb_redis_call *call;
-    size_t first; /* argument */
-    size_t start; /* the argument with which a slice begins */
+    size_t first;   /* argument */
+    size_t start;   /* the argument with which a slice begins */
+    size_t counted; /* the steps below this have been counted as reads */
     uint64_t from;
     uint64_t to;
     uint64_t members; /* of all sets together */
@@ -78,6 +79,18 @@ static void apply(struct slices *slices, struct gb_collection *set)
     }
 }
 
+/* Opens the set at `argument`, which a slice visits at `step`. Only its first visit is a read. */
+static bool open_set(struct slices *slices, struct gb_collection *set, size_t step, size_t argument)
+{
+    struct gb_redis_call *call = slices->call;
+    call->rereads = step < slices->counted;
+    slices->counted = gb_max(slices->counted, step + 1);
+    const bool is_open =
+        gb_txn_trim(call->txn) && gb_collection_open(set, call, argument, GB_REDIS_SET);
+    call->rereads = false;
+    return is_open;
+}
+
 /* Computes the current slice, or stops when it is too large. */
 static bool compute_slice(struct slices *slices)
 {
@@ -87,9 +100,7 @@ static bool compute_slice(struct slices *slices)
     for (size_t i = slices->first; i < call->argc && !is_too_large(slices); i++) {
         struct gb_collection set;
         const size_t swapped = i == slices->start ? slices->first : i;
-        if (!gb_txn_trim(call->txn) ||
-            !gb_collection_open(&set, call, i == slices->first ? slices->start : swapped,
-                                GB_REDIS_SET)) {
+        if (!open_set(slices, &set, i, i == slices->first ? slices->start : swapped)) {
             return false;
         }
         if (i == slices->first) {

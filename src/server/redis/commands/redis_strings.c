@@ -147,8 +147,9 @@ static void run_getex(struct gb_redis_call *call)
     }
     gb_reply_value(call, &key);
     if (!key.object.exists) {
-        gb_txn_count_get(call->txn, key.handle);
-    } else if (at_ms != 0) {
+        return;
+    }
+    if (at_ms != 0) {
         gb_redis_expire(call, key.handle, at_ms);
     } else if (options.expiry == PERSIST && key.object.expires_ms != 0) {
         gb_txn_set_expiry(call->txn, key.handle, 0);
@@ -163,8 +164,7 @@ static void run_mget(struct gb_redis_call *call)
         if (key.object.exists && (key.object.marks & GB_REDIS_ZSET) == GB_REDIS_STRING) {
             gb_reply_value(call, &key);
         } else {
-            gb_txn_count_get(call->txn, key.handle);
-            gb_reply_note_read(call->reply, &key.object, 0);
+            gb_reply_note_lookup(call, &key);
             gb_reply_null(call);
         }
     }
@@ -174,7 +174,9 @@ static void run_strlen(struct gb_redis_call *call)
 {
     struct gb_redis_key key;
     if (gb_redis_find_typed(call, 1, GB_REDIS_STRING, &key)) {
-        gb_txn_count_get(call->txn, key.object.is_stored ? key.handle : NULL);
+        if (key.object.exists) {
+            gb_reply_note_lookup(call, &key);
+        }
         gb_reply_integer(call, (int64_t)key.object.size);
     }
 }

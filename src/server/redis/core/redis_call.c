@@ -136,9 +136,8 @@ bool gb_redis_find_typed(struct gb_redis_call *call, size_t i, enum gb_redis_typ
         return gb_reply_error(call,
                               "WRONGTYPE Operation against a key holding the wrong kind of value");
     }
-    if (!key->object.exists && (call->command->flags & GB_REDIS_READS) != 0) {
-        gb_txn_count_get(call->txn, key->handle);
-        gb_reply_note_read(call->reply, &key->object, 0);
+    if (!key->object.exists && gb_redis_counts_reads(call)) {
+        gb_reply_note_lookup(call, key);
     }
     key->object.marks = (uint8_t)type; /* for a put like this object */
     return gb_txn_is_running(call->txn);

@@ -189,6 +189,8 @@ struct gb_redis_call {
     struct gb_redis_client *client;
     struct gb_txn *txn;
     struct gb_redis_reply *reply;
+    struct gb_redis_reply *outer_reply; /* within a script: that of the script; otherwise NULL */
+    bool rereads;                       /* the command opens keys that it has counted already */
     enum { GB_REDIS_FROM_CLIENT, GB_REDIS_FROM_MULTI, GB_REDIS_FROM_SCRIPT } origin;
     const struct gb_redis_command *command;
     size_t argc;

@@ -37,6 +37,13 @@ void gb_reply_clear(struct gb_redis_reply *reply)
     while (reply->first != NULL) {
         gb_reply_drop_value(reply);
     }
+    while (reply->first_miss != NULL) {
+        struct gb_reply_miss *miss = reply->first_miss;
+        reply->first_miss = miss->next;
+        gb_loop_give_bytes(reply->text.loop, sizeof(*miss) + miss->key_len);
+        free(miss);
+    }
+    reply->last_miss = NULL;
     gb_spoolbuf_clear(&reply->text);
     reply->reads = (struct gb_reply_reads){0};
 }
@@ -247,16 +254,75 @@ void gb_reply_map(struct gb_redis_call *call, uint64_t count)
 
 /* ---- stored values -------------------------------------------------------------------------- */
 
-void gb_reply_note_read(struct gb_redis_reply *reply, const struct gb_txn_object *object,
-                        uint64_t bytes)
+static struct gb_redis_reply *counting_reply(const struct gb_redis_call *call)
 {
-    reply->reads.count++;
-    reply->reads.bytes += bytes;
+    return call->outer_reply != NULL ? call->outer_reply : call->reply;
+}
+
+static void keep_miss(struct gb_redis_reply *reply, struct gb_loop *loop, struct goblin_slice key)
+{
+    (void)gb_redis_decode_key(&key);
+    key.len = gb_min(key.len, GB_REDIS_LOGGED_KEY_BYTES);
+    const size_t bytes = sizeof(struct gb_reply_miss) + key.len;
+    if (!gb_limits_take_spare(loop->limits, bytes, GB_LIMITS_FOR_SPEED)) {
+        return;
+    }
+    struct gb_reply_miss *miss = malloc(bytes);
+    if (miss == NULL) {
+        gb_loop_give_bytes(loop, bytes);
+        return;
+    }
+    *miss = (struct gb_reply_miss){.key_len = key.len};
+    memcpy(miss->key, key.data, key.len);
+    if (reply->last_miss != NULL) {
+        reply->last_miss->next = miss;
+    } else {
+        reply->first_miss = miss;
+    }
+    reply->last_miss = miss;
+    if (reply->reads.miss_count == 0) {
+        reply->reads.misses = miss;
+    }
+    reply->reads.miss_count++;
+}
+
+void gb_reply_note_read(struct gb_redis_call *call, const struct gb_redis_key *key, uint64_t bytes)
+{
+    struct gb_redis_reply *reply = counting_reply(call);
+    struct gb_loop *loop = call->txn->loop;
+    const struct gb_txn_object *object = &key->object;
+    enum gb_metrics_tier tier = GB_METRICS_TIER_ram;
     if (!object->exists) {
-        reply->reads.tier = GB_METRICS_TIER_miss;
-    } else if (object->is_stored && object->resident < object->size &&
-               reply->reads.tier == GB_METRICS_TIER_ram) {
-        reply->reads.tier = GB_METRICS_TIER_disk;
+        tier = GB_METRICS_TIER_miss;
+    } else if (object->is_stored && object->resident < object->size) {
+        tier = GB_METRICS_TIER_disk;
+    }
+    reply->reads.keys[tier]++;
+    reply->reads.last_tier = tier;
+    reply->reads.bytes += bytes;
+    if (!object->exists && key->handle != NULL && gb_log_wants_access(loop->log, 0)) {
+        keep_miss(reply, loop, gb_txn_name(key->handle));
+    }
+}
+
+void gb_reply_note_lookup(struct gb_redis_call *call, const struct gb_redis_key *key)
+{
+    struct gb_redis_key described = *key;
+    described.object.resident = key->object.size; /* the index is in RAM */
+    gb_reply_note_read(call, &described, 0);
+    if (!key->object.exists || key->object.is_stored) {
+        gb_txn_count_get(call->txn, key->handle);
+    }
+}
+
+void gb_reply_note_drive(struct gb_redis_call *call)
+{
+    struct gb_reply_reads *reads = &counting_reply(call)->reads;
+    if (gb_redis_counts_reads(call) && reads->last_tier == GB_METRICS_TIER_ram &&
+        reads->keys[GB_METRICS_TIER_ram] > 0) {
+        reads->keys[GB_METRICS_TIER_ram]--;
+        reads->keys[GB_METRICS_TIER_disk]++;
+        reads->last_tier = GB_METRICS_TIER_disk;
     }
 }
 
@@ -322,7 +388,9 @@ void gb_reply_range(struct gb_redis_call *call, const struct gb_redis_key *key, 
                   gb_txn_must_copy(call->txn, key->handle) ||
                   (is_short && offset + len <= key->object.resident &&
                    gb_spoolbuf_reserve(text, GB_REPLY_HEADER_MAX + len) != NULL);
-    gb_reply_note_read(call->reply, &key->object, len);
+    if (key->object.exists) {
+        gb_reply_note_read(call, key, len);
+    }
     if (len == 0 && key->object.is_stored) {
         gb_txn_count_get(call->txn, key->handle);
     }
@@ -335,7 +403,10 @@ void gb_reply_value(struct gb_redis_call *call, const struct gb_redis_key *key)
 {
     if (key->object.exists) {
         gb_reply_range(call, key, 0, key->object.size);
-    } else {
-        gb_reply_null(call);
+        return;
     }
+    if (!gb_redis_counts_reads(call)) { /* otherwise gb_redis_find_typed has counted it */
+        gb_reply_note_lookup(call, key);
+    }
+    gb_reply_null(call);
 }

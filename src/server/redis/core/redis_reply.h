@@ -8,7 +8,8 @@
 
 #include "server/redis/core/redis_call.h"
 
-#define GB_REPLY_ERROR_MAX 500u
+#define GB_REPLY_ERROR_MAX        500u
+#define GB_REDIS_LOGGED_KEY_BYTES 250u
 
 #define GB_REDIS_CLUSTER_DOWN                                                                      \
     "CLUSTERDOWN The cluster is down: no leader, no quorum, or this node is not ready"
@@ -28,15 +29,29 @@ struct gb_reply_value {
     unsigned char key[];
 };
 
+/* A key that was not found, for the access log. */
+struct gb_reply_miss {
+    struct gb_reply_miss *next;
+    size_t key_len;
+    unsigned char key[];
+};
+
+/* The keys that a command has read, with those of its MULTI or script. */
+struct gb_reply_reads {
+    uint32_t keys[GB_METRICS_TIER_none]; /* by tier */
+    enum gb_metrics_tier last_tier;
+    uint64_t bytes;
+    const struct gb_reply_miss *misses; /* the first; the reply owns them */
+    uint32_t miss_count;                /* lower than that of `keys` without a log, or memory */
+};
+
 struct gb_redis_reply {
     struct gb_spoolbuf text;
     struct gb_reply_value *first;
     struct gb_reply_value *last;
-    struct gb_reply_reads {
-        uint64_t count;
-        uint64_t bytes;
-        enum gb_metrics_tier tier; /* the worst */
-    } reads;                       /* of the values from which it is made, for the metrics */
+    struct gb_reply_reads reads;      /* of the current command */
+    struct gb_reply_miss *first_miss; /* of all commands that share the reply */
+    struct gb_reply_miss *last_miss;
 };
 
 struct gb_reply_mark {
@@ -81,8 +96,18 @@ void gb_reply_array(struct gb_redis_call *call, uint64_t count);
 void gb_reply_set(struct gb_redis_call *call, uint64_t count);
 void gb_reply_map(struct gb_redis_call *call, uint64_t count);
 
-void gb_reply_note_read(struct gb_redis_reply *reply, const struct gb_txn_object *object,
-                        uint64_t bytes);
+/* Returns whether each key that the command opens counts as a hit or a miss. */
+static inline bool gb_redis_counts_reads(const struct gb_redis_call *call)
+{
+    return (call->command->flags & GB_REDIS_READS) != 0 && !call->rereads;
+}
+
+/* Counts a hit or a miss of a key, for the metrics, INFO and the access log. */
+void gb_reply_note_read(struct gb_redis_call *call, const struct gb_redis_key *key, uint64_t bytes);
+/* The same for a key whose value is not read. It also tells the store. */
+void gb_reply_note_lookup(struct gb_redis_call *call, const struct gb_redis_key *key);
+/* Records that the key of the last note has needed the drive after all. */
+void gb_reply_note_drive(struct gb_redis_call *call);
 /* Part of an existing value; all of it, or null for an absent key. */
 void gb_reply_range(struct gb_redis_call *call, const struct gb_redis_key *key, uint64_t offset,
                     uint64_t len);

@@ -274,6 +274,7 @@ void gb_script_run(struct gb_script *script)
                                            .client = &script->client,
                                            .txn = txn,
                                            .reply = &script->reply,
+                                           .outer_reply = call->reply,
                                            .origin = GB_REDIS_FROM_SCRIPT};
     run_in_state(script);
     gb_txn_end_limit(txn);

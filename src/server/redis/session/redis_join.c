@@ -127,7 +127,10 @@ size_t gb_redis_join_end(struct gb_redis_session *session)
         session->txn.joined.count > 0 ? joined->records.tail_len / sizeof(record) : 0;
     for (size_t i = 0; i < count; i++) {
         memcpy(&record, joined->records.tail + i * sizeof(record), sizeof(record));
-        record.outcome = gb_txn_is_running(&session->txn) ? record.outcome : GB_REDIS_REFUSED;
+        if (!gb_txn_is_running(&session->txn)) {
+            record.outcome = GB_REDIS_REFUSED;
+            record.reads = (struct gb_reply_reads){0}; /* its misses are freed with the reply */
+        }
         gb_redis_record_count(session, &record);
     }
     joined->used_bytes = count > 0 ? joined->used_bytes : 0;

@@ -35,19 +35,26 @@ void gb_redis_record_reply(struct gb_redis_record *record, const struct gb_redis
     if (text != NULL && end > mark.text_len && text[0] == '-') {
         record->outcome = GB_REDIS_REFUSED;
     }
-    record->tier = reply->reads.count > 0 ? reply->reads.tier : GB_METRICS_TIER_none;
-    record->bytes_out = reply->reads.bytes;
+    record->reads = reply->reads;
 }
 
+/* Returns the slowest tier from which a key was read. */
+static enum gb_metrics_tier worst_tier(const struct gb_reply_reads *reads)
+{
+    for (unsigned tier = GB_METRICS_TIER_none; tier-- > 0;) {
+        if (reads->keys[tier] > 0) {
+            return (enum gb_metrics_tier)tier;
+        }
+    }
+    return GB_METRICS_TIER_none;
+}
+
+/* For a command that has read no key. */
 static enum gb_metrics_op operation_of(const struct gb_redis_record *record)
 {
     const struct gb_redis_command *command = record->command;
-    if (command == NULL || record->outcome == GB_REDIS_QUEUED ||
-        (command->keys.first != 1 && record->tier == GB_METRICS_TIER_none)) {
+    if (command == NULL || record->outcome == GB_REDIS_QUEUED || command->keys.first != 1) {
         return GB_METRICS_OP_other;
-    }
-    if (record->tier != GB_METRICS_TIER_none) {
-        return GB_METRICS_OP_get;
     }
     if ((command->flags & GB_REDIS_CREATES) == GB_REDIS_CREATES) {
         return command->keys.value != 0 ? GB_METRICS_OP_put : GB_METRICS_OP_edit;
@@ -62,14 +69,56 @@ static void add(_Atomic uint64_t *counter, uint64_t amount)
                           memory_order_relaxed);
 }
 
-void gb_redis_record_count(struct gb_redis_session *session, const struct gb_redis_record *record)
+/* Each key that was read counts as one get, as with memcached, so that gets give the hit ratio. */
+static void count_time(struct gb_metrics *metrics, const struct gb_redis_record *record,
+                       uint64_t duration_ns)
+{
+    if (worst_tier(&record->reads) == GB_METRICS_TIER_none) {
+        gb_metrics_time(metrics, operation_of(record), GB_METRICS_TIER_none, duration_ns);
+        return;
+    }
+    for (enum gb_metrics_tier tier = 0; tier < GB_METRICS_TIER_none; tier++) {
+        for (uint32_t i = 0; i < record->reads.keys[tier]; i++) {
+            gb_metrics_time(metrics, GB_METRICS_OP_get, tier, duration_ns);
+        }
+    }
+}
+
+/* Writes a line for each key that missed, or else one for the command. Only the first line has the
+ * bytes and the duration. */
+static void log_command(struct gb_redis_session *session, const struct gb_redis_record *record,
+                        uint64_t duration_ns)
 {
     static const char *const outcomes[] = {"OK", "QUEUED", "ERROR"};
+    struct gb_log_access access = {
+        .protocol = gb_redis_protocol.name,
+        .peer = gb_conn_peer(session->peer.conn),
+        .command = record->command != NULL ? record->command->name : "unknown",
+        .status = outcomes[record->outcome],
+        .key = record->key,
+        .bytes_in = record->bytes_in,
+        .bytes_out = record->reads.bytes,
+        .tier = worst_tier(&record->reads),
+        .duration_ns = duration_ns,
+    };
+    if (record->reads.miss_count == 0) {
+        gb_log_access(session->txn.loop, &access);
+    }
+    const struct gb_reply_miss *miss = record->reads.misses;
+    for (uint32_t i = 0; i < record->reads.miss_count; i++, miss = miss->next) {
+        access.key = (struct goblin_slice){miss->key, miss->key_len};
+        gb_log_access(session->txn.loop, &access);
+        access.bytes_in = access.bytes_out = access.duration_ns = 0;
+    }
+}
+
+void gb_redis_record_count(struct gb_redis_session *session, const struct gb_redis_record *record)
+{
     struct gb_loop *loop = session->txn.loop;
     const uint64_t duration_ns = gb_clock_ns() - record->begun_ns;
     gb_metrics_add(loop->metrics, GB_METRICS_requests, 1);
     gb_metrics_add(loop->metrics, GB_METRICS_bad_requests, record->outcome == GB_REDIS_REFUSED);
-    gb_metrics_time(loop->metrics, operation_of(record), record->tier, duration_ns);
+    count_time(loop->metrics, record, duration_ns);
     if (record->command != NULL) {
         struct gb_redis_stats *stats =
             &session->redis_loop->stats[record->command - session->redis_loop->redis->commands];
@@ -78,18 +127,7 @@ void gb_redis_record_count(struct gb_redis_session *session, const struct gb_red
         add(&stats->total_ns, duration_ns);
     }
     if (gb_log_wants_access(loop->log, duration_ns)) {
-        const struct gb_log_access access = {
-            .protocol = gb_redis_protocol.name,
-            .peer = gb_conn_peer(session->peer.conn),
-            .command = record->command != NULL ? record->command->name : "unknown",
-            .status = outcomes[record->outcome],
-            .key = record->key,
-            .bytes_in = record->bytes_in,
-            .bytes_out = record->bytes_out,
-            .tier = record->tier,
-            .duration_ns = duration_ns,
-        };
-        gb_log_access(loop, &access);
+        log_command(session, record, duration_ns);
     }
 }
 
@@ -141,12 +179,13 @@ static void on_body(struct gb_send *send, bool from_ram)
     struct gb_redis_record record = {
         .command = (const struct gb_redis_command *)(uintptr_t)tag[TAG_COMMAND],
         .begun_ns = tag[TAG_BEGUN_NS],
-        .key = gb_send_key(send),
-        .tier = GB_METRICS_TIER_miss};
+        .key = gb_send_key(send)};
     if (tag[TAG_RESULT] == GOBLIN_OK) {
-        record.tier = from_ram ? GB_METRICS_TIER_ram : GB_METRICS_TIER_disk;
-        record.bytes_out = tag[TAG_LEN];
+        record.reads.keys[from_ram ? GB_METRICS_TIER_ram : GB_METRICS_TIER_disk] = 1;
+        record.reads.bytes = tag[TAG_LEN];
         gb_send_append(send, "\r\n", 2);
+    } else {
+        record.reads.keys[GB_METRICS_TIER_miss] = 1;
     }
     if (record.command != NULL) {
         (void)gb_redis_decode_key(&record.key);

@@ -15,16 +15,13 @@
 #include "server/conn/conn.h"
 #include "server/redis/core/redis_route.h"
 
-#define GB_REDIS_LOGGED_KEY_BYTES 250u
-
 /* A command, for the metrics and the access log. */
 struct gb_redis_record {
     const struct gb_redis_command *command; /* NULL: unknown */
     uint64_t begun_ns;
     struct goblin_slice key;
     uint64_t bytes_in;
-    uint64_t bytes_out;
-    enum gb_metrics_tier tier;
+    struct gb_reply_reads reads;
     enum { GB_REDIS_ANSWERED, GB_REDIS_QUEUED, GB_REDIS_REFUSED } outcome;
 };
 
