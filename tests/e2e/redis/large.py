@@ -399,4 +399,21 @@ def test_a_collection_that_lacks_a_table_is_neither_exported_nor_backed_up(site)
     assert b" 1 object" in output_of("backup", store, f"{site.directory}/backup")
 
 
+def test_a_full_store_takes_the_removal_of_most_members_with_long_names(site):
+    redis, members = site.start(*STORE, size="64M"), [b"%0107d" % i for i in range(60000)]
+    for command, first, end in ((["ZREMRANGEBYSCORE", "z", "-inf", "(42000"], 0, 42000),
+                                (["ZREMRANGEBYRANK", "z", 5, -6], 5, 59995),
+                                (["ZREM", "z", "absent", members[9], *members[9:50000]], 9, 50000)):
+        expect(redis("FLUSHALL"), "OK")
+        for at in range(0, 60000, 10000):
+            expect(redis("ZADD", "z", *(word for i in range(at, at + 10000) for word in (i // 7 * 7, members[i]))), 10000)
+        fillers = itertools.count()
+        for value_bytes in 200000, 20000, 200:
+            while redis("SET", next(fillers), bytes(value_bytes)) == "OK":
+                pass
+        expect(redis(*command), end - first)
+        expect(redis("ZRANGE", "z", 0, -1), members[:first] + members[end:])
+        expect(redis.pipeline(["ZRANK", "z", members[end - 1]], ["ZRANK", "z", members[end]]), [None, first])
+
+
 run_tests(globals())

@@ -7,7 +7,8 @@
 
 #define COMPACT_MAX_BYTES (16 * GB_KIB)
 #define HEAD_BYTES        4096u /* holds the header of a root, and usually all of it */
-#define HASH_BYTES        4u    /* that an entry of a run has beyond a pair */
+#define MEASURED_RANKS    1024u
+#define HASH_BYTES        4u /* that an entry of a run has beyond a pair */
 
 static enum gb_redis_type type_of(const struct gb_collection *collection)
 {
@@ -152,6 +153,37 @@ static bool sort_arguments(struct gb_collection *collection)
     return true;
 }
 
+static uint64_t compact_size_of(const struct gb_run_totals *totals)
+{
+    return 1 + totals->bytes[GB_BY_NAME] - (uint64_t)totals->count * HASH_BYTES;
+}
+
+static bool is_argument(void *arg, struct goblin_slice name, uint64_t score_key)
+{
+    (void)score_key;
+    const struct gb_collection *collection = arg;
+    const uint64_t hash = gb_runs_hash(name);
+    size_t low = 0;
+    size_t high = collection->call->argc - collection->arguments.first;
+    while (low < high) {
+        const size_t middle = low + (high - low) / 2;
+        const uint64_t sorted = collection->arguments.sorted[middle];
+        int order = sorted >> 32 < hash ? -1 : 1;
+        if (sorted >> 32 == hash) {
+            order = gb_run_compare_names(gb_redis_arg(collection->call, (uint32_t)sorted), name);
+        }
+        if (order == 0) {
+            return true;
+        }
+        if (order < 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return false;
+}
+
 bool gb_collection_expect_arguments(struct gb_collection *collection, size_t first, size_t step)
 {
     struct gb_redis_call *call = collection->call;
@@ -159,19 +191,27 @@ bool gb_collection_expect_arguments(struct gb_collection *collection, size_t fir
     uint64_t bytes = 0;
     collection->arguments.first = first;
     collection->arguments.step = step;
-    for (size_t i = first; adds && i < call->argc; i++) {
-        if ((i - first) % step == 0 && call->argv[i].len > GB_RUNS_NAME_MAX) {
+    for (size_t i = first; i < call->argc; i++) {
+        if (adds && (i - first) % step == 0 && call->argv[i].len > GB_RUNS_NAME_MAX) {
             return gb_reply_error(call, "ERR member is too long: the limit is %u bytes",
                                   GB_RUNS_NAME_MAX);
         }
         bytes += call->argv[i].len + 2;
     }
-    if (collection->large == NULL && bytes > GB_PAIRS_MAX_BYTES &&
+    if (adds && collection->large == NULL && bytes > GB_PAIRS_MAX_BYTES &&
         gb_collection_convert(collection, GB_LARGE_CHANGES)) {
         gb_large_flush(collection->large);
         collection->large->opened = collection->large->totals;
     }
-    return collection->large == NULL || first + step >= call->argc || sort_arguments(collection);
+    struct gb_large *large = collection->large;
+    if (large == NULL || first + step >= call->argc) {
+        return true;
+    }
+    if (!adds && bytes >= compact_size_of(&large->totals) / 2) {
+        GB_ASSERT(step == 1);
+        large->omission = (struct gb_omission){is_argument, collection};
+    }
+    return sort_arguments(collection);
 }
 
 /* Makes one change of all that the arguments have done to their current name. */
@@ -307,6 +347,57 @@ bool gb_collection_remove(struct gb_collection *collection, const struct gb_memb
     return true;
 }
 
+/* The first and the last member of a range in a sorted set. */
+struct ends {
+    struct gb_run_entry of[2];
+};
+
+static bool is_between(void *arg, struct goblin_slice name, uint64_t score_key)
+{
+    const struct ends *ends = arg;
+    const struct gb_run_entry entry = {.key = score_key, .name = name};
+    return gb_run_compare(&ends->of[0], &entry) <= 0 && gb_run_compare(&entry, &ends->of[1]) <= 0;
+}
+
+static void omit_ranks(struct gb_collection *zset, size_t first, size_t last)
+{
+    struct gb_redis_call *call = zset->call;
+    struct ends *ends = gb_txn_alloc(call->txn, &call->heap, sizeof(*ends));
+    const struct gb_member *low = gb_collection_take(zset, first, &(size_t){1}, &call->heap);
+    const struct gb_member *high = gb_collection_take(zset, last, &(size_t){1}, &call->heap);
+    if (ends == NULL || low == NULL || high == NULL) {
+        return;
+    }
+    ends->of[0] = (struct gb_run_entry){.key = gb_runs_key_of(low->score), .name = low->name};
+    ends->of[1] = (struct gb_run_entry){.key = gb_runs_key_of(high->score), .name = high->name};
+    zset->large->omission = (struct gb_omission){is_between, ends};
+}
+
+/* Returns whether the members of these ranks take at least half of a large sorted set's bytes. */
+static bool is_most(struct gb_collection *zset, size_t start, size_t end)
+{
+    const uint64_t half = zset->large->totals.bytes[GB_BY_SCORE] / 2;
+    uint64_t bytes = 0;
+    for (size_t i = start; i < end && bytes < half && gb_txn_is_running(zset->call->txn); i++) {
+        const struct gb_run_entry entry = {.name = gb_collection_at(zset, i).name};
+        bytes += gb_run_entry_size(GB_BY_SCORE, &entry);
+    }
+    return bytes > 0 && bytes >= half;
+}
+
+void gb_collection_remove_ranks(struct gb_collection *zset, size_t start, size_t end)
+{
+    /* A short range is not measured, because that walks it a second time. */
+    if (zset->large != NULL && end - start >= gb_min(zset->count / 8, MEASURED_RANKS) &&
+        is_most(zset, start, end)) {
+        omit_ranks(zset, start, end - 1);
+    }
+    for (size_t i = start; i < end && gb_txn_is_running(zset->call->txn); i++) {
+        const struct gb_member member = gb_collection_at(zset, i);
+        gb_collection_remove(zset, &member);
+    }
+}
+
 /* ---- saving --------------------------------------------------------------------------------- */
 
 static bool check_growth(struct gb_collection *collection, uint64_t old_size, uint64_t size)
@@ -316,11 +407,6 @@ static bool check_growth(struct gb_collection *collection, uint64_t old_size, ui
     return size <= gb_max(limit, old_size) ||
            gb_reply_error(call, "ERR the %s would exceed the limit of %zu bytes",
                           gb_redis_type_name(type_of(collection)), limit);
-}
-
-static uint64_t compact_size_of(const struct gb_run_totals *totals)
-{
-    return 1 + totals->bytes[GB_BY_NAME] - (uint64_t)totals->count * HASH_BYTES;
 }
 
 bool gb_collection_check_size(struct gb_collection *collection)

@@ -5,7 +5,7 @@
  * A command opens a collection, changes it in one of three ways, and saves it:
  * - one member, after gb_collection_find;
  * - the members in its arguments, in the order of gb_collection_next_argument;
- * - by removing members that gb_collection_at returns, in rising order of their ranks.
+ * - by removing members that gb_collection_at returns, in rising order of their ranks, or a range.
  *
  * Once the attempt has ended, members appear absent and changes do nothing. After a result of
  * false, the reply has been written.
@@ -79,6 +79,8 @@ void gb_collection_set(struct gb_collection *collection, const struct gb_member 
                        struct gb_member member);
 /* Returns false for an absent member. */
 bool gb_collection_remove(struct gb_collection *collection, const struct gb_member *member);
+/* Removes the members of a sorted set from rank `start` to before `end`. */
+void gb_collection_remove_ranks(struct gb_collection *zset, size_t start, size_t end);
 
 /* ---- order (collection_order.c) ------------------------------------------------------------- */
 

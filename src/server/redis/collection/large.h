@@ -64,6 +64,16 @@ enum gb_large_use {
     GB_LARGE_RENAMES,
 };
 
+/*
+ * Selects the members that a command removes, if those are most of the collection. Entries that
+ * record their removal would take more space than the rest, and a full store has space for only
+ * one of the two. So the rest is written at once, by a merge of all runs that omits these members.
+ */
+struct gb_omission {
+    bool (*selects)(void *arg, struct goblin_slice name, uint64_t score_key); /* NULL: none */
+    void *arg;
+};
+
 struct gb_large {
     struct gb_redis_call *call;
     struct gb_redis_key *key;
@@ -80,7 +90,8 @@ struct gb_large {
     unsigned char *root; /* has the journal's bytes, unless those are read as needed */
     uint32_t root_size;  /* 0 before the first flush */
     struct gb_changes changes[GB_ORDERS];
-    uint64_t copied_bytes; /* that the changes own */
+    uint64_t copied_bytes;       /* that the changes own */
+    struct gb_omission omission; /* while it is set, a change only corrects the totals */
 
     struct gb_merge walk;  /* of gb_large_at */
     uint64_t walk_rank;    /* of its entry; UINT64_MAX if the cursors have moved since */

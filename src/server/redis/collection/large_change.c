@@ -72,7 +72,7 @@ static void change_section(struct gb_large *large, enum gb_order order, const st
     if (old->name.data != NULL) {
         const struct gb_run_entry entry = entry_of(large, order, old, score);
         large->totals.bytes[order] -= gb_run_entry_size(order, &entry);
-        if (!replaces) {
+        if (!replaces && large->omission.selects == NULL) {
             add_change(large, order,
                        (struct gb_run_entry){
                            .key = entry.key, .name = entry.name, .effect = GB_ENTRY_REMOVES});
@@ -91,6 +91,7 @@ void gb_large_change(struct gb_large *large, const struct gb_member *old,
                      const struct gb_member *member)
 {
     GB_DEV_ASSERT(member->name.len <= GB_RUNS_NAME_MAX);
+    GB_DEV_ASSERT(large->omission.selects == NULL || member->name.data == NULL);
     if (large->totals.bytes[GB_BY_NAME] + member->value.len > GB_RUNS_BYTES_MAX / 2) {
         gb_txn_fail(large->call->txn, GOBLIN_ETOOBIG);
     }
@@ -289,6 +290,9 @@ static int merge(struct gb_large *large, uint32_t first, enum gb_txn_part_effect
  * only its changes, or until the result would leave half of the reserve to the next. */
 static int merge_into_reserve(struct gb_large *large, int error, enum flush flush)
 {
+    if (large->omission.selects != NULL) {
+        return merge(large, 0, GB_TXN_PART_REPLACES);
+    }
     const uint32_t first = choose_first(large);
     const uint32_t postponing = flags_of(large) != 0 ? (uint32_t)gb_max(first, 1) : 0;
     if (error == -ENOSPC && flush == FLUSH_SOME && postponing > 0 &&
@@ -350,8 +354,10 @@ static void flush_changes(struct gb_large *large, enum flush flush)
         merge_into_root(large, 0);
     } else if (large->postponed > 0) {
         rc = -ENOSPC;
+    } else if (large->omission.selects != NULL || is_mostly_garbage(large)) {
+        rc = merge(large, 0, GB_TXN_PART_ADDS);
     } else {
-        rc = merge(large, is_mostly_garbage(large) ? 0 : choose_first(large), GB_TXN_PART_ADDS);
+        rc = merge(large, choose_first(large), GB_TXN_PART_ADDS);
     }
     rc = rc == -ENOSPC || rc == -ENOMEM ? merge_in_full_store(large, rc, flush) : rc;
     if (rc < 0) {
@@ -372,7 +378,8 @@ void gb_large_flush(struct gb_large *large)
 void gb_large_save(struct gb_large *large)
 {
     struct gb_txn *txn = large->call->txn;
-    if (large->root_size == 0 || large->changes[GB_BY_NAME].count > 0 || large->postponed > 0) {
+    if (large->root_size == 0 || large->changes[GB_BY_NAME].count > 0 || large->postponed > 0 ||
+        large->omission.selects != NULL) {
         flush_changes(large, FLUSH_LAST);
     }
     if (!gb_txn_is_running(txn) || large->refusal < 0) {

@@ -83,6 +83,19 @@ static void emit_entry(struct output *output, enum gb_order order, const struct 
     }
 }
 
+static bool is_omitted(const struct gb_large *large, enum gb_order order,
+                       const struct gb_run_entry *entry)
+{
+    if (large->omission.selects == NULL) {
+        return false;
+    }
+    uint64_t score_key = entry->key;
+    if (order == GB_BY_NAME) {
+        score_key = entry->value.len == sizeof(double) ? gb_load_le64(entry->value.data) : 0;
+    }
+    return large->omission.selects(large->omission.arg, entry->name, score_key);
+}
+
 static void write_section(struct output *output, struct gb_new_run *run, enum gb_order order)
 {
     struct gb_large *large = run->large;
@@ -99,6 +112,9 @@ static void write_section(struct output *output, struct gb_new_run *run, enum gb
     const size_t left = output->left;
     uint32_t next_mark = block_bytes(&planned);
     for (int32_t below = 0; output->error == 0 && gb_merge_next(&merge);) {
+        if (is_omitted(large, order, &merge.entry)) {
+            continue;
+        }
         if (section.bytes >= next_mark && section.marks < planned.marks) {
             gb_run_encode_mark(output->marks + output->marks_len,
                                (struct gb_run_mark){merge.entry.key, section.bytes, below});

@@ -183,10 +183,7 @@ static void run_remove(struct gb_redis_call *call)
         gb_txn_set_order(range.zset.key.handle, GB_TXN_LATE);
         gb_txn_delete(call->txn, range.zset.key.handle);
     } else {
-        for (size_t i = range.start; i < range.end && gb_txn_is_running(call->txn); i++) {
-            const struct gb_member member = gb_collection_at(&range.zset, i);
-            gb_collection_remove(&range.zset, &member);
-        }
+        gb_collection_remove_ranks(&range.zset, range.start, range.end);
     }
     if (gb_collection_save(&range.zset)) {
         gb_reply_integer(call, (int64_t)(range.end - range.start));
