@@ -416,4 +416,19 @@ def test_a_full_store_takes_the_removal_of_most_members_with_long_names(site):
         expect(redis.pipeline(["ZRANK", "z", members[end - 1]], ["ZRANK", "z", members[end]]), [None, first])
 
 
+def test_the_algebra_of_many_sets_is_right_through_the_spool(site):
+    redis, rng = site.start(), random.Random(1)
+    sets = {f"s{i}": {b"%0200d" % rng.randrange(200000) for _ in range(50)} for i in range(1000)}
+    sets["large"], sets["odd"] = {b"%0200d" % i for i in range(30000)}, {b"", bytes(9000)}
+    for key, members in sets.items():
+        expect(redis("SADD", key, *members), len(members))
+    union, small = set().union(*sets.values()), [key for key in sets if key != "large"]
+    expect(sorted(redis("SUNION", "absent", *sets)), sorted(union))
+    expect(sorted(redis("SDIFF", "large", *small)), sorted(sets["large"].difference(*map(sets.get, small))))
+    expect(redis("SUNIONSTORE", "s0", *sets), len(union))
+    expect(sorted(redis("SMEMBERS", "s0")), sorted(union))
+    expect(redis("SET", "text", 1), "OK")
+    expect_error(redis("SUNION", *sets, "text"), "WRONGTYPE")
+
+
 run_tests(globals())

@@ -4,15 +4,19 @@
  * Problem: There may be thousands of sets, and neither they nor the result need fit in memory.
  *
  * Method: Compute the result for one *slice* of the names' hashes at a time, with one set open. The
- * first slice has all hashes. One whose result grows too large is halved.
+ * first slice has all hashes. One whose result grows too large is halved. Once there are many
+ * slices, the small sets are copied to the spool, so that no further slice has to open them.
  *
  * Invariants: The slices cover each hash once, and all of them see the same sets.
  */
 #include "base/assert.h"
-#include "server/redis/collection/collection.h"
+#include "server/redis/collection/name_spool.h"
 #include "server/redis/commands/commands.h"
 
-#define SLICE_MAX_BYTES (512 * GB_KIB)
+#define SLICE_MAX_BYTES  (512 * GB_KIB)
+/* With fewer slices or sets, the copy would cost more than it saves. */
+#define SPOOL_MIN_SLICES 8u
+#define SPOOL_MIN_SETS   8u
 
 enum operation { UNION, INTERSECTION, DIFFERENCE };
 
@@ -25,6 +29,10 @@ struct slices {
     uint64_t to;
     uint64_t members; /* of all sets together */
     struct gb_compact result;
+    struct gb_name_spool spool;
+    bool has_tried_spool;
+    bool *is_spooled; /* for each argument; NULL: none is */
+    uint64_t spooled_members;
 };
 
 static bool is_too_large(const struct slices *slices)
@@ -95,9 +103,12 @@ static bool open_set(struct slices *slices, struct gb_collection *set, size_t st
 static bool compute_slice(struct slices *slices)
 {
     struct gb_redis_call *call = slices->call;
-    uint64_t members = 0;
+    uint64_t members = slices->spooled_members;
     gb_compact_close(&slices->result);
     for (size_t i = slices->first; i < call->argc && !is_too_large(slices); i++) {
+        if (slices->is_spooled != NULL && slices->is_spooled[i]) {
+            continue;
+        }
         struct gb_collection set;
         const size_t swapped = i == slices->start ? slices->first : i;
         if (!open_set(slices, &set, i, i == slices->first ? slices->start : swapped)) {
@@ -110,6 +121,12 @@ static bool compute_slice(struct slices *slices)
         }
         members += set.count;
         gb_collection_close(&set);
+    }
+    if (!is_too_large(slices)) {
+        gb_name_spool_scan(&slices->spool,
+                           (struct gb_collection_scan){
+                               slices->from, slices->to, UINT64_MAX,
+                               call->command->variant == UNION ? add_any : remove_any, slices});
     }
     if (slices->from == 0) {
         slices->members = members;
@@ -129,7 +146,11 @@ static int64_t stored_bytes(struct gb_redis_call *call, struct gb_redis_key key)
 /* An intersection begins with its smallest set. */
 static struct slices begin_slices(struct gb_redis_call *call, size_t first)
 {
-    struct slices slices = {.call = call, .first = first, .start = first, .result.call = call};
+    struct slices slices = {.call = call,
+                            .first = first,
+                            .start = first,
+                            .result.call = call,
+                            .spool = {.call = call, .buffer.loop = call->txn->loop}};
     int64_t min_bytes = INT64_MAX;
     for (size_t i = first;
          call->command->variant == INTERSECTION && i < call->argc && gb_txn_trim(call->txn); i++) {
@@ -140,6 +161,65 @@ static struct slices begin_slices(struct gb_redis_call *call, size_t first)
         }
     }
     return slices;
+}
+
+static bool add_to_batch(void *arg, const struct gb_member *member)
+{
+    gb_compact_set(arg, GB_COMPACT_NONE, (struct gb_pair){member->name, GOBLIN_LITERAL("")});
+    return true;
+}
+
+/* Copies the small sets after the first to the spool. If that is full, the slices open them as
+ * before. The slice's result is not needed any more, and collects each batch. */
+static bool spool_small_sets(struct slices *slices)
+{
+    struct gb_redis_call *call = slices->call;
+    struct gb_compact *batch = &slices->result;
+    bool *is_spooled = gb_txn_alloc(call->txn, &call->heap, call->argc * sizeof(bool));
+    if (is_spooled == NULL || !gb_txn_require(call->txn, GB_TXN_ON_WORKER)) {
+        return false;
+    }
+    memset(is_spooled, 0, call->argc * sizeof(bool));
+    gb_compact_close(batch);
+    uint64_t members = 0;
+    for (size_t i = slices->first + 1; i < call->argc; i++) {
+        struct gb_collection set;
+        if (!open_set(slices, &set, i, i)) {
+            return false;
+        }
+        is_spooled[i] =
+            set.large == NULL || set.large->totals.bytes[GB_BY_NAME] < SLICE_MAX_BYTES / 2;
+        if (is_spooled[i]) {
+            members += set.count;
+            gb_collection_scan(&set, (struct gb_collection_scan){0, GB_COLLECTION_HASHES,
+                                                                 UINT64_MAX, add_to_batch, batch});
+        }
+        gb_collection_close(&set);
+        if (batch->len < SLICE_MAX_BYTES / 2 && i + 1 < call->argc) {
+            continue;
+        }
+        if (!gb_name_spool_add(&slices->spool, batch)) {
+            gb_name_spool_clear(&slices->spool);
+            return gb_txn_is_running(call->txn);
+        }
+        gb_compact_close(batch);
+    }
+    slices->is_spooled = is_spooled;
+    slices->spooled_members = members;
+    return gb_txn_is_running(call->txn);
+}
+
+/* An intersection needs no spool, because none of its sets is smaller than its result. */
+static bool consider_spooling(struct slices *slices)
+{
+    const struct gb_redis_call *call = slices->call;
+    if (slices->has_tried_spool || call->command->variant == INTERSECTION ||
+        call->argc - slices->first < SPOOL_MIN_SETS ||
+        slices->to - slices->from > GB_COLLECTION_HASHES / SPOOL_MIN_SLICES) {
+        return true;
+    }
+    slices->has_tried_spool = true;
+    return spool_small_sets(slices);
 }
 
 /* Computes the next slice. After false, the reply has been written. */
@@ -155,6 +235,9 @@ static bool advance(struct slices *slices)
         }
         slices->to -= (slices->to - slices->from) / 2;
         GB_ASSERT(slices->from < slices->to);
+        if (!consider_spooling(slices)) {
+            return false;
+        }
     }
     return false;
 }
@@ -168,6 +251,7 @@ static void run_list(struct gb_redis_call *call)
     uint64_t count = 0;
     while (slices.to < GB_COLLECTION_HASHES) {
         if (!advance(&slices)) {
+            gb_name_spool_clear(&slices.spool);
             gb_reply_clear(&aside);
             return;
         }
@@ -181,6 +265,7 @@ static void run_list(struct gb_redis_call *call)
         call->reply = reply;
         count += slices.result.count;
     }
+    gb_name_spool_clear(&slices.spool);
     gb_reply_set(call, count);
     gb_reply_move(call, &aside);
 }
@@ -207,6 +292,7 @@ static void run_store(struct gb_redis_call *call)
 
     while (slices.to < GB_COLLECTION_HASHES) {
         if ((set.large != NULL && !gb_collection_check_size(&set)) || !advance(&slices)) {
+            gb_name_spool_clear(&slices.spool);
             return;
         }
         reopen(&set);
@@ -222,6 +308,7 @@ static void run_store(struct gb_redis_call *call)
             gb_compact_close(&set.compact);
         }
     }
+    gb_name_spool_clear(&slices.spool);
     gb_compact_close(&slices.result);
     set.is_changed = true;
     if (gb_collection_save(&set)) {
