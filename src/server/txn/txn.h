@@ -139,6 +139,9 @@ void gb_txn_free_heap(struct gb_txn *txn, struct gb_txn_heap *heap);
 /* For memory that the caller allocates itself. */
 bool gb_txn_charge(struct gb_txn *txn, uint64_t bytes);
 void gb_txn_refund(struct gb_txn *txn, uint64_t bytes);
+/* Takes memory for later allocations that the attempt can do without. Returns false, and ends
+ * nothing, if the pool is short or less than half of the attempt's limit would remain. */
+bool gb_txn_try_reserve(struct gb_txn *txn, uint64_t bytes);
 
 /* Both require a worker only if they need the spool. */
 bool gb_txn_append(struct gb_txn *txn, struct gb_spoolbuf *buffer, const void *data, size_t len);

@@ -77,9 +77,6 @@ void gb_txn_free_attempt(struct gb_txn *txn);
 bool gb_txn_keep_attempt(struct gb_txn *txn);
 /* The same for one in a round, which then keeps its memory while others run. */
 bool gb_txn_keep_in_round(struct gb_txn *txn);
-/* Takes memory for later allocations that the attempt can do without. Returns false, and ends
- * nothing, if the pool is short or less than half of the attempt's limit would remain. */
-bool gb_txn_try_reserve(struct gb_txn *txn, uint64_t bytes);
 /* Returns 1 if an attempt after GB_TXN_NEEDS_MEMORY would get further, 0 if not yet, or the error
  * that ends the wait. Threads: the loop's. */
 int gb_txn_check_memory(struct gb_txn *txn);

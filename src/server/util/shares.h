@@ -27,6 +27,10 @@ enum gb_share_base {
     X(CERTIFICATES, FLOOR, 1, 4) /* the loops' CA certificates */                                  \
     X(RESERVES, FLOOR, 1, 8)     /* the listeners' reserves */                                     \
     X(LUA_STATES, FLOOR, 1, 16)  /* those that are kept between scripts */                         \
+    /* The cached blocks of large collections. */                                                  \
+    X(TABLES, MEMORY, 1, 3)         /* borrowed from the store, apart from the pool */             \
+    X(TABLES_MARGIN, MEMORY, 1, 64) /* what the store must still be able to lend */                \
+    X(NODE_TABLES, FLOOR, 1, 8)     /* in a cluster, from the pool */                              \
     /* What one user may hold. */                                                                  \
     X(SCRATCH, FLOOR, 1, 512)   /* a loop's buffer for reading */                                  \
     X(BLOCKS, FLOOR, 1, 32)     /* free output blocks; a page of a backup */                       \

@@ -431,4 +431,38 @@ def test_the_algebra_of_many_sets_is_right_through_the_spool(site):
     expect_error(redis("SUNION", *sets, "text"), "WRONGTYPE")
 
 
+def test_the_popular_places_of_a_table_beyond_the_memory_stay_in_ram(site):
+    redis, members = site.start("--memory", "64M", size="1G"), [b"%0400d" % i for i in range(100000)]
+    for at in range(0, len(members), 20000):
+        expect(redis("ZADD", "z", *(word for i in range(at, at + 20000) for word in (i, members[i]))), 20000)
+    reads = [["ZREVRANGE", "z", 0, 9], ["ZRANK", "z", members[777]], ["ZRANGE", "z", 50000, 50001]]
+    wanted = [members[:-11:-1], 777, members[50000:50002]]
+    expect(redis.pipeline(*reads * 5), wanted * 5)
+    before = metric(site, "device_read_bytes_total")
+    expect(redis.pipeline(*reads * 200), wanted * 200)
+    assert metric(site, "device_read_bytes_total") - before < MIB
+    # The same key, slot and size must not bring back the blocks of an earlier table.
+    for score in 1, 2, 3:
+        redis("DEL", "y")
+        redis("ZADD", "y", *(word for member in members[:2000] for word in (score, member)))
+        expect(redis("ZSCORE", "y", members[1000]), b"%d" % score)
+
+
+def test_cached_blocks_give_way_to_keys(site):
+    def count_keys(store, lookups):
+        redis = site.start(*STORE, "--memory", "32M", store=store, size="1G")
+        for first in range(0, 250000, 25000):
+            expect(redis("SADD", "tag", *names(first, first + 25000)), 25000)
+        expect(redis.pipeline(*(["SISMEMBER", "tag", name] for name in names(lookups))), [1] * lookups)
+        keys = (b"%01000d" % i for i in itertools.count())
+        for _ in range(3):
+            while "OK" in redis.pipeline(*(["SET", next(keys), ""] for _ in range(200))):
+                pass
+            time.sleep(0.3)
+        count = redis("DBSIZE")
+        site.process.stop()
+        return count
+    assert count_keys("read", 3000) > 0.9 * count_keys("unread", 0)
+
+
 run_tests(globals())

@@ -96,7 +96,6 @@ struct gb_large {
     struct gb_merge walk;  /* of gb_large_at */
     uint64_t walk_rank;    /* of its entry; UINT64_MAX if the cursors have moved since */
     uint32_t merged_count; /* of members in the runs */
-    uint32_t cold_runs;    /* those below this position have not been offered to RAM */
 };
 
 /* ---- large_read.c --------------------------------------------------------------------------- */

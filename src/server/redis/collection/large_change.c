@@ -196,6 +196,9 @@ static int merge_into_table(struct gb_large *large, uint32_t first, enum gb_txn_
     if (table.part.info.resident < table.header.size && table.header.size <= GB_RUN_READ_BYTES) {
         gb_txn_warm_part(large->call->txn, table.owner, &table.part); /* saves the next hand-over */
     }
+    for (uint32_t i = first; i <= large->tables && large->use != GB_LARGE_COPIES; i++) {
+        gb_run_forget(&large->runs[i]);
+    }
     large->runs[first] = table;
     large->tables = first + 1;
     large->postponed = first > 0 ? large->postponed : 0;
@@ -367,7 +370,6 @@ static void flush_changes(struct gb_large *large, enum flush flush)
     drop_changes(large);
     large->walk_rank = UINT64_MAX;
     large->merged_count = large->totals.count;
-    large->cold_runs = (uint32_t)gb_min(large->cold_runs, large->tables);
 }
 
 void gb_large_flush(struct gb_large *large)

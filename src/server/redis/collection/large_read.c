@@ -64,7 +64,6 @@ int gb_large_load(struct gb_large *large, unsigned char *bytes, size_t len)
     large->totals = large->opened = root.totals;
     large->merged_count = root.totals.count;
     large->tables = root.tables;
-    large->cold_runs = root.tables + 1;
     const struct gb_txn_part own = gb_txn_own_part(large->key->handle);
     int rc = GOBLIN_OK;
     for (uint32_t i = 0; rc == GOBLIN_OK && i <= root.tables; i++) {
@@ -72,6 +71,7 @@ int gb_large_load(struct gb_large *large, unsigned char *bytes, size_t len)
         run->header = root.runs[i];
         run->owner = large->key->handle;
         run->part = own;
+        run->may_warm = true;
         if (i == root.tables) {
             run->offset = gb_root_header_size(root.tables);
             run->bytes = root.size <= len ? bytes + run->offset : NULL;
@@ -157,9 +157,6 @@ struct gb_member gb_large_member_of(const struct gb_large *large,
 
 static struct gb_run_cursor *use_cursor(struct gb_large *large, enum gb_order order, uint32_t run)
 {
-    while (large->cold_runs > run) {
-        gb_run_consider_warming(&large->runs[--large->cold_runs]);
-    }
     large->walk_rank = UINT64_MAX;
     return &large->cursors[order][run];
 }

@@ -107,6 +107,7 @@ static void write_section(struct output *output, struct gb_new_run *run, enum gb
                              .changes = large->changes[order].entries,
                              .change_count = large->changes[order].count};
     for (uint32_t i = merge.first; i <= merge.last; i++) {
+        large->runs[i].is_merging = true;
         gb_run_rewind(&merge.cursors[i], 0);
     }
     const size_t left = output->left;
@@ -128,6 +129,7 @@ static void write_section(struct output *output, struct gb_new_run *run, enum gb
         section.bytes = (uint32_t)(left - output->left);
     }
     for (uint32_t i = merge.first; i <= merge.last; i++) {
+        large->runs[i].is_merging = false;
         gb_run_reset(&merge.cursors[i]);
     }
     if (output->error == 0 && run->first == 0 && section.bytes != planned.bytes) {

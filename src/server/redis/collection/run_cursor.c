@@ -3,9 +3,12 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/hash.h"
 #include "base/rng.h"
+#include "server/redis/core/block_cache.h"
 
-#define WINDOW_MIN_BYTES 1280u /* a block of short entries, and the head of the next */
+#define WINDOW_MIN_BYTES 1280u        /* a block of short entries, and the head of the next */
+#define RAM_START_BYTES  (4 * GB_KIB) /* of a window; a lookup seldom needs all of a long block */
 #define DRIVE_MIN_BYTES  (16 * GB_KIB)
 #define POPULAR_ACCESSES 3u
 #define RESIDENT_SHARE   8u /* the engine keeps no object in RAM that needs more of its memory */
@@ -21,36 +24,90 @@ static bool is_resident(const struct gb_run *run)
     return run->bytes != NULL || run->part.info.resident >= run->offset + run->header.size;
 }
 
-static bool fits_ram(const struct gb_run *run)
+/* A node's cache of blocks is small, so the engine keeps whole tables there, as far as it can. */
+static bool prefers_whole(const struct gb_run *run)
 {
-    return run->part.info.size <= run->call->txn->loop->context->memory_bytes / RESIDENT_SHARE;
+    return run->call->redis->options.is_node &&
+           run->part.info.size <= run->call->txn->loop->context->memory_bytes / RESIDENT_SHARE;
 }
 
 /* The engine keeps only an object in RAM that is read whole. The chance of such a read is set so
  * that they cost the drive no more than the lookups do. */
-void gb_run_consider_warming(struct gb_run *run)
+static void consider_warming(struct gb_run *run)
+{
+    const struct goblin_info *info = &run->part.info;
+    if (info->size <= GB_RUN_READ_BYTES ||
+        (info->accesses >= POPULAR_ACCESSES && prefers_whole(run) &&
+         gb_rng_mix(gb_clock_ns()) % info->size < GB_RUN_READ_BYTES)) {
+        gb_txn_warm_part(run->call->txn, run->owner, &run->part);
+    }
+}
+
+static struct gb_block_source source_of(const struct gb_run *run)
+{
+    const uint64_t seed = (uint64_t)run->part.slot << 32 | run->part.info.flags;
+    return (struct gb_block_source){gb_hash_bytes(gb_txn_name(run->owner), seed),
+                                    run->part.info.version};
+}
+
+void gb_run_forget(const struct gb_run *run)
+{
+    if (run->owner != NULL && !is_resident(run)) {
+        gb_block_cache_forget(run->call->redis->blocks, source_of(run), run->part.info.size);
+    }
+}
+
+static bool is_in_ram(const struct gb_run *run, uint32_t offset, size_t len)
+{
+    return is_resident(run) || gb_block_cache_read(run->call->redis->blocks, source_of(run),
+                                                   run->offset + offset, NULL, len);
+}
+
+/* Reads the whole blocks around a range, and offers them to the cache. */
+static bool read_from_drive(struct gb_run *run, struct gb_txn_range range, void *to)
 {
     struct gb_txn *txn = run->call->txn;
-    const struct goblin_info *info = &run->part.info;
-    if (is_resident(run) || !gb_txn_require(txn, GB_TXN_ON_WORKER)) {
-        return;
+    if (!gb_txn_require(txn, GB_TXN_ON_WORKER)) {
+        return false;
     }
     gb_reply_note_drive(run->call);
-    if (info->size <= GB_RUN_READ_BYTES ||
-        (info->accesses >= POPULAR_ACCESSES && fits_ram(run) &&
-         gb_rng_mix(gb_clock_ns()) % info->size < GB_RUN_READ_BYTES)) {
-        gb_txn_warm_part(txn, run->owner, &run->part);
+    if (run->may_warm && !run->is_merging) {
+        run->may_warm = false;
+        consider_warming(run);
     }
+    const uint64_t start = gb_align_down(range.offset, GB_BLOCK_CACHE_BLOCK_BYTES);
+    const uint64_t end = gb_min(gb_align_up(range.offset + range.len, GB_BLOCK_CACHE_BLOCK_BYTES),
+                                run->part.info.size);
+    if (run->is_merging || is_resident(run) || !gb_txn_try_reserve(txn, end - start + GB_KIB)) {
+        return gb_txn_read_part(txn, run->owner, &run->part, range, to);
+    }
+    unsigned char *blocks = gb_txn_alloc(txn, NULL, end - start);
+    const bool is_read =
+        blocks != NULL && gb_txn_read_part(txn, run->owner, &run->part,
+                                           (struct gb_txn_range){start, end - start, 0}, blocks);
+    if (is_read) {
+        memcpy(to, blocks + (range.offset - start), range.len);
+        gb_block_cache_add(run->call->redis->blocks, source_of(run), start,
+                           (struct goblin_slice){blocks, end - start});
+    }
+    gb_txn_free(txn, blocks);
+    return is_read;
 }
 
 bool gb_run_read(struct gb_run *run, uint32_t offset, void *to, size_t len)
 {
     struct gb_txn *txn = run->call->txn;
+    const struct gb_txn_range range = {run->offset + offset, len, 0};
     GB_ASSERT(run->bytes == NULL && offset + len <= run->header.size);
     /* The bytes count as memory on the loop, so that a long walk leaves it. */
-    return gb_txn_check(txn) && (txn->place != GB_TXN_ON_LOOP || gb_txn_charge(txn, len)) &&
-           gb_txn_read_part(txn, run->owner, &run->part,
-                            (struct gb_txn_range){run->offset + offset, len, 0}, to);
+    if (!gb_txn_check(txn) || (txn->place == GB_TXN_ON_LOOP && !gb_txn_charge(txn, len))) {
+        return false;
+    }
+    if (range.offset + len <= run->part.info.resident) {
+        return gb_txn_read_part(txn, run->owner, &run->part, range, to);
+    }
+    return gb_block_cache_read(run->call->redis->blocks, source_of(run), range.offset, to, len) ||
+           read_from_drive(run, range, to);
 }
 
 void gb_run_copy(struct gb_run_value value, size_t len,
@@ -78,18 +135,32 @@ static const struct gb_run_section *section_of(const struct gb_run_cursor *curso
     return &cursor->run->header.sections[cursor->order];
 }
 
+/* Reads a table whole once a command's scattered reads have cost more than that. */
+static void count_jump(struct gb_run *run)
+{
+    run->jumps++;
+    if (run->jumps == 8 + 2 * run->part.info.size / GB_RUN_READ_BYTES && prefers_whole(run)) {
+        gb_txn_warm_part(run->call->txn, run->owner, &run->part);
+    }
+}
+
 static const unsigned char *fill_window(struct gb_run_cursor *cursor, uint32_t offset, uint32_t len)
 {
     struct gb_run *run = cursor->run;
     struct gb_run_window *window = &cursor->window;
     const struct gb_run_section *section = section_of(cursor);
-    uint64_t wanted = gb_max(section->bytes / GB_RUNS_MARKS_MAX + 256,
-                             is_resident(run) ? WINDOW_MIN_BYTES : DRIVE_MIN_BYTES);
-    if (offset >= window->offset && offset - window->offset < 2 * window->len) {
+    const uint32_t start = gb_run_entries_at(&run->header, cursor->order) + offset;
+    const uint64_t block_bytes = section->bytes / GB_RUNS_MARKS_MAX + 256;
+    const bool continues = offset >= window->offset && offset - window->offset < 2 * window->len;
+    uint64_t wanted = gb_max(gb_min(block_bytes, RAM_START_BYTES), WINDOW_MIN_BYTES);
+    if (continues) {
         wanted = gb_max(wanted, gb_min(2 * (uint64_t)window->len, GB_RUN_READ_BYTES));
-    } else if (++run->jumps == 8 + 2 * run->part.info.size / GB_RUN_READ_BYTES &&
-               !is_resident(run) && fits_ram(run)) {
-        gb_txn_warm_part(run->call->txn, run->owner, &run->part); /* they have cost more */
+    }
+    if (!is_in_ram(run, start, gb_min(wanted, section->bytes - offset))) {
+        wanted = gb_max(wanted, gb_max(block_bytes, DRIVE_MIN_BYTES));
+        if (!continues) {
+            count_jump(run);
+        }
     }
     wanted = gb_min(gb_max(wanted, len), section->bytes - offset);
     if (wanted > window->capacity) {
@@ -97,7 +168,6 @@ static const unsigned char *fill_window(struct gb_run_cursor *cursor, uint32_t o
         window->bytes = gb_txn_alloc(run->call->txn, &run->call->heap, wanted);
         window->capacity = window->bytes != NULL ? (uint32_t)wanted : 0;
     }
-    const uint32_t start = gb_run_entries_at(&run->header, cursor->order) + offset;
     window->offset = offset;
     window->len = gb_run_read(run, start, window->bytes, wanted) ? (uint32_t)wanted : 0;
     return window->len > 0 ? window->bytes : NULL;

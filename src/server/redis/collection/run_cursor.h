@@ -30,7 +30,9 @@ struct gb_run {
     struct gb_txn_key *owner;
     struct gb_txn_part part;
     uint64_t offset;
-    uint64_t jumps; /* reads of this command that did not continue another */
+    bool may_warm;   /* its first read from the drive may bring it into the engine's RAM */
+    bool is_merging; /* it is about to be replaced, so its blocks are not cached */
+    uint64_t jumps;  /* reads of this command that did not continue another */
 };
 
 /* Set `run` and `order`, and zero the rest. Then seek or rewind. */
@@ -90,7 +92,7 @@ static inline struct gb_run_value gb_run_value_of(const struct gb_run_cursor *cu
 void gb_run_copy(struct gb_run_value value, size_t len,
                  void (*take)(void *arg, struct goblin_slice bytes), void *arg);
 bool gb_run_read(struct gb_run *run, uint32_t offset, void *to, size_t len);
-/* Call it once in a command that reads a run, to bring a run that is in demand into RAM. */
-void gb_run_consider_warming(struct gb_run *run);
+/* Frees the cached blocks of a run that a merge has replaced. */
+void gb_run_forget(const struct gb_run *run);
 
 #endif

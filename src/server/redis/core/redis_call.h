@@ -77,7 +77,8 @@ struct gb_redis {
     const char *addresses[GB_LOOP_LISTENERS_MAX + 2]; /* that the map may have for this server */
     struct gb_slot_manager *slot_manager;             /* NULL: no map */
     struct gb_redis_cursors *cursors;
-    struct gb_part_sweep *sweep; /* on the first loop */
+    struct gb_part_sweep *sweep;   /* on the first loop */
+    struct gb_block_cache *blocks; /* its timer is on the first loop */
     struct gb_redis_scripts *scripts;
     struct gb_script_states *states;
     _Atomic uint64_t lua_bytes;  /* that those have paid the pool; guards no other data */

@@ -6,6 +6,7 @@
 #include "base/mapping.h"
 #include "server/conn/passwords.h"
 #include "server/redis/commands/commands.h"
+#include "server/redis/core/block_cache.h"
 #include "server/redis/core/cursors.h"
 #include "server/redis/core/slot_manager.h"
 #include "server/redis/script/script.h"
@@ -99,6 +100,7 @@ void gb_redis_destroy(struct gb_redis *redis)
         free(redis_loop);
     }
     gb_part_sweep_destroy(redis->sweep);
+    gb_block_cache_destroy(redis->blocks);
     gb_slot_manager_destroy(redis->slot_manager);
     gb_passwords_free(redis->passwords);
     gb_script_cache_destroy(redis->scripts);
@@ -211,8 +213,12 @@ static int start_shared(struct gb_redis *redis, struct gb_loop *loop, struct gob
     if (result >= 0 && redis->slot_manager != NULL) {
         result = gb_slot_manager_start(redis->slot_manager, loop, redis->addresses, error);
     }
-    redis->sweep = result >= 0 ? gb_part_sweep_start(&redis->txns, loop) : NULL;
-    return result < 0 || redis->sweep != NULL ? result : fail_no_memory(error);
+    if (result < 0) {
+        return result;
+    }
+    redis->sweep = gb_part_sweep_start(&redis->txns, loop);
+    redis->blocks = gb_block_cache_start(loop);
+    return redis->sweep != NULL && redis->blocks != NULL ? result : fail_no_memory(error);
 }
 
 /* The state lasts until gb_redis_destroy, because INFO on any loop reads it. */
@@ -282,6 +288,9 @@ static void stop_loop(struct gb_loop *loop, void *state)
     }
     if (loop->number == 0 && redis_loop->redis->sweep != NULL) {
         gb_part_sweep_stop(redis_loop->redis->sweep);
+    }
+    if (loop->number == 0 && redis_loop->redis->blocks != NULL) {
+        gb_block_cache_stop(redis_loop->redis->blocks);
     }
     gb_txns_cancel(&redis_loop->redis->txns);
     gb_script_states_clear(redis_loop->redis->states, loop);
