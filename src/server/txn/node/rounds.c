@@ -176,11 +176,11 @@ static void hold_writes(struct runner *runner, struct gb_loop *loop, struct gb_k
 
 /* ---- rounds --------------------------------------------------------------------------------- */
 
-/* A script starts in a round because it may write. If it has only read when its keys exceed its
- * memory, it is repeated as a read, which forgets its keys. */
+/* A script starts in a round because it may write. If it has only read so far, it can be repeated
+ * outside as a read, which forgets its keys and pauses the log. */
 static void retry_as_read(struct gb_txn *txn)
 {
-    if (txn->error == GB_TXN_ETOOLARGE && !txn->is_writer && !txn->node.pauses_log) {
+    if (!txn->is_writer && !txn->node.pauses_log) {
         txn->node.pauses_log = true;
         txn->place = GB_TXN_ON_LONG_WORKER;
         txn->status = GB_TXN_NEEDS_WORKER;
@@ -199,7 +199,9 @@ static bool run_member(struct gb_round *round, struct gb_txn *txn)
     const bool has_space = !gb_txn_is_running(txn) || gb_round_add(round, txn);
     if (txn->status == GB_TXN_FAILED) {
         gb_node_parts_abandon(txn);
-        retry_as_read(txn);
+        if (txn->error == GB_TXN_ETOOLARGE) {
+            retry_as_read(txn);
+        }
     }
     if (!gb_txn_is_running(txn)) {
         gb_txn_split(txn);
@@ -220,12 +222,16 @@ static void settle(const struct gb_round *round, struct gb_txn *txn, int status)
         if (status == -ENOSPC || txn->deadline_ms != 0) {
             txn->node.members_max = (round->members + 1) / 2;
         }
+        const bool was_held = !gb_key_filter_is_empty(&txn->node.contended);
         if (status == GOBLIN_CHANGED) {
             note_conflict(txn);
         }
         gb_txn_stop(txn, GB_TXN_CONFLICT);
         if (round->members <= 1) {
             gb_txn_split(txn);
+        }
+        if (status == GOBLIN_CHANGED && was_held && !is_shared) {
+            retry_as_read(txn); /* a hold does not keep keys from expiring, but a pause does */
         }
     } else if (status == -EBUSY || status == GB_KV_ENOTLEADER) {
         gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);

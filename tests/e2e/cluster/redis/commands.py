@@ -247,6 +247,16 @@ def test_a_script_that_only_reads_has_no_limit_of_keys(leader, follower):
     expect_error(connect(leader)('EVAL', script.replace('return n', "redis.call('del', 1)"), 1, 1), 'OOM')
 
 
+def test_a_script_that_only_reads_outlasts_expiries(leader, follower):
+    """A key expires every 50 ms for 30 s, so each attempt loses some."""
+    script = """local n = 0 for i = 1, 600 do n = n + redis.call('exists', i) end
+        for _ = 1, 8e7 do end return n"""
+    connect(leader).multi(*(['SET', number, 1, 'PX', 50 * number] for number in range(1, 601)))
+    for node in leader, follower:
+        count = connect(node)('EVAL', script, 0)
+        assert isinstance(count, int), count
+
+
 def test_long_values(leader, follower):
     client, reader = connect(leader), connect(follower)
     value = random.Random(1).randbytes(9 * MIB)
