@@ -43,6 +43,7 @@ def test_wait_reports_only_what_is_synced(site):
         redis = site.start("--durability", level, store=level)
         expect(redis.pipeline(["SET", "a", 1], ["WAIT", 1, 20], ["WAITAOF", 0, 1, 20]), ["OK", 0, [local, 0]])
         expect(redis.multi(["WAIT", 1, 0]), [0])
+        expect(redis("EVAL", "return {redis.call('wait', 1, 0), redis.call('waitaof', 0, 1, 0)}", 0), [0, [local, 0]])
         if local:
             expect(redis("WAITAOF", 1, 0, 0), [1, 0])
         else:

@@ -4,7 +4,7 @@
  * A cluster acknowledges a write only after a majority has synced it, so most calls need not wait.
  * A call that asks for more is repeated until the leader knows that enough members have synced the
  * log as far as it was applied when the call arrived. As in Redis, it waits for its whole timeout
- * even if so many replicas do not exist, and it never waits within a MULTI.
+ * even if so many replicas do not exist, and it never waits within a MULTI or a script.
  */
 #include <poll.h>
 
@@ -187,7 +187,7 @@ void gb_redis_wait_continue(struct gb_redis_peer *peer, struct gb_txn *txn)
 }
 
 const struct gb_redis_command gb_redis_wait_commands[] = {
-    {"wait", run_wait, 3, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, WAIT},
-    {"waitaof", run_wait, 4, GB_REDIS_NO_SCRIPT, GB_REDIS_NO_KEY, WAITAOF},
+    {"wait", run_wait, 3, 0, GB_REDIS_NO_KEY, WAIT},
+    {"waitaof", run_wait, 4, 0, GB_REDIS_NO_KEY, WAITAOF},
     {0},
 };
