@@ -66,6 +66,11 @@ struct gb_txn_part gb_txn_own_part(const struct gb_txn_key *owner)
                                 owner->object.is_stored ? owner->info : gb_txn_pending_info(owner)};
 }
 
+uint64_t gb_txn_stored_size(const struct gb_txn_key *key)
+{
+    return key->seen == GB_TXN_PRESENT ? key->info.size : 0;
+}
+
 bool gb_txn_find_part(struct gb_txn *txn, const struct gb_txn_key *owner, uint32_t id,
                       struct gb_txn_part *part)
 {

@@ -32,6 +32,8 @@ struct gb_txn_part {
 
 /* Describes the bytes of an existing owner itself. */
 struct gb_txn_part gb_txn_own_part(const struct gb_txn_key *owner);
+/* Returns the size that a key had in the store when it was looked up; 0 if it was absent. */
+uint64_t gb_txn_stored_size(const struct gb_txn_key *key);
 /* Looks up the part in part->slot, and counts an access. Returns false unless it has that id; the
  * attempt may then be repeated, because the owner may have changed. */
 bool gb_txn_find_part(struct gb_txn *txn, const struct gb_txn_key *owner, uint32_t id,

@@ -465,4 +465,23 @@ def test_cached_blocks_give_way_to_keys(site):
     assert count_keys("read", 3000) > 0.9 * count_keys("unread", 0)
 
 
+def test_long_fields_share_their_syncs_and_can_be_replaced_in_a_full_store(site):
+    redis, rng = site.start(*STORE, size="64M"), random.Random(1)
+    fields = {b"%d" % i: rng.randbytes(5000) for i in range(1000)}
+
+    def replace(count):
+        for name in rng.sample(sorted(fields), count):
+            fields[name] = rng.randbytes(5000)
+            expect(redis("HSET", "h", name, fields[name]), 0)
+    expect(redis("HSET", "h", *itertools.chain(*fields.items())), 1000)
+    before = metric(site, "device_syncs_total")
+    replace(100)
+    assert metric(site, "device_syncs_total") - before < 100
+    for value_bytes in MIB, 20000, 500:
+        while redis("SET", rng.randbytes(20), bytes(value_bytes)) == "OK":
+            pass
+    replace(25)
+    expect(redis("HMGET", "h", *fields), list(fields.values()))
+
+
 run_tests(globals())

@@ -5,8 +5,9 @@
  *
  * Method: The collection is a stack of sorted runs (proto/redis/runs.h), of which the newest wins.
  * The top one, the *journal*, is in the *root* under the user's key. The others, the *tables*, are
- * its parts (txn/txn_parts.h). A change rewrites the root, of 4 KiB. A full journal is merged with
- * the tables up to its own *class* of size into a new table; each class is 16 times the last.
+ * its parts (txn/txn_parts.h). A change rewrites the root, mostly of 4 KiB. A full journal is
+ * merged with the tables up to its own *class* of size into a new table; each class is 16 times the
+ * last.
  *
  * Each entry says whether it adds a member, replaces it or removes it. The number of members below
  * any point is thus a sum over the runs, which gives ranks without a walk. For example, a table
@@ -23,6 +24,8 @@
 
 /* Hashes of up to this many fields keep their order of insertion, as in Redis. */
 #define GB_LARGE_ORDERED_FIELDS 512u
+
+#define GB_LARGE_PADDED_MAX_BYTES (48 * GB_KIB) /* a root this long can still be put on the loop */
 
 /* A member, or with a NULL name the absence of one. Valid until the collection is used again. */
 struct gb_member {
@@ -87,8 +90,9 @@ struct gb_large {
     uint32_t tables; /* also the position of the journal */
     struct gb_run runs[GB_RUNS_TABLES_MAX + 1];
     struct gb_run_cursor cursors[GB_ORDERS][GB_RUNS_TABLES_MAX + 1];
-    unsigned char *root; /* has the journal's bytes, unless those are read as needed */
-    uint32_t root_size;  /* 0 before the first flush */
+    unsigned char *root;  /* has the journal's bytes, unless those are read as needed */
+    uint32_t root_size;   /* 0 before the first flush */
+    uint32_t padded_size; /* of a root with tables; it limits the journal */
     struct gb_changes changes[GB_ORDERS];
     uint64_t copied_bytes;       /* that the changes own */
     struct gb_omission omission; /* while it is set, a change only corrects the totals */

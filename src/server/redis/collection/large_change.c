@@ -10,6 +10,7 @@
 #define CLASS_BYTES      (48 * GB_KIB) /* the end of the first class */
 #define CLASS_FACTOR     16u
 #define FLAT_MAX_BYTES   (GB_MIB + 32 * GB_KIB) /* of a root that holds everything */
+#define JOURNAL_MEMBERS  10u /* of the average size, for which a store's root has space */
 #define CHANGES_MAX      4096u
 #define COPIED_MAX_BYTES (256 * GB_KIB)
 
@@ -147,7 +148,8 @@ static void merge_into_root(struct gb_large *large, uint32_t first)
     const uint32_t used = gb_root_header_size(first) + run.header.size;
     /* A removal lengthens the journal, and a full store refuses a longer value. A cache pads too,
      * because it can be turned into a store. */
-    const uint32_t size = first > 0 ? (uint32_t)gb_align_up(used, ROOT_BYTES) : used;
+    const uint32_t size =
+        first > 0 ? (uint32_t)gb_max(gb_align_up(used, ROOT_BYTES), large->padded_size) : used;
     unsigned char *root = gb_txn_alloc(txn, &large->call->heap, size);
     if (root == NULL) {
         return;
@@ -166,6 +168,32 @@ static void merge_into_root(struct gb_large *large, uint32_t first)
     large->postponed = first > 0 ? large->postponed : 0;
     large->runs[first] =
         (struct gb_run){.call = large->call, .header = run.header, .bytes = run.bytes};
+}
+
+static bool has_grown(const struct gb_large *large)
+{
+    return large->totals.bytes[GB_BY_NAME] > large->opened.bytes[GB_BY_NAME];
+}
+
+/* Chooses the size of the root over a new table. Outside a cache, each table costs two syncs, so
+ * the journal must have space for several members even if they are long. Only a command that adds
+ * data may enlarge the root, because a full store refuses that. A node needs no such syncs. */
+static uint32_t choose_padded_size(const struct gb_large *large, enum gb_txn_part_effect effect)
+{
+    const struct gb_redis_call *call = large->call;
+    if (call->txn->loop->context->mode == GOBLIN_MODE_CACHE || call->redis->options.is_node) {
+        return ROOT_BYTES;
+    }
+    const uint64_t bytes =
+        (uint64_t)large->totals.bytes[GB_BY_NAME] + large->totals.bytes[GB_BY_SCORE];
+    const uint64_t member_bytes = bytes / gb_max(large->totals.count, 1);
+    if (member_bytes > GB_LARGE_PADDED_MAX_BYTES / 2) {
+        return ROOT_BYTES; /* not even two would fit */
+    }
+    const bool may_grow = effect == GB_TXN_PART_ADDS && has_grown(large);
+    const uint64_t wanted =
+        gb_max(gb_align_up(JOURNAL_MEMBERS * member_bytes, ROOT_BYTES), ROOT_BYTES);
+    return (uint32_t)gb_min(wanted, may_grow ? GB_LARGE_PADDED_MAX_BYTES : large->padded_size);
 }
 
 /* Replaces the runs from `first` up by a table and an empty journal. Returns an error if the store
@@ -203,6 +231,7 @@ static int merge_into_table(struct gb_large *large, uint32_t first, enum gb_txn_
     large->tables = first + 1;
     large->postponed = first > 0 ? large->postponed : 0;
     large->totals.copied_bytes = 0;
+    large->padded_size = choose_padded_size(large, effect);
     large->runs[large->tables] = (struct gb_run){.call = large->call};
     drop_changes(large);
     merge_into_root(large, large->tables);
@@ -223,7 +252,8 @@ static unsigned class_of(uint64_t size)
 
 static bool fits_root(const struct gb_large *large, uint32_t first)
 {
-    return gb_root_header_size(first) + gb_large_plan_run(large, first).size <= ROOT_BYTES;
+    const uint32_t max_bytes = first > 0 ? large->padded_size : ROOT_BYTES;
+    return gb_root_header_size(first) + gb_large_plan_run(large, first).size <= max_bytes;
 }
 
 static bool is_mostly_garbage(const struct gb_large *large)
@@ -251,11 +281,6 @@ static bool may_stay_flat(const struct gb_large *large)
 {
     return large->tables == 0 && large->use != GB_LARGE_REPLACES &&
            gb_large_plan_run(large, 0).size <= FLAT_MAX_BYTES;
-}
-
-static bool has_grown(const struct gb_large *large)
-{
-    return large->totals.bytes[GB_BY_NAME] > large->opened.bytes[GB_BY_NAME];
 }
 
 /* Returns whether everything goes into the root. Caches keep an entry as a hash of a few fields,

@@ -10,7 +10,8 @@ struct gb_large *gb_large_create(struct gb_redis_call *call, struct gb_redis_key
     if (large == NULL) {
         return NULL;
     }
-    *large = (struct gb_large){.call = call, .key = key, .walk_rank = UINT64_MAX};
+    *large = (struct gb_large){
+        .call = call, .key = key, .padded_size = GB_TXN_OWNER_BYTES, .walk_rank = UINT64_MAX};
     for (unsigned i = 0; i <= GB_RUNS_TABLES_MAX; i++) {
         large->runs[i].call = call;
         for (enum gb_order order = 0; order < GB_ORDERS; order++) {
@@ -64,6 +65,13 @@ int gb_large_load(struct gb_large *large, unsigned char *bytes, size_t len)
     large->totals = large->opened = root.totals;
     large->merged_count = root.totals.count;
     large->tables = root.tables;
+    if (gb_parts_slots(object->marks, object->flags) != 0) {
+        /* An earlier command of the transaction may have enlarged the root only for the moment. */
+        const uint64_t size = gb_min(root.size, gb_txn_stored_size(large->key->handle));
+        large->padded_size =
+            (uint32_t)gb_min(gb_max(gb_align_down(size, GB_TXN_OWNER_BYTES), GB_TXN_OWNER_BYTES),
+                             GB_LARGE_PADDED_MAX_BYTES);
+    }
     const struct gb_txn_part own = gb_txn_own_part(large->key->handle);
     int rc = GOBLIN_OK;
     for (uint32_t i = 0; rc == GOBLIN_OK && i <= root.tables; i++) {
