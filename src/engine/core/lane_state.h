@@ -128,8 +128,12 @@ struct gb_reserve_waiter {
 struct gb_lane_reserve {
     struct gb_reserve_waiter *waiters;
     uint64_t full_generation; /* of the segment that was open when an append was refused */
-    uint64_t move_bytes;      /* at the end of the open segment, held for a compaction; 0: none */
-    _Atomic bool supplied;    /* relaxed; other lanes read it without the lock */
+    struct {                  /* the last plain append for which the cleaner found no space */
+        uint64_t sequence;    /* of the store, before the wait; 0: none */
+        int64_t at_ms;
+    } refusal;
+    uint64_t move_bytes;   /* at the end of the open segment, held for a compaction; 0: none */
+    _Atomic bool supplied; /* relaxed; other lanes read it without the lock */
 };
 
 struct gb_lane {

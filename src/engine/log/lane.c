@@ -581,6 +581,9 @@ static bool may_rescue(const struct gb_lane *lane, enum gb_claim claim)
 static int prepare_append(struct gb_lane *lane, const struct gb_append *append)
 {
     uint64_t need = space_needed(append);
+    if (!append->same_segment && gb_lane_is_refused(lane, need, append->claim)) {
+        return -ENOSPC;
+    }
     if (append->nowait) {
         bool ready = !gb_lane_rescue_pending(lane, UINT64_MAX) && gb_pending_has_space(lane) &&
                      !gb_write_through_is_on(lane) && !gb_twins_is_too_large(lane, append) &&

@@ -128,4 +128,8 @@ bool gb_lane_lacks_files(struct goblin *store);
 bool gb_lane_copy_blocks(const struct gb_lane *lane, const struct gb_segment *segment,
                          uint64_t offset, unsigned char *to, uint32_t len);
 
+/* Returns whether the cleaner has just failed to find space for such an append, and no object has
+ * changed since. Asking it again would take far longer than the refusal, and would fail too. */
+bool gb_lane_is_refused(struct gb_lane *lane, uint64_t need, enum gb_claim claim);
+
 #endif

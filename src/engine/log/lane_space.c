@@ -22,6 +22,7 @@
 /* Waits of one append on a full file system that found a free segment, but did not get it. */
 #define FULL_WAITS_MAX       64u
 #define RESERVE_WAITS_MAX    4u  /* the same for space in the reserve */
+#define REFUSAL_MS           5   /* for which the cleaner's failure holds if nothing changes */
 #define DELETE_RESERVE_SHARE 32u /* puts leave one part in this many of a segment to deletes */
 
 uint32_t gb_lane_reserved_segments(struct goblin *store, enum gb_claim claim)
@@ -246,6 +247,32 @@ static int wait_for_reserve(struct gb_lane *lane, uint64_t need, enum gb_claim c
     return rc == -ENOSPC && (has_changed || gb_lane_can_get_space(lane, need, claim)) ? 0 : rc;
 }
 
+/* Remembers that the cleaner has failed, unless space may appear without a change of the store. */
+static void note_refusal(struct gb_lane *lane, uint64_t sequence)
+{
+    struct goblin *store = lane->store;
+    struct gb_segments *segments = &store->segments;
+    if (store->options.mode != GOBLIN_MODE_CACHE && store->cleaner.running &&
+        gb_segments_usable_count(segments) == segments->count &&
+        gb_segments_draining_count(segments) == 0 && atomic_load(&store->streaming_bytes) == 0 &&
+        lane->refused_headers == 0) {
+        lane->reserve.refusal.sequence = sequence;
+        lane->reserve.refusal.at_ms = gb_store_now_ms(store);
+    }
+}
+
+bool gb_lane_is_refused(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
+{
+    GB_ASSERT_LOCKED(&lane->lock);
+    struct goblin *store = lane->store;
+    if (claim != GB_CLAIM_PLAIN || lane->reserve.refusal.sequence == 0 ||
+        lane->reserve.refusal.sequence != atomic_load(&store->sequence)) {
+        return false;
+    }
+    const int64_t age_ms = gb_store_now_ms(store) - lane->reserve.refusal.at_ms;
+    return age_ms >= 0 && age_ms < REFUSAL_MS && !gb_lane_can_get_space(lane, need, claim);
+}
+
 int gb_lane_ensure_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
 {
     struct goblin *store = lane->store;
@@ -270,12 +297,16 @@ int gb_lane_ensure_space(struct gb_lane *lane, uint64_t need, enum gb_claim clai
             full_waits < (is_plain ? FULL_WAITS_MAX : RESERVE_WAITS_MAX)) {
             full_waits +=
                 !is_plain || gb_segments_usable_count(&store->segments) < store->segments.count;
+            const uint64_t sequence = atomic_load(&store->sequence);
             rc = is_plain ? gb_lane_wait_for_space(lane, claim)
                           : wait_for_reserve(lane, need, claim);
             /* The cleaner may have switched the lane to a segment with space, without freeing
              * one. */
             rc = rc == -ENOSPC && gb_lane_has_space(lane, need, claim) ? 0 : rc;
             lane->reserve.full_generation = rc == -ENOSPC ? lane->footer.generation : 0;
+            if (rc == -ENOSPC && is_plain) {
+                note_refusal(lane, sequence);
+            }
         }
         if (rc < 0) {
             return rc;

@@ -1,9 +1,11 @@
 """A server whose disk or memory is full can be made smaller, listed and purged."""
+import itertools
 import json
 import random
+import time
 import urllib.request
 
-from resp import ANY_PORT, FAR_MS, TIMEOUT_S, Error, expect, expect_error, in_parallel, run_tests
+from resp import ANY_PORT, FAR_MS, MIB, TIMEOUT_S, Error, expect, expect_error, in_parallel, run_tests
 
 MEMBERS = 300
 CLEAN = "redis.call('UNLINK', KEYS[1]) return redis.call('SREM', KEYS[2], ARGV[1])"
@@ -104,6 +106,19 @@ def test_every_kind_of_touch_counts_as_an_access(site):
         expect(memcached(b"mg k h u"), b"HD h0")
         memcached(request, lines)
         expect((request, memcached(b"mg k h u")), (request, b"HD h1"))
+
+
+def test_a_repeated_refusal_ends_with_a_delete_or_an_expiry(site):
+    redis, keys = site.start("--store-mode", "store", size="64M"), itertools.count()
+    for free in lambda: redis("DEL", "large"), lambda: redis("PEXPIRE", "large", 200):
+        expect(redis.pipeline(["FLUSHALL"], ["SET", "large", bytes(16 * MIB)]), ["OK", "OK"])
+        while "OK" in redis.pipeline(*(["SET", next(keys), bytes(20000)] for _ in range(50))):
+            pass
+        expect(free(), 1)
+        while redis("EXISTS", "large"):
+            redis("SET", next(keys), bytes(20000))
+        time.sleep(0.01)
+        expect(redis("SET", next(keys), bytes(20000)), "OK")
 
 
 run_tests(globals())
