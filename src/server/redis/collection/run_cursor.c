@@ -7,11 +7,12 @@
 #include "base/rng.h"
 #include "server/redis/core/block_cache.h"
 
-#define WINDOW_MIN_BYTES 1280u        /* a block of short entries, and the head of the next */
-#define RAM_START_BYTES  (4 * GB_KIB) /* of a window; a lookup seldom needs all of a long block */
-#define DRIVE_MIN_BYTES  (16 * GB_KIB)
-#define POPULAR_ACCESSES 3u
-#define RESIDENT_SHARE   8u /* the engine keeps no object in RAM that needs more of its memory */
+#define WINDOW_MIN_BYTES  1280u        /* a block of short entries, and the head of the next */
+#define RAM_START_BYTES   (4 * GB_KIB) /* of a window; a lookup seldom needs all of a long block */
+#define DRIVE_MIN_BYTES   (16 * GB_KIB)
+#define SMALL_TABLE_BYTES GB_MIB
+#define POPULAR_ACCESSES  3u
+#define RESIDENT_SHARE    8u /* the engine keeps no object in RAM that needs more of its memory */
 
 int gb_run_compare_names(struct goblin_slice a, struct goblin_slice b)
 {
@@ -75,9 +76,11 @@ static bool read_from_drive(struct gb_run *run, struct gb_txn_range range, void 
         run->may_warm = false;
         consider_warming(run);
     }
-    const uint64_t start = gb_align_down(range.offset, GB_BLOCK_CACHE_BLOCK_BYTES);
-    const uint64_t end = gb_min(gb_align_up(range.offset + range.len, GB_BLOCK_CACHE_BLOCK_BYTES),
-                                run->part.info.size);
+    /* A small table is replaced often, and would otherwise need a worker for each of its blocks. */
+    const uint64_t unit =
+        run->part.info.size <= SMALL_TABLE_BYTES ? GB_RUN_READ_BYTES : GB_BLOCK_CACHE_BLOCK_BYTES;
+    const uint64_t start = gb_align_down(range.offset, unit);
+    const uint64_t end = gb_min(gb_align_up(range.offset + range.len, unit), run->part.info.size);
     if (run->is_merging || is_resident(run) || !gb_txn_try_reserve(txn, end - start + GB_KIB)) {
         return gb_txn_read_part(txn, run->owner, &run->part, range, to);
     }
