@@ -102,7 +102,8 @@ int gb_hashed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_by
     return fit_or_drop_ordered(store, memory_bytes, GB_KEYS_GROWING) ? 0 : -ENOMEM;
 }
 
-/* Takes the reserve for expiries, and half of the slack between the two limits. */
+/* Takes the reserve for expiries, and half of the slack between the two limits. Streams and scans
+ * may hold all of that for a while, and the slack then falls as far as 1/64. */
 int gb_hashed_overdraw(struct goblin *store, uint32_t keys)
 {
     uint64_t fixed = gb_catalog_fixed_arena_bytes(store);
@@ -110,6 +111,8 @@ int gb_hashed_overdraw(struct goblin *store, uint32_t keys)
                                   gb_memory_share(GB_MEMORY_PRESENT_SLACK, fixed)) /
                         2;
     int64_t bytes = (int64_t)keys * (GB_HEADER_WIDE_BYTES - GB_HEADER_SHORT_BYTES);
+    const uint64_t passing_max = gb_memory_share(GB_MEMORY_GROWING_SLACK, fixed) / 2;
+    overdraft += (int64_t)gb_min(gb_budget_passing_bytes(store), passing_max);
     uint64_t memory_bytes =
         gb_budget_remaining_after(store, overdraft - bytes) + expiry_reserve_bytes(store);
     return fit_or_drop_ordered(store, memory_bytes, GB_KEYS_GROWING) ? 0 : -ENOMEM;

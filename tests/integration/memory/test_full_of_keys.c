@@ -170,14 +170,16 @@ static struct run begin_run(void **state, const struct goblin_options *kind,
     options->mode = kind->mode;
     options->index = kind->index;
     options->ordered = kind->ordered;
+    options->shrink_reserve = kind->shrink_reserve;
     options->memory_bytes = kind->memory_bytes;
     options->size_bytes = 512 * GB_MIB; /* the disk never fills */
     options->chunk_bytes = options->first_chunk_bytes = 0;
     gb_rng_init(&run.rng, gb_seed_get());
     assert_int_equal(gb_simstore_try_open(run.sim, NULL), GOBLIN_OK);
     uint64_t min_keys = kind->memory_bytes / KEY_BYTES / 2;
-    /* A cache leaves a fifth of that to values. */
-    assert_true(fill(&run) > (is_cache(&run) ? min_keys / 5 * 4 : min_keys) ||
+    /* A cache leaves a fifth of that to values, and the reserve as much to expiries. */
+    assert_true(fill(&run) >
+                    (is_cache(&run) || kind->shrink_reserve ? min_keys / 5 * 4 : min_keys) ||
                 kind->memory_bytes < SMALL_MEMORY);
     return run;
 }
@@ -342,6 +344,31 @@ static void full_store__takes_a_stream_whose_blocks_are_idle(void **state)
     assert_int_equal(goblin_writer_begin(&writers[1], store, key_at(&run, 0), 1, NULL), GOBLIN_OK);
     goblin_writer_abort(writers[1]);
     gb_budget_refund(store, GB_ACCOUNT_READ, windows);
+}
+
+/* Streams are granted memory from the slack that first expiries need too. */
+static void full_store__takes_first_expiries_beside_all_streams_that_it_grants(void **state)
+{
+    for (unsigned i = 0; i < 2; i++) {
+        struct goblin_options kind = stores[i];
+        kind.shrink_reserve = true;
+        struct run run = begin_run(state, &kind, NULL);
+        struct goblin *store = run.sim->store;
+        /* Only a short key has the short header. */
+        const struct goblin_slice key = GOBLIN_LITERAL("short");
+        for (uint64_t number = 0; number < 40; number++) {
+            assert_int_equal(delete_key(&run, number), GOBLIN_OK);
+        }
+        assert_int_equal(goblin_put(store, key, key, NULL, NULL), GOBLIN_OK);
+        uint64_t granted = 0;
+        while (gb_catalog_keys_fit(store, gb_budget_remaining_bytes(store) - 32 * GB_KIB,
+                                   GB_KEYS_PRESENT)) {
+            assert_true(gb_budget_take(store, GB_ACCOUNT_WRITE, 4 * GB_KIB, UINT64_MAX));
+            granted += 4 * GB_KIB;
+        }
+        assert_int_equal(goblin_touch(store, key, run.sim->now_ms + DAY_MS, 0), GOBLIN_OK);
+        gb_budget_refund(store, GB_ACCOUNT_WRITE, granted);
+    }
 }
 
 /* A restore, or a run with larger write blocks, stores values whole that a server would stream. */
@@ -563,6 +590,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(refused_put__removes_few_of_many_expired_keys),
         GB_ON_A_SIMULATED_DISK(full_store__stays_usable_with_all_readers_that_it_grants),
         GB_ON_A_SIMULATED_DISK(full_store__takes_a_stream_whose_blocks_are_idle),
+        GB_ON_A_SIMULATED_DISK(full_store__takes_first_expiries_beside_all_streams_that_it_grants),
         GB_ON_A_SIMULATED_DISK(full_store__takes_a_stream_over_a_whole_value_of_its_size),
         GB_ON_A_SIMULATED_DISK(full_store__grants_the_same_readers_after_a_restart),
         GB_ON_A_SIMULATED_DISK(refused_readers__make_no_put_fail),
