@@ -108,10 +108,20 @@ def test_laravel(site):
 
 @needs(PHPREDIS, *php_libraries("Symfony/Component/Cache", "Symfony/Component/Lock"))
 def test_symfony(site):
-    for mode in "cache", "store":
+    for mode in "cache", "store", "volatile":
         site.start("--store-mode", mode, store=mode)
         expect_pass(site, "php", "symfony.php", mode)
         site.process.stop()
+
+
+@needs(PHPREDIS, *php_libraries("Symfony/Component/Cache"))
+def test_symfony_through_turnovers_and_kills(site):
+    """Each round writes 1.1 times the store's size."""
+    for number in range(10):
+        site.start("--store-mode", "volatile", size="32M")
+        expect_pass(site, "php", "symfony_turnover.php", str(number), "1230")
+        assert site.metric("left_disk_total") > 300
+        site.process.end()
 
 
 @needs(PHPREDIS)

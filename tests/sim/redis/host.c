@@ -12,6 +12,8 @@
 
 #include "base/assert.h"
 #include "engine/core/pool.h"
+#include "engine/gc/evict_volatile.h"
+#include "engine/gc/sparing.h"
 #include "engine/keeper.h"
 #include "server/backend/backend_local.h"
 #include "server/loop/loop_internal.h"
@@ -83,6 +85,16 @@ static void return_taken_memory(void)
     sim.taken_bytes = 0;
 }
 
+/* The clients' keys are read all the time, so a volatile store would seldom choose them. */
+static void evict_now(void)
+{
+    sim_trace("the store evicts");
+    gb_sparing_stop(sim.store);
+    for (unsigned steps = 1 + sim_below(4); steps > 0; steps--) {
+        (void)gb_evict_volatile_for_memory(sim.store, 1 + sim_below(3));
+    }
+}
+
 static void count_down(bool is_in_job)
 {
     if (sim.counts_only_in_jobs && !is_in_job) {
@@ -93,7 +105,9 @@ static void count_down(bool is_in_job)
         simdisk_crash_process(sim.disk);
         sim.crashes = UINT64_MAX;
     }
-    if (sim.steps_to_expiry == 1) {
+    if (sim.steps_to_expiry == 1 && sim.options.mode == GOBLIN_MODE_VOLATILE && sim_chance(50)) {
+        evict_now();
+    } else if (sim.steps_to_expiry == 1) {
         sim_trace("the clock advances");
         sim.wall_ms += SIM_TTL_MS;
         gb_keeper_round(sim.store);

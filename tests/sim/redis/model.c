@@ -75,7 +75,8 @@ static bool is_expired(const struct search *search, const struct model_value *va
 static void allow_loss(const struct search *search, struct choices *choices)
 {
     for (unsigned i = 0; i < choices->count; i++) {
-        if (search->trial->has_evicted || is_expired(search, &choices->of[i])) {
+        const bool is_evictable = search->trial->is_cache || choices->of[i].expires_ms != 0;
+        if ((search->trial->has_evicted && is_evictable) || is_expired(search, &choices->of[i])) {
             add_choice(choices, &absent);
         }
     }

@@ -19,9 +19,10 @@
 #include "server/txn/txn_parts.h"
 #include "sim/redis/sim.h"
 
-#define TRIALS     40u
-#define SWEEP_MS   3500 /* the sweep walks the store once a second */
-#define RECOVERY_S 30u
+#define TRIALS        40u
+#define FILLER_TTL_MS INT64_C(1000000000)
+#define SWEEP_MS      3500 /* the sweep walks the store once a second */
+#define RECOVERY_S    30u
 
 struct sim sim;
 
@@ -106,7 +107,9 @@ static void draw_store(void)
                                           .log = trace_log};
     struct goblin_options *options = &sim.options;
     options->lanes = 1 + sim_below(3);
-    options->mode = sim_chance(65) ? GOBLIN_MODE_STORE : GOBLIN_MODE_CACHE;
+    static const enum goblin_mode modes[] = {GOBLIN_MODE_STORE, GOBLIN_MODE_STORE,
+                                             GOBLIN_MODE_CACHE, GOBLIN_MODE_VOLATILE};
+    options->mode = modes[sim_below(GB_ARRAY_LEN(modes))];
     options->index = sim_chance(50) ? GOBLIN_INDEX_HASHED : GOBLIN_INDEX_PACKED;
     options->residency = sim_chance(50) ? GOBLIN_RESIDENCY_FIXED : GOBLIN_RESIDENCY_ADAPTIVE;
     options->durability = (enum goblin_durability)(GOBLIN_DURABILITY_NONE + sim_below(3));
@@ -127,10 +130,17 @@ static void fill_store(void)
     const bool fills_memory = sim_chance(50);
     const struct goblin_slice key = {bytes, fills_memory ? 4000 : 16};
     const struct goblin_slice value = {bytes, fills_memory ? 1 : sizeof(bytes)};
-    const struct goblin_put_options options = {.durability = GOBLIN_DURABILITY_NONE};
+    /* A volatile store that is full of such fillers must refuse nothing. */
+    const bool is_evictable = sim.options.mode == GOBLIN_MODE_VOLATILE && sim_chance(60);
+    const struct goblin_put_options options = {.durability = GOBLIN_DURABILITY_NONE,
+                                               .expires_ms =
+                                                   is_evictable ? sim.wall_ms + FILLER_TTL_MS : 0};
+    const uint64_t evictions = count_evictions();
     unsigned count = 0;
     int rc = GOBLIN_OK;
-    while (rc == GOBLIN_OK && count_evictions() == 0) {
+    while (rc == GOBLIN_OK &&
+           (count_evictions() == evictions ||
+            (sim.options.mode == GOBLIN_MODE_VOLATILE && (!is_evictable || count < 100)))) {
         (void)snprintf(bytes, sizeof(bytes), "filler %08u", count++);
         rc = goblin_put(sim.store, key, value, &options, NULL);
     }
@@ -144,7 +154,7 @@ static void fill_store(void)
     if (goblin_sync(sim.store) < 0) {
         sim_fail("a full store cannot be synced");
     }
-    sim.trial.is_full = true;
+    sim.trial.is_full = !is_evictable;
 }
 
 static int check_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
@@ -322,7 +332,7 @@ static void run_trial(uint64_t *evictions)
     trial->has_evicted |= count_evictions() != *evictions;
     *evictions = evictions_before_reads;
     trial->end_ms = sim.wall_ms;
-    if (trial->has_evicted && !trial->is_cache) {
+    if (trial->has_evicted && sim.options.mode == GOBLIN_MODE_STORE) {
         sim_fail("store mode has evicted an object");
     }
     if (!has_failed() && !model_check(&sim.model, trial)) {

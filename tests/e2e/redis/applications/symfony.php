@@ -21,9 +21,9 @@ expect([$cache->clear(), $redis->keys('*')], [true, ['other:page']]);
 $tagged = new RedisTagAwareAdapter($redis, 'tagged');
 $people = ['ada' => 'staff', 'bob' => 'staff', 'eve' => 'guests', 'joe' => 'guests'];
 foreach ($people as $name => $group) {
-    expect($tagged->save($tagged->getItem($name)->set($name)->tag(['people', $group])), $argv[2] === 'store');
+    expect($tagged->save($tagged->getItem($name)->set($name)->tag(['people', $group])), $argv[2] !== 'cache');
 }
-if ($argv[2] === 'store') {
+if ($argv[2] !== 'cache') {
     expect([$tagged->invalidateTags(['staff']), $tagged->deleteItem('joe')], [true, true]);
     expect(array_map(fn($name) => $tagged->getItem($name)->get(), array_keys($people)), [null, null, 'eve', null]);
     expect([$tagged->invalidateTags(['people', 'guests']), $redis->keys('*')], [true, ['other:page']]);
