@@ -28,8 +28,8 @@
  * RAM is short. This applies to puts with GOBLIN_DURABILITY_NONE of up to an eighth of a RAM block
  * (16 KiB with 8 MiB of memory, 128 KiB with 256 MiB, at most 1 MiB). A larger value is written, or
  * refused with -EDQUOT while the budget is spent; the key then keeps its old value. A key that is
- * already on disk is written again, unless the budget is spent. Durable puts are always written,
- * and can overdraw the budget.
+ * already on disk is written again, unless the budget is spent. Durable puts and values with
+ * `admitted_marks` are always written, and can overdraw the budget.
  *
  * Non-blocking writes. For event loops, a put, delete or metadata update with `nowait` returns
  * -EAGAIN, and changes nothing, if it would have to wait for:

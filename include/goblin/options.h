@@ -146,7 +146,8 @@ struct goblin_options {
      * no guarantee against power loss. 0: 1000. */
     uint32_t flush_ms;
     /* Seconds between checkpoints; 0: 300; UINT32_MAX: only at close. A checkpoint is skipped until
-     * the log has grown by ten times the checkpoint's size. */
+     * the log has grown by ten times the checkpoint's size. With 300, a store that evicts writes up
+     * to four more in each turnover, to keep its access counts over a crash. */
     uint32_t checkpoint_s;
 
     /* Limiting a cache's writes; see "Admission" in <goblin/goblin.h>. */
@@ -228,6 +229,10 @@ struct goblin_options {
      * is. */
     goblin_memory_fn total_memory;
     void *total_memory_arg;
+    /* Bits of GOBLIN_MARKS. Admission does not apply to a value that has any of them, so it is always
+     * written and can overdraw the write budget. This is for values that others depend on, such as
+     * the list of the pages that have a tag. */
+    uint64_t admitted_marks;
 };
 
 #ifdef __cplusplus

@@ -36,6 +36,7 @@
 #define ROUND_NS        50000000
 #define ROUND_MIN_NS    1000000
 #define SEAL_NS         200000000
+#define TURNOVER_NS     100000000 /* between two looks at how far the log has turned over */
 #define RECOVERY_ROUNDS 4u /* one each for a probe, a rescue, a rewrite and garbage collection */
 /* Pins may keep 1/4 of the segments from being reused. */
 #define HELD_SHARE      4u
@@ -456,25 +457,39 @@ static void *run_cleaner(void *arg)
 
 static uint64_t written_bytes(struct goblin *store)
 {
-    struct goblin_stats stats;
-    gb_native_stats(store, &stats);
-    return stats.device_write_bytes;
+    uint64_t bytes = gb_tally_get(&store->tally, GB_COUNT_device_write_bytes);
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        bytes += gb_tally_get(&store->lanes[i].tally, GB_COUNT_device_write_bytes);
+    }
+    return bytes;
 }
 
-/* The checkpointer thread. Once per period, writes a checkpoint if the log has grown enough. */
+/* The checkpointer thread. Once per period, writes a checkpoint if the log has grown enough. With
+ * the default period, a store that evicts also writes some in each turnover. */
 static void *run_checkpointer(void *arg)
 {
     struct goblin *store = await_start(arg);
-    int64_t period_ns = (int64_t)store->options.checkpoint_s * 1000000000;
+    const int64_t period_ns = (int64_t)store->options.checkpoint_s * 1000000000;
+    const bool follows_turnover = store->options.mode != GOBLIN_MODE_STORE &&
+                                  store->options.checkpoint_s == GB_DEFAULT_CHECKPOINT_S;
     uint64_t written = 0;
     uint64_t sequence = store->epoch_start_sequence;
+    int64_t due_ns = gb_now_ns() + period_ns;
     for (;;) {
-        (void)wait_round(store, &store->checkpointer, 0, period_ns);
+        (void)wait_round(store, &store->checkpointer, 0,
+                         follows_turnover ? TURNOVER_NS : period_ns);
         if (atomic_load(&store->stopping)) {
             return NULL;
         }
-        uint64_t now = atomic_load(&store->sequence);
-        if (gb_checkpoint_is_due(store, written_bytes(store) - written, now - sequence)) {
+        const uint64_t now = atomic_load(&store->sequence);
+        bool is_due = false;
+        if (gb_now_ns() >= due_ns) {
+            is_due = gb_checkpoint_is_due(store, written_bytes(store) - written, now - sequence);
+            due_ns = gb_now_ns() + period_ns;
+        } else if (follows_turnover && now != sequence) {
+            is_due = gb_checkpoint_saves_reads(store, written_bytes(store) - written);
+        }
+        if (is_due) {
             (void)gb_checkpoint_write(store, GB_CHECKPOINT_RUNNING);
             written = written_bytes(store);
             sequence = now;

@@ -490,6 +490,9 @@ int gb_store_load(struct goblin **out, const struct goblin_options *options, str
 static int prepare_to_serve(struct goblin *store)
 {
     int rc = gb_hit_report_init(store);
+    if (rc >= 0) {
+        rc = gb_evict_remember_misses(store);
+    }
     if (rc < 0) {
         return rc;
     }

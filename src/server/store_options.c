@@ -1,6 +1,10 @@
 /* Chooses the engine options of a server's store: see store_options.h. */
 #include "server/store_options.h"
 
+/* Redis's sets and sorted sets have this mark. Frameworks keep their tags in them, and a page whose
+ * tag is lost can never be invalidated. */
+#define SET_MARK 0x08u
+
 void gb_store_options_complete(struct goblin_options *options, uint32_t page_bytes)
 {
     /* Only a cluster's node keeps expired objects. It has its journal instead of twins, its quota
@@ -11,6 +15,7 @@ void gb_store_options_complete(struct goblin_options *options, uint32_t page_byt
     options->kill_safe = is_standalone;
     options->shrink_reserve = is_standalone;
     options->record_bytes = page_bytes;
+    options->admitted_marks = SET_MARK;
     /* A test that supplies a clock moves it to make objects expire, which must not be undone. */
     options->steady_expiry = is_standalone && options->clock == NULL;
 }

@@ -419,7 +419,7 @@ void gb_catalog_drop_item_locked(struct goblin *store, struct gb_locked *locked,
     GB_ASSERT(store->packed != NULL && gb_item_form(item) == GB_FORM_DIRECT &&
               !gb_item_ram_only(item));
     /* Most items are dropped unread. Their stubs are right as they are, which saves a descent. */
-    if (atomic_load_explicit(&item->accesses, memory_order_relaxed) != 0) {
+    if (atomic_load_explicit(&item->accesses, memory_order_relaxed) > GB_HEAT_UNASKED) {
         gb_packed_save_heat(store->packed, item);
     }
     gb_index_remove_locked(locked);

@@ -1,9 +1,12 @@
 /* Counts evictions, and reports them to the application. */
 #include "engine/core/evict.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/parts.h"
+#include "engine/core/budget.h"
 #include "engine/core/store.h"
 
 #define INFO_SIZE_MAX 1024u
@@ -16,6 +19,7 @@ void gb_evict_init(struct gb_evictions *evictions)
 
 void gb_evict_fini(struct gb_evictions *evictions)
 {
+    free((void *)evictions->recent_misses.slots);
     gb_key_limit_fini(&evictions->key_limit);
     (void)pthread_mutex_destroy(&evictions->lock);
 }
@@ -91,6 +95,30 @@ double gb_evict_lasting_share(const struct goblin *store)
     const uint64_t lasting = atomic_load(&store->evictions.lasting_key_bytes);
     const uint64_t all = lasting + atomic_load(&store->evictions.evictable_key_bytes);
     return all > 0 ? (double)lasting / (double)all : 1;
+}
+
+int gb_evict_remember_misses(struct goblin *store)
+{
+    struct gb_recent_misses *misses = &store->evictions.recent_misses;
+    const uint32_t count = store->budget.plan.recent_misses;
+    if (count == 0) {
+        return 0;
+    }
+    misses->slots = calloc(count, sizeof(*misses->slots));
+    if (misses->slots == NULL) {
+        return -ENOMEM;
+    }
+    misses->mask = count - 1;
+    gb_budget_charge(store, GB_ACCOUNT_OTHER, count * sizeof(*misses->slots));
+    return 0;
+}
+
+/* Nobody asks for a part (base/parts.h) before it exists, but it must last as long as its owner. */
+uint8_t gb_evict_heat_of_new_key(const struct goblin *store, struct goblin_slice key, uint64_t hash)
+{
+    const bool is_asked =
+        gb_recent_misses_has(&store->evictions.recent_misses, hash) || gb_parts_slot_of(key) >= 0;
+    return (uint8_t)(is_asked ? 0 : GB_HEAT_UNASKED);
 }
 
 bool gb_evict_forget_locked(struct goblin *store, struct gb_locked *locked,

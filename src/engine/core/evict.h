@@ -18,6 +18,7 @@
 #include "engine/core/key_limit.h"
 #include "engine/core/key_sample.h"
 #include "engine/core/miss_causes.h"
+#include "engine/core/recent_misses.h"
 #include "engine/index/item.h"
 
 struct gb_hit_history;
@@ -34,6 +35,7 @@ struct gb_evictions {
     struct gb_hot_keys *hot_keys;
     struct gb_hit_history *history;
     struct gb_miss_causes miss_causes; /* needs no lock */
+    struct gb_recent_misses recent_misses;
     struct gb_key_limit key_limit;
     /* Volatile mode: the keys of the lasting and of the evictable objects, each with a header. */
     _Atomic uint64_t lasting_key_bytes;
@@ -61,6 +63,13 @@ static inline void gb_evict_note_put(struct gb_evictions *evictions, uint64_t ha
         gb_key_sample_put(&evictions->sample, hash, bytes);
     }
 }
+
+/* Allocates the table of recent misses, if the plan has one. Returns 0 or -ENOMEM. */
+int gb_evict_remember_misses(struct goblin *store);
+
+/* Returns the heat with which an object begins whose key is new (recent_misses.h). */
+uint8_t gb_evict_heat_of_new_key(const struct goblin *store, struct goblin_slice key,
+                                 uint64_t hash);
 
 /* Like gb_store_forget_locked, for an object that was not deleted. If it has expired, that counts
  * as the cause. */

@@ -17,6 +17,7 @@
 #define DEFERRED_MAX      4096u
 #define COPY_MIN_BYTES    (256 * GB_KIB)
 #define ADMISSION_BYTES   (64 * GB_KIB)
+#define RECENT_MISSES_MAX (1u << 20) /* 20 s of 50,000 misses a second */
 #define CACHE_SAMPLE_KEYS 8192u
 #define STORE_SAMPLE_KEYS 512u /* store mode needs no curve, and all its memory for keys */
 /* Options can make a default reader huge. Its reserve is at most its share, or else this much. */
@@ -95,6 +96,12 @@ static void plan_samples(struct gb_memory_plan *plan, const struct goblin_option
     }
     uint64_t hot_keys = gb_memory_share(GB_MEMORY_HOT_KEY_COUNT, plan->total_bytes);
     plan->hot_keys = (uint32_t)gb_min(hot_keys, GB_HOT_KEYS_MAX);
+    if (options->mode != GOBLIN_MODE_STORE) {
+        plan->recent_misses = RECENT_MISSES_MAX;
+        while (plan->recent_misses > gb_memory_share(GB_MEMORY_MISS_COUNT, plan->total_bytes)) {
+            plan->recent_misses /= 2;
+        }
+    }
 }
 
 static void plan_cleaner(struct gb_memory_plan *plan, const struct goblin_options *options)
@@ -130,7 +137,8 @@ static uint64_t sum_tables(const struct gb_memory_plan *plan, const struct gobli
     if (plan->change_list_entries > 0) {
         bytes += gb_pending_bytes(options->lanes, plan->change_list_entries);
     }
-    return bytes + gb_key_sample_bytes(plan->sample_keys) + gb_hot_keys_bytes(plan->hot_keys);
+    return bytes + gb_key_sample_bytes(plan->sample_keys) + gb_hot_keys_bytes(plan->hot_keys) +
+           plan->recent_misses * sizeof(uint16_t);
 }
 
 /* A default reader that is refused falls back on one buffer, so a small store reserves less. */

@@ -61,6 +61,7 @@ struct gb_memory_plan {
     uint32_t admission_queue_bytes; /* of each of the two queues */
     uint32_t sample_keys;           /* a power of two */
     uint32_t hot_keys;
+    uint32_t recent_misses; /* slots of that table; a power of two, or 0 */
 
     /* The division of the limit. Keys may have the rest: see gb_memory_plan_key_limit. */
     uint64_t tables_bytes; /* all that stays allocated while the store is open */

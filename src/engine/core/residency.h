@@ -125,6 +125,9 @@ uint32_t gb_residency_initial(const struct goblin *store, uint64_t size);
 /* Returns the access count, halved once for each epoch that has passed since it was stored. */
 static inline unsigned gb_heat_count(uint8_t heat, uint32_t epoch)
 {
+    if (heat >> 4 == 0) {
+        return heat == GB_HEAT_READ_ONCE + (epoch & 7u) ? 1 : 0;
+    }
     return (unsigned)(heat >> 4) >> ((epoch - heat) & 15u);
 }
 
@@ -142,9 +145,15 @@ static inline unsigned gb_heat_rounds(uint8_t heat)
     return count > 0 ? 32 - (unsigned)__builtin_clz(count) : 0;
 }
 
+/* Returns the heat of a count above 0 in the first epoch of a run. */
+static inline uint8_t gb_heat_of_count(unsigned count)
+{
+    return (uint8_t)(count << 4);
+}
+
 static inline uint8_t gb_heat_halved(uint8_t heat)
 {
-    return (uint8_t)(gb_heat_stored(heat) / 2 << 4 | (heat & 15u));
+    return gb_heat_stored(heat) > 1 ? (uint8_t)(gb_heat_stored(heat) / 2 << 4 | (heat & 15u)) : 0;
 }
 
 /* Returns `heat` as if it had been stored `epochs` earlier. */
@@ -160,6 +169,11 @@ static inline unsigned gb_heat_touch_sampled(struct gb_item *item, uint32_t epoc
                                              unsigned sample_from, bool sampled)
 {
     uint8_t heat = atomic_load_explicit(&item->accesses, memory_order_relaxed);
+    if (heat == GB_HEAT_UNASKED) {
+        atomic_store_explicit(&item->accesses, (uint8_t)(GB_HEAT_READ_ONCE + (epoch & 7u)),
+                              memory_order_relaxed);
+        return 1;
+    }
     unsigned count = gb_heat_count(heat, epoch);
     bool writes = count < sample_from || sampled;
     count += count < 15;

@@ -346,7 +346,7 @@ void gb_config_resolve(struct goblin_options *options)
     }
     o->durability = o->durability != 0 ? o->durability : GOBLIN_DURABILITY_NONE;
     o->flush_ms = o->flush_ms != 0 ? o->flush_ms : 1000;
-    o->checkpoint_s = o->checkpoint_s != 0 ? o->checkpoint_s : 300;
+    o->checkpoint_s = o->checkpoint_s != 0 ? o->checkpoint_s : GB_DEFAULT_CHECKPOINT_S;
     o->clock = o->clock != NULL ? o->clock : real_clock;
 }
 

@@ -9,6 +9,8 @@
 #include "base/bits.h"
 #include "engine/format/format.h"
 
+#define GB_DEFAULT_CHECKPOINT_S 300u
+
 #define GB_LANES_MAX 16u
 
 #define GB_MEMORY_DEFAULT (UINT64_C(256) << 20)

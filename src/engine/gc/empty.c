@@ -74,6 +74,8 @@ static enum fate decide_fate(struct emptying *emptying, const struct gb_entry *e
     struct goblin *store = emptying->store;
     const struct gb_record *record = &entry->record;
     uint32_t slot = emptying->victim.segment->slot;
+    const unsigned rounds_of_owner = gb_sparing_rounds_of_owner(
+        &emptying->mover, (struct goblin_slice){entry->key, record->key_len});
     struct gb_lookup lookup;
     const struct gb_item *item = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
     enum fate fate = item == NULL ? FATE_ABSENT : FATE_REPLACED;
@@ -87,7 +89,7 @@ static enum fate decide_fate(struct emptying *emptying, const struct gb_entry *e
         uint64_t expiry = gb_item_expiry_meta(item);
         bool expired = gb_expired(gb_expiry_of(expiry), gb_store_expiry_now_ms(store));
         bool moves = emptying->victim.eviction == GB_EVICTION_NONE ||
-                     gb_sparing_keeps(&emptying->limits, &emptying->mover, item);
+                     gb_sparing_keeps(&emptying->limits, &emptying->mover, item, rounds_of_owner);
         fate = moves ? FATE_MOVE : FATE_EVICT;
         if (expired) {
             fate = FATE_EXPIRED;

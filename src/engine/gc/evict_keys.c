@@ -103,11 +103,13 @@ static struct gb_segment *choose_segment(struct goblin *store, uint32_t tried)
 
 static enum fate find_fate(struct step *step, const struct gb_entry *entry)
 {
+    const unsigned rounds_of_owner = gb_sparing_rounds_of_owner(
+        &step->mover, (struct goblin_slice){entry->key, entry->record.key_len});
     struct gb_lookup lookup;
     const struct gb_item *item =
         gb_catalog_lock(step->store, entry->key, entry->record.key_len, &lookup);
     bool live = item != NULL && atomic_load(&item->sequence) == entry->record.sequence;
-    bool spared = live && gb_sparing_keeps(&step->limits, &step->mover, item) &&
+    bool spared = live && gb_sparing_keeps(&step->limits, &step->mover, item, rounds_of_owner) &&
                   !gb_store_expired(step->store, gb_item_expiry(item));
     gb_catalog_unlock(&lookup);
     if (!live) {

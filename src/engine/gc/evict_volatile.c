@@ -1,5 +1,5 @@
 /*
- * Eviction in volatile mode (ADR 67).
+ * Eviction in volatile mode (ADR 66).
  *
  * Problem: Only objects with an expiry may be evicted. The others, the *lasting* ones, must keep
  * all guarantees of store mode, although they share their segments with evictable ones. A writer
@@ -196,7 +196,7 @@ static enum fate find_fate(struct step *step, const struct gb_entry *entry)
         const bool moves_payload = step->cause == GOBLIN_EVICTION_DISK && step->walk.is_final &&
                                    gb_item_form(item) != GB_FORM_EXTENTS;
         step->mover.purpose = moves_payload ? GB_MOVE_TO_SPARE : GB_MOVE_PAST_HORIZON;
-        const bool is_spared = gb_sparing_keeps(&step->limits, &step->mover, item) &&
+        const bool is_spared = gb_sparing_keeps(&step->limits, &step->mover, item, 0) &&
                                !gb_store_expired(store, gb_item_expiry(item));
         fate = is_spared ? FATE_SPARED : FATE_EVICTED;
     }

@@ -10,6 +10,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "base/parts.h"
 #include "engine/core/budget.h"
 #include "engine/core/catalog_inline.h"
 #include "engine/gc/damaged.h"
@@ -400,6 +401,9 @@ static void classify_entry(struct goblin *store, const struct gb_entry *entry, u
     }
     bool skips =
         group->live_objects == GB_LIVE_SKIP_UNREAD || group->live_objects == GB_LIVE_MOVE_READ;
+    if (skips && gb_parts_slot_of(key) >= 0) {
+        return; /* its owner decides */
+    }
     if (source->sequence != record->sequence || (skips && gb_heat_stored(heat) == 0)) {
         group->done |= bit;
     } else if (group->free != NULL && source->form == GB_FORM_DIRECT &&

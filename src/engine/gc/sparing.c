@@ -8,6 +8,7 @@
  * count. So one read earns one more round through the log, and fifteen earn four. A value in
  * extents is halved with its last extent, and the limits below apply at its first. A new value can
  * begin in an old segment, if its lane was idle. That beginning is moved as if it had been read.
+ * The parts of a value (base/parts.h) have at least the rounds of their owner.
  *
  * Each byte that is put earns two bytes of *credit* for moves, up to half of the store. While
  * writers wait, the victims must also free an eighth of their size, after a first stretch that lets
@@ -38,6 +39,7 @@
 
 #include <stdlib.h>
 
+#include "base/parts.h"
 #include "engine/disk/segment_hold.h"
 #include "engine/log/throttle.h"
 #include "engine/write/write_budget.h"
@@ -46,6 +48,7 @@
 #define CREDIT_SHARE         2u           /* the credit is at most 1/2 of the store */
 #define FREED_SHARE          8u           /* waiting writers get 1/8 of each victim */
 #define ARREARS_MIN_BYTES    (4 * GB_MIB) /* by which the victims may fall short of that */
+#define FAR_SHARE            8u           /* see is_far_ahead */
 #define RESERVE_MIN_SEGMENTS 24u          /* a smaller cache cannot afford a reserve */
 
 /*
@@ -235,10 +238,66 @@ static bool has_only_old_beginning(const struct gb_mover *mover, const struct gb
     return false;
 }
 
+struct distance {
+    uint64_t from; /* generations */
+    uint64_t to;
+    uint32_t between; /* segments */
+    uint32_t all;
+};
+
+static bool add_to_distance(void *arg, struct gb_segment *segment)
+{
+    struct distance *distance = arg;
+    if (gb_segment_is_log(segment)) {
+        distance->all++;
+        if (segment->generation > distance->from && segment->generation <= distance->to) {
+            distance->between++;
+        }
+    }
+    return false;
+}
+
+/* Returns whether over an eighth of the log is evicted between the victim and that segment. */
+static bool is_far_ahead(const struct gb_mover *mover, uint64_t generation)
+{
+    struct distance distance = {.from = mover->segment->generation, .to = generation};
+    (void)gb_segments_visit(&mover->store->segments, 0, add_to_distance, &distance);
+    return distance.between > distance.all / FAR_SHARE;
+}
+
+/* A change rewrites the owner and only its smallest parts, so an unread owner can be much newer than
+ * the others. One that was written with them is about to be evicted anyway. */
+unsigned gb_sparing_rounds_of_owner(const struct gb_mover *mover, struct goblin_slice key)
+{
+    const int slot = gb_parts_slot_of(key);
+    if (slot < 0) {
+        return 0;
+    }
+    struct goblin *store = mover->store;
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    const struct goblin_slice name = gb_parts_owner(key, buffer);
+    struct gb_lookup lookup;
+    const struct gb_item *owner = gb_catalog_lock(store, name.data, name.len, &lookup);
+    struct goblin_info info = {0};
+    unsigned rounds = 0;
+    uint64_t generation = 0;
+    if (owner != NULL && !gb_item_ram_only(owner)) {
+        gb_item_describe(owner, &info);
+        rounds = gb_heat_rounds(atomic_load(&owner->accesses));
+        generation = gb_segment_at(&store->segments, atomic_load(&owner->place))->generation;
+    }
+    gb_catalog_unlock(&lookup);
+    if ((gb_parts_slots(info.marks, info.flags) >> slot & 1) == 0) {
+        return 0;
+    }
+    return rounds == 0 && is_far_ahead(mover, generation) ? 1 : rounds;
+}
+
 bool gb_sparing_keeps(const struct gb_sparing_limits *limits, const struct gb_mover *mover,
-                      const struct gb_item *item)
+                      const struct gb_item *item, unsigned rounds_of_owner)
 {
     unsigned rounds = gb_heat_rounds(atomic_load_explicit(&item->accesses, memory_order_relaxed));
+    rounds = (unsigned)gb_max(rounds, rounds_of_owner);
     if (rounds == 0 && has_only_old_beginning(mover, item)) {
         rounds = 1;
     }

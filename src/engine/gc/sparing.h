@@ -48,10 +48,14 @@ void gb_sparing_end(const struct gb_sparing_limits *limits, const struct gb_move
 bool gb_sparing_is_ample(const struct gb_sparing_limits *limits, const struct gb_mover *mover,
                          uint64_t bytes);
 
+/* For the key of a part, returns the rounds that it needs to last as long as its owner. Returns 0
+ * for any other key. No bucket may be locked. */
+unsigned gb_sparing_rounds_of_owner(const struct gb_mover *mover, struct goblin_slice key);
+
 /* Returns whether a live object with a part in the mover's victim is spared. Its bucket must be
  * locked. */
 bool gb_sparing_keeps(const struct gb_sparing_limits *limits, const struct gb_mover *mover,
-                      const struct gb_item *item);
+                      const struct gb_item *item, unsigned rounds_of_owner);
 
 /* Returns whether a value with these extents finishes its round by leaving the mover's victim. Uses
  * the list as scratch space. */

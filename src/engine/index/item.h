@@ -250,6 +250,18 @@ static inline uint32_t gb_item_fixed_bytes(const struct gb_item *item)
     return (uint32_t)gb_align_up((size_t)(gb_item_bytes(item) - (const unsigned char *)item), 8);
 }
 
+/* While the count in `accesses` is 0, its four bits of epoch can say more. An upload that nobody has
+ * asked for (core/recent_misses.h) is first GB_HEAT_UNASKED. Its first read makes it
+ * GB_HEAT_READ_ONCE, plus three bits of epoch: that is one access, but earns no round. */
+#define GB_HEAT_UNASKED   1u
+#define GB_HEAT_READ_ONCE 8u
+
+/* Returns the access count without any decay. */
+static inline unsigned gb_heat_accesses(uint8_t heat)
+{
+    return heat >> 3 == GB_HEAT_READ_ONCE >> 3 ? 1 : heat >> 4;
+}
+
 /* Fills in the public description of an item. The acquire load pairs with the release store in
  * gb_item_amend: no field is older than the version, so a compare-and-swap on that version is never
  * based on outdated fields. */
@@ -267,7 +279,8 @@ static inline void gb_item_describe(const struct gb_item *item, struct goblin_in
         .flags = gb_item_flags(item),
         .meta_len = (uint16_t)meta_len,
         .marks = gb_marks_of(packed),
-        .accesses = atomic_load_explicit(&item->accesses, memory_order_relaxed) >> 4,
+        .accesses =
+            (uint8_t)gb_heat_accesses(atomic_load_explicit(&item->accesses, memory_order_relaxed)),
     };
 }
 

@@ -33,6 +33,7 @@ void gb_usage_count_miss(struct gb_usage usage, struct goblin_slice key, uint64_
         return;
     }
     struct gb_evictions *evictions = &usage.store->evictions;
+    gb_recent_misses_add(&evictions->recent_misses, hash);
     const struct gb_miss miss = gb_miss_causes_take(&evictions->miss_causes, hash, expired);
     if (miss.is_first && miss.cause == GB_MISS_CAUSE_EXPIRED) {
         gb_tally_add_shared(&usage.store->tally, GB_COUNT_misses_expired, 1);

@@ -10,8 +10,10 @@
 #include "engine/recovery/recover.h"
 
 #define LOG_GROWTH_FACTOR                                                                          \
-    10u                   /* the log must have grown by this multiple of the checkpoint's size */
-#define CHEAP_DIVISOR 32u /* always reserve for two checkpoints if they fit in 1/32 of a drive */
+    10u /* the log must have grown by this multiple of the checkpoint's size */
+#define PER_TURNOVER        4u  /* checkpoints that keep the access counts, */
+#define READS_GROWTH_FACTOR 32u /* as far as they add at most 1/32 to the writes */
+#define CHEAP_DIVISOR       32u /* always reserve for two checkpoints if they fit in 1/32 of a drive */
 
 /* Weighted sums over the sampled objects. */
 struct sample {
@@ -43,6 +45,26 @@ bool gb_checkpoint_is_due(struct goblin *store, uint64_t log_bytes, uint64_t seq
     /* Many sequence numbers require a checkpoint even if little was written: see epochs.h. */
     return sequences >= GB_EPOCHS_MARGIN / 2 ||
            (sequences > 0 && log_bytes >= LOG_GROWTH_FACTOR * copies * estimate_bytes(store));
+}
+
+static void note_if_read(void *arg, const struct gb_item *item, double weight)
+{
+    (void)weight;
+    *(bool *)arg |= gb_heat_stored(atomic_load(&item->accesses)) > 0;
+}
+
+bool gb_checkpoint_saves_reads(struct goblin *store, uint64_t log_bytes)
+{
+    const uint64_t live_bytes = gb_segments_live_bytes(&store->segments);
+    const bool will_evict =
+        live_bytes > store->options.size_bytes / 2 || gb_key_limit_fill(store) > 0.5;
+    if (!will_evict || log_bytes < live_bytes / PER_TURNOVER) {
+        return false;
+    }
+    bool is_read = false;
+    gb_catalog_sample(store, note_if_read, &is_read);
+    const uint64_t copies = gb_min(store->drive_count, GB_CHECKPOINT_COPIES);
+    return is_read && log_bytes >= READS_GROWTH_FACTOR * copies * estimate_bytes(store);
 }
 
 /* ---- space --------------------------------------------------------------------------------- */

@@ -342,6 +342,12 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
     gb_record_layout(&entry->record, entry->place, &layout);
     struct gb_entry object = *entry;
     object.place = gb_place(replay->segment->slot, layout.payload_offset);
+    /* The log has no access counts. But a record that is newer than its version has been moved, in
+     * a store that evicts most likely because it was being read. */
+    if (replay->store->options.mode != GOBLIN_MODE_STORE &&
+        entry->record.version < entry->record.sequence) {
+        object.heat = gb_heat_of_count(1);
+    }
     if (entry->record.extent_count == 0) {
         return replay_direct(replay, entry, &object);
     }

@@ -56,6 +56,10 @@ size_t gb_checkpoint_entry_bytes(const struct gb_item *item);
 /* Returns whether to write a checkpoint, given the bytes written and the sequences drawn since the
  * last one. This and the next four functions are in checkpoint_policy.c. */
 bool gb_checkpoint_is_due(struct goblin *store, uint64_t log_bytes, uint64_t sequences);
+
+/* Only checkpoints keep the access counts, without which a crash lets the most read objects be
+ * evicted. Returns whether a store that evicts needs one for that, whatever the period says. */
+bool gb_checkpoint_saves_reads(struct goblin *store, uint64_t log_bytes);
 /* Returns how many slots of the drive must stay without a file to leave space for a checkpoint. */
 uint64_t gb_checkpoint_slots_needed(struct goblin *store, const struct gb_drive *drive);
 /* Parks or releases segment slots, so that a checkpoint fits within the store's size.

@@ -45,6 +45,7 @@
     X(LANE_COUNT, 1, 32 * GB_MIB)     /* default lanes, if there are more than four */             \
     X(HOT_KEY_COUNT, 1, 128 * GB_KIB) /* counters of the hottest keys */                           \
     X(SAMPLE_COUNT, 1, 4 * GB_KIB)    /* keys in the sample */                                     \
+    X(MISS_COUNT, 1, 2 * GB_KIB)      /* recent misses that a cache remembers */                   \
     X(MEMBER_COUNT, 1, 2 * GB_KIB)    /* records of batches that are not settled */                \
     /* Of the memory that keys may have. */                                                        \
     X(CACHE_KEYS, 72, 100)   /* a cache's; more give more hits, but fewer of them from RAM */      \

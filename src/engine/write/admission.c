@@ -46,11 +46,32 @@ void gb_admission_fini(struct goblin *store)
     (void)pthread_mutex_destroy(&store->admission.lock);
 }
 
-int gb_admission_allow(struct goblin *store, struct goblin_slice key,
-                       enum goblin_durability durability)
+static bool has_owner(struct goblin *store, struct goblin_slice part)
 {
-    if (gb_put_durability(store, durability) > GOBLIN_DURABILITY_NONE ||
-        !gb_write_budget_is_spent(store)) {
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    struct goblin_info info;
+    return gb_native_stat(store, gb_parts_owner(part, buffer), &info) == GOBLIN_OK;
+}
+
+/* Returns whether the value is written whatever admission would say. A value with parts
+ * (base/parts.h) needs new ones even to get smaller, and all are lost if any is in RAM only. */
+static bool is_exempt(struct goblin *store, struct goblin_slice key,
+                      const struct goblin_put_options *options)
+{
+    if (gb_put_durability(store, options->durability) > GOBLIN_DURABILITY_NONE) {
+        return true;
+    }
+    if (gb_parts_slot_of(key) >= 0) {
+        return !gb_write_budget_is_spent(store) || has_owner(store, key);
+    }
+    return (options->marks & store->options.admitted_marks) != 0 ||
+           gb_parts_slots(options->marks, options->flags) != 0;
+}
+
+int gb_admission_allow(struct goblin *store, struct goblin_slice key,
+                       const struct goblin_put_options *options)
+{
+    if (!gb_write_budget_is_spent(store) || is_exempt(store, key, options)) {
         return 0;
     }
     gb_tally_add_shared(&store->tally, GB_COUNT_admission_rejected, 1);
@@ -63,9 +84,6 @@ int gb_admission_allow(struct goblin *store, struct goblin_slice key,
 /* Returns whether the key is on disk, or is RAM-only and has been read. */
 static bool is_known(struct goblin *store, uint64_t hash, const void *key, size_t len)
 {
-    if (gb_parts_slot_of((struct goblin_slice){key, len}) >= 0) {
-        return true; /* it replaces parts that may be on disk */
-    }
     gb_rcu_read_lock();
     struct gb_glimpse lookup;
     struct gb_unpacked unpacked;
@@ -82,14 +100,13 @@ int gb_admission_publish(struct goblin *store, struct gb_publication *publicatio
     GB_ASSERT_LOCKED(&publication->lane->lock);
     GB_DEV_ASSERT(publication->form == GB_FORM_DIRECT && publication->source_sequence == 0);
     const struct gb_admission *admission = &store->admission;
-    enum goblin_durability durability = publication->options->durability;
-    if (admission->ram_max == 0 || gb_put_durability(store, durability) > GOBLIN_DURABILITY_NONE) {
+    const struct gb_append *append = &publication->append;
+    const struct goblin_slice key = {append->key, append->record.key_len};
+    if (admission->ram_max == 0 || is_exempt(store, key, publication->options)) {
         return gb_publish(store, publication);
     }
-    const struct gb_append *append = &publication->append;
-    if (publication->object_size > admission->ram_max) {
-        const struct goblin_slice key = {append->key, append->record.key_len};
-        int rc = gb_admission_allow(store, key, durability);
+    if (publication->object_size > admission->ram_max || gb_parts_slot_of(key) >= 0) {
+        int rc = gb_admission_allow(store, key, publication->options);
         return rc < 0 ? rc : gb_publish(store, publication);
     }
     publication->ram_only =

@@ -13,7 +13,7 @@
  * store's clock refills continuously and which holds at most ten minutes' worth. Every device write
  * is charged to it, including the store's own housekeeping. Writes that cannot be refused (durable
  * puts, streams in progress, garbage collection) overdraw it, and the debt is repaid before
- * anything else is admitted.
+ * anything else is admitted. So do the values with `admitted_marks`, and changes of values with parts.
  *
  * Invariants: A RAM-only item has all its bytes resident. No older value of its key returns after a
  * crash: if the log may hold one, the put has written a tombstone.
@@ -43,9 +43,9 @@ int gb_admission_init(struct goblin *store);
 void gb_admission_fini(struct goblin *store);
 
 /* Checks whether a value that is too large to be RAM-only may be written. Returns -EDQUOT if the
- * budget is spent and the put need not be durable, otherwise 0. */
+ * budget is spent and admission applies to the value, otherwise 0. */
 int gb_admission_allow(struct goblin *store, struct goblin_slice key,
-                       enum goblin_durability durability);
+                       const struct goblin_put_options *options);
 
 /* Calls gb_publish for a user's put, after deciding whether the value goes to the log or to RAM
  * only. The value must be in one piece and completely in `resident_parts`, and the lane locked.

@@ -578,6 +578,20 @@ static void init_item(const struct batch *batch, const struct member *member, st
     gb_store_note_expiry(batch->store, record->expires_ms);
 }
 
+/* With the packed index, a key that the hash table has lacked may still be in the tree. */
+static bool is_new_key(const struct batch *batch, struct member *member)
+{
+    struct goblin *store = batch->store;
+    if (store->packed == NULL) {
+        return member->inserted;
+    }
+    struct gb_unpacked unpacked;
+    if (member->inserted) {
+        return gb_packed_find(store->packed, member->change->key, &unpacked) == NULL;
+    }
+    return gb_catalog_find_locked(store, &member->locked, member->change->key, &unpacked) == NULL;
+}
+
 static void publish_put(struct batch *batch, struct member *member)
 {
     struct goblin *store = batch->store;
@@ -588,6 +602,10 @@ static void publish_put(struct batch *batch, struct member *member)
         item = gb_stub_unpack(&(struct gb_stub){.size = member->record.size}, member->change->key,
                               &unpacked);
         init_item(batch, member, item);
+    }
+    const uint8_t heat = gb_evict_heat_of_new_key(store, member->change->key, member->locked.hash);
+    if (heat != 0 && is_new_key(batch, member)) {
+        atomic_store_explicit(&item->accesses, heat, memory_order_relaxed);
     }
     gb_evict_note_put(&store->evictions, member->locked.hash,
                       key_len(member) + payload_len(member));

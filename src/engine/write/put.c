@@ -214,6 +214,8 @@ static int update_index(struct goblin *store, struct gb_publication *publication
         if (publication->source_sequence != 0) {
             gb_item_fill_record(old, &append->record);
             access_count = atomic_load_explicit(&old->accesses, memory_order_relaxed);
+        } else if (old == NULL && !publication->follows_miss) {
+            access_count = gb_evict_heat_of_new_key(store, key, publication->hash);
         }
         uint64_t place = publication->ram_only ? GB_PLACE_RAM
                                                : gb_place(publication->lane->segment->slot,

@@ -27,6 +27,7 @@ struct gb_publication {
     int index_memory; /* the result of gb_catalog_ensure_memory; 0 for a relocation */
     /* Write no PUT record (admission.h). `resident_parts` must hold the whole payload. */
     bool ram_only;
+    bool follows_miss;    /* a stream's key was among the recent misses when the stream began */
     bool needs_tombstone; /* internal: the log may hold an older value of the key */
     bool holds_block;     /* internal: the item is outside the lane's blocks (gb_arena_hold) */
     uint64_t version;     /* out: the key's version after the call; 0: none, or not looked up */

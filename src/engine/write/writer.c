@@ -122,6 +122,7 @@ static int create_writer(struct goblin_writer **out, struct goblin *store,
                                            store->segments.segment_bytes / (is_large ? 8 : 4));
     writer->store = store;
     writer->hash = gb_index_hash(store->index, key.data, key.len);
+    writer->follows_miss = gb_recent_misses_has(&store->evictions.recent_misses, writer->hash);
     writer->lane = gb_store_lane(store, key.data, key.len);
     writer->options = *options;
     writer->claim = GB_CLAIM_PLAIN;
@@ -324,6 +325,7 @@ static int publish_value(struct goblin_writer *writer, bool extents, uint64_t *v
             },
         .options = &writer->options,
         .index_memory = gb_catalog_ensure_memory(store, 1, writer->key_len, false),
+        .follows_miss = writer->follows_miss,
         .form = extents ? GB_FORM_EXTENTS : GB_FORM_DIRECT,
         .object_size = writer->payload_len,
         .resident_parts = {extents ? writer->head : inline_data},

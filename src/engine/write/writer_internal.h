@@ -28,6 +28,7 @@ struct goblin_writer {
     struct goblin *store;
     struct gb_lane *lane;
     uint64_t hash;
+    bool follows_miss;                 /* the key was among the recent misses at the start */
     struct goblin_put_options options; /* meta.data is not valid: it was copied into the payload */
     uint64_t expected_len;             /* declared size of the payload, or GOBLIN_SIZE_UNKNOWN */
     uint64_t payload_len;              /* payload bytes received so far, including metadata */

@@ -35,6 +35,7 @@ static void draw_servers_options(struct goblin_options *options, struct gb_rng *
     options->steady_expiry = chance(rng, 50);
     options->record_bytes = chance(rng, 50) ? 32 * GB_KIB : 0;
     options->never_stale = options->mode != GOBLIN_MODE_CACHE && chance(rng, 25);
+    options->admitted_marks = options->catch_sigbus ? GOBLIN_MARKS : 0;
 }
 
 /* These are the ones that a server takes from its user. */
