@@ -12,7 +12,7 @@
 /* The objects by class of age, oldest first. Each sampled sequence ends a class. */
 struct histogram {
     const struct goblin *store;
-    gb_standing_fn standing;
+    gb_cutoff_rank_fn rank;
     unsigned count;
     uint64_t ends[CLASSES_MAX]; /* the highest sequence of each class */
     uint64_t weights[GB_ROUNDS_MAX + 1][CLASSES_MAX];
@@ -24,7 +24,7 @@ static void add_class(void *arg, const struct gb_item *item, double share)
     (void)share;
     struct histogram *histogram = arg;
     if (histogram->count < GB_CATALOG_SAMPLES &&
-        histogram->standing(histogram->store, item).weight > 0) {
+        histogram->rank(histogram->store, item).weight > 0) {
         histogram->ends[histogram->count++] = atomic_load(&item->sequence);
     }
 }
@@ -34,9 +34,9 @@ static void add_object(void *arg, struct gb_locked *locked, struct gb_item *item
 {
     (void)locked;
     struct histogram *histogram = arg;
-    const struct gb_standing standing = histogram->standing(histogram->store, item);
+    const struct gb_cutoff_rank rank = histogram->rank(histogram->store, item);
     const uint64_t sequence = atomic_load(&item->sequence);
-    if (standing.weight == 0) {
+    if (rank.weight == 0) {
         return;
     }
     unsigned low = 0;
@@ -48,10 +48,10 @@ static void add_object(void *arg, struct gb_locked *locked, struct gb_item *item
             high = middle;
         }
     }
-    GB_DEV_ASSERT(standing.rounds <= GB_ROUNDS_MAX);
+    GB_DEV_ASSERT(rank.rounds <= GB_ROUNDS_MAX);
     histogram->ends[low] = gb_max(histogram->ends[low], sequence);
-    histogram->weights[standing.rounds][low] += standing.weight;
-    histogram->total += standing.weight;
+    histogram->weights[rank.rounds][low] += rank.weight;
+    histogram->total += rank.weight;
 }
 
 /* Returns the age of a class for objects with these rounds. The unit keeps it a whole number. */
@@ -60,10 +60,10 @@ static uint64_t age_of(const struct histogram *histogram, unsigned rounds, unsig
     return (uint64_t)(histogram->count - class) << 2 * (GB_ROUNDS_MAX - rounds);
 }
 
-uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_standing_fn standing,
+uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_cutoff_rank_fn rank,
                          uint64_t wanted)
 {
-    struct histogram histogram = {.store = store, .standing = standing};
+    struct histogram histogram = {.store = store, .rank = rank};
     gb_catalog_sample(store, add_class, &histogram);
     qsort(histogram.ends, histogram.count, sizeof(histogram.ends[0]), gb_compare_u64);
     histogram.count++;

@@ -30,17 +30,17 @@ struct gb_cutoff {
     uint64_t sequences[GB_ROUNDS_MAX + 1]; /* the highest one to evict, by the object's rounds */
 };
 
-struct gb_standing {
+struct gb_cutoff_rank {
     uint64_t weight; /* what the object's eviction gains; 0: it may not be evicted */
     unsigned rounds;
 };
 
-typedef struct gb_standing (*gb_standing_fn)(const struct goblin *store,
-                                             const struct gb_item *item);
+typedef struct gb_cutoff_rank (*gb_cutoff_rank_fn)(const struct goblin *store,
+                                                   const struct gb_item *item);
 
 /* Raises the cutoff until it covers objects of at least the `wanted` weight. Returns the weight of
  * all objects; if that is less, it covers them all. Walks the catalog, and removes nothing. */
-uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_standing_fn standing,
+uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_cutoff_rank_fn rank,
                          uint64_t wanted);
 
 static inline bool gb_cutoff_covers(const struct gb_cutoff *cutoff, uint64_t sequence,

@@ -21,11 +21,11 @@ static unsigned rounds_of(struct goblin_slice key, uint8_t marks, uint32_t flags
     return gb_parts_is_part(key, marks, flags) ? GB_ROUNDS_MAX : gb_heat_rounds(heat);
 }
 
-static struct gb_standing standing_of(const struct goblin *store, const struct gb_item *item)
+static struct gb_cutoff_rank rank_of(const struct goblin *store, const struct gb_item *item)
 {
     struct goblin_info info;
     gb_item_describe(item, &info);
-    return (struct gb_standing){
+    return (struct gb_cutoff_rank){
         .weight = may_evict(store, atomic_load(&item->sequence), info.expires_ms) ? 1 : 0,
         .rounds = rounds_of(gb_item_key_slice(item), info.marks, info.flags,
                             atomic_load(&item->accesses)),
@@ -48,9 +48,9 @@ bool gb_oldest_covers(const struct goblin *store, const struct gb_entry *entry)
 static void evict_if_covered(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     struct goblin *store = arg;
-    const struct gb_standing standing = standing_of(store, item);
-    if (standing.weight > 0 && gb_cutoff_covers(&store->budget.overflow.evicted,
-                                                atomic_load(&item->sequence), standing.rounds)) {
+    const struct gb_cutoff_rank rank = rank_of(store, item);
+    if (rank.weight > 0 && gb_cutoff_covers(&store->budget.overflow.evicted,
+                                            atomic_load(&item->sequence), rank.rounds)) {
         gb_evict_locked(store, locked, item, GOBLIN_EVICTION_RAM);
     }
 }
@@ -70,7 +70,7 @@ bool gb_oldest_evict(struct goblin *store)
     if (!gb_evict_serves_memory(store)) {
         return false;
     }
-    const uint64_t candidates = gb_cutoff_raise(cutoff, store, standing_of, wanted);
+    const uint64_t candidates = gb_cutoff_raise(cutoff, store, rank_of, wanted);
     if (candidates == 0) {
         return false;
     }

@@ -41,22 +41,23 @@ struct gb_resize_estimate gb_resize_estimate_space(struct goblin *store, enum go
 
 /* ---- evictions ------------------------------------------------------------------------------- */
 
-static struct gb_standing standing_in_cache(const struct goblin *store, const struct gb_item *item)
+static struct gb_cutoff_rank rank_in_cache(const struct goblin *store, const struct gb_item *item)
 {
     (void)store;
-    return (struct gb_standing){.weight = bytes_at_most(gb_item_key_len(item), gb_item_size(item)),
-                                .rounds = gb_heat_rounds(atomic_load(&item->accesses))};
+    return (struct gb_cutoff_rank){.weight =
+                                       bytes_at_most(gb_item_key_len(item), gb_item_size(item)),
+                                   .rounds = gb_heat_rounds(atomic_load(&item->accesses))};
 }
 
-static struct gb_standing standing_in_volatile(const struct goblin *store,
-                                               const struct gb_item *item)
+static struct gb_cutoff_rank rank_in_volatile(const struct goblin *store,
+                                              const struct gb_item *item)
 {
-    return gb_item_expiry(item) != 0 ? standing_in_cache(store, item) : (struct gb_standing){0};
+    return gb_item_expiry(item) != 0 ? rank_in_cache(store, item) : (struct gb_cutoff_rank){0};
 }
 
-static gb_standing_fn standing_for(const struct goblin *to)
+static gb_cutoff_rank_fn rank_for(const struct goblin *to)
 {
-    return to->options.mode == GOBLIN_MODE_CACHE ? standing_in_cache : standing_in_volatile;
+    return to->options.mode == GOBLIN_MODE_CACHE ? rank_in_cache : rank_in_volatile;
 }
 
 /* The new store evicts any excess by itself, and spares what has been read. One that sheds its keys
@@ -78,15 +79,15 @@ void gb_resize_choose_evictions(struct gb_copy_job *copy)
         capacity = (uint64_t)((double)capacity * (double)bytes / (double)live);
     }
     if (bytes > capacity) {
-        (void)gb_cutoff_raise(&copy->cutoff, copy->from, standing_for(to), bytes - capacity);
+        (void)gb_cutoff_raise(&copy->cutoff, copy->from, rank_for(to), bytes - capacity);
     }
 }
 
 static bool is_covered(const struct gb_copy_job *copy, const struct gb_item *item)
 {
-    const struct gb_standing standing = standing_for(copy->to)(copy->from, item);
-    return standing.weight > 0 &&
-           gb_cutoff_covers(&copy->cutoff, atomic_load(&item->sequence), standing.rounds);
+    const struct gb_cutoff_rank rank = rank_for(copy->to)(copy->from, item);
+    return rank.weight > 0 &&
+           gb_cutoff_covers(&copy->cutoff, atomic_load(&item->sequence), rank.rounds);
 }
 
 /* A part (base/parts.h) shares the fate of its owner. It is kept if the owner has been passed. */

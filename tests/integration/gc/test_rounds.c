@@ -28,6 +28,15 @@ static void put_fillers(struct gb_simstore *sim, uint64_t bytes)
     }
 }
 
+/* Precedes a put as a program that fills a cache does. Otherwise the first read would not count. */
+static void miss(struct gb_simstore *sim, uint64_t number)
+{
+    struct gb_key key;
+    struct goblin_buffer buffer = {0};
+    assert_int_equal(goblin_load(sim->reader, gb_key_at(&key, number), &buffer, NULL, NULL),
+                     GOBLIN_MISS);
+}
+
 static void read_times(struct gb_simstore *sim, uint64_t number, size_t size, unsigned times)
 {
     for (unsigned i = 0; i < times; i++) {
@@ -40,6 +49,7 @@ static const size_t sizes[] = {1, 3000, 50000, 400000, 5000000};
 static void put_each_size(struct gb_simstore *sim)
 {
     for (unsigned i = 0; i < GB_ARRAY_LEN(sizes); i++) {
+        miss(sim, i);
         gb_simstore_put(sim, i, sizes[i]);
     }
 }
@@ -79,6 +89,24 @@ static void two_reads__keep_a_value_of_any_size_for_two_rounds(void **state)
     }
 }
 
+static void upload__earns_a_round_only_by_its_second_read(void **state)
+{
+    struct gb_simstore *sim = *state;
+    open_cache(sim);
+    for (unsigned reads = 1; reads <= 2; reads++) {
+        for (unsigned i = 0; i < GB_ARRAY_LEN(sizes); i++) {
+            struct gb_key key;
+            struct goblin_info info;
+            gb_simstore_put(sim, i, sizes[i]);
+            read_times(sim, i, sizes[i], reads);
+            assert_int_equal(goblin_stat(sim->store, gb_key_at(&key, i), &info), GOBLIN_OK);
+            assert_int_equal(info.accesses, reads);
+        }
+        turn_over(sim);
+        expect_each_size(sim, reads == 2);
+    }
+}
+
 static void working_set__stays_whole_although_it_fills_segments(void **state)
 {
     enum { COUNT = 300, SIZE = 50000 };
@@ -110,6 +138,7 @@ static void working_set__stays_whole_in_several_lanes(void **state)
     sim->options.lanes = 4;
     gb_simstore_open(sim);
     for (unsigned i = 0; i < COUNT; i++) {
+        miss(sim, i);
         gb_simstore_put(sim, i, SIZE);
         read_times(sim, i, SIZE, 1);
     }
@@ -231,6 +260,7 @@ static void large_value__stays_while_it_is_being_downloaded(void **state)
 {
     struct gb_simstore *sim = *state;
     open_cache(sim);
+    miss(sim, 0);
     gb_simstore_put(sim, 0, 5000000);
     struct goblin_reader *reader = NULL;
     assert_int_equal(goblin_reader_create(&reader, sim->store, NULL), GOBLIN_OK);
@@ -279,6 +309,7 @@ static void waiting_put__does_not_wait_for_half_of_a_large_cache(void **state)
     gb_simstore_open(sim);
     uint64_t moved = 0;
     for (unsigned i = 0; moved == 0 && i < 200 * GB_MIB / FILLER; i++) {
+        miss(sim, i);
         gb_simstore_put(sim, i, FILLER);
         read_times(sim, i, FILLER, 1);
         moved = gb_simstore_stats(sim).reinserted_bytes;
@@ -293,6 +324,7 @@ static void write_budget__covers_the_moves(void **state)
     sim->options.write_budget_day_bytes = UINT64_C(86400) * RATE;
     open_cache(sim);
     for (uint64_t seconds = 0; seconds * RATE < 2 * STORE; seconds += 10) {
+        miss(sim, seconds);
         int rc = gb_simstore_try_put(sim, seconds, FILLER, seconds, GOBLIN_DURABILITY_NONE);
         assert_true(rc == GOBLIN_OK || rc == -EDQUOT);
         read_times(sim, seconds, FILLER, rc == GOBLIN_OK);
@@ -351,6 +383,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         WITH_BOTH_INDEXES(two_reads__keep_a_value_of_any_size_for_two_rounds),
+        WITH_BOTH_INDEXES(upload__earns_a_round_only_by_its_second_read),
         WITH_BOTH_INDEXES(working_set__stays_whole_although_it_fills_segments),
         GB_ON_A_SIMULATED_DISK(working_set__stays_whole_in_several_lanes),
         WITH_BOTH_INDEXES(popularity__survives_other_gets_a_restart_and_a_kill),

@@ -466,6 +466,7 @@ static void full_cache__keeps_objects_that_are_read_now_and_then(void **state)
     uint64_t misses = 0;
     open_small(sim, GOBLIN_MODE_CACHE, GOBLIN_INDEX_PACKED);
     for (uint64_t i = 0; i < 8 * hot; i++) {
+        assert_false(get(sim->reader, i, false));
         assert_int_equal(put(sim->store, i, false), GOBLIN_OK);
         misses += i >= hot && !get(sim->reader, i % hot, false);
     }
