@@ -229,9 +229,9 @@ struct goblin_options {
      * is. */
     goblin_memory_fn total_memory;
     void *total_memory_arg;
-    /* Bits of GOBLIN_MARKS. Admission does not apply to a value that has any of them, so it is always
-     * written and can overdraw the write budget. This is for values that others depend on, such as
-     * the list of the pages that have a tag. */
+    /* Bits of GOBLIN_MARKS. Admission does not apply to a value that has any of them, so it is
+     * always written and can overdraw the write budget. This is for values that others depend on,
+     * such as the list of the pages that have a tag. */
     uint64_t admitted_marks;
 };
 

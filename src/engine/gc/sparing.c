@@ -265,8 +265,8 @@ static bool is_far_ahead(const struct gb_mover *mover, uint64_t generation)
     return distance.between > distance.all / FAR_SHARE;
 }
 
-/* A change rewrites the owner and only its smallest parts, so an unread owner can be much newer than
- * the others. One that was written with them is about to be evicted anyway. */
+/* A change rewrites the owner and only its smallest parts, so an unread owner can be much newer
+ * than the others. One that was written with them is about to be evicted anyway. */
 unsigned gb_sparing_rounds_of_owner(const struct gb_mover *mover, struct goblin_slice key)
 {
     const int slot = gb_parts_slot_of(key);

@@ -250,8 +250,8 @@ static inline uint32_t gb_item_fixed_bytes(const struct gb_item *item)
     return (uint32_t)gb_align_up((size_t)(gb_item_bytes(item) - (const unsigned char *)item), 8);
 }
 
-/* While the count in `accesses` is 0, its four bits of epoch can say more. An upload that nobody has
- * asked for (core/recent_misses.h) is first GB_HEAT_UNASKED. Its first read makes it
+/* While the count in `accesses` is 0, its four bits of epoch can say more. An upload that nobody
+ * has asked for (core/recent_misses.h) is first GB_HEAT_UNASKED. Its first read makes it
  * GB_HEAT_READ_ONCE, plus three bits of epoch: that is one access, but earns no round. */
 #define GB_HEAT_UNASKED   1u
 #define GB_HEAT_READ_ONCE 8u

@@ -9,11 +9,14 @@
 #include "engine/recovery/epochs.h"
 #include "engine/recovery/recover.h"
 
-#define LOG_GROWTH_FACTOR                                                                          \
-    10u /* the log must have grown by this multiple of the checkpoint's size */
-#define PER_TURNOVER        4u  /* checkpoints that keep the access counts, */
-#define READS_GROWTH_FACTOR 32u /* as far as they add at most 1/32 to the writes */
-#define CHEAP_DIVISOR       32u /* always reserve for two checkpoints if they fit in 1/32 of a drive */
+/* The log must have grown by this multiple of the checkpoint's size. */
+#define LOG_GROWTH_FACTOR   10u
+/* Checkpoints that keep the access counts: so many in a turnover, if they add at most 1/32 to the
+ * writes. */
+#define PER_TURNOVER        4u
+#define READS_GROWTH_FACTOR 32u
+/* Always reserve for two checkpoints if they fit in 1/32 of a drive. */
+#define CHEAP_DIVISOR       32u
 
 /* Weighted sums over the sampled objects. */
 struct sample {

@@ -13,7 +13,8 @@
  * store's clock refills continuously and which holds at most ten minutes' worth. Every device write
  * is charged to it, including the store's own housekeeping. Writes that cannot be refused (durable
  * puts, streams in progress, garbage collection) overdraw it, and the debt is repaid before
- * anything else is admitted. So do the values with `admitted_marks`, and changes of values with parts.
+ * anything else is admitted. So do the values with `admitted_marks`, and changes of values with
+ * parts.
  *
  * Invariants: A RAM-only item has all its bytes resident. No older value of its key returns after a
  * crash: if the log may hold one, the put has written a tombstone.
