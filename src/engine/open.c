@@ -479,8 +479,8 @@ int gb_store_load(struct goblin **out, const struct goblin_options *options, str
     if (rc < 0) {
         gb_store_abandon(*out);
         *out = NULL;
-        return gb_explain_fail(error, rc, "open store: evicting for the memory limit: %s",
-                               goblin_strerror(rc));
+        gb_explain_set(error, "open store: evicting for the memory limit: %s", goblin_strerror(rc));
+        return rc;
     }
     return GOBLIN_OK;
 }

@@ -145,7 +145,7 @@ static int delete_parts(struct step *step, struct goblin_slice key, const struct
 static int evict_object(struct step *step, const struct gb_entry *entry)
 {
     const struct goblin_slice key = {entry->key, entry->record.key_len};
-    struct goblin_info deleted;
+    struct goblin_info deleted = {0};
     int rc = delete_object(step, key, entry->record.sequence, NULL, &deleted);
     if (rc <= 0) {
         return rc;

@@ -129,7 +129,7 @@ static void writer__does_not_wait_for_a_copy_of_the_lasting_data(void **state)
         assert_int_equal(put(sim, FIRST_PAGE + i, 20, 32000), GOBLIN_OK);
         assert_in_range(gb_simstore_stats(sim).reinserted_bytes - moved, 0, 4 * GB_MIB);
     }
-    assert_int_equal(count_present(sim, 0, 70 * 32, 20), 70 * 32);
+    assert_int_equal(count_present(sim, 0, 2240, 20), 2240);
 }
 
 static void check_memory(struct gb_simstore *sim, enum goblin_index index)
