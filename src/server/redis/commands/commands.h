@@ -40,8 +40,9 @@ struct gb_redis_client gb_redis_client_initial(const struct gb_redis *redis);
 
 /* Returns whether a listener that is only a Sentinel has the call's command. */
 bool gb_redis_sentinel_offers(const struct gb_redis_call *call);
-/* Returns whether this is a Sentinel that has lost its leader and reaches no majority. */
-bool gb_redis_sentinel_is_cut_off(const struct gb_redis_call *call);
+/* Returns whether the connection must be closed without a reply, so that its client asks another
+ * Sentinel. */
+bool gb_redis_sentinel_is_down_for(const struct gb_redis_call *call);
 /* Returns the kind of server that INFO and HELLO report to this client. */
 const char *gb_redis_mode_name(const struct gb_redis_call *call);
 

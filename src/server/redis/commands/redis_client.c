@@ -224,11 +224,6 @@ static void reply_texts(struct gb_redis_call *call, const char *const *texts)
 
 static void run_hello(struct gb_redis_call *call)
 {
-    /* This node cannot learn of a new leader. Only a failed handshake makes Lettuce ask another. */
-    if (gb_redis_sentinel_is_cut_off(call)) {
-        gb_reply_error(call, GB_REDIS_CLUSTER_DOWN);
-        return;
-    }
     if (apply_hello(call)) {
         gb_reply_map(call, 7);
         reply_texts(call, (const char *const[]){"server", "redis", "version", GB_REDIS_VERSION,

@@ -219,6 +219,10 @@ void gb_redis_multi_submit(struct gb_redis_call *call)
 {
     struct gb_redis_multi *multi = &call->client->multi;
     enum gb_redis_match match = gb_redis_table_match(call);
+    if (gb_redis_sentinel_is_down_for(call)) {
+        call->client->access = GB_REDIS_LEAVING;
+        return;
+    }
     if (gb_redis_is_at_sentinel(call->redis, call->peer) && !gb_redis_sentinel_offers(call)) {
         call->command = NULL;
         match = GB_REDIS_UNKNOWN;

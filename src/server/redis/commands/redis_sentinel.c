@@ -64,9 +64,9 @@ static bool names_other_master(const struct gb_redis_call *call)
 /*
  * Lists the members, and returns the one to name as the master, or NULL.
  *
- * A node without a leader names the presumed one, but only for a connection's first question. Some
- * clients ask only one Sentinel, on a new connection each time, and fail without an address. Those
- * that keep their connection turn to another Sentinel instead, which may know better.
+ * During an election, a node names the presumed leader, but only for a connection's first question.
+ * Some clients ask only one Sentinel, on a new connection each time, and fail without an address.
+ * Those that keep their connection turn to another Sentinel instead, which may know better.
  */
 static const struct gb_redis_server *find_master(struct gb_redis_call *call,
                                                  struct gb_redis_members *members)
@@ -190,14 +190,27 @@ bool gb_redis_sentinel_offers(const struct gb_redis_call *call)
     return gb_redis_arg_among(call, 0, names) >= 0;
 }
 
-bool gb_redis_sentinel_is_cut_off(const struct gb_redis_call *call)
+/*
+ * A node that has no leader and reaches no majority cannot learn of a new leader. It then behaves
+ * like a Sentinel that is down, which every client can handle. HELLO is included, because only a
+ * failed handshake sends Lettuce to the next Sentinel.
+ *
+ * A node that has known no leader since its start still answers SENTINEL on a port for data, with
+ * no master. Its clients can then subscribe, and hear of the first leader without delay.
+ */
+bool gb_redis_sentinel_is_down_for(const struct gb_redis_call *call)
 {
     if (!call->redis->options.is_node || call->redis->options.speaks_cluster) {
         return false;
     }
+    const bool is_handshake =
+        gb_redis_is_at_sentinel(call->redis, call->peer) || gb_redis_arg_is(call, 0, "hello");
+    if (!is_handshake && !gb_redis_arg_is(call, 0, "sentinel")) {
+        return false;
+    }
     struct gb_redis_members members;
-    gb_redis_find_members(call, &members);
-    return members.presumed.port != 0 && members.elsewhere.port != 0;
+    gb_redis_list_members(call->txn->loop, &members);
+    return members.is_cut_off && (is_handshake || members.has_lost_leader);
 }
 
 const char *gb_redis_mode_name(const struct gb_redis_call *call)

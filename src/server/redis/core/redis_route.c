@@ -85,19 +85,26 @@ static void add_member(struct gb_redis_members *out, const struct gb_kv_status *
     }
 }
 
-/* Chooses at random, because the members that are out of reach may be dead. */
-static struct gb_redis_server find_elsewhere(const struct gb_kv_status *status, unsigned voters)
+/* Finds out whether a node without a leader is cut off. `elsewhere` is chosen at random, because
+ * the members that are out of reach may be dead. */
+static void check_majority(struct gb_redis_members *out, const struct gb_kv_status *status)
 {
     struct gb_redis_server chosen = {.port = 0};
     unsigned unreachable = 0;
     for (unsigned i = 0; i < status->members.count; i++) {
-        if (status->members.list[i].voter &&
-            status->member_status[i].health == GB_KV_HEALTH_UNREACHABLE &&
-            gb_rng_mix(gb_clock_ns() + i) % ++unreachable == 0) {
+        if (!status->members.list[i].voter ||
+            status->member_status[i].health != GB_KV_HEALTH_UNREACHABLE) {
+            continue;
+        }
+        unreachable++;
+        if (gb_rng_mix(gb_clock_ns() + i) % unreachable == 0) {
             chosen = server_of(status, i);
         }
     }
-    return 2 * unreachable >= voters ? chosen : (struct gb_redis_server){.port = 0};
+    out->is_cut_off = 2 * unreachable >= out->voters;
+    if (out->is_cut_off) {
+        out->elsewhere = chosen;
+    }
 }
 
 /* Returns the last leader. If that was this node, any other voter may have succeeded it, so one is
@@ -137,7 +144,8 @@ void gb_redis_list_members(const struct gb_loop *loop, struct gb_redis_members *
     }
     out->has_leader = out->count > 0;
     if (!out->has_leader) {
-        out->elsewhere = find_elsewhere(&status, out->voters);
+        check_majority(out, &status);
+        out->has_lost_leader = status.last_leader != 0;
         out->presumed = presume_leader(&status);
     }
     for (unsigned i = 0; i < status.members.count; i++) {

@@ -145,38 +145,45 @@ def a_refused_writer_causes_an_announcement(nodes, _):
         await_announcement(subscriber, nodes)
 
 
-def cut_off(node, network):
-    """Returns once the node has told a polling client that it knows no leader."""
-    poller = connect(node)
-    until('a leader', lambda: ask(poller))
-    network.partition([node])
-    until('the loss of the leader', lambda: ask(poller) is None)
+def is_hung_up(node, *command, listener='redis'):
+    try:
+        Client(node.ports[listener])(*command)
+    except ConnectionError:
+        return True
+    return False
 
 
-def a_follower_that_is_cut_off_names_its_last_leader(nodes, network):
-    def is_named():
-        network.heal()
-        leader = settle(nodes)
-        lonely = others(nodes, leader)[0]
-        cut_off(lonely, network)
-        return ask(connect(lonely)) == port_of(leader) and (leader, lonely)
-    leader, lonely = until('the address of the last leader', is_named)
-    for master in connect(lonely)('SENTINEL', 'MASTER', 'mymaster'), *connect(lonely)('SENTINEL', 'MASTERS'):
-        fields = dict(zip(master[::2], master[1::2]))
-        expect((int(fields[b'port']), fields[b'flags']), (port_of(leader), b'master,s_down'))
-    until('a failed handshake', lambda: str(connect(lonely)('HELLO', 3)).startswith('CLUSTERDOWN'))
-    expect(len(connect(lonely)('SENTINEL', 'SENTINELS', 'mymaster')), 2)  # Redisson forgets those that are not listed
+def expect_no_sentinel(node):
+    """go-redis and Jedis accept any address, and Lettuce asks the next Sentinel only after a failed handshake."""
+    until('a closed connection', lambda: is_hung_up(node, *QUESTION))
+    for command in QUESTION, ['SENTINEL', 'MASTERS'], ['SENTINEL', 'SENTINELS', 'mymaster'], ['HELLO', 3]:
+        assert is_hung_up(node, *command), command
+    for command in QUESTION, ['PING'], ['AUTH', 'secret'], ['INFO']:
+        assert is_hung_up(node, *command, listener='redis-sentinel'), command
+    client = connect(node)
+    assert client('PING') == 'PONG' and b'role:slave' in client('INFO')
+    expect_error(client('SET', 'k', 'v'), 'READONLY')
+
+
+def a_follower_that_is_cut_off_is_no_sentinel(nodes, network):
+    """The leader changes meanwhile, so the last one that the follower knew is wrong."""
+    old = settle(nodes)
+    lonely, new = others(nodes, old)
+    network.partition([lonely])
+    make_leader([old, new], new)
+    expect_no_sentinel(lonely)
+    lonely.end(signal.SIGKILL)
+    lonely.start()
+    expect(ask(connect(lonely)), None)
+    assert is_hung_up(lonely, 'HELLO', 3) and is_hung_up(lonely, 'PING', listener='redis-sentinel')
     network.heal()
+    until('the address of the leader', lambda: ask(connect(lonely)) == port_of(settle(nodes)))
 
 
-def a_leader_that_is_cut_off_leads_clients_to_its_successor(nodes, network):
-    def is_replaced():
-        network.heal()
-        old = settle(nodes)
-        cut_off(old, network)
-        return {ask(connect(old)) for _ in range(50)} == set(map(port_of, others(nodes, old))) and old
-    old = until('the addresses of the other nodes', is_replaced)
-    write_like_lettuce(old)
+def a_leader_that_is_cut_off_is_no_sentinel(nodes, network):
+    old = settle(nodes)
+    network.partition([old])
+    expect_no_sentinel(old)
     reader = connect(old)
     expect_error(reader('GET', 'k'), 'CLUSTERDOWN')
     await_close(reader)
@@ -206,14 +213,14 @@ def a_leader_that_only_hears_its_successor_releases_its_clients(nodes, network):
 SCENARIOS = (a_follower_closes_a_connection_that_it_has_refused, a_restarted_leader_sends_its_writers_away,
              a_former_leader_closes_data_connections_that_sent_sentinel,
              a_new_leader_closes_connections_that_know_it_as_a_replica, the_first_leader_is_announced,
-             a_refused_writer_causes_an_announcement, a_follower_that_is_cut_off_names_its_last_leader,
-             a_leader_that_is_cut_off_leads_clients_to_its_successor,
+             a_refused_writer_causes_an_announcement, a_follower_that_is_cut_off_is_no_sentinel,
+             a_leader_that_is_cut_off_is_no_sentinel,
              a_leader_that_only_hears_its_successor_releases_its_clients)
 
 
 def main(goblin, work, *names):
     ports = free_ports()
-    nodes = [Node(Program(goblin), n, f'{work}/{n}').configure(ports, 'redis') for n in (1, 2, 3)]
+    nodes = [Node(Program(goblin), n, f'{work}/{n}').configure(ports, 'redis', 'redis-sentinel') for n in (1, 2, 3)]
     network = Network(nodes)
     for node in nodes:
         node.init('--size=128M', *(f'--member={i}={at}' for i, at in network.addresses.items()))

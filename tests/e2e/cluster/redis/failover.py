@@ -180,8 +180,6 @@ def a_leader_that_is_cut_off_claims_nothing(nodes, network):
         assert time.monotonic() < max(cut_at + REQUEST_TIMEOUT_S, checked_at + 1), 'the clients waited for the timeout'
         # Only now has it stepped down for certain: the others may elect a leader before that.
         expect_error(connect(old)('SET', 'k', 'lost'), 'READONLY')
-        presumed, repeated = connect(old).pipeline(*[['SENTINEL', 'GET-MASTER-ADDR-BY-NAME', 'mymaster']] * 2)
-        assert int(presumed[1]) in ports_of(*set(nodes) - {old}) and repeated is None, (presumed, repeated)
         network.heal()
         try:
             value = reader.read()
