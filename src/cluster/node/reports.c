@@ -244,6 +244,14 @@ static enum gb_kv_health own_health(const struct gb_kv_status *status)
     return status->ready ? GB_KV_HEALTH_GOOD : GB_KV_HEALTH_NOT_READY;
 }
 
+/* Returns whether a member has reported a live leader after this node's own had fallen silent. */
+static bool has_later_leader(const struct gb_node *node, uint64_t id)
+{
+    const struct gb_report *report = gb_reports_current(node, id);
+    return report != NULL && report->ready &&
+           report->heard_ms > node->leader_heard_ms + (int64_t)node->options.election_ms;
+}
+
 void gb_reports_describe(const struct gb_node *node, struct gb_kv_status *status)
 {
     struct gb_kv_member_status own = {
@@ -260,6 +268,9 @@ void gb_reports_describe(const struct gb_node *node, struct gb_kv_status *status
             status->members.list[i].id == node->id ? own : describe_peer(node, status, i);
         if (description->health == GB_KV_HEALTH_GOOD && description->reach.misplaced != 0) {
             description->health = GB_KV_HEALTH_MISADDRESSED;
+        }
+        if (status->leader == 0 && has_later_leader(node, status->members.list[i].id)) {
+            status->is_leader_hidden = true;
         }
     }
 }

@@ -273,13 +273,13 @@ enum gb_kv_role { GB_KV_FOLLOWER, GB_KV_CANDIDATE, GB_KV_LEADER };
     X(refusing, "1 for ten seconds after this node has refused a connection or a watch")           \
     X(copying, "1 while this node needs or receives a full copy")
 
-/* The state of a node, and its view of the other members. The arrays are in the order of
- * members.list. */
+/* A node's state, and its view of the members. The arrays are in the order of members.list. */
 struct gb_kv_status {
     uint64_t cluster_id;
     uint64_t id;
-    uint64_t leader;      /* the leader's id; 0: unknown */
-    uint64_t last_leader; /* the latest one that the node has known since its start; 0: none */
+    uint64_t leader;       /* the leader's id; 0: unknown */
+    uint64_t last_leader;  /* the latest one that the node has known since its start; 0: none */
+    bool is_leader_hidden; /* the node has no leader, but another member reports having one */
     enum gb_kv_role role;
     bool ready;
     struct gb_kv_wait wait;

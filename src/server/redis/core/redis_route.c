@@ -107,21 +107,25 @@ static void check_majority(struct gb_redis_members *out, const struct gb_kv_stat
     }
 }
 
-/* Returns the last leader. If that was this node, any other voter may have succeeded it, so one is
- * chosen at random. A client that is sent to a follower is disconnected there, and asks again. */
+/* Returns the last leader. If that was this node, or others follow a leader that it does not hear,
+ * any other voter may lead, so one is chosen at random. A client that is sent to a follower is
+ * disconnected there, and asks again. */
 static struct gb_redis_server presume_leader(const struct gb_kv_status *status)
 {
     struct gb_redis_server chosen = {.port = 0};
     unsigned candidates = 0;
+    if (status->last_leader == 0) {
+        return chosen;
+    }
     for (unsigned i = 0; i < status->members.count; i++) {
         const uint64_t id = status->members.list[i].id;
         if (id == status->id) {
             continue;
         }
-        if (id == status->last_leader) {
+        if (id == status->last_leader && !status->is_leader_hidden) {
             return server_of(status, i);
         }
-        if (status->last_leader == status->id && status->members.list[i].voter) {
+        if (status->members.list[i].voter) {
             candidates++;
             if (gb_rng_mix(gb_clock_ns() + i) % candidates == 0) {
                 chosen = server_of(status, i);

@@ -180,6 +180,16 @@ def a_follower_that_is_cut_off_is_no_sentinel(nodes, network):
     until('the address of the leader', lambda: ask(connect(lonely)) == port_of(settle(nodes)))
 
 
+def a_follower_that_lacks_only_the_leader_does_not_insist_on_the_former(nodes, network):
+    """It reaches a majority, so it stays a Sentinel, but it never hears from the new leader."""
+    old = settle(nodes)
+    lonely, new = others(nodes, old)
+    network.held = frozenset({(lonely.id, new.id), (new.id, lonely.id)})
+    make_leader([old, new], new)
+    until('the address of the leader', lambda: ask(connect(lonely)) == port_of(settle([old, new])))
+    network.heal()
+
+
 def a_leader_that_is_cut_off_is_no_sentinel(nodes, network):
     old = settle(nodes)
     network.partition([old])
@@ -214,7 +224,7 @@ SCENARIOS = (a_follower_closes_a_connection_that_it_has_refused, a_restarted_lea
              a_former_leader_closes_data_connections_that_sent_sentinel,
              a_new_leader_closes_connections_that_know_it_as_a_replica, the_first_leader_is_announced,
              a_refused_writer_causes_an_announcement, a_follower_that_is_cut_off_is_no_sentinel,
-             a_leader_that_is_cut_off_is_no_sentinel,
+             a_follower_that_lacks_only_the_leader_does_not_insist_on_the_former, a_leader_that_is_cut_off_is_no_sentinel,
              a_leader_that_only_hears_its_successor_releases_its_clients)
 
 
