@@ -186,6 +186,11 @@ static void hold_writes(struct gb_backend *backend, const struct gb_key_filter *
     gb_run_wake(cluster);
 }
 
+static void hold_time(struct gb_backend *backend, int64_t steady_ms)
+{
+    gb_run_cluster_of(backend)->view.held_time_ms = steady_ms;
+}
+
 static void pause_log(struct gb_backend *backend)
 {
     gb_run_cluster_of(backend)->view.pauses++;
@@ -283,6 +288,7 @@ static const struct gb_replicated_ops replicated_ops = {
     .replica = read_replica,
     .quota_left = read_quota_left,
     .hold_writes = hold_writes,
+    .hold_time = hold_time,
     .pause_log = pause_log,
     .resume_log = resume_log,
     .count_refusal = count_refusal,

@@ -84,10 +84,11 @@ int64_t gb_evaluate_expiry(const struct gb_evaluation *eval, int64_t ttl_ms)
     if (ttl_ms <= 0) {
         return ttl_ms == 0 ? 0 : 1;
     }
-    /* Convert the start only now, because cluster time may have jumped since. */
+    /* Convert the start only now, because cluster time may have jumped since. The time of the
+     * evaluation is no start, because it may be held. */
     const int64_t start_ms = eval->call->ttl_start_ms != 0
                                  ? eval->call->ttl_start_ms + eval->node->clock.ahead_ms
-                                 : eval->time_ms;
+                                 : gb_clock_time_ms(eval->node);
     return (int64_t)gb_min((uint64_t)(start_ms + ttl_ms), GB_TIME_MS_MAX);
 }
 
@@ -110,7 +111,10 @@ static int find_put_ttl(struct op_context *ctx, int64_t *ttl_ms)
     /* Objects written by other protocols record no TTL, and that of a lost value cannot be read.
      * Such objects keep their expiry time. */
     *ttl_ms = rc < 0 ? 0 : (int64_t)gb_min(gb_kv_meta_ttl_ms(put.meta), GB_KV_TTL_MS_MAX);
-    *ttl_ms = *ttl_ms != 0 ? *ttl_ms : ctx->object.info.expires_ms - ctx->eval->time_ms;
+    if (*ttl_ms == 0) {
+        const int64_t left_ms = ctx->object.info.expires_ms - gb_clock_time_ms(ctx->eval->node);
+        *ttl_ms = left_ms > 0 ? left_ms : 1;
+    }
     return 0;
 }
 
@@ -139,7 +143,7 @@ static int emit_put(struct op_context *ctx, struct goblin_info *info)
     }
     /* Record the update time and the TTL in the metadata. */
     if ((op->options & GB_KV_STAMP) != 0) {
-        int64_t wall_ms = eval->time_ms + eval->node->clock.majority_offset_ms;
+        int64_t wall_ms = gb_clock_time_ms(eval->node) + eval->node->clock.majority_offset_ms;
         effect.meta.data = meta;
         effect.meta.len =
             gb_kv_meta_stamp(meta, op->meta, wall_ms, ttl_ms > 0 ? (uint64_t)ttl_ms : 0);

@@ -203,7 +203,7 @@ int gb_evaluate_store_response(struct gb_evaluation *eval, struct goblin_slice k
     const struct gb_outbuf *response = &eval->call->response;
     struct gb_effect effect = {
         .key = key,
-        .info = {.version = eval->version, .expires_ms = eval->time_ms + KEPT_MS},
+        .info = {.version = eval->version, .expires_ms = gb_clock_time_ms(eval->node) + KEPT_MS},
     };
     bool fits = response->len <= LONG_BYTES || percent_of_bytes(eval->node, response->len) <= 50;
     return emit_response(eval, &effect, eval->request->serial, fits ? response : NULL);

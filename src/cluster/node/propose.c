@@ -29,6 +29,9 @@
  * timestamps. */
 #define SWEEP_OBJECTS     8192u
 #define STAMP_MS_MAX      250
+/* The longest hold of time. With the interval between timestamps, it leaves enough of the second
+ * within which watchers must learn of an expiry. */
+#define HOLD_MS_MAX       500
 /* The overlay's memory for each effect, which counts against the window. */
 #define EFFECT_BYTES      128u
 
@@ -82,6 +85,19 @@ bool gb_propose_can_evaluate(struct gb_node *node)
            !gb_apply_journal_is_at(node, 100);
 }
 
+/* Returns the time of the next evaluation. That is the clock's, unless the server holds it. */
+static int64_t evaluation_time_ms(const struct gb_node *node)
+{
+    const int64_t time_ms = gb_clock_time_ms(node);
+    const int64_t held_ms = node->view->held_time_ms;
+    const int64_t since_ms = node->now_ms - held_ms;
+    if (held_ms != 0 && since_ms > 0 && since_ms <= HOLD_MS_MAX &&
+        time_ms - since_ms >= node->leading.state.time_ms) {
+        return time_ms - since_ms;
+    }
+    return time_ms;
+}
+
 /* Opens an entry if none is open, and advances the leader's time. Each evaluation thus uses the
  * current time, however long the entry has been open. */
 static void open_entry(struct gb_node *node)
@@ -89,7 +105,7 @@ static void open_entry(struct gb_node *node)
     struct gb_leading *leading = &node->leading;
     GB_ASSERT((leading->evaluating || node->failed) &&
               gb_clock_time_ms(node) >= leading->state.time_ms);
-    leading->state.time_ms = gb_clock_time_ms(node);
+    leading->state.time_ms = evaluation_time_ms(node);
     if (leading->open_entry.len == 0) {
         gb_effect_encode_state(&leading->open_entry, &leading->state);
     }

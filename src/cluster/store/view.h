@@ -2,7 +2,7 @@
  * The state that a node publishes, so that the event loops can read the data store without a call
  * to the node's thread.
  *
- * Threads: the node writes all fields except `held_keys`, `pauses` and `repairs`, and any thread
+ * Threads: the node writes all fields except the holds, `pauses` and `repairs`, and any thread
  * may read them. All accesses are sequentially consistent. The node raises `commit` before any peer
  * learns of the new value, and `applying` before it changes the store.
  */
@@ -39,6 +39,7 @@ struct gb_view {
         _Atomic int64_t refused_ms; /* when any thread last refused one */
     } quota;
     _Atomic uint64_t held_keys[GB_KEY_FILTER_WORDS]; /* set by the server: see hold_writes */
+    _Atomic int64_t held_time_ms;                    /* set by the server: see hold_time */
     _Atomic unsigned pauses; /* while the server has any, no entry is applied: see pause_log */
     struct gb_repair_queue repairs;
 };

@@ -168,6 +168,9 @@ struct gb_replicated_ops {
     /* Makes this leader postpone the writes of these keys, except requests with ends_with_term,
      * until the next call. Threads: one at a time. */
     void (*hold_writes)(struct gb_backend *backend, const struct gb_key_filter *keys);
+    /* Makes this leader evaluate requests at this steady time, for a short while after it has
+     * passed. 0 ends that. Threads: one at a time. */
+    void (*hold_time)(struct gb_backend *backend, int64_t steady_ms);
     /* Between these two calls, this node starts to apply no entry. It still takes part in commits.
      * Pauses may overlap. Threads: any. */
     void (*pause_log)(struct gb_backend *backend);

@@ -115,6 +115,7 @@ struct gb_txn_node {
     struct gb_transaction check;
     struct gb_round *round;         /* while it runs in one */
     unsigned members_max;           /* of its next round; 0: no limit */
+    uint32_t ahead_ms;              /* how far its next round runs ahead of the clock */
     bool pauses_log;                /* its next attempt does, unless that runs in a round */
     bool is_long;                   /* its rounds run on the thread for long transactions */
     uint16_t awaited_round;         /* the long round that has one of its keys; 0: none */

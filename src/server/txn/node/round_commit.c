@@ -217,6 +217,7 @@ static int cancel_upload(const struct gb_round *round, struct gb_txn *txn,
 static int send_request(struct gb_round *round, struct gb_txn *txn, const struct gb_kv_part *last,
                         const void *last_bytes)
 {
+    gb_round_await_moment(round, txn);
     const struct gb_replica replica = gb_txn_replica(txn);
     if (!is_clock_valid(round, txn, &replica)) {
         return last != NULL ? cancel_upload(round, txn, last, last_bytes) : GOBLIN_CHANGED;

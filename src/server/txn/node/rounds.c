@@ -12,12 +12,13 @@
 TAILQ_HEAD(members, gb_txn);
 
 /* A thread that runs one kind of round. It is not one of the workers, because an upload waits for
- * those. The lock of the rounds guards `waiting`, `held`, `begun` and `is_running`. */
+ * those. The lock of the rounds guards `waiting`, the holds, `begun` and `is_running`. */
 struct runner {
     struct gb_rounds *rounds;
     enum gb_round_kind kind;
     struct members waiting;
     struct gb_key_filter held; /* against other protocols, by its round */
+    int64_t held_time_ms;      /* the moment of a round that runs ahead, or 0 */
     uint64_t begun;            /* counts its rounds */
     bool is_running;
     pthread_cond_t wake;
@@ -37,7 +38,7 @@ struct gb_rounds {
 
 static unsigned limit_of(const struct gb_txn *txn)
 {
-    if (txn->node.is_long) {
+    if (txn->node.is_long || txn->node.ahead_ms != 0) {
         return 1;
     }
     return txn->node.members_max != 0 ? txn->node.members_max : GB_KV_ITEMS_MAX;
@@ -122,6 +123,7 @@ static bool has_changed(struct gb_txn *txn, const struct gb_txn_key *key)
  * filter may then match most other keys too, so the round must be short. */
 static void note_conflict(struct gb_txn *txn)
 {
+    gb_round_plan_ahead(txn->node.round, txn);
     struct gb_key_filter *contended = &txn->node.contended;
     const bool was_held = !gb_key_filter_is_empty(contended);
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
@@ -159,6 +161,22 @@ static void set_held(struct runner *runner, struct gb_backend *backend, struct g
         gb_key_filter_add_all(&keys, &rounds->runners[kind].held);
     }
     backend->ops->replicated->hold_writes(backend, &keys);
+    (void)pthread_mutex_unlock(&rounds->lock);
+}
+
+/* Replaces the moment at which this thread holds cluster time. The leader holds the earlier one. */
+static void hold_time(struct runner *runner, struct gb_backend *backend, int64_t moment_ms)
+{
+    struct gb_rounds *rounds = runner->rounds;
+    (void)pthread_mutex_lock(&rounds->lock);
+    runner->held_time_ms = moment_ms;
+    for (enum gb_round_kind kind = 0; kind < GB_ROUND_KINDS; kind++) {
+        const int64_t other_ms = rounds->runners[kind].held_time_ms;
+        if (other_ms != 0 && (moment_ms == 0 || other_ms < moment_ms)) {
+            moment_ms = other_ms;
+        }
+    }
+    backend->ops->replicated->hold_time(backend, moment_ms);
     (void)pthread_mutex_unlock(&rounds->lock);
 }
 
@@ -222,7 +240,6 @@ static void settle(const struct gb_round *round, struct gb_txn *txn, int status)
         if (status == -ENOSPC || txn->deadline_ms != 0) {
             txn->node.members_max = (round->members + 1) / 2;
         }
-        const bool was_held = !gb_key_filter_is_empty(&txn->node.contended);
         if (status == GOBLIN_CHANGED) {
             note_conflict(txn);
         }
@@ -230,8 +247,8 @@ static void settle(const struct gb_round *round, struct gb_txn *txn, int status)
         if (round->members <= 1) {
             gb_txn_split(txn);
         }
-        if (status == GOBLIN_CHANGED && was_held && !is_shared) {
-            retry_as_read(txn); /* a hold does not keep keys from expiring, but a pause does */
+        if (status == GOBLIN_CHANGED && round->moment_ms != 0 && !is_shared) {
+            retry_as_read(txn); /* a pause needs no prediction */
         }
     } else if (status == -EBUSY || status == GB_KV_ENOTLEADER) {
         gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);
@@ -266,6 +283,10 @@ static void run_round(struct runner *runner, struct gb_txn *txn)
                                .locks = &runner->rounds->locks,
                                .buckets = round->own_buckets,
                                .bucket_count = GB_ROUND_BUCKETS};
+    if (txn->node.ahead_ms != 0) {
+        round->moment_ms = round->start.steady_ms + txn->node.ahead_ms;
+        hold_time(runner, backend, round->moment_ms);
+    }
     gb_round_locks_begin(round->locks, runner->kind);
     for (unsigned count = 1, max = UINT_MAX; txn != NULL; count++) {
         max = (unsigned)gb_min(max, limit_of(txn));
@@ -277,6 +298,9 @@ static void run_round(struct runner *runner, struct gb_txn *txn)
     const int status = committer != NULL ? gb_round_commit(round, committer) : GOBLIN_OK;
     if (!gb_key_filter_is_empty(&contended)) {
         set_held(runner, backend, (struct gb_key_filter){{0}});
+    }
+    if (round->moment_ms != 0) {
+        hold_time(runner, backend, 0);
     }
     gb_round_locks_end(round->locks, runner->kind);
     if (runner->kind == GB_ROUND_LONG) {

@@ -53,6 +53,7 @@ struct gb_round {
         struct gb_quota_use growth;
     } quota;
     struct gb_replica start; /* the round's clock continues from here, whatever steps follow */
+    int64_t moment_ms;       /* the steady time at which it runs, if that is ahead; or else 0 */
     unsigned members;        /* whose keys are in the buckets */
     bool has_wall_time;      /* of any member's attempt */
     bool has_writes;
@@ -78,6 +79,9 @@ static inline bool gb_round_is_empty(const struct gb_round *round)
 
 static inline int64_t gb_round_time_ms(const struct gb_round *round, int64_t steady_ms)
 {
+    if (steady_ms < round->moment_ms) {
+        steady_ms = round->moment_ms;
+    }
     return round->start.now_ms + (steady_ms - round->start.steady_ms);
 }
 
@@ -92,6 +96,15 @@ bool gb_round_add(struct gb_round *round, struct gb_txn *txn);
 bool gb_round_leave(struct gb_txn *txn);
 /* Returns whether the attempt runs on the thread for long transactions. If not, it ends. */
 bool gb_round_require_long(struct gb_txn *txn);
+
+/* ---- round_ahead.c. Threads: that of the round ---------------------------------------------- */
+
+/* After a conflict: makes the next round run ahead if a key that was read has expired. */
+void gb_round_plan_ahead(const struct gb_round *round, struct gb_txn *txn);
+/* Returns whether an object will have expired at the moment of a round that runs ahead. */
+bool gb_round_hides(const struct gb_round *round, const struct goblin_info *info);
+/* Blocks until the clock has reached that moment. */
+void gb_round_await_moment(const struct gb_round *round, const struct gb_txn *txn);
 
 /* ---- round_commit.c. Threads: that of the round --------------------------------------------- */
 

@@ -86,7 +86,12 @@ static struct gb_txn_key *open_key(struct gb_txn *txn, struct goblin_slice name,
 /* A transaction that was admitted keeps its keys if their slot leaves meanwhile. */
 static int stat_key(struct gb_txn *txn, struct goblin_slice name, struct goblin_info *info)
 {
-    return gb_backend_stat(txn->loop, name, info);
+    const int rc = gb_backend_stat(txn->loop, name, info);
+    if (rc == GOBLIN_OK && txn->node.round != NULL && gb_round_hides(txn->node.round, info)) {
+        *info = (struct goblin_info){0};
+        return GOBLIN_MISS;
+    }
+    return rc;
 }
 
 /* Most of a request is left for the next transaction, whose size is unknown. */

@@ -257,6 +257,24 @@ def test_a_script_that_only_reads_outlasts_expiries(leader, follower):
         assert isinstance(count, int), count
 
 
+def test_a_script_that_writes_outlasts_expiries(leader, follower):
+    """It takes effect at one moment: until then, no reader has missed a key that it has counted."""
+    script = """local n = 0 for i = 1, 3000 do n = n + redis.call('exists', i) end
+        for _ = 1, 3e7 do end redis.call('set', 'counted', n) return n"""
+    client, reader, replies, seen = connect(leader), connect(follower), [], []
+    client.multi(*(['SET', number, 1, 'PX', 10 * number] for number in range(1, 3001)))
+
+    def read():
+        while not replies:
+            alive, counted = reader.multi(['EXISTS', *range(1, 3001)], ['GET', 'counted'])
+            seen.append((alive, counted))
+            time.sleep(0.02)
+    in_parallel(lambda: replies.append(client('EVAL', script, 0)), read)
+    assert isinstance(replies[0], int), replies
+    for alive, counted in seen:
+        assert alive >= replies[0] if counted is None else alive <= replies[0], (alive, counted, replies)
+
+
 def test_long_values(leader, follower):
     client, reader = connect(leader), connect(follower)
     value = random.Random(1).randbytes(9 * MIB)

@@ -36,6 +36,15 @@ def invalidate_a_tag(client, reader):
     expect((client('EVAL', INVALIDATE, 1, 'tag'), reader('EXISTS', 'tag', *keys)), (100000, 0))
 
 
+def invalidate_a_tag_whose_items_expire(client, reader):
+    keys = [f'product.{number}' for number in range(20000)]
+    client.multi(*(['SET', key, 'old', 'PX', 1 + 3 * number] for number, key in enumerate(keys)))
+    expect(client('SADD', 'tag', *keys), len(keys))
+    count = client('EVAL', INVALIDATE, 1, 'tag')
+    assert isinstance(count, int) and count > 0, count
+    expect(reader('EXISTS', 'tag', *keys), 0)
+
+
 def set_many(client, reader):
     values = {f':1:page{number}': os.urandom(290) for number in range(30000)}
     expect(client.multi(*(['SET', key, value, 'PX', 300000] for key, value in values.items())), ['OK'] * len(values))
@@ -51,6 +60,7 @@ def test_transactions_are_bounded_by_bytes():
     leader, follower, absent = nodes
     absent.end(signal.SIGKILL)
     invalidate_a_tag(connect(leader), connect(follower))
+    invalidate_a_tag_whose_items_expire(connect(leader), connect(follower))
     values = set_many(connect(leader), connect(follower))
     absent.start('--election-timeout', STEADY)
     until('the node that was absent', lambda: connect(absent)('MGET', *values) == list(values.values()))

@@ -1,0 +1,57 @@
+/*
+ * Lets a long transaction commit although the keys that it reads keep expiring.
+ *
+ * Problem: A key that expires between its read and the commit fails its condition. Among the
+ * 100,000 items of a tag, some key does so during every attempt. The expiry cannot be ignored,
+ * because another client may have seen the key absent before the commit.
+ *
+ * Method: The next attempt runs alone, and *ahead* of the clock, by twice as long as the last one
+ * took. It sees the time of that future moment, and the keys that expire by then are absent for it.
+ * The round waits for the moment, and the leader holds cluster time there while the request
+ * arrives.
+ *
+ * For example, an attempt of 300 ms has failed at 12:00:00. The next one does not see the keys that
+ * expire by 12:00:00.600, and commits at exactly that time.
+ *
+ * Invariants: The request has the usual conditions, so only progress depends on the prediction and
+ * on the hold. No reply leaves before the moment that it describes.
+ */
+#include <time.h>
+
+#include "base/parts.h"
+#include "server/txn/node/rounds.h"
+
+#define AHEAD_MAX_MS (GB_TXN_TIMEOUT_MS / 2)
+
+void gb_round_plan_ahead(const struct gb_round *round, struct gb_txn *txn)
+{
+    const struct gb_replica replica = gb_txn_replica(txn);
+    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        const int64_t expires_ms = key->info.expires_ms;
+        if (key->seen == GB_TXN_PRESENT && expires_ms != 0 && expires_ms <= replica.now_ms) {
+            const uint64_t took_ms = (uint64_t)(replica.steady_ms - round->start.steady_ms) + 1;
+            txn->node.ahead_ms = (uint32_t)gb_min(2 * took_ms, AHEAD_MAX_MS);
+            return;
+        }
+    }
+}
+
+bool gb_round_hides(const struct gb_round *round, const struct goblin_info *info)
+{
+    /* A collection with parts stays visible. A new one under its key would upload over those parts,
+     * which readers still need. */
+    return round->moment_ms != 0 && info->expires_ms != 0 &&
+           info->expires_ms <= gb_round_time_ms(round, round->start.steady_ms) &&
+           gb_parts_slots(info->marks, info->flags) == 0;
+}
+
+void gb_round_await_moment(const struct gb_round *round, const struct gb_txn *txn)
+{
+    while (round->moment_ms != 0) {
+        const int64_t left_ms = round->moment_ms - gb_txn_replica(txn).steady_ms;
+        if (left_ms <= 0) {
+            return;
+        }
+        (void)nanosleep(&(struct timespec){left_ms / 1000, left_ms % 1000 * 1000000}, NULL);
+    }
+}
