@@ -132,14 +132,6 @@ static int seal_and_reclaim(struct goblin *store)
     return gb_reclaim_some(store, GB_EFFORT_ANY);
 }
 
-/* The same for a volatile store, before it turns to segments with little garbage. */
-static int reclaim_or_evict(struct goblin *store)
-{
-    (void)gb_footers_settle(store, has_garbage(store) && may_wait_for_lanes(store));
-    int rc = gb_reclaim_some(store, GB_EFFORT_MOVE);
-    return rc != 0 ? rc : gb_evict_volatile_for_disk(store);
-}
-
 /* Takes an emptied segment away from the pins that hold it; returns 1 if a segment was freed. Pins
  * may hold a quarter of the segments. As the `last_resort`, when nothing else can be freed, they
  * may hold none that writers need. */
@@ -168,6 +160,14 @@ static uint32_t count_unwritable(struct goblin *store)
         }
     }
     return count;
+}
+
+/* The second attempt of a volatile store, before it turns to segments with little garbage. */
+static int reclaim_or_evict(struct goblin *store)
+{
+    (void)gb_footers_settle(store, has_garbage(store) && may_wait_for_lanes(store));
+    int rc = gb_reclaim_some(store, GB_EFFORT_MOVE);
+    return rc != 0 ? rc : gb_evict_volatile_for_disk(store, count_unwritable(store));
 }
 
 /* Returns whether fewer segments than the target are free. Emptied segments count as free, but

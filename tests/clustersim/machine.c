@@ -362,6 +362,10 @@ void machine_turn(struct machine *machine)
     } else if (world->rough && world_one_in(world, 500)) {
         machine->view.pauses = 1;
     }
+    /* A round that runs ahead holds the time. The hold ends by itself. */
+    if (world->rough && world->now_ms % 1024 == 0) {
+        machine->view.held_time_ms = machine->node->now_ms + 1;
+    }
     machine->has_events |= world->now_ms - machine->turned_ms >= GB_NODE_TICK_MS / 2;
     for (unsigned i = 0; i < TURNS_MAX && machine->has_events; i++) {
         int64_t began_us = now_us(machine);

@@ -30,6 +30,7 @@
 #include "engine/gc/victim.h"
 #include "engine/log/batches.h"
 #include "engine/log/footers.h"
+#include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
 
 /* A step for memory ends at either of these, because writers may be waiting for it. */
@@ -267,6 +268,7 @@ struct search {
     struct goblin *store;
     int64_t now_ms;
     uint64_t min_bytes;
+    bool takes_open;
     struct gb_segment *oldest[GB_LANES_MAX];
     struct gb_segment *begun[GB_LANES_MAX]; /* the segment in which the lane's last step ended */
 };
@@ -275,8 +277,9 @@ static bool note_if_oldest(void *arg, struct gb_segment *segment)
 {
     struct search *search = arg;
     const uint32_t objects = gb_segment_evictable_objects(segment);
-    if ((segment->status != GB_SEGMENT_SEALED && segment->status != GB_SEGMENT_OPEN) ||
-        objects == 0 || objects == segment->cleaning.unfound_objects ||
+    const bool has_status = segment->status == GB_SEGMENT_SEALED ||
+                            (segment->status == GB_SEGMENT_OPEN && search->takes_open);
+    if (!has_status || objects == 0 || objects == segment->cleaning.unfound_objects ||
         gb_segment_evictable_bytes(segment) < search->min_bytes ||
         atomic_load(&segment->health.failing)) {
         return false;
@@ -295,12 +298,12 @@ static bool note_if_oldest(void *arg, struct gb_segment *segment)
     return false;
 }
 
-/* Returns the oldest segment with at least `min_bytes` of evictable objects, or NULL. With
- * `resumes`, a lane first finishes the segment that it has begun, and counts as old as its end. */
-static struct gb_segment *choose_segment(struct goblin *store, uint64_t min_bytes, bool resumes)
+/* Returns the oldest segment that the search accepts, or NULL. With `resumes`, a lane first
+ * finishes the segment that it has begun, and counts as old as its end. */
+static struct gb_segment *choose_segment(struct search search, bool resumes)
 {
-    struct search search = {
-        .store = store, .now_ms = gb_device_now_ms(store), .min_bytes = min_bytes};
+    struct goblin *store = search.store;
+    search.now_ms = gb_device_now_ms(store);
     (void)gb_segments_visit(&store->segments, 0, note_if_oldest, &search);
     struct gb_segment *best = NULL;
     uint64_t best_sequence = UINT64_MAX;
@@ -347,12 +350,22 @@ static int evict_segment(struct goblin *store, struct gb_segment *segment)
     return rc;
 }
 
-int gb_evict_volatile_for_disk(struct goblin *store)
+int gb_evict_volatile_for_disk(struct goblin *store, uint32_t unwritable)
 {
+    /* An open segment cannot be collected yet, and a drive's outage may end soon. So neither costs
+     * objects before the writers are about to run out. */
+    const uint32_t free_count = gb_segments_free_count(&store->segments);
+    const bool is_urgent =
+        free_count <= gb_max(unwritable + 1, gb_lane_reserved_segments(store, GB_CLAIM_PLAIN));
+    if (!is_urgent && gb_segments_free_soon_count(&store->segments) >= gb_reclaim_target(store)) {
+        return 0;
+    }
     const uint64_t min_bytes[] = {0, store->segments.segment_bytes / GB_VOLATILE_GAIN_SHARE};
     int result = 0;
     for (size_t i = 0; i < GB_ARRAY_LEN(min_bytes) && !gb_victim_awaits_errors(store); i++) {
-        struct gb_segment *segment = choose_segment(store, min_bytes[i], false);
+        struct gb_segment *segment = choose_segment(
+            (struct search){.store = store, .min_bytes = min_bytes[i], .takes_open = is_urgent},
+            false);
         if (segment == NULL) {
             break;
         }
@@ -419,7 +432,8 @@ static int step_for_memory(struct goblin *store, struct gb_segment *segment, uin
 bool gb_evict_volatile_for_memory(struct goblin *store, uint64_t max_objects)
 {
     for (unsigned tries = 0; tries < store->lane_count && gb_device_can_write(store); tries++) {
-        struct gb_segment *segment = choose_segment(store, 0, true);
+        struct gb_segment *segment =
+            choose_segment((struct search){.store = store, .takes_open = true}, true);
         if (segment == NULL) {
             break;
         }

@@ -10,8 +10,9 @@
 #include "engine/core/store.h"
 
 /* Evicts until a segment is worth collecting, and collects it. Returns as gb_reclaim_some does, or
- * 1 if it has only evicted so far. */
-int gb_evict_volatile_for_disk(struct goblin *store);
+ * 1 if it has only evicted so far. `unwritable` counts the free segments of drives that refuse
+ * writes. */
+int gb_evict_volatile_for_disk(struct goblin *store, uint32_t unwritable);
 
 /* Evicts or moves up to `max_objects` of the oldest objects that have an expiry. Returns whether it
  * has got any further. */
