@@ -365,8 +365,9 @@ int gb_headers_check_lost(struct goblin *store, bool exact, struct goblin_error 
         struct gb_drive *drive = &store->drives[segment->drive];
         /* Mark the drive as having lost a segment, so that no later open revives the values that
          * the segment's records deleted or replaced. */
-        drive->lost_segment |=
-            segment->at_open.header_error < 0 && (!exact || segment->at_open.in_checkpoint);
+        const bool may_have_records =
+            !exact || segment->at_open.in_checkpoint || segment->at_open.live_in_checkpoint;
+        drive->lost_segment |= segment->at_open.header_error < 0 && may_have_records;
         drive->lost_segment |= exact && is_unexpectedly_empty(store, segment);
         /* There are three cases: unusable headers, but an exact checkpoint lists no object in the
          * segment; unusable headers otherwise; and an empty segment that should hold objects. */

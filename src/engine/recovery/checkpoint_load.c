@@ -151,18 +151,35 @@ static int decode_object(const struct input *input, size_t len, size_t *at, stru
     return 0;
 }
 
+/* Notes that a segment without usable headers holds bytes of an object. The segment states do not
+ * always say so, because they omit the segments that a close has left to the replay. */
+static void note_if_lost(struct gb_segments *segments, uint64_t place)
+{
+    if (gb_place_slot(place) < segments->count) {
+        struct gb_segment *segment = gb_segment_at(segments, place);
+        segment->at_open.live_in_checkpoint |= segment->at_open.header_error < 0;
+    }
+}
+
 /* Adds the object to the index, unless its segment is not covered. */
 static int load_object(struct input *input, struct gb_entry *entry)
 {
     struct gb_record *record = &entry->record;
+    const unsigned char *extents =
+        record->extent_count > 0 ? (const unsigned char *)entry->key + record->key_len : NULL;
+    note_if_lost(&input->store->segments, entry->place);
+    for (uint32_t i = 0; i < record->extent_count; i++) {
+        struct gb_extent extent;
+        if (gb_extent_decode(&extent, extents + (size_t)i * GB_EXTENT_SIZE) == 0) {
+            note_if_lost(&input->store->segments, extent.place);
+        }
+    }
     if (!input->covered[gb_place_slot(entry->place)]) {
         struct gb_segment *segment = gb_segment_at(&input->store->segments, entry->place);
         segment->at_open.live_in_checkpoint |= segment->status == GB_SEGMENT_SEALED;
         (void)gb_losses_count_object(input->store, gb_place_slot(entry->place));
         return 0; /* its segment is gone or will be replayed */
     }
-    const unsigned char *extents =
-        record->extent_count > 0 ? (const unsigned char *)entry->key + record->key_len : NULL;
     count_packing(&input->store->segments, entry, extents);
     uint64_t *min_sequence =
         &gb_segment_at(&input->store->segments, entry->place)->at_open.min_sequence;

@@ -409,6 +409,33 @@ static void segment__that_was_emptied_by_others_is_lost_for_good(void **state)
     gb_simstore_open(sim);
 }
 
+/* A close that cannot seal a segment still writes a checkpoint, which leaves that segment to the
+ * replay. Wherever the errors of the close end, the segment must not pass for a free one. */
+static void store__misses_a_segment_that_the_close_could_not_seal(void **state)
+{
+    (void)state;
+    for (unsigned errors = 1; errors <= 60; errors++) {
+        void *fresh = NULL;
+        assert_int_equal(gb_simstore_setup(&fresh), 0);
+        struct gb_simstore *sim = fresh;
+        struct scene scene;
+        set_scene(&scene, sim, GOBLIN_MODE_STORE);
+        put(sim, THIRD + 1, 0);
+        goblin_reader_destroy(sim->reader);
+        sim->reader = NULL;
+        simdisk_outage(sim->disk, 1u << SIMDISK_WRITE, -EMFILE);
+        simdisk_limit_outage(sim->disk, 0, errors);
+        (void)goblin_close(sim->store);
+        sim->store = NULL;
+        simdisk_outage(sim->disk, 0, 0);
+        hurt(&scene, scene.slots[2], 0, UNREADABLE);
+        hurt(&scene, scene.slots[2], 1, FLIPPED);
+        path_of(scene.slots[2], scene.path);
+        expect_refusal(&scene);
+        assert_int_equal(gb_simstore_teardown(&fresh), 0);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -418,6 +445,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(one_header__that_is_empty_frees_the_segment),
         GB_ON_A_SIMULATED_DISK(second_header__that_cannot_be_written_sends_the_put_elsewhere),
         GB_ON_A_SIMULATED_DISK(store__without_both_headers_is_refused_until_it_is_asked_for),
+        cmocka_unit_test(store__misses_a_segment_that_the_close_could_not_seal),
         GB_ON_A_SIMULATED_DISK(cache__after_a_close_loses_what_lay_in_the_segment),
         GB_ON_A_SIMULATED_DISK(cache__after_a_crash_drops_what_may_be_out_of_date),
         GB_ON_A_SIMULATED_DISK(cache__does_not_take_back_what_it_has_done_without),
