@@ -137,10 +137,20 @@ static bool identity_valid(const struct gb_identity *identity)
            gb_format_segment_bytes_valid(identity->segment_bytes) && identity_bits_valid(identity);
 }
 
+/* The version in the frame of a volatile store's superblock. Releases that lack the mode thus
+ * report a newer format, and do not take the drive for a damaged one. */
+#define VOLATILE_VERSION 3u
+
+static uint32_t frame_version(uint32_t mode, uint32_t version)
+{
+    return mode == GOBLIN_MODE_VOLATILE ? VOLATILE_VERSION : version;
+}
+
 void gb_identity_encode(const struct gb_identity *identity, unsigned char *block)
 {
     GB_ASSERT(identity_valid(identity));
-    gb_format_seal_begin(block, GB_IDENTITY_MAGIC, identity->version);
+    gb_format_seal_begin(block, GB_IDENTITY_MAGIC,
+                         frame_version(identity->mode, identity->version));
     gb_store_le32(block + IDENTITY_DRIVE, identity->drive);
     memcpy(block + IDENTITY_STORE_ID, identity->store_id, sizeof(identity->store_id));
     gb_store_le32(block + IDENTITY_DRIVE_COUNT, identity->drive_count);
@@ -161,10 +171,14 @@ void gb_identity_encode(const struct gb_identity *identity, unsigned char *block
 int gb_identity_decode(struct gb_identity *identity, const unsigned char *block)
 {
     int rc = gb_format_seal_check(block, GB_IDENTITY_MAGIC, 0);
-    if (rc != 0) {
+    if (rc != 0 && rc != GOBLIN_EFORMAT) {
         return rc;
     }
-    identity->version = gb_load_le32(block + GB_SEAL_VERSION_AT);
+    if (gb_load_le32(block + GB_SEAL_VERSION_AT) !=
+        frame_version(gb_load_le32(block + IDENTITY_MODE), GB_FORMAT_VERSION)) {
+        return rc != 0 ? rc : GOBLIN_ECORRUPT;
+    }
+    identity->version = GB_FORMAT_VERSION;
     identity->drive = gb_load_le32(block + IDENTITY_DRIVE);
     memcpy(identity->store_id, block + IDENTITY_STORE_ID, sizeof(identity->store_id));
     identity->drive_count = gb_load_le32(block + IDENTITY_DRIVE_COUNT);

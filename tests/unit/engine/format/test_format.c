@@ -101,6 +101,23 @@ static void identity__of_another_version_is_told_apart_from_damage(void **state)
     assert_int_equal(gb_identity_decode(&back, block), GOBLIN_ECORRUPT);
 }
 
+/* Releases before 0.7 check only the frame's version before they call an unknown mode damage. */
+static void identity__of_a_volatile_store_is_another_version_to_earlier_releases(void **state)
+{
+    (void)state;
+    unsigned char block[GB_BLOCK];
+    struct gb_identity written = identity;
+    struct gb_identity back;
+    written.mode = GOBLIN_MODE_VOLATILE;
+    gb_identity_encode(&written, block);
+    assert_int_equal(gb_format_seal_check(block, GB_IDENTITY_MAGIC, 0), GOBLIN_EFORMAT);
+    assert_int_equal(gb_identity_decode(&back, block), 0);
+    assert_int_equal(back.mode, GOBLIN_MODE_VOLATILE);
+    back.mode = GOBLIN_MODE_STORE;
+    gb_identity_encode(&back, block);
+    assert_int_equal(gb_format_seal_check(block, GB_IDENTITY_MAGIC, 0), 0);
+}
+
 static void identity__with_a_value_no_encoder_writes_is_corrupt(void **state)
 {
     (void)state;
@@ -370,6 +387,7 @@ int main(void)
         cmocka_unit_test(identity__comes_back_as_written),
         cmocka_unit_test(identity__without_magic_is_no_store),
         cmocka_unit_test(identity__of_another_version_is_told_apart_from_damage),
+        cmocka_unit_test(identity__of_a_volatile_store_is_another_version_to_earlier_releases),
         cmocka_unit_test(identity__with_a_value_no_encoder_writes_is_corrupt),
         cmocka_unit_test(segment_header__comes_back_as_written),
         cmocka_unit_test(segment_header__is_never_an_identity_or_a_footer),
