@@ -10,7 +10,7 @@
 #define CLASSES_MAX (GB_CATALOG_SAMPLES + 1)
 
 /* The objects by class of age, oldest first. Each sampled sequence ends a class. */
-struct histogram {
+struct gb_cutoff_histogram {
     const struct goblin *store;
     gb_cutoff_rank_fn rank;
     unsigned count;
@@ -22,7 +22,7 @@ struct histogram {
 static void add_class(void *arg, const struct gb_item *item, double share)
 {
     (void)share;
-    struct histogram *histogram = arg;
+    struct gb_cutoff_histogram *histogram = arg;
     if (histogram->count < GB_CATALOG_SAMPLES &&
         histogram->rank(histogram->store, item).weight > 0) {
         histogram->ends[histogram->count++] = atomic_load(&item->sequence);
@@ -30,12 +30,9 @@ static void add_class(void *arg, const struct gb_item *item, double share)
 }
 
 /* The last class takes all objects that are newer than the sample. */
-static void add_object(void *arg, struct gb_locked *locked, struct gb_item *item)
+void gb_cutoff_add(struct gb_cutoff_histogram *histogram, uint64_t sequence,
+                   struct gb_cutoff_rank rank)
 {
-    (void)locked;
-    struct histogram *histogram = arg;
-    const struct gb_cutoff_rank rank = histogram->rank(histogram->store, item);
-    const uint64_t sequence = atomic_load(&item->sequence);
     if (rank.weight == 0) {
         return;
     }
@@ -54,20 +51,30 @@ static void add_object(void *arg, struct gb_locked *locked, struct gb_item *item
     histogram->total += rank.weight;
 }
 
+static void add_object(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    (void)locked;
+    struct gb_cutoff_histogram *histogram = arg;
+    gb_cutoff_add(histogram, atomic_load(&item->sequence), histogram->rank(histogram->store, item));
+}
+
 /* Returns the age of a class for objects with these rounds. The unit keeps it a whole number. */
-static uint64_t age_of(const struct histogram *histogram, unsigned rounds, unsigned class)
+static uint64_t age_of(const struct gb_cutoff_histogram *histogram, unsigned rounds, unsigned class)
 {
     return (uint64_t)(histogram->count - class) << 2 * (GB_ROUNDS_MAX - rounds);
 }
 
 uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_cutoff_rank_fn rank,
-                         uint64_t wanted)
+                         gb_cutoff_extras_fn add_extras, uint64_t wanted)
 {
-    struct histogram histogram = {.store = store, .rank = rank};
+    struct gb_cutoff_histogram histogram = {.store = store, .rank = rank};
     gb_catalog_sample(store, add_class, &histogram);
     qsort(histogram.ends, histogram.count, sizeof(histogram.ends[0]), gb_compare_u64);
     histogram.count++;
     gb_catalog_walk(store, add_object, &histogram);
+    if (add_extras != NULL) {
+        add_extras(&histogram, store, rank);
+    }
 
     /* Merge the lists of classes, oldest first. */
     unsigned next[GB_ROUNDS_MAX + 1] = {0};

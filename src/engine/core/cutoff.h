@@ -23,6 +23,7 @@
 #define GB_ROUNDS_MAX 4u /* that the highest access count earns */
 
 struct goblin;
+struct gb_cutoff_histogram;
 struct gb_item;
 
 /* All zero evicts nothing. */
@@ -38,10 +39,19 @@ struct gb_cutoff_rank {
 typedef struct gb_cutoff_rank (*gb_cutoff_rank_fn)(const struct goblin *store,
                                                    const struct gb_item *item);
 
+/* Adds the weights that a rank cannot know, because they need a lookup of another key. */
+typedef void (*gb_cutoff_extras_fn)(struct gb_cutoff_histogram *histogram, struct goblin *store,
+                                    gb_cutoff_rank_fn rank);
+
+/* Counts a weight that is gained by evicting the object with that sequence. */
+void gb_cutoff_add(struct gb_cutoff_histogram *histogram, uint64_t sequence,
+                   struct gb_cutoff_rank rank);
+
 /* Raises the cutoff until it covers objects of at least the `wanted` weight. Returns the weight of
- * all objects; if that is less, it covers them all. Walks the catalog, and removes nothing. */
+ * all objects; if that is less, it covers them all. Walks the catalog, and removes nothing.
+ * `add_extras` may be NULL. */
 uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_cutoff_rank_fn rank,
-                         uint64_t wanted);
+                         gb_cutoff_extras_fn add_extras, uint64_t wanted);
 
 static inline bool gb_cutoff_covers(const struct gb_cutoff *cutoff, uint64_t sequence,
                                     unsigned rounds)

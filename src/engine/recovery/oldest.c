@@ -70,7 +70,7 @@ bool gb_oldest_evict(struct goblin *store)
     if (!gb_evict_serves_memory(store)) {
         return false;
     }
-    const uint64_t candidates = gb_cutoff_raise(cutoff, store, rank_of, wanted);
+    const uint64_t candidates = gb_cutoff_raise(cutoff, store, rank_of, NULL, wanted);
     if (candidates == 0) {
         return false;
     }

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/parts.h"
 #include "engine/disk/segment_reader.h"
 #include "engine/gc/health_probe.h"
 #include "engine/gc/relocate.h"
@@ -166,6 +167,21 @@ static struct gb_item *find_item(struct goblin *store, struct goblin_slice key, 
     return item;
 }
 
+/* Drops the parts (base/parts.h) of a dropped owner that the copy has not reached yet. */
+static void drop_parts(const struct copying *copying, const struct goblin_info *owner)
+{
+    for (unsigned slots = gb_parts_slots(owner->marks, owner->flags); slots != 0;
+         slots &= slots - 1) {
+        unsigned char buffer[GB_PARTS_KEY_BYTES];
+        const struct goblin_slice key =
+            gb_parts_key(copying->key, (unsigned)__builtin_ctz(slots), buffer);
+        struct gb_lookup lookup;
+        if (key.len > 0 && find_item(copying->copy->from, key, true, &lookup) != NULL) {
+            copying->copy->result->dropped++;
+        }
+    }
+}
+
 static int copy_value(struct copying *copying, const struct gb_item *item,
                       const struct goblin_info *info)
 {
@@ -207,6 +223,7 @@ static int copy_object(struct copying *copying, struct goblin_slice key)
     bool current = gb_native_stat(from, key, &info) == GOBLIN_OK;
     if (current && (copying->skips || gb_resize_evicts(copying->copy, item))) {
         copying->copy->result->dropped++;
+        drop_parts(copying, &info);
     } else if (current) {
         rc = copy_value(copying, item, &info);
         /* As in drive_read.h, a block is bad only if it fails again after other reads worked. */

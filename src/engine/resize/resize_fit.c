@@ -12,7 +12,19 @@ static uint64_t bytes_at_most(size_t key_len, uint64_t payload)
            2 * (key_len + ENTRY_BYTES);
 }
 
+/* Returns whether the object is a part (base/parts.h) whose owner has an expiry. */
+static bool has_expiring_owner(struct goblin *store, struct goblin_slice key,
+                               const struct goblin_info *info)
+{
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    struct goblin_info owner;
+    return gb_parts_is_part(key, info->marks, info->flags) &&
+           gb_native_stat(store, gb_parts_owner(key, buffer), &owner) == GOBLIN_OK &&
+           owner.expires_ms != 0;
+}
+
 struct estimating {
+    struct goblin *store;
     enum goblin_mode mode;
     struct gb_resize_estimate estimate;
 };
@@ -23,7 +35,8 @@ static int add_to_estimate(void *arg, struct goblin_slice key, const struct gobl
     struct gb_resize_estimate *estimate = &estimating->estimate;
     uint64_t payload = info->size + info->meta_len;
     estimate->largest_bytes = gb_max(estimate->largest_bytes, payload);
-    if (estimating->mode != GOBLIN_MODE_VOLATILE || info->expires_ms == 0) {
+    if (estimating->mode != GOBLIN_MODE_VOLATILE ||
+        (info->expires_ms == 0 && !has_expiring_owner(estimating->store, key, info))) {
         estimate->bytes += bytes_at_most(key.len, payload);
     }
     return 0;
@@ -31,7 +44,7 @@ static int add_to_estimate(void *arg, struct goblin_slice key, const struct gobl
 
 struct gb_resize_estimate gb_resize_estimate_space(struct goblin *store, enum goblin_mode mode)
 {
-    struct estimating estimating = {.mode = mode};
+    struct estimating estimating = {.store = store, .mode = mode};
     uint64_t cursor = 0;
     if (goblin_iterate(store, &cursor, 0, add_to_estimate, &estimating) < 0) {
         estimating.estimate.bytes = store->options.size_bytes;
@@ -44,6 +57,11 @@ struct gb_resize_estimate gb_resize_estimate_space(struct goblin *store, enum go
 static struct gb_cutoff_rank rank_in_cache(const struct goblin *store, const struct gb_item *item)
 {
     (void)store;
+    struct goblin_info info;
+    gb_item_describe(item, &info);
+    if (gb_parts_is_part(gb_item_key_slice(item), info.marks, info.flags)) {
+        return (struct gb_cutoff_rank){0}; /* see add_parts */
+    }
     return (struct gb_cutoff_rank){.weight =
                                        bytes_at_most(gb_item_key_len(item), gb_item_size(item)),
                                    .rounds = gb_heat_rounds(atomic_load(&item->accesses))};
@@ -58,6 +76,45 @@ static struct gb_cutoff_rank rank_in_volatile(const struct goblin *store,
 static gb_cutoff_rank_fn rank_for(const struct goblin *to)
 {
     return to->options.mode == GOBLIN_MODE_CACHE ? rank_in_cache : rank_in_volatile;
+}
+
+struct weighing {
+    struct goblin *store;
+    struct gb_cutoff_histogram *histogram;
+    gb_cutoff_rank_fn rank;
+};
+
+static int add_part(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    const struct weighing *weighing = arg;
+    if (!gb_parts_is_part(key, info->marks, info->flags)) {
+        return 0;
+    }
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    const struct goblin_slice name = gb_parts_owner(key, buffer);
+    struct gb_lookup lookup;
+    const struct gb_item *owner = gb_catalog_lock(weighing->store, name.data, name.len, &lookup);
+    struct gb_cutoff_rank rank = {0};
+    if (owner != NULL) {
+        rank = weighing->rank(weighing->store, owner);
+    }
+    if (rank.weight > 0) {
+        rank.weight = bytes_at_most(key.len, info->size);
+        gb_cutoff_add(weighing->histogram, atomic_load(&owner->sequence), rank);
+    }
+    gb_catalog_unlock(&lookup);
+    return 0;
+}
+
+/* A part leaves with its owner, so its bytes count at the owner's age. */
+static void add_parts(struct gb_cutoff_histogram *histogram, struct goblin *store,
+                      gb_cutoff_rank_fn rank)
+{
+    struct weighing weighing = {store, histogram, rank};
+    uint64_t cursor = 0;
+    if (goblin_iterate(store, &cursor, 0, add_part, &weighing) < 0) {
+        gb_store_log(store, GOBLIN_LOG_WARN, "too little memory to weigh the large collections");
+    }
 }
 
 /* The new store evicts any excess by itself, and spares what has been read. One that sheds its keys
@@ -79,7 +136,7 @@ void gb_resize_choose_evictions(struct gb_copy_job *copy)
         capacity = (uint64_t)((double)capacity * (double)bytes / (double)live);
     }
     if (bytes > capacity) {
-        (void)gb_cutoff_raise(&copy->cutoff, copy->from, rank_for(to), bytes - capacity);
+        (void)gb_cutoff_raise(&copy->cutoff, copy->from, rank_for(to), add_parts, bytes - capacity);
     }
 }
 
@@ -90,7 +147,8 @@ static bool is_covered(const struct gb_copy_job *copy, const struct gb_item *ite
            gb_cutoff_covers(&copy->cutoff, atomic_load(&item->sequence), rank.rounds);
 }
 
-/* A part (base/parts.h) shares the fate of its owner. It is kept if the owner has been passed. */
+/* A part (base/parts.h) shares the fate of its owner. An evicted owner that comes first in the log
+ * takes its parts with it (resize_copy.c), so a part without an owner is kept. */
 bool gb_resize_evicts(const struct gb_copy_job *copy, const struct gb_item *item)
 {
     struct goblin_info info;
