@@ -23,6 +23,7 @@
 
 #include "base/bits.h"
 #include "base/explain.h"
+#include "base/parts.h"
 #include "base/units.h"
 #include "server/server_internal.h"
 #include "server/store_options.h"
@@ -222,8 +223,8 @@ static bool needs_all_drives(const struct goblin_options *store)
 }
 
 /* Opens the existing store read-only, whatever layout `target` asks for. */
-static int read_stats(const struct goblin_options *target, struct goblin_stats *stats,
-                      struct goblin_error *error)
+static int open_to_read(struct goblin **out, const struct goblin_options *target,
+                        struct goblin_error *error)
 {
     const struct goblin_options options = {.dirs = target->dirs,
                                            .dir_count = target->dir_count,
@@ -233,8 +234,14 @@ static int read_stats(const struct goblin_options *target, struct goblin_stats *
                                            .maintenance = true,
                                            .total_memory = target->total_memory,
                                            .total_memory_arg = target->total_memory_arg};
+    return goblin_open(out, &options, error);
+}
+
+static int read_stats(const struct goblin_options *target, struct goblin_stats *stats,
+                      struct goblin_error *error)
+{
     struct goblin *store = NULL;
-    const int rc = goblin_open(&store, &options, error);
+    const int rc = open_to_read(&store, target, error);
     if (rc < 0) {
         return rc;
     }
@@ -252,14 +259,55 @@ bool gb_server_store_is_empty(const struct goblin_options *store)
     return rc == -ENOENT || (rc >= 0 && stats.objects == 0);
 }
 
+struct lasting {
+    struct goblin *store;
+    uint64_t bytes;
+};
+
+/* A part (base/parts.h) has no expiry of its own, and leaves with its owner. */
+static int add_if_lasting(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    struct lasting *lasting = arg;
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    struct goblin_info owner = *info;
+    if (gb_parts_is_part(key, info->marks, info->flags) &&
+        goblin_stat(lasting->store, gb_parts_owner(key, buffer), &owner) != GOBLIN_OK) {
+        return 0;
+    }
+    if (owner.expires_ms == 0) {
+        lasting->bytes += key.len + info->meta_len + info->size;
+    }
+    return 0;
+}
+
+/* Measures the objects that the target's mode may not evict, whatever mode the store has now. */
+static int measure_kept(const struct goblin_options *target, uint64_t *bytes,
+                        struct goblin_error *error)
+{
+    struct lasting lasting = {.bytes = 0};
+    int rc = open_to_read(&lasting.store, target, error);
+    if (rc < 0) {
+        return rc;
+    }
+    if (target->mode == GOBLIN_MODE_VOLATILE) {
+        uint64_t cursor = 0;
+        rc = goblin_iterate(lasting.store, &cursor, 0, add_if_lasting, &lasting);
+        *bytes = lasting.bytes;
+    } else {
+        struct goblin_stats stats;
+        goblin_stats(lasting.store, &stats);
+        *bytes = stats.live_bytes;
+    }
+    const int closed = goblin_close(lasting.store);
+    return rc < 0 ? rc : closed;
+}
+
 /* A cache that becomes a store must keep all its objects, and a volatile store that shrinks its
  * lasting ones. One that is in use cannot be checked. */
 static int check_conversion(const struct goblin_options *target, struct goblin_error *error)
 {
-    struct goblin_stats stats = {.objects = 0};
-    const int rc = read_stats(target, &stats, error);
-    const uint64_t kept_bytes =
-        target->mode == GOBLIN_MODE_STORE ? stats.live_bytes : stats.lasting_bytes;
+    uint64_t kept_bytes = 0;
+    const int rc = measure_kept(target, &kept_bytes, error);
     if (rc < 0 || target->size_bytes == 0 || kept_bytes <= target->size_bytes) {
         return rc == -ENOMEM ? rc : GOBLIN_OK;
     }

@@ -60,13 +60,53 @@ def test_volatile_mode_keeps_keys_without_a_ttl_through_a_kill_and_a_smaller_siz
     expect(count(site, "setting", range(1000)), 1000)
 
 
+def fill_hashes(site, count):
+    """Each has 400 KB and a TTL. The small changes move its fields to a table."""
+    fields = [word for n in range(199) for word in (n, PAGE[:2000])]
+    for name in (f"hash{n}" for n in range(count)):
+        replies = site.redis.pipeline(["HSET", name, *fields], *(["HSET", name, "last", n] for n in range(4)),
+                                      ["EXPIRE", name, DAY_S])
+        expect(replies, [199, 1, 0, 0, 0, 1])
+    assert site.metric("objects") > site.redis("DBSIZE"), "the hashes have no tables"
+
+
+def hash_lengths(site, count):
+    return [len(reply) for reply in site.redis.pipeline(*(["HVALS", f"hash{n}"] for n in range(count)))]
+
+
 def test_volatile_mode_evicts_large_collections_whole(site):
-    redis = site.start(*VOLATILE, size="32M")
-    fields = [word for n in range(100) for word in (n, PAGE[:2000])]
-    for n in range(400):
-        expect(redis.pipeline(["HSET", f"hash{n}", *fields], ["EXPIRE", f"hash{n}", DAY_S]), [100, 1])
-    lengths = [len(reply) for reply in redis.pipeline(*(["HVALS", f"hash{n}"] for n in range(400)))]
-    expect([set(lengths[:100]), set(lengths[-20:]), set(lengths)], [{0}, {100}, {0, 100}])
+    site.start(*VOLATILE, size="32M")
+    fill_hashes(site, 250)
+    lengths = hash_lengths(site, 250)
+    expect([set(lengths[:50]), set(lengths[-5:]), set(lengths)], [{0}, {200}, {0, 200}])
+
+
+def test_a_smaller_volatile_store_keeps_the_large_collections_that_fit(site):
+    site.start(*VOLATILE, size="128M")
+    fill(site, "setting", 100, ttl=())
+    fill_hashes(site, 100)
+    restart(site, size="24M")
+    lengths = hash_lengths(site, 100)
+    assert set(lengths) == {0, 200} and lengths.count(200) >= 20, lengths
+    expect(count(site, "setting", range(100)), 100)
+
+
+def check_smaller_volatile(site):
+    site.process.stop()
+    command = [os.environ["GOBLIN"], "serve", "--store", f"{site.directory}/store", "--store-size", "16M"]
+    return subprocess.run([*command, *VOLATILE, "--check-config"], capture_output=True, text=True, check=False)
+
+
+def test_check_config_counts_what_a_smaller_volatile_store_must_keep(site):
+    site.start(size="128M")
+    fill(site, "setting", 2500, ttl=())
+    refusal = check_smaller_volatile(site)
+    assert refusal.returncode != 0 and "do not fit" in refusal.stderr, refusal
+    site.start(*VOLATILE, size="128M")("FLUSHALL")
+    fill(site, "page", 2500)
+    fill_hashes(site, 50)
+    expect(check_smaller_volatile(site).stderr, "")
+    site.start(*VOLATILE, size="16M")
 
 
 def test_volatile_mode_refuses_writes_only_when_lasting_keys_fill_it(site):
