@@ -159,7 +159,7 @@ struct gb_txn_object gb_txn_stat(struct gb_txn *txn, struct gb_txn_key *key);
 /* These two let a walk of the store see the writes that gb_txn_publish has left pending. The first
  * returns whether a stored key still exists, and updates its marks. The second visits each key that
  * has a pending put or delete. */
-bool gb_txn_keeps_key(const struct gb_txn *txn, struct goblin_slice name, uint8_t *marks);
+bool gb_txn_keeps_key(const struct gb_txn *txn, struct goblin_slice name, struct goblin_info *info);
 void gb_txn_visit_writes(const struct gb_txn *txn,
                          void (*visit)(void *arg, struct goblin_slice name,
                                        const struct gb_txn_object *object),

@@ -183,16 +183,17 @@ struct gb_txn_object gb_txn_stat(struct gb_txn *txn, struct gb_txn_key *key)
     return key->object;
 }
 
-bool gb_txn_keeps_key(const struct gb_txn *txn, struct goblin_slice name, uint8_t *marks)
+bool gb_txn_keeps_key(const struct gb_txn *txn, struct goblin_slice name, struct goblin_info *info)
 {
-    if (txn->attempt.write_count == 0) {
-        return true;
+    const struct gb_txn_key *key = NULL;
+    if (txn->attempt.write_count > 0) {
+        key = gb_txn_find_key(&txn->attempt, name, gb_key_filter_hash(name));
     }
-    const struct gb_txn_key *key = gb_txn_find_key(&txn->attempt, name, gb_key_filter_hash(name));
     if (key == NULL || key->write == GB_TXN_NO_WRITE) {
-        return true;
+        const struct gb_txn_ops *ops = gb_txn_ops_of(txn);
+        return ops->hides == NULL || !ops->hides(txn, info);
     }
-    *marks = key->object.marks;
+    info->marks = key->object.marks;
     return key->object.exists;
 }
 

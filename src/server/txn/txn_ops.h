@@ -51,6 +51,8 @@ struct gb_txn_ops {
     bool (*delete_all)(struct gb_txn *txn, bool (*selects)(void *arg, struct goblin_slice key),
                        void *arg);
 
+    /* Returns whether the attempt sees an object as expired, although the store still shows it. */
+    bool (*hides)(const struct gb_txn *txn, const struct goblin_info *info);
     /* Returns the key of a part that has been written but not yet stored, or NULL. */
     const struct gb_txn_key *(*find_pending_part)(struct gb_txn *txn,
                                                   const struct gb_txn_key *owner, unsigned slot);

@@ -27,7 +27,7 @@ static int visit_any(void *arg, struct goblin_slice key, const struct goblin_inf
     struct goblin_info shown = *info;
     step->passed++;
     if (gb_backend_is_visible(step->walk->call->txn->loop->backend, key, &shown) &&
-        gb_txn_keeps_key(step->walk->call->txn, key, &shown.marks) &&
+        gb_txn_keeps_key(step->walk->call->txn, key, &shown) &&
         gb_redis_decode_key(&key) == step->walk->call->client->database) {
         step->own++;
         step->walk->visit(step->walk, key, &shown);

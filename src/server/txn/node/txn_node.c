@@ -83,11 +83,16 @@ static struct gb_txn_key *open_key(struct gb_txn *txn, struct goblin_slice name,
     return key;
 }
 
+static bool hides(const struct gb_txn *txn, const struct goblin_info *info)
+{
+    return txn->node.round != NULL && gb_round_hides(txn->node.round, info);
+}
+
 /* A transaction that was admitted keeps its keys if their slot leaves meanwhile. */
 static int stat_key(struct gb_txn *txn, struct goblin_slice name, struct goblin_info *info)
 {
     const int rc = gb_backend_stat(txn->loop, name, info);
-    if (rc == GOBLIN_OK && txn->node.round != NULL && gb_round_hides(txn->node.round, info)) {
+    if (rc == GOBLIN_OK && hides(txn, info)) {
         *info = (struct goblin_info){0};
         return GOBLIN_MISS;
     }
@@ -136,6 +141,7 @@ static const struct gb_txn_ops node_ops = {
     .shares_wait = shares_wait,
     .commit = gb_node_reads_end,
     .delete_all = gb_node_delete_all,
+    .hides = hides,
     .find_pending_part = gb_node_parts_find_pending,
     .expect_value = expect_value,
     .prepare_memory_wait = prepare_memory_wait,

@@ -275,6 +275,17 @@ def test_a_script_that_writes_outlasts_expiries(leader, follower):
         assert alive >= replies[0] if counted is None else alive <= replies[0], (alive, counted, replies)
 
 
+def test_a_walk_agrees_with_a_script_about_expiries(leader, _):
+    """The script is repeated ahead of the clock, where its walk must not list what has expired."""
+    script = """local n = 0 for i = 1, 3000 do n = n + redis.call('exists', i) end
+        for _ = 1, 3e7 do end
+        local listed = #redis.call('keys', '*') redis.call('set', 'counted', n) return {n, listed}"""
+    client = connect(leader)
+    client.multi(*(['SET', number, 1, 'PX', 10 * number] for number in range(1, 3001)))
+    counted, listed = client('EVAL', script, 0)
+    assert listed <= counted, (listed, counted)
+
+
 def test_long_values(leader, follower):
     client, reader = connect(leader), connect(follower)
     value = random.Random(1).randbytes(9 * MIB)
