@@ -123,9 +123,13 @@ static bool has_changed(struct gb_txn *txn, const struct gb_txn_key *key)
  * filter may then match most other keys too, so the round must be short. */
 static void note_conflict(struct gb_txn *txn)
 {
-    gb_round_plan_ahead(txn->node.round, txn);
     struct gb_key_filter *contended = &txn->node.contended;
     const bool was_held = !gb_key_filter_is_empty(contended);
+    /* The expiry of a hot key fails all its writers at once. Their first repeat is shared again,
+     * because a round for each would stall everyone. */
+    if (was_held || txn->node.round->members <= 1) {
+        gb_round_plan_ahead(txn->node.round, txn);
+    }
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
         if (key->seen != GB_TXN_UNSEEN && !gb_key_filter_has(contended, key->hash) &&
             (was_held || has_changed(txn, key))) {
@@ -240,6 +244,7 @@ static void settle(const struct gb_round *round, struct gb_txn *txn, int status)
         if (status == -ENOSPC || txn->deadline_ms != 0) {
             txn->node.members_max = (round->members + 1) / 2;
         }
+        const bool was_held = !gb_key_filter_is_empty(&txn->node.contended);
         if (status == GOBLIN_CHANGED) {
             note_conflict(txn);
         }
@@ -247,7 +252,7 @@ static void settle(const struct gb_round *round, struct gb_txn *txn, int status)
         if (round->members <= 1) {
             gb_txn_split(txn);
         }
-        if (status == GOBLIN_CHANGED && round->moment_ms != 0 && !is_shared) {
+        if (status == GOBLIN_CHANGED && was_held && !is_shared) {
             retry_as_read(txn); /* a pause needs no prediction */
         }
     } else if (status == -EBUSY || status == GB_KV_ENOTLEADER) {

@@ -286,6 +286,22 @@ def test_a_walk_agrees_with_a_script_about_expiries(leader, _):
     assert listed <= counted, (listed, counted)
 
 
+def test_writers_of_a_hot_key_share_commits_when_it_expires(leader, _):
+    clients = [connect(leader) for _ in range(64)]
+
+    def count():
+        for _ in range(10):
+            expect(clients[0]('SET', 'n', 0, 'PX', 20), 'OK')
+            leader.send(signal.SIGSTOP)  # so that they arrive together, and just after the expiry
+            for client in clients:
+                client.send(['INCR', 'n'])
+            time.sleep(0.02)
+            leader.send(signal.SIGCONT)
+            assert all(1 <= client.read() <= 64 for client in clients)
+    commits = commits_of(leader, count)
+    assert commits < 640 / 4, commits
+
+
 def test_long_values(leader, follower):
     client, reader = connect(leader), connect(follower)
     value = random.Random(1).randbytes(9 * MIB)
