@@ -53,8 +53,17 @@ static bool has_owner(struct goblin *store, struct goblin_slice part)
     return gb_native_stat(store, gb_parts_owner(part, buffer), &info) == GOBLIN_OK;
 }
 
-/* Returns whether the value is written whatever admission would say. A value with parts
- * (base/parts.h) needs new ones even to get smaller, and all are lost if any is in RAM only. */
+/* Returns whether the key has a collection that is too large to be in RAM only. It need not have
+ * parts yet. */
+static bool has_large_collection(struct goblin *store, struct goblin_slice key)
+{
+    struct goblin_info info;
+    return gb_native_stat(store, key, &info) == GOBLIN_OK && (info.marks & GB_PARTS_MARKS) != 0 &&
+           info.size > store->admission.ram_max;
+}
+
+/* Returns whether the value is written whatever admission would say. A large collection
+ * (base/parts.h) must be written even to get smaller, and is lost if any part is in RAM only. */
 static bool is_exempt(struct goblin *store, struct goblin_slice key,
                       const struct goblin_put_options *options)
 {
@@ -65,7 +74,8 @@ static bool is_exempt(struct goblin *store, struct goblin_slice key,
         return !gb_write_budget_is_spent(store) || has_owner(store, key);
     }
     return (options->marks & store->options.admitted_marks) != 0 ||
-           gb_parts_slots(options->marks, options->flags) != 0;
+           gb_parts_slots(options->marks, options->flags) != 0 ||
+           ((options->marks & GB_PARTS_MARKS) != 0 && has_large_collection(store, key));
 }
 
 int gb_admission_allow(struct goblin *store, struct goblin_slice key,

@@ -204,15 +204,18 @@ def test_admission_writes_every_set_and_takes_every_removal(site):
     fields = [f"{n:040}" for n in range(3000)]
     expect(redis("HSET", "hash", *(word for field in fields for word in (field, PAGE[:90]))), 3000)
     expect([redis("SADD", "large", *fields), redis("SADD", "small", "a")], [3000, 1])
+    expect(redis("HSET", "entry", *(word for n in range(40) for word in (n, PAGE))), 40)  # has no table
     for options in ("--write-budget", "1G"), ("--admit", "second"):
         redis = restart(site, *options)
         fill(site, "page", 4000, value=PAGE[:3000])
         removed, fields = fields[:1000], fields[1000:]
         expect(set(redis.pipeline(*(["HDEL", "hash", field] for field in removed))), {1})
         name = options[0]
+        expect(redis("HDEL", "entry", redis("HLEN", "entry") - 1), 1)
         expect(redis.pipeline(["SADD", "large", name], ["SADD", "small", name], ["SADD", name, "a"],
                               ["ZADD", "z" + name, 1, "a"]), [1] * 4)
-        sizes = [["HLEN", "hash"], ["SCARD", "large"], ["SCARD", "small"], ["SCARD", name], ["ZCARD", "z" + name]]
+        sizes = [["HLEN", "hash"], ["HLEN", "entry"], ["SCARD", "large"], ["SCARD", "small"], ["SCARD", name],
+                 ["ZCARD", "z" + name]]
         before = redis.pipeline(*sizes)
         expect(restart(site).pipeline(*sizes), before)
 
