@@ -58,8 +58,11 @@ static bool add_location(struct gb_http_conn *conn, struct gb_http_response *res
     if (prefix == NULL) {
         return false;
     }
-    /* A path that begins with two slashes would name another host, so "/." is put before it. */
-    bool needs_dot = prefix[1] == '\0' && (begins_with(path, "/") || begins_with(path, "\\"));
+    /* A path that begins with two slashes would name another host, so "/." is put before it.
+     * Browsers take a backslash for a slash, and may drop control characters between the two. */
+    const unsigned char first = path.len > 0 ? (unsigned char)path.at[0] : 'a';
+    const bool needs_dot =
+        prefix[1] == '\0' && (first == '/' || first == '\\' || first <= ' ' || first == 0x7f);
     char *text = NULL;
     if (asprintf(&text, "%s%s%.*s", needs_dot ? "/." : "", prefix, (int)path.len, path.at) < 0) {
         gb_http_abort(conn, GB_CONN_END_session);

@@ -154,7 +154,8 @@ class Shared:
 
     def test_redirects_to_the_origin_lead_to_the_cache(self):
         cases = {f"{self.there}{self.base}/a?b": "/a?b", f"{self.base}/a": "/a",
-                 f"{self.there}{self.base}//other/": "/.//other/", f"{self.there}{self.base}": "/",
+                 f"{self.there}{self.base}//other/": "/.//other/",
+                 f"{self.there}{self.base}/\t/other/": "/./\t/other/", f"{self.there}{self.base}": "/",
                  "http://example.invalid/a": "http://example.invalid/a", "a": "a"}
         for number, (given, expected) in enumerate(cases.items()):
             self.script(lambda o: o.reply(b"", "Location: " + given, status=301))
