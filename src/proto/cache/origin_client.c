@@ -66,7 +66,13 @@ bool gb_origin_client_authenticates_connection(struct gb_http_text authorization
 bool gb_origin_client_has_cookie(struct gb_http_text cookies, struct gb_http_text name)
 {
     bool is_prefix = name.len > 0 && name.at[name.len - 1] == '*';
-    name.len -= is_prefix;
+    if (is_prefix) {
+        name.len--;
+    }
+    /* In "sess.*" the dot may belong to a regular expression, so it need not match. */
+    if (is_prefix && name.len > 0 && name.at[name.len - 1] == '.') {
+        name.len--;
+    }
     for (size_t at = 0; at + name.len <= cookies.len && at < cookies.len; at++) {
         size_t end = at + name.len;
         if ((at == 0 || strchr(";, \t", cookies.at[at - 1]) != NULL) &&

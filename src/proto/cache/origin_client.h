@@ -29,7 +29,7 @@ enum gb_origin_signed gb_origin_client_signed_query(struct gb_http_text query);
 bool gb_origin_client_authenticates_connection(struct gb_http_text authorization);
 
 /* Returns whether the value of a Cookie field has a cookie called `name`. A trailing `*` in `name`
- * matches any suffix. */
+ * or `.*` matches any suffix. */
 bool gb_origin_client_has_cookie(struct gb_http_text cookies, struct gb_http_text name);
 
 #endif

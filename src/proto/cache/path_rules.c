@@ -205,16 +205,22 @@ static bool has_blank_or_control(struct gb_http_text text)
     return false;
 }
 
+static bool contains(struct gb_http_text text, const char *part)
+{
+    return memmem(text.at, text.len, part, strlen(part)) != NULL;
+}
+
 /* Rejects what would silently match nothing, such as a pattern or two prefixes in one. */
 static const char *diagnose_prefix(struct gb_http_text prefix)
 {
     if (prefix.len == 0 || prefix.at[0] != '/' || prefix.len > PATH_MAX_BYTES) {
         return "expected the start of a path, such as /assets/";
     }
-    if (has_any(prefix, "*?#|^") || prefix.at[prefix.len - 1] == '$') {
+    if (has_any(prefix, "*?#|^[]{}<>\"") || prefix.at[prefix.len - 1] == '$' ||
+        contains(prefix, "/:") || contains(prefix, "/(") || contains(prefix, ".+")) {
         return "expected the start of a path, without a wildcard, pattern, query or fragment";
     }
-    if (has_blank_or_control(prefix) || memmem(prefix.at, prefix.len, ",/", 2) != NULL) {
+    if (has_blank_or_control(prefix) || contains(prefix, ",/")) {
         return "expected one prefix; repeat the option for several, and write a blank as %20";
     }
     return is_plain(prefix) ? NULL : "a prefix cannot have .., ; or \\, or an encoded slash";
@@ -233,13 +239,50 @@ static int64_t parse_ttl(const char *text, struct gb_http_text *prefix)
     return (int64_t)(ttl_ns / NS_PER_S);
 }
 
+/* PHP and Rails have names such as user[id]. Other brackets come from a list or a pattern. */
+static bool has_foreign_brackets(struct gb_http_text name)
+{
+    bool is_open = false;
+    for (size_t i = 0; i < name.len; i++) {
+        const char c = name.at[i];
+        if ((c == '[' && (is_open || i == 0)) || (c == ']' && !is_open) || (c == '-' && is_open)) {
+            return true;
+        }
+        is_open = c == '[' || (is_open && c != ']');
+    }
+    return is_open && name.at[name.len - 1] != '*';
+}
+
+/* Returns whether the text is one name, and no list, quotation, variable or regular expression. */
+static bool is_one_name(struct gb_http_text name)
+{
+    return name.len > 0 && !has_blank_or_control(name) && !has_any(name, "=?,/;|^(){}<>\\\"'`") &&
+           !has_foreign_brackets(name) && strchr("$+", name.at[name.len - 1]) == NULL &&
+           name.at[0] != '~' && !contains(name, "$cookie_") &&
+           !contains(name, "\xe2\x80"); /* the start of every typographic quote */
+}
+
+static const char *diagnose_star(struct gb_http_text name)
+{
+    return text_before(name, '*').len + 1 < name.len ? "only the last character may be *" : NULL;
+}
+
 static const char *diagnose_parameter(struct gb_http_text name)
 {
-    if (name.len == 0 || has_blank_or_control(name) || has_any(name, "=&?#,/;|^") ||
-        memmem(name.at, name.len, "_.*", 3) != NULL) {
+    if (!is_one_name(name) || has_any(name, "&#") || contains(name, "_.*")) {
         return "expected the name of one query parameter, such as fbclid or utm_*";
     }
-    return text_before(name, '*').len + 1 < name.len ? "only the last character may be *" : NULL;
+    return diagnose_star(name);
+}
+
+const char *gb_path_rules_diagnose_cookie(const char *text)
+{
+    const struct gb_http_text name = gb_http_text_of(text);
+    if (!is_one_name(name)) {
+        return "expected one cookie's name, such as sessionid or wordpress_*, and no list in "
+               "brackets or regular expression";
+    }
+    return diagnose_star(name);
 }
 
 const char *gb_path_rules_diagnose(enum gb_path_rule kind, const char *text)

@@ -40,6 +40,9 @@ const char *gb_path_rules_option(enum gb_path_rule kind);
 /* Returns what is wrong with a rule, or NULL if it is valid. */
 const char *gb_path_rules_diagnose(enum gb_path_rule kind, const char *text);
 
+/* The same for a name given to --bypass-cookie. */
+const char *gb_path_rules_diagnose_cookie(const char *text);
+
 /* Returns whether requests for the key must not use the cache. */
 bool gb_path_rules_bypass(const struct gb_path_rules *rules, struct gb_http_text key);
 

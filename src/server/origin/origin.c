@@ -76,9 +76,9 @@ static int check_proxy(const struct gb_origin_options *options, struct goblin_er
     }
     for (unsigned i = 0; i < options->bypass_cookie_count; i++) {
         const char *name = options->bypass_cookies[i];
-        if (name[0] == '\0' || strpbrk(name, "=;, \t\"") != NULL) {
-            return gb_explain_option(error, "--bypass-cookie %.200s: expected one cookie's name",
-                                     name);
+        const char *problem = gb_path_rules_diagnose_cookie(name);
+        if (problem != NULL) {
+            return gb_explain_option(error, "--bypass-cookie %.200s: %s", name, problem);
         }
     }
     return GOBLIN_OK;

@@ -128,6 +128,31 @@ static void diagnose__refuses_regular_expressions(void **state)
     assert_null(gb_path_rules_diagnose(GB_PATH_RULE_DROP_QUERY, "WT.*"));
 }
 
+/* A YAML list such as [a, b] arrives as the items "[a" and "b]". */
+static void names__in_the_syntax_of_other_programs_are_refused(void **state)
+{
+    (void)state;
+    static const char *const foreign[] = {
+        "[a",  "b]", "[a]", "{a",    "a|b",       "^a",  "a$",  "(a)", "a\\.b",         "SESS[a-z]",
+        "a.+", "a?", "'a'", "~*sid", "$cookie_a", "<a>", "a*b", "/a/", "\u201ca\u201d", "a[b"};
+    static const char *const plain[] = {"sessionid", ".AspNetCore.*", "user[id]", "a[]",
+                                        "__Host-a",  "express:sess",  "a%20b*",   "*"};
+    for (size_t i = 0; i < GB_ARRAY_LEN(foreign); i++) {
+        assert_non_null(gb_path_rules_diagnose_cookie(foreign[i]));
+        assert_non_null(gb_path_rules_diagnose(GB_PATH_RULE_DROP_QUERY, foreign[i]));
+    }
+    for (size_t i = 0; i < GB_ARRAY_LEN(plain); i++) {
+        assert_null(gb_path_rules_diagnose_cookie(plain[i]));
+        assert_null(gb_path_rules_diagnose(GB_PATH_RULE_DROP_QUERY, plain[i]));
+    }
+    static const char *const routes[] = {"/cart/]",  "/u/[0-9]/", "/u/{id}/", "/u/:id/",
+                                         "/u/<id>/", "/(admin)/", "/a/.+",    "/a/\""};
+    for (size_t i = 0; i < GB_ARRAY_LEN(routes); i++) {
+        assert_non_null(gb_path_rules_diagnose(GB_PATH_RULE_BYPASS, routes[i]));
+    }
+    assert_null(gb_path_rules_diagnose(GB_PATH_RULE_BYPASS, "/wiki/Special:Login_(new)"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -139,6 +164,7 @@ int main(void)
         cmocka_unit_test(drop_query__changes_nothing_else),
         cmocka_unit_test(diagnose__accepts_the_rules_of_these_tests),
         cmocka_unit_test(diagnose__refuses_regular_expressions),
+        cmocka_unit_test(names__in_the_syntax_of_other_programs_are_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

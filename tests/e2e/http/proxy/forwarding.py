@@ -329,6 +329,7 @@ class Operating(Servers):
         url = "http://127.0.0.1:1"
         for options in ("--preserve-host",), ("--origin", url, "--bypass-cookie", "a"), \
                 ("--proxy", url, "--bypass-cookie", "a=b"), ("--origin-moved-from", url), \
+                ("--proxy", url, "--bypass-cookie", "a|b"), ("--proxy", url, "--bypass-cookie", "[a"), \
                 ("--proxy", url, "--origin-moved-from", "there"):
             result = subprocess.run([os.environ["GOBLIN"], "serve", "--check-config", "--store",
                                      self.work + "/store", *options], capture_output=True, text=True)

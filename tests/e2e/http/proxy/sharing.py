@@ -300,14 +300,14 @@ class BusyDrive(Rig):
 
 
 class Bypass(Rig):
-    more = "--bypass-cookie", "session", "--bypass-cookie", "user_*"
+    more = "--bypass-cookie", "session", "--bypass-cookie", "user_*", "--bypass-cookie", "SESS.*"
 
     def test_named_cookies_bypass_the_cache(self):
         self.script(lambda o: o.reply((o.headers["Cookie"] or "public").encode()))
         self.ask("/page", {"Cookie": "session=0"})
         self.assertEqual(self.ask("/page").body, b"public")
         self.stored("/page")
-        for cookie in "session=1", "a=b; session=", "a=b;user_12=x":
+        for cookie in "session=1", "a=b; session=", "a=b;user_12=x", "SESS12=x", "SESS.a=x":
             self.assertEqual(self.ask("/page", {"Cookie": cookie}).body.decode(), cookie)
         for cookie in "sessions=1", "a=session", "my_user_1=x":
             self.assertEqual(self.ask("/page", {"Cookie": cookie}).body, b"public")
