@@ -278,7 +278,9 @@ static int choose_method(struct job *job)
     }
     uint64_t target_bytes = target->size_bytes / target->dir_count * target->dir_count;
     uint64_t available = available_bytes(job, false);
-    job->copy.consumes = available < gb_min(safe_size + spare_segment_bytes(target), target_bytes);
+    /* A copy that had space only for the lasting objects would evict the others needlessly. */
+    uint64_t copy_bytes = estimate.all_bytes / GB_RESIZE_USABLE_PERCENT * 100;
+    job->copy.consumes = available < gb_min(copy_bytes + spare_segment_bytes(target), target_bytes);
     if (!job->copy.consumes) {
         return 0;
     }
@@ -375,7 +377,7 @@ static int copy_objects(struct job *job)
     if (rc >= 0) {
         plan_skipping(job);
         rc = start_new(job);
-        gb_resize_choose_evictions(&job->copy);
+        gb_resize_choose_evictions(&job->copy, available_bytes(job, job->copy.consumes));
     }
     rc = rc < 0 || !job->copy.consumes ? rc : gb_plan_enter_phase(&job->plan, GB_RESIZE_CONSUMING);
     if (rc >= 0) {

@@ -154,14 +154,16 @@ int gb_resize_copy(struct gb_copy_job *copy);
 
 struct gb_resize_estimate {
     uint64_t bytes;         /* upper bound for objects and checkpoint, in full segments */
+    uint64_t all_bytes;     /* the same, with the objects that may be evicted */
     uint64_t largest_bytes; /* the largest payload */
 };
 
 /* Estimates the disk space that a copy of the store's objects needs. For a copy in volatile `mode`,
- * leaves out those with an expiry. */
+ * `bytes` leaves out those with an expiry. */
 struct gb_resize_estimate gb_resize_estimate_space(struct goblin *store, enum goblin_mode mode);
-/* Sets the cutoff so that the objects that are left fit in the new store. */
-void gb_resize_choose_evictions(struct gb_copy_job *copy);
+/* Sets the cutoff so that the objects that are left fit in the new store, which can get
+ * `available_bytes` more from its file systems. */
+void gb_resize_choose_evictions(struct gb_copy_job *copy, uint64_t available_bytes);
 /* Returns whether the cutoff covers the old store's object. */
 bool gb_resize_evicts(const struct gb_copy_job *copy, const struct gb_item *item);
 

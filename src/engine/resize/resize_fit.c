@@ -35,6 +35,7 @@ static int add_to_estimate(void *arg, struct goblin_slice key, const struct gobl
     struct gb_resize_estimate *estimate = &estimating->estimate;
     uint64_t payload = info->size + info->meta_len;
     estimate->largest_bytes = gb_max(estimate->largest_bytes, payload);
+    estimate->all_bytes += bytes_at_most(key.len, payload);
     if (estimating->mode != GOBLIN_MODE_VOLATILE ||
         (info->expires_ms == 0 && !has_expiring_owner(estimating->store, key, info))) {
         estimate->bytes += bytes_at_most(key.len, payload);
@@ -48,6 +49,7 @@ struct gb_resize_estimate gb_resize_estimate_space(struct goblin *store, enum go
     uint64_t cursor = 0;
     if (goblin_iterate(store, &cursor, 0, add_to_estimate, &estimating) < 0) {
         estimating.estimate.bytes = store->options.size_bytes;
+        estimating.estimate.all_bytes = store->options.size_bytes;
     }
     return estimating.estimate;
 }
@@ -119,17 +121,20 @@ static void add_parts(struct gb_cutoff_histogram *histogram, struct goblin *stor
 
 /* The new store evicts any excess by itself, and spares what has been read. One that sheds its keys
  * cannot do that (resize_memory.c), so it gets no more than certainly fits. */
-void gb_resize_choose_evictions(struct gb_copy_job *copy)
+void gb_resize_choose_evictions(struct gb_copy_job *copy, uint64_t available_bytes)
 {
     struct goblin *to = copy->to;
     if (to->options.mode == GOBLIN_MODE_STORE) {
         return;
     }
     uint64_t capacity = to->options.size_bytes;
-    uint64_t bytes = gb_resize_estimate_space(copy->from, GOBLIN_MODE_STORE).bytes;
+    uint64_t bytes = gb_resize_estimate_space(copy->from, GOBLIN_MODE_STORE).all_bytes;
     if (to->cleaning.shed.active) {
         capacity = capacity / 100 * GB_RESIZE_USABLE_PERCENT;
         capacity -= gb_min(capacity, atomic_load(&to->cleaning.shed.bytes));
+        if (to->options.mode == GOBLIN_MODE_VOLATILE) {
+            capacity = gb_min(capacity, available_bytes / 100 * GB_RESIZE_USABLE_PERCENT);
+        }
     } else {
         /* Scale the capacity as the estimate exceeds the records themselves. */
         uint64_t live = gb_max(1, gb_segments_live_bytes(&copy->from->segments));

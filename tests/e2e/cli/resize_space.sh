@@ -60,3 +60,10 @@ drive full 34m
 objects=$("$GOBLIN" ls full/s | wc -l)
 "$GOBLIN" resize full/s --mode store >out 2>&1 || die "the mode of a full cache: $(cat out)"
 holds full/s "$objects"
+
+# Objects with an expiry need space too: a volatile store that grows evicts none.
+drive volatile 80m
+{ "$GOBLIN" init volatile/s --size 64M --mode volatile && "$GOBLIN" load volatile/s in --ttl 1d; } \
+    >out 2>&1 || die "creating volatile/s: $(cat out)"
+"$GOBLIN" resize volatile/s --size 72M >out 2>&1 || die "a larger volatile store: $(cat out)"
+holds volatile/s 100
