@@ -155,6 +155,7 @@ int gb_resize_copy(struct gb_copy_job *copy);
 struct gb_resize_estimate {
     uint64_t bytes;         /* upper bound for objects and checkpoint, in full segments */
     uint64_t all_bytes;     /* the same, with the objects that may be evicted */
+    uint64_t part_bytes;    /* of the parts (base/parts.h) that `bytes` leaves out */
     uint64_t largest_bytes; /* the largest payload */
 };
 

@@ -35,10 +35,13 @@ static int add_to_estimate(void *arg, struct goblin_slice key, const struct gobl
     struct gb_resize_estimate *estimate = &estimating->estimate;
     uint64_t payload = info->size + info->meta_len;
     estimate->largest_bytes = gb_max(estimate->largest_bytes, payload);
-    estimate->all_bytes += bytes_at_most(key.len, payload);
-    if (estimating->mode != GOBLIN_MODE_VOLATILE ||
-        (info->expires_ms == 0 && !has_expiring_owner(estimating->store, key, info))) {
-        estimate->bytes += bytes_at_most(key.len, payload);
+    const uint64_t bytes = bytes_at_most(key.len, payload);
+    const bool is_volatile = estimating->mode == GOBLIN_MODE_VOLATILE;
+    estimate->all_bytes += bytes;
+    if (is_volatile && has_expiring_owner(estimating->store, key, info)) {
+        estimate->part_bytes += bytes;
+    } else if (!is_volatile || info->expires_ms == 0) {
+        estimate->bytes += bytes;
     }
     return 0;
 }
@@ -119,26 +122,39 @@ static void add_parts(struct gb_cutoff_histogram *histogram, struct goblin *stor
     }
 }
 
-/* The new store evicts any excess by itself, and spares what has been read. One that sheds its keys
- * cannot do that (resize_memory.c), so it gets no more than certainly fits. */
+/* Returns the estimated bytes that the new store takes without evicting. A cache needs no margin
+ * for its open segments, because it can give up its oldest ones even while it sheds its keys. */
+static uint64_t certain_capacity(const struct goblin *to, uint64_t available_bytes)
+{
+    uint64_t bytes = to->options.size_bytes;
+    const uint64_t shed_bytes = atomic_load(&to->cleaning.shed.bytes);
+    if (to->options.mode == GOBLIN_MODE_VOLATILE) {
+        bytes = gb_min(bytes, available_bytes + shed_bytes);
+        bytes -= gb_min(bytes, (2 * (uint64_t)to->lane_count + 2) * to->segments.segment_bytes);
+    }
+    bytes = bytes / 100 * GB_RESIZE_USABLE_PERCENT;
+    return bytes - gb_min(bytes, shed_bytes);
+}
+
+/* The new store evicts any excess by itself, and spares what has been read. It cannot do that while
+ * it sheds its keys (resize_memory.c), and a volatile one cannot evict a part whose owner has not
+ * been copied yet. Then it gets no more than certainly fits. */
 void gb_resize_choose_evictions(struct gb_copy_job *copy, uint64_t available_bytes)
 {
     struct goblin *to = copy->to;
     if (to->options.mode == GOBLIN_MODE_STORE) {
         return;
     }
-    uint64_t capacity = to->options.size_bytes;
-    uint64_t bytes = gb_resize_estimate_space(copy->from, GOBLIN_MODE_STORE).all_bytes;
-    if (to->cleaning.shed.active) {
-        capacity = capacity / 100 * GB_RESIZE_USABLE_PERCENT;
-        capacity -= gb_min(capacity, atomic_load(&to->cleaning.shed.bytes));
-        if (to->options.mode == GOBLIN_MODE_VOLATILE) {
-            capacity = gb_min(capacity, available_bytes / 100 * GB_RESIZE_USABLE_PERCENT);
-        }
-    } else {
+    const struct gb_resize_estimate estimate =
+        gb_resize_estimate_space(copy->from, to->options.mode);
+    const uint64_t bytes = estimate.all_bytes;
+    uint64_t capacity = certain_capacity(to, available_bytes);
+    const bool parts_may_overflow =
+        estimate.part_bytes > 0 && estimate.bytes + estimate.part_bytes > capacity;
+    if (!to->cleaning.shed.active && !parts_may_overflow) {
         /* Scale the capacity as the estimate exceeds the records themselves. */
         uint64_t live = gb_max(1, gb_segments_live_bytes(&copy->from->segments));
-        capacity = (uint64_t)((double)capacity * (double)bytes / (double)live);
+        capacity = (uint64_t)((double)to->options.size_bytes * (double)bytes / (double)live);
     }
     if (bytes > capacity) {
         (void)gb_cutoff_raise(&copy->cutoff, copy->from, rank_for(to), add_parts, bytes - capacity);

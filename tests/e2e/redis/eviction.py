@@ -82,11 +82,14 @@ def test_volatile_mode_evicts_large_collections_whole(site):
 
 
 def test_a_smaller_volatile_store_keeps_the_large_collections_that_fit(site):
-    site.start(*VOLATILE, size="128M")
+    site.start(*VOLATILE, size="256M")
     fill(site, "setting", 100, ttl=())
-    fill_hashes(site, 100)
-    restart(site, size="24M")
-    lengths = hash_lengths(site, 100)
+    fill_hashes(site, 170)
+    # The copy meets all tables before their roots.
+    fill(site, "page", 500)
+    site.redis.pipeline(*(["HSET", f"hash{n}", "last", "new"] for n in range(170)))
+    restart(site, size="64M")
+    lengths = hash_lengths(site, 170)
     assert set(lengths) == {0, 200} and lengths.count(200) >= 20, lengths
     expect(count(site, "setting", range(100)), 100)
 
