@@ -7,12 +7,13 @@
 #include "engine/core/store.h"
 #include "engine/util/compare.h"
 
-#define CLASSES_MAX (GB_CATALOG_SAMPLES + 1)
+#define CLASSES_MAX (2 * GB_CATALOG_SAMPLES + 1) /* half of them for the extra weights */
 
 /* The objects by class of age, oldest first. Each sampled sequence ends a class. */
 struct gb_cutoff_histogram {
     const struct goblin *store;
     gb_cutoff_rank_fn rank;
+    bool is_sampling; /* an extra weight only ends a class */
     unsigned count;
     uint64_t ends[CLASSES_MAX]; /* the highest sequence of each class */
     uint64_t weights[GB_ROUNDS_MAX + 1][CLASSES_MAX];
@@ -34,6 +35,12 @@ void gb_cutoff_add(struct gb_cutoff_histogram *histogram, uint64_t sequence,
                    struct gb_cutoff_rank rank)
 {
     if (rank.weight == 0) {
+        return;
+    }
+    if (histogram->is_sampling) {
+        if (histogram->count < CLASSES_MAX - 1) {
+            histogram->ends[histogram->count++] = sequence;
+        }
         return;
     }
     unsigned low = 0;
@@ -69,6 +76,12 @@ uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_cuto
 {
     struct gb_cutoff_histogram histogram = {.store = store, .rank = rank};
     gb_catalog_sample(store, add_class, &histogram);
+    if (add_extras != NULL) {
+        /* The sample may miss a few heavy objects, which would then all fall into one class. */
+        histogram.is_sampling = true;
+        add_extras(&histogram, store, rank);
+        histogram.is_sampling = false;
+    }
     qsort(histogram.ends, histogram.count, sizeof(histogram.ends[0]), gb_compare_u64);
     histogram.count++;
     gb_catalog_walk(store, add_object, &histogram);

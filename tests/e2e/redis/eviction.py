@@ -85,12 +85,12 @@ def test_a_smaller_volatile_store_keeps_the_large_collections_that_fit(site):
     site.start(*VOLATILE, size="256M")
     fill(site, "setting", 100, ttl=())
     fill_hashes(site, 170)
-    # The copy meets all tables before their roots.
-    fill(site, "page", 500)
+    # The copy meets all tables before their roots, and the roots are few among the keys.
+    fill(site, "page", 20000, value=PAGE[:200])
     site.redis.pipeline(*(["HSET", f"hash{n}", "last", "new"] for n in range(170)))
     restart(site, size="64M")
     lengths = hash_lengths(site, 170)
-    assert set(lengths) == {0, 200} and lengths.count(200) >= 20, lengths
+    assert set(lengths) == {0, 200} and lengths.count(200) >= 80, lengths
     expect(count(site, "setting", range(100)), 100)
 
 
