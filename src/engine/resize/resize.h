@@ -162,6 +162,10 @@ struct gb_resize_estimate {
 /* Estimates the disk space that a copy of the store's objects needs. For a copy in volatile `mode`,
  * `bytes` leaves out those with an expiry. */
 struct gb_resize_estimate gb_resize_estimate_space(struct goblin *store, enum goblin_mode mode);
+/* Returns the expiry of the owner of a part (base/parts.h), even if it has passed. Returns 0 for
+ * any other object, and for a part without an owner. */
+int64_t gb_resize_owner_expiry(struct goblin *store, struct goblin_slice key,
+                               const struct goblin_info *info);
 /* Sets the cutoff so that the objects that are left fit in the new store, which can get
  * `available_bytes` more from its file systems. */
 void gb_resize_choose_evictions(struct gb_copy_job *copy, uint64_t available_bytes);

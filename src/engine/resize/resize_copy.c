@@ -167,9 +167,11 @@ static struct gb_item *find_item(struct goblin *store, struct goblin_slice key, 
     return item;
 }
 
-/* Drops the parts (base/parts.h) of a dropped owner that the copy has not reached yet. */
-static void drop_parts(const struct copying *copying, const struct goblin_info *owner)
+/* Drops the parts (base/parts.h) of a dropped or expired owner that the copy has not reached yet.
+ * Returns their number. */
+static unsigned drop_parts(const struct copying *copying, const struct goblin_info *owner)
 {
+    unsigned count = 0;
     for (unsigned slots = gb_parts_slots(owner->marks, owner->flags); slots != 0;
          slots &= slots - 1) {
         unsigned char buffer[GB_PARTS_KEY_BYTES];
@@ -177,9 +179,10 @@ static void drop_parts(const struct copying *copying, const struct goblin_info *
             gb_parts_key(copying->key, (unsigned)__builtin_ctz(slots), buffer);
         struct gb_lookup lookup;
         if (key.len > 0 && find_item(copying->copy->from, key, true, &lookup) != NULL) {
-            copying->copy->result->dropped++;
+            count++;
         }
     }
+    return count;
 }
 
 static int copy_value(struct copying *copying, const struct gb_item *item,
@@ -208,7 +211,7 @@ static void copy_access_count(const struct copying *copying, const struct gb_ite
 }
 
 /* Copies the key's object if its record or one of its extents is in the current segment, and then
- * removes it from the old index. An expired object is only removed. */
+ * removes it from the old index. An expired object is only removed, and so are its parts. */
 static int copy_object(struct copying *copying, struct goblin_slice key)
 {
     struct goblin *from = copying->copy->from;
@@ -220,11 +223,14 @@ static int copy_object(struct copying *copying, struct goblin_slice key)
     struct goblin_info info;
     int rc = 0;
     copying->key = key;
-    bool current = gb_native_stat(from, key, &info) == GOBLIN_OK;
-    if (current && (copying->skips || gb_resize_evicts(copying->copy, item))) {
-        copying->copy->result->dropped++;
-        drop_parts(copying, &info);
-    } else if (current) {
+    const bool is_current = gb_native_stat(from, key, &info) == GOBLIN_OK &&
+                            !gb_store_expired(from, gb_resize_owner_expiry(from, key, &info));
+    if (!is_current) {
+        gb_item_describe(item, &info);
+        (void)drop_parts(copying, &info);
+    } else if (copying->skips || gb_resize_evicts(copying->copy, item)) {
+        copying->copy->result->dropped += 1 + drop_parts(copying, &info);
+    } else {
         rc = copy_value(copying, item, &info);
         /* As in drive_read.h, a block is bad only if it fails again after other reads worked. */
         bool drive_works = rc == -EIO && gb_health_probe_reads(from, copying->segment->drive) == 0;

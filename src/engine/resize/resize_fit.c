@@ -12,15 +12,19 @@ static uint64_t bytes_at_most(size_t key_len, uint64_t payload)
            2 * (key_len + ENTRY_BYTES);
 }
 
-/* Returns whether the object is a part (base/parts.h) whose owner has an expiry. */
-static bool has_expiring_owner(struct goblin *store, struct goblin_slice key,
+int64_t gb_resize_owner_expiry(struct goblin *store, struct goblin_slice key,
                                const struct goblin_info *info)
 {
+    if (!gb_parts_is_part(key, info->marks, info->flags)) {
+        return 0;
+    }
     unsigned char buffer[GB_PARTS_KEY_BYTES];
-    struct goblin_info owner;
-    return gb_parts_is_part(key, info->marks, info->flags) &&
-           gb_native_stat(store, gb_parts_owner(key, buffer), &owner) == GOBLIN_OK &&
-           owner.expires_ms != 0;
+    const struct goblin_slice name = gb_parts_owner(key, buffer);
+    struct gb_lookup lookup;
+    const struct gb_item *owner = gb_catalog_lock(store, name.data, name.len, &lookup);
+    const int64_t expires_ms = owner != NULL ? gb_item_expiry(owner) : 0;
+    gb_catalog_unlock(&lookup);
+    return expires_ms;
 }
 
 struct estimating {
@@ -33,12 +37,16 @@ static int add_to_estimate(void *arg, struct goblin_slice key, const struct gobl
 {
     struct estimating *estimating = arg;
     struct gb_resize_estimate *estimate = &estimating->estimate;
+    const int64_t owner_expires_ms = gb_resize_owner_expiry(estimating->store, key, info);
+    if (gb_store_expired(estimating->store, owner_expires_ms)) {
+        return 0;
+    }
     uint64_t payload = info->size + info->meta_len;
     estimate->largest_bytes = gb_max(estimate->largest_bytes, payload);
     const uint64_t bytes = bytes_at_most(key.len, payload);
     const bool is_volatile = estimating->mode == GOBLIN_MODE_VOLATILE;
     estimate->all_bytes += bytes;
-    if (is_volatile && has_expiring_owner(estimating->store, key, info)) {
+    if (is_volatile && owner_expires_ms != 0) {
         estimate->part_bytes += bytes;
     } else if (!is_volatile || info->expires_ms == 0) {
         estimate->bytes += bytes;
@@ -61,7 +69,9 @@ struct gb_resize_estimate gb_resize_estimate_space(struct goblin *store, enum go
 
 static struct gb_cutoff_rank rank_in_cache(const struct goblin *store, const struct gb_item *item)
 {
-    (void)store;
+    if (gb_store_expired(store, gb_item_expiry(item))) {
+        return (struct gb_cutoff_rank){0}; /* the estimate has left it out already */
+    }
     struct goblin_info info;
     gb_item_describe(item, &info);
     if (gb_parts_is_part(gb_item_key_slice(item), info.marks, info.flags)) {

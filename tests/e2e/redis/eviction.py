@@ -2,6 +2,7 @@
 import os
 import random
 import subprocess
+import time
 
 from resp import Error, expect, expect_error, run_tests
 from launch import until
@@ -92,6 +93,18 @@ def test_a_smaller_volatile_store_keeps_the_large_collections_that_fit(site):
     lengths = hash_lengths(site, 170)
     assert set(lengths) == {0, 200} and lengths.count(200) >= 80, lengths
     expect(count(site, "setting", range(100)), 100)
+
+
+def test_a_smaller_volatile_store_needs_no_space_for_expired_collections(site):
+    site.start(*VOLATILE, size="128M")
+    fill(site, "setting", 100, ttl=())
+    fill_hashes(site, 60)
+    end_s = time.time() + 2
+    site.redis.pipeline(*(["PEXPIREAT", f"hash{n}", int(end_s * 1000)] for n in range(60)))
+    site.process.stop()
+    time.sleep(max(0, end_s - time.time()))
+    site.start(*VOLATILE, size="16M")
+    expect([count(site, "setting", range(100)), site.metric("objects")], [100, 100])
 
 
 def check_smaller_volatile(site):
