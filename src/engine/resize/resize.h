@@ -169,7 +169,7 @@ int64_t gb_resize_owner_expiry(struct goblin *store, struct goblin_slice key,
 /* Sets the cutoff so that the objects that are left fit in the new store, which can get
  * `available_bytes` more from its file systems. */
 void gb_resize_choose_evictions(struct gb_copy_job *copy, uint64_t available_bytes);
-/* Returns whether the cutoff covers the old store's object. */
+/* Returns whether the copy leaves out the old store's object. */
 bool gb_resize_evicts(const struct gb_copy_job *copy, const struct gb_item *item);
 
 /* ---- resize_memory.c ----------------------------------------------------------------------- */

@@ -185,6 +185,33 @@ static unsigned drop_parts(const struct copying *copying, const struct goblin_in
     return count;
 }
 
+static int delete_copy(struct goblin *to, struct goblin_slice key)
+{
+    struct goblin_info info;
+    if (gb_native_stat(to, key, &info) != GOBLIN_OK) {
+        return 0;
+    }
+    const int rc = gb_native_delete(to, key, NULL);
+    return rc < 0 ? rc : 0;
+}
+
+/* Deletes what has been copied of a dropped or expired owner and its parts. A volatile store would
+ * keep such parts for ever. */
+static int delete_copied_parts(const struct copying *copying, const struct goblin_info *owner)
+{
+    struct goblin *to = copying->copy->to;
+    unsigned slots = gb_parts_slots(owner->marks, owner->flags);
+    if (slots == 0 || to->options.mode != GOBLIN_MODE_VOLATILE || to->cleaning.shed.active) {
+        return 0;
+    }
+    int rc = delete_copy(to, copying->key);
+    for (; rc == 0 && slots != 0; slots &= slots - 1) {
+        unsigned char buffer[GB_PARTS_KEY_BYTES];
+        rc = delete_copy(to, gb_parts_key(copying->key, (unsigned)__builtin_ctz(slots), buffer));
+    }
+    return rc;
+}
+
 static int copy_value(struct copying *copying, const struct gb_item *item,
                       const struct goblin_info *info)
 {
@@ -228,8 +255,10 @@ static int copy_object(struct copying *copying, struct goblin_slice key)
     if (!is_current) {
         gb_item_describe(item, &info);
         (void)drop_parts(copying, &info);
+        rc = delete_copied_parts(copying, &info);
     } else if (copying->skips || gb_resize_evicts(copying->copy, item)) {
         copying->copy->result->dropped += 1 + drop_parts(copying, &info);
+        rc = delete_copied_parts(copying, &info);
     } else {
         rc = copy_value(copying, item, &info);
         /* As in drive_read.h, a block is bad only if it fails again after other reads worked. */

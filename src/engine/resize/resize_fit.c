@@ -134,16 +134,20 @@ static void add_parts(struct gb_cutoff_histogram *histogram, struct goblin *stor
 
 /* Returns the estimated bytes that the new store takes without evicting. A cache needs no margin
  * for its open segments, because it can give up its oldest ones even while it sheds its keys. */
-static uint64_t certain_capacity(const struct goblin *to, uint64_t available_bytes)
+static uint64_t certain_capacity(struct goblin *to, uint64_t available_bytes)
 {
     uint64_t bytes = to->options.size_bytes;
-    const uint64_t shed_bytes = atomic_load(&to->cleaning.shed.bytes);
+    /* What an interrupted copy has put there, and the new store cannot evict. */
+    uint64_t held_bytes = atomic_load(&to->cleaning.shed.bytes);
     if (to->options.mode == GOBLIN_MODE_VOLATILE) {
-        bytes = gb_min(bytes, available_bytes + shed_bytes);
+        struct goblin_stats stats;
+        gb_native_stats(to, &stats);
+        held_bytes += stats.lasting_bytes;
+        bytes = gb_min(bytes, available_bytes + held_bytes);
         bytes -= gb_min(bytes, (2 * (uint64_t)to->lane_count + 2) * to->segments.segment_bytes);
     }
     bytes = bytes / 100 * GB_RESIZE_USABLE_PERCENT;
-    return bytes - gb_min(bytes, shed_bytes);
+    return bytes - gb_min(bytes, held_bytes);
 }
 
 /* The new store evicts any excess by itself, and spares what has been read. It cannot do that while
@@ -171,11 +175,46 @@ void gb_resize_choose_evictions(struct gb_copy_job *copy, uint64_t available_byt
     }
 }
 
-static bool is_covered(const struct gb_copy_job *copy, const struct gb_item *item)
+/* Where the parts of an owner are. Its copy may have been interrupted, and the cutoff have been
+ * another one then. */
+enum whereabouts { PARTS_TO_COPY, PARTS_COPIED, PARTS_INCOMPLETE };
+
+static enum whereabouts find_parts(const struct gb_copy_job *copy, const struct gb_item *owner)
+{
+    struct goblin_info info;
+    gb_item_describe(owner, &info);
+    unsigned slots = gb_parts_slots(info.marks, info.flags);
+    if (slots == 0 || copy->to->options.mode != GOBLIN_MODE_VOLATILE ||
+        copy->to->cleaning.shed.active) {
+        return PARTS_TO_COPY;
+    }
+    enum whereabouts found = PARTS_COPIED;
+    for (; slots != 0; slots &= slots - 1) {
+        unsigned char buffer[GB_PARTS_KEY_BYTES];
+        const struct goblin_slice key =
+            gb_parts_key(gb_item_key_slice(owner), (unsigned)__builtin_ctz(slots), buffer);
+        if (gb_native_stat(copy->to, key, &info) == GOBLIN_OK) {
+            continue;
+        }
+        if (gb_native_stat(copy->from, key, &info) != GOBLIN_OK) {
+            return PARTS_INCOMPLETE;
+        }
+        found = PARTS_TO_COPY;
+    }
+    return found;
+}
+
+static bool is_left_out(const struct gb_copy_job *copy, const struct gb_item *item)
 {
     const struct gb_cutoff_rank rank = rank_for(copy->to)(copy->from, item);
-    return rank.weight > 0 &&
-           gb_cutoff_covers(&copy->cutoff, atomic_load(&item->sequence), rank.rounds);
+    if (rank.weight == 0) {
+        return false;
+    }
+    const enum whereabouts parts = find_parts(copy, item);
+    if (parts != PARTS_TO_COPY) {
+        return parts == PARTS_INCOMPLETE;
+    }
+    return gb_cutoff_covers(&copy->cutoff, atomic_load(&item->sequence), rank.rounds);
 }
 
 /* A part (base/parts.h) shares the fate of its owner. An evicted owner that comes first in the log
@@ -185,13 +224,12 @@ bool gb_resize_evicts(const struct gb_copy_job *copy, const struct gb_item *item
     struct goblin_info info;
     gb_item_describe(item, &info);
     if (!gb_parts_is_part(gb_item_key_slice(item), info.marks, info.flags)) {
-        return is_covered(copy, item);
+        return is_left_out(copy, item);
     }
     unsigned char buffer[GB_PARTS_KEY_BYTES];
     const struct goblin_slice key = gb_parts_owner(gb_item_key_slice(item), buffer);
     struct gb_lookup lookup;
     const struct gb_item *owner = gb_catalog_lock(copy->from, key.data, key.len, &lookup);
-    const bool evicts = owner != NULL && is_covered(copy, owner);
-    gb_catalog_unlock(&lookup);
-    return evicts;
+    gb_catalog_unlock(&lookup); /* only this thread uses the old store, so the item stays valid */
+    return owner != NULL && is_left_out(copy, owner);
 }

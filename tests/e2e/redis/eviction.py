@@ -236,4 +236,5 @@ def test_admission_writes_every_set_and_takes_every_removal(site):
         expect(restart(site).pipeline(*sizes), before)
 
 
-run_tests(globals())
+if __name__ == "__main__":
+    run_tests(globals())
