@@ -111,9 +111,12 @@ int gb_restore_finish(struct gb_restore *restore, struct goblin_backup_result *r
     }
     uint64_t dropped = count_dropped(store) - restore->dropped_before;
     if (dropped > 0) {
-        return gb_explain_fail(
-            error, -ENOSPC,
-            "the cache evicted or did not write %" PRIu64 " objects during the restore", dropped);
+        struct goblin_stats stats;
+        goblin_stats(store, &stats);
+        const char *cause =
+            stats.store_mode != 0 ? "the store evicted" : "the cache evicted or did not write";
+        return gb_explain_fail(error, -ENOSPC, "%s %" PRIu64 " objects during the restore", cause,
+                               dropped);
     }
     rc = goblin_mark_restoring(store, false);
     return rc < 0 ? gb_explain_fail(error, rc, "marking the store: %s", goblin_strerror(rc)) : 0;

@@ -279,6 +279,19 @@ static enum gb_exit open_store(struct restoring *restoring, struct gb_session *s
     return gb_session_open(session, name, &store, &options);
 }
 
+/* Only a cache has admission. */
+static const char *advise_on_space(struct goblin *store)
+{
+    struct goblin_stats stats;
+    goblin_stats(store, &stats);
+    if (stats.store_mode != 0) {
+        return "; nothing was restored: it needs a larger store (--size) or "
+               "more free space on the file system";
+    }
+    return "; nothing was restored: it needs a larger store (--size), "
+           "more free space on the file system, or --admit all";
+}
+
 static enum gb_exit fill_store(struct restoring *restoring, const char *name)
 {
     struct gb_session session;
@@ -296,8 +309,7 @@ static enum gb_exit fill_store(struct restoring *restoring, const char *name)
         if (!undone) {
             outcome = "; the store may hold a part of the backup";
         } else if (rc == -ENOSPC || rc == GOBLIN_ETOOBIG) {
-            outcome = "; nothing was restored: it needs a larger store (--size), "
-                      "more free space on the file system, or --admit all";
+            outcome = advise_on_space(session.store);
         }
         code = report_failure(restoring, rc, outcome);
     }

@@ -53,6 +53,15 @@ a_restore_gets_the_memory_and_space_that_it_needs() {
     run 0 'restored 2000' restore long-keys.saved merged --overwrite
     is "$("$GOBLIN" ls merged | wc -l)" 2008
     run 3 'nothing was restored' restore saved small --size 8M
+    mkdir expiring
+    head -c 12000000 /dev/urandom | split -b 100000 - expiring/k
+    run 0 '' init pages --size 64M --mode volatile
+    run 0 '' load pages expiring --ttl 1d
+    run 0 'saved 120' backup pages pages.saved
+    run 3 '(--size) or more free space' \
+        restore pages.saved few-pages --size 8M --mode volatile
+    grep -q 'the store evicted' out || fail 'a volatile store is called a cache'
+    run 3 '--admit all' restore pages.saved few-pages --size 8M --mode cache
 }
 
 an_invalid_backup_restores_nothing() {
