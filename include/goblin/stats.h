@@ -37,7 +37,8 @@ extern "C" {
     GAUGE(memory_fill_permille, "memory for keys in use; near 1000 they are refused or evicted")   \
     GAUGE(volatile_mode, "1 in volatile mode, in which store_mode is 1 too")                       \
     GAUGE(lasting_objects, "objects that the store's mode does not allow it to evict")             \
-    GAUGE(lasting_bytes, "the part of live_bytes that belongs to lasting_objects")
+    GAUGE(lasting_bytes, "the part of live_bytes that belongs to lasting_objects")                 \
+    COUNTER(tables_evicted, "hidden tables of large collections among the evicted objects")
 
 /* Those of one kind, as X(name, help). */
 #define GOBLIN_COUNTERS(X) GOBLIN_STATS(X, GOBLIN_STATS_SKIP)

@@ -155,6 +155,11 @@ void gb_evict_locked(struct goblin *store, struct gb_locked *locked, const struc
         return;
     }
     gb_tally_add_shared(&store->tally, counters[cause], 1);
+    struct goblin_info info;
+    gb_item_describe(item, &info);
+    if (gb_parts_is_part(gb_item_key_slice(item), info.marks, info.flags)) {
+        gb_tally_add_shared(&store->tally, GB_COUNT_tables_evicted, 1);
+    }
     if (atomic_load_explicit(&store->evictions.watched, memory_order_relaxed)) {
         /* The item is still readable: the clock hand cannot finish walking its block while the
          * bucket is locked. */

@@ -82,6 +82,13 @@ def test_volatile_mode_evicts_large_collections_whole(site):
     expect([set(lengths[:50]), set(lengths[-5:]), set(lengths)], [{0}, {200}, {0, 200}])
 
 
+def test_hidden_tables_do_not_count_as_evicted_keys(site):
+    redis = site.start(size="32M")
+    fill_hashes(site, 150)
+    evicted = int(redis("INFO", "stats").split(b"evicted_keys:")[1].split()[0])
+    assert 0 < evicted <= 150 - redis("DBSIZE"), evicted
+
+
 def test_a_smaller_volatile_store_keeps_the_large_collections_that_fit(site):
     site.start(*VOLATILE, size="256M")
     fill(site, "setting", 100, ttl=())

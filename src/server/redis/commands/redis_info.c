@@ -137,8 +137,8 @@ static void print_stats(struct report *report)
     print_counter(report, "total_net_output_bytes", GB_METRICS_bytes_out);
     print_counter(report, "rejected_connections", GB_METRICS_rejected);
     print_number(report, "expired_keys", stats->left_expired);
-    print_number(report, "evicted_keys",
-                 stats->left_disk + stats->left_ram + stats->left_admission);
+    const uint64_t evicted = stats->left_disk + stats->left_ram + stats->left_admission;
+    print_number(report, "evicted_keys", evicted - gb_min(evicted, stats->tables_evicted));
     print_number(report, "keyspace_hits",
                  count_gets(report, GB_METRICS_TIER_ram) +
                      count_gets(report, GB_METRICS_TIER_disk));
