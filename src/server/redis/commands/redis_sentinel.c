@@ -191,7 +191,7 @@ bool gb_redis_sentinel_offers(const struct gb_redis_call *call)
 }
 
 /*
- * A node that has no leader and reaches no majority cannot learn of a new leader. It then behaves
+ * A node that does not lead and reaches no majority cannot learn of a new leader. It then behaves
  * like a Sentinel that is down, which every client can handle. HELLO is included, because only a
  * failed handshake sends Lettuce to the next Sentinel.
  *

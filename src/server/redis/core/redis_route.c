@@ -85,7 +85,7 @@ static void add_member(struct gb_redis_members *out, const struct gb_kv_status *
     }
 }
 
-/* Finds out whether a node without a leader is cut off. `elsewhere` is chosen at random, because
+/* Finds out whether a node that does not lead is cut off. `elsewhere` is chosen at random, because
  * the members that are out of reach may be dead. */
 static void check_majority(struct gb_redis_members *out, const struct gb_kv_status *status)
 {
@@ -102,7 +102,7 @@ static void check_majority(struct gb_redis_members *out, const struct gb_kv_stat
         }
     }
     out->is_cut_off = 2 * unreachable >= out->voters;
-    if (out->is_cut_off) {
+    if (out->is_cut_off && !out->has_leader) {
         out->elsewhere = chosen;
     }
 }
@@ -147,9 +147,13 @@ void gb_redis_list_members(const struct gb_loop *loop, struct gb_redis_members *
         }
     }
     out->has_leader = out->count > 0;
-    if (!out->has_leader) {
+    /* A leader that is cut off together with this node keeps its role for two more election
+     * timeouts, so having one proves nothing. */
+    if (status.leader != status.id) {
         check_majority(out, &status);
-        out->has_lost_leader = status.last_leader != 0;
+    }
+    out->has_lost_leader = out->is_cut_off && status.last_leader != 0;
+    if (!out->has_leader) {
         out->presumed = presume_leader(&status);
     }
     for (unsigned i = 0; i < status.members.count; i++) {

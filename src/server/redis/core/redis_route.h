@@ -30,9 +30,9 @@ struct gb_redis_members {
     unsigned count;
     unsigned own; /* this node's position plus one; 0: it is not listed */
     bool has_leader;
-    bool has_lost_leader; /* it has none, but has known one since its start */
-    bool is_cut_off;      /* it has no leader, and reaches no majority */
-    /* A member that may know a leader, if this node is cut off; otherwise port 0. */
+    bool has_lost_leader; /* it is cut off, and has known a leader since its start */
+    bool is_cut_off;      /* it does not lead, and reaches no majority */
+    /* A member that may know a leader, if this node has none and is cut off; otherwise port 0. */
     struct gb_redis_server elsewhere;
     /* The likeliest leader, if this node has lost the one that it knew; otherwise port 0. */
     struct gb_redis_server presumed;
