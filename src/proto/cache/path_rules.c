@@ -210,14 +210,41 @@ static bool contains(struct gb_http_text text, const char *part)
     return memmem(text.at, text.len, part, strlen(part)) != NULL;
 }
 
+/* PHP and Rails have names such as user[id]. Other brackets come from a list or a pattern. */
+static bool has_foreign_brackets(struct gb_http_text text)
+{
+    bool is_open = false;
+    for (size_t i = 0; i < text.len; i++) {
+        const char c = text.at[i];
+        if ((c == '[' && (is_open || i == 0)) || (c == ']' && !is_open)) {
+            return true;
+        }
+        is_open = c == '[' || (is_open && c != ']');
+    }
+    return (is_open && text.at[text.len - 1] != '*') || contains(text, "[a-z") ||
+           contains(text, "[A-Z") || contains(text, "[0-9");
+}
+
+/* Returns whether a path has a router's placeholder such as /:id. SharePoint's /:f:/ is none. */
+static bool has_placeholder(struct gb_http_text path)
+{
+    return contains(path, "/:") && !contains(path, ":/") && path.at[path.len - 1] != ':';
+}
+
+static bool ends_like_a_pattern(struct gb_http_text text)
+{
+    return text.at[text.len - 1] == '$' ||
+           (text.len >= 2 && memcmp(text.at + text.len - 2, ".+", 2) == 0);
+}
+
 /* Rejects what would silently match nothing, such as a pattern or two prefixes in one. */
 static const char *diagnose_prefix(struct gb_http_text prefix)
 {
     if (prefix.len == 0 || prefix.at[0] != '/' || prefix.len > PATH_MAX_BYTES) {
         return "expected the start of a path, such as /assets/";
     }
-    if (has_any(prefix, "*?#|^[]{}<>\"") || prefix.at[prefix.len - 1] == '$' ||
-        contains(prefix, "/:") || contains(prefix, "/(") || contains(prefix, ".+")) {
+    if (has_any(prefix, "*?#|^{}<>\"") || ends_like_a_pattern(prefix) ||
+        has_foreign_brackets(prefix) || has_placeholder(prefix)) {
         return "expected the start of a path, without a wildcard, pattern, query or fragment";
     }
     if (has_blank_or_control(prefix) || contains(prefix, ",/")) {
@@ -239,26 +266,12 @@ static int64_t parse_ttl(const char *text, struct gb_http_text *prefix)
     return (int64_t)(ttl_ns / NS_PER_S);
 }
 
-/* PHP and Rails have names such as user[id]. Other brackets come from a list or a pattern. */
-static bool has_foreign_brackets(struct gb_http_text name)
-{
-    bool is_open = false;
-    for (size_t i = 0; i < name.len; i++) {
-        const char c = name.at[i];
-        if ((c == '[' && (is_open || i == 0)) || (c == ']' && !is_open) || (c == '-' && is_open)) {
-            return true;
-        }
-        is_open = c == '[' || (is_open && c != ']');
-    }
-    return is_open && name.at[name.len - 1] != '*';
-}
-
 /* Returns whether the text is one name, and no list, quotation, variable or regular expression. */
 static bool is_one_name(struct gb_http_text name)
 {
-    return name.len > 0 && !has_blank_or_control(name) && !has_any(name, "=?,/;|^(){}<>\\\"'`") &&
-           !has_foreign_brackets(name) && strchr("$+", name.at[name.len - 1]) == NULL &&
-           name.at[0] != '~' && !contains(name, "$cookie_") &&
+    return name.len > 0 && !has_blank_or_control(name) && !has_any(name, "=?,;|^(){}<>\\\"'`") &&
+           !has_foreign_brackets(name) && !ends_like_a_pattern(name) && name.at[0] != '~' &&
+           name.at[0] != '/' && !contains(name, "$cookie_") &&
            !contains(name, "\xe2\x80"); /* the start of every typographic quote */
 }
 
@@ -269,7 +282,7 @@ static const char *diagnose_star(struct gb_http_text name)
 
 static const char *diagnose_parameter(struct gb_http_text name)
 {
-    if (!is_one_name(name) || has_any(name, "&#") || contains(name, "_.*")) {
+    if (!is_one_name(name) || has_any(name, "&#/") || contains(name, "_.*")) {
         return "expected the name of one query parameter, such as fbclid or utm_*";
     }
     return diagnose_star(name);

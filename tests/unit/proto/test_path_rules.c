@@ -135,8 +135,9 @@ static void names__in_the_syntax_of_other_programs_are_refused(void **state)
     static const char *const foreign[] = {
         "[a",  "b]", "[a]", "{a",    "a|b",       "^a",  "a$",  "(a)", "a\\.b",         "SESS[a-z]",
         "a.+", "a?", "'a'", "~*sid", "$cookie_a", "<a>", "a*b", "/a/", "\u201ca\u201d", "a[b"};
-    static const char *const plain[] = {"sessionid", ".AspNetCore.*", "user[id]", "a[]",
-                                        "__Host-a",  "express:sess",  "a%20b*",   "*"};
+    static const char *const plain[] = {
+        "sessionid", ".AspNetCore.*", "user[id]",     "a[]",    "filter[created-at]",
+        "c++",       "__Host-a",      "express:sess", "a%20b*", "*"};
     for (size_t i = 0; i < GB_ARRAY_LEN(foreign); i++) {
         assert_non_null(gb_path_rules_diagnose_cookie(foreign[i]));
         assert_non_null(gb_path_rules_diagnose(GB_PATH_RULE_DROP_QUERY, foreign[i]));
@@ -146,11 +147,15 @@ static void names__in_the_syntax_of_other_programs_are_refused(void **state)
         assert_null(gb_path_rules_diagnose(GB_PATH_RULE_DROP_QUERY, plain[i]));
     }
     static const char *const routes[] = {"/cart/]",  "/u/[0-9]/", "/u/{id}/", "/u/:id/",
-                                         "/u/<id>/", "/(admin)/", "/a/.+",    "/a/\""};
+                                         "/u/<id>/", "/a/.+",     "/a/\""};
     for (size_t i = 0; i < GB_ARRAY_LEN(routes); i++) {
         assert_non_null(gb_path_rules_diagnose(GB_PATH_RULE_BYPASS, routes[i]));
     }
     assert_null(gb_path_rules_diagnose(GB_PATH_RULE_BYPASS, "/wiki/Special:Login_(new)"));
+    assert_null(gb_path_rules_diagnose(GB_PATH_RULE_BYPASS, "/:f:/"));
+    assert_null(gb_path_rules_diagnose(GB_PATH_RULE_BYPASS, "/(S("));
+    assert_null(gb_path_rules_diagnose(GB_PATH_RULE_BYPASS, "/app/[slug]/"));
+    assert_null(gb_path_rules_diagnose_cookie("shop/session"));
 }
 
 int main(void)
