@@ -262,7 +262,8 @@ def test_a_cache_full_of_keys_spares_a_tag_for_its_last_change_as_an_item_for_a_
     redis, fillers = site.start("--memory", "24M", size="1G"), (f"{i:01000}" for i in itertools.count())
     for tag in "compact", "large":
         redis.pipeline(["SADD", tag, "first"], ["SADD", tag, *names(1000 if tag == "large" else 1)])
-    redis.pipeline(["SET", "item", 1], ["GET", "item"], *(["SET", f"unread{i}", 1] for i in range(50)))
+    # Without the miss, the read would be the first one of an upload, which earns nothing.
+    redis.pipeline(["GET", "item"], ["SET", "item", 1], ["GET", "item"], *(["SET", f"unread{i}", 1] for i in range(50)))
     while redis("EXISTS", *(f"unread{i}" for i in range(50))) > 0:
         redis.pipeline(*(["SET", next(fillers), 1] for _ in range(200)))
     expect([redis("EXISTS", key) for key in ("item", "compact", "large")], [1, 1, 1])

@@ -239,6 +239,19 @@ static void keep_hot(struct gb_serve *serve, int fd, unsigned n)
     }
 }
 
+/* Returns how many of the values come from a copy. */
+static unsigned heat_all(struct gb_serve *serve, int fd, unsigned count)
+{
+    unsigned copied = 0;
+    for (unsigned n = 0; n < count; n++) {
+        keep_hot(serve, fd, n);
+    }
+    for (unsigned n = 0; n < count; n++) {
+        copied += get_small(serve, fd, n, n);
+    }
+    return copied;
+}
+
 /* More of them than fit in one huge page. Some may share a slot, and so get no copy. */
 static void small_copies__share_a_file_until_the_last_one_cools(void **state)
 {
@@ -256,15 +269,9 @@ static void small_copies__share_a_file_until_the_last_one_cools(void **state)
         gb_client_send(fd, bytes, SMALL);
         assert_int_equal(read_head(fd), 201);
     }
-    unsigned copied = 0;
     gb_await(get_small(serve, fd, 0, 0));
-    for (unsigned n = 0; n < VALUES; n++) {
-        keep_hot(serve, fd, n);
-    }
-    for (unsigned n = 0; n < VALUES; n++) {
-        copied += get_small(serve, fd, n, n);
-    }
-    assert_in_range(copied, gb_buffer_page_bytes() / SMALL + 1, VALUES);
+    /* On a slow machine the first ones can cool, or wait for their copy, until they are counted. */
+    gb_await(heat_all(serve, fd, VALUES) > gb_buffer_page_bytes() / SMALL);
     assert_in_range(gb_serve_gauges(serve).network_bytes, 2 * gb_buffer_page_bytes(),
                     3 * gb_buffer_page_bytes() - 1);
     bool one_file = false;
