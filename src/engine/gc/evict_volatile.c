@@ -252,6 +252,12 @@ static int walk_from(struct step *step, uint64_t from, uint64_t max_moved_bytes)
         passed_bytes = mover->cost_bytes / step->moved * step->objects;
     }
     gb_sparing_end(&step->limits, mover, passed_bytes);
+    /* An eviction is as durable as any other delete. */
+    if (rc >= 0 && step->objects > step->moved &&
+        store->options.durability == GOBLIN_DURABILITY_SYNCED) {
+        struct gb_lane *lane = &store->lanes[mover->segment->lane];
+        rc = gb_lane_synced(lane, gb_lane_serial(lane));
+    }
     return rc;
 }
 
