@@ -83,6 +83,8 @@ int gb_txn_check_memory(struct gb_txn *txn);
 
 /* Call before a key's value is replaced or deleted: see gb_txn_must_copy. */
 void gb_txn_protect_pin(struct gb_txn *txn, const struct gb_txn_key *key);
+/* Ends an attempt that has pinned short values, so that the next one copies them. */
+void gb_txn_protect_all_pins(struct gb_txn *txn);
 /* Call before a key is freed while the attempt continues. */
 void gb_txn_forget_pin(struct gb_txn *txn, const struct gb_txn_key *key);
 /* Protects an object from eviction as a get does, without counting a hit. */

@@ -210,7 +210,9 @@ void gb_txn_warm_part(struct gb_txn *txn, const struct gb_txn_key *owner, struct
 
 bool gb_txn_must_copy(const struct gb_txn *txn, const struct gb_txn_key *key)
 {
-    return gb_key_filter_has(&txn->copied, key->hash) && key->info.size <= COPY_MAX_BYTES;
+    /* In pieces, the attempt could not be repeated if a later command replaced the value. */
+    return (txn->mode == GB_TXN_IN_PIECES || gb_key_filter_has(&txn->copied, key->hash)) &&
+           key->info.size <= COPY_MAX_BYTES;
 }
 
 void gb_txn_forget_pin(struct gb_txn *txn, const struct gb_txn_key *key)
@@ -225,6 +227,17 @@ void gb_txn_protect_pin(struct gb_txn *txn, const struct gb_txn_key *key)
     if (key->short_pins > 0 || gb_key_filter_has(&txn->attempt.old_pins, key->hash)) {
         gb_key_filter_add(&txn->copied, key->hash);
         txn->attempt.replaced_pins++;
+    }
+}
+
+void gb_txn_protect_all_pins(struct gb_txn *txn)
+{
+    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        gb_txn_forget_pin(txn, key);
+    }
+    if (!gb_key_filter_is_empty(&txn->attempt.old_pins)) {
+        gb_key_filter_add_all(&txn->copied, &txn->attempt.old_pins);
+        gb_txn_stop(txn, GB_TXN_CONFLICT);
     }
 }
 

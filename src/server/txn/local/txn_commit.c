@@ -282,10 +282,19 @@ bool gb_txn_commit(struct gb_txn *txn)
     return gb_txn_is_running(txn) && (txn->attempt.write_count == 0 || write_all(txn));
 }
 
+/* The rest of the body may replace any value that it has pinned, and cannot be repeated then. */
+static bool begin_pieces_early(struct gb_txn *txn)
+{
+    if (txn->mode != GB_TXN_IN_PIECES) {
+        gb_txn_protect_all_pins(txn);
+    }
+    return gb_txn_is_running(txn) && begin_pieces(txn);
+}
+
 bool gb_local_txn_publish(struct gb_txn *txn)
 {
     if (gb_txn_lock_all(txn) && txn->attempt.write_count > 0 &&
-        gb_txn_require(txn, GB_TXN_ON_WORKER) && begin_pieces(txn) && write_all(txn)) {
+        gb_txn_require(txn, GB_TXN_ON_WORKER) && begin_pieces_early(txn) && write_all(txn)) {
         gb_txn_forget_reads(txn);
         gb_spoolbuf_clear(&txn->old_reads);
     }
@@ -294,7 +303,8 @@ bool gb_local_txn_publish(struct gb_txn *txn)
 
 bool gb_local_txn_write_through(struct gb_txn *txn)
 {
-    if (gb_txn_require(txn, GB_TXN_ON_WORKER) && gb_local_txn_publish(txn) && begin_pieces(txn)) {
+    if (gb_txn_require(txn, GB_TXN_ON_WORKER) && gb_local_txn_publish(txn) &&
+        begin_pieces_early(txn)) {
         txn->mode = GB_TXN_IN_PIECES;
         gb_txn_forget_reads(txn);
     }

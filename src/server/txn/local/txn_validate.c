@@ -71,8 +71,21 @@ static bool needs_stored_value(const struct gb_txn_key *key)
            (key->write == GB_TXN_PUT && gb_parts_slots(key->object.marks, key->object.flags) != 0);
 }
 
+/* In a batch, a new expiry replaces the value with a copy. */
+static void protect_pins_of_expiries(struct gb_txn *txn)
+{
+    for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        if (key->write == GB_TXN_EXPIRY) {
+            gb_txn_protect_pin(txn, key);
+        }
+    }
+}
+
 bool gb_txn_validate(struct gb_txn *txn)
 {
+    if (txn->attempt.write_count > 1) {
+        protect_pins_of_expiries(txn);
+    }
     if (txn->attempt.replaced_pins > 0 && txn->mode != GB_TXN_IN_PIECES) {
         return gb_txn_stop(txn, GB_TXN_CONFLICT);
     }
