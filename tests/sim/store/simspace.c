@@ -73,11 +73,14 @@ void simspace_step(struct simrun *run)
     };
 }
 
-/* While a drive refuses writes, a cache has only the space of the others. */
-static uint64_t segments_refusing_writes(const struct goblin *store)
+/* While a drive refuses writes, a cache has only the space of the others. So has a volatile store
+ * for the objects that it may evict. */
+static uint64_t segments_refusing_writes(const struct simrun *run)
 {
+    const struct goblin *store = run->store;
+    const bool counts = store->options.mode == GOBLIN_MODE_CACHE || run->space.has_evicted;
     uint64_t count = 0;
-    for (unsigned i = 0; store->options.mode == GOBLIN_MODE_CACHE && i < store->drive_count; i++) {
+    for (unsigned i = 0; counts && i < store->drive_count; i++) {
         const struct gb_drive *drive = &store->drives[i];
         count += gb_outage_error(&drive->write_outage) < 0 ? drive->identity.slot_count : 0;
     }
@@ -91,7 +94,7 @@ static uint64_t capacity(const struct simrun *run)
     struct goblin_stats stats;
     goblin_stats(run->store, &stats);
     uint64_t kept = stats.segments_lost + gb_reclaim_target(run->store) + run->options.lanes +
-                    segments_refusing_writes(run->store);
+                    segments_refusing_writes(run);
     return (stats.segments - gb_min(stats.segments, kept)) * run->options.segment_bytes;
 }
 
@@ -181,5 +184,6 @@ bool simspace_check(struct simrun *run)
                            (unsigned long long)stats.segments_free,
                            (unsigned long long)stats.segments);
     }
+    run->space.has_evicted = true;
     return simspace_ran_out(run, "objects were evicted");
 }
