@@ -72,7 +72,7 @@ struct gb_segment_cleaning {
     uint32_t unfound_objects;  /* evictable objects that the last walk for them did not find */
     unsigned failures;         /* failed attempts to collect the segment */
     unsigned sync_failures;    /* those of them in which its replacements could not be synced */
-    struct gb_backoff collect; /* delays collection, from the second failure on */
+    struct gb_backoff collect; /* delays collection, from the third failure on */
     struct gb_backoff rewrite; /* delays the next rewrite after one has failed */
     _Atomic int error;         /* why the last collection failed; 0: it did not */
     _Atomic int stream_error;  /* reported to streams that were unfinished at a rewrite; 0: none */

@@ -614,7 +614,7 @@ void gb_victim_defer(struct goblin *store, struct gb_segment *segment, int error
     GB_DEV_ASSERT(error < 0);
     GB_DEV_ASSERT(gb_segments_status(&store->segments, segment) == GB_SEGMENT_SEALED);
     atomic_store(&segment->cleaning.error, error);
-    if (segment->cleaning.failures++ > 0) {
+    if (segment->cleaning.failures++ > 1) {
         gb_backoff_extend(&segment->cleaning.collect, gb_device_now_ms(store));
     }
 }

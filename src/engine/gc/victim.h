@@ -62,7 +62,7 @@ uint64_t gb_victim_gains_bytes(struct goblin *store);
  * records. gb_victim_choose skips them until this call, except for eviction. */
 void gb_victim_clear_no_space(struct goblin *store);
 
-/* Records that collecting the segment failed; it is tried again, from the second failure on with
+/* Records that collecting the segment failed; it is tried again, from the third failure on with
  * back-off. Writers that wait for space get `error`. */
 void gb_victim_defer(struct goblin *store, struct gb_segment *segment, int error);
 /* Resets the errors and back-offs of all segments, so that they may be tried at once. Called when
