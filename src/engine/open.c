@@ -587,8 +587,10 @@ int goblin_close(struct goblin *store)
         gb_checkpoint_reserve_space(store);
         int written = gb_checkpoint_write(store, GB_CHECKPOINT_CLEAN);
         /* Without a checkpoint the next open only takes longer. That is no reason to fail a
-         * command that deletes objects on a full file system, as long as the log is durable. */
-        if (gb_error_is_no_space(written) && gb_headroom_is_kept(&store->segments.headroom)) {
+         * command that deletes objects on a full file system, as long as the log is durable. But a
+         * removal whose tombstone could not be written is recorded only by the checkpoint. */
+        if (gb_error_is_no_space(written) && gb_headroom_is_kept(&store->segments.headroom) &&
+            !atomic_load(&store->log_has_outdated)) {
             written = goblin_sync(store);
         }
         rc = rc < 0 ? rc : written;

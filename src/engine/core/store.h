@@ -110,6 +110,7 @@ struct goblin {
     struct gb_footers footers;
     _Atomic bool expiring;          /* some object has had an expiry since the open */
     _Atomic bool log_has_unindexed; /* the log may hold objects that have left the index */
+    _Atomic bool log_has_outdated;  /* ... and some of them must not be served again */
     _Atomic bool warming;
     pthread_mutex_t checkpoint_lock; /* held while a checkpoint is written */
     uint64_t heads_salt; /* salt of the heads file that matches the loaded checkpoint; 0: none */

@@ -443,6 +443,7 @@ void gb_unwritten_persist_drops(struct goblin *store)
         remove_files(store);
     }
     if (rc < 0) {
+        atomic_store(&store->log_has_outdated, true);
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "recording that outdated objects were dropped failed (%s): they may reappear "
                      "after another crash",

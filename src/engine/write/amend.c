@@ -205,6 +205,7 @@ static void forget_unrecorded(struct goblin *store, const struct change *change)
         gb_catalog_lock(store, change->append.key, change->append.record.key_len, &lookup);
     if (item != NULL && gb_check_condition(change->options, item) == GOBLIN_OK) {
         gb_store_note_unindexed(store, item);
+        atomic_store(&store->log_has_outdated, true);
         bool removed = gb_store_forget_locked(store, &lookup.locked, item);
         gb_tally_add_shared(&store->tally, GB_COUNT_left_deleted, removed);
     }
