@@ -103,6 +103,13 @@ int gb_key_limit_admit(struct goblin *store, int result, uint64_t bytes)
     return key_bytes > max_bytes ? GB_MUST_EVICT : result;
 }
 
+bool gb_key_limit_may_refill(const struct goblin *store, uint64_t bytes)
+{
+    const struct gb_key_limit *limit = &store->evictions.key_limit;
+    return gb_key_limit_is_active(limit) &&
+           gb_catalog_key_bytes(store) + bytes <= atomic_load(&limit->refill_bytes);
+}
+
 bool gb_key_limit_await(struct goblin *store)
 {
     struct gb_key_limit *limit = &store->evictions.key_limit;

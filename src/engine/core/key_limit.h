@@ -56,6 +56,11 @@ static inline bool gb_key_limit_applies(const struct gb_key_limit *limit)
     return atomic_load_explicit(&limit->bytes, memory_order_relaxed) > 0;
 }
 
+static inline bool gb_key_limit_is_active(const struct gb_key_limit *limit)
+{
+    return atomic_load(&limit->phase) == GB_KEY_LIMIT_ACTIVE;
+}
+
 static inline bool gb_key_limit_is_overfull(const struct gb_key_limit *limit)
 {
     return atomic_load(&limit->phase) == GB_KEY_LIMIT_OVERFULL;
@@ -73,6 +78,9 @@ double gb_key_limit_fill(const struct goblin *store);
 /* Checks a write of `bytes` of keys and headers, to which the catalog has given `result`. Returns
  * that, or GB_MUST_EVICT. */
 int gb_key_limit_admit(struct goblin *store, int result, uint64_t bytes);
+
+/* Returns whether `bytes` more stay within half of what the cleaner's last step has freed. */
+bool gb_key_limit_may_refill(const struct goblin *store, uint64_t bytes);
 
 /* Waits for the cleaner's next step, and returns whether that has made progress.
  * Blocks: on the drive. Hold no lock. Threads: any but the cleaner. */

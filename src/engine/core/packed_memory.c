@@ -341,13 +341,23 @@ static void begin_compaction(struct goblin *store)
 }
 
 /* Returns whether a writer that has taken its steps may add `bytes` during a sweep. New readers may
- * have put a cache far beyond its limit. Its writers then use the memory that recovery may use. */
+ * have put a cache far beyond its limit. Its writers then use the memory that recovery may use. A
+ * volatile store may be unable to evict later, so its writers only refill what it has just freed. */
 static bool may_overdraw(const struct goblin *store, uint64_t bytes)
 {
-    if (!gb_evict_is_enabled(store)) {
+    if (!gb_evict_is_enabled(store) && !gb_key_limit_may_refill(store, bytes)) {
         return fits_in_limit(store, bytes, 2);
     }
     return gb_keymap_bytes(store->packed->tree) + bytes <= recovery_limit(store);
+}
+
+/* Returns whether the writer of a volatile store should wait for the next eviction instead of
+ * sweeping. It tries again after each of many, and must not sweep in vain every time. */
+static bool must_await_eviction(const struct goblin *store, uint64_t bytes)
+{
+    return store->options.mode == GOBLIN_MODE_VOLATILE &&
+           gb_key_limit_is_active(&store->evictions.key_limit) &&
+           !gb_key_limit_may_refill(store, bytes) && gb_evict_count_candidates(store) > 0;
 }
 
 /* Takes a writer's steps of the sweep. Returns whether the tree may then grow by `bytes`. A cache
@@ -355,6 +365,10 @@ static bool may_overdraw(const struct goblin *store, uint64_t bytes)
 static bool sweep_for_writer(struct goblin *store, uint32_t keys, uint64_t bytes)
 {
     bool serving = store->packed->stage == GB_PACKED_SERVING;
+    if (must_await_eviction(store, bytes)) {
+        gb_store_wake(store, GB_MAINTENANCE);
+        return false;
+    }
     uint64_t steps =
         CALLER_STEPS_MIN + gb_min(bytes / BYTES_PER_STEP, (uint64_t)keys * KEY_STEPS_MAX);
     for (uint64_t i = 1; sweep_step(store, bytes); i++) {

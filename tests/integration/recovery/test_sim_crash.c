@@ -98,6 +98,11 @@ static void store__keeps_its_promises_through_clears_and_crashes_in_sweeps(void 
 
 /* Each of these has found a defect. */
 static const uint64_t defect_seeds[] = {
+    /* A close without space for a checkpoint succeeded, and a value whose delete had failed returned. */
+    1101903851896,
+    /* The writer of an overfull volatile store swept the packed index again after each eviction. */
+    845525492293510,
+    845526833984270,
     /* A rescue copied a batch's member past the tombstone of a value in RAM only. */
     1103435339262,
     /* A group's clear could not be saved, so every sync failed, but no outage was reported. */
