@@ -31,6 +31,7 @@ struct search {
     struct state states[MODEL_TXNS_MAX + 1]; /* after so many transactions */
     struct state passed; /* each value that a key has had during the last transaction */
     struct choices scratch;
+    unsigned kept_count; /* the crash has undone the transactions after so many */
 };
 
 static const struct model_value absent;
@@ -298,15 +299,29 @@ static bool may_be_next(const struct model_trial *trial, unsigned placed, unsign
     return (placed >> i & 1) == 0 && (!follows_another || (placed >> (i - 1) & 1) != 0);
 }
 
+/* A kill loses no acknowledged write. But a read of one key never waits for the drive, so it can see
+ * a write that is still unacknowledged (docs/adr/0060). */
+static bool may_be_undone(const struct model_txn *txn)
+{
+    return txn->outcome == MODEL_UNKNOWN ||
+           (txn->form == MODEL_ALONE && txn->ops[0].kind < MODEL_KEYS_NONE);
+}
+
 /* `placed` has a bit for each transaction that is in the order already. */
 static bool explain(struct search *search, unsigned placed)
 {
     const struct model_trial *trial = search->trial;
     const unsigned depth = (unsigned)__builtin_popcount(placed);
     if (depth == trial->txn_count) {
+        if (search->kept_count < depth) {
+            copy_state(&search->states[depth], &search->states[search->kept_count]);
+        }
         return explains_read_back(search, &search->states[depth]);
     }
     for (unsigned i = 0; i < trial->txn_count; i++) {
+        if (depth >= search->kept_count && !may_be_undone(&trial->txns[i])) {
+            continue;
+        }
         for (enum fate fate = WHOLE; may_be_next(trial, placed, i) && fate < FATES; fate++) {
             if (try_fate(search, &trial->txns[i], &search->states[depth + 1], fate) &&
                 explain(search, placed | 1u << i)) {
@@ -326,5 +341,12 @@ bool model_check(struct model *model, const struct model_trial *trial)
         search.states[0].keys[key].count = 1;
         search.states[0].keys[key].of[0] = model->values[key];
     }
-    return explain(&search, 0);
+    search.kept_count = trial->txn_count;
+    while (!explain(&search, 0)) {
+        if (!trial->has_crashed || search.kept_count == 0) {
+            return false;
+        }
+        search.kept_count--;
+    }
+    return true;
 }

@@ -96,6 +96,7 @@ struct model_trial {
     bool is_cache;
     bool is_full;
     bool has_evicted;
+    bool has_crashed;
     bool has_lost_power;
 };
 

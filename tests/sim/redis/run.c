@@ -309,7 +309,8 @@ static void run_trial(uint64_t *evictions)
     const struct simdisk_counts after = count_disk();
     trial->has_lost_power = after.cuts != before.cuts;
     trial->has_evicted = false;
-    if (sim_host_is_dead()) {
+    trial->has_crashed = sim_host_is_dead();
+    if (trial->has_crashed) {
         sim_trace("restart after a %s", trial->has_lost_power ? "power loss" : "kill");
         sim.totals->crashes++;
         trial->has_evicted = count_evictions() != *evictions;
