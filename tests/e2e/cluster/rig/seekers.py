@@ -95,16 +95,28 @@ class Lettuce(Strategy):
 
 
 class Jedis(Strategy):
-    """Asks each Sentinel once for each connection, subscribes there, and uses the last address that it was told."""
+    """Has a thread for each Sentinel, which asks once for each connection and then subscribes. Writers use the
+    last address that any thread was told."""
+
+    def __init__(self, sentinels, rng):
+        super().__init__(sentinels, rng)
+        for port in sentinels:
+            threading.Thread(target=self.listen, args=(port,), daemon=True).start()
+
+    def listen(self, port):
+        listeners = Connections()
+        while True:
+            with listeners.dropping(port):
+                master = ask(listeners[port])
+                if master:
+                    self.master = master
+                listeners.subscribe(port)
+                while select.select([listeners[port].socket], [], []):
+                    for master in listeners.announced(port):
+                        self.master = master
+            time.sleep(PAUSE_S)
 
     def find_master(self):
-        for port in self.sentinels:
-            with self.listeners.dropping(port):
-                if port not in self.listeners:
-                    self.master = ask(self.listeners[port]) or self.master
-                    self.listeners.subscribe(port)
-                for master in self.listeners.announced(port):
-                    self.master = master
         return self.master
 
 
