@@ -252,6 +252,25 @@ static bool has_later_leader(const struct gb_node *node, uint64_t id)
            report->heard_ms > node->leader_heard_ms + (int64_t)node->options.election_ms;
 }
 
+static bool is_majority_recent(const struct gb_node *node, const struct gb_kv_status *status)
+{
+    unsigned voters = 0;
+    unsigned recent = 0;
+    for (unsigned i = 0; i < status->members.count; i++) {
+        if (!status->members.list[i].voter) {
+            continue;
+        }
+        voters++;
+        const uint64_t id = status->members.list[i].id;
+        const struct gb_report *report = gb_reports_current(node, id);
+        if (id == node->id || (report != NULL && node->now_ms - report->heard_ms <
+                                                     (int64_t)node->options.election_ms)) {
+            recent++;
+        }
+    }
+    return 2 * recent > voters;
+}
+
 void gb_reports_describe(const struct gb_node *node, struct gb_kv_status *status)
 {
     struct gb_kv_member_status own = {
@@ -262,6 +281,7 @@ void gb_reports_describe(const struct gb_node *node, struct gb_kv_status *status
         .reach = node->reports.own_reach.found,
     };
     memcpy(own.redis, node->reports.own_reach.redis, sizeof(own.redis));
+    status->is_majority_recent = is_majority_recent(node, status);
     for (unsigned i = 0; i < status->members.count; i++) {
         struct gb_kv_member_status *description = &status->member_status[i];
         *description =

@@ -280,6 +280,9 @@ struct gb_kv_status {
     uint64_t leader;       /* the leader's id; 0: unknown */
     uint64_t last_leader;  /* the latest one that the node has known since its start; 0: none */
     bool is_leader_hidden; /* the node has no leader, but another member reports having one */
+    /* The node has heard from a majority within one election timeout, so `leader` has no successor
+     * yet that the node cannot hear. */
+    bool is_majority_recent;
     enum gb_kv_role role;
     bool ready;
     struct gb_kv_wait wait;

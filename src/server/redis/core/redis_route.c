@@ -139,7 +139,9 @@ void gb_redis_list_members(const struct gb_loop *loop, struct gb_redis_members *
 {
     struct gb_kv_status status;
     loop->backend->ops->replicated->status(loop->backend, &status);
-    *out = (struct gb_redis_members){.term = status.term, .applied_index = status.applied_index};
+    *out = (struct gb_redis_members){.term = status.term,
+                                     .applied_index = status.applied_index,
+                                     .is_majority_recent = status.is_majority_recent};
     for (unsigned i = 0; i < status.members.count; i++) {
         out->voters += status.members.list[i].voter;
         if (status.members.list[i].id == status.leader) {

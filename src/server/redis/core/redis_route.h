@@ -30,8 +30,9 @@ struct gb_redis_members {
     unsigned count;
     unsigned own; /* this node's position plus one; 0: it is not listed */
     bool has_leader;
-    bool has_lost_leader; /* it is cut off, and has known a leader since its start */
-    bool is_cut_off;      /* it does not lead, and reaches no majority */
+    bool has_lost_leader;    /* it is cut off, and has known a leader since its start */
+    bool is_cut_off;         /* it does not lead, and reaches no majority */
+    bool is_majority_recent; /* as in struct gb_kv_status */
     /* A member that may know a leader, if this node has none and is cut off; otherwise port 0. */
     struct gb_redis_server elsewhere;
     /* The likeliest leader, if this node has lost the one that it knew; otherwise port 0. */

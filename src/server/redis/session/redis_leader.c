@@ -136,8 +136,11 @@ static void follow_leader(struct gb_redis_leader *leader, const struct gb_redis 
     gb_redis_list_members(leader->loop, &members);
     const struct gb_redis_server *current = &members.list[0];
     const uint32_t dismissals = atomic_load_explicit(&redis->dismissals, memory_order_relaxed);
-    if (!members.has_leader || (members.term == leader->term && dismissals == leader->dismissals &&
-                                is_same_server(current, &leader->current))) {
+    const bool is_new = members.term != leader->term || !is_same_server(current, &leader->current);
+    /* A follower that is cut off together with its leader must not repeat that address after the
+     * majority has announced another, because Jedis believes the last event. */
+    const bool repeats = dismissals != leader->dismissals && members.is_majority_recent;
+    if (!members.has_leader || (!is_new && !repeats)) {
         return;
     }
     leader->former = leader->current.port != 0 ? leader->current : *current;
