@@ -16,7 +16,7 @@ goblin_room(client base goblin_rpc PkgConfig::NGHTTP2 PkgConfig::GNUTLS Threads:
 include(${CMAKE_CURRENT_LIST_DIR}/llhttp.cmake)
 goblin_room(server goblin_proto goblin_backup PkgConfig::UV goblin_llhttp
     PkgConfig::GNUTLS PkgConfig::CURL goblin_rpc PkgConfig::NGHTTP2 PkgConfig::ZLIB
-    PkgConfig::EXPAT)
+    PkgConfig::EXPAT PkgConfig::GOBLIN_URING)
 include(${CMAKE_CURRENT_LIST_DIR}/optional.cmake)
 goblin_embed(server http/admin/status.html gb_http_page)
 

@@ -171,6 +171,8 @@ target_link_options(server_allowance PRIVATE
 goblin_tests(unit/client/test_*.c client unit)
 goblin_tests(integration/test_*.c integration integration)
 target_link_options(integration_ordered_race PRIVATE LINKER:--wrap=gb_residency_acquire)
+target_link_options(integration_outbox_threads PRIVATE
+    LINKER:--wrap=gb_send_ring_run,--wrap=io_uring_submit,--wrap=goblin_list_changes)
 goblin_tests(fault/test_*.c fault fault)
 goblin_tests(crash/test_*.c crash crash)
 if(TARGET goblin_bench)
@@ -346,5 +348,14 @@ function(goblin_scripts pattern label timeout_s)
 endfunction()
 
 goblin_scripts(e2e/*.sh e2e ${e2e_timeout_s})
+# Replies leave through a ring by default (docs/adr/0068). The wire tests run again without one.
+foreach(script http/http http/http_wire memcache/memcache memcache/memcache_sessions
+        redis/redis_differences redis/redis_store)
+    get_filename_component(name ${script} NAME)
+    goblin_add_test(e2e_${name}_sync e2e ${e2e_timeout_s} e2e/${script}.sh
+        bash ${CMAKE_CURRENT_SOURCE_DIR}/e2e/${script}.sh)
+    set_tests_properties(e2e_${name}_sync PROPERTIES ENVIRONMENT "${script_environment};GOBLIN_IO=sync"
+        SKIP_RETURN_CODE 77 FAIL_REGULAR_EXPRESSION "${script_failures}")
+endforeach()
 goblin_scripts(checks/*.sh checks ${e2e_timeout_s})
 goblin_scripts(fault/*.sh fault ${e2e_timeout_s})

@@ -305,6 +305,7 @@ static int create_loops(struct gb_server *server, struct goblin_error *error)
         .limits = &server->limits,
         .log = server->log,
         .conns = &gb_conn_hooks,
+        .has_send_ring = server->options.store.io != GOBLIN_IO_SYNC,
         .reader = server->sizing.reader,
         .clock = server->options.clock,
         .clock_arg = server->options.clock_arg,

@@ -9,6 +9,7 @@
 #include "base/macros.h"
 #include "base/page_size.h"
 #include "base/units.h"
+#include "server/conn/send_ring.h"
 
 #define MEMORY_DEFAULT (256 * GB_MIB)
 #define MEMORY_MIN     (16 * GB_MIB)
@@ -22,7 +23,7 @@
 #define PROCESS_BYTES       (8 * GB_MIB)
 /* It covers the stacks and state of FREE_LOOPS loops. Each further one is paid from the floor. */
 #define FREE_LOOPS          4u
-#define LOOP_BYTES          (192 * GB_KIB)
+#define LOOP_BYTES          (192 * GB_KIB + GB_SEND_RING_BYTES)
 /* libcurl parses the system's CA certificates once for each loop. PROCESS_BYTES covers two. */
 #define FREE_CA_LOOPS       2u
 #define CA_BYTES            (1152 * GB_KIB)
@@ -56,9 +57,10 @@
 #define REQUEST_BYTES 9216u /* the engine's approximate memory per request of a reader */
 #define READ_THREADS  8u    /* per loop, where io_uring is unavailable */
 
-#define LOOP_FILES      12u /* 6 for libuv, 2 for the reader, 1 for refusals, 3 spare */
-#define ORIGIN_FILES    4u  /* per loop: libcurl's wake-up pair and the resolver */
-#define ADDRESS_FILES   2u  /* per loop: an IPv4 and an IPv6 socket */
+/* 6 for libuv, 2 for the reader, 1 for the send ring, 1 for refusals, and 2 spare. */
+#define LOOP_FILES      12u
+#define ORIGIN_FILES    4u /* per loop: libcurl's wake-up pair and the resolver */
+#define ADDRESS_FILES   2u /* per loop: an IPv4 and an IPv6 socket */
 #define STORE_FILES     512u
 #define CONNECTIONS_MAX 65536u
 

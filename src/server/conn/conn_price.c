@@ -109,10 +109,31 @@ bool gb_conn_price_is_available(const struct gb_conn *conn)
            gb_limits_fits(limits, bytes, level_of(conn), gb_limits_budget(limits));
 }
 
-void gb_conn_price_settle(struct gb_conn *conn, bool is_idle)
+/* Returns whether no request of the connection can need more memory. A reply that only waits for
+ * the outbox or for its change to be saved is complete, and has paid for its pieces. So the next
+ * connection can reuse the price without the counters that all loops share (account.c). */
+static bool is_price_unneeded(const struct gb_conn *conn)
 {
-    gb_account_lower(&conn->account,
-                     gb_max(standing_bytes(conn->listener), is_idle ? 0 : needed_bytes(conn)));
+    if (conn->lingering) {
+        return true;
+    }
+    if (conn->stage != GB_CONN_BETWEEN || conn->len > 0 || conn->want > 0 || conn->sends != NULL ||
+        conn->pauses > 0 || conn->upload != NULL || gb_conn_tls_is_unsent(conn)) {
+        return false;
+    }
+    if (conn->listing_waiter.next == &conn->listing_waiter) {
+        return false; /* the session may still replace the output: gb_conn_hold_output */
+    }
+    return conn->main.first == NULL || (conn->tls == NULL && !conn->blocked && !conn->full);
+}
+
+void gb_conn_price_settle(struct gb_conn *conn)
+{
+    uint64_t bytes = standing_bytes(conn->listener);
+    if (!is_price_unneeded(conn)) {
+        bytes = gb_max(bytes, needed_bytes(conn));
+    }
+    gb_account_lower(&conn->account, bytes);
 }
 
 bool gb_conn_admit(struct gb_conn *conn, uint64_t bytes)

@@ -379,6 +379,7 @@ static void close_handles(struct gb_loop *loop)
         uv_close((uv_handle_t *)&internal->async, NULL);
     }
     uv_close((uv_handle_t *)&internal->prepare, NULL);
+    uv_close((uv_handle_t *)&internal->check, NULL);
     uv_close((uv_handle_t *)&internal->busy, NULL);
     uv_close((uv_handle_t *)&internal->tick, NULL);
     if (internal->has_completions) {
@@ -423,6 +424,13 @@ static void before_sleep(uv_prepare_t *prepare)
     }
 }
 
+/* Runs as soon as all events of a poll have been handled. */
+static void after_events(uv_check_t *check)
+{
+    struct gb_loop *loop = check->data;
+    loop->internal->options.conns->send_replies(loop);
+}
+
 static void on_async(uv_async_t *async)
 {
     struct gb_loop *loop = async->data;
@@ -458,12 +466,15 @@ static int add_completions(struct gb_loop *loop)
 static int add_handles(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
-    (void)uv_prepare_init(&loop->uv, &internal->prepare); /* these three cannot fail */
+    (void)uv_prepare_init(&loop->uv, &internal->prepare); /* these four cannot fail */
+    (void)uv_check_init(&loop->uv, &internal->check);
     (void)uv_idle_init(&loop->uv, &internal->busy);
     (void)uv_timer_init(&loop->uv, &internal->tick);
     internal->async.data = internal->prepare.data = internal->busy.data = internal->tick.data =
         loop;
+    internal->check.data = loop;
     (void)uv_prepare_start(&internal->prepare, before_sleep);
+    (void)uv_check_start(&internal->check, after_events);
     int rc = uv_async_init(&loop->uv, &internal->async, on_async);
     internal->has_async = rc == 0;
     return rc == 0 ? add_completions(loop) : rc;

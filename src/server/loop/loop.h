@@ -237,7 +237,8 @@ struct gb_loop_conn_hooks {
     uint64_t (*price)(const struct gb_loop *loop, const struct gb_listener *listener);
     void (*run_ready)(struct gb_loop *loop);     /* runs each connection that has work */
     bool (*run_dirty)(struct gb_loop *loop);     /* writes pending output; true if there was any */
-    bool (*is_idle)(const struct gb_loop *loop); /* true if neither of the above has work */
+    void (*send_replies)(struct gb_loop *loop);  /* writes replies that waited for each other */
+    bool (*is_idle)(const struct gb_loop *loop); /* true if none of the above has work */
     void (*drain_all)(struct gb_loop *loop);
     void (*abort_all)(struct gb_loop *loop);
 };
@@ -252,6 +253,7 @@ struct gb_loop_options {
     struct gb_log *log;
     struct goblin_reader_options reader;
     const struct gb_loop_conn_hooks *conns;
+    bool has_send_ring;          /* replies may go through io_uring, if the kernel allows it */
     int64_t (*clock)(void *arg); /* monotonic milliseconds; NULL: CLOCK_MONOTONIC */
     void *clock_arg;
     goblin_clock_fn wall_clock; /* NULL: CLOCK_REALTIME */

@@ -87,6 +87,7 @@ struct gb_loop_internal {
     uv_async_t async;
     bool has_async;
     uv_prepare_t prepare;
+    uv_check_t check;
     uv_idle_t busy;  /* active while work remains, so that the loop does not sleep */
     uv_timer_t tick; /* advances the timer wheel while a deadline is armed */
     uv_poll_t completions;

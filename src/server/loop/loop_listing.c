@@ -195,6 +195,7 @@ static void list_changes(struct gb_loop *loop)
         gb_loop_leave(&listing->current, waiter);
         waiter->wake(waiter);
     }
+    loop->internal->options.conns->send_replies(loop);
 }
 
 void gb_loop_run(struct gb_loop *loop)

@@ -263,6 +263,7 @@ static const struct gb_loop_conn_hooks no_conns = {.create = create_no_pools,
                                                    .destroy = do_nothing,
                                                    .run_ready = do_nothing,
                                                    .run_dirty = write_nothing,
+                                                   .send_replies = do_nothing,
                                                    .is_idle = is_idle,
                                                    .drain_all = do_nothing,
                                                    .abort_all = do_nothing};

@@ -1,0 +1,111 @@
+/*
+ * Sends the short replies of many connections in one system call (docs/adr/0068).
+ *
+ * Problem: A busy loop serves dozens of connections between two polls. With a system call for each
+ * reply, it spends up to a fifth of its time on entering and leaving the kernel.
+ *
+ * Method: A connection whose whole output is one block of plain text joins the loop's outbox
+ * instead of writing it. The loop empties the outbox when it has handled all events of a poll, and
+ * after each other step that produces replies. The replies then go to the send ring together.
+ * Afterwards every connection is flushed as if it had never waited. That flush usually finds
+ * nothing to do. Otherwise it handles whatever the ring has left: a full socket, an error, a lone
+ * reply, or output that has changed since the connection joined.
+ *
+ * Invariants: The outbox holds a reference to each connection, and no output. Whether a reply may
+ * leave is decided again at the submit, so none leaves before its change is saved. The outbox is
+ * empty when the loop sleeps or saves changes.
+ */
+#include "base/assert.h"
+#include "server/conn/conn_internal.h"
+
+/* Returns whether the connection's output is one copied piece that may be written now. A session
+ * that is producing a longer response needs the result of each write to pace itself. */
+static bool has_short_reply(const struct gb_conn *conn)
+{
+    const struct gb_piece_out *piece = conn->main.first;
+    if (piece == NULL || piece != conn->main.last || piece->len == 0) {
+        return false;
+    }
+    if (conn->sends != NULL || conn->full || conn->stage == GB_CONN_WORKING) {
+        return false;
+    }
+    return conn->tls == NULL && !conn->blocked && !conn->flushing && !conn->in_iteration &&
+           !gb_conn_is_awaiting_listing(conn);
+}
+
+bool gb_outbox_add(struct gb_conn *conn)
+{
+    struct gb_outbox *outbox = &conn->loop->pools->outbox;
+    /* A reply that waits keeps its block, which other connections may need. */
+    if (outbox->ring == NULL || !has_short_reply(conn) || gb_conn_is_short_of_memory(conn)) {
+        return false;
+    }
+    if (conn->is_in_outbox) {
+        return true;
+    }
+    GB_ASSERT(!conn->closed && outbox->count < GB_SEND_RING_WRITES_MAX);
+    conn->is_in_outbox = true;
+    gb_conn_ref(conn);
+    gb_conn_price_settle(conn);
+    outbox->conns[outbox->count++] = conn;
+    if (outbox->count == GB_SEND_RING_WRITES_MAX) {
+        gb_outbox_send(conn->loop);
+    }
+    return true;
+}
+
+/* Writes those replies through the ring that fit in their socket's allowance. Calls no session. */
+static void write_together(struct gb_outbox *outbox)
+{
+    struct gb_send_ring_write writes[GB_SEND_RING_WRITES_MAX];
+    struct gb_conn *writers[GB_SEND_RING_WRITES_MAX];
+    unsigned count = 0;
+    for (unsigned i = 0; i < outbox->count; i++) {
+        struct gb_conn *conn = outbox->conns[i];
+        if (!has_short_reply(conn)) {
+            continue;
+        }
+        const struct gb_piece_out *piece = conn->main.first;
+        const size_t space = gb_allowance_space(&conn->socket, piece->len);
+        if (space == piece->len) {
+            writes[count] =
+                (struct gb_send_ring_write){.fd = conn->fd, .data = piece->data, .len = piece->len};
+            writers[count++] = conn;
+        }
+    }
+    const bool is_usable = gb_send_ring_run(outbox->ring, writes, count);
+    if (!is_usable) {
+        gb_send_ring_close(outbox->ring);
+        outbox->ring = NULL;
+        gb_log_event(outbox->conns[0]->loop->log, GOBLIN_LOG_WARN, "send ring failed", NULL, 0);
+    }
+    for (unsigned i = 0; i < count; i++) {
+        gb_conn_consume_sent(writers[i], writes[i].sent_bytes);
+    }
+}
+
+void gb_outbox_send(struct gb_loop *loop)
+{
+    struct gb_outbox *outbox = &loop->pools->outbox;
+    const unsigned count = outbox->count;
+    if (count > 1) { /* one reply leaves sooner with a plain send */
+        write_together(outbox);
+    }
+    for (unsigned i = 0; i < count; i++) {
+        struct gb_conn *conn = outbox->conns[i];
+        GB_DEV_ASSERT(conn->is_in_outbox && !conn->in_iteration);
+        conn->is_in_outbox = false;
+        gb_conn_flush(conn);
+        gb_conn_update_state(conn);
+        gb_conn_unref(conn);
+    }
+    GB_ASSERT(outbox->count == count);
+    outbox->count = 0;
+}
+
+void gb_outbox_send_early(struct gb_conn *conn)
+{
+    if (conn->is_in_outbox && has_short_reply(conn)) {
+        gb_conn_flush(conn);
+    }
+}

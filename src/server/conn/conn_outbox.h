@@ -1,0 +1,32 @@
+/*
+ * A loop's outbox: the connections whose short replies leave in one system call. conn_outbox.c
+ * describes the method.
+ *
+ * Threads: the thread of the loop.
+ */
+#ifndef GB_SERVER_CONN_OUTBOX_H
+#define GB_SERVER_CONN_OUTBOX_H
+
+#include "server/conn/send_ring.h"
+
+struct gb_conn;
+struct gb_loop;
+
+struct gb_outbox {
+    struct gb_send_ring *ring; /* NULL: every connection writes its own output at once */
+    struct gb_conn *conns[GB_SEND_RING_WRITES_MAX];
+    unsigned count;
+};
+
+/* Puts the connection in the outbox if its output is a short reply. Returns false if the caller
+ * must flush it and update its state instead. A full outbox is sent, which may close other
+ * connections, so no session may be on the stack. */
+bool gb_outbox_add(struct gb_conn *conn);
+
+/* Writes the replies, updates the state of their connections, and empties the outbox. */
+void gb_outbox_send(struct gb_loop *loop);
+
+/* Writes the connection's reply now, if it has one in the outbox. Call before it is closed. */
+void gb_outbox_send_early(struct gb_conn *conn);
+
+#endif
