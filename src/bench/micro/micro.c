@@ -15,6 +15,7 @@ enum {
     MIB = 1 << 20,
     ARENA_TRIES = 4,
     RAM_SAMPLES = 64,
+    PINNED_VALUE_BYTES = 4096, /* too long to be copied, so each get pins its memory */
     /* Initial estimates of the RAM per object, with and without its value. Cases that need an exact
      * memory size correct them by measurement. */
     ITEM_GUESS_BYTES = GB_MICRO_VALUE_BYTES + 110,
@@ -25,6 +26,8 @@ static const double put_objects = 1e6;
 static const double put_count = 4e6;
 static const double get_objects = 2e6;
 static const double get_count = 8e6;
+static const double pinned_objects = 2e4;
+static const double pinned_count = 4e6;
 static const double ram_objects = 1.5e6;
 /* The number of objects in the study (docs/benchmarks/study-benchmarks.md). */
 static const double open_objects = 373165;
@@ -42,6 +45,7 @@ struct micro_result {
     double get_hinted_per_s;
     double load_per_s;
     double get_resident_share;
+    double pinned_per_s[2]; /* gets of PINNED_VALUE_BYTES, on one and on two threads */
     /* This and the next two: RAM bytes per object, sampled while the store is loaded. */
     double ram_best;
     double ram_worst;
@@ -188,6 +192,29 @@ static int measure_gets(const struct gb_micro_options *options, struct micro_res
     return rc;
 }
 
+/* Measures gets of resident values that are delivered in place, with one thread and with two. */
+static int measure_pinned_gets(const struct gb_micro_options *options, struct micro_result *result,
+                               struct goblin_error *error)
+{
+    struct gb_micro_store store = {.objects = scaled(options, pinned_objects),
+                                   .value_bytes = PINNED_VALUE_BYTES};
+    struct gb_micro_gets gets = {.count = scaled(options, pinned_count) / 2 * 2, .batch = 1};
+    store.memory_bytes = store.objects * PINNED_VALUE_BYTES * 4 + UINT64_C(64) * MIB;
+    int rc = gb_micro_store_open(&store, options, 0, error);
+    if (rc == 0) {
+        rc = gb_micro_store_load(&store, 0, store.objects, error);
+    }
+    for (gets.threads = 1; gets.threads <= 2 && rc == 0; gets.threads++) {
+        double seconds = 0;
+        rc = gb_micro_store_get(&store, &gets, &seconds, error);
+        if (rc == 0) {
+            result->pinned_per_s[gets.threads - 1] = (double)gets.count / seconds;
+        }
+    }
+    gb_micro_store_close(&store);
+    return rc;
+}
+
 /* Measures the RAM per object. Loads the store in RAM_SAMPLES steps and samples after each, because
  * the figure varies as the index grows. Ignores the first quarter of the samples, in which fixed
  * costs still show. */
@@ -250,6 +277,10 @@ static void print_table(const struct micro_result *result)
     printf("%-52s %12.0f  %.2f times one\n", "  one thread, into a buffer of its own (goblin_load)",
            result->load_per_s,
            result->get_one_per_s > 0 ? result->load_per_s / result->get_one_per_s : 0);
+    printf("%-52s %12.0f\n", "get of resident 4 KiB, one thread, per second",
+           result->pinned_per_s[0]);
+    printf("%-52s %12.0f  %.2f times one\n", "  two threads", result->pinned_per_s[1],
+           result->pinned_per_s[1] / result->pinned_per_s[0]);
     printf("%-52s %12.1f  best %.1f, worst %.1f while the index grew\n",
            "RAM an object with a 20-byte key, nothing resident", result->ram_last, result->ram_best,
            result->ram_worst);
@@ -283,6 +314,8 @@ static int write_json(const struct gb_micro_options *options, const struct micro
     gb_json_rounded(&json, "get_hinted_per_s", result->get_hinted_per_s, 0);
     gb_json_rounded(&json, "load_one_thread_per_s", result->load_per_s, 0);
     gb_json_rounded(&json, "get_resident_share", result->get_resident_share, 4);
+    gb_json_rounded(&json, "get_4k_one_thread_per_s", result->pinned_per_s[0], 0);
+    gb_json_rounded(&json, "get_4k_two_threads_per_s", result->pinned_per_s[1], 0);
     gb_json_rounded(&json, "ram_per_object_bytes", result->ram_last, 1);
     gb_json_rounded(&json, "ram_per_object_best_bytes", result->ram_best, 1);
     gb_json_rounded(&json, "ram_per_object_worst_bytes", result->ram_worst, 1);
@@ -327,6 +360,9 @@ static int run_cases(const struct gb_micro_options *options, struct goblin_error
     rc = rc < 0 ? rc : measure_puts(options, &result, error);
     rc = rc < 0 ? rc : measure_crowded_puts(options, &result, error);
     rc = rc < 0 ? rc : measure_gets(options, &result, error);
+    if (rc == 0) {
+        rc = measure_pinned_gets(options, &result, error);
+    }
     rc = rc < 0 ? rc : measure_open(options, &result, error);
     if (rc < 0) {
         return rc;

@@ -33,7 +33,7 @@ struct getter {
     uint64_t ended_ns;
     int result;
     size_t copied;
-    unsigned char value[GB_MICRO_VALUE_BYTES];
+    unsigned char value[GB_MICRO_LARGE_BYTES];
     struct goblin_buffer buffer;
 };
 
@@ -157,9 +157,10 @@ static int getter_on_chunk(void *arg, const struct goblin_chunk *chunk)
 }
 
 /* Returns whether a value has the expected size and starts with its object's number. */
-static bool is_expected_value(uint64_t number, const void *value, size_t len)
+static bool is_expected_value(const struct getter *getter, uint64_t number, const void *value,
+                              size_t len)
 {
-    return len == GB_MICRO_VALUE_BYTES && memcmp(value, &number, sizeof(number)) == 0;
+    return len == getter->store->value_bytes && memcmp(value, &number, sizeof(number)) == 0;
 }
 
 static int getter_load(struct getter *getter, struct goblin_slice key, uint64_t number)
@@ -168,7 +169,9 @@ static int getter_load(struct getter *getter, struct goblin_slice key, uint64_t 
     if (rc <= 0) {
         return rc < 0 ? rc : -ENOENT;
     }
-    return is_expected_value(number, getter->buffer.data, getter->buffer.len) ? 0 : GOBLIN_ECORRUPT;
+    return is_expected_value(getter, number, getter->buffer.data, getter->buffer.len)
+               ? 0
+               : GOBLIN_ECORRUPT;
 }
 
 static int getter_get(struct getter *getter, struct goblin_slice key, uint64_t number)
@@ -183,7 +186,7 @@ static int getter_get(struct getter *getter, struct goblin_slice key, uint64_t n
     if (rc <= 0) {
         return rc < 0 ? rc : -ENOENT;
     }
-    return is_expected_value(number, getter->value, getter->copied) ? 0 : GOBLIN_ECORRUPT;
+    return is_expected_value(getter, number, getter->value, getter->copied) ? 0 : GOBLIN_ECORRUPT;
 }
 
 /* Draws `count` random keys and gets them. If there are several, prefetches them with goblin_hint
