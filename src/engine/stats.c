@@ -10,6 +10,7 @@
 #include "base/macros.h"
 #include "engine/core/store.h"
 #include "engine/gc/victim.h"
+#include "engine/index/arena_pins.h"
 #include "engine/log/lane_internal.h"
 #include "engine/read/reader_internal.h"
 #include "engine/recovery/recover.h"
@@ -241,7 +242,7 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
     stats->memory_fill_permille = (uint64_t)(1000 * gb_catalog_fill(store));
     gb_arena_count(arena, &stats->arena_live_bytes, &stats->resident_bytes);
     stats->arena_capacity_bytes = (uint64_t)atomic_load(&arena->allowed) * arena->block_bytes;
-    stats->pinned_blocks = atomic_load(&arena->pinned);
+    stats->pinned_blocks = gb_arena_pins_count(arena);
     stats->downtime_ms = store->uptime.downtime_ms;
     stats->restore_unfinished = atomic_load(&store->state.restoring);
     stats->warming = atomic_load(&store->warming);

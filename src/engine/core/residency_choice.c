@@ -14,6 +14,7 @@
 #include "base/assert.h"
 #include "engine/core/budget.h"
 #include "engine/core/residency_internal.h"
+#include "engine/index/arena_pins.h"
 
 #define GREEDY_LIVE    0.85 /* blocks with a smaller live fraction are walked first */
 #define BARREN_SHARE   16u  /* a barren block would free less than 1/16 of its bytes */
@@ -72,7 +73,7 @@ static void rank_block(const struct gb_arena *arena, uint32_t number, struct ran
                                                                       : max_gain(arena, number);
     bool barren = gain < arena->block_bytes / BARREN_SHARE;
     best->hot += block->kind == GB_BLOCK_HOT && !barren ? block->length : 0;
-    if (atomic_load_explicit(&block->pins, memory_order_relaxed) > 0 && gb_block_live(block) > 0) {
+    if (gb_block_is_pinned(arena, block) && gb_block_live(block) > 0) {
         /* Walking a pinned block frees nothing yet, and its items would be in RAM twice. */
         if (!barren) {
             note_older(arena, &best->oldest_pinned, number);
@@ -123,6 +124,7 @@ static struct ranking rank_blocks(struct goblin *store)
                            .oldest_filled = GB_NO_BLOCK,
                            .oldest_pinned = GB_NO_BLOCK};
     (void)pthread_mutex_lock(&arena->lock);
+    gb_arena_pins_scan_locked(arena);
     rank_blocks_locked(arena, 0, arena->never_used, &best);
     rank_blocks_locked(arena, arena->block_count, atomic_load(&arena->span_end), &best);
     (void)pthread_mutex_unlock(&arena->lock);

@@ -15,6 +15,7 @@
 #include "engine/core/catalog_inline.h"
 #include "engine/gc/damaged.h"
 #include "engine/gc/sparing.h"
+#include "engine/index/arena_pins.h"
 #include "engine/io/iomem.h"
 #include "engine/log/batch_deletes.h"
 #include "engine/log/batches.h"
@@ -193,7 +194,7 @@ static int find_source(struct gb_mover *mover, struct goblin_slice key, struct s
                      !gb_mover_leaves_payload(mover, source->form, source->size);
         int copied = whole ? 0 : copy_extents(store, item, source);
         if (copied == 0 && gb_item_resident(item) > 0 &&
-            gb_arena_pin(&store->arena, gb_arena_place(&store->arena, item))) {
+            gb_arena_pin(&store->arena, NULL, gb_arena_place(&store->arena, item))) {
             source->pinned = gb_arena_place(&store->arena, item);
             source->resident = gb_item_bytes(item);
             source->resident_len = gb_item_resident(item);
@@ -207,7 +208,7 @@ static int find_source(struct gb_mover *mover, struct goblin_slice key, struct s
 static void release_source(struct gb_mover *mover, struct source *source)
 {
     if (source->pinned != 0) {
-        gb_arena_unpin(&mover->store->arena, source->pinned);
+        gb_arena_unpin(&mover->store->arena, NULL, source->pinned);
     }
     free(source->extents);
     gb_damaged_units_fini(&source->damaged);

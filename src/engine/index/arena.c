@@ -1,5 +1,5 @@
 /*
- * The arena's blocks: allocation cursors, pins and reclamation.
+ * The arena's blocks: allocation cursors and reclamation.
  *
  * Problem: Items of many sizes are created and replaced all the time, within a fixed memory budget.
  * Readers use them without a lock, so memory cannot be reused as soon as its item is dead.
@@ -8,7 +8,7 @@
  * block, and seals the block when it is full. Items are never freed singly. To free memory, the
  * clock hand (residency.c) walks a sealed block from front to back and copies the items worth
  * keeping to another block. The emptied block waits in limbo until an RCU grace period has passed
- * and no reader pins it, and then becomes free (arena_pages.c).
+ * and no reader pins it (arena_pins.h), and then becomes free (arena_pages.c).
  *
  * Invariants: A block enters limbo only when it has no live items. A reader that has found an item
  * may use its bytes until the reader leaves its read-side section or, if it pinned the block, until
@@ -25,6 +25,7 @@
 #include "base/mapping.h"
 #include "base/page_size.h"
 #include "engine/index/arena_pages.h"
+#include "engine/index/arena_pins.h"
 #include "engine/index/span.h"
 
 #define FIRST_PLACE 64u /* block 0 is filled from this offset, so that no place is 0 */
@@ -64,7 +65,8 @@ int gb_arena_init(struct gb_arena *arena, uint64_t reserve, uint32_t block_bytes
 {
     GB_ASSERT(gb_is_power_of_two(block_bytes) && reserve >= block_bytes);
     GB_ASSERT(block_bytes >= gb_page_bytes());
-    *arena = (struct gb_arena){.block_bytes = block_bytes, .min_head_bytes = UINT32_MAX};
+    *arena = (struct gb_arena){
+        .block_bytes = block_bytes, .min_head_bytes = UINT32_MAX, .slot_scans = 1};
     arena->block_shift = (unsigned)__builtin_ctz(block_bytes);
     arena->block_count = (uint32_t)(reserve / block_bytes);
     uint32_t span_slots = addresses_are_limited() ? 0 : arena->block_count;
@@ -253,37 +255,6 @@ void gb_arena_count(const struct gb_arena *arena, uint64_t *live_bytes, uint64_t
     }
 }
 
-bool gb_arena_pin(struct gb_arena *arena, uint64_t place)
-{
-    struct gb_block *block = gb_arena_block(arena, place);
-    uint32_t pins = atomic_fetch_add_explicit(&block->pins, 1, memory_order_acquire);
-    if (pins > 0) {
-        return true;
-    }
-    /* This is the block's first pin, so the block now counts against the limit on pinned blocks. */
-    uint32_t pinned =
-        atomic_fetch_add_explicit(&arena->pinned, block->length, memory_order_relaxed) +
-        block->length;
-    if (pinned > atomic_load_explicit(&arena->allowed, memory_order_relaxed) / 4 + 1) {
-        gb_arena_unpin(arena, place);
-        return false;
-    }
-    return true;
-}
-
-void gb_arena_unpin(struct gb_arena *arena, uint64_t place)
-{
-    struct gb_block *block = gb_arena_block(arena, place);
-    uint32_t length = block->length; /* read first: the block may be reused after the unpin */
-    /* Release: orders the reader's last access to the bytes before the acquire load in
-     * gb_block_is_releasable. */
-    uint32_t pins = atomic_fetch_sub_explicit(&block->pins, 1, memory_order_release);
-    GB_ASSERT(pins > 0);
-    if (pins == 1) {
-        atomic_fetch_sub_explicit(&arena->pinned, length, memory_order_relaxed);
-    }
-}
-
 bool gb_arena_walk(struct gb_arena *arena, uint32_t number)
 {
     (void)pthread_mutex_lock(&arena->lock);
@@ -321,8 +292,9 @@ uint32_t gb_arena_release(struct gb_arena *arena, uint64_t before)
 {
     uint32_t freed = 0;
     (void)pthread_mutex_lock(&arena->lock);
+    gb_arena_pins_scan_locked(arena);
     for (uint32_t i = 0; i < arena->never_used && atomic_load(&arena->limbo) > 0; i++) {
-        if (gb_block_is_releasable(&arena->blocks[i], before)) {
+        if (gb_block_is_releasable(arena, &arena->blocks[i], before)) {
             arena->blocks[i].state = GB_BLOCK_FREE;
             gb_arena_pages_give_locked(arena, i);
             GB_DEV_ASSERT(atomic_load(&arena->used) > 0);

@@ -45,7 +45,7 @@ struct gb_block {
      * in the upper 32 bits, footprint in the lower 32. They share a word so that adding or removing
      * an item is one atomic operation. goblin_stats adds up all blocks. */
     _Atomic uint64_t live;
-    _Atomic uint32_t pins; /* readers that are using the block's bytes */
+    _Atomic uint32_t pins; /* shared pins: see arena_pins.h */
     /* Promotions and writes that have an unpublished item in the block. The block is not walked
      * until this count is 0. */
     _Atomic uint32_t fillers;
@@ -57,8 +57,9 @@ struct gb_block {
     uint8_t kind;
     /* The block's memory was returned to the system, and the block has not been opened since. */
     bool bare;
-    bool huge;      /* the block begins a group that allows huge pages: see arena_pages.c */
-    uint64_t stamp; /* orders the blocks by when they were sealed or entered limbo */
+    bool huge;          /* the block begins a group that allows huge pages: see arena_pages.c */
+    uint64_t stamp;     /* orders the blocks by when they were sealed or entered limbo */
+    uint64_t slot_scan; /* the arena's `slot_scans` when the block was last found in a slot */
 };
 
 #define GB_NO_BLOCK UINT32_MAX
@@ -72,6 +73,18 @@ struct gb_arena_pages {
     uint32_t backed_end;   /* no block from this one on has memory */
     uint32_t prefaulted;   /* first block that has not been prefaulted */
     uint32_t group_blocks; /* blocks in a group; 0: blocks share no huge pages */
+};
+
+#define GB_PIN_SLOTS         4u
+#define GB_PIN_READERS_MAX   64u
+#define GB_ARENA_APART_BYTES 96u /* between fields that different cores write */
+
+/* The slots of one reader: see arena_pins.h. Only that reader writes the two arrays. */
+struct gb_pin_slots {
+    unsigned char padding[GB_ARENA_APART_BYTES - sizeof(uint32_t)];
+    bool is_open; /* guarded by the arena's lock */
+    _Atomic uint32_t blocks[GB_PIN_SLOTS];
+    _Atomic uint32_t pins[GB_PIN_SLOTS]; /* 0: the slot is free */
 };
 
 struct gb_arena {
@@ -95,8 +108,16 @@ struct gb_arena {
     _Atomic uint32_t allowed; /* blocks that the memory budget allows */
     _Atomic uint32_t used;    /* blocks that are not free, plus span_bytes in blocks */
     _Atomic uint32_t limbo;   /* blocks in limbo; a span counts as one */
-    _Atomic uint32_t pinned;  /* blocks with pins; a span counts by its length */
+    _Atomic uint32_t pinned;  /* blocks with shared pins; a span counts by its length */
+
+    uint64_t slot_scans;          /* counts from 1, so that a new block is not marked */
+    _Atomic uint32_t readers_end; /* no slots from this one on are open; set under `lock` */
+    struct gb_pin_slots readers[GB_PIN_READERS_MAX];
+
+    /* Many puts change this, and every get reads the fields that follow the arena in the store. */
+    unsigned char padding_before[GB_ARENA_APART_BYTES];
     _Atomic uint64_t promoted_bytes;
+    unsigned char padding_after[GB_ARENA_APART_BYTES];
 };
 
 /* Reserves `reserve` bytes of address space, a multiple of block_bytes, without touching any
@@ -190,7 +211,7 @@ uint64_t gb_cursor_alloc(struct gb_arena *arena, struct gb_cursor *cursor, uint3
 /* Undoes the cursor's last allocation. The item must never have been published in the index. */
 void gb_cursor_undo_alloc(struct gb_cursor *cursor, uint32_t bytes);
 
-/* ---- live items and pins -------------------------------------------------------------------- */
+/* ---- live items ----------------------------------------------------------------------------- */
 
 /* Returns the total footprint of the block's live items. */
 static inline uint32_t gb_block_live(const struct gb_block *block)
@@ -219,21 +240,7 @@ static inline void gb_arena_hold(struct gb_arena *arena, const struct gb_item *i
     atomic_fetch_add_explicit(&block->fillers, (uint32_t)change, memory_order_release);
 }
 
-/* Pins the block that contains `place`, so that the block is not reused. Call it inside the RCU
- * read-side section in which the item was found; gb_arena_unpin may be called anywhere. Returns
- * false if the block is not pinned yet and a quarter of the allowed blocks are. */
-bool gb_arena_pin(struct gb_arena *arena, uint64_t place);
-void gb_arena_unpin(struct gb_arena *arena, uint64_t place);
-
 /* ---- reclaiming blocks ---------------------------------------------------------------------- */
-
-/* Returns whether the block entered limbo by the stamp `before` and has no pins. The caller holds
- * the arena's lock. The acquire load pairs with the release in gb_arena_unpin. */
-static inline bool gb_block_is_releasable(const struct gb_block *block, uint64_t before)
-{
-    return block->state == GB_BLOCK_LIMBO && block->stamp <= before &&
-           atomic_load_explicit(&block->pins, memory_order_acquire) == 0;
-}
 
 /* Begins the walk of a block. Returns false if the block is not sealed or still has fillers. */
 bool gb_arena_walk(struct gb_arena *arena, uint32_t number);

@@ -6,6 +6,7 @@
 #include "base/assert.h"
 #include "base/mapping.h"
 #include "base/page_size.h"
+#include "engine/index/arena_pins.h"
 #include "engine/util/memory_shares.h"
 
 uint32_t gb_arena_span_max(const struct gb_arena *arena)
@@ -122,7 +123,7 @@ uint32_t gb_arena_span_release(struct gb_arena *arena, uint64_t before)
     (void)pthread_mutex_lock(&arena->lock);
     for (uint32_t i = arena->block_count; i < atomic_load(&arena->span_end); i++) {
         struct gb_block *span = &arena->blocks[i];
-        if (!gb_block_is_releasable(span, before)) {
+        if (!gb_block_is_releasable(arena, span, before)) {
             continue;
         }
         /* Discarding the pages takes milliseconds, and puts must not wait for that, so drop the

@@ -55,7 +55,7 @@ void gb_get_recycle(struct gb_get *get)
     }
     gb_tail_release_segments(get);
     if (get->pinned != 0) {
-        gb_arena_unpin(&reader->store->arena, get->pinned);
+        gb_arena_unpin(&reader->store->arena, reader->pin_slots, get->pinned);
         get->pinned = 0;
     }
     free(get->meta);
@@ -134,7 +134,7 @@ static bool call_on_chunk(struct gb_get *get, struct goblin_chunk *chunk)
     if (action == GOBLIN_CHUNK_HOLD) {
         if (chunk->hold % GB_HOLD_KINDS == GB_HOLD_BLOCK) {
             /* Give the held chunk a pin of its own. The get's pin protects the block meanwhile. */
-            atomic_fetch_add(&gb_arena_block(&reader->store->arena, get->pinned)->pins, 1);
+            gb_arena_pin_again(&reader->store->arena, reader->pin_slots, get->pinned);
         } else if (chunk->hold % GB_HOLD_KINDS == GB_HOLD_SMALL) {
             get->small_holds++;
         }
@@ -409,7 +409,7 @@ static int hold_item(struct gb_get *get, const struct gb_item *item,
         get->extent_count = (uint32_t)gb_load_le64(gb_item_side(item));
     }
     int rc = 0;
-    if (in_arena && gb_arena_pin(arena, gb_arena_place(arena, item))) {
+    if (in_arena && gb_arena_pin(arena, get->reader->pin_slots, gb_arena_place(arena, item))) {
         get->pinned = gb_arena_place(arena, item);
         get->source = GB_SOURCE_ARENA;
     } else {
@@ -771,7 +771,7 @@ void gb_get_release_hold(struct goblin_reader *reader, uint64_t hold)
     uint64_t value = hold / GB_HOLD_KINDS;
     switch ((enum gb_hold_kind)(hold % GB_HOLD_KINDS)) {
     case GB_HOLD_BLOCK:
-        gb_arena_unpin(&reader->store->arena, value);
+        gb_arena_unpin(&reader->store->arena, reader->pin_slots, value);
         break;
     case GB_HOLD_BUFFER:
         gb_reader_free_buffer(reader, (unsigned)value);

@@ -88,6 +88,7 @@ static void free_reader(struct goblin_reader *reader)
         reader->queue->io->ops->queue_destroy(reader->queue);
     }
     gb_value_scan_free(reader);
+    gb_arena_pins_close(&store->arena, reader->pin_slots);
     gb_iomem_unmap(reader->memory, reader->memory_bytes);
     for (unsigned i = 0; reader->gets != NULL && i < reader->get_count; i++) {
         free(reader->gets[i].windows[0].data);
@@ -173,6 +174,7 @@ int gb_reader_try_create(struct goblin_reader **out, struct goblin *store,
         free_reader(reader);
         return rc;
     }
+    reader->pin_slots = gb_arena_pins_open(&store->arena);
     (void)pthread_mutex_lock(&store->readers_lock);
     reader->next = store->readers;
     store->readers = reader;

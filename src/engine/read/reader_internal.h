@@ -14,6 +14,7 @@
 #include <goblin/reader.h>
 
 #include "engine/core/store.h"
+#include "engine/index/arena_pins.h"
 #include "engine/read/ahead.h"
 #include "engine/read/shared_read.h"
 
@@ -154,7 +155,8 @@ struct goblin_reader {
     struct goblin_reader *next; /* in the store's list of readers */
     struct goblin *store;
     struct gb_queue *queue;
-    unsigned char *memory; /* one mapping for all chunk buffers */
+    struct gb_pin_slots *pin_slots; /* NULL: it takes only shared pins */
+    unsigned char *memory;          /* one mapping for all chunk buffers */
     size_t memory_bytes;
     struct gb_chunk_buffer *buffers;
     unsigned buffer_count;
