@@ -307,9 +307,7 @@ static void on_review(struct gb_deadline *deadline)
 
 uint32_t gb_allowance_first_buffer(const struct gb_limits *limits, uint32_t min_bytes)
 {
-    const bool is_ample =
-        min_bytes < GB_SOCKET_FIRST_BYTES && gb_socket_budget_has_windows(&limits->sockets);
-    return is_ample ? GB_SOCKET_FIRST_BYTES : min_bytes;
+    return (uint32_t)gb_max(gb_socket_budget_first_window(&limits->sockets), min_bytes);
 }
 
 void gb_allowance_begin_input(struct gb_allowance *socket)

@@ -29,7 +29,6 @@
 #define MOVING_DIVISOR 2u
 #define SMALL_DIVISOR  32u
 #define BURST_WINDOWS  16u /* connections that may arrive before a listener's window can change */
-#define BURST_BYTES    ((uint64_t)BURST_WINDOWS * GB_SOCKET_FIRST_BYTES)
 
 /* Levels, in eighths of the limit on all claims. */
 enum level {
@@ -82,6 +81,14 @@ static uint64_t standing_output_limit(const struct gb_socket_budget *budget)
     return budget->spare_bytes / 2;
 }
 
+/* Returns the memory for the first windows of a burst. Its connections may fill those before they
+ * are accepted, so they must not need a slot. A small budget therefore has smaller windows. */
+static uint64_t burst_bytes(const struct gb_socket_budget *budget)
+{
+    return gb_min((uint64_t)BURST_WINDOWS * GB_SOCKET_FIRST_BYTES,
+                  budget->spare_bytes - standing_output_limit(budget));
+}
+
 void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_direction direction,
                              struct gb_socket_claim *claim, struct gb_socket_claim wanted,
                              uint64_t used_bytes)
@@ -97,7 +104,7 @@ void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_dir
     const uint64_t other_input =
         budget->input_bytes - (is_input ? gb_socket_claim_bytes(*claim) : 0);
     /* A standing window has been announced, so it is granted whole. */
-    const uint64_t windows_limit = level_of(budget, LEVEL_HALF) + BURST_BYTES;
+    const uint64_t windows_limit = level_of(budget, LEVEL_HALF) + burst_bytes(budget);
     uint64_t standing =
         is_input
             ? gb_max(gb_min(left_of(windows_limit, others_standing), free), claim->standing_bytes)
@@ -145,12 +152,13 @@ bool gb_socket_budget_has_lost_much(const struct gb_socket_budget *budget)
     return load(&budget->lost_bytes) > moving_level_of(budget, LEVEL_HALF);
 }
 
-/* A burst may fill its windows before it is accepted, so they must not need a slot. */
-bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget)
+uint32_t gb_socket_budget_first_window(const struct gb_socket_budget *budget)
 {
-    return BURST_BYTES <= budget->spare_bytes - standing_output_limit(budget) &&
-           load(&budget->standing_bytes[GB_SOCKET_IN]) <= level_of(budget, LEVEL_HALF) &&
-           load(&budget->claimed_bytes) + BURST_BYTES <= claims_limit(budget);
+    if (load(&budget->standing_bytes[GB_SOCKET_IN]) > level_of(budget, LEVEL_HALF) ||
+        load(&budget->claimed_bytes) + burst_bytes(budget) > claims_limit(budget)) {
+        return 0;
+    }
+    return (uint32_t)gb_align_down(burst_bytes(budget) / BURST_WINDOWS, GB_KIB);
 }
 
 struct gb_socket_claim gb_socket_budget_idle_input(const struct gb_socket_budget *budget,

@@ -60,8 +60,9 @@ uint64_t gb_socket_budget_relay_share(const struct gb_socket_budget *budget,
 bool gb_socket_budget_may_relay(const struct gb_socket_budget *budget, uint64_t moving_bytes);
 /* Returns whether lost peers have more than half of the memory for moving bytes. */
 bool gb_socket_budget_has_lost_much(const struct gb_socket_budget *budget);
-/* Returns whether a burst of new connections could have first windows. */
-bool gb_socket_budget_has_windows(const struct gb_socket_budget *budget);
+/* Returns the receive buffer that each of a burst of new connections could have: up to
+ * GB_SOCKET_FIRST_BYTES, or 0 while memory is short. */
+uint32_t gb_socket_budget_first_window(const struct gb_socket_budget *budget);
 /* Returns what an input may keep of its claim without using it. */
 struct gb_socket_claim gb_socket_budget_idle_input(const struct gb_socket_budget *budget,
                                                    struct gb_socket_claim claim);

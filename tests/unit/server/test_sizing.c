@@ -110,6 +110,23 @@ static void sizing__fits_the_sockets_into_any_container(void **state)
     }
 }
 
+/* With a window below three jumbo frames, a listener limits the packets of both directions. */
+static void sizing__gives_an_idle_server_first_windows_in_any_container(void **state)
+{
+    (void)state;
+    struct gb_host host = large;
+    for (host.memory_bytes = 32 * GB_MIB; host.memory_bytes <= GB_GIB;
+         host.memory_bytes += host.memory_bytes / 8) {
+        const struct gb_sizing sizing = plan((struct gb_server_options){0}, host);
+        struct gb_limits limits;
+        gb_limits_init(&limits, &sizing.limits, sizing.memory_bytes);
+        gb_limits_add_listener(&limits, 0, false);
+        const uint64_t window = gb_socket_budget_first_window(&limits.sockets);
+        assert_in_range(window, 32 * GB_KIB, GB_SOCKET_FIRST_BYTES);
+        assert_true(16 * window <= limits.sockets.spare_bytes / 2 + 1);
+    }
+}
+
 static void sizing__warns_of_connections_whose_sockets_do_not_fit(void **state)
 {
     (void)state;
@@ -177,6 +194,7 @@ int main(void)
         cmocka_unit_test(sizing__fits_the_default_memory_to_the_limit),
         cmocka_unit_test(sizing__lowers_explicit_connections_only_on_request),
         cmocka_unit_test(sizing__fits_the_sockets_into_any_container),
+        cmocka_unit_test(sizing__gives_an_idle_server_first_windows_in_any_container),
         cmocka_unit_test(sizing__warns_of_connections_whose_sockets_do_not_fit),
         cmocka_unit_test(sizing__raises_a_small_floor_without_the_stores_memory),
         cmocka_unit_test(sizing__keeps_readers_within_the_engines_limit),

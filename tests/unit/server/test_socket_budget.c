@@ -57,7 +57,7 @@ static void paused_and_idle_peers__take_no_slot_and_leave_a_transfer_its_memory(
         assert_true(gb_limits_begin_connection(&limits, 0));
         assert_true(i > SLOTS / 4 || claim(i, GB_SOCKET_OUT, 0, ANY_BYTES) > 5 * GB_MIB / 2);
         (void)claim(i, GB_SOCKET_OUT, ANY_BYTES, 0);
-        if (gb_socket_budget_has_windows(&limits.sockets)) {
+        if (gb_socket_budget_first_window(&limits.sockets) == GB_SOCKET_FIRST_BYTES) {
             (void)claim(i, GB_SOCKET_IN, GB_SOCKET_FIRST_BYTES, 0);
         } else {
             assert_true(i > SLOTS / 4 * 3); /* the slots themselves have taken the memory */
