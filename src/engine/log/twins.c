@@ -88,9 +88,9 @@ bool gb_twins_has_unsaved(const struct gb_lane *lane)
     return any;
 }
 
-void gb_twins_save(struct gb_lane *lane)
+static void save_locked(struct gb_lane *lane)
 {
-    (void)pthread_mutex_lock(&lane->twins.lock);
+    GB_ASSERT_LOCKED(&lane->twins.lock);
     for (unsigned i = 0; i < lane->block_count; i++) {
         struct gb_twin *twin = &lane->twins.of_block[i];
         uint64_t saved = atomic_load_explicit(&twin->saved, memory_order_relaxed);
@@ -98,9 +98,44 @@ void gb_twins_save(struct gb_lane *lane)
         if (saved < wanted && !write_twin(lane, i, saved - twin->start, wanted - twin->start)) {
             gb_write_through_note_unprotected(lane);
         }
-        atomic_store_explicit(&twin->saved, wanted, memory_order_release);
+        if (saved != wanted) { /* a store would take the cache line from every other loop */
+            atomic_store_explicit(&twin->saved, wanted, memory_order_release);
+        }
     }
+}
+
+void gb_twins_save(struct gb_lane *lane)
+{
+    (void)pthread_mutex_lock(&lane->twins.lock);
+    save_locked(lane);
     (void)pthread_mutex_unlock(&lane->twins.lock);
+}
+
+/* Many loops call this at once. If each waited for every lock in turn, they would follow one
+ * another through the lanes, asleep. So each first saves the lanes that no other thread is saving.
+ * By then the others have usually been saved too. */
+void gb_twins_save_all(struct goblin *store)
+{
+    struct gb_lane *busy[GB_LANES_MAX];
+    unsigned busy_count = 0;
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        struct gb_lane *lane = &store->lanes[i];
+        if (!gb_twins_has_unsaved(lane)) {
+            continue;
+        }
+        const int rc = pthread_mutex_trylock(&lane->twins.lock);
+        if (rc == 0) {
+            save_locked(lane);
+            (void)pthread_mutex_unlock(&lane->twins.lock);
+        } else {
+            busy[busy_count++] = lane;
+        }
+    }
+    for (unsigned i = 0; i < busy_count; i++) {
+        if (gb_twins_has_unsaved(busy[i])) {
+            gb_twins_save(busy[i]);
+        }
+    }
 }
 
 static void save_in_stall(struct gb_lane *lane)

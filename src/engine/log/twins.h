@@ -51,6 +51,8 @@ void gb_twins_add(struct gb_lane *lane, bool nowait);
 bool gb_twins_has_unsaved(const struct gb_lane *lane);
 /* Saves all wanted bytes, or else marks them as unprotected. Needs no lock. */
 void gb_twins_save(struct gb_lane *lane);
+/* Does that for every lane that has unsaved bytes, and locks no other. Needs no lock. */
+void gb_twins_save_all(struct goblin *store);
 
 /* Needs no lock. */
 static inline bool gb_twins_is_saved(const struct gb_lane *lane, const struct gb_write_block *block)

@@ -26,6 +26,18 @@ int gb_write_through_finish_nowait(struct gb_lane *lane, uint64_t serial)
     return gb_lane_written(lane, serial);
 }
 
+/* Waits for the drive if the lane has changes that could not be protected. */
+static int write_unprotected(struct gb_lane *lane, bool nowait)
+{
+    if (!gb_write_through_has_unprotected(lane)) {
+        return 0;
+    }
+    if (nowait) {
+        return -EAGAIN;
+    }
+    return gb_lane_written(lane, gb_lane_serial(lane));
+}
+
 int gb_write_through_protect_deferred(struct gb_lane *lane, bool nowait)
 {
     const bool has_twins = lane->store->options.kill_safe;
@@ -39,10 +51,7 @@ int gb_write_through_protect_deferred(struct gb_lane *lane, bool nowait)
             gb_pending_write_deferred(lane);
         }
     }
-    if (!gb_write_through_has_unprotected(lane)) {
-        return 0;
-    }
-    return nowait ? -EAGAIN : gb_lane_written(lane, gb_lane_serial(lane));
+    return write_unprotected(lane, nowait);
 }
 
 int goblin_list_changes(struct goblin *store, bool nowait)
@@ -50,10 +59,19 @@ int goblin_list_changes(struct goblin *store, bool nowait)
     if (gb_store_is_inherited(store)) {
         return GOBLIN_EFORKED;
     }
+    const bool saves_all = store->options.kill_safe && !nowait;
+    if (saves_all) {
+        gb_twins_save_all(store);
+    }
     /* After an error the other lanes still get their turn, so that fewer changes are at risk. */
     int error = 0;
     for (unsigned i = 0; i < store->lane_count; i++) {
-        int rc = gb_write_through_protect_deferred(&store->lanes[i], nowait);
+        int rc = 0;
+        if (saves_all) {
+            rc = write_unprotected(&store->lanes[i], false);
+        } else {
+            rc = gb_write_through_protect_deferred(&store->lanes[i], nowait);
+        }
         if (rc < 0 && nowait) {
             return rc;
         }
