@@ -360,3 +360,10 @@ int gb_conn_open(struct gb_loop *loop, const struct gb_listener *listener, int f
     (void)tls;
     abort();
 }
+
+/* This affects only the timing of commands, which the simulator does not judge. */
+bool gb_conn_is_pipelined(const struct gb_conn *conn)
+{
+    (void)conn;
+    return false;
+}

@@ -115,7 +115,8 @@ static void log_command(struct gb_redis_session *session, const struct gb_redis_
 void gb_redis_record_count(struct gb_redis_session *session, const struct gb_redis_record *record)
 {
     struct gb_loop *loop = session->txn.loop;
-    const uint64_t duration_ns = gb_clock_ns() - record->begun_ns;
+    session->ended_ns = gb_clock_ns();
+    const uint64_t duration_ns = session->ended_ns - record->begun_ns;
     gb_metrics_add(loop->metrics, GB_METRICS_requests, 1);
     gb_metrics_add(loop->metrics, GB_METRICS_bad_requests, record->outcome == GB_REDIS_REFUSED);
     count_time(loop->metrics, record, duration_ns);

@@ -159,13 +159,26 @@ static void release_reply(struct gb_redis_session *session)
     gb_reply_clear(&session->reply);
 }
 
+/* Returns the command's start time. In a pipeline this is the end time of the previous command,
+ * which saves a reading of the clock. */
+static uint64_t start_timer(struct gb_redis_session *session)
+{
+    const uint64_t ended_ns = session->ended_ns;
+    session->ended_ns = 0;
+    if (ended_ns != 0) {
+        return ended_ns;
+    }
+    return gb_clock_ns();
+}
+
 /* Runs the received command, or continues its reply. Returns true when both are complete. `next` is
  * the input after the command. */
 static bool advance(struct gb_redis_session *session, struct goblin_slice next)
 {
     if (session->phase == GB_REDIS_RECEIVED) {
+        const uint64_t begun_ns = start_timer(session);
         session->record =
-            (struct gb_redis_record){.begun_ns = gb_clock_ns(), .key = {session->logged_key, 0}};
+            (struct gb_redis_record){.begun_ns = begun_ns, .key = {session->logged_key, 0}};
         session->peer.cutoff = (struct gb_origin_cutoff){0};
         session->peer.wait.until_ms = 0;
         session->joined.input = next;
@@ -199,6 +212,9 @@ static bool advance(struct gb_redis_session *session, struct goblin_slice next)
 static ptrdiff_t on_bytes(struct gb_conn *conn, const unsigned char *data, size_t len)
 {
     struct gb_redis_session *session = gb_conn_state(conn);
+    if (!gb_conn_is_pipelined(conn)) {
+        session->ended_ns = 0;
+    }
     const bool is_resumed = session->phase != GB_REDIS_RECEIVING;
     const size_t used =
         is_resumed ? 1 : gb_redis_input_receive(session, (struct goblin_slice){data, len});

@@ -82,6 +82,7 @@ struct gb_redis_session {
     struct gb_redis_changes seen; /* of the leader */
     int64_t dismiss_ms; /* when a misdirected client is disconnected; 0: not yet decided */
     struct gb_redis_record record;
+    uint64_t ended_ns; /* of the previous command in this iteration; 0: there is none */
     char logged_key[GB_REDIS_LOGGED_KEY_BYTES];
 };
 
