@@ -132,9 +132,10 @@ void gb_net_record_skipped(struct gb_net *net, const char *what, const char *why
 struct gb_net_plan {
     enum gb_net_protocol protocol;
     uint64_t memory_bytes;
-    uint64_t store_bytes; /* storage on the drive */
-    uint64_t value_bytes; /* the size of the largest value */
-    uint64_t cap_bytes;   /* the limit of a memory cgroup; 0: no cgroup */
+    uint64_t store_bytes;   /* storage on the drive */
+    uint64_t segment_bytes; /* goblin: its --segment; 0: what it chooses for store_bytes */
+    uint64_t value_bytes;   /* the size of the largest value */
+    uint64_t cap_bytes;     /* the limit of a memory cgroup; 0: no cgroup */
     unsigned threads;
     const char *advantage;   /* resources that goblin does not get, for the reports; NULL: none */
     bool throttles;          /* limit the drive to the study's IOPS; needs cap_bytes */
@@ -255,6 +256,10 @@ int gb_net_fixture_run_rounds(struct gb_net_fixture *fixture,
 /* Stores every object in the instance. */
 int gb_net_fixture_fill(struct gb_net_fixture *fixture, struct gb_net_instance *instance,
                         unsigned depth, struct goblin_error *error);
+/* For measurements of sets. The first gives a plan the segments of a default store, times --scale.
+ * The second overwrites objects until Goblin's log has wrapped, so that its cleaner is at work. */
+void gb_net_plan_default_segments(struct gb_net_plan *plan, double scale);
+int gb_net_fixture_wrap_logs(struct gb_net_fixture *fixture, struct goblin_error *error);
 /* Reads every object back, verifies all its bytes, and counts the objects lost since the fill. */
 int gb_net_fixture_check(struct gb_net_fixture *fixture, struct gb_net_instance *instance,
                          struct goblin_error *error);

@@ -42,12 +42,15 @@ static int compare(struct gb_net *net, const char *name, const char *peer, uint6
                                            .least_bytes = value_bytes,
                                            .most_bytes = value_bytes,
                                            .seed = net->options.seed};
-    const struct gb_net_plan plan = {.protocol = GB_NET_REDIS,
-                                     .memory_bytes = MEMORY_BYTES,
-                                     .store_bytes = gb_max(2 * total_bytes, 512 * GB_MIB),
-                                     .value_bytes = value_bytes,
-                                     .cap_bytes = CAP_BYTES,
-                                     .threads = (unsigned)net->options.server_threads};
+    struct gb_net_plan plan = {.protocol = GB_NET_REDIS,
+                               .memory_bytes = MEMORY_BYTES,
+                               .store_bytes = gb_max(2 * total_bytes, 512 * GB_MIB),
+                               .value_bytes = value_bytes,
+                               .cap_bytes = CAP_BYTES,
+                               .threads = (unsigned)net->options.server_threads};
+    if (in_ram) {
+        gb_net_plan_default_segments(&plan, net->options.scale);
+    }
     /* One connection, because Kvrocks holds whole values in memory and could be killed for many. */
     const struct gb_net_workload fill = {.name = "fill",
                                          .connections = 1,
@@ -71,6 +74,9 @@ static int compare(struct gb_net *net, const char *name, const char *peer, uint6
     rc = rc < 0 ? rc : gb_net_fixture_run_each(&fixture, &fill, error);
     for (size_t i = 0; i < fixture.count && rc == 0; i++) {
         rc = gb_net_fixture_check(&fixture, &fixture.instances[i], error);
+    }
+    if (rc == 0 && in_ram) {
+        rc = gb_net_fixture_wrap_logs(&fixture, error);
     }
     rc = rc < 0 ? rc : gb_net_fixture_run_rounds(&fixture, workloads, in_ram ? 3 : 1, error);
     gb_net_fixture_close(&fixture);

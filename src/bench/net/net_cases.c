@@ -136,10 +136,14 @@ static int run_small_case(struct gb_net *net, const char *name,
     int rc = gb_net_fixture_open(&fixture, net, name, peers, error);
     rc = rc < 0 ? rc : make_small_set(&fixture, SMALL_OBJECTS, error);
     if (rc == 0) {
-        const struct gb_net_plan plan = small_plan(&fixture);
+        struct gb_net_plan plan = small_plan(&fixture);
+        gb_net_plan_default_segments(&plan, net->options.scale);
         rc = gb_net_fixture_start_all(&fixture, &plan, error);
     }
     rc = rc < 0 ? rc : fill_all(&fixture, error);
+    if (rc == 0) {
+        rc = gb_net_fixture_wrap_logs(&fixture, error);
+    }
     rc = rc < 0 ? rc : workloads(&fixture, error);
     rc = rc < 0 ? rc : check_all(&fixture, error);
     gb_net_fixture_close(&fixture);

@@ -361,6 +361,38 @@ int gb_net_fixture_fill(struct gb_net_fixture *fixture, struct gb_net_instance *
     return gb_net_fixture_run(fixture, instance, &fill, error);
 }
 
+void gb_net_plan_default_segments(struct gb_net_plan *plan, double scale)
+{
+    const uint64_t default_bytes = 32 * GB_MIB; /* of a store of 8 GiB */
+    const uint64_t segment_count = 64;
+    plan->segment_bytes = default_bytes;
+    while (plan->segment_bytes > GB_MIB &&
+           (double)plan->segment_bytes > scale * (double)default_bytes) {
+        plan->segment_bytes /= 2;
+    }
+    plan->store_bytes =
+        gb_max(segment_count * plan->segment_bytes, (uint64_t)(scale * (double)(2 * GB_GIB)));
+}
+
+int gb_net_fixture_wrap_logs(struct gb_net_fixture *fixture, struct goblin_error *error)
+{
+    int rc = 0;
+    for (size_t i = 0; i < fixture->count && rc == 0; i++) {
+        struct gb_net_instance *instance = &fixture->instances[i];
+        const struct gb_net_workload wrap = {
+            .name = "wrap the log",
+            .depth = (unsigned)fixture->net->options.depth,
+            .set_share = 1,
+            .requests = instance->plan.store_bytes / instance->plan.value_bytes,
+            .is_setup = true,
+        };
+        if (gb_net_peer_is_goblin(instance->peer)) {
+            rc = gb_net_fixture_run(fixture, instance, &wrap, error);
+        }
+    }
+    return rc;
+}
+
 int gb_net_fixture_check(struct gb_net_fixture *fixture, struct gb_net_instance *instance,
                          struct goblin_error *error)
 {

@@ -38,6 +38,10 @@ static int goblin_command(const struct gb_net_plan *plan, const struct gb_net_se
     gb_net_argv_add(argv, "%u", plan->threads);
     gb_net_argv_add(argv, "%s", listeners[plan->protocol]);
     gb_net_argv_add(argv, "%s:%u", gb_net_server_host(server), server->port);
+    if (plan->segment_bytes != 0) {
+        gb_net_argv_add(argv, "--segment");
+        gb_net_argv_add(argv, "%llu", (unsigned long long)plan->segment_bytes);
+    }
     if (plan->link_rate_bps) {
         gb_net_argv_add(argv, "--link-rate");
         gb_net_argv_add(argv, "%llumbit", (unsigned long long)(plan->link_rate_bps / 1000000));
