@@ -50,7 +50,7 @@ void gb_send_ring_close(struct gb_send_ring *ring)
 }
 
 /* Stores the next result in its write. The result is already there, so this enters no kernel. */
-static void take_result(struct gb_send_ring *ring)
+static void reap_result(struct gb_send_ring *ring)
 {
     struct io_uring_cqe *cqe = NULL;
     int rc = -EINTR;
@@ -78,7 +78,7 @@ bool gb_send_ring_run(struct gb_send_ring *ring, struct gb_send_ring_write *writ
     }
     const int submitted = io_uring_submit(&ring->uring);
     for (int i = 0; i < submitted; i++) {
-        take_result(ring);
+        reap_result(ring);
     }
     return submitted == (int)count;
 }

@@ -2,7 +2,7 @@
  * Writes to many sockets in one system call, through an io_uring ring (docs/adr/0068).
  *
  * No write waits for its socket, and each has its result when the call returns. So the kernel keeps
- * no buffer of the caller's, and the ring is empty between calls.
+ * no pointer to the data, and the ring is empty between calls.
  *
  * Threads: one at a time. The ring may pass from one thread to another.
  */
