@@ -140,6 +140,12 @@ enum goblin_condition {
  * 0. */
 #define GOBLIN_OR_ABSENT 0x1000u
 
+/* OR this into any condition of a put, a writer or a delete. A crash then keeps the change only if
+ * it keeps all earlier ones that have this bit, so no sync is needed between them. A batch is
+ * ordered as a whole if any of its changes is. The change is written whatever admission says. With
+ * a durability above `none` it waits for all lanes. A cache may still evict any object. */
+#define GOBLIN_IN_ORDER 0x2000u
+
 struct goblin_put_options {
     struct goblin_slice meta; /* up to GOBLIN_META_MAX bytes, stored with the value */
     int64_t expires_ms;       /* an absolute time; 0: never. With a past one the key is a miss */

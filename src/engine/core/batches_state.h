@@ -44,12 +44,17 @@ struct gb_batch_deletes {
 
 struct gb_batches {
     pthread_mutex_t lock;
-    _Atomic uint64_t last; /* the last batch appended; changed under `lock` */
-    /* Under `lock`: member records appended since the last write of the file BATCHES began. */
-    uint64_t unsettled_members;
+    /* The atomics here are sequentially consistent. */
+    _Atomic uint64_t last; /* the highest batch appended; raised while its lanes are locked */
+    /* Member records appended since the last write of the file BATCHES began. */
+    _Atomic uint64_t unsettled_members;
     struct gb_pending *pending; /* under `lock`: VOID records that remain to be appended */
     size_t pending_count;
     size_t pending_capacity;
+
+    pthread_mutex_t order_lock; /* see log/order.h; the next two are changed under it */
+    _Atomic uint64_t last_ordered;
+    _Atomic uint64_t last_stream; /* the last ordered batch whose record lists extents */
 
     pthread_mutex_t settling;
     /* The last batch that the file BATCHES records as settled. Changed under `settling`. */

@@ -76,8 +76,11 @@ static struct gb_emptying_result reclaim_victim(struct goblin *store,
     GB_DEV_ASSERT(group->count < GB_ARRAY_LEN(group->entries));
     /* Settle the victim's batches first. If that fails, their records move as batch members. */
     struct gb_backoff *backoff = &store->cleaning.records;
-    if (atomic_load(&segment->batch) > atomic_load(&store->batches.settled) &&
-        gb_backoff_is_due(backoff, gb_device_now_ms(store)) && gb_batches_settle(store) < 0) {
+    const bool needs_settling =
+        atomic_load(&segment->batch) > atomic_load(&store->batches.settled) ||
+        gb_batches_need_extents(&store->batches);
+    if (needs_settling && gb_backoff_is_due(backoff, gb_device_now_ms(store)) &&
+        gb_batches_settle(store) < 0) {
         gb_backoff_extend(backoff, gb_device_now_ms(store));
     }
     struct gb_emptying_result result = gb_empty_victim(store, victim, gb_reclaim_target(store));

@@ -80,8 +80,11 @@ void gb_release_sync(struct goblin *store, struct gb_emptied_group *group)
     for (unsigned i = 0; i < store->lane_count; i++) {
         errors[i] = due[i] ? sync_lane(store, &store->lanes[i]) : 0;
     }
-    /* The clear of a group replaces objects too. */
     int others = gb_batches_make_durable(store, GOBLIN_DURABILITY_SYNCED);
+    if (others == 0 && gb_batches_need_extents(&store->batches)) {
+        others = gb_batches_settle(store);
+    }
+    /* The clear of a group replaces objects too. */
     others = others < 0 ? others : gb_group_clears_make_durable(store);
     for (unsigned i = 0; i < group->count; i++) {
         const struct gb_victim *victim = &group->entries[i].victim;

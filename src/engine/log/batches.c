@@ -25,6 +25,7 @@
 void gb_batches_init(struct gb_batches *batches)
 {
     (void)pthread_mutex_init(&batches->lock, NULL);
+    (void)pthread_mutex_init(&batches->order_lock, NULL);
     (void)pthread_mutex_init(&batches->settling, NULL);
     (void)pthread_mutex_init(&batches->rejects_lock, NULL);
 }
@@ -35,8 +36,16 @@ void gb_batches_fini(struct gb_batches *batches)
     free(batches->pending);
     free(batches->rejects.list);
     (void)pthread_mutex_destroy(&batches->lock);
+    (void)pthread_mutex_destroy(&batches->order_lock);
     (void)pthread_mutex_destroy(&batches->settling);
     (void)pthread_mutex_destroy(&batches->rejects_lock);
+}
+
+static void raise_last(struct gb_batches *batches, uint64_t batch)
+{
+    uint64_t last = atomic_load(&batches->last);
+    while (last < batch && !atomic_compare_exchange_weak(&batches->last, &last, batch)) {
+    }
 }
 
 /* ---- failed batches ------------------------------------------------------------------------- */
@@ -107,7 +116,7 @@ void gb_batches_fail(struct goblin *store, uint64_t batch, uint32_t lanes)
     struct gb_batches *batches = &store->batches;
     int rc = gb_batches_queue_void(batches, batch, lanes);
     GB_ASSERT(rc == 0);
-    atomic_store(&batches->last, batch);
+    raise_last(batches, batch);
     (void)pthread_mutex_lock(&batches->rejects_lock);
     struct gb_rejects *rejects = &batches->rejects;
     GB_ASSERT(rejects->count < rejects->capacity);
@@ -153,21 +162,22 @@ static int append_void(struct gb_lane *lane, uint64_t batch)
 }
 
 /* Appends the queued VOID records. Those that cannot be appended, as for lack of space, stay queued
- * and keep later batches from being settled. */
+ * and keep later batches from being settled. Earlier ones then stay queued too: if one were
+ * settled, recovery would accept an ordered batch that follows it and still lacks its VOID. */
 static void append_queued_voids(struct goblin *store)
 {
     struct gb_batches *batches = &store->batches;
     size_t kept = 0;
     for (size_t i = 0; i < batches->pending_count; i++) {
-        struct gb_pending pending = batches->pending[i];
+        struct gb_pending *pending = &batches->pending[i];
         for (unsigned lane = 0; lane < store->lane_count; lane++) {
-            if ((pending.lanes >> lane & 1) != 0 &&
-                append_void(&store->lanes[lane], pending.batch) == 0) {
-                pending.lanes &= ~(1u << lane);
+            if ((pending->lanes >> lane & 1) != 0 &&
+                append_void(&store->lanes[lane], pending->batch) == 0) {
+                pending->lanes &= ~(1u << lane);
             }
         }
-        if (pending.lanes != 0) {
-            batches->pending[kept++] = pending;
+        if (pending->lanes != 0) {
+            kept = i + 1;
         }
     }
     batches->pending_count = kept;
@@ -197,10 +207,9 @@ uint64_t gb_batches_prepare_settle(struct goblin *store)
 
 void gb_batches_appended(struct goblin *store, uint64_t batch, uint32_t members)
 {
-    GB_ASSERT_LOCKED(&store->batches.lock);
-    atomic_store(&store->batches.last, batch);
-    store->batches.unsettled_members += members;
-    if (store->batches.unsettled_members > gb_batches_members_max(store)) {
+    raise_last(&store->batches, batch);
+    const uint64_t earlier = atomic_fetch_add(&store->batches.unsettled_members, members);
+    if (earlier + members > gb_batches_members_max(store)) {
         gb_store_wake(store, GB_CLEANER);
     }
 }
@@ -211,6 +220,10 @@ int gb_batches_make_durable(struct goblin *store, enum goblin_durability durabil
     const bool is_buffered = gb_put_durability(store, durability) <= GOBLIN_DURABILITY_NONE;
     bool all_settled = gb_batches_are_settled(batches);
     int rc = 0;
+    if (gb_put_durability(store, durability) == GOBLIN_DURABILITY_SYNCED &&
+        gb_batches_need_extents(batches)) {
+        rc = gb_segments_sync_streams(&store->segments);
+    }
     for (unsigned i = 0; !all_settled && i < store->lane_count; i++) {
         struct gb_lane *lane = &store->lanes[i];
         if (is_buffered && !gb_write_through_has_unprotected(lane)) {
@@ -311,8 +324,8 @@ static int settle_locked(struct goblin *store)
     GB_ASSERT_LOCKED(&store->batches.settling);
     struct gb_batches *batches = &store->batches;
     (void)pthread_mutex_lock(&batches->lock);
+    uint64_t members = atomic_load(&batches->unsettled_members);
     uint64_t settle_up_to = prepare_settle_locked(store);
-    uint64_t members = batches->unsettled_members;
     (void)pthread_mutex_unlock(&batches->lock);
     if (settle_up_to <= atomic_load(&batches->settled)) {
         return 0;
@@ -324,10 +337,8 @@ static int settle_locked(struct goblin *store)
     }
     atomic_store(&batches->settled, settle_up_to);
     remove_settled_rejects(batches, settle_up_to);
-    (void)pthread_mutex_lock(&batches->lock);
-    GB_DEV_ASSERT(batches->unsettled_members >= members);
-    batches->unsettled_members -= members;
-    (void)pthread_mutex_unlock(&batches->lock);
+    GB_DEV_ASSERT(atomic_load(&batches->unsettled_members) >= members);
+    atomic_fetch_sub(&batches->unsettled_members, members);
     return 0;
 }
 
@@ -347,10 +358,7 @@ uint64_t gb_batches_members_max(const struct goblin *store)
 
 static bool unsettled_exceeds(struct goblin *store, uint64_t members)
 {
-    (void)pthread_mutex_lock(&store->batches.lock);
-    bool exceeded = store->batches.unsettled_members > members;
-    (void)pthread_mutex_unlock(&store->batches.lock);
-    return exceeded;
+    return atomic_load(&store->batches.unsettled_members) > members;
 }
 
 bool gb_batches_overdue(struct goblin *store)

@@ -30,7 +30,7 @@
 #include <goblin/options.h>
 
 #include "engine/core/batches_state.h"
-#include "engine/format/format.h"
+#include "engine/format/format_membership.h"
 
 struct goblin;
 
@@ -47,7 +47,7 @@ void gb_batches_strip_membership(struct goblin *store, struct gb_record *record)
 /* ---- appending, with `lock` held ------------------------------------------------------------ */
 
 /* Records that all members of a batch have been appended. Wakes the cleaner if it is time to
- * settle. */
+ * settle. A batch of one record cannot fail, and needs only the lock of its lane. */
 void gb_batches_appended(struct goblin *store, uint64_t batch, uint32_t members);
 /* Rejects a batch that was appended only in part, or failed afterwards. `lanes` has a bit for each
  * lane with a member. Cannot fail, because gb_batches_reserve_failure has allocated the memory. */
@@ -66,6 +66,12 @@ static inline bool gb_batches_are_settled(const struct gb_batches *batches)
 static inline bool gb_batches_may_undo(const struct gb_batches *batches, uint64_t sequence)
 {
     return sequence > atomic_load(&batches->settled) && !gb_batches_are_settled(batches);
+}
+
+/* Returns whether recovery would need the extents of a streamed member (order.h). */
+static inline bool gb_batches_need_extents(const struct gb_batches *batches)
+{
+    return atomic_load(&batches->last_stream) > atomic_load(&batches->settled);
 }
 
 /* Makes all lanes as durable as requested, if any batch is unsettled. For an operation that relies

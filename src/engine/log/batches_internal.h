@@ -14,9 +14,10 @@ struct gb_pending {
 /* A batch member that recovery found in the log. */
 struct gb_seen {
     uint64_t batch;
-    uint32_t members;
+    uint32_t members; /* this and the next as in the record */
     uint32_t member;
     uint32_t lane;
+    bool is_accepted; /* set once its batch has been counted */
 };
 
 /* Returns the element for `batch`, or NULL. The list must be sorted. */

@@ -3,7 +3,8 @@
  *
  * The replay applies members as it finds them, and collects unsettled members and VOID records.
  * Afterwards gb_batches_verify counts the members of each batch and lists the batches to reject. If
- * that list differs from the one the replay used, recovery starts again with the new list.
+ * that list differs from the one the replay used, recovery starts again with the new list. An
+ * ordered batch (order.h) is also incomplete without its predecessor, which is counted first.
  */
 #include <errno.h>
 #include <limits.h>
@@ -130,6 +131,7 @@ void gb_batches_load_checkpoint(struct goblin *store, uint64_t settled)
     struct gb_batches *batches = &store->batches;
     batches->known = gb_max(batches->known, settled);
     atomic_store(&batches->last, gb_max(atomic_load(&batches->last), settled));
+    atomic_store(&batches->last_stream, settled); /* an upper bound */
 }
 
 /* ---- replaying the log ---------------------------------------------------------------------- */
@@ -147,7 +149,7 @@ static int remember_member(struct gb_batches *batches, const struct gb_record *r
         batches->seen_capacity = capacity;
     }
     batches->seen[batches->seen_count++] =
-        (struct gb_seen){record->link, record->members, record->member, lane};
+        (struct gb_seen){record->link, record->members, record->member, lane, false};
     return 0;
 }
 
@@ -182,23 +184,40 @@ int gb_batches_replay(struct goblin *store, const struct gb_record *record, unsi
         return GB_VERDICT_COUNTS;
     }
     atomic_store(&batches->last, gb_max(atomic_load(&batches->last), record->link));
+    if (record->extent_count > 0) {
+        atomic_store(&batches->last_stream,
+                     gb_max(atomic_load(&batches->last_stream), record->link));
+    }
     int rc = 0;
     if (record->link > batches->known) {
         rc = remember_member(batches, record, lane);
     } else if (record->link > atomic_load(&batches->settled)) {
-        batches->unsettled_members++; /* BATCHES does not durably record it */
+        atomic_fetch_add(&batches->unsettled_members, 1); /* BATCHES does not durably record it */
     }
     return rc < 0 ? rc : (int)gb_batches_verdict(store, record);
 }
 
 /* ---- counting members ----------------------------------------------------------------------- */
 
+static int compare_batches(const void *a, const void *b)
+{
+    const struct gb_seen *x = a;
+    const struct gb_seen *y = b;
+    if (x->batch == y->batch) {
+        return 0;
+    }
+    return x->batch > y->batch ? 1 : -1;
+}
+
 static int compare_members(const void *a, const void *b)
 {
     const struct gb_seen *x = a;
     const struct gb_seen *y = b;
     if (x->batch != y->batch) {
-        return x->batch > y->batch ? 1 : -1;
+        return compare_batches(a, b);
+    }
+    if (x->members != y->members) {
+        return x->members > y->members ? 1 : -1;
     }
     return (x->member > y->member) - (x->member < y->member);
 }
@@ -219,6 +238,8 @@ struct batch_count {
     uint32_t found;
     /* A bit for each lane with a member. */
     uint32_t lanes;
+    bool is_ordered;
+    uint32_t distance; /* to its predecessor; 0: it has none */
 };
 
 /* Counts the members of the batch that starts at seen[at], in the sorted list. A member that was
@@ -228,17 +249,38 @@ static size_t count_members(const struct gb_batches *batches, size_t at,
 {
     GB_DEV_ASSERT(at < batches->seen_count);
     const struct gb_seen *seen = batches->seen;
-    *batch_count = (struct batch_count){.batch = seen[at].batch, .members = seen[at].members};
+    *batch_count = (struct batch_count){.batch = seen[at].batch, .members = UINT32_MAX};
     size_t i = at;
     for (; i < batches->seen_count && seen[i].batch == batch_count->batch; i++) {
-        batch_count->found += i == at || seen[i].member != seen[i - 1].member;
+        const struct gb_membership membership = gb_record_membership(
+            &(struct gb_record){.members = seen[i].members, .member = seen[i].member});
+        if (i == at || compare_members(&seen[i], &seen[i - 1]) != 0) {
+            batch_count->found++;
+        }
+        batch_count->members = (uint32_t)gb_min(batch_count->members, membership.members);
+        if (membership.is_ordered) {
+            batch_count->is_ordered = true;
+            batch_count->distance = membership.distance;
+        }
         batch_count->lanes |= 1u << seen[i].lane;
     }
     return i;
 }
 
-/* Returns whether a batch must be rejected: it has a VOID, or it is unsettled and lacks members.
- * With `lossy`, the missing members may have been on a lost drive. Store mode then keeps the
+/* Returns whether the batch needs no predecessor, or that is settled or has been accepted. */
+static bool has_predecessor(const struct gb_batches *batches, const struct batch_count *batch_count)
+{
+    const struct gb_seen wanted = {.batch = batch_count->batch - batch_count->distance};
+    if (batch_count->distance == 0 || wanted.batch <= batches->known) {
+        return true;
+    }
+    const struct gb_seen *found =
+        bsearch(&wanted, batches->seen, batches->seen_count, sizeof(wanted), compare_batches);
+    return found != NULL && found->is_accepted;
+}
+
+/* Returns whether a batch must be rejected: it has a VOID, or it is unsettled and lacks members or
+ * its predecessor. With `lossy`, those may have been on a lost drive. Store mode then keeps the
  * members that remain. A cache keeps only certain data, so it rejects the batch and sets *drops to
  * delete its keys. */
 static bool is_rejected(struct goblin *store, const struct batch_count *batch_count, bool lossy,
@@ -249,11 +291,27 @@ static bool is_rejected(struct goblin *store, const struct batch_count *batch_co
     if (gb_rejects_find(&batches->voided, batch_count->batch) != NULL) {
         return true;
     }
-    if (batch_count->found == batch_count->members || batch_count->batch <= batches->known) {
+    if (batch_count->batch <= batches->known ||
+        (batch_count->found == batch_count->members && has_predecessor(batches, batch_count))) {
         return false;
     }
     *drops = lossy;
     return !lossy || store->options.mode == GOBLIN_MODE_CACHE;
+}
+
+/* Notes that the batch of the members seen[from] to seen[to - 1] takes effect. */
+static void accept_batch(struct gb_batches *batches, const struct batch_count *batch_count,
+                         size_t from, size_t to)
+{
+    for (size_t i = from; i < to; i++) {
+        batches->seen[i].is_accepted = true;
+    }
+    if (batch_count->batch > atomic_load(&batches->settled)) {
+        atomic_fetch_add(&batches->unsettled_members, batch_count->found);
+    }
+    if (batch_count->is_ordered) {
+        atomic_store(&batches->last_ordered, batch_count->batch);
+    }
 }
 
 /* Adds the batches that must be rejected to `rejects`, in ascending order, and queues their VOID
@@ -264,11 +322,11 @@ static int collect_rejects(struct goblin *store, bool lossy, struct gb_rejects *
     int rc = 0;
     for (size_t at = 0; rc == 0 && at < batches->seen_count;) {
         struct batch_count batch_count;
-        at = count_members(batches, at, &batch_count);
+        const size_t from = at;
+        at = count_members(batches, from, &batch_count);
         bool drops = false;
         if (!is_rejected(store, &batch_count, lossy, &drops)) {
-            batches->unsettled_members +=
-                batch_count.batch > atomic_load(&batches->settled) ? batch_count.found : 0;
+            accept_batch(batches, &batch_count, from, at);
             continue;
         }
         GB_DEV_ASSERT(rejects->count == 0 ||

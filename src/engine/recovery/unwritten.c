@@ -24,6 +24,7 @@
 #include "base/assert.h"
 #include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
+#include "engine/format/format_membership.h"
 #include "engine/format/format_pending.h"
 #include "engine/log/pending.h"
 #include "engine/recovery/run_state.h"
@@ -323,7 +324,7 @@ static int compare_with_batch(const void *member, const void *entry)
     if (sequence < record->link) {
         return 1;
     }
-    return sequence - record->link < record->members ? 0 : -1;
+    return sequence - record->link < gb_record_membership(record).members ? 0 : -1;
 }
 
 /* Treats the member as a listed change if the list has any member of its batch. The entry of a
@@ -340,7 +341,7 @@ int gb_unwritten_on_void_member(struct goblin *store, const struct gb_record *re
         return 0;
     }
     return add_change(list, gb_pending_hash(store->segments.store_id, key, record->key_len),
-                      record->link + record->member);
+                      record->link + gb_record_membership(record).index);
 }
 
 /* ---- dropping ------------------------------------------------------------------------------ */

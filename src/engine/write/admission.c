@@ -67,7 +67,8 @@ static bool has_large_collection(struct goblin *store, struct goblin_slice key)
 static bool is_exempt(struct goblin *store, struct goblin_slice key,
                       const struct goblin_put_options *options)
 {
-    if (gb_put_durability(store, options->durability) > GOBLIN_DURABILITY_NONE) {
+    if (gb_put_durability(store, options->durability) > GOBLIN_DURABILITY_NONE ||
+        gb_order_is_wanted(options)) {
         return true;
     }
     if (gb_parts_slot_of(key) >= 0) {

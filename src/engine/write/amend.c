@@ -8,6 +8,7 @@
 
 #include "base/assert.h"
 #include "engine/core/catalog_inline.h"
+#include "engine/log/batch_deletes.h"
 #include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
@@ -111,9 +112,11 @@ static int change_locked(struct goblin *store, struct gb_locked *locked, struct 
     struct gb_item *item = gb_catalog_find_locked(store, locked, key, &unpacked);
     bool erase = change->amendment == NULL;
     if (item == NULL) {
-        /* The log may hold an object that the index has dropped; a delete must cover that too. */
+        /* The log may hold an object that the index has dropped; a delete must cover that too. An
+         * ordered one must also cover an object whose removal a crash could undo. */
         if (erase && gb_check_condition(change->options, NULL) == GOBLIN_OK &&
-            atomic_load_explicit(&store->log_has_unindexed, memory_order_relaxed)) {
+            (atomic_load_explicit(&store->log_has_unindexed, memory_order_relaxed) ||
+             gb_order_is_wanted(change->options))) {
             change->sequence = gb_store_next_sequence(store);
         }
         return GOBLIN_MISS;
@@ -228,9 +231,17 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
     if (rc < 0) {
         return rc;
     }
+    const bool is_ordered = gb_order_is_wanted(change->options);
+    if (is_ordered && !gb_order_lock(store, append->nowait)) {
+        gb_lane_cancel(lane, append);
+        return -EAGAIN;
+    }
     int result = change_item(store, lane, hash, change);
     GB_DEV_ASSERT(result >= 0 || change->sequence == 0);
-    if (change->sequence != 0) {
+    if (change->sequence != 0 && is_ordered) {
+        *serial = gb_order_commit(lane, append, change->sequence);
+        gb_batch_deletes_add(lane, (struct gb_batch_delete){hash, change->sequence});
+    } else if (change->sequence != 0) {
         *serial = gb_lane_commit(lane, append, change->sequence);
         if (gb_pending_is_required(store, change->options->durability)) {
             gb_pending_add(lane, append->key, append->record.key_len, change->sequence,
@@ -240,6 +251,9 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
         gb_lane_cancel(lane, append);
         /* The result may depend on an earlier record that is not durable yet, so wait for that. */
         *serial = lane->next_serial - 1;
+    }
+    if (is_ordered) {
+        gb_order_unlock(store);
     }
     if (result == GOBLIN_OK) {
         gb_tally_add(&lane->tally, erase ? GB_COUNT_deletes : GB_COUNT_amends, 1);
@@ -309,17 +323,24 @@ int gb_native_delete(struct goblin *store, struct goblin_slice key,
     options = options != NULL ? options : &no_options;
     const struct goblin_put_options plain = gb_delete_options(*options);
     int rc = gb_check_put(store, key, 0, &plain);
-    if (rc == 0 && options->condition == GOBLIN_IF_ABSENT) {
+    if (rc == 0 && gb_condition_of(options) == GOBLIN_IF_ABSENT) {
         rc = -EINVAL;
     }
+    if (rc == 0 && gb_order_is_wanted(options)) {
+        rc = gb_order_prepare(store, options->nowait);
+    }
     if (rc < 0) {
-        return rc;
+        return rc == -EAGAIN ? gb_would_wait(store) : rc;
     }
     struct change change = {
         .options = options,
         .append = {.record = {.type = GB_RECORD_DELETE}, .claim = GB_CLAIM_DELETE},
     };
-    return execute_change(store, key, &change);
+    const int result = execute_change(store, key, &change);
+    if (result >= 0 && change.sequence != 0 && gb_order_is_wanted(options)) {
+        rc = gb_order_finish(store, options->durability, options->nowait);
+    }
+    return rc < 0 ? rc : result;
 }
 
 /* A miss and a failed condition need no space. Returns that result, or else -ENOSPC. */
@@ -358,7 +379,8 @@ int gb_native_amend(struct goblin *store, struct goblin_slice key,
         .nowait = amendment->nowait,
     };
     int rc = gb_check_put(store, key, 0, &options);
-    if (rc == 0 && ((amendment->what & ~known) != 0 || options.condition == GOBLIN_IF_ABSENT)) {
+    if (rc == 0 && ((amendment->what & ~known) != 0 || options.condition == GOBLIN_IF_ABSENT ||
+                    gb_order_is_wanted(&options))) {
         rc = -EINVAL;
     }
     if (rc == 0 && store->admission.ram_max != 0 &&

@@ -13,10 +13,10 @@ static int check_change(const struct goblin *store, const struct goblin_change *
     options.durability = GOBLIN_DURABILITY_DEFAULT;
     int rc = gb_check_put(store, change->key, change->remove ? 0 : change->value.len, &options);
     bool valid = change->remove
-                     ? options.condition != GOBLIN_IF_ABSENT
+                     ? gb_condition_of(&options) != GOBLIN_IF_ABSENT
                      : gb_slice_is_valid(change->value) && gb_slice_is_valid(options.meta);
     const unsigned allowed = change->remove ? 0 : GOBLIN_KEEP_EXPIRY;
-    if (rc == 0 && (!valid || (options.condition & ~allowed) > GOBLIN_IF_VERSION)) {
+    if (rc == 0 && (!valid || (gb_condition_of(&options) & ~allowed) > GOBLIN_IF_VERSION)) {
         return -EINVAL;
     }
     if (rc == 0 && !change->remove &&

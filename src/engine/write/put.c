@@ -35,7 +35,7 @@ static bool is_emptied(const struct goblin_put_options *options, const struct gb
 
 int gb_check_condition(const struct goblin_put_options *options, const struct gb_item *item)
 {
-    switch (options->condition) {
+    switch (gb_condition_of(options)) {
     case GOBLIN_ALWAYS:
         return GOBLIN_OK;
     case GOBLIN_IF_ABSENT:
@@ -71,7 +71,7 @@ int gb_check_put(const struct goblin *store, struct goblin_slice key, uint64_t v
     if (options->meta.len > GOBLIN_META_MAX) {
         return GOBLIN_EMETA;
     }
-    if (options->marks > GOBLIN_MARKS || !is_valid_condition(options->condition) ||
+    if (options->marks > GOBLIN_MARKS || !is_valid_condition(gb_condition_of(options)) ||
         (unsigned)options->durability > GOBLIN_DURABILITY_SYNCED ||
         (options->nowait &&
          gb_put_durability(store, options->durability) > GOBLIN_DURABILITY_NONE)) {
@@ -272,6 +272,44 @@ static int predict_refusal(struct goblin *store, struct gb_publication *publicat
     return result < 0 ? result : 0;
 }
 
+/* Commits the record of a put that has become visible, or cancels it if it is not needed. */
+static void commit_record(struct gb_publication *publication, struct gb_append *append,
+                          uint64_t sequence)
+{
+    struct gb_lane *lane = publication->lane;
+    if (publication->ram_only && !publication->needs_tombstone) {
+        gb_lane_cancel(lane, append);
+        publication->serial = lane->next_serial - 1;
+    } else if (gb_order_is_wanted(publication->options)) {
+        publication->serial = gb_order_commit(lane, append, sequence);
+    } else {
+        publication->serial = gb_lane_commit(lane, append, sequence);
+        if (publication->source_sequence == 0 &&
+            gb_pending_is_required(lane->store, publication->options->durability)) {
+            gb_pending_add(lane, append->key, append->record.key_len, sequence, append->nowait);
+        }
+    }
+}
+
+/* Makes the item visible and commits its record. Returns as update_index, or -EAGAIN. */
+static int publish_item(struct goblin *store, struct gb_publication *publication,
+                        struct gb_append *append, struct gb_item *item)
+{
+    const bool is_ordered = gb_order_is_wanted(publication->options);
+    if (is_ordered && !gb_order_lock(store, append->nowait)) {
+        return -EAGAIN;
+    }
+    uint64_t sequence = 0;
+    const int result = update_index(store, publication, item, &sequence);
+    if (result == GOBLIN_OK) {
+        commit_record(publication, append, sequence);
+    }
+    if (is_ordered) {
+        gb_order_unlock(store);
+    }
+    return result;
+}
+
 int gb_publish(struct goblin *store, struct gb_publication *publication)
 {
     struct gb_lane *lane = publication->lane;
@@ -303,8 +341,7 @@ int gb_publish(struct goblin *store, struct gb_publication *publication)
         return nowait ? -EAGAIN : -ENOMEM;
     }
     GB_DEV_ASSERT(!publication->ram_only || gb_item_resident(item) == publication->object_size);
-    uint64_t sequence = 0;
-    int result = update_index(store, publication, item, &sequence);
+    const int result = publish_item(store, publication, append, item);
     if (publication->holds_block) {
         gb_arena_hold(&store->arena, item, -1);
     } else if (result != GOBLIN_OK) {
@@ -312,19 +349,8 @@ int gb_publish(struct goblin *store, struct gb_publication *publication)
     }
     if (result != GOBLIN_OK) {
         gb_lane_cancel(lane, append);
-        return result;
     }
-    if (publication->ram_only && !publication->needs_tombstone) {
-        gb_lane_cancel(lane, append);
-        publication->serial = lane->next_serial - 1;
-        return GOBLIN_OK;
-    }
-    publication->serial = gb_lane_commit(lane, append, sequence);
-    if (publication->source_sequence == 0 &&
-        gb_pending_is_required(store, publication->options->durability)) {
-        gb_pending_add(lane, append->key, append->record.key_len, sequence, nowait);
-    }
-    return GOBLIN_OK;
+    return result;
 }
 
 /* ---- put ----------------------------------------------------------------------------------- */
@@ -382,6 +408,11 @@ static int put_inline(struct goblin *store, struct gb_publication *publication, 
     bool nowait = publication->options->nowait;
     uint64_t size = publication->object_size;
     uint64_t cost = gb_throttle_cost(record->key_len, size);
+    const bool is_ordered = gb_order_is_wanted(publication->options);
+    int rc = is_ordered ? gb_order_prepare(store, nowait) : 0;
+    if (rc < 0) {
+        return nowait ? gb_would_wait(store) : rc;
+    }
     publication->index_memory = gb_catalog_ensure_memory(store, 1, record->key_len, nowait);
     if (!enter_lane(store, lane, cost, nowait)) {
         return gb_would_wait(store);
@@ -401,11 +432,13 @@ static int put_inline(struct goblin *store, struct gb_publication *publication, 
     if (nowait && result == -EAGAIN) {
         return gb_would_wait(store);
     }
-    int rc = 0;
     if (result == GOBLIN_OK && nowait) {
         rc = gb_write_through_finish_nowait(lane, publication->serial);
     } else if (result == GOBLIN_OK) {
         rc = gb_make_durable(store, lane, publication->serial, publication->options->durability);
+    }
+    if (result == GOBLIN_OK && rc >= 0 && is_ordered) {
+        rc = gb_order_finish(store, publication->options->durability, nowait);
     }
     return rc < 0 ? rc : result;
 }

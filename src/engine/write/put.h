@@ -8,6 +8,7 @@
 
 #include "engine/core/store.h"
 #include "engine/log/lane.h"
+#include "engine/log/order.h"
 
 /* The arguments and results of gb_publish. */
 struct gb_publication {
@@ -48,6 +49,12 @@ struct gb_item *gb_publish_alloc_item(struct goblin *store, struct gb_publicatio
 int gb_put_streamed(struct goblin *store, struct goblin_slice key, struct goblin_slice value,
                     const struct goblin_put_options *options, uint64_t *version);
 
+/* Returns the options' condition without the bit that is no part of it. */
+static inline unsigned gb_condition_of(const struct goblin_put_options *options)
+{
+    return options->condition & ~GOBLIN_IN_ORDER;
+}
+
 /* Checks the options' condition against the key's item, which is NULL for an absent key. Returns
  * GOBLIN_OK, GOBLIN_EXISTS, GOBLIN_MISS or GOBLIN_CHANGED. */
 int gb_check_condition(const struct goblin_put_options *options, const struct gb_item *item);
@@ -55,8 +62,8 @@ int gb_check_condition(const struct goblin_put_options *options, const struct gb
 /* Returns the options of a delete in the form that gb_check_put validates. */
 static inline struct goblin_put_options gb_delete_options(struct goblin_put_options options)
 {
-    if (options.condition == (GOBLIN_IF_VERSION | GOBLIN_OR_ABSENT)) {
-        options.condition = GOBLIN_IF_VERSION;
+    if (gb_condition_of(&options) == (GOBLIN_IF_VERSION | GOBLIN_OR_ABSENT)) {
+        options.condition &= ~GOBLIN_OR_ABSENT;
     }
     return options;
 }

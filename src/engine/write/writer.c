@@ -352,6 +352,9 @@ static int publish_value(struct goblin_writer *writer, bool extents, uint64_t *v
     if (result == GOBLIN_OK) {
         rc = gb_make_durable(store, lane, publication.serial, writer->options.durability);
     }
+    if (result == GOBLIN_OK && rc >= 0 && gb_order_is_wanted(&writer->options)) {
+        rc = gb_order_finish(store, writer->options.durability, false);
+    }
     return rc < 0 ? rc : result;
 }
 
@@ -428,6 +431,9 @@ static int finish_value(struct goblin_writer *writer, uint64_t *version)
         rc = GOBLIN_ESIZE;
     }
     bool extents = writer->queue != NULL || writer->payload_len > gb_lane_inline_max(writer->store);
+    if (rc == 0 && gb_order_is_wanted(&writer->options)) {
+        rc = gb_order_prepare(writer->store, false);
+    }
     if (rc == 0 && extents) {
         rc = finish_extents(writer);
     }

@@ -10,8 +10,9 @@
  * owner that lacks a part counts as absent, and each use of an owner counts for its parts too.
  *
  * Invariants: No part that the stored owner lists is replaced or deleted. Where a power loss must
- * not lose a value, a sync separates a part's write from the owner that lists it, and an owner that
- * drops a part from its removal.
+ * not lose a value, it keeps no owner without the parts that it lists, and no removal of a part
+ * without the owner that drops it. The store orders these writes (ADR 67), or a sync separates
+ * them.
  *
  * On a node, conditions replace the lock (node_parts.h). A part is deleted only in a request that
  * also shows that its owner does not list it.

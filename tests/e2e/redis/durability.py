@@ -15,10 +15,10 @@ SCRIPT = "return redis.call('INCR', KEYS[1])"
 SAVE = "redis.call('SET', KEYS[1], 1) return redis.call('SADD', KEYS[2], KEYS[1])"
 
 
-def start_with_faults(site, level, *options):
+def start_with_faults(site, level, *options, store=None):
     faults = {"LD_PRELOAD": os.environ["GOBLIN_FAILING_WRITES"], "FAILING_WRITES": site.directory,
               "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
-    return site.start("--durability", level, "--io", "sync", *options, store=level, env=os.environ | faults)
+    return site.start("--durability", level, "--io", "sync", *options, store=store or level, env=os.environ | faults)
 
 
 def with_faults(site, levels=CALLS):
@@ -161,6 +161,21 @@ def test_long_values_are_stored_while_an_earlier_one_waits(site):
                 until(lambda: site.redis("STRLEN", f"long{i}") == size + 1)
             expect(select.select([writer.socket], [], [], 0)[0], [])
         expect([writer.read() for _ in sizes * 2], [reply for size in sizes for reply in ("OK", size + 1)])
+
+
+def test_without_synced_no_change_waits_for_a_sync(site):
+    for level, mode in ("none", "store"), ("none", "volatile"), ("written", "store"):
+        redis, rng = start_with_faults(site, level, "--store-mode", mode, store=level + mode), random.Random(1)
+        fields = {b"%d" % i: rng.randbytes(5000) for i in range(300)}
+        with switch(site, "hold-fdatasync"):
+            expect(redis("HSET", "h", *(word for pair in fields.items() for word in pair)), len(fields))
+            for name in rng.sample(sorted(fields), 60):
+                fields[name] = rng.randbytes(5000)
+                expect(redis("HSET", "h", name, fields[name]), 0)
+            expect(redis("RENAME", "h", "moved"), "OK")
+            expect(redis("HMGET", "moved", *fields), list(fields.values()))
+            expect(redis.pipeline(["SET", "moved", bytes(1 << 20)], ["RENAME", "moved", "h"]), ["OK", "OK"])
+        site.process.end()
 
 
 def test_no_reply_that_depends_on_a_write_precedes_its_wait(site):

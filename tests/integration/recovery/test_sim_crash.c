@@ -84,6 +84,15 @@ static void store__keeps_its_promises_of_batches_through_fixed_crashes(void **st
     assert_true(sum.batches_gone > 0);
 }
 
+static void store__keeps_its_promises_of_ordered_changes(void **state)
+{
+    (void)state;
+    uint32_t first = (uint32_t)gb_seed_get();
+    struct simrun_result sum = {0};
+    run_seeds(SIMRUN_ORDERED + SIMRUN_WITH_BATCHES + first, FRESH_SEEDS, &sum);
+    assert_true(sum.reclaimed > 0);
+}
+
 static void store__keeps_its_promises_through_clears_and_crashes_in_sweeps(void **state)
 {
     (void)state;
@@ -441,6 +450,7 @@ int main(void)
         cmocka_unit_test(store__keeps_its_promises_of_batches_through_fixed_crashes),
         cmocka_unit_test(store__keeps_its_promises_through_crashes_that_broke_them),
         cmocka_unit_test(store__keeps_its_promises_through_fresh_crashes),
+        cmocka_unit_test(store__keeps_its_promises_of_ordered_changes),
         cmocka_unit_test(store__keeps_its_promises_with_the_packed_index),
         cmocka_unit_test(store__keeps_its_promises_when_it_is_full),
         cmocka_unit_test(checker__knows_what_each_crash_may_leave),

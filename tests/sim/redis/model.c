@@ -30,6 +30,7 @@ struct search {
     const struct model_trial *trial;
     struct state states[MODEL_TXNS_MAX + 1]; /* after so many transactions */
     struct state passed; /* each value that a key has had during the last transaction */
+    struct state history[MODEL_TXNS_MAX + 1]; /* with `has_lost_writes`: each value so far */
     struct choices scratch;
     unsigned kept_count; /* the crash has undone the transactions after so many */
 };
@@ -307,11 +308,24 @@ static bool may_be_undone(const struct model_txn *txn)
            (txn->form == MODEL_ALONE && txn->ops[0].kind < MODEL_KEYS_NONE);
 }
 
+/* A power loss may take each key back to any value that it has had since the trial began. */
+static void extend_history(struct search *search, unsigned depth, enum fate fate)
+{
+    struct state *history = &search->history[depth + 1];
+    copy_state(history, history - 1);
+    for (unsigned key = 0; fate != NOTHING && key < MODEL_KEYS; key++) {
+        add_choices(&history->keys[key], &search->passed.keys[key]);
+    }
+}
+
 /* `placed` has a bit for each transaction that is in the order already. */
 static bool explain(struct search *search, unsigned placed)
 {
     const struct model_trial *trial = search->trial;
     const unsigned depth = (unsigned)__builtin_popcount(placed);
+    if (depth == trial->txn_count && trial->has_lost_writes) {
+        return explains_read_back(search, &search->history[depth]);
+    }
     if (depth == trial->txn_count) {
         if (search->kept_count < depth) {
             copy_state(&search->states[depth], &search->states[search->kept_count]);
@@ -323,8 +337,13 @@ static bool explain(struct search *search, unsigned placed)
             continue;
         }
         for (enum fate fate = WHOLE; may_be_next(trial, placed, i) && fate < FATES; fate++) {
-            if (try_fate(search, &trial->txns[i], &search->states[depth + 1], fate) &&
-                explain(search, placed | 1u << i)) {
+            if (!try_fate(search, &trial->txns[i], &search->states[depth + 1], fate)) {
+                continue;
+            }
+            if (trial->has_lost_writes) {
+                extend_history(search, depth, fate);
+            }
+            if (explain(search, placed | 1u << i)) {
                 return true;
             }
         }
@@ -341,6 +360,7 @@ bool model_check(struct model *model, const struct model_trial *trial)
         search.states[0].keys[key].count = 1;
         search.states[0].keys[key].of[0] = model->values[key];
     }
+    copy_state(&search.history[0], &search.states[0]);
     search.kept_count = trial->txn_count;
     while (!explain(&search, 0)) {
         if (!trial->has_crashed || search.kept_count == 0) {

@@ -98,6 +98,7 @@ struct model_trial {
     bool has_evicted;
     bool has_crashed;
     bool has_lost_power;
+    bool has_lost_writes; /* the power was lost, and the trial's writes were not synced */
 };
 
 struct model {

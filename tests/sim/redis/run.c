@@ -196,9 +196,22 @@ static void check_leaks(void)
 
 /* ---- faults --------------------------------------------------------------------------------- */
 
+/* Without `synced`, a power loss may undo the trial, but nothing that was synced before it. The cut
+ * comes at the end of the trial, or within it. */
+static void prepare_loss_of_writes(void)
+{
+    sim.trial.has_lost_writes = true;
+    if (goblin_sync(sim.store) < 0) {
+        sim_fail("the store cannot be synced");
+    }
+    simdisk_set_cuts_only_kill(sim.disk, false);
+    simdisk_cut_at_nth(sim.disk, SIMDISK_ANY, 1 + sim_below(60));
+}
+
 static void draw_fault(void)
 {
     const unsigned roll = sim_below(100);
+    sim.trial.has_lost_writes = false;
     sim.counts_only_in_jobs = sim_chance(70);
     const unsigned steps = sim.counts_only_in_jobs ? 16 : 60;
     if (roll < 25) {
@@ -219,6 +232,9 @@ static void draw_fault(void)
         if (gb_limits_take_spare(&sim.limits, bytes, GB_LIMITS_FOR_LINE)) {
             sim.taken_bytes = bytes;
         }
+    } else if (roll < 80 && !sim.trial.is_cache &&
+               sim.options.durability != GOBLIN_DURABILITY_SYNCED) {
+        prepare_loss_of_writes();
     }
     if (sim_chance(50)) {
         sim.steps_to_expiry = 1 + sim_below(steps);
@@ -306,6 +322,9 @@ static void run_trial(uint64_t *evictions)
     draw_fault();
     exchange(trial->txns, trial->txn_count);
     sim.totals->txns += trial->txn_count;
+    if (trial->has_lost_writes && !sim_host_is_dead()) {
+        simdisk_power_cut(sim.disk);
+    }
     const struct simdisk_counts after = count_disk();
     trial->has_lost_power = after.cuts != before.cuts;
     trial->has_evicted = false;

@@ -129,6 +129,7 @@ static int run_many(uint64_t first, uint64_t count, bool both)
         seed |= both && i / 2 % 2 == 1 ? SIMRUN_PACKED : 0;
         seed |= both && i / 4 % 2 == 1 ? SIMRUN_FULL : 0;
         seed |= both && i / 8 % 8 == 7 ? SIMRUN_CLEARS : 0;
+        seed |= both && i % 3 == 2 ? SIMRUN_ORDERED : 0;
         if (!run_seed(seed, false, &one)) {
             (void)printf("seed %" PRIu64 ": %s\n", seed, one.why);
             (void)fflush(stdout);

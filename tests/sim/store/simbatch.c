@@ -85,6 +85,9 @@ static void draw_change(struct simrun *run, struct draft *draft, unsigned key)
     if (change->remove && draft->options[at].condition == GOBLIN_IF_ABSENT) {
         draft->options[at].condition = GOBLIN_ALWAYS;
     }
+    if (at == 0) {
+        draft->options[at].condition = simwork_draw_order(run, draft->options[at].condition);
+    }
 }
 
 static void expect(const struct simrun *run, struct draft *draft)
@@ -291,7 +294,7 @@ static bool expect_again(struct simrun *run, struct draft *draft, int rc)
 {
     bool any = false;
     for (unsigned i = 0; rc >= 0 && i < draft->count; i++) {
-        any |= draft->options[i].condition != GOBLIN_ALWAYS &&
+        any |= (draft->options[i].condition & ~GOBLIN_IN_ORDER) != GOBLIN_ALWAYS &&
                simloss_apply_eviction(run, draft->keys[i]);
     }
     expect(run, draft);

@@ -556,10 +556,12 @@ bool simrun(uint64_t seed, bool trace, struct simrun_result *result)
     bool packed = (seed & SIMRUN_PACKED) != 0;
     bool full = (seed & SIMRUN_FULL) != 0;
     bool clearing = (seed & SIMRUN_CLEARS) != 0;
-    seed &= ~(SIMRUN_PACKED | SIMRUN_FULL | SIMRUN_CLEARS);
+    bool ordering = (seed & SIMRUN_ORDERED) != 0;
+    seed &= ~(SIMRUN_PACKED | SIMRUN_FULL | SIMRUN_CLEARS | SIMRUN_ORDERED);
     *run = (struct simrun){.seed = seed, .packed = packed, .trace = trace, .result = result};
     gb_rng_init(&run->rng, seed);
     run->clearing = clearing;
+    run->ordering = ordering;
     run->batching = seed >= SIMRUN_WITH_BATCHES;
     run->disk = simdisk_create(gb_rng_next(&run->rng));
     run->value = sim_alloc(SIMRUN_VALUE_MAX);

@@ -54,6 +54,8 @@ struct simrun_result {
 #define SIMRUN_FULL         (UINT64_C(1) << 49)
 /* With this bit, clears are frequent, and their sweeps advance a little with each operation. */
 #define SIMRUN_CLEARS       (UINT64_C(1) << 50)
+/* With this bit, half of the puts, streams, deletes and batches have GOBLIN_IN_ORDER. */
+#define SIMRUN_ORDERED      (UINT64_C(1) << 51)
 
 /* Returns whether all promises were kept. `trace`: prints every step. */
 bool simrun(uint64_t seed, bool trace, struct simrun_result *result);

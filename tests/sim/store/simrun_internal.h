@@ -117,6 +117,7 @@ struct simrun {
     bool is_in_chain; /* more values expire or are streamed, and batches delete more */
     enum goblin_durability forced_durability; /* GOBLIN_DURABILITY_DEFAULT: it is drawn */
     bool batching;
+    bool ordering; /* SIMRUN_ORDERED */
     bool clearing; /* SIMRUN_CLEARS */
     bool churning; /* values are large, so that garbage has to be collected */
     struct simbatch batches[SIMRUN_BATCHES]; /* the last ones, in a ring */
@@ -241,6 +242,8 @@ bool simwork_churn(struct simrun *run, unsigned puts);
 struct simstate simwork_draw_state(struct simrun *run);
 enum goblin_durability simwork_draw_durability(struct simrun *run);
 /* Condition and version that sometimes hold and sometimes do not. */
+/* Perhaps adds GOBLIN_IN_ORDER to a condition. */
+enum goblin_condition simwork_draw_order(struct simrun *run, enum goblin_condition condition);
 void simwork_draw_condition(struct simrun *run, unsigned key, struct goblin_put_options *options);
 enum goblin_durability simwork_promised(const struct simrun *run, enum goblin_durability asked);
 int simwork_expected(const struct simrun *run, unsigned key, enum goblin_condition condition,

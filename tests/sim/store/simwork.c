@@ -125,7 +125,7 @@ int simwork_expected(const struct simrun *run, unsigned key, enum goblin_conditi
 {
     const struct simstate *state = simkey_current(&run->keys[key]);
     bool there = simstate_visible(state, run->now_ms);
-    switch (condition) {
+    switch (condition & ~GOBLIN_IN_ORDER) {
     case GOBLIN_IF_ABSENT:
         return there ? GOBLIN_EXISTS : GOBLIN_OK;
     case GOBLIN_IF_PRESENT:
@@ -243,6 +243,14 @@ static bool settle(struct simrun *run, const struct attempt *attempt, int rc)
 
 /* ---- put, delete, amend -------------------------------------------------------------------- */
 
+enum goblin_condition simwork_draw_order(struct simrun *run, enum goblin_condition condition)
+{
+    if (run->ordering && simrun_chance(run, 50)) {
+        return condition | GOBLIN_IN_ORDER;
+    }
+    return condition;
+}
+
 void simwork_draw_condition(struct simrun *run, unsigned key, struct goblin_put_options *options)
 {
     if (!simrun_chance(run, 20)) {
@@ -282,6 +290,7 @@ static bool step_put(struct simrun *run, unsigned key)
     put.nowait = options.nowait = draw_nowait(run, &options.durability);
     put.expected = simwork_expected(run, key, options.condition, options.if_version);
     put.durability = simwork_promised(run, options.durability);
+    options.condition = simwork_draw_order(run, options.condition);
     gb_pattern_fill(run->value, put.state.size, simrun_value_seed(key, put.state.flags), 0);
     uint64_t version = 0;
     simlimits_begin_call(run);
@@ -311,13 +320,15 @@ static bool step_delete(struct simrun *run, unsigned key)
         .nowait = options.nowait,
         .erases = true,
     };
+    const bool is_unconditional = options.condition == GOBLIN_ALWAYS;
+    options.condition = simwork_draw_order(run, options.condition);
     simlimits_begin_call(run);
     int rc = goblin_delete(run->store, simrun_name(run, key), &options);
-    if (rc == GOBLIN_MISS && !there && options.condition == GOBLIN_ALWAYS) {
+    if (rc == GOBLIN_MISS && !there && is_unconditional) {
         /* Then nothing is there as safely as was asked. The miss may rest on a deferred change, so
          * a server lists the changes before it reports that. */
         simloss_acknowledge(run, key, &erase.state, erase.durability, true);
-    } else if (rc < 0 && simrun_dark(run) && !there && options.condition == GOBLIN_ALWAYS) {
+    } else if (rc < 0 && simrun_dark(run) && !there && is_unconditional) {
         /* Its tombstone may have landed, and outlasts a batch that the power cut undoes. */
         simkey_append(&run->keys[key], &erase.state, GOBLIN_DURABILITY_NONE);
     }
@@ -428,6 +439,7 @@ static bool begin_stream(struct simrun *run, struct simstream *stream, unsigned 
     struct goblin_put_options options = draw_options(run, key, &stream->state, meta);
     /* A version that was right at begin is not worth much at commit. */
     options.condition = options.condition == GOBLIN_IF_VERSION ? GOBLIN_ALWAYS : options.condition;
+    options.condition = simwork_draw_order(run, options.condition);
     stream->condition = options.condition;
     stream->durability = simwork_promised(run, options.durability);
     uint64_t size = simrun_chance(run, 50) ? GOBLIN_SIZE_UNKNOWN : stream->state.size;

@@ -4,15 +4,20 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/rng.h"
+#include "server/backend/backend_local.h"
 #include "server/redis/collection/large.h"
 
 #define ROOT_BYTES       GB_TXN_OWNER_BYTES
 #define CLASS_BYTES      (48 * GB_KIB) /* the end of the first class */
 #define CLASS_FACTOR     16u
 #define FLAT_MAX_BYTES   (GB_MIB + 32 * GB_KIB) /* of a root that holds everything */
-#define JOURNAL_MEMBERS  10u /* of the average size, for which a store's root has space */
 #define CHANGES_MAX      4096u
 #define COPIED_MAX_BYTES (256 * GB_KIB)
+
+/* The members of the average size for which a store's root has space. Each change rewrites the
+ * root, so few of them write the fewest bytes. More of them share the syncs of a table. */
+#define JOURNAL_MEMBERS        3u
+#define SYNCED_JOURNAL_MEMBERS 10u
 
 enum flush { FLUSH_SOME, FLUSH_LAST }; /* of a command's changes */
 
@@ -175,9 +180,9 @@ static bool has_grown(const struct gb_large *large)
     return large->totals.bytes[GB_BY_NAME] > large->opened.bytes[GB_BY_NAME];
 }
 
-/* Chooses the size of the root over a new table. Outside a cache, each table costs two syncs, so
- * the journal must have space for several members even if they are long. Only a command that adds
- * data may enlarge the root, because a full store refuses that. A node needs no such syncs. */
+/* Chooses the size of the root over a new table. In a standalone store, the journal has space for
+ * several members even if they are long. Only a command that adds data may enlarge the root,
+ * because a full store refuses that. */
 static uint32_t choose_padded_size(const struct gb_large *large, enum gb_txn_part_effect effect)
 {
     const struct gb_redis_call *call = large->call;
@@ -191,8 +196,10 @@ static uint32_t choose_padded_size(const struct gb_large *large, enum gb_txn_par
         return ROOT_BYTES; /* not even two would fit */
     }
     const bool may_grow = effect == GB_TXN_PART_ADDS && has_grown(large);
-    const uint64_t wanted =
-        gb_max(gb_align_up(JOURNAL_MEMBERS * member_bytes, ROOT_BYTES), ROOT_BYTES);
+    const bool is_synced =
+        gb_local_of(call->txn->loop->backend)->durability == GOBLIN_DURABILITY_SYNCED;
+    const uint64_t members = is_synced ? SYNCED_JOURNAL_MEMBERS : JOURNAL_MEMBERS;
+    const uint64_t wanted = gb_max(gb_align_up(members * member_bytes, ROOT_BYTES), ROOT_BYTES);
     return (uint32_t)gb_min(wanted, may_grow ? GB_LARGE_PADDED_MAX_BYTES : large->padded_size);
 }
 

@@ -151,6 +151,6 @@ const struct gb_txn_ops gb_local_txn_ops = {
     .commit = commit,
     .flush = gb_local_txn_flush,
     .upload_durability = gb_local_txn_upload_durability,
-    .drop_parts = gb_txn_drop_parts,
+    .drop_parts = gb_local_parts_sweep,
     .finish_job = finish_job,
 };

@@ -13,6 +13,11 @@ enum goblin_durability gb_local_txn_upload_durability(const struct gb_txn *txn);
 int gb_local_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
                          const struct gb_txn_new_part *part, struct gb_txn_part *out);
 int gb_local_parts_delete(struct gb_txn *txn, struct goblin_slice name);
+void gb_local_parts_sweep(struct gb_txn *txn, struct gb_txn_key *const *keys, size_t count);
+
+/* Returns whether writes that depend on each other use GOBLIN_IN_ORDER. A cache may lose a value
+ * with the power instead, and with the durability `synced` a sync separates them. */
+bool gb_txn_uses_order(const struct gb_txn *txn);
 
 /* Makes the pending writes. Returns gb_txn_is_running. */
 bool gb_txn_commit(struct gb_txn *txn);

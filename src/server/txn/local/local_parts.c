@@ -26,14 +26,37 @@ void gb_txn_use_changed(struct gb_txn *txn, const struct gb_txn_key *key)
     }
 }
 
-/* Keeps a crash from undoing earlier writes without later ones. A cache may lose a value with the
- * power, so it needs that only for a kill. */
+bool gb_txn_uses_order(const struct gb_txn *txn)
+{
+    return txn->loop->context->mode != GOBLIN_MODE_CACHE &&
+           gb_local_of(txn->loop->backend)->durability != GOBLIN_DURABILITY_SYNCED;
+}
+
+/* Returns the condition for the put or delete of a part. */
+static enum goblin_condition condition_of_parts(const struct gb_txn *txn)
+{
+    return gb_txn_uses_order(txn) ? GOBLIN_IN_ORDER : GOBLIN_ALWAYS;
+}
+
+/* Keeps a crash from keeping later writes without any earlier one. A cache may lose a value with
+ * the power, so it needs that only for a kill. */
 static int separate_writes(const struct gb_txn *txn)
 {
     GB_DEV_ASSERT(txn->place != GB_TXN_ON_LOOP);
-    bool must_sync = txn->loop->context->mode != GOBLIN_MODE_CACHE ||
-                     gb_local_of(txn->loop->backend)->durability == GOBLIN_DURABILITY_SYNCED;
-    return must_sync ? goblin_sync(txn->loop->store) : goblin_list_changes(txn->loop->store, false);
+    if (txn->loop->context->mode != GOBLIN_MODE_CACHE ||
+        gb_local_of(txn->loop->backend)->durability == GOBLIN_DURABILITY_SYNCED) {
+        return goblin_sync(txn->loop->store);
+    }
+    return goblin_list_changes(txn->loop->store, false);
+}
+
+/* Does the same for the earlier writes of this transaction, unless the store orders those. */
+static int separate_own_writes(const struct gb_txn *txn)
+{
+    if (gb_txn_uses_order(txn)) {
+        return 0;
+    }
+    return separate_writes(txn);
 }
 
 static int write_to_store(void *writer, const void *data, size_t len)
@@ -41,12 +64,15 @@ static int write_to_store(void *writer, const void *data, size_t len)
     return goblin_writer_write(writer, data, len);
 }
 
-static int stream_part(struct goblin *store, struct goblin_slice name,
+static int stream_part(const struct gb_txn *txn, struct goblin_slice name,
                        const struct gb_txn_new_part *part)
 {
     struct goblin_writer *writer = NULL;
-    int rc = goblin_writer_begin_copy(&writer, store, name, part->size);
+    int rc = goblin_writer_begin_copy(&writer, txn->loop->store, name, part->size);
     rc = rc < 0 ? rc : goblin_writer_amend(writer, 0, 0, gb_parts_flags(part->id), GB_PARTS_MARKS);
+    if (rc >= 0) {
+        rc = goblin_writer_set_condition(writer, condition_of_parts(txn), 0);
+    }
     if (rc >= 0 && part->effect == GB_TXN_PART_REPLACES) {
         rc = goblin_writer_use_reserve(writer);
     }
@@ -58,14 +84,64 @@ static int stream_part(struct goblin *store, struct goblin_slice name,
     return goblin_writer_commit(writer, NULL);
 }
 
+/* Returns whether the slot has a part that this attempt has not written. */
+static bool has_leftover(const struct gb_txn *txn, const struct gb_txn_key *owner, unsigned slot)
+{
+    return (owner->new_slots >> slot & 1) == 0 &&
+           gb_txn_stat_part(txn->loop->store, gb_txn_name(owner),
+                            &(struct gb_txn_part){.slot = slot}, GOBLIN_GET_QUIET);
+}
+
+/* Call before a part is written into a slot that the stored owner does not list. If the slot has a
+ * leftover, a crash could still bring back an owner that lists it. This rules that out. */
+static int release_slot(struct gb_txn *txn, const struct gb_txn_key *owner, unsigned slot)
+{
+    if (!has_leftover(txn, owner, slot)) {
+        return 0;
+    }
+    if (!gb_txn_uses_order(txn)) {
+        return separate_writes(txn);
+    }
+    /* Only transactions write an owner with parts, so that was an ordered write. */
+    if (gb_txn_stored_slots(txn, owner) != 0) {
+        return 0;
+    }
+    /* No object has the version 0, so this only repeats the removal of an absent owner. */
+    const struct goblin_put_options options = {.condition = GOBLIN_IF_VERSION | GOBLIN_OR_ABSENT |
+                                                            GOBLIN_IN_ORDER,
+                                               .durability = GOBLIN_DURABILITY_NONE};
+    if (goblin_delete(txn->loop->store, gb_txn_name(owner), &options) == GOBLIN_MISS) {
+        return 0;
+    }
+    return separate_writes(txn);
+}
+
+/* Moves a new part to a slot without a leftover if that saves the sync of release_slot. The sweep
+ * then deletes the leftover. A full store cannot wait for that. */
+static void avoid_leftovers(const struct gb_txn *txn, const struct gb_txn_key *owner,
+                            const struct gb_txn_new_part *part, struct gb_txn_part *out)
+{
+    struct goblin_info info;
+    if (!gb_txn_uses_order(txn) || part->effect == GB_TXN_PART_REPLACES ||
+        goblin_stat(txn->loop->store, gb_txn_name(owner), &info) != GOBLIN_OK ||
+        gb_parts_slots(info.marks, info.flags) != 0) {
+        return;
+    }
+    const unsigned busy = part->busy_slots | gb_txn_pending_slots(owner);
+    for (unsigned slot = out->slot; slot < GB_PARTS_SLOTS; slot++) {
+        if ((busy >> slot & 1) == 0 && !has_leftover(txn, owner, slot)) {
+            out->slot = slot;
+            return;
+        }
+    }
+}
+
 int gb_local_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
                          const struct gb_txn_new_part *part, struct gb_txn_part *out)
 {
     struct goblin *store = txn->loop->store;
-    /* A crash could still bring back an owner of the part that this one replaces. */
-    bool replaces_foreign = (owner->new_slots >> out->slot & 1) == 0 &&
-                            gb_txn_stat_part(store, gb_txn_name(owner), out, GOBLIN_GET_QUIET);
-    int rc = replaces_foreign ? separate_writes(txn) : 0;
+    avoid_leftovers(txn, owner, part, out);
+    int rc = release_slot(txn, owner, out->slot);
     if (rc < 0) {
         return rc;
     }
@@ -73,7 +149,7 @@ int gb_local_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
     owner->new_slots |= 1u << out->slot;
     txn->attempt.new_parts++;
     gb_txn_enter_writers(txn);
-    rc = stream_part(store, gb_parts_key(gb_txn_name(owner), out->slot, buffer), part);
+    rc = stream_part(txn, gb_parts_key(gb_txn_name(owner), out->slot, buffer), part);
     gb_txn_leave_writers(txn);
     /* A small cache may have evicted it already. */
     return rc < 0 || gb_txn_stat_part(store, gb_txn_name(owner), out, GOBLIN_GET_QUIET) ? rc
@@ -82,7 +158,8 @@ int gb_local_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
 
 int gb_local_parts_delete(struct gb_txn *txn, struct goblin_slice name)
 {
-    const struct goblin_put_options options = {.durability = GOBLIN_DURABILITY_NONE};
+    const struct goblin_put_options options = {.condition = condition_of_parts(txn),
+                                               .durability = GOBLIN_DURABILITY_NONE};
     return goblin_delete(txn->loop->store, name, &options);
 }
 
@@ -128,9 +205,23 @@ bool gb_txn_prepare_parts(struct gb_txn *txn)
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
         dropped |= key->write != GB_TXN_NO_WRITE ? gb_txn_dropped_slots(key) : 0;
     }
-    int rc = txn->attempt.new_parts > 0 ? separate_writes(txn) : 0;
+    int rc = txn->attempt.new_parts > 0 ? separate_own_writes(txn) : 0;
     txn->attempt.new_parts = 0;
     return rc < 0 ? gb_txn_fail(txn, rc) : dropped == 0 || gb_txn_require(txn, GB_TXN_ON_WORKER);
+}
+
+/* Deletes the parts that the keys have dropped. After an error, the sweep finds the rest. */
+static void delete_dropped(struct gb_txn *txn, struct gb_txn_key *const *keys, size_t count)
+{
+    int rc = 0;
+    for (size_t i = 0; i < count; i++) {
+        const struct goblin_slice owner = gb_txn_name(keys[i]);
+        unsigned slots = gb_txn_dropped_slots(keys[i]) & ~gb_txn_stored_slots(txn, keys[i]);
+        for (; rc >= 0 && slots != 0; slots &= slots - 1) {
+            unsigned char buffer[GB_PARTS_KEY_BYTES];
+            rc = gb_local_parts_delete(txn, gb_parts_key(owner, gb_txn_lowest_slot(slots), buffer));
+        }
+    }
 }
 
 void gb_txn_drop_parts(struct gb_txn *txn, struct gb_txn_key *const *keys, size_t count)
@@ -142,16 +233,31 @@ void gb_txn_drop_parts(struct gb_txn *txn, struct gb_txn_key *const *keys, size_
     /* If a crash undoes a lone delete, the missing parts complete it. */
     const bool is_lone_delete =
         count == 1 && keys[0]->write == GB_TXN_DELETE && txn->mode == GB_TXN_LOCKING;
-    /* After an error, the sweep finds them. */
-    int rc = dropped != 0 && !is_lone_delete ? separate_writes(txn) : 0;
-    for (size_t i = 0; dropped != 0 && i < count; i++) {
-        const struct goblin_put_options options = {.durability = GOBLIN_DURABILITY_NONE};
-        const struct goblin_slice owner = gb_txn_name(keys[i]);
-        unsigned slots = gb_txn_dropped_slots(keys[i]) & ~gb_txn_stored_slots(txn, keys[i]);
-        for (; rc >= 0 && slots != 0; slots &= slots - 1) {
-            unsigned char buffer[GB_PARTS_KEY_BYTES];
-            rc = goblin_delete(txn->loop->store,
-                               gb_parts_key(owner, gb_txn_lowest_slot(slots), buffer), &options);
+    if (dropped != 0 && (is_lone_delete || separate_own_writes(txn) >= 0)) {
+        delete_dropped(txn, keys, count);
+    }
+}
+
+/* Returns whether any part that the key has dropped is still stored. */
+static bool has_dropped_part(const struct gb_txn *txn, const struct gb_txn_key *key)
+{
+    for (unsigned slots = gb_txn_dropped_slots(key); slots != 0; slots &= slots - 1) {
+        struct gb_txn_part part = {.slot = gb_txn_lowest_slot(slots)};
+        if (gb_txn_stat_part(txn->loop->store, gb_txn_name(key), &part, GOBLIN_GET_QUIET)) {
+            return true;
         }
+    }
+    return false;
+}
+
+void gb_local_parts_sweep(struct gb_txn *txn, struct gb_txn_key *const *keys, size_t count)
+{
+    bool has_work = false;
+    for (size_t i = 0; i < count && !has_work; i++) {
+        has_work = has_dropped_part(txn, keys[i]);
+    }
+    /* Another protocol may have replaced an owner, and its writes are not ordered. */
+    if (has_work && separate_writes(txn) >= 0) {
+        delete_dropped(txn, keys, count);
     }
 }

@@ -9,9 +9,9 @@
  * batch as a copy of its value, if that is short. If the first step leaves writes over, the
  * transaction is in pieces.
  *
- * Invariants: Late deletes come last, and in store mode after a sync of earlier pieces, so that a
- * RENAME cannot lose its value. For the same reason, a put to the old name is in the rename's batch
- * or follows its commit. Only the first piece has conditions.
+ * Invariants: Late deletes come last, and in store mode no crash keeps one without the earlier
+ * pieces, so that a RENAME cannot lose its value. For the same reason, a put to the old name is in
+ * the rename's batch or follows its commit. Only the first piece has conditions.
  */
 #include <goblin/batch.h>
 
@@ -217,7 +217,10 @@ static bool has_delete(const struct plan *plan, size_t count)
 static void sync_puts(struct gb_txn *txn, struct plan *plan)
 {
     GB_ASSERT(txn->place != GB_TXN_ON_LOOP);
-    int rc = txn->loop->context->mode != GOBLIN_MODE_CACHE ? goblin_sync(txn->loop->store) : 0;
+    int rc = 0;
+    if (txn->loop->context->mode != GOBLIN_MODE_CACHE && !gb_txn_uses_order(txn)) {
+        rc = goblin_sync(txn->loop->store);
+    }
     plan->unsynced_puts = 0;
     if (rc < 0) {
         gb_txn_fail(txn, rc);

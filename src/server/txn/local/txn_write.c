@@ -3,7 +3,8 @@
 #include "server/backend/backend_local.h"
 #include "server/txn/local/local_internal.h"
 
-struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct gb_txn_key *key)
+static struct goblin_put_options unordered_options(const struct gb_txn *txn,
+                                                   const struct gb_txn_key *key)
 {
     struct goblin_put_options options = {.expires_ms = key->object.expires_ms,
                                          .flags = key->object.flags,
@@ -25,6 +26,16 @@ struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct 
     } else if (key->seen == GB_TXN_ABSENT) {
         options.condition =
             key->write == GB_TXN_PUT ? GOBLIN_IF_ABSENT : GOBLIN_IF_VERSION | GOBLIN_OR_ABSENT;
+    }
+    return options;
+}
+
+struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct gb_txn_key *key)
+{
+    struct goblin_put_options options = unordered_options(txn, key);
+    const bool has_parts = (gb_txn_pending_slots(key) | gb_txn_dropped_slots(key)) != 0;
+    if ((has_parts || txn->mode >= GB_TXN_FIRST_PIECE) && gb_txn_uses_order(txn)) {
+        options.condition |= GOBLIN_IN_ORDER;
     }
     return options;
 }
@@ -168,14 +179,16 @@ int gb_txn_write_key(struct gb_txn *txn, struct gb_txn_key *key)
     if (key->write == GB_TXN_PUT) {
         return put_value(txn, key, &options);
     }
+    /* A metadata update names the put that it amends, so it needs no order. */
+    const enum goblin_condition condition = options.condition & ~GOBLIN_IN_ORDER;
     const struct goblin_amendment amendment = {.what = GOBLIN_AMEND_EXPIRES | GOBLIN_AMEND_VERSION,
                                                .expires_ms = options.expires_ms,
-                                               .condition = options.condition,
+                                               .condition = condition,
                                                .if_version = options.if_version,
                                                .durability = options.durability,
                                                .nowait = options.nowait};
     int rc = key->write == GB_TXN_DELETE
                  ? goblin_delete(txn->loop->store, gb_txn_name(key), &options)
                  : goblin_amend(txn->loop->store, gb_txn_name(key), &amendment, NULL);
-    return rc == GOBLIN_MISS && options.condition != GOBLIN_IF_VERSION ? GOBLIN_OK : rc;
+    return rc == GOBLIN_MISS && condition != GOBLIN_IF_VERSION ? GOBLIN_OK : rc;
 }

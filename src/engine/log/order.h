@@ -1,0 +1,52 @@
+/*
+ * Ordered changes (GOBLIN_IN_ORDER, ADR 67): a crash keeps one only with all earlier ones.
+ *
+ * Problem: A change may refer to an earlier one, as a collection's root does to its tables. Their
+ * records are in different lanes, and a power loss can keep any subset of them. A sync between the
+ * two would make the caller wait.
+ *
+ * Method: Each ordered change is a batch (batches.h), mostly of one record. Its first record names
+ * the ordered batch before it, its *predecessor*. Recovery accepts the batch only if the
+ * predecessor is accepted or settled. Everything else follows from the rules for batches: nothing
+ * that an ordered change has replaced is wiped before all lanes are synced.
+ *
+ * Invariants:
+ * - `order_lock` is held from before a change draws its sequence until its record is marked for the
+ *   twins. So a predecessor has a lower number, and a change that fails is nobody's predecessor.
+ * - A change is acknowledged only when its predecessors are as safe as itself.
+ * - No segment is wiped while an ordered stream is unsettled. Recovery could not tell its freed
+ *   extents from ones that were never written.
+ *
+ * Locks: lanes -> order_lock -> buckets.
+ */
+#ifndef GB_ENGINE_ORDER_H
+#define GB_ENGINE_ORDER_H
+
+#include "engine/log/lane.h"
+
+static inline bool gb_order_is_wanted(const struct goblin_put_options *options)
+{
+    return (options->condition & GOBLIN_IN_ORDER) != 0;
+}
+
+/* Call before an ordered change, with no lock held. Settles the batches if that is overdue.
+ * Returns 0 or an error, which with `nowait` is -EAGAIN. */
+int gb_order_prepare(struct goblin *store, bool nowait);
+
+/* Returns false if `nowait` is set and another thread has the lock. */
+bool gb_order_lock(struct goblin *store, bool nowait);
+void gb_order_unlock(struct goblin *store);
+
+/* Marks the first record of the batch `record->link`, which has `members` records. */
+void gb_order_mark(struct goblin *store, struct gb_record *record, uint32_t members);
+/* Makes a batch that can no longer fail the predecessor of the next. */
+void gb_order_advance(struct goblin *store, uint64_t batch);
+
+/* Like gb_lane_commit, for the only record of an ordered change. Also protects it from a kill. */
+uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_t sequence);
+
+/* Call after an ordered change, with no lock held. Gives its predecessors the durability too.
+ * Returns 0 or an error. */
+int gb_order_finish(struct goblin *store, enum goblin_durability durability, bool nowait);
+
+#endif

@@ -1,0 +1,236 @@
+/* GOBLIN_IN_ORDER: a power loss keeps a prefix of the ordered changes, which need no sync. */
+#include <errno.h>
+
+#include <goblin/batch.h>
+
+#include "base/rng.h"
+#include "engine/format/format_membership.h"
+#include "engine/format/format_seal.h"
+#include "engine/keeper.h"
+#include "engine/log/batches.h"
+#include "engine/log/lane.h"
+#include "lib/pattern.h"
+#include "lib/seed.h"
+#include "lib/simstore.h"
+
+#define KEYS          12u
+#define STEPS_MAX     40u
+#define STREAMED_SIZE (300 * GB_KIB)
+#define FILLERS       1000u /* the first number of their keys */
+
+/* The flags of each key's object after so many steps; 0: it is absent. */
+struct history {
+    uint32_t flags[STEPS_MAX + 1][KEYS];
+    unsigned steps;
+    unsigned synced_steps;
+    uint32_t last_flags;
+    struct gb_rng rng;
+};
+
+static unsigned char bytes[STREAMED_SIZE];
+
+static void open_store(struct gb_simstore *sim)
+{
+    sim->options.mode = GOBLIN_MODE_STORE;
+    sim->options.lanes = 4;
+    sim->options.size_bytes = 48 * GB_MIB;
+    gb_simstore_open(sim);
+}
+
+static struct goblin_put_options ordered(uint32_t flags)
+{
+    return (struct goblin_put_options){
+        .flags = flags, .condition = GOBLIN_IN_ORDER, .durability = GOBLIN_DURABILITY_NONE};
+}
+
+static void put(struct gb_simstore *sim, unsigned number, size_t size,
+                struct goblin_put_options options)
+{
+    struct gb_key key;
+    const struct goblin_slice value = {bytes, size};
+    assert_int_equal(goblin_put(sim->store, gb_key_at(&key, number), value, &options, NULL),
+                     GOBLIN_OK);
+}
+
+/* Makes one ordered change: a put, a streamed put, a delete, or a batch of a put and a delete. */
+static void take_step(struct gb_simstore *sim, struct history *history)
+{
+    uint32_t *flags = history->flags[++history->steps];
+    memcpy(flags, history->flags[history->steps - 1], sizeof(history->flags[0]));
+    const unsigned number = (unsigned)gb_rng_below(&history->rng, KEYS);
+    const unsigned other = (number + 1) % KEYS;
+    const struct goblin_put_options options = ordered(++history->last_flags);
+    const uint64_t roll = gb_rng_below(&history->rng, 10);
+    struct gb_key keys[2];
+    flags[number] = options.flags;
+    if (roll < 2) {
+        assert_true(goblin_delete(sim->store, gb_key_at(&keys[0], number), &options) >= 0);
+        flags[number] = 0;
+    } else if (roll < 4) {
+        struct goblin_change changes[] = {
+            {.key = gb_key_at(&keys[0], other), .remove = true},
+            {.key = gb_key_at(&keys[1], number), .value = {bytes, 100}, .options = &options}};
+        assert_int_equal(goblin_batch_commit(sim->store, changes, 2, options.durability, NULL),
+                         GOBLIN_OK);
+        flags[other] = 0;
+    } else {
+        put(sim, number, roll == 4 ? STREAMED_SIZE : 3000, options);
+    }
+}
+
+static uint32_t read_flags(struct gb_simstore *sim, unsigned number)
+{
+    struct goblin_buffer value = {0};
+    struct goblin_info info;
+    struct gb_key key;
+    const int rc = goblin_load(sim->reader, gb_key_at(&key, number), &value, &info, NULL);
+    goblin_buffer_free(&value);
+    if (rc == GOBLIN_MISS) {
+        return 0;
+    }
+    assert_int_equal(rc, GOBLIN_OK);
+    return info.flags;
+}
+
+static void cut_power(struct gb_simstore *sim)
+{
+    simdisk_power_cut(sim->disk);
+    gb_simstore_crash(sim);
+}
+
+/* Asserts that the store has the state after some step since the last sync, and starts a new
+ * history from it. Returns whether any step was lost. */
+static bool expect_prefix(struct gb_simstore *sim, struct history *history)
+{
+    uint32_t found[KEYS];
+    for (unsigned number = 0; number < KEYS; number++) {
+        found[number] = read_flags(sim, number);
+    }
+    unsigned step = history->steps;
+    while (memcmp(found, history->flags[step], sizeof(found)) != 0) {
+        assert_true(step > history->synced_steps);
+        step--;
+    }
+    const bool has_lost = step < history->steps;
+    memcpy(history->flags[0], found, sizeof(found));
+    history->steps = history->synced_steps = 0;
+    return has_lost;
+}
+
+/* Syncs one lane, or everything, or writes enough garbage for the cleaner to free a segment. */
+static void disturb(struct gb_simstore *sim, struct history *history)
+{
+    const uint64_t roll = gb_rng_below(&history->rng, 100);
+    if (roll < 20) {
+        struct gb_lane *lane = &sim->store->lanes[roll % sim->store->lane_count];
+        assert_int_equal(gb_lane_synced(lane, gb_lane_serial(lane)), 0);
+    } else if (roll < 23) {
+        assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+        history->synced_steps = history->steps;
+    } else if (roll < 33) {
+        for (unsigned i = 0; i < 20; i++) {
+            gb_simstore_put(sim, FILLERS + gb_rng_below(&history->rng, 100), 40000);
+        }
+        gb_keeper_round(sim->store);
+    }
+}
+
+static void power_loss__keeps_a_prefix_of_the_ordered_changes(void **state)
+{
+    struct gb_simstore *sim = *state;
+    struct history history = {.steps = 0};
+    gb_rng_init(&history.rng, gb_seed_get());
+    open_store(sim);
+    unsigned losses = 0;
+    uint64_t reclaimed = 0;
+    for (unsigned life = 0; life < 60; life++) {
+        for (uint64_t steps = 1 + gb_rng_below(&history.rng, STEPS_MAX); steps > 0; steps--) {
+            take_step(sim, &history);
+            disturb(sim, &history);
+        }
+        reclaimed += gb_simstore_stats(sim).segments_reclaimed;
+        cut_power(sim);
+        if (expect_prefix(sim, &history)) {
+            losses++;
+        }
+    }
+    assert_true(losses > 0);
+    assert_true(reclaimed > 0);
+}
+
+static void ordered_changes__wait_for_no_sync_and_survive_a_kill(void **state)
+{
+    struct gb_simstore *sim = *state;
+    struct history history = {.steps = 0};
+    gb_rng_init(&history.rng, gb_seed_get());
+    sim->options.kill_safe = true;
+    open_store(sim);
+    for (unsigned i = 0; i < 20; i++) {
+        gb_keeper_round(sim->store); /* so that no change has to create a segment's file */
+    }
+    const uint64_t syncs = gb_simstore_stats(sim).device_syncs;
+    while (history.steps < STEPS_MAX) {
+        take_step(sim, &history);
+    }
+    assert_int_equal(gb_simstore_stats(sim).device_syncs, syncs);
+    gb_simstore_crash(sim);
+    assert_false(expect_prefix(sim, &history));
+}
+
+static void synced_change__makes_its_predecessors_durable(void **state)
+{
+    struct gb_simstore *sim = *state;
+    open_store(sim);
+    for (uint32_t flags = 1; flags <= 8; flags++) {
+        for (unsigned number = 1; number < KEYS; number++) {
+            put(sim, number, number == flags ? STREAMED_SIZE : 100, ordered(flags));
+        }
+        struct goblin_put_options options = ordered(flags);
+        options.durability = GOBLIN_DURABILITY_SYNCED;
+        put(sim, 0, 100, options);
+        cut_power(sim);
+        for (unsigned number = 0; number < KEYS; number++) {
+            assert_int_equal(read_flags(sim, number), flags);
+        }
+    }
+}
+
+static void metadata_update__refuses_the_bit(void **state)
+{
+    struct gb_simstore *sim = *state;
+    struct gb_key key;
+    open_store(sim);
+    const struct goblin_amendment amendment = {.condition = GOBLIN_IN_ORDER};
+    assert_int_equal(goblin_amend(sim->store, gb_key_at(&key, 0), &amendment, NULL), -EINVAL);
+}
+
+static void membership__is_a_valid_record_for_any_distance(void **state)
+{
+    (void)state;
+    const uint32_t distances[] = {0, 1, 16383, 16384, GB_DISTANCE_MAX};
+    for (size_t i = 0; i < sizeof(distances) / sizeof(distances[0]); i++) {
+        for (uint32_t members = 1; members <= 2; members++) {
+            struct gb_record record = {.type = GB_RECORD_STANDIN, .link = 1};
+            gb_record_set_membership(&record, (struct gb_membership){.members = members,
+                                                                     .is_ordered = true,
+                                                                     .distance = distances[i]});
+            assert_true(gb_format_record_valid(&record));
+            const struct gb_membership decoded = gb_record_membership(&record);
+            assert_true(decoded.is_ordered);
+            assert_int_equal(decoded.distance, distances[i]);
+            assert_int_equal(decoded.members, members == 1 ? 1 : GB_MEMBERS_MAX);
+        }
+    }
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        GB_ON_A_SIMULATED_DISK(power_loss__keeps_a_prefix_of_the_ordered_changes),
+        GB_ON_A_SIMULATED_DISK(ordered_changes__wait_for_no_sync_and_survive_a_kill),
+        GB_ON_A_SIMULATED_DISK(synced_change__makes_its_predecessors_durable),
+        GB_ON_A_SIMULATED_DISK(metadata_update__refuses_the_bit),
+        cmocka_unit_test(membership__is_a_valid_record_for_any_distance),
+    };
+    return gb_fixture_run("order", tests);
+}
