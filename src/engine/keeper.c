@@ -14,6 +14,7 @@
 #include "engine/gc/catch_up.h"
 #include "engine/gc/evict_keys.h"
 #include "engine/gc/evict_volatile.h"
+#include "engine/gc/evictable_parts.h"
 #include "engine/gc/expire.h"
 #include "engine/gc/health_probe.h"
 #include "engine/gc/hide.h"
@@ -348,6 +349,7 @@ static void maintain_disk(struct goblin *store)
     gb_checkpoint_reserve_space(store);
     gb_mover_trim(store, IDLE_NS);
     gb_admission_round(store);
+    gb_evictable_parts_round(store);
 }
 
 void gb_keeper_round(struct goblin *store)

@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/macros.h"
 #include "engine/core/store.h"
+#include "engine/gc/evictable_parts.h"
 #include "engine/gc/victim.h"
 #include "engine/index/arena_pins.h"
 #include "engine/log/lane_internal.h"
@@ -127,7 +128,7 @@ static bool count_supply(void *arg, struct gb_segment *segment)
  * lane finds no free segment beyond the reserve, and garbage collection gains none. Open segments
  * count as full, because no lane can use the rest of another lane's segment. What a volatile store
  * can evict counts as free. */
-static uint64_t disk_fill_permille(struct goblin *store)
+static uint64_t disk_fill_permille(struct goblin *store, struct gb_part_sums evictable_parts)
 {
     struct supply supply = {.store = store};
     (void)gb_segments_visit(&store->segments, 0, count_supply, &supply);
@@ -140,7 +141,7 @@ static uint64_t disk_fill_permille(struct goblin *store)
     uint64_t capacity = (supply.usable - set_aside) * segment_bytes;
     GB_DEV_ASSERT(supply.empty <= supply.usable);
     uint64_t taken = (supply.usable - supply.empty) * segment_bytes;
-    taken -= gb_min(taken, gb_victim_gains_bytes(store));
+    taken -= gb_min(taken, gb_victim_gains_bytes(store) + evictable_parts.disk_bytes);
     return permille(gb_min(taken, capacity), capacity);
 }
 
@@ -190,10 +191,24 @@ static void count_memory(struct goblin *store, struct goblin_stats *stats)
         memory.arena + memory.index + memory.ordered + memory.write + memory.read + memory.other;
 }
 
-static void count_lasting(struct goblin *store, struct goblin_stats *stats)
+static uint64_t memory_fill_permille(const struct goblin *store,
+                                     struct gb_part_sums evictable_parts)
+{
+    double fill = gb_catalog_fill(store);
+    const uint64_t lasting_bytes = atomic_load(&store->evictions.lasting_key_bytes);
+    if (lasting_bytes > 0) {
+        fill *=
+            1 - (double)gb_min(evictable_parts.key_bytes, lasting_bytes) / (double)lasting_bytes;
+    }
+    return (uint64_t)(1000 * fill);
+}
+
+static void count_lasting(struct goblin *store, struct gb_part_sums evictable_parts,
+                          struct goblin_stats *stats)
 {
     if (store->options.mode != GOBLIN_MODE_CACHE) {
-        uint64_t evictable_bytes = gb_segments_evictable_bytes(&store->segments);
+        uint64_t evictable_bytes =
+            gb_segments_evictable_bytes(&store->segments) + evictable_parts.disk_bytes;
         stats->lasting_bytes = stats->live_bytes - gb_min(stats->live_bytes, evictable_bytes);
         stats->lasting_objects = stats->objects;
     }
@@ -220,7 +235,8 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
         add_counters(stats, &store->lanes[i].tally);
     }
     count_segments(store, stats);
-    stats->disk_fill_permille = disk_fill_permille(store);
+    const struct gb_part_sums evictable_parts = gb_evictable_parts_get(store);
+    stats->disk_fill_permille = disk_fill_permille(store, evictable_parts);
     stats->reads_failing = gb_device_read_error(store) < 0;
     stats->writes_failing =
         gb_lane_lacks_files(store) ||
@@ -234,12 +250,12 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
     struct gb_arena *arena = &store->arena;
     stats->objects = gb_catalog_count(store);
     stats->objects -= gb_min(stats->objects, atomic_load(&store->group_clears.leftovers));
-    count_lasting(store, stats);
+    count_lasting(store, evictable_parts, stats);
     stats->ordered_keys = gb_catalog_ordered_count(store);
     stats->ram_only_objects = atomic_load(&store->admission.objects);
     stats->write_budget_left_bytes = gb_write_budget_left(&store->admission);
     count_memory(store, stats);
-    stats->memory_fill_permille = (uint64_t)(1000 * gb_catalog_fill(store));
+    stats->memory_fill_permille = memory_fill_permille(store, evictable_parts);
     gb_arena_count(arena, &stats->arena_live_bytes, &stats->resident_bytes);
     stats->arena_capacity_bytes = (uint64_t)atomic_load(&arena->allowed) * arena->block_bytes;
     stats->pinned_blocks = gb_arena_pins_count(arena);

@@ -66,12 +66,28 @@ struct gb_lane_end {
     struct gb_backoff backoff;
 };
 
+/* The space that some parts take; see gc/evictable_parts.h. */
+struct gb_part_sums {
+    uint64_t disk_bytes;
+    uint64_t key_bytes; /* each key with a header */
+};
+
+struct gb_part_walk {
+    uint64_t cursor;
+    int64_t due_ms;
+    struct gb_part_sums sums;
+    /* The sums of the last complete walk. They are relaxed, because only gauges show them. */
+    _Atomic uint64_t disk_bytes;
+    _Atomic uint64_t key_bytes;
+};
+
 /* The cleaner's state. Writers read `failures` and update `waiting`. */
 struct gb_cleaning {
     struct gb_queue *queue; /* for wiping headers and reading ahead */
     struct gb_moving moving;
     struct gb_shedding shed;
     struct gb_sparing sparing;
+    struct gb_part_walk parts;
     struct gb_lane_end ends[GB_LANES_MAX];
     /* By lane: a synced horizon hides all records in segments below this generation. */
     _Atomic uint64_t hidden_below[GB_LANES_MAX];

@@ -140,9 +140,8 @@ static uint64_t certain_capacity(struct goblin *to, uint64_t available_bytes)
     /* What an interrupted copy has put there, and the new store cannot evict. */
     uint64_t held_bytes = atomic_load(&to->cleaning.shed.bytes);
     if (to->options.mode == GOBLIN_MODE_VOLATILE) {
-        struct goblin_stats stats;
-        gb_native_stats(to, &stats);
-        held_bytes += stats.lasting_bytes;
+        const uint64_t live_bytes = gb_segments_live_bytes(&to->segments);
+        held_bytes += live_bytes - gb_min(live_bytes, gb_segments_evictable_bytes(&to->segments));
         bytes = gb_min(bytes, available_bytes + held_bytes);
         bytes -= gb_min(bytes, (2 * (uint64_t)to->lane_count + 2) * to->segments.segment_bytes);
     }

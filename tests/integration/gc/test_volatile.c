@@ -239,6 +239,38 @@ static void parts__leave_with_their_owner_and_only_then(void **state)
     assert_int_equal(gb_simstore_stats(sim).objects, 4 * owners);
 }
 
+static void expect_lasting_values(struct gb_simstore *sim, uint64_t count)
+{
+    sim->now_ms += 1000;
+    gb_keeper_round(sim->store);
+    const struct goblin_stats stats = gb_simstore_stats(sim);
+    assert_in_range(stats.lasting_bytes, count * 180000, count * 190000);
+    /* Each value is about a hundredth of the store, and the open segments count as full. */
+    assert_in_range(stats.disk_fill_permille, count * 7, count * 12 + 250);
+}
+
+static void gauges__count_parts_as_lasting_only_while_their_owner_is(void **state)
+{
+    struct gb_simstore *sim = *state;
+    open_volatile(sim, GOBLIN_INDEX_HASHED, 24 * GB_MIB);
+    for (uint64_t i = 0; i < 300; i++) {
+        put_with_parts(sim, i < 10 ? i : FIRST_PAGE + i);
+        gb_keeper_round(sim->store);
+    }
+    expect_lasting_values(sim, 10);
+    for (uint64_t i = 290; i < 300; i++) {
+        assert_int_equal(
+            goblin_touch(sim->store, key_of(FIRST_PAGE + i, 20), 0, GOBLIN_DURABILITY_NONE),
+            GOBLIN_OK);
+    }
+    expect_lasting_values(sim, 20);
+    gb_simstore_close(sim);
+    sim->options.read_only = true;
+    sim->options.create = false;
+    gb_simstore_open(sim);
+    assert_in_range(gb_simstore_stats(sim).lasting_bytes, 20 * 180000, 20 * 190000);
+}
+
 static void mode__must_match_the_store(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -264,6 +296,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(less_memory__evicts_for_good_and_only_what_has_an_expiry),
         GB_ON_A_SIMULATED_DISK(less_memory_after_a_kill__keeps_what_lost_its_expiry_later),
         GB_ON_A_SIMULATED_DISK(parts__leave_with_their_owner_and_only_then),
+        GB_ON_A_SIMULATED_DISK(gauges__count_parts_as_lasting_only_while_their_owner_is),
         GB_ON_A_SIMULATED_DISK(mode__must_match_the_store),
     };
     return gb_fixture_run("volatile", tests);

@@ -1,0 +1,76 @@
+/* Measures the parts that leave with an evictable owner: see evictable_parts.h. */
+#include "engine/gc/evictable_parts.h"
+
+#include "base/parts.h"
+#include "engine/util/native.h"
+
+/* Together these take about a hundredth of one CPU. */
+#define STEP_OBJECTS 10000u
+#define PAUSE_MS     100
+
+struct weighing {
+    struct goblin *store;
+    struct gb_part_sums *sums;
+};
+
+static bool is_needed(const struct goblin *store)
+{
+    return store->options.mode == GOBLIN_MODE_VOLATILE && goblin_group_count_parts(store) > 0;
+}
+
+/* A part without an owner is about to be deleted, so it does not last either. */
+static int add_if_evictable(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    const struct weighing *weighing = arg;
+    if (!gb_parts_is_part(key, info->marks, info->flags) || info->expires_ms != 0) {
+        return 0;
+    }
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    struct goblin_info owner;
+    const int rc = gb_native_stat(weighing->store, gb_parts_owner(key, buffer), &owner);
+    if (rc != GOBLIN_OK || owner.expires_ms != 0) {
+        weighing->sums->disk_bytes += gb_span((uint32_t)key.len, info->size);
+        weighing->sums->key_bytes += GB_HEADER_WIDE_BYTES + key.len;
+    }
+    return 0;
+}
+
+void gb_evictable_parts_round(struct goblin *store)
+{
+    struct gb_part_walk *walk = &store->cleaning.parts;
+    if (store->options.mode != GOBLIN_MODE_VOLATILE || gb_device_now_ms(store) < walk->due_ms) {
+        return;
+    }
+    walk->due_ms = gb_device_now_ms(store) + PAUSE_MS;
+    struct weighing weighing = {store, &walk->sums};
+    if (!is_needed(store)) {
+        walk->cursor = 0;
+        walk->sums = (struct gb_part_sums){0};
+    } else if (goblin_iterate(store, &walk->cursor, STEP_OBJECTS, add_if_evictable, &weighing) <
+               0) {
+        return;
+    }
+    if (walk->cursor == 0) {
+        atomic_store_explicit(&walk->disk_bytes, walk->sums.disk_bytes, memory_order_relaxed);
+        atomic_store_explicit(&walk->key_bytes, walk->sums.key_bytes, memory_order_relaxed);
+        walk->sums = (struct gb_part_sums){0};
+    }
+}
+
+struct gb_part_sums gb_evictable_parts_get(struct goblin *store)
+{
+    struct gb_part_sums sums = {0};
+    if (!is_needed(store)) {
+        return sums;
+    }
+    if (store->options.read_only) {
+        struct weighing weighing = {store, &sums};
+        uint64_t cursor = 0;
+        const int rc = goblin_iterate(store, &cursor, 0, add_if_evictable, &weighing);
+        return rc < 0 ? (struct gb_part_sums){0} : sums;
+    }
+    const struct gb_part_walk *walk = &store->cleaning.parts;
+    sums.disk_bytes = atomic_load_explicit(&walk->disk_bytes, memory_order_relaxed);
+    sums.key_bytes = atomic_load_explicit(&walk->key_bytes, memory_order_relaxed);
+    return sums;
+}
