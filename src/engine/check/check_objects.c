@@ -9,6 +9,7 @@
 #include <goblin/reader.h>
 
 #include "base/assert.h"
+#include "base/parts.h"
 #include "engine/check/check_internal.h"
 
 #define READS_DEFAULT 4u
@@ -104,7 +105,11 @@ static void on_read_done(void *arg, int result, const struct goblin_info *info)
         (unreadable && !gb_check_is_bad_block(check, drive, result))) {
         return;
     }
-    check->result->objects++;
+    /* A part belongs to its owner's value. Its bytes count, and so does any damage. */
+    const struct goblin_slice key = {object->key, object->key_len};
+    if (!gb_parts_is_part(key, object->info.marks, object->info.flags)) {
+        check->result->objects++;
+    }
     if (unreadable) {
         report_object(object, GB_PROBLEM_OBJECT_UNREADABLE, NULL);
     } else if (result != GOBLIN_OK) { /* a cache reports damage as a miss */

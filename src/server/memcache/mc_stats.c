@@ -115,7 +115,8 @@ static void derive_totals(struct snapshot *snapshot)
     counts[GB_MC_TOTAL_get_flushed] = store->misses_cleared;
     counts[GB_MC_TOTAL_total_items] =
         store->puts - gb_min(store->puts, counts[GB_MC_COUNT_rewrites]);
-    counts[GB_MC_TOTAL_evictions] = store->left_disk + store->left_ram + store->left_admission;
+    const uint64_t evicted = store->left_disk + store->left_ram + store->left_admission;
+    counts[GB_MC_TOTAL_evictions] = evicted - gb_min(evicted, store->tables_evicted);
     counts[GB_MC_TOTAL_reclaimed] = store->left_expired;
     counts[GB_MC_TOTAL_badcrc_from_extstore] = store->checksum_errors;
     counts[GB_MC_TOTAL_recache_from_extstore] = store->promotions;
@@ -203,7 +204,8 @@ static void add_extstore(struct gb_mc_session *session, const struct snapshot *s
         {"extstore_page_reclaims", store->segments_reclaimed},
         {"extstore_pages_free", store->segments_free},
         {"extstore_pages_used", store->segments - store->segments_free},
-        {"extstore_objects_evicted", store->left_disk},
+        {"extstore_objects_evicted",
+         gb_min(store->left_disk, snapshot->counts[GB_MC_TOTAL_evictions])},
         {"extstore_objects_read", store->hits - gb_min(store->hits, store->hits_resident)},
         {"extstore_objects_written",
          store->puts + store->admission_written - gb_min(store->puts, store->admission_refused)},

@@ -10,6 +10,7 @@
 #include <goblin/eviction.h>
 
 #include "base/macros.h"
+#include "base/parts.h"
 
 enum {
     LINE_BYTES = 3 * GB_MC_KEY_MAX + 256,
@@ -399,7 +400,8 @@ static void on_eviction(void *arg, const struct goblin_eviction *eviction)
 {
     struct gb_memcache *memcache = arg;
     const struct goblin_info *info = &eviction->info;
-    if (eviction->key.len > GB_MC_KEY_MAX) {
+    if (eviction->key.len > GB_MC_KEY_MAX ||
+        gb_parts_is_part(eviction->key, info->marks, info->flags)) {
         return;
     }
     struct line line;
