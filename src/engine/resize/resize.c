@@ -155,8 +155,8 @@ void gb_resize_count_losses(struct goblin_resize_result *result, struct goblin *
      * while open does not count. */
     uint64_t unknown =
         accepted ? 0 : stats.damage_at_open - gb_min(stats.damage_at_open, store->state.copied);
-    result->dropped +=
-        stats.left_disk + stats.left_ram + stats.left_drive + stats.left_bad + unknown;
+    const uint64_t evicted = stats.left_disk + stats.left_ram - stats.tables_evicted;
+    result->dropped += evicted + stats.left_drive + stats.left_bad + unknown;
     result->damaged += stats.left_bad + unknown + (accepted ? 0 : stats.left_drive);
 }
 
@@ -347,7 +347,9 @@ static int rebuild_index(struct job *job, bool resumes)
         return gb_explain_fail(job->error, -EIO, "the copy lacks %llu objects",
                                (unsigned long long)missing);
     }
-    job->result.dropped += missing;
+    const uint64_t found_parts = goblin_group_count_parts(copy->to) + stats.tables_evicted;
+    const uint64_t missing_parts = copy->shed_parts - gb_min(found_parts, copy->shed_parts);
+    job->result.dropped += missing - gb_min(missing, missing_parts);
     gb_checkpoint_reserve_space(copy->to);
     gb_keeper_finish(copy->to);
     gb_resize_count_losses(&job->result, copy->to);
@@ -388,6 +390,9 @@ static int copy_objects(struct job *job)
             gb_keeper_finish(job->copy.to); /* so that nothing is evicted after the count */
             gb_resize_count_losses(&job->result, job->copy.to);
             rc = job->copy.to->cleaning.shed.active ? rebuild_index(job, resumes) : 0;
+        }
+        if (rc >= 0) {
+            rc = gb_resize_remove_fragments(&job->copy);
         }
         if (rc >= 0) {
             gb_resize_report(&job->result, job->copy.to, job->copy.options);

@@ -143,10 +143,14 @@ struct gb_copy_job {
     struct goblin_resize_result *result; /* counts the objects that are not copied */
     uint64_t key_bytes; /* memory of the keys that `to` has got since it last shed them */
     uint64_t shed_objects;
+    uint64_t shed_parts; /* among those objects; `result` counts no parts (base/parts.h) */
 };
 
 /* Copies all objects. Returns 0 or an error. */
 int gb_resize_copy(struct gb_copy_job *copy);
+/* Deletes the evictable owners that lack a part, and the parts that lack their owner. Call it when
+ * the new store has all its keys in the index. Returns 0 or an error. */
+int gb_resize_remove_fragments(struct gb_copy_job *copy);
 
 /* ---- resize_fit.c -------------------------------------------------------------------------- */
 

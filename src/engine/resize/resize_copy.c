@@ -120,6 +120,14 @@ static int copy_as_damaged(struct copying *copying, const struct goblin_info *in
     return rc < 0 ? rc : 0;
 }
 
+/* Counts the current object as dropped. A part counts through its owner, which is dropped too. */
+static void count_dropped(const struct copying *copying, const struct goblin_info *info)
+{
+    if (!gb_parts_is_part(copying->key, info->marks, info->flags)) {
+        copying->copy->result->dropped++;
+    }
+}
+
 /* Decides whether the copy continues after an object, and returns 0 if so. A cache drops an object
  * that is damaged or too large for it. In store mode, a damaged object fails the resize, unless the
  * resize can no longer be undone; it is then copied as damaged. A full file system fails both
@@ -136,7 +144,7 @@ static int handle_copy_result(struct copying *copying, const struct goblin_info 
         const bool is_evictable =
             cache || (copy->to->options.mode == GOBLIN_MODE_VOLATILE && info->expires_ms != 0);
         if (is_evictable && too_large) {
-            copy->result->dropped++;
+            count_dropped(copying, info);
             return 0;
         }
         return write_rc;
@@ -147,7 +155,7 @@ static int handle_copy_result(struct copying *copying, const struct goblin_info 
     if (cache && (read_rc == GOBLIN_ECORRUPT || bad_block)) {
         gb_store_log(copy->to, GOBLIN_LOG_ERROR, "an object cannot be copied (%s) and is dropped",
                      goblin_strerror(read_rc));
-        copy->result->dropped++;
+        count_dropped(copying, info);
         copy->result->damaged++;
         return 0;
     }
@@ -167,22 +175,19 @@ static struct gb_item *find_item(struct goblin *store, struct goblin_slice key, 
     return item;
 }
 
-/* Drops the parts (base/parts.h) of a dropped or expired owner that the copy has not reached yet.
- * Returns their number. */
-static unsigned drop_parts(const struct copying *copying, const struct goblin_info *owner)
+/* Drops the parts (base/parts.h) of a dropped or expired owner that the copy has not reached. */
+static void drop_parts(const struct copying *copying, const struct goblin_info *owner)
 {
-    unsigned count = 0;
     for (unsigned slots = gb_parts_slots(owner->marks, owner->flags); slots != 0;
          slots &= slots - 1) {
         unsigned char buffer[GB_PARTS_KEY_BYTES];
         const struct goblin_slice key =
             gb_parts_key(copying->key, (unsigned)__builtin_ctz(slots), buffer);
         struct gb_lookup lookup;
-        if (key.len > 0 && find_item(copying->copy->from, key, true, &lookup) != NULL) {
-            count++;
+        if (key.len > 0) {
+            (void)find_item(copying->copy->from, key, true, &lookup);
         }
     }
-    return count;
 }
 
 static int delete_copy(struct goblin *to, struct goblin_slice key)
@@ -254,10 +259,11 @@ static int copy_object(struct copying *copying, struct goblin_slice key)
                             !gb_store_expired(from, gb_resize_owner_expiry(from, key, &info));
     if (!is_current) {
         gb_item_describe(item, &info);
-        (void)drop_parts(copying, &info);
+        drop_parts(copying, &info);
         rc = delete_copied_parts(copying, &info);
     } else if (copying->skips || gb_resize_evicts(copying->copy, item)) {
-        copying->copy->result->dropped += 1 + drop_parts(copying, &info);
+        count_dropped(copying, &info);
+        drop_parts(copying, &info);
         rc = delete_copied_parts(copying, &info);
     } else {
         rc = copy_value(copying, item, &info);

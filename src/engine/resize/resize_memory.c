@@ -64,6 +64,7 @@ int gb_resize_shed(struct gb_copy_job *copy)
     int rc = goblin_sync(to);
     if (rc >= 0) {
         copy->shed_objects += gb_catalog_count(to);
+        copy->shed_parts += goblin_group_count_parts(to);
         atomic_fetch_add(&to->cleaning.shed.bytes, gb_segments_live_bytes(&to->segments));
         gb_catalog_walk(to, forget_item, to);
         copy->key_bytes = 0;

@@ -87,6 +87,23 @@ def test_hidden_tables_do_not_count_as_evicted_keys(site):
     fill_hashes(site, 150)
     evicted = int(redis("INFO", "stats").split(b"evicted_keys:")[1].split()[0])
     assert 0 < evicted <= 150 - redis("DBSIZE"), evicted
+    memcached = site.memcached()
+    lines = [memcached(b"stats")]
+    while not lines[-1].startswith(b"STAT evictions "):
+        lines.append(memcached(b"mn"))
+    assert 0 < int(lines[-1].split()[2]) <= 150 - redis("DBSIZE"), lines[-1]
+
+
+def test_check_and_resize_count_no_hidden_tables(site):
+    for mode in "cache", "volatile":
+        site.start("--store-mode", mode, size="128M")("FLUSHALL")
+        fill_hashes(site, 100)
+        site.process.stop()
+        assert "read 100 objects" in goblin(site, "check").stdout
+        report = goblin(site, "resize", "--size", "32M").stderr
+        kept = site.start("--store-mode", mode, size="32M")("DBSIZE")
+        assert 0 < kept < 100 and f"dropped {100 - kept} objects" in report, (kept, report)
+        site.process.stop()
 
 
 def test_a_smaller_volatile_store_keeps_the_large_collections_that_fit(site):

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <string.h>
 
+#include "base/parts.h"
 #include "engine/keeper.h"
 #include "engine/resize/resize.h"
 #include "lib/sanitized.h"
@@ -210,6 +211,77 @@ static void resize__loses_nothing_wherever_it_is_cut_off(void **state)
     }
 }
 
+#define OWNERS 150u
+
+/* Returns how many of an owner and its one part the store has. */
+static unsigned count_fragments(struct gb_simstore *sim, uint64_t number)
+{
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    struct gb_key key;
+    const struct goblin_slice owner = gb_key_at(&key, OBJECTS + number);
+    struct goblin_info info;
+    unsigned count = gb_simstore_has(sim, OBJECTS + number) ? 1 : 0;
+    if (goblin_stat(sim->store, gb_parts_key(owner, 0, buffer), &info) == GOBLIN_OK) {
+        count++;
+    }
+    return count;
+}
+
+/* Puts all parts before their owners, which have an expiry. The disk has no room for a copy. */
+static struct gb_simstore *create_with_parts(const struct change *change)
+{
+    static const unsigned char value[200 * GB_KIB];
+    uint64_t versions[OBJECTS];
+    struct gb_simstore *sim = create(change, GOBLIN_MODE_VOLATILE, versions);
+    gb_simstore_open(sim);
+    for (uint64_t i = 0; i < UINT64_C(2) * OWNERS; i++) {
+        unsigned char buffer[GB_PARTS_KEY_BYTES];
+        struct gb_key key;
+        struct goblin_slice name = gb_key_at(&key, OBJECTS + i % OWNERS);
+        struct goblin_slice bytes = {value, GB_PARTS_OWNER_BYTES};
+        struct goblin_put_options options = {.marks = GB_PARTS_MARKS, .flags = gb_parts_flags(1)};
+        if (i < OWNERS) {
+            name = gb_parts_key(name, 0, buffer);
+            bytes.len = sizeof(value);
+        } else {
+            options.flags = gb_parts_add(0, 0, options.flags);
+            options.expires_ms = sim->now_ms + INT64_C(86400000);
+        }
+        assert_int_equal(goblin_put(sim->store, name, bytes, &options, NULL), GOBLIN_OK);
+    }
+    gb_simstore_close(sim);
+    simdisk_fill(sim->disk, 12 * GB_MIB);
+    return sim;
+}
+
+static void resumed_copy_that_sheds_keys__keeps_owners_and_parts_together(void **state)
+{
+    (void)state;
+    const struct change change = {{"/a"}, {"/a"}, 64, 32, false, 1200};
+    uint64_t total = 0;
+    for (uint64_t cut = 0; cut < 6; cut++) {
+        struct gb_simstore *sim = create_with_parts(&change);
+        struct goblin_error error;
+        const uint64_t before = operations(sim);
+        simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, total * cut / 6);
+        assert_true(resize(sim, &change, &error) == GOBLIN_OK || cut > 0);
+        if (cut == 0) {
+            total = operations(sim) - before;
+        } else {
+            simdisk_restart(sim->disk);
+            assert_true(resize(sim, &change, &error) >= 0);
+        }
+        gb_simstore_open(sim);
+        unsigned whole = 0;
+        for (uint64_t i = 0; i < OWNERS; i++) {
+            assert_int_not_equal(count_fragments(sim, i), 1);
+            whole += count_fragments(sim, i) / 2;
+        }
+        assert_in_range(whole, 1, OWNERS - 1);
+        assert_int_equal(gb_simstore_teardown((void **)&sim), 0);
+    }
+}
+
 static void store_mode__refuses_what_does_not_fit(void **state)
 {
     (void)state;
@@ -309,6 +381,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(resize__loses_nothing_wherever_it_is_cut_off),
+        cmocka_unit_test(resumed_copy_that_sheds_keys__keeps_owners_and_parts_together),
         cmocka_unit_test(store_mode__refuses_what_does_not_fit),
         cmocka_unit_test(store_mode__keeps_a_damaged_key_without_room_for_a_second_copy),
         GB_ON_A_SIMULATED_DISK(cache__keeps_its_newest_objects),

@@ -1,0 +1,66 @@
+/*
+ * Removes what a copy has left of incomplete values with parts (base/parts.h).
+ *
+ * A cache or a volatile store may leave objects out. It means to leave an owner out together with
+ * its parts, but a resumed copy may choose differently than the interrupted one did, and a store
+ * that sheds its keys cannot look up what it has. So the finished store is checked as a whole.
+ */
+#include "base/assert.h"
+#include "base/parts.h"
+#include "engine/resize/resize.h"
+
+static bool is_whole(struct goblin *store, struct goblin_slice key, const struct goblin_info *owner)
+{
+    uint32_t flags = 0;
+    for (unsigned slots = gb_parts_slots(owner->marks, owner->flags); slots != 0;
+         slots &= slots - 1) {
+        unsigned char buffer[GB_PARTS_KEY_BYTES];
+        const unsigned slot = (unsigned)__builtin_ctz(slots);
+        struct goblin_info part;
+        if (gb_native_stat(store, gb_parts_key(key, slot, buffer), &part) != GOBLIN_OK) {
+            return false;
+        }
+        flags = gb_parts_add(flags, slot, part.flags);
+    }
+    return flags == owner->flags;
+}
+
+static int remove_if_incomplete(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    const struct gb_copy_job *copy = arg;
+    const bool is_evictable = copy->to->options.mode == GOBLIN_MODE_CACHE || info->expires_ms != 0;
+    if (gb_parts_slots(info->marks, info->flags) == 0 || !is_evictable ||
+        is_whole(copy->to, key, info)) {
+        return 0;
+    }
+    copy->result->dropped++;
+    const int rc = gb_native_delete(copy->to, key, NULL);
+    return rc < 0 ? rc : 0;
+}
+
+static int remove_if_ownerless(void *arg, struct goblin_slice key, const struct goblin_info *info)
+{
+    const struct gb_copy_job *copy = arg;
+    unsigned char buffer[GB_PARTS_KEY_BYTES];
+    struct goblin_info owner;
+    if (!gb_parts_is_part(key, info->marks, info->flags) ||
+        gb_native_stat(copy->to, gb_parts_owner(key, buffer), &owner) != GOBLIN_MISS) {
+        return 0;
+    }
+    const int rc = gb_native_delete(copy->to, key, NULL);
+    return rc < 0 ? rc : 0;
+}
+
+int gb_resize_remove_fragments(struct gb_copy_job *copy)
+{
+    if (copy->to->options.mode == GOBLIN_MODE_STORE) {
+        return 0;
+    }
+    uint64_t cursor = 0;
+    int rc = goblin_iterate(copy->to, &cursor, 0, remove_if_incomplete, copy);
+    if (rc >= 0 && goblin_group_count_parts(copy->to) > 0) {
+        GB_DEV_ASSERT(cursor == 0);
+        rc = goblin_iterate(copy->to, &cursor, 0, remove_if_ownerless, copy);
+    }
+    return rc < 0 ? rc : 0;
+}
