@@ -61,6 +61,16 @@ static bool may_evict_without_sync(const struct gb_emptied *emptied)
            (!emptied->moved || victim->segment->cleaning.sync_failures > 0);
 }
 
+/* Returns whether something that replaces a record of the victim may not be durable. A tombstone is
+ * dropped if its key has been put again, which can happen after the sync that found the victim
+ * dead. Losing that put would then bring back the value before the tombstone. */
+static bool needs_sync(const struct gb_emptied *emptied)
+{
+    const struct gb_segment *segment = emptied->victim.segment;
+    const bool hides_older = !emptied->victim.oldest && atomic_load(&segment->tombstone_bytes) > 0;
+    return !segment->cleaning.replacements_synced || emptied->moved || hides_older;
+}
+
 /* A replacement must be as durable as the record that is about to be wiped. All replacements are in
  * the victim's own lane, except for the other members of a batch. */
 void gb_release_sync(struct goblin *store, struct gb_emptied_group *group)
@@ -74,8 +84,7 @@ void gb_release_sync(struct goblin *store, struct gb_emptied_group *group)
             /* Its unsynced records have been moved, so the lane need not sync it any more. */
             gb_lane_segment_evacuated(&store->lanes[segment->lane], segment);
         }
-        due[segment->lane] |=
-            !segment->cleaning.replacements_synced || group->entries[i].moved || failing;
+        due[segment->lane] |= needs_sync(&group->entries[i]) || failing;
     }
     for (unsigned i = 0; i < store->lane_count; i++) {
         errors[i] = due[i] ? sync_lane(store, &store->lanes[i]) : 0;

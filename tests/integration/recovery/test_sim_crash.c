@@ -107,7 +107,9 @@ static void store__keeps_its_promises_through_clears_and_crashes_in_sweeps(void 
 
 /* Each of these has found a defect. */
 static const uint64_t defect_seeds[] = {
-    /* A close without space for a checkpoint succeeded, and a value whose delete had failed returned. */
+    /* A tombstone was dropped for a later put, which a kill then lost. */
+    281476892302968,
+    /* A close without a checkpoint succeeded, and a value whose delete had failed returned. */
     1101903851896,
     /* The writer of an overfull volatile store swept the packed index again after each eviction. */
     845525492293510,
