@@ -342,7 +342,7 @@ static void begin_compaction(struct goblin *store)
 
 /* Returns whether a writer that has taken its steps may add `bytes` during a sweep. New readers may
  * have put a cache far beyond its limit. Its writers then use the memory that recovery may use. A
- * volatile store may be unable to evict later, so its writers only refill what it has just freed. */
+ * volatile store may be unable to evict later, so its writers only refill what it has freed. */
 static bool may_overdraw(const struct goblin *store, uint64_t bytes)
 {
     if (!gb_evict_is_enabled(store) && !gb_key_limit_may_refill(store, bytes)) {

@@ -27,8 +27,7 @@
 #define GB_KV_TTL_MS_MAX      (UINT64_C(1000) * UINT32_MAX)
 #define GB_KV_LONG_TTL_MS_MAX (UINT64_C(1) << 44)
 
-/* Errors in addition to negated errno values and GOBLIN_E codes. Except for GB_KV_EUNKNOWN, an
- * error means that nothing was written. */
+/* Errors beside errno values and GOBLIN_E codes. Only after GB_KV_EUNKNOWN may a write be made. */
 enum gb_kv_error {
     GB_KV_ENOTLEADER = -3001,   /* another node is the leader; the response names it */
     GB_KV_EUNAVAILABLE = -3002, /* no leader, quorum or ready node within the timeout */
@@ -277,12 +276,10 @@ enum gb_kv_role { GB_KV_FOLLOWER, GB_KV_CANDIDATE, GB_KV_LEADER };
 struct gb_kv_status {
     uint64_t cluster_id;
     uint64_t id;
-    uint64_t leader;       /* the leader's id; 0: unknown */
-    uint64_t last_leader;  /* the latest one that the node has known since its start; 0: none */
-    bool is_leader_hidden; /* the node has no leader, but another member reports having one */
-    /* The node has heard from a majority within one election timeout, so `leader` has no successor
-     * yet that the node cannot hear. */
-    bool is_majority_recent;
+    uint64_t leader;         /* the leader's id; 0: unknown */
+    uint64_t last_leader;    /* the latest one that the node has known since its start; 0: none */
+    bool is_leader_hidden;   /* the node has no leader, but another member reports having one */
+    bool is_majority_recent; /* a majority has reported to the node within one election timeout */
     enum gb_kv_role role;
     bool ready;
     struct gb_kv_wait wait;

@@ -300,8 +300,8 @@ static bool may_be_next(const struct model_trial *trial, unsigned placed, unsign
     return (placed >> i & 1) == 0 && (!follows_another || (placed >> (i - 1) & 1) != 0);
 }
 
-/* A kill loses no acknowledged write. But a read of one key never waits for the drive, so it can see
- * a write that is still unacknowledged (docs/adr/0060). */
+/* A kill loses no acknowledged write. But a read of one key never waits for the drive, so it can
+ * see a write that is still unacknowledged (docs/adr/0060). */
 static bool may_be_undone(const struct model_txn *txn)
 {
     return txn->outcome == MODEL_UNKNOWN ||
