@@ -1,7 +1,9 @@
-"""Runs the recipes for build caches in docs/guide/recipes.md, as written, with the real programs.
+"""Runs the recipes for Maven and for build caches in docs/guide/recipes.md, as written, with the real programs.
 
 Each build has a new home and workspace. Its output is random, so an equal output proves a hit.
 """
+import functools
+import http.server
 import json
 import os
 import pathlib
@@ -10,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 import textwrap
+import threading
 import unittest
 import urllib.request
 
@@ -69,6 +72,38 @@ class Recipes(unittest.TestCase):
             urllib.request.urlopen(urllib.request.Request(
                 f"http://{self.address}/{key}", method="DELETE",
                 headers={"Authorization": "Bearer " + self.token})).close()
+
+    def test_maven(self):
+        """A project whose parent is remote needs no plugin. The origin has that parent."""
+        project = "<project><modelVersion>4.0.0</modelVersion>{}<packaging>pom</packaging></project>"
+        parent = "<groupId>org.example</groupId><artifactId>parent</artifactId><version>1</version>"
+        stored = pathlib.Path(self.work, "origin/maven2/org/example/parent/1/parent-1.pom")
+        stored.parent.mkdir(parents=True)
+        stored.write_text(project.format(parent))
+        fetched = []
+
+        class Files(http.server.SimpleHTTPRequestHandler):
+            def log_request(self, *_):
+                fetched.append(self.path)
+
+            def log_error(self, *_):
+                pass
+        origin = self.enterContext(http.server.ThreadingHTTPServer(
+            ("127.0.0.1", 0), functools.partial(Files, directory=self.work + "/origin")))
+        threading.Thread(target=origin.serve_forever, daemon=True).start()
+        self.addCleanup(origin.shutdown)
+        script, settings = blocks("A Maven mirror")
+        script = script.replace("/var/cache/goblin-maven", "mirror").replace("50G", "64M")
+        script = script.replace(":8081", "127.0.0.1:0 --port-file mirror-ports --quiet")
+        script = script.replace("https://repo.maven.apache.org", f"http://127.0.0.1:{origin.server_port}")
+        mirror = Process(["bash", "-ec", "exec " + script], self.work + "/mirror-ports", cwd=self.work, env=ENVIRONMENT)
+        self.addCleanup(mirror.stop)
+        files = {"settings.xml": settings.replace("cache.example:8081", mirror.addresses["http"]),
+                 "pom.xml": project.format(f"<parent>{parent}<relativePath/></parent><artifactId>a</artifactId>")}
+        for _ in range(3):
+            self.client("mvn -B -s settings.xml -Dmaven.repo.local=$HOME/repository validate", files)
+            self.assertIn("Downloaded from goblin", self.output)
+        self.assertEqual(fetched.count("/maven2/org/example/parent/1/parent-1.pom"), 1)
 
     def test_bazel(self):
         files = {"WORKSPACE": "", ".bazelrc": "startup --batch\n",

@@ -3,6 +3,17 @@
 
 #include "server/http/proxy/http_origin.h"
 
+/* Forgets what the client has said about storing and freshness. Maven, for example, sends no-cache
+ * and no-store with every download. */
+static void ignore_lifetime_directives(struct gb_cache_control *control)
+{
+    control->no_store = false;
+    control->no_cache = false;
+    control->max_age_s = GB_CACHE_CONTROL_ABSENT;
+    control->min_fresh_s = GB_CACHE_CONTROL_ABSENT;
+    control->max_stale_s = GB_CACHE_CONTROL_ABSENT;
+}
+
 void gb_http_path_rules_apply(struct gb_http_conn *conn)
 {
     const struct gb_path_rules *rules = &gb_origin_options(conn->http->origin)->path_rules;
@@ -21,6 +32,11 @@ void gb_http_path_rules_apply(struct gb_http_conn *conn)
     }
     if (client->has_cookie && gb_path_rules_drop_cookies(rules, key)) {
         client->has_cookie = client->bypasses = false;
+    }
+    /* A request that must not reach the origin is a question about what is stored. */
+    if (!client->authorized && !request->fields.cache_control.only_if_cached &&
+        gb_path_rules_ttl_s(rules, key) > 0) {
+        ignore_lifetime_directives(&request->fields.cache_control);
     }
     request->key_len = gb_path_rules_drop_query(rules, (char *)request->key, request->key_len);
     request->origin->base_len = request->key_len;

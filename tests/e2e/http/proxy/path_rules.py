@@ -78,10 +78,10 @@ class DropCookies(Rules):
         self.assertEqual(len(self.seen), 1)
 
     def test_it_covers_writes_and_revalidations(self):
-        self.serve("Set-Cookie: a=b", 'ETag: "1"')
-        self.assert_cached("/assets/b")
-        for response in (self.ask("/assets/b", {**ANN, "Cache-Control": "no-cache"}),
-                         self.ask("/assets/b", ANN, "POST", b"x")):
+        self.serve("Set-Cookie: a=b", 'ETag: "1"', "Age: 86400")
+        self.ask("/assets/b")
+        self.await_stale("/assets/b")
+        for response in self.ask("/assets/b", ANN), self.ask("/assets/b", ANN, "POST", b"x"):
             self.assertEqual((response.body, response.getheader("Set-Cookie")), (b"/assets/b None", None))
         self.assertEqual([fields["Cookie"] for _, _, fields in self.seen], [None] * 3)
 
@@ -107,6 +107,16 @@ class Ttl(Rules):
             self.assert_cached(target)
             self.assertEqual((self.is_fresh_for(target, 80000), self.is_fresh_for(target, 90000)), (True, False), lines)
 
+    def test_it_wins_over_the_directives_of_clients_below_its_prefix_only(self):
+        self.serve('ETag: "1"', "Age: 1", control="public, max-age=600")
+        for number, control in enumerate(("no-cache, no-store", "no-cache", "max-age=0", "min-fresh=999999")):
+            fields = {"Cache-Control": control, "Pragma": "no-cache"}
+            self.ask(f"/ttl/client/{number}", fields)
+            self.stored(f"/ttl/client/{number}")
+            self.assertIn("hit", self.ask(f"/ttl/client/{number}", fields).getheader("Cache-Status"), control)
+            self.assert_fetched_twice(f"/indexes/{number}", None, fields)
+            self.assert_fetched_twice(f"/ttl/client/{number}", None, {**fields, "Authorization": "Basic YTpi"})
+
     def test_the_longest_prefix_wins(self):
         self.serve(control="max-age=600")
         self.assert_cached("/ttl/short/a")
@@ -114,9 +124,11 @@ class Ttl(Rules):
         self.assert_fetched_twice("/ttl/never/a")
 
     def test_a_304_renews_it_and_clients_get_the_origins_header(self):
-        self.serve('ETag: "1"', control="no-cache")
-        self.assert_cached("/ttl/renewed")
-        self.assertIn("fwd-status=304", self.ask("/ttl/renewed", {"Cache-Control": "no-cache"}).getheader("Cache-Status"))
+        self.serve('ETag: "1"', "Age: 86400", control="no-cache")
+        self.ask("/ttl/renewed")
+        self.await_stale("/ttl/renewed")
+        self.serve('ETag: "1"', "Age: 0", control="no-cache")
+        self.assertIn("fwd-status=304", self.ask("/ttl/renewed").getheader("Cache-Status"))
         self.assertTrue(self.is_fresh_for("/ttl/renewed", 80000))
         self.assertEqual(self.ask("/ttl/renewed").getheader("Cache-Control"), "no-cache")
 
