@@ -9,6 +9,7 @@
 #include <strings.h>
 
 #include "base/assert.h"
+#include "base/explain.h"
 #include "base/macros.h"
 #include "base/units.h"
 
@@ -205,6 +206,7 @@ struct parser {
     struct option longs[GB_OPTIONS_MAX + 1];
     const struct gb_option *rows[GB_OPTIONS_MAX];
     void *settings[GB_OPTIONS_MAX];
+    const char *given[GB_OPTIONS_MAX]; /* the last value of each text option; NULL: none */
     size_t count;
     char letters[LETTERS_MAX];
     const struct gb_option_syntax *syntax;
@@ -290,6 +292,24 @@ static void reset_list(const struct gb_option *row, void *settings)
     }
 }
 
+/* Whoever names two origins or files may expect both to be used. */
+static void warn_of_repetition(struct parser *parser, size_t index, const char *text)
+{
+    const struct gb_option *row = parser->rows[index];
+    const char *earlier = parser->given[index];
+    if (parser->syntax->warn == NULL ||
+        (row->kind != GB_OPTION_TEXT && row->kind != GB_OPTION_NAME)) {
+        return;
+    }
+    parser->given[index] = text;
+    if (earlier != NULL && strcmp(earlier, text) != 0) {
+        struct goblin_error warning;
+        gb_explain_set(&warning, "--%s is given more than once, and only the last one counts",
+                       row->name);
+        parser->syntax->warn(warning.text);
+    }
+}
+
 int gb_options_parse_with(const struct gb_option_group *groups, size_t group_count, int argc,
                           char **argv, const struct gb_option_syntax *syntax,
                           struct goblin_error *error)
@@ -333,6 +353,7 @@ int gb_options_parse_with(const struct gb_option_group *groups, size_t group_cou
         if (!store_value(&value, parser.settings[index], GB_SOURCE_COMMAND, error)) {
             return reject(&parser, value, error);
         }
+        warn_of_repetition(&parser, index, value.text);
     }
 }
 

@@ -134,6 +134,9 @@ struct gb_option_syntax {
     bool first_match_wins;
     /* Writes the message for a rejection. NULL selects gb_options_explain. */
     void (*explain)(const struct gb_option_rejection *rejection, struct goblin_error *error);
+    /* Gets a warning for each text option that the command line gives again with another value. May
+     * be NULL. */
+    void (*warn)(const char *text);
 };
 
 /*

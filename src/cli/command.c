@@ -261,7 +261,8 @@ static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_setti
          * Then parse the command line again, because it takes precedence. */
         first = gb_config_load(&config, &groups[1], 2, &error);
         if (first >= 0) {
-            first = gb_options_parse(groups, count, argc, argv, false, &error);
+            const struct gb_option_syntax syntax = {.warn = print_warning};
+            first = gb_options_parse_with(groups, count, argc, argv, &syntax, &error);
         }
     }
     enum gb_exit code = GB_EXIT_OK;
