@@ -21,7 +21,7 @@
 #define LINE_BYTES     32768u
 #define VALUE_BYTES    8000u /* limit for one escaped value, so that later fields still fit */
 #define BUFFER_BYTES   65536u
-#define ACCESS_FIELDS  11u
+#define ACCESS_FIELDS  12u
 #define DURATION_FIELD 8u /* index of the access field that is written even if it is 0 */
 
 struct log_file {
@@ -365,6 +365,7 @@ static void format_access(struct line *line, bool json, const char *event,
         GB_LOG_NUMBER("bytes_out", access->bytes_out),
         GB_LOG_TEXT("tier", gb_metrics_tier_names[access->tier].name),
         GB_LOG_NUMBER("us", access->duration_ns / 1000),
+        {.name = "cut", .text = access->cut, .len = access->cut != NULL ? strlen(access->cut) : 0},
         GB_LOG_SLICE("forwarded_for", access->forwarded_for),
         GB_LOG_SLICE("target", access->target),
     };

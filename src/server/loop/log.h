@@ -79,6 +79,8 @@ struct gb_log_access {
     uint64_t duration_ns;
     struct goblin_slice forwarded_for; /* HTTP only; omitted if `data` is NULL */
     struct goblin_slice target;
+    const char
+        *cut; /* why the connection closed before the response was complete; NULL: it did not */
 };
 
 /* Opens the log files. Errors: -ENOMEM, or the errno of open() with a message in `error`. */

@@ -337,6 +337,17 @@ static bool is_bad_request(const struct gb_http_request *request)
            request->status != request->lookup.object.kept.cache.status;
 }
 
+/* Returns why the client has not got its whole response, or NULL if it has. */
+static const char *find_cut(const struct gb_http_conn *conn)
+{
+    static const char *const reasons[] = {
+#define GB_X(name) #name,
+        GB_CONN_ENDS(GB_X)
+#undef GB_X
+    };
+    return gb_conn_is_closed(conn->socket) ? reasons[gb_conn_why_closed(conn->socket)] : NULL;
+}
+
 /* Updates the metrics for a finished request, and writes its line of the access log. */
 static void log_request(struct gb_http_conn *conn)
 {
@@ -370,6 +381,7 @@ static void log_request(struct gb_http_conn *conn)
         .duration_ns = duration_ns,
         .forwarded_for = forwarded_for(request),
         .target = {target.at, target.len},
+        .cut = find_cut(conn),
     };
     gb_log_access(loop, &access);
 }
