@@ -18,8 +18,8 @@ static struct gb_origin *the_origin(void)
 
 static void check_match(const struct gb_origin_head *first, const struct gb_origin_head *second)
 {
-    const struct gb_origin_part part = {gb_origin_match_head(first, GB_HTTP_TEXT("")), 0, 2,
-                                        GB_HTTP_TEXT("")};
+    const struct gb_origin_part part = {
+        .of = gb_origin_match_head(first, GB_HTTP_TEXT("")), .end = 2, .request = GB_HTTP_TEXT("")};
     if (gb_origin_match(gb_origin_options(the_origin()), &part, second) == GB_ORIGIN_MATCH_PART) {
         GB_ASSERT(first->etag.len > 0 && gb_http_text_equal(first->etag, second->etag));
         GB_ASSERT(gb_origin_head_whole_length(second) == part.of.size);

@@ -117,8 +117,13 @@ static bool is_same_representation(const struct gb_origin_options *options,
     /* An unknown size is acceptable only for a whole object without an encoding. */
     bool is_measurable = old->size != GB_ORIGIN_HEAD_LENGTH_UNKNOWN ||
                          (part->end == 0 && gb_origin_match_encoding(old->lines).len == 0);
+    /* A stored object has a size even if its origin sends it in chunks. */
+    const bool is_chunked = part->is_measured && new.size == GB_ORIGIN_HEAD_LENGTH_UNKNOWN &&
+                            response->cache.status == 200 &&
+                            !response->partial &&gb_origin_match_encoding(old->lines).len == 0;
+    const bool sizes_differ = old->size != new.size && !is_chunked;
     if (old->etag.len == 0 || old->etag.at[0] != '"' || !gb_http_text_equal(old->etag, new.etag) ||
-        !is_measurable || old->size != new.size || !has_same_encoding(old->lines, new.lines)) {
+        !is_measurable || sizes_differ || !has_same_encoding(old->lines, new.lines)) {
         return false;
     }
     bool dates_differ = old->modified_s != GB_CACHE_CONTROL_ABSENT &&

@@ -42,6 +42,7 @@ struct gb_origin_part {
     /* Exclusive; 0: the whole object, whose size may then be unknown unless it is encoded. */
     uint64_t end;
     struct gb_http_text request; /* the request's headers */
+    bool is_measured;            /* the caller notices if the body is shorter than `of.size` */
 };
 
 /* The meaning of the response to such a request. */

@@ -63,7 +63,8 @@ static enum gb_origin_match_result match_span(const struct gb_origin_fill *fill,
                                               struct gb_origin_representation of,
                                               struct gb_origin_span span)
 {
-    const struct gb_origin_part part = {of, span.first, span.end, fill->request.lines};
+    const struct gb_origin_part part = {
+        .of = of, .first = span.first, .end = span.end, .request = fill->request.lines};
     return gb_origin_match(&fill->origin->options, &part, &fill->head);
 }
 

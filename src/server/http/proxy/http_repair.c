@@ -59,7 +59,8 @@ static struct gb_origin_part find_rest(const struct gb_http_conn *conn)
 {
     const struct gb_http_origin *origin = conn->request.origin;
     const struct gb_http_object *object = &conn->request.lookup.object;
-    struct gb_origin_part part = {.first = origin->relay.at, .request = origin->headers.lines};
+    struct gb_origin_part part = {
+        .first = origin->relay.at, .request = origin->headers.lines, .is_measured = true};
     part.end = origin->relay.end == UINT64_MAX ? 0 : origin->relay.end;
     if (origin->parked != NULL) {
         part.of = gb_origin_match_head(gb_origin_head(origin->parked),
