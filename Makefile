@@ -169,6 +169,8 @@ proxy-traffic: need-test ## TRAFFIC_ROUNDS (1000) rounds of concurrent clients t
 	    $(SOAK) bash tests/e2e/http/http_traffic_pages.sh
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(TRAFFIC_ROUNDS) \
 	    $(SOAK) bash tests/e2e/http/http_traffic_downloads.sh
+	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(TRAFFIC_ROUNDS) \
+	    $(SOAK) bash tests/e2e/http/http_traffic_logins.sh
 	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$$(($(TRAFFIC_ROUNDS) / 5 + 42)) \
 	    $(SOAK) bash tests/e2e/http/http_traffic_distance.sh || [ $$? = 77 ]
 
@@ -205,7 +207,7 @@ s3: need-clients ## the AWS CLI, SDKs, s3cmd, rclone and pyarrow through --s3 to
 	    ARROW_PYTHON=$(CURDIR)/build/s3/bin/python GOBLIN=$(CURDIR)/build/dev/goblin \
 	    /usr/bin/python3 -B tests/e2e/http/proxy/s3_clients.py
 
-recipes: need-recipes ## the manual's recipes for Bazel, Nix, Nx and Turborepo, with those programs
+recipes: need-recipes ## the manual's recipes for Maven, Bazel, Nix, Nx and Turborepo, with those programs
 	@scripts/build dev goblin
 	test -d build/recipes/node_modules || \
 	    npm install --silent --ignore-scripts --prefix build/recipes nx@24.1 turbo@2.11
