@@ -214,6 +214,13 @@ static unsigned count_running(const struct gb_origin_gate *gate)
     return running;
 }
 
+/* Clients leave the listeners' reserves and an eighth of the other connections to hits. */
+static unsigned clients_max(const struct gb_origin_gate *gate)
+{
+    const unsigned shared = gb_limits_shared_slots(gate->loop->limits);
+    return shared - shared / 8;
+}
+
 /* Returns the largest margin. */
 static unsigned count_reserve(const struct gb_origin_gate *gate)
 {
@@ -305,6 +312,75 @@ static void refund(struct gb_origin_gate *gate, uint64_t bytes)
     }
     gb_origin_share_give(gate->share, gate->loop, GB_ORIGIN_MEMORY_TRANSFERS,
                          bytes + closed * gate->terms.bytes);
+}
+
+static void report_shortage(struct gb_origin_gate *gate, enum gb_origin_shortage shortage)
+{
+    if (shortage == GB_ORIGIN_SHORT_OF_MEMORY || shortage == GB_ORIGIN_SHORT_OF_SOCKET_MEMORY) {
+        gb_metrics_add(gate->loop->metrics, GB_METRICS_waits_bytes, 1);
+        gb_loop_report_limit(gate->loop, GB_LIMITS_MEMORY);
+    } else if (shortage != GB_ORIGIN_SHORT_OF_TRANSFERS) {
+        gb_loop_report_limit(gate->loop, shortage == GB_ORIGIN_SHORT_OF_DESCRIPTORS
+                                             ? GB_LIMITS_FILES
+                                             : GB_LIMITS_CONNECTIONS);
+    }
+}
+
+/* ---- event streams -------------------------------------------------------------------------- */
+
+/* Returns how many transfers must be possible beside so many event streams: those themselves, the
+ * largest margin, and the request that has it. */
+static unsigned with_reserve(unsigned event_streams)
+{
+    return event_streams + event_streams / RUNNING_PER_RESERVED + 1;
+}
+
+/* Returns what one more event stream would lack. Other transfers end, so they do not count. */
+static enum gb_origin_shortage check_event_stream_locked(const struct gb_origin_gate *gate)
+{
+    const struct gb_origin_share *share = gate->share;
+    const unsigned needed = with_reserve(share->event_streams + 1);
+    if (with_reserve(gate->event_streams + 1) > gate->terms.running_max) {
+        return GB_ORIGIN_SHORT_OF_TRANSFERS;
+    }
+    if (needed > clients_max(gate)) {
+        return GB_ORIGIN_SHORT_OF_CONNECTIONS;
+    }
+    /* The average is too low by the connections that need no memory of the pool, and a page may
+     * have longer headers than an event stream. */
+    const uint64_t running = gb_max(count_running(gate), 1);
+    const uint64_t transfer_bytes = share->bytes[GB_ORIGIN_MEMORY_TRANSFERS] / running / 16 * 17;
+    const uint64_t client_bytes =
+        share->bytes[GB_ORIGIN_MEMORY_CLIENTS] / gb_max(share->clients, 1);
+    if (!gb_loop_grow_pool(gate->loop, pool_for(needed * client_bytes, needed * transfer_bytes))) {
+        return GB_ORIGIN_SHORT_OF_MEMORY;
+    }
+    return check_connections(gate, needed);
+}
+
+bool gb_origin_gate_begin_event_stream(struct gb_origin_gate *gate)
+{
+    struct gb_origin_share *share = gate->share;
+    (void)pthread_mutex_lock(&share->lock);
+    const enum gb_origin_shortage shortage = check_event_stream_locked(gate);
+    if (shortage == GB_ORIGIN_SHORT_OF_NOTHING) {
+        share->event_streams++;
+        gate->event_streams++;
+    }
+    (void)pthread_mutex_unlock(&share->lock);
+    if (shortage != GB_ORIGIN_SHORT_OF_NOTHING) {
+        report_shortage(gate, shortage);
+    }
+    return shortage == GB_ORIGIN_SHORT_OF_NOTHING;
+}
+
+void gb_origin_gate_end_event_stream(struct gb_origin_gate *gate)
+{
+    GB_ASSERT(gate->event_streams > 0);
+    gate->event_streams--;
+    (void)pthread_mutex_lock(&gate->share->lock);
+    gate->share->event_streams--;
+    (void)pthread_mutex_unlock(&gate->share->lock);
 }
 
 /* ---- the queue ------------------------------------------------------------------------------ */
@@ -495,21 +571,7 @@ static void note_shortage(struct gb_origin_gate *gate, struct gb_origin_ticket *
                           enum gb_origin_shortage shortage)
 {
     ticket->shortage = shortage;
-    if (shortage == GB_ORIGIN_SHORT_OF_MEMORY || shortage == GB_ORIGIN_SHORT_OF_SOCKET_MEMORY) {
-        gb_metrics_add(gate->loop->metrics, GB_METRICS_waits_bytes, 1);
-        gb_loop_report_limit(gate->loop, GB_LIMITS_MEMORY);
-    } else if (shortage != GB_ORIGIN_SHORT_OF_TRANSFERS) {
-        gb_loop_report_limit(gate->loop, shortage == GB_ORIGIN_SHORT_OF_DESCRIPTORS
-                                             ? GB_LIMITS_FILES
-                                             : GB_LIMITS_CONNECTIONS);
-    }
-}
-
-/* Clients leave the listeners' reserves and an eighth of the other connections to hits. */
-static unsigned clients_max(const struct gb_origin_gate *gate)
-{
-    const unsigned shared = gb_limits_shared_slots(gate->loop->limits);
-    return shared - shared / 8;
+    report_shortage(gate, shortage);
 }
 
 int gb_origin_gate_admit_client(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket)

@@ -46,6 +46,7 @@ struct gb_origin_share {
     pthread_mutex_t lock; /* guards the fields that are not atomic */
     uint64_t bytes[GB_ORIGIN_MEMORY_KINDS];
     unsigned clients;
+    unsigned event_streams;
     unsigned connections;           /* to the origin, running or idle */
     struct gb_origin_routes routes; /* the transfers that had a ticket */
     /* Each loop writes its own entry. Relaxed: they only make the loops take turns. */
@@ -112,11 +113,12 @@ struct gb_origin_gate {
     struct gb_loop *loop;
     CURLM *multi;
     struct gb_origin_terms terms;
-    unsigned running;     /* transfers, including those of called tickets */
-    unsigned connections; /* one for each transfer, and the idle ones */
-    unsigned idle_max;    /* also the number of connections that need no memory of the pool */
-    unsigned idle_logins; /* their connections count towards idle_max (origin_login.h) */
-    unsigned kept_places; /* for idle logins in a handshake; they count towards running_max */
+    unsigned running;       /* transfers, including those of called tickets */
+    unsigned connections;   /* one for each transfer, and the idle ones */
+    unsigned idle_max;      /* also the number of connections that need no memory of the pool */
+    unsigned idle_logins;   /* their connections count towards idle_max (origin_login.h) */
+    unsigned kept_places;   /* for idle logins in a handshake; they count towards running_max */
+    unsigned event_streams; /* among the running transfers */
     unsigned waiting;
     enum gb_origin_shortage shortage; /* what the waiting tickets lack */
     unsigned next_lane;
@@ -144,6 +146,11 @@ int gb_origin_gate_enter(struct gb_origin_gate *gate, struct gb_origin_ticket *t
  * `route` is a copy of the ticket's from after gb_origin_gate_enter, or zero without a ticket. */
 void gb_origin_gate_leave(struct gb_origin_gate *gate, const struct gb_origin_route *route,
                           uint64_t bytes);
+
+/* Counts a running transfer as an event stream, which may never end. Returns false if the event
+ * streams would then leave other requests less than the reserve. */
+bool gb_origin_gate_begin_event_stream(struct gb_origin_gate *gate);
+void gb_origin_gate_end_event_stream(struct gb_origin_gate *gate);
 
 /* Makes libcurl's common pool keep `count` fewer idle connections. */
 void gb_origin_gate_set_idle_logins(struct gb_origin_gate *gate, unsigned count);
