@@ -34,6 +34,8 @@ static void set_defaults(void *arg)
     settings->storage.store_mode = GB_SERVE_NOT_GIVEN;
     settings->storage.durability = GB_SERVE_NOT_GIVEN;
     settings->origin.page_bytes = GB_SERVE_ORIGIN_NOT_GIVEN;
+    settings->origin.response_spool_bytes = GB_SERVE_ORIGIN_NOT_GIVEN;
+    settings->origin.request_spool_bytes = GB_SERVE_ORIGIN_NOT_GIVEN;
     settings->storage.max_downtime_ms = GB_SERVE_NOT_GIVEN;
 }
 

@@ -288,6 +288,14 @@ const struct gb_option gb_serve_options[] = {
                       "SIZE", "page size for ranges and huge objects; 0: no pages (default: 1M)"),
     GB_OPTION_LIMITED(COUNT, "origin-ahead", gb_serve_settings, origin.streams, 1, 64, "N",
                       "maximum parallel streams for one long download (default: 8)"),
+    GB_OPTION_LIMITED(SIZE, "response-spool", gb_serve_settings, origin.response_spool_bytes, 0,
+                      INT64_MAX, "SIZE",
+                      "how much of a response may wait on disk for a slow client; 0: the client "
+                      "sets the origin's pace (default: 1G)"),
+    GB_OPTION_LIMITED(SIZE, "request-spool", gb_serve_settings, origin.request_spool_bytes, 0,
+                      INT64_MAX, "SIZE",
+                      "how much of a request's body is collected before the origin is asked; 0: "
+                      "none (default: 1G)"),
     {.name = "origin-redirects",
      .kind = GB_OPTION_COUNT,
      .offset = AT(origin.redirects),

@@ -5,6 +5,7 @@
 #include "base/explain.h"
 
 #define PAGE_MIN_BYTES (16 * GB_KIB)
+#define SPOOL_BYTES    GB_GIB
 
 /* Returns the name of an option that conflicts with --proxy or --s3, or NULL. */
 static const char *find_proxy_conflict(const struct gb_serve_origin_settings *settings,
@@ -57,6 +58,29 @@ static int fill_pages(struct gb_origin_options *out,
     return GOBLIN_OK;
 }
 
+/* Sets and validates the bounds of the spool. With --s3, an upload is never collected: the origin
+ * is built for slow clients, and its signature may expire meanwhile. */
+static int fill_spools(struct gb_origin_options *out,
+                       const struct gb_serve_origin_settings *settings, struct goblin_error *error)
+{
+    const bool collects = out->proxy && !out->s3;
+    out->response_spool_bytes = SPOOL_BYTES;
+    out->request_spool_bytes = collects ? SPOOL_BYTES : 0;
+    if (settings->response_spool_bytes != GB_SERVE_ORIGIN_NOT_GIVEN) {
+        if (out->url == NULL) {
+            return gb_explain_option(error, "--response-spool needs --proxy, --origin or --s3");
+        }
+        out->response_spool_bytes = settings->response_spool_bytes;
+    }
+    if (settings->request_spool_bytes != GB_SERVE_ORIGIN_NOT_GIVEN) {
+        if (!collects) {
+            return gb_explain_option(error, "--request-spool needs --proxy");
+        }
+        out->request_spool_bytes = settings->request_spool_bytes;
+    }
+    return GOBLIN_OK;
+}
+
 static const char *choose_url(const struct gb_serve_origin_settings *settings)
 {
     if (settings->s3 != NULL) {
@@ -97,5 +121,8 @@ int gb_serve_origin_fill(struct gb_origin_options *out,
                                  settings->s3_ttl_ms != 0 ? "ttl" : "domain");
     }
     int rc = fill_pages(out, settings, error);
+    if (rc >= 0) {
+        rc = fill_spools(out, settings, error);
+    }
     return rc >= 0 && out->proxy ? check_proxy(settings, http, error) : rc;
 }

@@ -21,7 +21,9 @@ struct gb_serve_origin_settings {
     int64_t timeout_ms;
     uint64_t connections;
     uint64_t object_bytes;
-    uint64_t page_bytes; /* or GB_SERVE_ORIGIN_NOT_GIVEN */
+    uint64_t page_bytes;           /* or GB_SERVE_ORIGIN_NOT_GIVEN */
+    uint64_t response_spool_bytes; /* likewise */
+    uint64_t request_spool_bytes;  /* likewise */
     uint64_t streams;
     uint64_t redirects;
     struct gb_option_list bypass_cookies;

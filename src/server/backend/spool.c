@@ -54,15 +54,13 @@ static bool add_slot_locked(struct gb_spool *spool, struct gb_spooled *bytes)
     return true;
 }
 
-static uint64_t limit_of(const struct gb_spool *spool, const struct gb_spooled *bytes)
+static uint64_t limit_of(const struct gb_spool *spool, enum gb_spool_use use)
 {
     static const unsigned quarters[GB_SPOOL_USES] = {
-        [GB_SPOOL_WAITING] = 1,
-        [GB_SPOOL_OVERFLOW] = 2,
-        [GB_SPOOL_FINISHER] = 2,
-        [GB_SPOOL_RELAY] = 6,
+        [GB_SPOOL_WAITING] = 1, [GB_SPOOL_OVERFLOW] = 2, [GB_SPOOL_FINISHER] = 2,
+        [GB_SPOOL_RELAY] = 6,   [GB_SPOOL_PROXY] = 4,
     };
-    return quarters[bytes->use] * spool->max_bytes;
+    return quarters[use] * spool->max_bytes;
 }
 
 uint64_t gb_spool_used_bytes(struct gb_spool *spool, enum gb_spool_use use)
@@ -71,6 +69,12 @@ uint64_t gb_spool_used_bytes(struct gb_spool *spool, enum gb_spool_use use)
     const uint64_t used = spool->used_bytes[use];
     (void)pthread_mutex_unlock(&spool->lock);
     return used;
+}
+
+uint64_t gb_spool_space(struct gb_spool *spool, enum gb_spool_use use)
+{
+    const uint64_t limit = limit_of(spool, use);
+    return limit - gb_min(limit, gb_spool_used_bytes(spool, use));
 }
 
 /* Charges `len` more bytes to the spool, and gives the upload enough slots for them. Returns false
@@ -82,7 +86,7 @@ static bool reserve(struct gb_spool *spool, struct gb_spooled *bytes, enum gb_sp
     spool->used_bytes[bytes->use] -= bytes->len;
     bytes->use = use;
     spool->used_bytes[use] += bytes->len;
-    bool fits = spool->used_bytes[bytes->use] + len <= limit_of(spool, bytes);
+    bool fits = spool->used_bytes[bytes->use] + len <= limit_of(spool, use);
     while (fits && bytes->count * SLOT_BYTES < bytes->len + len) {
         fits = add_slot_locked(spool, bytes);
     }
@@ -118,6 +122,7 @@ int gb_spool_append_as(struct gb_spool *spool, struct gb_spooled *bytes, enum gb
         uint64_t at = bytes->len + done;
         ssize_t n = pwrite(spool->fd, (const char *)data + done, within_slot(at, len - done),
                            file_offset(bytes, at));
+        atomic_store_explicit(&spool->is_failing, n <= 0, memory_order_relaxed);
         if (n <= 0) {
             (void)pthread_mutex_lock(&spool->lock);
             spool->used_bytes[bytes->use] -= len;

@@ -12,6 +12,7 @@
 #define GB_SERVER_SPOOL_H
 
 #include <pthread.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -22,6 +23,7 @@ enum gb_spool_use {
     GB_SPOOL_OVERFLOW, /* values that may be too long for the store; up to twice as much */
     GB_SPOOL_FINISHER, /* one of those, when they have used up their space; as much again */
     GB_SPOOL_RELAY,    /* refused values that are still being read; up to six times max_bytes */
+    GB_SPOOL_PROXY,    /* what a proxy keeps for slow clients; up to four times max_bytes */
     GB_SPOOL_USES,
 };
 
@@ -29,7 +31,8 @@ struct gb_spool {
     int fd; /* -1: there is no spool */
     /* A quarter of the store; 0 if there is no spool. */
     uint64_t max_bytes;
-    pthread_mutex_t lock; /* guards the following members; a leaf lock */
+    _Atomic bool is_failing; /* the last write has failed, as on a full file system */
+    pthread_mutex_t lock;    /* guards the following members; a leaf lock */
     uint64_t used_bytes[GB_SPOOL_USES];
     uint32_t slot_count;
     uint32_t free_count;
@@ -59,6 +62,8 @@ bool gb_spool_append(struct gb_spool *spool, struct gb_spooled *bytes, const voi
 int gb_spool_append_as(struct gb_spool *spool, struct gb_spooled *bytes, enum gb_spool_use use,
                        const void *data, size_t len);
 uint64_t gb_spool_used_bytes(struct gb_spool *spool, enum gb_spool_use use);
+/* Returns how many more bytes the limit of that use allows. */
+uint64_t gb_spool_space(struct gb_spool *spool, enum gb_spool_use use);
 /* Reads a range of an upload. Returns 0 or a negative errno; -EINVAL if the range exceeds the
  * upload. */
 int gb_spool_read(const struct gb_spool *spool, const struct gb_spooled *bytes, uint64_t offset,

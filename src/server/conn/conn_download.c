@@ -88,6 +88,11 @@ void gb_download_on_chunk(struct gb_conn *conn, struct goblin_request *request,
                at + (is_short ? left : find_space(conn, pending + chunk->len, left)));
 }
 
+uint64_t gb_download_space(struct gb_conn *conn, uint64_t wanted)
+{
+    return find_space(conn, 0, wanted);
+}
+
 bool gb_download_keeps_up(struct gb_conn *conn, uint64_t pending)
 {
     return !gb_loop_is_reader_crowded(conn->loop) &&

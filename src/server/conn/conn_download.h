@@ -50,6 +50,8 @@ void gb_download_submitted(struct gb_conn *conn, struct goblin_request *request,
 void gb_download_on_chunk(struct gb_conn *conn, struct goblin_request *request,
                           const struct goblin_chunk *chunk, uint64_t pending);
 
+/* Returns the space in the socket, or at least enough of it for `wanted` bytes. */
+uint64_t gb_download_space(struct gb_conn *conn, uint64_t wanted);
 /* Returns whether the socket has space for a full read-ahead after `pending`. */
 bool gb_download_keeps_up(struct gb_conn *conn, uint64_t pending);
 /* Call when all chunks have been written and `left` bytes remain to be read. Returns true if the

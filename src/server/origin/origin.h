@@ -43,12 +43,15 @@ struct gb_origin_options {
     uint64_t object_bytes;       /* largest object that is stored whole (1 GiB) */
     uint64_t page_bytes;         /* a proxy's page size for ranges and larger objects (no paging) */
     uint64_t paged_object_bytes; /* largest object that is paged (no limit) */
-    unsigned streams;            /* runs at once for one response (8) */
-    unsigned redirects;          /* how many redirects are followed (none) */
-    const char *ca_file;         /* PEM certificates to trust (those of the system) */
-    const char *moved_from;      /* an earlier URL of the same origin (none) */
-    bool drop_1xx;               /* a proxy does not forward interim responses */
-    bool preserve_host;          /* a proxy sends the client's Host, and keys begin with a site */
+    /* The most bytes of one response, and of one request, that wait in the spool (none). */
+    uint64_t response_spool_bytes;
+    uint64_t request_spool_bytes;
+    unsigned streams;       /* runs at once for one response (8) */
+    unsigned redirects;     /* how many redirects are followed (none) */
+    const char *ca_file;    /* PEM certificates to trust (those of the system) */
+    const char *moved_from; /* an earlier URL of the same origin (none) */
+    bool drop_1xx;          /* a proxy does not forward interim responses */
+    bool preserve_host;     /* a proxy sends the client's Host, and keys begin with a site */
     const char *const *bypass_cookies; /* a proxy does not cache requests with one of these */
     unsigned bypass_cookie_count;
     const char *const *trusted_proxies; /* ranges (cidr.h) whose X-Forwarded-Proto is trusted */
@@ -241,6 +244,8 @@ struct gb_origin_facts {
 
 /* Returns those details. Their texts are valid until the follower leaves. */
 struct gb_origin_facts gb_origin_facts(const struct gb_origin_follower *follower);
+/* Returns whether the transfer waits for its followers, or soon will, and this one is behind. */
+bool gb_origin_is_held_up(struct gb_origin_follower *follower);
 /* Returns whether the fill will store nothing more. After false, `wake` will be called. */
 bool gb_origin_is_finished(struct gb_origin_follower *follower);
 /* For a response to a range or a condition: returns whether the whole object would be stored. */
@@ -280,6 +285,8 @@ struct goblin_pin *gb_origin_stored(struct gb_origin_follower *follower, struct 
  * will be called. Once the origin wants no more, all bytes are accepted and dropped. */
 size_t gb_origin_send(struct gb_origin_follower *follower, const void *data, size_t len);
 void gb_origin_send_end(struct gb_origin_follower *follower);
+/* Returns false if gb_origin_send drops bytes, because the transfer has ended or been refused. */
+bool gb_origin_takes_body(const struct gb_origin_follower *follower);
 /* Returns whether the origin sent a redirect or an error, and so gets no more of the body. */
 bool gb_origin_refuses_body(const struct gb_origin_follower *follower);
 

@@ -90,6 +90,7 @@ struct gb_origin_charge {
     uint64_t buffers;      /* larger buffers of libcurl, and for the request's body */
     uint64_t headers;      /* for response headers beyond the usual size, from the network pool */
     uint64_t header_bytes; /* that have been received */
+    bool is_event_stream;  /* the gate counts it as one */
     struct gb_origin_route route; /* under which the gate counts the transfer */
 };
 

@@ -223,6 +223,22 @@ struct gb_origin_facts gb_origin_facts(const struct gb_origin_follower *follower
     return facts;
 }
 
+bool gb_origin_is_held_up(struct gb_origin_follower *follower)
+{
+    struct gb_origin_fill *fill = follower->fill;
+    (void)pthread_mutex_lock(&fill->lock);
+    const struct gb_origin_window *window = &fill->window;
+    /* A response that is being stored pauses for the store, and not for its followers. */
+    const bool is_stored = window->mode == GB_ORIGIN_MODE_BUFFER ||
+                           (window->mode == GB_ORIGIN_MODE_STREAM && !gb_origin_is_doomed(fill));
+    const bool waits = !is_stored && window->flow == GB_ORIGIN_FLOW_PAUSED;
+    const bool will_wait = window->is_nearly_too_long && window->flow != GB_ORIGIN_FLOW_COMPLETE;
+    const bool is_held_up =
+        (waits || will_wait) && window->error == 0 && follower->position < window->received;
+    (void)pthread_mutex_unlock(&fill->lock);
+    return is_held_up;
+}
+
 bool gb_origin_is_finished(struct gb_origin_follower *follower)
 {
     struct gb_origin_fill *fill = follower->fill;
@@ -427,8 +443,8 @@ ssize_t gb_origin_read(struct gb_origin_follower *follower, uint64_t position, v
         consumed = NULL;
     }
     follower->backlog = consumed != NULL ? NULL : follower->backlog;
-    if (consumed != NULL && gb_origin_is_doomed(fill)) {
-        /* The stream may have stayed open only for this follower. */
+    if (consumed != NULL && (gb_origin_is_doomed(fill) || fill->window.is_nearly_too_long)) {
+        /* The stream may have stayed open, or be waiting, only for this follower. */
         gb_origin_fill_wake_home_locked(fill);
     }
     (void)pthread_mutex_unlock(&fill->lock);

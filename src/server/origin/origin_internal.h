@@ -4,7 +4,8 @@
  *     origin.c            options, and the table of fills
  *     origin_loop.c       libcurl's sockets and timer on an event loop
  *     origin_login.c      the private connections of clients that use NTLM or Negotiate
- *     origin_fill.c       the life of a fill: start, headers, body, end
+ *     origin_fill.c       the life of a fill: start, body, end
+ *     origin_response.c   the headers that are received, and who gets the response
  *     origin_request.c    the headers and body that are sent
  *     origin_head_price.c the memory of the headers that are received
  *     origin_store.c      storing the body, by one put or as a stream
@@ -109,7 +110,7 @@ void gb_origin_note_sharing(struct gb_origin_fill *fill, bool shared);
 void gb_origin_unref(struct gb_origin_fill *fill, struct gb_loop *loop);
 void gb_origin_ref(struct gb_origin_fill *fill);
 
-/* ---- origin_fill.c ------------------------------------------------------------------------- */
+/* ---- origin_fill.c and origin_response.c --------------------------------------------------- */
 
 /* Creates a fill, with one reference for its home loop. It has no transfer. Errors: -ENOMEM. */
 int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *home,
@@ -124,6 +125,10 @@ int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fet
 void gb_origin_fill_free(struct gb_origin_fill *fill, struct gb_loop *loop);
 /* Restarts the timeout, because the transfer has made progress. */
 void gb_origin_fill_reset_timeout(struct gb_origin_fill *fill);
+/* libcurl's CURLOPT_HEADERFUNCTION; `arg` is the struct gb_origin_handle. */
+size_t gb_origin_response_on_header(char *bytes, size_t size, size_t count, void *arg);
+/* Returns whether the origin has responded 417 to Expect: 100-continue. */
+bool gb_origin_is_expectation_refused(const struct gb_origin_fill *fill);
 /* Parses response headers into `head`, with the adjustments for a proxy or for S3. */
 void gb_origin_fill_parse_head(const struct gb_origin_fill *fill, struct gb_origin_head *head,
                                int status, struct gb_http_text lines);
@@ -167,6 +172,8 @@ void gb_origin_fill_wake_home_locked(struct gb_origin_fill *fill);
 
 /* ---- origin_store.c ------------------------------------------------------------------------ */
 
+/* Returns whether the response is a stream of server-sent events, which may never end. */
+bool gb_origin_is_event_stream(const struct gb_origin_head *head);
 /* Returns whether the request and the headers allow the response to be stored. */
 bool gb_origin_store_may_keep(const struct gb_origin_fill *fill);
 /* Decides from the headers whether, where and how the response is stored, and sets `storing`. */

@@ -184,13 +184,17 @@ bool gb_origin_refuses_body(const struct gb_origin_follower *follower)
     return gb_origin_has_head(follower->fill) && follower->fill->head.cache.status >= 300;
 }
 
+bool gb_origin_takes_body(const struct gb_origin_follower *follower)
+{
+    return follower->fill->transfer.easy != NULL && !gb_origin_refuses_body(follower);
+}
+
 size_t gb_origin_send(struct gb_origin_follower *follower, const void *data, size_t len)
 {
     struct gb_origin_fill *fill = follower->fill;
     struct gb_origin_body *body = &fill->transfer.body;
     GB_DEV_ASSERT(follower->loop == fill->loop);
-    /* Drop the bytes if the transfer has ended. After a refusal, too, libcurl sends no more. */
-    if (fill->transfer.easy == NULL || gb_origin_refuses_body(follower)) {
+    if (!gb_origin_takes_body(follower)) {
         return len;
     }
     len = gb_min(len, body->capacity - body->len);

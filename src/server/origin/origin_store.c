@@ -11,8 +11,8 @@
  * If the body proves too long, or the store refuses a write or the commit, slow followers still
  * need the stream's bytes. The fill then *relays*: it keeps the stream until they have reached the
  * window, and only then passes the body on. Meanwhile it receives at a fraction of their speed,
- * because an origin would close a connection that is not read. While the spool has space to
- * spare, several followers keep the stream in any case, and the fastest sets the pace.
+ * because an origin would close a connection that is not read. A slow follower soon moves its
+ * bytes to a spool of its own (http_spool.h), so this lasts only while that is impossible.
  *
  * A body that only passes relays too, once its followers have paused with an open window to the
  * origin. Its stream then has nothing but the spool, and begins with what waits in the socket.
@@ -336,11 +336,9 @@ static void relay(struct gb_origin_fill *fill)
     const struct gb_origin_positions at = gb_origin_find_positions(fill);
     const bool may_write =
         stream->use == GB_ORIGIN_STREAM_TO_RELAY && fill->phase == GB_ORIGIN_PHASE_TRANSFER;
-    const bool may_diverge =
-        may_write && at.count > 1 && gb_backend_stream_may_spill_freely(&stream->backend);
     const bool is_offloading =
         may_write && at.count > 0 && window->received < fill->transfer.offload_end;
-    if (at.slowest >= gb_origin_window_start(window) && !may_diverge && !is_offloading) {
+    if (at.slowest >= gb_origin_window_start(window) && !is_offloading) {
         stop_storing(fill);
         abort_stream(fill);
         return;
@@ -349,12 +347,8 @@ static void relay(struct gb_origin_fill *fill)
         return;
     }
     const uint64_t earned = gb_min(at.slowest / stream->slowdown, window->received);
-    const bool has_caught_up = may_diverge && at.fastest >= gb_origin_window_start(window);
-    if (is_offloading || has_caught_up) {
+    if (is_offloading) {
         stream->relay_from = gb_max(stream->relay_from, window->received - earned);
-    }
-    if (has_caught_up && !is_offloading) {
-        fill->transfer.offload_end = 0;
     }
     const uint64_t end = gb_min(window->received, stream->relay_from + earned);
     const bool is_due = may_write && window->flow == GB_ORIGIN_FLOW_PAUSED && window->stored < end;
@@ -405,6 +399,35 @@ static void end_stream(struct gb_origin_fill *fill)
     relay(fill);
 }
 
+/*
+ * Returns whether the stream must wait for its followers.
+ *
+ * A body without a stated length may prove too long to store, and can then go on only into the
+ * spool. On a full file system, the origin would be stopped until a follower had caught up. So
+ * while the spool fails, the last quarter of the storable length is written at a quarter of the
+ * fastest follower's speed. For example, with a limit of 100 MB the stream waits at 75 MB, is at 85
+ * when the follower is at 40, and both reach 100 together.
+ */
+static bool must_wait_for_followers(struct gb_origin_fill *fill)
+{
+    const uint64_t max_bytes =
+        gb_min(fill->origin->options.object_bytes, fill->loop->context->value_limit_bytes);
+    const uint64_t free_bytes = max_bytes - max_bytes / RELAY_SLOWDOWN;
+    if (fill->head.length != GB_ORIGIN_HEAD_LENGTH_UNKNOWN || fill->window.stored < free_bytes ||
+        fill->phase != GB_ORIGIN_PHASE_TRANSFER) {
+        return false;
+    }
+    (void)pthread_mutex_lock(&fill->lock);
+    fill->window.is_nearly_too_long = true;
+    (void)pthread_mutex_unlock(&fill->lock);
+    if (!atomic_load_explicit(&fill->loop->backend->spool.is_failing, memory_order_relaxed)) {
+        return false;
+    }
+    const struct gb_origin_positions at = gb_origin_find_positions(fill);
+    return at.count > 0 && at.fastest < gb_origin_window_start(&fill->window) &&
+           fill->window.stored > free_bytes + at.fastest / RELAY_SLOWDOWN;
+}
+
 /* Starts the next call if the stream is idle: a write, a read for a follower, or the commit. */
 static void pump_stream(struct gb_origin_fill *fill)
 {
@@ -417,6 +440,8 @@ static void pump_stream(struct gb_origin_fill *fill)
                      (unwritten > 0 && fill->window.flow != GB_ORIGIN_FLOW_RUNNING);
     if (fill->window.flow == GB_ORIGIN_FLOW_COMPLETE && !write_due) {
         end_stream(fill);
+    } else if (must_wait_for_followers(fill)) {
+        (void)read_stream(fill);
     } else {
         read_or_write(fill, write_due ? unwritten : 0);
     }
@@ -506,9 +531,12 @@ static bool choose_key(struct gb_origin_fill *fill)
     return fill->object.key_len <= GOBLIN_KEY_MAX;
 }
 
-static bool is_event_stream(const struct gb_origin_head *head)
+bool gb_origin_is_event_stream(const struct gb_origin_head *head)
 {
     const struct gb_http_text events = GB_HTTP_TEXT("text/event-stream");
+    if (head->length != GB_ORIGIN_HEAD_LENGTH_UNKNOWN) {
+        return false;
+    }
     struct gb_http_text type = gb_origin_head_find(head->lines, GB_HTTP_TEXT("Content-Type"));
     type.len = gb_min(type.len, events.len);
     return gb_http_text_same_name(type, events);
@@ -519,7 +547,7 @@ bool gb_origin_store_may_keep(const struct gb_origin_fill *fill)
 {
     const struct gb_origin_head *head = &fill->head;
     bool fits = head->length == GB_ORIGIN_HEAD_LENGTH_UNKNOWN
-                    ? !is_event_stream(head)
+                    ? !gb_origin_is_event_stream(head)
                     : head->length <= gb_min(fill->origin->options.object_bytes,
                                              fill->loop->context->value_limit_bytes);
     bool displaces = fill->head.cache.status >= 500 && fill->request.old.is_object &&

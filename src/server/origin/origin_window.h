@@ -52,7 +52,8 @@ struct gb_origin_window {
     enum gb_origin_mode mode;
     enum gb_origin_flow flow;
     enum gb_origin_store_result result;
-    int error; /* why the body ended early; 0: it did not */
+    bool is_nearly_too_long; /* the body has no stated length, and may soon outgrow the store */
+    int error;               /* why the body ended early; 0: it did not */
 };
 
 /* The kept windows of a loop, as a stack. */

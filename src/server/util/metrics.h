@@ -65,6 +65,7 @@
     X(origin_unstored, "origin responses passed through without being stored")                     \
     X(origin_failures, "requests to the origin that failed, got a 5xx or were cut off")            \
     X(served_bytes, "body bytes sent to clients for the origin, cached or not")                    \
+    X(origin_spooled_bytes, "body bytes written to the spool for slow clients or uploads")         \
     X(origin_bytes, "body bytes received from the origin")
 
 enum gb_metrics_op {

@@ -45,6 +45,12 @@ bool gb_http_is_paused(const struct gb_http_conn *conn)
 
 void gb_http_abort(struct gb_http_conn *conn, enum gb_conn_end why)
 {
+    struct gb_http_output *output = &conn->request.output;
+    if (output->queue != NULL) {
+        output->is_cut = true;
+        output->cut_reason = why;
+        return;
+    }
     gb_conn_set_stage(conn->socket, GB_CONN_WORKING);
     (void)gb_conn_write(conn->socket, NULL, 0); /* flush earlier pipelined responses */
     gb_conn_abort(conn->socket, why);

@@ -182,7 +182,12 @@ struct gb_http {
     unsigned refs;                 /* one for each connection, and one until the protocol stops */
     unsigned kept_bodies;          /* that occupy a request of the reader: GB_HTTP_WHOLE_KEPT */
     const struct gb_http_hooks *hooks;
-    struct gb_http_hot *hot;          /* memory files of hot objects; owned */
+    struct gb_http_hot *hot; /* memory files of hot objects; owned */
+    /* A recent count of the bytes that the store has written (http_spool.c). */
+    struct {
+        uint64_t bytes;
+        int64_t expires_ms;
+    } turnover;
     struct gb_http_response response; /* the response under construction */
 };
 
@@ -218,8 +223,8 @@ bool gb_http_is_paused(const struct gb_http_conn *conn);
 /* These take and drop a reference to the connection. Dropping the last one frees it. */
 void gb_http_ref(struct gb_http_conn *conn);
 void gb_http_unref(struct gb_http_conn *conn);
-/* Closes the connection at once. Call from a step or a producer; the request stays valid until that
- * function returns. */
+/* Closes the connection at once, or after the bytes that wait in the spool. Call from a step or a
+ * producer; the request stays valid until that function returns. */
 void gb_http_abort(struct gb_http_conn *conn, enum gb_conn_end why);
 
 /* Finishes an asynchronous operation: resumes the request, or cleans it up if it was abandoned

@@ -5,11 +5,13 @@
 
 #include "base/bits.h"
 #include "base/macros.h"
+#include "server/backend/spool_queue.h"
 #include "server/http/message/http_conn.h"
 
 /* The most decimal digits in a uint64_t. */
-#define NUMBER_MAX  20u
-#define FRAMING_MAX 128u /* bytes reserved for the fields that gb_http_response_send adds */
+#define NUMBER_MAX         20u
+#define QUEUE_BUFFER_BYTES (128 * GB_KIB)
+#define FRAMING_MAX        128u /* bytes reserved for the fields that gb_http_response_send adds */
 
 static const struct {
     int status;
@@ -285,7 +287,7 @@ void gb_http_response_probe(struct gb_http_conn *conn)
 
 /* ---- the body ------------------------------------------------------------------------------ */
 
-size_t gb_http_response_space(const struct gb_http_conn *conn, size_t max_len)
+static size_t find_socket_space(const struct gb_http_conn *conn, size_t max_len)
 {
     uint64_t share = gb_limits_share(conn->http->loop->limits, GB_SHARE_PIECE);
     /* The request's price covers one short piece with its framing. */
@@ -294,7 +296,24 @@ size_t gb_http_response_space(const struct gb_http_conn *conn, size_t max_len)
     return gb_conn_is_blocked(conn->socket) ? 0 : gb_min(max_len, gb_max(share, min_len));
 }
 
-void gb_http_response_write(struct gb_http_conn *conn, const void *data, size_t len)
+size_t gb_http_response_space(const struct gb_http_conn *conn, size_t max_len)
+{
+    struct gb_spool_queue *queue = conn->request.output.queue;
+    if (queue != NULL) {
+        return gb_min(max_len, gb_spool_queue_space(queue, QUEUE_BUFFER_BYTES));
+    }
+    return find_socket_space(conn, max_len);
+}
+
+bool gb_http_response_is_blocked(const struct gb_http_conn *conn)
+{
+    if (conn->request.output.queue != NULL) {
+        return gb_http_response_space(conn, 1) == 0;
+    }
+    return gb_conn_is_blocked(conn->socket);
+}
+
+static void write_to_socket(struct gb_http_conn *conn, const void *data, size_t len)
 {
     char size_line[NUMBER_MAX];
     char line_end[] = "\r\n";
@@ -320,14 +339,53 @@ void gb_http_response_write(struct gb_http_conn *conn, const void *data, size_t 
     }
 }
 
-bool gb_http_response_continue(struct gb_http_conn *conn)
+void gb_http_response_write(struct gb_http_conn *conn, const void *data, size_t len)
 {
-    const struct gb_http_output *output = &conn->request.output;
-    if (output->produce != NULL && !output->produce(conn)) {
-        return false;
+    if (conn->request.output.queue == NULL) {
+        write_to_socket(conn, data, len);
+    } else if (len > 0) {
+        gb_spool_queue_append(conn->request.output.queue, data, len);
     }
-    if (output->framing == GB_HTTP_FRAMING_CHUNKS) {
+}
+
+size_t gb_http_response_write_parts(struct gb_http_conn *conn, const struct iovec *parts,
+                                    size_t count)
+{
+    size_t written = 0;
+    if (conn->request.output.queue == NULL) {
+        written = gb_conn_write(conn->socket, parts, count);
+        conn->request.bytes_out += written;
+        return written;
+    }
+    for (size_t i = 0; i < count; i++) {
+        const size_t len = gb_http_response_space(conn, parts[i].iov_len);
+        gb_http_response_write(conn, parts[i].iov_base, len);
+        written += len;
+        if (len < parts[i].iov_len) {
+            break;
+        }
+    }
+    return written;
+}
+
+size_t gb_http_response_send_queued(struct gb_http_conn *conn, const void *data, size_t len)
+{
+    if (conn->request.output.framing == GB_HTTP_FRAMING_CHUNKS) {
+        /* What the socket refuses of a chunk is copied, so offer little more than it will take. */
+        const uint64_t space = gb_max(gb_download_space(conn->socket, len), GB_CONN_REPLY_BYTES);
+        len = find_socket_space(conn, gb_min(len, space));
+        write_to_socket(conn, data, len);
+        return len;
+    }
+    const struct iovec part = {(void *)(uintptr_t)data, len};
+    const size_t written = gb_conn_write(conn->socket, &part, 1);
+    conn->request.bytes_out += written;
+    return written;
+}
+
+void gb_http_response_end(struct gb_http_conn *conn)
+{
+    if (conn->request.output.framing == GB_HTTP_FRAMING_CHUNKS) {
         gb_conn_append(conn->socket, "0\r\n\r\n", 5);
     }
-    return true;
 }

@@ -11,11 +11,13 @@
 
 #include "proto/http/http_date.h"
 #include "proto/http/http_text.h"
+#include "server/conn/conn.h"
 
 #define GB_HTTP_LENGTH_UNKNOWN UINT64_MAX
 #define GB_HTTP_FIELDS_MAX     40960u /* bytes: an origin's longest head plus our own fields */
 
 struct gb_http_conn;
+struct gb_spool_queue;
 
 /* The result of a step: either the request still needs a response, or one has been queued. */
 enum gb_http_outcome {
@@ -55,6 +57,12 @@ struct gb_http_output {
     size_t sent_early;           /* bytes of the status line that gb_http_response_probe has sent */
     enum gb_http_framing framing;
     bool closes; /* close the connection after this response */
+    /* While this is set, the producer's bytes go there instead of to the socket. The proxy owns it,
+     * and sends from it (http_spool.h). */
+    struct gb_spool_queue *queue;
+    /* The producer has aborted the response, which takes effect when the queue is empty. */
+    bool is_cut;
+    enum gb_conn_end cut_reason;
 };
 
 /* ---- beginning a response ------------------------------------------------------------------ */
@@ -101,14 +109,21 @@ void gb_http_response_send_interim(struct gb_http_conn *conn, int status,
  * only its sending half does not. */
 void gb_http_response_probe(struct gb_http_conn *conn);
 
+/* Returns whether a producer must wait, because the socket or the queue is full. */
+bool gb_http_response_is_blocked(const struct gb_http_conn *conn);
 /* Returns how many bytes, up to `max_len`, a producer may pass to gb_http_response_write now; 0 if
- * the socket is full. */
+ * it must wait. */
 size_t gb_http_response_space(const struct gb_http_conn *conn, size_t max_len);
 /* Writes part of the body, as a chunk if necessary. Copies any bytes that the socket does not
  * accept, so `data` is not needed afterwards. */
 void gb_http_response_write(struct gb_http_conn *conn, const void *data, size_t len);
-/* Runs the producer, if any, and ends a chunked body. Returns true when the whole response has been
- * passed to the connection. */
-bool gb_http_response_continue(struct gb_http_conn *conn);
+/* Writes parts of a body that has no chunks, and returns how many bytes were accepted. Copies none
+ * for the socket. */
+size_t gb_http_response_write_parts(struct gb_http_conn *conn, const struct iovec *parts,
+                                    size_t count);
+/* Writes bytes from the queue to the socket, and returns how many it has accepted. */
+size_t gb_http_response_send_queued(struct gb_http_conn *conn, const void *data, size_t len);
+/* Ends a chunked body. Call it when the whole body has been passed to the connection. */
+void gb_http_response_end(struct gb_http_conn *conn);
 
 #endif

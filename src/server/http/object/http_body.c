@@ -39,6 +39,9 @@
 /* Keeping a resident body saves its pin, but occupies one of the reader's 16 or more requests. */
 #define KEPT_BODIES_MAX 8u
 
+/* The length of a read for a response that goes to the spool, whose socket has no space. */
+#define QUEUE_READ_BYTES (256 * GB_KIB)
+
 static struct gb_http_conn *conn_of(struct gb_http_body *body)
 {
     struct gb_http_request *request = GB_CONTAINER_OF(body, struct gb_http_request, body);
@@ -394,7 +397,9 @@ static void submit_read(struct gb_http_conn *conn)
     int rc = gb_backend_read_pinned(loop, &body->request, body->pin);
     if (rc == GOBLIN_OK) {
         body->counted_end = gb_max(body->counted_end, body->source.end);
-        if (body->active != NULL) {
+        if (body->active != NULL && conn->request.output.queue != NULL) {
+            goblin_read_until(loop->reader, body->active, body->active->offset + QUEUE_READ_BYTES);
+        } else if (body->active != NULL) {
             gb_download_submitted(conn->socket, body->active, pending);
         }
         gb_loop_schedule_poll(loop);
@@ -517,9 +522,7 @@ static size_t write_chunks(struct gb_http_conn *conn)
         const struct gb_http_chunk *chunk = &body->chunks[(body->first + i) % GB_HTTP_HELD_MAX];
         parts[i] = (struct iovec){(void *)(uintptr_t)chunk->data, chunk->len};
     }
-    size_t written = gb_conn_write(conn->socket, parts, body->count);
-    conn->request.bytes_out += written;
-    return written;
+    return gb_http_response_write_parts(conn, parts, body->count);
 }
 
 /* Advances past `len` sent bytes, and frees the chunks that are exhausted. */
@@ -545,11 +548,12 @@ static bool send_range(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
     while (body->send_offset < range_end(body)) {
-        if (gb_conn_is_blocked(conn->socket)) {
+        if (gb_http_response_is_blocked(conn)) {
             gb_download_blocked(conn->socket, vacate_chunks);
             return false;
         }
         if (body->count == 0 && body->active == NULL && !body->waiting && body->error == 0 &&
+            conn->request.output.queue == NULL &&
             gb_download_await_space(conn->socket, range_end(body) - body->send_offset)) {
             return false;
         }
@@ -562,12 +566,19 @@ static bool send_range(struct gb_http_conn *conn)
     return true;
 }
 
-/* Sends any multipart framing that is waiting in body->text. */
-static void send_framing(struct gb_http_conn *conn)
+/* Sends any multipart framing that is waiting in body->text. Returns false if some of it has to
+ * wait for the spool. The socket takes a copy of any amount. */
+static bool send_framing(struct gb_http_conn *conn)
 {
     struct gb_http_body *body = &conn->request.body;
-    gb_http_response_write(conn, body->text, body->text_len);
-    body->text_len = 0;
+    size_t len = body->text_len;
+    if (len > 0 && conn->request.output.queue != NULL) {
+        len = gb_http_response_space(conn, len);
+    }
+    gb_http_response_write(conn, body->text, len);
+    body->text_len -= len;
+    memmove(body->text, body->text + len, body->text_len);
+    return body->text_len == 0;
 }
 
 bool gb_http_body_send(struct gb_http_conn *conn)
@@ -577,18 +588,16 @@ bool gb_http_body_send(struct gb_http_conn *conn)
         return send_hot_copy(conn);
     }
     while (body->range < body->range_count) {
-        send_framing(conn);
-        if (!send_range(conn)) {
+        if (!send_framing(conn) || !send_range(conn)) {
             return false;
         }
         if (++body->range < body->range_count) {
             begin_range(body);
         } else if (body->multipart) {
             format_closing_boundary(body);
-            send_framing(conn);
         }
     }
-    return true;
+    return send_framing(conn);
 }
 
 bool gb_http_body_produce(struct gb_http_conn *conn)

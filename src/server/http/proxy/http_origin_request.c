@@ -11,6 +11,7 @@
 #include "base/bits.h"
 #include "base/macros.h"
 #include "proto/cache/origin_site.h"
+#include "server/backend/spool_queue.h"
 #include "server/http/proxy/http_origin.h"
 #include "server/http/proxy/http_path_rules.h"
 #include "server/http/proxy/http_s3_versions.h"
@@ -502,6 +503,8 @@ void gb_http_origin_clean(struct gb_http_conn *conn)
     if (origin == NULL) {
         return;
     }
+    gb_http_spool_clean(conn);
+    gb_spool_queue_destroy(origin->collected);
     gb_http_origin_leave(origin);
     gb_origin_ticket_fini(&origin->ticket);
     gb_http_pages_clean(conn);

@@ -62,13 +62,11 @@ static size_t relay_in_place(struct gb_http_conn *conn, struct gb_origin_followe
 {
     const struct goblin_slice bytes = gb_origin_peek(follower, at);
     const struct iovec part = {(void *)(uintptr_t)bytes.data, gb_min(bytes.len, end - at)};
-    if (part.iov_len <= GB_HTTP_COPY_BYTES || gb_conn_is_blocked(conn->socket) ||
+    if (part.iov_len <= GB_HTTP_COPY_BYTES || gb_http_response_is_blocked(conn) ||
         conn->request.output.framing == GB_HTTP_FRAMING_CHUNKS) {
         return 0;
     }
-    size_t written = gb_conn_write(conn->socket, &part, 1);
-    conn->request.bytes_out += written;
-    return written;
+    return gb_http_response_write_parts(conn, &part, 1);
 }
 
 ssize_t gb_http_origin_relay(struct gb_http_conn *conn, struct gb_origin_follower *follower,
@@ -306,9 +304,12 @@ enum gb_http_outcome gb_http_origin_respond_failure(struct gb_http_conn *conn)
 {
     int status = gb_origin_failure_status(conn->request.origin->follower);
     gb_http_origin_leave(conn->request.origin);
-    return gb_http_respond_text(conn, status,
-                                status == 504 ? "the origin timed out"
-                                : status == 503
-                                    ? "out of memory or file descriptors for the origin's response"
-                                    : "the origin is unreachable or sent no valid response");
+    const char *text = "the origin is unreachable or sent no valid response";
+    if (status == 504) {
+        text = "the origin timed out";
+    } else if (status == 503) {
+        text = "out of memory or file descriptors for the origin's response, or too many event "
+               "streams";
+    }
+    return gb_http_respond_text(conn, status, text);
 }

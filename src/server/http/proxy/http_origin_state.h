@@ -11,6 +11,7 @@
 #include "server/http/proxy/http_pages.h"
 #include "server/http/proxy/http_repair.h"
 #include "server/http/proxy/http_s3_read.h"
+#include "server/http/proxy/http_spool.h"
 #include "server/origin/origin_keys.h"
 
 struct gb_http_origin_apart;
@@ -140,6 +141,8 @@ struct gb_http_origin {
     struct gb_origin_ticket ticket;
     struct gb_http_relay relay;
     struct gb_http_repair repair;
+    struct gb_http_spool spool;
+    struct gb_spool_queue *collected;    /* owned: see http_collect.h; NULL: nothing */
     struct gb_http_pages *pages;         /* owned; NULL: no paged object is being served */
     struct gb_http_s3_read *s3_read;     /* owned; NULL: not a cacheable S3 read */
     struct gb_http_s3_ending *s3_ending; /* owned; NULL: the request has awaited no end of grants */

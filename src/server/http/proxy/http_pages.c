@@ -331,7 +331,7 @@ static bool send_next(struct gb_http_pages *pages)
         (place == GB_ORIGIN_PLACE_WINDOW || place == GB_ORIGIN_PLACE_PASSED)) {
         pages->damaged = 0;
     }
-    if (gb_conn_is_blocked(conn->socket)) {
+    if (gb_http_response_is_blocked(conn)) {
         return false;
     }
     if (place == GB_ORIGIN_PLACE_WINDOW) {
@@ -365,7 +365,7 @@ static bool produce_body(struct gb_http_conn *conn)
            send_next(pages)) {
     }
     GB_DEV_ASSERT(pages->rest.first <= pages->rest.end && pages->rest.end == pages->range.end);
-    if (pages->state == STATE_SENDING_STORED || gb_conn_is_blocked(conn->socket)) {
+    if (pages->state == STATE_SENDING_STORED || gb_http_response_is_blocked(conn)) {
         enum gb_origin_place place;
         (void)gb_http_streams_want(conn, &pages->streams, pages->rest, &place);
         pages->streams.since.ms = 0;

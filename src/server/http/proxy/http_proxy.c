@@ -9,6 +9,7 @@
 
 #include "proto/cache/origin_site.h"
 #include "proto/cache/origin_url.h"
+#include "server/http/proxy/http_collect.h"
 #include "server/http/proxy/http_origin.h"
 
 bool gb_http_is_proxied(const struct gb_http_conn *conn)
@@ -26,10 +27,13 @@ bool gb_http_is_proxied(const struct gb_http_conn *conn)
  */
 static enum gb_http_outcome forward_step(struct gb_http_conn *conn, struct gb_http_input *input)
 {
-    /* The request has waited for admission. */
+    /* The request has collected its body, or has waited for admission. */
     int rc = conn->request.origin->follower == NULL ? gb_http_origin_start_fetch(conn) : GOBLIN_OK;
     if (rc < 0) {
         return gb_http_origin_handle_error(conn, rc);
+    }
+    if (!gb_http_collect_send(conn)) {
+        return conn->request.responded ? GB_HTTP_RESPONDED : GB_HTTP_PENDING;
     }
     struct gb_origin_follower *follower = conn->request.origin->follower;
     const bool ended = input->len == 0 ||
@@ -61,16 +65,31 @@ static enum gb_http_outcome forward_step(struct gb_http_conn *conn, struct gb_ht
     }
 }
 
+/* The step of a forwarded request until its body has been collected. */
+static enum gb_http_outcome collect_step(struct gb_http_conn *conn, struct gb_http_input *input)
+{
+    if (!gb_http_collect_add(conn, input)) {
+        return GB_HTTP_PENDING;
+    }
+    conn->request.step = forward_step;
+    return forward_step(conn, input);
+}
+
 static enum gb_http_outcome begin_forwarding(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     int rc = gb_http_origin_create(conn);
-    if (rc >= 0) {
-        request->origin->use = GB_HTTP_CACHE_PASS;
-        request->origin->status.forward = request->method == GB_HTTP_GET ? "bypass" : "method";
-        rc = gb_http_origin_start_fetch(conn);
-    }
     request->step = forward_step;
+    if (rc < 0) {
+        return gb_http_origin_handle_error(conn, rc);
+    }
+    request->origin->use = GB_HTTP_CACHE_PASS;
+    request->origin->status.forward = request->method == GB_HTTP_GET ? "bypass" : "method";
+    if (gb_http_collect_begin(conn)) {
+        request->step = collect_step;
+        return GB_HTTP_PENDING;
+    }
+    rc = gb_http_origin_start_fetch(conn);
     return rc < 0 ? gb_http_origin_handle_error(conn, rc) : GB_HTTP_PENDING;
 }
 

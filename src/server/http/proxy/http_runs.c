@@ -330,7 +330,7 @@ static void want(struct gb_http_conn *conn, struct gb_origin_follower **run,
     const enum gb_origin_place own = gb_origin_run_want(*run, wanted);
     /* A client that is behind or slow must not keep the memory of a run that has ended. */
     if (conn->request.responded &&
-        (own != GB_ORIGIN_PLACE_WINDOW || gb_conn_is_blocked(conn->socket)) &&
+        (own != GB_ORIGIN_PLACE_WINDOW || gb_http_response_is_blocked(conn)) &&
         gb_origin_run_is_spent(*run)) {
         gb_origin_leave(*run);
         *run = NULL;

@@ -231,6 +231,18 @@ static void run_prepare_phase(struct gb_http_conn *conn)
     }
 }
 
+/* Returns true when the whole body has been passed to the connection. */
+static bool produce_body(struct gb_http_conn *conn)
+{
+    if (conn->request.output.produce == NULL) {
+        return true;
+    }
+    if (conn->request.origin != NULL) {
+        return gb_http_spool_produce(conn);
+    }
+    return conn->request.output.produce(conn);
+}
+
 /* Does one unit of work in the current phase. Returns false if the session must now wait: for
  * input, for gb_http_resume, or for the socket. */
 static bool advance_phase(struct gb_http_conn *conn)
@@ -260,9 +272,10 @@ static bool advance_phase(struct gb_http_conn *conn)
         (void)run_step(conn, NULL, 0);
         return true;
     case GB_HTTP_PHASE_RESPOND:
-        if (!gb_http_response_continue(conn)) {
+        if (!produce_body(conn)) {
             return false;
         }
+        gb_http_response_end(conn);
         end_request(conn);
         return true;
     case GB_HTTP_PHASE_CLEAN:

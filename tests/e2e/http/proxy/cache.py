@@ -226,15 +226,6 @@ class Proxy(Shared, Rig):
         response = self.ask("/refused", method="POST", body=LARGE)
         self.assertEqual((response.status, response.body), (413, b"too large"))
 
-    def test_an_upload_that_breaks_off_does_so_at_the_origin(self):
-        got = []
-        self.script(lambda o: got.append(o.body()))
-        with socket.create_connection(("127.0.0.1", self.ports[0])) as client:
-            client.sendall(b"PUT /half HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\n\r\nhalf")
-            self.until(lambda: self.seen)
-        self.until(lambda: got)
-        self.assertIn(got[0], (b"", b"half"))
-
     def test_unsafe_methods_invalidate_unless_they_fail(self):
         targets = ["/inv/target", "/inv/location", "/inv/content", "/inv/other"]
         for status, kept in (500, targets), (201, targets[3:]):
@@ -300,6 +291,19 @@ class Proxy(Shared, Rig):
         self.script(lambda o: o.reply(b"x", "CDN-Cache-Control: max-age=600", control="no-store"))
         self.ask("/cdn")
         self.assertEqual(self.stored("/cdn").getheader("Cache-Control"), "no-store")
+
+
+class PacedUploads(Rig):
+    more = "--request-spool", "0"
+
+    def test_an_upload_that_breaks_off_does_so_at_the_origin(self):
+        got = []
+        self.script(lambda o: got.append(o.body()))
+        with socket.create_connection(("127.0.0.1", self.ports[0])) as client:
+            client.sendall(b"PUT /half HTTP/1.1\r\nHost: h\r\nContent-Length: 9\r\n\r\nhalf")
+            self.until(lambda: self.seen)
+        self.until(lambda: got)
+        self.assertIn(got[0], (b"", b"half"))
 
 
 if __name__ == "__main__":

@@ -76,37 +76,6 @@ class Requests(Rig):
             sent.wait(60)
             self.assertEqual([self.ask("/next", method=method).body for _ in range(5)], [b"own"] * 5)
 
-    def test_a_refused_expectation_leaves_no_half_sent_request_in_the_pool(self):
-        Handler.handle_expect_100 = lambda _: True  # sends no 100
-        self.addCleanup(delattr, Handler, "handle_expect_100")
-        ended = threading.Event()
-        def answer(o):
-            try:
-                o.reply(b"no", status=417)
-                o.body()
-            finally:
-                ended.set()
-        self.script(answer)
-        with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as client:
-            client.sendall(b"PUT /refused HTTP/1.1\r\nHost: h\r\nAuthorization: AWS4 x\r\n"
-                           b"Expect: 100-continue\r\nContent-Length: 9\r\nConnection: close\r\n\r\n")
-            self.assertTrue(ended.wait(20), "the origin still waits for the body")
-            client.sendall(b"123456789")
-            with client.makefile("rb") as file:
-                head, body = file.read().split(b"\r\n\r\n")[1:]
-        self.assertEqual(head[:12], b"HTTP/1.1 417")
-        self.assertIn(b"Content-Length: %d" % len(body), head)
-
-    def test_a_client_with_an_expectation_hears_a_refusal_before_its_body_is_over(self):
-        self.script(lambda o: o.reply(b"who are you?", "Connection: close", status=401))
-        for framing, piece in (b"Content-Length: 1000000", b"x"), (b"Transfer-Encoding: chunked", b"1\r\nx\r\n"):
-            with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as client:
-                client.sendall(b"PUT /early HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\n%s\r\n\r\n" % framing)
-                self.assertEqual(client.recv(4096)[:12], b"HTTP/1.1 100")
-                until(lambda: client.sendall(piece) or select.select([client], [], [], 0)[0])
-                with client.makefile("rb") as file:
-                    self.assertRegex(file.read(), rb"(?s)^HTTP/1.1 401 .*\r\n\r\nwho are you\?\Z")
-
     def test_a_client_that_hangs_up_still_invalidates_when_the_origin_answers(self):
         go = threading.Event()
         self.script(lambda o: (o.command == "GET" or go.wait(60)) and o.reply(b"x"))
@@ -155,6 +124,42 @@ class Requests(Rig):
         for _ in range(3):
             self.assertEqual(self.ask("/ranged", {**SIGNED, "Range": "bytes=1-2"}).body, b"12")
         self.assertEqual([f["Range"] for *_, f in self.seen], ["bytes=1-2"] * 3)
+
+
+class PacedUploads(Rig):
+    """The origin is asked before the body has ended."""
+    more = *Requests.more, "--request-spool", "0"
+
+    def test_a_refused_expectation_leaves_no_half_sent_request_in_the_pool(self):
+        Handler.handle_expect_100 = lambda _: True  # sends no 100
+        self.addCleanup(delattr, Handler, "handle_expect_100")
+        ended = threading.Event()
+        def answer(o):
+            try:
+                o.reply(b"no", status=417)
+                o.body()
+            finally:
+                ended.set()
+        self.script(answer)
+        with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as client:
+            client.sendall(b"PUT /refused HTTP/1.1\r\nHost: h\r\nAuthorization: AWS4 x\r\n"
+                           b"Expect: 100-continue\r\nContent-Length: 9\r\nConnection: close\r\n\r\n")
+            self.assertTrue(ended.wait(20), "the origin still waits for the body")
+            client.sendall(b"123456789")
+            with client.makefile("rb") as file:
+                head, body = file.read().split(b"\r\n\r\n")[1:]
+        self.assertEqual(head[:12], b"HTTP/1.1 417")
+        self.assertIn(b"Content-Length: %d" % len(body), head)
+
+    def test_a_client_with_an_expectation_hears_a_refusal_before_its_body_is_over(self):
+        self.script(lambda o: o.reply(b"who are you?", "Connection: close", status=401))
+        for framing, piece in (b"Content-Length: 1000000", b"x"), (b"Transfer-Encoding: chunked", b"1\r\nx\r\n"):
+            with socket.create_connection(("127.0.0.1", self.ports[0]), 60) as client:
+                client.sendall(b"PUT /early HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\n%s\r\n\r\n" % framing)
+                self.assertEqual(client.recv(4096)[:12], b"HTTP/1.1 100")
+                until(lambda: client.sendall(piece) or select.select([client], [], [], 0)[0])
+                with client.makefile("rb") as file:
+                    self.assertRegex(file.read(), rb"(?s)^HTTP/1.1 401 .*\r\n\r\nwho are you\?\Z")
 
 
 class Hosts(Rig):

@@ -318,14 +318,6 @@ class Limited(Paged):
 class SmallStore(Paged):
     size_option, more = "64M", ("--admin", "0", "--network-memory", "32M", "--stall-timeout", "10m")
 
-    def test_pages_that_are_evicted_in_mid_response_are_fetched_again(self):
-        self.read(0, 16 * MIB)
-        paused = self.begin(self.path, {"Range": f"bytes=0-{16 * MIB - 1}"})
-        for i in range(24):
-            self.read(i * 8 * MIB, 8 * MIB, "/other")
-        self.assertTrue(paused.read() == content(1, 0, 16 * MIB))
-        self.assertGreater(len(self.fetched()), 1)
-
     def test_a_hot_object_survives_churn(self):
         self.lines.append("Vary: Origin")
         self.read(0, 2 * MIB)
@@ -334,6 +326,18 @@ class SmallStore(Paged):
             self.read(i * 2 * MIB, 2 * MIB, "/other")
             self.read(MIB - 50000, 100000)
         self.assertLessEqual(len(self.fetched()), 10)
+
+
+class SmallStoreWithoutSpool(Paged):
+    size_option, more = SmallStore.size_option, (*SmallStore.more, "--response-spool", "0")
+
+    def test_pages_that_are_evicted_in_mid_response_are_fetched_again(self):
+        self.read(0, 16 * MIB)
+        paused = self.begin(self.path, {"Range": f"bytes=0-{16 * MIB - 1}"})
+        for i in range(24):
+            self.read(i * 8 * MIB, 8 * MIB, "/other")
+        self.assertTrue(paused.read() == content(1, 0, 16 * MIB))
+        self.assertGreater(len(self.fetched()), 1)
 
 
 class Damage(Paged):

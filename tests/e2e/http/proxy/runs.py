@@ -69,19 +69,6 @@ class Downloads(Paged):
         self.assertEqual(response.getheader("Content-Range"), f"bytes 0-{2 * MIB - 1}/{self.size}")
         self.assertTrue(response.body == content(1, 0, 2 * MIB))
 
-    def test_a_run_stays_near_its_client_and_ends_with_it(self):
-        self.size = 100 << 30
-        before = self.metric("server_origin_bytes_total")
-        with socket.socket() as client:
-            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16384)
-            client.connect(("127.0.0.1", self.ports[0]))
-            client.sendall(f"GET {self.path} HTTP/1.0\r\nRange: bytes=0-\r\n\r\n".encode())
-            self.until(lambda: self.has_page(7), "the run to get ahead")
-            time.sleep(0.5)
-            self.assertEqual(self.metric("server_origin_transfers"), 1)
-        self.settle()
-        self.assertLessEqual(self.metric("server_origin_bytes_total") - before, 13 * MIB)
-
     def test_a_run_proceeds_while_a_stored_prefix_is_sent(self):
         self.size = 100 * MIB
         self.read(0, 30 * MIB)
@@ -353,6 +340,27 @@ class StoreThatRefuses(Paged):
 class SmallWindows(Downloads):
     """No window can hold a page, so each goes through a stream."""
     more = *Downloads.more, "--network-memory", "2M"
+
+
+class Paced(Paged):
+    more = *Downloads.more, "--response-spool", "0"
+
+    def test_a_run_stays_near_its_client_and_ends_with_it(self):
+        self.size = 100 << 30
+        before = self.metric("server_origin_bytes_total")
+        with socket.socket() as client:
+            client.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 16384)
+            client.connect(("127.0.0.1", self.ports[0]))
+            client.sendall(f"GET {self.path} HTTP/1.0\r\nRange: bytes=0-\r\n\r\n".encode())
+            self.until(lambda: self.has_page(7), "the run to get ahead")
+            time.sleep(0.5)
+            self.assertEqual(self.metric("server_origin_transfers"), 1)
+        self.settle()
+        self.assertLessEqual(self.metric("server_origin_bytes_total") - before, 13 * MIB)
+
+
+class PacedInSmallWindows(Paced):
+    more = *Paced.more, "--network-memory", "2M"
 
 
 class SmallStore(Paged):

@@ -173,17 +173,6 @@ class DefaultConnections(Crowd):
                 self.assertEqual(set(pool.map(lambda n: self.ask(f"{self.path}batch{n}").status, range(8))), {200})
         self.assertLess(len(connections), 24, "connections are still reused")
 
-    def test_slow_uploads_leave_connections_for_a_miss(self):
-        self.intercept = lambda o, _: o.command == "POST" and [o.reply(o.body())]
-        head = f"POST {self.path} HTTP/1.0\r\nContent-Length: 2\r\n\r\n"
-        clients = self.crowd(400, lambda _: head + "a")
-        self.until(lambda: self.arrived() == 400, "all uploads to reach the origin")
-        self.assert_miss_is_served()
-        for client in clients:
-            client.sendall(b"b")
-            with client.makefile("rb") as file:
-                self.assertTrue(file.read().endswith(b"\r\n\r\nab"))
-
     def test_event_streams_leave_connections_for_a_miss(self):
         go = threading.Event()
         self.addCleanup(go.set)
@@ -209,6 +198,21 @@ class DefaultConnections(Crowd):
         self.until(lambda: self.arrived() == 400, "all requests to reach the origin")
         self.intercept = lambda *_: False
         self.assert_miss_is_served()
+
+
+class PacedUploads(Crowd):
+    more = *DefaultConnections.more, "--request-spool", "0"
+
+    def test_slow_uploads_leave_connections_for_a_miss(self):
+        self.intercept = lambda o, _: o.command == "POST" and [o.reply(o.body())]
+        head = f"POST {self.path} HTTP/1.0\r\nContent-Length: 2\r\n\r\n"
+        clients = self.crowd(400, lambda _: head + "a")
+        self.until(lambda: self.arrived() == 400, "all uploads to reach the origin")
+        self.assert_miss_is_served()
+        for client in clients:
+            client.sendall(b"b")
+            with client.makefile("rb") as file:
+                self.assertTrue(file.read().endswith(b"\r\n\r\nab"))
 
 
 class QueueBesideDownloads(Crowd):
@@ -426,6 +430,10 @@ class OneTransfer(Crowd):
             turns.release()
             self.assertTrue(upload.result().body == content(1, 0, MIB))
 
+
+class OnePacedTransfer(Crowd):
+    more = *OneTransfer.more, "--response-spool", "0"
+
     def test_a_paused_run_yields_its_connection_and_is_repaired(self):
         self.size = 30 * MIB
         paused = self.begin(self.path, {"Range": "bytes=0-"})
@@ -435,7 +443,7 @@ class OneTransfer(Crowd):
 
 
 class Deadline(Crowd):
-    more = "--admin", "0", "--threads", "1", "--origin-connections", "1", "--origin-timeout", "1s"
+    more = "--admin", "0", "--threads", "1", "--origin-connections", "1", "--origin-timeout", "1s", "--request-spool", "0"
 
     def test_a_request_that_gets_no_turn_is_told_what_it_lacks(self):
         # While an upload waits for its client, the origin's timeout does not run.

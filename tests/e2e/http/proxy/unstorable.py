@@ -118,7 +118,15 @@ class Store(Cache):
     more = *Base.more, "--store-mode", "store"
 
 
+class WithoutSpool(Cache):
+    """The slowest client sets the pace for all who share its response."""
+    more = *Base.more, "--response-spool", "0"
+    test_a_paused_client_does_not_delay_another = test_clients_that_were_in_step_do_not_wait_for_each_other = None
+
+
 class SlowRelay(Base):
+    more = WithoutSpool.more
+
     def test_the_origin_is_read_until_the_client_has_caught_up(self):
         response, = self.fall_behind(80 * MIB)
         for _ in range(5):

@@ -1,0 +1,90 @@
+/* Collects the body of a forwarded request. See http_collect.h. */
+#include "server/http/proxy/http_collect.h"
+
+#include "base/bits.h"
+#include "server/backend/spool_queue.h"
+#include "server/http/proxy/http_origin.h"
+
+/* The sizes of a buffer. A client that pauses keeps one, so it is only as large as its input. */
+#define BUFFER_MIN_BYTES (32 * GB_KIB)
+#define BUFFER_MAX_BYTES (128 * GB_KIB)
+
+static void wake(void *arg)
+{
+    gb_http_resume(arg);
+}
+
+bool gb_http_collect_begin(struct gb_http_conn *conn)
+{
+    const uint64_t max_bytes = gb_origin_options(conn->http->origin)->request_spool_bytes;
+    const uint64_t len = conn->session.unread.bytes;
+    if (max_bytes == 0 || !gb_http_has_body(conn) ||
+        (len != GB_HTTP_LENGTH_UNKNOWN && len > max_bytes)) {
+        return false;
+    }
+    conn->request.origin->collected =
+        gb_spool_queue_create(conn->http->loop, max_bytes, wake, conn);
+    return conn->request.origin->collected != NULL;
+}
+
+static size_t choose_buffer_bytes(const struct gb_http_conn *conn, size_t input_bytes)
+{
+    const uint64_t bytes = gb_min(gb_max(input_bytes, BUFFER_MIN_BYTES), BUFFER_MAX_BYTES);
+    return gb_min(bytes, conn->session.unread.bytes);
+}
+
+bool gb_http_collect_add(struct gb_http_conn *conn, struct gb_http_input *input)
+{
+    struct gb_spool_queue *queue = conn->request.origin->collected;
+    if (input->len == 0) {
+        return true;
+    }
+    while (input->len > 0) {
+        const size_t buffer_bytes = choose_buffer_bytes(conn, input->len);
+        size_t space = gb_spool_queue_space(queue, buffer_bytes);
+        if (space == 0) {
+            gb_spool_queue_run(queue, GB_SPOOL_QUEUE_WRITE_ALL);
+            space = gb_spool_queue_space(queue, buffer_bytes);
+        }
+        if (space == 0 && !gb_spool_queue_is_busy(queue)) {
+            return true;
+        }
+        if (space == 0) {
+            gb_http_suspend(conn);
+            return false;
+        }
+        const size_t len = gb_min(space, input->len);
+        gb_spool_queue_append(queue, input->data, len);
+        input->data += len;
+        input->len -= len;
+    }
+    return false;
+}
+
+bool gb_http_collect_send(struct gb_http_conn *conn)
+{
+    struct gb_http_origin *origin = conn->request.origin;
+    struct gb_spool_queue *queue = origin->collected;
+    if (queue == NULL) {
+        return true;
+    }
+    while (gb_spool_queue_len(queue) > 0 && gb_origin_takes_body(origin->follower)) {
+        if (gb_spool_queue_error(queue) < 0) {
+            gb_http_origin_leave(origin);
+            (void)gb_http_respond_error(conn, gb_spool_queue_error(queue));
+            return false;
+        }
+        const struct goblin_slice bytes = gb_spool_queue_peek(queue, BUFFER_MAX_BYTES);
+        const size_t taken =
+            bytes.len > 0 ? gb_origin_send(origin->follower, bytes.data, bytes.len) : 0;
+        if (taken == 0) {
+            gb_spool_queue_run(queue, GB_SPOOL_QUEUE_WRITE_NOTHING);
+            gb_http_suspend(conn);
+            return false;
+        }
+        gb_spool_queue_take(queue, taken);
+    }
+    gb_spool_queue_destroy(queue);
+    origin->collected = NULL;
+    return true;
+}

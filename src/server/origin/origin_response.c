@@ -1,0 +1,295 @@
+/*
+ * Handles the headers of the origin's response to a fill.
+ *
+ * libcurl passes them line by line. Once they are complete, this file decides whether the response
+ * is stored, cut into pages or only passed on, and which of the waiting clients may get it. It then
+ * publishes the result to those clients. origin_fill.c has the rest of a fill's life.
+ *
+ * Threads: the fill's home loop.
+ */
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/assert.h"
+#include "server/origin/origin_head_price.h"
+#include "server/origin/origin_internal.h"
+#include "server/origin/origin_path_rules.h"
+#include "server/origin/origin_redirects.h"
+
+void gb_origin_fill_publish(struct gb_origin_fill *fill)
+{
+    (void)pthread_mutex_lock(&fill->lock);
+    if (fill->updates == 0 && fill->audience.state == GB_ORIGIN_REQUESTING) {
+        fill->audience.state = fill->outcome;
+    }
+    gb_origin_wake_followers_locked(fill);
+    (void)pthread_mutex_unlock(&fill->lock);
+}
+
+void gb_origin_fill_predict_sharing(struct gb_origin_fill *fill, const struct gb_origin_head *head)
+{
+    struct gb_cache_control no_directives;
+    gb_cache_control_init(&no_directives);
+    enum gb_cache_use use =
+        gb_cache_control_use(&head->cache, &no_directives, head->cache.received_s);
+    /* Waiting is futile only if the response needs validation although it replaces or confirms a
+     * stored one. A first response that arrives stale may still be made fresh by its first
+     * validation. */
+    gb_origin_note_sharing(fill, use != GB_CACHE_VALIDATE || !fill->request.old.is_object ||
+                                     (head->cache.status >= 400 && !head->gateway));
+}
+
+/* Returns whether other clients may get the response, and records that as a prediction for the next
+ * requests of the key. */
+static bool evaluate_sharing(struct gb_origin_fill *fill)
+{
+    bool shared = gb_origin_head_may_share(&fill->head, &fill->request.control) &&
+                  fill->paging.role != GB_ORIGIN_ROLE_HEAD &&
+                  fill->paging.role != GB_ORIGIN_ROLE_PAGES &&
+                  (!fill->head.varies || fill->response.variant.len > 0);
+    /* A response that is not stored moves at the pace of its slowest client. So it is shared only
+     * if it fits the window or is an error. */
+    shared = shared && (fill->storing == GB_ORIGIN_STORING_CHOSEN ||
+                        fill->head.length <= fill->window.size || fill->head.cache.status >= 400);
+    /* A response that is unshared because of its own request, or is a server error, predicts
+     * nothing about other requests. */
+    if (shared) {
+        gb_origin_fill_predict_sharing(fill, &fill->head);
+    } else if (!gb_origin_is_client_specific(fill) && !gb_origin_is_unstored(fill) &&
+               !fill->request.authorized && fill->head.cache.status < 500) {
+        gb_origin_note_sharing(fill, false);
+    }
+    return shared;
+}
+
+/* The purges start before the outcome is published, so no client sees the response while an object
+ * that it invalidates can still be served. */
+void gb_origin_fill_publish_head(struct gb_origin_fill *fill)
+{
+    GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_TRANSFER && fill->outcome == GB_ORIGIN_REQUESTING);
+    GB_DEV_ASSERT(fill->window.bytes != NULL || fill->paging.role == GB_ORIGIN_ROLE_RECORD);
+    bool shared = evaluate_sharing(fill);
+    if (fill->storing != GB_ORIGIN_STORING_CHOSEN) {
+        gb_origin_leave_table(fill);
+        gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_unstored, 1);
+    }
+    (void)pthread_mutex_lock(&fill->lock);
+    if (fill->storing != GB_ORIGIN_STORING_CHOSEN) {
+        fill->window.mode = GB_ORIGIN_MODE_PASS;
+        fill->window.result = GB_ORIGIN_STORE_NEVER;
+    }
+    if (!shared) {
+        gb_origin_exclude_others_locked(fill);
+    }
+    (void)pthread_mutex_unlock(&fill->lock);
+    if (fill->storing != GB_ORIGIN_STORING_CHOSEN && fill->head.cache.status != 304) {
+        gb_origin_drop_old(fill);
+    }
+    if (gb_origin_claim_is_contradicted(fill)) {
+        fill->invalidation = GB_ORIGIN_INVALIDATION_DUE;
+    }
+    gb_origin_invalidate(fill);
+    fill->outcome = GB_ORIGIN_RESPONDED;
+    gb_origin_fill_publish(fill);
+}
+
+void gb_origin_fill_parse_head(const struct gb_origin_fill *fill, struct gb_origin_head *head,
+                               int status, struct gb_http_text lines)
+{
+    gb_origin_head_read(head, status, lines, fill->request.sent_s, fill->loop->wall_ms / 1000);
+    head->cache.authorized = fill->request.authorized;
+    head->cache.with_cookie = fill->request.with_cookie;
+    if (fill->origin->options.s3) {
+        gb_origin_s3_adjust(&fill->origin->options, head);
+    } else if (fill->origin->options.proxy) {
+        const struct gb_http_text key = {fill->request.base.data, fill->request.base.len};
+        gb_origin_head_for_gateway(head);
+        gb_path_rules_apply_ttl(&fill->origin->options.path_rules, key, fill->request.lines,
+                                &head->cache);
+    }
+}
+
+bool gb_origin_fill_select_variant(struct gb_origin_fill *fill, const struct gb_origin_head *head)
+{
+    GB_DEV_ASSERT(fill->response.vary == NULL);
+    /* For S3 the variant is the object's version, whatever Vary names. */
+    if (fill->origin->options.s3) {
+        const struct gb_origin_representation object = gb_origin_match_head(head, GB_HTTP_TEXT(""));
+        return gb_origin_grant_copy_id(&object, &fill->response.variant);
+    }
+    fill->response.vary = malloc(GB_ORIGIN_VARY_MAX);
+    int64_t len = fill->response.vary == NULL
+                      ? -ENOMEM
+                      : gb_origin_head_join(head->lines, GB_HTTP_TEXT("Vary"), fill->response.vary,
+                                            GB_ORIGIN_VARY_MAX);
+    fill->response.vary_len = len < 0 ? 0 : (size_t)len;
+    return len >= 0 && (!head->varies ||
+                        gb_origin_select_variant(
+                            (struct gb_http_text){fill->response.vary, fill->response.vary_len},
+                            fill->request.lines, false, &fill->response.variant));
+}
+
+/* Overwrites the first character of each such name with a blank, which makes the parser skip the
+ * line. */
+void gb_origin_fill_omit_lines(struct gb_origin_fill *fill, bool (*omits)(struct gb_http_text name))
+{
+    GB_DEV_ASSERT(fill->outcome == GB_ORIGIN_REQUESTING);
+    struct gb_http_text rest = fill->head.lines;
+    struct gb_http_text name;
+    struct gb_http_text value;
+    while (gb_origin_head_next(&rest, &name, &value)) {
+        if (omits(name)) {
+            fill->response.bytes[name.at - fill->response.bytes] = ' ';
+        }
+    }
+}
+
+static bool is_content_range(struct gb_http_text name)
+{
+    return gb_http_text_same_name(name, GB_HTTP_TEXT("Content-Range"));
+}
+
+/* A range that covers the whole object is stored like a 200. on_head does not do so after If-Range,
+ * which allows the origin to omit headers (RFC 9110, 15.3.7). */
+void gb_origin_fill_treat_as_whole(struct gb_origin_fill *fill)
+{
+    gb_origin_fill_omit_lines(fill, is_content_range);
+    fill->head.cache.status = 200;
+    fill->head.partial = false;
+    if (fill->request.range != GB_ORIGIN_RANGE_NONE) {
+        fill->request.range = GB_ORIGIN_RANGE_WHOLE;
+    }
+}
+
+/* Returns whether the origin responded 417 to Expect: 100-continue. libcurl would drop the body of
+ * such a response, and put the connection in its pool in the middle of the request. So the fill
+ * ends the transfer after the headers. */
+bool gb_origin_is_expectation_refused(const struct gb_origin_fill *fill)
+{
+    return fill->head.cache.status == 417 && fill->transfer.body.expects;
+}
+
+/* Returns whether a partial response holds the whole object, and can be stored as that. A proxy
+ * cuts no range from an encoded body, so such a 206 stays what its client asked for. */
+static bool holds_whole(const struct gb_origin_fill *fill)
+{
+    const struct gb_origin_options *options = &fill->origin->options;
+    const struct gb_origin_head *head = &fill->head;
+    const bool is_cut =
+        !options->proxy || options->s3 || gb_origin_match_encoding(head->lines).len == 0;
+    return !gb_origin_is_unstored(fill) && gb_origin_head_spans_whole(head) &&
+           (head->partial ||
+            (head->cache.status == 206 && fill->request.range == GB_ORIGIN_RANGE_PLAIN && is_cut));
+}
+
+/* Returns false if the response is an event stream for which the gate has no place. Its client then
+ * gets 503. A request does not always show that it asks for such a stream, so only the response can
+ * decide. */
+static bool admit_event_stream(struct gb_origin_fill *fill)
+{
+    if (!gb_origin_is_event_stream(&fill->head)) {
+        return true;
+    }
+    fill->charge.is_event_stream = gb_origin_gate_begin_event_stream(&fill->home->gate);
+    if (!fill->charge.is_event_stream) {
+        fill->transfer.attempt.local_error = EBUSY;
+    }
+    return fill->charge.is_event_stream;
+}
+
+/* Handles the complete headers of the final response: decides how it is stored, and publishes it.
+ * Returns false if the transfer should be aborted. */
+static bool on_head(struct gb_origin_fill *fill, int status)
+{
+    gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_failures, status >= 500);
+    struct gb_origin_head *head = &fill->head;
+    gb_origin_fill_parse_head(fill, head, status,
+                              (struct gb_http_text){fill->response.bytes, fill->response.len});
+    head->length = gb_origin_is_expectation_refused(fill) ? 0 : head->length;
+    /* A 304 for the stale response is applied when the transfer ends. */
+    if (gb_origin_is_revalidated(fill)) {
+        return true;
+    }
+    if (!admit_event_stream(fill)) {
+        return false;
+    }
+    if (head->varies && !gb_origin_fill_select_variant(fill, head)) {
+        fill->storing = GB_ORIGIN_STORING_FORBIDDEN;
+    }
+    enum gb_origin_paging_verdict verdict = gb_origin_paging_on_head(fill);
+    if (verdict != GB_ORIGIN_PAGING_PLAIN) {
+        return verdict == GB_ORIGIN_PAGING_RUN;
+    }
+    if (holds_whole(fill)) {
+        gb_origin_fill_treat_as_whole(fill);
+    }
+    /* A 304 is valid here only if the client's request may have been conditional. */
+    bool expects_304 = gb_origin_is_client_specific(fill) || gb_origin_is_unstored(fill);
+    if (head->bad || (fill->head.cache.status == 304 && !expects_304) ||
+        !gb_origin_window_create(fill,
+                                 fill->paging.role == GB_ORIGIN_ROLE_HEAD ? 0 : head->length)) {
+        return false;
+    }
+    gb_origin_store_begin(fill);
+    gb_origin_fill_publish_head(fill);
+    return true;
+}
+
+static bool is_blank(const char *bytes, size_t len)
+{
+    return len == 0 || bytes[0] == '\n' || (len > 1 && bytes[0] == '\r' && bytes[1] == '\n');
+}
+
+/* Collects the response's headers, one line per call (CURLOPT_HEADERFUNCTION). libcurl also passes
+ * the lines of interim responses, of redirects and of trailers. Returning 0 ends the transfer. */
+size_t gb_origin_response_on_header(char *bytes, size_t size, size_t count, void *arg)
+{
+    struct gb_origin_fill *fill = ((struct gb_origin_handle *)arg)->fill;
+    size_t len = size * count;
+    gb_origin_fill_reset_timeout(fill);
+    if (!gb_origin_head_price_add_line(fill, len)) {
+        return 0;
+    }
+    /* Ignore trailers. */
+    if (gb_origin_has_head(fill)) {
+        return len;
+    }
+    /* A status line starts a new response. */
+    if (len > 5 && memcmp(bytes, "HTTP/", 5) == 0) {
+        fill->response.len = 0;
+        return len;
+    }
+    if (!is_blank(bytes, len)) {
+        if (!gb_origin_fill_reserve_head(fill, fill->response.len + len)) {
+            return 0;
+        }
+        while ((bytes[0] == ' ' || bytes[0] == '\t') && fill->response.len > 0 &&
+               is_blank(fill->response.bytes + fill->response.len - 1, 1)) {
+            fill->response.len--; /* unfold: remove the line end before a continuation line */
+            fill->response.len -=
+                fill->response.len > 0 && fill->response.bytes[fill->response.len - 1] == '\r';
+        }
+        gb_origin_head_add(fill->response.bytes + fill->response.len, bytes, len);
+        fill->response.len += len;
+        return len;
+    }
+    /* A blank line ends the headers. */
+    long status = 0;
+    (void)curl_easy_getinfo(fill->transfer.easy, CURLINFO_RESPONSE_CODE, &status);
+    gb_origin_path_rules_drop_cookies(fill);
+    if (status > 101 && status < 200 && !fill->origin->options.drop_1xx) {
+        gb_origin_pass_interim(fill, (int)status,
+                               (struct gb_http_text){fill->response.bytes, fill->response.len});
+    }
+    if (status < 200) {
+        return len;
+    }
+    const int followed = gb_origin_redirects_on_head(fill, (int)status);
+    if (followed != 0) {
+        return followed > 0 ? len : 0;
+    }
+    gb_origin_ref(fill);
+    bool continues = on_head(fill, (int)status) && !gb_origin_is_expectation_refused(fill);
+    gb_origin_unref(fill, fill->loop);
+    return continues ? len : 0;
+}
