@@ -11,6 +11,9 @@
 
 #define RESTRICTED_COUNT 10
 #define RESTRICTED_BYTES 16384
+#define USUAL_DIGITS_MAX 9u
+
+_Static_assert(1 + USUAL_DIGITS_MAX + 2 <= GB_RESP_HEADER_MAX, "a usual header is a valid one");
 
 static enum gb_resp_status refuse(struct gb_resp_scan *scan, const char *text)
 {
@@ -87,8 +90,33 @@ static enum gb_resp_status scan_inline(struct gb_resp_scanner *scanner, struct g
 
 /* ---- arrays --------------------------------------------------------------------------------- */
 
+/* Reads the usual header in one pass: a complete one, whose number is positive and short. Returns
+ * its length, or 0 for any other input. */
+static inline size_t read_usual_header(struct goblin_slice input, int64_t *number)
+{
+    const unsigned char *text = input.data;
+    if (input.len < 4 || text[1] == '0') {
+        return 0;
+    }
+    const size_t end_max = gb_min(input.len - 2, 1 + USUAL_DIGITS_MAX);
+    int64_t value = 0;
+    size_t end = 1;
+    for (; end < end_max && text[end] >= '0' && text[end] <= '9'; end++) {
+        value = value * 10 + (text[end] - '0');
+    }
+    if (value == 0 || text[end] != '\r' || text[end + 1] != '\n') {
+        return 0;
+    }
+    *number = value;
+    return end + 2;
+}
+
 enum gb_resp_status gb_resp_read_header(struct goblin_slice input, int64_t *number, size_t *len)
 {
+    *len = read_usual_header(input, number);
+    if (*len > 0) {
+        return GB_RESP_DONE;
+    }
     const char *text = input.data;
     size_t available = gb_min(input.len, GB_RESP_HEADER_MAX);
     size_t end = 1;
