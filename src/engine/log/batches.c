@@ -80,7 +80,7 @@ int gb_rejects_reserve(struct gb_rejects *rejects)
     return 0;
 }
 
-int gb_batches_queue_void(struct gb_batches *batches, uint64_t batch, uint32_t lanes)
+int gb_batches_queue_void(struct gb_batches *batches, struct gb_pending voids)
 {
     if (batches->pending_count == batches->pending_capacity) {
         size_t capacity = 2 * batches->pending_capacity + 8;
@@ -91,7 +91,7 @@ int gb_batches_queue_void(struct gb_batches *batches, uint64_t batch, uint32_t l
         batches->pending = pending;
         batches->pending_capacity = capacity;
     }
-    batches->pending[batches->pending_count++] = (struct gb_pending){batch, lanes};
+    batches->pending[batches->pending_count++] = voids;
     return 0;
 }
 
@@ -100,7 +100,7 @@ int gb_batches_reserve_failure(struct goblin *store)
     GB_ASSERT_LOCKED(&store->batches.lock);
     struct gb_batches *batches = &store->batches;
     /* Add and remove a dummy element, which grows the array if necessary. */
-    int rc = gb_batches_queue_void(batches, 0, 0);
+    int rc = gb_batches_queue_void(batches, (struct gb_pending){0});
     batches->pending_count -= rc == 0;
     if (rc == 0) {
         (void)pthread_mutex_lock(&batches->rejects_lock);
@@ -114,7 +114,7 @@ void gb_batches_fail(struct goblin *store, uint64_t batch, uint32_t lanes)
 {
     GB_ASSERT_LOCKED(&store->batches.lock);
     struct gb_batches *batches = &store->batches;
-    int rc = gb_batches_queue_void(batches, batch, lanes);
+    int rc = gb_batches_queue_void(batches, (struct gb_pending){batch, lanes, 0});
     GB_ASSERT(rc == 0);
     raise_last(batches, batch);
     (void)pthread_mutex_lock(&batches->rejects_lock);
@@ -162,8 +162,7 @@ static int append_void(struct gb_lane *lane, uint64_t batch)
 }
 
 /* Appends the queued VOID records. Those that cannot be appended, as for lack of space, stay queued
- * and keep later batches from being settled. Earlier ones then stay queued too: if one were
- * settled, recovery would accept an ordered batch that follows it and still lacks its VOID. */
+ * and keep later batches from being settled. */
 static void append_queued_voids(struct goblin *store)
 {
     struct gb_batches *batches = &store->batches;
@@ -177,14 +176,14 @@ static void append_queued_voids(struct goblin *store)
             }
         }
         if (pending->lanes != 0) {
-            kept = i + 1;
+            batches->pending[kept++] = *pending;
         }
     }
     batches->pending_count = kept;
 }
 
 /* Appends the queued VOID records. Returns the highest batch that may be settled: the last one, or
- * the one before the first batch that still lacks a VOID. */
+ * the one before the first batch that still lacks a VOID, and before its predecessor. */
 static uint64_t prepare_settle_locked(struct goblin *store)
 {
     GB_ASSERT_LOCKED(&store->batches.lock);
@@ -192,7 +191,8 @@ static uint64_t prepare_settle_locked(struct goblin *store)
     append_queued_voids(store);
     uint64_t settle_up_to = atomic_load(&batches->last);
     for (size_t i = 0; i < batches->pending_count; i++) {
-        settle_up_to = gb_min(settle_up_to, batches->pending[i].batch - 1);
+        const struct gb_pending *pending = &batches->pending[i];
+        settle_up_to = gb_min(settle_up_to, pending->batch - pending->distance - 1);
     }
     return settle_up_to;
 }

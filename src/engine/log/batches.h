@@ -115,6 +115,10 @@ enum gb_verdict {
 
 enum gb_verdict gb_batches_verdict(const struct goblin *store, const struct gb_record *record);
 
+/* Returns whether the record counts whatever else the replay finds: it belongs to no batch, or to
+ * a settled one that is not rejected. */
+bool gb_batches_is_ordinary(const struct goblin *store, const struct gb_record *record);
+
 /* Called for each replayed record whose payload is complete. Remembers unsettled members and VOID
  * records for gb_batches_verify. Returns an enum gb_verdict or -ENOMEM. */
 int gb_batches_replay(struct goblin *store, const struct gb_record *record, unsigned lane);

@@ -9,6 +9,9 @@
 struct gb_pending {
     uint64_t batch;
     uint32_t lanes; /* a bit for each lane that still needs a VOID */
+    /* To its predecessor (order.h), or 0. If that were settled first, recovery would no longer
+     * notice that it is missing, and accept this batch. */
+    uint32_t distance;
 };
 
 /* A batch member that recovery found in the log. */
@@ -24,8 +27,8 @@ struct gb_seen {
 const struct gb_reject *gb_rejects_find(const struct gb_rejects *rejects, uint64_t batch);
 /* Makes space for one more element. Returns 0 or -ENOMEM. */
 int gb_rejects_reserve(struct gb_rejects *rejects);
-/* Queues a VOID record for each of the `lanes`, a bit mask. Returns 0 or -ENOMEM. */
-int gb_batches_queue_void(struct gb_batches *batches, uint64_t batch, uint32_t lanes);
+/* Queues the VOID records of a batch. Returns 0 or -ENOMEM. */
+int gb_batches_queue_void(struct gb_batches *batches, struct gb_pending voids);
 
 /* Returns the number of unsettled members above which the cleaner settles. */
 uint64_t gb_batches_members_max(const struct goblin *store);

@@ -172,6 +172,12 @@ enum gb_verdict gb_batches_verdict(const struct goblin *store, const struct gb_r
     return reject->drops ? GB_VERDICT_DROPS : GB_VERDICT_VOID;
 }
 
+bool gb_batches_is_ordinary(const struct goblin *store, const struct gb_record *record)
+{
+    return !gb_record_is_member(record) || (record->link <= store->batches.known &&
+                                            gb_batches_verdict(store, record) == GB_VERDICT_COUNTS);
+}
+
 int gb_batches_replay(struct goblin *store, const struct gb_record *record, unsigned lane)
 {
     struct gb_batches *batches = &store->batches;
@@ -238,7 +244,6 @@ struct batch_count {
     uint32_t found;
     /* A bit for each lane with a member. */
     uint32_t lanes;
-    bool is_ordered;
     uint32_t distance; /* to its predecessor; 0: it has none */
 };
 
@@ -259,8 +264,7 @@ static size_t count_members(const struct gb_batches *batches, size_t at,
         }
         batch_count->members = (uint32_t)gb_min(batch_count->members, membership.members);
         if (membership.is_ordered) {
-            batch_count->is_ordered = true;
-            batch_count->distance = membership.distance;
+            batch_count->distance = (uint32_t)gb_min(membership.distance, batch_count->batch - 1);
         }
         batch_count->lanes |= 1u << seen[i].lane;
     }
@@ -309,9 +313,6 @@ static void accept_batch(struct gb_batches *batches, const struct batch_count *b
     if (batch_count->batch > atomic_load(&batches->settled)) {
         atomic_fetch_add(&batches->unsettled_members, batch_count->found);
     }
-    if (batch_count->is_ordered) {
-        atomic_store(&batches->last_ordered, batch_count->batch);
-    }
 }
 
 /* Adds the batches that must be rejected to `rejects`, in ascending order, and queues their VOID
@@ -338,7 +339,9 @@ static int collect_rejects(struct goblin *store, bool lossy, struct gb_rejects *
         /* Queue the VOID records even if one was found: the other lanes may have had no space for
          * theirs. */
         if (rc == 0 && !drops && batch_count.batch > batches->known) {
-            rc = gb_batches_queue_void(batches, batch_count.batch, batch_count.lanes);
+            rc = gb_batches_queue_void(
+                batches,
+                (struct gb_pending){batch_count.batch, batch_count.lanes, batch_count.distance});
         }
     }
     return rc;

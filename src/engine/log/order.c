@@ -72,7 +72,8 @@ void gb_order_advance(struct goblin *store, uint64_t batch)
     atomic_store(&store->batches.last_ordered, batch);
 }
 
-uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_t sequence)
+uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_t sequence,
+                         enum goblin_durability durability)
 {
     struct goblin *store = lane->store;
     append->record.link = sequence;
@@ -83,8 +84,7 @@ uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_
     }
     gb_batches_appended(store, sequence, 1);
     gb_order_advance(store, sequence);
-    /* This holds for any durability: a successor may be acknowledged before this call returns. */
-    if (gb_pending_is_required(store, GOBLIN_DURABILITY_NONE)) {
+    if (gb_pending_is_required(store, gb_order_protection(store, durability))) {
         gb_pending_add(lane, append->key, append->record.key_len, sequence, append->nowait);
         if (gb_write_through_is_on(lane)) {
             gb_write_through_note_unprotected(lane);

@@ -13,6 +13,7 @@
  * Invariants:
  * - `order_lock` is held from before a change draws its sequence until its record is marked for the
  *   twins. So a predecessor has a lower number, and a change that fails is nobody's predecessor.
+ * - The first change after an open needs no predecessor, because recovery syncs what it finds.
  * - A change is acknowledged only when its predecessors are as safe as itself.
  * - No segment is wiped while an ordered stream is unsettled. Recovery could not tell its freed
  *   extents from ones that were never written.
@@ -33,6 +34,14 @@ static inline bool gb_order_is_wanted(const struct goblin_put_options *options)
  * Returns 0 or an error, which with `nowait` is -EAGAIN. */
 int gb_order_prepare(struct goblin *store, bool nowait);
 
+/* Returns the durability that decides whether an ordered change is protected from a kill. With
+ * twins it always is, because a successor may be acknowledged before its call has returned. */
+static inline enum goblin_durability gb_order_protection(const struct goblin *store,
+                                                         enum goblin_durability durability)
+{
+    return store->options.kill_safe ? GOBLIN_DURABILITY_NONE : durability;
+}
+
 /* Returns false if `nowait` is set and another thread has the lock. */
 bool gb_order_lock(struct goblin *store, bool nowait);
 void gb_order_unlock(struct goblin *store);
@@ -43,7 +52,8 @@ void gb_order_mark(struct goblin *store, struct gb_record *record, uint32_t memb
 void gb_order_advance(struct goblin *store, uint64_t batch);
 
 /* Like gb_lane_commit, for the only record of an ordered change. Also protects it from a kill. */
-uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_t sequence);
+uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_t sequence,
+                         enum goblin_durability durability);
 
 /* Call after an ordered change, with no lock held. Gives its predecessors the durability too.
  * Returns 0 or an error. */

@@ -330,7 +330,7 @@ static int replay_direct(struct replay *replay, const struct gb_entry *entry,
 static bool may_have_lost_extents_by_expiry(const struct goblin *store,
                                             const struct gb_record *record)
 {
-    return store->options.mode == GOBLIN_MODE_CACHE && !gb_record_is_member(record) &&
+    return store->options.mode == GOBLIN_MODE_CACHE && gb_batches_is_ordinary(store, record) &&
            gb_store_expired(store, record->expires_ms);
 }
 
@@ -352,7 +352,7 @@ static int replay_put(struct replay *replay, const struct gb_entry *entry)
         return replay_direct(replay, entry, &object);
     }
     /* The extents of an evicted or cleared object may have been freed. */
-    if (!gb_record_is_member(&entry->record) && is_gone(replay->store, entry)) {
+    if (gb_batches_is_ordinary(replay->store, &entry->record) && is_gone(replay->store, entry)) {
         return 0;
     }
     unsigned char *list = malloc(layout.payload_len);

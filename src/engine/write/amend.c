@@ -239,7 +239,7 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
     int result = change_item(store, lane, hash, change);
     GB_DEV_ASSERT(result >= 0 || change->sequence == 0);
     if (change->sequence != 0 && is_ordered) {
-        *serial = gb_order_commit(lane, append, change->sequence);
+        *serial = gb_order_commit(lane, append, change->sequence, change->options->durability);
         gb_batch_deletes_add(lane, (struct gb_batch_delete){hash, change->sequence});
     } else if (change->sequence != 0) {
         *serial = gb_lane_commit(lane, append, change->sequence);

@@ -611,9 +611,8 @@ int gb_native_batch_commit(struct goblin *store, struct goblin_change *changes, 
         .which = GB_BATCH_NO_CHANGE,
     };
     rc = build_members(&batch);
-    /* The successor of an ordered batch may be acknowledged before this call returns. */
-    batch.buffered =
-        gb_pending_is_required(store, batch.is_ordered ? GOBLIN_DURABILITY_NONE : durability);
+    batch.buffered = gb_pending_is_required(
+        store, batch.is_ordered ? gb_order_protection(store, durability) : durability);
     if (rc == 0) {
         rc = execute_batch(&batch, durability);
     }

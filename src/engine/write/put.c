@@ -281,7 +281,8 @@ static void commit_record(struct gb_publication *publication, struct gb_append *
         gb_lane_cancel(lane, append);
         publication->serial = lane->next_serial - 1;
     } else if (gb_order_is_wanted(publication->options)) {
-        publication->serial = gb_order_commit(lane, append, sequence);
+        publication->serial =
+            gb_order_commit(lane, append, sequence, publication->options->durability);
     } else {
         publication->serial = gb_lane_commit(lane, append, sequence);
         if (publication->source_sequence == 0 &&
