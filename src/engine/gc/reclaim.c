@@ -78,7 +78,7 @@ static struct gb_emptying_result reclaim_victim(struct goblin *store,
     struct gb_backoff *backoff = &store->cleaning.records;
     const bool needs_settling =
         atomic_load(&segment->batch) > atomic_load(&store->batches.settled) ||
-        gb_batches_need_extents(&store->batches);
+        (segment->writing.has_extents && gb_batches_need_extents(&store->batches));
     if (needs_settling && gb_backoff_is_due(backoff, gb_device_now_ms(store)) &&
         gb_batches_settle(store) < 0) {
         gb_backoff_extend(backoff, gb_device_now_ms(store));

@@ -71,6 +71,17 @@ static bool needs_sync(const struct gb_emptied *emptied)
     return !segment->cleaning.replacements_synced || emptied->moved || hides_older;
 }
 
+/* Settles the batches if recovery may need extents in any of the victims to count them. */
+static int settle_for_extents(struct goblin *store, const struct gb_emptied_group *group)
+{
+    for (unsigned i = 0; i < group->count && gb_batches_need_extents(&store->batches); i++) {
+        if (group->entries[i].victim.segment->writing.has_extents) {
+            return gb_batches_settle(store);
+        }
+    }
+    return 0;
+}
+
 /* A replacement must be as durable as the record that is about to be wiped. All replacements are in
  * the victim's own lane, except for the other members of a batch. */
 void gb_release_sync(struct goblin *store, struct gb_emptied_group *group)
@@ -90,15 +101,16 @@ void gb_release_sync(struct goblin *store, struct gb_emptied_group *group)
         errors[i] = due[i] ? sync_lane(store, &store->lanes[i]) : 0;
     }
     int others = gb_batches_make_durable(store, GOBLIN_DURABILITY_SYNCED);
-    if (others == 0 && gb_batches_need_extents(&store->batches)) {
-        others = gb_batches_settle(store);
-    }
+    const int unsettled = others < 0 ? others : settle_for_extents(store, group);
     /* The clear of a group replaces objects too. */
     others = others < 0 ? others : gb_group_clears_make_durable(store);
     for (unsigned i = 0; i < group->count; i++) {
         const struct gb_victim *victim = &group->entries[i].victim;
         int rc = errors[victim->segment->lane];
         rc = rc < 0 ? rc : others;
+        if (rc == 0 && victim->segment->writing.has_extents) {
+            rc = unsettled;
+        }
         bool evicted = may_evict_without_sync(&group->entries[i]);
         /* A segment that failed before its first record has nothing to wait for, and may be the
          * only space in which its lane can recover. */

@@ -15,8 +15,8 @@
  *   twins. So a predecessor has a lower number, and a change that fails is nobody's predecessor.
  * - The first change after an open needs no predecessor, because recovery syncs what it finds.
  * - A change is acknowledged only when its predecessors are as safe as itself.
- * - No segment is wiped while an ordered stream is unsettled. Recovery could not tell its freed
- *   extents from ones that were never written.
+ * - No segment with extents is wiped while an ordered stream is unsettled. Recovery could not tell
+ *   its freed extents from ones that were never written.
  *
  * Locks: lanes -> order_lock -> buckets.
  */
