@@ -295,7 +295,7 @@ bool gb_txn_start(struct gb_txn *txn)
     txn->deadline_ms = 0;
     txn->awaits_flush = txn->is_writer = txn->node.pauses_log = txn->node.is_long = false;
     txn->old_reads.loop = txn->locks.loop = txn->loop;
-    txn->locks.wanted = (struct gb_lock_set){{0}};
+    txn->locks.wanted = (struct gb_lock_set){0};
     txn->locks.granted.run = on_granted;
     txn->job.run = run_job;
     txn->job.done = end_job;
