@@ -25,6 +25,10 @@ extern "C" {
 
 #define GOBLIN_BATCH_MAX 4096u /* changes in one batch */
 
+/* The limits of a *short* batch: its changes, and the bytes of their keys, metadata and values. */
+#define GOBLIN_BATCH_SHORT_MAX   32u
+#define GOBLIN_BATCH_SHORT_BYTES 32768u
+
 /* One put or delete. `options` may be NULL, for all zero. Its durability and nowait are ignored. */
 struct goblin_change {
     struct goblin_slice key;
@@ -40,7 +44,7 @@ struct goblin_change {
  * hold, and its last change is applied. Deleting a missing key is GOBLIN_OK. `which` may be NULL.
  * Returns: GOBLIN_OK; or, if a condition fails, GOBLIN_MISS, GOBLIN_EXISTS or GOBLIN_CHANGED. Then
  *          nothing is changed, and *which is the index of that change.
- * Threads: any, but the batches of one store are written one at a time.
+ * Threads: any. Short batches are written concurrently, and any other on its own.
  * Blocks:  as goblin_put.
  * Errors:  those of goblin_put;
  *          GOBLIN_ETOOBIG if the batch exceeds goblin_batch_room, or a value does not fit in one
@@ -53,6 +57,14 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_batch_commit(struct goblin *store,
                                                       enum goblin_durability durability,
                                                       size_t *which);
 
+/* Like goblin_batch_commit with GOBLIN_DURABILITY_NONE, for event loops. It allocates no memory,
+ * and behaves like a put with `nowait`: see "Non-blocking writes" in <goblin/goblin.h>.
+ * Errors: -EAGAIN if it would have to wait, or if the batch is not short. Nothing is changed then;
+ *         call goblin_batch_commit on another thread, which also reports any lack of space. */
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_batch_try_commit(struct goblin *store,
+                                                          struct goblin_change *changes,
+                                                          size_t count, size_t *which);
+
 /* Returns the size limit of a batch in bytes: a quarter of a segment, at most 16 MiB. It is half of
  * a segment that has 8 MiB or more, and is smaller than the default of a cache. Each change counts
  * as twice its key, plus its metadata and value, plus 512. One above 16 KiB adds 4096. */
@@ -64,6 +76,9 @@ uint64_t goblin_batch_room(const struct goblin *store);
 GOBLIN_NODISCARD int goblin_batch_commit_sized(struct goblin *store, struct goblin_change *changes,
                                                size_t count, enum goblin_durability durability,
                                                size_t *which, const size_t sizes[2]);
+GOBLIN_NODISCARD int goblin_batch_try_commit_sized(struct goblin *store,
+                                                   struct goblin_change *changes, size_t count,
+                                                   size_t *which, const size_t sizes[2]);
 
 #ifndef GOBLIN_NO_INLINE
 static inline int goblin_batch_commit(struct goblin *store, struct goblin_change *changes,
@@ -72,6 +87,13 @@ static inline int goblin_batch_commit(struct goblin *store, struct goblin_change
 {
     const size_t sizes[2] = {sizeof(struct goblin_change), sizeof(struct goblin_put_options)};
     return goblin_batch_commit_sized(store, changes, count, durability, which, sizes);
+}
+
+static inline int goblin_batch_try_commit(struct goblin *store, struct goblin_change *changes,
+                                          size_t count, size_t *which)
+{
+    const size_t sizes[2] = {sizeof(struct goblin_change), sizeof(struct goblin_put_options)};
+    return goblin_batch_try_commit_sized(store, changes, count, which, sizes);
 }
 #endif
 

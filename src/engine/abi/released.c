@@ -92,6 +92,13 @@ int goblin_batch_commit(struct goblin *store, struct goblin_change *changes, siz
     return goblin_batch_commit_sized(store, changes, count, durability, which, sizes);
 }
 
+int goblin_batch_try_commit(struct goblin *store, struct goblin_change *changes, size_t count,
+                            size_t *which)
+{
+    const size_t sizes[2] = {GB_FIRST_CHANGE_SIZE, GB_FIRST_PUT_OPTIONS_SIZE};
+    return goblin_batch_try_commit_sized(store, changes, count, which, sizes);
+}
+
 int goblin_scan(struct goblin *store, const struct goblin_range *range, goblin_iterate_fn visit,
                 void *arg)
 {

@@ -227,6 +227,13 @@ static int import_batch(struct batch *own, struct goblin_change *theirs, const s
     return 0;
 }
 
+static void export_versions(const struct batch *own, struct goblin_change *theirs, size_t size)
+{
+    for (size_t i = 0; i < own->count; i++) {
+        change_at(theirs, size, i)->version = own->changes[i].version;
+    }
+}
+
 int goblin_batch_commit_sized(struct goblin *store, struct goblin_change *changes, size_t count,
                               enum goblin_durability durability, size_t *which,
                               const size_t sizes[2])
@@ -248,12 +255,32 @@ int goblin_batch_commit_sized(struct goblin *store, struct goblin_change *change
                                                         : -ENOMEM;
     if (rc == 0) {
         rc = gb_native_batch_commit(store, own.changes, count, durability, which);
-        for (size_t i = 0; i < count; i++) {
-            change_at(changes, sizes[0], i)->version = own.changes[i].version;
-        }
+        export_versions(&own, changes, sizes[0]);
     }
     free(own.changes);
     free(own.options);
+    return rc;
+}
+
+int goblin_batch_try_commit_sized(struct goblin *store, struct goblin_change *changes, size_t count,
+                                  size_t *which, const size_t sizes[2])
+{
+    if (sizes[0] < GB_FIRST_CHANGE_SIZE) {
+        return -EINVAL;
+    }
+    bool same = sizes[0] == sizeof(*changes) && sizes[1] == sizeof(*changes->options);
+    /* With an empty or a long batch, the native call reads none of the changes. */
+    if (same || count == 0 || count > GOBLIN_BATCH_SHORT_MAX) {
+        return gb_native_batch_try_commit(store, changes, count, which);
+    }
+    struct goblin_change own_changes[GOBLIN_BATCH_SHORT_MAX];
+    struct goblin_put_options own_options[GOBLIN_BATCH_SHORT_MAX];
+    struct batch own = {own_changes, own_options, count};
+    int rc = import_batch(&own, changes, sizes, which);
+    if (rc == 0) {
+        rc = gb_native_batch_try_commit(store, own.changes, count, which);
+        export_versions(&own, changes, sizes[0]);
+    }
     return rc;
 }
 

@@ -43,14 +43,17 @@ struct gb_batch_deletes {
 };
 
 struct gb_batches {
-    pthread_mutex_t lock;
+    pthread_rwlock_t lock;
     /* The atomics here are sequentially consistent. */
     _Atomic uint64_t last; /* the highest batch appended; raised while its lanes are locked */
     /* Member records appended since the last write of the file BATCHES began. */
     _Atomic uint64_t unsettled_members;
-    struct gb_pending *pending; /* under `lock`: VOID records that remain to be appended */
+    /* VOID records that remain to be appended. Under `lock`; a thread that shares that also takes
+     * `rejects_lock`. */
+    struct gb_pending *pending;
     size_t pending_count;
     size_t pending_capacity;
+    _Atomic bool has_failure_reserve; /* see gb_batches_reserve_failure */
 
     pthread_mutex_t order_lock; /* see log/order.h; the next two are changed under it */
     _Atomic uint64_t last_ordered;

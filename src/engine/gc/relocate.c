@@ -738,10 +738,10 @@ int gb_relocate_delete_or_meta(struct gb_mover *mover, const struct gb_entry *en
     /* Batches have overtaken the sync, so they must wait for the next. Single ordered deletes do
      * not wait, and may overtake that one too. */
     while (rc == NEEDS_SYNC) {
-        (void)pthread_mutex_lock(&mover->store->batches.lock);
+        (void)pthread_rwlock_wrlock(&mover->store->batches.lock);
         mover->sync_error = gb_batch_deletes_sync(mover->store);
         rc = append_delete_or_meta(mover, entry);
-        (void)pthread_mutex_unlock(&mover->store->batches.lock);
+        (void)pthread_rwlock_unlock(&mover->store->batches.lock);
     }
     GB_DEV_ASSERT(rc <= 0);
     return rc;

@@ -24,7 +24,12 @@
 
 void gb_batches_init(struct gb_batches *batches)
 {
-    (void)pthread_mutex_init(&batches->lock, NULL);
+    /* Otherwise a stream of short batches would keep the cleaner from settling them. */
+    pthread_rwlockattr_t attributes;
+    (void)pthread_rwlockattr_init(&attributes);
+    (void)pthread_rwlockattr_setkind_np(&attributes, PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP);
+    (void)pthread_rwlock_init(&batches->lock, &attributes);
+    (void)pthread_rwlockattr_destroy(&attributes);
     (void)pthread_mutex_init(&batches->order_lock, NULL);
     (void)pthread_mutex_init(&batches->settling, NULL);
     (void)pthread_mutex_init(&batches->rejects_lock, NULL);
@@ -35,7 +40,7 @@ void gb_batches_fini(struct gb_batches *batches)
     gb_batches_free_replay_state(batches);
     free(batches->pending);
     free(batches->rejects.list);
-    (void)pthread_mutex_destroy(&batches->lock);
+    (void)pthread_rwlock_destroy(&batches->lock);
     (void)pthread_mutex_destroy(&batches->order_lock);
     (void)pthread_mutex_destroy(&batches->settling);
     (void)pthread_mutex_destroy(&batches->rejects_lock);
@@ -65,12 +70,12 @@ const struct gb_reject *gb_rejects_find(const struct gb_rejects *rejects, uint64
     return low < rejects->count && rejects->list[low].batch == batch ? &rejects->list[low] : NULL;
 }
 
-int gb_rejects_reserve(struct gb_rejects *rejects)
+static int reserve_rejects(struct gb_rejects *rejects, size_t more)
 {
-    if (rejects->count < rejects->capacity) {
+    if (rejects->count + more <= rejects->capacity) {
         return 0;
     }
-    size_t capacity = 2 * rejects->capacity + 8;
+    size_t capacity = 2 * rejects->capacity + more;
     struct gb_reject *list = realloc(rejects->list, capacity * sizeof(*list));
     if (list == NULL) {
         return -ENOMEM;
@@ -80,48 +85,72 @@ int gb_rejects_reserve(struct gb_rejects *rejects)
     return 0;
 }
 
-int gb_batches_queue_void(struct gb_batches *batches, struct gb_pending voids)
+int gb_rejects_reserve(struct gb_rejects *rejects)
 {
-    if (batches->pending_count == batches->pending_capacity) {
-        size_t capacity = 2 * batches->pending_capacity + 8;
-        struct gb_pending *pending = realloc(batches->pending, capacity * sizeof(*pending));
-        if (pending == NULL) {
-            return -ENOMEM;
-        }
-        batches->pending = pending;
-        batches->pending_capacity = capacity;
+    return reserve_rejects(rejects, 1);
+}
+
+static int reserve_voids(struct gb_batches *batches, size_t more)
+{
+    if (batches->pending_count + more <= batches->pending_capacity) {
+        return 0;
     }
-    batches->pending[batches->pending_count++] = voids;
+    size_t capacity = 2 * batches->pending_capacity + more;
+    struct gb_pending *pending = realloc(batches->pending, capacity * sizeof(*pending));
+    if (pending == NULL) {
+        return -ENOMEM;
+    }
+    batches->pending = pending;
+    batches->pending_capacity = capacity;
     return 0;
 }
 
-int gb_batches_reserve_failure(struct goblin *store)
+int gb_batches_queue_void(struct gb_batches *batches, struct gb_pending voids)
 {
-    GB_ASSERT_LOCKED(&store->batches.lock);
-    struct gb_batches *batches = &store->batches;
-    /* Add and remove a dummy element, which grows the array if necessary. */
-    int rc = gb_batches_queue_void(batches, (struct gb_pending){0});
-    batches->pending_count -= rc == 0;
+    int rc = reserve_voids(batches, 1);
     if (rc == 0) {
-        (void)pthread_mutex_lock(&batches->rejects_lock);
-        rc = gb_rejects_reserve(&batches->rejects);
-        (void)pthread_mutex_unlock(&batches->rejects_lock);
+        batches->pending[batches->pending_count++] = voids;
     }
+    return rc;
+}
+
+/* Each batch in progress holds a lane, so space for one failure in each lane serves them all. */
+int gb_batches_reserve_failure(struct goblin *store, bool nowait)
+{
+    struct gb_batches *batches = &store->batches;
+    if (atomic_load(&batches->has_failure_reserve)) {
+        return 0;
+    }
+    if (nowait) {
+        return -EAGAIN;
+    }
+    (void)pthread_mutex_lock(&batches->rejects_lock);
+    int rc = reserve_voids(batches, store->lane_count);
+    if (rc == 0) {
+        rc = reserve_rejects(&batches->rejects, store->lane_count);
+    }
+    atomic_store(&batches->has_failure_reserve, rc == 0);
+    (void)pthread_mutex_unlock(&batches->rejects_lock);
     return rc;
 }
 
 void gb_batches_fail(struct goblin *store, uint64_t batch, uint32_t lanes)
 {
-    GB_ASSERT_LOCKED(&store->batches.lock);
     struct gb_batches *batches = &store->batches;
-    int rc = gb_batches_queue_void(batches, (struct gb_pending){batch, lanes, 0});
-    GB_ASSERT(rc == 0);
-    raise_last(batches, batch);
-    (void)pthread_mutex_lock(&batches->rejects_lock);
     struct gb_rejects *rejects = &batches->rejects;
+    (void)pthread_mutex_lock(&batches->rejects_lock);
+    GB_ASSERT(batches->pending_count < batches->pending_capacity);
     GB_ASSERT(rejects->count < rejects->capacity);
-    rejects->list[rejects->count++] = (struct gb_reject){.batch = batch};
+    atomic_store(&batches->has_failure_reserve, false);
+    batches->pending[batches->pending_count++] = (struct gb_pending){batch, lanes, 0};
+    /* A later batch may have failed first. */
+    size_t at = rejects->count++;
+    for (; at > 0 && rejects->list[at - 1].batch > batch; at--) {
+        rejects->list[at] = rejects->list[at - 1];
+    }
+    rejects->list[at] = (struct gb_reject){.batch = batch};
     (void)pthread_mutex_unlock(&batches->rejects_lock);
+    raise_last(batches, batch);
 }
 
 bool gb_batches_needs_member(struct goblin *store, const struct gb_record *record)
@@ -186,7 +215,6 @@ static void append_queued_voids(struct goblin *store)
  * the one before the first batch that still lacks a VOID, and before its predecessor. */
 static uint64_t prepare_settle_locked(struct goblin *store)
 {
-    GB_ASSERT_LOCKED(&store->batches.lock);
     struct gb_batches *batches = &store->batches;
     append_queued_voids(store);
     uint64_t settle_up_to = atomic_load(&batches->last);
@@ -199,9 +227,9 @@ static uint64_t prepare_settle_locked(struct goblin *store)
 
 uint64_t gb_batches_prepare_settle(struct goblin *store)
 {
-    (void)pthread_mutex_lock(&store->batches.lock);
+    (void)pthread_rwlock_wrlock(&store->batches.lock);
     uint64_t settle_up_to = prepare_settle_locked(store);
-    (void)pthread_mutex_unlock(&store->batches.lock);
+    (void)pthread_rwlock_unlock(&store->batches.lock);
     return settle_up_to;
 }
 
@@ -323,10 +351,10 @@ static int settle_locked(struct goblin *store)
 {
     GB_ASSERT_LOCKED(&store->batches.settling);
     struct gb_batches *batches = &store->batches;
-    (void)pthread_mutex_lock(&batches->lock);
+    (void)pthread_rwlock_wrlock(&batches->lock);
     uint64_t members = atomic_load(&batches->unsettled_members);
     uint64_t settle_up_to = prepare_settle_locked(store);
-    (void)pthread_mutex_unlock(&batches->lock);
+    (void)pthread_rwlock_unlock(&batches->lock);
     if (settle_up_to <= atomic_load(&batches->settled)) {
         return 0;
     }

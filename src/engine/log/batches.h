@@ -16,8 +16,9 @@
  * member that is dropped leaves a STANDIN record. A failed batch gets a VOID record in each lane
  * that holds one of its members, before any later batch is settled.
  *
- * Locks: `settling`, then `lock`, then the lanes' locks. `lock` is held while a batch is appended.
- * `rejects_lock` is a leaf.
+ * Locks: `settling`, then `lock`, then the lanes' locks. A short batch shares `lock` while it is
+ * appended, and its lanes keep it apart from others. Anything else takes `lock` exclusively, and
+ * then finds no batch in progress. `rejects_lock` is a leaf.
  */
 #ifndef GB_ENGINE_BATCHES_H
 #define GB_ENGINE_BATCHES_H
@@ -52,8 +53,9 @@ void gb_batches_appended(struct goblin *store, uint64_t batch, uint32_t members)
 /* Rejects a batch that was appended only in part, or failed afterwards. `lanes` has a bit for each
  * lane with a member. Cannot fail, because gb_batches_reserve_failure has allocated the memory. */
 void gb_batches_fail(struct goblin *store, uint64_t batch, uint32_t lanes);
-/* Allocates the memory for one call of gb_batches_fail. Returns 0 or -ENOMEM. */
-int gb_batches_reserve_failure(struct goblin *store);
+/* Ensures the memory for one call of gb_batches_fail. The batch's lanes must be locked. Returns 0,
+ * -ENOMEM, or with `nowait` -EAGAIN if it would have to allocate. */
+int gb_batches_reserve_failure(struct goblin *store, bool nowait);
 
 /* Returns whether every batch so far is settled. This and the next function need no lock. */
 static inline bool gb_batches_are_settled(const struct gb_batches *batches)

@@ -581,19 +581,19 @@ static bool may_rescue(const struct gb_lane *lane, enum gb_claim claim)
 static int prepare_append(struct gb_lane *lane, const struct gb_append *append)
 {
     uint64_t need = space_needed(append);
-    if (!append->same_segment && gb_lane_is_refused(lane, need, append->claim)) {
+    if (append->same_segment) {
+        return gb_lane_has_space(lane, need, append->claim) ? 0 : -EAGAIN;
+    }
+    if (gb_lane_is_refused(lane, need, append->claim)) {
         return -ENOSPC;
     }
     if (append->nowait) {
-        bool ready = !gb_lane_rescue_pending(lane, UINT64_MAX) && gb_pending_has_space(lane) &&
+        bool ready = !gb_lane_rescue_pending(lane, UINT64_MAX) && gb_pending_has_space(lane, 1) &&
                      !gb_write_through_is_on(lane) && !gb_twins_is_too_large(lane, append) &&
                      (gb_lane_has_space(lane, need, append->claim) ||
                       gb_lane_switch_nowait(lane, append->claim)) &&
                      gb_lane_has_blocks(lane, append);
         return ready ? 0 : -EAGAIN;
-    }
-    if (append->same_segment) {
-        return gb_lane_has_space(lane, need, append->claim) ? 0 : -EAGAIN;
     }
     if (may_rescue(lane, append->claim)) {
         (void)gb_lane_rescue(lane); /* if it lacks space, so will this append */

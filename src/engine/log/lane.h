@@ -97,6 +97,7 @@ struct gb_append {
 struct gb_load {
     uint64_t record_bytes;
     uint64_t entry_bytes; /* of their entries in the summary */
+    uint32_t records;
 };
 
 /* Adds an upper bound of the record's space to the load. */
@@ -106,6 +107,8 @@ void gb_load_add(struct gb_load *load, const struct gb_record *record);
 int gb_lane_make_space(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim);
 /* Returns whether the whole load fits into the open segment now. */
 bool gb_lane_load_fits(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim);
+/* Returns whether it fits, and its appends with `nowait` and `same_segment` need no wait. */
+bool gb_lane_is_ready_for(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim);
 
 /* Returns the size of the largest payload that one record may hold. */
 uint32_t gb_lane_inline_max(const struct goblin *store);

@@ -23,7 +23,9 @@
 #include "engine/core/store.h"
 #include "engine/io/iomem.h"
 #include "engine/log/lane_internal.h"
+#include "engine/log/pending.h"
 #include "engine/log/twins.h"
+#include "engine/log/write_through.h"
 
 #define LOCK_TRIES 200u /* a few microseconds, about the time of an append */
 
@@ -91,6 +93,40 @@ bool gb_lane_has_blocks(struct gb_lane *lane, const struct gb_append *append)
         (void)gb_lane_reap(lane, 0);
     }
     return count_free_blocks(lane) >= need;
+}
+
+/* Accepts only a load that is shorter than a block's cut. Once any of its records has begun a new
+ * block, all the rest then fits into that, so one free block is enough. */
+static bool has_blocks_for_load(struct gb_lane *lane, const struct gb_load *load)
+{
+    uint64_t bytes = load->record_bytes;
+    const uint64_t summary = lane->summary_len + load->entry_bytes;
+    if (summary >= lane->piece_bytes) {
+        bytes += gb_lane_padded_span(0, summary);
+    }
+    /* A new block may begin with up to GB_BLOCK bytes of the last one. */
+    if (load->entry_bytes >= lane->piece_bytes || bytes + GB_BLOCK > lane->cut_bytes) {
+        return false;
+    }
+    if (lane->current != NULL && lane->current->fill + bytes <= lane->cut_bytes) {
+        return true;
+    }
+    if (lane->queue->io->ops->submit_waits) {
+        return false;
+    }
+    if (count_free_blocks(lane) == 0) {
+        (void)gb_lane_reap(lane, 0);
+    }
+    return count_free_blocks(lane) > 0;
+}
+
+bool gb_lane_is_ready_for(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim)
+{
+    GB_ASSERT_LOCKED(&lane->lock);
+    /* The blocks come first, because collecting their writes may find that one has failed. */
+    return has_blocks_for_load(lane, load) && !gb_lane_rescue_pending(lane, UINT64_MAX) &&
+           !gb_write_through_is_on(lane) && gb_pending_has_space(lane, load->records) &&
+           gb_lane_load_fits(lane, load, claim);
 }
 
 /* Returns whether the block for a segment's second header is free. Allocates it on first use. */

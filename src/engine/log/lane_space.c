@@ -320,6 +320,7 @@ void gb_load_add(struct gb_load *load, const struct gb_record *record)
 {
     load->record_bytes += gb_lane_padded_span(record->key_len, gb_record_inline_len(record));
     load->entry_bytes += record->key_len + GB_LANE_ENTRY_BYTES;
+    load->records++;
 }
 
 /* Returns an upper bound on the SUMMARY records that the load and the gathered entries produce. */

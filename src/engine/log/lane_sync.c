@@ -9,6 +9,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "engine/core/store.h"
+#include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
 #include "engine/log/twins.h"
@@ -469,6 +470,22 @@ int gb_lane_fetch(struct gb_lane *lane, struct gb_segment *segment, uint64_t off
 
 /* ---- entry points for durability ------------------------------------------------------------ */
 
+static int protect_from_kill(struct goblin *store, struct gb_lane *lane, uint64_t serial)
+{
+    int rc = gb_write_through_is_on(lane) ? gb_lane_written(lane, serial) : 0;
+    if (rc < 0 || !store->options.defer_listing) {
+        return rc;
+    }
+    /* The change rests on earlier ones, which may be deferred. If one of those is a member of a
+     * batch, it counts only with the members in the other lanes. */
+    rc = gb_write_through_protect_deferred(lane, false);
+    const bool has_batches = !gb_batches_are_settled(&store->batches);
+    for (unsigned i = 0; has_batches && rc >= 0 && i < store->lane_count; i++) {
+        rc = gb_write_through_protect_deferred(&store->lanes[i], false);
+    }
+    return rc;
+}
+
 int gb_make_durable(struct goblin *store, struct gb_lane *lane, uint64_t serial,
                     enum goblin_durability durability)
 {
@@ -480,11 +497,7 @@ int gb_make_durable(struct goblin *store, struct gb_lane *lane, uint64_t serial,
     case GOBLIN_DURABILITY_NONE:
     case GOBLIN_DURABILITY_DEFAULT:
     default:
-        if (gb_write_through_is_on(lane)) {
-            return gb_lane_written(lane, serial);
-        }
-        /* A change that has needed no record rests on earlier ones, which may be deferred. */
-        return store->options.defer_listing ? gb_write_through_protect_deferred(lane, false) : 0;
+        return protect_from_kill(store, lane, serial);
     }
 }
 

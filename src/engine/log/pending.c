@@ -84,12 +84,12 @@ static void add_entry(struct gb_lane *lane, uint64_t index, uint64_t hash, uint6
     atomic_store_explicit(&deferred->added, at + 1, memory_order_release);
 }
 
-bool gb_pending_has_space(const struct gb_lane *lane)
+bool gb_pending_has_space(const struct gb_lane *lane, uint32_t changes)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     const struct gb_deferred *deferred = &lane->deferred;
     return deferred->entries == NULL ||
-           count_deferred(deferred) + ENTRIES_PER_CHANGE <= deferred->capacity;
+           count_deferred(deferred) + changes * ENTRIES_PER_CHANGE <= deferred->capacity;
 }
 
 /* ---- the rings ----------------------------------------------------------------------------- */

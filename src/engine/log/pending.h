@@ -50,9 +50,9 @@ static inline bool gb_pending_is_required(const struct goblin *store,
            gb_put_durability(store, durability) <= GOBLIN_DURABILITY_NONE;
 }
 
-/* Returns whether the queue of deferred entries has space for one change, so that gb_pending_add
+/* Returns whether the queue of deferred entries has space for the changes, so that gb_pending_add
  * with `nowait` need not write to the file. The lane must be locked. */
-bool gb_pending_has_space(const struct gb_lane *lane);
+bool gb_pending_has_space(const struct gb_lane *lane, uint32_t changes);
 
 bool gb_pending_has_deferred(const struct gb_lane *lane);
 /* Writes the lane's deferred entries to the file, in order. May block on the file system. It does

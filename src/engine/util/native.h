@@ -36,6 +36,8 @@ int gb_native_writer_begin(struct goblin_writer **out, struct goblin *store,
                            const struct goblin_put_options *options);
 int gb_native_batch_commit(struct goblin *store, struct goblin_change *changes, size_t count,
                            enum goblin_durability durability, size_t *which);
+int gb_native_batch_try_commit(struct goblin *store, struct goblin_change *changes, size_t count,
+                               size_t *which);
 int gb_native_scan(struct goblin *store, const struct goblin_range *range, goblin_iterate_fn visit,
                    void *arg);
 int gb_native_scan_values(struct goblin_reader *reader, const struct goblin_range *range,

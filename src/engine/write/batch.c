@@ -8,7 +8,8 @@
  * part. It checks the conditions and allocates the items in RAM. It then appends the records, each
  * marked as a member of the batch; recovery ignores them unless it finds them all. Even a delete of
  * an absent key gets a record, because a crash may undo the change that removed the key. Finally it
- * locks all buckets and updates all index slots.
+ * locks all buckets and updates all index slots. For an event loop, it only tries the locks, and
+ * checks before the first record that no append will wait (log/lane_nowait.c).
  *
  * Invariants: The lanes stay locked from before the sequence numbers are drawn until the batch is
  * visible. So no other writer changes its keys meanwhile, and the records of a key stay in sequence
@@ -22,6 +23,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/macros.h"
 #include "engine/core/catalog_inline.h"
 #include "engine/disk/config.h"
 #include "engine/log/batches.h"
@@ -37,8 +39,6 @@
 /* Each change counts this much against gb_config_batch_bytes, besides its key and payload. */
 #define FIXED_BYTES 512u
 #define TRIES       16u /* attempts, if other writers take the space or a device fails */
-
-static const struct goblin_put_options no_options;
 
 /* ---- collecting the changes ----------------------------------------------------------------- */
 
@@ -99,7 +99,6 @@ static int measure_batch(struct gb_batch *batch)
     struct goblin *store = batch->store;
     uint64_t space = 0;
     batch->claim = GB_CLAIM_DELETE;
-    /* NOLINTNEXTLINE(clang-analyzer-unix.Malloc): release frees the members */
     for (uint32_t i = 0; i < batch->count; i++) {
         const struct gb_batch_member *member = &batch->members[i];
         uint64_t len = gb_batch_payload_len(member);
@@ -140,17 +139,12 @@ static void fill_record(struct gb_batch_member *member)
     }
 }
 
-/* Creates the members from the caller's changes. Returns 0, -ENOMEM or GOBLIN_ETOOBIG. */
+/* Creates the members from the caller's changes. Returns 0 or GOBLIN_ETOOBIG. */
 static int build_members(struct gb_batch *batch)
 {
     size_t count = batch->change_count;
-    batch->members = calloc(count, sizeof(*batch->members));
-    batch->locks = calloc(count, sizeof(struct gb_locked *));
-    batch->table_mask = (UINT64_C(4) << (63 - __builtin_clzll(count))) - 1; /* at most half full */
-    batch->table = calloc(batch->table_mask + 1, sizeof(*batch->table));
-    if (batch->members == NULL || batch->locks == NULL || batch->table == NULL) {
-        return -ENOMEM;
-    }
+    memset(batch->members, 0, count * sizeof(*batch->members));
+    memset(batch->table, 0, (batch->table_mask + 1) * sizeof(*batch->table));
     batch->count = (uint32_t)count;
     for (size_t i = 0; i < count; i++) {
         struct gb_batch_member *member = &batch->members[i];
@@ -167,11 +161,10 @@ static int build_members(struct gb_batch *batch)
     return measure_batch(batch);
 }
 
-static void free_batch(struct gb_batch *batch)
+static bool is_short(const struct gb_batch *batch)
 {
-    free(batch->members);
-    free(batch->locks);
-    free(batch->table);
+    return batch->change_count <= GOBLIN_BATCH_SHORT_MAX &&
+           batch->bytes <= GOBLIN_BATCH_SHORT_BYTES;
 }
 
 /* Returns whether, in store mode, the batch adds neither objects nor bytes in total. */
@@ -192,14 +185,13 @@ static bool has_lane(const struct gb_batch *batch, unsigned number)
     return (batch->lanes >> number & 1) != 0;
 }
 
-static void unlock_lanes(struct gb_batch *batch)
+/* Unlocks the lanes of a mask, and then the batches. */
+static void unlock_lanes(struct goblin *store, uint32_t lanes)
 {
-    for (unsigned i = batch->store->lane_count; i > 0; i--) {
-        if (has_lane(batch, i - 1)) {
-            gb_lane_unlock(&batch->store->lanes[i - 1]);
-        }
+    for (; lanes != 0; lanes &= lanes - 1) {
+        gb_lane_unlock(&store->lanes[__builtin_ctz(lanes)]);
     }
-    (void)pthread_mutex_unlock(&batch->store->batches.lock);
+    (void)pthread_rwlock_unlock(&store->batches.lock);
 }
 
 /* Takes the lock of the batches, then the batch's lanes in order. Returns a mask of the lanes that
@@ -208,8 +200,12 @@ static uint32_t lock_lanes(struct gb_batch *batch)
 {
     struct goblin *store = batch->store;
     uint32_t full_lanes = 0;
-    (void)pthread_mutex_lock(&store->batches.lock);
-    /* Under that lock, so that two batches cannot count on the same memory. */
+    /* Two batches must not count on the same memory, unless that is as little as for puts. */
+    if (is_short(batch) && !gb_budget_is_tight(store)) {
+        (void)pthread_rwlock_rdlock(&store->batches.lock);
+    } else {
+        (void)pthread_rwlock_wrlock(&store->batches.lock);
+    }
     if (batch->index.keys > 0) {
         batch->index.result =
             gb_catalog_ensure_memory(store, batch->index.keys, batch->index.key_bytes,
@@ -353,15 +349,17 @@ static uint64_t share_of_ram(const struct goblin *store)
 
 /* Allocates and holds the item of a put, without resident bytes if `bare`. Returns NULL if RAM is
  * short. */
-static struct gb_item *alloc_item(struct goblin *store, const struct gb_batch_member *member,
-                                  bool bare)
+static struct gb_item *alloc_item(const struct gb_batch *batch,
+                                  const struct gb_batch_member *member, bool bare)
 {
+    struct goblin *store = batch->store;
+    const struct goblin_put_options waiting = {.nowait = batch->nowait};
     const struct goblin_put_options *options = member->options;
     const struct goblin_slice value = member->change->value;
     struct gb_publication publication = {
         .lane = member->lane,
         .append = {.record = member->record, .key = member->change->key.data},
-        .options = &no_options,
+        .options = &waiting,
         .form = GB_FORM_DIRECT,
         .object_size = member->record.size,
         .resident_parts = {options->meta.data, value.data},
@@ -384,7 +382,7 @@ static bool alloc_all_items(struct gb_batch *batch, bool bare)
         if (member->change->remove) {
             continue;
         }
-        member->item = alloc_item(batch->store, member, bare);
+        member->item = alloc_item(batch, member, bare);
         if (member->item == NULL) {
             release_items(batch);
             return false;
@@ -404,6 +402,9 @@ static int alloc_items(struct gb_batch *batch)
                        batch->resident_bytes <= max_resident_bytes;
     if (with_values && alloc_all_items(batch, false)) {
         return 0;
+    }
+    if (with_values && batch->nowait) {
+        return -EAGAIN; /* a caller that may wait can get that memory */
     }
     if (!gb_catalog_needs_item(store, &(struct gb_shape){.resident = 0})) {
         return 0;
@@ -438,6 +439,7 @@ static int append_record(struct gb_batch *batch, struct gb_batch_member *member,
         .part_len = {put ? options->meta.len : 0, put ? value.len : 0},
         /* The whole load has been checked against the part of the reserve that it may use. */
         .claim = batch->claim == GB_CLAIM_SHRINK ? GB_CLAIM_DELETE : batch->claim,
+        .nowait = batch->nowait,
         .same_segment = true,
     };
     int rc = gb_lane_begin(member->lane, &append);
@@ -453,7 +455,6 @@ static int append_record(struct gb_batch *batch, struct gb_batch_member *member,
 /* Registers the attempt as failed, so that the lanes that have some of its records get a VOID. */
 static void void_attempt(struct gb_batch *batch, uint64_t first)
 {
-    GB_ASSERT_LOCKED(&batch->store->batches.lock);
     GB_DEV_ASSERT((batch->appended_lanes & ~batch->lanes) == 0);
     if (batch->appended_lanes != 0) {
         gb_batches_fail(batch->store, first, batch->appended_lanes);
@@ -467,7 +468,7 @@ static int append_records(struct gb_batch *batch, uint64_t *first)
     struct goblin *store = batch->store;
     *first = atomic_fetch_add_explicit(&store->sequence, batch->count, memory_order_relaxed) + 1;
     batch->appended_lanes = 0;
-    int rc = gb_batches_reserve_failure(store);
+    int rc = gb_batches_reserve_failure(store, batch->nowait);
     for (uint32_t i = 0; rc == 0 && i < batch->count; i++) {
         rc = append_record(batch, &batch->members[i], *first, i);
     }
@@ -495,14 +496,14 @@ static int write_members(struct gb_batch *batch)
     for (uint32_t i = 0; batch->buffered && i < batch->count; i++) {
         const struct gb_batch_member *member = &batch->members[i];
         gb_pending_add(member->lane, member->change->key.data, gb_batch_key_len(member), first + i,
-                       false);
+                       batch->nowait);
         /* Changes in other lanes may rest on the batch before this call has waited for the drive.
          */
         if (gb_write_through_is_on(member->lane)) {
             gb_write_through_note_unprotected(member->lane);
         }
     }
-    gb_tally_add_shared(&store->tally, GB_COUNT_batches, 1);
+    gb_tally_add(&batch->members[0].lane->tally, GB_COUNT_batches, 1);
     return GOBLIN_OK;
 }
 
@@ -511,7 +512,6 @@ static int write_members(struct gb_batch *batch)
 static int commit_locked(struct gb_batch *batch)
 {
     struct goblin *store = batch->store;
-    GB_ASSERT_LOCKED(&store->batches.lock);
     int result = check_conditions(batch);
     if (result != GOBLIN_OK) {
         return result;
@@ -525,7 +525,10 @@ static int commit_locked(struct gb_batch *batch)
     if (!batch->is_ordered) {
         return write_members(batch);
     }
-    (void)gb_order_lock(store, false);
+    if (!gb_order_lock(store, batch->nowait)) {
+        release_items(batch);
+        return -EAGAIN;
+    }
     rc = write_members(batch);
     gb_order_unlock(store);
     return rc;
@@ -539,7 +542,7 @@ static int commit_with_retries(struct gb_batch *batch)
     for (unsigned i = 0; rc == -EAGAIN && i < TRIES; i++) {
         uint32_t full_lanes = lock_lanes(batch);
         rc = full_lanes == 0 ? commit_locked(batch) : -EAGAIN;
-        unlock_lanes(batch);
+        unlock_lanes(store, batch->lanes);
         for (unsigned lane = 0; rc == -EAGAIN && lane < store->lane_count; lane++) {
             int waited = full_lanes >> lane & 1 ? wait_for_space(batch, &store->lanes[lane]) : 0;
             rc = waited < 0 ? waited : rc;
@@ -595,11 +598,126 @@ static int execute_batch(struct gb_batch *batch, enum goblin_durability durabili
     return rc < 0 ? rc : result;
 }
 
-int gb_native_batch_commit(struct goblin *store, struct goblin_change *changes, size_t count,
-                           enum goblin_durability durability, size_t *which)
+/* Locks the lanes if that needs no wait and each is ready for its part. Returns the mask of the
+ * locked ones, which is all of the batch's if it can go on. */
+static uint32_t try_lock_lanes(struct gb_batch *batch)
+{
+    uint32_t locked = 0;
+    for (uint32_t left = batch->lanes; left != 0; left &= left - 1) {
+        struct gb_lane *lane = &batch->store->lanes[__builtin_ctz(left)];
+        if (!gb_lane_try_lock(lane)) {
+            break;
+        }
+        if (!gb_lane_is_ready_for(lane, &batch->loads[lane->number], batch->claim)) {
+            gb_lane_unlock(lane);
+            break;
+        }
+        locked |= 1u << lane->number;
+    }
+    return locked;
+}
+
+/* Makes one attempt, if nothing in it would wait. Returns an enum goblin_answer, or any error if it
+ * has changed nothing. */
+static int commit_nowait(struct gb_batch *batch)
+{
+    struct goblin *store = batch->store;
+    const uint64_t throttled_bytes = batch->claim == GB_CLAIM_PLAIN ? batch->bytes : 0;
+    if (!is_short(batch) || gb_order_prepare(store, true) < 0 ||
+        (throttled_bytes > 0 && gb_throttle_would_wait(store, throttled_bytes)) ||
+        pthread_rwlock_tryrdlock(&store->batches.lock) != 0) {
+        return -EAGAIN;
+    }
+    if (batch->index.keys > 0) {
+        batch->index.result =
+            gb_catalog_ensure_memory(store, batch->index.keys, batch->index.key_bytes, true);
+    }
+    const uint32_t locked = try_lock_lanes(batch);
+    const int result = locked == batch->lanes ? commit_locked(batch) : -EAGAIN;
+    unlock_lanes(store, locked);
+    if (result == GOBLIN_OK) {
+        gb_throttle_spend(store, throttled_bytes);
+    }
+    return result;
+}
+
+static int execute_nowait(struct gb_batch *batch)
+{
+    struct goblin *store = batch->store;
+    const int result = commit_nowait(batch);
+    if (result < 0) {
+        return gb_would_wait(store);
+    }
+    if (result != GOBLIN_OK) {
+        return result;
+    }
+    int rc = 0;
+    for (uint32_t left = batch->lanes; rc >= 0 && left != 0; left &= left - 1) {
+        const int number = __builtin_ctz(left);
+        rc = gb_write_through_finish_nowait(&store->lanes[number], batch->serials[number]);
+    }
+    if (rc >= 0 && batch->is_ordered) {
+        rc = gb_order_finish(store, GOBLIN_DURABILITY_NONE, true);
+    }
+    return rc < 0 ? rc : GOBLIN_OK;
+}
+
+/* Commits a batch whose arrays have their memory. */
+static int build_and_execute(struct gb_batch *batch, enum goblin_durability durability)
+{
+    const int rc = build_members(batch);
+    if (rc < 0) {
+        return rc;
+    }
+    batch->buffered = gb_pending_is_required(
+        batch->store,
+        batch->is_ordered ? gb_order_protection(batch->store, durability) : durability);
+    if (batch->nowait) {
+        return execute_nowait(batch);
+    }
+    return execute_batch(batch, durability);
+}
+
+static int commit_from_stack(struct gb_batch *batch, enum goblin_durability durability)
+{
+    struct gb_batch_member members[GOBLIN_BATCH_SHORT_MAX];
+    struct gb_locked *locks[GOBLIN_BATCH_SHORT_MAX];
+    uint16_t table[4 * GOBLIN_BATCH_SHORT_MAX];
+    GB_ASSERT(batch->table_mask < GB_ARRAY_LEN(table));
+    batch->members = members;
+    batch->locks = locks;
+    batch->table = table;
+    const int rc = build_and_execute(batch, durability);
+    batch->members = NULL;
+    batch->locks = NULL;
+    batch->table = NULL;
+    return rc;
+}
+
+static int commit_from_heap(struct gb_batch *batch, enum goblin_durability durability)
+{
+    batch->members = malloc(batch->change_count * sizeof(*batch->members));
+    batch->locks = malloc(batch->change_count * sizeof(struct gb_locked *));
+    batch->table = malloc((batch->table_mask + 1) * sizeof(*batch->table));
+    int rc = -ENOMEM;
+    if (batch->members != NULL && batch->locks != NULL && batch->table != NULL) {
+        rc = build_and_execute(batch, durability);
+    }
+    free(batch->members);
+    free(batch->locks);
+    free(batch->table);
+    return rc;
+}
+
+static int commit_changes(struct goblin *store, struct goblin_change *changes, size_t count,
+                          enum goblin_durability durability, size_t *which, bool nowait)
 {
     size_t unused = 0;
     which = which != NULL ? which : &unused;
+    if (nowait && count > GOBLIN_BATCH_SHORT_MAX) {
+        *which = GB_BATCH_NO_CHANGE;
+        return gb_store_is_inherited(store) ? GOBLIN_EFORKED : gb_would_wait(store);
+    }
     int rc = gb_batch_check(store, changes, count, durability, which);
     if (rc < 0 || count == 0) {
         return rc < 0 ? rc : GOBLIN_OK;
@@ -608,15 +726,27 @@ int gb_native_batch_commit(struct goblin *store, struct goblin_change *changes, 
         .store = store,
         .changes = changes,
         .change_count = count,
+        .nowait = nowait,
+        .table_mask = (UINT64_C(4) << (63 - __builtin_clzll(count))) - 1, /* at most half full */
         .which = GB_BATCH_NO_CHANGE,
     };
-    rc = build_members(&batch);
-    batch.buffered = gb_pending_is_required(
-        store, batch.is_ordered ? gb_order_protection(store, durability) : durability);
-    if (rc == 0) {
-        rc = execute_batch(&batch, durability);
+    if (count <= GOBLIN_BATCH_SHORT_MAX) {
+        rc = commit_from_stack(&batch, durability);
+    } else {
+        rc = commit_from_heap(&batch, durability);
     }
     *which = batch.which;
-    free_batch(&batch);
     return rc;
+}
+
+int gb_native_batch_commit(struct goblin *store, struct goblin_change *changes, size_t count,
+                           enum goblin_durability durability, size_t *which)
+{
+    return commit_changes(store, changes, count, durability, which, false);
+}
+
+int gb_native_batch_try_commit(struct goblin *store, struct goblin_change *changes, size_t count,
+                               size_t *which)
+{
+    return commit_changes(store, changes, count, GOBLIN_DURABILITY_NONE, which, true);
 }

@@ -37,10 +37,11 @@ struct gb_batch {
     struct goblin *store;
     struct goblin_change *changes; /* the caller's array */
     size_t change_count;
+    bool nowait;     /* it gets one attempt, which returns -EAGAIN rather than wait */
     bool is_ordered; /* see log/order.h */
     bool buffered;   /* its changes go into the change list (log/pending.h) */
-    struct gb_batch_member
-        *members; /* in the order of the changes; only the last change of each key */
+    /* In the order of the changes; only the last change of each key. */
+    struct gb_batch_member *members;
     struct gb_locked **locks;
     uint16_t *table; /* hash table for finding duplicate keys: member index + 1; 0: empty */
     uint64_t table_mask;

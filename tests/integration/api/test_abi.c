@@ -146,6 +146,10 @@ static void arrays__are_walked_by_the_callers_size(void **state)
                                                GOBLIN_DURABILITY_NONE, &which, sizes),
                      -E2BIG);
     assert_int_equal(which, 1);
+    which = 0;
+    assert_int_equal(
+        goblin_batch_try_commit_sized(fixture->store, &changes[0].known, 2, &which, sizes), -E2BIG);
+    assert_int_equal(which, 1);
 
     size_t lens[2] = {0};
     int results[2];

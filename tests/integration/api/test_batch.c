@@ -1,5 +1,6 @@
 /* Batches: what they do, what they refuse, and that crashes leave all of one or nothing. */
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #include <goblin/batch.h>
@@ -383,6 +384,93 @@ static void batch__that_was_not_safe_is_whole_or_gone_after_a_power_cut(void **s
     assert_true(gone > 0 && whole > 0);
 }
 
+/* Gives every lane a segment and its write blocks, as a server's worker would. */
+static void warm_up(struct gb_simstore *sim)
+{
+    for (uint64_t i = 0; i < 40; i++) {
+        gb_simstore_put(sim, 1000 + i, 20000);
+    }
+    put_all(sim, "before");
+    assert_int_equal(change_all(sim, "before", GOBLIN_DURABILITY_NONE), GOBLIN_OK);
+    put_all(sim, "before");
+}
+
+static int try_all(struct gb_simstore *sim, const char *text)
+{
+    struct gb_key keys[KEYS];
+    struct goblin_change changes[KEYS];
+    for (unsigned i = 0; i < KEYS; i++) {
+        changes[i] = i % 5 == 0 ? remove_of(&keys[i], i) : put_of(&keys[i], i, text);
+    }
+    return goblin_batch_try_commit(sim->store, changes, KEYS, NULL);
+}
+
+static void try_commit__never_waits_for_a_busy_drive(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.kill_safe = sim->options.defer_listing = true;
+    gb_simstore_open(sim);
+    warm_up(sim);
+    simdisk_hold_back(sim->disk, true);
+    simdisk_counts(sim->disk, &sim->before);
+    char texts[2][200];
+    unsigned count = 0;
+    int rc = GOBLIN_OK;
+    while (rc == GOBLIN_OK) {
+        count++;
+        (void)snprintf(texts[count % 2], sizeof(texts[0]), "%190u", count);
+        rc = try_all(sim, texts[count % 2]);
+    }
+    struct simdisk_counts counts;
+    simdisk_counts(sim->disk, &counts);
+    assert_int_equal(rc, -EAGAIN);
+    assert_true(count > 5);
+    assert_int_equal(counts.waits, sim->before.waits);
+    assert_int_equal(counts.side.writes, sim->before.side.writes);
+    simdisk_hold_back(sim->disk, false);
+    expect_all(sim, texts[(count - 1) % 2]);
+    assert_int_equal(goblin_list_changes(sim->store, false), GOBLIN_OK);
+    gb_simstore_crash(sim);
+    expect_all(sim, texts[(count - 1) % 2]);
+}
+
+static void try_commit__refuses_a_long_batch_and_checks_conditions(void **state)
+{
+    struct gb_simstore *sim = *state;
+    gb_simstore_open(sim);
+    warm_up(sim);
+    static char text[GOBLIN_BATCH_SHORT_BYTES / 2 + 1];
+    memset(text, 'x', sizeof(text) - 1);
+    struct gb_key keys[GOBLIN_BATCH_SHORT_MAX + 1];
+    struct goblin_change changes[GOBLIN_BATCH_SHORT_MAX + 1];
+    for (unsigned i = 0; i <= GOBLIN_BATCH_SHORT_MAX; i++) {
+        changes[i] = put_of(&keys[i], i, i < 2 ? text : "short");
+    }
+    assert_int_equal(goblin_batch_try_commit(sim->store, changes, 2, NULL), -EAGAIN);
+    changes[0].value.len = changes[1].value.len = 1;
+    assert_int_equal(goblin_batch_try_commit(sim->store, changes, GOBLIN_BATCH_SHORT_MAX + 1, NULL),
+                     -EAGAIN);
+    size_t which = 0;
+    changes[1].options = &(struct goblin_put_options){.condition = GOBLIN_IF_ABSENT};
+    assert_int_equal(goblin_batch_try_commit(sim->store, changes, 2, &which), GOBLIN_EXISTS);
+    assert_int_equal(which, 1);
+    expect_as_put(sim, "before");
+}
+
+static void delete_that_finds_nothing__saves_the_deferred_batch_behind_it(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.mode = GOBLIN_MODE_STORE;
+    sim->options.kill_safe = sim->options.defer_listing = true;
+    gb_simstore_open(sim);
+    warm_up(sim);
+    assert_int_equal(try_all(sim, "after"), GOBLIN_OK);
+    struct gb_key key;
+    assert_int_equal(goblin_delete(sim->store, gb_key_at(&key, 0), NULL), GOBLIN_MISS);
+    gb_simstore_crash(sim);
+    expect_all(sim, "after");
+}
+
 static void batch__that_is_written_survives_the_process(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -680,6 +768,9 @@ int main(void)
         GB_ON_BOTH_PATHS(batch__of_a_store_that_is_read_only_is_refused),
         GB_ON_A_SIMULATED_DISK(batch__is_whole_or_gone_wherever_the_power_fails),
         GB_ON_A_SIMULATED_DISK(batch__that_was_not_safe_is_whole_or_gone_after_a_power_cut),
+        GB_ON_A_SIMULATED_DISK(try_commit__never_waits_for_a_busy_drive),
+        GB_ON_A_SIMULATED_DISK(try_commit__refuses_a_long_batch_and_checks_conditions),
+        GB_ON_A_SIMULATED_DISK(delete_that_finds_nothing__saves_the_deferred_batch_behind_it),
         GB_ON_A_SIMULATED_DISK(batch__that_is_written_survives_the_process),
         GB_ON_A_SIMULATED_DISK(batch__that_came_to_nothing_never_comes_back),
         GB_ON_A_SIMULATED_DISK(batch__that_came_to_nothing_may_be_begun_again),

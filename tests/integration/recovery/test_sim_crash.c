@@ -47,6 +47,7 @@ static void run_seeds(uint64_t first, uint64_t count, struct simrun_result *sum)
         sum->recoveries += result.recoveries;
         sum->failed_opens += result.failed_opens;
         sum->damaged += result.damaged;
+        sum->batches_nowait += result.batches_nowait;
         sum->batches_whole += result.batches_whole;
         sum->batches_gone += result.batches_gone;
     }
@@ -91,6 +92,7 @@ static void store__keeps_its_promises_of_ordered_changes(void **state)
     struct simrun_result sum = {0};
     run_seeds(SIMRUN_ORDERED + SIMRUN_WITH_BATCHES + first, FRESH_SEEDS, &sum);
     assert_true(sum.reclaimed > 0);
+    assert_true(sum.batches_nowait > 0);
 }
 
 static void store__keeps_its_promises_through_clears_and_crashes_in_sweeps(void **state)

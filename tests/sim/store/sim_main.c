@@ -114,6 +114,7 @@ static void add(struct simrun_result *sum, const struct simrun_result *one)
     sum->returned += one->returned;
     sum->times_full += one->times_full;
     sum->batches += one->batches;
+    sum->batches_nowait += one->batches_nowait;
     sum->batches_whole += one->batches_whole;
     sum->batches_gone += one->batches_gone;
 }
@@ -142,8 +143,9 @@ static int run_many(uint64_t first, uint64_t count, bool both)
     (void)printf("%u seeds with a server's options, %u groups cleared, %u old values read through "
                  "pins, %u listings of changes failed\n",
                  sum.servers, sum.group_clears, sum.reads_of_old_values, sum.failed_listings);
-    (void)printf("%" PRIu64 " operations on a full store, %u kills within a call\n",
-                 sum.operations_full, sum.kills_in_calls);
+    (void)printf("%" PRIu64 " operations on a full store, %u kills within a call, %" PRIu64
+                 " batches without a wait\n",
+                 sum.operations_full, sum.kills_in_calls, sum.batches_nowait);
     (void)printf("%" PRIu64 " seeds from %" PRIu64 ": %" PRIu64 " operations (%" PRIu64
                  " refused for lack of room), %u ends of life (%u clean), %u power cuts, %" PRIu64
                  " segments reclaimed, %" PRIu64 " objects evicted, %" PRIu64

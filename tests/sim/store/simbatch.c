@@ -26,6 +26,7 @@ struct draft {
     unsigned count;
     uint64_t bytes; /* of values, in run->value */
     enum goblin_durability durability;
+    bool nowait;
     int expected;
     unsigned which;
 };
@@ -126,6 +127,10 @@ static void draw(struct simrun *run, struct draft *draft, unsigned key)
         draft->count--;
     }
     draft->durability = simwork_draw_durability(run);
+    draft->nowait = run->ordering && simrun_chance(run, run->options.defer_listing ? 60 : 30);
+    if (draft->nowait) {
+        draft->durability = GOBLIN_DURABILITY_NONE;
+    }
     expect(run, draft);
 }
 
@@ -259,7 +264,7 @@ static void append_all(struct simrun *run, const struct draft *draft,
 {
     for (unsigned i = 0; i < draft->count; i++) {
         if (!is_overruled(draft, i)) {
-            simloss_acknowledge(run, draft->keys[i], &draft->states[i], durability, false);
+            simloss_acknowledge(run, draft->keys[i], &draft->states[i], durability, draft->nowait);
         }
     }
     note(run, draft);
@@ -311,6 +316,10 @@ static bool settle(struct simrun *run, struct draft *draft, int rc, size_t which
         append_all(run, draft, simwork_promised(run, draft->durability));
         return check_keys(run, draft);
     }
+    if (rc == -EAGAIN && draft->nowait) {
+        run->result->refused++;
+        return check_keys(run, draft);
+    }
     if (rc >= 0 && rc == draft->expected && which == draft->which) {
         return check_keys(run, draft);
     }
@@ -341,10 +350,16 @@ bool simbatch_step(struct simrun *run, unsigned key)
     struct draft *draft = sim_alloc(sizeof(*draft));
     draw(run, draft, key);
     size_t which = 0;
-    int rc =
-        goblin_batch_commit(run->store, draft->changes, draft->count, draft->durability, &which);
-    simrun_trace(run, "batch of %u from write %x durability %d: %d", draft->count,
-                 draft->states[0].flags, (int)draft->durability, rc);
+    int rc = 0;
+    if (draft->nowait) {
+        rc = goblin_batch_try_commit(run->store, draft->changes, draft->count, &which);
+        run->result->batches_nowait += rc == GOBLIN_OK;
+    } else {
+        rc = goblin_batch_commit(run->store, draft->changes, draft->count, draft->durability,
+                                 &which);
+    }
+    simrun_trace(run, "batch of %u from write %x durability %d nowait %d: %d", draft->count,
+                 draft->states[0].flags, (int)draft->durability, draft->nowait, rc);
     for (unsigned i = 0; i < draft->count; i++) {
         simrun_trace(run, "  key %u write %x size %llu expires %lld condition %d", draft->keys[i],
                      draft->states[i].flags, (unsigned long long)draft->states[i].size,

@@ -37,12 +37,13 @@ struct simrun_result {
     unsigned headers;    /* of segments that were damaged, one of two or both */
     unsigned segments_lost;
     unsigned outages;
-    unsigned recoveries;    /* that were checked */
-    unsigned failed_opens;  /* by an outage */
-    unsigned damaged;       /* values */
-    uint64_t batches;       /* committed */
-    uint64_t batches_whole; /* of those looked at after an opening: seen to be there, */
-    uint64_t batches_gone;  /* and not to be there */
+    unsigned recoveries;     /* that were checked */
+    unsigned failed_opens;   /* by an outage */
+    unsigned damaged;        /* values */
+    uint64_t batches;        /* committed */
+    uint64_t batches_nowait; /* those of them by goblin_batch_try_commit */
+    uint64_t batches_whole;  /* of those looked at after an opening: seen to be there, */
+    uint64_t batches_gone;   /* and not to be there */
 };
 
 /* Seeds from here on draw batches, too. */
@@ -54,7 +55,8 @@ struct simrun_result {
 #define SIMRUN_FULL         (UINT64_C(1) << 49)
 /* With this bit, clears are frequent, and their sweeps advance a little with each operation. */
 #define SIMRUN_CLEARS       (UINT64_C(1) << 50)
-/* With this bit, half of the puts, streams, deletes and batches have GOBLIN_IN_ORDER. */
+/* With this bit, half of the puts, streams, deletes and batches have GOBLIN_IN_ORDER, and
+ * some batches must not wait. */
 #define SIMRUN_ORDERED      (UINT64_C(1) << 51)
 
 /* Returns whether all promises were kept. `trace`: prints every step. */
