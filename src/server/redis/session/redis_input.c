@@ -5,6 +5,7 @@
  */
 #include <stdio.h>
 #include <stdlib.h>
+#include <strings.h>
 
 #include "server/redis/session/redis_session.h"
 
@@ -146,21 +147,40 @@ static bool await_rest(struct gb_redis_session *session, size_t used)
     return true;
 }
 
+/* Returns how many of a command's scanned words may be keys: every second one, from the first
+ * argument on. */
+static size_t count_likely_keys(const struct gb_resp_scan *scan, size_t word_count)
+{
+    const struct goblin_slice name = scan->words[0];
+    if (name.len == 4 && strncasecmp(name.data, "mset", 4) == 0) {
+        return gb_min(word_count, GB_RESP_WORDS) / 2;
+    }
+    return 1;
+}
+
 /* Lets the store prefetch for the next commands of a pipeline together. Most have their key
  * first. */
 static void hint_keys(struct gb_redis_session *session, struct goblin_slice input)
 {
-    struct goblin_slice keys[HINTED_KEYS];
+    struct goblin_slice keys[2 * HINTED_KEYS];
     unsigned char names[2 * GOBLIN_KEY_MAX];
     struct gb_resp_scan scan = {.bulk_max = input.len};
     size_t count = 0;
-    for (size_t used = 0; count < HINTED_KEYS && used <= GOBLIN_KEY_MAX;
-         used += keys[count++].len) {
+    size_t used = 0;
+    for (unsigned commands = 0;
+         commands < HINTED_KEYS && count < GB_ARRAY_LEN(keys) && used <= GOBLIN_KEY_MAX;
+         commands++) {
         struct gb_resp_scanner scanner = {0};
         if (gb_resp_scan(&scanner, input, &scan) != GB_RESP_DONE || scanner.begun < 2) {
             break;
         }
-        keys[count] = gb_redis_encode_key(session->client.database, scan.words[1], names + used);
+        const size_t end = count + count_likely_keys(&scan, scanner.begun);
+        for (size_t word = 1; count < gb_min(end, GB_ARRAY_LEN(keys)) && used <= GOBLIN_KEY_MAX;
+             word += 2) {
+            keys[count] =
+                gb_redis_encode_key(session->client.database, scan.words[word], names + used);
+            used += keys[count++].len;
+        }
         input = (struct goblin_slice){(const char *)input.data + scan.used, input.len - scan.used};
         session->hinted_bytes += scan.used;
     }
