@@ -120,7 +120,7 @@ add_executable(goblin-redis-sim ${sources})
 target_link_libraries(goblin-redis-sim PRIVATE goblin_testlib)
 target_link_options(goblin-redis-sim PRIVATE
     LINKER:--wrap=gb_work_submit,--wrap=sem_wait,--wrap=gb_retry_block
-    LINKER:--wrap=gb_txn_trim,--wrap=gb_txn_drop_parts)
+    LINKER:--wrap=gb_txn_trim,--wrap=gb_txn_drop_parts,--wrap=gb_txn_note_unsaved_batch)
 add_dependencies(quick goblin-redis-sim)
 goblin_add_test(integration_redis_simulator integration ${unit_timeout_s} sim/redis/sim_main.c
     goblin-redis-sim)

@@ -39,6 +39,8 @@ struct gb_listing {
     struct gb_wait_queue next;
     bool due; /* changes were made since the last call began */
     bool in_progress;
+    uint64_t begun;             /* the number of calls */
+    _Atomic uint64_t succeeded; /* see listing_mark.h; sequentially consistent */
     int error; /* of the last call; 0: it succeeded, or the store has recovered since */
 };
 

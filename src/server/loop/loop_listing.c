@@ -23,6 +23,7 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/thread.h"
+#include "server/loop/listing_mark.h"
 #include "server/loop/loop_internal.h"
 
 #define WATCH_PERIOD_NS 10000000 /* the fallback thread takes over after one to two such periods */
@@ -168,6 +169,12 @@ bool gb_loop_may_defer_listing(struct gb_loop *loop)
     return listing->error == 0;
 }
 
+struct gb_listing_mark gb_loop_mark_listing(struct gb_loop *loop)
+{
+    const struct gb_listing *listing = &loop->internal->listing;
+    return (struct gb_listing_mark){&listing->succeeded, listing->begun + 1};
+}
+
 /* Lists the changes made so far, and wakes their waiters. Changes that the fallback thread makes
  * meanwhile wait for the next call. */
 static void list_changes(struct gb_loop *loop)
@@ -181,6 +188,7 @@ static void list_changes(struct gb_loop *loop)
     }
     listing->due = false;
     listing->in_progress = true;
+    listing->begun++;
     release_loop(loop);
     int rc = goblin_list_changes(loop->store, false);
     reclaim_loop(loop);
@@ -190,6 +198,9 @@ static void list_changes(struct gb_loop *loop)
         gb_log_event(loop->log, GOBLIN_LOG_ERROR, "writes_not_durable", fields, 1);
     }
     listing->error = rc < 0 ? rc : 0;
+    if (rc >= 0) {
+        atomic_store(&listing->succeeded, listing->begun);
+    }
     while (listing->current.head.next != &listing->current.head) {
         struct gb_waiter *waiter = listing->current.head.next;
         gb_loop_leave(&listing->current, waiter);

@@ -2,7 +2,7 @@
 import pathlib
 import resource
 
-from resp import expect, expect_error, in_parallel, run_tests
+from resp import Error, expect, expect_error, in_parallel, run_tests
 from launch import until
 
 ENDLESS = [
@@ -183,6 +183,23 @@ def test_only_the_commit_of_several_keys_moves_to_a_worker(site):
     redis = site.start()
     expect(redis.multi(["GET", "absent"], ["SET", "a", 1], ["SELECT", 1], ["SET", "b", 2]), [None, "OK", "OK", "OK"])
     expect([site.metric("server_to_workers_total"), site.metric("misses_total"), redis("GET", "b")], [1, 1, b"2"])
+
+
+def test_short_batches_stay_on_the_loop_unless_they_build_on_an_unsaved_one(site):
+    redis = site.start("--threads", "1")
+
+    def count_moves(commands):
+        before = site.metric("server_to_workers_total")
+        assert not any(isinstance(reply, Error) for reply in redis.pipeline(*commands))
+        return site.metric("server_to_workers_total") - before
+    msets = [["MSET", f"a{n}", n, f"b{n}", n] for n in range(100)]
+    script = "redis.call('SET', KEYS[1], 1) return redis.call('SET', KEYS[2], 1)"
+    for commands in msets, [["EVAL", script, 2, f"c{n}", f"d{n}"] for n in range(2)]:
+        until(lambda commands=commands: count_moves(commands) == 0, "a pipeline that stays on the loop")
+    # A kill could otherwise keep the APPEND, and only with it half of the MSET.
+    for _ in range(5):
+        assert count_moves([["MSET", "a1", "x", "b1", "x"], ["APPEND", "a1", "y"]]) >= 1
+    expect(redis("MGET", "a1", "b1"), [b"xy", b"x"])
 
 
 def test_a_long_script_moves_to_a_worker_and_takes_effect_once(site):

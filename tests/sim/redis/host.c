@@ -189,6 +189,8 @@ bool __wrap_gb_txn_trim(struct gb_txn *txn);
 bool __real_gb_txn_trim(struct gb_txn *txn);
 void __wrap_gb_txn_drop_parts(struct gb_txn *txn, struct gb_txn_key *const *keys, size_t count);
 void __real_gb_txn_drop_parts(struct gb_txn *txn, struct gb_txn_key *const *keys, size_t count);
+void __wrap_gb_txn_note_unsaved_batch(struct gb_txn *txn);
+void __real_gb_txn_note_unsaved_batch(struct gb_txn *txn);
 
 void __wrap_gb_work_submit(struct gb_work *work, struct gb_loop *loop, struct gb_job *job)
 {
@@ -230,6 +232,12 @@ void __wrap_gb_txn_drop_parts(struct gb_txn *txn, struct gb_txn_key *const *keys
 {
     interrupt_job();
     __real_gb_txn_drop_parts(txn, keys, count);
+}
+
+void __wrap_gb_txn_note_unsaved_batch(struct gb_txn *txn)
+{
+    sim.totals->loop_batches++;
+    __real_gb_txn_note_unsaved_batch(txn);
 }
 
 /* ---- starting and stopping ------------------------------------------------------------------ */

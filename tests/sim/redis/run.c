@@ -113,6 +113,10 @@ static void draw_store(void)
     options->index = sim_chance(50) ? GOBLIN_INDEX_HASHED : GOBLIN_INDEX_PACKED;
     options->residency = sim_chance(50) ? GOBLIN_RESIDENCY_FIXED : GOBLIN_RESIDENCY_ADAPTIVE;
     options->durability = (enum goblin_durability)(GOBLIN_DURABILITY_NONE + sim_below(3));
+    /* Without a mapping, a kill can come between the twins of two lanes. */
+    if (options->durability == GOBLIN_DURABILITY_NONE) {
+        simdisk_set_mappable(sim.disk, sim_chance(30));
+    }
     gb_store_options_complete(options, 0);
     options->clock = read_wall_ms; /* only now, or the options would be those for a test */
     sim.trial.is_cache = options->mode == GOBLIN_MODE_CACHE;

@@ -51,6 +51,7 @@ struct gb_conn {
 struct sim_totals {
     uint64_t txns;
     uint64_t pieces;
+    uint64_t loop_batches;
     uint64_t tables;
     uint64_t uploads;
     uint64_t refusals;

@@ -65,11 +65,12 @@ static int run_seeds(uint64_t first, uint64_t count, bool is_traced)
         }
     }
     (void)printf("%" PRIu64 " seeds from %" PRIu64 ": %" PRIu64 " transactions, %" PRIu64
-                 " in pieces, %" PRIu64 " refused by a full store; %" PRIu64 " uploads, %" PRIu64
+                 " in pieces, %" PRIu64 " batches on the loop, %" PRIu64
+                 " refused by a full store; %" PRIu64 " uploads, %" PRIu64
                  " tables checked, %" PRIu64 " errors of the disk, %" PRIu64 " crashes; %" PRIu64
                  " seeds failed\n",
-                 count, first, totals.txns, totals.pieces, totals.refusals, totals.uploads,
-                 totals.tables, totals.disk_errors, totals.crashes, failures);
+                 count, first, totals.txns, totals.pieces, totals.loop_batches, totals.refusals,
+                 totals.uploads, totals.tables, totals.disk_errors, totals.crashes, failures);
     return failures == 0 ? EXIT_SUCCESS : EXIT_FAILURE;
 }
 

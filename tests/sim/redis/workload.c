@@ -204,6 +204,23 @@ static void draw_txn(struct model_txn *txn, unsigned client)
     }
 }
 
+/* Draws a batch of short strings, which the loop can commit, or an APPEND that builds on one. */
+static void draw_short_txn(struct model_txn *txn, unsigned client)
+{
+    *txn = (struct model_txn){.client = client,
+                              .form = sim_chance(70) ? MODEL_MULTI : MODEL_SCRIPT,
+                              .early_key = MODEL_NO_KEY,
+                              .late_key = MODEL_NO_KEY};
+    if (sim_chance(40)) {
+        txn->form = MODEL_ALONE;
+        add_op(txn, MODEL_APPEND, sim_below(3));
+        return;
+    }
+    for (unsigned key = 0; key < 3; key++) {
+        add_op(txn, sim_chance(85) ? MODEL_SET_STRING : MODEL_DEL, key);
+    }
+}
+
 static void draw_read_back(struct model_txn *txn)
 {
     *txn = (struct model_txn){.form = MODEL_ALONE};
@@ -221,8 +238,13 @@ void sim_workload_draw(void)
     struct model_trial *trial = &sim.trial;
     unsigned client = 0;
     trial->txn_count = 1 + sim_below(MODEL_TXNS_MAX);
+    const bool are_short = sim.options.durability == GOBLIN_DURABILITY_NONE && sim_chance(30);
     for (unsigned i = 0; i < trial->txn_count; i++) {
-        draw_txn(&trial->txns[i], client);
+        if (are_short) {
+            draw_short_txn(&trial->txns[i], client);
+        } else {
+            draw_txn(&trial->txns[i], client);
+        }
         if (client + 1 < SIM_CLIENTS && sim_chance(60)) {
             client++;
         }

@@ -83,12 +83,11 @@ static bool shares_wait(const struct gb_txn *txn)
 static bool commit_here(struct gb_txn *txn)
 {
     const bool may_move = gb_txn_is_running(txn) && txn->place == GB_TXN_ON_LOOP;
-    if (may_move && gb_txn_commit_blocks(txn) && gb_txn_keep_attempt(txn)) {
-        txn->place = GB_TXN_ON_WORKER;
-        return gb_txn_stop(txn, GB_TXN_NEEDS_COMMIT);
+    if (may_move && gb_txn_commit_blocks(txn) && gb_txn_move_commit(txn)) {
+        return false;
     }
     gb_txn_commit(txn);
-    return true;
+    return txn->status != GB_TXN_NEEDS_COMMIT;
 }
 
 static void commit(struct gb_txn *txn)

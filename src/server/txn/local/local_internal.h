@@ -21,6 +21,9 @@ bool gb_txn_uses_order(const struct gb_txn *txn);
 
 /* Makes the pending writes. Returns gb_txn_is_running. */
 bool gb_txn_commit(struct gb_txn *txn);
+/* Hands an attempt on the loop to a worker, which commits it without repeating the body. Returns
+ * false, and changes nothing, if the pool has no memory for that. */
+bool gb_txn_move_commit(struct gb_txn *txn);
 
 /* Call after a key's write. A put resets the count of accesses, so a cache would evict a tag before
  * any item that was read once. This counts one for a set that has changed, and its new parts. */
@@ -50,6 +53,14 @@ bool gb_txn_flush_sources(struct gb_txn *txn);
 void gb_txn_note_write(struct gb_txn *txn);
 /* Call at the end of an attempt, before its locks are released. */
 void gb_txn_settle(struct gb_txn *txn);
+
+/* Call after a batch has been made on the loop. */
+void gb_txn_note_unsaved_batch(struct gb_txn *txn);
+/* Returns whether the attempt may have read a batch that a kill could still undo. */
+bool gb_txn_rests_on_unsaved_batch(const struct gb_txn *txn);
+/* Call before any write, once gb_txn_commit_blocks has been heeded. Saves any such batch, or ends
+ * the attempt. */
+bool gb_txn_save_sources(struct gb_txn *txn);
 
 uint64_t gb_txn_batch_bytes(const struct gb_txn *txn);
 /* Returns whether the pending writes suit a joined batch of at most `bytes`, in any store. */

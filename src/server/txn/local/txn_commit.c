@@ -7,7 +7,8 @@
  * Method: Check all versions first; the locks keep other transactions from changing them. Then fill
  * batches with the writes, and make any write that fits in none on its own. A new expiry joins a
  * batch as a copy of its value, if that is short. If the first step leaves writes over, the
- * transaction is in pieces.
+ * transaction is in pieces. The loop commits a single write or a short batch itself, unless the
+ * store would have to wait.
  *
  * Invariants: Late deletes come last, and in store mode no crash keeps one without the earlier
  * pieces, so that a RENAME cannot lose its value. For the same reason, a put to the old name is in
@@ -139,40 +140,79 @@ static bool is_stored(const struct goblin_change *changes, size_t count)
     return count > 0;
 }
 
+static void commit_on_worker(struct gb_txn *txn, struct plan *plan, struct goblin_change *changes,
+                             size_t count)
+{
+    bool has_put = false;
+    for (size_t i = 0; i < count; i++) {
+        has_put |= plan->keys[i]->write == GB_TXN_PUT;
+    }
+    size_t which = SIZE_MAX;
+    const enum goblin_durability durability =
+        gb_txn_defers(txn) ? GOBLIN_DURABILITY_NONE : GOBLIN_DURABILITY_DEFAULT;
+    int rc = goblin_batch_commit(txn->loop->store, changes, count, durability, &which);
+    /* Single writes can use the last space, and in a cache evict for their keys one by one. */
+    bool is_short =
+        (rc == -ENOSPC || rc == -ENOMEM) && !is_stored(changes, count) &&
+        (!has_put || txn->joined.count > 0 || txn->loop->context->mode == GOBLIN_MODE_CACHE);
+    if (rc == GOBLIN_ETOOBIG && which < count) {
+        plan->member_max = cost_of(txn, plan->keys[which]) - 1;
+    } else if (rc == GOBLIN_ETOOBIG || is_short) {
+        plan->member_max = 0;
+    } else {
+        finish_step(txn, plan, count, rc);
+    }
+}
+
+bool gb_txn_move_commit(struct gb_txn *txn)
+{
+    if (!gb_txn_keep_attempt(txn)) {
+        return false;
+    }
+    txn->place = GB_TXN_ON_WORKER;
+    gb_txn_stop(txn, GB_TXN_NEEDS_COMMIT);
+    return true;
+}
+
+static void commit_on_loop(struct gb_txn *txn, struct plan *plan, struct goblin_change *changes,
+                           size_t count)
+{
+    GB_ASSERT(count == plan->count && txn->mode == GB_TXN_LOCKING);
+    const int rc = goblin_batch_try_commit(txn->loop->store, changes, count, NULL);
+    if (rc == -EAGAIN && gb_txn_move_commit(txn)) {
+        return;
+    }
+    if (rc == GOBLIN_OK) {
+        gb_txn_note_unsaved_batch(txn);
+    }
+    finish_step(txn, plan, count, rc);
+}
+
 static void write_batch(struct gb_txn *txn, struct plan *plan, size_t count)
 {
-    GB_ASSERT(txn->place != GB_TXN_ON_LOOP);
     struct gb_txn_heap heap = {0};
-    struct goblin_change *changes = gb_txn_alloc(txn, &heap, count * sizeof(*changes));
-    struct goblin_put_options *options = gb_txn_alloc(txn, &heap, count * sizeof(*options));
-    bool has_put = false;
+    struct goblin_change few_changes[GOBLIN_BATCH_SHORT_MAX];
+    struct goblin_put_options few_options[GOBLIN_BATCH_SHORT_MAX];
+    struct goblin_change *changes = few_changes;
+    struct goblin_put_options *options = few_options;
+    if (count > GOBLIN_BATCH_SHORT_MAX) {
+        changes = gb_txn_alloc(txn, &heap, count * sizeof(*changes));
+        options = gb_txn_alloc(txn, &heap, count * sizeof(*options));
+    }
     for (size_t i = 0; i < count && gb_txn_is_running(txn); i++) {
         struct gb_txn_key *key = plan->keys[i];
-        has_put |= key->write == GB_TXN_PUT;
         options[i] = gb_txn_options(txn, key);
         changes[i] = (struct goblin_change){.key = gb_txn_name(key),
                                             .value = load_value(txn, &heap, key),
                                             .options = &options[i],
                                             .remove = key->write == GB_TXN_DELETE};
     }
-    if (gb_txn_is_running(txn)) {
-        size_t which = SIZE_MAX;
-        const enum goblin_durability durability =
-            gb_txn_defers(txn) ? GOBLIN_DURABILITY_NONE : GOBLIN_DURABILITY_DEFAULT;
-        int rc = goblin_batch_commit(txn->loop->store, changes, count, durability, &which);
-        /* Single writes can use the last space, and in a cache evict for their keys one by one. */
-        bool is_short =
-            (rc == -ENOSPC || rc == -ENOMEM) && !is_stored(changes, count) &&
-            (!has_put || txn->joined.count > 0 || txn->loop->context->mode == GOBLIN_MODE_CACHE);
-        if (rc == GOBLIN_ETOOBIG && which < count) {
-            plan->member_max = cost_of(txn, plan->keys[which]) - 1;
-        } else if (rc == GOBLIN_ETOOBIG || is_short) {
-            plan->member_max = 0;
-        } else {
-            finish_step(txn, plan, count, rc);
-        }
-    } else {
+    if (!gb_txn_is_running(txn)) {
         gb_txn_blame_any(txn);
+    } else if (txn->place == GB_TXN_ON_LOOP) {
+        commit_on_loop(txn, plan, changes, count);
+    } else {
+        commit_on_worker(txn, plan, changes, count);
     }
     gb_txn_free_heap(txn, &heap);
 }
@@ -231,10 +271,18 @@ bool gb_txn_commit_blocks(const struct gb_txn *txn)
 {
     const bool is_durable = gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE;
     const uint32_t writes = txn->attempt.write_count;
-    if (writes == 1 && txn->place == GB_TXN_ON_LOOP && !gb_loop_may_defer_listing(txn->loop)) {
+    if (writes == 0) {
+        return false;
+    }
+    if (txn->place == GB_TXN_ON_LOOP &&
+        (!gb_loop_may_defer_listing(txn->loop) || gb_txn_rests_on_unsaved_batch(txn))) {
         return true;
     }
-    return writes > 1 || (writes == 1 && is_durable && !gb_txn_defers(txn));
+    if (writes == 1) {
+        return is_durable && !gb_txn_defers(txn);
+    }
+    return is_durable || writes > GOBLIN_BATCH_SHORT_MAX ||
+           !gb_txn_fits(txn, gb_min(GOBLIN_BATCH_SHORT_BYTES, gb_txn_batch_bytes(txn)));
 }
 
 static bool write_all(struct gb_txn *txn)
@@ -243,13 +291,18 @@ static bool write_all(struct gb_txn *txn)
     GB_ASSERT(txn->mode != GB_TXN_SINGLE_READ);
     if (((gb_txn_commit_blocks(txn) || txn->joined.count > 0) &&
          !gb_txn_require(txn, GB_TXN_ON_WORKER)) ||
-        !gb_txn_flush_sources(txn) || !gb_txn_prepare_parts(txn) || !gb_txn_validate(txn)) {
+        !gb_txn_flush_sources(txn) || !gb_txn_save_sources(txn) || !gb_txn_prepare_parts(txn) ||
+        !gb_txn_validate(txn)) {
         gb_txn_blame_any(txn);
         return false;
     }
-    struct gb_txn_key *one = NULL;
-    void *list = writes > 1 ? gb_txn_alloc(txn, NULL, writes * sizeof(struct gb_txn_key *)) : NULL;
-    struct plan plan = {.keys = writes > 1 ? list : &one, .member_max = GB_TXN_BATCH_BYTES};
+    struct gb_txn_key *few[GOBLIN_BATCH_SHORT_MAX];
+    struct plan plan = {.keys = few, .member_max = GB_TXN_BATCH_BYTES};
+    void *list = NULL;
+    if (writes > GOBLIN_BATCH_SHORT_MAX) {
+        list = gb_txn_alloc(txn, NULL, writes * sizeof(struct gb_txn_key *));
+        plan.keys = list;
+    }
     if (plan.keys != NULL) {
         list_writes(txn, &plan);
     }
