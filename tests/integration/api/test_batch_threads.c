@@ -1,4 +1,5 @@
 /* Batches beside readers, single puts, the cleaner, and each other. */
+#include <errno.h>
 #include <pthread.h>
 #include <string.h>
 
@@ -44,8 +45,11 @@ static void commit(struct scene *scene, unsigned number)
             .value = {value, i % 4 == 3 ? VALUE : 40},
         };
     }
-    int rc =
-        goblin_batch_commit(scene->fixture->store, changes, KEYS, GOBLIN_DURABILITY_DEFAULT, NULL);
+    struct goblin *store = scene->fixture->store;
+    int rc = number % 2 == 0 ? goblin_batch_try_commit(store, changes, KEYS, NULL) : -EAGAIN;
+    if (rc == -EAGAIN) {
+        rc = goblin_batch_commit(store, changes, KEYS, GOBLIN_DURABILITY_DEFAULT, NULL);
+    }
     if (rc != GOBLIN_OK) {
         fail_once(scene, "commit", number, (uint64_t)(int64_t)rc);
     }
