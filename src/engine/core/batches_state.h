@@ -42,6 +42,19 @@ struct gb_batch_deletes {
     _Atomic uint64_t synced;       /* batches up to this one are durable, though not settled */
 };
 
+#define GB_ORDERED_STREAMS 128u
+
+/* The latest ordered batches whose record lists extents; see log/order.h. */
+struct gb_ordered_streams {
+    struct gb_ordered_stream {
+        uint64_t batch;   /* 0: none */
+        uint32_t members; /* this and the next as in the record */
+        uint32_t member;
+    } ring[GB_ORDERED_STREAMS];
+    uint32_t next;
+    uint64_t last_unlisted; /* an upper bound on those that the ring does not have */
+};
+
 struct gb_batches {
     pthread_rwlock_t lock;
     /* The atomics here are sequentially consistent. */
@@ -55,9 +68,10 @@ struct gb_batches {
     size_t pending_capacity;
     _Atomic bool has_failure_reserve; /* see gb_batches_reserve_failure */
 
-    pthread_mutex_t order_lock; /* see log/order.h; the next two are changed under it */
+    pthread_mutex_t order_lock; /* see log/order.h; the next three are changed under it */
     _Atomic uint64_t last_ordered;
     _Atomic uint64_t last_stream; /* the last ordered batch whose record lists extents */
+    struct gb_ordered_streams streams;
 
     pthread_mutex_t settling;
     /* The last batch that the file BATCHES records as settled. Changed under `settling`. */

@@ -11,6 +11,7 @@
 #include "engine/gc/relocate.h"
 #include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
+#include "engine/log/order.h"
 #include "engine/log/throttle.h"
 #include "engine/util/error_kinds.h"
 #include "engine/util/rcu.h"
@@ -71,12 +72,13 @@ static bool needs_sync(const struct gb_emptied *emptied)
     return !segment->cleaning.replacements_synced || emptied->moved || hides_older;
 }
 
-/* Settles the batches if recovery may need extents in any of the victims to count them. */
-static int settle_for_extents(struct goblin *store, const struct gb_emptied_group *group)
+/* Lets recovery count the ordered streams without the extents in any of the victims. */
+static int release_extents(struct goblin *store, const struct gb_emptied_group *group)
 {
-    for (unsigned i = 0; i < group->count && gb_batches_need_extents(&store->batches); i++) {
-        if (group->entries[i].victim.segment->writing.has_extents) {
-            return gb_batches_settle(store);
+    for (unsigned i = 0; i < group->count; i++) {
+        const struct gb_segment *segment = group->entries[i].victim.segment;
+        if (segment->writing.has_extents) {
+            return gb_order_release_extents(&store->lanes[segment->lane]);
         }
     }
     return 0;
@@ -101,7 +103,7 @@ void gb_release_sync(struct goblin *store, struct gb_emptied_group *group)
         errors[i] = due[i] ? sync_lane(store, &store->lanes[i]) : 0;
     }
     int others = gb_batches_make_durable(store, GOBLIN_DURABILITY_SYNCED);
-    const int unsettled = others < 0 ? others : settle_for_extents(store, group);
+    const int unsettled = others < 0 ? others : release_extents(store, group);
     /* The clear of a group replaces objects too. */
     others = others < 0 ? others : gb_group_clears_make_durable(store);
     for (unsigned i = 0; i < group->count; i++) {

@@ -18,6 +18,7 @@
 #include "engine/disk/drive_read.h"
 #include "engine/log/batches.h"
 #include "engine/log/batches_internal.h"
+#include "engine/log/order.h"
 
 void gb_batches_free_replay_state(struct gb_batches *batches)
 {
@@ -190,9 +191,8 @@ int gb_batches_replay(struct goblin *store, const struct gb_record *record, unsi
         return GB_VERDICT_COUNTS;
     }
     atomic_store(&batches->last, gb_max(atomic_load(&batches->last), record->link));
-    if (record->extent_count > 0) {
-        atomic_store(&batches->last_stream,
-                     gb_max(atomic_load(&batches->last_stream), record->link));
+    if (record->extent_count > 0 && record->link > batches->known) {
+        gb_order_note_stream(store, record);
     }
     int rc = 0;
     if (record->link > batches->known) {

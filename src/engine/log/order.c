@@ -80,7 +80,7 @@ uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_
     gb_order_mark(store, &append->record, 1);
     const uint64_t serial = gb_lane_commit(lane, append, sequence);
     if (append->record.extent_count > 0) {
-        atomic_store(&store->batches.last_stream, sequence);
+        gb_order_note_stream(store, &append->record);
     }
     gb_batches_appended(store, sequence, 1);
     gb_order_advance(store, sequence);
@@ -102,4 +102,76 @@ int gb_order_finish(struct goblin *store, enum goblin_durability durability, boo
         return 0;
     }
     return goblin_list_changes(store, false);
+}
+
+/* ---- streams -------------------------------------------------------------------------------- */
+
+void gb_order_note_stream(struct goblin *store, const struct gb_record *record)
+{
+    struct gb_batches *batches = &store->batches;
+    struct gb_ordered_streams *streams = &batches->streams;
+    struct gb_ordered_stream *entry = &streams->ring[streams->next];
+    streams->next = (streams->next + 1) % GB_ORDERED_STREAMS;
+    streams->last_unlisted = gb_max(streams->last_unlisted, entry->batch);
+    *entry = (struct gb_ordered_stream){record->link, record->members, record->member};
+    atomic_store(&batches->last_stream, gb_max(atomic_load(&batches->last_stream), record->link));
+}
+
+static int append_standin(struct gb_lane *lane, struct gb_ordered_stream stream)
+{
+    struct gb_append append = {.record = {.type = GB_RECORD_STANDIN,
+                                          .link = stream.batch,
+                                          .members = stream.members,
+                                          .member = stream.member},
+                               .claim = GB_CLAIM_MOVE};
+    if (!gb_batches_needs_member(lane->store, &append.record)) {
+        return 0;
+    }
+    gb_lane_lock(lane);
+    const int rc = gb_lane_begin(lane, &append);
+    if (rc == 0) {
+        (void)gb_lane_commit(lane, &append, gb_store_next_sequence(lane->store));
+    }
+    gb_lane_unlock(lane);
+    return rc;
+}
+
+/* Removes the streams that have got their STANDIN from the ring. */
+static void forget_streams(struct goblin *store, const struct gb_ordered_streams *done)
+{
+    struct gb_ordered_stream *ring = store->batches.streams.ring;
+    (void)gb_order_lock(store, false);
+    for (unsigned i = 0; i < GB_ORDERED_STREAMS; i++) {
+        if (ring[i].batch == done->ring[i].batch) {
+            ring[i] = (struct gb_ordered_stream){0};
+        }
+    }
+    gb_order_unlock(store);
+}
+
+int gb_order_release_extents(struct gb_lane *lane)
+{
+    struct goblin *store = lane->store;
+    if (!gb_batches_need_extents(&store->batches)) {
+        return 0;
+    }
+    const int error = gb_batches_settle(store);
+    (void)gb_order_lock(store, false);
+    const struct gb_ordered_streams streams = store->batches.streams;
+    gb_order_unlock(store);
+    if (error == 0 || streams.last_unlisted > atomic_load(&store->batches.settled)) {
+        return error;
+    }
+    /* A STANDIN vouches for its stream, so it must not reach the drive first. */
+    int rc = gb_batches_make_durable(store, GOBLIN_DURABILITY_SYNCED);
+    for (unsigned i = 0; rc == 0 && i < GB_ORDERED_STREAMS; i++) {
+        rc = append_standin(lane, streams.ring[i]);
+    }
+    if (rc == 0) {
+        rc = gb_lane_synced(lane, gb_lane_serial(lane));
+    }
+    if (rc == 0) {
+        forget_streams(store, &streams);
+    }
+    return rc;
 }

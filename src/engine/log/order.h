@@ -15,8 +15,8 @@
  *   twins. So a predecessor has a lower number, and a change that fails is nobody's predecessor.
  * - The first change after an open needs no predecessor, because recovery syncs what it finds.
  * - A change is acknowledged only when its predecessors are as safe as itself.
- * - No segment with extents is wiped while an ordered stream is unsettled. Recovery could not tell
- *   its freed extents from ones that were never written.
+ * - No segment with extents is wiped while an ordered stream is unsettled and has no STANDIN.
+ *   Recovery could not tell its freed extents from ones that were never written.
  *
  * Locks: lanes -> order_lock -> buckets.
  */
@@ -58,5 +58,11 @@ uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_
 /* Call after an ordered change, with no lock held. Gives its predecessors the durability too.
  * Returns 0 or an error. */
 int gb_order_finish(struct goblin *store, enum goblin_durability durability, bool nowait);
+
+/* Remembers a member that lists extents. Hold `order_lock`, unless the store is being opened. */
+void gb_order_note_stream(struct goblin *store, const struct gb_record *record);
+/* Call before a segment with extents is wiped, with no lock held. Settles the ordered streams, or
+ * if that fails gives each a durable STANDIN record in the lane. Returns 0 or an error. */
+int gb_order_release_extents(struct gb_lane *lane);
 
 #endif

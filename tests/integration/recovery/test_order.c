@@ -1,5 +1,6 @@
 /* GOBLIN_IN_ORDER: a power loss keeps a prefix of the ordered changes, which need no sync. */
 #include <errno.h>
+#include <string.h>
 
 #include <goblin/batch.h>
 
@@ -33,7 +34,7 @@ static void open_store(struct gb_simstore *sim)
 {
     sim->options.mode = GOBLIN_MODE_STORE;
     sim->options.lanes = 4;
-    sim->options.size_bytes = 48 * GB_MIB;
+    sim->options.size_bytes = 40 * GB_MIB;
     gb_simstore_open(sim);
 }
 
@@ -158,6 +159,41 @@ static void power_loss__keeps_a_prefix_of_the_ordered_changes(void **state)
     assert_true(reclaimed > 0);
 }
 
+static const struct gb_io_ops *real_ops;
+
+static int open_unless_batches(struct gb_io *io, const char *path, unsigned flags,
+                               struct gb_file **out)
+{
+    if (strstr(path, GB_BATCHES_NAME) != NULL && (flags & GB_OPEN_CREATE) != 0) {
+        return -EIO;
+    }
+    return real_ops->file_open(io, path, flags, out);
+}
+
+static void cleaner__frees_the_extents_of_streams_that_cannot_be_settled(void **state)
+{
+    struct gb_simstore *sim = *state;
+    static struct gb_io_ops ops;
+    real_ops = sim->disk->ops;
+    ops = *real_ops;
+    ops.file_open = open_unless_batches;
+    sim->disk->ops = &ops;
+    open_store(sim);
+    const uint32_t count = 400; /* more than twice the store's size */
+    for (uint32_t flags = 1; flags <= count; flags++) {
+        put(sim, flags % KEYS, STREAMED_SIZE, ordered(flags));
+        gb_keeper_round(sim->store);
+    }
+    assert_int_equal(atomic_load(&sim->store->batches.settled), 0);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    cut_power(sim);
+    for (uint32_t flags = count; flags > count - KEYS; flags--) {
+        assert_int_equal(read_flags(sim, flags % KEYS), flags);
+    }
+    gb_simstore_close(sim);
+    sim->disk->ops = real_ops;
+}
+
 static void ordered_changes__wait_for_no_sync_and_survive_a_kill(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -227,6 +263,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(power_loss__keeps_a_prefix_of_the_ordered_changes),
+        GB_ON_A_SIMULATED_DISK(cleaner__frees_the_extents_of_streams_that_cannot_be_settled),
         GB_ON_A_SIMULATED_DISK(ordered_changes__wait_for_no_sync_and_survive_a_kill),
         GB_ON_A_SIMULATED_DISK(synced_change__makes_its_predecessors_durable),
         GB_ON_A_SIMULATED_DISK(metadata_update__refuses_the_bit),
