@@ -25,6 +25,7 @@ static int stop(void *arg, const struct gb_entry *entry)
     return 1;
 }
 
+/* Also makes the footer durable, because the open may have just written it. */
 static bool has_footer(struct simrun *run, uint64_t place)
 {
     struct gb_segments *segments = &run->store->segments;
@@ -35,7 +36,7 @@ static bool has_footer(struct simrun *run, uint64_t place)
         (void)gb_segment_reader_records(&tape, stop, NULL, &used, &sealed);
         gb_segment_reader_close(&tape);
     }
-    return sealed;
+    return sealed && run->disk->ops->file_sync(gb_segment_at(segments, place)->file) == 0;
 }
 
 /* The place of byte `at` of the item's payload. */
