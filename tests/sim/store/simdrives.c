@@ -35,6 +35,7 @@ static bool others_know(const struct simrun *run, unsigned i)
 
 void simdrives_hear(struct simrun *run, const char *line)
 {
+    run->has_adopted_directory |= strstr(line, "an empty directory replaces drive") != NULL;
     bool failed = run->store == NULL && strstr(line, "checkpoint in ") == line &&
                   strstr(line, " failed: ") != NULL;
     for (unsigned i = 0; failed && i < run->options.dir_count; i++) {

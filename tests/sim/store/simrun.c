@@ -386,11 +386,13 @@ static bool open_store(struct simrun *run, enum simcrash *crash)
         struct goblin_error error = {""};
         simoutage_before_open(run);
         const uint64_t changes = count_changes(run);
+        run->has_adopted_directory = false;
         int rc = open_once(run, &error);
         bool outage = simoutage_after_open(run, rc);
         if (rc != GOBLIN_OK && !simrun_dark(run)) {
-            /* Before it recovers the store, an open erases a drive that has come back. */
-            if (count_changes(run) != changes && !run->losing) {
+            /* Before it recovers the store, an open erases a drive that has come back, and
+             * labels an empty directory that replaces one. */
+            if (count_changes(run) != changes && !run->losing && !run->has_adopted_directory) {
                 return simrun_fail(run, "a refused open has changed a file: %s", error.text);
             }
             bool misnamed = strstr(error.text, "too small") != NULL;

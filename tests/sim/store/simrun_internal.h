@@ -116,6 +116,7 @@ struct simrun {
     bool is_ending;   /* the life takes no further step */
     bool is_in_chain; /* more values expire or are streamed, and batches delete more */
     enum goblin_durability forced_durability; /* GOBLIN_DURABILITY_DEFAULT: it is drawn */
+    bool has_adopted_directory; /* the last open took an empty directory for a lost drive */
     bool batching;
     bool ordering; /* SIMRUN_ORDERED */
     bool clearing; /* SIMRUN_CLEARS */
