@@ -16,7 +16,7 @@
 
 /* The members of the average size for which a store's root has space. Each change rewrites the
  * root, so few of them write the fewest bytes. More of them share the syncs of a table. */
-#define JOURNAL_MEMBERS        3u
+#define JOURNAL_MEMBERS        2u
 #define SYNCED_JOURNAL_MEMBERS 10u
 
 enum flush { FLUSH_SOME, FLUSH_LAST }; /* of a command's changes */
