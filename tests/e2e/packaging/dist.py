@@ -93,6 +93,24 @@ def check_contents(top):
     assert "--conn-limit" in run("./memcached", "--help")
 
 
+def check_preloaded_agent():
+    """The agent needs parts of the host's C library, which work only with the rest of it."""
+    def build(name, source, *needed):
+        path = ROOT / "usr/lib" / name
+        subprocess.run(["cc", "-shared", "-fPIC", "-nostdlib", f"-Wl,-soname,{name}", "-o", path, "-Wl,--no-as-needed",
+                        *needed, "-x", "c", "-"], input=source, text=True, check=True)
+        return path
+
+    (ROOT / "usr/lib").mkdir(parents=True)
+    parts = [build(name, "extern char private_to_libc; char *used = &private_to_libc;")
+             for name in ("libpthread.so.0", "libdl.so.2", "librt.so.1", "libutil.so.1")]
+    agent = build("libagent.so", "int agent;", *parts)
+    write("etc/ld.so.preload", "/usr/lib/libagent.so\n")
+    assert run(GOBLIN, "version").startswith("goblin ")
+    for path in *parts, agent, ROOT / "etc/ld.so.preload":
+        path.unlink()
+
+
 def check_protocols():
     with running(GOBLIN, "serve", "--quiet", "--store=store", "--store-size=64M",
                  "--http=127.0.0.1:8080", "--memcache=127.0.0.1:11211", "--redis=127.0.0.1:6379") as server:
@@ -138,6 +156,7 @@ def main():
     (ROOT / "data").mkdir()
     os.chown(ROOT / "data", NOBODY, NOBODY)
     check_contents(top)
+    check_preloaded_agent()
     check_protocols()
 
     pem = ROOT / "data/tls.pem"
