@@ -1,5 +1,5 @@
 /* Stores a value, reads it back: cc hello.c $(pkg-config --cflags --libs goblin) */
-#include <goblin/reader.h>
+#include <goblin/goblin.h>
 #include <stdio.h>
 
 int main(int argc, char **argv)
@@ -18,15 +18,11 @@ int main(int argc, char **argv)
         return 1;
     }
 
-    struct goblin_reader *reader = NULL;
     struct goblin_buffer value = {0};
     struct goblin_slice key = GOBLIN_LITERAL("greeting");
     int result = goblin_put(store, key, GOBLIN_LITERAL("hello from disk"), NULL, NULL);
     if (result == GOBLIN_OK) {
-        result = goblin_reader_create(&reader, store, NULL);
-    }
-    if (result >= 0) {
-        result = goblin_load(reader, key, &value, NULL, NULL);
+        result = goblin_fetch(store, key, &value, NULL, NULL);
     }
     if (result == GOBLIN_OK) {
         printf("%.*s\n", (int)value.len, (const char *)value.data);
@@ -34,6 +30,5 @@ int main(int argc, char **argv)
         fprintf(stderr, "%s\n", goblin_strerror(result));
     }
     goblin_buffer_free(&value);
-    goblin_reader_destroy(reader);
     return goblin_close(store) == GOBLIN_OK && result == GOBLIN_OK ? 0 : 1;
 }

@@ -2,9 +2,9 @@
  * libgoblin: an object store and cache for hosts with little RAM and a fast local SSD.
  *
  * The first bytes of every object (its head) stay in RAM, and the rest (its tail) is on the SSD. A
- * read delivers ordered chunks as they become ready. This header opens stores and changes them.
+ * read delivers ordered chunks as they become ready. This header opens stores, puts and gets.
  *
- *   <goblin/reader.h>    reading                   <goblin/stats.h>     statistics
+ *   <goblin/reader.h>    reading in chunks         <goblin/stats.h>     statistics
  *   <goblin/writer.h>    streaming large values    <goblin/eviction.h>  a callback for evictions
  *   <goblin/batch.h>     atomic batches            <goblin/backup.h>    backup and restore
  *   <goblin/scan.h>      keys in order             <goblin/check.h>     checking and repairing
@@ -79,9 +79,31 @@ extern "C" {
 
 struct goblin;
 
-/* A string literal as a slice, without its terminator. Never pass a pointer: the length would be
- * that of the pointer. */
-#define GOBLIN_LITERAL(text) ((struct goblin_slice){(text), sizeof(text) - 1})
+/* A string literal or an array as a slice, without its last byte. A pointer does not compile,
+ * because its size is not the text's: use goblin_string. */
+#define GOBLIN_LITERAL(text) ((struct goblin_slice){(text), GOBLIN_ARRAY_SIZE(text) - 1})
+
+#if defined(__cplusplus)
+extern "C++" {
+template <typename T, size_t N>
+char (&GOBLIN_LITERAL_NEEDS_AN_ARRAY(const T (&)[N]))[N * sizeof(T)];
+}
+#define GOBLIN_ARRAY_SIZE(text) sizeof(GOBLIN_LITERAL_NEEDS_AN_ARRAY(text))
+#elif defined(__GNUC__)
+#define GOBLIN_ARRAY_SIZE(text)                                                                    \
+    (sizeof(text) + 0 * sizeof(struct {                                                            \
+                        int goblin_literal_needs_an_array_so_use_goblin_string                     \
+                            : __builtin_types_compatible_p(__typeof__(text),                       \
+                                                           __typeof__(1 ? (text) : (text)))        \
+                              ? -1                                                                 \
+                              : 1;                                                                 \
+                    }))
+#else
+#define GOBLIN_ARRAY_SIZE(text) sizeof(text)
+#endif
+
+/* A string as a slice, without its terminator. NULL gives an empty one. Since 0.7. */
+struct goblin_slice goblin_string(const char *text);
 
 /* Opens a store, and with options->create creates it if there is none. Every error is explained in
  * `error`, which may be NULL.
@@ -98,9 +120,17 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_open(struct goblin **out,
                                               struct goblin_error *error)
     GOBLIN_SYMBOL(goblin_open_v7);
 
+/* Like goblin_open with `create`, for one directory and with the defaults of all other options. It
+ * takes no struct, which suits bindings. Since 0.7. */
+GOBLIN_NODISCARD int goblin_open_directory(struct goblin **out, const char *dir,
+                                           uint64_t size_bytes, uint64_t memory_bytes,
+                                           enum goblin_mode mode, struct goblin_error *error);
+
 /* Writes everything that is buffered, writes a checkpoint, and frees the store, which may be NULL.
- * Its readers and writers must have been destroyed; a remaining reader aborts the program.
- * Returns: GOBLIN_OK, or the first error. The store is freed either way. */
+ * A program that ends by exit() or a return from main without this call loses no write either, but
+ * its next open takes longer.
+ * Returns: GOBLIN_OK, or the first error. The store is freed either way, except with -EBUSY.
+ * Errors:  -EBUSY if a reader or a writer remains. The store is then synced, and stays open. */
 int goblin_close(struct goblin *store);
 
 /* ---- one object ---------------------------------------------------------------------------- */
@@ -218,6 +248,25 @@ GOBLIN_NODISCARD int goblin_touch(struct goblin *store, struct goblin_slice key,
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_stat(struct goblin *store, struct goblin_slice key,
                                               struct goblin_info *info);
 
+/* A page-aligned buffer that only grows. Zero it before its first use, reuse it for any number of
+ * gets, and free it with goblin_buffer_free. */
+struct goblin_buffer {
+    unsigned char *data;
+    size_t len;
+    size_t capacity;
+};
+void goblin_buffer_free(struct goblin_buffer *buffer);
+
+/* Reads the whole value of `key` into `buffer`, its description into `info`, and its metadata into
+ * `meta`. The last two may be NULL. It needs no reader: the store keeps some in up to a sixteenth
+ * of its memory, and further threads wait. <goblin/reader.h> has faster calls. Since 0.7.
+ * Returns: GOBLIN_OK, or GOBLIN_MISS with buffer->len 0.
+ * Errors:  those of goblin_load; -ENOMEM if the store has no memory even for one reader. */
+GOBLIN_SIZED GOBLIN_NODISCARD int goblin_fetch(struct goblin *store, struct goblin_slice key,
+                                               struct goblin_buffer *buffer,
+                                               struct goblin_info *info,
+                                               struct goblin_buffer *meta);
+
 /* Prefetches the memory that the next puts, stats or gets of these keys will need, for all of them
  * at once. If you know several keys in advance, as in a pipeline or a multi-key request, hint 8 to
  * 32 and then process them. A hint changes and counts nothing, and skips invalid keys.
@@ -305,8 +354,18 @@ GOBLIN_NODISCARD int goblin_amend_sized(struct goblin *store, struct goblin_slic
                                         size_t info_size);
 GOBLIN_NODISCARD int goblin_stat_sized(struct goblin *store, struct goblin_slice key,
                                        struct goblin_info *info, size_t info_size);
+GOBLIN_NODISCARD int goblin_fetch_sized(struct goblin *store, struct goblin_slice key,
+                                        struct goblin_buffer *buffer, struct goblin_info *info,
+                                        struct goblin_buffer *meta, size_t info_size);
 
 #ifndef GOBLIN_NO_INLINE
+static inline int goblin_fetch(struct goblin *store, struct goblin_slice key,
+                               struct goblin_buffer *buffer, struct goblin_info *info,
+                               struct goblin_buffer *meta)
+{
+    return goblin_fetch_sized(store, key, buffer, info, meta, sizeof(struct goblin_info));
+}
+
 static inline int goblin_open(struct goblin **out, const struct goblin_options *options,
                               struct goblin_error *error)
 {

@@ -41,8 +41,8 @@ struct goblin_reader_options {
  * Owns:    the caller owns *out until goblin_reader_destroy, which must precede goblin_close.
  * Errors:  -ENOMEM, also if all readers together would take more than half of `memory_bytes`. A
  *          reader takes a little more than `chunk_bytes` for each buffer, and 9 KiB for each
- *          request: about 1.75 MiB with the defaults. If that does not fit, the first reader, and
- *          one with a single buffer, get 1 buffer and 8 requests for the options that are 0. */
+ *          request: about 1.75 MiB with the defaults. If that does not fit, it gets 1 buffer and
+ *          8 requests for the options that are 0. Such readers may go on to five eighths. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_reader_create(struct goblin_reader **out,
                                                        struct goblin *store,
                                                        const struct goblin_reader_options *options);
@@ -159,7 +159,7 @@ void goblin_cancel(struct goblin_reader *reader, struct goblin_request *request)
 void goblin_read_until(struct goblin_reader *reader, struct goblin_request *request,
                        uint64_t offset);
 
-/* Releases a held chunk. Requests that were waiting for its buffer continue at the next poll. */
+/* Releases a held chunk, once. Requests that wait for its buffer continue at the next poll. */
 void goblin_release(struct goblin_reader *reader, uint64_t hold);
 
 /* A pin lets several requests read the same value, even if its key is overwritten, deleted or
@@ -215,15 +215,6 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_get(struct goblin_reader *reader,
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_get_many(struct goblin_reader *reader,
                                                   struct goblin_request *requests, size_t count,
                                                   int *results);
-
-/* A page-aligned buffer that only grows. Zero it before its first use, reuse it for any number of
- * loads, and free it with goblin_buffer_free. */
-struct goblin_buffer {
-    unsigned char *data;
-    size_t len;
-    size_t capacity;
-};
-void goblin_buffer_free(struct goblin_buffer *buffer);
 
 /* Reads the whole value of `key` into `buffer`, its description into `info`, and its metadata into
  * `meta`. The last two may be NULL. Where alignment allows, the device writes the tail directly to

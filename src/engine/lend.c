@@ -64,6 +64,6 @@ void goblin_return_memory(struct goblin *store, uint64_t bytes)
     if (gb_store_is_inherited(store)) {
         return;
     }
-    gb_budget_refund(store, GB_ACCOUNT_LOANS, bytes);
+    gb_budget_refund(store, GB_ACCOUNT_LOANS, gb_min(bytes, atomic_load(&store->budget.lent)));
     gb_store_rebudget(store);
 }

@@ -17,6 +17,7 @@
 #include "engine/core/store.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
+#include "engine/exit.h"
 #include "engine/gc/catch_up.h"
 #include "engine/gc/evict_keys.h"
 #include "engine/gc/expire.h"
@@ -33,6 +34,7 @@
 #include "engine/log/pending.h"
 #include "engine/log/twins.h"
 #include "engine/log/write_through.h"
+#include "engine/read/fetch.h"
 #include "engine/read/reader.h"
 #include "engine/recovery/completion.h"
 #include "engine/recovery/epochs.h"
@@ -180,6 +182,7 @@ static void destroy_store(struct goblin *store)
     (void)pthread_mutex_destroy(&store->rescue_lock);
     (void)pthread_mutex_destroy(&store->uptime.state_lock);
     (void)pthread_mutex_destroy(&store->readers_lock);
+    gb_fetch_pool_fini(&store->fetch_pool);
     (void)pthread_mutex_destroy(&store->wake_lock);
     (void)pthread_mutex_destroy(&store->checkpoint_lock);
     (void)pthread_cond_destroy(&store->maintenance.wake);
@@ -404,6 +407,7 @@ static struct goblin *create_store(struct gb_io *io)
     (void)pthread_mutex_init(&store->rescue_lock, NULL);
     (void)pthread_mutex_init(&store->uptime.state_lock, NULL);
     (void)pthread_mutex_init(&store->readers_lock, NULL);
+    gb_fetch_pool_init(&store->fetch_pool);
     (void)pthread_mutex_init(&store->wake_lock, NULL);
     (void)pthread_mutex_init(&store->checkpoint_lock, NULL);
     (void)pthread_cond_init(&store->maintenance.wake, NULL);
@@ -555,7 +559,18 @@ int gb_native_open(struct goblin **out, const struct goblin_options *options,
         gb_store_abandon(*out);
         return rc;
     }
+    gb_exit_register(*out);
     return GOBLIN_OK;
+}
+
+/* Returns whether the caller still has a reader or a writer of the store. */
+static bool is_in_use(struct goblin *store)
+{
+    gb_fetch_pool_drain(store);
+    if (gb_reader_is_any_open(store)) {
+        (void)gb_budget_stop_warmer(store); /* it has a reader too */
+    }
+    return gb_reader_is_any_open(store) || atomic_load(&store->writer_count) > 0;
 }
 
 int goblin_close(struct goblin *store)
@@ -566,7 +581,16 @@ int goblin_close(struct goblin *store)
     if (gb_store_is_inherited(store)) {
         return GOBLIN_EFORKED;
     }
-    gb_keeper_stop(store); /* first, because the warmer has a reader */
+    if (is_in_use(store)) {
+        const int synced = store->options.read_only ? GOBLIN_OK : goblin_sync(store);
+        gb_store_log(store, synced < 0 ? GOBLIN_LOG_ERROR : GOBLIN_LOG_WARN,
+                     "the store stays open, because it still has a reader or a writer; saving its "
+                     "changes: %s",
+                     goblin_strerror(synced));
+        return -EBUSY;
+    }
+    gb_exit_unregister(store);
+    gb_keeper_stop(store);
     GB_ASSERT(store->readers == NULL);
     int rc = 0;
     if (!store->options.read_only) {
@@ -602,6 +626,8 @@ int goblin_close(struct goblin *store)
 
 void gb_store_abandon(struct goblin *store)
 {
+    gb_exit_forget(store);
+    gb_fetch_pool_drain(store);
     gb_keeper_stop(store);
     destroy_store(store);
 }

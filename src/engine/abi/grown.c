@@ -75,3 +75,9 @@ int goblin_capacity(struct goblin *store, const struct goblin_workload *workload
 {
     return goblin_capacity_sized(store, workload, objects, sizeof(*workload));
 }
+
+int goblin_fetch(struct goblin *store, struct goblin_slice key, struct goblin_buffer *buffer,
+                 struct goblin_info *info, struct goblin_buffer *meta)
+{
+    return goblin_fetch_sized(store, key, buffer, info, meta, sizeof(*info));
+}

@@ -81,6 +81,23 @@ int goblin_open_sized(struct goblin **out, const struct goblin_options *options,
     return rc < 0 ? rc : gb_native_open(out, &own, error);
 }
 
+int goblin_open_directory(struct goblin **out, const char *dir, uint64_t size_bytes,
+                          uint64_t memory_bytes, enum goblin_mode mode, struct goblin_error *error)
+{
+    const struct goblin_options options = {.dirs = &dir,
+                                           .dir_count = 1,
+                                           .create = true,
+                                           .size_bytes = size_bytes,
+                                           .memory_bytes = memory_bytes,
+                                           .mode = mode};
+    return goblin_open_sized(out, &options, error, sizeof(options));
+}
+
+struct goblin_slice goblin_string(const char *text)
+{
+    return (struct goblin_slice){text, text != NULL ? strlen(text) : 0};
+}
+
 int goblin_resize_sized(const struct goblin_resize_options *options, struct goblin_error *error,
                         size_t options_size, size_t store_size)
 {
@@ -310,6 +327,17 @@ int goblin_load_sized(struct goblin_reader *reader, struct goblin_slice key,
     struct goblin_info own;
     int rc = gb_native_load(reader, key, buffer, &own, meta);
     if (rc == GOBLIN_OK) {
+        copy_resized(info, info_size, &own, sizeof(own));
+    }
+    return rc;
+}
+
+int goblin_fetch_sized(struct goblin *store, struct goblin_slice key, struct goblin_buffer *buffer,
+                       struct goblin_info *info, struct goblin_buffer *meta, size_t info_size)
+{
+    struct goblin_info own;
+    int rc = gb_native_fetch(store, key, buffer, &own, meta);
+    if (rc == GOBLIN_OK && info != NULL) {
         copy_resized(info, info_size, &own, sizeof(own));
     }
     return rc;

@@ -93,6 +93,9 @@ struct goblin {
     struct gb_groups groups;
     pthread_mutex_t readers_lock;
     struct goblin_reader *readers;
+    struct gb_fetch_pool fetch_pool;
+    _Atomic unsigned writer_count;
+    struct gb_exit_state exit;
 
     struct gb_worker maintenance;
     struct gb_worker sealer;

@@ -123,4 +123,22 @@ struct gb_throttle {
     unsigned share; /* percentage of freed bytes credited to writers; set by the cleaner */
 };
 
+#define GB_FETCH_READERS_MAX 32u
+
+/* The readers of goblin_fetch; see read/fetch.h. */
+struct gb_fetch_pool {
+    pthread_mutex_t lock; /* guards the rest; precedes all other locks of the store */
+    pthread_cond_t changed;
+    struct goblin_reader *idle[GB_FETCH_READERS_MAX];
+    unsigned idle_count;
+    unsigned count; /* idle or in use */
+};
+
+/* The store's place among those that are saved at exit; see exit.h. */
+struct gb_exit_state {
+    struct goblin *next;
+    bool is_registered;
+    _Atomic bool has_begun; /* the process is ending, so every change waits for the drive */
+};
+
 #endif

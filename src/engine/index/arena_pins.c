@@ -198,6 +198,12 @@ void gb_arena_pin_again(struct gb_arena *arena, struct gb_pin_slots *slots, uint
     }
 }
 
+bool gb_arena_has_pin(struct gb_arena *arena, struct gb_pin_slots *slots, uint64_t place)
+{
+    return find_slot(slots, block_of(arena, place)) != NO_SLOT ||
+           atomic_load(&gb_arena_block(arena, place)->pins) > 0;
+}
+
 /* A reader may have pins of both kinds on one block. They are interchangeable: whichever remains
  * has protected the block since the read-side section in which it was taken. */
 void gb_arena_unpin(struct gb_arena *arena, struct gb_pin_slots *slots, uint64_t place)

@@ -31,6 +31,8 @@ void gb_arena_pins_close(struct gb_arena *arena, struct gb_pin_slots *slots);
 bool gb_arena_pin(struct gb_arena *arena, struct gb_pin_slots *slots, uint64_t place);
 /* Adds a pin to a block that the caller has pinned with the same `slots`. */
 void gb_arena_pin_again(struct gb_arena *arena, struct gb_pin_slots *slots, uint64_t place);
+/* Returns whether the block has a pin in `slots`, or a shared one. */
+bool gb_arena_has_pin(struct gb_arena *arena, struct gb_pin_slots *slots, uint64_t place);
 /* Ends one pin that was taken with the same `slots`. */
 void gb_arena_unpin(struct gb_arena *arena, struct gb_pin_slots *slots, uint64_t place);
 

@@ -14,8 +14,9 @@ static bool lacks_protecting_file(const struct goblin *store)
 
 void gb_write_through_end(struct gb_lane *lane)
 {
-    atomic_store(&lane->write_through,
-                 lacks_protecting_file(lane->store) ? GB_WRITE_THROUGH_ON : 0);
+    const bool stays =
+        lacks_protecting_file(lane->store) || atomic_load(&lane->store->exit.has_begun);
+    atomic_store(&lane->write_through, stays ? GB_WRITE_THROUGH_ON : 0);
 }
 
 int gb_write_through_finish_nowait(struct gb_lane *lane, uint64_t serial)

@@ -41,8 +41,8 @@ static inline void gb_write_through_note_unprotected(struct gb_lane *lane)
     atomic_store(&lane->write_through, GB_WRITE_THROUGH_ON | GB_WRITE_THROUGH_UNPROTECTED);
 }
 
-/* Ends write-through, unless the store could not open the file that protects changes. Call it with
- * the lane locked, when all its records are written. */
+/* Ends write-through, unless the process is ending or the store lacks the file that protects
+ * changes. Call it with the lane locked, when all its records are written. */
 void gb_write_through_end(struct gb_lane *lane);
 
 /* Finishes a `nowait` change that has just been made in the block `serial`. If the change is

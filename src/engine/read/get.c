@@ -763,28 +763,3 @@ bool gb_get_is_starved(const struct goblin_request *request)
     const struct gb_get *get = request->internal;
     return get->piece_count == 0 && get->plan_at < get->end && get->reader->buffers_free == 0;
 }
-
-/* ---- held chunks --------------------------------------------------------------------------- */
-
-void gb_get_release_hold(struct goblin_reader *reader, uint64_t hold)
-{
-    uint64_t value = hold / GB_HOLD_KINDS;
-    switch ((enum gb_hold_kind)(hold % GB_HOLD_KINDS)) {
-    case GB_HOLD_BLOCK:
-        gb_arena_unpin(&reader->store->arena, reader->pin_slots, value);
-        break;
-    case GB_HOLD_BUFFER:
-        gb_reader_free_buffer(reader, (unsigned)value);
-        break;
-    case GB_HOLD_SMALL: {
-        struct gb_get *get = &reader->gets[value];
-        GB_ASSERT(get->small_holds > 0);
-        if (--get->small_holds == 0) {
-            gb_get_recycle(get);
-        }
-        break;
-    }
-    default:
-        break;
-    }
-}

@@ -121,7 +121,9 @@ static void set_sizes(struct goblin_reader *reader, unsigned buffers, unsigned r
 static bool take_memory(struct goblin_reader *reader)
 {
     struct goblin *store = reader->store;
-    uint64_t max_bytes = gb_memory_share(GB_MEMORY_READERS, store->budget.total);
+    const bool is_small = reader->buffer_count == 1 && reader->get_count <= FEW_REQUESTS;
+    uint64_t max_bytes = gb_memory_share(is_small ? GB_MEMORY_SMALL_READERS : GB_MEMORY_READERS,
+                                         store->budget.total);
     size_t rounded = mapping_bytes(store, atomic_load(&store->budget.read), reader->memory_bytes);
     size_t more = rounded - reader->memory_bytes;
     if (more > 0 &&
@@ -197,16 +199,22 @@ int gb_native_reader_create(struct goblin_reader **out, struct goblin *store,
         (void)gb_budget_stop_warmer(store);
         rc = gb_reader_try_create(out, store, &wanted);
     }
-    /* A store with barely enough memory for its keys must still be readable, so the first reader
-     * and one with a single buffer get smaller defaults. */
-    bool first = atomic_load(&store->budget.read) == 0;
-    bool has_defaults = wanted.buffers == 0 || wanted.requests == 0;
-    if (rc == -ENOMEM && has_defaults && (first || wanted.buffers == 1)) {
+    /* A store with barely enough memory for its keys must still be readable, and a program may have
+     * many threads. So a reader that does not fit gets smaller defaults. */
+    if (rc == -ENOMEM && (wanted.buffers == 0 || wanted.requests == 0)) {
         wanted.buffers = wanted.buffers != 0 ? wanted.buffers : 1;
         wanted.requests = wanted.requests != 0 ? wanted.requests : FEW_REQUESTS;
         rc = gb_reader_try_create(out, store, &wanted);
     }
     return rc;
+}
+
+bool gb_reader_is_any_open(struct goblin *store)
+{
+    (void)pthread_mutex_lock(&store->readers_lock);
+    const bool is_any = store->readers != NULL;
+    (void)pthread_mutex_unlock(&store->readers_lock);
+    return is_any;
 }
 
 void goblin_reader_destroy(struct goblin_reader *reader)
@@ -540,8 +548,10 @@ int gb_native_get(struct goblin_reader *reader, struct goblin_request *request)
 
 void goblin_buffer_free(struct goblin_buffer *buffer)
 {
-    free(buffer->data);
-    *buffer = (struct goblin_buffer){0};
+    if (buffer != NULL) {
+        free(buffer->data);
+        *buffer = (struct goblin_buffer){0};
+    }
 }
 
 int gb_buffer_reserve(struct goblin_buffer *buffer, uint64_t bytes)
@@ -601,6 +611,9 @@ int gb_native_load(struct goblin_reader *reader, struct goblin_slice key,
                    struct goblin_buffer *buffer, struct goblin_info *info,
                    struct goblin_buffer *meta)
 {
+    if (buffer == NULL) {
+        return -EINVAL;
+    }
     struct load load = {.buffer = buffer, .meta = meta};
     struct goblin_request request = {
         .key = key,

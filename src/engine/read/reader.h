@@ -16,4 +16,6 @@ uint64_t gb_reader_planned_bytes(struct goblin *store, const struct goblin_reade
 int gb_reader_try_create(struct goblin_reader **out, struct goblin *store,
                          const struct goblin_reader_options *options);
 
+bool gb_reader_is_any_open(struct goblin *store);
+
 #endif

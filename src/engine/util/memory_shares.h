@@ -26,18 +26,20 @@
     X(PACKED_ARENA, 1, 8)   /* the packed index leaves this to arena and hash table */             \
     X(TABLES, 1, 2)         /* the maximum for tables and two write blocks for each lane */        \
     /* Of the memory limit: the maximum for each use. */                                           \
-    X(WRITES, 1, 4)        /* write blocks and streams */                                          \
-    X(READERS, 1, 2)       /* all readers */                                                       \
-    X(VALUE_SCANS, 3, 4)   /* the same with their scans, so that every reader can scan */          \
-    X(HUGE_READERS, 1, 16) /* the readers that get huge pages */                                   \
-    X(HUGE_WASTE, 1, 32)   /* the padding of each such reader */                                   \
-    X(PIN_COPIES, 1, 16)   /* pinned values that are in RAM only */                                \
-    X(SCAN_PAGE, 1, 32)    /* the keys of one scan without the ordered set */                      \
-    X(ORDERED_SET, 1, 2)   /* its address range */                                                 \
-    X(CURSORS, 1, 32)      /* the keys at which iterations of the packed index resume */           \
-    X(WARMER, 1, 32)       /* its batch of keys */                                                 \
-    X(RENEWALS, 1, 64)     /* recovery's filter of keys that got a later expiry */                 \
-    X(RESUMED_KEYS, 1, 32) /* the keys that an interrupted resize keeps in RAM */                  \
+    X(WRITES, 1, 4)         /* write blocks and streams */                                         \
+    X(READERS, 1, 2)        /* all readers */                                                      \
+    X(VALUE_SCANS, 3, 4)    /* the same with their scans, so that every reader can scan */         \
+    X(SMALL_READERS, 5, 8)  /* all readers, if the last one has the smallest size */               \
+    X(FETCH_READERS, 1, 16) /* the readers of goblin_fetch */                                      \
+    X(HUGE_READERS, 1, 16)  /* the readers that get huge pages */                                  \
+    X(HUGE_WASTE, 1, 32)    /* the padding of each such reader */                                  \
+    X(PIN_COPIES, 1, 16)    /* pinned values that are in RAM only */                               \
+    X(SCAN_PAGE, 1, 32)     /* the keys of one scan without the ordered set */                     \
+    X(ORDERED_SET, 1, 2)    /* its address range */                                                \
+    X(CURSORS, 1, 32)       /* the keys at which iterations of the packed index resume */          \
+    X(WARMER, 1, 32)        /* its batch of keys */                                                \
+    X(RENEWALS, 1, 64)      /* recovery's filter of keys that got a later expiry */                \
+    X(RESUMED_KEYS, 1, 32)  /* the keys that an interrupted resize keeps in RAM */                 \
     /* Of the memory limit: minimums. */                                                           \
     X(NOT_LENT, 1, 4)      /* loans leave this to the arena */                                     \
     X(DELETES_GAIN, 1, 64) /* recovery must gain this by applying deletes early */                 \

@@ -31,6 +31,8 @@ int gb_native_reader_create(struct goblin_reader **out, struct goblin *store,
 int gb_native_load(struct goblin_reader *reader, struct goblin_slice key,
                    struct goblin_buffer *buffer, struct goblin_info *info,
                    struct goblin_buffer *meta);
+int gb_native_fetch(struct goblin *store, struct goblin_slice key, struct goblin_buffer *buffer,
+                    struct goblin_info *info, struct goblin_buffer *meta);
 int gb_native_writer_begin(struct goblin_writer **out, struct goblin *store,
                            struct goblin_slice key, uint64_t size,
                            const struct goblin_put_options *options);

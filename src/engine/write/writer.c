@@ -95,6 +95,7 @@ static void free_writer(struct goblin_writer *writer)
     free(writer->extents);
     free(writer->head);
     free(writer);
+    atomic_fetch_sub(&store->writer_count, 1);
 }
 
 /* Creates a writer for a value of `size` bytes, or GOBLIN_SIZE_UNKNOWN. Returns 0 or -ENOMEM.
@@ -121,6 +122,7 @@ static int create_writer(struct goblin_writer **out, struct goblin *store,
     writer->block_bytes = (uint32_t)gb_min(gb_config_stream_block_bytes(&store->options),
                                            store->segments.segment_bytes / (is_large ? 8 : 4));
     writer->store = store;
+    atomic_fetch_add(&store->writer_count, 1);
     writer->hash = gb_index_hash(store->index, key.data, key.len);
     writer->follows_miss = gb_recent_misses_has(&store->evictions.recent_misses, writer->hash);
     writer->lane = gb_store_lane(store, key.data, key.len);

@@ -6,12 +6,15 @@ import re
 import subprocess
 import sys
 import tempfile
+import textwrap
 import unittest
 from ctypes import byref, c_bool, c_char_p, c_int64, c_size_t, c_uint8, c_uint64, c_void_p, sizeof
 
 BUILD = os.environ["GOBLIN_BUILD"]
 LIB = ctypes.CDLL(os.path.join(BUILD, "libgoblin.so"))
 MISS, OK = 0, 1
+WITH_MODULE = dict(os.environ, LD_LIBRARY_PATH=BUILD, PYTHONDONTWRITEBYTECODE="1",
+                   PYTHONPATH=os.path.join(os.environ["GOBLIN_SOURCE"], "examples"))
 
 
 class Slice(ctypes.Structure):
@@ -73,8 +76,92 @@ class Bindings(unittest.TestCase):
         with open(os.path.join(os.environ["GOBLIN_SOURCE"], "docs/reference/building.md")) as guide:
             example = re.search(r"```python\n(.*?)```", guide.read(), re.S)[1]
         printed = subprocess.check_output([sys.executable, "-c", example], cwd=self.work, text=True,
-                                          env=dict(os.environ, LD_LIBRARY_PATH=BUILD))
-        self.assertEqual(printed, "stored: True\n")
+                                          env=WITH_MODULE)
+        self.assertEqual(printed, "b'value'\n")
+
+
+class Module(unittest.TestCase):
+    """Programs that use examples/goblin.py, each in a process of its own."""
+
+    def setUp(self):
+        work = tempfile.TemporaryDirectory(dir=os.environ.get("TMPDIR", "/var/tmp"))
+        self.addCleanup(work.cleanup)
+        self.work = work.name
+
+    def run_program(self, text):
+        start = "import goblin, os, sys, threading\nstore = goblin.Store('store', 64 << 20, mode=goblin.STORE)\n"
+        return subprocess.check_output([sys.executable, "-B", "-c", start + textwrap.dedent(text)], cwd=self.work,
+                                       text=True, env=WITH_MODULE, timeout=120)
+
+    def test_calls_and_errors(self):
+        printed = self.run_program("""
+            store.put(b"k\\0", b"a\\0b")
+            store.put(b"empty", b"")
+            print(store.get(b"k\\0"), store.get(b"empty"), store.get(b"k"), store.delete(b"k\\0"), store.delete(b"k"))
+            for call in (lambda: store.put(b"k" * 5000, b""), lambda: goblin.Store("store", 64 << 20), store.close,
+                         lambda: store.get(b"k")):
+                try:
+                    call()
+                except goblin.Error as error:
+                    print(error)
+            """).splitlines()
+        self.assertEqual(printed[0], r"b'a\x00b' b'' None True False")
+        for line, wanted in zip(printed[1:], ("key", "open|in use", "closed"), strict=True):
+            self.assertRegex(line, wanted)
+
+    def test_no_end_of_a_program_loses_a_write(self):
+        endings = ("pass", "sys.exit()", "import _ctypes; _ctypes.dlclose(goblin._lib._handle)",
+                   "import ctypes; ctypes.CDLL(None).exit(0)")
+        for number, ending in enumerate(endings):
+            self.run_program(f"store.put(b'key', b'{number}'); store.put(b'gone', b''); store.delete(b'gone'); {ending}")
+            self.assertEqual(self.run_program("print(store.get(b'key'), store.get(b'gone'))"), f"b'{number}' None\n")
+
+    def test_writes_of_threads_that_still_run_are_kept(self):
+        printed = self.run_program("""
+            import ctypes, time
+            def write(key):
+                for number in range(1, 1 << 30):
+                    store.put(key, b"%d" % number)
+                    os.write(1, b"%s %d\\n" % (key, number))
+            for key in b"a", b"b", b"c":
+                threading.Thread(target=write, args=[key], daemon=True).start()
+            while not all(store.get(key) for key in (b"a", b"b", b"c")):
+                time.sleep(0.05)
+            ctypes.CDLL(None).exit(0)  # the other threads run until the very end
+            """)
+        for key, acknowledged in dict(line.split() for line in printed.splitlines()).items():
+            self.assertGreaterEqual(int(self.run_program(f"print(int(store.get(b'{key}')))")), int(acknowledged))
+
+    def test_a_child_that_exits_leaves_the_store_alone(self):
+        printed = self.run_program("""
+            import time
+            store.put(b"key", b"old")
+            pipe = os.pipe()
+            child = os.fork()
+            if child == 0:
+                os.read(pipe[0], 1)
+                sys.exit()
+            store.put(b"key", b"new")
+            store.close()
+            files = lambda: {entry.name: entry.stat().st_mtime_ns for entry in os.scandir("store")}
+            before = files()
+            time.sleep(0.02)
+            os.write(pipe[1], b".")
+            print(os.waitpid(child, 0)[1], files() == before)
+            """)
+        self.assertEqual(printed, "0 True\n")
+        self.assertEqual(self.run_program("print(store.get(b'key'))"), "b'new'\n")
+
+    def test_any_number_of_threads_get_values_from_the_drive(self):
+        self.run_program("for key in range(40): store.put(b'%d' % key, bytes([key]) * (key << 15))")
+        printed = self.run_program("""
+            from concurrent.futures import ThreadPoolExecutor
+            for _ in range(3):  # the readers outlive the threads that created them
+                with ThreadPoolExecutor(300) as pool:
+                    print(sum(pool.map(lambda key: store.get(b"%d" % key) == bytes([key]) * (key << 15), [*range(40)] * 15)))
+            store.close()
+            """)
+        self.assertEqual(printed, "600\n" * 3)
 
 
 unittest.main()

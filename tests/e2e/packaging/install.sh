@@ -94,6 +94,23 @@ try "$(guide text)" "the library guide" gcc -std=c17 "${warn[@]}" "$work/guide.c
 try 'hello from C++' 'C++, shared' g++ -std=c++11 "${warn[@]}" "$examples/hello.cc" "${shared[@]}"
 try 'hello from C++' 'C++, static' g++ -std=c++11 "${warn[@]}" "$examples/hello.cc" "${static[@]}"
 
+# GOBLIN_LITERAL takes literals and arrays, and refuses pointers.
+compiles() { # compiler and language, then the declaration of `text`
+    echo "#include <goblin/goblin.h>
+size_t len(void) { $3; return GOBLIN_LITERAL(text).len + GOBLIN_LITERAL(\"a\").len; }" |
+        "$1" -x "$2" -fsyntax-only -I"$work/usr/include" - 2>/dev/null
+}
+for compiler in gcc:c g++:c++; do
+    compiles "${compiler%:*}" "${compiler#*:}" 'const char text[] = "key"'
+    compiles "${compiler%:*}" "${compiler#*:}" 'char text[] = "key"'
+    for pointer in 'const char *text = "key"' 'const char *const text = "key"' 'char *text = 0'; do
+        if compiles "${compiler%:*}" "${compiler#*:}" "$pointer"; then
+            echo "${compiler%:*} takes GOBLIN_LITERAL of $pointer"
+            exit 1
+        fi
+    done
+done
+
 # libgoblin-client shows what its header declares, and the example builds. With no cluster to talk
 # to, it is only run far enough to refuse an address; cluster_client.sh runs the rest.
 grep -oE '\bgoblin_client_[a-z_]+\(' "$work/usr/include/goblin-client.h" | tr -d '(' |

@@ -156,9 +156,67 @@ static void null__is_a_valid_callback_for_findings(void **state)
     assert_int_equal(result.harmless, 1);
 }
 
+static void close__with_a_reader_or_a_writer_leaves_the_store_open(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    struct goblin_writer *writer = NULL;
+    gb_fixture_open(fixture);
+    assert_int_equal(gb_fixture_put(fixture, 1, 100, 1), GOBLIN_OK);
+    const uint64_t syncs = gb_fixture_stats(fixture).device_syncs;
+    assert_int_equal(goblin_close(fixture->store), -EBUSY);
+    assert_true(gb_fixture_stats(fixture).device_syncs > syncs);
+    gb_fixture_expect(fixture, 1, 100, 1);
+
+    goblin_reader_destroy(fixture->reader);
+    fixture->reader = NULL;
+    assert_int_equal(goblin_writer_begin(&writer, fixture->store, goblin_string("key"), 1, NULL),
+                     GOBLIN_OK);
+    assert_int_equal(goblin_close(fixture->store), -EBUSY);
+    assert_int_equal(goblin_writer_write(writer, "v", 1), GOBLIN_OK);
+    assert_int_equal(goblin_writer_commit(writer, NULL), GOBLIN_OK);
+    gb_fixture_reopen(fixture);
+    assert_int_equal(goblin_stat(fixture->store, GOBLIN_LITERAL("key"), NULL), GOBLIN_OK);
+}
+
+static void release__may_be_repeated(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    open_with_large_values(fixture);
+    struct holder holder = {.count = 0};
+    get_and_hold(fixture, &holder, 0);
+    for (unsigned i = 0; i < holder.count; i++) {
+        goblin_release(fixture->reader, holder.holds[i]);
+    }
+    release_and_read(fixture, &holder);
+}
+
+static void null__buffers_are_refused(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    struct gb_key key;
+    open_with_large_values(fixture);
+    assert_int_equal(goblin_fetch(fixture->store, gb_key_at(&key, 1), NULL, NULL, NULL), -EINVAL);
+    assert_int_equal(goblin_load(fixture->reader, gb_key_at(&key, 1), NULL, NULL, NULL), -EINVAL);
+    goblin_buffer_free(NULL);
+    assert_int_equal(goblin_string(NULL).len, 0);
+}
+
+static void return_memory__of_more_than_was_lent_is_harmless(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    open_with_large_values(fixture);
+    goblin_return_memory(fixture->store, GB_MIB);
+    assert_true(gb_fixture_stats(fixture).memory_used_bytes <= fixture->options.memory_bytes);
+    assert_int_equal(gb_fixture_put(fixture, 3, LARGE, 3), GOBLIN_OK);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        GB_ON_BOTH_PATHS(close__with_a_reader_or_a_writer_leaves_the_store_open),
+        GB_ON_BOTH_PATHS(release__may_be_repeated),
+        GB_ON_BOTH_PATHS(null__buffers_are_refused),
+        GB_ON_BOTH_PATHS(return_memory__of_more_than_was_lent_is_harmless),
         GB_ON_BOTH_PATHS(null__bytes_are_refused),
         GB_ON_BOTH_PATHS(null__directories_are_refused),
         GB_ON_BOTH_PATHS(null__is_a_valid_callback_for_findings),

@@ -1,0 +1,115 @@
+/* Saves the buffered changes of open stores at exit. See exit.h. */
+#include "engine/exit.h"
+
+#include <pthread.h>
+#include <time.h>
+
+#include "engine/log/lane.h"
+#include "engine/log/write_through.h"
+
+/* exit() may be called from a signal handler or a callback, by a thread that holds a lock of the
+ * store. So the wait for each lock is limited, and a lane that stays locked is not saved. */
+#define LOCK_WAIT_MS 3000
+
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards the list; precedes the lanes */
+static struct goblin *stores;
+
+static void forget_parents_stores(void)
+{
+    (void)pthread_mutex_init(&lock, NULL);
+    stores = NULL;
+}
+
+static void install_fork_handler(void)
+{
+    (void)pthread_atfork(NULL, NULL, forget_parents_stores);
+}
+
+void gb_exit_register(struct goblin *store)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+    (void)pthread_once(&once, install_fork_handler);
+    (void)pthread_mutex_lock(&lock);
+    store->exit.next = stores;
+    store->exit.is_registered = true;
+    stores = store;
+    (void)pthread_mutex_unlock(&lock);
+}
+
+void gb_exit_forget(struct goblin *store)
+{
+    if (!store->exit.is_registered) {
+        return;
+    }
+    (void)pthread_mutex_lock(&lock);
+    struct goblin **link = &stores;
+    while (*link != store) {
+        link = &(*link)->exit.next;
+    }
+    *link = store->exit.next;
+    store->exit.is_registered = false;
+    (void)pthread_mutex_unlock(&lock);
+}
+
+void gb_exit_unregister(struct goblin *store)
+{
+    if (store->exit.is_registered) {
+        const int rc = goblin_flush(store);
+        (void)rc; /* the close tries again, and reports what then fails */
+    }
+    gb_exit_forget(store);
+}
+
+/* Returns whether it has got the mutex within LOCK_WAIT_MS. */
+static bool lock_soon(pthread_mutex_t *mutex)
+{
+    const struct timespec pause = {.tv_nsec = 1000000};
+    for (unsigned waited_ms = 0; waited_ms < LOCK_WAIT_MS; waited_ms++) {
+        if (pthread_mutex_trylock(mutex) == 0) {
+            return true;
+        }
+        (void)nanosleep(&pause, NULL);
+    }
+    return false;
+}
+
+static int save_lane(struct gb_lane *lane)
+{
+    /* This also stops the other threads from keeping the lock busy. */
+    gb_write_through_begin(lane);
+    if (!lock_soon(&lane->lock)) {
+        return -EDEADLK;
+    }
+    gb_write_through_begin(lane); /* the last holder may have ended it */
+    gb_lane_unlock(lane);
+    return gb_lane_written(lane, gb_lane_serial(lane));
+}
+
+static void save_store(struct goblin *store)
+{
+    int error = 0;
+    atomic_store(&store->exit.has_begun, true);
+    for (unsigned i = 0; i < store->lane_count; i++) {
+        const int rc = save_lane(&store->lanes[i]);
+        error = error < 0 ? error : rc;
+    }
+    if (error == 0) {
+        error = gb_group_clears_make_durable(store);
+    }
+    if (error < 0) {
+        gb_store_log(store, GOBLIN_LOG_ERROR, "buffered changes could not be saved at exit: %s",
+                     goblin_strerror(error));
+    }
+}
+
+/* A destructor runs after the program's atexit handlers, which may still store something. */
+__attribute__((destructor)) static void save_stores(void)
+{
+    if (!lock_soon(&lock)) {
+        return;
+    }
+    for (struct goblin *store = stores; store != NULL; store = store->exit.next) {
+        save_store(store);
+    }
+    (void)pthread_mutex_unlock(&lock);
+}

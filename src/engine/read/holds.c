@@ -1,0 +1,43 @@
+/* Releases the chunks that a caller has held. */
+#include "engine/read/reader_internal.h"
+
+/* Returns false for a hold that has clearly been released already. */
+static bool is_held(struct goblin_reader *reader, uint64_t hold)
+{
+    const uint64_t value = hold / GB_HOLD_KINDS;
+    switch ((enum gb_hold_kind)(hold % GB_HOLD_KINDS)) {
+    case GB_HOLD_BLOCK:
+        return gb_arena_has_pin(&reader->store->arena, reader->pin_slots, value);
+    case GB_HOLD_BUFFER:
+        return value < reader->buffer_count && reader->buffers[value].used;
+    case GB_HOLD_SMALL:
+        return value < reader->get_count && reader->gets[value].small_holds > 0;
+    default:
+        return false;
+    }
+}
+
+void gb_get_release_hold(struct goblin_reader *reader, uint64_t hold)
+{
+    if (!is_held(reader, hold)) {
+        return;
+    }
+    uint64_t value = hold / GB_HOLD_KINDS;
+    switch ((enum gb_hold_kind)(hold % GB_HOLD_KINDS)) {
+    case GB_HOLD_BLOCK:
+        gb_arena_unpin(&reader->store->arena, reader->pin_slots, value);
+        break;
+    case GB_HOLD_BUFFER:
+        gb_reader_free_buffer(reader, (unsigned)value);
+        break;
+    case GB_HOLD_SMALL: {
+        struct gb_get *get = &reader->gets[value];
+        if (--get->small_holds == 0) {
+            gb_get_recycle(get);
+        }
+        break;
+    }
+    default:
+        break;
+    }
+}
