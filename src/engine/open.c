@@ -31,6 +31,7 @@
 #include "engine/log/footers.h"
 #include "engine/log/headers.h"
 #include "engine/log/lane.h"
+#include "engine/log/order.h"
 #include "engine/log/pending.h"
 #include "engine/log/twins.h"
 #include "engine/log/write_through.h"
@@ -294,6 +295,7 @@ static int apply_repairs(struct goblin *store, const struct gb_discards *discard
     (void)gb_clears_persist(store);
     gb_unwritten_persist_drops(store);
     gb_discards_persist(store, discards);
+    gb_order_settle_recovered(store);
     return 0;
 }
 

@@ -18,6 +18,13 @@ struct gb_blocks_file {
     bool has_old_twins;        /* the open has found twins of an earlier run */
     bool is_retained; /* it has records that the open could not write, so it must not change */
     _Atomic bool warned;
+    /* This run's range of log/saved_order.h, under the twins' lock of the first lane. */
+    uint64_t first_saved;
+    _Atomic uint64_t last_saved;
+    bool has_range; /* the file has `first_saved` */
+    /* The range of a run that was killed since the system started; empty without one. */
+    uint64_t old_first_saved;
+    uint64_t old_last_saved;
 };
 
 /* Returns the size of the file, or 0 without `kill_safe`. */

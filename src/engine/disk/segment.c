@@ -476,9 +476,9 @@ void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue
         results[i] = results[i] == ALREADY_PARKED ? 0 : results[i];
         /* Any error may have dropped written data, unless the sync never reached the file. */
         bool may_have_lost = results[i] < 0 && !gb_error_is_no_access(results[i]);
-        if (may_have_lost && !atomic_exchange(&list[i]->health.unsafe, true)) {
-            (void)gb_segments_fail(segments, list[i], results[i]);
-        } else if (results[i] < 0 && !may_have_lost) {
+        if (may_have_lost) {
+            gb_segments_mark_unsafe(segments, list[i], results[i]);
+        } else if (results[i] < 0) {
             gb_outage_suspect(&segments->drives[list[i]->drive].write_outage, results[i]);
         }
     }
@@ -558,6 +558,17 @@ bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, 
     }
     (void)pthread_mutex_unlock(&segments->lock);
     return retired;
+}
+
+void gb_segments_mark_unsafe(struct gb_segments *segments, struct gb_segment *segment, int error)
+{
+    if (atomic_exchange(&segment->health.unsafe, true)) {
+        return;
+    }
+    if (segments->on_data_lost != NULL) {
+        segments->on_data_lost(segments->on_data_lost_arg);
+    }
+    (void)gb_segments_fail(segments, segment, error);
 }
 
 void gb_segments_restore(struct gb_segments *segments, struct gb_segment *segment)

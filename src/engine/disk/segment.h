@@ -55,6 +55,8 @@ struct gb_segments {
     uint32_t count;
     struct gb_segment *table;
     struct gb_headroom headroom;
+    void (*on_data_lost)(void *arg); /* called when a sync fails; may be NULL */
+    void *on_data_lost_arg;
 
     pthread_mutex_t lock;            /* taken in segment*.c only */
     pthread_cond_t freed;            /* signalled when a segment becomes free */
@@ -181,6 +183,9 @@ int gb_segments_sync_streams(struct gb_segments *segments);
  * call did so. A resource error is not counted, and the segment is reused once it is empty. */
 #define GB_DRIVE_FAILURES_MAX 3u
 bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, int error);
+
+/* Records that a failed sync may have dropped data that was written to the segment. */
+void gb_segments_mark_unsafe(struct gb_segments *segments, struct gb_segment *segment, int error);
 /* Clears the failure of a sealed segment whose data is known to be durable. */
 void gb_segments_restore(struct gb_segments *segments, struct gb_segment *segment);
 

@@ -10,6 +10,9 @@
  *     24  u64  length of the twin; 0: the entry is unused
  *
  * An entry has no checksum, because only records that verify are taken from its twin.
+ *
+ * The last entry is no twin's, and its length stays 0. Its first two u64 are the first and the last
+ * batch of the saved ordered changes (log/saved_order.h).
  */
 #ifndef GB_ENGINE_FORMAT_TWIN_H
 #define GB_ENGINE_FORMAT_TWIN_H
@@ -21,6 +24,8 @@
 #define GB_TWIN_LENGTH_AT 24u
 #define GB_TWINS_MAX      (GB_BLOCK / GB_TWIN_ENTRY)
 #define GB_TWIN_BYTES_MAX (8 * GB_MIB) /* the largest write block */
+#define GB_SAVED_FIRST_AT (GB_BLOCK - GB_TWIN_ENTRY)
+#define GB_SAVED_LAST_AT  (GB_SAVED_FIRST_AT + 8)
 
 /* All offsets are in bytes. */
 struct gb_twin_entry {

@@ -20,7 +20,8 @@ struct gb_seen {
     uint32_t members; /* this and the next as in the record */
     uint32_t member;
     uint32_t lane;
-    bool is_accepted; /* set once its batch has been counted */
+    bool is_accepted; /* this and the next are set once its batch has been counted */
+    bool is_incomplete;
 };
 
 /* Returns the element for `batch`, or NULL. The list must be sorted. */

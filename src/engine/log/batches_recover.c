@@ -150,7 +150,7 @@ static int remember_member(struct gb_batches *batches, const struct gb_record *r
         batches->seen_capacity = capacity;
     }
     batches->seen[batches->seen_count++] =
-        (struct gb_seen){record->link, record->members, record->member, lane, false};
+        (struct gb_seen){record->link, record->members, record->member, lane, false, false};
     return 0;
 }
 
@@ -271,16 +271,22 @@ static size_t count_members(const struct gb_batches *batches, size_t at,
     return i;
 }
 
-/* Returns whether the batch needs no predecessor, or that is settled or has been accepted. */
-static bool has_predecessor(const struct gb_batches *batches, const struct batch_count *batch_count)
+/* Returns whether the batch needs no predecessor, or that is settled, has been accepted, or can be
+ * incomplete only by damage (saved_order.h). */
+static bool has_predecessor(const struct goblin *store, const struct batch_count *batch_count)
 {
+    const struct gb_batches *batches = &store->batches;
     const struct gb_seen wanted = {.batch = batch_count->batch - batch_count->distance};
     if (batch_count->distance == 0 || wanted.batch <= batches->known) {
         return true;
     }
     const struct gb_seen *found =
         bsearch(&wanted, batches->seen, batches->seen_count, sizeof(wanted), compare_batches);
-    return found != NULL && found->is_accepted;
+    if (found != NULL && (found->is_accepted || !found->is_incomplete)) {
+        return found->is_accepted;
+    }
+    const struct gb_blocks_file *blocks = &store->pending.blocks;
+    return wanted.batch >= blocks->old_first_saved && wanted.batch <= blocks->old_last_saved;
 }
 
 /* Returns whether a batch must be rejected: it has a VOID, or it is unsettled and lacks members or
@@ -296,7 +302,7 @@ static bool is_rejected(struct goblin *store, const struct batch_count *batch_co
         return true;
     }
     if (batch_count->batch <= batches->known ||
-        (batch_count->found == batch_count->members && has_predecessor(batches, batch_count))) {
+        (batch_count->found == batch_count->members && has_predecessor(store, batch_count))) {
         return false;
     }
     *drops = lossy;
@@ -325,6 +331,9 @@ static int collect_rejects(struct goblin *store, bool lossy, struct gb_rejects *
         struct batch_count batch_count;
         const size_t from = at;
         at = count_members(batches, from, &batch_count);
+        for (size_t i = from; i < at; i++) {
+            batches->seen[i].is_incomplete = batch_count.found != batch_count.members;
+        }
         bool drops = false;
         if (!is_rejected(store, &batch_count, lossy, &drops)) {
             accept_batch(batches, &batch_count, from, at);

@@ -198,9 +198,8 @@ static void sync_drive(struct goblin *store, unsigned drive)
     }
     for (uint32_t i = 0; i < segments->count && !gb_error_is_no_access(rc); i++) {
         struct gb_segment *segment = &segments->table[i];
-        if (has_unsynced_data(segments, segment, drive) &&
-            !atomic_exchange(&segment->health.unsafe, true)) {
-            (void)gb_segments_fail(segments, segment, rc);
+        if (has_unsynced_data(segments, segment, drive)) {
+            gb_segments_mark_unsafe(segments, segment, rc);
         }
     }
 }

@@ -7,6 +7,7 @@
 #include "base/pause.h"
 #include "engine/log/batches.h"
 #include "engine/log/pending.h"
+#include "engine/log/saved_order.h"
 #include "engine/log/write_through.h"
 
 #define LOCK_TRIES 200u /* a few microseconds, about the time of an append */
@@ -83,25 +84,34 @@ uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_
         gb_order_note_stream(store, &append->record);
     }
     gb_batches_appended(store, sequence, 1);
-    gb_order_advance(store, sequence);
     if (gb_pending_is_required(store, gb_order_protection(store, durability))) {
         gb_pending_add(lane, append->key, append->record.key_len, sequence, append->nowait);
         if (gb_write_through_is_on(lane)) {
             gb_write_through_note_unprotected(lane);
         }
     }
+    gb_order_advance(store, sequence);
     return serial;
 }
 
 int gb_order_finish(struct goblin *store, enum goblin_durability durability, bool nowait)
 {
     if (gb_put_durability(store, durability) > GOBLIN_DURABILITY_NONE) {
-        return gb_batches_make_durable(store, durability);
-    }
-    if (nowait && store->options.defer_listing) {
+        const int rc = gb_batches_make_durable(store, durability);
+        if (rc < 0 || !gb_saved_order_is_behind(store)) {
+            return rc;
+        }
+    } else if (nowait && store->options.defer_listing) {
         return 0;
     }
     return goblin_list_changes(store, false);
+}
+
+void gb_order_settle_recovered(struct goblin *store)
+{
+    if (store->pending.blocks.old_last_saved > atomic_load(&store->batches.settled)) {
+        (void)gb_batches_settle(store); /* which logs a failure; the cleaner tries again */
+    }
 }
 
 /* ---- streams -------------------------------------------------------------------------------- */

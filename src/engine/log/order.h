@@ -7,8 +7,9 @@
  *
  * Method: Each ordered change is a batch (batches.h), mostly of one record. Its first record names
  * the ordered batch before it, its *predecessor*. Recovery accepts the batch only if the
- * predecessor is accepted or settled. Everything else follows from the rules for batches: nothing
- * that an ordered change has replaced is wiped before all lanes are synced.
+ * predecessor is accepted or settled, or if only damage can explain its absence (saved_order.h).
+ * Everything else follows from the rules for batches: nothing that an ordered change has replaced
+ * is wiped before all lanes are synced.
  *
  * Invariants:
  * - `order_lock` is held from before a change draws its sequence until its record is marked for the
@@ -48,7 +49,7 @@ void gb_order_unlock(struct goblin *store);
 
 /* Marks the first record of the batch `record->link`, which has `members` records. */
 void gb_order_mark(struct goblin *store, struct gb_record *record, uint32_t members);
-/* Makes a batch that can no longer fail the predecessor of the next. */
+/* Makes a batch the predecessor of the next. It can no longer fail, and is marked for the twins. */
 void gb_order_advance(struct goblin *store, uint64_t batch);
 
 /* Like gb_lane_commit, for the only record of an ordered change. Also protects it from a kill. */
@@ -58,6 +59,10 @@ uint64_t gb_order_commit(struct gb_lane *lane, struct gb_append *append, uint64_
 /* Call after an ordered change, with no lock held. Gives its predecessors the durability too.
  * Returns 0 or an error. */
 int gb_order_finish(struct goblin *store, enum goblin_durability durability, bool nowait);
+
+/* Settles the ordered changes that recovery has accepted after a kill. The next recovery could no
+ * longer tell that one of them is missing by damage (saved_order.h). */
+void gb_order_settle_recovered(struct goblin *store);
 
 /* Remembers a member that lists extents. Hold `order_lock`, unless the store is being opened. */
 void gb_order_note_stream(struct goblin *store, const struct gb_record *record);

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
+#include "engine/log/saved_order.h"
 #include "engine/log/write_through.h"
 #include "engine/util/memory_shares.h"
 
@@ -14,7 +15,8 @@
 /* A lane fills one block while another is written. It uses more only while the drive is behind. */
 #define BLOCKS_IN_USE   2u
 
-_Static_assert(GB_TWINS_MAX / GB_LANES_MAX >= GB_LANE_BLOCKS_MAX, "each block has an entry");
+_Static_assert(GB_TWINS_MAX > GB_LANES_MAX * GB_LANE_BLOCKS_MAX,
+               "each block has an entry, and one is left");
 
 uint32_t gb_twins_cut_bytes(const struct gb_lane *lane)
 {
@@ -32,6 +34,9 @@ void gb_twins_open(struct goblin *store)
 {
     if (store->options.kill_safe) {
         gb_blocks_file_open(store);
+        gb_saved_order_restart(store);
+        store->segments.on_data_lost = gb_saved_order_restart;
+        store->segments.on_data_lost_arg = store;
     }
 }
 

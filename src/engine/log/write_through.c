@@ -2,6 +2,7 @@
 #include "engine/log/write_through.h"
 
 #include "engine/log/pending.h"
+#include "engine/log/saved_order.h"
 #include "engine/log/twins.h"
 
 static bool lacks_protecting_file(const struct goblin *store)
@@ -60,6 +61,10 @@ int goblin_list_changes(struct goblin *store, bool nowait)
     if (gb_store_is_inherited(store)) {
         return GOBLIN_EFORKED;
     }
+    if (nowait && gb_saved_order_is_behind(store)) {
+        return -EAGAIN;
+    }
+    const uint64_t last_ordered = atomic_load(&store->batches.last_ordered);
     const bool saves_all = store->options.kill_safe && !nowait;
     if (saves_all) {
         gb_twins_save_all(store);
@@ -77,6 +82,9 @@ int goblin_list_changes(struct goblin *store, bool nowait)
             return rc;
         }
         error = error < 0 ? error : rc;
+    }
+    if (saves_all && error >= 0) {
+        gb_saved_order_extend(store, last_ordered);
     }
     return error < 0 ? error : GOBLIN_OK;
 }

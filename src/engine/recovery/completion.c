@@ -84,6 +84,12 @@ static int load_twins(struct goblin *store, const struct gb_drive *drive)
             rc = load_twin(&source, &entry);
         }
     }
+    const uint64_t first_saved = gb_load_le64(table + GB_SAVED_FIRST_AT);
+    if (n == GB_BLOCK && first_saved != 0 && first_saved >= drive->boot.first_sequence &&
+        store->pending.blocks.read_error == 0) {
+        store->pending.blocks.old_first_saved = first_saved;
+        store->pending.blocks.old_last_saved = gb_load_le64(table + GB_SAVED_LAST_AT);
+    }
     store->io->ops->file_close(source.file);
     return rc < 0 ? rc : n == 0 || memcmp(table, empty_table, sizeof(table)) != 0;
 }

@@ -490,9 +490,6 @@ static int write_members(struct gb_batch *batch)
         return rc;
     }
     gb_batches_appended(store, first, batch->count);
-    if (batch->is_ordered) {
-        gb_order_advance(store, first);
-    }
     for (uint32_t i = 0; batch->buffered && i < batch->count; i++) {
         const struct gb_batch_member *member = &batch->members[i];
         gb_pending_add(member->lane, member->change->key.data, gb_batch_key_len(member), first + i,
@@ -502,6 +499,9 @@ static int write_members(struct gb_batch *batch)
         if (gb_write_through_is_on(member->lane)) {
             gb_write_through_note_unprotected(member->lane);
         }
+    }
+    if (batch->is_ordered) {
+        gb_order_advance(store, first);
     }
     gb_tally_add(&batch->members[0].lane->tally, GB_COUNT_batches, 1);
     return GOBLIN_OK;

@@ -213,6 +213,94 @@ static void ordered_changes__wait_for_no_sync_and_survive_a_kill(void **state)
     assert_false(expect_prefix(sim, &history));
 }
 
+/* The segment file and the offset of the first byte of a key's value. */
+struct location {
+    char path[64];
+    uint64_t offset;
+};
+
+static struct location locate(struct gb_simstore *sim, unsigned number)
+{
+    struct gb_key key;
+    struct gb_lookup lookup;
+    const struct goblin_slice name = gb_key_at(&key, number);
+    const struct gb_item *item = gb_catalog_lock(sim->store, name.data, name.len, &lookup);
+    gb_catalog_unlock(&lookup);
+    struct gb_extent extent = {.place = atomic_load(&item->place)};
+    if (gb_item_form(item) == GB_FORM_EXTENTS) {
+        assert_int_equal(gb_extent_decode(&extent, gb_item_side(item) + GB_EXTENTS_HEADER), 0);
+    }
+    struct location location = {.offset = gb_place_offset(extent.place)};
+    assert_true(gb_segment_path(&sim->store->segments, gb_place_slot(extent.place), location.path,
+                                sizeof(location.path)) >= 0);
+    return location;
+}
+
+/* Puts every key in order, and then damages the first one's value, or the header before it. The
+ * fillers take the place of its twin. */
+static void put_all_and_damage_first(struct gb_simstore *sim, uint32_t flags, size_t size,
+                                     bool hits_header)
+{
+    put(sim, 0, size, ordered(flags));
+    const struct location location = locate(sim, 0);
+    for (unsigned round = 0; round < 8; round++) {
+        assert_int_equal(goblin_flush(sim->store), GOBLIN_OK);
+        for (unsigned i = 0; i < 40; i++) {
+            gb_simstore_put(sim, FILLERS + i, 10);
+        }
+    }
+    for (unsigned number = 1; number < KEYS; number++) {
+        put(sim, number, 100, ordered(flags));
+    }
+    assert_int_equal(goblin_flush(sim->store), GOBLIN_OK);
+    for (uint64_t i = 0; i < (hits_header ? GB_RECORD_HEADER : 1); i++) {
+        assert_int_equal(simdisk_flip(sim->disk, location.path, location.offset - i, 0xff), 0);
+    }
+}
+
+static void expect_all_but_first(struct gb_simstore *sim, uint32_t flags)
+{
+    assert_int_equal(read_flags(sim, 0), 0);
+    for (unsigned number = 1; number < KEYS; number++) {
+        assert_int_equal(read_flags(sim, number), flags);
+    }
+}
+
+static void damage_and_a_kill__lose_no_later_change(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.kill_safe = true;
+    open_store(sim);
+    for (uint32_t flags = 1; flags <= 3; flags++) {
+        put_all_and_damage_first(sim, flags, flags == 1 ? STREAMED_SIZE : 100, flags == 2);
+        gb_simstore_crash(sim);
+        expect_all_but_first(sim, flags);
+        cut_power(sim);
+        expect_all_but_first(sim, flags);
+    }
+}
+
+/* The record may then be missing because the device has dropped it. */
+static void failed_sync_or_power_loss__make_a_missing_change_end_the_prefix(void **state)
+{
+    struct gb_simstore *sim = *state;
+    sim->options.kill_safe = true;
+    open_store(sim);
+    put_all_and_damage_first(sim, 1, 100, false);
+    simdisk_fail_nth(sim->disk, SIMDISK_SYNC, 1);
+    struct gb_lane *lane = &sim->store->lanes[0];
+    assert_true(gb_segment_sync(&sim->store->segments, lane->segment) < 0);
+    gb_simstore_crash(sim);
+    expect_all_but_first(sim, 0);
+
+    put_all_and_damage_first(sim, 2, 100, false);
+    assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
+    assert_int_equal(sim->store->io->ops->file_sync(sim->store->pending.blocks.file), 0);
+    assert_int_equal(sim->store->io->ops->sync_dir(sim->store->io, sim->dirs[0]), 0);
+    cut_power(sim);
+    expect_all_but_first(sim, 0);
+}
+
 static void synced_change__makes_its_predecessors_durable(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -265,6 +353,8 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(power_loss__keeps_a_prefix_of_the_ordered_changes),
         GB_ON_A_SIMULATED_DISK(cleaner__frees_the_extents_of_streams_that_cannot_be_settled),
         GB_ON_A_SIMULATED_DISK(ordered_changes__wait_for_no_sync_and_survive_a_kill),
+        GB_ON_A_SIMULATED_DISK(damage_and_a_kill__lose_no_later_change),
+        GB_ON_A_SIMULATED_DISK(failed_sync_or_power_loss__make_a_missing_change_end_the_prefix),
         GB_ON_A_SIMULATED_DISK(synced_change__makes_its_predecessors_durable),
         GB_ON_A_SIMULATED_DISK(metadata_update__refuses_the_bit),
         cmocka_unit_test(membership__is_a_valid_record_for_any_distance),

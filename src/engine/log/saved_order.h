@@ -1,0 +1,37 @@
+/*
+ * Records which ordered changes a kill cannot have lost, with the option `kill_safe`.
+ *
+ * Problem: Recovery rejects an ordered change whose predecessor is missing (order.h). But after a
+ * kill, a record can also be missing because it is damaged. That must cost only this record, and
+ * not the acknowledged changes after it.
+ *
+ * Method: The file BLOCKS has a range of batch numbers (format_twin.h). Its end advances when the
+ * changes are listed, which precedes their acknowledgement. If the system has not restarted since
+ * the range began, a batch in it that recovery does not find whole has been damaged, and its
+ * successor is accepted.
+ *
+ * Invariants:
+ * - Every ordered change in the range is in a twin or has been written.
+ * - A failed sync may have dropped what was written, so it makes the range start again.
+ *
+ * Locks: the twins' lock of the first lane, which the caller must not hold.
+ */
+#ifndef GB_ENGINE_SAVED_ORDER_H
+#define GB_ENGINE_SAVED_ORDER_H
+
+#include "engine/core/store.h"
+
+/* Makes the range begin with the next change. `store` is a struct goblin. */
+void gb_saved_order_restart(void *store);
+
+/* Returns whether an ordered change is later than the range's end. */
+static inline bool gb_saved_order_is_behind(const struct goblin *store)
+{
+    return store->options.kill_safe && atomic_load(&store->batches.last_ordered) >
+                                           atomic_load(&store->pending.blocks.last_saved);
+}
+
+/* Moves the range's end to `batch`, up to which all ordered changes have been listed. */
+void gb_saved_order_extend(struct goblin *store, uint64_t batch);
+
+#endif
