@@ -503,19 +503,25 @@ static int wipe_or_set_aside(struct goblin *store, struct gb_segment *segment)
     return 0;
 }
 
-/* Syncs the files of `count` free segments, and schedules a wipe for those where that fails. */
-static void sync_free_group(struct goblin *store, struct gb_segment *const *group, unsigned count)
+/* Wipes `count` free segments again, and schedules another attempt for those where that fails.
+ * Without space for the zeros, a sync has to do. */
+static void wipe_free_group(struct goblin *store, struct gb_segment *const *group, unsigned count)
 {
-    int results[GB_WIPES_MAX] = {0};
-    run_on_segments(store, &(struct gb_operation){.op = GB_OP_SYNC}, group, count, results);
+    int results[GB_WIPES_MAX];
+    gb_headers_wipe_all(store, group, count, results);
     for (unsigned i = 0; i < count; i++) {
+        if (gb_error_is_no_space(results[i])) {
+            results[i] = store->io->ops->file_sync(group[i]->file);
+            gb_store_count_sync(store);
+        }
         group[i]->at_open.headers_to_repair |= results[i] < 0 ? REPAIR_BOTH : 0;
     }
 }
 
 /* A killed process may have wiped a segment without syncing it. A power loss could still bring that
- * segment back, after this process has dropped the tombstones of its objects. */
-static void sync_free_segments(struct goblin *store)
+ * segment back, after this process has dropped the tombstones of its objects. The zeros are
+ * written again, because after a failed sync no later one makes them durable. */
+static void wipe_free_segments(struct goblin *store)
 {
     struct gb_segment *group[GB_WIPES_MAX];
     unsigned count = 0;
@@ -526,7 +532,7 @@ static void sync_free_segments(struct goblin *store)
             group[count++] = segment;
         }
         if (count == GB_WIPES_MAX || (count > 0 && i + 1 == store->segments.count)) {
-            sync_free_group(store, group, count);
+            wipe_free_group(store, group, count);
             count = 0;
         }
     }
@@ -535,7 +541,7 @@ static void sync_free_segments(struct goblin *store)
 int gb_headers_repair(struct goblin *store)
 {
     if (!store->closed_cleanly) {
-        sync_free_segments(store);
+        wipe_free_segments(store);
     }
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < store->segments.count; i++) {

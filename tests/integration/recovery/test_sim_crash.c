@@ -14,7 +14,7 @@
 #include "sim/store/simrun.h"
 #include "sim/store/simrun_internal.h"
 
-#define FIXED_SEEDS 20u
+#define FIXED_SEEDS 30u
 #define FRESH_SEEDS 15u /* without batches, and as many with them */
 #define FULL_SEEDS  4u  /* of each index, without and with batches */
 

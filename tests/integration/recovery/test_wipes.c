@@ -1,4 +1,5 @@
-/* A segment whose wipe was interrupted by a kill must not return after a later power loss. */
+/* A segment whose wipe was interrupted by a kill, or could not be synced before one, must not
+ * return after a later power loss. */
 #include "engine/gc/reclaim.h"
 #include "lib/simstore.h"
 
@@ -39,13 +40,18 @@ static void put_and_delete_all(struct gb_simstore *sim)
     gb_simstore_crash(sim); /* which seals the segment of the tombstones */
 }
 
-static void kill_then_cut_power(struct gb_simstore *sim, unsigned nth_sync)
+static void kill_then_cut_power(struct gb_simstore *sim, unsigned nth_sync, bool do_syncs_fail)
 {
     put_and_delete_all(sim);
     simdisk_set_cuts_only_kill(sim->disk, true);
-    simdisk_cut_at_nth(sim->disk, SIMDISK_SYNC, nth_sync);
+    if (do_syncs_fail) {
+        simdisk_fail_from_nth(sim->disk, SIMDISK_SYNC, nth_sync);
+    } else {
+        simdisk_cut_at_nth(sim->disk, SIMDISK_SYNC, nth_sync);
+    }
     (void)gb_reclaim_segment(sim->store, oldest_sealed(sim->store));
     simdisk_cut_at_nth(sim->disk, SIMDISK_SYNC, 0);
+    simdisk_fail_from_nth(sim->disk, SIMDISK_SYNC, 0);
     gb_simstore_crash(sim);
     /* In this order, no tombstone is kept. */
     for (struct gb_segment *segment; (segment = oldest_sealed(sim->store)) != NULL;) {
@@ -59,13 +65,13 @@ static void kill_then_cut_power(struct gb_simstore *sim, unsigned nth_sync)
 static void deleted_objects__stay_deleted_after_a_kill_and_a_power_loss(void **state)
 {
     (void)state;
-    for (unsigned run = 0; run < SYNCS * DISKS; run++) {
+    for (unsigned run = 0; run < 2 * SYNCS * DISKS; run++) {
         void *fresh = NULL;
         assert_int_equal(gb_simstore_setup(&fresh), 0);
         struct gb_simstore *sim = fresh;
         sim->disk->ops->destroy(sim->disk);
         sim->disk = simdisk_create(run);
-        kill_then_cut_power(sim, 1 + run % SYNCS);
+        kill_then_cut_power(sim, 1 + run % SYNCS, run >= SYNCS * DISKS);
         assert_int_equal(gb_simstore_teardown(&fresh), 0);
     }
 }
