@@ -21,6 +21,7 @@
 #include "server/backend/replicated.h"
 #include "server/conn/conn.h"
 #include "server/loop/allowance.h"
+#include "server/loop/history.h"
 #include "server/loop/listen.h"
 #include "server/loop/loop.h"
 #include "server/loop/work.h"
@@ -398,6 +399,7 @@ static void fill_context(struct gb_server *server)
 {
     struct gb_context *context = &server->context;
     context->suspects = &server->suspects;
+    context->history = gb_history_create();
     context->memory_bytes = server->sizing.memory_bytes;
     context->size_flags = server->options.size_flags.memory != NULL
                               ? server->options.size_flags
@@ -539,6 +541,7 @@ static int destroy_server(struct gb_server *server)
         (void)unlink(server->options.pid_file);
     }
     gb_log_close(server->log);
+    gb_history_destroy(server->context.history);
     free(server);
     return rc;
 }

@@ -23,6 +23,7 @@
 #include "base/explain.h"
 #include "server/backend/replicated.h"
 #include "server/http/http.h"
+#include "server/loop/history.h"
 #include "server/server_internal.h"
 #include "server/util/extend_timeout.h"
 #include "server/util/supervisor.h"
@@ -234,7 +235,11 @@ static void maybe_trim_memory(struct process *process)
 /* Handles reloads and periodic checks until a signal or a client requests a shutdown. */
 static void serve_until_stop(struct process *process)
 {
+    const struct gb_context *context = &process->server->context;
     for (;;) {
+        if (context->history != NULL) {
+            gb_history_update(context->history, context);
+        }
         int signal = next_signal(process, process->wait_ms);
         if (is_stop_signal(signal) || gb_server_stop_requested(process->server)) {
             return;

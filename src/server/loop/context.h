@@ -19,6 +19,7 @@
 #include "server/util/metrics.h"
 #include "server/util/suspects.h"
 
+struct gb_history;
 struct gb_listener;
 struct gb_loop;
 struct gb_origin;
@@ -88,6 +89,7 @@ struct gb_context {
     _Atomic bool ready;
     _Atomic bool leaving; /* shutdown has been announced; the server may still accept for a while */
     struct gb_suspects *suspects;
+    struct gb_history *history; /* may be NULL */
 
     struct gb_server *server; /* the first argument of the callbacks */
     void (*read_gauges)(struct gb_server *server, struct gb_server_gauges *gauges);

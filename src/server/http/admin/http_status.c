@@ -10,6 +10,7 @@
 #include "server/conn/conn.h"
 #include "server/http/admin/http_admin.h"
 #include "server/loop/context.h"
+#include "server/loop/history.h"
 
 /* ---- health -------------------------------------------------------------------------------- */
 
@@ -207,12 +208,31 @@ static int write_metrics(const struct gb_http *http, char **text, size_t *len)
     return fclose(out);
 }
 
+/* Like write_metrics, for the samples of the last minutes. */
+static int write_history(const struct gb_http *http, char **text, size_t *len)
+{
+    struct gb_history *history = http->loop->context->history;
+    FILE *out = history != NULL ? open_memstream(text, len) : NULL;
+    if (out == NULL) {
+        return -1;
+    }
+    gb_history_print(history, out);
+    return fclose(out);
+}
+
 enum gb_http_outcome gb_http_metrics(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     (void)input;
     char *text = NULL;
     size_t len = 0;
-    if (write_metrics(conn->http, &text, &len) != 0) {
+    const struct gb_http_text query = conn->request.parts.query;
+    int rc = 0;
+    if (query.at != NULL && gb_http_text_equal(query, gb_http_text_of("history"))) {
+        rc = write_history(conn->http, &text, &len);
+    } else {
+        rc = write_metrics(conn->http, &text, &len);
+    }
+    if (rc != 0) {
         free(text);
         return gb_http_respond_text(conn, 503, "no memory");
     }

@@ -1,0 +1,26 @@
+/*
+ * The last five minutes of the metrics that the status page charts, so that it opens with its
+ * charts filled.
+ *
+ * Threads: one takes the samples, and any may print them.
+ */
+#ifndef GB_SERVER_HISTORY_H
+#define GB_SERVER_HISTORY_H
+
+#include <stdio.h>
+
+struct gb_context;
+struct gb_history;
+
+/* Returns NULL if there is no memory. */
+struct gb_history *gb_history_create(void);
+void gb_history_destroy(struct gb_history *history);
+
+/* Takes a sample, unless the last one is recent. Call it about once a second. */
+void gb_history_update(struct gb_history *history, const struct gb_context *context);
+
+/* Prints a line for each series: its name as in /metrics, and then its values, the oldest first.
+ * Latency buckets cover the gets of all tiers. */
+void gb_history_print(struct gb_history *history, FILE *out);
+
+#endif
