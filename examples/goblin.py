@@ -8,6 +8,7 @@ Any number of threads may use one Store. GOBLIN_LIBRARY names the library if the
 """
 import ctypes
 import os
+import threading
 from ctypes import byref, c_char_p, c_int, c_size_t, c_uint64, c_void_p
 
 CACHE, STORE, VOLATILE = 0, 1, 2
@@ -43,36 +44,46 @@ def _slice(data: bytes) -> _Slice:
 class Store:
     def __init__(self, directory: str, size_bytes: int = 0, memory_bytes: int = 0, mode: int = CACHE) -> None:
         """Opens the store, or creates one of `size_bytes`. 0 means the size that it has, or the default memory."""
-        self._store = c_void_p()
+        self._store, self._calls, self._idle = c_void_p(), 0, threading.Condition()
         error = ctypes.create_string_buffer(512)  # a struct goblin_error
         if _lib.goblin_open_directory(byref(self._store), os.fsencode(directory), c_uint64(size_bytes),
                                       c_uint64(memory_bytes), c_int(mode), error) < 0:
             raise Error(error.value.decode(errors="replace"))
 
-    def _open_store(self) -> c_void_p:
-        if not self._store:
-            raise Error("the store is closed")
-        return self._store
+    def _call(self, name: str, *args: object) -> bool:
+        """Returns False for a miss. A close waits for the calls in progress."""
+        with self._idle:
+            store = self._store
+            if not store:
+                raise Error("the store is closed")
+            self._calls += 1
+        try:
+            return _check(getattr(_lib, name)(store, *args)) == _OK
+        finally:
+            with self._idle:
+                self._calls -= 1
+                self._idle.notify_all()
 
     def put(self, key: bytes, value: bytes) -> None:
-        _check(_lib.goblin_put(self._open_store(), _slice(key), _slice(value), None, None))
+        self._call("goblin_put", _slice(key), _slice(value), None, None)
 
     def get(self, key: bytes) -> bytes | None:
         value = _Buffer()
         try:
-            if _check(_lib.goblin_fetch(self._open_store(), _slice(key), byref(value), None, None)) != _OK:
-                return None
-            return ctypes.string_at(value.data, value.len)
+            is_hit = self._call("goblin_fetch", _slice(key), byref(value), None, None)
+            return ctypes.string_at(value.data, value.len) if is_hit else None
         finally:
             _lib.goblin_buffer_free(byref(value))
 
     def delete(self, key: bytes) -> bool:
         """Returns whether the key was there."""
-        return _check(_lib.goblin_delete(self._open_store(), _slice(key), None)) == _OK
+        return self._call("goblin_delete", _slice(key), None)
 
     def close(self) -> None:
-        """Call it once no other thread uses the store. A program that ends without it loses no write."""
-        store, self._store = self._store, c_void_p()
+        """A program that ends without it, or is killed, loses no write."""
+        with self._idle:
+            store, self._store = self._store, c_void_p()
+            self._idle.wait_for(lambda: self._calls == 0)
         _check(_lib.goblin_close(store))
 
     def __enter__(self) -> "Store":

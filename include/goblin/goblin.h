@@ -120,15 +120,16 @@ GOBLIN_SIZED GOBLIN_NODISCARD int goblin_open(struct goblin **out,
                                               struct goblin_error *error)
     GOBLIN_SYMBOL(goblin_open_v7);
 
-/* Like goblin_open with `create`, for one directory and with the defaults of all other options. It
- * takes no struct, which suits bindings. Since 0.7. */
+/* Like goblin_open for one directory, with `kill_safe`, and with `create` unless `size_bytes` is 0.
+ * It takes no struct, which suits bindings. Since 0.7. */
 GOBLIN_NODISCARD int goblin_open_directory(struct goblin **out, const char *dir,
                                            uint64_t size_bytes, uint64_t memory_bytes,
                                            enum goblin_mode mode, struct goblin_error *error);
 
 /* Writes everything that is buffered, writes a checkpoint, and frees the store, which may be NULL.
- * A program that ends by exit() or a return from main without this call loses no write either, but
- * its next open takes longer.
+ * No other thread may be in a call on the store. A program that ends by exit() or a return from
+ * main without this call loses no write either, but its next open takes longer. _exit(), daemon()
+ * and an exit() in a signal handler are like a kill: see the option `kill_safe`.
  * Returns: GOBLIN_OK, or the first error. The store is freed either way, except with -EBUSY.
  * Errors:  -EBUSY if a reader or a writer remains. The store is then synced, and stays open. */
 int goblin_close(struct goblin *store);

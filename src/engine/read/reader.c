@@ -629,7 +629,9 @@ int gb_native_load(struct goblin_reader *reader, struct goblin_slice key,
     if (gb_get_small_load(reader, key, hash, (struct goblin_buffer *[]){buffer, meta}, info)) {
         return GOBLIN_OK;
     }
-    rc = run_blocking(reader, &request, hash, buffer);
+    /* The device cannot write to a buffer that the caller has taken from malloc. */
+    const bool is_aligned = (uintptr_t)buffer->data % GB_BLOCK == 0;
+    rc = run_blocking(reader, &request, hash, is_aligned ? buffer : NULL);
     if (load.error < 0) {
         return load.error;
     }

@@ -80,6 +80,22 @@ class Bindings(unittest.TestCase):
         self.assertEqual(printed, "b'value'\n")
 
 
+# `store` has the library's defaults. The `kill_safe` that the module sets would hide a loss at exit.
+START = """
+import ctypes, goblin, os, sys, threading
+class Options(ctypes.Structure):
+    _fields_ = [("dirs", ctypes.POINTER(ctypes.c_char_p)), ("dir_count", ctypes.c_size_t)]
+def open_with_defaults(out, directory, *_):
+    options = Options((ctypes.c_char_p * 1)(directory), 1)
+    return goblin._lib.goblin_open_sized(out, ctypes.byref(options), None, ctypes.c_size_t(ctypes.sizeof(options)))
+if not os.path.exists("store"):
+    goblin.Store("store", 64 << 20).close()
+open_directory, goblin._lib.goblin_open_directory = goblin._lib.goblin_open_directory, open_with_defaults
+store = goblin.Store("store")
+goblin._lib.goblin_open_directory = open_directory
+"""
+
+
 class Module(unittest.TestCase):
     """Programs that use examples/goblin.py, each in a process of its own."""
 
@@ -89,8 +105,7 @@ class Module(unittest.TestCase):
         self.work = work.name
 
     def run_program(self, text):
-        start = "import goblin, os, sys, threading\nstore = goblin.Store('store', 64 << 20, mode=goblin.STORE)\n"
-        return subprocess.check_output([sys.executable, "-B", "-c", start + textwrap.dedent(text)], cwd=self.work,
+        return subprocess.check_output([sys.executable, "-B", "-c", START + textwrap.dedent(text)], cwd=self.work,
                                        text=True, env=WITH_MODULE, timeout=120)
 
     def test_calls_and_errors(self):
@@ -151,6 +166,27 @@ class Module(unittest.TestCase):
             """)
         self.assertEqual(printed, "0 True\n")
         self.assertEqual(self.run_program("print(store.get(b'key'))"), "b'new'\n")
+
+    def test_the_module_survives_a_kill_and_reopens_without_a_size(self):
+        self.run_program("goblin.Store('other', 64 << 20).put(b'key', b'value'); os._exit(0)")
+        self.assertEqual(self.run_program("print(goblin.Store('other').get(b'key'))"), "b'value'\n")
+
+    def test_a_close_waits_for_the_calls_of_other_threads(self):
+        printed = self.run_program("""
+            import time
+            def use(key):
+                try:
+                    while True:
+                        store.put(key, bytes(100_000))
+                        store.get(key)
+                except goblin.Error as error:
+                    os.write(1, b"%s\\n" % str(error).encode())
+            for key in range(20):
+                threading.Thread(target=use, args=[b"%d" % key]).start()
+            time.sleep(0.1)
+            store.close()
+            """)
+        self.assertEqual(printed, "the store is closed\n" * 20)
 
     def test_any_number_of_threads_get_values_from_the_drive(self):
         self.run_program("for key in range(40): store.put(b'%d' % key, bytes([key]) * (key << 15))")

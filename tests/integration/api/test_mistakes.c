@@ -2,6 +2,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #include <goblin/batch.h>
@@ -201,6 +202,18 @@ static void null__buffers_are_refused(void **state)
     assert_int_equal(goblin_string(NULL).len, 0);
 }
 
+static void load__takes_a_buffer_from_malloc(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    struct gb_key key;
+    struct goblin_buffer value = {.data = malloc(2 * LARGE), .capacity = 2 * LARGE};
+    open_with_large_values(fixture);
+    assert_int_equal(goblin_load(fixture->reader, gb_key_at(&key, 1), &value, NULL, NULL),
+                     GOBLIN_OK);
+    assert_int_equal(value.len, LARGE);
+    goblin_buffer_free(&value);
+}
+
 static void return_memory__of_more_than_was_lent_is_harmless(void **state)
 {
     struct gb_fixture *fixture = *state;
@@ -215,6 +228,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         GB_ON_BOTH_PATHS(close__with_a_reader_or_a_writer_leaves_the_store_open),
         GB_ON_BOTH_PATHS(release__may_be_repeated),
+        GB_ON_BOTH_PATHS(load__takes_a_buffer_from_malloc),
         GB_ON_BOTH_PATHS(null__buffers_are_refused),
         GB_ON_BOTH_PATHS(return_memory__of_more_than_was_lent_is_harmless),
         GB_ON_BOTH_PATHS(null__bytes_are_refused),
