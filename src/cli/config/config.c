@@ -176,7 +176,7 @@ int gb_config_load(struct gb_config *config, const struct gb_option_group *group
                    size_t group_count, struct goblin_error *error)
 {
     struct loader loader = {.config = config, .groups = groups, .group_count = group_count};
-    const struct gb_config_ini ini = {groups, group_count, set_option, &loader};
+    const struct gb_config_ini ini = {groups, group_count, set_option, &loader, config->warn};
     config->path = config->file != NULL ? config->file : gb_config_variable(PREFIX "CONFIG");
     int result = config->path == NULL ? GOBLIN_OK : gb_config_ini_read(&ini, config->path, error);
     return result < 0 ? result : load_environment(&loader, error);

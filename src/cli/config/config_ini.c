@@ -95,11 +95,33 @@ static int emit_value(const struct reader *reader, const char *text, unsigned li
     return reader->ini->on_value(reader->ini->arg, reader->row, text, line, reader->error);
 }
 
+/* In "bypass-cookie = a ; b", b is a comment, but was probably meant as a second item. */
+static void warn_of_doubtful_comment(const struct reader *reader, const char *text)
+{
+    const char *mark = strchr(text, ';');
+    if (reader->ini->warn == NULL || reader->row->kind != GB_OPTION_LIST || mark == NULL ||
+        mark == text || gb_words_blanks_len(mark - 1) == 0 ||
+        memchr(text, '#', (size_t)(mark - text)) != NULL) {
+        return;
+    }
+    const char *word = mark + 1 + gb_words_blanks_len(mark + 1);
+    const size_t len = gb_words_word_len(word);
+    if (len > 0 && gb_words_at_end(word + len)) {
+        struct goblin_error warning;
+        gb_explain_set(&warning,
+                       "line %u: '%.60s' is a comment, and no item of %s; separate items with "
+                       "commas, or start a comment with #",
+                       reader->file.line, mark, reader->row->name);
+        reader->ini->warn(warning.text);
+    }
+}
+
 /* Parses `text` and adds its items to the current option. The items of a list go to the callback at
  * once, so that an error names their line. */
 static int add_value(struct reader *reader, char *text)
 {
     size_t first = reader->items.count;
+    warn_of_doubtful_comment(reader, text);
     int result = gb_config_value_from_line(&reader->items, reader->row, text, reader->error);
     if (result == GOBLIN_EOPTION) {
         gb_explain_wrap(reader->error, "%s", reader->row->name);

@@ -19,6 +19,7 @@ struct gb_config_ini {
     int (*on_value)(void *arg, const struct gb_option *row, const char *text, unsigned line,
                     struct goblin_error *error);
     void *arg;
+    void (*warn)(const char *text); /* NULL: no warnings */
 };
 
 /* Parses the file at `path`. Returns GOBLIN_OK, or an error whose message names the path and, if a

@@ -210,19 +210,37 @@ static bool contains(struct gb_http_text text, const char *part)
     return memmem(text.at, text.len, part, strlen(part)) != NULL;
 }
 
+/* Returns whether the text after a bracket begins a class of characters, such as a-f or Ii]. */
+static bool is_character_class(struct gb_http_text text)
+{
+    if (text.len < 3) {
+        return false;
+    }
+    const bool has_both_cases = text.at[0] != text.at[1] &&
+                                gb_http_text_lower(text.at[0]) == gb_http_text_lower(text.at[1]);
+    return text.at[1] == '-' || (has_both_cases && text.at[2] == ']');
+}
+
+/* Full-width and ideographic commas and semicolons. */
+static bool has_foreign_separator(struct gb_http_text text)
+{
+    return contains(text, "\xef\xbc\x8c") || contains(text, "\xef\xbc\x9b") ||
+           contains(text, "\xe3\x80\x81");
+}
+
 /* PHP and Rails have names such as user[id]. Other brackets come from a list or a pattern. */
 static bool has_foreign_brackets(struct gb_http_text text)
 {
     bool is_open = false;
     for (size_t i = 0; i < text.len; i++) {
         const char c = text.at[i];
-        if ((c == '[' && (is_open || i == 0)) || (c == ']' && !is_open)) {
+        if ((c == '[' && (is_open || i == 0 || is_character_class(skip_bytes(text, i + 1)))) ||
+            (c == ']' && !is_open)) {
             return true;
         }
         is_open = c == '[' || (is_open && c != ']');
     }
-    return (is_open && text.at[text.len - 1] != '*') || contains(text, "[a-z") ||
-           contains(text, "[A-Z") || contains(text, "[0-9");
+    return (is_open && text.at[text.len - 1] != '*') || contains(text, "]+");
 }
 
 /* Returns whether a path has a router's placeholder such as /:id. SharePoint's /:f:/ is none. */
@@ -233,8 +251,14 @@ static bool has_placeholder(struct gb_http_text path)
 
 static bool ends_like_a_pattern(struct gb_http_text text)
 {
-    return text.at[text.len - 1] == '$' ||
+    return text.at[text.len - 1] == '$' || text.at[text.len - 1] == '%' ||
            (text.len >= 2 && memcmp(text.at + text.len - 2, ".+", 2) == 0);
+}
+
+/* Returns whether a segment is one group, as in /(admin)/. ASP.NET's /(S(id))/ has two. */
+static bool has_group(struct gb_http_text path)
+{
+    return contains(path, "/(") && contains(path, ")/") && !contains(path, "))");
 }
 
 /* Rejects what would silently match nothing, such as a pattern or two prefixes in one. */
@@ -244,10 +268,11 @@ static const char *diagnose_prefix(struct gb_http_text prefix)
         return "expected the start of a path, such as /assets/";
     }
     if (has_any(prefix, "*?#|^{}<>\"") || ends_like_a_pattern(prefix) ||
-        has_foreign_brackets(prefix) || has_placeholder(prefix)) {
+        has_foreign_brackets(prefix) || has_placeholder(prefix) || has_group(prefix)) {
         return "expected the start of a path, without a wildcard, pattern, query or fragment";
     }
-    if (has_blank_or_control(prefix) || contains(prefix, ",/")) {
+    if (has_blank_or_control(prefix) || contains(prefix, ",/") || contains(prefix, "/:/") ||
+        has_foreign_separator(prefix)) {
         return "expected one prefix; repeat the option for several, and write a blank as %20";
     }
     return is_plain(prefix) ? NULL : "a prefix cannot have .., ; or \\, or an encoded slash";
@@ -272,6 +297,7 @@ static bool is_one_name(struct gb_http_text name)
     return name.len > 0 && !has_blank_or_control(name) && !has_any(name, "=?,;|^(){}<>\\\"'`") &&
            !has_foreign_brackets(name) && !ends_like_a_pattern(name) && name.at[0] != '~' &&
            name.at[0] != '/' && !contains(name, "$cookie_") &&
+           !begins_with(name, GB_HTTP_TEXT("Cookie:")) && !has_foreign_separator(name) &&
            !contains(name, "\xe2\x80"); /* the start of every typographic quote */
 }
 

@@ -38,7 +38,7 @@ static void check(const char *text, const char *expected)
     char seen[SEEN_BYTES] = "";
     const struct gb_option_group groups[] = {{"", gb_verbs_serve.options, NULL},
                                              {"", gb_session_options, NULL}};
-    const struct gb_config_ini ini = {groups, 2, note, seen};
+    const struct gb_config_ini ini = {groups, 2, note, seen, NULL};
     struct gb_memfile file;
     struct goblin_error error = {{0}};
     gb_memfile_open(&file, text, strlen(text));

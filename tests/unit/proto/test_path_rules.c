@@ -132,9 +132,32 @@ static void diagnose__refuses_regular_expressions(void **state)
 static void names__in_the_syntax_of_other_programs_are_refused(void **state)
 {
     (void)state;
-    static const char *const foreign[] = {
-        "[a",  "b]", "[a]", "{a",    "a|b",       "^a",  "a$",  "(a)", "a\\.b",         "SESS[a-z]",
-        "a.+", "a?", "'a'", "~*sid", "$cookie_a", "<a>", "a*b", "/a/", "\u201ca\u201d", "a[b"};
+    static const char *const foreign[] = {"[a",
+                                          "b]",
+                                          "[a]",
+                                          "{a",
+                                          "a|b",
+                                          "^a",
+                                          "a$",
+                                          "(a)",
+                                          "a\\.b",
+                                          "SESS[a-z]",
+                                          "a.+",
+                                          "a?",
+                                          "'a'",
+                                          "~*sid",
+                                          "$cookie_a",
+                                          "<a>",
+                                          "a*b",
+                                          "/a/",
+                                          "\u201ca\u201d",
+                                          "a[b",
+                                          "wp_[a-f0-9]*",
+                                          "a[xy]+",
+                                          "session[Ii]d",
+                                          "Cookie:a",
+                                          "a\uff0cb",
+                                          "a%"};
     static const char *const plain[] = {
         "sessionid", ".AspNetCore.*", "user[id]",     "a[]",    "filter[created-at]",
         "c++",       "__Host-a",      "express:sess", "a%20b*", "*"};
@@ -146,14 +169,16 @@ static void names__in_the_syntax_of_other_programs_are_refused(void **state)
         assert_null(gb_path_rules_diagnose_cookie(plain[i]));
         assert_null(gb_path_rules_diagnose(GB_PATH_RULE_DROP_QUERY, plain[i]));
     }
-    static const char *const routes[] = {"/cart/]",  "/u/[0-9]/", "/u/{id}/", "/u/:id/",
-                                         "/u/<id>/", "/a/.+",     "/a/\""};
+    static const char *const routes[] = {"/cart/]",    "/u/[0-9]/", "/u/{id}/", "/u/:id/",
+                                         "/u/<id>/",   "/a/.+",     "/a/\"",    "/a/:/b/",
+                                         "/[Aa]dmin/", "/(admin)/", "/a/%",     "/a/\uff0c/b/"};
     for (size_t i = 0; i < GB_ARRAY_LEN(routes); i++) {
         assert_non_null(gb_path_rules_diagnose(GB_PATH_RULE_BYPASS, routes[i]));
     }
     assert_null(gb_path_rules_diagnose(GB_PATH_RULE_BYPASS, "/wiki/Special:Login_(new)"));
     assert_null(gb_path_rules_diagnose(GB_PATH_RULE_BYPASS, "/:f:/"));
     assert_null(gb_path_rules_diagnose(GB_PATH_RULE_BYPASS, "/(S("));
+    assert_null(gb_path_rules_diagnose(GB_PATH_RULE_BYPASS, "/(S(id))/"));
     assert_null(gb_path_rules_diagnose(GB_PATH_RULE_BYPASS, "/app/[slug]/"));
     assert_null(gb_path_rules_diagnose_cookie("shop/session"));
 }
