@@ -713,6 +713,12 @@ void gb_backend_stream_spill(struct gb_stream *stream, const void *data, size_t 
     submit_job(stream, run_spill, end_write);
 }
 
+bool gb_backend_stream_may_spill_freely(const struct gb_stream *stream)
+{
+    struct gb_spool *spool = &stream->loop->backend->spool;
+    return gb_spool_used_bytes(spool, GB_SPOOL_RELAY) < 4 * spool->max_bytes;
+}
+
 void gb_local_stream_commit(struct gb_backend *backend, struct gb_stream *stream)
 {
     (void)backend;

@@ -75,6 +75,8 @@ void gb_backend_stream_spill(struct gb_stream *stream, const void *data, size_t 
                              uint64_t needed_from);
 /* Begins a stream that takes only spills, the first of them at `offset`. It is ready at once. */
 void gb_backend_stream_begin_spill(struct gb_loop *loop, struct gb_stream *stream, uint64_t offset);
+/* Returns false once the rest of the space for spills is needed to keep their origins sending. */
+bool gb_backend_stream_may_spill_freely(const struct gb_stream *stream);
 /* Stores the value and ends the stream. Result: that of goblin_writer_commit. */
 void gb_backend_stream_commit(struct gb_stream *stream);
 /* Discards a stream, at any time before it has ended. `done` is not called for a pending call;

@@ -7,7 +7,8 @@
  * Method: The bytes are in up to three places, from the oldest to the newest: the spool, the buffer
  * `writing`, and the buffer `filling`. The owner appends to `filling` while a job writes `writing`.
  * The same job frees the spool's space before the first byte, and reads the next bytes into
- * `front`. Each buffer comes from spare memory, and is freed as soon as it is empty.
+ * `front`. Each buffer comes from spare memory or from what the owner has paid, and is freed as
+ * soon as it is empty.
  *
  * Invariants: While a job runs, the loop touches only `filling` and `len`. `front` is a copy of the
  * spool's bytes from `head` on. Taking bytes never fails for lack of memory.
@@ -16,11 +17,15 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statvfs.h>
+
+#include <goblin/stats.h>
 
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/macros.h"
 #include "server/backend/backend.h"
+#include "server/loop/context.h"
 
 #define SMALL_BYTES   GB_LIMITS_BUFFER_MIN_BYTES
 #define RESERVE_BYTES 512u
@@ -28,7 +33,8 @@
 /* The bytes from `start` to `end` are in use. */
 struct buffer {
     unsigned char *bytes;
-    size_t capacity; /* what it has taken from the spare memory */
+    size_t capacity; /* what it has taken from the spare memory, unless `is_paid` */
+    bool is_paid;
     size_t start;
     size_t end;
 };
@@ -38,6 +44,8 @@ struct gb_spool_queue {
     void (*wake)(void *arg); /* NULL: the owner has destroyed the queue */
     void *arg;
     uint64_t max_bytes;
+    bool is_paid;      /* by the owner, and not from spare memory */
+    size_t paid_bytes; /* that the owner has paid for a buffer, and none uses now */
     uint64_t len;
     struct gb_spooled spooled;
     uint64_t head; /* the offset in `spooled` of the first byte that has not been taken */
@@ -85,20 +93,34 @@ static bool try_allocate(struct gb_loop *loop, struct buffer *buffer, size_t cap
 
 /* Allocates `capacity` bytes, or a small buffer if memory is short. Returns false if there is
  * none. */
-static bool allocate(struct gb_loop *loop, struct buffer *buffer, size_t capacity)
+static bool allocate(struct gb_spool_queue *queue, struct buffer *buffer, size_t capacity)
 {
+    struct gb_loop *loop = queue->loop;
     GB_DEV_ASSERT(buffer->bytes == NULL && capacity > 0);
     if (capacity > SMALL_BYTES && try_allocate(loop, buffer, capacity, GB_LIMITS_FOR_SPEED)) {
         return true;
     }
-    return try_allocate(loop, buffer, gb_min(capacity, SMALL_BYTES), GB_LIMITS_FOR_COPY);
+    if (queue->paid_bytes == 0) {
+        return try_allocate(loop, buffer, gb_min(capacity, SMALL_BYTES), GB_LIMITS_FOR_COPY);
+    }
+    capacity = gb_min(capacity, queue->paid_bytes);
+    unsigned char *bytes = malloc(capacity);
+    if (bytes == NULL) {
+        return false;
+    }
+    *buffer = (struct buffer){.bytes = bytes, .capacity = capacity, .is_paid = true};
+    queue->paid_bytes -= capacity;
+    return true;
 }
 
-static void free_buffer(struct gb_loop *loop, struct buffer *buffer)
+static void free_buffer(struct gb_spool_queue *queue, struct buffer *buffer)
 {
-    if (buffer->capacity > 0) {
+    if (buffer->is_paid) {
         free(buffer->bytes);
-        gb_loop_give_bytes(loop, buffer->capacity);
+        queue->paid_bytes += buffer->capacity;
+    } else if (buffer->capacity > 0) {
+        free(buffer->bytes);
+        gb_loop_give_bytes(queue->loop, buffer->capacity);
     }
     *buffer = (struct buffer){0};
 }
@@ -106,15 +128,26 @@ static void free_buffer(struct gb_loop *loop, struct buffer *buffer)
 /* ---- creation ------------------------------------------------------------------------------- */
 
 struct gb_spool_queue *gb_spool_queue_create(struct gb_loop *loop, uint64_t max_bytes,
-                                             void (*wake)(void *arg), void *arg)
+                                             size_t paid_bytes, void (*wake)(void *arg), void *arg)
 {
+    const size_t size = sizeof(struct gb_spool_queue);
+    const bool is_paid = paid_bytes > size;
     struct buffer memory = {0};
-    if (!try_allocate(loop, &memory, sizeof(struct gb_spool_queue), GB_LIMITS_FOR_COPY)) {
+    if (is_paid) {
+        memory.bytes = malloc(size);
+    } else {
+        (void)try_allocate(loop, &memory, size, GB_LIMITS_FOR_COPY);
+    }
+    if (memory.bytes == NULL) {
         return NULL;
     }
     struct gb_spool_queue *queue = (void *)memory.bytes;
-    *queue =
-        (struct gb_spool_queue){.loop = loop, .wake = wake, .arg = arg, .max_bytes = max_bytes};
+    *queue = (struct gb_spool_queue){.loop = loop,
+                                     .wake = wake,
+                                     .arg = arg,
+                                     .max_bytes = max_bytes,
+                                     .is_paid = is_paid,
+                                     .paid_bytes = is_paid ? paid_bytes - size : 0};
     return queue;
 }
 
@@ -132,15 +165,17 @@ static void run_disposal(struct gb_job *job)
 static void end_disposal(struct gb_job *job)
 {
     struct gb_spool_queue *queue = queue_of(job);
-    gb_loop_give_bytes(queue->loop, sizeof(*queue));
+    if (!queue->is_paid) {
+        gb_loop_give_bytes(queue->loop, sizeof(*queue));
+    }
     free(queue);
 }
 
 static void dispose(struct gb_spool_queue *queue)
 {
-    free_buffer(queue->loop, &queue->front);
-    free_buffer(queue->loop, &queue->writing);
-    free_buffer(queue->loop, &queue->filling);
+    free_buffer(queue, &queue->front);
+    free_buffer(queue, &queue->writing);
+    free_buffer(queue, &queue->filling);
     if (queue->spooled.slots == NULL) {
         end_disposal(&queue->job);
         return;
@@ -185,7 +220,7 @@ static bool add_buffer(struct gb_spool_queue *queue, size_t buffer_bytes)
         return false;
     }
     const uint64_t space = gb_spool_space(spool_of(queue), GB_SPOOL_PROXY);
-    return space > 0 && allocate(queue->loop, &queue->filling, gb_min(buffer_bytes, space));
+    return space > 0 && allocate(queue, &queue->filling, gb_min(buffer_bytes, space));
 }
 
 size_t gb_spool_queue_space(struct gb_spool_queue *queue, size_t buffer_bytes)
@@ -242,19 +277,38 @@ void gb_spool_queue_take(struct gb_spool_queue *queue, size_t len)
         queue->head += len;
     }
     if (buffer_len(first) == 0) {
-        free_buffer(queue->loop, first);
+        free_buffer(queue, first);
     }
 }
 
 void gb_spool_queue_release(struct gb_spool_queue *queue)
 {
     if (!queue->is_busy) {
-        free_buffer(queue->loop, &queue->front);
+        free_buffer(queue, &queue->front);
         queue->read_bytes = 0;
     }
 }
 
 /* ---- jobs ----------------------------------------------------------------------------------- */
+
+/* Returns whether the file system can take `len` more bytes beside the files that the store has yet
+ * to allocate there. */
+static bool leaves_space_for_store(const struct gb_spool_queue *queue, size_t len)
+{
+    const struct gb_context *context = queue->loop->context;
+    struct statvfs system;
+    if (fstatvfs(spool_of(queue)->fd, &system) != 0 || system.f_blocks == 0) {
+        return true;
+    }
+    const uint64_t free_bytes = (uint64_t)system.f_bavail * system.f_frsize;
+    if (free_bytes >= context->disk_bytes + len) {
+        return true;
+    }
+    struct goblin_stats stats;
+    goblin_stats(queue->loop->store, &stats);
+    const uint64_t unallocated = stats.disk_bytes - gb_min(stats.disk_bytes, stats.disk_file_bytes);
+    return free_bytes >= unallocated / gb_max(context->dir_count, 1) + len;
+}
 
 /* Frees space before it writes, so that a full spool takes new bytes as fast as old ones leave. */
 static void run_job(struct gb_job *job)
@@ -266,8 +320,9 @@ static void run_job(struct gb_job *job)
         queue->error = gb_spool_read(spool, &queue->spooled, queue->head, queue->front.bytes,
                                      queue->front.end);
     }
-    if (queue->job_writes) {
-        const struct buffer *writing = &queue->writing;
+    const struct buffer *writing = &queue->writing;
+    queue->job_has_written = false;
+    if (queue->job_writes && leaves_space_for_store(queue, buffer_len(writing))) {
         queue->job_has_written =
             gb_spool_append_as(spool, &queue->spooled, GB_SPOOL_PROXY,
                                writing->bytes + writing->start, buffer_len(writing)) == 0;
@@ -288,7 +343,7 @@ static void end_job(struct gb_job *job)
     if (queue->job_writes && queue->has_written) {
         gb_metrics_add(queue->loop->metrics, GB_METRICS_origin_spooled_bytes,
                        buffer_len(&queue->writing));
-        free_buffer(queue->loop, &queue->writing);
+        free_buffer(queue, &queue->writing);
     }
     queue->wake(queue->arg);
 }
@@ -297,7 +352,7 @@ static void prepare_front(struct gb_spool_queue *queue)
 {
     const size_t len = gb_min(queue->read_bytes, queue->spooled.len - queue->head);
     queue->read_bytes = 0;
-    if (allocate(queue->loop, &queue->front, len)) {
+    if (allocate(queue, &queue->front, len)) {
         queue->front.end = queue->front.capacity;
     } else {
         queue->front =
@@ -308,7 +363,7 @@ static void prepare_front(struct gb_spool_queue *queue)
 void gb_spool_queue_run(struct gb_spool_queue *queue, enum gb_spool_queue_writes writes)
 {
     if (buffer_len(&queue->filling) == 0) {
-        free_buffer(queue->loop, &queue->filling);
+        free_buffer(queue, &queue->filling);
     }
     if (queue->is_busy) {
         return;

@@ -285,6 +285,8 @@ struct goblin_pin *gb_origin_stored(struct gb_origin_follower *follower, struct 
  * will be called. Once the origin wants no more, all bytes are accepted and dropped. */
 size_t gb_origin_send(struct gb_origin_follower *follower, const void *data, size_t len);
 void gb_origin_send_end(struct gb_origin_follower *follower);
+/* Returns whether bytes of gb_origin_send still wait for the origin. */
+bool gb_origin_has_unsent_body(const struct gb_origin_follower *follower);
 /* Returns false if gb_origin_send drops bytes, because the transfer has ended or been refused. */
 bool gb_origin_takes_body(const struct gb_origin_follower *follower);
 /* Returns whether the origin sent a redirect or an error, and so gets no more of the body. */

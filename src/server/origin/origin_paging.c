@@ -19,6 +19,8 @@
 
 #include <stdlib.h>
 
+#include <goblin/peek.h>
+
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/macros.h"
@@ -33,6 +35,19 @@ bool gb_origin_paging_find(struct gb_loop *loop, const struct gb_origin_record *
     info = info != NULL ? info : &unused;
     return gb_backend_stat(loop, gb_origin_page_key(key, record, page), info) == GOBLIN_OK &&
            info->size == gb_min(record->page_bytes, record->size - page * record->page_bytes);
+}
+
+void gb_origin_paging_use(struct gb_loop *loop, const struct gb_origin_record *record,
+                          uint64_t page)
+{
+    char key[GB_ORIGIN_PAGE_KEY_MAX];
+    struct goblin_info info;
+    int rc = gb_origin_paging_find(loop, record, page, &info) ? GOBLIN_OK : GOBLIN_MISS;
+    /* The first read of an object may not count (docs/adr/0052-rounds.md). */
+    for (unsigned reads = 0; rc == GOBLIN_OK && reads < 2; reads++) {
+        rc = goblin_peek(loop->store, gb_origin_page_key(key, record, page), info.version, 0,
+                         (struct iovec){0}, GOBLIN_GET_AUXILIARY);
+    }
 }
 
 void gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args)

@@ -30,6 +30,10 @@ struct gb_origin_paging {
 bool gb_origin_paging_find(struct gb_loop *loop, const struct gb_origin_record *record,
                            uint64_t page, struct goblin_info *info);
 
+/* Counts an access of the page, if the store has it, so that a cache keeps it for longer. */
+void gb_origin_paging_use(struct gb_loop *loop, const struct gb_origin_record *record,
+                          uint64_t page);
+
 /* Initializes the paging state before the fill starts. */
 void gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args);
 

@@ -210,6 +210,13 @@ size_t gb_origin_send(struct gb_origin_follower *follower, const void *data, siz
     return len;
 }
 
+bool gb_origin_has_unsent_body(const struct gb_origin_follower *follower)
+{
+    const struct gb_origin_fill *fill = follower->fill;
+    return follower->loop == fill->loop && fill->transfer.body.len > 0 &&
+           gb_origin_takes_body(follower);
+}
+
 void gb_origin_send_end(struct gb_origin_follower *follower)
 {
     follower->fill->transfer.body.ended = true;

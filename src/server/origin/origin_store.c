@@ -12,7 +12,8 @@
  * need the stream's bytes. The fill then *relays*: it keeps the stream until they have reached the
  * window, and only then passes the body on. Meanwhile it receives at a fraction of their speed,
  * because an origin would close a connection that is not read. A slow follower soon moves its
- * bytes to a spool of its own (http_spool.h), so this lasts only while that is impossible.
+ * bytes to a spool of its own (http_spool.h), so this lasts only while that is impossible. While
+ * the spool has space to spare, several followers keep the stream, and the fastest sets the pace.
  *
  * A body that only passes relays too, once its followers have paused with an open window to the
  * origin. Its stream then has nothing but the spool, and begins with what waits in the socket.
@@ -336,9 +337,11 @@ static void relay(struct gb_origin_fill *fill)
     const struct gb_origin_positions at = gb_origin_find_positions(fill);
     const bool may_write =
         stream->use == GB_ORIGIN_STREAM_TO_RELAY && fill->phase == GB_ORIGIN_PHASE_TRANSFER;
+    const bool may_diverge =
+        may_write && at.count > 1 && gb_backend_stream_may_spill_freely(&stream->backend);
     const bool is_offloading =
         may_write && at.count > 0 && window->received < fill->transfer.offload_end;
-    if (at.slowest >= gb_origin_window_start(window) && !is_offloading) {
+    if (at.slowest >= gb_origin_window_start(window) && !may_diverge && !is_offloading) {
         stop_storing(fill);
         abort_stream(fill);
         return;
@@ -347,8 +350,12 @@ static void relay(struct gb_origin_fill *fill)
         return;
     }
     const uint64_t earned = gb_min(at.slowest / stream->slowdown, window->received);
-    if (is_offloading) {
+    const bool has_caught_up = may_diverge && at.fastest >= gb_origin_window_start(window);
+    if (is_offloading || has_caught_up) {
         stream->relay_from = gb_max(stream->relay_from, window->received - earned);
+    }
+    if (has_caught_up && !is_offloading) {
+        fill->transfer.offload_end = 0;
     }
     const uint64_t end = gb_min(window->received, stream->relay_from + earned);
     const bool is_due = may_write && window->flow == GB_ORIGIN_FLOW_PAUSED && window->stored < end;

@@ -4,6 +4,7 @@
 #include "base/bits.h"
 #include "server/backend/spool_queue.h"
 #include "server/http/proxy/http_origin.h"
+#include "server/http/session/http_price.h"
 
 /* The sizes of a buffer. A client that pauses keeps one, so it is only as large as its input. */
 #define BUFFER_MIN_BYTES (32 * GB_KIB)
@@ -22,8 +23,8 @@ bool gb_http_collect_begin(struct gb_http_conn *conn)
         (len != GB_HTTP_LENGTH_UNKNOWN && len > max_bytes)) {
         return false;
     }
-    conn->request.origin->collected =
-        gb_spool_queue_create(conn->http->loop, max_bytes, wake, conn);
+    conn->request.origin->collected = gb_spool_queue_create(
+        conn->http->loop, max_bytes, gb_http_price_body_bytes(conn), wake, conn);
     return conn->request.origin->collected != NULL;
 }
 
@@ -87,4 +88,12 @@ bool gb_http_collect_send(struct gb_http_conn *conn)
     gb_spool_queue_destroy(queue);
     origin->collected = NULL;
     return true;
+}
+
+bool gb_http_collect_has_unsent(const struct gb_http_conn *conn)
+{
+    const struct gb_http_origin *origin = conn->request.origin;
+    return origin->collected != NULL ||
+           (conn->session.unread.bytes == 0 && origin->follower != NULL &&
+            gb_origin_has_unsent_body(origin->follower));
 }

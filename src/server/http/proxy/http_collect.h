@@ -3,7 +3,7 @@
  * wait for a slow client.
  *
  * A short body stays in RAM, and a longer one goes to the spool. Collecting ends early if the body
- * outgrows --request-spool, or if the spool or the memory is full. The origin then gets what has
+ * outgrows --request-spool, or if the spool is full. The origin then gets what has
  * been collected, and the rest at the client's pace. For example, with a bound of 1 GiB, a chunked
  * upload of 3 GiB reaches the origin after its first GiB. One whose Content-Length says 3 GiB is
  * not collected at all.
@@ -25,5 +25,8 @@ bool gb_http_collect_add(struct gb_http_conn *conn, struct gb_http_input *input)
 /* Passes the collected bytes, if any, to the request's follower. Returns true once it has all of
  * them. Otherwise it has suspended the request, or responded with an error. */
 bool gb_http_collect_send(struct gb_http_conn *conn);
+
+/* Returns whether the origin has yet to get collected bytes, or the end of a complete body. */
+bool gb_http_collect_has_unsent(const struct gb_http_conn *conn);
 
 #endif

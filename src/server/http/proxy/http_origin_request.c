@@ -224,10 +224,11 @@ static bool is_safe(const char *method)
     return false;
 }
 
-/* Sets the method and the body length of a request that is forwarded unchanged. */
-static void describe_forwarded(const struct gb_http_request *request,
-                               struct gb_origin_fetch_args *args)
+/* Sets the method and the body length of a request that is forwarded unchanged. A chunked body that
+ * has been collected whole gets a length too, without which many applications read none of it. */
+static void describe_forwarded(const struct gb_http_conn *conn, struct gb_origin_fetch_args *args)
 {
+    const struct gb_http_request *request = &conn->request;
     const struct gb_http_fields *fields = &request->fields;
     args->method = request->method_name;
     args->unsafe = !is_safe(args->method);
@@ -236,6 +237,8 @@ static void describe_forwarded(const struct gb_http_request *request,
     args->body_bytes = GB_ORIGIN_HEAD_LENGTH_UNKNOWN;
     if (fields->content_length.at != NULL) {
         (void)gb_http_text_number(fields->content_length, &args->body_bytes);
+    } else if (request->origin->collected != NULL && conn->session.unread.bytes == 0) {
+        args->body_bytes = gb_spool_queue_len(request->origin->collected);
     }
 }
 
@@ -348,7 +351,7 @@ static int start_fetch(struct gb_http_conn *conn, enum gb_origin_purpose purpose
         .stamp = purpose == GB_ORIGIN_FOR_CLIENT ? origin->stamp : 0,
     };
     if (origin->use == GB_HTTP_CACHE_PASS) {
-        describe_forwarded(request, &args);
+        describe_forwarded(conn, &args);
     }
     /* The response to several ranges is never cut into pages. */
     const struct gb_http_text range = gb_origin_head_find(args.range, GB_HTTP_TEXT("Range"));

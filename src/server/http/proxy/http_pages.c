@@ -43,10 +43,11 @@
 #include "server/origin/origin_paging.h"
 
 /* After the store has lost this many pages, the rest of the response bypasses it. */
-#define LOSSES_MAX   2u
+#define KEPT_PAGES_MAX 1024u /* that gb_http_pages_keep_next looks up, on the loop */
+#define LOSSES_MAX     2u
 /* A request that misses its first page falls back if it then has more setbacks than this. Failed
  * joins and repeated searches both count. */
-#define SETBACKS_MAX 2u
+#define SETBACKS_MAX   2u
 
 enum state {
     STATE_SEARCHING,      /* finding the pages that neither the store nor the request's run has */
@@ -150,6 +151,20 @@ bool gb_http_pages_are_missing(struct gb_http_conn *conn)
         ranges.count = 1;
     }
     return selection != GB_HTTP_RANGE_NONE && lacks_pages(conn, &ranges);
+}
+
+void gb_http_pages_keep_next(struct gb_http_conn *conn, uint64_t bytes)
+{
+    const struct gb_http_pages *pages = conn->request.origin->pages;
+    if (pages == NULL) {
+        return;
+    }
+    const uint64_t page_bytes = pages->record.page_bytes;
+    const uint64_t end = pages->rest.first + gb_min(pages->rest.end - pages->rest.first,
+                                                    gb_min(bytes, KEPT_PAGES_MAX * page_bytes));
+    for (uint64_t page = pages->rest.first / page_bytes; page * page_bytes < end; page++) {
+        gb_origin_paging_use(conn->http->loop, &pages->record, page);
+    }
 }
 
 /* ---- stored pages --------------------------------------------------------------------------- */

@@ -12,7 +12,8 @@
  *
  * - The transfer from the origin has paused for this client.
  * - The source is the store, which has rewritten a sixteenth of its size since the client was found
- *   slow. A pin lasts until at least a quarter has been rewritten (docs/adr/0032-pins.md).
+ *   slow. A pin lasts until at least a quarter has been rewritten (docs/adr/0032-pins.md). Later
+ *   pages have no pin, so they count as accessed when the client is found slow.
  *
  * A queue that has reached its bound, or finds the spool full, accepts bytes as fast as the client
  * takes them. The producer is then paced by the client again.
@@ -70,6 +71,7 @@ static bool may_lose_stored_source(struct gb_http_conn *conn)
     const uint64_t turnover = 1 + read_turnover(conn->http);
     if (spool->first_turnover == 0) {
         spool->first_turnover = turnover;
+        gb_http_pages_keep_next(conn, gb_origin_options(conn->http->origin)->response_spool_bytes);
     }
     return turnover - spool->first_turnover >
            conn->http->loop->context->disk_bytes / TURNOVER_SHARE;
@@ -119,7 +121,7 @@ static void on_timer(struct gb_deadline *timer)
     const bool is_slow = conn->request.bytes_out - spool->bytes_out < elapsed_ms * KEEPING_UP_BYTES;
     if (is_slow && is_source_at_risk(conn)) {
         const uint64_t max_bytes = gb_origin_options(conn->http->origin)->response_spool_bytes;
-        output->queue = gb_spool_queue_create(loop, max_bytes, wake, conn);
+        output->queue = gb_spool_queue_create(loop, max_bytes, 0, wake, conn);
     }
     if (output->queue != NULL) {
         gb_http_resume(conn);

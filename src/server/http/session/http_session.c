@@ -20,6 +20,7 @@
 
 #include "base/bits.h"
 #include "base/macros.h"
+#include "server/http/proxy/http_collect.h"
 #include "server/http/proxy/http_origin.h"
 #include "server/http/session/http_price.h"
 
@@ -31,6 +32,7 @@
  * with a Content-Length. */
 #define STREAM_HANGUP_MS 500
 #define HANGUP_MS        5000
+#define PROBE_DELAY_MS   250
 
 /* ---- the head ------------------------------------------------------------------------------ */
 
@@ -361,15 +363,27 @@ static void on_hangup_timeout(struct gb_deadline *deadline)
     }
 }
 
+static void on_hangup(struct gb_conn *socket);
+
+static void on_probe_due(struct gb_deadline *deadline)
+{
+    on_hangup(GB_CONTAINER_OF(deadline, struct gb_http_conn, session.hangup.deadline)->socket);
+}
+
 /* Handles a client that has closed its sending half. Only a write reveals whether it has left or is
  * still reading. A response from the store writes soon anyway, but an origin may be silent for a
  * long time. A request for an origin therefore probes the client or, if its response has begun,
- * starts a timeout. */
+ * starts a timeout. The probe waits until the origin has a body that the client has sent whole. */
 static void on_hangup(struct gb_conn *socket)
 {
     struct gb_http_conn *conn = gb_conn_state(socket);
     struct gb_http_hangup *hangup = &conn->session.hangup;
     if (conn->request.origin == NULL) {
+        return;
+    }
+    if (!conn->request.responded && gb_http_collect_has_unsent(conn)) {
+        hangup->deadline.fire = on_probe_due;
+        gb_loop_arm(conn->http->loop, &hangup->deadline, conn->http->loop->now_ms + PROBE_DELAY_MS);
         return;
     }
     if (!conn->request.responded) {

@@ -88,6 +88,7 @@ class Rig(unittest.TestCase):
     """One server for each class; every test uses paths of its own."""
     mode, base, more = "--proxy", "", ()
     size_option = "256M"
+    wrapper = ()  # a command that executes the server
     until = staticmethod(until)
 
     @classmethod
@@ -102,7 +103,7 @@ class Rig(unittest.TestCase):
     @classmethod
     def start(cls, *more):
         cls.server = Process(
-            [os.environ["GOBLIN"], "serve", "--quiet", "--store", cls.work + "/store",
+            [*cls.wrapper, os.environ["GOBLIN"], "serve", "--quiet", "--store", cls.work + "/store",
              "--store-size", cls.size_option, "--memory", "64M", "--http", "127.0.0.1:0",
              "--port-file", cls.work + "/ports", cls.mode, cls.there + cls.base, *more],
             cls.work + "/ports", FOREVER)

@@ -1,4 +1,5 @@
 """What a slow client has not taken yet, or has sent so far, waits in the spool, and the origin does not wait."""
+import concurrent.futures
 import glob
 import http.client
 import os
@@ -119,8 +120,8 @@ class Responses(Spooling):
             self.finished.clear()
             response = self.pause("private")
             self.until(self.finished.is_set, "the origin to finish")
+            self.until(lambda: self.spool_file().st_blocks * 512 > 4 * MIB, "the body to be spooled")
             status = self.spool_file()
-            self.assertGreater(status.st_blocks * 512, 4 * MIB)
             self.assertEqual((stat.S_IMODE(status.st_mode), status.st_nlink), (0o600, 0))
             finish(response)
             self.doCleanups()
@@ -185,6 +186,16 @@ class Turnover(Spooling):
         self.turn_over()
         self.expect_body(response)
 
+    def test_a_slow_hit_outlasts_pages_that_are_next_to_be_evicted(self):
+        for number in range(8):  # more than the store holds
+            self.poll(f"{self.path}?etag,once,{number}", {"Range": "bytes=0-"})
+        time.sleep(1)
+        attempts = (self.pause(f"etag,once,{number}", "Range: bytes=0-") for number in range(8))
+        response = next(attempt for attempt in attempts if attempt.status == 206)
+        time.sleep(0.5)
+        self.turn_over(lambda: time.sleep(0.03))
+        self.expect_body(response)
+
     def test_slow_hits_outlast_their_objects(self):
         kinds = "once", "once,chunked", "once,again"
         for words in kinds:
@@ -233,6 +244,23 @@ class Uploads(Spooling):
         self.assertEqual(self.ask(self.path, None, "POST", BODY[:30_000]).body, BODY[:30_000])
         self.assertEqual(self.spooled(), before)
 
+    def test_a_chunked_body_arrives_with_its_length(self):
+        self.script(lambda o: o.reply(b"%s %d" % (o.headers["Content-Length"].encode(), len(o.body()))))
+        for size in 1000, 3 * MIB:
+            client = self.begin_upload("Transfer-Encoding: chunked")
+            client.sendall(chunk(BODY[:size]) + chunk(b""))
+            self.expect_reply(client, b"%d %d" % (size, size))
+
+    def test_a_complete_body_arrives_although_its_client_has_left(self):
+        bodies = []
+        self.script(lambda o: (time.sleep(0.5), bodies.append(o.body()), o.reply(b"")))
+        for count, size in enumerate((100, 100_000, 5 * MIB), 1):
+            client = self.begin_upload(f"Content-Length: {size}")
+            client.sendall(BODY[:size])
+            client.close()
+            self.until(lambda count=count: len(bodies) == count, "the origin to read the body")
+            self.assertTrue(bodies[-1] == BODY[:size], "the body differs")
+
     def test_an_early_refusal_reaches_the_client(self):
         def refuse(o):
             o.reply(b"too long", status=413)
@@ -240,6 +268,23 @@ class Uploads(Spooling):
                 pass
         self.script(refuse)
         self.assertEqual(self.ask(self.path, None, "POST", BODY).status, 413)
+
+
+class LittleMemory(Spooling):
+    more = *PATIENT, "--memory", "16M"
+
+    def test_no_slow_upload_reaches_the_origin_early(self):
+        self.script(lambda o: o.reply(b"same" if o.body() == BODY[:100_000] else b"different"))
+        clients = []
+        for _ in range(120):
+            clients.append(self.begin_upload("Content-Length: 100000"))
+            clients[-1].sendall(BODY[:1000])
+            time.sleep(0.002)
+        time.sleep(0.5)
+        self.assertEqual(self.seen, [])
+        for client in clients:
+            client.sendall(BODY[1000:100_000])
+            self.expect_reply(client, b"same")
 
 
 class Bounded(Spooling):
@@ -267,6 +312,20 @@ class Bounded(Spooling):
         self.until(lambda: self.seen, "the request")
         client.sendall(BODY[1:])
         self.expect_reply(client, b"same")
+
+
+class Shared(Spooling):
+    more = *PATIENT, "--response-spool", "2M", "--origin-object", "2M"
+
+    def test_a_paused_client_does_not_stop_one_that_shares_its_response(self):
+        def answer(o):
+            time.sleep(0.5)
+            self.answer(o)
+        self.script(answer)
+        with concurrent.futures.ThreadPoolExecutor(2) as pool:
+            responses = list(pool.map(self.pause, ["chunked"] * 2))
+        for response in responses:
+            self.expect_body(response)
 
 
 class Limited(Spooling):
@@ -319,6 +378,29 @@ class FullFileSystem(Spooling):
 
     def test_an_upload_arrives_whole(self):
         self.assertEqual(self.ask(self.path, None, "POST", BODY).body, b"same")
+
+
+@unittest.skipIf(subprocess.run(["unshare", "-rm", "true"], check=False).returncode, "no namespaces")
+class SmallFileSystem(Spooling):
+    """The store fills all but 16 MiB of its file system, once it has allocated its files."""
+    size_option = "64M"
+
+    @classmethod
+    def start(cls, *more):
+        os.mkdir(cls.work + "/store")
+        cls.wrapper = "unshare", "-rm", "sh", "-c", 'mount -t tmpfs -o size=80m none "$0" && exec "$@"', cls.work + "/store"
+        super().start(*more)
+
+    def test_the_spool_leaves_the_store_its_space(self):
+        responses = [self.pause("private") for _ in range(4)]
+        self.until(lambda: self.spooled() > 4 * MIB, "the spool to be used")
+        time.sleep(1)
+        for number in range(8):
+            self.poll(f"/other/{number}")
+            self.stored(f"/other/{number}")
+        self.assertEqual(self.metric("objects"), 8)
+        for response in responses:
+            self.expect_body(response)
 
 
 class Off(Spooling):
@@ -395,6 +477,13 @@ class Reports(Spooling):
     def check(self, *options):
         return subprocess.run([os.environ["GOBLIN"], "serve", "--store", self.work + "/unused", "--http", "127.0.0.1:0",
                                "--check-config", *options], capture_output=True, text=True, check=False, timeout=120)
+
+    def test_an_item_that_is_read_as_a_comment_gets_a_warning(self):
+        for comment, is_doubtful in (" ; token", True), (" ; for members", False), (" # token", False):
+            path = pathlib.Path(self.work, "ini")
+            path.write_text(f"bypass-cookie = sessionid{comment}\n")
+            said = self.check("--proxy", "http://a.invalid", "--config", str(path)).stderr
+            self.assertEqual("'; token' is a comment" in said, is_doubtful, said)
 
     def test_a_second_origin_gets_a_warning(self):
         self.assertIn("--proxy is given more than once", self.check("--proxy", self.there, "--proxy", self.there + "/a").stderr)
