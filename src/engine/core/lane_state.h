@@ -136,6 +136,8 @@ struct gb_lane_reserve {
     _Atomic bool supplied; /* relaxed; other lanes read it without the lock */
 };
 
+#define GB_LANE_BATCH_TICKETS 64u
+
 struct gb_lane {
     pthread_mutex_t lock;
     struct gb_lane_stall stall;
@@ -188,6 +190,8 @@ struct gb_lane {
     struct gb_deferred deferred;
     struct gb_twins twins;
     _Atomic unsigned write_through; /* bits of enum gb_write_through */
+    /* The latest deferred batch for each class of keys; see log/deferred_batches.h. */
+    uint64_t batch_tickets[GB_LANE_BATCH_TICKETS];
 
     struct gb_cursor cursor; /* allocates this lane's new items in the arena */
     struct gb_tally tally;

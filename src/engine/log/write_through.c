@@ -1,6 +1,7 @@
 /* Ends write-through, and implements goblin_list_changes on top of the two kinds of protection. */
 #include "engine/log/write_through.h"
 
+#include "engine/log/deferred_batches.h"
 #include "engine/log/pending.h"
 #include "engine/log/saved_order.h"
 #include "engine/log/twins.h"
@@ -65,6 +66,7 @@ int goblin_list_changes(struct goblin *store, bool nowait)
         return -EAGAIN;
     }
     const uint64_t last_ordered = atomic_load(&store->batches.last_ordered);
+    const uint64_t last_ticket = atomic_load(&store->batches.last_ticket);
     const bool saves_all = store->options.kill_safe && !nowait;
     if (saves_all) {
         gb_twins_save_all(store);
@@ -83,8 +85,12 @@ int goblin_list_changes(struct goblin *store, bool nowait)
         }
         error = error < 0 ? error : rc;
     }
-    if (saves_all && error >= 0) {
+    if (error < 0) {
+        return error;
+    }
+    if (saves_all) {
         gb_saved_order_extend(store, last_ordered);
     }
-    return error < 0 ? error : GOBLIN_OK;
+    gb_deferred_batches_cover(store, last_ticket);
+    return GOBLIN_OK;
 }

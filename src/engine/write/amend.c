@@ -10,6 +10,7 @@
 #include "engine/core/catalog_inline.h"
 #include "engine/log/batch_deletes.h"
 #include "engine/log/batches.h"
+#include "engine/log/deferred_batches.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
 #include "engine/log/write_through.h"
@@ -231,6 +232,11 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
     if (rc < 0) {
         return rc;
     }
+    rc = gb_deferred_batches_protect(lane, hash, append->nowait);
+    if (rc < 0) {
+        gb_lane_cancel(lane, append);
+        return rc;
+    }
     const bool is_ordered = gb_order_is_wanted(change->options);
     if (is_ordered && !gb_order_lock(store, append->nowait)) {
         gb_lane_cancel(lane, append);
@@ -292,6 +298,15 @@ static int execute_change(struct goblin *store, struct goblin_slice key, struct 
         gb_lane_lock(lane);
         result = append_change(store, lane, hash, change, &serial);
         gb_lane_unlock(lane);
+    }
+    while (result == GB_MUST_LIST) {
+        result = goblin_list_changes(store, false);
+        if (result == GOBLIN_OK) {
+            change->append = unused_append;
+            gb_lane_lock(lane);
+            result = append_change(store, lane, hash, change, &serial);
+            gb_lane_unlock(lane);
+        }
     }
     if (change->append.nowait && result == -EAGAIN) {
         return gb_would_wait(store);

@@ -27,6 +27,7 @@
 #include "engine/core/catalog_inline.h"
 #include "engine/disk/config.h"
 #include "engine/log/batches.h"
+#include "engine/log/deferred_batches.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
 #include "engine/log/throttle.h"
@@ -262,6 +263,22 @@ static int evaluate(struct goblin *store, const struct goblin_change *change, ui
     return result;
 }
 
+/* Protects the deferred batches on which the conditions, and what the changes keep, may rest. */
+static int protect_sources(const struct gb_batch *batch)
+{
+    struct goblin *store = batch->store;
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < batch->change_count; i++) {
+        const struct goblin_slice key = batch->changes[i].key;
+        if (gb_condition_of(gb_batch_options(&batch->changes[i])) != GOBLIN_ALWAYS) {
+            rc = gb_deferred_batches_protect(gb_store_lane(store, key.data, key.len),
+                                             gb_index_hash(store->index, key.data, key.len),
+                                             batch->nowait);
+        }
+    }
+    return rc;
+}
+
 /* Checks every condition, also that of a change which a later one supersedes. The lanes are locked,
  * so until the batch is published its keys can only expire or be evicted. */
 static int check_conditions(struct gb_batch *batch)
@@ -477,6 +494,15 @@ static int append_records(struct gb_batch *batch, uint64_t *first)
 
 /* ---- commit ---------------------------------------------------------------------------------- */
 
+static void mark_as_deferred(const struct gb_batch *batch)
+{
+    const uint64_t ticket = gb_deferred_batches_draw(batch->store);
+    for (uint32_t i = 0; i < batch->count; i++) {
+        const struct gb_batch_member *member = &batch->members[i];
+        gb_deferred_batches_mark(member->lane, member->locked.hash, ticket);
+    }
+}
+
 /* Appends the records and publishes the items. Returns GOBLIN_OK or an error. */
 static int write_members(struct gb_batch *batch)
 {
@@ -500,6 +526,9 @@ static int write_members(struct gb_batch *batch)
             gb_write_through_note_unprotected(member->lane);
         }
     }
+    if (batch->buffered && batch->nowait && store->options.defer_listing) {
+        mark_as_deferred(batch);
+    }
     if (batch->is_ordered) {
         gb_order_advance(store, first);
     }
@@ -512,7 +541,10 @@ static int write_members(struct gb_batch *batch)
 static int commit_locked(struct gb_batch *batch)
 {
     struct goblin *store = batch->store;
-    int result = check_conditions(batch);
+    int result = protect_sources(batch);
+    if (result == 0) {
+        result = check_conditions(batch);
+    }
     if (result != GOBLIN_OK) {
         return result;
     }

@@ -9,6 +9,7 @@
 
 #include "base/assert.h"
 #include "engine/core/catalog_inline.h"
+#include "engine/log/deferred_batches.h"
 #include "engine/log/pending.h"
 #include "engine/log/throttle.h"
 #include "engine/log/write_through.h"
@@ -331,6 +332,14 @@ int gb_publish(struct goblin *store, struct gb_publication *publication)
     if (rc < 0) {
         return rc;
     }
+    /* Only now, because the lane may have been unlocked during a wait for space. */
+    if (gb_condition_of(publication->options) != GOBLIN_ALWAYS) {
+        rc = gb_deferred_batches_protect(lane, publication->hash, nowait);
+    }
+    if (rc < 0) {
+        gb_lane_cancel(lane, append);
+        return rc;
+    }
     if (keeps) {
         keep_attributes(store, publication);
     }
@@ -364,6 +373,10 @@ int gb_would_wait(struct goblin *store)
 
 bool gb_put_purge_for_retry(struct goblin *store, int *result, unsigned *tries)
 {
+    if (*result == GB_MUST_LIST) {
+        *result = goblin_list_changes(store, false);
+        return *result == GOBLIN_OK;
+    }
     if (*result == -ENOMEM && gb_key_limit_applies(&store->evictions.key_limit) &&
         (gb_evict_is_enabled(store) || gb_evict_count_candidates(store) > 0)) {
         /* A grant can take the memory for an item before the cache has evicted for it. */

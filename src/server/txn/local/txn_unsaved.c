@@ -3,7 +3,8 @@
  *
  * Problem: A batch that a loop commits is saved only at the end of the iteration, lane by lane.
  * Meanwhile an APPEND can change one of its keys. A kill could keep that lane and not the other,
- * and so leave half of the transaction.
+ * and so leave half of the transaction. The store prevents that for conditional changes of those
+ * keys, but it cannot see what a transaction has read.
  *
  * Method: Such a batch stamps its locks with its loop's next listing of changes. A transaction that
  * has read a key under a stamp whose listing is still to come commits on a worker, which first

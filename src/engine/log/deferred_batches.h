@@ -1,0 +1,45 @@
+/*
+ * Keeps a kill from undoing a batch while it keeps a change that depends on the batch.
+ *
+ * Problem: With `defer_listing`, a `nowait` batch is visible before it is protected from a kill. A
+ * conditional change of one of its keys can then be saved or written with that key's lane alone.
+ * Recovery would reject the batch and keep the change, and so leave half of the batch's effect.
+ *
+ * Method: Such a batch draws a *ticket* and leaves it in its lanes, for the classes of its keys'
+ * hashes. Whoever has protected all lanes raises the store's protected ticket. A dependent change
+ * that finds a higher ticket for its key protects all lanes first, or is refused if it must not
+ * wait. An unconditional put depends on nothing, and is not checked.
+ *
+ * Invariant: A batch draws its ticket after all its members are queued for protection. So a pass
+ * over the lanes covers every ticket that was drawn before the pass began.
+ */
+#ifndef GB_ENGINE_DEFERRED_BATCHES_H
+#define GB_ENGINE_DEFERRED_BATCHES_H
+
+#include <errno.h>
+
+#include "engine/core/store.h"
+
+/* An internal result: the write should call goblin_list_changes without locks, and try again. */
+#define GB_MUST_LIST (-ERESTART)
+
+static inline uint64_t gb_deferred_batches_draw(struct goblin *store)
+{
+    return atomic_fetch_add(&store->batches.last_ticket, 1) + 1;
+}
+
+/* Leaves the ticket for a key, whose lane is locked. `hash` is the index's. */
+static inline void gb_deferred_batches_mark(struct gb_lane *lane, uint64_t hash, uint64_t ticket)
+{
+    lane->batch_tickets[hash % GB_LANE_BATCH_TICKETS] = ticket;
+}
+
+/* Records that all lanes have been protected since `ticket` was read from `last_ticket`. */
+void gb_deferred_batches_cover(struct goblin *store, uint64_t ticket);
+
+/* Protects any deferred batch that may have changed the key. Call it before a change that depends
+ * on the key's state, and keep the lane locked until that is committed. Returns 0; with `nowait`,
+ * -EAGAIN if there is such a batch; or GB_MUST_LIST if a lane must first wait for its drive. */
+int gb_deferred_batches_protect(struct gb_lane *lane, uint64_t hash, bool nowait);
+
+#endif
