@@ -17,8 +17,8 @@
  * that holds one of its members, before any later batch is settled.
  *
  * Locks: `settling`, then `lock`, then the lanes' locks. A short batch shares `lock` while it is
- * appended, and its lanes keep it apart from others. Anything else takes `lock` exclusively, and
- * then finds no batch in progress. `rejects_lock` is a leaf.
+ * appended, unless it has to wait for that, and its lanes keep it apart from others. Anything else
+ * takes `lock` exclusively, and then finds no batch in progress. `rejects_lock` is a leaf.
  */
 #ifndef GB_ENGINE_BATCHES_H
 #define GB_ENGINE_BATCHES_H

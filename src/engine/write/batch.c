@@ -202,9 +202,12 @@ static uint32_t lock_lanes(struct gb_batch *batch)
     struct goblin *store = batch->store;
     uint32_t full_lanes = 0;
     /* Two batches must not count on the same memory, unless that is as little as for puts. */
+    int rc = EBUSY;
     if (is_short(batch) && !gb_budget_is_tight(store)) {
-        (void)pthread_rwlock_rdlock(&store->batches.lock);
-    } else {
+        rc = pthread_rwlock_tryrdlock(&store->batches.lock);
+    }
+    /* The lock prefers writers, so a batch that waited to share it could starve. */
+    if (rc != 0) {
         (void)pthread_rwlock_wrlock(&store->batches.lock);
     }
     if (batch->index.keys > 0) {

@@ -1,11 +1,14 @@
 /* Batches beside readers, single puts, the cleaner, and each other. */
 #include <errno.h>
 #include <pthread.h>
+#include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <goblin/batch.h>
 #include <goblin/scan.h>
 
+#include "engine/core/store.h"
 #include "lib/fixture.h"
 #include "lib/sanitized.h"
 
@@ -238,11 +241,79 @@ static void batches__are_seen_whole(void **state)
     expect_one_batch(fixture);
 }
 
+struct waiter {
+    struct goblin *store;
+    unsigned count;
+    pthread_t thread;
+    _Atomic pid_t id;
+    int result;
+    uint64_t version;
+};
+
+static void *commit_once(void *arg)
+{
+    struct waiter *waiter = arg;
+    struct goblin_change changes[GOBLIN_BATCH_SHORT_MAX + 1];
+    struct gb_key keys[GOBLIN_BATCH_SHORT_MAX + 1];
+    for (unsigned i = 0; i < waiter->count; i++) {
+        changes[i] = (struct goblin_change){.key = gb_key_at(&keys[i], i), .value = {"v", 1}};
+    }
+    atomic_store(&waiter->id, gettid());
+    waiter->result =
+        goblin_batch_commit(waiter->store, changes, waiter->count, GOBLIN_DURABILITY_NONE, NULL);
+    waiter->version = changes[0].version;
+    return NULL;
+}
+
+static bool is_asleep(pid_t id)
+{
+    char text[256];
+    (void)snprintf(text, sizeof(text), "/proc/self/task/%d/stat", (int)id);
+    FILE *file = fopen(text, "re");
+    assert_non_null(file);
+    assert_non_null(fgets(text, sizeof(text), file));
+    (void)fclose(file);
+    return strstr(text, ") S ") != NULL;
+}
+
+/* Returns when the thread has gone to sleep in its commit. */
+static void start_waiter(struct waiter *waiter)
+{
+    assert_int_equal(pthread_create(&waiter->thread, NULL, commit_once, waiter), 0);
+    for (unsigned in_a_row = 0; in_a_row < 20;) {
+        (void)usleep(1000);
+        const pid_t id = atomic_load(&waiter->id);
+        in_a_row = id != 0 && is_asleep(id) ? in_a_row + 1 : 0;
+    }
+}
+
+/* Otherwise a stream of long batches would starve it. */
+static void short_batch__is_not_overtaken_by_a_long_one_that_waits_behind_it(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    gb_fixture_open(fixture);
+    struct goblin *store = fixture->store;
+    struct waiter first = {.store = store, .count = 2};
+    struct waiter second = {.store = store, .count = GOBLIN_BATCH_SHORT_MAX + 1};
+    (void)commit_once(&second); /* so that no lane has to wait for a segment below */
+    atomic_store(&second.id, 0);
+    assert_int_equal(pthread_rwlock_wrlock(&store->batches.lock), 0);
+    start_waiter(&first);
+    start_waiter(&second);
+    assert_int_equal(pthread_rwlock_unlock(&store->batches.lock), 0);
+    assert_int_equal(pthread_join(first.thread, NULL), 0);
+    assert_int_equal(pthread_join(second.thread, NULL), 0);
+    assert_int_equal(first.result, GOBLIN_OK);
+    assert_int_equal(second.result, GOBLIN_OK);
+    assert_true(first.version < second.version);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_BOTH_PATHS(batches__are_seen_whole),
         GB_WITH_PACKED_INDEX(batches__are_seen_whole),
+        GB_ON_BOTH_PATHS(short_batch__is_not_overtaken_by_a_long_one_that_waits_behind_it),
     };
     return gb_fixture_run("batch_threads", tests);
 }
