@@ -508,6 +508,7 @@ static int prepare_to_serve(struct goblin *store)
     if (rc < 0) {
         return rc;
     }
+    (void)gb_batches_reserve_failure(store, false); /* else the first blocking batch does it */
     gb_needed_memory_warn(store);
     gb_twins_open(store);
     for (unsigned i = 0; i < store->lane_count; i++) {

@@ -217,6 +217,7 @@ static uint64_t prepare_settle_locked(struct goblin *store)
 {
     struct gb_batches *batches = &store->batches;
     append_queued_voids(store);
+    (void)gb_batches_reserve_failure(store, false); /* which a `nowait` batch cannot do */
     uint64_t settle_up_to = atomic_load(&batches->last);
     for (size_t i = 0; i < batches->pending_count; i++) {
         const struct gb_pending *pending = &batches->pending[i];

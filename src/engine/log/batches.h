@@ -53,8 +53,8 @@ void gb_batches_appended(struct goblin *store, uint64_t batch, uint32_t members)
 /* Rejects a batch that was appended only in part, or failed afterwards. `lanes` has a bit for each
  * lane with a member. Cannot fail, because gb_batches_reserve_failure has allocated the memory. */
 void gb_batches_fail(struct goblin *store, uint64_t batch, uint32_t lanes);
-/* Ensures the memory for one call of gb_batches_fail. The batch's lanes must be locked. Returns 0,
- * -ENOMEM, or with `nowait` -EAGAIN if it would have to allocate. */
+/* Ensures the memory for one call of gb_batches_fail. The batch's lanes must be locked, or no batch
+ * be in progress. Returns 0, -ENOMEM, or with `nowait` -EAGAIN if it would have to allocate. */
 int gb_batches_reserve_failure(struct goblin *store, bool nowait);
 
 /* Returns whether every batch so far is settled. This and the next function need no lock. */

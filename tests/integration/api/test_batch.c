@@ -560,6 +560,19 @@ static void blocking_change__survives_a_kill_only_with_the_batch_behind_it(void 
     }
 }
 
+static void try_commit__needs_no_blocking_batch_before_it(void **state)
+{
+    struct gb_simstore *sim = *state;
+    gb_simstore_open(sim);
+    for (uint64_t i = 0; i < 40; i++) {
+        gb_simstore_put(sim, 1000 + i, 20000);
+    }
+    put_all(sim, "before");
+    put_all(sim, "before");
+    assert_int_equal(try_all(sim, "after"), GOBLIN_OK);
+    expect_all(sim, "after");
+}
+
 static void batch__that_is_written_survives_the_process(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -862,6 +875,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(delete_that_finds_nothing__saves_the_deferred_batch_behind_it),
         GB_ON_A_SIMULATED_DISK(nowait_change__builds_on_a_deferred_batch_only_once_that_is_saved),
         GB_ON_A_SIMULATED_DISK(blocking_change__survives_a_kill_only_with_the_batch_behind_it),
+        GB_ON_A_SIMULATED_DISK(try_commit__needs_no_blocking_batch_before_it),
         GB_ON_A_SIMULATED_DISK(batch__that_is_written_survives_the_process),
         GB_ON_A_SIMULATED_DISK(batch__that_came_to_nothing_never_comes_back),
         GB_ON_A_SIMULATED_DISK(batch__that_came_to_nothing_may_be_begun_again),
