@@ -227,6 +227,21 @@ static bool is_ordered(const struct search *search, const struct model_txn *txn,
     return false;
 }
 
+/* Returns whether the transaction deletes a key that is a set. That is a tag too, and there is no
+ * order among tags. */
+static bool deletes_set(const struct model_txn *txn, const struct state *before, unsigned key)
+{
+    bool is_deleted = false;
+    bool is_set = false;
+    for (unsigned i = 0; i < txn->op_count; i++) {
+        is_deleted |= txn->ops[i].kind == MODEL_DEL && txn->ops[i].key == key;
+    }
+    for (unsigned i = 0; i < before->keys[key].count; i++) {
+        is_set |= before->keys[key].of[i].type == MODEL_SET;
+    }
+    return is_deleted && is_set;
+}
+
 /* Turns the state after a whole transaction into that after some of its pieces. */
 static bool tear(struct search *search, const struct model_txn *txn, struct state *state,
                  enum fate fate)
@@ -243,7 +258,7 @@ static bool tear(struct search *search, const struct model_txn *txn, struct stat
         enum fate rank = TORN_USUAL;
         if (key == txn->early_key) {
             rank = TORN_EARLY;
-        } else if (key == txn->late_key) {
+        } else if (key == txn->late_key || (fate == TORN_LATE && deletes_set(txn, before, key))) {
             rank = TORN_LATE;
         }
         if (rank > fate) {
