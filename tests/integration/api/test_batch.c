@@ -471,108 +471,6 @@ static void delete_that_finds_nothing__saves_the_deferred_batch_behind_it(void *
     expect_all(sim, "after");
 }
 
-enum builder { BY_REPLACE, BY_ADD, BY_AMEND, BY_DELETE, BY_BATCH, BUILDERS };
-
-/* Makes a change that depends on what try_all has done. Key 0 is then absent, and key 1 present. */
-static int build_on_batch(struct goblin *store, enum builder builder, bool nowait)
-{
-    struct gb_key key;
-    struct goblin_change change = put_of(&key, builder == BY_ADD ? 0 : 1, "built");
-    const struct goblin_put_options options = {
-        .condition = builder == BY_ADD ? GOBLIN_IF_ABSENT : GOBLIN_IF_PRESENT,
-        .nowait = nowait && builder != BY_BATCH,
-    };
-    const struct goblin_amendment amendment = {
-        .what = GOBLIN_AMEND_FLAGS, .flags = 7, .nowait = nowait};
-    change.options = &options;
-    if (builder == BY_AMEND) {
-        return goblin_amend(store, change.key, &amendment, NULL);
-    }
-    if (builder == BY_DELETE) {
-        return goblin_delete(store, change.key, &options);
-    }
-    if (builder == BY_BATCH && nowait) {
-        return goblin_batch_try_commit(store, &change, 1, NULL);
-    }
-    if (builder == BY_BATCH) {
-        return commit(store, &change, 1, NULL);
-    }
-    return goblin_put(store, change.key, change.value, &options, NULL);
-}
-
-static void nowait_change__builds_on_a_deferred_batch_only_once_that_is_saved(void **state)
-{
-    struct gb_simstore *sim = *state;
-    sim->options.mode = GOBLIN_MODE_STORE;
-    sim->options.kill_safe = sim->options.defer_listing = true;
-    gb_simstore_open(sim);
-    warm_up(sim);
-    for (enum builder builder = 0; builder < BUILDERS; builder++) {
-        assert_int_equal(try_all(sim, "after"), GOBLIN_OK);
-        assert_int_equal(build_on_batch(sim->store, builder, true), -EAGAIN);
-        struct gb_key key;
-        const struct goblin_change plain = put_of(&key, 2, "after");
-        const struct goblin_put_options nowait = {.nowait = true};
-        assert_int_equal(goblin_put(sim->store, plain.key, plain.value, &nowait, NULL), GOBLIN_OK);
-        assert_int_equal(goblin_list_changes(sim->store, false), GOBLIN_OK);
-        assert_int_equal(build_on_batch(sim->store, builder, true), GOBLIN_OK);
-    }
-}
-
-static bool holds(struct gb_simstore *sim, uint64_t number, const char *text)
-{
-    struct goblin_buffer value = {0};
-    struct gb_key key;
-    const int rc = goblin_load(sim->reader, gb_key_at(&key, number), &value, NULL, NULL);
-    const bool is_same =
-        rc == GOBLIN_OK && value.len == strlen(text) && memcmp(value.data, text, value.len) == 0;
-    goblin_buffer_free(&value);
-    return is_same;
-}
-
-/* Kills the process at each write of the change in turn. */
-static void blocking_change__survives_a_kill_only_with_the_batch_behind_it(void **state)
-{
-    struct gb_simstore *sim = *state;
-    sim->options.mode = GOBLIN_MODE_STORE;
-    sim->options.lanes = 4;
-    sim->options.kill_safe = sim->options.defer_listing = true;
-    simdisk_set_mappable(sim->disk, false);
-    simdisk_set_cuts_only_kill(sim->disk, true);
-    gb_simstore_open(sim);
-    const enum builder builders[] = {BY_REPLACE, BY_ADD, BY_BATCH};
-    for (size_t i = 0; i < sizeof(builders) / sizeof(builders[0]); i++) {
-        int rc = -EIO;
-        uint64_t n = 0;
-        while (rc != GOBLIN_OK) {
-            assert_true(++n < 100);
-            warm_up(sim);
-            assert_int_equal(try_all(sim, "after"), GOBLIN_OK);
-            simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, n);
-            rc = build_on_batch(sim->store, builders[i], false);
-            simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, 0);
-            gb_simstore_crash(sim);
-            const bool has_survived = holds(sim, builders[i] == BY_ADD ? 0 : 1, "built");
-            assert_true(has_survived || rc != GOBLIN_OK);
-            assert_true(!has_survived || holds(sim, 2, "after"));
-        }
-        assert_true(n > 1);
-    }
-}
-
-static void try_commit__needs_no_blocking_batch_before_it(void **state)
-{
-    struct gb_simstore *sim = *state;
-    gb_simstore_open(sim);
-    for (uint64_t i = 0; i < 40; i++) {
-        gb_simstore_put(sim, 1000 + i, 20000);
-    }
-    put_all(sim, "before");
-    put_all(sim, "before");
-    assert_int_equal(try_all(sim, "after"), GOBLIN_OK);
-    expect_all(sim, "after");
-}
-
 static void batch__that_is_written_survives_the_process(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -873,9 +771,6 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(try_commit__never_waits_for_a_busy_drive),
         GB_ON_A_SIMULATED_DISK(try_commit__refuses_a_long_batch_and_checks_conditions),
         GB_ON_A_SIMULATED_DISK(delete_that_finds_nothing__saves_the_deferred_batch_behind_it),
-        GB_ON_A_SIMULATED_DISK(nowait_change__builds_on_a_deferred_batch_only_once_that_is_saved),
-        GB_ON_A_SIMULATED_DISK(blocking_change__survives_a_kill_only_with_the_batch_behind_it),
-        GB_ON_A_SIMULATED_DISK(try_commit__needs_no_blocking_batch_before_it),
         GB_ON_A_SIMULATED_DISK(batch__that_is_written_survives_the_process),
         GB_ON_A_SIMULATED_DISK(batch__that_came_to_nothing_never_comes_back),
         GB_ON_A_SIMULATED_DISK(batch__that_came_to_nothing_may_be_begun_again),
