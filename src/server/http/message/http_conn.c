@@ -1,7 +1,9 @@
 /* Suspends, resumes and aborts the request of an HTTP connection. See http_conn.h. */
 #include "server/http/message/http_conn.h"
 
+#include "base/bits.h"
 #include "base/macros.h"
+#include "server/backend/feed.h"
 
 void gb_http_ref(struct gb_http_conn *conn)
 {
@@ -77,4 +79,10 @@ bool gb_http_has_body(const struct gb_http_conn *conn)
 bool gb_http_is_s3(const struct gb_http_conn *conn)
 {
     return conn->http->s3_keys != NULL && !conn->listener->admin;
+}
+
+size_t gb_http_paid_body_bytes(const struct gb_http_conn *conn)
+{
+    return gb_min(conn->session.unread.bytes, GB_LIMITS_BUFFER_MIN_BYTES) +
+           2 * (size_t)GB_FEED_PAID_BYTES;
 }

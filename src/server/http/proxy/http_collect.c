@@ -4,7 +4,6 @@
 #include "base/bits.h"
 #include "server/backend/spool_queue.h"
 #include "server/http/proxy/http_origin.h"
-#include "server/http/session/http_price.h"
 
 /* The sizes of a buffer. A client that pauses keeps one, so it is only as large as its input. */
 #define BUFFER_MIN_BYTES (32 * GB_KIB)
@@ -24,7 +23,7 @@ bool gb_http_collect_begin(struct gb_http_conn *conn)
         return false;
     }
     conn->request.origin->collected = gb_spool_queue_create(
-        conn->http->loop, max_bytes, gb_http_price_body_bytes(conn), wake, conn);
+        conn->http->loop, max_bytes, gb_http_paid_body_bytes(conn), wake, conn);
     return conn->request.origin->collected != NULL;
 }
 

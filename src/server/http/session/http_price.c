@@ -54,17 +54,11 @@ static uint64_t state_bytes(const struct gb_http_conn *conn)
     return bytes;
 }
 
-size_t gb_http_price_body_bytes(const struct gb_http_conn *conn)
-{
-    return gb_min(conn->session.unread.bytes, GB_LIMITS_BUFFER_MIN_BYTES) +
-           2 * (size_t)GB_FEED_PAID_BYTES;
-}
-
 /* Returns the buffers of a request: for the head of its response, which may repeat the metadata,
  * and for its body. */
 static uint64_t buffer_bytes(const struct gb_http_conn *conn)
 {
-    return gb_max(GOBLIN_META_MAX, gb_http_price_body_bytes(conn));
+    return gb_max(GOBLIN_META_MAX, gb_http_paid_body_bytes(conn));
 }
 
 static bool pay(struct gb_http_conn *conn)

@@ -22,7 +22,4 @@ void gb_http_price_lower(struct gb_http_conn *conn);
 /* Releases the whole price of a request that has been cleaned up. */
 void gb_http_price_refund(struct gb_http_conn *conn);
 
-/* Returns what the price includes for the request's body, before any of it has been read. */
-size_t gb_http_price_body_bytes(const struct gb_http_conn *conn);
-
 #endif
