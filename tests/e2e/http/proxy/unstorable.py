@@ -67,6 +67,8 @@ class Base(Rig):
 
 
 class Cache(Base):
+    copies = 3  # of what two clients have yet to read: the shared one, and one in each client's queue
+
     def test_clients_at_different_positions(self):
         self.download(80 * MIB, count=3)
 
@@ -80,7 +82,8 @@ class Cache(Base):
         for piece in pieces(46 * MIB):
             self.assertTrue(all(response.read(MIB) == piece for response in responses))
         files = pathlib.Path(f"/proc/{self.server.pid}/fd").iterdir()
-        self.assertLess(sum(map(unnamed_bytes, files)), 24 * MIB, "the spool keeps what both have read")
+        self.assertLess(sum(map(unnamed_bytes, files)), (6 + 18 * self.copies) * MIB,
+                        "the spool keeps what both have read")
         for response in responses:
             self.assertTrue(response.read() == BODY[46 * MIB:64 * MIB])
         self.settle()
@@ -119,9 +122,7 @@ class Store(Cache):
 
 
 class WithoutSpool(Cache):
-    """The slowest client sets the pace for all who share its response."""
-    more = *Base.more, "--response-spool", "0"
-    test_a_paused_client_does_not_delay_another = test_clients_that_were_in_step_do_not_wait_for_each_other = None
+    more, copies = (*Base.more, "--response-spool", "0"), 1
 
 
 class SlowRelay(Base):
