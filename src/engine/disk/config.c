@@ -118,7 +118,8 @@ static int check_admission(const struct goblin_options *options, enum goblin_mod
         return GOBLIN_EOPTION;
     }
     if (mode != GOBLIN_MODE_CACHE && options->max_downtime_ms != 0) {
-        gb_explain_set(error, "max_downtime_ms: only for a cache, and not for store or volatile mode");
+        gb_explain_set(error,
+                       "max_downtime_ms: only for a cache, and not for store or volatile mode");
         return GOBLIN_EOPTION;
     }
     return GOBLIN_OK;

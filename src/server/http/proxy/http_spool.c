@@ -13,7 +13,7 @@
  * - The transfer from the origin has paused for this client.
  * - The source is the store, which has rewritten a sixteenth of its size since the client was found
  *   slow. A pin lasts until at least a quarter has been rewritten (docs/adr/0032-pins.md). Later
- *   pages have no pin, so they count as accessed when the client is found slow.
+ *   pages of a hit have no pin, so they count as accessed when the client is found slow.
  *
  * A queue that has reached its bound, or finds the spool full, accepts bytes as fast as the client
  * takes them. The producer is then paced by the client again.
@@ -71,7 +71,10 @@ static bool may_lose_stored_source(struct gb_http_conn *conn)
     const uint64_t turnover = 1 + read_turnover(conn->http);
     if (spool->first_turnover == 0) {
         spool->first_turnover = turnover;
-        gb_http_pages_keep_next(conn, gb_origin_options(conn->http->origin)->response_spool_bytes);
+        if (conn->request.origin->follower == NULL) {
+            gb_http_pages_keep_next(conn,
+                                    gb_origin_options(conn->http->origin)->response_spool_bytes);
+        }
     }
     return turnover - spool->first_turnover >
            conn->http->loop->context->disk_bytes / TURNOVER_SHARE;

@@ -363,10 +363,10 @@ class PacedInSmallWindows(Paced):
     more = *Paced.more, "--network-memory", "2M"
 
 
-class SmallStore(Paged):
-    """Downloads must not evict the pages that they have yet to send."""
+class SmallPacedStore(Paged):
+    """Downloads at one pace must not evict each other's pages. Their total is thrice the spool's limit."""
     size_option, allow = "64M", Downloads.allow
-    more = Downloads.more
+    more = *Downloads.more, "--response-spool", "0"
 
     def test_many_slow_clients(self):
         self.size = 16 * MIB
@@ -382,6 +382,12 @@ class SmallStore(Paged):
             time.sleep(0.2)
             for response in responses:
                 self.assertTrue(response.read(MIB) == content(1, at, at + MIB))
+
+
+class SmallStore(Paged):
+    """Downloads must not evict the pages that they have yet to send."""
+    size_option, allow = "64M", Downloads.allow
+    more = Downloads.more
 
     def test_a_partly_stored_file_that_is_larger_than_the_store(self):
         self.size = 120 * MIB
