@@ -508,9 +508,16 @@ int gb_packed_overdraw(struct goblin *store, uint32_t keys)
                              !gb_packed_keys_fit(store, gb_budget_remaining_bytes(store));
          steps++) {
         begin_compaction(store);
-        if (steps == max_steps || !sweep_step(store, bytes)) {
+        if (steps < max_steps && sweep_step(store, bytes)) {
+            continue;
+        }
+        /* Readers and loans may have lowered the limit since the keys left their reserve. */
+        if (!gb_budget_has_shrink_reserve(store) ||
+            !gb_packed_keys_fit(store,
+                                gb_budget_remaining_after(store, -(int64_t)LEAF_BYTES * keys))) {
             return -ENOMEM;
         }
+        break;
     }
     return extend_grant(store, bytes + (uint64_t)keys * LEAF_BYTES, false);
 }

@@ -17,6 +17,9 @@
 #include "lib/seed.h"
 #include "sim/redis/sim.h"
 
+/* A store with the packed index, full of keys, refused a first TTL after it had lent memory. */
+#define FIRST_TTL_SEED 1739289u
+
 #define TEST_SEEDS 40u
 
 /* These two replace the C library's functions, so that a seed always gives the same run. */
@@ -86,7 +89,9 @@ int main(int argc, char **argv)
     uint64_t first = 0;
     uint64_t count = 1;
     if (argc == 1) {
-        return run_seeds(gb_seed_get(), TEST_SEEDS, false);
+        const int known = run_seeds(FIRST_TTL_SEED, 1, false);
+        const int fresh = run_seeds(gb_seed_get(), TEST_SEEDS, false);
+        return known == EXIT_SUCCESS ? fresh : known;
     }
     if (argc > 3 || !parse(argv[1], &first) || (argc == 3 && !parse(argv[2], &count))) {
         (void)fputs("usage: goblin-redis-sim [SEED [COUNT]]\n", stderr);
