@@ -18,6 +18,8 @@
 #include "engine/log/write_through.h"
 #include "engine/util/memory_shares.h"
 
+#define SHARE_WAIT_NS    2000000
+#define NS_PER_S         1000000000
 #define MEMBER_LIMIT_MIN 4096u
 #define MEMBER_LIMIT_MAX 65536u
 #define OVERDUE_FACTOR   4u /* writers settle at this multiple of the limit */
@@ -232,6 +234,19 @@ uint64_t gb_batches_prepare_settle(struct goblin *store)
     uint64_t settle_up_to = prepare_settle_locked(store);
     (void)pthread_rwlock_unlock(&store->batches.lock);
     return settle_up_to;
+}
+
+int gb_batches_share_lock_soon(struct goblin *store)
+{
+    if (pthread_rwlock_tryrdlock(&store->batches.lock) == 0) {
+        return 0;
+    }
+    struct timespec until;
+    (void)clock_gettime(CLOCK_REALTIME, &until);
+    until.tv_nsec += SHARE_WAIT_NS;
+    until.tv_sec += until.tv_nsec / NS_PER_S;
+    until.tv_nsec %= NS_PER_S;
+    return pthread_rwlock_timedrdlock(&store->batches.lock, &until);
 }
 
 void gb_batches_appended(struct goblin *store, uint64_t batch, uint32_t members)

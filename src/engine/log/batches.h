@@ -45,6 +45,10 @@ bool gb_batches_needs_member(struct goblin *store, const struct gb_record *recor
  * unchanged. */
 void gb_batches_strip_membership(struct goblin *store, struct gb_record *record);
 
+/* Returns 0 if it has got a share of the batches' lock. The lock prefers writers, so a longer wait
+ * could starve. Without any wait, one writer would turn all later batches into writers. */
+int gb_batches_share_lock_soon(struct goblin *store);
+
 /* ---- appending, with `lock` held ------------------------------------------------------------ */
 
 /* Records that all members of a batch have been appended. Wakes the cleaner if it is time to

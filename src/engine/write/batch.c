@@ -204,9 +204,8 @@ static uint32_t lock_lanes(struct gb_batch *batch)
     /* Two batches must not count on the same memory, unless that is as little as for puts. */
     int rc = EBUSY;
     if (is_short(batch) && !gb_budget_is_tight(store)) {
-        rc = pthread_rwlock_tryrdlock(&store->batches.lock);
+        rc = gb_batches_share_lock_soon(store);
     }
-    /* The lock prefers writers, so a batch that waited to share it could starve. */
     if (rc != 0) {
         (void)pthread_rwlock_wrlock(&store->batches.lock);
     }
