@@ -565,14 +565,24 @@ static void reader__is_refused_beyond_the_budget(void **state)
     unsigned count = 0;
     open_filled(fixture);
     int rc = GOBLIN_OK;
+    const struct goblin_reader_options usual = {.buffers = 4, .requests = 64};
     while (rc == GOBLIN_OK) {
         assert_true(count < 64);
-        rc = goblin_reader_create(&readers[count], fixture->store, NULL);
+        rc = goblin_reader_create(&readers[count], fixture->store, &usual);
         count += rc == GOBLIN_OK;
     }
     assert_int_equal(rc, -ENOMEM);
     struct goblin_stats stats = gb_fixture_stats(fixture);
     assert_true(stats.memory_read_bytes <= stats.memory_budget_bytes / 2);
+    /* Without options, further readers get the smallest size. */
+    for (rc = GOBLIN_OK; rc == GOBLIN_OK;) {
+        assert_true(count < 64);
+        rc = goblin_reader_create(&readers[count], fixture->store, NULL);
+        count += rc == GOBLIN_OK;
+    }
+    assert_int_equal(rc, -ENOMEM);
+    stats = gb_fixture_stats(fixture);
+    assert_true(stats.memory_read_bytes <= stats.memory_budget_bytes / 8 * 5);
     for (unsigned i = 0; i < OBJECTS; i++) {
         gb_fixture_expect(fixture, i, size_at(i), i);
     }
