@@ -570,9 +570,7 @@ int gb_native_open(struct goblin **out, const struct goblin_options *options,
 static bool is_in_use(struct goblin *store)
 {
     gb_fetch_pool_drain(store);
-    if (gb_reader_is_any_open(store)) {
-        (void)gb_budget_stop_warmer(store); /* it has a reader too */
-    }
+    (void)gb_budget_stop_warmer(store); /* it has a reader too, or is about to */
     return gb_reader_is_any_open(store) || atomic_load(&store->writer_count) > 0;
 }
 

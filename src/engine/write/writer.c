@@ -94,8 +94,11 @@ static void free_writer(struct goblin_writer *writer)
     free(writer->table);
     free(writer->extents);
     free(writer->head);
+    const bool is_callers = writer->is_callers;
     free(writer);
-    atomic_fetch_sub(&store->writer_count, 1);
+    if (is_callers) {
+        atomic_fetch_sub(&store->writer_count, 1);
+    }
 }
 
 /* Creates a writer for a value of `size` bytes, or GOBLIN_SIZE_UNKNOWN. Returns 0 or -ENOMEM.
@@ -122,7 +125,6 @@ static int create_writer(struct goblin_writer **out, struct goblin *store,
     writer->block_bytes = (uint32_t)gb_min(gb_config_stream_block_bytes(&store->options),
                                            store->segments.segment_bytes / (is_large ? 8 : 4));
     writer->store = store;
-    atomic_fetch_add(&store->writer_count, 1);
     writer->hash = gb_index_hash(store->index, key.data, key.len);
     writer->follows_miss = gb_recent_misses_has(&store->evictions.recent_misses, writer->hash);
     writer->lane = gb_store_lane(store, key.data, key.len);
@@ -144,6 +146,12 @@ static int create_writer(struct goblin_writer **out, struct goblin *store,
     return GOBLIN_OK;
 }
 
+static void give_to_caller(struct goblin_writer *writer)
+{
+    writer->is_callers = true;
+    atomic_fetch_add(&writer->store->writer_count, 1);
+}
+
 int gb_native_writer_begin(struct goblin_writer **out, struct goblin *store,
                            struct goblin_slice key, uint64_t size,
                            const struct goblin_put_options *options)
@@ -161,7 +169,11 @@ int gb_native_writer_begin(struct goblin_writer **out, struct goblin *store,
         (void)gb_budget_stop_warmer(store);
         taken = take_buffers(store, &buffers);
     }
-    return taken ? create_writer(out, store, &buffers, key, size, options) : -ENOMEM;
+    rc = taken ? create_writer(out, store, &buffers, key, size, options) : -ENOMEM;
+    if (rc >= 0) {
+        give_to_caller(*out);
+    }
+    return rc;
 }
 
 /* ---- write --------------------------------------------------------------------------------- */
@@ -553,7 +565,11 @@ int goblin_writer_begin_copy(struct goblin_writer **out, struct goblin *store,
 {
     static const struct goblin_put_options none;
     int rc = gb_check_put(store, key, size == GOBLIN_SIZE_UNKNOWN ? 0 : size, &none);
-    return rc < 0 ? rc : begin_put(out, store, key, size, &none);
+    rc = rc < 0 ? rc : begin_put(out, store, key, size, &none);
+    if (rc >= 0) {
+        give_to_caller(*out);
+    }
+    return rc;
 }
 
 static int put_streamed_once(struct goblin *store, struct goblin_slice key,

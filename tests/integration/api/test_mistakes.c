@@ -12,6 +12,8 @@
 #include <goblin/writer.h>
 
 #include "base/bits.h"
+#include "engine/core/store.h"
+#include "engine/write/writer_internal.h"
 #include "lib/fixture.h"
 
 #define LARGE      (4 * GB_MIB)
@@ -179,6 +181,30 @@ static void close__with_a_reader_or_a_writer_leaves_the_store_open(void **state)
     assert_int_equal(goblin_stat(fixture->store, GOBLIN_LITERAL("key"), NULL), GOBLIN_OK);
 }
 
+static void close__does_not_count_the_writers_of_the_store_itself(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    struct goblin_writer *mover = NULL;
+    gb_fixture_open(fixture);
+    assert_int_equal(gb_writer_begin_move(&mover, fixture->store, goblin_string("key"), 1), 0);
+    assert_int_equal(atomic_load(&fixture->store->writer_count), 0);
+    goblin_writer_abort(mover);
+    assert_int_equal(atomic_load(&fixture->store->writer_count), 0);
+}
+
+/* The thread that reads the heads has a reader for a moment. */
+static void close__succeeds_right_after_an_open(void **state)
+{
+    struct gb_fixture *fixture = *state;
+    open_with_large_values(fixture);
+    gb_fixture_close(fixture);
+    for (unsigned delay_us = 0; delay_us < 200; delay_us += 10) {
+        assert_int_equal(gb_fixture_try_open(fixture, NULL), GOBLIN_OK);
+        (void)usleep(delay_us);
+        gb_fixture_close(fixture);
+    }
+}
+
 static void release__may_be_repeated(void **state)
 {
     struct gb_fixture *fixture = *state;
@@ -227,6 +253,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         GB_ON_BOTH_PATHS(close__with_a_reader_or_a_writer_leaves_the_store_open),
+        GB_ON_BOTH_PATHS(close__does_not_count_the_writers_of_the_store_itself),
+        GB_ON_BOTH_PATHS(close__succeeds_right_after_an_open),
         GB_ON_BOTH_PATHS(release__may_be_repeated),
         GB_ON_BOTH_PATHS(load__takes_a_buffer_from_malloc),
         GB_ON_BOTH_PATHS(null__buffers_are_refused),
