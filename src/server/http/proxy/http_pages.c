@@ -153,6 +153,12 @@ bool gb_http_pages_are_missing(struct gb_http_conn *conn)
     return selection != GB_HTTP_RANGE_NONE && lacks_pages(conn, &ranges);
 }
 
+uint64_t gb_http_pages_unsent_bytes(const struct gb_http_conn *conn)
+{
+    const struct gb_http_pages *pages = conn->request.origin->pages;
+    return pages != NULL ? pages->rest.end - pages->rest.first : 0;
+}
+
 void gb_http_pages_keep_next(struct gb_http_conn *conn, uint64_t bytes)
 {
     const struct gb_http_pages *pages = conn->request.origin->pages;

@@ -36,6 +36,9 @@ bool gb_http_pages_are_missing(struct gb_http_conn *conn);
  * function until it has responded, restarted or forwarded the request. */
 enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn);
 
+/* Returns the bytes of its range that a paged response has yet to send; 0 without pages. */
+uint64_t gb_http_pages_unsent_bytes(const struct gb_http_conn *conn);
+
 /* Keeps the pages of the next `bytes` of a slow response from being the next to be evicted. Only
  * the current page is pinned. Does nothing for a response without pages. */
 void gb_http_pages_keep_next(struct gb_http_conn *conn, uint64_t bytes);

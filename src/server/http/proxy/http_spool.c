@@ -83,6 +83,12 @@ static bool may_lose_stored_source(struct gb_http_conn *conn)
 static bool is_source_at_risk(struct gb_http_conn *conn)
 {
     struct gb_origin_follower *follower = conn->request.origin->follower;
+    /* A queue could not free the source of so many pages. It would only fetch some that a player,
+     * which asks for the rest of a huge file, may never read. */
+    if (gb_http_pages_unsent_bytes(conn) >
+        gb_origin_options(conn->http->origin)->response_spool_bytes) {
+        return false;
+    }
     if (follower != NULL && gb_origin_is_held_up(follower)) {
         return true;
     }

@@ -299,6 +299,13 @@ class Bounded(Spooling):
         self.assertFalse(self.finished.is_set())
         self.expect_body(response)
 
+    def test_pages_that_would_not_fit_are_not_spooled(self):
+        before = self.spooled()
+        response = self.pause("etag", "Range: bytes=0-")
+        time.sleep(0.5)
+        self.assertEqual(self.spooled(), before)
+        self.expect_body(response)
+
     def test_a_body_is_paced_beyond_its_bound(self):
         client = self.begin_upload("Transfer-Encoding: chunked")
         client.sendall(chunk(BODY[:3 * MIB]))
