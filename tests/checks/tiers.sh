@@ -35,7 +35,7 @@ refuses 'the server with the engine' missing includes src/engine/gc e2e_http
 passes 'a file of the proxy' includes src/server/origin/origin.h e2e_http_proxy
 refuses 'memcached with the proxy' missing includes src/server/origin e2e_memcached
 passes 'what everything uses' diff "$root/all" <(tests_of src/base)
-passes 'one script' diff <(echo e2e_http) <(tests_of tests/e2e/http/http.sh)
+passes 'one script' diff <(printf '%s\n' e2e_http e2e_http_sync) <(tests_of tests/e2e/http/http.sh)
 passes 'a module of scripts' diff <(tests_of tests/e2e/http/) <(tests_of tests/e2e/http/proxy/rig.py)
 # The tests of src/base and of the scripts belong to no other module.
 passes 'each test belongs to a module' diff <(grep -vE '^(base|checks)_' "$root/all") \
