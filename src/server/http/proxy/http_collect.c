@@ -14,12 +14,24 @@ static void wake(void *arg)
     gb_http_resume(arg);
 }
 
+/* Uploads must leave memory for hits. Beyond the level at which requests for the origin are
+ * admitted, an upload is not collected, so that it is refused like the others. */
+static bool is_memory_available(struct gb_http_conn *conn)
+{
+    const uint64_t bytes = gb_http_paid_body_bytes(conn);
+    if (!gb_loop_take_price(conn->http->loop, bytes, GB_LIMITS_LEVEL_ORIGIN)) {
+        return false;
+    }
+    gb_loop_give_bytes(conn->http->loop, bytes);
+    return true;
+}
+
 bool gb_http_collect_begin(struct gb_http_conn *conn)
 {
     const uint64_t max_bytes = gb_origin_options(conn->http->origin)->request_spool_bytes;
     const uint64_t len = conn->session.unread.bytes;
     if (max_bytes == 0 || !gb_http_has_body(conn) ||
-        (len != GB_HTTP_LENGTH_UNKNOWN && len > max_bytes)) {
+        (len != GB_HTTP_LENGTH_UNKNOWN && len > max_bytes) || !is_memory_available(conn)) {
         return false;
     }
     conn->request.origin->collected = gb_spool_queue_create(
