@@ -61,6 +61,13 @@ class DistantProxy(Proxy):
         return [*super().options(), "--threads", "1"]  # one pool of connections
 
 
+class PacedProxy(DistantProxy):
+    """Viewers set the origin's pace, as they do beyond the bound of the spool."""
+
+    def options(self):
+        return [*super().options(), "--response-spool", "0"]
+
+
 @contextlib.contextmanager
 def serving(mib, memory_mib=None, kind=Server):
     with contextlib.ExitStack() as stack:
@@ -265,9 +272,9 @@ def paused_relays_slow_no_miss():
         expect_quick_miss(site, "eager", 1000000)
 
 
-def paused_viewers_leave_their_windows(behaviour, fields, size):
+def paused_viewers_leave_their_windows(behaviour, fields, size, kind=DistantProxy):
     """Viewers pause with open windows, in groups that each could take all memory for windows."""
-    with serving(128, kind=DistantProxy) as site:
+    with serving(128, kind=kind) as site:
         http, viewers = site.protocols()[0], []
         for group in range(2):
             for number in range(12):
@@ -281,7 +288,7 @@ def paused_viewers_leave_their_windows(behaviour, fields, size):
 
 
 def paused_relays_slow_no_relay():
-    paused_viewers_leave_their_windows("eager-private", {}, 2 * CONTENT_BYTES)
+    paused_viewers_leave_their_windows("eager-private", {}, 2 * CONTENT_BYTES, PacedProxy)
 
 
 def paused_runs_slow_no_miss():
@@ -291,7 +298,7 @@ def paused_runs_slow_no_miss():
 @contextlib.contextmanager
 def viewer_paused_at(position, behaviour):
     """Yields once the origin's socket has been emptied into the spool."""
-    with serving(256, kind=DistantProxy) as site:
+    with serving(256, kind=PacedProxy) as site:
         http, size = site.protocols()[0], 8 * CONTENT_BYTES
         viewer = Client(http, [http.get(f"bucket/{behaviour}/{size}/video")], size)
         site.stack.callback(viewer.close)
@@ -327,7 +334,11 @@ def an_origin_sees_the_pace_of_a_viewer_behind_the_spool():
 
 def an_origin_sees_the_pace_of_a_viewer_that_slows_down():
     """Sockets that stay full after a fast start would hide the viewer's later progress from the origin."""
-    with serving(2048, kind=Proxy) as site:
+    class NearPacedProxy(Proxy):
+        def options(self):
+            return [*super().options(), "--response-spool", "0"]
+
+    with serving(2048, kind=NearPacedProxy) as site:
         http, size = site.protocols()[0], 32 * CONTENT_BYTES
         for behaviour, fields in ("eager-private", {}), ("eager", {"range": "bytes=0-"}):
             viewer = Client(http, [http.head("GET", f"bucket/{behaviour}/{size}/video", fields)], size, narrow=False)
@@ -350,7 +361,7 @@ def a_pause_leaves_no_origin_retransmitting():
 
 
 def paused_runs_evict_no_unread_pages():
-    class SmallCache(DistantProxy):
+    class SmallCache(PacedProxy):
         def options(self):
             return [*super().options(), "--store-size", "64M"]
 
