@@ -74,15 +74,13 @@ const size_t ${symbol}_len = sizeof(${symbol});
     target_sources(goblin_${room} PRIVATE ${made})
 endfunction()
 
-# A program is all C files of src/<room>; the ones that are not its main() form a library, so that
-# tests can link them.
-function(goblin_program name room)
-    file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${PROJECT_SOURCE_DIR}/src/${room}/*.c)
-    if(room STREQUAL "bench")
-        set(main ${PROJECT_SOURCE_DIR}/src/bench/main.c)
-    else()
-        set(main ${PROJECT_SOURCE_DIR}/src/${room}/${name}.c)
-    endif()
+# A program is all C files in and below the folder of its file `main`. The others form the library
+# goblin_<folder>, so that tests can link them. The libraries that it needs follow.
+function(goblin_program name main)
+    set(main ${PROJECT_SOURCE_DIR}/${main})
+    get_filename_component(folder ${main} DIRECTORY)
+    get_filename_component(room ${folder} NAME)
+    file(GLOB_RECURSE sources CONFIGURE_DEPENDS ${folder}/*.c)
     list(REMOVE_ITEM sources ${main})
     add_library(goblin_${room} STATIC ${sources})
     target_link_libraries(goblin_${room} PUBLIC ${ARGN})

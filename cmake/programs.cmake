@@ -37,7 +37,7 @@ else()
     message(STATUS "libraft 0.22.1 was not found: building without cluster support")
 endif()
 
-goblin_program(goblin cli goblin_server goblin_client PkgConfig::JANSSON
+goblin_program(goblin src/cli/goblin.c goblin_server goblin_client PkgConfig::JANSSON
     $<TARGET_NAME_IF_EXISTS:goblin_cluster>)
 # A request calls many small functions in different files of the server. Inlining them at link time
 # saves about 5% of a short request's CPU time. Each test program would have to repeat that link.
@@ -46,9 +46,10 @@ if(NOT GOBLIN_TESTS AND NOT DEFINED CMAKE_INTERPROCEDURAL_OPTIMIZATION)
     check_ipo_supported(RESULT has_ipo)
     set_target_properties(goblin_server goblin PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${has_ipo})
 endif()
-goblin_program(goblin-bench bench goblin_backup goblin_client goblin_proto PkgConfig::JANSSON
+goblin_program(goblin-bench bench/main.c goblin_backup goblin_client goblin_proto PkgConfig::JANSSON
     PkgConfig::GNUTLS ${CMAKE_DL_LIBS} m)
-goblin_protos(goblin_bench ${PROJECT_SOURCE_DIR}/src/bench/cluster/etcd.proto)
+target_include_directories(goblin_bench PUBLIC ${PROJECT_SOURCE_DIR})
+goblin_protos(goblin_bench ${PROJECT_SOURCE_DIR}/bench/cluster/etcd.proto)
 
 goblin_shared_library(libgoblin_client goblin-client $<TARGET_OBJECTS:goblin_client>)
 target_link_libraries(libgoblin_client PRIVATE goblin_rpc goblin_base PkgConfig::NGHTTP2

@@ -30,7 +30,7 @@ function layer_of(path,    layer) {
     return layer
 }
 
-# Whether the file `from` may not use the file `to`; both are relative to src/.
+# Whether the file `from` may not use the file `to`; both are named as in an #include.
 function is_upward(from, to,    lower, upper) {
     lower = module_of(from)
     upper = module_of(to)

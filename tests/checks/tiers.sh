@@ -39,6 +39,6 @@ passes 'one script' diff <(printf '%s\n' e2e_http e2e_http_sync) <(tests_of test
 passes 'a module of scripts' diff <(tests_of tests/e2e/http/) <(tests_of tests/e2e/http/proxy/rig.py)
 # The tests of src/base and of the scripts belong to no other module.
 passes 'each test belongs to a module' diff <(grep -vE '^(base|checks)_' "$root/all") \
-    <(tests_of src/{bench,cli,cluster,engine,server})
+    <(tests_of bench src/{cli,cluster,engine,server})
 refuses 'a misspelt part' 'does not exist' tests_of src/enigne
 refuses 'a part without tests' 'is not in src' tests_of docs

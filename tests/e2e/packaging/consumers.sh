@@ -66,7 +66,7 @@ export PKG_CONFIG_LIBDIR=$work/pkgconfig PKG_CONFIG_PATH=
 
 # ---- as a subproject -----------------------------------------------------------------------------
 mkdir origin
-cp -r "$GOBLIN_SOURCE"/{CMakeLists.txt,LICENSE,cmake,include,src} origin
+cp -r "$GOBLIN_SOURCE"/{CMakeLists.txt,LICENSE,bench,cmake,include,src} origin
 export GIT_CONFIG_GLOBAL=/dev/null
 quietly git -C origin init -b main
 quietly git -C origin add .
