@@ -12,7 +12,7 @@
 #include "engine/capacity.h"
 
 #include "base/assert.h"
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/index/item_make.h"
 #include "engine/index/keytree_internal.h"
 #include "engine/index/stub.h"

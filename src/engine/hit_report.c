@@ -1,5 +1,5 @@
 /*
- * Turns the sample of keys (core/key_sample.h) and the store's counters into goblin_hit_report.
+ * Turns the sample of keys (core/access/key_sample.h) and the store's counters into goblin_hit_report.
  *
  * Problem: The sample's counts are noisy, and describe LRU caches. The report must agree with the
  * exact counters, describe this cache, and follow a workload that changes.
@@ -19,7 +19,7 @@
 
 #include <goblin/hit_ratio.h>
 
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/gc/reclaim.h"
 #include "engine/read/reader_internal.h"
 

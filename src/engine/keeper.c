@@ -8,7 +8,7 @@
 #include "base/clock.h"
 #include "base/thread.h"
 
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/disk/file_list.h"
 #include "engine/disk/segment_hold.h"
 #include "engine/gc/catch_up.h"

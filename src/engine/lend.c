@@ -3,7 +3,7 @@
 
 #include <goblin/goblin.h>
 
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/core/store.h"
 #include "engine/util/memory_shares.h"
 

@@ -13,7 +13,7 @@
 
 #include "base/assert.h"
 #include "base/explain.h"
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/core/store.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"

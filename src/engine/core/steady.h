@@ -27,7 +27,7 @@
 
 #include <goblin/options.h>
 
-#include "engine/core/catalog.h"
+#include "engine/core/catalog/catalog.h"
 #include "engine/format/format_state.h"
 #include "engine/io/io.h"
 

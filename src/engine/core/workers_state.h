@@ -10,7 +10,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "engine/core/catalog.h"
+#include "engine/core/catalog/catalog.h"
 #include "engine/disk/config.h"
 #include "engine/index/earliest.h"
 #include "engine/io/io.h"

@@ -6,7 +6,7 @@
  * small objects nearly as many writes as the objects did.
  *
  * Method: The usual victim is the oldest segment of its lane, so one number describes what has been
- * evicted from it: the lane's horizon (core/pending_file.h), up to which recovery drops everything.
+ * evicted from it: the lane's horizon (core/files/pending_file.h), up to which recovery drops everything.
  * The horizon cannot describe an object in any other segment, nor one that has extents in the
  * victim and its PUT record in a later segment. Such an object is evicted like a delete, with a
  * tombstone and an entry in the change list (log/pending.h).
@@ -18,7 +18,7 @@
 #include "engine/gc/drop.h"
 
 #include "base/assert.h"
-#include "engine/core/evict.h"
+#include "engine/core/residency/evict.h"
 #include "engine/log/pending.h"
 
 /* The log holds the object until the segment is wiped, so the store is flagged: a delete of an

@@ -1,5 +1,5 @@
 /*
- * Evicts from the end of the log when a cache's keys pass their limit (core/key_limit.h).
+ * Evicts from the end of the log when a cache's keys pass their limit (core/memory/key_limit.h).
  *
  * Threads: the cleaner.
  */

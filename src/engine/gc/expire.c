@@ -18,7 +18,7 @@
 
 #include "base/assert.h"
 #include "base/parts.h"
-#include "engine/core/packed.h"
+#include "engine/core/catalog/packed.h"
 #include "engine/log/batches.h"
 #include "engine/log/lane.h"
 

@@ -16,7 +16,7 @@
  */
 #include "engine/gc/expired_space.h"
 
-#include "engine/core/catalog_inline.h"
+#include "engine/core/catalog/catalog_inline.h"
 #include "engine/disk/segment_reader.h"
 #include "engine/gc/victim.h"
 #include "engine/util/backoff.h"

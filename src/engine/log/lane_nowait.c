@@ -19,7 +19,7 @@
 #include "base/assert.h"
 #include "base/page_size.h"
 #include "base/pause.h"
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/core/store.h"
 #include "engine/io/iomem.h"
 #include "engine/log/lane_internal.h"

@@ -2,7 +2,7 @@
 #include "engine/log/lane_reserve.h"
 
 #include "base/assert.h"
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/log/lane_internal.h"
 
 #define GARBAGE_SHARE 16u /* twice what makes a segment worth collecting */

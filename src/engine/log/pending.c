@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/disk/drive_files.h"
 #include "engine/format/format_pending.h"
 #include "engine/log/twins.h"

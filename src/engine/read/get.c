@@ -21,7 +21,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "engine/core/catalog_inline.h"
+#include "engine/core/catalog/catalog_inline.h"
 #include "engine/read/limit.h"
 #include "engine/read/pin.h"
 #include "engine/read/reader_internal.h"

@@ -4,7 +4,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "engine/core/catalog_inline.h"
+#include "engine/core/catalog/catalog_inline.h"
 #include "engine/read/pin.h"
 #include "engine/read/usage.h"
 #include "engine/util/rcu.h"

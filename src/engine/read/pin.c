@@ -7,7 +7,7 @@
 #include <goblin/peek.h>
 
 #include "base/assert.h"
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/disk/segment_hold.h"
 #include "engine/util/memory_shares.h"
 

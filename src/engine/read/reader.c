@@ -9,7 +9,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/io/iomem.h"
 #include "engine/read/limit.h"
 #include "engine/read/pin.h"

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/read/scan_internal.h"
 
 #define SKIPPED_MAX 1024u

@@ -20,8 +20,8 @@
 #include <goblin/scan.h>
 
 #include "base/assert.h"
-#include "engine/core/budget.h"
-#include "engine/core/catalog_inline.h"
+#include "engine/core/catalog/catalog_inline.h"
+#include "engine/core/memory/budget.h"
 #include "engine/read/reader_internal.h"
 #include "engine/read/scan_internal.h"
 #include "engine/util/memory_shares.h"

@@ -21,7 +21,7 @@
 
 #include "base/assert.h"
 #include "base/clock.h"
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/disk/drive_read.h"
 #include "engine/log/drive_cache.h"
 #include "engine/log/lane.h"

@@ -1,7 +1,7 @@
 /* Records hits and misses: see usage.h. */
 #include "engine/read/usage.h"
 
-#include "engine/core/catalog_inline.h"
+#include "engine/core/catalog/catalog_inline.h"
 #include "engine/write/admission.h"
 
 void gb_usage_record_hit(struct gb_usage usage, const struct gb_item *item, uint64_t hash)

@@ -3,7 +3,7 @@
  * The space comes from free segment slots, which are *parked*: kept without a file (docs/adr/0029).
  */
 #include "base/assert.h"
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/gc/reclaim.h"
 #include "engine/log/lane_internal.h"
 #include "engine/recovery/epochs.h"

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/disk/drive_files.h"
 #include "engine/disk/drive_read.h"
 #include "engine/disk/segment_reader.h"

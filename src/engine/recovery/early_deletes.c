@@ -1,7 +1,7 @@
 /* Applies deletes ahead of the replay. early_deletes.h describes the method. */
 #include "engine/recovery/early_deletes.h"
 
-#include "engine/core/catalog.h"
+#include "engine/core/catalog/catalog.h"
 #include "engine/log/batches.h"
 #include "engine/recovery/recover.h"
 #include "engine/util/memory_shares.h"

@@ -16,7 +16,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/recovery/heads_codec.h"
 
 #define NAME      "HEADS"

@@ -3,8 +3,8 @@
 
 #include "base/assert.h"
 #include "base/explain.h"
-#include "engine/core/budget.h"
-#include "engine/core/packed.h"
+#include "engine/core/catalog/packed.h"
+#include "engine/core/memory/budget.h"
 #include "engine/disk/config.h"
 #include "engine/disk/drive.h"
 

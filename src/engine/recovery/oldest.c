@@ -3,7 +3,7 @@
 
 #include "base/assert.h"
 #include "base/parts.h"
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/gc/dropped_keys.h"
 #include "engine/recovery/renewals.h"
 

@@ -29,7 +29,7 @@
 
 #include "base/assert.h"
 #include "base/explain.h"
-#include "engine/core/catalog_inline.h"
+#include "engine/core/catalog/catalog_inline.h"
 #include "engine/disk/config.h"
 #include "engine/disk/file_list.h"
 #include "engine/log/batches.h"

@@ -1,7 +1,7 @@
 /*
  * Drops the objects that a cache must not serve after an open (docs/adr/0031):
  * - those whose last acknowledged change did not reach the log (log/pending.h);
- * - those that may have been evicted (core/pending_file.h);
+ * - those that may have been evicted (core/files/pending_file.h);
  * - all objects, if the cache was down for too long.
  *
  * The objects leave the index at once, and a writable open then records that in the log. In store

@@ -19,8 +19,8 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "engine/core/budget.h"
-#include "engine/core/catalog_inline.h"
+#include "engine/core/catalog/catalog_inline.h"
+#include "engine/core/memory/budget.h"
 #include "engine/disk/segment_reader.h"
 #include "engine/index/span.h"
 #include "engine/read/reader.h"

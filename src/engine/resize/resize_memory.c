@@ -13,7 +13,7 @@
  * writes no checkpoint; a cache still evicts its oldest segments. Only durable objects are shed.
  */
 #include "base/explain.h"
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/recovery/needed_memory.h"
 #include "engine/resize/resize.h"
 #include "engine/util/memory_shares.h"

@@ -10,8 +10,8 @@
 
 #include "base/assert.h"
 #include "base/parts.h"
-#include "engine/core/budget.h"
-#include "engine/core/catalog_inline.h"
+#include "engine/core/catalog/catalog_inline.h"
+#include "engine/core/memory/budget.h"
 #include "engine/log/lane_internal.h"
 #include "engine/util/rcu.h"
 #include "engine/write/put.h"

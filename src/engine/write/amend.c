@@ -7,7 +7,7 @@
 #include <limits.h>
 
 #include "base/assert.h"
-#include "engine/core/catalog_inline.h"
+#include "engine/core/catalog/catalog_inline.h"
 #include "engine/log/batch_deletes.h"
 #include "engine/log/batches.h"
 #include "engine/log/deferred_batches.h"

@@ -24,7 +24,7 @@
 
 #include "base/assert.h"
 #include "base/macros.h"
-#include "engine/core/catalog_inline.h"
+#include "engine/core/catalog/catalog_inline.h"
 #include "engine/disk/config.h"
 #include "engine/log/batches.h"
 #include "engine/log/deferred_batches.h"

@@ -1,6 +1,6 @@
 /* Makes the changes of a batch visible, once its records are appended: see batch.c. */
 #include "base/assert.h"
-#include "engine/core/catalog_inline.h"
+#include "engine/core/catalog/catalog_inline.h"
 #include "engine/log/batch_deletes.h"
 #include "engine/write/batch_internal.h"
 

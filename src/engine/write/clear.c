@@ -1,5 +1,5 @@
 /* Implements goblin_clear, which appends a CLEAR record to every lane and empties the catalog, and
- * goblin_group_clear (core/group_clears.h). */
+ * goblin_group_clear (core/catalog/group_clears.h). */
 #include <errno.h>
 #include <time.h>
 

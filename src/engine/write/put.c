@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "engine/core/catalog_inline.h"
+#include "engine/core/catalog/catalog_inline.h"
 #include "engine/log/deferred_batches.h"
 #include "engine/log/pending.h"
 #include "engine/log/throttle.h"

@@ -21,8 +21,8 @@
 #include <time.h>
 
 #include "base/assert.h"
-#include "engine/core/budget.h"
-#include "engine/core/catalog_inline.h"
+#include "engine/core/catalog/catalog_inline.h"
+#include "engine/core/memory/budget.h"
 #include "engine/disk/config.h"
 #include "engine/util/memory_shares.h"
 #include "engine/write/admission.h"

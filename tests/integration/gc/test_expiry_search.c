@@ -6,7 +6,7 @@
 #include <errno.h>
 
 #include "base/rng.h"
-#include "engine/core/packed.h"
+#include "engine/core/catalog/packed.h"
 #include "engine/gc/expire.h"
 #include "engine/util/steps.h"
 #include "lib/seed.h"

@@ -15,7 +15,7 @@
 
 #include "base/rng.h"
 #include "base/units.h"
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/core/store.h"
 #include "engine/keeper.h"
 #include "lib/fixture.h"

@@ -11,7 +11,7 @@
 #include <goblin/batch.h>
 
 #include "base/rng.h"
-#include "engine/core/budget.h"
+#include "engine/core/memory/budget.h"
 #include "engine/keeper.h"
 #include "engine/util/steps.h"
 #include "lib/seed.h"

@@ -10,8 +10,8 @@
 #include <goblin/resize.h>
 
 #include "base/rng.h"
-#include "engine/core/budget.h"
-#include "engine/core/catalog_inline.h"
+#include "engine/core/catalog/catalog_inline.h"
+#include "engine/core/memory/budget.h"
 #include "engine/core/store.h"
 #include "engine/keeper.h"
 #include "lib/fixture.h"

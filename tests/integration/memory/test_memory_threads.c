@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "base/rng.h"
-#include "engine/core/residency_internal.h"
+#include "engine/core/residency/residency_internal.h"
 #include "engine/core/store.h"
 #include "engine/keeper.h"
 #include "lib/fixture.h"

@@ -11,7 +11,7 @@
 #include <sys/mman.h>
 
 #include "base/assert.h"
-#include "engine/core/pool.h"
+#include "engine/core/memory/pool.h"
 #include "engine/gc/evict_volatile.h"
 #include "engine/gc/sparing.h"
 #include "engine/keeper.h"

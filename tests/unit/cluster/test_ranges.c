@@ -1,6 +1,6 @@
 /* Range reads on a node that has given up its ordered keys, and under a leader of format 1. */
 #include "clustersim/scene.h"
-#include "engine/core/ordered.h"
+#include "engine/core/catalog/ordered.h"
 
 static struct gb_kv_response read_all(struct scene *scene, struct machine *at)
 {

@@ -1,0 +1,86 @@
+/* Publishes the clear of a group, and sweeps its leftovers. group_clears.h describes the method. */
+#include "engine/core/catalog/group_clears.h"
+
+#include "base/assert.h"
+#include "engine/core/store.h"
+
+#define SLICE_STEPS        512u
+/* A removal from the packed index may rewrite several leaves. */
+#define WRITE_REMOVALS_MAX 32u
+
+void gb_group_clears_init(struct gb_group_clears *clears)
+{
+    (void)pthread_mutex_init(&clears->lock, NULL);
+    (void)pthread_mutex_init(&clears->sweep_lock, NULL);
+}
+
+void gb_group_clears_fini(struct gb_group_clears *clears)
+{
+    (void)pthread_mutex_destroy(&clears->lock);
+    (void)pthread_mutex_destroy(&clears->sweep_lock);
+}
+
+/* Only the packed index keeps a group's keys together. Most of group 0 precedes the prefix. */
+void gb_group_clears_aim_sweep(struct goblin *store, unsigned group)
+{
+    struct gb_group_clears *clears = &store->group_clears;
+    if (store->packed == NULL || atomic_load(&clears->leftovers) > 0) {
+        return;
+    }
+    char first[] = GOBLIN_GROUP_PREFIX;
+    first[sizeof(first) - 1] = (char)group;
+    (void)pthread_mutex_lock(&clears->sweep_lock);
+    gb_catalog_seek(store, &clears->cursor,
+                    (struct goblin_slice){first, group != 0 ? sizeof(first) : 0});
+    (void)pthread_mutex_unlock(&clears->sweep_lock);
+}
+
+void gb_group_clears_publish(struct goblin *store, unsigned group, uint64_t sequence)
+{
+    struct gb_cleared *cleared = &store->cleared;
+    GB_ASSERT(group < GOBLIN_GROUPS && sequence > atomic_load(&cleared->last_group_clear));
+    (void)pthread_rwlock_wrlock(&cleared->lock);
+    atomic_store(&cleared->last_group_clear, sequence);
+    atomic_store(&cleared->group_before[group], sequence); /* all objects disappear here */
+    uint64_t objects = gb_groups_clear(&store->groups, group);
+    atomic_fetch_add(&store->group_clears.leftovers, objects);
+    GB_DEV_ASSERT(atomic_load(&store->group_clears.leftovers) <= gb_catalog_count(store));
+    (void)pthread_rwlock_unlock(&cleared->lock);
+    gb_tally_add_shared(&store->tally, GB_COUNT_left_cleared, objects);
+}
+
+/* The walk itself removes leftovers, and visits only the other objects. */
+static void keep_object(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    (void)arg;
+    (void)locked;
+    (void)item;
+}
+
+/* Takes one slice of the sweep, which ends early once it has removed `removals_max` leftovers. */
+static bool sweep_slice(struct goblin *store, uint64_t removals_max)
+{
+    struct gb_group_clears *clears = &store->group_clears;
+    if (atomic_load(&clears->leftovers) == 0) {
+        return false;
+    }
+    (void)pthread_mutex_lock(&clears->sweep_lock);
+    const uint64_t leftovers = atomic_load(&clears->leftovers);
+    const uint64_t goal = leftovers - gb_min(leftovers, removals_max);
+    for (unsigned i = 0; i < SLICE_STEPS && atomic_load(&clears->leftovers) > goal; i++) {
+        (void)gb_catalog_step(store, &clears->cursor, keep_object, NULL);
+    }
+    (void)pthread_mutex_unlock(&clears->sweep_lock);
+    gb_store_wake(store, GB_MAINTENANCE); /* start the next round without a pause */
+    return true;
+}
+
+bool gb_group_clears_sweep(struct goblin *store)
+{
+    return sweep_slice(store, UINT64_MAX);
+}
+
+bool gb_group_clears_sweep_for_write(struct goblin *store)
+{
+    return sweep_slice(store, WRITE_REMOVALS_MAX);
+}

@@ -1,0 +1,523 @@
+/*
+ * Keeps the tree of the packed index within the memory budget.
+ *
+ * Problem: The tree holds the only copy of most keys, so it can be neither dropped nor left half
+ * changed when memory runs out. It takes its memory from the arena, which needs some to work at
+ * all.
+ *
+ * Method: Writers ask for memory before they change anything; the changes themselves cannot fail.
+ * The tree may grow up to its *limit*, which leaves the arena and the hash table an eighth of the
+ * memory. The arena gives that memory up in *grants*, a little ahead of the growth. Near the limit,
+ * the maintenance thread *sweeps* the tree in key order, in short steps. A sweep compacts the
+ * leaves. A cache also evicts from the log before that gains too little (key_limit.h).
+ *
+ * A writer that finds the tree at its limit takes a few steps of the sweep, in proportion to its
+ * bytes, and may then pass the limit by an *overdraft* of 1/64. That is far more than writers add
+ * during one sweep. Half of the overdraft also lets new keys replace deleted ones whose space is
+ * too scattered to be worth a sweep. A sweep begins when that half is used up.
+ *
+ * Invariants: The sweep's lock comes after the lanes.
+ */
+#include <errno.h>
+
+#include "engine/core/catalog/packed.h"
+#include "engine/core/memory/budget.h"
+#include "engine/util/memory_shares.h"
+
+#define STEPS_PER_ROUND  64u  /* the maintenance thread has other work too */
+#define BYTES_PER_STEP   256u /* a caller takes one step for this many bytes that it needs */
+#define CALLER_STEPS_MIN 2u
+#define KEY_STEPS_MAX    8u /* longer keys have larger leaves, so a step covers more bytes */
+#define GRANT_BYTES      (128 * GB_KIB)
+#define GROWTH_SHARE     512u
+#define SPARSE_FILL      12u /* sixteenths */
+#define USUAL_STUB_BYTES 32u
+#define NODE_OVERHEAD    1.04 /* for headers and inner nodes */
+#define LEAF_BYTES       1024u
+/* A longer stub can split a leaf, and only one leaf in this many may have space to give back. */
+#define SPLIT_STEPS_MAX  128u
+
+#define RECOVERY_BLOCKS 8u /* all that the arena needs during recovery, which hardly uses it */
+#define MIN_TREE_BLOCKS 4u /* the limit if other accounts leave nothing */
+
+struct gb_sweep_policy {
+    uint32_t fill; /* of compacted leaves, in sixteenths */
+    uint32_t
+        gain_share; /* a sweep that only compacts must free at least 1/gain_share of the tree */
+};
+
+/* Compacts as far as possible, to avoid refusing keys or losing them during recovery. */
+static const struct gb_sweep_policy tight = {GB_KEYMAP_FULL, 32};
+/* A full cache sweeps all the time. Full leaves would split at once, and cause more sweeps. */
+static const struct gb_sweep_policy loose = {14, 8};
+
+static void set_policy(struct gb_sweep *sweep, const struct gb_sweep_policy *policy)
+{
+    if (sweep->policy != policy) {
+        sweep->policy = policy;
+        sweep->overhead_until = 0;
+    }
+}
+
+void gb_packed_sweep_init(struct gb_sweep *sweep)
+{
+    (void)pthread_mutex_init(&sweep->lock, NULL);
+    set_policy(sweep, &tight);
+}
+
+/* ---- the limit and the grant ----------------------------------------------------------------- */
+
+static uint64_t uncharged_bytes(const struct goblin *store)
+{
+    return store->budget.total - gb_min(gb_budget_charged_bytes(store), store->budget.total);
+}
+
+/* Items with extents stay in the arena, and the clock hand needs slack to move them. */
+static uint64_t extent_items_bytes(const struct goblin *store)
+{
+    return gb_memory_plan_with_extents_slack(gb_catalog_fixed_arena_bytes(store));
+}
+
+/* Returns the part of `memory_bytes` that is left for the tree if the arena keeps `arena_bytes`. */
+static uint64_t memory_left(const struct goblin *store, uint64_t memory_bytes, uint64_t arena_bytes)
+{
+    uint64_t kept = gb_index_bytes(store->index) + arena_bytes + extent_items_bytes(store);
+    return memory_bytes - gb_min(kept, memory_bytes);
+}
+
+/* Returns the limit of the tree during recovery. */
+static uint64_t recovery_limit(const struct goblin *store)
+{
+    return memory_left(store, uncharged_bytes(store),
+                       (uint64_t)RECOVERY_BLOCKS * store->arena.block_bytes);
+}
+
+/* Returns the limit of the tree after recovery, if the accounts leave `uncharged`. */
+static uint64_t serving_limit(const struct goblin *store, uint64_t uncharged)
+{
+    const struct gb_key_memory keys = {.table_bytes = gb_index_bytes(store->index),
+                                       .item_bytes = gb_catalog_fixed_arena_bytes(store)};
+    return gb_memory_plan_tree_limit(&store->budget.plan, &keys, uncharged,
+                                     gb_budget_remaining_bytes(store));
+}
+
+bool gb_packed_keys_fit(const struct goblin *store, uint64_t memory_bytes)
+{
+    return gb_keymap_bytes(store->packed->tree) <
+           memory_left(store, memory_bytes, store->budget.plan.working_bytes);
+}
+
+/* Returns the size to which the tree may grow. The limit is higher during recovery, so that a full
+ * store opens again although its keys arrive in another order. */
+static uint64_t whole_limit(const struct goblin *store)
+{
+    uint64_t limit = 0;
+    if (gb_budget_is_restoring(store)) {
+        limit =
+            memory_left(store, gb_budget_remaining_bytes(store), store->budget.plan.working_bytes);
+        limit -= gb_memory_share(GB_MEMORY_TREE_OVERDRAFT, limit);
+    } else if (store->packed->stage == GB_PACKED_SERVING) {
+        limit = serving_limit(store, uncharged_bytes(store));
+    } else {
+        limit = recovery_limit(store);
+    }
+    return gb_max(limit, (uint64_t)MIN_TREE_BLOCKS * store->arena.block_bytes);
+}
+
+/* Returns the size that counts against the limit. Free nodes in used pages count only beyond a
+ * margin, because new nodes take them first. */
+static uint64_t tree_size(const struct goblin *store)
+{
+    const struct gb_keymap *tree = store->packed->tree;
+    uint64_t bytes = gb_keymap_bytes(tree);
+    return gb_max(gb_keymap_allocated_bytes(tree),
+                  bytes - gb_memory_share(GB_MEMORY_TREE_MARGIN, bytes));
+}
+
+/* Longer entries may fit the leaves worse, so that each takes another unit. With long keys, that
+ * outweighs the expiries themselves. */
+uint64_t gb_packed_expiry_reserve_bytes(const struct goblin *store, uint64_t tree_bytes)
+{
+    uint64_t expiries = gb_catalog_expiry_reserve_bytes(store);
+    if (expiries == 0) {
+        return 0;
+    }
+    const struct gb_keymap *tree = store->packed->tree;
+    uint64_t entries = gb_keymap_entry_bytes(tree) + expiries;
+    uint64_t worst =
+        (uint64_t)((double)entries * NODE_OVERHEAD) + gb_keymap_max_unused_bytes(tree, entries);
+    uint64_t growth =
+        worst - gb_min(worst, tree_bytes + gb_memory_share(GB_MEMORY_TREE_OVERDRAFT, entries));
+    /* Each expiry makes at most one leaf grow. */
+    uint64_t max_growth = gb_groups_count_without_expiry(&store->groups) * LEAF_BYTES;
+    return gb_max(expiries, gb_min(growth, max_growth));
+}
+
+/* Returns the limit for new keys, which with `shrink_reserve` leave memory for first expiries. */
+static uint64_t tree_limit(const struct goblin *store)
+{
+    uint64_t limit = whole_limit(store);
+    if (store->packed->stage == GB_PACKED_SERVING && !gb_budget_is_restoring(store)) {
+        limit -= gb_min(limit / 2, gb_packed_expiry_reserve_bytes(store, tree_size(store)));
+    }
+    return limit;
+}
+
+/* Returns whether the tree is within the margin of its limit, or would be with `bytes` more. */
+static bool is_near_limit(const struct goblin *store, uint64_t bytes)
+{
+    uint64_t limit = tree_limit(store);
+    return tree_size(store) + bytes > limit - gb_memory_share(GB_MEMORY_TREE_MARGIN, limit);
+}
+
+/* Below the limit, space that a sweep would free does not count. */
+double gb_packed_fill(const struct goblin *store)
+{
+    uint64_t limit = tree_limit(store);
+    uint64_t size = tree_size(store);
+    uint64_t entries = gb_keymap_entry_bytes(store->packed->tree);
+    uint64_t swept = entries + gb_memory_share(GB_MEMORY_TREE_NODES, entries);
+    size = size + gb_memory_share(GB_MEMORY_TREE_OVERDRAFT, limit) < limit ? gb_min(size, swept)
+                                                                           : size;
+    uint64_t items = extent_items_bytes(store);
+    return (double)(size + items) / (double)(limit + items);
+}
+
+/* Idle buffers count, or a cache would evict whenever they are allocated again. */
+uint64_t gb_packed_key_capacity(const struct goblin *store)
+{
+    uint64_t memory_bytes = uncharged_bytes(store);
+    memory_bytes -= gb_min(memory_bytes, gb_budget_idle_buffer_bytes(store));
+    uint64_t busy_limit = serving_limit(store, memory_bytes);
+    return gb_min(gb_min(tree_limit(store),
+                         gb_max(busy_limit, (uint64_t)MIN_TREE_BLOCKS * store->arena.block_bytes)) +
+                      extent_items_bytes(store),
+                  gb_budget_remaining_after(store, -(int64_t)store->budget.plan.working_bytes));
+}
+
+uint64_t gb_packed_reserved_bytes(const struct gb_packed *packed)
+{
+    return gb_max(gb_keymap_bytes(packed->tree), atomic_load(&packed->granted_bytes));
+}
+
+/* Ensures that the tree can grow by `bytes` within its grant. Another GRANT_BYTES stay unused, for
+ * the writers that continue while the arena shrinks. Returns 0, or with `nowait` -EAGAIN. */
+static int extend_grant(struct goblin *store, uint64_t bytes, bool nowait)
+{
+    struct gb_packed *packed = store->packed;
+    uint64_t needed = gb_keymap_bytes(packed->tree) + bytes + GRANT_BYTES;
+    uint64_t granted = atomic_load(&packed->granted_bytes);
+    if (granted >= needed) {
+        return 0;
+    }
+    if (nowait &&
+        (uint64_t)gb_arena_available(&store->arena) * store->arena.block_bytes < needed - granted) {
+        gb_store_wake(store, GB_MAINTENANCE);
+        return -EAGAIN;
+    }
+    const uint64_t granted_before = granted;
+    while (granted < needed &&
+           !atomic_compare_exchange_weak(&packed->granted_bytes, &granted, needed + GRANT_BYTES)) {
+    }
+    gb_store_tighten(store);
+    if (!nowait) {
+        (void)gb_residency_shrink(store, 0, needed + GRANT_BYTES - granted_before);
+    }
+    return 0;
+}
+
+/* Moves the grant to twice GRANT_BYTES above the tree's size. It falls only by half the difference,
+ * because a batch may be about to use it. */
+static void adjust_grant(struct goblin *store)
+{
+    struct gb_packed *packed = store->packed;
+    uint64_t wanted = gb_keymap_bytes(packed->tree) + 2 * GRANT_BYTES;
+    uint64_t granted = atomic_load(&packed->granted_bytes);
+    wanted += granted > wanted ? (granted - wanted) / 2 : 0;
+    (void)atomic_compare_exchange_strong(&packed->granted_bytes, &granted, wanted);
+}
+
+/* ---- sweeps ---------------------------------------------------------------------------------- */
+
+/* Returns whether compaction alone would free the policy's share of the tree. The result is
+ * estimated as the entries' bytes times an overhead, which is 1.04 for full leaves. Some keys pack
+ * worse. For example, 100 MB of entries may still take 112 MB after a sweep, and the estimate of
+ * 104 MB would then start one useless sweep after another. So such a sweep records 1.12 as
+ * `overhead`, which applies until there have been a quarter as many writes as there are keys. */
+static bool is_worth_compacting(const struct goblin *store)
+{
+    const struct gb_sweep *sweep = &store->packed->sweep;
+    uint64_t size = tree_size(store);
+    uint64_t max_size = size - size / sweep->policy->gain_share;
+    uint64_t entry_bytes = gb_keymap_entry_bytes(store->packed->tree);
+    double overhead = atomic_load(&store->sequence) < sweep->overhead_until
+                          ? sweep->overhead
+                          : NODE_OVERHEAD * GB_KEYMAP_FULL / sweep->policy->fill;
+    return entry_bytes > 0 && (double)entry_bytes * overhead < (double)max_size;
+}
+
+/* Compacts the next leaves. */
+static void compact_step(struct goblin *store)
+{
+    struct gb_packed *packed = store->packed;
+    struct gb_sweep *sweep = &packed->sweep;
+    uint64_t before = tree_size(store);
+    /* Leaves of long keys differ in size. Filling one moves it, and leaves a gap that may be too
+     * small for the next. Once that has cost memory, compact only leaves that are sparse. */
+    uint64_t old_bytes = gb_keymap_bytes(packed->tree);
+    uint64_t old_allocated = gb_keymap_allocated_bytes(packed->tree);
+    bool has_grown = sweep->added_bytes > sweep->freed_bytes + before / GROWTH_SHARE;
+    uint32_t fill = has_grown ? SPARSE_FILL : sweep->policy->fill;
+    bool more = gb_keymap_compact(packed->tree, &sweep->compact_cursor, fill);
+    uint64_t size = tree_size(store);
+    sweep->freed_bytes += before - gb_min(before, size);
+    /* Concurrent writers add nodes too, so count only new pages that new nodes do not explain. */
+    uint64_t bytes = gb_keymap_bytes(packed->tree);
+    uint64_t allocated = gb_keymap_allocated_bytes(packed->tree);
+    uint64_t explained = old_bytes + allocated - gb_min(allocated, old_allocated);
+    sweep->added_bytes += bytes - gb_min(bytes, explained);
+    if (more) {
+        return;
+    }
+    /* If compaction has hardly helped, the tree is as small as these keys allow. */
+    if (sweep->freed_bytes < sweep->added_bytes + size / sweep->policy->gain_share / 2) {
+        sweep->overhead = (double)size / (double)gb_max(gb_keymap_entry_bytes(packed->tree), 1);
+        sweep->overhead_until = atomic_load(&store->sequence) + gb_catalog_count(store) / 4 + 1;
+    }
+    sweep->freed_bytes = sweep->added_bytes = 0;
+    sweep->phase = GB_SWEEP_IDLE;
+}
+
+/* Takes one step of the current sweep. If there is none, begins one if `bytes` more would bring
+ * the tree near its limit. Returns false if it has done nothing. */
+static bool sweep_step(struct goblin *store, uint64_t bytes)
+{
+    struct gb_sweep *sweep = &store->packed->sweep;
+    (void)pthread_mutex_lock(&sweep->lock);
+    bool sweeping = sweep->phase != GB_SWEEP_IDLE ||
+                    (is_near_limit(store, bytes) && is_worth_compacting(store));
+    if (sweeping) {
+        sweep->phase = GB_SWEEP_COMPACTING;
+        compact_step(store);
+    }
+    (void)pthread_mutex_unlock(&sweep->lock);
+    return sweeping;
+}
+
+/* Returns whether the tree can grow by `bytes` within its limit and `halves` of the overdraft. */
+static bool fits_in_limit(const struct goblin *store, uint64_t bytes, unsigned halves)
+{
+    uint64_t limit = tree_limit(store);
+    return tree_size(store) + bytes <=
+           limit + gb_memory_share(GB_MEMORY_TREE_OVERDRAFT, limit) / 2 * halves;
+}
+
+bool gb_packed_is_overdrawn(const struct goblin *store)
+{
+    return !gb_evict_is_enabled(store) && !fits_in_limit(store, 0, 1);
+}
+
+/* Returns whether the tree, which is at its limit, has lost entries of at least `bytes` there. */
+static bool has_lost_entries(struct gb_packed *packed, uint64_t bytes)
+{
+    uint64_t now = gb_keymap_entry_bytes(packed->tree);
+    uint64_t full = atomic_load(&packed->full_entry_bytes);
+    while (full < now && !atomic_compare_exchange_weak(&packed->full_entry_bytes, &full, now)) {
+    }
+    return now + bytes <= full;
+}
+
+/* Begins to collect the space of lost entries. They count only once, so a sweep that gains nothing
+ * is not repeated. */
+static void begin_compaction(struct goblin *store)
+{
+    struct gb_packed *packed = store->packed;
+    (void)pthread_mutex_lock(&packed->sweep.lock);
+    if (packed->sweep.phase == GB_SWEEP_IDLE) {
+        packed->sweep.phase = GB_SWEEP_COMPACTING;
+    }
+    (void)pthread_mutex_unlock(&packed->sweep.lock);
+    atomic_store(&packed->full_entry_bytes, 0);
+}
+
+/* Returns whether a writer that has taken its steps may add `bytes` during a sweep. New readers may
+ * have put a cache far beyond its limit. Its writers then use the memory that recovery may use. A
+ * volatile store may be unable to evict later, so its writers only refill what it has freed. */
+static bool may_overdraw(const struct goblin *store, uint64_t bytes)
+{
+    if (!gb_evict_is_enabled(store) && !gb_key_limit_may_refill(store, bytes)) {
+        return fits_in_limit(store, bytes, 2);
+    }
+    return gb_keymap_bytes(store->packed->tree) + bytes <= recovery_limit(store);
+}
+
+/* Returns whether the writer of a volatile store should wait for the next eviction instead of
+ * sweeping. It tries again after each of many, and must not sweep in vain every time. */
+static bool must_await_eviction(const struct goblin *store, uint64_t bytes)
+{
+    return store->options.mode == GOBLIN_MODE_VOLATILE &&
+           gb_key_limit_is_active(&store->evictions.key_limit) &&
+           !gb_key_limit_may_refill(store, bytes) && gb_evict_count_candidates(store) > 0;
+}
+
+/* Takes a writer's steps of the sweep. Returns whether the tree may then grow by `bytes`. A cache
+ * and recovery would evict or fail next, so they take as many steps as are necessary. */
+static bool sweep_for_writer(struct goblin *store, uint32_t keys, uint64_t bytes)
+{
+    bool serving = store->packed->stage == GB_PACKED_SERVING;
+    if (must_await_eviction(store, bytes)) {
+        gb_store_wake(store, GB_MAINTENANCE);
+        return false;
+    }
+    uint64_t steps =
+        CALLER_STEPS_MIN + gb_min(bytes / BYTES_PER_STEP, (uint64_t)keys * KEY_STEPS_MAX);
+    for (uint64_t i = 1; sweep_step(store, bytes); i++) {
+        bool has_helped = serving && i >= steps;
+        if (fits_in_limit(store, bytes, 0) || (has_helped && may_overdraw(store, bytes))) {
+            return true;
+        }
+        if (has_helped && !gb_evict_is_enabled(store)) {
+            gb_store_wake(store, GB_MAINTENANCE);
+            return false;
+        }
+    }
+    if (!serving || !has_lost_entries(store->packed, bytes)) {
+        return fits_in_limit(store, bytes, 0);
+    }
+    if (!fits_in_limit(store, bytes, 1)) {
+        begin_compaction(store);
+    }
+    return fits_in_limit(store, bytes, 2);
+}
+
+int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_bytes, bool nowait)
+{
+    /* New keys that fall into full leaves also cause a split each. That memory is granted too, but
+     * not held against the limit. */
+    uint64_t bytes = (key_bytes + (uint64_t)keys * USUAL_STUB_BYTES) / 4 * 5;
+    uint64_t split_bytes = gb_min((uint64_t)keys * LEAF_BYTES, tree_size(store) / 3);
+    if (bytes > tree_limit(store) / 2) {
+        return -ENOMEM;
+    }
+    if (!fits_in_limit(store, bytes, 0)) {
+        if (nowait) {
+            gb_store_wake(store, GB_MAINTENANCE);
+            return -EAGAIN;
+        }
+        if (!sweep_for_writer(store, keys, bytes)) {
+            if (store->packed->stage == GB_PACKED_SERVING) {
+                gb_catalog_warn_full(store);
+            }
+            return -ENOMEM;
+        }
+    }
+    return extend_grant(store, bytes + split_bytes, nowait);
+}
+
+bool gb_packed_shrink(struct goblin *store, uint64_t bytes, int64_t change)
+{
+    const struct gb_keymap *tree = store->packed->tree;
+    for (uint64_t steps = CALLER_STEPS_MIN + bytes / BYTES_PER_STEP;; steps--) {
+        uint64_t memory_bytes = gb_budget_remaining_after(store, change);
+        if (gb_packed_keys_fit(store, memory_bytes)) {
+            return true;
+        }
+        /* Refuse at once if the best possible sweep would not suffice. */
+        double min_bytes = (double)gb_keymap_entry_bytes(tree) * NODE_OVERHEAD;
+        if (steps == 0 ||
+            min_bytes >
+                (double)memory_left(store, memory_bytes, store->budget.plan.working_bytes) ||
+            !sweep_step(store, change < 0 ? (uint64_t)-change : 0)) {
+            return false;
+        }
+        adjust_grant(store);
+    }
+}
+
+/* Finishes the current sweep, and compacts the tree while that helps it to get below its limit. */
+static void compact_after_recovery(struct goblin *store)
+{
+    while (store->packed->sweep.phase != GB_SWEEP_IDLE ||
+           (is_near_limit(store, 0) && is_worth_compacting(store))) {
+        (void)sweep_step(store, 0);
+    }
+}
+
+void gb_packed_compact(struct goblin *store)
+{
+    compact_after_recovery(store); /* so that the next sweep begins at the first key */
+    begin_compaction(store);
+    compact_after_recovery(store);
+}
+
+void gb_packed_trim_grant(struct goblin *store)
+{
+    adjust_grant(store);
+    gb_store_rebudget(store);
+}
+
+void gb_packed_reset_grant(struct goblin *store)
+{
+    atomic_store(&store->packed->granted_bytes, 0);
+    gb_packed_trim_grant(store);
+}
+
+void gb_packed_end_recovery(struct goblin *store)
+{
+    struct gb_packed *packed = store->packed;
+    compact_after_recovery(store);
+    packed->stage = GB_PACKED_SERVING; /* which lowers the limit */
+    compact_after_recovery(store);
+    set_policy(&packed->sweep, gb_evict_is_enabled(store) ? &loose : &tight);
+    gb_packed_reset_grant(store);
+}
+
+void gb_packed_maintain(struct goblin *store)
+{
+    unsigned steps = 0;
+    while (steps < STEPS_PER_ROUND && sweep_step(store, 0)) {
+        steps++;
+    }
+    if (steps == STEPS_PER_ROUND) {
+        gb_store_wake(store, GB_MAINTENANCE); /* start the next round without a pause */
+    } else if (is_near_limit(store, 0) && !gb_evict_is_enabled(store)) {
+        gb_catalog_warn_full(store);
+    }
+    adjust_grant(store);
+}
+
+/* Takes the reserve for expiries, and twice the overdraft of new keys. A longer stub splits a full
+ * leaf, so compaction gets most of that back. */
+int gb_packed_overdraw(struct goblin *store, uint32_t keys)
+{
+    uint64_t bytes = (uint64_t)keys * USUAL_STUB_BYTES;
+    uint64_t limit = whole_limit(store);
+    uint64_t overdraft = gb_memory_share(GB_MEMORY_TREE_OVERDRAFT, limit);
+    /* A step copies more if the keys are longer than a usual leaf. */
+    uint64_t entry_bytes =
+        gb_keymap_entry_bytes(store->packed->tree) / (gb_catalog_count(store) + 1);
+    uint64_t max_steps = gb_budget_has_shrink_reserve(store) && entry_bytes < LEAF_BYTES
+                             ? SPLIT_STEPS_MAX
+                             : KEY_STEPS_MAX;
+    /* Keep pace with the splits, because the sweep may be far from them. */
+    if (tree_size(store) + bytes > limit + overdraft) {
+        begin_compaction(store);
+        (void)sweep_step(store, bytes);
+    }
+    for (unsigned steps = 0; tree_size(store) + bytes > limit + 2 * overdraft ||
+                             !gb_packed_keys_fit(store, gb_budget_remaining_bytes(store));
+         steps++) {
+        begin_compaction(store);
+        if (steps < max_steps && sweep_step(store, bytes)) {
+            continue;
+        }
+        /* Readers and loans may have lowered the limit since the keys left their reserve. */
+        if (!gb_budget_has_shrink_reserve(store) ||
+            !gb_packed_keys_fit(store,
+                                gb_budget_remaining_after(store, -(int64_t)LEAF_BYTES * keys))) {
+            return -ENOMEM;
+        }
+        break;
+    }
+    return extend_grant(store, bytes + (uint64_t)keys * LEAF_BYTES, false);
+}

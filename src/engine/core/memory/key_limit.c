@@ -1,0 +1,167 @@
+/* Computes the limit on a cache's keys, and lets callers wait for evictions. See key_limit.h. */
+#include "engine/core/memory/key_limit.h"
+
+#include "base/assert.h"
+#include "engine/core/memory/budget.h"
+#include "engine/util/memory_shares.h"
+
+void gb_key_limit_init(struct gb_key_limit *limit)
+{
+    (void)pthread_mutex_init(&limit->lock, NULL);
+    (void)pthread_cond_init(&limit->stepped, NULL);
+}
+
+void gb_key_limit_fini(struct gb_key_limit *limit)
+{
+    (void)pthread_cond_destroy(&limit->stepped);
+    (void)pthread_mutex_destroy(&limit->lock);
+}
+
+/* Passing charges cost values instead of keys, as long as the clock hand keeps some slack. */
+static uint64_t compute_limit(const struct goblin *store)
+{
+    uint64_t capacity = gb_catalog_key_capacity(store);
+    capacity +=
+        gb_min(gb_budget_passing_bytes(store), gb_memory_share(GB_MEMORY_CACHE_PASSING, capacity));
+    /* In a volatile store, the keys that can be evicted get that share of what the others leave. */
+    uint64_t lasting = 0;
+    if (store->options.mode == GOBLIN_MODE_VOLATILE) {
+        lasting = gb_min(capacity, (uint64_t)((double)gb_catalog_key_bytes(store) *
+                                              gb_evict_lasting_share(store)));
+    }
+    return gb_max(lasting + gb_memory_share(GB_MEMORY_CACHE_KEYS, capacity - lasting),
+                  store->arena.block_bytes);
+}
+
+/* A restore may fill all memory, because its source may have. */
+void gb_key_limit_update(struct goblin *store)
+{
+    uint64_t bytes = 0;
+    if (gb_evict_serves_memory(store) && gb_budget_has_reserves(store)) {
+        bytes = gb_budget_is_restoring(store) ? store->budget.total : compute_limit(store);
+    }
+    atomic_store_explicit(&store->evictions.key_limit.bytes, bytes, memory_order_relaxed);
+}
+
+double gb_key_limit_fill(const struct goblin *store)
+{
+    return (double)gb_catalog_key_bytes(store) / (double)compute_limit(store);
+}
+
+void gb_key_limit_start(struct goblin *store)
+{
+    bool is_overfull = gb_key_limit_fill(store) > 1;
+    atomic_store(&store->evictions.key_limit.phase,
+                 is_overfull ? GB_KEY_LIMIT_OVERFULL : GB_KEY_LIMIT_DORMANT);
+}
+
+static bool is_dormant(const struct gb_key_limit *limit)
+{
+    return atomic_load(&limit->phase) < GB_KEY_LIMIT_ACTIVE;
+}
+
+static void activate(struct gb_key_limit *limit)
+{
+    (void)pthread_mutex_lock(&limit->lock);
+    if (is_dormant(limit)) {
+        atomic_store(&limit->phase, GB_KEY_LIMIT_ACTIVE);
+    }
+    (void)pthread_mutex_unlock(&limit->lock);
+}
+
+/* Returns whether a step would lack the write budget to spare objects, while new values stay in RAM
+ * only and so add no keys. Steps resume before puts get any budget. */
+static bool is_paused(const struct goblin *store)
+{
+    const struct gb_admission *admission = &store->admission;
+    return admission->day_bytes != 0 && store->options.durability <= GOBLIN_DURABILITY_NONE &&
+           atomic_load(&admission->left) < atomic_load(&admission->kept_for_moves) / 2;
+}
+
+int gb_key_limit_admit(struct goblin *store, int result, uint64_t bytes)
+{
+    struct gb_key_limit *limit = &store->evictions.key_limit;
+    uint64_t max_bytes = atomic_load_explicit(&limit->bytes, memory_order_relaxed);
+    if (result == -ENOMEM && !gb_evict_is_enabled(store) && gb_evict_count_candidates(store) == 0) {
+        return result;
+    }
+    if (result == -ENOMEM) {
+        /* A batch that may never fit must not empty the cache. */
+        return bytes < compute_limit(store) / 2 ? GB_MUST_EVICT : result;
+    }
+    uint64_t key_bytes = gb_catalog_key_bytes(store);
+    if (key_bytes <= max_bytes || atomic_load(&limit->phase) == GB_KEY_LIMIT_STALLED ||
+        is_paused(store)) {
+        return result;
+    }
+    if (is_dormant(limit)) {
+        activate(limit);
+    }
+    gb_store_wake(store, GB_CLEANER);
+    max_bytes += gb_memory_share(GB_MEMORY_CACHE_AHEAD, max_bytes);
+    max_bytes = gb_max(max_bytes, atomic_load(&limit->refill_bytes));
+    return key_bytes > max_bytes ? GB_MUST_EVICT : result;
+}
+
+bool gb_key_limit_may_refill(const struct goblin *store, uint64_t bytes)
+{
+    const struct gb_key_limit *limit = &store->evictions.key_limit;
+    return gb_key_limit_is_active(limit) &&
+           gb_catalog_key_bytes(store) + bytes <= atomic_load(&limit->refill_bytes);
+}
+
+bool gb_key_limit_await(struct goblin *store)
+{
+    struct gb_key_limit *limit = &store->evictions.key_limit;
+    GB_DEV_ASSERT(!store->cleaner.running || !pthread_equal(pthread_self(), store->cleaner.thread));
+    gb_tally_add_shared(&store->tally, GB_COUNT_puts_delayed, 1);
+    (void)pthread_mutex_lock(&limit->lock);
+    uint64_t steps = limit->steps;
+    atomic_fetch_add(&limit->waiting, 1);
+    (void)pthread_mutex_unlock(&limit->lock);
+    bool has_cleaner = store->cleaner.running;
+    if (has_cleaner) {
+        gb_store_wake(store, GB_CLEANER);
+    } else {
+        limit->take_step(store);
+    }
+    (void)pthread_mutex_lock(&limit->lock);
+    while (has_cleaner && limit->steps == steps) {
+        (void)pthread_cond_wait(&limit->stepped, &limit->lock);
+    }
+    GB_ASSERT(limit->steps != steps);
+    bool made_progress = atomic_load(&limit->phase) == GB_KEY_LIMIT_ACTIVE;
+    (void)pthread_mutex_unlock(&limit->lock);
+    return made_progress;
+}
+
+bool gb_key_limit_needs_step(struct goblin *store)
+{
+    struct gb_key_limit *limit = &store->evictions.key_limit;
+    gb_key_limit_update(store);
+    uint64_t max_bytes = atomic_load_explicit(&limit->bytes, memory_order_relaxed);
+    if (max_bytes == 0) {
+        return false;
+    }
+    uint64_t key_bytes = gb_catalog_key_bytes(store);
+    if (store->options.ordered != GOBLIN_ORDERED_ALWAYS &&
+        key_bytes + gb_ordered_bytes(&store->ordered) > max_bytes) {
+        gb_ordered_abandon(store);
+    }
+    return atomic_load(&limit->waiting) > 0 ||
+           (key_bytes > max_bytes && !is_dormant(limit) && !is_paused(store));
+}
+
+void gb_key_limit_end_step(struct goblin *store, bool made_progress, uint64_t removed_objects)
+{
+    struct gb_key_limit *limit = &store->evictions.key_limit;
+    uint64_t key_bytes = gb_catalog_key_bytes(store);
+    uint64_t freed_bytes = key_bytes / gb_max(1, gb_catalog_count(store)) * removed_objects;
+    (void)pthread_mutex_lock(&limit->lock);
+    limit->steps++;
+    atomic_store(&limit->refill_bytes, key_bytes + freed_bytes / 2);
+    atomic_store(&limit->phase, made_progress ? GB_KEY_LIMIT_ACTIVE : GB_KEY_LIMIT_STALLED);
+    atomic_store(&limit->waiting, 0);
+    (void)pthread_cond_broadcast(&limit->stepped);
+    (void)pthread_mutex_unlock(&limit->lock);
+}

@@ -1,0 +1,108 @@
+/* Computes a cutoff from a histogram of the objects' ages: see cutoff.h. */
+#include "engine/core/residency/cutoff.h"
+
+#include <stdlib.h>
+
+#include "base/assert.h"
+#include "engine/core/store.h"
+#include "engine/util/compare.h"
+
+#define CLASSES_MAX (2 * GB_CATALOG_SAMPLES + 1) /* half of them for the extra weights */
+
+/* The objects by class of age, oldest first. Each sampled sequence ends a class. */
+struct gb_cutoff_histogram {
+    const struct goblin *store;
+    gb_cutoff_rank_fn rank;
+    bool is_sampling; /* an extra weight only ends a class */
+    unsigned count;
+    uint64_t ends[CLASSES_MAX]; /* the highest sequence of each class */
+    uint64_t weights[GB_ROUNDS_MAX + 1][CLASSES_MAX];
+    uint64_t total;
+};
+
+static void add_class(void *arg, const struct gb_item *item, double share)
+{
+    (void)share;
+    struct gb_cutoff_histogram *histogram = arg;
+    if (histogram->count < GB_CATALOG_SAMPLES &&
+        histogram->rank(histogram->store, item).weight > 0) {
+        histogram->ends[histogram->count++] = atomic_load(&item->sequence);
+    }
+}
+
+/* The last class takes all objects that are newer than the sample. */
+void gb_cutoff_add(struct gb_cutoff_histogram *histogram, uint64_t sequence,
+                   struct gb_cutoff_rank rank)
+{
+    if (rank.weight == 0) {
+        return;
+    }
+    if (histogram->is_sampling) {
+        if (histogram->count < CLASSES_MAX - 1) {
+            histogram->ends[histogram->count++] = sequence;
+        }
+        return;
+    }
+    unsigned low = 0;
+    for (unsigned high = histogram->count - 1; low < high;) {
+        const unsigned middle = low + (high - low) / 2;
+        if (histogram->ends[middle] < sequence) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    GB_DEV_ASSERT(rank.rounds <= GB_ROUNDS_MAX);
+    histogram->ends[low] = gb_max(histogram->ends[low], sequence);
+    histogram->weights[rank.rounds][low] += rank.weight;
+    histogram->total += rank.weight;
+}
+
+static void add_object(void *arg, struct gb_locked *locked, struct gb_item *item)
+{
+    (void)locked;
+    struct gb_cutoff_histogram *histogram = arg;
+    gb_cutoff_add(histogram, atomic_load(&item->sequence), histogram->rank(histogram->store, item));
+}
+
+/* Returns the age of a class for objects with these rounds. The unit keeps it a whole number. */
+static uint64_t age_of(const struct gb_cutoff_histogram *histogram, unsigned rounds, unsigned class)
+{
+    return (uint64_t)(histogram->count - class) << 2 * (GB_ROUNDS_MAX - rounds);
+}
+
+uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_cutoff_rank_fn rank,
+                         gb_cutoff_extras_fn add_extras, uint64_t wanted)
+{
+    struct gb_cutoff_histogram histogram = {.store = store, .rank = rank};
+    gb_catalog_sample(store, add_class, &histogram);
+    if (add_extras != NULL) {
+        /* The sample may miss a few heavy objects, which would then all fall into one class. */
+        histogram.is_sampling = true;
+        add_extras(&histogram, store, rank);
+        histogram.is_sampling = false;
+    }
+    qsort(histogram.ends, histogram.count, sizeof(histogram.ends[0]), gb_compare_u64);
+    histogram.count++;
+    gb_catalog_walk(store, add_object, &histogram);
+    if (add_extras != NULL) {
+        add_extras(&histogram, store, rank);
+    }
+
+    /* Merge the lists of classes, oldest first. */
+    unsigned next[GB_ROUNDS_MAX + 1] = {0};
+    for (uint64_t taken = 0; taken < gb_min(wanted, histogram.total);) {
+        unsigned oldest = 0;
+        for (unsigned rounds = 1; rounds <= GB_ROUNDS_MAX; rounds++) {
+            if (age_of(&histogram, rounds, next[rounds]) >
+                age_of(&histogram, oldest, next[oldest])) {
+                oldest = rounds;
+            }
+        }
+        GB_ASSERT(next[oldest] < histogram.count);
+        taken += histogram.weights[oldest][next[oldest]];
+        cutoff->sequences[oldest] = gb_max(cutoff->sequences[oldest], histogram.ends[next[oldest]]);
+        next[oldest]++;
+    }
+    return histogram.total;
+}
