@@ -46,12 +46,12 @@ static uint64_t stub_bytes(const struct goblin *store, const struct goblin_workl
     return gb_stub_encode(&layout, &stub, encoded);
 }
 
-/* The twins take memory only where the system lets the store map them. */
-static bool has_mapped_twins(struct goblin *store)
+/* The shadow blocks take memory only where the system lets the store map them. */
+static bool has_mapped_shadows(struct goblin *store)
 {
-    (void)pthread_mutex_lock(&store->lanes[0].twins.lock);
+    (void)pthread_mutex_lock(&store->lanes[0].shadows.lock);
     bool mapped = store->pending.blocks.mapping.bytes != NULL;
-    (void)pthread_mutex_unlock(&store->lanes[0].twins.lock);
+    (void)pthread_mutex_unlock(&store->lanes[0].shadows.lock);
     return mapped;
 }
 
@@ -71,8 +71,8 @@ static struct model make_model(struct goblin *store, const struct goblin_workloa
     model.entry_bytes = model.coded_bytes + stub_bytes(store, workload);
     /* The first key of each leaf shares nothing. */
     model.entry_bytes += workload->shared_key_bytes * model.entry_bytes / GB_KEYTREE_VALUE_LEAF;
-    if (!has_mapped_twins(store)) {
-        model.plan.twins_bytes = 0;
+    if (!has_mapped_shadows(store)) {
+        model.plan.shadows_bytes = 0;
     }
     if (gb_budget_has_shrink_reserve(store) && !workload->expires) {
         uint64_t wide_bytes = gb_align_up(gb_shape_fixed(&shape), 8);

@@ -33,7 +33,7 @@
 #include "engine/log/lane.h"
 #include "engine/log/order.h"
 #include "engine/log/pending.h"
-#include "engine/log/twins.h"
+#include "engine/log/shadows.h"
 #include "engine/log/write_through.h"
 #include "engine/read/fetch.h"
 #include "engine/read/reader.h"
@@ -279,13 +279,13 @@ static void warn_of_buffering(const struct goblin *store)
     }
 }
 
-/* Writes the corrections that recovery found necessary: discards the old twins, repairs segment
+/* Writes the corrections that recovery found necessary: discards the old shadow blocks, repairs segment
  * headers, reopens segments if none is free, and records the keys that were dropped or have
  * reverted. */
 static int apply_repairs(struct goblin *store, const struct gb_discards *discards,
                          struct goblin_error *error)
 {
-    gb_completion_discard_twins(store);
+    gb_completion_discard_shadows(store);
     int rc = gb_headers_repair(store);
     if (rc < 0) {
         return gb_explain_fail(error, rc, "wiping a segment header: %s", goblin_strerror(rc));
@@ -510,7 +510,7 @@ static int prepare_to_serve(struct goblin *store)
     }
     (void)gb_batches_reserve_failure(store, false); /* else the first blocking batch does it */
     gb_needed_memory_warn(store);
-    gb_twins_open(store);
+    gb_shadows_open(store);
     for (unsigned i = 0; i < store->lane_count; i++) {
         gb_write_through_end(&store->lanes[i]);
     }

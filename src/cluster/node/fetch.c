@@ -106,7 +106,7 @@ void gb_fetch_postpone(struct gb_node *node, struct gb_call *call)
 
 /* Returns a long read with the same request as the fetch's call, or NULL. Only calls that were
  * waiting when the values first served count, so that a popular request cannot keep the fetch. */
-static struct gb_call *find_twin(const struct gb_node *node, const struct gb_fetch *fetch)
+static struct gb_call *find_shadow(const struct gb_node *node, const struct gb_fetch *fetch)
 {
     if (fetch != node->fetches.list || !gb_call_only_reads(fetch->call->kind)) {
         return NULL;
@@ -125,13 +125,13 @@ static bool resume_call(struct gb_node *node, struct gb_fetch *fetch,
 {
     struct gb_fetches *fetches = &node->fetches;
     fetch->served_ms = fetch->served_ms != 0 ? fetch->served_ms : node->now_ms;
-    struct gb_call *twin = find_twin(node, fetch);
+    struct gb_call *shadow = find_shadow(node, fetch);
     fetches->resumed = fetch;
     bool taken = attempt(node, fetch->call);
     bool has_left = taken && fetches->resumed != NULL;
     fetches->resumed = NULL;
-    if (has_left && twin != NULL) {
-        fetch->call = gb_route_remove(&fetches->long_calls, twin);
+    if (has_left && shadow != NULL) {
+        fetch->call = gb_route_remove(&fetches->long_calls, shadow);
     } else if (has_left) {
         (void)gb_fetch_release(node, fetch);
     }

@@ -14,7 +14,7 @@
 #include "engine/disk/config.h"
 #include "engine/disk/segment.h"
 #include "engine/format/format.h"
-#include "engine/format/format_twin.h"
+#include "engine/format/format_shadow.h"
 #include "engine/index/arena.h"
 #include "engine/io/io.h"
 #include "engine/util/counters.h"
@@ -82,25 +82,25 @@ struct gb_deferred {
     pthread_mutex_t lock;     /* held while entries are written to the file */
 };
 
-/* The copy of a write block in the file BLOCKS; see log/twins.h. Its three counters never fall:
+/* The copy of a write block in the file BLOCKS; see log/shadows.h. Its three counters never fall:
  * they add up the bytes of all uses of the block. */
-struct gb_twin {
+struct gb_shadow {
     /* Set under the lane's lock, while `saved` equals `wanted`. */
-    struct gb_twin_entry entry; /* without the length */
+    struct gb_shadow_entry entry; /* without the length */
     const unsigned char *data;
     uint64_t serial;
     uint64_t start;
 
     _Atomic uint64_t wanted; /* stored with release, under the lane's lock */
-    _Atomic uint64_t saved;  /* stored with release, under the twins' lock */
+    _Atomic uint64_t saved;  /* stored with release, under the shadow blocks' lock */
     /* The same lock: the bytes that the write budget was charged for, and in which period. */
     uint64_t charged_bytes;
     int64_t charged_period;
 };
 
-struct gb_twins {
+struct gb_shadows {
     pthread_mutex_t lock; /* held while bytes are copied to the file */
-    struct gb_twin of_block[GB_LANE_BLOCKS_MAX];
+    struct gb_shadow of_block[GB_LANE_BLOCKS_MAX];
 };
 
 /* The bits of a lane's `write_through`; see log/write_through.h. They are cleared together, under
@@ -155,8 +155,8 @@ struct gb_lane {
     unsigned futile_waits; /* consecutive waits for space while no drive accepted writes */
     struct gb_write_block blocks[GB_LANE_BLOCKS_MAX];
     unsigned block_count; /* maximum number of blocks; allocated on demand, freed when idle */
-    /* A block takes no further record beyond this fill. With twins it may be less than the size of
-     * a block (log/twins.h). */
+    /* A block takes no further record beyond this fill. With shadow blocks it may be less than the size of
+     * a block (log/shadows.h). */
     uint32_t cut_bytes;
     /* Holds a new segment's second header while it is being written. NULL until a `nowait` put
      * first switches segments. */
@@ -188,7 +188,7 @@ struct gb_lane {
     /* The ring has overwritten entries that still matter, and the file is marked accordingly. */
     bool overflows;
     struct gb_deferred deferred;
-    struct gb_twins twins;
+    struct gb_shadows shadows;
     _Atomic unsigned write_through; /* bits of enum gb_write_through */
     /* The latest deferred batch for each class of keys; see log/deferred_batches.h. */
     uint64_t batch_tickets[GB_LANE_BATCH_TICKETS];

@@ -22,8 +22,8 @@
 #include "engine/format/format_clears.h"
 #include "engine/format/format_pending.h"
 #include "engine/format/format_seal.h"
+#include "engine/format/format_shadow.h"
 #include "engine/format/format_state.h"
-#include "engine/format/format_twin.h"
 
 #define NAME       GB_SUPERBLOCK_NAME
 #define LOCK_TRIES 100u /* 10 ms apart */

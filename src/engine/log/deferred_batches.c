@@ -4,7 +4,7 @@
 #include "base/assert.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
-#include "engine/log/twins.h"
+#include "engine/log/shadows.h"
 #include "engine/log/write_through.h"
 
 void gb_deferred_batches_cover(struct goblin *store, uint64_t ticket)
@@ -19,7 +19,7 @@ void gb_deferred_batches_cover(struct goblin *store, uint64_t ticket)
 static void save_all_lanes(struct goblin *store)
 {
     if (store->options.kill_safe) {
-        gb_twins_save_all(store);
+        gb_shadows_save_all(store);
         return;
     }
     for (unsigned i = 0; i < store->lane_count; i++) {

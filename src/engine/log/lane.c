@@ -21,7 +21,7 @@
 #include "engine/log/lane_internal.h"
 #include "engine/log/lane_reserve.h"
 #include "engine/log/pending.h"
-#include "engine/log/twins.h"
+#include "engine/log/shadows.h"
 #include "engine/log/write_through.h"
 #include "engine/util/error_kinds.h"
 #include "engine/util/prefetch.h"
@@ -40,11 +40,11 @@ int gb_lane_init(struct gb_lane *lane, struct goblin *store, unsigned number)
     (void)pthread_mutex_init(&lane->lock, NULL);
     (void)pthread_mutex_init(&lane->stall.lock, NULL);
     (void)pthread_mutex_init(&lane->deferred.lock, NULL);
-    (void)pthread_mutex_init(&lane->twins.lock, NULL);
+    (void)pthread_mutex_init(&lane->shadows.lock, NULL);
     (void)pthread_mutex_init(&lane->sync_lock, NULL);
     (void)pthread_cond_init(&lane->sync_done, NULL);
     lane->block_count = store->budget.plan.lane_blocks;
-    lane->cut_bytes = gb_twins_cut_bytes(lane);
+    lane->cut_bytes = gb_shadows_cut_bytes(lane);
     lane->piece_bytes = store->budget.plan.summary_piece_bytes;
     size_t summary_bytes = (size_t)lane->piece_bytes + GB_ENTRY_MAX;
     lane->summary = malloc(summary_bytes);
@@ -82,7 +82,7 @@ void gb_lane_fini(struct gb_lane *lane)
     (void)pthread_mutex_destroy(&lane->lock);
     (void)pthread_mutex_destroy(&lane->stall.lock);
     (void)pthread_mutex_destroy(&lane->deferred.lock);
-    (void)pthread_mutex_destroy(&lane->twins.lock);
+    (void)pthread_mutex_destroy(&lane->shadows.lock);
     (void)pthread_mutex_destroy(&lane->sync_lock);
     (void)pthread_cond_destroy(&lane->sync_done);
     lane->store = NULL;
@@ -94,7 +94,7 @@ void gb_lane_fini(struct gb_lane *lane)
 static void start_block(struct gb_lane *lane, struct gb_write_block *block)
 {
     GB_DEV_ASSERT(block->state == GB_WRITE_FREE && lane->current == NULL);
-    GB_DEV_ASSERT(gb_twins_is_saved(lane, block));
+    GB_DEV_ASSERT(gb_shadows_is_saved(lane, block));
     block->state = GB_WRITE_FILLING;
     block->segment = lane->segment;
     block->offset = lane->position;
@@ -124,7 +124,7 @@ void gb_lane_trim(struct gb_lane *lane, int64_t min_age_ns)
     for (unsigned i = 0; i < lane->block_count; i++) {
         struct gb_write_block *block = &lane->blocks[i];
         if (block->data != NULL && block->state == GB_WRITE_FREE &&
-            now - block->since_ns >= min_age_ns && gb_twins_is_saved(lane, block)) {
+            now - block->since_ns >= min_age_ns && gb_shadows_is_saved(lane, block)) {
             gb_slabs_give(lane->store, block->data);
             block->data = NULL;
         }
@@ -140,7 +140,7 @@ static struct gb_write_block *find_free_block(struct gb_lane *lane)
         struct gb_write_block *block = &lane->blocks[i];
         if (block->state == GB_WRITE_FREE &&
             (spare == NULL || spare->data == NULL ||
-             (block->data != NULL && !gb_twins_is_saved(lane, spare)))) {
+             (block->data != NULL && !gb_shadows_is_saved(lane, spare)))) {
             spare = block;
         }
     }
@@ -158,7 +158,7 @@ static int await_free_block(struct gb_lane *lane, struct gb_write_block **out)
             spare = find_free_block(lane);
         }
         if (spare != NULL && (spare->data != NULL || allocate_block(lane, spare) == 0)) {
-            gb_twins_release(lane, spare);
+            gb_shadows_release(lane, spare);
             *out = spare;
             return 0;
         }
@@ -589,7 +589,7 @@ static int prepare_append(struct gb_lane *lane, const struct gb_append *append)
     }
     if (append->nowait) {
         bool ready = !gb_lane_rescue_pending(lane, UINT64_MAX) && gb_pending_has_space(lane, 1) &&
-                     !gb_write_through_is_on(lane) && !gb_twins_is_too_large(lane, append) &&
+                     !gb_write_through_is_on(lane) && !gb_shadows_is_too_large(lane, append) &&
                      (gb_lane_has_space(lane, need, append->claim) ||
                       gb_lane_switch_nowait(lane, append->claim)) &&
                      gb_lane_has_blocks(lane, append);
@@ -623,7 +623,7 @@ int gb_lane_begin(struct gb_lane *lane, struct gb_append *append)
 static struct gb_write_block *find_ready_block(struct gb_lane *lane, bool nowait)
 {
     struct gb_write_block *block = find_free_block(lane);
-    if (block == NULL || !gb_twins_is_saved(lane, block)) {
+    if (block == NULL || !gb_shadows_is_saved(lane, block)) {
         return NULL;
     }
     if (block->data == NULL && (nowait || allocate_block(lane, block) < 0)) {
@@ -691,7 +691,7 @@ uint64_t gb_lane_commit(struct gb_lane *lane, struct gb_append *append, uint64_t
     GB_DEV_ASSERT(lane->position == append->layout.end);
     GB_DEV_ASSERT(append->layout.end <= lane->store->segments.segment_bytes - GB_SEGMENT_TRAILER);
     stamp_header(lane, append, sequence);
-    if (gb_twins_is_too_large(lane, append)) {
+    if (gb_shadows_is_too_large(lane, append)) {
         gb_write_through_begin(lane);
     } else {
         write_early(lane, append);

@@ -24,7 +24,7 @@
 #include "engine/io/iomem.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
-#include "engine/log/twins.h"
+#include "engine/log/shadows.h"
 #include "engine/log/write_through.h"
 
 #define LOCK_TRIES 200u /* a few microseconds, about the time of an append */
@@ -45,8 +45,8 @@ static unsigned count_free_blocks(const struct gb_lane *lane)
     unsigned count = 0;
     for (unsigned i = 0; i < lane->block_count; i++) {
         const struct gb_write_block *block = &lane->blocks[i];
-        count +=
-            block->state == GB_WRITE_FREE && block->data != NULL && gb_twins_is_saved(lane, block);
+        count += block->state == GB_WRITE_FREE && block->data != NULL &&
+                 gb_shadows_is_saved(lane, block);
     }
     return count;
 }
@@ -153,7 +153,7 @@ bool gb_lane_switch_nowait(struct gb_lane *lane, enum gb_claim claim)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     if (lane->store->options.kill_safe) {
-        return false; /* recovery ignores a twin unless its segment has a header on disk */
+        return false; /* recovery ignores a shadow block unless its segment has a header on disk */
     }
     const struct gb_segment *segment = lane->segment;
     if (lane->queue->io->ops->submit_waits || !gb_lane_may_switch(lane, claim) ||

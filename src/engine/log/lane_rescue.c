@@ -26,17 +26,17 @@
 #include "engine/log/headers.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/refresh.h"
-#include "engine/log/twins.h"
+#include "engine/log/shadows.h"
 #include "engine/log/write_through.h"
 
 /* ---- the rescue list ------------------------------------------------------------------------ */
 
 void gb_lane_detach(struct gb_lane *lane, struct gb_write_block *block)
 {
-    gb_twins_release(lane, block);
+    gb_shadows_release(lane, block);
     if (lane->store->options.kill_safe) {
         gb_write_through_begin(
-            lane); /* which keeps the twin until its records are written elsewhere */
+            lane); /* which keeps the shadow block until its records are written elsewhere */
     }
     if (block == lane->current) {
         lane->position = block->offset + gb_align_up(block->fill, GB_BLOCK);

@@ -12,7 +12,7 @@
 #include "engine/log/batches.h"
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
-#include "engine/log/twins.h"
+#include "engine/log/shadows.h"
 #include "engine/log/write_through.h"
 
 #define RESCUES_MAX 8u /* consecutive rescues before a wait for a write fails */
@@ -88,7 +88,7 @@ int gb_lane_reap(struct gb_lane *lane, int timeout_ms)
             gb_lane_detach(lane, block);
         } else {
             segment->writing.block_written = true;
-            gb_twins_skip(lane, block);
+            gb_shadows_skip(lane, block);
         }
         block->state = GB_WRITE_FREE;
         gb_lane_mark_dirty(lane, segment);

@@ -10,7 +10,7 @@
 #include "engine/core/memory/budget.h"
 #include "engine/disk/drive_files.h"
 #include "engine/format/format_pending.h"
-#include "engine/log/twins.h"
+#include "engine/log/shadows.h"
 #include "engine/log/write_through.h"
 
 #define ENTRIES_PER_CHANGE 2u /* most entries per change: its own and an overflow mark */
@@ -150,7 +150,7 @@ void gb_pending_add(struct gb_lane *lane, const void *key, size_t key_len, uint6
                     bool nowait)
 {
     if (lane->store->options.kill_safe) {
-        gb_twins_add(lane, nowait);
+        gb_shadows_add(lane, nowait);
     } else {
         add_hash(lane, key, key_len, sequence, nowait);
     }
@@ -159,11 +159,11 @@ void gb_pending_add(struct gb_lane *lane, const void *key, size_t key_len, uint6
 void gb_pending_add_eviction(struct gb_lane *lane, struct goblin_slice key, uint64_t sequence,
                              bool has_tombstone)
 {
-    bool has_twin = has_tombstone && lane->store->pending.blocks.file != NULL;
-    if (has_twin) {
-        gb_twins_add(lane, false);
+    bool has_shadow = has_tombstone && lane->store->pending.blocks.file != NULL;
+    if (has_shadow) {
+        gb_shadows_add(lane, false);
     }
-    if (lane->store->pending.file != NULL && (!has_twin || gb_write_through_is_on(lane))) {
+    if (lane->store->pending.file != NULL && (!has_shadow || gb_write_through_is_on(lane))) {
         gb_lane_stall_begin(lane);
         add_hash(lane, key.data, key.len, sequence, false);
         gb_lane_stall_end(lane);

@@ -11,7 +11,7 @@
  * drops the keys whose listed change is missing from the log (recovery/unwritten.h). A ring has an
  * entry for every record that the lane's write blocks can hold. Writing to the file can block, so
  * with `defer_listing` an event loop queues its entries in memory and writes them later. With
- * `kill_safe`, the records themselves are saved instead (twins.h). If the file cannot be written,
+ * `kill_safe`, the records themselves are saved instead (shadows.h). If the file cannot be written,
  * changes wait for the drive (write_through.h).
  *
  * Invariants: An entry is never removed; its sequence shows whether it still matters. Entries reach

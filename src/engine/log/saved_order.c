@@ -3,7 +3,7 @@
 
 #include <endian.h>
 
-#include "engine/format/format_twin.h"
+#include "engine/format/format_shadow.h"
 
 static bool write_word(struct goblin *store, uint64_t position, uint64_t value)
 {
@@ -16,12 +16,12 @@ void gb_saved_order_restart(void *store)
 {
     struct goblin *own = store;
     struct gb_blocks_file *blocks = &own->pending.blocks;
-    (void)pthread_mutex_lock(&own->lanes[0].twins.lock);
+    (void)pthread_mutex_lock(&own->lanes[0].shadows.lock);
     blocks->first_saved = atomic_load(&own->sequence) + 1;
     if (blocks->has_range) {
         blocks->has_range = write_word(own, GB_SAVED_FIRST_AT, blocks->first_saved);
     }
-    (void)pthread_mutex_unlock(&own->lanes[0].twins.lock);
+    (void)pthread_mutex_unlock(&own->lanes[0].shadows.lock);
 }
 
 void gb_saved_order_extend(struct goblin *store, uint64_t batch)
@@ -30,7 +30,7 @@ void gb_saved_order_extend(struct goblin *store, uint64_t batch)
     if (!store->options.kill_safe || batch <= atomic_load(&blocks->last_saved)) {
         return;
     }
-    (void)pthread_mutex_lock(&store->lanes[0].twins.lock);
+    (void)pthread_mutex_lock(&store->lanes[0].shadows.lock);
     if (batch > atomic_load(&blocks->last_saved)) {
         if (!blocks->has_range) {
             blocks->has_range = write_word(store, GB_SAVED_FIRST_AT, blocks->first_saved);
@@ -40,5 +40,5 @@ void gb_saved_order_extend(struct goblin *store, uint64_t batch)
         }
         atomic_store(&blocks->last_saved, batch);
     }
-    (void)pthread_mutex_unlock(&store->lanes[0].twins.lock);
+    (void)pthread_mutex_unlock(&store->lanes[0].shadows.lock);
 }

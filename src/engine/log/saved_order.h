@@ -5,16 +5,16 @@
  * kill, a record can also be missing because it is damaged. That must cost only this record, and
  * not the acknowledged changes after it.
  *
- * Method: The file BLOCKS has a range of batch numbers (format_twin.h). Its end advances when the
+ * Method: The file BLOCKS has a range of batch numbers (format_shadow.h). Its end advances when the
  * changes are listed, which precedes their acknowledgement. If the system has not restarted since
  * the range began, a batch in it that recovery does not find whole has been damaged, and its
  * successor is accepted.
  *
  * Invariants:
- * - Every ordered change in the range is in a twin or has been written.
+ * - Every ordered change in the range is in a shadow block or has been written.
  * - A failed sync may have dropped what was written, so it makes the range start again.
  *
- * Locks: the twins' lock of the first lane, which the caller must not hold.
+ * Locks: the shadow blocks' lock of the first lane, which the caller must not hold.
  */
 #ifndef GB_ENGINE_SAVED_ORDER_H
 #define GB_ENGINE_SAVED_ORDER_H

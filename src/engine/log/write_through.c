@@ -4,7 +4,7 @@
 #include "engine/log/deferred_batches.h"
 #include "engine/log/pending.h"
 #include "engine/log/saved_order.h"
-#include "engine/log/twins.h"
+#include "engine/log/shadows.h"
 
 static bool lacks_protecting_file(const struct goblin *store)
 {
@@ -43,13 +43,13 @@ static int write_unprotected(struct gb_lane *lane, bool nowait)
 
 int gb_write_through_protect_deferred(struct gb_lane *lane, bool nowait)
 {
-    const bool has_twins = lane->store->options.kill_safe;
-    if (has_twins ? gb_twins_has_unsaved(lane) : gb_pending_has_deferred(lane)) {
+    const bool has_shadows = lane->store->options.kill_safe;
+    if (has_shadows ? gb_shadows_has_unsaved(lane) : gb_pending_has_deferred(lane)) {
         if (nowait) {
             return -EAGAIN;
         }
-        if (has_twins) {
-            gb_twins_save(lane);
+        if (has_shadows) {
+            gb_shadows_save(lane);
         } else {
             gb_pending_write_deferred(lane);
         }
@@ -69,7 +69,7 @@ int goblin_list_changes(struct goblin *store, bool nowait)
     const uint64_t last_ticket = atomic_load(&store->batches.last_ticket);
     const bool saves_all = store->options.kill_safe && !nowait;
     if (saves_all) {
-        gb_twins_save_all(store);
+        gb_shadows_save_all(store);
     }
     /* After an error the other lanes still get their turn, so that fewer changes are at risk. */
     int error = 0;

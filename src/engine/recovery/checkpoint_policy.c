@@ -94,7 +94,7 @@ static bool is_bounded(const struct goblin *store)
 }
 
 /* Returns how many slots the drive must park for a checkpoint of `copy_bytes`, and for its
- * successor too if that is cheap. The first drive also holds the twins. */
+ * successor too if that is cheap. The first drive also holds the shadow blocks. */
 static uint64_t slots_for(const struct goblin *store, const struct gb_drive *drive,
                           uint64_t copy_bytes)
 {
@@ -132,7 +132,7 @@ void gb_checkpoint_reserve_space(struct goblin *store)
         store->cleaning.checkpoint_objects = objects;
         store->cleaning.checkpoint_estimate_bytes = estimate_bytes(store);
     }
-    /* A cache that was filled without twins must not evict for them until it takes new objects. */
+    /* A cache that was filled without shadow blocks must not evict for them until it takes new objects. */
     bool must_not_evict = store->options.kill_safe && store->options.mode == GOBLIN_MODE_CACHE &&
                           gb_budget_is_before_first_put(store);
     uint32_t min_free = must_not_evict ? gb_reclaim_target(store)

@@ -1,4 +1,4 @@
-/* Loads the twins, and writes their records to the segments. See completion.h. */
+/* Loads the shadow blocks, and writes their records to the segments. See completion.h. */
 #include "engine/recovery/completion.h"
 
 #include <stdlib.h>
@@ -39,8 +39,8 @@ static int64_t read_source(const struct source *source, void *to, size_t len, ui
     return n;
 }
 
-/* Adds the twin to the overlay of its segment, without the segment's header. */
-static int load_twin(const struct source *source, const struct gb_twin_entry *entry)
+/* Adds the shadow block to the overlay of its segment, without the segment's header. */
+static int load_shadow(const struct source *source, const struct gb_shadow_entry *entry)
 {
     struct gb_segments *segments = &source->store->segments;
     struct gb_segment *segment =
@@ -68,7 +68,7 @@ static int load_twin(const struct source *source, const struct gb_twin_entry *en
 }
 
 /* Returns 1 if the drive has a table that is not empty, 0 if not, or an error. */
-static int load_twins(struct goblin *store, const struct gb_drive *drive)
+static int load_shadows(struct goblin *store, const struct gb_drive *drive)
 {
     struct source source = {.store = store, .drive = drive};
     int rc = gb_drive_open_named(drive, GB_BLOCKS_NAME, GB_OPEN_READ_ONLY, &source.file);
@@ -78,10 +78,10 @@ static int load_twins(struct goblin *store, const struct gb_drive *drive)
     unsigned char table[GB_BLOCK] = {0};
     int64_t n = read_source(&source, table, sizeof(table), 0);
     rc = n < 0 ? (int)n : 0;
-    for (int64_t at = 0; rc == 0 && at + GB_TWIN_ENTRY <= n; at += GB_TWIN_ENTRY) {
-        struct gb_twin_entry entry;
-        if (gb_twin_entry_decode(&entry, table + at, store->segments.segment_bytes)) {
-            rc = load_twin(&source, &entry);
+    for (int64_t at = 0; rc == 0 && at + GB_SHADOW_ENTRY <= n; at += GB_SHADOW_ENTRY) {
+        struct gb_shadow_entry entry;
+        if (gb_shadow_entry_decode(&entry, table + at, store->segments.segment_bytes)) {
+            rc = load_shadow(&source, &entry);
         }
     }
     const uint64_t first_saved = gb_load_le64(table + GB_SAVED_FIRST_AT);
@@ -184,7 +184,7 @@ static int merge_overlay(struct goblin *store, struct gb_segment *segment)
     return rc;
 }
 
-/* A reopened segment (resume.c) may get other records at the offsets of an old twin. */
+/* A reopened segment (resume.c) may get other records at the offsets of an old shadow block. */
 static int empty_file(struct goblin *store, const struct gb_drive *drive)
 {
     const struct gb_io_ops *ops = store->io->ops;
@@ -242,11 +242,11 @@ static int merge_overlays(struct goblin *store)
 int gb_completion_load(struct goblin *store)
 {
     for (unsigned i = 0; i < store->drive_count; i++) {
-        int rc = store->drives[i].missing ? 0 : load_twins(store, &store->drives[i]);
+        int rc = store->drives[i].missing ? 0 : load_shadows(store, &store->drives[i]);
         if (rc < 0) {
             return rc;
         }
-        store->pending.blocks.has_old_twins |= rc > 0;
+        store->pending.blocks.has_old_shadows |= rc > 0;
     }
     for (uint32_t i = 0; i < store->segments.count; i++) {
         struct gb_segment *segment = &store->segments.table[i];
@@ -269,7 +269,7 @@ int gb_completion_write(struct goblin *store)
         return 0;
     }
     retain_file(store, rc);
-    /* From now on the store counts the twins' records as durable, and lists them in checkpoints. */
+    /* From now on the store counts the shadow blocks' records as durable, and lists them in checkpoints. */
     rc = 0;
     for (unsigned i = 0; rc == 0 && i < store->drive_count; i++) {
         rc = store->drives[i].missing ? 0 : sync_file(store, &store->drives[i]);
@@ -277,10 +277,10 @@ int gb_completion_write(struct goblin *store)
     return rc;
 }
 
-void gb_completion_discard_twins(struct goblin *store)
+void gb_completion_discard_shadows(struct goblin *store)
 {
     const struct gb_blocks_file *blocks = &store->pending.blocks;
-    if (!blocks->has_old_twins || blocks->is_retained) {
+    if (!blocks->has_old_shadows || blocks->is_retained) {
         return;
     }
     int rc = 0;

@@ -19,12 +19,13 @@
     X(WRITE_BLOCK, 1, 256)  /* one write block */                                                  \
     X(WRITE_BLOCKS, 1, 24)  /* those of all lanes, but at least two for each */                    \
     X(RECORD_BLOCKS, 1, 10) /* two for each lane, if record_bytes enlarges them */                 \
-    X(DIRTY_TWINS, 1, 256)  /* the pages of the file BLOCKS that are in use, but at least 4 MiB */ \
-    X(READ_AHEAD, 1, 64)    /* the cleaner's reads */                                              \
-    X(READ_RESERVE, 1, 8)   /* the maximum reserve for a reader */                                 \
-    X(SMALL_RESERVE, 1, 4)  /* the same, of the memory beyond the smallest limit */                \
-    X(PACKED_ARENA, 1, 8)   /* the packed index leaves this to arena and hash table */             \
-    X(TABLES, 1, 2)         /* the maximum for tables and two write blocks for each lane */        \
+    X(DIRTY_SHADOWS, 1,                                                                            \
+      256)                 /* the pages of the file BLOCKS that are in use, but at least 4 MiB */  \
+    X(READ_AHEAD, 1, 64)   /* the cleaner's reads */                                               \
+    X(READ_RESERVE, 1, 8)  /* the maximum reserve for a reader */                                  \
+    X(SMALL_RESERVE, 1, 4) /* the same, of the memory beyond the smallest limit */                 \
+    X(PACKED_ARENA, 1, 8)  /* the packed index leaves this to arena and hash table */              \
+    X(TABLES, 1, 2)        /* the maximum for tables and two write blocks for each lane */         \
     /* Of the memory limit: the maximum for each use. */                                           \
     X(WRITES, 1, 4)         /* write blocks and streams */                                         \
     X(READERS, 1, 2)        /* all readers */                                                      \

@@ -237,7 +237,7 @@ static struct location locate(struct gb_simstore *sim, unsigned number)
 }
 
 /* Puts every key in order, and then damages the first one's value, or the header before it. The
- * fillers take the place of its twin. */
+ * fillers take the place of its shadow block. */
 static void put_all_and_damage_first(struct gb_simstore *sim, uint32_t flags, size_t size,
                                      bool hits_header)
 {

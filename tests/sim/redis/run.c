@@ -113,7 +113,7 @@ static void draw_store(void)
     options->index = sim_chance(50) ? GOBLIN_INDEX_HASHED : GOBLIN_INDEX_PACKED;
     options->residency = sim_chance(50) ? GOBLIN_RESIDENCY_FIXED : GOBLIN_RESIDENCY_ADAPTIVE;
     options->durability = (enum goblin_durability)(GOBLIN_DURABILITY_NONE + sim_below(3));
-    /* Without a mapping, a kill can come between the twins of two lanes. */
+    /* Without a mapping, a kill can come between the shadow blocks of two lanes. */
     if (options->durability == GOBLIN_DURABILITY_NONE) {
         simdisk_set_mappable(sim.disk, sim_chance(30));
     }

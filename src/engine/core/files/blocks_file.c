@@ -33,7 +33,7 @@ static void map_if_keys_fit(struct goblin *store, uint64_t len)
 
 uint64_t gb_blocks_file_bytes(const struct goblin *store)
 {
-    return store->budget.plan.twins_bytes;
+    return store->budget.plan.shadows_bytes;
 }
 
 void gb_blocks_file_open(struct goblin *store)
@@ -95,12 +95,12 @@ bool gb_blocks_file_unmap(struct goblin *store)
 {
     struct gb_mapping *mapping = &store->pending.blocks.mapping;
     for (unsigned i = 0; i < store->lane_count; i++) {
-        (void)pthread_mutex_lock(&store->lanes[i].twins.lock);
+        (void)pthread_mutex_lock(&store->lanes[i].shadows.lock);
     }
     uint64_t len = mapping->bytes != NULL ? mapping->len : 0;
     gb_io_unmap(mapping);
     for (unsigned i = 0; i < store->lane_count; i++) {
-        (void)pthread_mutex_unlock(&store->lanes[i].twins.lock);
+        (void)pthread_mutex_unlock(&store->lanes[i].shadows.lock);
     }
     gb_budget_refund(store, GB_ACCOUNT_LOANS, len);
     gb_store_rebudget(store);

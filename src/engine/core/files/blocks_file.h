@@ -1,5 +1,5 @@
 /*
- * Writes the file BLOCKS, which holds the twins of the write blocks (log/twins.h).
+ * Writes the file BLOCKS, which holds the shadow blocks of the write blocks (log/shadows.h).
  *
  * The file is mapped, and then charged to the memory budget. Where that is not possible, or the
  * keys of an existing store need the memory, each write is a system call.
@@ -12,13 +12,13 @@
 struct goblin;
 
 struct gb_blocks_file {
-    struct gb_file *file;      /* NULL: the store keeps no twins */
-    struct gb_mapping mapping; /* changes under the twins' locks of all lanes */
+    struct gb_file *file;      /* NULL: the store keeps no shadow blocks */
+    struct gb_mapping mapping; /* changes under the shadow blocks' locks of all lanes */
     int read_error;            /* of a bad block that the open has skipped; 0: none */
-    bool has_old_twins;        /* the open has found twins of an earlier run */
+    bool has_old_shadows;      /* the open has found shadow blocks of an earlier run */
     bool is_retained; /* it has records that the open could not write, so it must not change */
     _Atomic bool warned;
-    /* This run's range of log/saved_order.h, under the twins' lock of the first lane. */
+    /* This run's range of log/saved_order.h, under the shadow blocks' lock of the first lane. */
     uint64_t first_saved;
     _Atomic uint64_t last_saved;
     bool has_range; /* the file has `first_saved` */
@@ -36,10 +36,10 @@ void gb_blocks_file_open(struct goblin *store);
 void gb_blocks_file_close(struct gb_blocks_file *blocks);
 
 /* Returns whether it has written the bytes; a failure is logged. A kill cannot tear a write of one
- * aligned word, or reorder two writes. Hold the twins' lock of a lane. */
+ * aligned word, or reorder two writes. Hold the shadow blocks' lock of a lane. */
 bool gb_blocks_file_write(struct goblin *store, uint64_t position, const void *data, size_t len);
 
-/* The same for the end of a twin: the rest of the last page may be overwritten too. */
+/* The same for the end of a shadow block: the rest of the last page may be overwritten too. */
 bool gb_blocks_file_append(struct goblin *store, uint64_t position, const void *data, size_t len);
 
 /* Gives the mapping's memory back to the budget. Returns false if there is none. */

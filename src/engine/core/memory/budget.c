@@ -267,9 +267,9 @@ static bool is_warmer(const struct goblin *store)
     return store->warmer.running && pthread_equal(pthread_self(), store->warmer.thread);
 }
 
-/* A store that was filled without twins must grant the same readers with them. A program creates
+/* A store that was filled without shadow blocks must grant the same readers with them. A program creates
  * those before its first change. */
-static void unmap_twins_if_needed(struct goblin *store, uint64_t reader_bytes)
+static void unmap_shadows_if_needed(struct goblin *store, uint64_t reader_bytes)
 {
     const _Atomic uint64_t *account = &store->budget.read;
     if (gb_budget_is_before_first_put(store) && !is_warmer(store) &&
@@ -300,7 +300,7 @@ static bool grant(struct goblin *store, enum gb_account use, uint64_t bytes, uin
         return false;
     }
     if (store->options.kill_safe && account == &store->budget.read) {
-        unmap_twins_if_needed(store, bytes);
+        unmap_shadows_if_needed(store, bytes);
     }
     /* Incoming bytes make writers fail, so check first. A cache announces them at once, or its
      * writers would refill the memory that it evicts. The second check sees concurrent grants. */

@@ -10,7 +10,8 @@
 #include "engine/format/format_pending.h"
 #include "engine/io/readahead.h"
 
-#define TWINS_PER_DRIVE   64u  /* twins beyond two for each lane take at most 1/64 of a drive */
+#define SHADOWS_PER_DRIVE                                                                          \
+    64u /* shadow blocks beyond two for each lane take at most 1/64 of a drive */
 #define SUMMARY_PIECES    512u /* a SUMMARY record takes this part of a segment */
 #define PIECE_MIN_BYTES   (64 * GB_KIB)
 #define SMALLEST_RECORD   (GB_RECORD_HEADER + 8u)
@@ -57,7 +58,7 @@ static void plan_lanes(struct gb_memory_plan *plan, const struct goblin_options 
         plan->slabs = (unsigned)gb_min(share / page, GB_SLABS_MAX);
     }
     if (options->kill_safe) {
-        share = gb_min(share, options->size_bytes / drives / TWINS_PER_DRIVE);
+        share = gb_min(share, options->size_bytes / drives / SHADOWS_PER_DRIVE);
     }
     plan->lane_blocks = (unsigned)clamp(share / options->lanes / block, 2, GB_LANE_BLOCKS_MAX);
     plan->min_lane_bytes = 2 * block * options->lanes;
@@ -66,7 +67,7 @@ static void plan_lanes(struct gb_memory_plan *plan, const struct goblin_options 
 
     uint64_t bytes = block * plan->lane_blocks * options->lanes;
     plan->reserves.lanes = bytes < plan->slabs * page ? gb_align_up(bytes, page) : bytes;
-    plan->twins_bytes = options->kill_safe ? GB_BLOCK + bytes : 0;
+    plan->shadows_bytes = options->kill_safe ? GB_BLOCK + bytes : 0;
 }
 
 /* The list has an entry for every record that a lane's write blocks can hold. */
@@ -201,7 +202,7 @@ uint64_t gb_memory_plan_tree_limit(const struct gb_memory_plan *plan,
 uint64_t gb_memory_plan_uncharged_bytes(const struct gb_memory_plan *plan, uint64_t read_bytes)
 {
     return excess(plan->total_bytes,
-                  plan->tables_bytes + plan->twins_bytes + plan->reserves.lanes + read_bytes);
+                  plan->tables_bytes + plan->shadows_bytes + plan->reserves.lanes + read_bytes);
 }
 
 uint64_t gb_memory_plan_key_limit(const struct gb_memory_plan *plan,

@@ -8,7 +8,7 @@
  * Method: One pure function computes all figures from the options and the table of shares
  * (memory_shares.h). The parts of a store take their sizes from it. It divides the limit:
  *
- *     tables | twins | reserves | working blocks | keys, with their slack
+ *     tables | shadow blocks | reserves | working blocks | keys, with their slack
  *
  * Resident values use whatever the others leave unused. The rules for keys are pure functions too.
  * The catalog applies them to its present accounts, and gb_memory_plan_holds to planned ones.
@@ -65,7 +65,7 @@ struct gb_memory_plan {
 
     /* The division of the limit. Keys may have the rest: see gb_memory_plan_key_limit. */
     uint64_t tables_bytes; /* all that stays allocated while the store is open */
-    uint64_t twins_bytes;
+    uint64_t shadows_bytes;
     struct gb_reserves reserves; /* `other` is for the cleaner's buffers */
     uint64_t working_bytes;      /* the arena blocks without which the catalog cannot work */
 

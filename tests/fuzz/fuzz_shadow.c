@@ -1,15 +1,15 @@
 /* An entry of the file BLOCKS. One that is accepted must describe bytes between a segment's
  * ends. */
-#include "engine/format/format_twin.h"
+#include "engine/format/format_shadow.h"
 #include "fuzz/fuzz.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     const uint64_t segment_bytes = 64 * GB_MIB;
-    struct gb_twin_entry entry;
-    if (size >= GB_TWIN_ENTRY && gb_twin_entry_decode(&entry, data, segment_bytes)) {
-        unsigned char again[GB_TWIN_ENTRY];
-        gb_twin_entry_encode(&entry, again);
+    struct gb_shadow_entry entry;
+    if (size >= GB_SHADOW_ENTRY && gb_shadow_entry_decode(&entry, data, segment_bytes)) {
+        unsigned char again[GB_SHADOW_ENTRY];
+        gb_shadow_entry_encode(&entry, again);
         GB_ASSERT(memcmp(again, data, sizeof(again)) == 0);
         GB_ASSERT(entry.offset < segment_bytes && entry.len < segment_bytes - entry.offset);
         GB_ASSERT(gb_max(entry.offset, entry.first_record) - entry.offset < entry.len);

@@ -13,7 +13,7 @@
 #include "base/macros.h"
 #include "engine/format/format_headers.h"
 #include "engine/keeper.h"
-#include "engine/log/twins.h"
+#include "engine/log/shadows.h"
 #include "engine/log/write_through.h"
 #include "lib/fixture.h"
 #include "lib/simstore.h"
@@ -48,7 +48,7 @@ static struct gb_simstore *create(void **state)
     sim->options.mode = GOBLIN_MODE_STORE;
     sim->options.dir_count = 1;
     sim->options.kill_safe = true;
-    simdisk_set_mappable(sim->disk, false); /* so that writes of twins can fail */
+    simdisk_set_mappable(sim->disk, false); /* so that writes of shadow blocks can fail */
     gb_simstore_open(sim);
     return sim;
 }
@@ -110,7 +110,7 @@ static void refused_open__keeps_the_changes_for_the_next(void **state)
     expect_all(sim, OBJECTS);
 }
 
-static void failed_write__of_a_twin_or_a_block_loses_nothing(void **state)
+static void failed_write__of_a_shadow_or_a_block_loses_nothing(void **state)
 {
     for (unsigned nth = 1; nth < 2 * OBJECTS; nth++) {
         struct gb_simstore *sim = create(state);
@@ -159,7 +159,7 @@ static void failed_completion__and_a_clean_close_survive_a_power_cut(void **stat
     expect_all(sim, 5);
 }
 
-static void damaged_twin__does_not_replace_synced_records(void **state)
+static void damaged_shadow__does_not_replace_synced_records(void **state)
 {
     static const unsigned char garbage[100] = {1};
     for (uint64_t at = 0; at < 3 * (uint64_t)GB_BLOCK; at += at < 32 ? 4 : 500) {
@@ -227,7 +227,7 @@ static struct gb_lane *lane_of(struct gb_simstore *sim, uint64_t number)
     return gb_store_lane(sim->store, key.data, key.len);
 }
 
-/* One member has a twin, and the other is in a lane that cannot write it through. */
+/* One member has a shadow block, and the other is in a lane that cannot write it through. */
 static void delete_that_misses__fails_if_a_kill_would_undo_the_batch_before_it(void **state)
 {
     struct gb_simstore *sim = create(state);
@@ -324,7 +324,7 @@ static uint64_t count_used_bytes_of_file(struct gb_simstore *sim)
     return bytes;
 }
 
-static void twins__of_16_lanes_use_few_pages_for_values_of_any_size(void **state)
+static void shadows__of_16_lanes_use_few_pages_for_values_of_any_size(void **state)
 {
     static const size_t sizes[] = {1000, 10240, 102400, 132000, 140000, 1000000};
     struct gb_simstore *sim = *state;
@@ -415,17 +415,17 @@ int main(void)
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(read_only_open__sees_the_changes_and_writes_nothing),
         GB_ON_A_SIMULATED_DISK(refused_open__keeps_the_changes_for_the_next),
-        GB_ON_A_SIMULATED_DISK(failed_write__of_a_twin_or_a_block_loses_nothing),
+        GB_ON_A_SIMULATED_DISK(failed_write__of_a_shadow_or_a_block_loses_nothing),
         GB_ON_A_SIMULATED_DISK(failed_completion__serves_and_keeps_the_changes),
         GB_ON_A_SIMULATED_DISK(failed_completion__and_a_clean_close_survive_a_power_cut),
-        GB_ON_A_SIMULATED_DISK(damaged_twin__does_not_replace_synced_records),
+        GB_ON_A_SIMULATED_DISK(damaged_shadow__does_not_replace_synced_records),
         GB_ON_A_SIMULATED_DISK(deferred_change__is_saved_when_it_is_listed),
         GB_ON_A_SIMULATED_DISK(change_that_finds_its_work_done__saves_the_deferred_one),
         GB_ON_A_SIMULATED_DISK(put_in_ram_only__saves_the_deferred_delete_of_the_old_value),
         GB_ON_A_SIMULATED_DISK(delete_that_misses__fails_if_a_kill_would_undo_the_batch_before_it),
         GB_ON_A_SIMULATED_DISK(change__that_is_neither_saved_nor_written_is_an_error),
         GB_ON_A_SIMULATED_DISK(flush__keeps_changes_that_were_never_listed),
-        GB_ON_A_SIMULATED_DISK(twins__of_16_lanes_use_few_pages_for_values_of_any_size),
+        GB_ON_A_SIMULATED_DISK(shadows__of_16_lanes_use_few_pages_for_values_of_any_size),
         GB_ON_A_SIMULATED_DISK(cache__serves_nothing_stale_without_its_first_drive),
         GB_ON_A_SIMULATED_DISK(cache__serves_nothing_stale_if_its_changes_cannot_be_read),
     };

@@ -2,7 +2,7 @@
 #include <pthread.h>
 
 #include "engine/core/store.h"
-#include "engine/log/twins.h"
+#include "engine/log/shadows.h"
 #include "lib/serve.h"
 
 #define LANES 4u
@@ -26,7 +26,7 @@ static unsigned count_unsaved(const struct goblin *store)
 {
     unsigned count = 0;
     for (unsigned i = 0; i < LANES; i++) {
-        if (gb_twins_has_unsaved(&store->lanes[i])) {
+        if (gb_shadows_has_unsaved(&store->lanes[i])) {
             count++;
         }
     }
@@ -59,11 +59,11 @@ static void save__takes_a_busy_lane_last_and_waits_for_it(void **state)
     struct saver saver = {.store = fixture->store};
     struct gb_lane *busy = &saver.store->lanes[0];
     change_every_lane(saver.store);
-    assert_int_equal(pthread_mutex_lock(&busy->twins.lock), 0);
+    assert_int_equal(pthread_mutex_lock(&busy->shadows.lock), 0);
     assert_int_equal(pthread_create(&saver.thread, NULL, save, &saver), 0);
     gb_await(count_unsaved(saver.store) == 1);
     assert_false(saver.has_returned);
-    assert_int_equal(pthread_mutex_unlock(&busy->twins.lock), 0);
+    assert_int_equal(pthread_mutex_unlock(&busy->shadows.lock), 0);
     assert_int_equal(pthread_join(saver.thread, NULL), 0);
     assert_int_equal(saver.result, GOBLIN_OK);
     assert_int_equal(count_unsaved(saver.store), 0);

@@ -1,31 +1,31 @@
 /* Encodes and decodes the entries of the file BLOCKS. */
-#include "engine/format/format_twin.h"
+#include "engine/format/format_shadow.h"
 
 #include "base/bits.h"
 
-void gb_twin_entry_encode(const struct gb_twin_entry *entry, unsigned char *out)
+void gb_shadow_entry_encode(const struct gb_shadow_entry *entry, unsigned char *out)
 {
     gb_store_le64(out, entry->salt);
     gb_store_le32(out + 8, entry->slot);
     gb_store_le32(out + 12, (uint32_t)(entry->position / GB_BLOCK));
     gb_store_le32(out + 16, (uint32_t)(entry->offset / GB_BLOCK));
     gb_store_le32(out + 20, (uint32_t)(entry->first_record / 8));
-    gb_store_le64(out + GB_TWIN_LENGTH_AT, entry->len);
+    gb_store_le64(out + GB_SHADOW_LENGTH_AT, entry->len);
 }
 
-bool gb_twin_entry_decode(struct gb_twin_entry *entry, const unsigned char *in,
-                          uint64_t segment_bytes)
+bool gb_shadow_entry_decode(struct gb_shadow_entry *entry, const unsigned char *in,
+                            uint64_t segment_bytes)
 {
-    *entry = (struct gb_twin_entry){
+    *entry = (struct gb_shadow_entry){
         .salt = gb_load_le64(in),
         .slot = gb_load_le32(in + 8),
         .position = (uint64_t)gb_load_le32(in + 12) * GB_BLOCK,
         .offset = (uint64_t)gb_load_le32(in + 16) * GB_BLOCK,
         .first_record = (uint64_t)gb_load_le32(in + 20) * 8,
-        .len = gb_load_le64(in + GB_TWIN_LENGTH_AT),
+        .len = gb_load_le64(in + GB_SHADOW_LENGTH_AT),
     };
     uint64_t end = entry->offset + entry->len;
-    return entry->len > 0 && entry->len <= GB_TWIN_BYTES_MAX &&
+    return entry->len > 0 && entry->len <= GB_SHADOW_BYTES_MAX &&
            entry->first_record >= GB_SEGMENT_HEADER && entry->first_record < end &&
            end + GB_SEGMENT_TRAILER <= segment_bytes;
 }

@@ -1,5 +1,5 @@
-/* Copies the bytes of write blocks to their twins. twins.h describes the method. */
-#include "engine/log/twins.h"
+/* Copies the bytes of write blocks to their shadow blocks. shadows.h describes the method. */
+#include "engine/log/shadows.h"
 
 #include <endian.h>
 
@@ -10,27 +10,27 @@
 #include "engine/util/memory_shares.h"
 
 #define WRITEBACK_NS    INT64_C(30000000000) /* after which Linux writes a dirty page, by default */
-#define DIRTY_BYTES_MIN (4 * GB_MIB)         /* of all twins together */
+#define DIRTY_BYTES_MIN (4 * GB_MIB)         /* of all shadow blocks together */
 #define CUT_BYTES_MIN   (64 * GB_KIB)        /* smaller writes would waste the drive's time */
 /* A lane fills one block while another is written. It uses more only while the drive is behind. */
 #define BLOCKS_IN_USE   2u
 
-_Static_assert(GB_TWINS_MAX > GB_LANES_MAX * GB_LANE_BLOCKS_MAX,
+_Static_assert(GB_SHADOWS_MAX > GB_LANES_MAX * GB_LANE_BLOCKS_MAX,
                "each block has an entry, and one is left");
 
-uint32_t gb_twins_cut_bytes(const struct gb_lane *lane)
+uint32_t gb_shadows_cut_bytes(const struct gb_lane *lane)
 {
     const struct goblin *store = lane->store;
     const uint32_t block_bytes = store->options.write_block_bytes;
     if (!store->options.kill_safe) {
         return block_bytes;
     }
-    const uint64_t share = gb_memory_share(GB_MEMORY_DIRTY_TWINS, store->options.memory_bytes);
+    const uint64_t share = gb_memory_share(GB_MEMORY_DIRTY_SHADOWS, store->options.memory_bytes);
     const uint64_t part = gb_max(share, DIRTY_BYTES_MIN) / store->lane_count / BLOCKS_IN_USE;
     return (uint32_t)gb_min(gb_max(gb_align_down(part, GB_BLOCK), CUT_BYTES_MIN), block_bytes);
 }
 
-void gb_twins_open(struct goblin *store)
+void gb_shadows_open(struct goblin *store)
 {
     if (store->options.kill_safe) {
         gb_blocks_file_open(store);
@@ -46,99 +46,100 @@ static uint64_t number_in_file(const struct gb_lane *lane, unsigned block)
 }
 
 /* Charges the write budget for the pages that the kernel will write. */
-static void charge_writeback(struct goblin *store, struct gb_twin *twin, uint64_t len)
+static void charge_writeback(struct goblin *store, struct gb_shadow *shadow, uint64_t len)
 {
     int64_t period = gb_now_ns() / WRITEBACK_NS;
-    uint64_t charged = period == twin->charged_period ? twin->charged_bytes : 0;
-    twin->charged_period = period;
-    twin->charged_bytes = gb_max(charged, gb_align_up(len, GB_BLOCK));
-    gb_admission_charge(&store->admission, twin->charged_bytes - charged);
+    uint64_t charged = period == shadow->charged_period ? shadow->charged_bytes : 0;
+    shadow->charged_period = period;
+    shadow->charged_bytes = gb_max(charged, gb_align_up(len, GB_BLOCK));
+    gb_admission_charge(&store->admission, shadow->charged_bytes - charged);
 }
 
 static bool write_length(struct goblin *store, uint64_t entry_at, uint64_t len)
 {
     const uint64_t word = htole64(len);
-    return gb_blocks_file_write(store, entry_at + GB_TWIN_LENGTH_AT, &word, sizeof(word));
+    return gb_blocks_file_write(store, entry_at + GB_SHADOW_LENGTH_AT, &word, sizeof(word));
 }
 
-/* Copies the bytes [from, to) of the block to its twin, and returns whether that has succeeded. */
-static bool write_twin(struct gb_lane *lane, unsigned block, uint64_t from, uint64_t to)
+/* Copies the bytes [from, to) of the block to its shadow block, and returns whether that has succeeded. */
+static bool write_shadow(struct gb_lane *lane, unsigned block, uint64_t from, uint64_t to)
 {
     struct goblin *store = lane->store;
-    struct gb_twin *twin = &lane->twins.of_block[block];
+    struct gb_shadow *shadow = &lane->shadows.of_block[block];
     GB_ASSERT(from < to && to <= store->options.write_block_bytes);
-    uint64_t entry_at = number_in_file(lane, block) * GB_TWIN_ENTRY;
+    uint64_t entry_at = number_in_file(lane, block) * GB_SHADOW_ENTRY;
     if (from == 0) {
-        unsigned char entry[GB_TWIN_ENTRY];
-        gb_twin_entry_encode(&twin->entry, entry);
+        unsigned char entry[GB_SHADOW_ENTRY];
+        gb_shadow_entry_encode(&shadow->entry, entry);
         if (!write_length(store, entry_at, 0) ||
-            !gb_blocks_file_write(store, entry_at, entry, GB_TWIN_LENGTH_AT)) {
+            !gb_blocks_file_write(store, entry_at, entry, GB_SHADOW_LENGTH_AT)) {
             return false;
         }
     }
     if (store->admission.day_bytes != 0) {
-        charge_writeback(store, twin, to);
+        charge_writeback(store, shadow, to);
     }
-    return gb_blocks_file_append(store, twin->entry.position + from, twin->data + from,
+    return gb_blocks_file_append(store, shadow->entry.position + from, shadow->data + from,
                                  to - from) &&
            write_length(store, entry_at, to);
 }
 
-bool gb_twins_has_unsaved(const struct gb_lane *lane)
+bool gb_shadows_has_unsaved(const struct gb_lane *lane)
 {
     bool any = false;
     for (unsigned i = 0; i < lane->block_count; i++) {
-        any |= !gb_twins_is_saved(lane, &lane->blocks[i]);
+        any |= !gb_shadows_is_saved(lane, &lane->blocks[i]);
     }
     return any;
 }
 
 static void save_locked(struct gb_lane *lane)
 {
-    GB_ASSERT_LOCKED(&lane->twins.lock);
+    GB_ASSERT_LOCKED(&lane->shadows.lock);
     for (unsigned i = 0; i < lane->block_count; i++) {
-        struct gb_twin *twin = &lane->twins.of_block[i];
-        uint64_t saved = atomic_load_explicit(&twin->saved, memory_order_relaxed);
-        uint64_t wanted = atomic_load_explicit(&twin->wanted, memory_order_acquire);
-        if (saved < wanted && !write_twin(lane, i, saved - twin->start, wanted - twin->start)) {
+        struct gb_shadow *shadow = &lane->shadows.of_block[i];
+        uint64_t saved = atomic_load_explicit(&shadow->saved, memory_order_relaxed);
+        uint64_t wanted = atomic_load_explicit(&shadow->wanted, memory_order_acquire);
+        if (saved < wanted &&
+            !write_shadow(lane, i, saved - shadow->start, wanted - shadow->start)) {
             gb_write_through_note_unprotected(lane);
         }
         if (saved != wanted) { /* a store would take the cache line from every other loop */
-            atomic_store_explicit(&twin->saved, wanted, memory_order_release);
+            atomic_store_explicit(&shadow->saved, wanted, memory_order_release);
         }
     }
 }
 
-void gb_twins_save(struct gb_lane *lane)
+void gb_shadows_save(struct gb_lane *lane)
 {
-    (void)pthread_mutex_lock(&lane->twins.lock);
+    (void)pthread_mutex_lock(&lane->shadows.lock);
     save_locked(lane);
-    (void)pthread_mutex_unlock(&lane->twins.lock);
+    (void)pthread_mutex_unlock(&lane->shadows.lock);
 }
 
 /* Many loops call this at once. If each waited for every lock in turn, they would follow one
  * another through the lanes, asleep. So each first saves the lanes that no other thread is saving.
  * By then the others have usually been saved too. */
-void gb_twins_save_all(struct goblin *store)
+void gb_shadows_save_all(struct goblin *store)
 {
     struct gb_lane *busy[GB_LANES_MAX];
     unsigned busy_count = 0;
     for (unsigned i = 0; i < store->lane_count; i++) {
         struct gb_lane *lane = &store->lanes[i];
-        if (!gb_twins_has_unsaved(lane)) {
+        if (!gb_shadows_has_unsaved(lane)) {
             continue;
         }
-        const int rc = pthread_mutex_trylock(&lane->twins.lock);
+        const int rc = pthread_mutex_trylock(&lane->shadows.lock);
         if (rc == 0) {
             save_locked(lane);
-            (void)pthread_mutex_unlock(&lane->twins.lock);
+            (void)pthread_mutex_unlock(&lane->shadows.lock);
         } else {
             busy[busy_count++] = lane;
         }
     }
     for (unsigned i = 0; i < busy_count; i++) {
-        if (gb_twins_has_unsaved(busy[i])) {
-            gb_twins_save(busy[i]);
+        if (gb_shadows_has_unsaved(busy[i])) {
+            gb_shadows_save(busy[i]);
         }
     }
 }
@@ -146,18 +147,18 @@ void gb_twins_save_all(struct goblin *store)
 static void save_in_stall(struct gb_lane *lane)
 {
     gb_lane_stall_begin(lane);
-    gb_twins_save(lane);
+    gb_shadows_save(lane);
     gb_lane_stall_end(lane);
 }
 
 static void want_block(struct gb_lane *lane, unsigned number)
 {
     const struct gb_write_block *block = &lane->blocks[number];
-    struct gb_twin *twin = &lane->twins.of_block[number];
+    struct gb_shadow *shadow = &lane->shadows.of_block[number];
     GB_DEV_ASSERT(block->state != GB_WRITE_HELD);
-    if (twin->serial != block->serial) {
-        GB_ASSERT(gb_twins_is_saved(lane, block));
-        twin->entry = (struct gb_twin_entry){
+    if (shadow->serial != block->serial) {
+        GB_ASSERT(gb_shadows_is_saved(lane, block));
+        shadow->entry = (struct gb_shadow_entry){
             .salt = block->segment->salt,
             .slot = block->segment->slot,
             .position =
@@ -165,15 +166,15 @@ static void want_block(struct gb_lane *lane, unsigned number)
             .offset = block->offset,
             .first_record = block->spills_from != 0 ? block->spills_from : block->first_record,
         };
-        twin->data = block->data;
-        twin->serial = block->serial;
-        twin->start = atomic_load_explicit(&twin->wanted, memory_order_relaxed);
+        shadow->data = block->data;
+        shadow->serial = block->serial;
+        shadow->start = atomic_load_explicit(&shadow->wanted, memory_order_relaxed);
     }
-    GB_DEV_ASSERT(twin->start + block->fill >= atomic_load(&twin->wanted));
-    atomic_store_explicit(&twin->wanted, twin->start + block->fill, memory_order_release);
+    GB_DEV_ASSERT(shadow->start + block->fill >= atomic_load(&shadow->wanted));
+    atomic_store_explicit(&shadow->wanted, shadow->start + block->fill, memory_order_release);
 }
 
-void gb_twins_add(struct gb_lane *lane, bool nowait)
+void gb_shadows_add(struct gb_lane *lane, bool nowait)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     if (gb_write_through_is_on(lane)) {
@@ -191,25 +192,25 @@ void gb_twins_add(struct gb_lane *lane, bool nowait)
             want_block(lane, i);
         }
     }
-    if (!(nowait && lane->store->options.defer_listing) && gb_twins_has_unsaved(lane)) {
+    if (!(nowait && lane->store->options.defer_listing) && gb_shadows_has_unsaved(lane)) {
         save_in_stall(lane);
     }
 }
 
-void gb_twins_release(struct gb_lane *lane, const struct gb_write_block *block)
+void gb_shadows_release(struct gb_lane *lane, const struct gb_write_block *block)
 {
     GB_ASSERT_LOCKED(&lane->lock);
-    if (!gb_twins_is_saved(lane, block)) {
+    if (!gb_shadows_is_saved(lane, block)) {
         save_in_stall(lane);
     }
 }
 
-void gb_twins_skip(struct gb_lane *lane, const struct gb_write_block *block)
+void gb_shadows_skip(struct gb_lane *lane, const struct gb_write_block *block)
 {
     GB_ASSERT_LOCKED(&lane->lock);
-    struct gb_twin *twin = &lane->twins.of_block[block - lane->blocks];
-    if (!gb_twins_is_saved(lane, block) && pthread_mutex_trylock(&lane->twins.lock) == 0) {
-        atomic_store_explicit(&twin->saved, atomic_load(&twin->wanted), memory_order_release);
-        (void)pthread_mutex_unlock(&lane->twins.lock);
+    struct gb_shadow *shadow = &lane->shadows.of_block[block - lane->blocks];
+    if (!gb_shadows_is_saved(lane, block) && pthread_mutex_trylock(&lane->shadows.lock) == 0) {
+        atomic_store_explicit(&shadow->saved, atomic_load(&shadow->wanted), memory_order_release);
+        (void)pthread_mutex_unlock(&lane->shadows.lock);
     }
 }
