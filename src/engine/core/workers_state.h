@@ -89,7 +89,7 @@ struct gb_cleaning {
     struct gb_sparing sparing;
     struct gb_part_walk parts;
     struct gb_lane_end ends[GB_LANES_MAX];
-    /* By lane: a synced horizon hides all records in segments below this generation. */
+    /* By lane: a synced watermark hides all records in segments below this generation. */
     _Atomic uint64_t hidden_below[GB_LANES_MAX];
     uint64_t expired_at_step;  /* `left_expired` at the last eviction for memory */
     struct gb_backoff prepare; /* after creating a segment file failed */

@@ -1,7 +1,7 @@
 /*
  * The format of the change list, the file PENDING (docs/internals/format.md). It is an array of
  * entries, each a key's hash and a sequence. Entries 0 to 15 are the lanes' overflow marks, 16 to
- * 31 their horizons, 32 to 47 their replay horizons, and a ring of changes for each lane follows.
+ * 31 their watermarks, 32 to 47 their replay watermarks, and a ring of changes for each lane follows.
  * A reader identifies an entry by its hash, not by its position.
  */
 #ifndef GB_ENGINE_FORMAT_PENDING_H
@@ -10,11 +10,11 @@
 #include "base/bits.h"
 #include "engine/format/format.h"
 
-#define GB_PENDING_NAME            "PENDING"
-#define GB_PENDING_ENTRY           16u
-#define GB_PENDING_OVERFLOW_MARKS  16u /* number of overflow marks, one for each possible lane */
-#define GB_PENDING_REPLAY_HORIZONS 16u /* added to a lane's number for its replay horizon */
-#define GB_PENDING_RINGS           48u /* index of the first entry of the rings */
+#define GB_PENDING_NAME              "PENDING"
+#define GB_PENDING_ENTRY             16u
+#define GB_PENDING_OVERFLOW_MARKS    16u /* number of overflow marks, one for each possible lane */
+#define GB_PENDING_REPLAY_WATERMARKS 16u /* added to a lane's number for its replay watermark */
+#define GB_PENDING_RINGS             48u /* index of the first entry of the rings */
 
 /* Returns the hash under which a key is listed. An overflow mark has the hash of the empty key. */
 static inline uint64_t gb_pending_hash(const unsigned char store_id[16], const void *key,
@@ -23,8 +23,8 @@ static inline uint64_t gb_pending_hash(const unsigned char store_id[16], const v
     return gb_unit_sum(key, key_len, gb_load_le64(store_id), 0);
 }
 
-/* Returns the hash that identifies an entry as the horizon of `lane`. */
-static inline uint64_t gb_pending_horizon_hash(const unsigned char store_id[16], unsigned lane)
+/* Returns the hash that identifies an entry as the watermark of `lane`. */
+static inline uint64_t gb_pending_watermark_hash(const unsigned char store_id[16], unsigned lane)
 {
     return gb_pending_hash(store_id, "", 0) + 1 + lane;
 }

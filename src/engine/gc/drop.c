@@ -6,13 +6,13 @@
  * small objects nearly as many writes as the objects did.
  *
  * Method: The usual victim is the oldest segment of its lane, so one number describes what has been
- * evicted from it: the lane's horizon (core/files/pending_file.h), up to which recovery drops everything.
- * The horizon cannot describe an object in any other segment, nor one that has extents in the
+ * evicted from it: the lane's watermark (core/files/pending_file.h), up to which recovery drops everything.
+ * The watermark cannot describe an object in any other segment, nor one that has extents in the
  * victim and its PUT record in a later segment. Such an object is evicted like a delete, with a
  * tombstone and an entry in the change list (log/pending.h).
  *
- * Invariants: The horizon or the change list covers an object before it leaves the index. The
- * horizon passes no live record but those of the objects that are being evicted, and no record
+ * Invariants: The watermark or the change list covers an object before it leaves the index. The
+ * watermark passes no live record but those of the objects that are being evicted, and no record
  * whose copy a crash could still lose.
  */
 #include "engine/gc/drop.h"
@@ -113,8 +113,8 @@ static void drop_record(struct goblin *store, const struct gb_entry *entry, enum
     gb_catalog_unlock(&lookup);
 }
 
-void gb_drop_below_horizon(struct gb_mover *mover, const struct gb_entry *entries, size_t count,
-                           enum gb_counter reason)
+void gb_drop_below_watermark(struct gb_mover *mover, const struct gb_entry *entries, size_t count,
+                             enum gb_counter reason)
 {
     uint64_t last_sequence = 0;
     for (size_t i = 0; i < count; i++) {

@@ -12,9 +12,9 @@
  * the oldest of its lane gets a tombstone. Then the replacements are synced, the victim's headers
  * are wiped, and the segment is free (release.h).
  *
- * An eviction by the horizon (drop.c) takes two walks. The first moves the objects that are spared
+ * An eviction by the watermark (drop.c) takes two walks. The first moves the objects that are spared
  * (sparing.h). The second evicts the rest, after the sync: until then a crash could lose a copy,
- * and the horizon would hide its original.
+ * and the watermark would hide its original.
  *
  * Invariants: An error never costs store mode an object: the segment stays, and is tried again with
  * back-off. Apart from expiry and eviction, a cache drops an object only if it is damaged, is in a
@@ -100,12 +100,12 @@ static enum fate decide_fate(struct emptying *emptying, const struct gb_entry *e
     return fate;
 }
 
-/* Evicts the key's object, or leaves it to the second walk if the horizon can describe it. Returns
+/* Evicts the key's object, or leaves it to the second walk if the watermark can describe it. Returns
  * 0 if the walk can continue. */
 static int evict(struct emptying *emptying, struct goblin_slice key)
 {
     const struct gb_victim *victim = &emptying->victim;
-    if (victim->eviction == GB_EVICTION_BY_HORIZON) {
+    if (victim->eviction == GB_EVICTION_BY_WATERMARK) {
         struct gb_lookup lookup;
         const struct gb_item *item = gb_catalog_lock(emptying->store, key.data, key.len, &lookup);
         bool put_is_here = item != NULL && !gb_item_ram_only(item) &&
@@ -330,7 +330,7 @@ static uint32_t on_remaining_preview(void *arg, const struct gb_entry *entries, 
             puts[put_count++] = entries[i];
         }
     }
-    gb_drop_below_horizon(&emptying->mover, puts, put_count, GB_COUNT_left_disk);
+    gb_drop_below_watermark(&emptying->mover, puts, put_count, GB_COUNT_left_disk);
     return UINT32_MAX;
 }
 
@@ -340,7 +340,7 @@ static int on_remaining_record(void *arg, const struct gb_entry *entry)
     struct emptying *emptying = arg;
     note_progress(emptying, entry->place);
     if (entry->record.type == GB_RECORD_PUT) {
-        gb_drop_below_horizon(&emptying->mover, entry, 1, GB_COUNT_left_disk);
+        gb_drop_below_watermark(&emptying->mover, entry, 1, GB_COUNT_left_disk);
     }
     return 0;
 }
@@ -461,8 +461,8 @@ static int walk_victim(struct emptying *emptying, gb_segment_reader_fn visit)
     /* Live bytes that remain because of a bad block were in the summary, so a scan of the index
      * would find no others. */
     bool complete = sealed && emptying->obstacle == GB_OBSTACLE_BAD_BLOCK;
-    /* The objects that are left for the horizon are live too. */
-    complete |= emptying->victim.eviction == GB_EVICTION_BY_HORIZON;
+    /* The objects that are left for the watermark are live too. */
+    complete |= emptying->victim.eviction == GB_EVICTION_BY_WATERMARK;
     return rc == 0 && !complete && atomic_load(&segment->live_bytes) > 0
                ? move_unlisted_objects(emptying)
                : rc;
@@ -554,13 +554,13 @@ struct gb_emptying_result gb_empty_victim(struct goblin *store, const struct gb_
 {
     static const enum gb_live_objects live_objects[] = {
         [GB_EVICTION_NONE] = GB_LIVE_MOVE_SMALL,
-        [GB_EVICTION_BY_HORIZON] = GB_LIVE_MOVE_READ,
+        [GB_EVICTION_BY_WATERMARK] = GB_LIVE_MOVE_READ,
         [GB_EVICTION_BY_TOMBSTONE] = GB_LIVE_VISIT,
     };
     struct emptying emptying = {
         .store = store,
         .victim = *victim,
-        .share = {.walks = victim->eviction == GB_EVICTION_BY_HORIZON ? 2 : 1},
+        .share = {.walks = victim->eviction == GB_EVICTION_BY_WATERMARK ? 2 : 1},
         .live_objects = live_objects[victim->eviction],
     };
     return run_walk(&emptying, target,
@@ -570,7 +570,7 @@ struct gb_emptying_result gb_empty_victim(struct goblin *store, const struct gb_
 struct gb_emptying_result gb_empty_evict_rest(struct goblin *store, const struct gb_victim *victim,
                                               uint32_t target)
 {
-    GB_DEV_ASSERT(victim->eviction == GB_EVICTION_BY_HORIZON);
+    GB_DEV_ASSERT(victim->eviction == GB_EVICTION_BY_WATERMARK);
     struct emptying emptying = {
         .store = store,
         .victim = *victim,

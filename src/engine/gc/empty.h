@@ -27,12 +27,12 @@ struct gb_emptying_result {
 };
 
 /* Moves or drops everything in the victim, unless that has been done or is unnecessary. An eviction
- * by the horizon leaves most objects to gb_empty_evict_rest. `target` is the number of free
+ * by the watermark leaves most objects to gb_empty_evict_rest. `target` is the number of free
  * segments that the cleaner tries to maintain. */
 struct gb_emptying_result gb_empty_victim(struct goblin *store, const struct gb_victim *victim,
                                           uint32_t target);
 
-/* Finishes an eviction by the horizon. The records that were moved must have been synced. */
+/* Finishes an eviction by the watermark. The records that were moved must have been synced. */
 struct gb_emptying_result gb_empty_evict_rest(struct goblin *store, const struct gb_victim *victim,
                                               uint32_t target);
 

@@ -5,10 +5,10 @@
  * the cache. Sealing segments early instead would waste the disk, and a slow stream can keep a
  * segment open for any time.
  *
- * Method: A horizon (drop.c) can stop at any record. So each lane has an *end*, a position that
+ * Method: A watermark (drop.c) can stop at any record. So each lane has an *end*, a position that
  * moves through its segments, open or sealed. A *step* takes the lane with the oldest end, and
  * walks the next stretch of it. It moves the objects that are spared, and lists the other live
- * ones. After a sync, it raises the horizon over those and evicts them. A segment is freed once the
+ * ones. After a sync, it raises the watermark over those and evicts them. A segment is freed once the
  * end has left it without live records.
  *
  * Invariants: No live PUT record that can be read is before its lane's end, so a kill drops no
@@ -181,7 +181,7 @@ static void evict_victims(struct step *step)
             at += (size_t)len;
         }
         gb_catalog_prefetch_entries(step->store, group, count);
-        gb_drop_below_horizon(&step->mover, group, count, step->reason);
+        gb_drop_below_watermark(&step->mover, group, count, step->reason);
     }
 }
 
@@ -196,7 +196,7 @@ static int spare_and_evict(struct step *step)
 {
     struct goblin *store = step->store;
     struct gb_mover *mover = &step->mover;
-    mover->purpose = GB_MOVE_PAST_HORIZON;
+    mover->purpose = GB_MOVE_PAST_WATERMARK;
     /* The moves free no segment, so they must leave most of one to garbage collection. */
     step->limits =
         gb_sparing_begin(mover, gb_min(STEP_MOVED_BYTES, store->segments.segment_bytes / 4));

@@ -19,7 +19,7 @@ void gb_evict_keys_for_caller(struct goblin *store);
 int gb_evict_keys_advance_end(struct goblin *store, struct gb_segment *segment,
                               enum gb_counter reason);
 
-/* Makes all that has replaced a record of the lane durable, before the horizon hides that. */
+/* Makes all that has replaced a record of the lane durable, before the watermark hides that. */
 int gb_evict_keys_sync_replacements(struct goblin *store, struct gb_lane *lane);
 
 #endif

@@ -196,7 +196,7 @@ static enum fate find_fate(struct step *step, const struct gb_entry *entry)
     if (is_to_delete(store, item, sequence, NULL)) {
         const bool moves_payload = step->cause == GOBLIN_EVICTION_DISK && step->walk.is_final &&
                                    gb_item_form(item) != GB_FORM_EXTENTS;
-        step->mover.purpose = moves_payload ? GB_MOVE_TO_SPARE : GB_MOVE_PAST_HORIZON;
+        step->mover.purpose = moves_payload ? GB_MOVE_TO_SPARE : GB_MOVE_PAST_WATERMARK;
         const bool is_spared = gb_sparing_keeps(&step->limits, &step->mover, item, 0) &&
                                !gb_store_expired(store, gb_item_expiry(item));
         fate = is_spared ? FATE_SPARED : FATE_EVICTED;
@@ -407,7 +407,7 @@ static int step_for_memory(struct goblin *store, struct gb_segment *segment, uin
     struct step step = {
         .store = store,
         .cause = GOBLIN_EVICTION_RAM,
-        .mover = {.store = store, .segment = segment, .purpose = GB_MOVE_PAST_HORIZON},
+        .mover = {.store = store, .segment = segment, .purpose = GB_MOVE_PAST_WATERMARK},
         .max_objects = max_objects,
         .max_records = STEP_RECORDS,
     };

@@ -5,10 +5,10 @@
  * in the lane then needs a tombstone, and none can be dropped. With small values they fill the
  * disk.
  *
- * Method: The lane's end (evict_keys.c) passes the whole segment, and the horizon rises to the next
+ * Method: The lane's end (evict_keys.c) passes the whole segment, and the watermark rises to the next
  * one. Recovery then ignores the segment's objects, so the next segment counts as the oldest.
  *
- * Invariants: The horizon is durable on the segment's own drive before a tombstone is dropped for
+ * Invariants: The watermark is durable on the segment's own drive before a tombstone is dropped for
  * it.
  */
 #include "engine/gc/hide.h"
@@ -63,7 +63,7 @@ static void hide_segment(struct goblin *store, struct gb_segment *segment)
     }
     if (next != 0 && gb_evict_keys_sync_replacements(store, &store->lanes[segment->lane]) >= 0) {
         gb_pending_file_raise(store, segment->lane, next);
-        if (gb_pending_file_persist_horizon(store, segment->drive, segment->lane) == 0) {
+        if (gb_pending_file_persist_watermark(store, segment->drive, segment->lane) == 0) {
             atomic_store(&store->cleaning.hidden_below[segment->lane], segment->generation + 1);
         }
     }

@@ -91,7 +91,7 @@ static struct gb_emptying_result reclaim_victim(struct goblin *store,
     }
     /* The copies made by an earlier, failed attempt may not be durable yet either. */
     bool moved = result.moved || segment->cleaning.failures > 0;
-    if (!victim->streaming && victim->eviction != GB_EVICTION_BY_HORIZON) {
+    if (!victim->streaming && victim->eviction != GB_EVICTION_BY_WATERMARK) {
         segment->cleaning.phase = GB_PHASE_EMPTIED;
     }
     group->entries[group->count++] = (struct gb_emptied){.victim = *victim, .moved = moved};
@@ -104,7 +104,7 @@ static int finish_group(struct goblin *store, struct gb_emptied_group *group)
     gb_release_sync(store, group);
     for (unsigned i = 0; i < group->count; i++) {
         struct gb_emptied *entry = &group->entries[i];
-        if (entry->victim.eviction != GB_EVICTION_BY_HORIZON || entry->error < 0) {
+        if (entry->victim.eviction != GB_EVICTION_BY_WATERMARK || entry->error < 0) {
             continue;
         }
         const struct gb_emptying_result result =

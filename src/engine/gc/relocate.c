@@ -183,9 +183,9 @@ static int find_source(struct gb_mover *mover, struct goblin_slice key, struct s
     *source = (struct source){.key = key, .hash = gb_index_hash(store->index, key.data, key.len)};
     struct gb_lookup lookup;
     const struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
-    int rc =
-        item != NULL && gb_relocate_is_in(item, mover->segment->slot) &&
-        (mover->purpose != GB_MOVE_PAST_HORIZON || atomic_load(&item->sequence) == mover->sequence);
+    int rc = item != NULL && gb_relocate_is_in(item, mover->segment->slot) &&
+             (mover->purpose != GB_MOVE_PAST_WATERMARK ||
+              atomic_load(&item->sequence) == mover->sequence);
     if (rc == 1) {
         describe_item(item, source);
         /* A store that was written with larger write blocks has records that exceed the current
@@ -248,7 +248,7 @@ static bool repoint_item(struct gb_mover *mover, const struct source *source, st
                          struct gb_append *append)
 {
     GB_ASSERT_LOCKED(&lane->lock);
-    GB_DEV_ASSERT(lane->segment != mover->segment || mover->purpose == GB_MOVE_PAST_HORIZON);
+    GB_DEV_ASSERT(lane->segment != mover->segment || mover->purpose == GB_MOVE_PAST_WATERMARK);
     struct goblin *store = mover->store;
     struct gb_lookup lookup;
     struct gb_item *item = gb_catalog_lock(store, source->key.data, source->key.len, &lookup);
@@ -530,7 +530,7 @@ static int copy_extent(struct gb_mover *mover, const struct source *source,
 
 static void end_round_at_last_extent(const struct gb_mover *mover, const struct source *source)
 {
-    if (mover->purpose == GB_MOVE_PAST_HORIZON ||
+    if (mover->purpose == GB_MOVE_PAST_WATERMARK ||
         gb_sparing_is_last_extent(mover, source->extents, source->extent_count)) {
         struct gb_lookup lookup;
         struct gb_item *item =

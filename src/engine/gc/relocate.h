@@ -16,8 +16,8 @@
 
 enum gb_move_purpose {
     GB_MOVE_TO_COLLECT,
-    GB_MOVE_TO_SPARE,     /* from eviction, which halves the object's access count (sparing.c) */
-    GB_MOVE_PAST_HORIZON, /* likewise, but only the PUT record has to be newer */
+    GB_MOVE_TO_SPARE,       /* from eviction, which halves the object's access count (sparing.c) */
+    GB_MOVE_PAST_WATERMARK, /* likewise, but only the PUT record has to be newer */
 };
 
 /* The state of moving records out of one segment. */
@@ -26,7 +26,7 @@ struct gb_mover {
     struct gb_segment *segment; /* the victim */
     enum gb_move_purpose purpose;
     unsigned char
-        *buffer; /* for one payload; GB_MOVE_PAST_HORIZON needs only GB_PACKED_MAX bytes */
+        *buffer; /* for one payload; GB_MOVE_PAST_WATERMARK needs only GB_PACKED_MAX bytes */
     struct gb_segment_reader payloads;
     struct gb_readahead ahead; /* read-ahead for `payloads` */
     uint64_t moved_bytes;      /* size of the records written so far (gb_span) */
@@ -47,7 +47,7 @@ struct gb_mover {
 static inline bool gb_mover_leaves_payload(const struct gb_mover *mover, enum gb_form form,
                                            uint64_t size)
 {
-    return mover->purpose == GB_MOVE_PAST_HORIZON &&
+    return mover->purpose == GB_MOVE_PAST_WATERMARK &&
            (form == GB_FORM_EXTENTS || size > GB_PACKED_MAX);
 }
 

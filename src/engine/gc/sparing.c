@@ -167,7 +167,7 @@ struct gb_sparing_limits gb_sparing_begin(const struct gb_mover *mover, uint64_t
     uint32_t usable = gb_segments_usable_count(segments);
     /* If memory is the limit, a round is only as long as the live records. With more credit, one
      * burst of moves could pass them all and evict what has just been put. */
-    uint64_t round_bytes = mover->purpose == GB_MOVE_PAST_HORIZON
+    uint64_t round_bytes = mover->purpose == GB_MOVE_PAST_WATERMARK
                                ? gb_segments_live_bytes(segments)
                                : usable * segments->segment_bytes;
     uint64_t max_credit = round_bytes / CREDIT_SHARE;
@@ -189,7 +189,7 @@ void gb_sparing_end(const struct gb_sparing_limits *limits, const struct gb_move
     struct gb_sparing *sparing = &mover->store->cleaning.sparing;
     gb_write_budget_end_moves(&mover->store->admission, mover->cost_bytes);
     sparing->spent_bytes += mover->moved_bytes;
-    if (mover->purpose == GB_MOVE_PAST_HORIZON) {
+    if (mover->purpose == GB_MOVE_PAST_WATERMARK) {
         /* The overdraft shrinks with the live records. A larger debt would evict even the objects
          * that new credit can pay for. */
         sparing->spent_bytes =

@@ -166,10 +166,10 @@ static struct gb_victim victim_of(const struct overview *overview, struct gb_seg
     /* The tombstones of an urgent segment move even if it is the oldest, because its lane counts as
      * durable again before the segment is wiped. */
     bool oldest = is_oldest(overview, segment) && (evict || !is_urgent(overview->store, segment));
-    /* The horizon needs a complete list of the records, and a failure suggests that there is
+    /* The watermark needs a complete list of the records, and a failure suggests that there is
      * none. */
     enum gb_eviction eviction = oldest && segment->cleaning.failures == 0
-                                    ? GB_EVICTION_BY_HORIZON
+                                    ? GB_EVICTION_BY_WATERMARK
                                     : GB_EVICTION_BY_TOMBSTONE;
     return (struct gb_victim){.segment = segment,
                               .oldest = oldest,

@@ -14,7 +14,7 @@
 /* Whether a victim's unread objects are evicted, and how they are kept from returning (drop.c). */
 enum gb_eviction {
     GB_EVICTION_NONE, /* all live objects move */
-    GB_EVICTION_BY_HORIZON,
+    GB_EVICTION_BY_WATERMARK,
     GB_EVICTION_BY_TOMBSTONE,
 };
 

@@ -181,7 +181,7 @@ void gb_pending_update_overflow(struct gb_lane *lane)
 
 /* ---- the file ------------------------------------------------------------------------------ */
 
-/* Resizes the file to fit the rings, which keeps the horizons, and maps it. */
+/* Resizes the file to fit the rings, which keeps the watermarks, and maps it. */
 static int map_file(struct goblin *store)
 {
     struct gb_pending_list *pending = &store->pending;
@@ -222,7 +222,7 @@ void gb_pending_open(struct goblin *store)
     } else if (!store->options.maintenance) {
         (void)map_file(store); /* without a mapping, each entry costs a write call */
     }
-    gb_pending_file_put_horizons(store);
+    gb_pending_file_put_watermarks(store);
     if (pending->file != NULL && store->budget.plan.deferred_entries > 0) {
         allocate_deferred_queues(store);
     }

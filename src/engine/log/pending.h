@@ -64,7 +64,7 @@ void gb_pending_write_deferred(struct gb_lane *lane);
 void gb_pending_add(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence,
                     bool nowait);
 
-/* Likewise for an eviction that the horizon cannot describe. */
+/* Likewise for an eviction that the watermark cannot describe. */
 void gb_pending_add_eviction(struct gb_lane *lane, struct goblin_slice key, uint64_t sequence,
                              bool has_tombstone);
 

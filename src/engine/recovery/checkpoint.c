@@ -398,7 +398,7 @@ static int write_locked(struct goblin *store, enum gb_checkpoint_kind kind)
     if (rc == 0) {
         rc = goblin_sync(store);
         /* The objects that it omits as evicted must stay away when it is gone. */
-        gb_pending_file_sync_horizons(store);
+        gb_pending_file_sync_watermarks(store);
     }
     /* Mark all copies as failed, so that none is renamed. */
     for (unsigned i = 0; rc < 0 && i < output.copy_count; i++) {

@@ -345,7 +345,7 @@ static const struct gb_drive *find_newest(struct input *input, int *rc)
 /* NOLINTNEXTLINE(readability-non-const-parameter): written through `input` */
 int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact, int *unusable)
 {
-    /* The horizons are loaded later: they must not filter the objects of a checkpoint. */
+    /* The watermarks are loaded later: they must not filter the objects of a checkpoint. */
     GB_DEV_ASSERT(gb_catalog_count(store) == 0 && store->unwritten == NULL);
     struct input input = {.store = store, .covered = covered};
     int rc = 0;

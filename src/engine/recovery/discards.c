@@ -101,7 +101,7 @@ static bool supersede(struct goblin *store, const struct gb_entry *entry)
 {
     const struct goblin_slice key = {entry->key, entry->record.key_len};
     unsigned char buffer[GB_PACKED_MAX];
-    struct gb_mover mover = {.store = store, .purpose = GB_MOVE_PAST_HORIZON, .buffer = buffer};
+    struct gb_mover mover = {.store = store, .purpose = GB_MOVE_PAST_WATERMARK, .buffer = buffer};
     struct gb_lookup lookup;
     const struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
     if (item != NULL && atomic_load(&item->sequence) < entry->record.sequence) {

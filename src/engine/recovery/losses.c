@@ -8,7 +8,7 @@
  * Method: An exact checkpoint (one after which nothing was written) lists the current objects, so
  * the losses only have to be counted. Without an exact checkpoint, a cache drops every object in
  * the lanes that may have written to the lost drive or segment. Store mode keeps those objects and
- * logs a warning. One drive also holds the buffered changes and the horizons of all lanes, so its
+ * logs a warning. One drive also holds the buffered changes and the watermarks of all lanes, so its
  * loss affects them all.
  *
  * Invariants: All records of a key are in one lane, so lanes that never wrote to the affected drive

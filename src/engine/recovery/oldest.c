@@ -111,7 +111,7 @@ static void record_in_cache(struct goblin *store, uint64_t sequence)
     for (unsigned lane = 0; lane < store->lane_count; lane++) {
         gb_pending_file_raise(store, lane, sequence);
     }
-    gb_pending_file_sync_horizons(store);
+    gb_pending_file_sync_watermarks(store);
 }
 
 static int record_evictions(struct goblin *store)

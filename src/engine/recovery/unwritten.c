@@ -6,8 +6,8 @@
  * and the evicted objects.
  *
  * Method: The change list (the file PENDING) has a key hash and a sequence for each buffered
- * change, and a horizon for each lane. Its entries are loaded into a hash table before replay. An
- * object that a horizon has reached is dropped before replay, or skipped by it. After replay, an
+ * change, and a watermark for each lane. Its entries are loaded into a hash table before replay. An
+ * object that a watermark has reached is dropped before replay, or skipped by it. After replay, an
  * object is dropped if the table has a later change of its key. An overflow mark in the file means
  * that entries were lost, so all objects are dropped.
  *
@@ -51,7 +51,7 @@ struct gb_unwritten {
     size_t count;
     struct bytes sequences; /* of all entries, as sorted uint64_t; used to look up batches */
     struct bytes keys;      /* the dropped keys, each preceded by its length as a uint16_t */
-    uint64_t horizons[GB_LANES_MAX]; /* as read from the files */
+    uint64_t watermarks[GB_LANES_MAX]; /* as read from the files */
     uint64_t dropped;
     bool found;    /* some drive has the file */
     bool all;      /* all objects must be dropped */
@@ -170,24 +170,25 @@ static const char *effect_of_unreadable_list(const struct gb_unwritten *list)
                           : "keys changed just before a crash may show their older values";
 }
 
-/* Parses entries of the file. Horizons and overflow marks are entries with reserved hashes
+/* Parses entries of the file. Watermarks and overflow marks are entries with reserved hashes
  * (format/format_pending.h). Changes that the checkpoint already includes are ignored. */
 static int parse_entries(struct goblin *store, const unsigned char *bytes, size_t len)
 {
     struct gb_unwritten *list = store->unwritten;
     uint64_t overflow_hash = gb_pending_hash(store->segments.store_id, "", 0);
-    uint64_t first_horizon = gb_pending_horizon_hash(store->segments.store_id, 0);
+    uint64_t first_watermark = gb_pending_watermark_hash(store->segments.store_id, 0);
     int rc = 0;
     for (size_t at = 0; rc == 0 && at + GB_PENDING_ENTRY <= len; at += GB_PENDING_ENTRY) {
         uint64_t hash = gb_load_le64(bytes + at);
         uint64_t sequence = gb_load_le64(bytes + at + 8);
-        uint64_t lane = hash - first_horizon;
-        if (lane < 2 * (uint64_t)GB_PENDING_REPLAY_HORIZONS) {
-            uint64_t *horizon =
-                lane < GB_PENDING_REPLAY_HORIZONS
-                    ? &list->horizons[lane]
-                    : &store->pending.horizons.of_replay[lane - GB_PENDING_REPLAY_HORIZONS];
-            *horizon = store->options.mode == GOBLIN_MODE_CACHE ? gb_max(*horizon, sequence) : 0;
+        uint64_t lane = hash - first_watermark;
+        if (lane < 2 * (uint64_t)GB_PENDING_REPLAY_WATERMARKS) {
+            uint64_t *watermark =
+                lane < GB_PENDING_REPLAY_WATERMARKS
+                    ? &list->watermarks[lane]
+                    : &store->pending.watermarks.of_replay[lane - GB_PENDING_REPLAY_WATERMARKS];
+            *watermark =
+                store->options.mode == GOBLIN_MODE_CACHE ? gb_max(*watermark, sequence) : 0;
         } else if (!store->closed_cleanly && sequence > store->checkpoint_sequence) {
             list->all |= hash == overflow_hash && !lists_only_evictions(store);
             list->expiring |= hash == overflow_hash && lists_only_evictions(store);
@@ -213,7 +214,7 @@ static int read_file(struct goblin *store, const struct gb_drive *drive, bool *b
     }
     store->unwritten->found = true;
     int64_t n = READ_STEP;
-    /* After a clean close only the horizons matter, and they are at the start of the file. */
+    /* After a clean close only the watermarks matter, and they are at the start of the file. */
     uint64_t end = store->closed_cleanly ? READ_STEP : FILE_MAX;
     for (uint64_t at = 0; rc == 0 && n == READ_STEP && at < end; at += READ_STEP) {
         unsigned char bytes[READ_STEP];
@@ -228,32 +229,32 @@ static void drop_if_evicted(void *arg, struct gb_locked *locked, struct gb_item 
 {
     struct goblin *store = arg;
     unsigned lane = gb_store_lane(store, gb_item_key(item), gb_item_key_len(item))->number;
-    if (atomic_load(&item->sequence) <= store->unwritten->horizons[lane]) {
+    if (atomic_load(&item->sequence) <= store->unwritten->watermarks[lane]) {
         gb_store_forget_locked(store, locked, item);
     }
 }
 
 /* Drops the checkpoint's objects that have been evicted since, before they take the memory of newer
- * ones. An exact checkpoint has none. If a horizon has passed its objects, a release up to 0.5 has
- * spared them without a move. That horizon becomes a replay horizon, so no later kill drops
+ * ones. An exact checkpoint has none. If a watermark has passed its objects, a release up to 0.5 has
+ * spared them without a move. That watermark becomes a replay watermark, so no later kill drops
  * them. */
-static void apply_horizons(struct goblin *store)
+static void apply_watermarks(struct goblin *store)
 {
-    uint64_t *horizons = store->unwritten->horizons;
-    uint64_t *of_replay = store->pending.horizons.of_replay;
+    uint64_t *watermarks = store->unwritten->watermarks;
+    uint64_t *of_replay = store->pending.watermarks.of_replay;
     bool has_evicted = false;
     for (uint32_t i = 0; i < store->segments.count; i++) {
         const struct gb_segment *segment = &store->segments.table[i];
         uint64_t min_sequence = segment->at_open.min_sequence;
-        bool is_passed = min_sequence != 0 && min_sequence <= horizons[segment->lane];
+        bool is_passed = min_sequence != 0 && min_sequence <= watermarks[segment->lane];
         if (is_passed && store->closed_cleanly) {
-            of_replay[segment->lane] = gb_max(of_replay[segment->lane], horizons[segment->lane]);
-            horizons[segment->lane] = 0;
+            of_replay[segment->lane] = gb_max(of_replay[segment->lane], watermarks[segment->lane]);
+            watermarks[segment->lane] = 0;
         }
         has_evicted |= is_passed && !store->closed_cleanly;
     }
     for (unsigned lane = 0; lane < store->lane_count; lane++) {
-        gb_pending_file_raise(store, lane, horizons[lane]);
+        gb_pending_file_raise(store, lane, watermarks[lane]);
     }
     if (has_evicted) {
         gb_catalog_walk(store, drop_if_evicted, store);
@@ -277,7 +278,7 @@ int gb_unwritten_load(struct goblin *store)
             return rc;
         }
         if (rc < 0 && rc != -ENOENT) {
-            /* A horizon may have taken the place of tombstones (gc/hide.c). */
+            /* A watermark may have taken the place of tombstones (gc/hide.c). */
             list->all |= is_crashed_cache;
             list->expiring |= store->options.mode == GOBLIN_MODE_VOLATILE && !store->closed_cleanly;
             gb_store_log(store, GOBLIN_LOG_WARN, "%s/" GB_PENDING_NAME " cannot be read (%s): %s",
@@ -288,7 +289,7 @@ int gb_unwritten_load(struct goblin *store)
     if (list->sequences.len > 0) {
         qsort(list->sequences.data, list->sequences.len / 8, 8, gb_compare_u64);
     }
-    apply_horizons(store);
+    apply_watermarks(store);
     return 0;
 }
 
@@ -302,7 +303,7 @@ bool gb_unwritten_may_be_evicted(struct goblin *store, const void *key, size_t k
         return false;
     }
     unsigned lane = gb_store_lane(store, key, key_len)->number;
-    return sequence <= gb_max(list->horizons[lane], store->pending.horizons.of_replay[lane]);
+    return sequence <= gb_max(list->watermarks[lane], store->pending.watermarks.of_replay[lane]);
 }
 
 /* An item keeps the sequence of its PUT, so it would look older than a listed metadata update that

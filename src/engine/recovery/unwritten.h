@@ -12,12 +12,12 @@
 
 #include "engine/core/store.h"
 
-/* Reads the change lists and horizons of all drives, and drops evicted objects. Call it after
+/* Reads the change lists and watermarks of all drives, and drops evicted objects. Call it after
  * loading the checkpoint and before replay.
  * Errors: -ENOMEM, resource errors, and read errors other than a bad block. */
 int gb_unwritten_load(struct goblin *store);
 
-/* Returns whether the horizon of the key's lane had reached `sequence`, so that an object with this
+/* Returns whether the watermark of the key's lane had reached `sequence`, so that an object with this
  * sequence may have been evicted. */
 bool gb_unwritten_may_be_evicted(struct goblin *store, const void *key, size_t key_len,
                                  uint64_t sequence);

@@ -250,7 +250,7 @@ static uint64_t next_in_second_lane(struct gb_simstore *sim, uint64_t number)
     return number;
 }
 
-static void hidden_segment__has_its_horizon_on_its_own_drive(void **state)
+static void hidden_segment__has_its_watermark_on_its_own_drive(void **state)
 {
     struct gb_simstore *sim = *state;
     sim->options.memory_bytes = 32 * GB_MIB;
@@ -377,8 +377,8 @@ static void recovery__keeps_renewed_keys_among_many_expired_ones(void **state)
     expect_hot_keys(sim);
 }
 
-/* Releases up to 0.5 raised the horizon over the objects that they spared. */
-static void objects_behind_an_old_horizon__survive_a_later_kill(void **state)
+/* Releases up to 0.5 raised the watermark over the objects that they spared. */
+static void objects_behind_an_old_watermark__survive_a_later_kill(void **state)
 {
     struct gb_simstore *sim = *state;
     open_cache(sim);
@@ -409,13 +409,13 @@ int main(void)
         WITH_BOTH_INDEXES(unfinished_streams__do_not_stop_evictions),
         cmocka_unit_test_setup_teardown(paused_stream__does_not_fill_the_disk_with_tombstones,
                                         setup_hashed, gb_simstore_teardown),
-        GB_ON_A_SIMULATED_DISK(hidden_segment__has_its_horizon_on_its_own_drive),
+        GB_ON_A_SIMULATED_DISK(hidden_segment__has_its_watermark_on_its_own_drive),
         WITH_BOTH_INDEXES(payload_that_stays__is_synced_like_a_stream),
         WITH_BOTH_INDEXES(large_hot_values__stay_without_being_copied),
         WITH_BOTH_INDEXES(ram_only_keys__do_not_evict_admitted_ones),
         WITH_BOTH_INDEXES(spent_write_budget__evicts_no_hot_keys),
         WITH_BOTH_INDEXES(recovery__keeps_renewed_keys_among_many_expired_ones),
-        WITH_BOTH_INDEXES(objects_behind_an_old_horizon__survive_a_later_kill),
+        WITH_BOTH_INDEXES(objects_behind_an_old_watermark__survive_a_later_kill),
     };
     return cmocka_run_group_tests_name("key_limit", tests, NULL, NULL);
 }

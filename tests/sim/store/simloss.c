@@ -27,14 +27,14 @@ bool simloss_has_change_list(const struct simrun *run)
 /* ---- evictions ----------------------------------------------------------------------------- */
 
 /* A dead process reports nothing, and only the eviction that it had begun may have had effect. That
- * is one write of a horizon or one tombstone, and the next changes a horizon or the sequence. */
+ * is one write of a watermark or one tombstone, and the next changes a watermark or the sequence. */
 static bool had_begun_eviction(struct simrun *run)
 {
     struct simloss *loss = &run->loss;
     const struct goblin *store = run->loss.watched;
     uint64_t progress = atomic_load(&store->sequence);
     for (unsigned i = 0; i < store->lane_count; i++) {
-        progress += atomic_load(&store->pending.horizons.of_lane[i]);
+        progress += atomic_load(&store->pending.watermarks.of_lane[i]);
     }
     if (loss->reports_after_death++ == 0) {
         loss->progress_at_death = progress;
@@ -268,7 +268,7 @@ static bool check_no_damage(struct simrun *run, const struct goblin_stats *stats
                        (unsigned long long)stats->damage_at_open, (unsigned long long)lost);
 }
 
-/* A power cut can lose the horizons, so that evicted objects return and must be evicted again. */
+/* A power cut can lose the watermarks, so that evicted objects return and must be evicted again. */
 void simloss_check_recovery(struct simrun *run)
 {
     struct goblin_stats stats;

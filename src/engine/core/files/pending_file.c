@@ -1,4 +1,4 @@
-/* Writes entries of the file PENDING, and raises the horizons that are stored there. */
+/* Writes entries of the file PENDING, and raises the watermarks that are stored there. */
 #include "engine/core/files/pending_file.h"
 
 #include <endian.h>
@@ -10,12 +10,12 @@
 
 void gb_pending_file_init(struct gb_pending_list *pending)
 {
-    (void)pthread_mutex_init(&pending->horizons.lock, NULL);
+    (void)pthread_mutex_init(&pending->watermarks.lock, NULL);
 }
 
 void gb_pending_file_fini(struct gb_pending_list *pending)
 {
-    (void)pthread_mutex_destroy(&pending->horizons.lock);
+    (void)pthread_mutex_destroy(&pending->watermarks.lock);
 }
 
 void gb_pending_file_warn(struct goblin *store, int error)
@@ -43,60 +43,60 @@ int gb_pending_file_put(struct goblin *store, uint64_t index, uint64_t hash, uin
     return rc;
 }
 
-/* ---- horizons ------------------------------------------------------------------------------ */
+/* ---- watermarks ------------------------------------------------------------------------------ */
 
-static void put_horizon(struct goblin *store, unsigned lane, uint64_t sequence)
+static void put_watermark(struct goblin *store, unsigned lane, uint64_t sequence)
 {
     if (store->pending.file != NULL) {
         (void)gb_pending_file_put(store, GB_PENDING_OVERFLOW_MARKS + lane,
-                                  gb_pending_horizon_hash(store->segments.store_id, lane),
+                                  gb_pending_watermark_hash(store->segments.store_id, lane),
                                   sequence);
     }
 }
 
 static void raise_locked(struct goblin *store, unsigned lane, uint64_t sequence)
 {
-    GB_ASSERT_LOCKED(&store->pending.horizons.lock);
-    _Atomic uint64_t *horizon = &store->pending.horizons.of_lane[lane];
-    if (sequence > atomic_load_explicit(horizon, memory_order_relaxed)) {
-        put_horizon(store, lane, sequence);
-        atomic_store_explicit(horizon, sequence, memory_order_release);
+    GB_ASSERT_LOCKED(&store->pending.watermarks.lock);
+    _Atomic uint64_t *watermark = &store->pending.watermarks.of_lane[lane];
+    if (sequence > atomic_load_explicit(watermark, memory_order_relaxed)) {
+        put_watermark(store, lane, sequence);
+        atomic_store_explicit(watermark, sequence, memory_order_release);
     }
 }
 
 void gb_pending_file_raise(struct goblin *store, unsigned lane, uint64_t sequence)
 {
-    struct gb_horizons *horizons = &store->pending.horizons;
-    if (sequence > atomic_load_explicit(&horizons->of_lane[lane], memory_order_acquire)) {
-        (void)pthread_mutex_lock(&horizons->lock);
+    struct gb_watermarks *watermarks = &store->pending.watermarks;
+    if (sequence > atomic_load_explicit(&watermarks->of_lane[lane], memory_order_acquire)) {
+        (void)pthread_mutex_lock(&watermarks->lock);
         raise_locked(store, lane, sequence);
-        (void)pthread_mutex_unlock(&horizons->lock);
+        (void)pthread_mutex_unlock(&watermarks->lock);
     }
 }
 
-void gb_pending_file_put_horizons(struct goblin *store)
+void gb_pending_file_put_watermarks(struct goblin *store)
 {
-    /* The file may come from a later state of the store than the log. Limit its horizons, so that
+    /* The file may come from a later state of the store than the log. Limit its watermarks, so that
      * they do not cover objects that are stored from now on. */
     uint64_t last_sequence = atomic_load(&store->sequence);
     for (unsigned lane = 0; lane < store->lane_count; lane++) {
-        put_horizon(store, GB_PENDING_REPLAY_HORIZONS + lane,
-                    gb_min(store->pending.horizons.of_replay[lane], last_sequence));
-        _Atomic uint64_t *horizon = &store->pending.horizons.of_lane[lane];
-        atomic_store(horizon, gb_min(atomic_load(horizon), last_sequence));
-        put_horizon(store, lane, atomic_load(horizon));
+        put_watermark(store, GB_PENDING_REPLAY_WATERMARKS + lane,
+                      gb_min(store->pending.watermarks.of_replay[lane], last_sequence));
+        _Atomic uint64_t *watermark = &store->pending.watermarks.of_lane[lane];
+        atomic_store(watermark, gb_min(atomic_load(watermark), last_sequence));
+        put_watermark(store, lane, atomic_load(watermark));
     }
     /* A power loss must neither bring back what this open has dropped, nor drop what it has
      * kept. */
-    gb_pending_file_sync_horizons(store);
+    gb_pending_file_sync_watermarks(store);
 }
 
-void gb_pending_file_sync_horizons(struct goblin *store)
+void gb_pending_file_sync_watermarks(struct goblin *store)
 {
     bool any = false;
     for (unsigned lane = 0; lane < store->lane_count; lane++) {
-        any |= atomic_load(&store->pending.horizons.of_lane[lane]) > 0 ||
-               store->pending.horizons.of_replay[lane] > 0;
+        any |= atomic_load(&store->pending.watermarks.of_lane[lane]) > 0 ||
+               store->pending.watermarks.of_replay[lane] > 0;
     }
     if (any && store->pending.file != NULL) {
         (void)store->io->ops->file_sync(store->pending.file);
@@ -104,7 +104,7 @@ void gb_pending_file_sync_horizons(struct goblin *store)
     }
 }
 
-int gb_pending_file_persist_horizon(struct goblin *store, unsigned drive, unsigned lane)
+int gb_pending_file_persist_watermark(struct goblin *store, unsigned drive, unsigned lane)
 {
     const struct gb_io_ops *ops = store->io->ops;
     struct gb_file *file = NULL;
@@ -112,8 +112,8 @@ int gb_pending_file_persist_horizon(struct goblin *store, unsigned drive, unsign
     if (rc < 0) {
         return rc;
     }
-    const uint64_t entry[2] = {htole64(gb_pending_horizon_hash(store->segments.store_id, lane)),
-                               htole64(atomic_load(&store->pending.horizons.of_lane[lane]))};
+    const uint64_t entry[2] = {htole64(gb_pending_watermark_hash(store->segments.store_id, lane)),
+                               htole64(atomic_load(&store->pending.watermarks.of_lane[lane]))};
     int64_t n = ops->file_write(file, entry, sizeof(entry),
                                 (GB_PENDING_OVERFLOW_MARKS + lane) * sizeof(entry));
     rc = n < 0 ? (int)n : ops->file_sync(file);
