@@ -19,10 +19,10 @@
 #include "engine/gc/health_probe.h"
 #include "engine/gc/hide.h"
 #include "engine/gc/reclaim.h"
+#include "engine/gc/reinsertion.h"
 #include "engine/gc/release.h"
 #include "engine/gc/relocate.h"
 #include "engine/gc/rewrite.h"
-#include "engine/gc/sparing.h"
 #include "engine/hit_report.h"
 #include "engine/log/batches.h"
 #include "engine/log/drive_cache.h"
@@ -201,7 +201,7 @@ static void report_no_space(struct goblin *store)
  * Writers are throttled meanwhile. */
 static void collect_garbage(struct goblin *store)
 {
-    gb_sparing_reserve(store);
+    gb_reinsertion_reserve(store);
     /* The sweep of a cleared group is about to make garbage, so writers must not give up yet. */
     bool is_sweeping = atomic_load(&store->group_clears.leftovers) > 0;
     uint32_t freed = gb_release_drained(store);

@@ -21,8 +21,8 @@
 #include "engine/gc/catch_up.h"
 #include "engine/gc/evict_keys.h"
 #include "engine/gc/expire.h"
+#include "engine/gc/reinsertion.h"
 #include "engine/gc/relocate.h"
-#include "engine/gc/sparing.h"
 #include "engine/hit_report.h"
 #include "engine/io/descriptors.h"
 #include "engine/io/io_many.h"
@@ -480,7 +480,7 @@ int gb_store_load(struct goblin **out, const struct goblin_options *options, str
     gb_explain_set(error, "%s", "");
     gb_index_form_huge_pages((*out)->index, UINT32_MAX);
     gb_run_state_begin(*out);
-    gb_sparing_reserve(*out);
+    gb_reinsertion_reserve(*out);
     rc = reserve_memory(*out);
     if (rc < 0) {
         gb_store_abandon(*out);

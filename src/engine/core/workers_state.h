@@ -48,8 +48,8 @@ struct gb_shedding {
     _Atomic uint64_t bytes; /* on disk, of the objects that have left the index */
 };
 
-/* The limits on the moves of evictions; see gc/sparing.c. All zero is full credit. */
-struct gb_sparing {
+/* The limits on the moves of evictions; see gc/reinsertion.c. All zero is full credit. */
+struct gb_reinsertion {
     uint64_t put_bytes;       /* that have earned their credit */
     uint64_t spent_bytes;     /* of the credit */
     uint64_t arrears_bytes;   /* that victims have freed too little while writers waited */
@@ -86,7 +86,7 @@ struct gb_cleaning {
     struct gb_queue *queue; /* for wiping headers and reading ahead */
     struct gb_moving moving;
     struct gb_shedding shed;
-    struct gb_sparing sparing;
+    struct gb_reinsertion reinsertion;
     struct gb_part_walk parts;
     struct gb_lane_end ends[GB_LANES_MAX];
     /* By lane: a synced watermark hides all records in segments below this generation. */

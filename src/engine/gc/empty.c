@@ -12,8 +12,8 @@
  * the oldest of its lane gets a tombstone. Then the replacements are synced, the victim's headers
  * are wiped, and the segment is free (release.h).
  *
- * An eviction by the watermark (drop.c) takes two walks. The first moves the objects that are spared
- * (sparing.h). The second evicts the rest, after the sync: until then a crash could lose a copy,
+ * An eviction by the watermark (drop.c) takes two walks. The first moves the objects that are reinserted
+ * (reinsertion.h). The second evicts the rest, after the sync: until then a crash could lose a copy,
  * and the watermark would hide its original.
  *
  * Invariants: An error never costs store mode an object: the segment stays, and is tried again with
@@ -32,8 +32,8 @@
 #include "engine/gc/health_probe.h"
 #include "engine/gc/lost_changes.h"
 #include "engine/gc/pace.h"
+#include "engine/gc/reinsertion.h"
 #include "engine/gc/relocate.h"
-#include "engine/gc/sparing.h"
 #include "engine/log/batches.h"
 
 /* The part of the victim's size that the current walk earns writers as credit. */
@@ -49,10 +49,10 @@ struct emptying {
     struct gb_mover mover;
     struct gb_pace pace;
     struct walk_share share;
-    enum gb_live_objects live_objects; /* their treatment in the current walk */
-    struct gb_sparing_limits limits;   /* of an eviction */
-    enum gb_obstacle obstacle;         /* a bad block does not end the walk; the others do */
-    int64_t records;                   /* visited in the current walk, without EXTENT records */
+    enum gb_live_objects live_objects;   /* their treatment in the current walk */
+    struct gb_reinsertion_limits limits; /* of an eviction */
+    enum gb_obstacle obstacle;           /* a bad block does not end the walk; the others do */
+    int64_t records;                     /* visited in the current walk, without EXTENT records */
     /* Error of the last record visited; 0: none, so a failed walk failed to read the list. */
     int entry_error;
 };
@@ -74,7 +74,7 @@ static enum fate decide_fate(struct emptying *emptying, const struct gb_entry *e
     struct goblin *store = emptying->store;
     const struct gb_record *record = &entry->record;
     uint32_t slot = emptying->victim.segment->slot;
-    const unsigned rounds_of_owner = gb_sparing_rounds_of_owner(
+    const unsigned reinsertions_of_owner = gb_reinsertion_count_of_owner(
         &emptying->mover, (struct goblin_slice){entry->key, record->key_len});
     struct gb_lookup lookup;
     const struct gb_item *item = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
@@ -88,8 +88,9 @@ static enum fate decide_fate(struct emptying *emptying, const struct gb_entry *e
     if (live) {
         uint64_t expiry = gb_item_expiry_meta(item);
         bool expired = gb_expired(gb_expiry_of(expiry), gb_store_expiry_now_ms(store));
-        bool moves = emptying->victim.eviction == GB_EVICTION_NONE ||
-                     gb_sparing_keeps(&emptying->limits, &emptying->mover, item, rounds_of_owner);
+        bool moves =
+            emptying->victim.eviction == GB_EVICTION_NONE ||
+            gb_reinsertion_keeps(&emptying->limits, &emptying->mover, item, reinsertions_of_owner);
         fate = moves ? FATE_MOVE : FATE_EVICT;
         if (expired) {
             fate = FATE_EXPIRED;
@@ -181,7 +182,7 @@ static int move_or_drop(struct emptying *emptying, struct goblin_slice key, bool
         return rc;
     }
     if (evicted) {
-        gb_sparing_exhaust(&emptying->limits);
+        gb_reinsertion_exhaust(&emptying->limits);
         return evict(emptying, key);
     }
     if (rc != GOBLIN_ECORRUPT) {
@@ -233,7 +234,7 @@ static uint32_t on_preview(void *arg, const struct gb_entry *entries, size_t cou
     GB_DEV_ASSERT(!gb_record_is_member(&emptying->mover.member));
     note_progress(emptying, entries[0].place);
     if (emptying->live_objects == GB_LIVE_MOVE_READ &&
-        !gb_sparing_is_ample(&emptying->limits, &emptying->mover, GB_RELOCATE_GROUP_BYTES)) {
+        !gb_reinsertion_is_ample(&emptying->limits, &emptying->mover, GB_RELOCATE_GROUP_BYTES)) {
         emptying->live_objects = GB_LIVE_SKIP_UNREAD;
     }
     return gb_relocate_small_objects(&emptying->mover, entries, count, emptying->live_objects);
@@ -486,13 +487,13 @@ static int walk_as_needed(struct emptying *emptying)
     return rc;
 }
 
-static int walk_sparing(struct emptying *emptying)
+static int walk_reinsertion(struct emptying *emptying)
 {
-    emptying->mover.purpose = GB_MOVE_TO_SPARE;
+    emptying->mover.purpose = GB_MOVE_TO_REINSERT;
     uint64_t segment_bytes = emptying->store->segments.segment_bytes;
-    emptying->limits = gb_sparing_begin(&emptying->mover, segment_bytes);
+    emptying->limits = gb_reinsertion_begin(&emptying->mover, segment_bytes);
     int rc = walk_as_needed(emptying);
-    gb_sparing_end(&emptying->limits, &emptying->mover, segment_bytes);
+    gb_reinsertion_end(&emptying->limits, &emptying->mover, segment_bytes);
     return rc;
 }
 
@@ -564,7 +565,7 @@ struct gb_emptying_result gb_empty_victim(struct goblin *store, const struct gb_
         .live_objects = live_objects[victim->eviction],
     };
     return run_walk(&emptying, target,
-                    victim->eviction == GB_EVICTION_NONE ? walk_as_needed : walk_sparing);
+                    victim->eviction == GB_EVICTION_NONE ? walk_as_needed : walk_reinsertion);
 }
 
 struct gb_emptying_result gb_empty_evict_rest(struct goblin *store, const struct gb_victim *victim,

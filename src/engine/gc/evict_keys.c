@@ -1,5 +1,5 @@
 /*
- * Evicts for lack of memory, by the same policy as for lack of disk space (sparing.c).
+ * Evicts for lack of memory, by the same policy as for lack of disk space (reinsertion.c).
  *
  * Problem: One segment can hold more keys than the whole memory, so evicting a segment could empty
  * the cache. Sealing segments early instead would waste the disk, and a slow stream can keep a
@@ -7,7 +7,7 @@
  *
  * Method: A watermark (drop.c) can stop at any record. So each lane has an *end*, a position that
  * moves through its segments, open or sealed. A *step* takes the lane with the oldest end, and
- * walks the next stretch of it. It moves the objects that are spared, and lists the other live
+ * walks the next stretch of it. It moves the objects that are reinserted, and lists the other live
  * ones. After a sync, it raises the watermark over those and evicts them. A segment is freed once the
  * end has left it without live records.
  *
@@ -24,7 +24,7 @@
 #include "engine/gc/expire.h"
 #include "engine/gc/health_probe.h"
 #include "engine/gc/reclaim.h"
-#include "engine/gc/sparing.h"
+#include "engine/gc/reinsertion.h"
 #include "engine/gc/stretch.h"
 #include "engine/log/batches.h"
 #include "engine/log/footers.h"
@@ -38,13 +38,13 @@
 #define STEP_MOVED_BYTES (4 * GB_MIB)
 #define STEP_RECORDS     65536u
 
-enum fate { FATE_DEAD, FATE_SPARED, FATE_EVICTED };
+enum fate { FATE_DEAD, FATE_REINSERTED, FATE_EVICTED };
 
 struct step {
     struct goblin *store;
     enum gb_counter reason; /* of its evictions */
     struct gb_mover mover;
-    struct gb_sparing_limits limits;
+    struct gb_reinsertion_limits limits;
     struct gb_stretch_walk walk; /* the step shortens its stretch if it ends early */
     uint64_t max_live;
     uint64_t sequence; /* of the last record of the stretch */
@@ -103,19 +103,20 @@ static struct gb_segment *choose_segment(struct goblin *store, uint32_t tried)
 
 static enum fate find_fate(struct step *step, const struct gb_entry *entry)
 {
-    const unsigned rounds_of_owner = gb_sparing_rounds_of_owner(
+    const unsigned reinsertions_of_owner = gb_reinsertion_count_of_owner(
         &step->mover, (struct goblin_slice){entry->key, entry->record.key_len});
     struct gb_lookup lookup;
     const struct gb_item *item =
         gb_catalog_lock(step->store, entry->key, entry->record.key_len, &lookup);
     bool live = item != NULL && atomic_load(&item->sequence) == entry->record.sequence;
-    bool spared = live && gb_sparing_keeps(&step->limits, &step->mover, item, rounds_of_owner) &&
-                  !gb_store_expired(step->store, gb_item_expiry(item));
+    bool reinserted =
+        live && gb_reinsertion_keeps(&step->limits, &step->mover, item, reinsertions_of_owner) &&
+        !gb_store_expired(step->store, gb_item_expiry(item));
     gb_catalog_unlock(&lookup);
     if (!live) {
         return FATE_DEAD;
     }
-    return spared ? FATE_SPARED : FATE_EVICTED;
+    return reinserted ? FATE_REINSERTED : FATE_EVICTED;
 }
 
 static void list_victim(struct step *step, const struct gb_entry *entry)
@@ -146,7 +147,7 @@ static int move_object(struct step *step, const struct gb_entry *entry)
                                          : rc;
     }
     if (rc == -ENOSPC || rc == -ENOMEM) {
-        gb_sparing_exhaust(&step->limits);
+        gb_reinsertion_exhaust(&step->limits);
         return 0;
     }
     return rc == GOBLIN_ECORRUPT || rc == GOBLIN_ETOOBIG ? 0 : rc;
@@ -167,7 +168,7 @@ static int spare_record(void *arg, const struct gb_entry *entry)
     if (fate == FATE_EVICTED) {
         list_victim(step, entry);
     }
-    return fate == FATE_SPARED ? move_object(step, entry) : 0;
+    return fate == FATE_REINSERTED ? move_object(step, entry) : 0;
 }
 
 static void evict_victims(struct step *step)
@@ -192,19 +193,19 @@ int gb_evict_keys_sync_replacements(struct goblin *store, struct gb_lane *lane)
     return rc < 0 ? rc : gb_batches_make_durable(store, GOBLIN_DURABILITY_SYNCED);
 }
 
-static int spare_and_evict(struct step *step)
+static int reinsert_and_evict(struct step *step)
 {
     struct goblin *store = step->store;
     struct gb_mover *mover = &step->mover;
     mover->purpose = GB_MOVE_PAST_WATERMARK;
     /* The moves free no segment, so they must leave most of one to garbage collection. */
     step->limits =
-        gb_sparing_begin(mover, gb_min(STEP_MOVED_BYTES, store->segments.segment_bytes / 4));
+        gb_reinsertion_begin(mover, gb_min(STEP_MOVED_BYTES, store->segments.segment_bytes / 4));
     int rc = gb_stretch_visit(&step->walk, store, spare_record, step);
     /* Each key frees as much memory as any other, whatever the size of its value. */
-    gb_sparing_end(&step->limits, mover,
-                   step->moved > 0 ? mover->cost_bytes / step->moved * step->live
-                                   : step->limits.victim_bytes);
+    gb_reinsertion_end(&step->limits, mover,
+                       step->moved > 0 ? mover->cost_bytes / step->moved * step->live
+                                       : step->limits.victim_bytes);
     GB_ASSERT(step->moved <= step->live);
     if (rc == 0 && step->moved < step->live) {
         if (step->reason == GB_COUNT_left_ram) {
@@ -250,7 +251,7 @@ int gb_evict_keys_advance_end(struct goblin *store, struct gb_segment *segment,
         return rc;
     }
     step.victims = malloc(STEP_KEY_BYTES);
-    rc = step.victims != NULL ? spare_and_evict(&step) : -ENOMEM;
+    rc = step.victims != NULL ? reinsert_and_evict(&step) : -ENOMEM;
     free(step.victims);
     gb_segment_reader_close(&step.mover.payloads);
     if (rc < 0) {

@@ -9,7 +9,7 @@
  * garbage collection therefore work as in store mode, and need not know about it. Each segment
  * counts its evictable objects, so those without any are never read. A *step* walks a stretch of
  * the oldest segment that has some. It moves the ones that the cache's policy would keep
- * (sparing.c), deletes the other evictable ones, and leaves lasting ones where they are.
+ * (reinsertion.c), deletes the other evictable ones, and leaves lasting ones where they are.
  *
  * For memory, one step is taken at a time, and each lane remembers where its last one ended. For
  * disk space, a step covers a whole segment, which garbage collection then frees. If the oldest
@@ -25,7 +25,7 @@
 #include "base/macros.h"
 #include "base/parts.h"
 #include "engine/gc/reclaim.h"
-#include "engine/gc/sparing.h"
+#include "engine/gc/reinsertion.h"
 #include "engine/gc/stretch.h"
 #include "engine/gc/victim.h"
 #include "engine/log/batches.h"
@@ -41,7 +41,7 @@ struct step {
     struct goblin *store;
     enum goblin_eviction_cause cause;
     struct gb_mover mover;
-    struct gb_sparing_limits limits;
+    struct gb_reinsertion_limits limits;
     struct gb_stretch_walk walk; /* the step shortens its stretch if it ends early */
     uint64_t max_objects;
     uint64_t max_records;
@@ -174,14 +174,14 @@ static int move_object(struct step *step, const struct gb_entry *entry)
         return rc;
     }
     if (rc == -ENOSPC || rc == -ENOMEM) {
-        gb_sparing_exhaust(&step->limits);
+        gb_reinsertion_exhaust(&step->limits);
     }
     return evict_object(step, entry);
 }
 
 /* ---- one step -------------------------------------------------------------------------------- */
 
-enum fate { FATE_STAYS, FATE_SPARED, FATE_EVICTED };
+enum fate { FATE_STAYS, FATE_REINSERTED, FATE_EVICTED };
 
 /* Also chooses how the object would move. Extents always stay where they are. So does any long
  * payload if the step is for memory, or in the lane's last segment. Garbage collection moves those
@@ -196,10 +196,10 @@ static enum fate find_fate(struct step *step, const struct gb_entry *entry)
     if (is_to_delete(store, item, sequence, NULL)) {
         const bool moves_payload = step->cause == GOBLIN_EVICTION_DISK && step->walk.is_final &&
                                    gb_item_form(item) != GB_FORM_EXTENTS;
-        step->mover.purpose = moves_payload ? GB_MOVE_TO_SPARE : GB_MOVE_PAST_WATERMARK;
-        const bool is_spared = gb_sparing_keeps(&step->limits, &step->mover, item, 0) &&
-                               !gb_store_expired(store, gb_item_expiry(item));
-        fate = is_spared ? FATE_SPARED : FATE_EVICTED;
+        step->mover.purpose = moves_payload ? GB_MOVE_TO_REINSERT : GB_MOVE_PAST_WATERMARK;
+        const bool is_reinserted = gb_reinsertion_keeps(&step->limits, &step->mover, item, 0) &&
+                                   !gb_store_expired(store, gb_item_expiry(item));
+        fate = is_reinserted ? FATE_REINSERTED : FATE_EVICTED;
     }
     gb_catalog_unlock(&lookup);
     return fate;
@@ -227,7 +227,7 @@ static int visit_record(void *arg, const struct gb_entry *entry)
     step->sequence = gb_max(step->sequence, entry->record.sequence);
     const enum fate fate =
         entry->record.type == GB_RECORD_PUT ? find_fate(step, entry) : FATE_STAYS;
-    if (fate == FATE_SPARED && has_space_for_move(step->store)) {
+    if (fate == FATE_REINSERTED && has_space_for_move(step->store)) {
         return move_object(step, entry);
     }
     return fate == FATE_STAYS ? 0 : evict_object(step, entry);
@@ -238,7 +238,7 @@ static int walk_from(struct step *step, uint64_t from, uint64_t max_moved_bytes)
 {
     struct goblin *store = step->store;
     struct gb_mover *mover = &step->mover;
-    step->limits = gb_sparing_begin(mover, max_moved_bytes);
+    step->limits = gb_reinsertion_begin(mover, max_moved_bytes);
     int rc = gb_batches_are_settled(&store->batches) ? 0 : gb_batches_settle(store);
     if (rc >= 0) {
         rc = gb_stretch_begin(&step->walk, store, mover->segment, from);
@@ -251,7 +251,7 @@ static int walk_from(struct step *step, uint64_t from, uint64_t max_moved_bytes)
         /* Each key frees as much memory as any other, whatever the size of its value. */
         passed_bytes = mover->cost_bytes / step->moved * step->objects;
     }
-    gb_sparing_end(&step->limits, mover, passed_bytes);
+    gb_reinsertion_end(&step->limits, mover, passed_bytes);
     /* An eviction is as durable as any other delete. */
     if (rc >= 0 && step->objects > step->moved &&
         store->options.durability == GOBLIN_DURABILITY_SYNCED) {
@@ -347,7 +347,7 @@ static int evict_segment(struct goblin *store, struct gb_segment *segment)
     if (rc < 0) {
         return rc;
     }
-    step.mover.purpose = GB_MOVE_TO_SPARE;
+    step.mover.purpose = GB_MOVE_TO_REINSERT;
     rc = walk_from(&step, 0, store->segments.segment_bytes);
     gb_mover_fini(&step.mover);
     if (rc == 0 && step.objects == 0) {

@@ -14,7 +14,7 @@
 #include "engine/core/catalog/catalog_inline.h"
 #include "engine/core/memory/budget.h"
 #include "engine/gc/damaged.h"
-#include "engine/gc/sparing.h"
+#include "engine/gc/reinsertion.h"
 #include "engine/index/arena_pins.h"
 #include "engine/io/iomem.h"
 #include "engine/log/batch_deletes.h"
@@ -531,7 +531,7 @@ static int copy_extent(struct gb_mover *mover, const struct source *source,
 static void end_round_at_last_extent(const struct gb_mover *mover, const struct source *source)
 {
     if (mover->purpose == GB_MOVE_PAST_WATERMARK ||
-        gb_sparing_is_last_extent(mover, source->extents, source->extent_count)) {
+        gb_reinsertion_is_last_extent(mover, source->extents, source->extent_count)) {
         struct gb_lookup lookup;
         struct gb_item *item =
             gb_catalog_lock(mover->store, source->key.data, source->key.len, &lookup);

@@ -16,7 +16,7 @@
 
 enum gb_move_purpose {
     GB_MOVE_TO_COLLECT,
-    GB_MOVE_TO_SPARE,       /* from eviction, which halves the object's access count (sparing.c) */
+    GB_MOVE_TO_REINSERT, /* from eviction, which halves the object's access count (reinsertion.c) */
     GB_MOVE_PAST_WATERMARK, /* likewise, but only the PUT record has to be newer */
 };
 

@@ -27,8 +27,8 @@
 
 #include "base/assert.h"
 #include "engine/gc/expired_space.h"
+#include "engine/gc/reinsertion.h"
 #include "engine/gc/rewrite.h"
-#include "engine/gc/sparing.h"
 #include "engine/log/lane_reserve.h"
 #include "engine/write/write_budget.h"
 
@@ -384,16 +384,16 @@ static bool choose_best(void *arg, struct gb_segment *segment)
     return false;
 }
 
-/* Ranks a segment for eviction. Above all, sparing its objects must leave the cleaner a segment.
+/* Ranks a segment for eviction. Above all, reinsertion its objects must leave the cleaner a segment.
  * While the moves have drawn on their reserve, only the lane that took it is sure to have space.
  * And a segment that is not the oldest of its lane costs a tombstone for each object. */
 static unsigned eviction_rank(const struct overview *overview, const struct gb_segment *segment)
 {
     const struct goblin *store = overview->store;
-    bool is_safe =
-        overview->free_count > GB_SPARING_SEGMENTS_MAX || !gb_sparing_is_downloaded(store, segment);
+    bool is_safe = overview->free_count > GB_REINSERTION_SEGMENTS_MAX ||
+                   !gb_reinsertion_is_downloaded(store, segment);
     bool has_space = overview->free_count == 1 &&
-                     atomic_load(&store->cleaning.sparing.reserve) > 0 &&
+                     atomic_load(&store->cleaning.reinsertion.reserve) > 0 &&
                      segment->lane == overview->newest_lane;
     return 4u * is_safe + 2u * has_space + is_oldest(overview, segment);
 }

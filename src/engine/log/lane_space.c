@@ -34,7 +34,7 @@ uint32_t gb_lane_reserved_segments(struct goblin *store, enum gb_claim claim)
         return 1;
     }
     if (store->options.mode == GOBLIN_MODE_CACHE) {
-        return 1 + atomic_load_explicit(&store->cleaning.sparing.reserve, memory_order_relaxed);
+        return 1 + atomic_load_explicit(&store->cleaning.reinsertion.reserve, memory_order_relaxed);
     }
     return gb_lane_reserve_for_deletes(store) + gb_lane_reserve_for_shrinking(store);
 }

@@ -18,7 +18,7 @@ static bool may_evict(const struct goblin *store, uint64_t sequence, int64_t exp
 /* A part (base/parts.h) must not go before its owner, which may not be loaded yet. */
 static unsigned rounds_of(struct goblin_slice key, uint8_t marks, uint32_t flags, uint8_t heat)
 {
-    return gb_parts_is_part(key, marks, flags) ? GB_ROUNDS_MAX : gb_heat_rounds(heat);
+    return gb_parts_is_part(key, marks, flags) ? GB_REINSERTIONS_MAX : gb_heat_reinsertions(heat);
 }
 
 static struct gb_cutoff_rank rank_of(const struct goblin *store, const struct gb_item *item)
@@ -57,7 +57,7 @@ static void evict_if_covered(void *arg, struct gb_locked *locked, struct gb_item
 
 static void cover_all(struct gb_cutoff *cutoff, uint64_t sequence)
 {
-    for (unsigned rounds = 0; rounds <= GB_ROUNDS_MAX; rounds++) {
+    for (unsigned rounds = 0; rounds <= GB_REINSERTIONS_MAX; rounds++) {
         cutoff->sequences[rounds] = sequence;
     }
 }

@@ -236,7 +236,7 @@ static void drop_if_evicted(void *arg, struct gb_locked *locked, struct gb_item 
 
 /* Drops the checkpoint's objects that have been evicted since, before they take the memory of newer
  * ones. An exact checkpoint has none. If a watermark has passed its objects, a release up to 0.5 has
- * spared them without a move. That watermark becomes a replay watermark, so no later kill drops
+ * reinserted them without a move. That watermark becomes a replay watermark, so no later kill drops
  * them. */
 static void apply_watermarks(struct goblin *store)
 {

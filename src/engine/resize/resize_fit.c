@@ -79,7 +79,7 @@ static struct gb_cutoff_rank rank_in_cache(const struct goblin *store, const str
     }
     return (struct gb_cutoff_rank){.weight =
                                        bytes_at_most(gb_item_key_len(item), gb_item_size(item)),
-                                   .rounds = gb_heat_rounds(atomic_load(&item->accesses))};
+                                   .rounds = gb_heat_reinsertions(atomic_load(&item->accesses))};
 }
 
 static struct gb_cutoff_rank rank_in_volatile(const struct goblin *store,

@@ -3,7 +3,7 @@
  * be consumed, the resize must write its plan, a checkpoint and the new store's first files.
  */
 #include "engine/gc/reclaim.h"
-#include "engine/gc/sparing.h"
+#include "engine/gc/reinsertion.h"
 #include "engine/open.h"
 #include "engine/recovery/recover.h"
 #include "engine/resize/resize.h"
@@ -60,7 +60,7 @@ bool gb_resize_make_space(struct gb_io *io, const struct gb_resize_inspection *i
     if (view == NULL || gb_store_load(&store, &old, view, NULL) < 0) {
         return false;
     }
-    gb_sparing_stop(store);
+    gb_reinsertion_stop(store);
     bool removed = false;
     for (unsigned i = 0; i < store->drive_count; i++) {
         removed |= !store->drives[i].missing && remove_files(store, i);

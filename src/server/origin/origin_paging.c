@@ -43,7 +43,7 @@ void gb_origin_paging_use(struct gb_loop *loop, const struct gb_origin_record *r
     char key[GB_ORIGIN_PAGE_KEY_MAX];
     struct goblin_info info;
     int rc = gb_origin_paging_find(loop, record, page, &info) ? GOBLIN_OK : GOBLIN_MISS;
-    /* The first read of an object may not count (docs/adr/0052-rounds.md). */
+    /* The first read of an object may not count (docs/adr/0052-reinsertion.md). */
     for (unsigned reads = 0; rc == GOBLIN_OK && reads < 2; reads++) {
         rc = goblin_peek(loop->store, gb_origin_page_key(key, record, page), info.version, 0,
                          (struct iovec){0}, GOBLIN_GET_AUXILIARY);

@@ -129,7 +129,7 @@ static void ordered_set__that_was_built_again_is_not_freed_by_an_earlier_drop(vo
 }
 
 /* An earlier failure of another kind must not count as a failed sync. */
-static void eviction__keeps_a_victim_whose_spared_objects_were_not_synced(void **state)
+static void eviction__keeps_a_victim_whose_reinserted_objects_were_not_synced(void **state)
 {
     enum { OBJECTS = 200, BYTES = 10000 };
     struct gb_simstore *sim = *state;
@@ -160,7 +160,7 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(index__gives_no_node_the_place_that_a_split_has_reserved),
         GB_ON_A_SIMULATED_DISK(open__ignores_a_summary_that_points_outside_its_segment),
         GB_ON_A_SIMULATED_DISK(reclaim__moves_unlisted_objects_that_share_a_bucket),
-        GB_ON_A_SIMULATED_DISK(eviction__keeps_a_victim_whose_spared_objects_were_not_synced),
+        GB_ON_A_SIMULATED_DISK(eviction__keeps_a_victim_whose_reinserted_objects_were_not_synced),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

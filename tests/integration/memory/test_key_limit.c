@@ -193,7 +193,7 @@ static void unfinished_streams__do_not_stop_evictions(void **state)
     pass_keys(sim, 0, 3 * CAPACITY);
     assert_int_equal(goblin_writer_write(writer, zeros, sizeof(zeros)), GOBLIN_OK);
     assert_int_equal(goblin_writer_commit(writer, NULL), GOBLIN_OK);
-    /* Sparing the value copies none of its extents. */
+    /* Reinsertion the value copies none of its extents. */
     for (unsigned i = 0; i < HOT; i++) {
         assert_int_equal(goblin_delete(sim->store, key_at(i), NULL), GOBLIN_OK);
     }
@@ -377,7 +377,7 @@ static void recovery__keeps_renewed_keys_among_many_expired_ones(void **state)
     expect_hot_keys(sim);
 }
 
-/* Releases up to 0.5 raised the watermark over the objects that they spared. */
+/* Releases up to 0.5 raised the watermark over the objects that they reinserted. */
 static void objects_behind_an_old_watermark__survive_a_later_kill(void **state)
 {
     struct gb_simstore *sim = *state;

@@ -13,7 +13,7 @@
 #include "base/assert.h"
 #include "engine/core/memory/pool.h"
 #include "engine/gc/evict_volatile.h"
-#include "engine/gc/sparing.h"
+#include "engine/gc/reinsertion.h"
 #include "engine/keeper.h"
 #include "server/backend/backend_local.h"
 #include "server/loop/loop_internal.h"
@@ -89,7 +89,7 @@ static void return_taken_memory(void)
 static void evict_now(void)
 {
     sim_trace("the store evicts");
-    gb_sparing_stop(sim.store);
+    gb_reinsertion_stop(sim.store);
     for (unsigned steps = 1 + sim_below(4); steps > 0; steps--) {
         (void)gb_evict_volatile_for_memory(sim.store, 1 + sim_below(3));
     }

@@ -16,7 +16,7 @@ struct gb_cutoff_histogram {
     bool is_sampling; /* an extra weight only ends a class */
     unsigned count;
     uint64_t ends[CLASSES_MAX]; /* the highest sequence of each class */
-    uint64_t weights[GB_ROUNDS_MAX + 1][CLASSES_MAX];
+    uint64_t weights[GB_REINSERTIONS_MAX + 1][CLASSES_MAX];
     uint64_t total;
 };
 
@@ -52,7 +52,7 @@ void gb_cutoff_add(struct gb_cutoff_histogram *histogram, uint64_t sequence,
             high = middle;
         }
     }
-    GB_DEV_ASSERT(rank.rounds <= GB_ROUNDS_MAX);
+    GB_DEV_ASSERT(rank.rounds <= GB_REINSERTIONS_MAX);
     histogram->ends[low] = gb_max(histogram->ends[low], sequence);
     histogram->weights[rank.rounds][low] += rank.weight;
     histogram->total += rank.weight;
@@ -68,7 +68,7 @@ static void add_object(void *arg, struct gb_locked *locked, struct gb_item *item
 /* Returns the age of a class for objects with these rounds. The unit keeps it a whole number. */
 static uint64_t age_of(const struct gb_cutoff_histogram *histogram, unsigned rounds, unsigned class)
 {
-    return (uint64_t)(histogram->count - class) << 2 * (GB_ROUNDS_MAX - rounds);
+    return (uint64_t)(histogram->count - class) << 2 * (GB_REINSERTIONS_MAX - rounds);
 }
 
 uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_cutoff_rank_fn rank,
@@ -90,10 +90,10 @@ uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_cuto
     }
 
     /* Merge the lists of classes, oldest first. */
-    unsigned next[GB_ROUNDS_MAX + 1] = {0};
+    unsigned next[GB_REINSERTIONS_MAX + 1] = {0};
     for (uint64_t taken = 0; taken < gb_min(wanted, histogram.total);) {
         unsigned oldest = 0;
-        for (unsigned rounds = 1; rounds <= GB_ROUNDS_MAX; rounds++) {
+        for (unsigned rounds = 1; rounds <= GB_REINSERTIONS_MAX; rounds++) {
             if (age_of(&histogram, rounds, next[rounds]) >
                 age_of(&histogram, oldest, next[oldest])) {
                 oldest = rounds;

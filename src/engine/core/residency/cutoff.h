@@ -2,7 +2,7 @@
  * Chooses many objects to evict at once, for an open with less memory or a resize to less space.
  *
  * Problem: A running cache keeps an object that has been read for further rounds through the log
- * (gc/sparing.c). An open and a resize cannot go through the log several times, and do not meet the
+ * (gc/reinsertion.c). An open and a resize cannot go through the log several times, and do not meet the
  * objects in the order of their age. Evicting by age alone would drop exactly the old and popular
  * objects, such as a shop's tags.
  *
@@ -20,7 +20,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define GB_ROUNDS_MAX 4u /* that the highest access count earns */
+#define GB_REINSERTIONS_MAX 4u /* that the highest access count earns */
 
 struct goblin;
 struct gb_cutoff_histogram;
@@ -28,7 +28,8 @@ struct gb_item;
 
 /* All zero evicts nothing. */
 struct gb_cutoff {
-    uint64_t sequences[GB_ROUNDS_MAX + 1]; /* the highest one to evict, by the object's rounds */
+    uint64_t
+        sequences[GB_REINSERTIONS_MAX + 1]; /* the highest one to evict, by the object's rounds */
 };
 
 struct gb_cutoff_rank {

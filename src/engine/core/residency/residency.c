@@ -241,10 +241,10 @@ static uint32_t bytes_to_keep(const struct goblin *store, const struct gb_item *
     if (resident > min_head) {
         /* A saturated count may understate the accesses by any amount, so within the hot share such
          * an item is kept until the threshold is at its maximum. */
-        bool spared = count == GB_HEAT_MAX && demand->threshold < GB_THRESHOLD_MAX &&
-                      gb_residency_within_hot_share(store, 0);
+        bool reinserted = count == GB_HEAT_MAX && demand->threshold < GB_THRESHOLD_MAX &&
+                          gb_residency_within_hot_share(store, 0);
         uint32_t keep =
-            spared ? resident : keep_above_min_head(store, item, count, demand->threshold);
+            reinserted ? resident : keep_above_min_head(store, item, count, demand->threshold);
         if (keep > 0) {
             return keep;
         }

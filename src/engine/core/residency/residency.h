@@ -131,7 +131,7 @@ static inline unsigned gb_heat_count(uint8_t heat, uint32_t epoch)
     return (unsigned)(heat >> 4) >> ((epoch - heat) & 15u);
 }
 
-/* Returns the access count without that decay. Eviction uses it (gc/sparing.c), because a
+/* Returns the access count without that decay. Eviction uses it (gc/reinsertion.c), because a
  * round through the log can take any number of epochs. */
 static inline unsigned gb_heat_stored(uint8_t heat)
 {
@@ -139,7 +139,7 @@ static inline unsigned gb_heat_stored(uint8_t heat)
 }
 
 /* Returns the further rounds through the log that the count has earned: from 0 to 4. */
-static inline unsigned gb_heat_rounds(uint8_t heat)
+static inline unsigned gb_heat_reinsertions(uint8_t heat)
 {
     const unsigned count = gb_heat_stored(heat);
     return count > 0 ? 32 - (unsigned)__builtin_clz(count) : 0;

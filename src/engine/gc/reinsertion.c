@@ -4,7 +4,7 @@
  * Problem: The log is evicted in the order in which it was written. An object that is being read
  * stays only if it is copied, which wears the drive and frees nothing for the writers.
  *
- * Method: An object is spared if its stored access count is above 0, and the move halves that
+ * Method: An object is reinserted if its stored access count is above 0, and the move halves that
  * count. So one read earns one more round through the log, and fifteen earn four. A value in
  * extents is halved with its last extent, and the limits below apply at its first. A new value can
  * begin in an old segment, if its lane was idle. That beginning is moved as if it had been read.
@@ -35,7 +35,7 @@
  * Invariants: Evictions move at most twice the bytes that are put, plus the store's size. A waiting
  * writer's delay depends on the sizes of a segment and of one value, but not of the store.
  */
-#include "engine/gc/sparing.h"
+#include "engine/gc/reinsertion.h"
 
 #include <stdlib.h>
 
@@ -66,7 +66,7 @@
  * may stand for any number of reads. It is finite, because it bounds a writer's wait: 16 victims
  * and the usual share of the next are 270 MiB of moves.
  */
-static const int64_t wait_overdrafts[GB_ROUNDS_MAX + 1] = {0, 0, 1, 4, 28};
+static const int64_t wait_overdrafts[GB_REINSERTIONS_MAX + 1] = {0, 0, 1, 4, 28};
 
 static int64_t max_arrears(uint64_t victim_bytes)
 {
@@ -92,11 +92,11 @@ static uint64_t count_put_bytes(const struct goblin *store)
 }
 
 /* A cache without a reserve cannot wait for pins, which may last forever. */
-bool gb_sparing_is_downloaded(const struct goblin *store, const struct gb_segment *segment)
+bool gb_reinsertion_is_downloaded(const struct goblin *store, const struct gb_segment *segment)
 {
-    return segment->writing.has_extents &&
-           (atomic_load(&store->cleaning.sparing.reserve) > 0 ? gb_segment_is_in_use(segment)
-                                                              : atomic_load(&segment->readers) > 0);
+    return segment->writing.has_extents && (atomic_load(&store->cleaning.reinsertion.reserve) > 0
+                                                ? gb_segment_is_in_use(segment)
+                                                : atomic_load(&segment->readers) > 0);
 }
 
 struct oldest {
@@ -110,14 +110,14 @@ static bool note_if_oldest(void *arg, struct gb_segment *segment)
     struct oldest *oldest = arg;
     if (segment->status == GB_SEGMENT_SEALED && segment->generation < oldest->generation) {
         oldest->generation = segment->generation;
-        oldest->is_downloaded = gb_sparing_is_downloaded(oldest->store, segment);
+        oldest->is_downloaded = gb_reinsertion_is_downloaded(oldest->store, segment);
     }
     return false;
 }
 
 /* The cleaner's own segment and one more hold the copy of a victim. A victim that is being
  * downloaded gives none back, so it needs a third. */
-void gb_sparing_reserve(struct goblin *store)
+void gb_reinsertion_reserve(struct goblin *store)
 {
     if (store->options.mode != GOBLIN_MODE_CACHE) {
         return;
@@ -126,7 +126,7 @@ void gb_sparing_reserve(struct goblin *store)
     struct oldest oldest = {.store = store, .generation = UINT64_MAX};
     (void)gb_segments_visit(segments, 0, note_if_oldest, &oldest);
     uint32_t usable = gb_segments_usable_count(segments);
-    atomic_store_explicit(&store->cleaning.sparing.reserve,
+    atomic_store_explicit(&store->cleaning.reinsertion.reserve,
                           usable >= RESERVE_MIN_SEGMENTS ? 1u + oldest.is_downloaded : 0,
                           memory_order_relaxed);
     gb_write_budget_keep_for_moves(&store->admission,
@@ -134,9 +134,9 @@ void gb_sparing_reserve(struct goblin *store)
                                        gb_catalog_fill(store) > 0.5);
 }
 
-void gb_sparing_stop(struct goblin *store)
+void gb_reinsertion_stop(struct goblin *store)
 {
-    store->cleaning.sparing.spent_bytes = INT64_MAX / 2;
+    store->cleaning.reinsertion.spent_bytes = INT64_MAX / 2;
 }
 
 static bool count_if_streaming(void *arg, struct gb_segment *segment)
@@ -149,20 +149,21 @@ static unsigned find_min_rounds(struct gb_segments *segments, uint32_t usable)
 {
     uint32_t streaming = 0;
     (void)gb_segments_visit(segments, 0, count_if_streaming, &streaming);
-    return 2 * streaming <= usable ? 1 : GB_ROUNDS_MAX + (3 * streaming > 2 * usable);
+    return 2 * streaming <= usable ? 1 : GB_REINSERTIONS_MAX + (3 * streaming > 2 * usable);
 }
 
-struct gb_sparing_limits gb_sparing_begin(const struct gb_mover *mover, uint64_t victim_bytes)
+struct gb_reinsertion_limits gb_reinsertion_begin(const struct gb_mover *mover,
+                                                  uint64_t victim_bytes)
 {
     struct goblin *store = mover->store;
-    struct gb_sparing *sparing = &store->cleaning.sparing;
+    struct gb_reinsertion *reinsertion = &store->cleaning.reinsertion;
     struct gb_segments *segments = &store->segments;
     uint64_t put_bytes = count_put_bytes(store);
-    sparing->spent_bytes -=
-        gb_min(sparing->spent_bytes, CREDIT_PER_BYTE * (put_bytes - sparing->put_bytes));
-    sparing->put_bytes = put_bytes;
+    reinsertion->spent_bytes -=
+        gb_min(reinsertion->spent_bytes, CREDIT_PER_BYTE * (put_bytes - reinsertion->put_bytes));
+    reinsertion->put_bytes = put_bytes;
     if (atomic_load(&store->cleaning.waiting) == 0 && !gb_throttle_has_delayed(store)) {
-        sparing->arrears_bytes = 0;
+        reinsertion->arrears_bytes = 0;
     }
     uint32_t usable = gb_segments_usable_count(segments);
     /* If memory is the limit, a round is only as long as the live records. With more credit, one
@@ -171,40 +172,41 @@ struct gb_sparing_limits gb_sparing_begin(const struct gb_mover *mover, uint64_t
                                ? gb_segments_live_bytes(segments)
                                : usable * segments->segment_bytes;
     uint64_t max_credit = round_bytes / CREDIT_SHARE;
-    int64_t credit = (int64_t)max_credit - (int64_t)sparing->spent_bytes;
-    return (struct gb_sparing_limits){
+    int64_t credit = (int64_t)max_credit - (int64_t)reinsertion->spent_bytes;
+    return (struct gb_reinsertion_limits){
         .budget_bytes = gb_write_budget_begin_moves(store),
         .credit_bytes = credit,
-        .overdraft_bytes = (int64_t)(max_credit / GB_ROUNDS_MAX),
+        .overdraft_bytes = (int64_t)(max_credit / GB_REINSERTIONS_MAX),
         .min_rounds = find_min_rounds(segments, usable),
         .victim_bytes = victim_bytes,
-        .wait_bytes =
-            usual_share(victim_bytes) + max_arrears(victim_bytes) - (int64_t)sparing->arrears_bytes,
+        .wait_bytes = usual_share(victim_bytes) + max_arrears(victim_bytes) -
+                      (int64_t)reinsertion->arrears_bytes,
     };
 }
 
-void gb_sparing_end(const struct gb_sparing_limits *limits, const struct gb_mover *mover,
-                    uint64_t passed_bytes)
+void gb_reinsertion_end(const struct gb_reinsertion_limits *limits, const struct gb_mover *mover,
+                        uint64_t passed_bytes)
 {
-    struct gb_sparing *sparing = &mover->store->cleaning.sparing;
+    struct gb_reinsertion *reinsertion = &mover->store->cleaning.reinsertion;
     gb_write_budget_end_moves(&mover->store->admission, mover->cost_bytes);
-    sparing->spent_bytes += mover->moved_bytes;
+    reinsertion->spent_bytes += mover->moved_bytes;
     if (mover->purpose == GB_MOVE_PAST_WATERMARK) {
         /* The overdraft shrinks with the live records. A larger debt would evict even the objects
          * that new credit can pay for. */
-        sparing->spent_bytes =
-            gb_min(sparing->spent_bytes, gb_segments_live_bytes(&mover->store->segments));
+        reinsertion->spent_bytes =
+            gb_min(reinsertion->spent_bytes, gb_segments_live_bytes(&mover->store->segments));
     }
-    uint64_t arrears = sparing->arrears_bytes + mover->cost_bytes;
+    uint64_t arrears = reinsertion->arrears_bytes + mover->cost_bytes;
     arrears -= gb_min(arrears, (uint64_t)usual_share(passed_bytes));
     /* Other objects do not pay for the whole of a long value. */
-    int64_t max = max_arrears(limits->victim_bytes) / 4 * (4 + wait_overdrafts[GB_ROUNDS_MAX]) +
-                  usual_share(limits->victim_bytes);
-    sparing->arrears_bytes = gb_min(arrears, (uint64_t)max);
+    int64_t max =
+        max_arrears(limits->victim_bytes) / 4 * (4 + wait_overdrafts[GB_REINSERTIONS_MAX]) +
+        usual_share(limits->victim_bytes);
+    reinsertion->arrears_bytes = gb_min(arrears, (uint64_t)max);
 }
 
-bool gb_sparing_is_ample(const struct gb_sparing_limits *limits, const struct gb_mover *mover,
-                         uint64_t bytes)
+bool gb_reinsertion_is_ample(const struct gb_reinsertion_limits *limits,
+                             const struct gb_mover *mover, uint64_t bytes)
 {
     return limits->min_rounds == 1 &&
            (int64_t)(mover->cost_bytes + bytes) <= limits->budget_bytes &&
@@ -267,7 +269,7 @@ static bool is_far_ahead(const struct gb_mover *mover, uint64_t generation)
 
 /* A change rewrites the owner and only its smallest parts, so an unread owner can be much newer
  * than the others. One that was written with them is about to be evicted anyway. */
-unsigned gb_sparing_rounds_of_owner(const struct gb_mover *mover, struct goblin_slice key)
+unsigned gb_reinsertion_count_of_owner(const struct gb_mover *mover, struct goblin_slice key)
 {
     const int slot = gb_parts_slot_of(key);
     if (slot < 0) {
@@ -283,7 +285,7 @@ unsigned gb_sparing_rounds_of_owner(const struct gb_mover *mover, struct goblin_
     uint64_t generation = 0;
     if (owner != NULL && !gb_item_ram_only(owner)) {
         gb_item_describe(owner, &info);
-        rounds = gb_heat_rounds(atomic_load(&owner->accesses));
+        rounds = gb_heat_reinsertions(atomic_load(&owner->accesses));
         generation = gb_segment_at(&store->segments, atomic_load(&owner->place))->generation;
     }
     gb_catalog_unlock(&lookup);
@@ -293,11 +295,12 @@ unsigned gb_sparing_rounds_of_owner(const struct gb_mover *mover, struct goblin_
     return rounds == 0 && is_far_ahead(mover, generation) ? 1 : rounds;
 }
 
-bool gb_sparing_keeps(const struct gb_sparing_limits *limits, const struct gb_mover *mover,
-                      const struct gb_item *item, unsigned rounds_of_owner)
+bool gb_reinsertion_keeps(const struct gb_reinsertion_limits *limits, const struct gb_mover *mover,
+                          const struct gb_item *item, unsigned reinsertions_of_owner)
 {
-    unsigned rounds = gb_heat_rounds(atomic_load_explicit(&item->accesses, memory_order_relaxed));
-    rounds = (unsigned)gb_max(rounds, rounds_of_owner);
+    unsigned rounds =
+        gb_heat_reinsertions(atomic_load_explicit(&item->accesses, memory_order_relaxed));
+    rounds = (unsigned)gb_max(rounds, reinsertions_of_owner);
     if (rounds == 0 && has_only_old_beginning(mover, item)) {
         rounds = 1;
     }
@@ -313,7 +316,7 @@ bool gb_sparing_keeps(const struct gb_sparing_limits *limits, const struct gb_mo
                                      only_list ? gb_item_side_len(item) : gb_item_size(item));
     int64_t cost = (int64_t)mover->cost_bytes;
     return cost + bytes <= limits->budget_bytes &&
-           bytes <= credit + (rounds - (rounds < GB_ROUNDS_MAX)) * limits->overdraft_bytes &&
+           bytes <= credit + (rounds - (rounds < GB_REINSERTIONS_MAX)) * limits->overdraft_bytes &&
            cost <
                limits->wait_bytes + max_arrears(limits->victim_bytes) / 4 * wait_overdrafts[rounds];
 }
@@ -351,8 +354,8 @@ static bool count_in_stretch(void *arg, struct gb_segment *segment)
 
 /* Garbage collection moves single extents, so their order in the log need not be that in the value.
  * The last is the one before the longest stretch of the log without any. */
-bool gb_sparing_is_last_extent(const struct gb_mover *mover, struct gb_extent *extents,
-                               uint32_t count)
+bool gb_reinsertion_is_last_extent(const struct gb_mover *mover, struct gb_extent *extents,
+                                   uint32_t count)
 {
     qsort(extents, count, sizeof(*extents), compare_generations);
     if (count == 0 || extents[count - 1].generation <= mover->segment->generation) {

@@ -1,0 +1,66 @@
+/*
+ * Decides which objects at the end of the log are moved instead of evicted. reinsertion.c describes the
+ * policy.
+ *
+ * Threads: the cleaner, or the open before it starts.
+ */
+#ifndef GB_ENGINE_REINSERTION_H
+#define GB_ENGINE_REINSERTION_H
+
+#include "engine/gc/relocate.h"
+
+/* The bytes that one eviction may move. Each may be negative. */
+struct gb_reinsertion_limits {
+    int64_t budget_bytes; /* by the write budget */
+    int64_t credit_bytes;
+    int64_t overdraft_bytes; /* of the credit, for each further round that an object has left */
+    int64_t wait_bytes;      /* by the writers that wait */
+    uint64_t victim_bytes;   /* as passed to gb_reinsertion_begin */
+    unsigned min_rounds;     /* that an object must have left; at least 1 */
+};
+
+/* Spares nothing more. */
+static inline void gb_reinsertion_exhaust(struct gb_reinsertion_limits *limits)
+{
+    limits->min_rounds = UINT32_MAX;
+}
+
+/* The copy of a whole segment is a little larger than one, so it can take this many free ones. */
+#define GB_REINSERTION_SEGMENTS_MAX 2u
+
+/* Returns whether the download of a large value would keep the sealed segment from becoming free.
+ * The segments' lock must be held. */
+bool gb_reinsertion_is_downloaded(const struct goblin *store, const struct gb_segment *segment);
+
+/* Sets free segments and a part of the write budget aside for the moves. */
+void gb_reinsertion_reserve(struct goblin *store);
+
+/* Takes all credit away, for evictions that must shrink the log. */
+void gb_reinsertion_stop(struct goblin *store);
+
+/* Call these before and after the moves of each eviction, which can move up to `victim_bytes`.
+ * `passed_bytes` is the size of all that it has moved or freed. */
+struct gb_reinsertion_limits gb_reinsertion_begin(const struct gb_mover *mover,
+                                                  uint64_t victim_bytes);
+void gb_reinsertion_end(const struct gb_reinsertion_limits *limits, const struct gb_mover *mover,
+                        uint64_t passed_bytes);
+
+/* Returns whether `bytes` more may be moved, whichever objects they belong to. */
+bool gb_reinsertion_is_ample(const struct gb_reinsertion_limits *limits,
+                             const struct gb_mover *mover, uint64_t bytes);
+
+/* For the key of a part, returns the rounds that it needs to last as long as its owner. Returns 0
+ * for any other key. No bucket may be locked. */
+unsigned gb_reinsertion_count_of_owner(const struct gb_mover *mover, struct goblin_slice key);
+
+/* Returns whether a live object with a part in the mover's victim is reinserted. Its bucket must be
+ * locked. */
+bool gb_reinsertion_keeps(const struct gb_reinsertion_limits *limits, const struct gb_mover *mover,
+                          const struct gb_item *item, unsigned reinsertions_of_owner);
+
+/* Returns whether a value with these extents finishes its round by leaving the mover's victim. Uses
+ * the list as scratch space. */
+bool gb_reinsertion_is_last_extent(const struct gb_mover *mover, struct gb_extent *extents,
+                                   uint32_t count);
+
+#endif
