@@ -26,7 +26,6 @@
 #include "engine/hit_report.h"
 #include "engine/io/descriptors.h"
 #include "engine/io/io_many.h"
-#include "engine/keeper.h"
 #include "engine/log/batches.h"
 #include "engine/log/footers.h"
 #include "engine/log/headers.h"
@@ -35,6 +34,7 @@
 #include "engine/log/pending.h"
 #include "engine/log/shadows.h"
 #include "engine/log/write_through.h"
+#include "engine/maintenance.h"
 #include "engine/read/fetch.h"
 #include "engine/read/reader.h"
 #include "engine/recovery/completion.h"
@@ -393,7 +393,7 @@ static struct goblin *create_store(struct gb_io *io)
     }
     store->io = io;
     store->forks = gb_forks_depth;
-    store->run_round = gb_keeper_round;
+    store->run_round = gb_maintenance_tick;
     store->purge_expired = gb_expire_for_write;
     store->evictions.key_limit.take_step = gb_evict_keys_for_caller;
     gb_expire_init(&store->expiry);
@@ -556,7 +556,7 @@ int gb_native_open(struct goblin **out, const struct goblin_options *options,
     if (rc < 0 || options->read_only) {
         return rc;
     }
-    rc = gb_keeper_start(*out);
+    rc = gb_maintenance_start(*out);
     if (rc < 0) {
         gb_explain_set(error, "open store: background threads: %s", goblin_strerror(rc));
         gb_store_abandon(*out);
@@ -591,14 +591,14 @@ int goblin_close(struct goblin *store)
         return -EBUSY;
     }
     gb_exit_unregister(store);
-    gb_keeper_stop(store);
+    gb_maintenance_stop(store);
     GB_ASSERT(store->readers == NULL);
     int rc = 0;
     if (!store->options.read_only) {
         gb_run_state_stop_serving(store);
-        gb_keeper_recover(store);
+        gb_maintenance_recover(store);
         gb_catch_up_finish(store);
-        gb_admission_round(store);
+        gb_admission_tick(store);
         rc = gb_group_clears_persist(store);
         /* So that the checkpoint has no records to append. */
         (void)gb_batches_prepare_settle(store);
@@ -629,6 +629,6 @@ void gb_store_abandon(struct goblin *store)
 {
     gb_exit_forget(store);
     gb_fetch_pool_drain(store);
-    gb_keeper_stop(store);
+    gb_maintenance_stop(store);
     destroy_store(store);
 }

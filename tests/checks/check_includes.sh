@@ -66,7 +66,7 @@ says engine/log '"engine/core/store.h"'
 passes 'a lower layer' "${check[@]}"
 says engine '"engine/recovery/recover.h"'
 passes 'a layer below the folder of the module' "${check[@]}"
-for upward in 'engine/core engine/log/lane.h' 'engine/log engine/keeper.h' \
+for upward in 'engine/core engine/log/lane.h' 'engine/log engine/maintenance.h' \
     'server/http server/memcache/memcache.h' 'bench/net bench/kv/kv.h' 'bench/kv bench/net/net.h'; do
     says "${upward% *}" "\"${upward#* }\""
     refuses "$upward" 'is not in a lower layer' "${check[@]}"

@@ -352,8 +352,8 @@ void machine_turn(struct machine *machine)
         continue_job(machine, (enum gb_node_job)kind);
     }
     if (world->now_ms % 16 == 0) { /* the cleaners' probes */
-        gb_health_probe_round(machine->stores[GB_NODE_JOURNAL]);
-        gb_health_probe_round(machine->stores[GB_NODE_DATA]);
+        gb_health_probe_tick(machine->stores[GB_NODE_JOURNAL]);
+        gb_health_probe_tick(machine->stores[GB_NODE_DATA]);
     }
     /* A large read of the server pauses the applying of entries for a few ticks. */
     if (machine->view.pauses > 0 && (!world->rough || world_one_in(world, 8))) {

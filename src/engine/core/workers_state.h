@@ -1,6 +1,6 @@
 /*
  * The state of the store's background threads and of their work. struct goblin embeds it, and
- * engine/keeper.c runs the threads.
+ * engine/maintenance.c runs the threads.
  */
 #ifndef GB_ENGINE_WORKERS_STATE_H
 #define GB_ENGINE_WORKERS_STATE_H
@@ -26,7 +26,7 @@ struct gb_worker {
 #define GB_MAINTENANCE 1u
 #define GB_SEALER      2u
 #define GB_CLEANER     4u
-#define GB_FLUSHER     8u /* wakes the sealer, but only for gb_drive_caches_round */
+#define GB_FLUSHER     8u /* wakes the sealer, but only for gb_drive_caches_tick */
 
 /* The state for writing segment footers; see log/footers.h. */
 struct gb_footers {

@@ -74,7 +74,7 @@ static void shorten_old_expiries(struct goblin *store, uint64_t steps, bool nowa
     }
 }
 
-void gb_catch_up_round(struct goblin *store)
+void gb_catch_up_tick(struct goblin *store)
 {
     if (store->options.steady_expiry) {
         (void)gb_store_now_ms(store); /* reading the time detects a correction of the clock */
@@ -84,6 +84,6 @@ void gb_catch_up_round(struct goblin *store)
 
 void gb_catch_up_finish(struct goblin *store)
 {
-    gb_catch_up_round(store);
+    gb_catch_up_tick(store);
     shorten_old_expiries(store, UINT64_MAX, false);
 }

@@ -25,7 +25,7 @@ void gb_catch_up_prepare(struct goblin *store);
 /* Performs a bounded part of the walk, if the clock has been corrected. Does not wait for locked
  * lanes or for space.
  * Threads: the cleaner. */
-void gb_catch_up_round(struct goblin *store);
+void gb_catch_up_tick(struct goblin *store);
 /* Completes the walk, waiting where necessary. Call after the cleaner has stopped. */
 void gb_catch_up_finish(struct goblin *store);
 

@@ -35,7 +35,7 @@ static int add_if_evictable(void *arg, struct goblin_slice key, const struct gob
     return 0;
 }
 
-void gb_evictable_parts_round(struct goblin *store)
+void gb_evictable_parts_tick(struct goblin *store)
 {
     struct gb_part_walk *walk = &store->cleaning.parts;
     if (store->options.mode != GOBLIN_MODE_VOLATILE || gb_device_now_ms(store) < walk->due_ms) {

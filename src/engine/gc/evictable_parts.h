@@ -15,7 +15,7 @@
 #include "engine/core/store.h"
 
 /* Takes the next step if it is due. Threads: the cleaner. */
-void gb_evictable_parts_round(struct goblin *store);
+void gb_evictable_parts_tick(struct goblin *store);
 
 /* Returns the latest sums. A read-only store has no cleaner, so the caller then makes the walk. */
 struct gb_part_sums gb_evictable_parts_get(struct goblin *store);

@@ -302,7 +302,7 @@ static void check_writes(struct goblin *store, unsigned number)
     gb_store_wake(store, GB_MAINTENANCE | GB_CLEANER);
 }
 
-void gb_health_probe_round(struct goblin *store)
+void gb_health_probe_tick(struct goblin *store)
 {
     for (unsigned i = 0; i < store->drive_count; i++) {
         if (!store->drives[i].missing) {

@@ -8,7 +8,7 @@
 #include "engine/core/store.h"
 
 /* Runs every probe that is due, on all drives. */
-void gb_health_probe_round(struct goblin *store);
+void gb_health_probe_tick(struct goblin *store);
 
 /* Probes only the drives that are suspected, so that afterwards each either works or has a
  * confirmed outage. Does no I/O while no drive is suspected. */

@@ -143,7 +143,7 @@ static bool is_due(void *arg, struct gb_segment *segment)
            gb_backoff_is_due(&segment->cleaning.rewrite, gb_device_now_ms(store));
 }
 
-void gb_rewrite_round(struct goblin *store)
+void gb_rewrite_tick(struct goblin *store)
 {
     struct gb_segment *segment = gb_segments_visit(&store->segments, 0, is_due, store);
     while (segment != NULL && !atomic_load(&store->stopping)) {

@@ -27,6 +27,6 @@ bool gb_rewrite_applies(const struct goblin *store, const struct gb_segment *seg
 
 /* Rewrites all such segments whose back-off has elapsed.
  * Threads: the cleaner. */
-void gb_rewrite_round(struct goblin *store);
+void gb_rewrite_tick(struct goblin *store);
 
 #endif

@@ -204,7 +204,7 @@ static void sync_drive(struct goblin *store, unsigned drive)
     }
 }
 
-void gb_drive_caches_round(struct goblin *store)
+void gb_drive_caches_tick(struct goblin *store)
 {
     int64_t now_ns = gb_now_ns();
     for (unsigned i = 0; i < store->drive_count; i++) {

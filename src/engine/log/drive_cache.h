@@ -18,7 +18,7 @@
  * depends on these syncs.
  *
  * Threads: only the sealer calls gb_drive_cache_learn, gb_drive_cache_probe and
- * gb_drive_caches_round; any thread may call the rest. The atomics need no ordering, because they
+ * gb_drive_caches_tick; any thread may call the rest. The atomics need no ordering, because they
  * only affect the timing of writes and syncs that are correct at any time.
  */
 #ifndef GB_ENGINE_DRIVE_CACHE_H
@@ -85,6 +85,6 @@ void gb_drive_cache_probe(struct gb_drive_cache *cache);
 void gb_drive_caches_yield(struct goblin *store);
 
 /* Syncs each drive whose step is due, and starts and ends probes. Blocks: on the device. */
-void gb_drive_caches_round(struct goblin *store);
+void gb_drive_caches_tick(struct goblin *store);
 
 #endif

@@ -21,7 +21,7 @@
 #include "base/assert.h"
 #include "base/explain.h"
 #include "base/units.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "engine/open.h"
 #include "engine/recovery/epochs.h"
 #include "engine/recovery/recover.h"
@@ -125,7 +125,7 @@ static int start_new(struct job *job)
 {
     gb_run_state_inherit(job->copy.to, job->copy.from);
     gb_resize_share_memory(&job->copy);
-    return job->threads ? gb_keeper_start(job->copy.to) : 0;
+    return job->threads ? gb_maintenance_start(job->copy.to) : 0;
 }
 
 /* Closes the store cleanly or, if `rc` is an error, abandons it without writing. Returns `rc` if
@@ -351,7 +351,7 @@ static int rebuild_index(struct job *job, bool resumes)
     const uint64_t missing_parts = copy->shed_parts - gb_min(found_parts, copy->shed_parts);
     job->result.dropped += missing - gb_min(missing, missing_parts);
     gb_checkpoint_reserve_space(copy->to);
-    gb_keeper_finish(copy->to);
+    gb_maintenance_finish(copy->to);
     gb_resize_count_losses(&job->result, copy->to);
     return 0;
 }
@@ -387,7 +387,7 @@ static int copy_objects(struct job *job)
         rc = gb_resize_copy(&job->copy);
         bool cache = job->copy.to->options.mode == GOBLIN_MODE_CACHE;
         if (rc >= 0) {
-            gb_keeper_finish(job->copy.to); /* so that nothing is evicted after the count */
+            gb_maintenance_finish(job->copy.to); /* so that nothing is evicted after the count */
             gb_resize_count_losses(&job->result, job->copy.to);
             rc = job->copy.to->cleaning.shed.active ? rebuild_index(job, resumes) : 0;
         }

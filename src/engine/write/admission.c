@@ -270,7 +270,7 @@ static void swap_queues(struct gb_admission *admission)
     admission->taken_at = 0;
 }
 
-void gb_admission_round(struct goblin *store)
+void gb_admission_tick(struct goblin *store)
 {
     struct gb_admission *admission = &store->admission;
     if (admission->ram_max == 0) {

@@ -59,7 +59,7 @@ void gb_admission_queue_write(struct goblin *store, struct gb_item *item);
 
 /* Writes the queued objects to the log, as far as the budget and the free segments allow.
  * Threads: the cleaner. */
-void gb_admission_round(struct goblin *store);
+void gb_admission_tick(struct goblin *store);
 
 /* Writes the object to the log if it is RAM-only, waiting for space as a put does. Returns 0 or an
  * error. */

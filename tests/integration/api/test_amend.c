@@ -3,7 +3,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/simstore.h"
 
 #define OBJECTS 60u
@@ -131,10 +131,10 @@ static void amend__of_the_expiry_alone_has_the_object_swept(void **state)
         } else if (life == 2) {
             gb_simstore_crash(sim);
         }
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
         assert_int_equal(gb_simstore_stats(sim).objects, 1);
         sim->now_ms++;
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
         assert_int_equal(gb_simstore_stats(sim).objects, 0);
     }
 }
@@ -293,7 +293,7 @@ static void amendments__move_on_with_their_objects(void **state)
         uint64_t before = gb_simstore_stats(sim).segments_reclaimed;
         while (gb_simstore_stats(sim).segments_reclaimed < before + 8) {
             gb_simstore_put(sim, 2000 + put++ % 40, 30000);
-            gb_keeper_round(sim->store);
+            gb_maintenance_tick(sim->store);
             assert_true(put < 10000);
         }
         expect_amended(sim);

@@ -6,9 +6,9 @@
 #include <goblin/batch.h>
 
 #include "base/rng.h"
-#include "engine/keeper.h"
 #include "engine/log/batches.h"
 #include "engine/log/lane.h"
+#include "engine/maintenance.h"
 #include "lib/pattern.h"
 #include "lib/simstore.h"
 
@@ -556,7 +556,7 @@ static void churn(struct gb_simstore *sim)
         int rc = gb_simstore_try_put(sim, number, 40000, i, GOBLIN_DURABILITY_NONE);
         assert_int_equal(rc, GOBLIN_OK);
         if (i % 8 == 0) {
-            gb_keeper_round(sim->store);
+            gb_maintenance_tick(sim->store);
         }
     }
 }

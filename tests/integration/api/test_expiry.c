@@ -4,7 +4,7 @@
 #include <goblin/batch.h>
 #include <goblin/scan.h>
 
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/simstore.h"
 
 #define LATEST_MS ((INT64_C(1) << 44) - 1)
@@ -71,7 +71,7 @@ static void expired_keys__make_room_for_new_ones(void **state)
     }
     /* Writes remove what they need, and the cleaner the rest. */
     for (unsigned i = 0; i < 32; i++) {
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
     assert_int_equal(gb_simstore_stats(sim).left_expired, 6000);
 }
@@ -94,7 +94,7 @@ static void many_expired_keys__are_removed_in_few_rounds(void **state)
 {
     struct gb_simstore *sim = *state;
     store_and_expire(sim, 60000, 60000);
-    gb_keeper_round(sim->store);
+    gb_maintenance_tick(sim->store);
     assert_in_range(gb_simstore_stats(sim).left_expired, 20000, 50000);
 }
 
@@ -116,7 +116,7 @@ static void seek_over_expired_keys__has_them_removed_for_the_next(void **state)
         GOBLIN_OK);
     assert_int_equal(count, 2);
     for (unsigned i = 0; i < 4; i++) {
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
     assert_int_equal(gb_simstore_stats(sim).left_expired, 3000);
 }

@@ -5,9 +5,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "engine/keeper.h"
 #include "engine/log/headers.h"
 #include "engine/log/lane.h"
+#include "engine/maintenance.h"
 #include "lib/pattern.h"
 #include "lib/simstore.h"
 
@@ -208,7 +208,7 @@ static void prepare_ahead(struct gb_simstore *sim)
 {
     struct gb_lane *lane = &sim->store->lanes[0];
     (void)gb_lane_written(lane, gb_lane_serial(lane));
-    gb_keeper_round(sim->store);
+    gb_maintenance_tick(sim->store);
 }
 
 /* Puts without waiting until one has turned to another segment. Returns the next number. */

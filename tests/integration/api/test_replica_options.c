@@ -2,7 +2,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/simstore.h"
 
 #define OBJECTS 600u
@@ -25,7 +25,7 @@ static void keep_expired__leaves_expiry_to_the_caller(void **state)
     gb_simstore_put(sim, 1, 100);
     assert_int_equal(goblin_touch(sim->store, gb_key_at(&key, 1), 5, GOBLIN_DURABILITY_SYNCED),
                      GOBLIN_OK);
-    gb_keeper_round(sim->store);
+    gb_maintenance_tick(sim->store);
     gb_simstore_crash(sim);
     gb_simstore_expect(sim, 1, 100, 1);
     assert_int_equal(goblin_stat(sim->store, gb_key_at(&key, 1), &info), GOBLIN_OK);

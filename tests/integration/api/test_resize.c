@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/parts.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "engine/resize/resize.h"
 #include "lib/sanitized.h"
 #include "lib/seed.h"
@@ -340,7 +340,7 @@ static void cache__counts_all_that_a_shrink_costs(void **state)
         assert_int_equal(gb_resize_on(sim->disk, &options, false, NULL), GOBLIN_OK);
         objects -= result.dropped;
         gb_simstore_open(sim);
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
         goblin_stats(sim->store, &stats);
         assert_int_equal(stats.objects, objects);
     }

@@ -2,7 +2,7 @@
  * proportion to the log and within the store's size. */
 #include <errno.h>
 
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "engine/recovery/recover.h"
 #include "lib/simstore.h"
 
@@ -69,7 +69,7 @@ static uint64_t fill_within_size(enum goblin_mode mode, size_t size, uint64_t ex
         uint64_t before = bytes;
         bytes += size + 150;
         if (bytes / (GB_MIB / 4) > before / (GB_MIB / 4)) {
-            gb_keeper_round(sim->store);
+            gb_maintenance_tick(sim->store);
         }
         if (bytes / (25 * GB_MIB) > before / (25 * GB_MIB)) {
             assert_int_equal(goblin_checkpoint(sim->store), GOBLIN_OK);

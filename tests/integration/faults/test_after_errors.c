@@ -9,8 +9,8 @@
 
 #include <goblin/groups.h>
 
-#include "engine/keeper.h"
 #include "engine/log/footers.h"
+#include "engine/maintenance.h"
 #include "lib/fixture.h"
 #include "lib/simstore.h"
 
@@ -25,7 +25,7 @@ static void close__reports_a_sync_that_fails_for_lack_of_space(void **state)
     assert_int_equal(goblin_flush(sim->store), GOBLIN_OK);
     simdisk_outage(sim->disk, 1u << SIMDISK_SYNC, -ENOSPC);
     assert_int_equal(goblin_sync(sim->store), -ENOSPC);
-    gb_keeper_round(sim->store);
+    gb_maintenance_tick(sim->store);
     goblin_reader_destroy(sim->reader);
     sim->reader = NULL;
     int rc = goblin_close(sim->store);

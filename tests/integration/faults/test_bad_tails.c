@@ -7,7 +7,7 @@
 
 #include <goblin/writer.h>
 
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 
 #include "lib/pattern.h"
 #include "lib/simstore.h"
@@ -156,7 +156,7 @@ static void spoil_all(struct scene *scene, bool load)
             read_spoilt(scene, number, places[i / 4], i / 2 % 2 == 0 ? ROTTEN : UNREADABLE, load);
         assert_true(load || taken >= HEAD);
         assert_true(taken <= places[i / 4]);
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
 }
 

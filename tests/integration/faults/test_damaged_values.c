@@ -5,9 +5,9 @@
 
 #include "base/rng.h"
 #include "engine/gc/reclaim.h"
-#include "engine/keeper.h"
 #include "engine/log/footers.h"
 #include "engine/log/lane.h"
+#include "engine/maintenance.h"
 #include "lib/pattern.h"
 #include "lib/simstore.h"
 
@@ -200,7 +200,7 @@ static void churn(struct gb_simstore *sim, unsigned puts)
     for (unsigned i = 0; i < puts; i++) {
         gb_simstore_put(sim, 100 + gb_rng_mix(i) % 300, 45000);
         sim->now_ms += 100;
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
 }
 
@@ -214,7 +214,7 @@ static struct gb_segment *spoil_block(struct gb_simstore *sim)
     churn(sim, 1200);
     assert_int_equal(place_of(sim, BAD), place);
     assert_int_equal(read_from(sim, 0), -EIO);
-    gb_keeper_round(sim->store);
+    gb_maintenance_tick(sim->store);
     assert_int_equal(gb_simstore_stats(sim).reads_failing, 0); /* one block is no outage */
     expect_neighbours(sim);
     for (uint64_t i = 0; i < NEIGHBOURS; i++) {
@@ -259,7 +259,7 @@ static void damage__that_was_found_in_an_open_segment_outlasts_a_crash(void **st
                      GOBLIN_OK);
     flip(sim, place_of(sim, BAD) + 20000);
     assert_int_equal(read_from(sim, 0), GOBLIN_ECORRUPT);
-    gb_keeper_round(sim->store);
+    gb_maintenance_tick(sim->store);
     gb_simstore_crash(sim);
     assert_int_equal(read_from(sim, 0), GOBLIN_ECORRUPT);
 }

@@ -15,7 +15,7 @@
 
 #include "base/bits.h"
 #include "engine/core/store.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/pattern.h"
 #include "sim/disk/simdisk.h"
 #include "sim/store/simshell.h"
@@ -231,15 +231,15 @@ static void sync__that_fails_is_told_and_made_good(void **state)
             refused += rc < 0;
             if (rc < 0) {
                 /* It may be there, though not safe; what is asked for again is both. */
-                gb_keeper_round(bench.store);
+                gb_maintenance_tick(bench.store);
                 assert_int_equal(put(&bench, number, number + 1), GOBLIN_OK);
             }
             expect(&bench, number, number + 1);
-            gb_keeper_round(bench.store);
+            gb_maintenance_tick(bench.store);
         }
         failed = has_failed(&bench);
         simdisk_fail_nth(bench.disk, SIMDISK_SYNC, 0);
-        gb_keeper_round(bench.store);
+        gb_maintenance_tick(bench.store);
         assert_int_equal(goblin_sync(bench.store), GOBLIN_OK);
         reopen_after(&bench, simdisk_power_cut);
         for (unsigned number = 0; number < OBJECTS; number++) {
@@ -334,7 +334,7 @@ static void sync__covers_more_segments_than_are_listed(void **state)
         simdisk_fail_nth(bench.disk, SIMDISK_SYNC, 0);
         assert_int_equal(rc, failed ? -EIO : GOBLIN_OK);
         if (failed) {
-            gb_keeper_round(bench.store);
+            gb_maintenance_tick(bench.store);
             assert_int_equal(goblin_sync(bench.store), GOBLIN_OK);
         } else {
             assert_int_equal(count_syncs(&bench) - before, SEGMENTS);

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "engine/write/writer_internal.h"
 #include "lib/pattern.h"
 #include "lib/simstore.h"
@@ -133,7 +133,7 @@ static void fail_each_write(enum goblin_durability durability, void (*crash)(str
         rescued += gb_simstore_stats(sim).streams_rescued;
         assert_int_equal(gb_simstore_stats(sim).drives_retired, 0);
         if (n % 3 == 0) {
-            gb_keeper_round(sim->store); /* empties the segment that failed */
+            gb_maintenance_tick(sim->store); /* empties the segment that failed */
             expect_all(sim, 100);
         }
         assert_int_equal(atomic_load(&sim->store->streaming_bytes), 0);
@@ -268,13 +268,13 @@ static void stream__turns_away_from_a_segment_that_has_failed(void **state)
     struct gb_segment *segment = streams.writers[1]->room.segment;
     assert_non_null(segment);
     (void)gb_segments_fail(&sim->store->segments, segment, -EIO);
-    gb_keeper_round(sim->store); /* which must not empty it under the streams */
+    gb_maintenance_tick(sim->store); /* which must not empty it under the streams */
     assert_int_equal(write_all(&streams, 8 * PIECE), GOBLIN_OK);
     assert_ptr_not_equal(streams.writers[1]->room.segment, segment);
     assert_int_equal(write_all(&streams, ALL), GOBLIN_OK);
     commit_all(&streams);
     assert_int_equal(gb_simstore_stats(sim).streams_rescued, 0);
-    gb_keeper_round(sim->store);
+    gb_maintenance_tick(sim->store);
     expect_all(sim, 10);
     cut_power(sim);
     expect_all(sim, 10);

@@ -2,7 +2,7 @@
 #include <pthread.h>
 #include <string.h>
 
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/pattern.h"
 #include "lib/simstore.h"
 
@@ -68,7 +68,7 @@ static uint64_t stream_through_two_errors(struct gb_simstore *sim)
     sim->options.durability = GOBLIN_DURABILITY_WRITTEN;
     sim->options.flush_ms = 20;
     gb_simstore_open(sim);
-    assert_int_equal(gb_keeper_start(sim->store), 0);
+    assert_int_equal(gb_maintenance_start(sim->store), 0);
     simdisk_fail_nth(sim->disk, SIMDISK_WRITE, 60);
     pthread_t threads[THREADS];
     struct job jobs[THREADS];
@@ -88,7 +88,7 @@ static uint64_t stream_through_two_errors(struct gb_simstore *sim)
     for (unsigned i = 0; i < THREADS * VALUES; i++) {
         gb_simstore_expect(sim, 9 * i, size_of(i % VALUES), 9 * i);
     }
-    gb_keeper_stop(sim->store);
+    gb_maintenance_stop(sim->store);
     return stats.streams_rescued + stats.blocks_rescued;
 }
 

@@ -1,7 +1,7 @@
 /* Fault loops over what the store does in the background, and over checkpoints. */
 #include "engine/core/store.h"
 #include "engine/gc/reclaim.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/faultloop.h"
 
 #define NONE   GOBLIN_DURABILITY_NONE
@@ -27,7 +27,7 @@ static bool wants_room(struct gb_world *world)
 
 static int keep(struct gb_world *world)
 {
-    gb_keeper_round(world->fixture->store);
+    gb_maintenance_tick(world->fixture->store);
     return GOBLIN_OK;
 }
 

@@ -2,7 +2,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/simstore.h"
 
 #define OBJECTS 60u
@@ -75,7 +75,7 @@ static void expect_unharmed(struct gb_simstore *sim)
 {
     for (unsigned i = 0; i < 4; i++) {
         sim->now_ms += GB_BACKOFF_MAX_MS;
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
     for (uint64_t i = 0; i < OBJECTS; i++) {
         gb_simstore_expect(sim, i, SIZE, i);
@@ -130,7 +130,7 @@ static void write_through_lacks(struct gb_simstore *sim, enum goblin_mode mode)
             size_t size = i % 3 == 2 ? 300000 : SIZE;
             assert_int_equal(
                 gb_simstore_try_put(sim, OBJECTS + i, size, i, GOBLIN_DURABILITY_SYNCED), lack);
-            gb_keeper_round(sim->store);
+            gb_maintenance_tick(sim->store);
         }
         lack = 0;
         expect_unharmed(sim);
@@ -161,7 +161,7 @@ static void cleaner__waits_and_then_goes_on(void **state)
         if (i % 20 == 19) {
             assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
             lack = -EACCES;
-            gb_keeper_round(sim->store);
+            gb_maintenance_tick(sim->store);
             lack = 0;
         }
     }

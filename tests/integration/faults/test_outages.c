@@ -8,9 +8,9 @@
 #include <goblin/writer.h>
 
 #include "base/rng.h"
-#include "engine/keeper.h"
 #include "engine/log/footers.h"
 #include "engine/log/lane.h"
+#include "engine/maintenance.h"
 #include "lib/seed.h"
 #include "lib/simstore.h"
 
@@ -76,7 +76,7 @@ static void recover(struct gb_simstore *sim)
 {
     for (unsigned second = 0; second < 30; second++) {
         sim->now_ms += 1000;
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
     struct goblin_stats stats = gb_simstore_stats(sim);
     assert_int_equal(stats.reads_failing + stats.writes_failing, 0);
@@ -149,7 +149,7 @@ static void last_segment__that_fails_during_a_move_is_used_again(void **state)
         assert_int_equal(gb_simstore_stats(sim).segments_free, 1);
         simdisk_outage(sim->disk, WRITES | SYNCS, trial % 2 == 0 ? -EIO : -ENOSPC);
         simdisk_limit_outage(sim->disk, 2 + trial, UINT64_MAX);
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
         simdisk_outage(sim->disk, 0, 0);
         recover(sim);
         for (uint64_t i = 0; i < scene.keys / 2; i += 3) {
@@ -265,7 +265,7 @@ static void read_outage__of_one_drive_makes_a_cache_evict_nothing(void **state)
         /* The probes fail. Writing the superblock would end that. */
         (void)simdisk_unreadable(sim->disk, superblock, 0, GB_BLOCK);
         gb_outage_suspect(&sim->store->drives[1].read_outage, -EIO);
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
         sim->now_ms += 20;
         int rc =
             gb_simstore_try_put(sim, 100 + gb_rng_mix(i) % 150, SIZE, i, GOBLIN_DURABILITY_NONE);
@@ -293,7 +293,7 @@ static void recurring_errors__do_not_flood_the_log(void **state)
         simdisk_outage(scene.sim->disk, i % 3 == 0 ? SYNCS : 0, -ENOSPC);
         (void)put(&scene, i % 20, GOBLIN_DURABILITY_SYNCED);
         scene.sim->now_ms += 150;
-        gb_keeper_round(scene.sim->store);
+        gb_maintenance_tick(scene.sim->store);
     }
     assert_in_range(lines, 10, 80);
     recover(scene.sim);

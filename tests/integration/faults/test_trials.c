@@ -2,7 +2,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "engine/util/backoff.h"
 #include "lib/simstore.h"
 
@@ -46,14 +46,14 @@ static void retire(struct gb_simstore *sim)
     for (uint64_t i = 0; gb_simstore_stats(sim).drives_retired == 0; i++) {
         assert_true(i < 100);
         (void)put(sim, 1000 + i, GOBLIN_DURABILITY_WRITTEN);
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
 }
 
 static void pass(struct gb_simstore *sim, int64_t ms)
 {
     sim->now_ms += ms;
-    gb_keeper_round(sim->store);
+    gb_maintenance_tick(sim->store);
 }
 
 static void expect_all(struct gb_simstore *sim)
@@ -91,7 +91,7 @@ static void drive__that_is_well_again_takes_data(void **state)
         assert_int_equal(stats.drive_trials, trials + 2);
         assert_int_equal(stats.drive_returns, 1);
         assert_int_equal(scene.used, 1);
-        gb_keeper_round(sim->store); /* what had failed is emptied */
+        gb_maintenance_tick(sim->store); /* what had failed is emptied */
         stats = gb_simstore_stats(sim);
         assert_int_equal(stats.writes_failing, 0);
         assert_int_equal(stats.segments_failing, 0);
@@ -159,7 +159,7 @@ static void objects__in_blocks_that_were_refused_are_served_and_saved(void **sta
             stored = number + 1;
         }
         assert_true(stored > nth);
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
         for (unsigned again = 0; again < 2; again++) {
             for (uint64_t number = 0; number < stored; number++) {
                 gb_simstore_expect(sim, number, SIZE, number);

@@ -10,9 +10,9 @@
 #include <unistd.h>
 
 #include "base/rng.h"
-#include "engine/keeper.h"
 #include "engine/log/footers.h"
 #include "engine/log/lane.h"
+#include "engine/maintenance.h"
 #include "engine/recovery/heads.h"
 #include "lib/simstore.h"
 
@@ -29,7 +29,7 @@ static void sim_work(struct gb_simstore *sim, uint64_t from, uint64_t to)
         int rc = goblin_load(sim->reader, gb_key_at(&key, gb_rng_mix(number) % (number + 1)),
                              &loaded, NULL, NULL);
         assert_true(rc == GOBLIN_OK || rc == GOBLIN_MISS);
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
     goblin_buffer_free(&loaded);
 }

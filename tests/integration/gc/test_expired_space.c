@@ -2,7 +2,7 @@
  * among so many other keys that the background scan of the index takes long to reach them. */
 #include <errno.h>
 
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/simstore.h"
 
 #define PERMANENT 400000u
@@ -22,7 +22,7 @@ static void open_with_permanent_keys(struct gb_simstore *sim, enum goblin_mode m
     for (uint64_t i = 0; i < PERMANENT; i++) {
         gb_simstore_put(sim, i, 1);
     }
-    gb_keeper_round(sim->store); /* reserves the space for a checkpoint */
+    gb_maintenance_tick(sim->store); /* reserves the space for a checkpoint */
 }
 
 static int put_frame(struct gb_simstore *sim, uint64_t number, size_t size, int64_t expires_ms)

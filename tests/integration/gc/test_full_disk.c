@@ -3,7 +3,7 @@
 #include <errno.h>
 #include <string.h>
 
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/simstore.h"
 
 #define KEYS_MAX 40000u
@@ -24,7 +24,7 @@ static void set_up(struct disk *disk, uint64_t segments, unsigned lanes)
     disk->sim->options.lanes = lanes;
     disk->sim->options.mode = GOBLIN_MODE_STORE;
     gb_simstore_open(disk->sim);
-    gb_keeper_round(disk->sim->store); /* makes files ahead */
+    gb_maintenance_tick(disk->sim->store); /* makes files ahead */
 }
 
 static void take_down(struct disk *disk)
@@ -84,7 +84,7 @@ static void fill_and_empty(uint64_t segments, unsigned lanes, bool others)
         assert_int_equal(put_next(&disk, 5000), GOBLIN_OK);
     }
     if (others) {
-        gb_keeper_round(disk.sim->store);
+        gb_maintenance_tick(disk.sim->store);
         simdisk_fill(disk.sim->disk, 0);
     }
     for (unsigned round = 0; round < 2; round++) {
@@ -167,7 +167,7 @@ static void restart_while_full(uint64_t segments, unsigned lanes, bool crash)
                 gb_simstore_close(disk.sim);
                 gb_simstore_open(disk.sim);
             }
-            gb_keeper_round(disk.sim->store);
+            gb_maintenance_tick(disk.sim->store);
             fill(&disk);
         }
     }

@@ -6,8 +6,8 @@
 
 #include "engine/gc/reclaim.h"
 #include "engine/index/index_internal.h"
-#include "engine/keeper.h"
 #include "engine/log/lane_internal.h"
+#include "engine/maintenance.h"
 #include "engine/write/writer_internal.h"
 #include "lib/simstore.h"
 
@@ -28,7 +28,7 @@ static void seal(struct gb_lane *lane)
     assert_int_equal(gb_lane_seal(lane), 0);
     gb_lane_unlock(lane);
     assert_int_equal(goblin_sync(lane->store), GOBLIN_OK);
-    gb_keeper_round(lane->store);
+    gb_maintenance_tick(lane->store);
 }
 
 static void open__ignores_a_summary_that_points_outside_its_segment(void **state)
@@ -143,7 +143,7 @@ static void eviction__keeps_a_victim_whose_reinserted_objects_were_not_synced(vo
         gb_simstore_expect(sim, 0, BYTES, 0);
     }
     assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
-    gb_keeper_round(sim->store);
+    gb_maintenance_tick(sim->store);
     gb_victim_defer(sim->store, victim, -ENOSPC);
     simdisk_fail_nth(sim->disk, SIMDISK_SYNC, 1);
     assert_int_equal(gb_reclaim_some(sim->store, GB_EFFORT_EVICT), -EIO);

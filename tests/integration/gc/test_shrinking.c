@@ -7,7 +7,7 @@
 #include <goblin/batch.h>
 
 #include "base/rng.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/seed.h"
 #include "lib/simstore.h"
 
@@ -128,10 +128,10 @@ static void full_disk__takes_shorter_values_but_no_longer_ones(void **state)
 
 static void expect_cleaner_to_rest(const struct run *run)
 {
-    gb_keeper_round(run->sim->store);
-    gb_keeper_round(run->sim->store);
+    gb_maintenance_tick(run->sim->store);
+    gb_maintenance_tick(run->sim->store);
     uint64_t reclaimed = gb_simstore_stats(run->sim).segments_reclaimed;
-    gb_keeper_round(run->sim->store);
+    gb_maintenance_tick(run->sim->store);
     assert_int_equal(gb_simstore_stats(run->sim).segments_reclaimed, reclaimed);
 }
 

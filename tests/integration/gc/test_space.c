@@ -2,7 +2,7 @@
  * padding of small durable writes. */
 #include <errno.h>
 
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/sanitized.h"
 #include "lib/simstore.h"
 
@@ -25,7 +25,7 @@ static uint64_t fill(struct gb_simstore *sim)
     for (uint64_t number = FIRST_FILL;; number++) {
         uint64_t live = gb_simstore_stats(sim).live_bytes;
         int rc = gb_simstore_try_put(sim, number, FILLER, number, GOBLIN_DURABILITY_NONE);
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
         if (rc == -ENOSPC || gb_simstore_stats(sim).left_disk > 0) {
             return live;
         }
@@ -144,10 +144,10 @@ static void expect_rest_when_full(size_t key_len, size_t size)
                         (struct goblin_slice){bytes, size}, NULL, NULL);
     }
     assert_int_equal(rc, -ENOSPC);
-    gb_keeper_round(sim->store);
+    gb_maintenance_tick(sim->store);
     uint64_t copied = gb_simstore_stats(sim).reinserted_bytes;
-    gb_keeper_round(sim->store);
-    gb_keeper_round(sim->store);
+    gb_maintenance_tick(sim->store);
+    gb_maintenance_tick(sim->store);
     assert_int_equal(gb_simstore_stats(sim).reinserted_bytes, copied);
     assert_int_equal(gb_simstore_teardown(&state), 0);
 }
@@ -191,7 +191,7 @@ static bool crash_while_copying(struct gb_simstore *sim, unsigned nth)
     for (unsigned i = 0; i < 20 && gb_simstore_stats(sim).segments_free > 0; i++) {
         gb_simstore_crash(sim);
         simdisk_cut_at_nth(sim->disk, SIMDISK_WRITE, nth);
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
         simdisk_cut_at_nth(sim->disk, SIMDISK_WRITE, 0);
     }
     gb_simstore_crash(sim);
@@ -250,7 +250,7 @@ static bool close_while_copying(struct gb_simstore *sim, unsigned nth)
     restart(sim, false);
     for (unsigned i = 0; i < 20 && gb_simstore_stats(sim).segments_free > 0; i++) {
         simdisk_fail_from_nth(sim->disk, SIMDISK_READ, nth);
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
         gb_simstore_close(sim);
         simdisk_fail_from_nth(sim->disk, SIMDISK_READ, 0);
         gb_simstore_open(sim);

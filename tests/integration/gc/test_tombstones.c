@@ -3,9 +3,9 @@
 #include <goblin/batch.h>
 
 #include "engine/gc/reclaim.h"
-#include "engine/keeper.h"
 #include "engine/log/footers.h"
 #include "engine/log/lane.h"
+#include "engine/maintenance.h"
 #include "lib/simstore.h"
 
 #define STORE_BYTES (32 * GB_MIB)
@@ -44,7 +44,7 @@ static void expect_no_loss(struct gb_simstore *sim, unsigned lanes, step_fn step
     for (unsigned i = 0; i < STEPS; i++) {
         step(sim, key);
         if (i % 64 == 0) {
-            gb_keeper_round(sim->store);
+            gb_maintenance_tick(sim->store);
         }
     }
     const struct goblin_stats stats = gb_simstore_stats(sim);
@@ -100,7 +100,7 @@ static void expect_no_copies_after_a_start(struct gb_simstore *sim)
     gb_simstore_open(sim);
     for (unsigned i = 0; i < STORE_BYTES / 2 / BYTES; i++) {
         gb_simstore_put(sim, OBJECTS + i, BYTES);
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
     const struct goblin_stats stats = gb_simstore_stats(sim);
     assert_int_equal(stats.left_disk, 0);

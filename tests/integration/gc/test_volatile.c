@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/parts.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/pattern.h"
 #include "lib/simstore.h"
 
@@ -37,7 +37,7 @@ static int put(struct gb_simstore *sim, uint64_t number, size_t key_len, size_t 
     int rc = goblin_put(sim->store, key_of(number, key_len), (struct goblin_slice){value, size},
                         &options, NULL);
     if (number % 64 == 0) {
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
     return rc;
 }
@@ -231,7 +231,7 @@ static void parts__leave_with_their_owner_and_only_then(void **state)
     }
     for (uint64_t i = 0; i < 400; i++) {
         put_with_parts(sim, FIRST_PAGE + i);
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
     const uint64_t owners = 20 + count_present(sim, FIRST_PAGE, 400, 20);
     assert_int_equal(count_present(sim, 0, 20, 20), 20);
@@ -242,7 +242,7 @@ static void parts__leave_with_their_owner_and_only_then(void **state)
 static void expect_lasting_values(struct gb_simstore *sim, uint64_t count)
 {
     sim->now_ms += 1000;
-    gb_keeper_round(sim->store);
+    gb_maintenance_tick(sim->store);
     const struct goblin_stats stats = gb_simstore_stats(sim);
     assert_in_range(stats.lasting_bytes, count * 180000, count * 190000);
     /* Each value is about a hundredth of the store, and the open segments count as full. */
@@ -255,7 +255,7 @@ static void gauges__count_parts_as_lasting_only_while_their_owner_is(void **stat
     open_volatile(sim, GOBLIN_INDEX_HASHED, 24 * GB_MIB);
     for (uint64_t i = 0; i < 300; i++) {
         put_with_parts(sim, i < 10 ? i : FIRST_PAGE + i);
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
     expect_lasting_values(sim, 10);
     for (uint64_t i = 290; i < 300; i++) {

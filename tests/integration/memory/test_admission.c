@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "base/rng.h"
-#include "engine/keeper.h"
 #include "engine/log/lane_internal.h"
+#include "engine/maintenance.h"
 #include "lib/pattern.h"
 #include "lib/simstore.h"
 
@@ -42,7 +42,7 @@ static void value__is_written_when_asked_for_again(void **state)
     for (uint64_t i = 0; i < 100; i++) {
         gb_simstore_put(sim, i, SMALL + i);
     }
-    gb_keeper_round(sim->store);
+    gb_maintenance_tick(sim->store);
     struct goblin_stats stats = gb_simstore_stats(sim);
     assert_int_equal(stats.admission_refused, 100);
     assert_int_equal(stats.ram_only_objects, 100);
@@ -51,7 +51,7 @@ static void value__is_written_when_asked_for_again(void **state)
         gb_simstore_expect(sim, i, SMALL + i, i);
         gb_simstore_expect(sim, i, SMALL + i, i);
     }
-    gb_keeper_round(sim->store);
+    gb_maintenance_tick(sim->store);
     stats = gb_simstore_stats(sim);
     assert_int_equal(stats.admission_written, 50);
     assert_int_equal(stats.ram_only_objects, 50);
@@ -105,7 +105,7 @@ static void value__keeps_what_belongs_to_it_when_written_later(void **state)
         assert_int_equal(gb_simstore_stats(sim).ram_only_objects, i == 0);
         goblin_buffer_free(&value);
         goblin_buffer_free(&meta);
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
         if (i == 1) {
             gb_simstore_close(sim);
             gb_simstore_open(sim);
@@ -123,7 +123,7 @@ static void value__leaves_when_ram_is_short(void **state)
     for (uint64_t i = 0; i < count; i++) {
         gb_simstore_put(sim, i, RAM_MAX - 100 - i % 4000);
         if (i % 16 == 0) {
-            gb_keeper_round(sim->store);
+            gb_maintenance_tick(sim->store);
         }
     }
     struct goblin_stats stats = gb_simstore_stats(sim);
@@ -203,7 +203,7 @@ static void writer__has_small_values_admitted_too(void **state)
         assert_int_equal(gb_simstore_stats(sim).admission_refused, 1);
         free(value);
     }
-    gb_keeper_round(sim->store);
+    gb_maintenance_tick(sim->store);
     assert_int_equal(gb_simstore_stats(sim).ram_only_objects, 0);
     gb_simstore_expect(sim, 0, 12000, 0);
 }
@@ -297,12 +297,12 @@ static uint64_t five_minutes(struct gb_simstore *sim, uint64_t next)
         }
         if (i % 10 == 0) {
             sim->now_ms += MINUTE / 2;
-            gb_keeper_round(sim->store);
+            gb_maintenance_tick(sim->store);
         }
     }
     sim->now_ms += 2 * MINUTE;
     flush(sim);
-    gb_keeper_round(sim->store);
+    gb_maintenance_tick(sim->store);
     return next;
 }
 
@@ -377,7 +377,7 @@ static void budget__refuses_what_ram_cannot_keep(void **state)
     /* That was written on credit, so ten minutes bring nothing, but an hour does. */
     for (unsigned i = 0; i < 20; i++) {
         sim->now_ms += 10 * MINUTE;
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
         if (i == 0) {
             assert_int_equal(gb_simstore_stats(sim).write_budget_left_bytes, 0);
         }

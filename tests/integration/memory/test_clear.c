@@ -10,8 +10,8 @@
 
 #include "base/rng.h"
 #include "engine/disk/segment_reader.h"
-#include "engine/keeper.h"
 #include "engine/log/lane.h"
+#include "engine/maintenance.h"
 #include "engine/util/steps.h"
 #include "lib/simstore.h"
 #include "lib/stubs.h"
@@ -106,7 +106,7 @@ static void clear__resets_the_counters_at_once(void **state)
         assert_int_equal(stats.live_bytes + stats.live_user_bytes, 0);
         assert_in_range(stats.memory_fill_permille, 0, 10);
         for (unsigned i = 0; i < 100; i++) {
-            gb_keeper_round(sim->store);
+            gb_maintenance_tick(sim->store);
         }
         stats = gb_simstore_stats(sim);
         assert_int_equal(stats.arena_live_bytes + gb_index_count(sim->store->index), 0);

@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "engine/core/store.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/fixture.h"
 #include "sim/disk/simdisk.h"
 #include "sim/store/simshell.h"
@@ -62,7 +62,7 @@ static unsigned read_objects(struct goblin *store, uint32_t latency_ns)
             assert_int_equal(buffer.len, VALUE_BYTES);
             assert_int_equal(memcmp(buffer.data, value_of(i).data, VALUE_BYTES), 0);
             covered += info.resident == 24 * GB_KIB;
-            gb_keeper_round(store);
+            gb_maintenance_tick(store);
             goblin_stats(store, &stats);
             assert_true(stats.memory_used_bytes <= stats.memory_budget_bytes);
         }
@@ -97,7 +97,7 @@ static unsigned covered_reads(uint64_t link_rate_bps, uint32_t latency_ns)
     for (uint64_t i = 0; i < OBJECTS; i++) {
         struct gb_key key;
         assert_int_equal(goblin_put(store, gb_key_at(&key, i), value_of(i), NULL, NULL), GOBLIN_OK);
-        gb_keeper_round(store);
+        gb_maintenance_tick(store);
     }
     unsigned covered = read_objects(store, latency_ns);
     assert_int_equal(goblin_close(store), GOBLIN_OK);

@@ -5,7 +5,7 @@
 
 #include <goblin/eviction.h>
 
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/simstore.h"
 
 /* The key/NUMBER that gb_key_at has made. */
@@ -109,7 +109,7 @@ static void objects__leave_for_lack_of_disk(void **state)
             expire(sim, i);
         }
         sim->now_ms += i % 3 == 0;
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
     struct goblin_stats stats = balance(&ledger);
     assert_true(stats.left_disk > 500);
@@ -125,7 +125,7 @@ static void objects__leave_for_lack_of_ram(void **state)
     for (uint64_t i = 0; i < 100000; i++) {
         gb_simstore_put(sim, i, 20);
         if (i % 1000 == 0) {
-            gb_keeper_round(sim->store);
+            gb_maintenance_tick(sim->store);
         }
     }
     assert_true(balance(&ledger).left_ram > 1000);
@@ -146,7 +146,7 @@ static void objects__leave_without_having_been_admitted(void **state)
             (void)erase(sim, i % 3000);
         }
         if (i % 16 == 0) {
-            gb_keeper_round(sim->store);
+            gb_maintenance_tick(sim->store);
         }
     }
     struct goblin_stats stats = balance(&ledger);

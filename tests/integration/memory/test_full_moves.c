@@ -17,7 +17,7 @@
 #include "base/units.h"
 #include "engine/core/memory/budget.h"
 #include "engine/core/store.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/fixture.h"
 
 #define MEMORY       (24 * GB_MIB)
@@ -187,7 +187,8 @@ static void resize__keeps_what_fits_of_a_cache_within_its_memory(void **state)
         create(fixture, GOBLIN_MODE_CACHE, indexes[i]);
         uint64_t count = fill(fixture);
         gb_fixture_reopen(fixture);
-        gb_keeper_stop(fixture->store); /* or a sweep may evict between the count and the close */
+        gb_maintenance_stop(
+            fixture->store); /* or a sweep may evict between the count and the close */
         uint64_t objects = gb_fixture_stats(fixture).objects;
         gb_fixture_close(fixture);
         uint64_t dropped = resize(fixture, 2 * SIZE, GOBLIN_MODE_CACHE);
@@ -232,7 +233,7 @@ static void keys__keep_their_memory_while_the_cleaner_takes_its_reserve(void **s
         assert_int_equal(put(fixture, i), GOBLIN_OK);
         used = (uint64_t)store->arena.used * store->arena.block_bytes;
     }
-    gb_keeper_stop(store);
+    gb_maintenance_stop(store);
     /* The reserve is so large that the taker needs the clock hand, and waits for its lock. */
     used = (uint64_t)store->arena.used * store->arena.block_bytes;
     struct taking taking = {store, (uint64_t)gb_budget_arena_bytes(store) - used + 2 * GB_MIB,

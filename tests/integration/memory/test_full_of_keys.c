@@ -12,7 +12,7 @@
 
 #include "base/rng.h"
 #include "engine/core/memory/budget.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "engine/util/steps.h"
 #include "lib/seed.h"
 #include "lib/simstore.h"
@@ -409,7 +409,7 @@ static void full_store__grants_the_same_readers_after_a_restart(void **state)
             gb_simstore_close(run.sim);
             assert_int_equal(gb_simstore_try_open(run.sim, NULL), GOBLIN_OK);
             for (unsigned j = 0; j < 50; j++) {
-                gb_keeper_round(run.sim->store); /* builds the ordered set, if it fits */
+                gb_maintenance_tick(run.sim->store); /* builds the ordered set, if it fits */
             }
             for (unsigned j = 0; j < 3; j++) {
                 assert_int_equal(create_reader(&run, &readers[j]), GOBLIN_OK);
@@ -437,11 +437,11 @@ static void full_store__finds_a_few_expired_keys_and_then_rests(void **state)
             run.count += put(&run, run.count) == GOBLIN_OK;
         }
         for (unsigned j = 0; j < 100; j++) {
-            gb_keeper_round(run.sim->store);
+            gb_maintenance_tick(run.sim->store);
         }
         assert_int_equal(gb_simstore_stats(run.sim).left_expired, 256);
         begin_call(&run);
-        gb_keeper_round(run.sim->store);
+        gb_maintenance_tick(run.sim->store);
         assert_int_equal(gb_steps_since(run.start).steps, 0);
     }
 }
@@ -507,7 +507,7 @@ static void full_cache__evicts_little_more_than_it_needs(void **state)
         while (run.count < 3 * capacity) {
             assert_int_equal(put(&run, run.count++), GOBLIN_OK);
             if (run.count % 64 == 0) {
-                gb_keeper_round(run.sim->store);
+                gb_maintenance_tick(run.sim->store);
                 assert_true(gb_simstore_stats(run.sim).objects > capacity / 4 * 3);
             }
         }

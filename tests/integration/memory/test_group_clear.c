@@ -10,7 +10,7 @@
 #include <goblin/scan.h>
 
 #include "base/rng.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "engine/util/steps.h"
 #include "lib/seed.h"
 #include "lib/simstore.h"
@@ -115,7 +115,7 @@ static void sweep__frees_everything_and_counts_it_once(void **state)
         clear(sim, 15);
         clear(sim, 0);
         for (unsigned i = 0; i < 100; i++) {
-            gb_keeper_round(sim->store);
+            gb_maintenance_tick(sim->store);
         }
         assert_int_equal(gb_simstore_stats(sim).live_user_bytes, 10 * (sizeof(struct key) + 4));
         clear(sim, 1);

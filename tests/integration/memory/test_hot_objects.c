@@ -4,7 +4,7 @@
 
 #include "base/rng.h"
 #include "engine/core/store.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/fixture.h"
 #include "lib/pattern.h"
 #include "sim/disk/simdisk.h"
@@ -91,7 +91,7 @@ static struct goblin_stats stats_of(const struct bed *bed)
 static void pass_time(struct bed *bed)
 {
     bed->now_ms += 50;
-    gb_keeper_round(bed->store);
+    gb_maintenance_tick(bed->store);
     const struct goblin_stats stats = stats_of(bed);
     assert_true(stats.memory_used_bytes <= stats.memory_budget_bytes);
 }

@@ -12,9 +12,9 @@
 #include "base/rng.h"
 #include "engine/gc/evict_keys.h"
 #include "engine/gc/reclaim.h"
-#include "engine/keeper.h"
 #include "engine/log/lane.h"
 #include "engine/log/pending.h"
+#include "engine/maintenance.h"
 #include "lib/simstore.h"
 #include "sim/store/simshell.h"
 
@@ -77,7 +77,7 @@ static void put(struct gb_simstore *sim, uint64_t number, size_t size, int64_t t
         goblin_put(sim->store, key_at(number), (struct goblin_slice){zeros, size}, &options, NULL),
         GOBLIN_OK);
     if (number % 64 == 0) {
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
 }
 
@@ -166,7 +166,7 @@ static void similar_keys__are_evicted_in_order_and_stay_so(void **state)
                                     (struct goblin_slice){zeros, 1}, NULL, NULL),
                          GOBLIN_OK);
         if (count % 64 == 0) {
-            gb_keeper_round(sim->store);
+            gb_maintenance_tick(sim->store);
         }
     }
     uint64_t evicted = gb_simstore_stats(sim).left_ram;
@@ -347,7 +347,7 @@ static void spent_write_budget__evicts_no_hot_keys(void **state)
     sim->options.write_budget_day_bytes = GB_GIB;
     sim->options.memory_bytes -= GB_MIB / 4; /* so the keys are above their limit */
     kill_and_open(sim);
-    gb_keeper_round(sim->store);
+    gb_maintenance_tick(sim->store);
     gb_admission_charge(&sim->store->admission, 8 * GB_MIB);
     for (uint64_t i = 0; i < 2 * CAPACITY; i++) {
         (void)get(sim, i);

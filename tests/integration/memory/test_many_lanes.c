@@ -13,7 +13,7 @@
 #include "engine/core/catalog/catalog_inline.h"
 #include "engine/core/memory/budget.h"
 #include "engine/core/store.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/fixture.h"
 
 #define LANES       16u
@@ -49,7 +49,7 @@ static void create(struct gb_fixture *fixture, enum goblin_index index)
     fixture->options.memory_bytes = MEMORY;
     fixture->options.lanes = LANES;
     gb_fixture_open(fixture);
-    gb_keeper_stop(fixture->store);
+    gb_maintenance_stop(fixture->store);
 }
 
 /* Puts keys until one is refused, which only the limit on keys may cause. Returns their number. */

@@ -11,7 +11,7 @@
 #include "base/rng.h"
 #include "engine/core/residency/residency_internal.h"
 #include "engine/core/store.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/fixture.h"
 #include "lib/pattern.h"
 #include "lib/sanitized.h"
@@ -337,7 +337,7 @@ static void grant__frees_its_bytes_although_an_earlier_deficit_is_gone(void **st
     struct gb_fixture *fixture = *state;
     open_with_heads(fixture);
     struct goblin *store = fixture->store;
-    gb_keeper_stop(store);
+    gb_maintenance_stop(store);
     for (uint64_t i = 0; i < HELD_KEYS; i++) {
         assert_int_equal(gb_fixture_put(fixture, i, HELD_BYTES, i), GOBLIN_OK);
     }

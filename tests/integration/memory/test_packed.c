@@ -12,8 +12,8 @@
 #include <goblin/resize.h>
 
 #include "base/rng.h"
-#include "engine/keeper.h"
 #include "engine/log/batches.h"
+#include "engine/maintenance.h"
 #include "engine/resize/resize.h"
 #include "lib/simstore.h"
 #include "lib/stubs.h"
@@ -422,7 +422,7 @@ static void full_cache__evicts_the_oldest_unread_objects(void **state)
             assert_in_range(gb_simstore_stats(sim).memory_used_bytes, 0, MEMORY);
         }
         if (i % 4096 == 0) {
-            gb_keeper_round(sim->store);
+            gb_maintenance_tick(sim->store);
         }
     }
     struct goblin_stats stats = gb_simstore_stats(sim);

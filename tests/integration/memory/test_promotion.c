@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "engine/core/store.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/fixture.h"
 #include "sim/disk/simdisk.h"
 #include "sim/store/simshell.h"
@@ -23,7 +23,7 @@ static void put_all(struct goblin *store)
         const struct goblin_slice bytes = {value, size_of(i)};
         assert_int_equal(goblin_put(store, gb_key_at(&key, i), bytes, NULL, NULL), GOBLIN_OK);
         if (i % 16 == 0) {
-            gb_keeper_round(store);
+            gb_maintenance_tick(store);
         }
     }
 }
@@ -41,7 +41,7 @@ static void load_all(struct goblin *store, struct goblin_reader *reader, uint64_
         goblin_stats(store, &stats);
         assert_true(stats.memory_used_bytes <= stats.memory_budget_bytes);
         if (i % rest == 0) {
-            gb_keeper_round(store);
+            gb_maintenance_tick(store);
         }
     }
     goblin_buffer_free(&buffer);

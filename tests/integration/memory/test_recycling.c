@@ -1,6 +1,6 @@
 /* Overwrites reuse the memory of dead items before they take new memory. */
 #include "base/rng.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/simstore.h"
 
 #define OBJECTS     2000u
@@ -30,7 +30,7 @@ static void overwrites__keep_the_arena_near_three_times_the_live_bytes(void **st
         uint32_t number = i < OBJECTS ? i : (uint32_t)gb_rng_below(&rng, OBJECTS);
         put(sim, number, ++versions[number]);
         if (i % 64 == 0) {
-            gb_keeper_round(sim->store);
+            gb_maintenance_tick(sim->store);
         }
     }
     goblin_stats(sim->store, &stats);

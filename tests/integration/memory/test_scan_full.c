@@ -7,7 +7,7 @@
 #include <goblin/scan.h>
 
 #include "base/rng.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "engine/util/steps.h"
 #include "lib/simstore.h"
 
@@ -115,7 +115,7 @@ static int run_cleaner(void *store, struct goblin_slice key, const struct goblin
 {
     (void)key;
     (void)info;
-    gb_keeper_round(store);
+    gb_maintenance_tick(store);
     return GOBLIN_CHANGED;
 }
 
@@ -124,7 +124,7 @@ static void full_cache__is_scanned_and_keeps_its_objects(void **state)
     struct gb_simstore *sim = *state;
     (void)fill(sim, GOBLIN_MODE_CACHE, 400);
     for (unsigned i = 0; i < 20; i++) {
-        gb_keeper_round(sim->store); /* ends the evictions for the puts */
+        gb_maintenance_tick(sim->store); /* ends the evictions for the puts */
     }
     uint64_t objects = gb_simstore_stats(sim).objects;
     assert_int_equal(goblin_scan(sim->store, NULL, run_cleaner, sim->store), GOBLIN_CHANGED);

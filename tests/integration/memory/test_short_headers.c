@@ -2,7 +2,7 @@
 #include <errno.h>
 #include <stdio.h>
 
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/simstore.h"
 
 #define OBJECTS 20000u

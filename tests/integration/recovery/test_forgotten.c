@@ -5,8 +5,8 @@
 
 #include "engine/gc/reclaim.h"
 #include "engine/gc/release.h"
-#include "engine/keeper.h"
 #include "engine/log/headers.h"
+#include "engine/maintenance.h"
 #include "lib/simstore.h"
 
 #define OBJECTS 150000u
@@ -66,7 +66,7 @@ static uint64_t evict_one_segment(struct gb_simstore *sim)
             atomic_store(&segments->table[i].readers, 1);
         }
         gb_simstore_put(sim, count++, EVICTED_SIZE);
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
     for (uint32_t i = 0; i < segments->count; i++) {
         atomic_store(&segments->table[i].readers, 0);

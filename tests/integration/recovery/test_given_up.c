@@ -1,7 +1,7 @@
 /* A segment file that the store has removed itself is no loss, whatever an old checkpoint lists. */
 #include <stdio.h>
 
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/fixture.h"
 
 #define PHOTOS  380u
@@ -29,7 +29,7 @@ static void give_up_files(struct gb_fixture *fixture, enum goblin_mode mode)
     }
     gb_fixture_reopen(fixture);
     struct goblin *store = fixture->store;
-    gb_keeper_stop(store);
+    gb_maintenance_stop(store);
     atomic_store(&store->stopping, false); /* the rounds now run on this thread */
     assert_int_equal(goblin_clear(store), GOBLIN_OK);
     for (unsigned i = 0; i < JOBS; i++) {
@@ -39,7 +39,7 @@ static void give_up_files(struct gb_fixture *fixture, enum goblin_mode mode)
                                     GOBLIN_LITERAL("job"), NULL, NULL),
                          GOBLIN_OK);
         if (i % 500 == 0) {
-            gb_keeper_round(store);
+            gb_maintenance_tick(store);
         }
     }
     unsigned given_up = 0;

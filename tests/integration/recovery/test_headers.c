@@ -5,9 +5,9 @@
 #include <string.h>
 
 #include "engine/format/format_headers.h"
-#include "engine/keeper.h"
 #include "engine/log/footers.h"
 #include "engine/log/lane_internal.h"
+#include "engine/maintenance.h"
 #include "lib/simstore.h"
 
 #define VICTIM  1u /* deleted in the second segment */
@@ -178,7 +178,7 @@ static void one_header__that_cannot_be_written_anew_empties_its_segment(void **s
     assert_int_equal(gb_simstore_stats(sim).segments_failing, 1);
     expect_all(sim);
     for (unsigned i = 0; i < 20; i++) {
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
     assert_int_equal(gb_simstore_stats(sim).segments_failing, 0);
     expect_all(sim);

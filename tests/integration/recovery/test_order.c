@@ -7,9 +7,9 @@
 #include "base/rng.h"
 #include "engine/format/format_membership.h"
 #include "engine/format/format_seal.h"
-#include "engine/keeper.h"
 #include "engine/log/batches.h"
 #include "engine/log/lane.h"
+#include "engine/maintenance.h"
 #include "lib/pattern.h"
 #include "lib/seed.h"
 #include "lib/simstore.h"
@@ -132,7 +132,7 @@ static void disturb(struct gb_simstore *sim, struct history *history)
         for (unsigned i = 0; i < 20; i++) {
             gb_simstore_put(sim, FILLERS + gb_rng_below(&history->rng, 100), 40000);
         }
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
 }
 
@@ -182,7 +182,7 @@ static void cleaner__frees_the_extents_of_streams_that_cannot_be_settled(void **
     const uint32_t count = 400; /* more than twice the store's size */
     for (uint32_t flags = 1; flags <= count; flags++) {
         put(sim, flags % KEYS, STREAMED_SIZE, ordered(flags));
-        gb_keeper_round(sim->store);
+        gb_maintenance_tick(sim->store);
     }
     assert_int_equal(atomic_load(&sim->store->batches.settled), 0);
     assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
@@ -202,7 +202,7 @@ static void ordered_changes__wait_for_no_sync_and_survive_a_kill(void **state)
     sim->options.kill_safe = true;
     open_store(sim);
     for (unsigned i = 0; i < 20; i++) {
-        gb_keeper_round(sim->store); /* so that no change has to create a segment's file */
+        gb_maintenance_tick(sim->store); /* so that no change has to create a segment's file */
     }
     const uint64_t syncs = gb_simstore_stats(sim).device_syncs;
     while (history.steps < STEPS_MAX) {

@@ -5,9 +5,9 @@
 #include <goblin/batch.h>
 
 #include "engine/gc/reclaim.h"
-#include "engine/keeper.h"
 #include "engine/log/footers.h"
 #include "engine/log/lane_internal.h"
+#include "engine/maintenance.h"
 #include "lib/simstore.h"
 
 #define KEY     GOBLIN_LITERAL("the key")
@@ -50,7 +50,7 @@ static void expire_and_collect(struct gb_simstore *sim, uint32_t slot)
     sim->now_ms += LIFE_MS;
     (void)gb_footers_settle(sim->store, true);
     if (sim->options.mode == GOBLIN_MODE_CACHE) {
-        gb_keeper_round(sim->store); /* which forgets the object without a tombstone */
+        gb_maintenance_tick(sim->store); /* which forgets the object without a tombstone */
     }
     if (gb_segment_is_log(segment)) {
         (void)gb_reclaim_segment(sim->store, segment);

@@ -12,9 +12,9 @@
 
 #include "base/macros.h"
 #include "engine/format/format_headers.h"
-#include "engine/keeper.h"
 #include "engine/log/shadows.h"
 #include "engine/log/write_through.h"
+#include "engine/maintenance.h"
 #include "lib/fixture.h"
 #include "lib/simstore.h"
 
@@ -285,7 +285,7 @@ static void change__that_is_neither_saved_nor_written_is_an_error(void **state)
         for (unsigned round = 0; round < 30; round++) {
             sim->now_ms += 1000;
             simdisk_pass_time(sim->disk, 1000000);
-            gb_keeper_round(sim->store);
+            gb_maintenance_tick(sim->store);
         }
         assert_int_equal(goblin_list_changes(sim->store, true), GOBLIN_OK);
         reopen(sim);

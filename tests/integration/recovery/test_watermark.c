@@ -6,7 +6,7 @@
 #include "base/rng.h"
 #include "engine/core/store.h"
 #include "engine/disk/segment.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "lib/fixture.h"
 
 #define OBJECTS 150000u
@@ -93,7 +93,7 @@ static unsigned kill_after_sync(struct gb_fixture *fixture, unsigned count)
 {
     assert_true(count < GB_ARRAY_LEN(had));
     assert_int_equal(goblin_sync(fixture->store), GOBLIN_OK);
-    gb_keeper_stop(fixture->store); /* or it could evict after the count */
+    gb_maintenance_stop(fixture->store); /* or it could evict after the count */
     unsigned present = note_objects(fixture, count);
     fixture->options.memory_bytes = 64 * GB_MIB;
     kill_and_open(fixture);
@@ -216,7 +216,7 @@ static void evicted_from_disk__costs_no_other_object_whatever_the_sizes(void **s
         assert_int_equal(gb_fixture_put(fixture, count, size, 1), GOBLIN_OK);
         total += size;
     }
-    gb_keeper_stop(fixture->store);
+    gb_maintenance_stop(fixture->store);
     assert_int_equal(goblin_sync(fixture->store), GOBLIN_OK);
     unsigned present = note_objects(fixture, count);
     goblin_reader_destroy(fixture->reader);

@@ -14,7 +14,7 @@
 #include "engine/core/memory/pool.h"
 #include "engine/gc/evict_volatile.h"
 #include "engine/gc/reinsertion.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "server/backend/backend_local.h"
 #include "server/loop/loop_internal.h"
 #include "server/redis/core/redis_call.h"
@@ -110,7 +110,7 @@ static void count_down(bool is_in_job)
     } else if (sim.steps_to_expiry == 1) {
         sim_trace("the clock advances");
         sim.wall_ms += SIM_TTL_MS;
-        gb_keeper_round(sim.store);
+        gb_maintenance_tick(sim.store);
     }
     sim.steps_to_kill -= gb_min(sim.steps_to_kill, 1);
     sim.steps_to_expiry -= gb_min(sim.steps_to_expiry, 1);
@@ -127,7 +127,7 @@ static bool step(void)
         simdisk_pass_time(sim.disk, 200);
         (void)uv_run(&sim.loop->uv, UV_RUN_NOWAIT);
     } else if (roll == 75) {
-        gb_keeper_round(sim.store);
+        gb_maintenance_tick(sim.store);
     } else if (may_begin_job()) {
         run_any_job();
         has_worked = true;

@@ -14,7 +14,7 @@
 #include "base/bits.h"
 #include "base/macros.h"
 #include "base/parts.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "server/store_options.h"
 #include "server/txn/txn_parts.h"
 #include "sim/redis/sim.h"
@@ -257,7 +257,7 @@ static void await_recovery(void)
 {
     for (unsigned i = 0; i < RECOVERY_S; i++) {
         sim.wall_ms += 1000;
-        gb_keeper_round(sim.store);
+        gb_maintenance_tick(sim.store);
     }
     if (goblin_sync(sim.store) < 0) {
         sim_fail("the store does not recover from errors of the disk");

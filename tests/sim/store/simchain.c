@@ -7,9 +7,9 @@
  * goes through these stages in order, and skips each by chance. Its changes are the usual steps,
  * with the usual checks.
  */
-#include "engine/keeper.h"
 #include "engine/log/footers.h"
 #include "engine/log/lane_internal.h"
+#include "engine/maintenance.h"
 #include "sim/store/simrun_internal.h"
 
 static void maybe_fail_next_write(struct simrun *run)
@@ -57,7 +57,7 @@ static bool pass_time(struct simrun *run)
     simrun_trace(run, "now %lld", (long long)run->now_ms);
     bool good = true;
     for (unsigned i = 0; good && i < 3 && !simrun_dark(run); i++) {
-        gb_keeper_round(run->store);
+        gb_maintenance_tick(run->store);
         good = simrun_check_step(run);
     }
     return good;

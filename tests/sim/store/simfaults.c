@@ -7,8 +7,8 @@
 #include <goblin/stats.h>
 
 #include "base/bits.h"
-#include "engine/keeper.h"
 #include "engine/log/lane_internal.h"
+#include "engine/maintenance.h"
 #include "sim/store/simrun_internal.h"
 
 #define MARK UINT64_C(0x6661756c74730000) /* tells the generator from the run's own */
@@ -72,7 +72,7 @@ static void set_full(struct simrun *run, bool full)
     faults->was_full |= full;
     run->result->times_full += full;
     if (full) {
-        gb_keeper_round(run->store); /* its threads have made files by then */
+        gb_maintenance_tick(run->store); /* its threads have made files by then */
         faults->lost_reserve |= preallocation_is_failing(run->store);
         uint64_t left = chance(faults, 50) ? 0 : gb_rng_below(&faults->rng, 3 * GB_MIB);
         simdisk_fill(run->disk, left);

@@ -8,7 +8,7 @@
 #include <string.h>
 
 #include "base/bits.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "sim/store/simrun_internal.h"
 
 #define MEAN_VALUE_BYTES (72 * GB_KIB) /* of a store that is full of bytes */
@@ -94,7 +94,7 @@ bool simfull_fill(struct simrun *run)
         good = simwork_put(run, full->next_key++ % run->key_count);
         if (good && i % PUTS_PER_ROUND == PUTS_PER_ROUND - 1) {
             simspace_step(run);
-            gb_keeper_round(run->store);
+            gb_maintenance_tick(run->store);
             good = simrun_check_step(run);
         }
     }
@@ -134,7 +134,7 @@ bool simfull_pass_short_lived(struct simrun *run)
                                          : simrun_fail(run, "a short-lived key: %d", rc));
         if (good && full->short_lived % PUTS_PER_ROUND == 0) {
             run->now_ms++;
-            gb_keeper_round(run->store);
+            gb_maintenance_tick(run->store);
             good = simrun_check_step(run);
         }
     }

@@ -11,7 +11,7 @@
 
 #include "base/macros.h"
 #include "engine/gc/evict_keys.h"
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "sim/store/simrun_internal.h"
 
 /* A fraction of the memory, in which the keys of a full store take over 5 MiB. */
@@ -50,7 +50,7 @@ static void count_round(struct goblin *store)
 {
     struct simrun *run = store->options.log_arg;
     run->limits.rounds++;
-    gb_keeper_round(store);
+    gb_maintenance_tick(store);
 }
 
 /* Also the cleaner's work. test_full_of_keys.c bounds it. */

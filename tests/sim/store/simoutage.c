@@ -12,7 +12,7 @@
 
 #include <goblin/stats.h>
 
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 #include "sim/store/simrun_internal.h"
 
 #define MARK        UINT64_C(0x6f75746167650000)
@@ -196,7 +196,7 @@ static bool run_background(struct simrun *run, unsigned rounds, int64_t step_ms)
         run->now_ms += step_ms;
         simdisk_pass_time(run->disk, (uint64_t)step_ms * 1000);
         simspace_step(run);
-        gb_keeper_round(run->store);
+        gb_maintenance_tick(run->store);
         good = simrun_check_step(run);
     }
     return good;

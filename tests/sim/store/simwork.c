@@ -5,8 +5,8 @@
 #include "base/bits.h"
 #include "base/macros.h"
 #include "engine/disk/config.h"
-#include "engine/keeper.h"
 #include "engine/log/lane.h"
+#include "engine/maintenance.h"
 #include "engine/recovery/run_state.h"
 #include "lib/pattern.h"
 #include "lib/stubs.h"
@@ -624,7 +624,7 @@ static bool step_background(struct simrun *run)
     gb_stubs_drop_items(run->store);
     switch (simrun_below(run, 4)) {
     case 0:
-        gb_keeper_round(run->store);
+        gb_maintenance_tick(run->store);
         gb_run_state_record_time(run->store);
         simrun_trace(run, "round");
         return true;
@@ -667,7 +667,7 @@ bool simwork_churn(struct simrun *run, unsigned puts)
     for (unsigned i = 0; good && i < puts && !simrun_dark(run); i++) {
         good = simwork_put(run, (unsigned)simrun_below(run, run->key_count));
         if (i % 8 == 7) {
-            gb_keeper_round(run->store);
+            gb_maintenance_tick(run->store);
             good = good && simrun_check_step(run);
         }
     }

@@ -102,7 +102,7 @@ static void probe__for_which_too_little_is_written_is_given_up(void **state)
     gb_drive_cache_probe(&drive.cache);
     assert_int_equal(gb_drive_cache_step(&drive.cache), 2 * GB_DRIVE_CACHE_LEAST);
     gb_drive_cache_read(&drive.cache);
-    gb_drive_caches_round(&store); /* to which it began when the clock did */
+    gb_drive_caches_tick(&store); /* to which it began when the clock did */
     assert_int_equal(gb_drive_cache_step(&drive.cache), GB_DRIVE_CACHE_LEAST);
 }
 
@@ -115,20 +115,20 @@ static void failure__is_that_of_all_that_was_not_safe(void **state)
     struct gb_drive drive;
     make_store(&io, &file, &drive);
     answer = 0;
-    gb_drive_caches_round(&store);
+    gb_drive_caches_tick(&store);
     assert_int_equal(syncs, 0); /* nothing was written */
     gb_drive_cache_wrote(&store, 0, GB_DRIVE_CACHE_LEAST);
-    gb_drive_caches_round(&store);
+    gb_drive_caches_tick(&store);
     assert_int_equal(syncs, 0); /* nobody reads */
     gb_drive_cache_read(&drive.cache);
-    gb_drive_caches_round(&store);
+    gb_drive_caches_tick(&store);
     assert_int_equal(syncs, 1);
     assert_int_equal(atomic_load(&store.segments.failing_count), 0);
 
     answer = -EIO;
     gb_drive_cache_read(&drive.cache);
     gb_drive_cache_wrote(&store, 0, GB_DRIVE_CACHE_MOST);
-    gb_drive_caches_round(&store);
+    gb_drive_caches_tick(&store);
     assert_int_equal(syncs, 2);
     for (unsigned i = 0; i < COUNT; i++) {
         assert_int_equal(atomic_load(&store.segments.table[i].health.unsafe), i != CLEAN);

@@ -9,27 +9,27 @@
  * - The warmer reads heads back into RAM after an open, and then exits.
  *
  * A *round* is the work that a thread does each time it wakes. A store without threads, as in the
- * simulator, runs the rounds when its owner calls gb_keeper_round or it runs out of segments.
+ * simulator, runs the rounds when its owner calls gb_maintenance_tick or it runs out of segments.
  */
-#ifndef GB_ENGINE_KEEPER_H
-#define GB_ENGINE_KEEPER_H
+#ifndef GB_ENGINE_MAINTENANCE_H
+#define GB_ENGINE_MAINTENANCE_H
 
 #include "engine/core/store.h"
 
 /* Starts the threads. Returns 0 or an error, after which the caller must still stop them. */
-int gb_keeper_start(struct goblin *store);
+int gb_maintenance_start(struct goblin *store);
 /* Stops and joins the threads that are running. */
-void gb_keeper_stop(struct goblin *store);
+void gb_maintenance_stop(struct goblin *store);
 
 /* Stops the threads, then frees the segments that the cleaner still had to free. Blocks. */
-void gb_keeper_finish(struct goblin *store);
+void gb_maintenance_finish(struct goblin *store);
 
 /* If writes have failed, tries to recover at once, skipping the back-off pauses. Must be called
- * after gb_keeper_stop. Blocks. */
-void gb_keeper_recover(struct goblin *store);
+ * after gb_maintenance_stop. Blocks. */
+void gb_maintenance_recover(struct goblin *store);
 
 /* Runs one round of the maintenance thread and the cleaner, and writes pending footers. Writes no
  * checkpoint. Blocks. */
-void gb_keeper_round(struct goblin *store);
+void gb_maintenance_tick(struct goblin *store);
 
 #endif

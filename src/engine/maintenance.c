@@ -1,5 +1,5 @@
 /* The main loops of the background threads, and the work that they do in each round. */
-#include "engine/keeper.h"
+#include "engine/maintenance.h"
 
 #include <errno.h>
 #include <time.h>
@@ -121,7 +121,7 @@ static int seal_and_reclaim(struct goblin *store)
     /* Emptied segments may be waiting for the rewrite of a failing segment that was sealed after
      * this round's rewrites. */
     if (atomic_load(&store->segments.failing_count) > 0) {
-        gb_rewrite_round(store);
+        gb_rewrite_tick(store);
     }
     /* Without a segment to move records into, a cache would evict however much garbage it has. */
     if (store->options.mode == GOBLIN_MODE_CACHE && resume_if_none_free(store)) {
@@ -290,7 +290,7 @@ static void write_housekeeping(struct goblin *store)
     if (backoff->pause_ms > 0 && !gb_backoff_is_due(backoff, gb_device_now_ms(store))) {
         return;
     }
-    gb_catch_up_round(store);
+    gb_catch_up_tick(store);
     int cleared = gb_clears_persist(store);
     int saved = gb_group_clears_persist(store);
     int expired = gb_expire_some(store);
@@ -321,7 +321,7 @@ static void seal_damaged(struct goblin *store)
 /* Runs one round of the cleaner. */
 static void maintain_disk(struct goblin *store)
 {
-    gb_health_probe_round(store);
+    gb_health_probe_tick(store);
     gb_volumes_keep_headroom(store);
     if (!gb_device_can_write(store)) {
         report_no_space(store);
@@ -329,7 +329,7 @@ static void maintain_disk(struct goblin *store)
         return;
     }
     if (atomic_load(&store->segments.failing_count) > 0) {
-        gb_rewrite_round(store);
+        gb_rewrite_tick(store);
     }
     if (store->options.mode != GOBLIN_MODE_CACHE &&
         atomic_exchange(&store->device_log.damage_found, false)) {
@@ -348,11 +348,11 @@ static void maintain_disk(struct goblin *store)
     gb_volumes_give_back(store, files_ahead(store));
     gb_checkpoint_reserve_space(store);
     gb_mover_trim(store, IDLE_NS);
-    gb_admission_round(store);
-    gb_evictable_parts_round(store);
+    gb_admission_tick(store);
+    gb_evictable_parts_tick(store);
 }
 
-void gb_keeper_round(struct goblin *store)
+void gb_maintenance_tick(struct goblin *store)
 {
     maintain_memory(store);
     maintain_lanes(store);
@@ -429,7 +429,7 @@ static void *run_sealer(void *arg)
         int64_t left_ns = until_ns - gb_now_ns();
         uint32_t woken_by =
             wait_round(store, &store->sealer, GB_SEALER | GB_FLUSHER, left_ns > 0 ? left_ns : 0);
-        gb_drive_caches_round(store);
+        gb_drive_caches_tick(store);
         gb_run_state_record_time(store);
         /* Footers are not due if the thread was woken only to sync the drives. */
         if (woken_by == GB_FLUSHER && gb_now_ns() < until_ns) {
@@ -521,7 +521,7 @@ static void join_worker(struct gb_worker *worker)
     }
 }
 
-int gb_keeper_start(struct goblin *store)
+int gb_maintenance_start(struct goblin *store)
 {
     (void)pthread_mutex_lock(&store->wake_lock);
     int rc = start_worker(&store->maintenance, store, run_maintenance, "goblin-keeper");
@@ -541,7 +541,7 @@ int gb_keeper_start(struct goblin *store)
     return rc;
 }
 
-void gb_keeper_stop(struct goblin *store)
+void gb_maintenance_stop(struct goblin *store)
 {
     (void)pthread_mutex_lock(&store->wake_lock);
     atomic_store(&store->stopping, true);
@@ -568,21 +568,21 @@ static bool has_write_errors(struct goblin *store)
     return any;
 }
 
-void gb_keeper_recover(struct goblin *store)
+void gb_maintenance_recover(struct goblin *store)
 {
     GB_DEV_ASSERT(!store->maintenance.running && !store->cleaner.running);
     /* The rounds run on this thread, and would end early with the stop flag set. */
     atomic_store(&store->stopping, false);
     for (unsigned i = 0; i < RECOVERY_ROUNDS && has_write_errors(store); i++) {
         store->cleaning.skipped_ms += GB_BACKOFF_MAX_MS;
-        gb_keeper_round(store);
+        gb_maintenance_tick(store);
     }
     atomic_store(&store->stopping, true);
 }
 
-void gb_keeper_finish(struct goblin *store)
+void gb_maintenance_finish(struct goblin *store)
 {
-    gb_keeper_stop(store);
+    gb_maintenance_stop(store);
     atomic_store(&store->stopping, false);
     collect_garbage(store);
     atomic_store(&store->stopping, true);
