@@ -9,7 +9,7 @@
  *     churn_report.c         writes churn.json and churn.md, and prints the table
  *     churn_plots.c          draws the plots
  *     worker/worker_churn.c  reads and overwrites, in the engine's process
- *     worker/churn_tally.c   counts the operations and their latencies
+ *     worker/churn_counters.c   counts the operations and their latencies
  */
 #ifndef GB_BENCH_CHURN_H
 #define GB_BENCH_CHURN_H

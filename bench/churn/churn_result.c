@@ -34,7 +34,7 @@ void gb_churn_counts_gain(struct gb_churn_counts *total, const struct gb_churn_c
     total->disk_file_bytes = now->disk_file_bytes;
 }
 
-static void make_reads(const struct gb_churn_tally *counters, struct gb_churn_reads *reads)
+static void make_reads(const struct gb_churn_counters *counters, struct gb_churn_reads *reads)
 {
     *reads = (struct gb_churn_reads){
         .count = counters->all.count + counters->misses,
@@ -53,7 +53,7 @@ static void make_reads(const struct gb_churn_tally *counters, struct gb_churn_re
 
 static void make_writes(const struct gb_churn_store *store, struct gb_churn_result *result)
 {
-    const struct gb_churn_tally *counters = &store->writes;
+    const struct gb_churn_counters *counters = &store->writes;
     result->puts = counters->all.count;
     result->refused = store->refused;
     result->asked_mib_s = (double)store->write_rate / (double)GB_MIB;

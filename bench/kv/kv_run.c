@@ -168,11 +168,11 @@ static void collect_results(struct gb_kv_result *result, const struct pool *pool
         if (thread->write_rate > 0) {
             continue;
         }
-        const struct gb_churn_tally *tally = &thread->counters;
-        gb_histogram_merge(all, &tally->all);
+        const struct gb_churn_counters *counters = &thread->counters;
+        gb_histogram_merge(all, &counters->all);
         result->entries += thread->entries;
-        longest_ns = gb_max(longest_ns, tally->ns);
-        gap_ns = gb_max(gap_ns, tally->gap_ns);
+        longest_ns = gb_max(longest_ns, counters->ns);
+        gap_ns = gb_max(gap_ns, counters->gap_ns);
     }
     result->seconds = (double)longest_ns / ns_per_s;
     result->gap_ms = (double)gap_ns / ns_per_ms;

@@ -18,8 +18,8 @@
 
 #include "bench/engines/kv_engine.h"
 #include "bench/kv/kv_values.h"
+#include "bench/worker/churn_counters.h"
 #include "bench/worker/churn_store.h"
-#include "bench/worker/churn_tally.h"
 #include "goblin/error.h"
 
 enum gb_kv_kind {

@@ -51,7 +51,7 @@ struct gb_kv_thread *gb_kv_thread_create(struct gb_kv_run *run, unsigned index, 
     thread->value = malloc(task->values->value_len);
     thread->keys = malloc(GB_KV_BATCH_MAX * task->values->key_len);
     gb_rng_init(&thread->rng, task->seed + gb_rng_mix(index + 1));
-    gb_churn_tally_init(&thread->counters);
+    gb_churn_counters_init(&thread->counters);
     bool has_memory = thread->value && thread->keys;
     if (has_memory && !is_writer && task->ops->attach) {
         *rc = task->ops->attach(run->engine, &thread->session);
@@ -366,7 +366,7 @@ void *gb_kv_thread_run(void *arg)
         return NULL;
     }
     uint64_t now_ns = gb_clock_ns();
-    gb_churn_tally_begin(&thread->counters, now_ns);
+    gb_churn_counters_begin(&thread->counters, now_ns);
     for (uint64_t i = 0; should_continue(thread, i, now_ns); i++) {
         thread->rc = run_operation(thread, i);
         if (thread->rc < 0) {
@@ -374,10 +374,10 @@ void *gb_kv_thread_run(void *arg)
         }
         uint64_t ended_ns = gb_clock_ns();
         const struct gb_churn_operation done = {.ended_ns = ended_ns, .took_ns = ended_ns - now_ns};
-        gb_churn_tally_add(&thread->counters, &done);
+        gb_churn_counters_add(&thread->counters, &done);
         now_ns = ended_ns;
     }
-    gb_churn_tally_end(&thread->counters, now_ns);
+    gb_churn_counters_end(&thread->counters, now_ns);
     return NULL;
 }
 

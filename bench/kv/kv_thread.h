@@ -10,7 +10,7 @@
 
 #include "base/rng.h"
 #include "bench/kv/kv_step.h"
-#include "bench/worker/churn_tally.h"
+#include "bench/worker/churn_counters.h"
 
 /* The state that all threads of a task share. */
 struct gb_kv_run {
@@ -32,7 +32,7 @@ struct gb_kv_thread {
     uint64_t until_ns;    /* when to stop; 0: after `count` operations */
     uint64_t count;
     uint64_t write_rate; /* bytes per second if this is the background writer; 0: a client thread */
-    struct gb_churn_tally counters;
+    struct gb_churn_counters counters;
     /* These five counters are added to the fields of the same names in gb_kv_result. */
     uint64_t entries;
     uint64_t puts;

@@ -173,9 +173,9 @@ static int measure_ram_per_object(struct gb_net_fixture *fixture, struct gb_net_
     rc = rc < 0 ? rc : gb_net_fixture_check(fixture, instance, error);
     rc = rc < 0 ? rc : gb_net_server_usage(&instance->server, &after);
     struct gb_net_row *row = gb_net_row(fixture->net, fixture->name, "check", instance->peer->name);
-    if (rc == 0 && row && row->tally.hits > 0) {
+    if (rc == 0 && row && row->counters.hits > 0) {
         double grown = (double)after.rss_bytes - (double)before.rss_bytes;
-        row->per_object_bytes = grown / (double)row->tally.hits;
+        row->per_object_bytes = grown / (double)row->counters.hits;
     }
     return rc;
 }

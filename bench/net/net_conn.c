@@ -502,7 +502,7 @@ static void on_body(struct gb_net_conn *conn, struct gb_net_request *request,
 static void record_latencies(const struct gb_net_thread *thread,
                              const struct gb_net_request *request, uint64_t now_ns)
 {
-    struct gb_net_tally *counters = thread->counters;
+    struct gb_net_counters *counters = thread->counters;
     unsigned timed = thread->load->time_every;
     if (timed > 0 && request->position % timed != timed - 1) {
         return;
@@ -533,7 +533,7 @@ static uint64_t request_bytes(const struct gb_net_thread *thread,
 static void count_request(struct gb_net_thread *thread, const struct gb_net_request *request,
                           enum gb_net_status status)
 {
-    struct gb_net_tally *counters = thread->counters;
+    struct gb_net_counters *counters = thread->counters;
     uint64_t bytes = request_bytes(thread, request);
     counters->requests++;
     counters->refused += status == GB_NET_REFUSED;

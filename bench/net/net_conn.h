@@ -95,7 +95,7 @@ struct gb_net_thread {
     bool is_counting;
     double cpu_s;      /* the thread's CPU time when counting began */
     bool is_exhausted; /* all positions below `limit` have been used */
-    struct gb_net_tally *counters;
+    struct gb_net_counters *counters;
     int result;
 };
 

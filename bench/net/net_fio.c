@@ -100,7 +100,7 @@ static int run_fio(const struct gb_net_fio *fio, char output[GB_FIO_OUTPUT_TEXT]
     return gb_fio_capture(process, log, output);
 }
 
-int gb_net_fio_run(const struct gb_net_fio *fio, struct gb_net_tally *counters, double *cpu_s,
+int gb_net_fio_run(const struct gb_net_fio *fio, struct gb_net_counters *counters, double *cpu_s,
                    struct goblin_error *error)
 {
     char output[GB_FIO_OUTPUT_TEXT] = "";
@@ -119,7 +119,7 @@ int gb_net_fio_run(const struct gb_net_fio *fio, struct gb_net_tally *counters, 
     if (rc != 0 || ms <= 0) {
         return gb_explain_fail(error, -ECHILD, "it gave no figures");
     }
-    gb_net_tally_init(counters);
+    gb_net_counters_init(counters);
     counters->got_bytes = (uint64_t)kib * GB_KIB;
     counters->requests = counters->asked = counters->hits =
         counters->got_bytes / block_bytes(&fio->job);

@@ -45,7 +45,7 @@ struct gb_net_fio {
  * Errors: the errno of starting fio; -ECHILD if it fails, as it does without io_uring or direct
  * I/O.
  */
-int gb_net_fio_run(const struct gb_net_fio *fio, struct gb_net_tally *counters, double *cpu_s,
+int gb_net_fio_run(const struct gb_net_fio *fio, struct gb_net_counters *counters, double *cpu_s,
                    struct goblin_error *error);
 
 #endif

@@ -170,7 +170,7 @@ static void sample_usage(void *arg, bool begins)
 }
 
 static struct gb_net_run *add_run_to_row(struct gb_net_row *row,
-                                         const struct gb_net_tally *counters,
+                                         const struct gb_net_counters *counters,
                                          const struct meter *meter)
 {
     const struct gb_net_usage *begun = &meter->begun;
@@ -231,7 +231,7 @@ static void configure_load(const struct gb_net_fixture *fixture,
 static void print_progress(const struct gb_net_fixture *fixture,
                            const struct gb_net_instance *instance,
                            const struct gb_net_workload *workload,
-                           const struct gb_net_tally *counters)
+                           const struct gb_net_counters *counters)
 {
     double seconds = counters->seconds > 0 ? counters->seconds : 1;
     fprintf(stderr, "%-10s %-28s %-12s %10.0f/s %8.0f MiB/s %s\n", fixture->name, workload->name,
@@ -267,7 +267,7 @@ int gb_net_fixture_run(struct gb_net_fixture *fixture, struct gb_net_instance *i
 {
     struct gb_net_row *row =
         gb_net_row(fixture->net, fixture->name, workload->name, instance->peer->name);
-    struct gb_net_tally *counters = malloc(sizeof(*counters));
+    struct gb_net_counters *counters = malloc(sizeof(*counters));
     struct meter meter = {.server = &instance->server, .origin = &fixture->origin};
     struct gb_net_load load;
     if (!row || !counters) {
@@ -413,10 +413,10 @@ int gb_net_fixture_check(struct gb_net_fixture *fixture, struct gb_net_instance 
         if (!row || !fill) {
             return -ENOMEM;
         }
-        uint64_t stored = fill->tally.stored;
+        uint64_t stored = fill->counters.stored;
         row->objects = fixture->set.corpus.count;
         row->is_checked = true;
-        row->lost = stored > row->tally.hits ? stored - row->tally.hits : 0;
+        row->lost = stored > row->counters.hits ? stored - row->counters.hits : 0;
     }
     return rc;
 }

@@ -41,7 +41,7 @@ int gb_net_helper_fio(struct gb_net_fixture *fixture, const struct gb_net_worklo
         .duration_ms = duration_ms,
         .pin = net->options.pin,
     };
-    struct gb_net_tally *counters = malloc(sizeof(*counters));
+    struct gb_net_counters *counters = malloc(sizeof(*counters));
     struct goblin_error why = {{0}};
     double cpu_s = 0;
     int rc = counters ? 0 : -ENOMEM;

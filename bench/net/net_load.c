@@ -31,7 +31,7 @@ static const uint64_t stall_timeout_ns = UINT64_C(30000000000);
 
 /* ---- counters ------------------------------------------------------------------------------- */
 
-void gb_net_tally_init(struct gb_net_tally *counters)
+void gb_net_counters_init(struct gb_net_counters *counters)
 {
     memset(counters, 0, sizeof(*counters));
     gb_histogram_init(&counters->first_ns);
@@ -41,7 +41,7 @@ void gb_net_tally_init(struct gb_net_tally *counters)
 }
 
 /* Adds all counters except `seconds`, which must not be summed over concurrent threads. */
-static void sum_counts(struct gb_net_tally *into, const struct gb_net_tally *from)
+static void sum_counts(struct gb_net_counters *into, const struct gb_net_counters *from)
 {
     into->requests += from->requests;
     into->asked += from->asked;
@@ -65,14 +65,14 @@ static void sum_counts(struct gb_net_tally *into, const struct gb_net_tally *fro
     gb_histogram_merge(&into->sent_ns, &from->sent_ns);
 }
 
-void gb_net_tally_merge(struct gb_net_tally *into, const struct gb_net_tally *from)
+void gb_net_counters_merge(struct gb_net_counters *into, const struct gb_net_counters *from)
 {
     sum_counts(into, from);
     into->seconds += from->seconds;
     into->next = from->next;
 }
 
-const struct gb_histogram *gb_net_tally_latencies(const struct gb_net_tally *counters)
+const struct gb_histogram *gb_net_counters_latencies(const struct gb_net_counters *counters)
 {
     return counters->get_ns.count > 0 ? &counters->get_ns : &counters->set_ns;
 }
@@ -310,7 +310,7 @@ static int thread_open(struct generator *generator, unsigned number)
     if (!thread->counters || !thread->in || !thread->conns) {
         return -ENOMEM;
     }
-    gb_net_tally_init(thread->counters);
+    gb_net_counters_init(thread->counters);
     thread->missed = calloc(load->refills ? GB_NET_MISSED_MAX : 1, sizeof(*thread->missed));
     if (!thread->missed) {
         return -ENOMEM;
@@ -404,11 +404,11 @@ static int run_threads(struct generator *generator)
 /* Sums the threads' counters. The elapsed time runs from the end of the warm-up to the last
  * reply, and is at least duration_ms. With a modelled link, it is the sum of the requests' times
  * instead. */
-static void collect_results(const struct generator *generator, struct gb_net_tally *counters)
+static void collect_results(const struct generator *generator, struct gb_net_counters *counters)
 {
     const struct gb_net_load *load = generator->load;
     uint64_t last_ns = 0;
-    gb_net_tally_init(counters);
+    gb_net_counters_init(counters);
     for (unsigned i = 0; i < generator->count; i++) {
         sum_counts(counters, generator->threads[i].counters);
         last_ns = gb_max(last_ns, generator->threads[i].last_reply_ns);
@@ -432,7 +432,7 @@ static void explain_error(const struct gb_net_load *load, int rc, struct goblin_
     }
 }
 
-int gb_net_load_run(const struct gb_net_load *load, struct gb_net_tally *counters,
+int gb_net_load_run(const struct gb_net_load *load, struct gb_net_counters *counters,
                     struct goblin_error *error)
 {
     struct generator *generator = calloc(1, sizeof(*generator));

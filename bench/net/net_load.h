@@ -88,9 +88,9 @@ struct gb_net_load {
     void *boundary_arg;
 };
 
-/* The counters and latency histograms ("tally") of one or more runs; about 230 KiB. Latencies are
+/* The counters and latency histograms ("counters") of one or more runs; about 230 KiB. Latencies are
  * in nanoseconds since the request was due. Only `errors` and `wrong` include the warm-up. */
-struct gb_net_tally {
+struct gb_net_counters {
     uint64_t requests; /* requests with a complete reply */
     uint64_t asked;    /* keys requested by gets */
     uint64_t hits;
@@ -115,12 +115,12 @@ struct gb_net_tally {
     struct gb_histogram sent_ns; /* all successful requests, measured from when they were sent */
 };
 
-void gb_net_tally_init(struct gb_net_tally *counters);
+void gb_net_counters_init(struct gb_net_counters *counters);
 /* Adds `from` to `into`. `seconds` is summed too, so the two must be from consecutive runs, not
  * from concurrent threads. */
-void gb_net_tally_merge(struct gb_net_tally *into, const struct gb_net_tally *from);
+void gb_net_counters_merge(struct gb_net_counters *into, const struct gb_net_counters *from);
 /* Returns the times to the last byte of the gets or, if there are none, those of the sets. */
-const struct gb_histogram *gb_net_tally_latencies(const struct gb_net_tally *counters);
+const struct gb_histogram *gb_net_counters_latencies(const struct gb_net_counters *counters);
 
 /*
  * Runs the load and overwrites *counters with the results.
@@ -131,7 +131,7 @@ const struct gb_histogram *gb_net_tally_latencies(const struct gb_net_tally *cou
  * requests in flight and receives nothing for 30 s.
  */
 __attribute__((warn_unused_result)) int gb_net_load_run(const struct gb_net_load *load,
-                                                        struct gb_net_tally *counters,
+                                                        struct gb_net_counters *counters,
                                                         struct goblin_error *error);
 
 #endif

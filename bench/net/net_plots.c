@@ -82,7 +82,7 @@ static struct gb_gnuplot_legend make_legend(const struct plot *plot, const char 
         legend.series[i] = (struct gb_gnuplot_series){peer, 0, is_limit(plot, peer)};
         if (row && is_latency) {
             legend.series[i].figure =
-                gb_histogram_quantile(gb_net_tally_latencies(&row->tally), 0.99) / 1e3;
+                gb_histogram_quantile(gb_net_counters_latencies(&row->counters), 0.99) / 1e3;
         } else if (row) {
             legend.series[i].figure = gb_net_row_mib_s(row);
         }
@@ -153,7 +153,7 @@ static int write_bars_data(const struct gb_net *net, const char *case_name,
 static void write_ccdf_block(FILE *file, const struct gb_net_row *row)
 {
     fprintf(file, "\"%s, %s\"\n", row->workload, row->peer);
-    gb_gnuplot_write_ccdf(file, gb_net_tally_latencies(&row->tally));
+    gb_gnuplot_write_ccdf(file, gb_net_counters_latencies(&row->counters));
 }
 
 /* Selects the rows for the latency plot and returns their number. Rows of setup workloads are
@@ -165,7 +165,7 @@ static size_t choose_rows(const struct gb_net *net, const char *case_name,
     for (int include_setup = 0; include_setup < 2 && count == 0; include_setup++) {
         for (size_t i = 0; i < net->row_count; i++) {
             const struct gb_net_row *row = net->rows[i];
-            bool is_measured = row->tally.get_ns.count + row->tally.set_ns.count > 0;
+            bool is_measured = row->counters.get_ns.count + row->counters.set_ns.count > 0;
             if (strcmp(row->case_name, case_name) == 0 && is_measured &&
                 (include_setup || !row->is_setup)) {
                 rows[count++] = row;

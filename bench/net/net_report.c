@@ -32,13 +32,13 @@ static double mib(uint64_t bytes)
 /* Returns the CPU usage of all generator threads together, as a percentage of one core. */
 static double client_percent(const struct gb_net_row *row)
 {
-    const struct gb_net_tally *counters = &row->tally;
+    const struct gb_net_counters *counters = &row->counters;
     return counters->seconds > 0 ? 100 * counters->client_cpu_s / counters->seconds : 0;
 }
 
 static double server_percent(const struct gb_net_row *row)
 {
-    const struct gb_net_tally *counters = &row->tally;
+    const struct gb_net_counters *counters = &row->counters;
     return counters->seconds > 0 ? 100 * row->server_cpu_s / counters->seconds : 0;
 }
 
@@ -74,7 +74,7 @@ static struct summary_text format_summary(const struct gb_net *net, const struct
     format_range(text.p99_us, summary.p99_us, 0);
     format_range(text.p99_ratio, summary.p99_ratio, 2);
     format_range(text.cpu_ratio, summary.cpu_ratio, 2);
-    if (row->tally.asked > 0) {
+    if (row->counters.asked > 0) {
         snprintf(text.hits, sizeof(text.hits), "%.1f %%", 100 * gb_net_row_hit_ratio(row));
     }
     return text;
@@ -98,7 +98,7 @@ static void json_times(struct gb_json *json, const char *name, const struct gb_h
     gb_json_end(json);
 }
 
-static void json_counts(struct gb_json *json, const struct gb_net_tally *counters)
+static void json_counts(struct gb_json *json, const struct gb_net_counters *counters)
 {
     gb_json_unsigned(json, "requests", counters->requests);
     gb_json_unsigned(json, "asked", counters->asked);
@@ -169,7 +169,7 @@ static void json_row(struct gb_json *json, const struct gb_net *net, const struc
         gb_json_string(json, "note", row->note);
     }
     gb_json_unsigned(json, "turns", row->turns);
-    gb_json_rounded(json, "seconds", row->tally.seconds, 3);
+    gb_json_rounded(json, "seconds", row->counters.seconds, 3);
     gb_json_rounded(json, "ops_s", gb_net_row_ops(row), 1);
     gb_json_rounded(json, "ops_s_least", row->ops_least, 1);
     gb_json_rounded(json, "ops_s_most", row->ops_most, 1);
@@ -180,7 +180,7 @@ static void json_row(struct gb_json *json, const struct gb_net *net, const struc
     }
     gb_json_rounded(json, "server_cpu_s", row->server_cpu_s, 3);
     gb_json_rounded(json, "server_cpu_us_per_op", gb_net_row_cpu_us(row), 3);
-    gb_json_rounded(json, "client_cpu_s", row->tally.client_cpu_s, 3);
+    gb_json_rounded(json, "client_cpu_s", row->counters.client_cpu_s, 3);
     gb_json_unsigned(json, "rss_bytes", row->rss_bytes);
     gb_json_bool(json, "capped", row->is_capped);
     gb_json_bool(json, "throttled", row->is_throttled);
@@ -189,8 +189,8 @@ static void json_row(struct gb_json *json, const struct gb_net *net, const struc
     if (row->has_origin) {
         gb_json_unsigned(json, "origin_bytes", row->origin_bytes);
     }
-    json_counts(json, &row->tally);
-    if (row->tally.asked > 0) {
+    json_counts(json, &row->counters);
+    if (row->counters.asked > 0) {
         gb_json_rounded(json, "hit_ratio", gb_net_row_hit_ratio(row), 4);
     }
     if (row->is_checked) {
@@ -200,10 +200,10 @@ static void json_row(struct gb_json *json, const struct gb_net *net, const struc
     if (row->per_object_bytes > 0) {
         gb_json_rounded(json, "ram_per_object_bytes", row->per_object_bytes, 1);
     }
-    json_times(json, "first_byte_us", &row->tally.first_ns);
-    json_times(json, "get_us", &row->tally.get_ns);
-    json_times(json, "set_us", &row->tally.set_ns);
-    json_times(json, "from_sending_us", &row->tally.sent_ns);
+    json_times(json, "first_byte_us", &row->counters.first_ns);
+    json_times(json, "get_us", &row->counters.get_ns);
+    json_times(json, "set_us", &row->counters.set_ns);
+    json_times(json, "from_sending_us", &row->counters.sent_ns);
     json_rounds(json, net, row);
     gb_json_end(json);
 }
@@ -301,7 +301,7 @@ static void markdown_latency(FILE *file, const struct gb_net *net, const char *n
               "set: p50 | p99 | p99.9 | max | from sending: p99 |");
     for (size_t i = 0; i < net->row_count; i++) {
         const struct gb_net_row *row = net->rows[i];
-        const struct gb_net_tally *counters = &row->tally;
+        const struct gb_net_counters *counters = &row->counters;
         if (strcmp(row->case_name, name) != 0) {
             continue;
         }
@@ -324,7 +324,7 @@ static void markdown_counts(FILE *file, const struct gb_net *net, const char *na
               "errors | wrong | unanswered | broken | late | lost | RAM per object |");
     for (size_t i = 0; i < net->row_count; i++) {
         const struct gb_net_row *row = net->rows[i];
-        const struct gb_net_tally *counters = &row->tally;
+        const struct gb_net_counters *counters = &row->counters;
         char lost[32] = "";
         char ram[32] = "";
         if (strcmp(row->case_name, name) != 0) {
@@ -362,7 +362,7 @@ static void markdown_bytes(FILE *file, const struct gb_net *net, const char *nam
         }
         if (strcmp(row->case_name, name) == 0) {
             fprintf(file, "| %s | %s | %.1f | %s | %.1f | %.1f |\n", row->workload, row->peer,
-                    mib(row->tally.got_bytes), origin, mib(row->device_read_bytes),
+                    mib(row->counters.got_bytes), origin, mib(row->device_read_bytes),
                     mib(row->device_write_bytes));
         }
     }
@@ -415,8 +415,8 @@ int gb_net_report_markdown(const struct gb_net *net, struct goblin_error *error)
 
 static void print_row(const struct gb_net *net, const struct gb_net_row *row, FILE *out)
 {
-    const struct gb_net_tally *counters = &row->tally;
-    const struct gb_histogram *last = gb_net_tally_latencies(counters);
+    const struct gb_net_counters *counters = &row->counters;
+    const struct gb_histogram *last = gb_net_counters_latencies(counters);
     double ratio = gb_net_row_ratio(net, row);
     char text[32] = "";
     if (ratio > 0) {

@@ -43,7 +43,7 @@ struct gb_net_row *gb_net_row(struct gb_net *net, const char *case_name, const c
     row->case_name = case_name;
     row->peer = peer;
     snprintf(row->workload, sizeof(row->workload), "%s", workload);
-    gb_net_tally_init(&row->tally);
+    gb_net_counters_init(&row->counters);
     net->rows[net->row_count++] = row;
     return row;
 }
@@ -53,23 +53,23 @@ static double divide(double dividend, double divisor)
     return divisor > 0 ? dividend / divisor : 0;
 }
 
-static double ops_per_second(const struct gb_net_tally *counters)
+static double ops_per_second(const struct gb_net_counters *counters)
 {
     return divide((double)(counters->asked + counters->sets), counters->seconds);
 }
 
-static double values_per_second(const struct gb_net_tally *counters)
+static double values_per_second(const struct gb_net_counters *counters)
 {
     return divide((double)(counters->hits + counters->stored), counters->seconds);
 }
 
-static double mib_per_second(const struct gb_net_tally *counters)
+static double mib_per_second(const struct gb_net_counters *counters)
 {
     uint64_t bytes = counters->got_bytes + counters->set_bytes;
     return divide((double)bytes / (double)GB_MIB, counters->seconds);
 }
 
-struct gb_net_run *gb_net_row_add(struct gb_net_row *row, const struct gb_net_tally *counters,
+struct gb_net_run *gb_net_row_add(struct gb_net_row *row, const struct gb_net_counters *counters,
                                   double server_cpu_s, uint64_t rss_bytes)
 {
     GB_ASSERT(row->turns < GB_NET_ROUNDS_MAX);
@@ -79,7 +79,7 @@ struct gb_net_run *gb_net_row_add(struct gb_net_row *row, const struct gb_net_ta
         .ops_s = ops,
         .values_s = values_per_second(counters),
         .mib_s = mib_per_second(counters),
-        .p99_us = gb_histogram_quantile(gb_net_tally_latencies(counters), 0.99) / 1e3,
+        .p99_us = gb_histogram_quantile(gb_net_counters_latencies(counters), 0.99) / 1e3,
         .cpu_share = divide(server_cpu_s, counters->seconds),
     };
     row->ops_least = row->turns == 0 || ops < row->ops_least ? ops : row->ops_least;
@@ -87,34 +87,34 @@ struct gb_net_run *gb_net_row_add(struct gb_net_row *row, const struct gb_net_ta
     row->turns++;
     row->server_cpu_s += server_cpu_s;
     row->rss_bytes = gb_max(row->rss_bytes, rss_bytes);
-    gb_net_tally_merge(&row->tally, counters);
+    gb_net_counters_merge(&row->counters, counters);
     return run;
 }
 
 double gb_net_row_ops(const struct gb_net_row *row)
 {
-    return ops_per_second(&row->tally);
+    return ops_per_second(&row->counters);
 }
 
 double gb_net_row_values(const struct gb_net_row *row)
 {
-    return values_per_second(&row->tally);
+    return values_per_second(&row->counters);
 }
 
 double gb_net_row_mib_s(const struct gb_net_row *row)
 {
-    return mib_per_second(&row->tally);
+    return mib_per_second(&row->counters);
 }
 
 double gb_net_row_cpu_us(const struct gb_net_row *row)
 {
-    uint64_t ops = row->tally.asked + row->tally.sets;
+    uint64_t ops = row->counters.asked + row->counters.sets;
     return ops > 0 ? row->server_cpu_s * 1e6 / (double)ops : 0;
 }
 
 double gb_net_row_hit_ratio(const struct gb_net_row *row)
 {
-    return divide((double)row->tally.hits, (double)row->tally.asked);
+    return divide((double)row->counters.hits, (double)row->counters.asked);
 }
 
 void gb_net_record_skipped(struct gb_net *net, const char *what, const char *why)
@@ -130,8 +130,9 @@ void gb_net_record_skipped(struct gb_net *net, const char *what, const char *why
 
 static bool is_large(const struct gb_net_row *row)
 {
-    uint64_t values = row->tally.hits + row->tally.stored;
-    return values > 0 && (row->tally.got_bytes + row->tally.set_bytes) / values >= LARGE_BYTES;
+    uint64_t values = row->counters.hits + row->counters.stored;
+    return values > 0 &&
+           (row->counters.got_bytes + row->counters.set_bytes) / values >= LARGE_BYTES;
 }
 
 double gb_net_row_ratio(const struct gb_net *net, const struct gb_net_row *row)
@@ -163,7 +164,7 @@ int gb_net_row_derive_limit(struct gb_net *net, const char *case_name, const cha
         return 0;
     }
     struct gb_net_row *limit = gb_net_row(net, case_name, workload, "limit");
-    struct gb_net_tally *counters = malloc(sizeof(*counters));
+    struct gb_net_counters *counters = malloc(sizeof(*counters));
     if (!limit || !counters) {
         free(counters);
         return -ENOMEM;
@@ -173,7 +174,7 @@ int gb_net_row_derive_limit(struct gb_net *net, const char *case_name, const cha
     for (uint64_t i = 0; i < gb_min(ours->turns, gb_min(in_ram->turns, drive->turns)); i++) {
         /* A run of one second at the limit. */
         double mib = limit_mib_s(&ours->runs[i], &in_ram->runs[i], &drive->runs[i]);
-        gb_net_tally_init(counters);
+        gb_net_counters_init(counters);
         counters->seconds = 1;
         counters->got_bytes = (uint64_t)(mib * (double)GB_MIB);
         counters->requests = counters->asked = counters->hits = (uint64_t)(mib * values_per_mib);
@@ -266,9 +267,9 @@ bool gb_net_is_void(const struct gb_net *net)
     for (size_t i = 0; i < net->row_count; i++) {
         const struct gb_net_row *row = net->rows[i];
         bool is_ours = strcmp(row->peer, "goblin") == 0;
-        bool has_misses = row->tally.hits < row->tally.asked + row->tally.unanswered;
-        if ((row->has_origin && has_misses) || row->tally.wrong > 0 || row->tally.errors > 0 ||
-            (is_ours && row->lost > 0)) {
+        bool has_misses = row->counters.hits < row->counters.asked + row->counters.unanswered;
+        if ((row->has_origin && has_misses) || row->counters.wrong > 0 ||
+            row->counters.errors > 0 || (is_ours && row->lost > 0)) {
             return true;
         }
     }

@@ -21,7 +21,7 @@ struct gb_net_run {
     double ops_s;    /* keys requested or set per second */
     double values_s; /* the same without misses and refusals */
     double mib_s;
-    double p99_us;      /* of gb_net_tally_latencies; 0: not measured */
+    double p99_us;      /* of gb_net_counters_latencies; 0: not measured */
     double cpu_share;   /* the server's CPU time divided by the elapsed time */
     double drive_share; /* bytes read from the drive divided by the value bytes received */
 };
@@ -32,7 +32,7 @@ struct gb_net_row {
     char workload[48];
     const char *peer;
     const char *note; /* why the comparison is not one of equals; NULL: it is */
-    struct gb_net_tally tally;
+    struct gb_net_counters counters;
     uint64_t turns;
     struct gb_net_run runs[GB_NET_ROUNDS_MAX]; /* [turns], in the order of the rounds */
     double ops_least; /* operations per second of the slowest and the fastest run */
@@ -62,7 +62,7 @@ struct gb_net_row *gb_net_row(struct gb_net *net, const char *case_name, const c
                               const char *peer);
 
 /* Adds the results of one run to the row, and returns the row's record of that run. */
-struct gb_net_run *gb_net_row_add(struct gb_net_row *row, const struct gb_net_tally *counters,
+struct gb_net_run *gb_net_row_add(struct gb_net_row *row, const struct gb_net_counters *counters,
                                   double server_cpu_s, uint64_t rss_bytes);
 
 /* Returns the keys requested or set per second over all runs, or 0 if no time was measured. */

@@ -111,9 +111,9 @@ static bool parse_figures(const char *output, uint64_t figures[FIGURES])
 }
 
 static void count_figures(const struct gb_net_load *load, const uint64_t figures[FIGURES],
-                          struct gb_net_tally *counters)
+                          struct gb_net_counters *counters)
 {
-    gb_net_tally_init(counters);
+    gb_net_counters_init(counters);
     counters->seconds = (double)figures[DURATION_US] / 1e6;
     counters->requests = counters->asked = figures[REQUESTS];
     counters->refused = gb_min(figures[BAD_STATUS], figures[REQUESTS]);
@@ -125,7 +125,7 @@ static void count_figures(const struct gb_net_load *load, const uint64_t figures
 }
 
 int gb_net_wrk_run(const struct gb_net_wrk *wrk, const struct gb_net_load *load,
-                   struct gb_net_tally *counters, double *p99_us, struct goblin_error *error)
+                   struct gb_net_counters *counters, double *p99_us, struct goblin_error *error)
 {
     struct gb_net_argv argv = {.count = 0};
     char script_path[PATH_MAX + 16];

@@ -23,6 +23,6 @@ struct gb_net_wrk {
  * Errors: the errno of starting wrk; -EINTR; -ECHILD if it fails.
  */
 int gb_net_wrk_run(const struct gb_net_wrk *wrk, const struct gb_net_load *load,
-                   struct gb_net_tally *counters, double *p99_us, struct goblin_error *error);
+                   struct gb_net_counters *counters, double *p99_us, struct goblin_error *error);
 
 #endif

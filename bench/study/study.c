@@ -213,7 +213,7 @@ static int study_start_worker(struct gb_study *study, size_t i, struct goblin_er
 static int study_wait(struct gb_study *study, size_t i, struct gb_progress *progress,
                       struct gb_worker_reply *reply, struct goblin_error *error)
 {
-    struct gb_study_tally *counters = &study->counters[i];
+    struct gb_study_counters *counters = &study->counters[i];
     int rc = 0;
     while (rc == 0) {
         if (gb_interrupt_seen()) {
@@ -224,7 +224,7 @@ static int study_wait(struct gb_study *study, size_t i, struct gb_progress *prog
         if (progress) {
             gb_progress_show(
                 progress, atomic_load_explicit(&study->shared->done_bytes, memory_order_relaxed));
-            gb_study_tally_sample_rss(counters, &study->workers[i], study->started_ns);
+            gb_study_counters_sample_rss(counters, &study->workers[i], study->started_ns);
         }
         /* Sample the size of the files only while populating, that is, until its time is
          * recorded. */
@@ -273,7 +273,7 @@ static int study_populate(struct gb_study *study, size_t i, struct goblin_error 
 {
     struct gb_worker_reply reply;
     const struct gb_worker_order order = {.verb = GB_WORKER_POPULATE};
-    struct gb_study_tally *counters = &study->counters[i];
+    struct gb_study_counters *counters = &study->counters[i];
     int rc = study_run_order(study, i, &order, study->corpus.total_bytes, &reply, error);
     if (rc < 0) {
         return rc;
@@ -337,7 +337,7 @@ static int study_replay_slice(struct gb_study *study, size_t i, const struct gb_
                               struct goblin_error *error)
 {
     struct gb_worker_reply reply;
-    struct gb_study_tally *counters = &study->counters[i];
+    struct gb_study_counters *counters = &study->counters[i];
     const struct gb_worker_order order = {
         .verb = GB_WORKER_REPLAY, .first = slice->first, .count = slice->count};
     int rc = study_run_order(study, i, &order, study->schedule.total_bytes / study->options.slices,
@@ -355,7 +355,7 @@ static int study_replay_slice(struct gb_study *study, size_t i, const struct gb_
     counters->replayed.promotions += reply.device.promotions;
     counters->replayed.arena_moved_bytes += reply.device.arena_moved_bytes;
     counters->replayed.memory_used_bytes = reply.device.memory_used_bytes;
-    rc = gb_study_tally_slice(counters, &study->workers[i], slice, study->csv);
+    rc = gb_study_counters_slice(counters, &study->workers[i], slice, study->csv);
     if (rc < 0) {
         gb_explain_set(error, "--out: writing reads.csv: %s", strerror(-rc));
     }
@@ -527,7 +527,7 @@ static int study_init(struct gb_study *study)
         return -ENOMEM;
     }
     for (size_t i = 0; i < study->options.engine_count; i++) {
-        gb_study_tally_init(&study->counters[i], study->options.link_rate_bps);
+        gb_study_counters_init(&study->counters[i], study->options.link_rate_bps);
     }
     return 0;
 }
@@ -535,7 +535,7 @@ static int study_init(struct gb_study *study)
 static void study_fini(struct gb_study *study)
 {
     for (size_t i = 0; i < study->options.engine_count && study->counters; i++) {
-        gb_study_tally_fini(&study->counters[i]);
+        gb_study_counters_fini(&study->counters[i]);
     }
     free(study->counters);
     gb_worker_shared_destroy(study->shared);

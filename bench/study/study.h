@@ -9,7 +9,7 @@
  *
  *     study_options.c  parses the command line
  *     study.c          runs the steps of the benchmark
- *     study_tally.c    accumulates each engine's measurements
+ *     study_counters.c    accumulates each engine's measurements
  *     study_report.c   computes the baselines and the offline bound, and writes the reports
  */
 #ifndef GB_BENCH_STUDY_H
@@ -68,8 +68,8 @@ int gb_study_options_parse(struct gb_study_options *options, int argc, char **ar
 
 /* ---- measurements of one engine ------------------------------------------------------------- */
 
-/* The counters (the "tally") in which the parent process accumulates one engine's measurements. */
-struct gb_study_tally {
+/* The counters (the "counters") in which the parent process accumulates one engine's measurements. */
+struct gb_study_counters {
     struct gb_histogram first; /* ns to the first byte of each hit; `last` is to the last byte */
     struct gb_histogram last;
     struct gb_histogram disk_first; /* the same two for the hits that needed the device */
@@ -108,22 +108,23 @@ struct gb_study_slice {
     uint64_t half; /* index of the first request in the second half of the schedule */
 };
 
-void gb_study_tally_init(struct gb_study_tally *counters, uint64_t link_rate_bps);
-void gb_study_tally_fini(struct gb_study_tally *counters);
+void gb_study_counters_init(struct gb_study_counters *counters, uint64_t link_rate_bps);
+void gb_study_counters_fini(struct gb_study_counters *counters);
 
 /* Adds the requests that the worker recorded for a slice to the counters, and writes a row for each
  * to `csv`. Returns a negative errno if writing fails. */
-int gb_study_tally_slice(struct gb_study_tally *counters, const struct gb_worker *worker,
-                         const struct gb_study_slice *slice, struct gb_reads_writer *csv);
+int gb_study_counters_slice(struct gb_study_counters *counters, const struct gb_worker *worker,
+                            const struct gb_study_slice *slice, struct gb_reads_writer *csv);
 
 /* Records the worker's RSS, less that of the harness, unless the last sample is under 200 ms old.
  * `started_ns` is time zero of the samples. Errors: -ENOMEM. */
-int gb_study_tally_sample_rss(struct gb_study_tally *counters, const struct gb_worker *worker,
-                              uint64_t started_ns);
+int gb_study_counters_sample_rss(struct gb_study_counters *counters, const struct gb_worker *worker,
+                                 uint64_t started_ns);
 
 /* Converts the counters to a result for the reports. The result borrows counters->rss. */
-void gb_study_tally_result(const struct gb_study_tally *counters, const struct gb_worker *worker,
-                           const struct gb_schedule *schedule, struct gb_engine_result *result);
+void gb_study_counters_result(const struct gb_study_counters *counters,
+                              const struct gb_worker *worker, const struct gb_schedule *schedule,
+                              struct gb_engine_result *result);
 
 /* ---- the command ---------------------------------------------------------------------------- */
 
@@ -137,7 +138,7 @@ struct gb_study {
     uint64_t memory_bytes;
     struct gb_worker_shared *shared;
     struct gb_worker workers[GB_ENGINES_MAX];
-    struct gb_study_tally *counters; /* [engine_count] */
+    struct gb_study_counters *counters; /* [engine_count] */
     struct gb_fio fio;
     /* Read time for each size, measured after each slice. */
     double probes_us[GB_STUDY_CURVE_POINTS][GB_STUDY_SLICES_MAX];

@@ -132,7 +132,7 @@ static int compute_baselines(const struct gb_study *study, const struct gb_engin
 
 static void add_engine_notes(struct notes *notes, const struct gb_study *study, size_t i)
 {
-    const struct gb_study_tally *counters = &study->counters[i];
+    const struct gb_study_counters *counters = &study->counters[i];
     char sizes[4][GB_UNITS_TEXT];
     add_note(
         notes,
@@ -268,8 +268,8 @@ int gb_study_report(struct gb_study *study, struct goblin_error *error)
     struct notes *notes = calloc(1, sizeof(*notes));
     int rc = results && notes ? 0 : -ENOMEM;
     for (size_t i = 0; i < count && rc == 0; i++) {
-        gb_study_tally_result(&study->counters[i], &study->workers[i], &study->schedule,
-                              &results[i]);
+        gb_study_counters_result(&study->counters[i], &study->workers[i], &study->schedule,
+                                 &results[i]);
         failures += results[i].verify_failures;
     }
     rc = rc < 0 ? rc : compute_baselines(study, results, &baselines);

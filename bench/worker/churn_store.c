@@ -17,9 +17,9 @@ struct gb_churn_store *gb_churn_store_create(uint64_t objects)
     store->mapped_bytes = bytes;
     store->object_count = objects;
     for (int i = 0; i < GB_CHURN_PHASES; i++) {
-        gb_churn_tally_init(&store->reads[i]);
+        gb_churn_counters_init(&store->reads[i]);
     }
-    gb_churn_tally_init(&store->writes);
+    gb_churn_counters_init(&store->writes);
     return store;
 }
 

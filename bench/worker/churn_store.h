@@ -16,7 +16,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "bench/worker/churn_tally.h"
+#include "bench/worker/churn_counters.h"
 
 enum gb_churn_phase {
     GB_CHURN_IDLE,  /* reads only */
@@ -55,8 +55,8 @@ struct gb_churn_store {
     uint64_t seed;
     /* Written by the worker process; the parent reads these only between orders. */
     struct gb_churn_counts counts;
-    struct gb_churn_tally reads[GB_CHURN_PHASES];
-    struct gb_churn_tally writes;
+    struct gb_churn_counters reads[GB_CHURN_PHASES];
+    struct gb_churn_counters writes;
     struct gb_churn_timeline read_timeline;
     struct gb_churn_timeline write_timeline;
     uint8_t phases[GB_CHURN_SECONDS_MAX]; /* the enum gb_churn_phase of each second */

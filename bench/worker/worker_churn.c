@@ -149,7 +149,7 @@ static void *overwriter_run(void *arg)
         }
         if (rc > 0) {
             pace.taken += operation.bytes;
-            gb_churn_tally_add(&store->writes, &operation);
+            gb_churn_counters_add(&store->writes, &operation);
             gb_churn_timeline_add(&store->write_timeline, &operation);
         }
     }
@@ -266,7 +266,7 @@ static int read_one(struct gb_worker_state *state, uint64_t object, struct readi
 
 /* Reads random objects at store->read_rate until `end_ns`, and records each read in `counters` and
  * in the read timeline. Returns 0 or a negative error. */
-static int read_until(struct gb_worker_state *state, struct gb_churn_tally *counters,
+static int read_until(struct gb_worker_state *state, struct gb_churn_counters *counters,
                       uint64_t end_ns, struct gb_rng *rng)
 {
     struct gb_churn_store *store = state->worker->churn;
@@ -284,7 +284,7 @@ static int read_until(struct gb_worker_state *state, struct gb_churn_tally *coun
         if (rc >= 0) {
             pace.taken++;
             operation.took_ns = operation.ended_ns - from_ns;
-            gb_churn_tally_add(counters, &operation);
+            gb_churn_counters_add(counters, &operation);
             gb_churn_timeline_add(&store->read_timeline, &operation);
         }
     }
@@ -322,25 +322,25 @@ int gb_worker_phase(struct gb_worker_state *state, const struct gb_worker_order 
         return explain_error(reply, "a stretch", -EINVAL);
     }
     bool busy = order->first == GB_CHURN_BUSY;
-    struct gb_churn_tally *counters = &store->reads[order->first];
+    struct gb_churn_counters *counters = &store->reads[order->first];
     struct gb_rng rng;
     gb_rng_init(&rng, store->seed + first);
     memset(store->phases + first, (int)order->first, order->count);
     double cpu = cpu_seconds();
     uint64_t now_ns = gb_clock_ns();
     uint64_t end_ns = now_ns + order->count * second_ns;
-    gb_churn_tally_begin(counters, now_ns);
+    gb_churn_counters_begin(counters, now_ns);
     gb_churn_timeline_begin(&store->read_timeline, first, end, now_ns);
     if (busy) {
-        gb_churn_tally_begin(&store->writes, now_ns);
+        gb_churn_counters_begin(&store->writes, now_ns);
         gb_churn_timeline_begin(&store->write_timeline, first, end, now_ns);
     }
     int rc = busy ? run_busy(state, end_ns, &rng) : read_until(state, counters, end_ns, &rng);
     now_ns = gb_clock_ns();
-    gb_churn_tally_end(counters, now_ns);
+    gb_churn_counters_end(counters, now_ns);
     gb_churn_timeline_end(&store->read_timeline);
     if (busy) {
-        gb_churn_tally_end(&store->writes, now_ns);
+        gb_churn_counters_end(&store->writes, now_ns);
         gb_churn_timeline_end(&store->write_timeline);
     }
     store->cpu_seconds[order->first] += cpu_seconds() - cpu;

@@ -74,21 +74,22 @@ static double lesser(double a, double b)
 
 static struct totals read_totals(struct goblin *store)
 {
-    const struct gb_tally *tally = &store->tally;
+    const struct gb_counters *counters = &store->counters;
     (void)pthread_mutex_lock(&store->readers_lock);
-    struct totals totals = {.hits = gb_tally_get(tally, GB_COUNT_hits),
-                            .misses = gb_tally_get(tally, GB_COUNT_misses)};
+    struct totals totals = {.hits = gb_counters_get(counters, GB_COUNT_hits),
+                            .misses = gb_counters_get(counters, GB_COUNT_misses)};
     for (const struct goblin_reader *reader = store->readers; reader != NULL;
          reader = reader->next) {
-        totals.hits += gb_tally_get(&reader->counters, GB_COUNT_hits) +
+        totals.hits += gb_counters_get(&reader->counters, GB_COUNT_hits) +
                        atomic_load_explicit(&reader->small_hits, memory_order_relaxed);
-        totals.misses += gb_tally_get(&reader->counters, GB_COUNT_misses);
+        totals.misses += gb_counters_get(&reader->counters, GB_COUNT_misses);
     }
     (void)pthread_mutex_unlock(&store->readers_lock);
-    totals.evictions[GOBLIN_LIMIT_DISK] = gb_tally_get(tally, GB_COUNT_left_disk);
-    totals.evictions[GOBLIN_LIMIT_MEMORY] = gb_tally_get(tally, GB_COUNT_left_ram);
-    totals.evictions[GOBLIN_LIMIT_ADMISSION] = gb_tally_get(tally, GB_COUNT_left_admission) +
-                                               gb_tally_get(tally, GB_COUNT_admission_rejected);
+    totals.evictions[GOBLIN_LIMIT_DISK] = gb_counters_get(counters, GB_COUNT_left_disk);
+    totals.evictions[GOBLIN_LIMIT_MEMORY] = gb_counters_get(counters, GB_COUNT_left_ram);
+    totals.evictions[GOBLIN_LIMIT_ADMISSION] =
+        gb_counters_get(counters, GB_COUNT_left_admission) +
+        gb_counters_get(counters, GB_COUNT_admission_rejected);
     return totals;
 }
 

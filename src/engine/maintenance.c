@@ -459,9 +459,9 @@ static void *run_cleaner(void *arg)
 
 static uint64_t written_bytes(struct goblin *store)
 {
-    uint64_t bytes = gb_tally_get(&store->tally, GB_COUNT_device_write_bytes);
+    uint64_t bytes = gb_counters_get(&store->counters, GB_COUNT_device_write_bytes);
     for (unsigned i = 0; i < store->lane_count; i++) {
-        bytes += gb_tally_get(&store->lanes[i].tally, GB_COUNT_device_write_bytes);
+        bytes += gb_counters_get(&store->lanes[i].counters, GB_COUNT_device_write_bytes);
     }
     return bytes;
 }

@@ -87,7 +87,7 @@ static int build_segments(struct goblin *store, struct goblin_error *error)
         return rc;
     }
     gb_budget_charge(store, GB_ACCOUNT_OTHER, store->segments.count * sizeof(struct gb_segment));
-    store->segments.counters = &store->tally;
+    store->segments.counters = &store->counters;
     if (store->segments.count > gb_descriptors_share()) {
         gb_store_log(store, GOBLIN_LOG_INFO,
                      "the store has %u segments, but RLIMIT_NOFILE allows %u open at once: segment "

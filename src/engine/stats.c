@@ -30,9 +30,9 @@ const struct goblin_stats_field *gb_native_stats_fields(size_t *count)
     return fields;
 }
 
-static void add_counters(struct goblin_stats *stats, const struct gb_tally *counters)
+static void add_counters(struct goblin_stats *stats, const struct gb_counters *counters)
 {
-#define GOBLIN_X(name, help) stats->name += gb_tally_get(counters, GB_COUNT_##name);
+#define GOBLIN_X(name, help) stats->name += gb_counters_get(counters, GB_COUNT_##name);
     GOBLIN_COUNTERS(GOBLIN_X)
 #undef GOBLIN_X
 }
@@ -224,7 +224,7 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
         return;
     }
     (void)pthread_mutex_lock(&store->readers_lock);
-    add_counters(stats, &store->tally);
+    add_counters(stats, &store->counters);
     for (const struct goblin_reader *reader = store->readers; reader != NULL;
          reader = reader->next) {
         add_counters(stats, &reader->counters);
@@ -232,7 +232,7 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
     }
     (void)pthread_mutex_unlock(&store->readers_lock);
     for (unsigned i = 0; i < store->lane_count; i++) {
-        add_counters(stats, &store->lanes[i].tally);
+        add_counters(stats, &store->lanes[i].counters);
     }
     count_segments(store, stats);
     const struct gb_part_sums evictable_parts = gb_evictable_parts_get(store);

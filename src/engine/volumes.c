@@ -286,7 +286,7 @@ static bool awaits_overwrite(struct goblin *store, const struct gb_drive *drive)
 
 static void trim_logs(struct goblin *store)
 {
-    uint64_t syncs = gb_tally_get(&store->tally, GB_COUNT_device_syncs);
+    uint64_t syncs = gb_counters_get(&store->counters, GB_COUNT_device_syncs);
     if (syncs - store->segments.headroom.trimmed_syncs < SYNCS_PER_TRIM) {
         return;
     }

@@ -49,7 +49,7 @@ void gb_device_read_failed(struct goblin *store, uint64_t place, int error)
 {
     const struct gb_segment *segment = gb_segment_at(&store->segments, place);
     struct gb_outage *outage = &store->drives[segment->drive].read_outage;
-    gb_tally_add_shared(&store->tally, GB_COUNT_read_errors, 1);
+    gb_counters_add_shared(&store->counters, GB_COUNT_read_errors, 1);
     atomic_store(&outage->place, place);
     gb_outage_suspect(outage, error);
 }
@@ -64,7 +64,7 @@ bool gb_device_is_new_error(struct goblin *store, uint64_t place)
 
 void gb_device_damaged(struct goblin *store, uint64_t place)
 {
-    gb_tally_add_shared(&store->tally, GB_COUNT_checksum_errors, 1);
+    gb_counters_add_shared(&store->counters, GB_COUNT_checksum_errors, 1);
     if (!atomic_exchange(&gb_segment_at(&store->segments, place)->health.damaged, true)) {
         atomic_store(&store->device_log.damage_found, true);
     }

@@ -194,7 +194,7 @@ struct gb_lane {
     uint64_t batch_tickets[GB_LANE_BATCH_TICKETS];
 
     struct gb_cursor cursor; /* allocates this lane's new items in the arena */
-    struct gb_tally tally;
+    struct gb_counters counters;
 
     pthread_mutex_t sync_lock; /* guards the next three fields; never taken with `lock` held */
     pthread_cond_t sync_done;

@@ -89,7 +89,7 @@ struct goblin {
     uint64_t epoch;
     uint64_t epoch_start_sequence; /* the last sequence number before those of this epoch */
 
-    struct gb_tally tally; /* shared counters, including those of destroyed readers */
+    struct gb_counters counters; /* shared counters, including those of destroyed readers */
     struct gb_groups groups;
     pthread_mutex_t readers_lock;
     struct goblin_reader *readers;
@@ -185,21 +185,21 @@ static inline const struct gb_drive *gb_store_drive(const struct goblin *store,
 static inline void gb_store_count_write(struct goblin *store, uint64_t bytes, int64_t result)
 {
     bool failed = result < 0 && result != -ENOSPC && result != -EDQUOT;
-    gb_tally_add_shared(&store->tally, GB_COUNT_write_errors, failed);
-    gb_tally_add_shared(&store->tally, GB_COUNT_device_writes, 1);
-    gb_tally_add_shared(&store->tally, GB_COUNT_device_write_bytes, bytes);
+    gb_counters_add_shared(&store->counters, GB_COUNT_write_errors, failed);
+    gb_counters_add_shared(&store->counters, GB_COUNT_device_writes, 1);
+    gb_counters_add_shared(&store->counters, GB_COUNT_device_write_bytes, bytes);
     gb_admission_charge(&store->admission, bytes);
 }
 
 static inline void gb_store_count_sync(struct goblin *store)
 {
-    gb_tally_add_shared(&store->tally, GB_COUNT_device_syncs, 1);
+    gb_counters_add_shared(&store->counters, GB_COUNT_device_syncs, 1);
 }
 
 static inline void gb_store_count_read(struct goblin *store, uint64_t bytes)
 {
-    gb_tally_add_shared(&store->tally, GB_COUNT_device_reads, 1);
-    gb_tally_add_shared(&store->tally, GB_COUNT_device_read_bytes, bytes);
+    gb_counters_add_shared(&store->counters, GB_COUNT_device_reads, 1);
+    gb_counters_add_shared(&store->counters, GB_COUNT_device_read_bytes, bytes);
 }
 
 /* Adds the drives' superblock writes and syncs since the last call to the store's counters. */

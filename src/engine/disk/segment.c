@@ -467,7 +467,7 @@ void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue
     }
     gb_io_many(queue, syncs, count, results);
     if (segments->counters != NULL) {
-        gb_tally_add_shared(segments->counters, GB_COUNT_device_syncs, requested);
+        gb_counters_add_shared(segments->counters, GB_COUNT_device_syncs, requested);
     }
     for (unsigned i = 0; i < count; i++) {
         if (results[i] == 0 && atomic_load(&list[i]->listing) == GB_FILE_UNLISTED) {

@@ -47,7 +47,7 @@ static inline bool gb_headroom_is_kept(const struct gb_headroom *headroom)
 
 struct gb_segments {
     struct gb_io *io;
-    struct gb_tally *counters; /* for segment readers and syncs; may be NULL */
+    struct gb_counters *counters; /* for segment readers and syncs; may be NULL */
     struct gb_drive *drives;
     unsigned drive_count;
     uint64_t segment_bytes;

@@ -170,8 +170,8 @@ int gb_segment_reader_at(struct gb_segment_reader *reader, uint64_t offset, uint
         reader->window_offset = from;
         reader->window_len = want;
         if (reader->counters != NULL) {
-            gb_tally_add_shared(reader->counters, GB_COUNT_device_reads, 1);
-            gb_tally_add_shared(reader->counters, GB_COUNT_device_read_bytes, (uint64_t)n);
+            gb_counters_add_shared(reader->counters, GB_COUNT_device_reads, 1);
+            gb_counters_add_shared(reader->counters, GB_COUNT_device_read_bytes, (uint64_t)n);
         }
     }
     GB_DEV_ASSERT(offset + len <= reader->window_offset + reader->window_len);

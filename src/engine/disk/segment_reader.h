@@ -50,8 +50,8 @@ struct gb_segment_reader {
     bool checked_before; /* an earlier walk has found all entries of the summaries valid */
     const struct gb_segment_reader_losses *losses; /* NULL: a bad block is an error */
     void *losses_arg;
-    struct gb_tally *counters;  /* where device reads are counted, or NULL */
-    struct gb_readahead *ahead; /* tried before the file itself, or NULL */
+    struct gb_counters *counters; /* where device reads are counted, or NULL */
+    struct gb_readahead *ahead;   /* tried before the file itself, or NULL */
     /* If not NULL, receives the entries of a summary in groups, before they are visited. Returns a
      * mask with bit i set if entries[i] needs no visit. */
     uint32_t (*preview)(void *arg, const struct gb_entry *entries, size_t count);

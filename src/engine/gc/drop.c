@@ -40,7 +40,7 @@ void gb_drop_item_locked(struct goblin *store, struct gb_locked *locked, const s
         gb_evict_locked(store, locked, item, GOBLIN_EVICTION_RAM);
     } else {
         bool removed = gb_evict_forget_locked(store, locked, item, GB_ABSENCE_LOST);
-        gb_tally_add_shared(&store->tally, reason, removed);
+        gb_counters_add_shared(&store->counters, reason, removed);
     }
 }
 

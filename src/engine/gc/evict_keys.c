@@ -292,7 +292,7 @@ static bool take_step(struct goblin *store)
 static bool has_removed_expired(struct goblin *store)
 {
     uint64_t before = store->cleaning.expired_at_step;
-    store->cleaning.expired_at_step = gb_tally_get(&store->tally, GB_COUNT_left_expired);
+    store->cleaning.expired_at_step = gb_counters_get(&store->counters, GB_COUNT_left_expired);
     return store->cleaning.expired_at_step - before > objects_per_step(store) / STEPS_PER_LANE;
 }
 
@@ -308,11 +308,11 @@ void gb_evict_keys(struct goblin *store)
     if (!gb_key_limit_needs_step(store)) {
         return;
     }
-    uint64_t evicted = gb_tally_get(&store->tally, GB_COUNT_left_ram);
+    uint64_t evicted = gb_counters_get(&store->counters, GB_COUNT_left_ram);
     bool made_progress =
         has_removed_expired(store) || has_swept_leftovers(store) || take_step(store);
     gb_key_limit_end_step(store, made_progress,
-                          gb_tally_get(&store->tally, GB_COUNT_left_ram) - evicted);
+                          gb_counters_get(&store->counters, GB_COUNT_left_ram) - evicted);
     if (made_progress) {
         (void)gb_reclaim_some(store, GB_EFFORT_DEAD);
         gb_store_wake(store, GB_CLEANER);

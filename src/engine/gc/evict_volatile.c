@@ -83,8 +83,8 @@ static void remove_item(const struct step *step, struct goblin_slice key, bool i
     if (item != NULL && !is_part && !gb_store_expired(store, gb_item_expiry(item))) {
         gb_evict_locked(store, &lookup.locked, item, step->cause);
     } else if (item != NULL && gb_store_forget_locked(store, &lookup.locked, item)) {
-        gb_tally_add_shared(&store->tally, is_part ? GB_COUNT_left_deleted : GB_COUNT_left_expired,
-                            1);
+        gb_counters_add_shared(&store->counters,
+                               is_part ? GB_COUNT_left_deleted : GB_COUNT_left_expired, 1);
     }
     gb_catalog_unlock(&lookup);
 }

@@ -141,7 +141,7 @@ static int expire_with_tombstone(struct goblin *store, const unsigned char *key,
         gb_catalog_unlock(&lookup);
         if (expired) {
             (void)gb_lane_commit(lane, &append, sequence);
-            gb_tally_add(&lane->tally, removal->counter, 1);
+            gb_counters_add(&lane->counters, removal->counter, 1);
         } else {
             gb_lane_cancel(lane, &append);
         }
@@ -162,7 +162,7 @@ static void expire_without_record(struct goblin *store, const unsigned char *key
         note_removal(removal, item);
         gb_store_note_unindexed(store, item);
         bool removed = gb_store_forget_locked(store, &lookup.locked, item);
-        gb_tally_add_shared(&store->tally, removal->counter, removed);
+        gb_counters_add_shared(&store->counters, removal->counter, removed);
     }
     gb_catalog_unlock(&lookup);
 }
@@ -309,13 +309,14 @@ void gb_expire_count_at_open(struct goblin *store)
     }
     struct expired_count count = {
         .now_ms = gb_store_now_ms(store),
-        .objects = gb_tally_get(&store->tally, GB_COUNT_left_expired), /* removed during recovery */
+        .objects =
+            gb_counters_get(&store->counters, GB_COUNT_left_expired), /* removed during recovery */
     };
     struct gb_catalog_cursor cursor = {0};
     while (gb_earliest_is_due(&store->expiry.earliest, count.now_ms) &&
            gb_catalog_step_expired(store, &cursor, count.now_ms, count_if_expired, &count)) {
     }
-    gb_tally_add_shared(&store->tally, GB_COUNT_expired_at_open, count.objects);
+    gb_counters_add_shared(&store->counters, GB_COUNT_expired_at_open, count.objects);
 }
 
 int gb_expire_some(struct goblin *store)

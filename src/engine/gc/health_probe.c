@@ -276,7 +276,7 @@ static void check_writes(struct goblin *store, unsigned number)
     if (!scheduled && (state == GB_OUTAGE_NONE || state == GB_OUTAGE_CONFIRMED)) {
         return;
     }
-    gb_tally_add_shared(&store->tally, GB_COUNT_drive_trials, retired);
+    gb_counters_add_shared(&store->counters, GB_COUNT_drive_trials, retired);
     int rc = probe_writes(store, number);
     bool returning = retired ? scheduled : state >= GB_OUTAGE_CONFIRMED;
     rc = rc == 0 ? rewrite_superblock(store, drive, returning) : rc;
@@ -295,7 +295,7 @@ static void check_writes(struct goblin *store, unsigned number)
     }
     gb_segments_reinstate_drive(segments, number);
     if (retired) {
-        gb_tally_add_shared(&store->tally, GB_COUNT_drive_returns, 1);
+        gb_counters_add_shared(&store->counters, GB_COUNT_drive_returns, 1);
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "%s: the drive passed a health probe and is in use again", drive->dir);
     }

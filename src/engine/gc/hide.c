@@ -53,10 +53,10 @@ static void hide_segment(struct goblin *store, struct gb_segment *segment)
 {
     const struct gb_lane_end *end = &store->cleaning.ends[segment->lane];
     uint64_t next = find_visible(store, segment->lane, segment->generation + 1).generation;
-    uint64_t max_moved =
-        gb_tally_get(&store->tally, GB_COUNT_reinserted_bytes) + store->segments.segment_bytes / 8;
+    uint64_t max_moved = gb_counters_get(&store->counters, GB_COUNT_reinserted_bytes) +
+                         store->segments.segment_bytes / 8;
     while (next != 0 && end->generation <= segment->generation) {
-        if (gb_tally_get(&store->tally, GB_COUNT_reinserted_bytes) > max_moved ||
+        if (gb_counters_get(&store->counters, GB_COUNT_reinserted_bytes) > max_moved ||
             gb_evict_keys_advance_end(store, segment, GB_COUNT_left_disk) <= 0) {
             return;
         }

@@ -83,10 +83,10 @@ static uint64_t count_put_bytes(const struct goblin *store)
 {
     uint64_t bytes = 0;
     for (unsigned i = 0; i < store->lane_count; i++) {
-        const struct gb_tally *tally = &store->lanes[i].tally;
-        bytes += gb_tally_get(tally, GB_COUNT_put_bytes) +
-                 gb_tally_get(tally, GB_COUNT_put_key_bytes) +
-                 gb_tally_get(tally, GB_COUNT_puts) * GB_RECORD_HEADER;
+        const struct gb_counters *counters = &store->lanes[i].counters;
+        bytes += gb_counters_get(counters, GB_COUNT_put_bytes) +
+                 gb_counters_get(counters, GB_COUNT_put_key_bytes) +
+                 gb_counters_get(counters, GB_COUNT_puts) * GB_RECORD_HEADER;
     }
     return bytes;
 }

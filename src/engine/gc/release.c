@@ -193,7 +193,7 @@ static uint32_t wipe_and_free(struct goblin *store, struct gb_segment *const *dr
             }
             continue;
         }
-        gb_tally_add_shared(&store->tally, GB_COUNT_segments_reclaimed, 1);
+        gb_counters_add_shared(&store->counters, GB_COUNT_segments_reclaimed, 1);
         freed += gb_segments_free(&store->segments, drained[i]);
     }
     return freed;

@@ -72,7 +72,7 @@ int gb_mover_init(struct gb_mover *mover, struct goblin *store, struct gb_segmen
         .segment = segment,
         .buffer = store->cleaning.moving.buffer,
         .ahead = {.queue = &store->cleaning.queue,
-                  .tally = &store->tally,
+                  .counters = &store->counters,
                   .memory = store->cleaning.moving.chunks,
                   .count = store->budget.plan.cleaner_chunks},
     };
@@ -228,7 +228,7 @@ void gb_mover_count(struct gb_mover *mover, uint32_t key_len, uint64_t payload_l
     uint64_t record_bytes = gb_span(key_len, payload_len);
     mover->cost_bytes += gb_throttle_cost(key_len, payload_len);
     mover->moved_bytes += record_bytes;
-    gb_tally_add_shared(&mover->store->tally, GB_COUNT_reinserted_bytes, record_bytes);
+    gb_counters_add_shared(&mover->store->counters, GB_COUNT_reinserted_bytes, record_bytes);
 }
 
 /* The object has finished a round through the log. Its bucket is locked. */

@@ -47,8 +47,9 @@ static struct gb_queue *wait_for_chunk(struct gb_readahead *ahead,
             chunk->len = events[i].result;
             chunk->in_flight = false;
             if (chunk->len >= 0) {
-                gb_tally_add_shared(ahead->tally, GB_COUNT_device_reads, 1);
-                gb_tally_add_shared(ahead->tally, GB_COUNT_device_read_bytes, (uint64_t)chunk->len);
+                gb_counters_add_shared(ahead->counters, GB_COUNT_device_reads, 1);
+                gb_counters_add_shared(ahead->counters, GB_COUNT_device_read_bytes,
+                                       (uint64_t)chunk->len);
             }
         }
         if (count < 0) {

@@ -16,14 +16,14 @@
 #define GB_READAHEAD_CHUNK  (UINT64_C(128) << 10)
 #define GB_READAHEAD_CHUNKS GB_IO_MANY_MAX
 
-struct gb_tally;
+struct gb_counters;
 
 struct gb_readahead {
     /* The owner sets these four, and does not change them between begin and end. */
-    struct gb_queue **queue; /* as in gb_io_many */
-    struct gb_tally *tally;  /* the counters to which device reads are added */
-    unsigned char *memory;   /* aligned buffer for `count` chunks */
-    unsigned count;          /* 1 to GB_READAHEAD_CHUNKS */
+    struct gb_queue **queue;      /* as in gb_io_many */
+    struct gb_counters *counters; /* the counters to which device reads are added */
+    unsigned char *memory;        /* aligned buffer for `count` chunks */
+    unsigned count;               /* 1 to GB_READAHEAD_CHUNKS */
 
     /* Read only the chunk that is needed, none ahead; the owner may change it at any time. */
     bool gentle;

@@ -133,7 +133,7 @@ static void schedule_repair(struct goblin *store, struct gb_segment *segment,
         damaged |= found == GB_COPY_DAMAGED || found == GB_COPY_UNREADABLE;
     }
     if (damaged && headers->good) {
-        gb_tally_add_shared(&store->tally, GB_COUNT_headers_by_copy, 1);
+        gb_counters_add_shared(&store->counters, GB_COUNT_headers_by_copy, 1);
         gb_store_log(store, GOBLIN_LOG_WARN,
                      "segment %u: one of its two headers %s (%s): using the other", segment->slot,
                      headers->error == GOBLIN_ECORRUPT ? "is damaged" : "could not be read",

@@ -224,8 +224,8 @@ int gb_lane_submit(struct gb_lane *lane, struct gb_write_block *block)
     };
     block->state = GB_WRITE_IN_FLIGHT;
     int rc = submit_write(lane, &write);
-    gb_tally_add(&lane->tally, GB_COUNT_device_writes, 1);
-    gb_tally_add(&lane->tally, GB_COUNT_device_write_bytes, len);
+    gb_counters_add(&lane->counters, GB_COUNT_device_writes, 1);
+    gb_counters_add(&lane->counters, GB_COUNT_device_write_bytes, len);
     gb_admission_charge(&lane->store->admission, len);
     gb_drive_cache_wrote(lane->store, block->segment->drive, len);
     return rc < 0 ? rc : 0;

@@ -529,7 +529,7 @@ int gb_lane_rescue(struct gb_lane *lane)
             }
             /* Callers that wait for this block must now wait for the blocks with the copies. */
             atomic_store(&lane->moved_to, lane->next_serial - 1);
-            gb_tally_add(&lane->tally, GB_COUNT_blocks_rescued, 1);
+            gb_counters_add(&lane->counters, GB_COUNT_blocks_rescued, 1);
         }
     }
     atomic_store(&lane->rescue_error, rc < 0 ? gb_lane_rescue_error(lane) : 0);

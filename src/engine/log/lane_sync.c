@@ -74,7 +74,7 @@ int gb_lane_reap(struct gb_lane *lane, int timeout_ms)
         GB_DEV_ASSERT(block->state == GB_WRITE_IN_FLIGHT);
         struct gb_segment *segment = block->segment;
         if (events[i].result < 0) {
-            gb_tally_add(&lane->tally, GB_COUNT_write_errors, 1);
+            gb_counters_add(&lane->counters, GB_COUNT_write_errors, 1);
             gb_device_write_failed(lane->store, segment, block->offset, events[i].result);
         }
         /* A failed second header needs no rescue. A block of records does if its write failed, or

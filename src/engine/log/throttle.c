@@ -34,7 +34,7 @@ void gb_throttle_wait_slow_path(struct goblin *store, uint64_t bytes)
         left = atomic_load(&throttle->credit);
     }
     if (waited) {
-        gb_tally_add_shared(&store->tally, GB_COUNT_puts_delayed, 1);
+        gb_counters_add_shared(&store->counters, GB_COUNT_puts_delayed, 1);
     }
 }
 

@@ -100,8 +100,8 @@ void gb_get_end(struct gb_get *get, int result)
     }
     bool counts = gb_usage_is_get(request->flags);
     bool found = result == GOBLIN_OK || result == GOBLIN_ECANCELED;
-    gb_tally_add(&reader->counters, GB_COUNT_hits, counts && found);
-    gb_tally_add(&reader->counters, GB_COUNT_misses, counts && result == GOBLIN_MISS);
+    gb_counters_add(&reader->counters, GB_COUNT_hits, counts && found);
+    gb_counters_add(&reader->counters, GB_COUNT_misses, counts && result == GOBLIN_MISS);
     if (get->result != NULL) {
         *get->result = result;
     }
@@ -126,8 +126,9 @@ static bool call_on_chunk(struct gb_get *get, struct goblin_chunk *chunk)
         chunk->meta = (struct goblin_slice){get->meta, get->meta_len};
     }
     get->delivered = true;
-    gb_tally_add(&reader->counters, GB_COUNT_get_bytes, chunk->len);
-    gb_tally_add(&reader->counters, GB_COUNT_get_resident_bytes, chunk->resident ? chunk->len : 0);
+    gb_counters_add(&reader->counters, GB_COUNT_get_bytes, chunk->len);
+    gb_counters_add(&reader->counters, GB_COUNT_get_resident_bytes,
+                    chunk->resident ? chunk->len : 0);
     get->in_callback = true;
     int action = request->on_chunk(request->arg, chunk);
     get->in_callback = false;
@@ -213,7 +214,7 @@ static void drop_damaged(struct gb_get *get)
         atomic_load_explicit(&item->sequence, memory_order_relaxed) == get->sequence) {
         bool removed = gb_evict_forget_locked(store, &lookup.locked, item, GB_ABSENCE_LOST);
         atomic_store_explicit(&store->log_has_unindexed, true, memory_order_relaxed);
-        gb_tally_add_shared(&store->tally, GB_COUNT_left_bad, removed);
+        gb_counters_add_shared(&store->counters, GB_COUNT_left_bad, removed);
     }
     gb_catalog_unlock(&lookup);
 }
@@ -554,8 +555,8 @@ static void read_tail(struct gb_get *get, const struct goblin_request *request)
         /* With GOBLIN_GET_RESIDENT the range may be incomplete. That is a miss if no chunk at all
          * was delivered. */
         bool complete = get->deliver_at >= get->end;
-        gb_tally_add(&reader->counters, GB_COUNT_hits_resident,
-                     complete && gb_usage_is_get(request->flags));
+        gb_counters_add(&reader->counters, GB_COUNT_hits_resident,
+                        complete && gb_usage_is_get(request->flags));
         if (!complete || ensure_one_chunk(get)) {
             gb_get_end(get, complete || get->delivered ? GOBLIN_OK : GOBLIN_MISS);
         }
@@ -639,7 +640,7 @@ static struct gb_get *activate_get(struct goblin_reader *reader, struct goblin_r
  * tail. */
 static void serve_request(struct gb_get *get, const struct goblin_request *request, int rc)
 {
-    gb_tally_add(&get->reader->counters, GB_COUNT_gets, gb_usage_is_get(request->flags));
+    gb_counters_add(&get->reader->counters, GB_COUNT_gets, gb_usage_is_get(request->flags));
     if (rc < 0) {
         gb_get_end(get, rc == GOBLIN_ECANCELED ? GOBLIN_MISS : rc);
         gb_get_recycle(get);
@@ -713,7 +714,7 @@ void gb_get_start_ahead(struct goblin_reader *reader, struct goblin_request *req
                         struct gb_shared_read *shared)
 {
     struct gb_get *get = activate_get(reader, request, NULL, NULL);
-    gb_tally_add(&reader->counters, GB_COUNT_gets, gb_usage_is_get(request->flags));
+    gb_counters_add(&reader->counters, GB_COUNT_gets, gb_usage_is_get(request->flags));
     get->paused = true;
     int rc = look_up(get, request, hash, NULL);
     if (rc < 0) {

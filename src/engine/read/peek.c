@@ -54,14 +54,14 @@ static int copy_range(const struct found *found, uint64_t offset, void *to, size
     return GOBLIN_OK;
 }
 
-static void count_get(struct gb_tally *tally, bool is_hit, uint64_t bytes)
+static void count_get(struct gb_counters *counters, bool is_hit, uint64_t bytes)
 {
-    gb_tally_add_shared(tally, GB_COUNT_gets, 1);
-    gb_tally_add_shared(tally, is_hit ? GB_COUNT_hits : GB_COUNT_misses, 1);
+    gb_counters_add_shared(counters, GB_COUNT_gets, 1);
+    gb_counters_add_shared(counters, is_hit ? GB_COUNT_hits : GB_COUNT_misses, 1);
     if (is_hit) {
-        gb_tally_add_shared(tally, GB_COUNT_hits_resident, 1);
-        gb_tally_add_shared(tally, GB_COUNT_get_bytes, bytes);
-        gb_tally_add_shared(tally, GB_COUNT_get_resident_bytes, bytes);
+        gb_counters_add_shared(counters, GB_COUNT_hits_resident, 1);
+        gb_counters_add_shared(counters, GB_COUNT_get_bytes, bytes);
+        gb_counters_add_shared(counters, GB_COUNT_get_resident_bytes, bytes);
     }
 }
 
@@ -86,7 +86,7 @@ int goblin_peek(struct goblin *store, struct goblin_slice key, uint64_t version,
     }
     gb_rcu_read_unlock();
     if ((rc == GOBLIN_OK || rc == GOBLIN_MISS) && gb_usage_is_get(flags)) {
-        count_get(&store->tally, rc == GOBLIN_OK, to.iov_len);
+        count_get(&store->counters, rc == GOBLIN_OK, to.iov_len);
         gb_residency_tick(store, 1);
     }
     return rc;

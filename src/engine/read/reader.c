@@ -246,13 +246,13 @@ void goblin_reader_destroy(struct goblin_reader *reader)
     /* Move the reader's counters to the store, so that the statistics keep them. */
     uint64_t hits = atomic_load(&reader->small_hits);
     uint64_t bytes = atomic_load(&reader->small_bytes);
-    gb_tally_add(&reader->counters, GB_COUNT_gets, hits);
-    gb_tally_add(&reader->counters, GB_COUNT_hits, hits);
-    gb_tally_add(&reader->counters, GB_COUNT_hits_resident, hits);
-    gb_tally_add(&reader->counters, GB_COUNT_get_bytes, bytes);
-    gb_tally_add(&reader->counters, GB_COUNT_get_resident_bytes, bytes);
+    gb_counters_add(&reader->counters, GB_COUNT_gets, hits);
+    gb_counters_add(&reader->counters, GB_COUNT_hits, hits);
+    gb_counters_add(&reader->counters, GB_COUNT_hits_resident, hits);
+    gb_counters_add(&reader->counters, GB_COUNT_get_bytes, bytes);
+    gb_counters_add(&reader->counters, GB_COUNT_get_resident_bytes, bytes);
     for (unsigned i = 0; i < GB_COUNTERS; i++) {
-        gb_tally_add_shared(&store->tally, i, gb_tally_get(&reader->counters, i));
+        gb_counters_add_shared(&store->counters, i, gb_counters_get(&reader->counters, i));
     }
     (void)pthread_mutex_unlock(&store->readers_lock);
     free_reader(reader);

@@ -171,7 +171,7 @@ struct goblin_reader {
     struct gb_get *active; /* newest first */
     unsigned active_count;
     uint64_t budget_bytes;
-    struct gb_tally counters;
+    struct gb_counters counters;
     _Atomic uint64_t small_hits; /* hits in get_small.c; added up by goblin_stats */
     _Atomic uint64_t small_bytes;
     struct gb_hot_sampler hot;

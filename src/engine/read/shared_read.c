@@ -161,8 +161,8 @@ static bool start_read(struct gb_shared_read *shared)
     shared->reading = true;
     reader->shared_reads->waiting--;
     reader->shared_reads->reading++;
-    gb_tally_add(&reader->counters, GB_COUNT_device_reads, 1);
-    gb_tally_add(&reader->counters, GB_COUNT_device_read_bytes, read.len);
+    gb_counters_add(&reader->counters, GB_COUNT_device_reads, 1);
+    gb_counters_add(&reader->counters, GB_COUNT_device_read_bytes, read.len);
     return true;
 }
 

@@ -119,8 +119,8 @@ static int queue_read(struct gb_get *get, const struct gb_operation *read)
     int rc = reader->queue->io->ops->queue_prepare(reader->queue, read);
     if (rc == 0) {
         get->in_flight++;
-        gb_tally_add(&reader->counters, GB_COUNT_device_reads, 1);
-        gb_tally_add(&reader->counters, GB_COUNT_device_read_bytes, read->len);
+        gb_counters_add(&reader->counters, GB_COUNT_device_reads, 1);
+        gb_counters_add(&reader->counters, GB_COUNT_device_read_bytes, read->len);
     }
     return rc;
 }

@@ -36,9 +36,9 @@ void gb_usage_count_miss(struct gb_usage usage, struct goblin_slice key, uint64_
     gb_recent_misses_add(&evictions->recent_misses, hash);
     const struct gb_miss miss = gb_miss_causes_take(&evictions->miss_causes, hash, expired);
     if (miss.is_first && miss.cause == GB_MISS_CAUSE_EXPIRED) {
-        gb_tally_add_shared(&usage.store->tally, GB_COUNT_misses_expired, 1);
+        gb_counters_add_shared(&usage.store->counters, GB_COUNT_misses_expired, 1);
     } else if (miss.is_first && miss.cause == GB_MISS_CAUSE_CLEARED) {
-        gb_tally_add_shared(&usage.store->tally, GB_COUNT_misses_cleared, 1);
+        gb_counters_add_shared(&usage.store->counters, GB_COUNT_misses_cleared, 1);
     }
     if (gb_hot_keys_advance(usage.hot)) {
         gb_hot_keys_count(usage.store, usage.hot, key, hash);

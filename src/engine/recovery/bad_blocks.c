@@ -24,7 +24,7 @@ static int on_bad_block(void *arg, const struct gb_segment *segment, int error)
     drive->lost_segment = true;
     if (blocks->reported != segment) {
         blocks->reported = segment;
-        gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, 1);
+        gb_counters_add_shared(&store->counters, GB_COUNT_damage_at_open, 1);
         gb_store_log(store, GOBLIN_LOG_ERROR,
                      "segment %u: a block could not be read (%s): changes in it are lost",
                      segment->slot, goblin_strerror(error));

@@ -412,7 +412,7 @@ static int write_locked(struct goblin *store, enum gb_checkpoint_kind kind)
             copies += output.copies[i].error >= 0;
         }
         atomic_store(&store->checkpoint_bytes, copies * output.offset);
-        gb_tally_add_shared(&store->tally, GB_COUNT_checkpoints, 1);
+        gb_counters_add_shared(&store->counters, GB_COUNT_checkpoints, 1);
     }
     return rc;
 }

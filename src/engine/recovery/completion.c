@@ -28,7 +28,7 @@ static int64_t read_source(const struct source *source, void *to, size_t len, ui
     bool bad_block = false;
     int64_t n = gb_drive_read(source->drive, source->file, to, len, position, &bad_block);
     if (n < 0 && bad_block) {
-        gb_tally_add_shared(&source->store->tally, GB_COUNT_damage_at_open, 1);
+        gb_counters_add_shared(&source->store->counters, GB_COUNT_damage_at_open, 1);
         source->store->pending.blocks.read_error = (int)n;
         gb_store_log(source->store, GOBLIN_LOG_WARN,
                      "%s/" GB_BLOCKS_NAME

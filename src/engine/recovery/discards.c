@@ -75,7 +75,7 @@ void gb_discards_report(struct goblin *store, const struct gb_discards *list)
         bool torn = gb_discard_may_be_torn(discard, gb_store_drive(store, segment));
         const char *kind = torn ? "torn or damaged" : "damaged";
         /* A torn record is not damage: a crash can tear a write that was never acknowledged. */
-        gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, reverts && !torn);
+        gb_counters_add_shared(&store->counters, GB_COUNT_damage_at_open, reverts && !torn);
         if (reverts && count++ < LINES_MAX) {
             gb_store_log(store, GOBLIN_LOG_WARN,
                          "segment %u, offset %llu: a %s record is discarded, so an older value of "
@@ -93,7 +93,7 @@ void gb_discards_report(struct goblin *store, const struct gb_discards *list)
         gb_store_log(store, GOBLIN_LOG_WARN, "%llu times in all, a record is discarded",
                      (unsigned long long)count);
     }
-    gb_tally_add_shared(&store->tally, GB_COUNT_values_reverted, count);
+    gb_counters_add_shared(&store->counters, GB_COUNT_values_reverted, count);
 }
 
 /* Appends the key's object again if it is older than `entry`. Returns whether it did. */

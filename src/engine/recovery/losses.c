@@ -29,7 +29,7 @@ bool gb_losses_count_object(struct goblin *store, uint32_t slot)
     segment->at_open.missing_objects++;
     /* The segment is lost if both its headers are unusable or its whole drive is lost. */
     bool lost = segment->at_open.header_error < 0 || store->drives[segment->drive].newly_lost;
-    gb_tally_add_shared(&store->tally, GB_COUNT_left_drive, lost);
+    gb_counters_add_shared(&store->counters, GB_COUNT_left_drive, lost);
     return lost;
 }
 
@@ -110,8 +110,8 @@ void gb_losses_count_segments(struct goblin *store, bool exact)
         unknown_losses += (segment->at_open.contents_lost || segment->at_open.header_error < 0) &&
                           segment->at_open.missing_objects == 0;
     }
-    gb_tally_add_shared(&store->tally, GB_COUNT_left_drive, objects);
-    gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, unknown_losses);
+    gb_counters_add_shared(&store->counters, GB_COUNT_left_drive, objects);
+    gb_counters_add_shared(&store->counters, GB_COUNT_damage_at_open, unknown_losses);
 }
 
 bool gb_losses_affect_lane(const struct goblin *store, unsigned lane)
@@ -179,7 +179,7 @@ void gb_losses_drop_outdated(struct goblin *store, bool exact)
         return;
     }
     gb_catalog_walk(store, drop_if_lane_affected, &scan);
-    gb_tally_add_shared(&store->tally, GB_COUNT_left_drive, scan.count);
+    gb_counters_add_shared(&store->counters, GB_COUNT_left_drive, scan.count);
     gb_store_log(store, GOBLIN_LOG_WARN,
                  "a drive or segment was lost after an unclean shutdown: %llu other objects are "
                  "dropped, because it may have held newer values of them",

@@ -196,7 +196,8 @@ static bool is_kept(struct goblin *store, const struct gb_entry *entry)
     const struct gb_record *record = &entry->record;
     bool expired = gb_renewals_is_final(store, record->sequence, record->expires_ms);
     if (expired || gb_oldest_covers(store, entry)) {
-        gb_tally_add_shared(&store->tally, expired ? GB_COUNT_left_expired : GB_COUNT_left_ram, 1);
+        gb_counters_add_shared(&store->counters,
+                               expired ? GB_COUNT_left_expired : GB_COUNT_left_ram, 1);
         gb_recover_delete(store, entry);
         return false;
     }
@@ -408,8 +409,8 @@ static int apply_meta(struct goblin *store, const struct gb_entry *entry)
         struct gb_item *item = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
         bool applies = item != NULL && atomic_load(&item->sequence) == record->link;
         if (applies && gb_renewals_is_final(store, record->link, record->expires_ms)) {
-            gb_tally_add_shared(&store->tally, GB_COUNT_left_expired,
-                                gb_store_forget_locked(store, &lookup.locked, item));
+            gb_counters_add_shared(&store->counters, GB_COUNT_left_expired,
+                                   gb_store_forget_locked(store, &lookup.locked, item));
             applies = false;
         }
         /* Updates are replayed in order, so the last one wins. */
@@ -637,7 +638,7 @@ static int choose_replay_start(struct goblin *store, uint64_t *replay_start,
     gb_store_log(store, GOBLIN_LOG_WARN,
                  "a drive or segment and the following checkpoint are lost: replaced or deleted "
                  "values may reappear");
-    gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, 1);
+    gb_counters_add_shared(&store->counters, GB_COUNT_damage_at_open, 1);
     *replay_start = 0;
     return 0;
 }

@@ -139,7 +139,7 @@ void gb_run_state_begin(struct goblin *store)
             "objects may be missing or out of date: use goblin backup instead. But a copy that "
             "began after a crash is complete: accept it with goblin check --repair",
             store->drives[0].dir);
-        gb_tally_add_shared(&store->tally, GB_COUNT_damage_at_open, 1);
+        gb_counters_add_shared(&store->counters, GB_COUNT_damage_at_open, 1);
     }
     if (store->state.restoring) {
         gb_store_log(store, GOBLIN_LOG_WARN,

@@ -379,8 +379,9 @@ int gb_unwritten_drop(struct goblin *store)
     if (list->all || list->expiring || list->count > 0) {
         gb_catalog_walk(store, drop_if_outdated, store);
     }
-    gb_tally_add_shared(&store->tally, overdue ? GB_COUNT_downtime_dropped : GB_COUNT_crash_dropped,
-                        list->dropped);
+    gb_counters_add_shared(&store->counters,
+                           overdue ? GB_COUNT_downtime_dropped : GB_COUNT_crash_dropped,
+                           list->dropped);
     if (list->dropped > 0 && !overdue) {
         gb_store_log(store, GOBLIN_LOG_INFO,
                      "%llu objects are dropped, because changes to them may have been lost in the "

@@ -27,7 +27,7 @@ static bool remove_files(struct goblin *store, unsigned number)
     const struct gb_drive *drive = &store->drives[number];
     uint64_t max_files = needed_bytes(store) / store->segments.segment_bytes + 2;
     /* The oldest segments are on all drives and in all lanes. */
-    uint64_t max_reclaimed = gb_tally_get(&store->tally, GB_COUNT_segments_reclaimed) +
+    uint64_t max_reclaimed = gb_counters_get(&store->counters, GB_COUNT_segments_reclaimed) +
                              max_files * store->drive_count + store->lane_count;
     uint64_t files = 0;
     for (uint32_t left = 2 * store->segments.count;
@@ -36,7 +36,8 @@ static bool remove_files(struct goblin *store, unsigned number)
          left--) {
         if (gb_segments_drop_spare_file(&store->segments, number, 0)) {
             files++;
-        } else if (gb_tally_get(&store->tally, GB_COUNT_segments_reclaimed) >= max_reclaimed ||
+        } else if (gb_counters_get(&store->counters, GB_COUNT_segments_reclaimed) >=
+                       max_reclaimed ||
                    gb_reclaim_some(store, GB_EFFORT_EVICT) <= 0) {
             break;
         }

@@ -85,7 +85,7 @@ int gb_admission_allow(struct goblin *store, struct goblin_slice key,
     if (!gb_write_budget_is_spent(store) || is_exempt(store, key, options)) {
         return 0;
     }
-    gb_tally_add_shared(&store->tally, GB_COUNT_admission_rejected, 1);
+    gb_counters_add_shared(&store->counters, GB_COUNT_admission_rejected, 1);
     gb_key_sample_refuse(&store->evictions.sample, gb_index_hash(store->index, key.data, key.len));
     return -EDQUOT;
 }
@@ -129,7 +129,7 @@ int gb_admission_publish(struct goblin *store, struct gb_publication *publicatio
     }
     int result = gb_publish(store, publication);
     if (publication->ram_only && result == GOBLIN_OK) {
-        gb_tally_add(&publication->lane->tally, GB_COUNT_admission_refused, 1);
+        gb_counters_add(&publication->lane->counters, GB_COUNT_admission_refused, 1);
     }
     return result;
 }
@@ -238,7 +238,7 @@ static int write_object(struct goblin *store, struct goblin_slice key, enum gb_c
     rc = gb_publish(store, &publication);
     gb_lane_unlock(publication.lane);
     free(copy.payload);
-    gb_tally_add_shared(&store->tally, GB_COUNT_admission_written, rc == GOBLIN_OK);
+    gb_counters_add_shared(&store->counters, GB_COUNT_admission_written, rc == GOBLIN_OK);
     return rc < 0 ? rc : 0;
 }
 

@@ -132,7 +132,7 @@ static int change_locked(struct goblin *store, struct gb_locked *locked, struct 
         return GOBLIN_MISS;
     }
     if (expired) {
-        gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, 1);
+        gb_counters_add_shared(&store->counters, GB_COUNT_left_expired, 1);
         delete_item(store, locked, item, change);
         return GOBLIN_MISS;
     }
@@ -211,7 +211,7 @@ static void forget_unrecorded(struct goblin *store, const struct change *change)
         gb_store_note_unindexed(store, item);
         atomic_store(&store->log_has_outdated, true);
         bool removed = gb_store_forget_locked(store, &lookup.locked, item);
-        gb_tally_add_shared(&store->tally, GB_COUNT_left_deleted, removed);
+        gb_counters_add_shared(&store->counters, GB_COUNT_left_deleted, removed);
     }
     gb_catalog_unlock(&lookup);
 }
@@ -262,8 +262,8 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
         gb_order_unlock(store);
     }
     if (result == GOBLIN_OK) {
-        gb_tally_add(&lane->tally, erase ? GB_COUNT_deletes : GB_COUNT_amends, 1);
-        gb_tally_add(&lane->tally, GB_COUNT_left_deleted, erase);
+        gb_counters_add(&lane->counters, erase ? GB_COUNT_deletes : GB_COUNT_amends, 1);
+        gb_counters_add(&lane->counters, GB_COUNT_left_deleted, erase);
     } else if (result == GOBLIN_MISS && erase) {
         gb_key_sample_delete_absent(&store->evictions.sample, hash);
     }

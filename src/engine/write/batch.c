@@ -534,7 +534,7 @@ static int write_members(struct gb_batch *batch)
     if (batch->is_ordered) {
         gb_order_advance(store, first);
     }
-    gb_tally_add(&batch->members[0].lane->tally, GB_COUNT_batches, 1);
+    gb_counters_add(&batch->members[0].lane->counters, GB_COUNT_batches, 1);
     return GOBLIN_OK;
 }
 

@@ -69,7 +69,7 @@ static void publish_put(struct gb_batch *batch, struct gb_batch_member *member)
 {
     struct goblin *store = batch->store;
     struct gb_item *item = member->item;
-    struct gb_tally *tally = &member->lane->tally;
+    struct gb_counters *counters = &member->lane->counters;
     struct gb_unpacked unpacked;
     if (item == NULL) {
         item = gb_stub_unpack(&(struct gb_stub){.size = member->record.size}, member->change->key,
@@ -90,11 +90,11 @@ static void publish_put(struct gb_batch *batch, struct gb_batch_member *member)
         replaced = gb_catalog_set_locked(store, &member->locked, item);
         GB_ASSERT(replaced >= 0); /* it inserts nothing into the hash table */
     }
-    gb_tally_add(tally, GB_COUNT_left_overwritten, replaced > 0);
+    gb_counters_add(counters, GB_COUNT_left_overwritten, replaced > 0);
     member->change->version = member->record.version;
-    gb_tally_add(tally, GB_COUNT_puts, 1);
-    gb_tally_add(tally, GB_COUNT_put_bytes, gb_batch_payload_len(member));
-    gb_tally_add(tally, GB_COUNT_put_key_bytes, gb_batch_key_len(member));
+    gb_counters_add(counters, GB_COUNT_puts, 1);
+    gb_counters_add(counters, GB_COUNT_put_bytes, gb_batch_payload_len(member));
+    gb_counters_add(counters, GB_COUNT_put_key_bytes, gb_batch_key_len(member));
 }
 
 static void publish_delete(struct gb_batch *batch, struct gb_batch_member *member)
@@ -106,8 +106,8 @@ static void publish_delete(struct gb_batch *batch, struct gb_batch_member *membe
         gb_store_forget_locked(batch->store, &member->locked, old);
         gb_batch_deletes_add(member->lane,
                              (struct gb_batch_delete){member->locked.hash, member->record.link});
-        gb_tally_add(&member->lane->tally, GB_COUNT_deletes, 1);
-        gb_tally_add(&member->lane->tally, GB_COUNT_left_deleted, 1);
+        gb_counters_add(&member->lane->counters, GB_COUNT_deletes, 1);
+        gb_counters_add(&member->lane->counters, GB_COUNT_left_deleted, 1);
     } else {
         gb_key_sample_delete_absent(&batch->store->evictions.sample, member->locked.hash);
     }

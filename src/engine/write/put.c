@@ -235,7 +235,7 @@ static int update_index(struct goblin *store, struct gb_publication *publication
     }
     if (result == GOBLIN_OK && publication->source_sequence == 0) {
         gb_evict_note_put(&store->evictions, publication->hash, key.len + publication->object_size);
-        gb_tally_add(&publication->lane->tally, GB_COUNT_left_overwritten, old != NULL);
+        gb_counters_add(&publication->lane->counters, GB_COUNT_left_overwritten, old != NULL);
     }
     gb_index_unlock(&locked);
     return result;
@@ -367,7 +367,7 @@ int gb_publish(struct goblin *store, struct gb_publication *publication)
 
 int gb_would_wait(struct goblin *store)
 {
-    gb_tally_add_shared(&store->tally, GB_COUNT_would_wait, 1);
+    gb_counters_add_shared(&store->counters, GB_COUNT_would_wait, 1);
     return -EAGAIN;
 }
 
@@ -432,10 +432,11 @@ static int put_inline(struct goblin *store, struct gb_publication *publication, 
         return gb_would_wait(store);
     }
     int result = gb_admission_publish(store, publication);
-    gb_tally_add(&lane->tally, result == GOBLIN_OK ? GB_COUNT_puts : GB_COUNT_puts_refused,
-                 result >= 0);
-    gb_tally_add(&lane->tally, GB_COUNT_put_bytes, result == GOBLIN_OK ? size : 0);
-    gb_tally_add(&lane->tally, GB_COUNT_put_key_bytes, result == GOBLIN_OK ? record->key_len : 0);
+    gb_counters_add(&lane->counters, result == GOBLIN_OK ? GB_COUNT_puts : GB_COUNT_puts_refused,
+                    result >= 0);
+    gb_counters_add(&lane->counters, GB_COUNT_put_bytes, result == GOBLIN_OK ? size : 0);
+    gb_counters_add(&lane->counters, GB_COUNT_put_key_bytes,
+                    result == GOBLIN_OK ? record->key_len : 0);
     gb_lane_unlock(lane);
     if (version != NULL) {
         *version = publication->version;

@@ -355,10 +355,12 @@ static int publish_value(struct goblin_writer *writer, bool extents, uint64_t *v
     gb_lane_lock(lane);
     int result =
         extents ? gb_publish(store, &publication) : gb_admission_publish(store, &publication);
-    gb_tally_add(&lane->tally, result == GOBLIN_OK ? GB_COUNT_puts : GB_COUNT_puts_refused,
-                 result >= 0);
-    gb_tally_add(&lane->tally, GB_COUNT_put_bytes, result == GOBLIN_OK ? writer->payload_len : 0);
-    gb_tally_add(&lane->tally, GB_COUNT_put_key_bytes, result == GOBLIN_OK ? writer->key_len : 0);
+    gb_counters_add(&lane->counters, result == GOBLIN_OK ? GB_COUNT_puts : GB_COUNT_puts_refused,
+                    result >= 0);
+    gb_counters_add(&lane->counters, GB_COUNT_put_bytes,
+                    result == GOBLIN_OK ? writer->payload_len : 0);
+    gb_counters_add(&lane->counters, GB_COUNT_put_key_bytes,
+                    result == GOBLIN_OK ? writer->key_len : 0);
     note_unsafe_extents(writer);
     gb_lane_unlock(lane);
     *version = publication.version;

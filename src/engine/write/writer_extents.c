@@ -224,7 +224,7 @@ static void note_write_error(struct goblin_writer *writer, struct gb_segment *se
                              uint64_t offset, int error)
 {
     writer->write_failed = true;
-    gb_tally_add_shared(&writer->store->tally, GB_COUNT_write_errors, 1);
+    gb_counters_add_shared(&writer->store->counters, GB_COUNT_write_errors, 1);
     gb_device_write_failed(writer->store, segment, offset, error);
 }
 

@@ -154,7 +154,7 @@ int gb_writer_rescue(struct goblin_writer *writer)
         gb_writer_abandon_extent(writer);
         /* The stream no longer keeps the failed segment from being emptied. */
         gb_store_wake(store, GB_SEALER | GB_CLEANER);
-        gb_tally_add_shared(&store->tally, GB_COUNT_streams_rescued, 1);
+        gb_counters_add_shared(&store->counters, GB_COUNT_streams_rescued, 1);
     }
     return rc;
 }

@@ -10,7 +10,7 @@
 #define KEY        GOBLIN_LITERAL("k")
 #define PATIENCE_S 60
 
-struct tally {
+struct counters {
     unsigned served;
     unsigned refused;
 };
@@ -35,21 +35,22 @@ static struct goblin_client *start(struct gb_serve *serve, uint64_t network_byte
 
 static void count(void *arg, const struct goblin_client_event *event)
 {
-    struct tally *tally = arg;
-    tally->served += event->status == GOBLIN_OK;
-    tally->refused += event->status == -ENOSPC;
+    struct counters *counters = arg;
+    counters->served += event->status == GOBLIN_OK;
+    counters->refused += event->status == -ENOSPC;
 }
 
-static struct goblin_client_watch *watch(struct goblin_client *client, struct tally *tally)
+static struct goblin_client_watch *watch(struct goblin_client *client, struct counters *counters)
 {
     struct goblin_client_watch *made = NULL;
-    assert_int_equal(goblin_client_watch(&made, client, &KEY, 1, count, tally), GOBLIN_OK);
+    assert_int_equal(goblin_client_watch(&made, client, &KEY, 1, count, counters), GOBLIN_OK);
     return made;
 }
 
-static void await_events(struct goblin_client *client, const struct tally *tally, unsigned wanted)
+static void await_events(struct goblin_client *client, const struct counters *counters,
+                         unsigned wanted)
 {
-    for (time_t until = time(NULL) + PATIENCE_S; tally->served + tally->refused < wanted;) {
+    for (time_t until = time(NULL) + PATIENCE_S; counters->served + counters->refused < wanted;) {
         assert_true(time(NULL) < until);
         (void)goblin_client_poll(client, 100);
     }
@@ -65,10 +66,10 @@ static void goaway__leaves_the_watch_and_moves_other_calls(void **state)
     /* Its last stream is the highest possible, so it refuses none that has begun. */
     static const unsigned char goaway[17] = {0, 0, 8, GB_H2_GOAWAY, [9] = 0x7f, 0xff, 0xff, 0xff};
     struct goblin_client *client = start(*state, 32 << 20);
-    struct tally tally = {0};
+    struct counters counters = {0};
     for (unsigned i = 1; i <= 2 * GB_CHANNEL_CONNECTIONS_MAX; i++) {
-        struct gb_client_call *call = (struct gb_client_call *)watch(client, &tally);
-        await_events(client, &tally, i);
+        struct gb_client_call *call = (struct gb_client_call *)watch(client, &counters);
+        await_events(client, &counters, i);
         assert_true(gb_connection_feed(call->attempt.connection, goaway, sizeof(goaway)));
         expect_served(client);
         assert_non_null(call->attempt.connection);
@@ -82,12 +83,12 @@ static void watches__outnumber_the_streams_of_a_connection(void **state)
     static struct goblin_client_watch *watches[COUNT];
     struct gb_serve *serve = *state;
     struct goblin_client *client = start(serve, 16 << 20);
-    struct tally tally = {0};
+    struct counters counters = {0};
     for (unsigned i = 0; i < COUNT; i++) {
-        watches[i] = watch(client, &tally);
+        watches[i] = watch(client, &counters);
     }
-    await_events(client, &tally, COUNT);
-    assert_int_equal(tally.served, COUNT);
+    await_events(client, &counters, COUNT);
+    assert_int_equal(counters.served, COUNT);
     expect_served(client);
     for (unsigned i = 0; i < COUNT; i++) {
         goblin_client_unwatch(watches[i]);
@@ -97,21 +98,21 @@ static void watches__outnumber_the_streams_of_a_connection(void **state)
     goblin_client_close(client);
 }
 
-static void watch_many(struct goblin_client *client, struct tally *tally, unsigned number)
+static void watch_many(struct goblin_client *client, struct counters *counters, unsigned number)
 {
     for (unsigned i = 0; i < number; i++) {
-        (void)watch(client, tally);
+        (void)watch(client, counters);
     }
-    await_events(client, tally, number);
+    await_events(client, counters, number);
 }
 
 static void watches__are_refused_before_they_fill_the_node(void **state)
 {
     enum { EARLY = 100, COUNT = 4000 };
     struct goblin_client *client = start(*state, 4 << 20);
-    struct tally single = {0};
-    struct tally early = {0};
-    struct tally burst = {0};
+    struct counters single = {0};
+    struct counters early = {0};
+    struct counters burst = {0};
     struct goblin_client_watch *first = watch(client, &single);
     watch_many(client, &early, EARLY);
     watch_many(client, &burst, COUNT);
@@ -126,7 +127,7 @@ static void watches__are_refused_before_they_fill_the_node(void **state)
 
     goblin_client_unwatch(first);
     expect_served(client);
-    single = (struct tally){0};
+    single = (struct counters){0};
     watch_many(client, &single, 1);
     assert_int_equal(single.served, 1);
     goblin_client_close(client);
@@ -139,8 +140,8 @@ static void watches__outlast_queued_frames_in_a_full_share(void **state)
     struct gb_serve *serve = *state;
     struct goblin_client *client = start(serve, 4 << 20);
     struct goblin_client *other = open_client(serve);
-    struct tally early = {0};
-    struct tally filling = {0};
+    struct counters early = {0};
+    struct counters filling = {0};
     watch_many(client, &early, EARLY);
     struct goblin_client_watch *last = watch(client, &early);
     await_events(client, &early, EARLY + 1);
@@ -166,14 +167,14 @@ static void watches__are_refused_at_the_limit_of_a_client(void **state)
     struct goblin_client *client = start(*state, 16 << 20);
     struct goblin_client_watch *last = NULL;
     struct goblin_client_watch *excess = NULL;
-    struct tally tally = {0};
+    struct counters counters = {0};
     for (unsigned i = 0; i < GB_CLIENT_WATCHES_MAX; i++) {
-        last = watch(client, &tally);
+        last = watch(client, &counters);
     }
-    assert_int_equal(goblin_client_watch(&excess, client, &KEY, 1, count, &tally), -ENOSPC);
+    assert_int_equal(goblin_client_watch(&excess, client, &KEY, 1, count, &counters), -ENOSPC);
     assert_non_null(strstr(goblin_client_last_error(client), "watches"));
     goblin_client_unwatch(last);
-    (void)watch(client, &tally);
+    (void)watch(client, &counters);
     goblin_client_close(client);
 }
 

@@ -311,7 +311,7 @@ static int open_once(struct simrun *run, struct goblin_error *error)
             rc = goblin_reader_create(&run->reader, run->store, NULL);
         }
         /* The oracle takes evictions for the reader for those of the open, which are durable. */
-        if (gb_tally_get(&run->store->tally, GB_COUNT_left_ram) > 0) {
+        if (gb_counters_get(&run->store->counters, GB_COUNT_left_ram) > 0) {
             gb_pending_file_sync_watermarks(run->store);
         }
     } else {

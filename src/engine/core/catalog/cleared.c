@@ -65,7 +65,8 @@ void gb_cleared_publish(struct goblin *store, struct gb_keypages *old_tree)
     uint64_t block_stamp = gb_arena_stamp(&store->arena);
     (void)pthread_rwlock_wrlock(&cleared->lock);
     uint64_t counted = atomic_exchange(&store->group_clears.leftovers, 0);
-    gb_tally_add_shared(&store->tally, GB_COUNT_left_cleared, gb_catalog_count(store) - counted);
+    gb_counters_add_shared(&store->counters, GB_COUNT_left_cleared,
+                           gb_catalog_count(store) - counted);
     /* This comes first, so that all objects disappear in one step. */
     atomic_store(&cleared->before, gb_store_next_sequence(store));
     atomic_store(&cleared->block_stamp, block_stamp);

@@ -46,7 +46,7 @@ void gb_group_clears_publish(struct goblin *store, unsigned group, uint64_t sequ
     atomic_fetch_add(&store->group_clears.leftovers, objects);
     GB_DEV_ASSERT(atomic_load(&store->group_clears.leftovers) <= gb_catalog_count(store));
     (void)pthread_rwlock_unlock(&cleared->lock);
-    gb_tally_add_shared(&store->tally, GB_COUNT_left_cleared, objects);
+    gb_counters_add_shared(&store->counters, GB_COUNT_left_cleared, objects);
 }
 
 /* The walk itself removes leftovers, and visits only the other objects. */

@@ -257,7 +257,7 @@ bool gb_budget_is_before_first_put(const struct goblin *store)
 {
     uint64_t puts = 0;
     for (unsigned i = 0; i < store->lane_count; i++) {
-        puts += gb_tally_get(&store->lanes[i].tally, GB_COUNT_puts);
+        puts += gb_counters_get(&store->lanes[i].counters, GB_COUNT_puts);
     }
     return puts == 0;
 }

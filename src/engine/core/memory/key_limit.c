@@ -114,7 +114,7 @@ bool gb_key_limit_await(struct goblin *store)
 {
     struct gb_key_limit *limit = &store->evictions.key_limit;
     GB_DEV_ASSERT(!store->cleaner.running || !pthread_equal(pthread_self(), store->cleaner.thread));
-    gb_tally_add_shared(&store->tally, GB_COUNT_puts_delayed, 1);
+    gb_counters_add_shared(&store->counters, GB_COUNT_puts_delayed, 1);
     (void)pthread_mutex_lock(&limit->lock);
     uint64_t steps = limit->steps;
     atomic_fetch_add(&limit->waiting, 1);

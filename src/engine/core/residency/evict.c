@@ -154,11 +154,11 @@ void gb_evict_locked(struct goblin *store, struct gb_locked *locked, const struc
     if (!gb_evict_forget_locked(store, locked, item, absences[cause])) {
         return;
     }
-    gb_tally_add_shared(&store->tally, counters[cause], 1);
+    gb_counters_add_shared(&store->counters, counters[cause], 1);
     struct goblin_info info;
     gb_item_describe(item, &info);
     if (gb_parts_is_part(gb_item_key_slice(item), info.marks, info.flags)) {
-        gb_tally_add_shared(&store->tally, GB_COUNT_tables_evicted, 1);
+        gb_counters_add_shared(&store->counters, GB_COUNT_tables_evicted, 1);
     }
     if (atomic_load_explicit(&store->evictions.watched, memory_order_relaxed)) {
         /* The item is still readable: the clock hand cannot finish walking its block while the

@@ -340,7 +340,7 @@ bool gb_residency_admit(struct goblin *store, const struct gb_item *item, unsign
     }
     (void)pthread_mutex_unlock(&store->residency.lock);
     if (promotion->place == 0) {
-        gb_tally_add_shared(&store->tally, GB_COUNT_promotions_refused, 1);
+        gb_counters_add_shared(&store->counters, GB_COUNT_promotions_refused, 1);
         return false;
     }
     GB_DEV_ASSERT(candidate.shape.resident > old_resident && candidate.shape.resident <= size);
@@ -467,7 +467,7 @@ void gb_residency_finish(struct goblin *store, struct gb_promotion *promotion)
                               atomic_load_explicit(&current->accesses, memory_order_relaxed),
                               memory_order_relaxed);
         bool replaced = gb_catalog_replace_item_locked(store, &lookup.locked, current, copy);
-        gb_tally_add_shared(&store->tally, GB_COUNT_promotions, replaced);
+        gb_counters_add_shared(&store->counters, GB_COUNT_promotions, replaced);
     }
     gb_catalog_unlock(&lookup);
     gb_residency_drop(store, promotion);

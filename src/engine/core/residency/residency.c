@@ -277,7 +277,7 @@ static uint32_t move_item(struct goblin *store, struct gb_locked *locked,
     gb_item_copy(copy, item, &shape);
     gb_steps_count(0, gb_item_footprint(copy));
     (void)gb_catalog_replace_item_locked(store, locked, item, copy);
-    gb_tally_add_shared(&store->tally, GB_COUNT_arena_moved_bytes, gb_item_footprint(copy));
+    gb_counters_add_shared(&store->counters, GB_COUNT_arena_moved_bytes, gb_item_footprint(copy));
     return gb_item_footprint(copy);
 }
 
@@ -290,7 +290,7 @@ static uint32_t move_or_remove_item(struct goblin *store, struct gb_locked *lock
     if (gb_expired(gb_item_expiry(item), store->residency.prefetch_ms)) {
         gb_store_note_unindexed(store, item);
         bool removed = gb_store_forget_locked(store, locked, item);
-        gb_tally_add_shared(&store->tally, GB_COUNT_left_expired, removed);
+        gb_counters_add_shared(&store->counters, GB_COUNT_left_expired, removed);
         return 0;
     }
     /* A RAM-only value has no copy on disk, so it is evicted instead of being cut. */

@@ -130,20 +130,20 @@ static struct gb_churn_store *store_create(void)
     store->write_rate = 3 << 20;
     struct gb_churn_operation read = {.took_ns = 1000, .is_disk = true};
     for (int phase = 0; phase < GB_CHURN_PHASES; phase++) {
-        gb_churn_tally_begin(&store->reads[phase], 0);
+        gb_churn_counters_begin(&store->reads[phase], 0);
         read.ended_ns = 2000000;
         read.took_ns = phase == GB_CHURN_BUSY ? 150000 : 100000;
-        gb_churn_tally_add(&store->reads[phase], &read);
-        gb_churn_tally_end(&store->reads[phase], 3000000);
+        gb_churn_counters_add(&store->reads[phase], &read);
+        gb_churn_counters_end(&store->reads[phase], 3000000);
         store->phases[phase] = (uint8_t)phase;
         store->read_timeline.seconds[phase].count = 1;
         store->read_timeline.seconds[phase].p99_ns = read.took_ns;
     }
     const struct gb_churn_operation put = {
         .ended_ns = 500000000, .took_ns = 2000000, .bytes = 1 << 20};
-    gb_churn_tally_begin(&store->writes, 0);
-    gb_churn_tally_add(&store->writes, &put);
-    gb_churn_tally_end(&store->writes, 500000000);
+    gb_churn_counters_begin(&store->writes, 0);
+    gb_churn_counters_add(&store->writes, &put);
+    gb_churn_counters_end(&store->writes, 500000000);
     store->write_timeline.seconds[1].bytes = 1 << 20;
     store->seconds = 3;
     store->checked = 10;

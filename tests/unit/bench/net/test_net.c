@@ -69,7 +69,7 @@ static void net_options__have_defaults_and_limits(void **state)
 /* ---- rows ---------------------------------------------------------------------------------- */
 
 static struct gb_net net;
-static struct gb_net_tally tally;
+static struct gb_net_counters tally;
 
 static void forget_rows(void)
 {
@@ -83,7 +83,7 @@ static struct gb_net_row *turn(const char *peer, uint64_t gets, uint64_t bytes, 
 {
     struct gb_net_row *row = gb_net_row(&net, "some", "get", peer);
     assert_non_null(row);
-    gb_net_tally_init(&tally);
+    gb_net_counters_init(&tally);
     tally.requests = gets;
     tally.asked = gets;
     tally.hits = gets;
@@ -136,7 +136,7 @@ static void assert_range(struct gb_median_range range, double median, double min
 static struct gb_net_row *timed_run(const char *peer, uint64_t gets, uint64_t p99_ns, double cpu_s)
 {
     struct gb_net_row *row = gb_net_row(&net, "some", "get", peer);
-    gb_net_tally_init(&tally);
+    gb_net_counters_init(&tally);
     tally.asked = tally.hits = gets;
     tally.got_bytes = gets * GB_KIB;
     tally.seconds = 1;
@@ -213,9 +213,9 @@ static void hit_ratio__counts_refused_gets_as_misses(void **state)
 {
     (void)state;
     struct gb_net_row *row = turn("extstore", 30, 30, 1);
-    row->tally.asked += 10;
-    row->tally.misses = 6;
-    row->tally.refused = 4;
+    row->counters.asked += 10;
+    row->counters.misses = 6;
+    row->counters.refused = 4;
     assert_true(gb_net_row_hit_ratio(row) == 0.75);
     forget_rows();
 }
@@ -230,10 +230,10 @@ static void run__is_void_with_wrong_values_or_losses_of_ours(void **state)
     ours->lost = 1;
     assert_true(gb_net_is_void(&net));
     ours->lost = 0;
-    other->tally.wrong = 1;
+    other->counters.wrong = 1;
     assert_true(gb_net_is_void(&net));
-    other->tally.wrong = 0;
-    other->tally.errors = 1;
+    other->counters.wrong = 0;
+    other->counters.errors = 1;
     assert_true(gb_net_is_void(&net));
     forget_rows();
 }

@@ -41,7 +41,7 @@ struct fake {
 
 static struct fake fake;
 static struct gb_net_set set;
-static struct gb_net_tally tally;
+static struct gb_net_counters tally;
 
 /* ---- the server ---------------------------------------------------------------------------- */
 

@@ -24,8 +24,8 @@ static const struct gb_worker_record records[REQUESTS] = {
 };
 static const struct gb_chunk chunks[] = {{10, 1000}, {8, 2000}, {12, 9000}, {8, 3000}, {12, 5000}};
 
-static void give_slice(struct gb_study_tally *tally, const struct gb_worker *worker, size_t number,
-                       struct gb_reads_writer *csv)
+static void give_slice(struct gb_study_counters *tally, const struct gb_worker *worker,
+                       size_t number, struct gb_reads_writer *csv)
 {
     /* Requests 0 and 1 have three chunks together, 2 and 3 have two. */
     size_t chunk = number == 0 ? 0 : 3;
@@ -33,7 +33,7 @@ static void give_slice(struct gb_study_tally *tally, const struct gb_worker *wor
         .number = number, .first = number * 2, .count = 2, .half = REQUESTS / 2};
     memcpy(worker->shared->records, records + slice.first, 2 * sizeof(records[0]));
     memcpy(worker->shared->chunks, chunks + chunk, (3 - number) * sizeof(chunks[0]));
-    assert_int_equal(gb_study_tally_slice(tally, worker, &slice, csv), 0);
+    assert_int_equal(gb_study_counters_slice(tally, worker, &slice, csv), 0);
 }
 
 static void check_result(const struct gb_engine_result *result)
@@ -84,21 +84,21 @@ static void study_tally__sums_up_two_slices(void **state)
         .content = &content,
         .shared = gb_worker_shared_create(REQUESTS, 1 << 20),
     };
-    struct gb_study_tally *tally = malloc(sizeof(*tally));
+    struct gb_study_counters *tally = malloc(sizeof(*tally));
     struct gb_engine_result result;
     assert_non_null(tally);
     assert_non_null(worker.shared);
-    gb_study_tally_init(tally, RATE_BPS);
+    gb_study_counters_init(tally, RATE_BPS);
     tally->populate_peak_bytes = 7;
     tally->replay_peak_bytes = 9;
     give_slice(tally, &worker, 0, csv);
     give_slice(tally, &worker, 1, csv);
     assert_int_equal(gb_reads_writer_close(csv), 0);
-    gb_study_tally_result(tally, &worker, &schedule, &result);
+    gb_study_counters_result(tally, &worker, &schedule, &result);
     check_result(&result);
     check_csv(path);
     unlink(path);
-    gb_study_tally_fini(tally);
+    gb_study_counters_fini(tally);
     free(tally);
     gb_worker_shared_destroy(worker.shared);
 }

@@ -1,7 +1,7 @@
 /* Operations into figures, and the pace that they are asked for at. */
 #include "base/clock.h"
 #include "bench/util/pace.h"
-#include "bench/worker/churn_tally.h"
+#include "bench/worker/churn_counters.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -14,19 +14,19 @@
 static const uint64_t ms = 1000000;
 static const uint64_t s = 1000000000;
 
-static struct gb_churn_tally *tally_create(void)
+static struct gb_churn_counters *tally_create(void)
 {
-    struct gb_churn_tally *tally = calloc(1, sizeof(*tally));
+    struct gb_churn_counters *tally = calloc(1, sizeof(*tally));
     assert_non_null(tally);
-    gb_churn_tally_init(tally);
+    gb_churn_counters_init(tally);
     return tally;
 }
 
-static void add(struct gb_churn_tally *tally, uint64_t ended_ns, uint64_t took_ns, bool is_disk)
+static void add(struct gb_churn_counters *tally, uint64_t ended_ns, uint64_t took_ns, bool is_disk)
 {
     const struct gb_churn_operation operation = {
         .ended_ns = ended_ns, .took_ns = took_ns, .bytes = 10, .is_disk = is_disk};
-    gb_churn_tally_add(tally, &operation);
+    gb_churn_counters_add(tally, &operation);
 }
 
 static void churn_tally__sees_the_longest_gap_at_either_end_and_between(void **state)
@@ -39,11 +39,11 @@ static void churn_tally__sees_the_longest_gap_at_either_end_and_between(void **s
         {110, 130, 70},
     };
     for (size_t i = 0; i < sizeof(ends) / sizeof(ends[0]); i++) {
-        struct gb_churn_tally *tally = tally_create();
-        gb_churn_tally_begin(tally, 100 * ms);
+        struct gb_churn_counters *tally = tally_create();
+        gb_churn_counters_begin(tally, 100 * ms);
         add(tally, ends[i][0] * ms, ms, true);
         add(tally, ends[i][1] * ms, ms, true);
-        gb_churn_tally_end(tally, 200 * ms);
+        gb_churn_counters_end(tally, 200 * ms);
         assert_int_equal(tally->gap_ns, ends[i][2] * ms);
         assert_int_equal(tally->ns, 100 * ms);
         free(tally);
@@ -53,13 +53,13 @@ static void churn_tally__sees_the_longest_gap_at_either_end_and_between(void **s
 static void churn_tally__leaves_out_the_time_between_two_stretches(void **state)
 {
     (void)state;
-    struct gb_churn_tally *tally = tally_create();
-    gb_churn_tally_begin(tally, 0);
+    struct gb_churn_counters *tally = tally_create();
+    gb_churn_counters_begin(tally, 0);
     add(tally, 5 * ms, ms, false);
-    gb_churn_tally_end(tally, 10 * ms);
-    gb_churn_tally_begin(tally, 9000 * ms);
+    gb_churn_counters_end(tally, 10 * ms);
+    gb_churn_counters_begin(tally, 9000 * ms);
     add(tally, 9007 * ms, ms, true);
-    gb_churn_tally_end(tally, 9010 * ms);
+    gb_churn_counters_end(tally, 9010 * ms);
     assert_int_equal(tally->gap_ns, 7 * ms);
     assert_int_equal(tally->ns, 20 * ms);
     assert_int_equal(tally->all.count, 2);
@@ -71,11 +71,11 @@ static void churn_tally__leaves_out_the_time_between_two_stretches(void **state)
 static void churn_tally__counts_misses_apart_from_times(void **state)
 {
     (void)state;
-    struct gb_churn_tally *tally = tally_create();
+    struct gb_churn_counters *tally = tally_create();
     const struct gb_churn_operation miss = {.ended_ns = 4 * ms, .took_ns = 99, .is_miss = true};
-    gb_churn_tally_begin(tally, 0);
-    gb_churn_tally_add(tally, &miss);
-    gb_churn_tally_end(tally, 6 * ms);
+    gb_churn_counters_begin(tally, 0);
+    gb_churn_counters_add(tally, &miss);
+    gb_churn_counters_end(tally, 6 * ms);
     assert_int_equal(tally->misses, 1);
     assert_int_equal(tally->all.count, 0);
     assert_int_equal(tally->gap_ns, 4 * ms);

@@ -21,7 +21,7 @@ static _Alignas(4096) unsigned char memory[COUNT * CHUNK];
 static unsigned char copied[65536];
 static struct gb_io *io;
 static struct gb_queue *queue;
-static struct gb_tally tally;
+static struct gb_counters tally;
 static struct gb_readahead ahead;
 
 static int set_up(void **state)
@@ -34,8 +34,8 @@ static int set_up(void **state)
     assert_int_equal(io->ops->file_write(file, contents, sizeof(contents), 0), sizeof(contents));
     assert_int_equal(io->ops->queue_create(io, GB_IO_MANY_MAX, &queue), 0);
     atomic_store(&tally.value[GB_COUNT_device_read_bytes], 0);
-    ahead =
-        (struct gb_readahead){.queue = &queue, .tally = &tally, .memory = memory, .count = COUNT};
+    ahead = (struct gb_readahead){
+        .queue = &queue, .counters = &tally, .memory = memory, .count = COUNT};
     gb_readahead_begin(&ahead, file, END);
     return 0;
 }
@@ -60,7 +60,7 @@ static void expect(uint64_t offset, uint32_t len)
 static uint64_t read_bytes(void)
 {
     gb_readahead_end(&ahead);
-    return gb_tally_get(&tally, GB_COUNT_device_read_bytes);
+    return gb_counters_get(&tally, GB_COUNT_device_read_bytes);
 }
 
 static void going_forward__reads_ahead_and_everything_once(void **state)

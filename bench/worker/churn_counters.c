@@ -1,5 +1,5 @@
-/* Latency counters and per-second timelines of the churn benchmark: see churn_tally.h. */
-#include "bench/worker/churn_tally.h"
+/* Latency counters and per-second timelines of the churn benchmark: see churn_counters.h. */
+#include "bench/worker/churn_counters.h"
 
 #include "base/assert.h"
 #include "base/bits.h"
@@ -7,27 +7,28 @@
 static const uint64_t second_ns = UINT64_C(1000000000);
 static const double tail_quantile = 0.99;
 
-void gb_churn_tally_init(struct gb_churn_tally *counters)
+void gb_churn_counters_init(struct gb_churn_counters *counters)
 {
     gb_histogram_init(&counters->all);
     gb_histogram_init(&counters->disk);
 }
 
-void gb_churn_tally_begin(struct gb_churn_tally *counters, uint64_t at_ns)
+void gb_churn_counters_begin(struct gb_churn_counters *counters, uint64_t at_ns)
 {
     counters->begun_ns = at_ns;
     counters->last_ns = at_ns;
 }
 
 /* Updates the longest time without a completion, given an event at `at_ns`. */
-static void update_max_gap(struct gb_churn_tally *counters, uint64_t at_ns)
+static void update_max_gap(struct gb_churn_counters *counters, uint64_t at_ns)
 {
     uint64_t gap_ns = at_ns > counters->last_ns ? at_ns - counters->last_ns : 0;
     counters->gap_ns = gb_max(counters->gap_ns, gap_ns);
     counters->last_ns = gb_max(counters->last_ns, at_ns);
 }
 
-void gb_churn_tally_add(struct gb_churn_tally *counters, const struct gb_churn_operation *operation)
+void gb_churn_counters_add(struct gb_churn_counters *counters,
+                           const struct gb_churn_operation *operation)
 {
     update_max_gap(counters, operation->ended_ns);
     if (operation->is_miss) {
@@ -41,7 +42,7 @@ void gb_churn_tally_add(struct gb_churn_tally *counters, const struct gb_churn_o
     }
 }
 
-void gb_churn_tally_end(struct gb_churn_tally *counters, uint64_t at_ns)
+void gb_churn_counters_end(struct gb_churn_counters *counters, uint64_t at_ns)
 {
     update_max_gap(counters, at_ns);
     counters->ns += at_ns - counters->begun_ns;

@@ -1,5 +1,5 @@
 /*
- * Statistics of the churn benchmark, updated as operations complete. A gb_churn_tally holds the
+ * Statistics of the churn benchmark, updated as operations complete. A gb_churn_counters holds the
  * counters of one kind of operation: latencies, bytes and the longest time without a completion. A
  * gb_churn_timeline holds one row for every second. Both are filled over one or more intervals; an
  * interval is one uninterrupted period of measurement.
@@ -9,8 +9,8 @@
  *
  * Threads: only the thread that adds operations may use a struct, until that thread has finished.
  */
-#ifndef GB_BENCH_CHURN_TALLY_H
-#define GB_BENCH_CHURN_TALLY_H
+#ifndef GB_BENCH_CHURN_COUNTERS_H
+#define GB_BENCH_CHURN_COUNTERS_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -27,7 +27,7 @@ struct gb_churn_operation {
     bool is_miss; /* a read that found nothing; counted, but adds no latency or bytes */
 };
 
-struct gb_churn_tally {
+struct gb_churn_counters {
     /* Latencies of all operations, and of those that needed the device. */
     struct gb_histogram all;
     struct gb_histogram disk;
@@ -42,14 +42,14 @@ struct gb_churn_tally {
 };
 
 /* Initializes the counters. The struct must already be zeroed. */
-void gb_churn_tally_init(struct gb_churn_tally *counters);
+void gb_churn_counters_init(struct gb_churn_counters *counters);
 
 /* Begin an interval, add an operation to it, and end it. Intervals accumulate. Operations must end
  * within the interval and be added in order. */
-void gb_churn_tally_begin(struct gb_churn_tally *counters, uint64_t at_ns);
-void gb_churn_tally_add(struct gb_churn_tally *counters,
-                        const struct gb_churn_operation *operation);
-void gb_churn_tally_end(struct gb_churn_tally *counters, uint64_t at_ns);
+void gb_churn_counters_begin(struct gb_churn_counters *counters, uint64_t at_ns);
+void gb_churn_counters_add(struct gb_churn_counters *counters,
+                           const struct gb_churn_operation *operation);
+void gb_churn_counters_end(struct gb_churn_counters *counters, uint64_t at_ns);
 
 /* One row of a timeline: the operations that ended in one second. */
 struct gb_churn_second {

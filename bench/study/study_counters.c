@@ -9,7 +9,7 @@
 
 enum { RSS_INTERVAL_NS = 200 * 1000 * 1000 };
 
-void gb_study_tally_init(struct gb_study_tally *counters, uint64_t link_rate_bps)
+void gb_study_counters_init(struct gb_study_counters *counters, uint64_t link_rate_bps)
 {
     memset(counters, 0, sizeof(*counters));
     gb_histogram_init(&counters->first);
@@ -19,14 +19,14 @@ void gb_study_tally_init(struct gb_study_tally *counters, uint64_t link_rate_bps
     gb_link_init(&counters->link, link_rate_bps);
 }
 
-void gb_study_tally_fini(struct gb_study_tally *counters)
+void gb_study_counters_fini(struct gb_study_counters *counters)
 {
     free(counters->rss);
     counters->rss = NULL;
 }
 
 /* Counts one request. A miss adds to the total time, but not to the latency histograms. */
-static void count_request(struct gb_study_tally *counters, const struct gb_read *read)
+static void count_request(struct gb_study_counters *counters, const struct gb_read *read)
 {
     gb_link_add(&counters->link, read->chunks, read->chunk_count, read->last_ns);
     counters->total_ns += read->last_ns;
@@ -51,8 +51,8 @@ static enum gb_read_source read_source(const struct gb_worker_record *record)
     return record->answer == GB_ENGINE_DISK ? GB_READ_DISK : GB_READ_RAM;
 }
 
-int gb_study_tally_slice(struct gb_study_tally *counters, const struct gb_worker *worker,
-                         const struct gb_study_slice *slice, struct gb_reads_writer *csv)
+int gb_study_counters_slice(struct gb_study_counters *counters, const struct gb_worker *worker,
+                            const struct gb_study_slice *slice, struct gb_reads_writer *csv)
 {
     /* The chunks of all records are stored consecutively, in the order of the records. */
     const struct gb_chunk *chunks = worker->shared->chunks;
@@ -81,8 +81,8 @@ int gb_study_tally_slice(struct gb_study_tally *counters, const struct gb_worker
     return rc < 0 ? rc : gb_reads_writer_flush(csv);
 }
 
-int gb_study_tally_sample_rss(struct gb_study_tally *counters, const struct gb_worker *worker,
-                              uint64_t started_ns)
+int gb_study_counters_sample_rss(struct gb_study_counters *counters, const struct gb_worker *worker,
+                                 uint64_t started_ns)
 {
     uint64_t now_ns = gb_clock_ns();
     uint64_t rss = 0;
@@ -108,8 +108,9 @@ int gb_study_tally_sample_rss(struct gb_study_tally *counters, const struct gb_w
     return 0;
 }
 
-void gb_study_tally_result(const struct gb_study_tally *counters, const struct gb_worker *worker,
-                           const struct gb_schedule *schedule, struct gb_engine_result *result)
+void gb_study_counters_result(const struct gb_study_counters *counters,
+                              const struct gb_worker *worker, const struct gb_schedule *schedule,
+                              struct gb_engine_result *result)
 {
     const struct gb_corpus *corpus = worker->content->corpus;
     memset(result, 0, sizeof(*result));
