@@ -66,7 +66,7 @@ static void maintain_memory(struct goblin *store)
     (void)gb_residency_reclaim(store, spare);
     gb_residency_recycle(store, spare);
     gb_residency_release(store);
-    gb_residency_serve_claim(store);
+    gb_residency_serve_promote_request(store);
     gb_arena_trim(&store->arena, GB_RESIDENCY_HAND);
     gb_index_form_huge_pages(store->index, 1);
     gb_arena_prefault(&store->arena, PREFAULT_BYTES >> store->arena.block_shift);
@@ -141,7 +141,7 @@ static int free_pinned_segment(struct goblin *store, bool last_resort)
     struct gb_segments *segments = &store->segments;
     uint32_t held = atomic_load(&segments->held_count);
     bool due = last_resort ? held > 0 && gb_segments_free_soon_count(segments) <=
-                                             gb_lane_reserved_segments(store, GB_CLAIM_PLAIN)
+                                             gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN)
                            : held > gb_segments_usable_count(segments) / HELD_SHARE;
     return due && gb_segments_free_held(segments, true) > 0;
 }
@@ -179,7 +179,7 @@ static bool needs_segments(struct goblin *store)
     struct gb_segments *segments = &store->segments;
     bool stalled =
         atomic_load(&store->cleaning.waiting) > 0 &&
-        gb_segments_free_count(segments) <= gb_lane_reserved_segments(store, GB_CLAIM_PLAIN);
+        gb_segments_free_count(segments) <= gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN);
     uint64_t target = gb_reclaim_target(store) + count_unwritable(store);
     if (stalled) {
         bool cache = store->options.mode == GOBLIN_MODE_CACHE;

@@ -133,7 +133,7 @@ static uint64_t disk_fill_permille(struct goblin *store, struct gb_part_sums evi
     struct supply supply = {.store = store};
     (void)gb_segments_visit(&store->segments, 0, count_supply, &supply);
     uint64_t segment_bytes = store->segments.segment_bytes;
-    uint64_t set_aside = gb_lane_reserved_segments(store, GB_CLAIM_PLAIN) +
+    uint64_t set_aside = gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN) +
                          gb_max(supply.parked, gb_checkpoint_last_slots(store));
     if (supply.usable <= set_aside) {
         return 1000;
@@ -240,7 +240,7 @@ void gb_native_stats(struct goblin *store, struct goblin_stats *stats)
     stats->reads_failing = gb_device_read_error(store) < 0;
     stats->writes_failing =
         gb_lane_lacks_files(store) ||
-        gb_device_write_error(store, gb_lane_reserved_segments(store, GB_CLAIM_PLAIN)) < 0;
+        gb_device_write_error(store, gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN)) < 0;
     stats->store_mode = store->options.mode != GOBLIN_MODE_CACHE;
     stats->volatile_mode = store->options.mode == GOBLIN_MODE_VOLATILE;
     stats->packed_index = store->options.index == GOBLIN_INDEX_PACKED;

@@ -121,7 +121,7 @@ struct gb_lane_stall {
 struct gb_reserve_waiter {
     struct gb_reserve_waiter *next;
     uint64_t need;
-    unsigned claim; /* an enum gb_claim */
+    unsigned priority; /* an enum gb_priority */
 };
 
 /* A lane's use of the reserve (log/lane_reserve.h). The lane's lock guards it. */
@@ -146,7 +146,7 @@ struct gb_lane {
 
     struct gb_segment *segment; /* the open segment, or NULL */
     uint64_t position;          /* offset of the next byte in the open segment */
-    /* An enum gb_claim. If the open segment was one of the last free ones, it is reserved for
+    /* An enum gb_priority. If the open segment was one of the last free ones, it is reserved for
      * appends of this priority or higher; other appends may not use it yet. */
     unsigned reserved_for;
     struct gb_lane_reserve reserve;

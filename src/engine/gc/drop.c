@@ -80,7 +80,7 @@ int gb_drop_with_tombstone(struct gb_mover *mover, struct goblin_slice key, bool
     struct gb_append append = {
         .record = {.type = GB_RECORD_DELETE, .key_len = (uint16_t)key.len},
         .key = key.data,
-        .claim = GB_CLAIM_MOVE,
+        .priority = GB_PRIORITY_MOVE,
     };
     gb_lane_lock(lane);
     int rc = gb_lane_begin(lane, &append);

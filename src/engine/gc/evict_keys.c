@@ -326,7 +326,7 @@ void gb_evict_keys_for_caller(struct goblin *store)
     /* The moves of many steps in a row would take the segment that garbage collection needs. A
  * whole round would evict for disk space, if it is only memory that its moves lack. */
     if (gb_segments_free_count(&store->segments) <=
-        gb_lane_reserved_segments(store, GB_CLAIM_PLAIN)) {
+        gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN)) {
         (void)gb_footers_settle(store, false);
         (void)gb_reclaim_some(store, GB_EFFORT_MOVE);
     }

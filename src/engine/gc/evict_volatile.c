@@ -99,7 +99,7 @@ static int delete_object(struct step *step, struct goblin_slice key, uint64_t se
     struct gb_append append = {
         .record = {.type = GB_RECORD_DELETE, .key_len = (uint16_t)key.len},
         .key = key.data,
-        .claim = GB_CLAIM_DELETE,
+        .priority = GB_PRIORITY_DELETE,
     };
     gb_lane_lock(lane);
     int rc = gb_lane_begin(lane, &append);
@@ -362,7 +362,7 @@ int gb_evict_volatile_for_disk(struct goblin *store, uint32_t unwritable)
      * objects before the writers are about to run out. */
     const uint32_t free_count = gb_segments_free_count(&store->segments);
     const bool is_urgent =
-        free_count <= gb_max(unwritable + 1, gb_lane_reserved_segments(store, GB_CLAIM_PLAIN));
+        free_count <= gb_max(unwritable + 1, gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN));
     if (!is_urgent && gb_segments_free_soon_count(&store->segments) >= gb_reclaim_target(store)) {
         return 0;
     }

@@ -119,7 +119,7 @@ static int expire_with_tombstone(struct goblin *store, const unsigned char *key,
     struct gb_append append = {
         .record = {.type = GB_RECORD_DELETE, .key_len = (uint16_t)key_len},
         .key = key,
-        .claim = GB_CLAIM_DELETE,
+        .priority = GB_PRIORITY_DELETE,
     };
     gb_lane_lock(lane);
     int rc = gb_lane_begin(lane, &append);

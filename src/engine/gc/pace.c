@@ -41,7 +41,7 @@ static void rest(struct gb_pace *pace, struct gb_mover *mover)
     }
     /* The reserve may have grown since the target was set. */
     int64_t reserve =
-        (int64_t)gb_min(gb_lane_reserved_segments(store, GB_CLAIM_PLAIN), pace->target - 1);
+        (int64_t)gb_min(gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN), pace->target - 1);
     int64_t spare =
         (int64_t)gb_min(gb_segments_free_count(&store->segments), pace->target) - reserve;
     /* The slack is a percentage: the spare segments as a share of those that the target requires,

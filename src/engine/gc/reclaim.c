@@ -142,7 +142,8 @@ uint32_t gb_reclaim_target(struct goblin *store)
     if (cache && usable < segments->count) {
         lanes = (uint32_t)gb_min(lanes, gb_max(1, usable / 8));
     }
-    return gb_lane_reserved_segments(store, GB_CLAIM_PLAIN) + (uint32_t)gb_max(lanes + more, ahead);
+    return gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN) +
+           (uint32_t)gb_max(lanes + more, ahead);
 }
 
 /* Returns whether to add another victim to the group. Small segments are grouped to share their

@@ -279,7 +279,7 @@ static int append_object_locked(struct gb_mover *mover, const struct source *sou
         .parts = {payload},
         .part_len = {source->size},
         .damaged = source->damaged.bits != NULL ? &source->damaged : NULL,
-        .claim = GB_CLAIM_MOVE,
+        .priority = GB_PRIORITY_MOVE,
     };
     bool is_member = source->sequence == mover->member.sequence;
     if (is_member) {
@@ -565,7 +565,7 @@ static int publish_extents(struct gb_mover *mover, const struct source *source,
                    .parts = {list->bytes},
                    .part_len = {list_bytes},
                    .extents = list->bytes,
-                   .claim = GB_CLAIM_MOVE},
+                   .priority = GB_PRIORITY_MOVE},
         .options = &unconditional,
         .form = GB_FORM_EXTENTS,
         .object_size = source->size,
@@ -699,7 +699,8 @@ static int append_delete_or_meta(struct gb_mover *mover, const struct gb_entry *
     GB_DEV_ASSERT(entry->record.type == GB_RECORD_DELETE || entry->record.type == GB_RECORD_META);
     struct goblin *store = mover->store;
     struct gb_lane *lane = gb_store_lane(store, entry->key, entry->record.key_len);
-    struct gb_append append = {.record = entry->record, .key = entry->key, .claim = GB_CLAIM_MOVE};
+    struct gb_append append = {
+        .record = entry->record, .key = entry->key, .priority = GB_PRIORITY_MOVE};
     /* The record stays a member of its batch only while that batch is neither settled nor
      * rejected. */
     gb_batches_strip_membership(store, &append.record);
@@ -767,7 +768,7 @@ int gb_relocate_keyless(struct gb_mover *mover, const struct gb_record *record)
                   record->type == GB_RECORD_STANDIN);
     struct goblin *store = mover->store;
     struct gb_lane *lane = &store->lanes[mover->segment->lane];
-    struct gb_append append = {.record = *record, .claim = GB_CLAIM_MOVE};
+    struct gb_append append = {.record = *record, .priority = GB_PRIORITY_MOVE};
     gb_lane_lock(lane);
     int rc = gb_lane_begin(lane, &append);
     if (rc == 0) {

@@ -181,7 +181,7 @@ static int append_void(struct gb_lane *lane, uint64_t batch)
 {
     struct gb_append append = {
         .record = {.type = GB_RECORD_VOID, .link = batch},
-        .claim = GB_CLAIM_MOVE,
+        .priority = GB_PRIORITY_MOVE,
     };
     gb_lane_lock(lane);
     int rc = gb_lane_begin(lane, &append);

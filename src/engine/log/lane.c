@@ -406,7 +406,7 @@ static int append_owed_clear(struct gb_lane *lane, bool nowait)
 {
     struct gb_append append = {
         .record = {.type = GB_RECORD_CLEAR, .flags = lane->store->cleared.torn.flags},
-        .claim = GB_CLAIM_MOVE,
+        .priority = GB_PRIORITY_MOVE,
         .nowait = nowait};
     int rc = append_record(lane, &append);
     if (rc == 0) {
@@ -416,7 +416,7 @@ static int append_owed_clear(struct gb_lane *lane, bool nowait)
     return rc;
 }
 
-int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
+int gb_lane_open_segment(struct gb_lane *lane, enum gb_priority priority, bool nowait)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     GB_DEV_ASSERT(lane->segment == NULL);
@@ -430,7 +430,7 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
     const struct gb_segment_request taking = {
         .lane = lane->number,
         .generation = gb_store_next_sequence(store),
-        .reserve = gb_lane_reserved_segments(store, claim),
+        .reserve = gb_lane_reserved_segments(store, priority),
         .nowait = nowait,
     };
     rc = -EIO;
@@ -454,7 +454,7 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
     if (rc < 0) {
         return rc;
     }
-    lane->reserved_for = claim;
+    lane->reserved_for = priority;
     gb_store_wake(store, GB_CLEANER); /* to prepare or free the next segments */
     lane->position = 0;
     lane->footer = (struct gb_segment_footer){.generation = taking.generation};
@@ -570,9 +570,9 @@ static uint64_t space_needed(const struct gb_append *append)
 
 /* Returns whether this append should try to rescue failed blocks. The cleaner appends in every
  * round, so after a failed rescue it observes the back-off. */
-static bool may_rescue(const struct gb_lane *lane, enum gb_claim claim)
+static bool may_rescue(const struct gb_lane *lane, enum gb_priority priority)
 {
-    return claim != GB_CLAIM_MOVE || atomic_load(&lane->rescue_error) == 0 ||
+    return priority != GB_PRIORITY_MOVE || atomic_load(&lane->rescue_error) == 0 ||
            gb_backoff_is_due(&lane->rescue_backoff, gb_device_now_ms(lane->store));
 }
 
@@ -582,27 +582,27 @@ static int prepare_append(struct gb_lane *lane, const struct gb_append *append)
 {
     uint64_t need = space_needed(append);
     if (append->same_segment) {
-        return gb_lane_has_space(lane, need, append->claim) ? 0 : -EAGAIN;
+        return gb_lane_has_space(lane, need, append->priority) ? 0 : -EAGAIN;
     }
-    if (gb_lane_is_refused(lane, need, append->claim)) {
+    if (gb_lane_is_refused(lane, need, append->priority)) {
         return -ENOSPC;
     }
     if (append->nowait) {
         bool ready = !gb_lane_rescue_pending(lane, UINT64_MAX) && gb_pending_has_space(lane, 1) &&
                      !gb_write_through_is_on(lane) && !gb_shadows_is_too_large(lane, append) &&
-                     (gb_lane_has_space(lane, need, append->claim) ||
-                      gb_lane_switch_nowait(lane, append->claim)) &&
+                     (gb_lane_has_space(lane, need, append->priority) ||
+                      gb_lane_switch_nowait(lane, append->priority)) &&
                      gb_lane_has_blocks(lane, append);
         return ready ? 0 : -EAGAIN;
     }
-    if (may_rescue(lane, append->claim)) {
+    if (may_rescue(lane, append->priority)) {
         (void)gb_lane_rescue(lane); /* if it lacks space, so will this append */
     }
-    if (!gb_lane_has_space(lane, need, append->claim)) {
+    if (!gb_lane_has_space(lane, need, append->priority)) {
         /* Prefer the switch that does not block, so that other threads do not wait for the lock. */
-        (void)gb_lane_switch_nowait(lane, append->claim);
+        (void)gb_lane_switch_nowait(lane, append->priority);
     }
-    return gb_lane_ensure_space(lane, need, append->claim);
+    return gb_lane_ensure_space(lane, need, append->priority);
 }
 
 int gb_lane_begin(struct gb_lane *lane, struct gb_append *append)
@@ -712,13 +712,13 @@ uint64_t gb_lane_commit(struct gb_lane *lane, struct gb_append *append, uint64_t
 /* Like gb_lane_ensure_space, but also waits until the segment's second header is written. A stream
  * bypasses the write blocks, so its bytes could not be rescued from a segment that turns out to
  * have no header. */
-static int ensure_stream_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
+static int ensure_stream_space(struct gb_lane *lane, uint64_t need, enum gb_priority priority)
 {
-    int rc = gb_lane_ensure_space(lane, need, claim);
+    int rc = gb_lane_ensure_space(lane, need, priority);
     while (rc >= 0 && lane->header != NULL && lane->header->state == GB_WRITE_IN_FLIGHT &&
            lane->header->segment == lane->segment) {
         rc = gb_lane_reap(lane, -1);
-        rc = rc < 0 ? rc : gb_lane_ensure_space(lane, need, claim);
+        rc = rc < 0 ? rc : gb_lane_ensure_space(lane, need, priority);
     }
     return rc;
 }
@@ -737,11 +737,11 @@ int gb_lane_reserve(struct gb_lane *lane, struct goblin_slice key, uint64_t stre
     /* The overhead is header, padding, the checksums for `min_len` bytes, and space for sealing. */
     uint64_t overhead = space_needed(&extent) - min_len;
     (void)gb_lane_rescue(lane);
-    int rc = ensure_stream_space(lane, min_len + overhead, reservation->claim);
+    int rc = ensure_stream_space(lane, min_len + overhead, reservation->priority);
     if (rc < 0) {
         return rc;
     }
-    overhead += gb_lane_summary_space(lane) + gb_lane_delete_reserve(lane, reservation->claim);
+    overhead += gb_lane_summary_space(lane) + gb_lane_delete_reserve(lane, reservation->priority);
     uint64_t left = lane->store->segments.segment_bytes - lane->position - overhead;
     /* A longer payload needs more checksums than `overhead` includes. */
     uint64_t max_len = left - gb_units(left) * GB_SUM_SIZE;

@@ -63,12 +63,12 @@ struct gb_cursor *gb_lane_acquire_cursor(struct gb_lane *lane, uint32_t bytes, b
 /* ---- appending, with the lane locked -------------------------------------------------------- */
 
 /* The priority of an append, in rising order: how many of the last free segments it may use. */
-enum gb_claim {
-    GB_CLAIM_PLAIN,   /* must leave the reserve: waits for the cleaner, and finally fails */
-    GB_CLAIM_SHRINK,  /* adds no live data: may use what deletes can spare (lane_reserve.h) */
-    GB_CLAIM_REWRITE, /* the same for a value in extents, which may use as much as a delete */
-    GB_CLAIM_DELETE,  /* frees space, so it may use all but the last segment */
-    GB_CLAIM_MOVE,    /* for the cleaner's moves: may use the last segment too */
+enum gb_priority {
+    GB_PRIORITY_PLAIN,   /* must leave the reserve: waits for the cleaner, and finally fails */
+    GB_PRIORITY_SHRINK,  /* adds no live data: may use what deletes can spare (lane_reserve.h) */
+    GB_PRIORITY_REWRITE, /* the same for a value in extents, which may use as much as a delete */
+    GB_PRIORITY_DELETE,  /* frees space, so it may use all but the last segment */
+    GB_PRIORITY_MOVE,    /* for the cleaner's moves: may use the last segment too */
 };
 
 /* One append, from gb_lane_begin to gb_lane_commit or gb_lane_cancel. */
@@ -79,7 +79,7 @@ struct gb_append {
     size_t part_len[2];
     const unsigned char *extents; /* in: for a streamed PUT, the encoded extents (also parts[0]) */
     const struct gb_damaged_units *damaged; /* in: units of the payload to mark, or NULL */
-    enum gb_claim claim;                    /* in */
+    enum gb_priority priority;              /* in */
     bool nowait; /* in: gb_lane_begin returns -EAGAIN if it or the commit would have to wait */
     bool same_segment; /* in: gb_lane_begin returns -EAGAIN rather than switch to another segment */
 
@@ -104,11 +104,12 @@ struct gb_load {
 void gb_load_add(struct gb_load *load, const struct gb_record *record);
 /* Ensures that the whole load fits into the open segment, switching segments if necessary. Like
  * gb_lane_begin, it may unlock the lane and wait, and it has the same errors. */
-int gb_lane_make_space(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim);
+int gb_lane_make_space(struct gb_lane *lane, const struct gb_load *load, enum gb_priority priority);
 /* Returns whether the whole load fits into the open segment now. */
-bool gb_lane_load_fits(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim);
+bool gb_lane_load_fits(struct gb_lane *lane, const struct gb_load *load, enum gb_priority priority);
 /* Returns whether it fits, and its appends with `nowait` and `same_segment` need no wait. */
-bool gb_lane_is_ready_for(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim);
+bool gb_lane_is_ready_for(struct gb_lane *lane, const struct gb_load *load,
+                          enum gb_priority priority);
 
 /* Returns the size of the largest payload that one record may hold. */
 uint32_t gb_lane_inline_max(const struct goblin *store);
@@ -128,7 +129,7 @@ void gb_lane_cancel(struct gb_lane *lane, struct gb_append *append);
 
 /* Space in a segment for one extent of a stream. */
 struct gb_reservation {
-    enum gb_claim claim; /* in */
+    enum gb_priority priority; /* in */
     struct gb_segment *segment;
     uint64_t offset; /* out: of the payload, on a GB_BLOCK boundary */
     uint64_t len;

@@ -71,9 +71,9 @@ int gb_lane_write_second_header(struct gb_lane *lane);
  * the segment's records, so a caller that waits for a record also waits for the header. */
 void gb_lane_submit_second_header(struct gb_lane *lane);
 
-/* Opens a new segment, leaving as many free ones as `claim` requires. With `nowait`, which needs
+/* Opens a new segment, leaving as many free ones as `priority` requires. With `nowait`, which needs
  * lane->header to be free, it returns -EAGAIN rather than wait for the device. */
-int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait);
+int gb_lane_open_segment(struct gb_lane *lane, enum gb_priority priority, bool nowait);
 
 /* Reopens, at `position`, a segment that recovery found unfinished, for the cleaner's moves only.
  * The segment gets no footer, because no summary lists its earlier records. Locks the lane itself.
@@ -81,12 +81,12 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_claim claim, bool nowait)
 bool gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t position);
 
 /* Returns whether an append with this claim may close the open segment and open another. */
-bool gb_lane_may_switch(struct gb_lane *lane, enum gb_claim claim);
+bool gb_lane_may_switch(struct gb_lane *lane, enum gb_priority priority);
 
 /* Switches to another segment if that needs no wait for the device, and returns whether it did.
  * That requires write blocks for the old segment's summary and the new segment's header, a free
  * segment that has a file, and that the previous write of a second header has finished. */
-bool gb_lane_switch_nowait(struct gb_lane *lane, enum gb_claim claim);
+bool gb_lane_switch_nowait(struct gb_lane *lane, enum gb_priority priority);
 
 /* Returns whether the append can get its write blocks, and submit full ones, without waiting. */
 bool gb_lane_has_blocks(struct gb_lane *lane, const struct gb_append *append);
@@ -102,24 +102,24 @@ uint64_t gb_lane_summary_space(const struct gb_lane *lane);
 /* Returns the bytes at the end of each segment that this claim must leave for deletes. That is 0
  * unless the reserve is too small to hold a segment for each lane. A compaction may hold more for
  * its move (lane_reserve.h). */
-uint64_t gb_lane_delete_reserve(const struct gb_lane *lane, enum gb_claim claim);
+uint64_t gb_lane_delete_reserve(const struct gb_lane *lane, enum gb_priority priority);
 /* Returns whether an append with this claim may add `need` bytes to the open segment. */
-bool gb_lane_has_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim);
+bool gb_lane_has_space(struct gb_lane *lane, uint64_t need, enum gb_priority priority);
 
 /* Ensures that an open segment has `need` bytes left, switching segments if necessary. A plain
  * claim unlocks the lane and waits for the cleaner if no segment is free. Returns 0, -ENOSPC or
  * another error. */
-int gb_lane_ensure_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim);
+int gb_lane_ensure_space(struct gb_lane *lane, uint64_t need, enum gb_priority priority);
 
 /* Returns whether the append fits the open segment, or may take a free one. */
-bool gb_lane_can_get_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim);
+bool gb_lane_can_get_space(struct gb_lane *lane, uint64_t need, enum gb_priority priority);
 /* Unlocks the lane, waits until the cleaner has freed a segment that this claim may use, and locks
  * the lane again. Returns 0, -ENOSPC if the cleaner found nothing to free, or an error of the
  * drives. The cleaner itself must not call it. */
-int gb_lane_wait_for_space(struct gb_lane *lane, enum gb_claim claim);
+int gb_lane_wait_for_space(struct gb_lane *lane, enum gb_priority priority);
 
 /* Returns the number of free segments that appends with this claim must leave. Needs no lock. */
-uint32_t gb_lane_reserved_segments(struct goblin *store, enum gb_claim claim);
+uint32_t gb_lane_reserved_segments(struct goblin *store, enum gb_priority priority);
 /* Returns whether the file system has left the store too few files to give each lane a segment. */
 bool gb_lane_lacks_files(struct goblin *store);
 
@@ -130,6 +130,6 @@ bool gb_lane_copy_blocks(const struct gb_lane *lane, const struct gb_segment *se
 
 /* Returns whether the cleaner has just failed to find space for such an append, and no object has
  * changed since. Asking it again would take far longer than the refusal, and would fail too. */
-bool gb_lane_is_refused(struct gb_lane *lane, uint64_t need, enum gb_claim claim);
+bool gb_lane_is_refused(struct gb_lane *lane, uint64_t need, enum gb_priority priority);
 
 #endif

@@ -120,13 +120,14 @@ static bool has_blocks_for_load(struct gb_lane *lane, const struct gb_load *load
     return count_free_blocks(lane) > 0;
 }
 
-bool gb_lane_is_ready_for(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim)
+bool gb_lane_is_ready_for(struct gb_lane *lane, const struct gb_load *load,
+                          enum gb_priority priority)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     /* The blocks come first, because collecting their writes may find that one has failed. */
     return has_blocks_for_load(lane, load) && !gb_lane_rescue_pending(lane, UINT64_MAX) &&
            !gb_write_through_is_on(lane) && gb_pending_has_space(lane, load->records) &&
-           gb_lane_load_fits(lane, load, claim);
+           gb_lane_load_fits(lane, load, priority);
 }
 
 /* Returns whether the block for a segment's second header is free. Allocates it on first use. */
@@ -149,14 +150,14 @@ static bool has_header_block(struct gb_lane *lane)
     return true;
 }
 
-bool gb_lane_switch_nowait(struct gb_lane *lane, enum gb_claim claim)
+bool gb_lane_switch_nowait(struct gb_lane *lane, enum gb_priority priority)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     if (lane->store->options.kill_safe) {
         return false; /* recovery ignores a shadow block unless its segment has a header on disk */
     }
     const struct gb_segment *segment = lane->segment;
-    if (lane->queue->io->ops->submit_waits || !gb_lane_may_switch(lane, claim) ||
+    if (lane->queue->io->ops->submit_waits || !gb_lane_may_switch(lane, priority) ||
         (segment != NULL && atomic_load(&segment->health.failing))) {
         return false;
     }
@@ -176,5 +177,5 @@ bool gb_lane_switch_nowait(struct gb_lane *lane, enum gb_claim claim)
     if (!has_header_block(lane) || count_free_blocks(lane) < 1u + (summary > left)) {
         return false;
     }
-    return gb_lane_seal(lane) == 0 && gb_lane_open_segment(lane, claim, true) == 0;
+    return gb_lane_seal(lane) == 0 && gb_lane_open_segment(lane, priority, true) == 0;
 }

@@ -186,7 +186,7 @@ static int append_if_current(struct gb_lane *lane, const struct gb_record *recor
         .parts = {salvage->payload},
         .part_len = {len},
         .damaged = &salvage->damaged,
-        .claim = GB_CLAIM_MOVE,
+        .priority = GB_PRIORITY_MOVE,
     };
     int rc = gb_lane_begin(lane, &append);
     if (rc < 0) {

@@ -50,8 +50,8 @@ void gb_lane_reserve_update(struct gb_lane *lane)
 {
     atomic_store_explicit(&lane->reserve.supplied, is_supplied_after(lane, 0),
                           memory_order_relaxed);
-    if (lane->position == 0 && lane->reserved_for != GB_CLAIM_PLAIN &&
-        lane->reserved_for != GB_CLAIM_MOVE) {
+    if (lane->position == 0 && lane->reserved_for != GB_PRIORITY_PLAIN &&
+        lane->reserved_for != GB_PRIORITY_MOVE) {
         atomic_store_explicit(&lane->store->cleaning.borrowed_generation, lane->footer.generation,
                               memory_order_relaxed);
     }
@@ -98,7 +98,7 @@ bool gb_lane_reserve_begin_move(struct gb_lane *lane, uint64_t growth_bytes, uin
     gb_lane_lock(lane);
     GB_DEV_ASSERT(lane->reserve.move_bytes == 0);
     uint64_t space = gb_segments_free_count(segments) * whole;
-    if (gb_lane_has_space(lane, 0, GB_CLAIM_MOVE)) {
+    if (gb_lane_has_space(lane, 0, GB_PRIORITY_MOVE)) {
         space += whole - lane->position - gb_lane_summary_space(lane);
     }
     bool fits = space >= whole + excess + growth_bytes;
@@ -140,7 +140,7 @@ bool gb_lane_reserve_is_awaited(struct goblin *store)
         gb_lane_lock(lane);
         for (const struct gb_reserve_waiter *waiter = lane->reserve.waiters; waiter != NULL;
              waiter = waiter->next) {
-            awaited |= !gb_lane_can_get_space(lane, waiter->need, waiter->claim);
+            awaited |= !gb_lane_can_get_space(lane, waiter->need, waiter->priority);
         }
         gb_lane_unlock(lane);
     }

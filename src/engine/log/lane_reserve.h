@@ -5,7 +5,7 @@
  * collect, and a metadata update makes none. So these changes could leave deletes without space.
  *
  * Method: A lane is *supplied* while half of its open segment is unused. Each other lane needs a
- * free segment for its deletes. An append with GB_CLAIM_SHRINK waits unless that remains so, and
+ * free segment for its deletes. An append with GB_PRIORITY_SHRINK waits unless that remains so, and
  * meanwhile the cleaner also collects segments with little garbage.
  *
  * With `shrink_reserve`, puts leave further segments. Before those run out, the cleaner *compacts*
@@ -17,7 +17,7 @@
  * them. While a change waits, a compaction then borrows the deletes' part, provided that it has the
  * space to finish and will return more.
  *
- * Invariants: Only GB_CLAIM_REWRITE takes the deletes' part. It makes a long value dead, which the
+ * Invariants: Only GB_PRIORITY_REWRITE takes the deletes' part. It makes a long value dead, which the
  * cleaner can collect once no open segment holds it. Unless a change waits, compaction passes over
  * the log at most once for each segment that a writer takes from the reserve.
  */

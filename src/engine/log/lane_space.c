@@ -3,7 +3,7 @@
  * free segments, and waits for the cleaner.
  *
  * The last free segments are a reserve for the cleaner and for deletes, which both need space in
- * order to free space (docs/adr/0016-room-for-deletes.md). An append's claim (enum gb_claim)
+ * order to free space (docs/adr/0016-room-for-deletes.md). An append's claim (enum gb_priority)
  * determines how much of the reserve it may use.
  */
 #include <errno.h>
@@ -25,12 +25,12 @@
 #define REFUSAL_MS           5   /* for which the cleaner's failure holds if nothing changes */
 #define DELETE_RESERVE_SHARE 32u /* puts leave one part in this many of a segment to deletes */
 
-uint32_t gb_lane_reserved_segments(struct goblin *store, enum gb_claim claim)
+uint32_t gb_lane_reserved_segments(struct goblin *store, enum gb_priority priority)
 {
-    if (claim == GB_CLAIM_MOVE) {
+    if (priority == GB_PRIORITY_MOVE) {
         return 0;
     }
-    if (claim != GB_CLAIM_PLAIN) {
+    if (priority != GB_PRIORITY_PLAIN) {
         return 1;
     }
     if (store->options.mode == GOBLIN_MODE_CACHE) {
@@ -43,7 +43,7 @@ bool gb_lane_lacks_files(struct goblin *store)
 {
     uint32_t usable = gb_segments_usable_count(&store->segments);
     return usable < store->segments.count &&
-           usable < store->lane_count + gb_lane_reserved_segments(store, GB_CLAIM_PLAIN);
+           usable < store->lane_count + gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN);
 }
 
 uint64_t gb_lane_summary_space(const struct gb_lane *lane)
@@ -60,13 +60,13 @@ static void seal_all_garbage(struct goblin *store)
     }
 }
 
-/* Unlocks the lane, waits until more segments are free than `claim` must leave, and locks the lane
+/* Unlocks the lane, waits until more segments are free than `priority` must leave, and locks the lane
  * again. Returns 0, the error that stops the cleaner, or -ENOSPC once several rounds of the cleaner
  * have freed nothing. */
-static int wait_for_free_segment(struct gb_lane *lane, enum gb_claim claim)
+static int wait_for_free_segment(struct gb_lane *lane, enum gb_priority priority)
 {
     GB_ASSERT_LOCKED(&lane->lock);
-    GB_DEV_ASSERT(claim != GB_CLAIM_MOVE);
+    GB_DEV_ASSERT(priority != GB_PRIORITY_MOVE);
     struct goblin *store = lane->store;
     struct gb_segments *segments = &store->segments;
     if (lane->refused_headers >= HEADER_FAILURES_MAX) {
@@ -74,17 +74,18 @@ static int wait_for_free_segment(struct gb_lane *lane, enum gb_claim claim)
     }
     gb_lane_unlock(lane);
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
-    if (!cache && claim != GB_CLAIM_PLAIN) {
+    if (!cache && priority != GB_PRIORITY_PLAIN) {
         seal_all_garbage(store);
     }
     /* Free segments of the reserve may be those of other lanes, so wait for the cleaner's end. */
-    claim = claim == GB_CLAIM_SHRINK ? GB_CLAIM_PLAIN : claim;
+    priority = priority == GB_PRIORITY_SHRINK ? GB_PRIORITY_PLAIN : priority;
     uint32_t failures = atomic_load(&store->cleaning.failures);
     int rc = -ENOSPC;
     atomic_fetch_add(&store->cleaning.waiting, 1);
-    atomic_fetch_add(&store->cleaning.waiting_deletes, claim == GB_CLAIM_DELETE);
+    atomic_fetch_add(&store->cleaning.waiting_deletes, priority == GB_PRIORITY_DELETE);
     while (!atomic_load(&store->stopping)) {
-        uint32_t reserve = gb_lane_reserved_segments(store, claim); /* the cleaner may lower it */
+        uint32_t reserve =
+            gb_lane_reserved_segments(store, priority); /* the cleaner may lower it */
         /* Read the counts in this order, so that a segment freed in between is seen as either
          * draining or free. */
         uint32_t failed = atomic_load(&store->cleaning.failures) - failures;
@@ -110,22 +111,22 @@ static int wait_for_free_segment(struct gb_lane *lane, enum gb_claim claim)
             gb_segments_wait(segments, reserve, 20000000);
         }
     }
-    atomic_fetch_sub(&store->cleaning.waiting_deletes, claim == GB_CLAIM_DELETE);
+    atomic_fetch_sub(&store->cleaning.waiting_deletes, priority == GB_PRIORITY_DELETE);
     atomic_fetch_sub(&store->cleaning.waiting, 1);
     gb_lane_lock(lane);
     return rc;
 }
 
-int gb_lane_wait_for_space(struct gb_lane *lane, enum gb_claim claim)
+int gb_lane_wait_for_space(struct gb_lane *lane, enum gb_priority priority)
 {
-    int rc = wait_for_free_segment(lane, claim);
+    int rc = wait_for_free_segment(lane, priority);
     bool cache = lane->store->options.mode == GOBLIN_MODE_CACHE;
-    if (rc == -ENOSPC && cache && lane->segment != NULL && lane->reserved_for == GB_CLAIM_PLAIN &&
-        atomic_load(&lane->segment->pending) == 0) {
+    if (rc == -ENOSPC && cache && lane->segment != NULL &&
+        lane->reserved_for == GB_PRIORITY_PLAIN && atomic_load(&lane->segment->pending) == 0) {
         /* The cleaner found nothing to evict, so the open segment is the only candidate. Close
          * it. */
         rc = gb_lane_seal(lane);
-        rc = rc < 0 ? rc : wait_for_free_segment(lane, claim);
+        rc = rc < 0 ? rc : wait_for_free_segment(lane, priority);
         /* If the cleaner has opened a segment for the records it kept, that one will serve too. */
         rc = rc == -ENOSPC && lane->segment != NULL ? 0 : rc;
     }
@@ -148,7 +149,7 @@ bool gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t p
     lane->summary_len = lane->summary_count = 0;
     lane->segment = segment;
     lane->position = position;
-    lane->reserved_for = GB_CLAIM_MOVE;
+    lane->reserved_for = GB_PRIORITY_MOVE;
     lane->footer = (struct gb_segment_footer){.generation = segment->generation};
     lane->omits_footer = true;
     gb_lane_update_written(lane, segment);
@@ -158,18 +159,18 @@ bool gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t p
 
 /* While no other segment is available, a segment with live data stays open for the small records
  * that still fit, such as deletes. */
-bool gb_lane_may_switch(struct gb_lane *lane, enum gb_claim claim)
+bool gb_lane_may_switch(struct gb_lane *lane, enum gb_priority priority)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     struct gb_segments *segments = &lane->store->segments;
-    uint32_t reserve = gb_lane_reserved_segments(lane->store, claim);
-    if (claim == GB_CLAIM_SHRINK && !gb_lane_reserve_allows(lane, segments->segment_bytes)) {
+    uint32_t reserve = gb_lane_reserved_segments(lane->store, priority);
+    if (priority == GB_PRIORITY_SHRINK && !gb_lane_reserve_allows(lane, segments->segment_bytes)) {
         return false;
     }
     if (lane->segment == NULL || atomic_load(&lane->segment->health.failing)) {
         return true; /* no append can continue in it, whatever its claim */
     }
-    if (claim < lane->reserved_for) {
+    if (priority < lane->reserved_for) {
         return false;
     }
     return (atomic_load(&lane->segment->live_bytes) == 0 && lane->reserve.move_bytes == 0) ||
@@ -180,36 +181,36 @@ bool gb_lane_may_switch(struct gb_lane *lane, enum gb_claim claim)
  * restricted to the claim that took it, and opens to lower claims as the reserve refills. The
  * cleaner's moves fit into the last segment and deletes into those before it; if other appends
  * filled them, no space could ever be freed. */
-static bool may_fill(struct gb_lane *lane, enum gb_claim claim)
+static bool may_fill(struct gb_lane *lane, enum gb_priority priority)
 {
-    while (claim < lane->reserved_for &&
+    while (priority < lane->reserved_for &&
            gb_segments_free_count(&lane->store->segments) >=
                gb_lane_reserved_segments(lane->store, lane->reserved_for - 1)) {
         lane->reserved_for--;
     }
-    return claim >= lane->reserved_for;
+    return priority >= lane->reserved_for;
 }
 
-uint64_t gb_lane_delete_reserve(const struct gb_lane *lane, enum gb_claim claim)
+uint64_t gb_lane_delete_reserve(const struct gb_lane *lane, enum gb_priority priority)
 {
-    if (lane->reserve.move_bytes > 0 && claim != GB_CLAIM_MOVE) {
+    if (lane->reserve.move_bytes > 0 && priority != GB_PRIORITY_MOVE) {
         return lane->reserve.move_bytes;
     }
     const struct goblin *store = lane->store;
-    bool applies = claim < GB_CLAIM_DELETE && store->options.mode != GOBLIN_MODE_CACHE &&
+    bool applies = priority < GB_PRIORITY_DELETE && store->options.mode != GOBLIN_MODE_CACHE &&
                    gb_lane_reserve_for_deletes(store) <= store->lane_count;
     uint64_t bytes = applies ? store->segments.segment_bytes / DELETE_RESERVE_SHARE : 0;
-    return claim == GB_CLAIM_PLAIN ? bytes : bytes / 2;
+    return priority == GB_PRIORITY_PLAIN ? bytes : bytes / 2;
 }
 
-bool gb_lane_has_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
+bool gb_lane_has_space(struct gb_lane *lane, uint64_t need, enum gb_priority priority)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     return lane->segment != NULL && !atomic_load(&lane->segment->health.failing) &&
-           may_fill(lane, claim) &&
-           (claim != GB_CLAIM_SHRINK || gb_lane_reserve_allows(lane, need)) &&
+           may_fill(lane, priority) &&
+           (priority != GB_PRIORITY_SHRINK || gb_lane_reserve_allows(lane, need)) &&
            lane->position + need + gb_lane_summary_space(lane) +
-                   gb_lane_delete_reserve(lane, claim) <=
+                   gb_lane_delete_reserve(lane, priority) <=
                lane->store->segments.segment_bytes &&
            lane->footer.piece_count + 2 < GB_PIECES_MAX;
 }
@@ -218,25 +219,26 @@ bool gb_lane_is_full(const struct gb_lane *lane)
 {
     return lane->reserve.full_generation == lane->footer.generation && lane->segment != NULL &&
            gb_segments_free_count(&lane->store->segments) <=
-               gb_lane_reserved_segments(lane->store, GB_CLAIM_PLAIN);
+               gb_lane_reserved_segments(lane->store, GB_PRIORITY_PLAIN);
 }
 
-bool gb_lane_can_get_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
+bool gb_lane_can_get_space(struct gb_lane *lane, uint64_t need, enum gb_priority priority)
 {
-    return gb_lane_has_space(lane, need, claim) ||
-           (gb_lane_may_switch(lane, claim) && gb_segments_free_count(&lane->store->segments) >
-                                                   gb_lane_reserved_segments(lane->store, claim));
+    return gb_lane_has_space(lane, need, priority) ||
+           (gb_lane_may_switch(lane, priority) &&
+            gb_segments_free_count(&lane->store->segments) >
+                gb_lane_reserved_segments(lane->store, priority));
 }
 
 /* Waits while the cleaner takes back the space that earlier changes took from the reserve. It stops
  * once `need` fits, because a whole free segment can cost a copy of the store. Returns 0 if another
  * attempt may succeed. */
-static int wait_for_reserve(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
+static int wait_for_reserve(struct gb_lane *lane, uint64_t need, enum gb_priority priority)
 {
-    struct gb_reserve_waiter waiter = {lane->reserve.waiters, need, claim};
+    struct gb_reserve_waiter waiter = {lane->reserve.waiters, need, priority};
     uint64_t sequence = atomic_load(&lane->store->sequence);
     lane->reserve.waiters = &waiter;
-    int rc = gb_lane_wait_for_space(lane, claim);
+    int rc = gb_lane_wait_for_space(lane, priority);
     struct gb_reserve_waiter **link = &lane->reserve.waiters;
     while (*link != &waiter) {
         link = &(*link)->next;
@@ -244,7 +246,7 @@ static int wait_for_reserve(struct gb_lane *lane, uint64_t need, enum gb_claim c
     *link = waiter.next;
     /* Other appends may have been quicker to use the space. */
     bool has_changed = atomic_load(&lane->store->sequence) != sequence;
-    return rc == -ENOSPC && (has_changed || gb_lane_can_get_space(lane, need, claim)) ? 0 : rc;
+    return rc == -ENOSPC && (has_changed || gb_lane_can_get_space(lane, need, priority)) ? 0 : rc;
 }
 
 /* Remembers that the cleaner has failed, unless space may appear without a change of the store. */
@@ -261,29 +263,29 @@ static void note_refusal(struct gb_lane *lane, uint64_t sequence)
     }
 }
 
-bool gb_lane_is_refused(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
+bool gb_lane_is_refused(struct gb_lane *lane, uint64_t need, enum gb_priority priority)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     struct goblin *store = lane->store;
-    if (claim != GB_CLAIM_PLAIN || lane->reserve.refusal.sequence == 0 ||
+    if (priority != GB_PRIORITY_PLAIN || lane->reserve.refusal.sequence == 0 ||
         lane->reserve.refusal.sequence != atomic_load(&store->sequence)) {
         return false;
     }
     const int64_t age_ms = gb_store_now_ms(store) - lane->reserve.refusal.at_ms;
-    return age_ms >= 0 && age_ms < REFUSAL_MS && !gb_lane_can_get_space(lane, need, claim);
+    return age_ms >= 0 && age_ms < REFUSAL_MS && !gb_lane_can_get_space(lane, need, priority);
 }
 
-int gb_lane_ensure_space(struct gb_lane *lane, uint64_t need, enum gb_claim claim)
+int gb_lane_ensure_space(struct gb_lane *lane, uint64_t need, enum gb_priority priority)
 {
     struct goblin *store = lane->store;
     for (unsigned full_waits = 0;;) {
-        if (gb_lane_has_space(lane, need, claim)) {
+        if (gb_lane_has_space(lane, need, priority)) {
             return 0;
         }
         int rc = -ENOSPC;
-        if (gb_lane_may_switch(lane, claim)) {
+        if (gb_lane_may_switch(lane, priority)) {
             rc = gb_lane_seal(lane);
-            rc = rc < 0 ? rc : gb_lane_open_segment(lane, claim, false);
+            rc = rc < 0 ? rc : gb_lane_open_segment(lane, priority, false);
         }
         /* If no drive accepts writes, return their error. Only the next health probe can help, and
          * -ENOSPC would hide the cause. */
@@ -292,17 +294,17 @@ int gb_lane_ensure_space(struct gb_lane *lane, uint64_t need, enum gb_claim clai
         if (error < 0 && !gb_error_is_resource(error)) {
             return error;
         }
-        bool is_plain = claim == GB_CLAIM_PLAIN;
-        if (rc == -ENOSPC && claim < GB_CLAIM_DELETE &&
+        bool is_plain = priority == GB_PRIORITY_PLAIN;
+        if (rc == -ENOSPC && priority < GB_PRIORITY_DELETE &&
             full_waits < (is_plain ? FULL_WAITS_MAX : RESERVE_WAITS_MAX)) {
             full_waits +=
                 !is_plain || gb_segments_usable_count(&store->segments) < store->segments.count;
             const uint64_t sequence = atomic_load(&store->sequence);
-            rc = is_plain ? gb_lane_wait_for_space(lane, claim)
-                          : wait_for_reserve(lane, need, claim);
+            rc = is_plain ? gb_lane_wait_for_space(lane, priority)
+                          : wait_for_reserve(lane, need, priority);
             /* The cleaner may have switched the lane to a segment with space, without freeing
              * one. */
-            rc = rc == -ENOSPC && gb_lane_has_space(lane, need, claim) ? 0 : rc;
+            rc = rc == -ENOSPC && gb_lane_has_space(lane, need, priority) ? 0 : rc;
             lane->reserve.full_generation = rc == -ENOSPC ? lane->footer.generation : 0;
             if (rc == -ENOSPC && is_plain) {
                 note_refusal(lane, sequence);
@@ -340,13 +342,13 @@ static uint64_t load_space_needed(const struct gb_lane *lane, const struct gb_lo
     return bytes + (blocks + 4) * GB_BLOCK + GB_SEGMENT_TRAILER;
 }
 
-bool gb_lane_load_fits(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim)
+bool gb_lane_load_fits(struct gb_lane *lane, const struct gb_load *load, enum gb_priority priority)
 {
-    return gb_lane_has_space(lane, load_space_needed(lane, load), claim) &&
+    return gb_lane_has_space(lane, load_space_needed(lane, load), priority) &&
            lane->footer.piece_count + 2 + count_pieces(lane, load) < GB_PIECES_MAX;
 }
 
-int gb_lane_make_space(struct gb_lane *lane, const struct gb_load *load, enum gb_claim claim)
+int gb_lane_make_space(struct gb_lane *lane, const struct gb_load *load, enum gb_priority priority)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     (void)gb_lane_rescue(lane);
@@ -354,5 +356,5 @@ int gb_lane_make_space(struct gb_lane *lane, const struct gb_load *load, enum gb
     if (lane->footer.piece_count + 2 + count_pieces(lane, load) >= GB_PIECES_MAX) {
         rc = gb_lane_seal(lane);
     }
-    return rc < 0 ? rc : gb_lane_ensure_space(lane, load_space_needed(lane, load), claim);
+    return rc < 0 ? rc : gb_lane_ensure_space(lane, load_space_needed(lane, load), priority);
 }

@@ -133,7 +133,7 @@ static int append_standin(struct gb_lane *lane, struct gb_ordered_stream stream)
                                           .link = stream.batch,
                                           .members = stream.members,
                                           .member = stream.member},
-                               .claim = GB_CLAIM_MOVE};
+                               .priority = GB_PRIORITY_MOVE};
     if (!gb_batches_needs_member(lane->store, &append.record)) {
         return 0;
     }

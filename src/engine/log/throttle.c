@@ -48,7 +48,8 @@ bool gb_throttle_would_wait(struct goblin *store, uint64_t bytes)
 void gb_throttle_begin(struct goblin *store, uint32_t free, uint32_t target)
 {
     struct gb_throttle *throttle = &store->throttle;
-    uint32_t reserve = (uint32_t)gb_min(gb_lane_reserved_segments(store, GB_CLAIM_PLAIN), target);
+    uint32_t reserve =
+        (uint32_t)gb_min(gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN), target);
     /* The share falls below 100% when writers have fewer free segments than half of their target.
      * The reserve counts towards neither number. */
     uint64_t usable = free > reserve ? free - reserve : 0;

@@ -136,7 +136,7 @@ void gb_checkpoint_reserve_space(struct goblin *store)
     bool must_not_evict = store->options.kill_safe && store->options.mode == GOBLIN_MODE_CACHE &&
                           gb_budget_is_before_first_put(store);
     uint32_t min_free = must_not_evict ? gb_reclaim_target(store)
-                                       : gb_lane_reserved_segments(store, GB_CLAIM_PLAIN);
+                                       : gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN);
     unsigned copies = 0;
     for (unsigned i = 0; i < store->drive_count; i++) {
         const struct gb_drive *drive = &store->drives[i];

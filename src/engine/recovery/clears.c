@@ -101,7 +101,7 @@ static int append_clear(struct gb_lane *lane, uint64_t sequence)
 {
     struct gb_append append = {
         .record = {.type = GB_RECORD_CLEAR, .flags = lane->store->cleared.torn.flags},
-        .claim = GB_CLAIM_MOVE};
+        .priority = GB_PRIORITY_MOVE};
     gb_lane_lock(lane);
     int rc = gb_lane_begin(lane, &append);
     uint64_t serial = rc == 0 ? gb_lane_commit(lane, &append, sequence) : 0;

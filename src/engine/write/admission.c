@@ -205,9 +205,9 @@ static int copy_out(struct goblin *store, uint64_t hash, struct goblin_slice key
     return rc;
 }
 
-/* Writes the key's object to the log if it is still RAM-only. `claim` is the priority of the
+/* Writes the key's object to the log if it is still RAM-only. `priority` is the priority of the
  * append: how many of the last free segments it may use. Returns 0 or an error. */
-static int write_object(struct goblin *store, struct goblin_slice key, enum gb_claim claim)
+static int write_object(struct goblin *store, struct goblin_slice key, enum gb_priority priority)
 {
     static const struct goblin_put_options unconditional;
     uint64_t hash = gb_index_hash(store->index, key.data, key.len);
@@ -225,7 +225,7 @@ static int write_object(struct goblin *store, struct goblin_slice key, enum gb_c
                    .key = key.data,
                    .parts = {copy.payload},
                    .part_len = {copy.record.size},
-                   .claim = claim},
+                   .priority = priority},
         .options = &unconditional,
         .form = GB_FORM_DIRECT,
         .object_size = copy.record.size,
@@ -244,7 +244,7 @@ static int write_object(struct goblin *store, struct goblin_slice key, enum gb_c
 
 int gb_admission_write(struct goblin *store, struct goblin_slice key)
 {
-    return write_object(store, key, GB_CLAIM_PLAIN);
+    return write_object(store, key, GB_PRIORITY_PLAIN);
 }
 
 /* Marks an object that could not be written as not queued, so that the next get queues it again. */
@@ -279,7 +279,7 @@ void gb_admission_tick(struct goblin *store)
     if (admission->taken_at == admission->taken.len) {
         swap_queues(admission);
     }
-    uint32_t reserve = gb_lane_reserved_segments(store, GB_CLAIM_PLAIN);
+    uint32_t reserve = gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN);
     while (admission->taken_at < admission->taken.len && !gb_write_budget_is_spent(store) &&
            gb_segments_free_count(&store->segments) > reserve) {
         const unsigned char *at = admission->taken.bytes + admission->taken_at;
@@ -290,7 +290,7 @@ void gb_admission_tick(struct goblin *store)
         GB_DEV_ASSERT(admission->taken_at <= admission->taken.len);
         /* Append with the priority of a delete, which may use reserved segments. A plain append
          * would wait for space, which only the cleaner itself can free. */
-        if (write_object(store, key, GB_CLAIM_DELETE) < 0) {
+        if (write_object(store, key, GB_PRIORITY_DELETE) < 0) {
             mark_unqueued(store, key);
             return;
         }

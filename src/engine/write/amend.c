@@ -154,9 +154,9 @@ static int change_locked(struct goblin *store, struct gb_locked *locked, struct 
 static int begin_append(struct gb_lane *lane, struct gb_append *append)
 {
     int rc = gb_growth_begin_append(lane, append);
-    int waited = append->claim == GB_CLAIM_DELETE ? 0 : -ENOSPC;
+    int waited = append->priority == GB_PRIORITY_DELETE ? 0 : -ENOSPC;
     while (rc == -ENOSPC && waited == 0) {
-        waited = gb_lane_wait_for_space(lane, GB_CLAIM_DELETE);
+        waited = gb_lane_wait_for_space(lane, GB_PRIORITY_DELETE);
         rc = gb_lane_begin(lane, append);
     }
     /* The wait may have found the error behind the lack of space. */
@@ -349,7 +349,7 @@ int gb_native_delete(struct goblin *store, struct goblin_slice key,
     }
     struct change change = {
         .options = options,
-        .append = {.record = {.type = GB_RECORD_DELETE}, .claim = GB_CLAIM_DELETE},
+        .append = {.record = {.type = GB_RECORD_DELETE}, .priority = GB_PRIORITY_DELETE},
     };
     const int result = execute_change(store, key, &change);
     if (result >= 0 && change.sequence != 0 && gb_order_is_wanted(options)) {

@@ -99,7 +99,7 @@ static int measure_batch(struct gb_batch *batch)
 {
     struct goblin *store = batch->store;
     uint64_t space = 0;
-    batch->claim = GB_CLAIM_DELETE;
+    batch->priority = GB_PRIORITY_DELETE;
     for (uint32_t i = 0; i < batch->count; i++) {
         const struct gb_batch_member *member = &batch->members[i];
         uint64_t len = gb_batch_payload_len(member);
@@ -110,7 +110,7 @@ static int measure_batch(struct gb_batch *batch)
         gb_load_add(&batch->loads[member->lane->number], &member->record);
         if (!member->change->remove) {
             uint32_t resident = gb_residency_initial(store, len);
-            batch->claim = GB_CLAIM_PLAIN;
+            batch->priority = GB_PRIORITY_PLAIN;
             batch->bare_bytes += gb_align_up(GB_HEADER_WIDE_BYTES + gb_batch_key_len(member), 8);
             batch->resident_bytes += resident;
             batch->index.keys++;
@@ -222,7 +222,7 @@ static uint32_t lock_lanes(struct gb_batch *batch)
             struct gb_lane *lane = &store->lanes[i];
             gb_lane_lock(lane);
             (void)gb_lane_rescue(lane); /* first append the records of failed blocks again */
-            full_lanes |= gb_lane_load_fits(lane, &batch->loads[i], batch->claim) ? 0 : 1u << i;
+            full_lanes |= gb_lane_load_fits(lane, &batch->loads[i], batch->priority) ? 0 : 1u << i;
         }
     }
     return full_lanes;
@@ -234,15 +234,15 @@ static int wait_for_space(struct gb_batch *batch, struct gb_lane *lane)
 {
     const struct gb_load *load = &batch->loads[lane->number];
     gb_lane_lock(lane);
-    bool shrinks = batch->claim == GB_CLAIM_PLAIN && may_use_reserve(batch);
-    int rc =
-        shrinks && gb_lane_is_full(lane) ? -ENOSPC : gb_lane_make_space(lane, load, batch->claim);
-    if (rc == -ENOSPC && batch->claim == GB_CLAIM_DELETE) {
-        rc = gb_lane_wait_for_space(lane, GB_CLAIM_DELETE);
-        rc = rc == 0 || rc == -ENOSPC ? gb_lane_make_space(lane, load, batch->claim) : rc;
+    bool shrinks = batch->priority == GB_PRIORITY_PLAIN && may_use_reserve(batch);
+    int rc = shrinks && gb_lane_is_full(lane) ? -ENOSPC
+                                              : gb_lane_make_space(lane, load, batch->priority);
+    if (rc == -ENOSPC && batch->priority == GB_PRIORITY_DELETE) {
+        rc = gb_lane_wait_for_space(lane, GB_PRIORITY_DELETE);
+        rc = rc == 0 || rc == -ENOSPC ? gb_lane_make_space(lane, load, batch->priority) : rc;
     } else if (rc == -ENOSPC && shrinks) {
-        batch->claim = GB_CLAIM_SHRINK;
-        rc = gb_lane_make_space(lane, load, batch->claim);
+        batch->priority = GB_PRIORITY_SHRINK;
+        rc = gb_lane_make_space(lane, load, batch->priority);
     }
     gb_lane_unlock(lane);
     return rc;
@@ -457,7 +457,7 @@ static int append_record(struct gb_batch *batch, struct gb_batch_member *member,
         .parts = {put ? options->meta.data : NULL, put ? value.data : NULL},
         .part_len = {put ? options->meta.len : 0, put ? value.len : 0},
         /* The whole load has been checked against the part of the reserve that it may use. */
-        .claim = batch->claim == GB_CLAIM_SHRINK ? GB_CLAIM_DELETE : batch->claim,
+        .priority = batch->priority == GB_PRIORITY_SHRINK ? GB_PRIORITY_DELETE : batch->priority,
         .nowait = batch->nowait,
         .same_segment = true,
     };
@@ -616,7 +616,7 @@ static int execute_batch(struct gb_batch *batch, enum goblin_durability durabili
     if (rc < 0) {
         return rc;
     }
-    if (batch->claim == GB_CLAIM_PLAIN) {
+    if (batch->priority == GB_PRIORITY_PLAIN) {
         gb_throttle_wait(store, batch->bytes);
     }
     int result = commit_with_retries(batch);
@@ -642,7 +642,7 @@ static uint32_t try_lock_lanes(struct gb_batch *batch)
         if (!gb_lane_try_lock(lane)) {
             break;
         }
-        if (!gb_lane_is_ready_for(lane, &batch->loads[lane->number], batch->claim)) {
+        if (!gb_lane_is_ready_for(lane, &batch->loads[lane->number], batch->priority)) {
             gb_lane_unlock(lane);
             break;
         }
@@ -656,7 +656,7 @@ static uint32_t try_lock_lanes(struct gb_batch *batch)
 static int commit_nowait(struct gb_batch *batch)
 {
     struct goblin *store = batch->store;
-    const uint64_t throttled_bytes = batch->claim == GB_CLAIM_PLAIN ? batch->bytes : 0;
+    const uint64_t throttled_bytes = batch->priority == GB_PRIORITY_PLAIN ? batch->bytes : 0;
     if (!is_short(batch) || gb_order_prepare(store, true) < 0 ||
         (throttled_bytes > 0 && gb_throttle_would_wait(store, throttled_bytes)) ||
         pthread_rwlock_tryrdlock(&store->batches.lock) != 0) {

@@ -48,7 +48,7 @@ struct gb_batch {
     uint32_t count;
     uint32_t lanes;          /* a bit for each lane with a member */
     uint32_t appended_lanes; /* a bit for each lane with a record of the current attempt */
-    enum gb_claim claim;
+    enum gb_priority priority;
     uint64_t bytes; /* keys, metadata and values */
     /* RAM that the new items need: for their resident bytes, and for headers and keys. */
     uint64_t resident_bytes;

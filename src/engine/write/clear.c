@@ -23,7 +23,7 @@ static int append_clears(struct goblin *store, uint64_t serials[GB_LANES_MAX])
         GB_ASSERT_LOCKED(&store->lanes[begun].lock);
         appends[begun] =
             (struct gb_append){.record = {.type = GB_RECORD_CLEAR, .flags = GB_CLEAR_ALL_LANES},
-                               .claim = GB_CLAIM_MOVE};
+                               .priority = GB_PRIORITY_MOVE};
         gb_lane_stall_end(&store->lanes[begun]);
         rc = gb_lane_begin(&store->lanes[begun], &appends[begun]);
         gb_lane_stall_begin(&store->lanes[begun]);
@@ -74,8 +74,8 @@ static void prepare_lanes(struct goblin *store)
         struct gb_lane *lane = &store->lanes[i];
         gb_lane_lock(lane);
         if (lane->segment == NULL &&
-            gb_lane_make_space(lane, &nothing, GB_CLAIM_DELETE) == -ENOSPC) {
-            (void)gb_lane_wait_for_space(lane, GB_CLAIM_DELETE);
+            gb_lane_make_space(lane, &nothing, GB_PRIORITY_DELETE) == -ENOSPC) {
+            (void)gb_lane_wait_for_space(lane, GB_PRIORITY_DELETE);
         }
         gb_lane_unlock(lane);
     }

@@ -51,16 +51,18 @@ bool gb_growth_put_may_use_reserve(struct goblin *store, struct goblin_slice key
     return gb_growth_may_use_reserve(&growth, store);
 }
 
-static bool raise_claim(struct goblin *store, struct gb_append *append)
+static bool raise_priority(struct goblin *store, struct gb_append *append)
 {
     struct gb_growth growth = {0};
     if (append->record.type == GB_RECORD_PUT) {
         const struct goblin_slice key = {append->key, append->record.key_len};
         gb_growth_add(&growth, store, key, &append->record);
     }
-    bool raises = append->claim == GB_CLAIM_PLAIN && gb_growth_may_use_reserve(&growth, store);
+    bool raises =
+        append->priority == GB_PRIORITY_PLAIN && gb_growth_may_use_reserve(&growth, store);
     if (raises) {
-        append->claim = append->record.extent_count > 0 ? GB_CLAIM_REWRITE : GB_CLAIM_SHRINK;
+        append->priority =
+            append->record.extent_count > 0 ? GB_PRIORITY_REWRITE : GB_PRIORITY_SHRINK;
     }
     return raises;
 }
@@ -68,8 +70,8 @@ static bool raise_claim(struct goblin *store, struct gb_append *append)
 int gb_growth_begin_append(struct gb_lane *lane, struct gb_append *append)
 {
     if (gb_lane_is_full(lane)) {
-        (void)raise_claim(lane->store, append);
+        (void)raise_priority(lane->store, append);
     }
     int rc = gb_lane_begin(lane, append);
-    return rc == -ENOSPC && raise_claim(lane->store, append) ? gb_lane_begin(lane, append) : rc;
+    return rc == -ENOSPC && raise_priority(lane->store, append) ? gb_lane_begin(lane, append) : rc;
 }

@@ -129,7 +129,7 @@ static int create_writer(struct goblin_writer **out, struct goblin *store,
     writer->follows_miss = gb_recent_misses_has(&store->evictions.recent_misses, writer->hash);
     writer->lane = gb_store_lane(store, key.data, key.len);
     writer->options = *options;
-    writer->claim = GB_CLAIM_PLAIN;
+    writer->priority = GB_PRIORITY_PLAIN;
     writer->expected_len = size == GOBLIN_SIZE_UNKNOWN ? size : size + options->meta.len;
     writer->stream = atomic_fetch_add(&store->next_stream, 1) + 1;
     writer->key_len = (uint16_t)key.len;
@@ -347,7 +347,7 @@ static int publish_value(struct goblin_writer *writer, bool extents, uint64_t *v
                                                                  : writer->payload_len},
     };
     if (writer->replaces == GB_WRITER_REPLACES_OTHERS) {
-        publication.append.claim = extents ? GB_CLAIM_REWRITE : GB_CLAIM_SHRINK;
+        publication.append.priority = extents ? GB_PRIORITY_REWRITE : GB_PRIORITY_SHRINK;
         if (publication.index_memory == -ENOMEM) {
             publication.index_memory = gb_catalog_overdraw(store, 1);
         }
@@ -515,7 +515,7 @@ int gb_writer_begin_move(struct goblin_writer **out, struct goblin *store, struc
         return rc;
     }
     (*out)->kind = GB_WRITER_MOVE;
-    (*out)->claim = GB_CLAIM_MOVE;
+    (*out)->priority = GB_PRIORITY_MOVE;
     return 0;
 }
 

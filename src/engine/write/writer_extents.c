@@ -98,8 +98,8 @@ static uint64_t min_region_bytes(const struct goblin_writer *writer, uint64_t wa
 static bool may_use_reserve(const struct goblin_writer *writer, struct goblin_slice key)
 {
     struct goblin *store = writer->store;
-    uint64_t segments = gb_lane_reserved_segments(store, GB_CLAIM_PLAIN) -
-                        gb_lane_reserved_segments(store, GB_CLAIM_REWRITE);
+    uint64_t segments = gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN) -
+                        gb_lane_reserved_segments(store, GB_PRIORITY_REWRITE);
     return writer->kind == GB_WRITER_PUT &&
            writer->expected_len < segments * store->segments.segment_bytes &&
            (writer->replaces == GB_WRITER_REPLACES_OTHERS ||
@@ -110,12 +110,12 @@ static int reserve_region(struct goblin_writer *writer, uint64_t want, uint64_t 
 {
     const struct goblin_slice key = {writer->key, writer->key_len};
     gb_lane_lock(writer->lane);
-    writer->room.claim = writer->claim;
+    writer->room.priority = writer->priority;
     int rc = gb_lane_reserve(writer->lane, key, writer->stream, want, min_len, &writer->room);
     if (rc == -ENOSPC && may_use_reserve(writer, key)) {
-        writer->room.claim = GB_CLAIM_REWRITE;
+        writer->room.priority = GB_PRIORITY_REWRITE;
         /* An unfinished extent would keep the cleaner away from the open segment. */
-        if (!gb_lane_has_space(writer->lane, want + min_len, GB_CLAIM_REWRITE)) {
+        if (!gb_lane_has_space(writer->lane, want + min_len, GB_PRIORITY_REWRITE)) {
             gb_lane_reserve_seal_garbage(writer->lane);
         }
         rc = gb_lane_reserve(writer->lane, key, writer->stream, want, min_len, &writer->room);

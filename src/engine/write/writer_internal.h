@@ -42,7 +42,7 @@ struct goblin_writer {
         GB_WRITER_MOVE, /* moves bytes that are in the store already */
     } kind;
     bool is_callers; /* so it keeps the store from closing, unlike the store's own writers */
-    enum gb_claim claim;
+    enum gb_priority priority;
     enum { GB_WRITER_REPLACES_ITS_KEY, GB_WRITER_REPLACES_OTHERS } replaces; /* see growth.h */
     struct gb_damaged_units damaged; /* numbered from the first byte that this writer received */
 

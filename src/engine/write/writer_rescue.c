@@ -114,7 +114,7 @@ static int try_rescue(struct goblin_writer *writer, unsigned char *buffer, bool 
     if (rc < 0) {
         return rc;
     }
-    carrier->claim = writer->claim; /* a stream may not use the cleaner's last free segment */
+    carrier->priority = writer->priority; /* a stream may not use the cleaner's last free segment */
     rc = copy_to_carrier(writer, carrier, buffer, lost);
     rc = rc == 0 ? gb_writer_drain(carrier, true) : rc;
     rc = rc == 0 ? gb_writer_close_extent(carrier) : rc;

@@ -24,7 +24,7 @@ enum gb_allowance_source { GB_ALLOWANCE_FROM_SERVER, GB_ALLOWANCE_FROM_ORIGIN };
 
 struct gb_allowance_out {
     const uint64_t *total_bytes; /* the owner's count of what it has written */
-    struct gb_socket_claim claim;
+    struct gb_socket_allocation allocation;
     /* Values of that count: what had been delivered at the last check and at the last review, and
      * up to which the socket is known to accept output. */
     int64_t checked_bytes;
@@ -41,7 +41,7 @@ struct gb_allowance_out {
 
 struct gb_allowance_in {
     const uint64_t *total_bytes; /* the owner's count of what it has read */
-    struct gb_socket_claim claim;
+    struct gb_socket_allocation allocation;
     uint64_t seen_bytes;      /* that count at the last read */
     uint32_t unchecked_bytes; /* have arrived since the last check */
     uint32_t min_bytes;       /* needs no claim */
@@ -101,14 +101,15 @@ uint64_t gb_allowance_raise_capacity(struct gb_allowance *socket, uint64_t len);
 void gb_allowance_discard(struct gb_allowance *socket, uint64_t kept_bytes);
 
 /* For the two directions: gb_socket_budget_resize, which also wakes those who wait for a slot. */
-static inline void gb_allowance_claim(struct gb_allowance *socket,
-                                      enum gb_socket_direction direction,
-                                      struct gb_socket_claim wanted, uint64_t used_bytes)
+static inline void gb_allowance_allocate(struct gb_allowance *socket,
+                                         enum gb_socket_direction direction,
+                                         struct gb_socket_allocation wanted, uint64_t used_bytes)
 {
     struct gb_socket_budget *budget = &socket->loop->limits->sockets;
     const unsigned lent = gb_socket_budget_lent_slots(budget);
     gb_socket_budget_resize(budget, direction,
-                            direction == GB_SOCKET_IN ? &socket->in.claim : &socket->out.claim,
+                            direction == GB_SOCKET_IN ? &socket->in.allocation
+                                                      : &socket->out.allocation,
                             wanted, used_bytes);
     if (lent > 0 && gb_socket_budget_lent_slots(budget) < lent) {
         gb_retry_notify(socket->loop);

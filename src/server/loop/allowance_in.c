@@ -51,7 +51,7 @@
 
 static uint64_t allowance_of(const struct gb_allowance *socket)
 {
-    return socket->in.min_bytes + gb_socket_claim_bytes(socket->in.claim);
+    return socket->in.min_bytes + gb_socket_allocation_bytes(socket->in.allocation);
 }
 
 /* Returns the allowance without the part that only unread bytes keep. */
@@ -69,11 +69,12 @@ static uint32_t excess(const struct gb_allowance *socket, uint64_t bytes, uint32
 }
 
 /* Returns the claim for an allowance of `bytes`, with no more standing bytes than now. */
-static struct gb_socket_claim claim_for_size(const struct gb_allowance *socket, uint64_t bytes)
+static struct gb_socket_allocation allocation_for_size(const struct gb_allowance *socket,
+                                                       uint64_t bytes)
 {
     const uint32_t standing =
-        (uint32_t)gb_min(socket->in.claim.standing_bytes, excess(socket, bytes, 0));
-    return (struct gb_socket_claim){standing, excess(socket, bytes, standing)};
+        (uint32_t)gb_min(socket->in.allocation.standing_bytes, excess(socket, bytes, 0));
+    return (struct gb_socket_allocation){standing, excess(socket, bytes, standing)};
 }
 
 static struct gb_tcp_state get_state(const struct gb_allowance *socket)
@@ -113,7 +114,7 @@ static void plan_review(struct gb_allowance *socket)
 
 static uint64_t relayed_part(const struct gb_allowance *socket)
 {
-    return socket->in.is_relayed ? socket->in.claim.moving_bytes : 0;
+    return socket->in.is_relayed ? socket->in.allocation.moving_bytes : 0;
 }
 
 /* Updates the budget's count, of which the socket's part was `before`. */
@@ -134,7 +135,7 @@ void gb_allowance_set_relayed(struct gb_allowance *socket, bool is_relayed)
 
 /* Changes the claim, and fits the buffer to it. The buffer keeps `kept_bytes` of its present
  * `size`, and the claim also covers the unread bytes. */
-static void resize(struct gb_allowance *socket, struct gb_socket_claim wanted, uint64_t size,
+static void resize(struct gb_allowance *socket, struct gb_socket_allocation wanted, uint64_t size,
                    uint64_t kept_bytes)
 {
     struct gb_allowance_in *in = &socket->in;
@@ -142,10 +143,12 @@ static void resize(struct gb_allowance *socket, struct gb_socket_claim wanted, u
     const uint64_t used =
         gb_min(PACKET_FACTOR * count_unread(socket), gb_max(size, allowance_of(socket)));
     const uint64_t relayed = relayed_part(socket);
-    gb_allowance_claim(socket, GB_SOCKET_IN, wanted, excess(socket, gb_max(kept_bytes, used), 0));
+    gb_allowance_allocate(socket, GB_SOCKET_IN, wanted,
+                          excess(socket, gb_max(kept_bytes, used), 0));
     count_relayed(socket, relayed);
-    const uint64_t bytes = gb_min(gb_max(in->min_bytes + gb_socket_claim_bytes(wanted), kept_bytes),
-                                  allowance_of(socket));
+    const uint64_t bytes =
+        gb_min(gb_max(in->min_bytes + gb_socket_allocation_bytes(wanted), kept_bytes),
+               allowance_of(socket));
     if (in->buffer_bytes != 0 ? bytes != size : bytes < size) {
         set_buffer(socket, (uint32_t)bytes);
     }
@@ -182,19 +185,19 @@ static void check(struct gb_allowance *socket, uint64_t round_bytes)
             (uint64_t)PACKET_FACTOR * tcp.round_trip_us * GB_ALLOWANCE_LINK_BYTES_PER_US + packets;
     }
     if (in->is_relayed) {
-        useful = gb_min(
-            useful, in->min_bytes + small +
-                        gb_socket_budget_relay_share(&socket->loop->limits->sockets, in->claim));
+        useful = gb_min(useful, in->min_bytes + small +
+                                    gb_socket_budget_relay_share(&socket->loop->limits->sockets,
+                                                                 in->allocation));
     }
     /* A sender that has seen a larger window waits 200 ms before each use of a small one. */
     const uint64_t least = in->former_bits != 0 ? GB_SOCKET_FIRST_BYTES : 0;
     const uint64_t bytes =
         in->buffer_bytes == 0 ? size : gb_max(gb_min(GROWTH * round_bytes, useful), least);
     const uint32_t standing =
-        (uint32_t)gb_max(in->claim.standing_bytes, gb_min(excess(socket, bytes, 0), small));
+        (uint32_t)gb_max(in->allocation.standing_bytes, gb_min(excess(socket, bytes, 0), small));
     if (bytes > gb_min(size, allowance_of(socket))) {
-        resize(socket, (struct gb_socket_claim){standing, excess(socket, bytes, standing)}, size,
-               packets);
+        resize(socket, (struct gb_socket_allocation){standing, excess(socket, bytes, standing)},
+               size, packets);
     }
 }
 
@@ -231,7 +234,7 @@ void gb_allowance_offloaded(struct gb_allowance *socket)
 {
     const uint64_t size = usable_bytes(socket);
     if (allowance_of(socket) > size) {
-        resize(socket, claim_for_size(socket, size), size, size);
+        resize(socket, allocation_for_size(socket, size), size, size);
     }
     plan_review(socket);
 }
@@ -263,28 +266,29 @@ static void on_review(struct gb_deadline *deadline)
     struct gb_allowance_in *in = &socket->in;
     const uint64_t size = usable_bytes(socket);
     const uint64_t needed = gb_min(GROWTH * in->peak_bytes, size);
-    const struct gb_socket_claim present = claim_for_size(socket, size);
+    const struct gb_socket_allocation present = allocation_for_size(socket, size);
     const uint32_t standing = present.standing_bytes;
-    struct gb_socket_claim wanted =
+    struct gb_socket_allocation wanted =
         gb_socket_budget_idle_input(&socket->loop->limits->sockets, present);
     const uint64_t waiting = in->can_offload && in->peak_bytes == 0 ? count_unread(socket) : 0;
     if (waiting > 0) {
         /* A large buffer announces its free space too rarely for the origin's timeout. */
-        wanted = (struct gb_socket_claim){
+        wanted = (struct gb_socket_allocation){
             (uint32_t)gb_min(wanted.standing_bytes, excess(socket, GB_SOCKET_FIRST_BYTES, 0)), 0};
     } else if (in->is_relayed && wanted.moving_bytes > 0 && count_unread(socket) == 0) {
         /* A quiet relay may have inherited its window from another response. */
         wanted.moving_bytes = (uint32_t)gb_min(
             wanted.moving_bytes,
-            gb_socket_budget_relay_share(&socket->loop->limits->sockets, in->claim));
+            gb_socket_budget_relay_share(&socket->loop->limits->sockets, in->allocation));
     }
-    const bool has_excess = gb_socket_claim_bytes(wanted) < gb_socket_claim_bytes(in->claim);
+    const bool has_excess =
+        gb_socket_allocation_bytes(wanted) < gb_socket_allocation_bytes(in->allocation);
     const bool may_change = has_excess || in->former_bits != 0;
     const struct gb_tcp_state tcp = may_change ? get_state(socket) : (struct gb_tcp_state){0};
     const bool has_unread = may_change && count_unread(socket) > 0;
     if (has_unread && tcp.unsent_bytes > 0 && read_memory_info(socket, SK_MEMINFO_DROPS) > 0) {
         if (in->former_bits != 0) {
-            wanted = (struct gb_socket_claim){
+            wanted = (struct gb_socket_allocation){
                 standing, excess(socket, UINT64_C(1) << in->former_bits, standing)};
             resize(socket, wanted, buffer_size(socket), size);
         }
@@ -296,7 +300,7 @@ static void on_review(struct gb_deadline *deadline)
     }
     const bool is_receiving = in->can_offload && (in->peak_bytes > 0 || waiting > 0);
     in->peak_bytes = 0;
-    if (gb_socket_claim_bytes(in->claim) > 0 || has_unread || tcp.unsent_bytes > 0 ||
+    if (gb_socket_allocation_bytes(in->allocation) > 0 || has_unread || tcp.unsent_bytes > 0 ||
         is_receiving) {
         plan_review(socket);
     }
@@ -324,7 +328,7 @@ void gb_allowance_begin_input(struct gb_allowance *socket)
     }
     in->buffer_bytes = size;
     if (size > socket->in.min_bytes) {
-        resize(socket, (struct gb_socket_claim){excess(socket, size, 0), 0}, size, 0);
+        resize(socket, (struct gb_socket_allocation){excess(socket, size, 0), 0}, size, 0);
     }
 }
 
@@ -332,7 +336,7 @@ void gb_allowance_end_input(struct gb_allowance *socket)
 {
     gb_wheel_drop(&socket->loop->wheel, &socket->in.review);
     gb_allowance_set_relayed(socket, false);
-    if (gb_socket_claim_bytes(socket->in.claim) > 0) {
-        gb_allowance_claim(socket, GB_SOCKET_IN, (struct gb_socket_claim){0}, 0);
+    if (gb_socket_allocation_bytes(socket->in.allocation) > 0) {
+        gb_allowance_allocate(socket, GB_SOCKET_IN, (struct gb_socket_allocation){0}, 0);
     }
 }

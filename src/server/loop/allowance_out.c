@@ -41,7 +41,7 @@
 
 static uint64_t allowance_of(const struct gb_allowance *socket)
 {
-    return socket->min_bytes + gb_socket_claim_bytes(socket->out.claim);
+    return socket->min_bytes + gb_socket_allocation_bytes(socket->out.allocation);
 }
 
 static uint64_t beyond(uint64_t bytes, uint64_t limit)
@@ -60,15 +60,15 @@ static uint64_t measure_queue(struct gb_allowance *socket)
     return (uint64_t)queued;
 }
 
-static void resize_claim(struct gb_allowance *socket, struct gb_socket_claim wanted,
-                         uint64_t queued)
+static void resize_allocation(struct gb_allowance *socket, struct gb_socket_allocation wanted,
+                              uint64_t queued)
 {
     struct gb_allowance_out *out = &socket->out;
     if (out->is_lost) {
         out->is_lost = false;
-        atomic_fetch_sub(&socket->loop->limits->sockets.lost_bytes, out->claim.moving_bytes);
+        atomic_fetch_sub(&socket->loop->limits->sockets.lost_bytes, out->allocation.moving_bytes);
     }
-    gb_allowance_claim(socket, GB_SOCKET_OUT, wanted, beyond(queued, socket->min_bytes));
+    gb_allowance_allocate(socket, GB_SOCKET_OUT, wanted, beyond(queued, socket->min_bytes));
     GB_ASSERT(queued <= allowance_of(socket));
     out->capacity_end =
         gb_min(out->capacity_end, *out->total_bytes + allowance_of(socket) - queued);
@@ -100,17 +100,17 @@ static void on_review(struct gb_deadline *deadline)
     struct gb_allowance *socket = GB_CONTAINER_OF(deadline, struct gb_allowance, out.review);
     struct gb_allowance_out *out = &socket->out;
     struct gb_socket_budget *budget = &socket->loop->limits->sockets;
-    resize_claim(socket, (struct gb_socket_claim){0}, measure_queue(socket));
-    if (out->claim.moving_bytes > 0 && is_peer_lost(socket)) {
+    resize_allocation(socket, (struct gb_socket_allocation){0}, measure_queue(socket));
+    if (out->allocation.moving_bytes > 0 && is_peer_lost(socket)) {
         out->is_lost = true;
-        atomic_fetch_add(&budget->lost_bytes, out->claim.moving_bytes);
+        atomic_fetch_add(&budget->lost_bytes, out->allocation.moving_bytes);
         if (gb_socket_budget_has_lost_much(budget) && reset_connection(socket)) {
-            resize_claim(socket, (struct gb_socket_claim){0}, 0);
+            resize_allocation(socket, (struct gb_socket_allocation){0}, 0);
         }
     }
     out->recent_bytes = delivered_since_review(out);
     out->reviewed_bytes = out->checked_bytes;
-    if (gb_socket_claim_bytes(out->claim) > 0) {
+    if (gb_socket_allocation_bytes(out->allocation) > 0) {
         gb_loop_arm(socket->loop, deadline, socket->loop->now_ms + GB_ALLOWANCE_PERIOD_MS);
     }
 }
@@ -179,8 +179,9 @@ static struct queue check(struct gb_allowance *socket, uint64_t len)
     /* More than the peer has taken lately would hide its progress from the timeouts. An origin's
      * timeout would expire even so, if the peer slows down: the origin sees only the writes. */
     const uint64_t standing = gb_min(needed - moving, BATCH_BYTES + recent);
-    resize_claim(socket, (struct gb_socket_claim){(uint32_t)standing, (uint32_t)moving}, queued);
-    const bool has_enough = is_tcp && gb_socket_claim_bytes(out->claim) >= moving;
+    resize_allocation(socket, (struct gb_socket_allocation){(uint32_t)standing, (uint32_t)moving},
+                      queued);
+    const bool has_enough = is_tcp && gb_socket_allocation_bytes(out->allocation) >= moving;
     out->limited = has_enough ? GB_ALLOWANCE_BY_PEER : GB_ALLOWANCE_BY_BUDGET;
     if (out->buffer_bytes != 0 && allowance_of(socket) > out->buffer_bytes) {
         set_buffer(socket, allowance_of(socket));
@@ -188,7 +189,7 @@ static struct queue check(struct gb_allowance *socket, uint64_t len)
     if (out->buffer_bytes != 0 && has_enough) {
         unlock_buffer(socket);
     }
-    if (gb_socket_claim_bytes(out->claim) > 0) {
+    if (gb_socket_allocation_bytes(out->allocation) > 0) {
         plan_review(socket, tcp.round_trip_us);
     }
     return (struct queue){queued, tcp.unsent_bytes, tcp.own_packet_bytes};
@@ -281,7 +282,7 @@ void gb_allowance_discard(struct gb_allowance *socket, uint64_t kept_bytes)
 void gb_allowance_end_output(struct gb_allowance *socket)
 {
     gb_wheel_drop(&socket->loop->wheel, &socket->out.review);
-    if (gb_socket_claim_bytes(socket->out.claim) > 0) {
-        resize_claim(socket, (struct gb_socket_claim){0}, 0);
+    if (gb_socket_allocation_bytes(socket->out.allocation) > 0) {
+        resize_allocation(socket, (struct gb_socket_allocation){0}, 0);
     }
 }

@@ -16,7 +16,7 @@
  * For example, 19 MiB with 810 slots have 3.2 MiB spare. One download may have 5 MiB in flight. Any
  * number of paused ones keep 1.6 MiB together, and no slot.
  *
- * Invariants: claimed_bytes is the sum of all claims. No claim grows beyond the bytes that the
+ * Invariants: allocated_bytes is the sum of all claims. No claim grows beyond the bytes that the
  * kernel holds for it, unless all claims and the open slots fit in the budget. Standing output
  * never exceeds half of the spare memory.
  */
@@ -52,7 +52,7 @@ static uint64_t left_of(uint64_t whole, uint64_t part)
 
 /* Returns the limit on all claims. A quarter of what the open slots leave stays free, for new
  * connections and for the bookkeeping of packets. */
-static uint64_t claims_limit(const struct gb_socket_budget *budget)
+static uint64_t allocations_limit(const struct gb_socket_budget *budget)
 {
     const unsigned open = atomic_load_explicit(budget->open_slots, memory_order_relaxed);
     return (budget->spare_bytes + left_of(budget->slots, open) * budget->slot_bytes) / 4 * 3;
@@ -60,7 +60,7 @@ static uint64_t claims_limit(const struct gb_socket_budget *budget)
 
 static uint64_t level_of(const struct gb_socket_budget *budget, enum level level)
 {
-    return claims_limit(budget) / 8 * level;
+    return allocations_limit(budget) / 8 * level;
 }
 
 static uint64_t count_standing(const struct gb_socket_budget *budget)
@@ -73,7 +73,7 @@ static uint64_t count_standing(const struct gb_socket_budget *budget)
  * paused relays could fill a direction together. */
 static uint64_t moving_level_of(const struct gb_socket_budget *budget, enum level level)
 {
-    return left_of(claims_limit(budget), count_standing(budget)) / 8 * level;
+    return left_of(allocations_limit(budget), count_standing(budget)) / 8 * level;
 }
 
 static uint64_t standing_output_limit(const struct gb_socket_budget *budget)
@@ -90,24 +90,26 @@ static uint64_t burst_bytes(const struct gb_socket_budget *budget)
 }
 
 void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_direction direction,
-                             struct gb_socket_claim *claim, struct gb_socket_claim wanted,
-                             uint64_t used_bytes)
+                             struct gb_socket_allocation *allocation,
+                             struct gb_socket_allocation wanted, uint64_t used_bytes)
 {
     (void)pthread_mutex_lock(&budget->lock);
     _Atomic uint64_t *all_standing = &budget->standing_bytes[direction];
-    GB_ASSERT(load(&budget->claimed_bytes) >= gb_socket_claim_bytes(*claim));
-    GB_ASSERT(load(all_standing) >= claim->standing_bytes);
-    const uint64_t others = load(&budget->claimed_bytes) - gb_socket_claim_bytes(*claim);
-    const uint64_t others_standing = load(all_standing) - claim->standing_bytes;
-    uint64_t free = left_of(claims_limit(budget), others);
+    GB_ASSERT(load(&budget->allocated_bytes) >= gb_socket_allocation_bytes(*allocation));
+    GB_ASSERT(load(all_standing) >= allocation->standing_bytes);
+    const uint64_t others =
+        load(&budget->allocated_bytes) - gb_socket_allocation_bytes(*allocation);
+    const uint64_t others_standing = load(all_standing) - allocation->standing_bytes;
+    uint64_t free = left_of(allocations_limit(budget), others);
     const bool is_input = direction == GB_SOCKET_IN;
     const uint64_t other_input =
-        budget->input_bytes - (is_input ? gb_socket_claim_bytes(*claim) : 0);
+        budget->input_bytes - (is_input ? gb_socket_allocation_bytes(*allocation) : 0);
     /* A standing window has been announced, so it is granted whole. */
     const uint64_t windows_limit = level_of(budget, LEVEL_HALF) + burst_bytes(budget);
     uint64_t standing =
         is_input
-            ? gb_max(gb_min(left_of(windows_limit, others_standing), free), claim->standing_bytes)
+            ? gb_max(gb_min(left_of(windows_limit, others_standing), free),
+                     allocation->standing_bytes)
             : gb_min(left_of(standing_output_limit(budget), others_standing), free) / SMALL_DIVISOR;
     standing = gb_min(standing, wanted.standing_bytes);
     free = left_of(free, standing);
@@ -116,13 +118,14 @@ void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_dir
                 (is_input ? other_input : others - other_input) - others_standing);
     uint64_t moving = gb_max(gb_min(free, own_free) / MOVING_DIVISOR, free / SMALL_DIVISOR);
     moving = gb_min(moving, wanted.moving_bytes);
-    standing = gb_max(standing, gb_min(left_of(used_bytes, moving), claim->standing_bytes));
+    standing = gb_max(standing, gb_min(left_of(used_bytes, moving), allocation->standing_bytes));
     moving = gb_max(moving, left_of(used_bytes, standing));
     GB_ASSERT(is_input || others_standing + standing <= standing_output_limit(budget));
-    *claim = (struct gb_socket_claim){(uint32_t)standing, (uint32_t)moving};
+    *allocation = (struct gb_socket_allocation){(uint32_t)standing, (uint32_t)moving};
     budget->input_bytes = other_input + (is_input ? standing + moving : 0);
     atomic_store_explicit(all_standing, others_standing + standing, memory_order_relaxed);
-    atomic_store_explicit(&budget->claimed_bytes, others + standing + moving, memory_order_relaxed);
+    atomic_store_explicit(&budget->allocated_bytes, others + standing + moving,
+                          memory_order_relaxed);
     (void)pthread_mutex_unlock(&budget->lock);
 }
 
@@ -134,9 +137,9 @@ uint64_t gb_socket_budget_small_share(const struct gb_socket_budget *budget)
 
 /* The usual two parts, below lower levels, so that other input always has its large part. */
 uint64_t gb_socket_budget_relay_share(const struct gb_socket_budget *budget,
-                                      struct gb_socket_claim claim)
+                                      struct gb_socket_allocation allocation)
 {
-    const uint64_t others = left_of(load(&budget->relayed_bytes), claim.moving_bytes);
+    const uint64_t others = left_of(load(&budget->relayed_bytes), allocation.moving_bytes);
     return gb_max(left_of(moving_level_of(budget, LEVEL_GROWING), others) / MOVING_DIVISOR,
                   left_of(moving_level_of(budget, LEVEL_KEPT), others) / SMALL_DIVISOR);
 }
@@ -155,27 +158,27 @@ bool gb_socket_budget_has_lost_much(const struct gb_socket_budget *budget)
 uint32_t gb_socket_budget_first_window(const struct gb_socket_budget *budget)
 {
     if (load(&budget->standing_bytes[GB_SOCKET_IN]) > level_of(budget, LEVEL_HALF) ||
-        load(&budget->claimed_bytes) + burst_bytes(budget) > claims_limit(budget)) {
+        load(&budget->allocated_bytes) + burst_bytes(budget) > allocations_limit(budget)) {
         return 0;
     }
     return (uint32_t)gb_align_down(burst_bytes(budget) / BURST_WINDOWS, GB_KIB);
 }
 
-struct gb_socket_claim gb_socket_budget_idle_input(const struct gb_socket_budget *budget,
-                                                   struct gb_socket_claim claim)
+struct gb_socket_allocation gb_socket_budget_idle_input(const struct gb_socket_budget *budget,
+                                                        struct gb_socket_allocation allocation)
 {
     _Static_assert(LEVEL_KEPT < LEVEL_HALF, "idle windows must leave newcomers their first ones");
     if (count_standing(budget) > level_of(budget, LEVEL_KEPT)) {
-        claim.standing_bytes = 0;
+        allocation.standing_bytes = 0;
     }
-    if (load(&budget->claimed_bytes) > level_of(budget, LEVEL_HALF)) {
-        claim.moving_bytes = 0;
+    if (load(&budget->allocated_bytes) > level_of(budget, LEVEL_HALF)) {
+        allocation.moving_bytes = 0;
     }
-    return claim;
+    return allocation;
 }
 
 unsigned gb_socket_budget_lent_slots(const struct gb_socket_budget *budget)
 {
-    const uint64_t lent = left_of(load(&budget->claimed_bytes), budget->spare_bytes);
+    const uint64_t lent = left_of(load(&budget->allocated_bytes), budget->spare_bytes);
     return (unsigned)gb_min((lent + budget->slot_bytes - 1) / budget->slot_bytes, budget->slots);
 }

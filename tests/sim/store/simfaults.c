@@ -62,7 +62,7 @@ static void fail_next(struct simrun *run)
 static bool preallocation_is_failing(struct goblin *store)
 {
     return gb_segments_creation_error(&store->segments,
-                                      gb_lane_reserved_segments(store, GB_CLAIM_PLAIN)) < 0;
+                                      gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN)) < 0;
 }
 
 static void set_full(struct simrun *run, bool full)

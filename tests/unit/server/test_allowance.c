@@ -154,7 +154,7 @@ static void close_socket(void)
     gb_allowance_end_output(&allowance);
     gb_allowance_end_input(&allowance);
     assert_in_range(kernel.low_water_bytes, 0, 1);
-    assert_int_equal(limits.sockets.claimed_bytes, 0);
+    assert_int_equal(limits.sockets.allocated_bytes, 0);
 }
 
 /* Receives a third of the buffer after each interval. Each step of the kernel's tuning multiplies
@@ -179,8 +179,8 @@ static bool upload(int64_t interval_ms, uint64_t step)
     }
     assert_in_range(kernel.buffer_bytes[IN], MIN_BYTES,
                     (kernel.lacks_buf_lock ? 192 * GB_KIB : MIN_BYTES) +
-                        limits.sockets.claimed_bytes);
-    assert_in_range(limits.sockets.claimed_bytes, 0, limits.set.socket_spare_bytes / 4 * 3);
+                        limits.sockets.allocated_bytes);
+    assert_in_range(limits.sockets.allocated_bytes, 0, limits.set.socket_spare_bytes / 4 * 3);
     return was_set_back;
 }
 
@@ -215,7 +215,7 @@ static void allowance__exceeds_the_cap_on_this_kernel(void **state)
     int bytes = 0;
     (void)real_get(allowance.fd, SOL_SOCKET, SO_RCVBUF, &bytes, &(socklen_t){sizeof(bytes)});
     (void)close(allowance.fd);
-    assert_in_range(bytes, CAP_BYTES + 1, MIN_BYTES + limits.sockets.claimed_bytes);
+    assert_in_range(bytes, CAP_BYTES + 1, MIN_BYTES + limits.sockets.allocated_bytes);
     close_socket();
 }
 
@@ -223,10 +223,10 @@ static void allowance__grows_when_memory_is_free_again(void **state)
 {
     (void)state;
     open_socket(48 * GB_MIB, (struct kernel){.round_trip_ms = 50});
-    limits.sockets.claimed_bytes = 22 * GB_MIB;
+    limits.sockets.allocated_bytes = 22 * GB_MIB;
     (void)upload(50, 2);
     const uint64_t before = kernel.buffer_bytes[IN];
-    limits.sockets.claimed_bytes -= 22 * GB_MIB;
+    limits.sockets.allocated_bytes -= 22 * GB_MIB;
     (void)upload(50, 2);
     assert_true(kernel.buffer_bytes[IN] > before);
     close_socket();
@@ -252,10 +252,10 @@ static void allowance__takes_back_an_idle_window_only_while_memory_is_short(void
         open_socket(spare, (struct kernel){.round_trip_ms = 50});
         (void)upload(50, 2);
         const uint64_t before = kernel.buffer_bytes[IN];
-        limits.sockets.claimed_bytes += 3 * GB_MIB;
+        limits.sockets.allocated_bytes += 3 * GB_MIB;
         allowance.in.review.fire(&allowance.in.review);
         allowance.in.review.fire(&allowance.in.review);
-        limits.sockets.claimed_bytes -= 3 * GB_MIB;
+        limits.sockets.allocated_bytes -= 3 * GB_MIB;
         assert_in_range(kernel.buffer_bytes[IN], spare > GB_GIB ? before : MIN_BYTES,
                         spare > GB_GIB ? before : spare / 64);
         close_socket();
@@ -269,7 +269,7 @@ static void allowance__restores_an_overrun_window_while_output_waits(void **stat
     total_bytes[IN] = 100 * GB_KIB;
     gb_allowance_received(&allowance);
     const uint64_t before = kernel.buffer_bytes[IN];
-    limits.sockets.claimed_bytes += 5 * GB_MIB;
+    limits.sockets.allocated_bytes += 5 * GB_MIB;
     allowance.in.review.fire(&allowance.in.review);
     allowance.in.review.fire(&allowance.in.review);
     assert_true(kernel.buffer_bytes[IN] < before / 2);
@@ -279,7 +279,7 @@ static void allowance__restores_an_overrun_window_while_output_waits(void **stat
         allowance.in.review.fire(&allowance.in.review);
         assert_true(kernel.buffer_bytes[IN] >= before);
     }
-    limits.sockets.claimed_bytes -= 5 * GB_MIB;
+    limits.sockets.allocated_bytes -= 5 * GB_MIB;
     close_socket();
 }
 
@@ -335,7 +335,7 @@ static void fill_send_queue(void)
             gb_allowance_wait(&allowance);
         }
         assert_true(len > 0 || !is_writable()); /* or the loop would spin */
-        assert_in_range(kernel.queued_bytes, 0, MIN_BYTES + limits.sockets.claimed_bytes);
+        assert_in_range(kernel.queued_bytes, 0, MIN_BYTES + limits.sockets.allocated_bytes);
     }
 }
 
@@ -369,11 +369,11 @@ static void allowance__leaves_little_with_a_peer_that_pauses_and_nothing_after_t
     kernel.window_bytes = 0;
     fill_send_queue();
     allowance.out.review.fire(&allowance.out.review);
-    assert_in_range(limits.sockets.claimed_bytes, 1, 12 * GB_MIB / 64);
-    assert_int_equal(allowance.out.claim.moving_bytes, 0);
+    assert_in_range(limits.sockets.allocated_bytes, 1, 12 * GB_MIB / 64);
+    assert_int_equal(allowance.out.allocation.moving_bytes, 0);
     kernel.queued_bytes = 0;
     allowance.out.review.fire(&allowance.out.review);
-    assert_int_equal(limits.sockets.claimed_bytes, 0);
+    assert_int_equal(limits.sockets.allocated_bytes, 0);
     close_socket();
 }
 
@@ -412,7 +412,7 @@ static void allowance__is_shared_by_fast_downloads_and_a_later_upload(void **sta
     }
     assert_in_range(kernel.buffer_bytes[IN], 128 * GB_KIB, GB_MIB);
     for (unsigned i = 0; i < 16; i++) {
-        assert_in_range(gb_socket_claim_bytes(others[i].out.claim), 256 * GB_KIB, GB_MIB);
+        assert_in_range(gb_socket_allocation_bytes(others[i].out.allocation), 256 * GB_KIB, GB_MIB);
         gb_allowance_end_output(&others[i]);
     }
     close_socket();

@@ -17,7 +17,7 @@
 #define ANY_BYTES    (64u << 20)
 
 static struct gb_limits limits;
-static struct gb_socket_claim claims[SLOTS][GB_SOCKET_DIRECTIONS];
+static struct gb_socket_allocation allocations[SLOTS][GB_SOCKET_DIRECTIONS];
 
 static int set_up(void **state)
 {
@@ -28,26 +28,27 @@ static int set_up(void **state)
                                               .connections = SLOTS};
     gb_limits_init(&limits, &options, 0);
     for (unsigned i = 0; i < SLOTS; i++) {
-        claims[i][GB_SOCKET_OUT] = claims[i][GB_SOCKET_IN] = (struct gb_socket_claim){0};
+        allocations[i][GB_SOCKET_OUT] = allocations[i][GB_SOCKET_IN] =
+            (struct gb_socket_allocation){0};
     }
     return 0;
 }
 
-static uint64_t claim(unsigned slot, enum gb_socket_direction direction, uint32_t standing_bytes,
-                      uint32_t moving_bytes)
+static uint64_t allocation(unsigned slot, enum gb_socket_direction direction,
+                           uint32_t standing_bytes, uint32_t moving_bytes)
 {
-    gb_socket_budget_resize(&limits.sockets, direction, &claims[slot][direction],
-                            (struct gb_socket_claim){standing_bytes, moving_bytes}, 0);
-    assert_in_range(limits.sockets.claimed_bytes + limits.connections * SLOT_BYTES, 0,
+    gb_socket_budget_resize(&limits.sockets, direction, &allocations[slot][direction],
+                            (struct gb_socket_allocation){standing_bytes, moving_bytes}, 0);
+    assert_in_range(limits.sockets.allocated_bytes + limits.connections * SLOT_BYTES, 0,
                     BUDGET_BYTES);
-    return gb_socket_claim_bytes(claims[slot][direction]);
+    return gb_socket_allocation_bytes(allocations[slot][direction]);
 }
 
 static void review(unsigned slot)
 {
-    const struct gb_socket_claim kept =
-        gb_socket_budget_idle_input(&limits.sockets, claims[slot][GB_SOCKET_IN]);
-    (void)claim(slot, GB_SOCKET_IN, kept.standing_bytes, kept.moving_bytes);
+    const struct gb_socket_allocation kept =
+        gb_socket_budget_idle_input(&limits.sockets, allocations[slot][GB_SOCKET_IN]);
+    (void)allocation(slot, GB_SOCKET_IN, kept.standing_bytes, kept.moving_bytes);
 }
 
 static void paused_and_idle_peers__take_no_slot_and_leave_a_transfer_its_memory(void **state)
@@ -55,10 +56,10 @@ static void paused_and_idle_peers__take_no_slot_and_leave_a_transfer_its_memory(
     (void)state;
     for (unsigned i = 0; i < SLOTS; i++) {
         assert_true(gb_limits_begin_connection(&limits, 0));
-        assert_true(i > SLOTS / 4 || claim(i, GB_SOCKET_OUT, 0, ANY_BYTES) > 5 * GB_MIB / 2);
-        (void)claim(i, GB_SOCKET_OUT, ANY_BYTES, 0);
+        assert_true(i > SLOTS / 4 || allocation(i, GB_SOCKET_OUT, 0, ANY_BYTES) > 5 * GB_MIB / 2);
+        (void)allocation(i, GB_SOCKET_OUT, ANY_BYTES, 0);
         if (gb_socket_budget_first_window(&limits.sockets) == GB_SOCKET_FIRST_BYTES) {
-            (void)claim(i, GB_SOCKET_IN, GB_SOCKET_FIRST_BYTES, 0);
+            (void)allocation(i, GB_SOCKET_IN, GB_SOCKET_FIRST_BYTES, 0);
         } else {
             assert_true(i > SLOTS / 4 * 3); /* the slots themselves have taken the memory */
         }
@@ -74,19 +75,20 @@ static void busy_transfers__converge_on_equal_shares(void **state)
     enum { COUNT = 20 };
     const uint64_t equal = BUDGET_BYTES / 4 * 3 / (COUNT + 1);
     for (unsigned i = 0; i < 200 * COUNT; i++) {
-        const uint64_t bytes = claim(i % COUNT, i % 2 ? GB_SOCKET_IN : GB_SOCKET_OUT, 0, ANY_BYTES);
+        const uint64_t bytes =
+            allocation(i % COUNT, i % 2 ? GB_SOCKET_IN : GB_SOCKET_OUT, 0, ANY_BYTES);
         assert_true(i < 100 * COUNT || (bytes > equal / 10 * 9 && bytes < equal / 10 * 11));
     }
 }
 
-static void claims_that_never_come_back__leave_both_directions_a_part(void **state)
+static void allocations_that_never_come_back__leave_both_directions_a_part(void **state)
 {
     for (unsigned stuck = 0; stuck < GB_SOCKET_DIRECTIONS; stuck++) {
         (void)set_up(state);
         for (unsigned i = 0; i < 20; i++) {
-            assert_true(claim(i, stuck, 0, ANY_BYTES) > 64 * GB_KIB);
+            assert_true(allocation(i, stuck, 0, ANY_BYTES) > 64 * GB_KIB);
         }
-        assert_true(claim(0, !stuck, 0, ANY_BYTES) > GB_MIB);
+        assert_true(allocation(0, !stuck, 0, ANY_BYTES) > GB_MIB);
     }
 }
 
@@ -95,13 +97,13 @@ static void paused_relays__leave_other_input_a_large_part(void **state)
     (void)state;
     for (unsigned i = 1; i < SLOTS; i++) {
         const uint64_t share =
-            gb_socket_budget_relay_share(&limits.sockets, claims[i][GB_SOCKET_IN]);
-        limits.sockets.relayed_bytes += claim(i, GB_SOCKET_IN, 0, (uint32_t)share);
+            gb_socket_budget_relay_share(&limits.sockets, allocations[i][GB_SOCKET_IN]);
+        limits.sockets.relayed_bytes += allocation(i, GB_SOCKET_IN, 0, (uint32_t)share);
     }
-    assert_true(claim(0, GB_SOCKET_IN, 0, ANY_BYTES) > BUDGET_BYTES / 8);
+    assert_true(allocation(0, GB_SOCKET_IN, 0, ANY_BYTES) > BUDGET_BYTES / 8);
 }
 
-static void claims_and_open_slots__always_fit_the_budget(void **state)
+static void allocations_and_open_slots__always_fit_the_budget(void **state)
 {
     (void)state;
     uint64_t seed = 1;
@@ -110,9 +112,9 @@ static void claims_and_open_slots__always_fit_the_budget(void **state)
         const uint64_t roll = gb_rng_split(&seed);
         review(i % SLOTS);
         refusals += limits.connections < SLOTS && !gb_limits_begin_connection(&limits, 0);
-        (void)claim((unsigned)(roll % limits.connections),
-                    roll >> 63 ? GB_SOCKET_IN : GB_SOCKET_OUT, (uint32_t)(roll >> 16) % 100000,
-                    (uint32_t)(roll >> 32) % ANY_BYTES);
+        (void)allocation((unsigned)(roll % limits.connections),
+                         roll >> 63 ? GB_SOCKET_IN : GB_SOCKET_OUT, (uint32_t)(roll >> 16) % 100000,
+                         (uint32_t)(roll >> 32) % ANY_BYTES);
     }
     assert_true(refusals > 0);
     assert_int_equal(limits.connections, SLOTS); /* every loan has come back */
@@ -124,9 +126,10 @@ int main(void)
         cmocka_unit_test_setup(paused_and_idle_peers__take_no_slot_and_leave_a_transfer_its_memory,
                                set_up),
         cmocka_unit_test_setup(busy_transfers__converge_on_equal_shares, set_up),
-        cmocka_unit_test_setup(claims_that_never_come_back__leave_both_directions_a_part, set_up),
+        cmocka_unit_test_setup(allocations_that_never_come_back__leave_both_directions_a_part,
+                               set_up),
         cmocka_unit_test_setup(paused_relays__leave_other_input_a_large_part, set_up),
-        cmocka_unit_test_setup(claims_and_open_slots__always_fit_the_budget, set_up),
+        cmocka_unit_test_setup(allocations_and_open_slots__always_fit_the_budget, set_up),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -12,7 +12,7 @@
  * more limits keep futile attempts cheap. *Small* candidates, which need no more than a minimum
  * head, skip a growing number of attempts while they are refused. *Large* candidates share an
  * allowance for copying that frees nothing. A hot candidate that still gets no memory makes a claim
- * (claim.c). An admitted candidate gets a larger copy of its item, which the reader fills and
+ * (promote_request.c). An admitted candidate gets a larger copy of its item, which the reader fills and
  * gb_residency_finish publishes.
  *
  * Invariants: Promotions leave the blocks that are reserved for puts, the hand and the claim. A
@@ -28,15 +28,15 @@
 #include "engine/index/span.h"
 #include "engine/util/memory_shares.h"
 
-#define SURVIVORS_MAX    4u   /* more valuable items met before a refusal */
-#define FUTILE_WALKS_MAX 8u   /* blocks compacted without a gain before memory counts as full */
-#define STEPS_MAX        256u /* steps of the hand for one candidate */
+#define SURVIVORS_MAX         4u /* more valuable items met before a refusal */
+#define FUTILE_WALKS_MAX      8u /* blocks compacted without a gain before memory counts as full */
+#define STEPS_MAX             256u /* steps of the hand for one candidate */
 /* Reads of small objects skipped between two attempts, if memory is full. */
-#define PAUSE_MIN        3u
-#define PAUSE_MAX        255u
-#define SPAN_COUNT       2u /* accesses needed to get a span while half the arena is free */
-#define CLAIM_COUNT      4u /* accesses needed to use any free memory, or to claim some */
-#define MIN_HEAD_COUNT   8u /* accesses needed to displace the minimum head of another object */
+#define PAUSE_MIN             3u
+#define PAUSE_MAX             255u
+#define SPAN_COUNT            2u /* accesses needed to get a span while half the arena is free */
+#define PROMOTE_REQUEST_COUNT 4u /* accesses needed to use any free memory, or to claim some */
+#define MIN_HEAD_COUNT        8u /* accesses needed to displace the minimum head of another object */
 
 /* Copying an item that has only its minimum head takes time and frees nothing. Large candidates pay
  * for such copying, and for each step of the hand, from a shared allowance of bytes. */
@@ -171,9 +171,9 @@ static bool has_garbage(const struct goblin *store, uint32_t bytes)
 }
 
 /* Makes a claim for the candidate, unless another recent claim exists. */
-static void make_claim(struct goblin *store, const struct candidate *candidate)
+static void make_promote_request(struct goblin *store, const struct candidate *candidate)
 {
-    if (!gb_ram_claim_is_vacant(store)) {
+    if (!gb_promote_request_is_vacant(store)) {
         return;
     }
     bool outranks = outranks_min_heads(store, candidate);
@@ -184,8 +184,8 @@ static void make_claim(struct goblin *store, const struct candidate *candidate)
     /* Claim only if the hand can free something: unread minimum heads, promoted bytes beyond the
      * hot share, or dead items. A futile claim would only block other claims. */
     if (outranks || !gb_residency_within_hot_share(store, 0) || has_garbage(store, bytes)) {
-        gb_ram_claim_make(store, candidate->hash, gb_arena_span_blocks(&store->arena, bytes),
-                          &demand);
+        gb_promote_request_make(store, candidate->hash, gb_arena_span_blocks(&store->arena, bytes),
+                                &demand);
     }
 }
 
@@ -194,20 +194,20 @@ static void make_claim(struct goblin *store, const struct candidate *candidate)
 static uint64_t place_in_span(struct goblin *store, const struct candidate *candidate)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
-    bool claimed = gb_ram_claim_is_for(store, candidate->hash);
+    bool claimed = gb_promote_request_is_for(store, candidate->hash);
     /* The claim's owner may use the claimed blocks and those kept for puts. A candidate with few
      * accesses must leave half of the arena free. */
     uint32_t reserve = claimed ? GB_RESIDENCY_RESERVE : gb_residency_reserve(store);
-    if (!claimed && candidate->count < CLAIM_COUNT) {
+    if (!claimed && candidate->count < PROMOTE_REQUEST_COUNT) {
         reserve +=
             (uint32_t)gb_memory_share(GB_MEMORY_FREE_OF_SPANS, atomic_load(&store->arena.allowed));
     }
     uint64_t place =
         gb_arena_span_open(&store->arena, gb_shape_footprint(&candidate->shape), reserve);
     if (place != 0 && claimed) {
-        gb_ram_claim_end(store);
-    } else if (place == 0 && candidate->count >= CLAIM_COUNT) {
-        make_claim(store, candidate);
+        gb_promote_request_end(store);
+    } else if (place == 0 && candidate->count >= PROMOTE_REQUEST_COUNT) {
+        make_promote_request(store, candidate);
     }
     return place;
 }
@@ -250,10 +250,10 @@ static uint64_t place_in_block(struct goblin *store, struct candidate *candidate
 {
     uint32_t reserve = gb_residency_reserve(store);
     bool whole = candidate->shape.resident == candidate->shape.size;
-    if (whole && gb_ram_claim_is_for(store, candidate->hash)) {
+    if (whole && gb_promote_request_is_for(store, candidate->hash)) {
         uint64_t place = allocate_promotion(store, candidate, reserve - 1);
         if (place != 0) {
-            gb_ram_claim_end(store);
+            gb_promote_request_end(store);
             return place;
         }
     }
@@ -268,7 +268,7 @@ static uint64_t place_in_block(struct goblin *store, struct candidate *candidate
     /* Leave a very hot object that was refused to the maintenance thread. */
     if (place == 0 && whole && candidate->shape.size > store->options.head_bytes &&
         outranks_min_heads(store, candidate)) {
-        make_claim(store, candidate);
+        make_promote_request(store, candidate);
     }
     return place;
 }

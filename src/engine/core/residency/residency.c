@@ -81,7 +81,7 @@ double gb_residency_worth(const struct goblin *store, unsigned count, uint64_t s
 uint32_t gb_residency_reserve(const struct goblin *store)
 {
     const struct gb_residency *residency = &store->residency;
-    return atomic_load(&residency->spare_target) + atomic_load(&residency->claim.blocks) +
+    return atomic_load(&residency->spare_target) + atomic_load(&residency->promote_request.blocks) +
            GB_RESIDENCY_RESERVE;
 }
 

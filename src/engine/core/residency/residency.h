@@ -12,7 +12,7 @@
  * - residency_choice.c chooses the block to walk.
  * - residency_space.c moves the hand for new objects and for the other accounts of the budget.
  * - promote.c moves the hand for a *candidate*, an object that is being read from the device.
- * - claim.c moves the hand on the maintenance thread, for a hot candidate that needs more memory
+ * - promote_request.c moves the hand on the maintenance thread, for a hot candidate that needs more memory
  *   than one read can wait for.
  *
  * Lock order: residency -> bucket -> arena. A caller may hold a lane's lock, so the hand only tries
@@ -50,8 +50,8 @@ struct gb_demand {
     bool for_puts; /* the memory is for new objects, not for a promotion */
 };
 
-/* The request of one hot object that the maintenance thread free memory for it; see claim.c. */
-struct gb_ram_claim {
+/* The request of one hot object that the maintenance thread free memory for it; see promote_request.c. */
+struct gb_promote_request {
     _Atomic uint32_t blocks; /* blocks that other promotions must leave free; 0: no active claim */
     /* A claim was made and has not been fulfilled. Stays set after the claim expires. */
     bool made;
@@ -87,7 +87,7 @@ struct gb_residency {
     _Atomic uint32_t waiting_callers; /* threads to which the maintenance thread yields `lock` */
     _Atomic uint32_t small_pause;     /* reads of small objects to skip before the next attempt */
     uint32_t small_backoff;           /* the length of the last such pause */
-    struct gb_ram_claim claim;
+    struct gb_promote_request promote_request;
     struct gb_cover cover;
     /* Maintenance rounds since spare_target was last too low or changed. Owned by that thread. */
     uint32_t calm_rounds;
@@ -221,7 +221,7 @@ bool gb_residency_renew(struct goblin *store, struct gb_cursor *cursor);
 bool gb_residency_reclaim(struct goblin *store, uint32_t blocks);
 
 /* Frees memory for the claim, if there is one. Threads: the maintenance thread. */
-void gb_residency_serve_claim(struct goblin *store);
+void gb_residency_serve_promote_request(struct goblin *store);
 
 /* Frees dead items by finishing the current walk, or else by walking one sparsely filled block.
  * Cuts no minimum head, and other bytes only of objects whose access count is 0. Returns false if

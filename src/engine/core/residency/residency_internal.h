@@ -54,14 +54,14 @@ uint32_t gb_residency_reserve(const struct goblin *store);
 bool gb_residency_within_hot_share(const struct goblin *store, uint64_t more);
 
 /* Returns whether a new claim may be made. There is only one claim at a time. */
-bool gb_ram_claim_is_vacant(struct goblin *store);
+bool gb_promote_request_is_vacant(struct goblin *store);
 /* Requests that the maintenance thread free `blocks` blocks for the key with this hash. */
-void gb_ram_claim_make(struct goblin *store, uint64_t hash, uint32_t blocks,
-                       const struct gb_demand *demand);
+void gb_promote_request_make(struct goblin *store, uint64_t hash, uint32_t blocks,
+                             const struct gb_demand *demand);
 /* Returns whether the key with this hash holds the active claim. */
-bool gb_ram_claim_is_for(const struct goblin *store, uint64_t hash);
+bool gb_promote_request_is_for(const struct goblin *store, uint64_t hash);
 /* Ends the claim, because its object has taken the memory. */
-void gb_ram_claim_end(struct goblin *store);
+void gb_promote_request_end(struct goblin *store);
 
 /* Returns the worth of keeping [0, to) of an object in RAM instead of [0, from): the nanoseconds of
  * device and link time that `count` accesses save, per added byte. Needs no lock. */

@@ -20,83 +20,84 @@
 #define SURVIVOR_FACTOR  8u    /* give up when this many times the claimed bytes have survived */
 #define BLOCKS_PER_ROUND 32u   /* limits one call: the maintenance thread has other work too */
 
-static int64_t claim_age_ms(struct goblin *store)
+static int64_t promote_request_age_ms(struct goblin *store)
 {
-    int64_t age = gb_store_now_ms(store) - store->residency.claim.made_ms;
+    int64_t age = gb_store_now_ms(store) - store->residency.promote_request.made_ms;
     return age < 0 ? EXPIRY_MS : age; /* negative: the clock was set back */
 }
 
-bool gb_ram_claim_is_vacant(struct goblin *store)
+bool gb_promote_request_is_vacant(struct goblin *store)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
-    return !store->residency.claim.made || claim_age_ms(store) >= EXCLUSIVE_MS;
+    return !store->residency.promote_request.made || promote_request_age_ms(store) >= EXCLUSIVE_MS;
 }
 
-void gb_ram_claim_make(struct goblin *store, uint64_t hash, uint32_t blocks,
-                       const struct gb_demand *demand)
+void gb_promote_request_make(struct goblin *store, uint64_t hash, uint32_t blocks,
+                             const struct gb_demand *demand)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
-    struct gb_ram_claim *claim = &store->residency.claim;
-    claim->made = true;
-    claim->hash = hash;
-    claim->demand = *demand;
-    claim->made_ms = gb_store_now_ms(store);
-    claim->survivor_limit_bytes =
+    struct gb_promote_request *promote_request = &store->residency.promote_request;
+    promote_request->made = true;
+    promote_request->hash = hash;
+    promote_request->demand = *demand;
+    promote_request->made_ms = gb_store_now_ms(store);
+    promote_request->survivor_limit_bytes =
         (int64_t)SURVIVOR_FACTOR * (blocks + 1) * store->arena.block_bytes;
-    atomic_store(&claim->blocks, blocks);
+    atomic_store(&promote_request->blocks, blocks);
     gb_store_wake(store, GB_MAINTENANCE);
 }
 
-bool gb_ram_claim_is_for(const struct goblin *store, uint64_t hash)
+bool gb_promote_request_is_for(const struct goblin *store, uint64_t hash)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
-    const struct gb_ram_claim *claim = &store->residency.claim;
-    return atomic_load(&claim->blocks) > 0 && claim->hash == hash;
+    const struct gb_promote_request *promote_request = &store->residency.promote_request;
+    return atomic_load(&promote_request->blocks) > 0 && promote_request->hash == hash;
 }
 
-void gb_ram_claim_end(struct goblin *store)
+void gb_promote_request_end(struct goblin *store)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
-    GB_DEV_ASSERT(store->residency.claim.made);
-    store->residency.claim.made = false;
-    atomic_store(&store->residency.claim.blocks, 0);
+    GB_DEV_ASSERT(store->residency.promote_request.made);
+    store->residency.promote_request.made = false;
+    atomic_store(&store->residency.promote_request.blocks, 0);
 }
 
 /* Moves the clock hand to the end of one block on behalf of the claim. Returns false if there is
  * nothing to do now: the claim has ended, enough memory is free, or no block can be walked. */
-static bool walk_for_claim(struct goblin *store)
+static bool walk_for_promote_request(struct goblin *store)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
     struct gb_residency *residency = &store->residency;
-    struct gb_ram_claim *claim = &residency->claim;
-    if (claim->survivor_limit_bytes < 0 || claim_age_ms(store) >= EXPIRY_MS) {
-        atomic_store(&claim->blocks, 0); /* `made` stays set, so the next claim must wait */
+    struct gb_promote_request *promote_request = &residency->promote_request;
+    if (promote_request->survivor_limit_bytes < 0 || promote_request_age_ms(store) >= EXPIRY_MS) {
+        atomic_store(&promote_request->blocks,
+                     0); /* `made` stays set, so the next claim must wait */
     }
-    if (atomic_load(&claim->blocks) == 0 ||
+    if (atomic_load(&promote_request->blocks) == 0 ||
         gb_arena_available(&store->arena) >= gb_residency_reserve(store)) {
         return false;
     }
-    const struct gb_demand demand = claim->demand;
+    const struct gb_demand demand = promote_request->demand;
     uint32_t freed = 0;
     if (gb_residency_step(store, &demand, &freed) == GB_STEP_NOTHING) {
         return false;
     }
     gb_residency_finish_block(store, &demand);
     /* The hand never copies a span, so a surviving span counts as one block at most. */
-    claim->survivor_limit_bytes -=
+    promote_request->survivor_limit_bytes -=
         (int64_t)gb_min(residency->walked_kept, store->arena.block_bytes);
     return true;
 }
 
-void gb_residency_serve_claim(struct goblin *store)
+void gb_residency_serve_promote_request(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
     for (unsigned i = 0; i < BLOCKS_PER_ROUND; i++) {
-        if (atomic_load(&residency->claim.blocks) == 0) {
+        if (atomic_load(&residency->promote_request.blocks) == 0) {
             return;
         }
         (void)pthread_mutex_lock(&residency->lock);
-        bool walked = walk_for_claim(store);
+        bool walked = walk_for_promote_request(store);
         (void)pthread_mutex_unlock(&residency->lock);
         if (!walked) {
             return;
