@@ -212,8 +212,8 @@ int gb_cbench_rows_add_event(struct gb_cbench_rows *rows, const struct gb_cbench
                              double seconds, struct goblin_error *error);
 
 /* Sends `verb` for keys [0, keys), and repeats, a limited number of times, until all succeed. */
-int gb_cbench_sweep(const struct gb_cbench_nodes *nodes, enum gb_cbench_verb verb, uint64_t keys,
-                    struct goblin_error *error);
+int gb_cbench_send_to_all_keys(const struct gb_cbench_nodes *nodes, enum gb_cbench_verb verb,
+                               uint64_t keys, struct goblin_error *error);
 /* Stores all keys, then runs the steady-load cases in the mask `cases` at each chosen pressure. */
 int gb_cbench_measure(struct gb_cbench_nodes *nodes, unsigned cases, struct gb_cbench_rows *rows,
                       struct goblin_error *error);

@@ -103,7 +103,7 @@ int gb_cbench_failover(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *row
     const struct gb_cbench_options *options = nodes->options;
     struct gb_cbench_group kills = {.clients = 1};
     gb_histogram_init(&kills.latency_ns);
-    int rc = gb_cbench_sweep(nodes, GB_CBENCH_PUT, options->keys, error);
+    int rc = gb_cbench_send_to_all_keys(nodes, GB_CBENCH_PUT, options->keys, error);
     rc = rc < 0 ? rc : gb_cbench_nodes_place(nodes, error);
     for (uint64_t i = 0; rc >= 0 && i < options->kills; i++) {
         rc = measure_one_kill(nodes, options->keys + i, &kills, error);

@@ -36,8 +36,8 @@ struct run {
     struct gb_ping ping;
 };
 
-int gb_cbench_sweep(const struct gb_cbench_nodes *nodes, enum gb_cbench_verb verb, uint64_t keys,
-                    struct goblin_error *error)
+int gb_cbench_send_to_all_keys(const struct gb_cbench_nodes *nodes, enum gb_cbench_verb verb,
+                               uint64_t keys, struct goblin_error *error)
 {
     struct gb_cbench_group groups[2];
     void *connection = gb_cbench_nodes_connect(
@@ -122,7 +122,7 @@ static int apply_load(struct run *run, double seconds, struct goblin_error *erro
         run->seconds += elapsed_s;
         rc = elapsed_s < 0 ? -EIO : 0;
         if (rc >= 0 && writers->in_order) {
-            rc = gb_cbench_sweep(run->nodes, GB_CBENCH_PUT, writers->started, error);
+            rc = gb_cbench_send_to_all_keys(run->nodes, GB_CBENCH_PUT, writers->started, error);
             writers->started = 0;
         }
     }
@@ -225,7 +225,7 @@ static int measure_case(struct run *run, struct gb_cbench_rows *rows, struct gob
     int rc = 0;
     if (run->row.case_id == GB_CBENCH_FOLLOWER_READ) {
         /* Wait until the follower has all keys; a stale read could otherwise miss. */
-        rc = gb_cbench_sweep(run->nodes, GB_CBENCH_GET_STALE, options->keys, error);
+        rc = gb_cbench_send_to_all_keys(run->nodes, GB_CBENCH_GET_STALE, options->keys, error);
     }
     run->row.pressure = GB_CBENCH_LOW;
     if (rc >= 0 && gb_cbench_has(options->pressures, GB_CBENCH_LOW)) {
@@ -248,7 +248,7 @@ int gb_cbench_measure(struct gb_cbench_nodes *nodes, unsigned cases, struct gb_c
 {
     struct run run = {.nodes = nodes,
                       .row = {.system = nodes->system_id, .topology = nodes->topology}};
-    int rc = gb_cbench_sweep(nodes, GB_CBENCH_PUT, nodes->options->keys, error);
+    int rc = gb_cbench_send_to_all_keys(nodes, GB_CBENCH_PUT, nodes->options->keys, error);
     for (; rc >= 0 && run.row.case_id < GB_CBENCH_FAILOVER; run.row.case_id++) {
         rc = gb_cbench_has(cases, run.row.case_id) ? measure_case(&run, rows, error) : 0;
     }

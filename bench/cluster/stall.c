@@ -129,7 +129,7 @@ static int write_during_event(struct gb_cbench_nodes *nodes, enum gb_cbench_even
 int gb_cbench_stall(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
                     struct goblin_error *error)
 {
-    int rc = gb_cbench_sweep(nodes, GB_CBENCH_PUT, nodes->options->keys, error);
+    int rc = gb_cbench_send_to_all_keys(nodes, GB_CBENCH_PUT, nodes->options->keys, error);
     rc = rc < 0 ? rc : gb_cbench_http_wait_applied(nodes, nodes->far_id, error);
     rc = rc < 0 ? rc : write_during_event(nodes, GB_CBENCH_COPY, rows, error);
     return rc < 0 ? rc : write_during_event(nodes, GB_CBENCH_LARGE_VALUE, rows, error);

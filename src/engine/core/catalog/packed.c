@@ -27,7 +27,7 @@ int gb_packed_create(struct goblin *store)
     packed->layout = gb_stub_layout(store->segments.count, store->segments.segment_bytes);
     gb_keymap_track_expiries(packed->tree, &store->expiry.earliest, gb_stub_expiry,
                              &packed->layout);
-    gb_packed_sweep_init(&packed->sweep);
+    gb_packed_compaction_init(&packed->compaction);
     gb_saved_keys_init(&packed->cursors, store,
                        gb_memory_share(GB_MEMORY_CURSORS, store->budget.total));
     gb_budget_charge(store, GB_ACCOUNT_OTHER, sizeof(*packed));
@@ -40,7 +40,7 @@ void gb_packed_destroy(struct gb_packed *packed)
     if (packed != NULL) {
         gb_keymap_destroy(packed->tree);
         gb_saved_keys_fini(&packed->cursors);
-        (void)pthread_mutex_destroy(&packed->sweep.lock);
+        (void)pthread_mutex_destroy(&packed->compaction.lock);
         free(packed);
     }
 }

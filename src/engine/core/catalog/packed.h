@@ -18,18 +18,18 @@
 #include "engine/core/catalog/catalog.h"
 #include "engine/core/catalog/saved_keys.h"
 
-enum gb_sweep_phase {
-    GB_SWEEP_IDLE,
-    GB_SWEEP_COMPACTING,
+enum gb_compaction_phase {
+    GB_COMPACTION_IDLE,
+    GB_COMPACTION_COMPACTING,
 };
 
-struct gb_sweep_policy;
+struct gb_compaction_policy;
 
 /* A pass over the tree that frees memory; see packed_memory.c. `lock` guards all other fields. */
-struct gb_sweep {
+struct gb_compaction {
     pthread_mutex_t lock;
-    enum gb_sweep_phase phase;
-    const struct gb_sweep_policy *policy;
+    enum gb_compaction_phase phase;
+    const struct gb_compaction_policy *policy;
     /* The size of the tree per byte of its entries, when compaction last proved futile. It holds
      * until the store's sequence reaches `overhead_until`: by then the keys may be quite
      * different. */
@@ -55,7 +55,7 @@ struct gb_packed {
     _Atomic uint64_t extent_item_bytes;
     /* The most bytes of entries that the tree has held at its limit. */
     _Atomic uint64_t full_entry_bytes;
-    struct gb_sweep sweep;
+    struct gb_compaction compaction;
     struct gb_saved_keys cursors;
 };
 
@@ -105,7 +105,7 @@ void gb_packed_sample(struct goblin *store, gb_catalog_sample_fn visit, void *ar
 
 /* ---- packed_memory.c ------------------------------------------------------------------------- */
 
-void gb_packed_sweep_init(struct gb_sweep *sweep);
+void gb_packed_compaction_init(struct gb_compaction *compaction);
 
 /* Returns the memory to set aside for the tree. */
 uint64_t gb_packed_reserved_bytes(const struct gb_packed *packed);

@@ -8,15 +8,15 @@
  * Method: Writers ask for memory before they change anything; the changes themselves cannot fail.
  * The tree may grow up to its *limit*, which leaves the arena and the hash table an eighth of the
  * memory. The arena gives that memory up in *grants*, a little ahead of the growth. Near the limit,
- * the maintenance thread *sweeps* the tree in key order, in short steps. A sweep compacts the
+ * the maintenance thread *compactions* the tree in key order, in short steps. A compaction compacts the
  * leaves. A cache also evicts from the log before that gains too little (key_limit.h).
  *
- * A writer that finds the tree at its limit takes a few steps of the sweep, in proportion to its
+ * A writer that finds the tree at its limit takes a few steps of the compaction, in proportion to its
  * bytes, and may then pass the limit by an *overdraft* of 1/64. That is far more than writers add
- * during one sweep. Half of the overdraft also lets new keys replace deleted ones whose space is
- * too scattered to be worth a sweep. A sweep begins when that half is used up.
+ * during one compaction. Half of the overdraft also lets new keys replace deleted ones whose space is
+ * too scattered to be worth a compaction. A compaction begins when that half is used up.
  *
- * Invariants: The sweep's lock comes after the lanes.
+ * Invariants: The compaction's lock comes after the lanes.
  */
 #include <errno.h>
 
@@ -40,29 +40,29 @@
 #define RECOVERY_BLOCKS 8u /* all that the arena needs during recovery, which hardly uses it */
 #define MIN_TREE_BLOCKS 4u /* the limit if other accounts leave nothing */
 
-struct gb_sweep_policy {
+struct gb_compaction_policy {
     uint32_t fill; /* of compacted leaves, in sixteenths */
     uint32_t
-        gain_share; /* a sweep that only compacts must free at least 1/gain_share of the tree */
+        gain_share; /* a compaction that only compacts must free at least 1/gain_share of the tree */
 };
 
 /* Compacts as far as possible, to avoid refusing keys or losing them during recovery. */
-static const struct gb_sweep_policy tight = {GB_KEYMAP_FULL, 32};
-/* A full cache sweeps all the time. Full leaves would split at once, and cause more sweeps. */
-static const struct gb_sweep_policy loose = {14, 8};
+static const struct gb_compaction_policy tight = {GB_KEYMAP_FULL, 32};
+/* A full cache compactions all the time. Full leaves would split at once, and cause more compactions. */
+static const struct gb_compaction_policy loose = {14, 8};
 
-static void set_policy(struct gb_sweep *sweep, const struct gb_sweep_policy *policy)
+static void set_policy(struct gb_compaction *compaction, const struct gb_compaction_policy *policy)
 {
-    if (sweep->policy != policy) {
-        sweep->policy = policy;
-        sweep->overhead_until = 0;
+    if (compaction->policy != policy) {
+        compaction->policy = policy;
+        compaction->overhead_until = 0;
     }
 }
 
-void gb_packed_sweep_init(struct gb_sweep *sweep)
+void gb_packed_compaction_init(struct gb_compaction *compaction)
 {
-    (void)pthread_mutex_init(&sweep->lock, NULL);
-    set_policy(sweep, &tight);
+    (void)pthread_mutex_init(&compaction->lock, NULL);
+    set_policy(compaction, &tight);
 }
 
 /* ---- the limit and the grant ----------------------------------------------------------------- */
@@ -170,7 +170,7 @@ static bool is_near_limit(const struct goblin *store, uint64_t bytes)
     return tree_size(store) + bytes > limit - gb_memory_share(GB_MEMORY_TREE_MARGIN, limit);
 }
 
-/* Below the limit, space that a sweep would free does not count. */
+/* Below the limit, space that a compaction would free does not count. */
 double gb_packed_fill(const struct goblin *store)
 {
     uint64_t limit = tree_limit(store);
@@ -237,22 +237,22 @@ static void adjust_grant(struct goblin *store)
     (void)atomic_compare_exchange_strong(&packed->granted_bytes, &granted, wanted);
 }
 
-/* ---- sweeps ---------------------------------------------------------------------------------- */
+/* ---- compactions ---------------------------------------------------------------------------------- */
 
 /* Returns whether compaction alone would free the policy's share of the tree. The result is
  * estimated as the entries' bytes times an overhead, which is 1.04 for full leaves. Some keys pack
- * worse. For example, 100 MB of entries may still take 112 MB after a sweep, and the estimate of
- * 104 MB would then start one useless sweep after another. So such a sweep records 1.12 as
+ * worse. For example, 100 MB of entries may still take 112 MB after a compaction, and the estimate of
+ * 104 MB would then start one useless compaction after another. So such a compaction records 1.12 as
  * `overhead`, which applies until there have been a quarter as many writes as there are keys. */
 static bool is_worth_compacting(const struct goblin *store)
 {
-    const struct gb_sweep *sweep = &store->packed->sweep;
+    const struct gb_compaction *compaction = &store->packed->compaction;
     uint64_t size = tree_size(store);
-    uint64_t max_size = size - size / sweep->policy->gain_share;
+    uint64_t max_size = size - size / compaction->policy->gain_share;
     uint64_t entry_bytes = gb_keymap_entry_bytes(store->packed->tree);
-    double overhead = atomic_load(&store->sequence) < sweep->overhead_until
-                          ? sweep->overhead
-                          : NODE_OVERHEAD * GB_KEYMAP_FULL / sweep->policy->fill;
+    double overhead = atomic_load(&store->sequence) < compaction->overhead_until
+                          ? compaction->overhead
+                          : NODE_OVERHEAD * GB_KEYMAP_FULL / compaction->policy->fill;
     return entry_bytes > 0 && (double)entry_bytes * overhead < (double)max_size;
 }
 
@@ -260,47 +260,50 @@ static bool is_worth_compacting(const struct goblin *store)
 static void compact_step(struct goblin *store)
 {
     struct gb_packed *packed = store->packed;
-    struct gb_sweep *sweep = &packed->sweep;
+    struct gb_compaction *compaction = &packed->compaction;
     uint64_t before = tree_size(store);
     /* Leaves of long keys differ in size. Filling one moves it, and leaves a gap that may be too
      * small for the next. Once that has cost memory, compact only leaves that are sparse. */
     uint64_t old_bytes = gb_keymap_bytes(packed->tree);
     uint64_t old_allocated = gb_keymap_allocated_bytes(packed->tree);
-    bool has_grown = sweep->added_bytes > sweep->freed_bytes + before / GROWTH_SHARE;
-    uint32_t fill = has_grown ? SPARSE_FILL : sweep->policy->fill;
-    bool more = gb_keymap_compact(packed->tree, &sweep->compact_cursor, fill);
+    bool has_grown = compaction->added_bytes > compaction->freed_bytes + before / GROWTH_SHARE;
+    uint32_t fill = has_grown ? SPARSE_FILL : compaction->policy->fill;
+    bool more = gb_keymap_compact(packed->tree, &compaction->compact_cursor, fill);
     uint64_t size = tree_size(store);
-    sweep->freed_bytes += before - gb_min(before, size);
+    compaction->freed_bytes += before - gb_min(before, size);
     /* Concurrent writers add nodes too, so count only new pages that new nodes do not explain. */
     uint64_t bytes = gb_keymap_bytes(packed->tree);
     uint64_t allocated = gb_keymap_allocated_bytes(packed->tree);
     uint64_t explained = old_bytes + allocated - gb_min(allocated, old_allocated);
-    sweep->added_bytes += bytes - gb_min(bytes, explained);
+    compaction->added_bytes += bytes - gb_min(bytes, explained);
     if (more) {
         return;
     }
     /* If compaction has hardly helped, the tree is as small as these keys allow. */
-    if (sweep->freed_bytes < sweep->added_bytes + size / sweep->policy->gain_share / 2) {
-        sweep->overhead = (double)size / (double)gb_max(gb_keymap_entry_bytes(packed->tree), 1);
-        sweep->overhead_until = atomic_load(&store->sequence) + gb_catalog_count(store) / 4 + 1;
+    if (compaction->freed_bytes <
+        compaction->added_bytes + size / compaction->policy->gain_share / 2) {
+        compaction->overhead =
+            (double)size / (double)gb_max(gb_keymap_entry_bytes(packed->tree), 1);
+        compaction->overhead_until =
+            atomic_load(&store->sequence) + gb_catalog_count(store) / 4 + 1;
     }
-    sweep->freed_bytes = sweep->added_bytes = 0;
-    sweep->phase = GB_SWEEP_IDLE;
+    compaction->freed_bytes = compaction->added_bytes = 0;
+    compaction->phase = GB_COMPACTION_IDLE;
 }
 
-/* Takes one step of the current sweep. If there is none, begins one if `bytes` more would bring
+/* Takes one step of the current compaction. If there is none, begins one if `bytes` more would bring
  * the tree near its limit. Returns false if it has done nothing. */
-static bool sweep_step(struct goblin *store, uint64_t bytes)
+static bool compaction_step(struct goblin *store, uint64_t bytes)
 {
-    struct gb_sweep *sweep = &store->packed->sweep;
-    (void)pthread_mutex_lock(&sweep->lock);
-    bool sweeping = sweep->phase != GB_SWEEP_IDLE ||
+    struct gb_compaction *compaction = &store->packed->compaction;
+    (void)pthread_mutex_lock(&compaction->lock);
+    bool sweeping = compaction->phase != GB_COMPACTION_IDLE ||
                     (is_near_limit(store, bytes) && is_worth_compacting(store));
     if (sweeping) {
-        sweep->phase = GB_SWEEP_COMPACTING;
+        compaction->phase = GB_COMPACTION_COMPACTING;
         compact_step(store);
     }
-    (void)pthread_mutex_unlock(&sweep->lock);
+    (void)pthread_mutex_unlock(&compaction->lock);
     return sweeping;
 }
 
@@ -327,20 +330,20 @@ static bool has_lost_entries(struct gb_packed *packed, uint64_t bytes)
     return now + bytes <= full;
 }
 
-/* Begins to collect the space of lost entries. They count only once, so a sweep that gains nothing
+/* Begins to collect the space of lost entries. They count only once, so a compaction that gains nothing
  * is not repeated. */
 static void begin_compaction(struct goblin *store)
 {
     struct gb_packed *packed = store->packed;
-    (void)pthread_mutex_lock(&packed->sweep.lock);
-    if (packed->sweep.phase == GB_SWEEP_IDLE) {
-        packed->sweep.phase = GB_SWEEP_COMPACTING;
+    (void)pthread_mutex_lock(&packed->compaction.lock);
+    if (packed->compaction.phase == GB_COMPACTION_IDLE) {
+        packed->compaction.phase = GB_COMPACTION_COMPACTING;
     }
-    (void)pthread_mutex_unlock(&packed->sweep.lock);
+    (void)pthread_mutex_unlock(&packed->compaction.lock);
     atomic_store(&packed->full_entry_bytes, 0);
 }
 
-/* Returns whether a writer that has taken its steps may add `bytes` during a sweep. New readers may
+/* Returns whether a writer that has taken its steps may add `bytes` during a compaction. New readers may
  * have put a cache far beyond its limit. Its writers then use the memory that recovery may use. A
  * volatile store may be unable to evict later, so its writers only refill what it has freed. */
 static bool may_overdraw(const struct goblin *store, uint64_t bytes)
@@ -352,7 +355,7 @@ static bool may_overdraw(const struct goblin *store, uint64_t bytes)
 }
 
 /* Returns whether the writer of a volatile store should wait for the next eviction instead of
- * sweeping. It tries again after each of many, and must not sweep in vain every time. */
+ * sweeping. It tries again after each of many, and must not compaction in vain every time. */
 static bool must_await_eviction(const struct goblin *store, uint64_t bytes)
 {
     return store->options.mode == GOBLIN_MODE_VOLATILE &&
@@ -360,9 +363,9 @@ static bool must_await_eviction(const struct goblin *store, uint64_t bytes)
            !gb_key_limit_may_refill(store, bytes) && gb_evict_count_candidates(store) > 0;
 }
 
-/* Takes a writer's steps of the sweep. Returns whether the tree may then grow by `bytes`. A cache
+/* Takes a writer's steps of the compaction. Returns whether the tree may then grow by `bytes`. A cache
  * and recovery would evict or fail next, so they take as many steps as are necessary. */
-static bool sweep_for_writer(struct goblin *store, uint32_t keys, uint64_t bytes)
+static bool compaction_for_writer(struct goblin *store, uint32_t keys, uint64_t bytes)
 {
     bool serving = store->packed->stage == GB_PACKED_SERVING;
     if (must_await_eviction(store, bytes)) {
@@ -371,7 +374,7 @@ static bool sweep_for_writer(struct goblin *store, uint32_t keys, uint64_t bytes
     }
     uint64_t steps =
         CALLER_STEPS_MIN + gb_min(bytes / BYTES_PER_STEP, (uint64_t)keys * KEY_STEPS_MAX);
-    for (uint64_t i = 1; sweep_step(store, bytes); i++) {
+    for (uint64_t i = 1; compaction_step(store, bytes); i++) {
         bool has_helped = serving && i >= steps;
         if (fits_in_limit(store, bytes, 0) || (has_helped && may_overdraw(store, bytes))) {
             return true;
@@ -404,7 +407,7 @@ int gb_packed_ensure_memory(struct goblin *store, uint32_t keys, uint64_t key_by
             gb_store_wake(store, GB_MAINTENANCE);
             return -EAGAIN;
         }
-        if (!sweep_for_writer(store, keys, bytes)) {
+        if (!compaction_for_writer(store, keys, bytes)) {
             if (store->packed->stage == GB_PACKED_SERVING) {
                 gb_catalog_warn_full(store);
             }
@@ -422,30 +425,30 @@ bool gb_packed_shrink(struct goblin *store, uint64_t bytes, int64_t change)
         if (gb_packed_keys_fit(store, memory_bytes)) {
             return true;
         }
-        /* Refuse at once if the best possible sweep would not suffice. */
+        /* Refuse at once if the best possible compaction would not suffice. */
         double min_bytes = (double)gb_keymap_entry_bytes(tree) * NODE_OVERHEAD;
         if (steps == 0 ||
             min_bytes >
                 (double)memory_left(store, memory_bytes, store->budget.plan.working_bytes) ||
-            !sweep_step(store, change < 0 ? (uint64_t)-change : 0)) {
+            !compaction_step(store, change < 0 ? (uint64_t)-change : 0)) {
             return false;
         }
         adjust_grant(store);
     }
 }
 
-/* Finishes the current sweep, and compacts the tree while that helps it to get below its limit. */
+/* Finishes the current compaction, and compacts the tree while that helps it to get below its limit. */
 static void compact_after_recovery(struct goblin *store)
 {
-    while (store->packed->sweep.phase != GB_SWEEP_IDLE ||
+    while (store->packed->compaction.phase != GB_COMPACTION_IDLE ||
            (is_near_limit(store, 0) && is_worth_compacting(store))) {
-        (void)sweep_step(store, 0);
+        (void)compaction_step(store, 0);
     }
 }
 
 void gb_packed_compact(struct goblin *store)
 {
-    compact_after_recovery(store); /* so that the next sweep begins at the first key */
+    compact_after_recovery(store); /* so that the next compaction begins at the first key */
     begin_compaction(store);
     compact_after_recovery(store);
 }
@@ -468,14 +471,14 @@ void gb_packed_end_recovery(struct goblin *store)
     compact_after_recovery(store);
     packed->stage = GB_PACKED_SERVING; /* which lowers the limit */
     compact_after_recovery(store);
-    set_policy(&packed->sweep, gb_evict_is_enabled(store) ? &loose : &tight);
+    set_policy(&packed->compaction, gb_evict_is_enabled(store) ? &loose : &tight);
     gb_packed_reset_grant(store);
 }
 
 void gb_packed_maintain(struct goblin *store)
 {
     unsigned steps = 0;
-    while (steps < STEPS_PER_ROUND && sweep_step(store, 0)) {
+    while (steps < STEPS_PER_ROUND && compaction_step(store, 0)) {
         steps++;
     }
     if (steps == STEPS_PER_ROUND) {
@@ -499,16 +502,16 @@ int gb_packed_overdraw(struct goblin *store, uint32_t keys)
     uint64_t max_steps = gb_budget_has_shrink_reserve(store) && entry_bytes < LEAF_BYTES
                              ? SPLIT_STEPS_MAX
                              : KEY_STEPS_MAX;
-    /* Keep pace with the splits, because the sweep may be far from them. */
+    /* Keep pace with the splits, because the compaction may be far from them. */
     if (tree_size(store) + bytes > limit + overdraft) {
         begin_compaction(store);
-        (void)sweep_step(store, bytes);
+        (void)compaction_step(store, bytes);
     }
     for (unsigned steps = 0; tree_size(store) + bytes > limit + 2 * overdraft ||
                              !gb_packed_keys_fit(store, gb_budget_remaining_bytes(store));
          steps++) {
         begin_compaction(store);
-        if (steps < max_steps && sweep_step(store, bytes)) {
+        if (steps < max_steps && compaction_step(store, bytes)) {
             continue;
         }
         /* Readers and loans may have lowered the limit since the keys left their reserve. */
