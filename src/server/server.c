@@ -20,7 +20,7 @@
 #include "base/units.h"
 #include "server/backend/replicated.h"
 #include "server/conn/conn.h"
-#include "server/loop/allowance.h"
+#include "server/loop/buffer_limit.h"
 #include "server/loop/history.h"
 #include "server/loop/listen.h"
 #include "server/loop/loop.h"
@@ -166,7 +166,7 @@ static int add_listener(struct gb_server *server, const struct gb_server_listen 
         for (unsigned j = 0; j < places[i].fd_count && !places[i].is_unix; j++) {
             gb_listen_limit_buffers(
                 places[i].fds[j],
-                gb_allowance_first_buffer(&server->limits, server->limits.set.socket_bytes));
+                gb_buffer_limit_first_buffer(&server->limits, server->limits.set.socket_bytes));
         }
     }
     return GOBLIN_OK;

@@ -32,7 +32,7 @@
 void gb_fetch_begin_attempt(struct gb_node *node, const struct gb_call *call)
 {
     bool may_wait = node->fetches.resumed != NULL || !gb_call_only_reads(call->kind);
-    node->fetches.allowance_us = may_wait ? GB_SLICE_US : 0;
+    node->fetches.buffer_limit_us = may_wait ? GB_SLICE_US : 0;
 }
 
 int gb_fetch_read(struct gb_node *node, struct goblin_slice key, const struct goblin_info *info,
@@ -54,13 +54,13 @@ int gb_fetch_read(struct gb_node *node, struct goblin_slice key, const struct go
         value->with_value == with_value) {
         return value->error;
     }
-    if (fetches->allowance_us <= 0) {
+    if (fetches->buffer_limit_us <= 0) {
         return GB_FETCH_INTERRUPTED;
     }
     int64_t began_us = gb_slice_now_us(node);
     int rc = gb_data_read(&node->data, key, with_value, put);
     int64_t took_us = gb_slice_now_us(node) - began_us;
-    fetches->allowance_us -= took_us < RAM_READ_US ? 0 : took_us;
+    fetches->buffer_limit_us -= took_us < RAM_READ_US ? 0 : took_us;
     return rc;
 }
 

@@ -12,7 +12,7 @@
 #include "server/backend/spool.h"
 #include "server/loop/work.h"
 
-/* The RAM that a buffer or a reader always gets. The price of its owner covers that. */
+/* The RAM that a buffer or a reader always gets. The reservation of its owner covers that. */
 #define GB_SPOOLBUF_PAID_BYTES 512u
 #define GB_SPOOLBUF_EFULL      (-ENOBUFS) /* the spool is full, or cannot be written */
 

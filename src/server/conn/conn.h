@@ -16,7 +16,7 @@
  * of progress.
  *
  * Memory. A connection pays for its state when it is accepted, and for its requests before it reads
- * them; without that price it waits in turn, for up to request_ms. The price stays in its account
+ * them; without that reservation it waits in turn, for up to request_ms. The reservation stays in its account
  * (loop/account.h) until the connection is idle again. A session that uses stages admits each
  * request itself, with gb_conn_admit, and the connection can always read a little and send a short
  * refusal for it.
@@ -138,7 +138,7 @@ struct gb_conn_ops {
 
 /* ---- lifecycle ------------------------------------------------------------------------------ */
 
-/* Creates a connection for an accepted socket that has its slot and has paid its price. Uses TLS
+/* Creates a connection for an accepted socket that has its slot and has paid its reservation. Uses TLS
  * unless `tls` is NULL.
  * Owns: takes fd, also on failure. The connection frees itself.
  * Errors: -ENOMEM. */
@@ -155,14 +155,14 @@ bool gb_conn_is_refused(const struct gb_conn *conn);
 enum gb_limits_kind gb_conn_why_refused(const struct gb_conn *conn);
 
 /* Admits a request that may spend `bytes` from the account, and keeps them there until
- * gb_conn_lower_price. Returns false if the pool does not have them. */
+ * gb_conn_lower_reservation. Returns false if the pool does not have them. */
 bool gb_conn_admit(struct gb_conn *conn, uint64_t bytes);
 /* Keeps only `bytes` for the request from now on. */
-void gb_conn_lower_price(struct gb_conn *conn, uint64_t bytes);
+void gb_conn_lower_reservation(struct gb_conn *conn, uint64_t bytes);
 struct gb_account *gb_conn_account(struct gb_conn *conn);
-/* Returns the prices that the connection and its requests have paid. */
+/* Returns the reservations that the connection and its requests have paid. */
 uint64_t gb_conn_paid_bytes(const struct gb_conn *conn);
-uint64_t gb_conn_idle_bytes(const struct gb_conn *conn); /* the price without requests */
+uint64_t gb_conn_idle_bytes(const struct gb_conn *conn); /* the reservation without requests */
 /* See gb_limits_begin_watching. Ending does nothing once the connection has released its slot. */
 bool gb_conn_begin_watching(struct gb_conn *conn);
 void gb_conn_end_watching(struct gb_conn *conn);
@@ -208,7 +208,7 @@ void gb_conn_unref(struct gb_conn *conn);
  * the input has ended. Call from on_bytes before returning 0. The buffer is reserved whole, and the
  * connection waits until the budget has it. `len` is at most limits.whole_bytes plus 64 KiB for the
  * command; stream larger values. At the end of an upload, a `len` of 1 marks its command as
- * incomplete, so that it keeps its price and its timeout. */
+ * incomplete, so that it keeps its reservation and its timeout. */
 void gb_conn_want(struct gb_conn *conn, size_t len);
 
 /* Waits for the end of the line that starts at `data`; call from on_bytes. Returns true if the

@@ -134,7 +134,7 @@ static void on_stall_deadline(struct gb_deadline *deadline)
     if (loop->now_ms - conn->stall_ms < loop->limits->set.stall_ms) {
         arm_stall(conn);
     } else {
-        gb_allowance_discard(&conn->socket, 0);
+        gb_buffer_limit_discard(&conn->socket, 0);
         gb_conn_abort(conn, GB_CONN_END_stalled);
     }
 }
@@ -160,7 +160,7 @@ static void on_close_deadline(struct gb_deadline *deadline)
             conn->stall_ms = conn->loop->now_ms + conn->loop->limits->set.stall_ms;
             conn->stall_bytes = delivered;
         } else if (conn->stage != GB_CONN_RECEIVING) {
-            gb_allowance_discard(&conn->socket, 0);
+            gb_buffer_limit_discard(&conn->socket, 0);
         }
     }
     if (conn->loop->now_ms < conn->stall_ms) {

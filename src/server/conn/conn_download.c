@@ -5,7 +5,7 @@
  * it waits for its link stops the others. One that drops what it has read multiplies the drive's
  * work.
  *
- * Method: A download reads only what its socket will accept: its *capacity* (loop/allowance.h).
+ * Method: A download reads only what its socket will accept: its *capacity* (loop/buffer_limit.h).
  * Each chunk raises the read's limit to that, so a client that keeps up is served by a single
  * request. Any other request reaches its limit and ends. The download then waits for the socket
  * with nothing but a pin, and resumes with a new request. The send queue hides the drive's latency.
@@ -31,7 +31,7 @@
 #define TURN_BYTES  GB_MIB
 #define AHEAD_BYTES (3 * GB_MIB) /* what a request at full speed reads ahead */
 
-void gb_download_set_source(struct gb_conn *conn, enum gb_allowance_source source)
+void gb_download_set_source(struct gb_conn *conn, enum gb_buffer_limit_source source)
 {
     conn->socket.out.source = (uint8_t)source;
 }
@@ -47,9 +47,9 @@ void gb_download_prepare(struct goblin_request *request, bool continues)
  * the `left` bytes. */
 static uint64_t find_space(struct gb_conn *conn, uint64_t pending, uint64_t left)
 {
-    uint64_t space = gb_allowance_capacity(&conn->socket);
+    uint64_t space = gb_buffer_limit_capacity(&conn->socket);
     if (left > 0 && space < pending + gb_min(left, AHEAD_BYTES) && !gb_conn_is_blocked(conn)) {
-        space = gb_allowance_raise_capacity(&conn->socket, pending + gb_min(left, AHEAD_BYTES));
+        space = gb_buffer_limit_raise_capacity(&conn->socket, pending + gb_min(left, AHEAD_BYTES));
     }
     return space - gb_min(space, pending);
 }
@@ -125,7 +125,7 @@ static void on_timer(struct gb_deadline *timer)
     download->timer_delivered = delivered;
     if (download->vacate(conn, has_paused ? GB_DOWNLOAD_COPY : GB_DOWNLOAD_RESIDENT) &&
         !has_paused && !conn->closed) {
-        gb_loop_arm(conn->loop, timer, conn->loop->now_ms + GB_ALLOWANCE_PERIOD_MS);
+        gb_loop_arm(conn->loop, timer, conn->loop->now_ms + GB_BUFFER_LIMIT_PERIOD_MS);
     }
 }
 

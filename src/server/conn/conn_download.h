@@ -11,7 +11,7 @@
 
 #include <goblin/reader.h>
 
-#include "server/loop/allowance.h"
+#include "server/loop/buffer_limit.h"
 #include "server/util/wheel.h"
 
 struct gb_conn;
@@ -40,7 +40,7 @@ struct gb_download {
 };
 
 /* Says where the connection's output comes from, until the next call. */
-void gb_download_set_source(struct gb_conn *conn, enum gb_allowance_source source);
+void gb_download_set_source(struct gb_conn *conn, enum gb_buffer_limit_source source);
 
 /* Completes a request before it is submitted. `continues`: the response has had an earlier read. */
 void gb_download_prepare(struct goblin_request *request, bool continues);

@@ -46,7 +46,7 @@ bool gb_outbox_add(struct gb_conn *conn)
     GB_ASSERT(!conn->closed && outbox->count < GB_SEND_RING_WRITES_MAX);
     conn->is_in_outbox = true;
     gb_conn_ref(conn);
-    gb_conn_price_settle(conn);
+    gb_conn_reservation_settle(conn);
     outbox->conns[outbox->count++] = conn;
     if (outbox->count == GB_SEND_RING_WRITES_MAX) {
         gb_outbox_send(conn->loop);
@@ -54,7 +54,7 @@ bool gb_outbox_add(struct gb_conn *conn)
     return true;
 }
 
-/* Writes those replies through the ring that fit in their socket's allowance. Calls no session. */
+/* Writes those replies through the ring that fit in their socket's buffer limit. Calls no session. */
 static void write_together(struct gb_outbox *outbox)
 {
     struct gb_send_ring_write writes[GB_SEND_RING_WRITES_MAX];
@@ -66,7 +66,7 @@ static void write_together(struct gb_outbox *outbox)
             continue;
         }
         const struct gb_piece_out *piece = conn->main.first;
-        const size_t space = gb_allowance_space(&conn->socket, piece->len);
+        const size_t space = gb_buffer_limit_space(&conn->socket, piece->len);
         if (space == piece->len) {
             writes[count] =
                 (struct gb_send_ring_write){.fd = conn->fd, .data = piece->data, .len = piece->len};

@@ -145,8 +145,9 @@ static void reserve_rest(struct gb_send *send, uint64_t arrived_bytes)
 {
     struct gb_conn *conn = send->conn;
     const uint64_t rest = send->end_offset - send->next_offset;
-    if (rest <= arrived_bytes || conn->unsent + rest <= gb_max(gb_allowance_capacity(&conn->socket),
-                                                               GB_SOCKET_FIRST_BYTES)) {
+    if (rest <= arrived_bytes ||
+        conn->unsent + rest <=
+            gb_max(gb_buffer_limit_capacity(&conn->socket), GB_SOCKET_FIRST_BYTES)) {
         return;
     }
     const uint64_t bytes = rest + (rest / CHUNK_MIN_BYTES + 2) * sizeof(struct gb_piece_out);
@@ -285,7 +286,7 @@ void gb_conn_send(struct gb_conn *conn, const struct gb_send_request *request)
 /* ---- the reader's callbacks ----------------------------------------------------------------- */
 
 /* Returns whether a chunk is copied to the output whatever its position. While memory is short, the
- * request's price covers only the shortest. */
+ * request's reservation covers only the shortest. */
 static bool is_short(const struct gb_conn *conn, const struct goblin_chunk *chunk)
 {
     return chunk->len <= GB_CONN_REPLY_BYTES / 2 ||

@@ -35,7 +35,7 @@ static bool update_charge(struct gb_conn *conn)
 
 ssize_t gb_conn_tls_send(struct gb_conn *conn, const struct iovec *iov, size_t count)
 {
-    /* The socket may refuse most of a record. The price covers only a short one. */
+    /* The socket may refuse most of a record. The reservation covers only a short one. */
     bool is_spare = gb_limits_may_read(conn->loop->limits, 2 * (uint64_t)GB_TLS_RECORD_BYTES);
     ssize_t n = gb_tls_send(conn->tls, iov, count,
                             is_spare ? GB_TLS_RECORD_BYTES : GB_TLS_SHORT_RECORD_BYTES);

@@ -255,7 +255,7 @@ bool gb_grpc_admit_watch(struct gb_grpc_call *call, size_t state_bytes)
     if (!gb_loop_begin_watch(loop, counted, GB_LIMITS_WATCH_STATE)) {
         return refuse_watch(call, GB_LIMITS_MEMORY);
     }
-    bool is_paid = gb_loop_take_price(loop, state_bytes, GB_LIMITS_LEVEL_INPUT);
+    bool is_paid = gb_loop_take_reservation(loop, state_bytes, GB_LIMITS_LEVEL_INPUT);
     if (!is_paid) { /* requests hold the pool, which will pass */
         gb_limits_end_watch(loop->limits, counted, GB_LIMITS_WATCH_STATE);
         gb_grpc_finish_no_memory(call);
@@ -319,7 +319,7 @@ struct gb_grpc_call *gb_grpc_call_create(struct gb_grpc_session *session, int32_
     enum gb_limits_level level = session->call_count == session->watch_count
                                      ? GB_LIMITS_LEVEL_RESERVE
                                      : GB_LIMITS_LEVEL_REQUEST;
-    if (!gb_loop_take_price(loop, GB_GRPC_CALL_BYTES, level)) {
+    if (!gb_loop_take_reservation(loop, GB_GRPC_CALL_BYTES, level)) {
         gb_loop_report_limit(loop, GB_LIMITS_MEMORY);
         return NULL;
     }

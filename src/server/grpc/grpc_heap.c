@@ -29,7 +29,7 @@ static bool charge(struct gb_grpc_heap *heap, size_t bytes)
     if (extra > heap->extra_bytes) {
         enum gb_limits_level level =
             extra <= USUAL_EXTRA_BYTES ? GB_LIMITS_LEVEL_RUNNING : GB_LIMITS_LEVEL_SESSION;
-        if (!gb_loop_take_price(heap->loop, extra - heap->extra_bytes, level)) {
+        if (!gb_loop_take_reservation(heap->loop, extra - heap->extra_bytes, level)) {
             gb_loop_report_limit(heap->loop, GB_LIMITS_MEMORY);
             return false;
         }

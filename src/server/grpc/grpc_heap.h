@@ -1,6 +1,6 @@
 /*
  * The allocator of one nghttp2 session. It counts the session's memory, and takes from the pool
- * whatever exceeds the prices of the connection and its calls. A client controls that excess, with
+ * whatever exceeds the reservations of the connection and its calls. A client controls that excess, with
  * long header fields or unread acknowledgements. If the pool refuses, the allocation fails and the
  * connection ends.
  *
@@ -13,14 +13,14 @@
 
 #include "server/loop/loop.h"
 
-/* The price of a session. With nghttp2 1.52, its state takes 9 KiB, its frame buffer 4 KiB, and the
+/* The reservation of a session. With nghttp2 1.52, its state takes 9 KiB, its frame buffer 4 KiB, and the
  * header tables of a gRPC library about 2 KiB. */
 #define GB_GRPC_HEAP_BYTES 15360u
 
 struct gb_grpc_heap {
     struct gb_loop *loop;
     size_t used_bytes;
-    size_t paid_bytes;  /* GB_GRPC_HEAP_BYTES, and the part of each open call's price */
+    size_t paid_bytes;  /* GB_GRPC_HEAP_BYTES, and the part of each open call's reservation */
     size_t extra_bytes; /* taken from the pool */
     void *frame_buffer; /* a mapping of frame_bytes, or NULL */
     size_t frame_bytes;

@@ -21,7 +21,7 @@ bool gb_account_raise(struct gb_account *account, uint64_t bytes, enum gb_limits
     uint64_t *released = &account->loop->internal->released_bytes;
     if (*released >= more) {
         *released -= more;
-    } else if (!gb_loop_take_price(account->loop, more, level)) {
+    } else if (!gb_loop_take_reservation(account->loop, more, level)) {
         return false;
     }
     account->unspent_bytes = bytes;

@@ -112,7 +112,7 @@ struct gb_loop {
 
     /* Waiters for network memory. Each later step of a command has its own queue, because it holds
      * memory for which the earlier steps wait. */
-    struct gb_wait_queue memory_queue; /* for a price, or the first buffer */
+    struct gb_wait_queue memory_queue; /* for a reservation, or the first buffer */
     struct gb_wait_queue input_queue;  /* for a buffer that takes the rest of a command */
     struct gb_wait_queue edit_queue;   /* for the buffer of an edit */
     struct gb_wait_queue reader_queue; /* waiters whose gb_backend_read returned -EAGAIN */
@@ -174,11 +174,11 @@ bool gb_loop_close_idle(struct gb_loop *loop);
 /* Like gb_limits_begin_watch, but grows the pool if necessary. */
 bool gb_loop_begin_watch(struct gb_loop *loop, uint64_t bytes, enum gb_limits_watch use);
 
-/* Takes the price of work that is being admitted, and borrows from the store if necessary. Returns
+/* Takes the reservation of work that is being admitted, and borrows from the store if necessary. Returns
  * false, and takes nothing, if that would leave too little for other clients. */
 bool gb_loop_take_fixed(struct gb_loop *loop, uint64_t bytes);
-/* The same for a price of any kind. */
-bool gb_loop_take_price(struct gb_loop *loop, uint64_t bytes, enum gb_limits_level level);
+/* The same for a reservation of any kind. */
+bool gb_loop_take_reservation(struct gb_loop *loop, uint64_t bytes, enum gb_limits_level level);
 void gb_loop_give_fixed(struct gb_loop *loop, uint64_t bytes);
 
 /* Borrows from the store until the budget is at least `bytes`. Returns whether it is. */
@@ -234,7 +234,7 @@ struct gb_loop_conn_hooks {
     int (*create)(struct gb_loop *loop); /* sets loop->pools; returns 0 or -ENOMEM */
     void (*destroy)(struct gb_loop *loop);
     /* Returns what a connection of this listener costs while it is idle. */
-    uint64_t (*price)(const struct gb_loop *loop, const struct gb_listener *listener);
+    uint64_t (*reservation)(const struct gb_loop *loop, const struct gb_listener *listener);
     void (*run_ready)(struct gb_loop *loop);     /* runs each connection that has work */
     bool (*run_dirty)(struct gb_loop *loop);     /* writes pending output; true if there was any */
     void (*send_replies)(struct gb_loop *loop);  /* writes replies that waited for each other */

@@ -7,7 +7,7 @@
  * gets its protocol's refusal. If the protocol has none, the acceptor waits in the queue of
  * retry.h, and the client waits in the kernel's backlog. Both outcomes are logged.
  *
- * A connection pays its price here, so a socket in transit to another loop is already charged.
+ * A connection pays its reservation here, so a socket in transit to another loop is already charged.
  * It is counted only after accept() has returned it: a slot reserved for an accept() that
  * finds no client would stop another loop below the limit. Two loops may therefore accept for the
  * last slot. The loser keeps its socket unread, as the backlog would have, and retries.
@@ -21,7 +21,7 @@
 
 #include "base/assert.h"
 #include "base/macros.h"
-#include "server/loop/allowance.h"
+#include "server/loop/buffer_limit.h"
 #include "server/loop/listen.h"
 #include "server/loop/log.h"
 #include "server/loop/loop_internal.h"
@@ -54,7 +54,7 @@ static void serve_socket(struct gb_loop *loop, unsigned service, const struct gb
     if (loop->draining) {
         (void)close(fd);
         gb_limits_end_connection(loop->limits, listener->number);
-        gb_loop_give_fixed(loop, loop->internal->options.conns->price(loop, listener));
+        gb_loop_give_fixed(loop, loop->internal->options.conns->reservation(loop, listener));
         return;
     }
     gb_metrics_add(loop->metrics, GB_METRICS_accepted, 1);
@@ -194,7 +194,7 @@ static void stop_at_limit(struct gb_acceptor *acceptor, enum gb_limits_kind kind
 static enum gb_limits_kind exceeded_limit(const struct gb_acceptor *acceptor)
 {
     return gb_limits_find_shortage(acceptor->loop->limits, acceptor->listener->number,
-                                   acceptor->price_bytes);
+                                   acceptor->reservation_bytes);
 }
 
 /* Returns whether clients beyond the limits are refused instead of left in the backlog. HTTP
@@ -222,12 +222,12 @@ static int64_t capacity_wait_ms(const struct gb_acceptor *acceptor, enum gb_limi
     /* A burst of requests can fill the pool for a moment, although the connections fit. Once
      * clients are being refused, the peak has lasted too long to wait for. */
     if (limit == GB_LIMITS_MEMORY && can_refuse(acceptor) && !acceptor->stopped &&
-        gb_limits_is_at_peak(acceptor->loop->limits, acceptor->price_bytes)) {
+        gb_limits_is_at_peak(acceptor->loop->limits, acceptor->reservation_bytes)) {
         return PEAK_WAIT_MS;
     }
-    /* Lent slots come back when the transfers have had their reviews (allowance.h). */
+    /* Lent slots come back when the transfers have had their reviews (buffer_limit.h). */
     if (awaits_lent_slots(acceptor, limit)) {
-        return (int64_t)3 * GB_ALLOWANCE_PERIOD_MS;
+        return (int64_t)3 * GB_BUFFER_LIMIT_PERIOD_MS;
     }
     /* Wait for idle connections to age. Also wait before refusing an HTTP or gRPC client, so that
      * the loops can notice clients that have disconnected. */
@@ -295,7 +295,8 @@ static void refuse_client(struct gb_acceptor *acceptor, int fd, enum gb_limits_k
 void gb_loop_accept_fit_windows(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
-    const uint32_t bytes = gb_allowance_first_buffer(loop->limits, loop->limits->set.socket_bytes);
+    const uint32_t bytes =
+        gb_buffer_limit_first_buffer(loop->limits, loop->limits->set.socket_bytes);
     for (unsigned i = 0; bytes != internal->first_buffer_bytes && i < internal->acceptor_count;
          i++) {
         if (!internal->acceptors[i].listener->is_unix) {
@@ -305,17 +306,18 @@ void gb_loop_accept_fit_windows(struct gb_loop *loop)
     internal->first_buffer_bytes = bytes;
 }
 
-/* Takes a slot and the price of a connection. Returns false if another loop was faster. */
+/* Takes a slot and the reservation of a connection. Returns false if another loop was faster. */
 static bool take_slot(const struct gb_acceptor *acceptor)
 {
     struct gb_limits *limits = acceptor->loop->limits;
     unsigned listener = acceptor->listener->number;
     enum gb_limits_level level = gb_limits_connection_level(limits, listener);
-    if (acceptor->price_bytes > 0 && !gb_limits_take_fixed(limits, acceptor->price_bytes, level)) {
+    if (acceptor->reservation_bytes > 0 &&
+        !gb_limits_take_fixed(limits, acceptor->reservation_bytes, level)) {
         return false;
     }
     if (!gb_limits_begin_connection(limits, listener)) {
-        gb_loop_give_fixed(acceptor->loop, acceptor->price_bytes);
+        gb_loop_give_fixed(acceptor->loop, acceptor->reservation_bytes);
         return false;
     }
     return true;
@@ -494,7 +496,7 @@ int gb_loop_listen(struct gb_loop *loop, const struct gb_listener *listener, int
     struct gb_acceptor *acceptor = &internal->acceptors[internal->acceptor_count];
     *acceptor =
         (struct gb_acceptor){.loop = loop, .listener = listener, .fd = fd, .pending_fd = -1};
-    acceptor->price_bytes = internal->options.conns->price(loop, listener);
+    acceptor->reservation_bytes = internal->options.conns->reservation(loop, listener);
     while (acceptor->service < internal->service_count &&
            internal->services[acceptor->service].protocol != listener->protocol) {
         acceptor->service++;

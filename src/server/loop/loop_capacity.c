@@ -173,7 +173,7 @@ bool gb_loop_take_or_borrow(struct gb_loop *loop, uint64_t bytes)
     return false;
 }
 
-bool gb_loop_take_price(struct gb_loop *loop, uint64_t bytes, enum gb_limits_level level)
+bool gb_loop_take_reservation(struct gb_loop *loop, uint64_t bytes, enum gb_limits_level level)
 {
     while (!gb_limits_take_fixed(loop->limits, bytes, level)) {
         if (!borrow_step(loop)) {
@@ -195,7 +195,7 @@ bool gb_loop_begin_watch(struct gb_loop *loop, uint64_t bytes, enum gb_limits_wa
 
 bool gb_loop_take_fixed(struct gb_loop *loop, uint64_t bytes)
 {
-    return gb_loop_take_price(loop, bytes, GB_LIMITS_LEVEL_REQUEST);
+    return gb_loop_take_reservation(loop, bytes, GB_LIMITS_LEVEL_REQUEST);
 }
 
 void gb_loop_give_fixed(struct gb_loop *loop, uint64_t bytes)
@@ -305,7 +305,7 @@ void gb_loop_balance_loan(struct gb_loop *loop)
     struct gb_limits *limits = loop->limits;
     struct gb_trim *trim = &loop->internal->trim;
     uint64_t budget = gb_limits_budget(limits);
-    /* Borrow if prices are well above the connections' level, or too little is left for reading.
+    /* Borrow if reservations are well above the connections' level, or too little is left for reading.
      * The margin keeps a steady load from borrowing and returning alternately. */
     bool is_short =
         !gb_limits_fits(limits, 0, GB_LIMITS_LEVEL_CONNECTION, budget + 2 * loan_step(limits)) ||

@@ -23,13 +23,13 @@ struct gb_acceptor {
     struct gb_retry retry;  /* queued while a limit keeps clients out */
     struct gb_loop *loop;
     const struct gb_listener *listener;
-    uint64_t price_bytes;   /* of one connection */
-    unsigned service;       /* the protocol's index in `services`, the same on all loops */
-    int fd;                 /* -1: closed */
-    int pending_fd;         /* accepted, and waiting for capacity; -1: none */
-    bool stopped;           /* a limit kept its last client out; counted in gb_limits.stopped */
-    bool lacks_files;       /* its last accept failed for lack of descriptors */
-    int64_t limit_since_ms; /* libuv time when the wait for capacity began; 0: no wait */
+    uint64_t reservation_bytes; /* of one connection */
+    unsigned service;           /* the protocol's index in `services`, the same on all loops */
+    int fd;                     /* -1: closed */
+    int pending_fd;             /* accepted, and waiting for capacity; -1: none */
+    bool stopped;               /* a limit kept its last client out; counted in gb_limits.stopped */
+    bool lacks_files;           /* its last accept failed for lack of descriptors */
+    int64_t limit_since_ms;     /* libuv time when the wait for capacity began; 0: no wait */
 };
 
 /* The waiters for goblin_list_changes; see loop_listing.c. */

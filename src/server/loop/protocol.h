@@ -29,7 +29,7 @@ struct gb_protocol {
      * are replaced with the listener's values. */
     const char *example;
 
-    /* The session of its connections, which determines their price. */
+    /* The session of its connections, which determines their reservation. */
     const struct gb_conn_ops *session;
 
     /* The text sent to a plain-text client for each limit that it may exceed; a TLS client is just
@@ -55,7 +55,7 @@ struct gb_protocol {
 
     /* Serves a connected socket, which is non-blocking, close-on-exec and already counted
      * against the limits.
-     * Owns: takes fd, its slot and its price, and must pass them to gb_conn_open. */
+     * Owns: takes fd, its slot and its reservation, and must pass them to gb_conn_open. */
     void (*accept)(struct gb_loop *loop, void *state, const struct gb_listener *listener, int fd);
 
     /* Offers the protocol a socket that exceeds the limits and is not counted against them. Returns

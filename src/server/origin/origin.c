@@ -19,7 +19,7 @@
 #include "base/mapping.h"
 #include "base/rng.h"
 #include "proto/cache/origin_url.h"
-#include "server/origin/origin_head_price.h"
+#include "server/origin/origin_head_reservation.h"
 #include "server/origin/origin_internal.h"
 #include "server/origin/origin_path_rules.h"
 #include "server/s3/s3_keys.h"
@@ -198,7 +198,7 @@ int gb_origin_create(struct gb_origin **out, const struct gb_origin_options *opt
                      unsigned loops, struct goblin_error *error)
 {
     /* This must precede every other libcurl call. Its state is kept until the process exits. */
-    if (gb_origin_head_price_init_curl() != CURLE_OK) {
+    if (gb_origin_head_reservation_init_curl() != CURLE_OK) {
         return -ENOMEM;
     }
     int rc = gb_origin_check(options, error);

@@ -1,4 +1,4 @@
-/* The socket allowances of libcurl's connections. See origin_buffers.h. */
+/* The socket buffer limits of libcurl's connections. See origin_buffers.h. */
 #include "server/origin/origin_buffers.h"
 
 #include <netinet/in.h>
@@ -8,7 +8,7 @@
 
 #include "base/bits.h"
 #include "base/macros.h"
-#include "server/loop/allowance.h"
+#include "server/loop/buffer_limit.h"
 
 /* libcurl gets this much even if the socket is full, so that it tries to send and then waits. */
 #define SEND_MIN_BYTES 1024u
@@ -17,7 +17,7 @@
 struct gb_origin_buffers_entry {
     LIST_ENTRY(gb_origin_buffers_entry) link;
     struct gb_origin_buffers *buffers;
-    struct gb_offloading_allowance allowance;
+    struct gb_offloading_buffer_limit buffer_limit;
     uint64_t sent_bytes;
     uint64_t received_bytes;
 };
@@ -26,17 +26,17 @@ static struct gb_origin_buffers_entry *find(const struct gb_origin_buffers *buff
 {
     struct gb_origin_buffers_entry *entry =
         LIST_FIRST(&buffers->buckets[(unsigned)fd % GB_ORIGIN_BUFFERS_BUCKETS]);
-    while (entry != NULL && entry->allowance.socket.fd != fd) {
+    while (entry != NULL && entry->buffer_limit.socket.fd != fd) {
         entry = LIST_NEXT(entry, link);
     }
     return entry;
 }
 
-static void offload(struct gb_offloading_allowance *allowance, uint64_t len)
+static void offload(struct gb_offloading_buffer_limit *buffer_limit, uint64_t len)
 {
     struct gb_origin_buffers *buffers =
-        GB_CONTAINER_OF(allowance, struct gb_origin_buffers_entry, allowance)->buffers;
-    buffers->offload(buffers, allowance->socket.fd, len);
+        GB_CONTAINER_OF(buffer_limit, struct gb_origin_buffers_entry, buffer_limit)->buffers;
+    buffers->offload(buffers, buffer_limit->socket.fd, len);
 }
 
 /* Returns NULL if `fd` is negative or malloc fails. */
@@ -45,15 +45,15 @@ static struct gb_origin_buffers_entry *find_or_add(struct gb_origin_buffers *buf
     struct gb_origin_buffers_entry *entry = find(buffers, fd);
     if (entry == NULL && fd >= 0 && (entry = calloc(1, sizeof(*entry))) != NULL) {
         entry->buffers = buffers;
-        entry->allowance.socket =
-            (struct gb_allowance){.loop = buffers->loop,
-                                  .fd = fd,
-                                  .min_bytes = buffers->loop->limits->set.origin_socket_bytes,
-                                  .out.total_bytes = &entry->sent_bytes,
-                                  .in.total_bytes = &entry->received_bytes,
-                                  .in.can_offload = true};
-        entry->allowance.offload = offload;
-        gb_allowance_begin_input(&entry->allowance.socket);
+        entry->buffer_limit.socket =
+            (struct gb_buffer_limit){.loop = buffers->loop,
+                                     .fd = fd,
+                                     .min_bytes = buffers->loop->limits->set.origin_socket_bytes,
+                                     .out.total_bytes = &entry->sent_bytes,
+                                     .in.total_bytes = &entry->received_bytes,
+                                     .in.can_offload = true};
+        entry->buffer_limit.offload = offload;
+        gb_buffer_limit_begin_input(&entry->buffer_limit.socket);
         LIST_INSERT_HEAD(&buffers->buckets[(unsigned)fd % GB_ORIGIN_BUFFERS_BUCKETS], entry, link);
     }
     return entry;
@@ -66,7 +66,7 @@ void gb_origin_buffers_limit_packets(const struct gb_origin_buffers *buffers, in
     const uint32_t min_bytes = buffers->loop->limits->set.origin_socket_bytes;
     if (min_bytes < GB_LIMITS_SOCKET_BYTES) {
         /* The kernel refuses more than INT16_MAX. */
-        const int bytes = (int)gb_min(min_bytes / GB_ALLOWANCE_PACKETS, INT16_MAX);
+        const int bytes = (int)gb_min(min_bytes / GB_BUFFER_LIMIT_PACKETS, INT16_MAX);
         (void)setsockopt(fd, IPPROTO_TCP, TCP_MAXSEG, &bytes, sizeof(bytes));
     }
 }
@@ -79,9 +79,9 @@ bool gb_origin_buffers_received(struct gb_origin_buffers *buffers, int fd, size_
         return true;
     }
     entry->received_bytes += len;
-    gb_allowance_set_relayed(&entry->allowance.socket, is_relayed);
-    gb_allowance_received(&entry->allowance.socket);
-    const uint64_t moving = entry->allowance.socket.in.claim.moving_bytes;
+    gb_buffer_limit_set_relayed(&entry->buffer_limit.socket, is_relayed);
+    gb_buffer_limit_received(&entry->buffer_limit.socket);
+    const uint64_t moving = entry->buffer_limit.socket.in.claim.moving_bytes;
     return is_relayed || gb_socket_budget_may_relay(&buffers->loop->limits->sockets, moving);
 }
 
@@ -89,7 +89,7 @@ void gb_origin_buffers_offloaded(struct gb_origin_buffers *buffers, int fd)
 {
     struct gb_origin_buffers_entry *entry = find(buffers, fd);
     if (entry != NULL) {
-        gb_allowance_offloaded(&entry->allowance.socket);
+        gb_buffer_limit_offloaded(&entry->buffer_limit.socket);
     }
 }
 
@@ -97,7 +97,7 @@ void gb_origin_buffers_end_response(struct gb_origin_buffers *buffers, int fd)
 {
     struct gb_origin_buffers_entry *entry = find(buffers, fd);
     if (entry != NULL) {
-        gb_allowance_set_relayed(&entry->allowance.socket, false);
+        gb_buffer_limit_set_relayed(&entry->buffer_limit.socket, false);
     }
 }
 
@@ -108,9 +108,9 @@ size_t gb_origin_buffers_send(struct gb_origin_buffers *buffers, int fd, size_t 
         return (size_t)gb_min(len, buffers->loop->limits->set.origin_socket_bytes / 2);
     }
     const size_t min_len = (size_t)gb_min(len, SEND_MIN_BYTES);
-    len = gb_allowance_space(&entry->allowance.socket, len);
+    len = gb_buffer_limit_space(&entry->buffer_limit.socket, len);
     if (len < min_len) {
-        gb_allowance_wait(&entry->allowance.socket);
+        gb_buffer_limit_wait(&entry->buffer_limit.socket);
         len = min_len;
     }
     entry->sent_bytes += len;
@@ -121,9 +121,9 @@ void gb_origin_buffers_close(struct gb_origin_buffers *buffers, int fd)
 {
     struct gb_origin_buffers_entry *entry = find(buffers, fd);
     if (entry != NULL) {
-        gb_allowance_discard(&entry->allowance.socket, ALERT_BYTES);
-        gb_allowance_end_output(&entry->allowance.socket);
-        gb_allowance_end_input(&entry->allowance.socket);
+        gb_buffer_limit_discard(&entry->buffer_limit.socket, ALERT_BYTES);
+        gb_buffer_limit_end_output(&entry->buffer_limit.socket);
+        gb_buffer_limit_end_input(&entry->buffer_limit.socket);
         LIST_REMOVE(entry, link);
         free(entry);
     }

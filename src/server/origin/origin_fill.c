@@ -26,7 +26,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
-#include "server/origin/origin_head_price.h"
+#include "server/origin/origin_head_reservation.h"
 #include "server/origin/origin_internal.h"
 
 #define HEAD_MIN_BYTES 1024u
@@ -139,9 +139,9 @@ int gb_origin_fill_admit(struct gb_origin_fill **out, struct gb_origin_loop *hom
                          const struct gb_origin_fetch_args *args)
 {
     const uint64_t own = sizeof(struct gb_origin_fill) + GB_ORIGIN_WINDOW_MIN +
-                         GB_ORIGIN_HEAD_PRICE_BYTES + 3 * args->key.len + args->lines.len +
+                         GB_ORIGIN_HEAD_RESERVATION_BYTES + 3 * args->key.len + args->lines.len +
                          args->meta.len;
-    uint64_t price = own + gb_origin_request_price(args);
+    uint64_t reservation = own + gb_origin_request_reservation(args);
     if (args->ticket != NULL) {
         if (gb_origin_login_take_interruption(args->login)) {
             gb_origin_ticket_cancel(args->ticket);
@@ -150,7 +150,7 @@ int gb_origin_fill_admit(struct gb_origin_fill **out, struct gb_origin_loop *hom
         }
         args->ticket->has_place = gb_origin_login_has_place(args->login);
     }
-    int rc = gb_origin_gate_enter(&home->gate, args->ticket, &price);
+    int rc = gb_origin_gate_enter(&home->gate, args->ticket, &reservation);
     if (rc < 0) {
         return rc;
     }
@@ -158,13 +158,13 @@ int gb_origin_fill_admit(struct gb_origin_fill **out, struct gb_origin_loop *hom
         args->ticket != NULL ? args->ticket->route : (struct gb_origin_route){.number = 0};
     rc = gb_origin_fill_create(out, home, args);
     if (rc < 0) {
-        gb_origin_gate_leave(&home->gate, &route, price);
+        gb_origin_gate_leave(&home->gate, &route, reservation);
         return rc;
     }
     (*out)->charge.route = route;
-    /* A ticket's price dates from when it began to wait, so it may differ a little. */
-    (*out)->charge.fill = gb_min(own, price - 1);
-    (*out)->charge.transfer = price - (*out)->charge.fill;
+    /* A ticket's reservation dates from when it began to wait, so it may differ a little. */
+    (*out)->charge.fill = gb_min(own, reservation - 1);
+    (*out)->charge.transfer = reservation - (*out)->charge.fill;
     return GOBLIN_OK;
 }
 
@@ -360,7 +360,7 @@ void gb_origin_fill_attach(struct gb_origin_handle *handle)
     (void)curl_easy_setopt(handle->easy, CURLOPT_HEADERDATA, handle);
     (void)curl_easy_setopt(handle->easy, CURLOPT_WRITEFUNCTION, on_bytes);
     (void)curl_easy_setopt(handle->easy, CURLOPT_WRITEDATA, handle);
-    gb_origin_head_price_attach(handle);
+    gb_origin_head_reservation_attach(handle);
 }
 
 int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args)
@@ -385,7 +385,7 @@ int gb_origin_fill_start(struct gb_origin_fill *fill, const struct gb_origin_fet
 
 /* ---- ending --------------------------------------------------------------------------------- */
 
-/* Cancels the transfer's deadlines, and releases its libcurl handle and their price. */
+/* Cancels the transfer's deadlines, and releases its libcurl handle and their reservation. */
 static void close_transfer(struct gb_origin_fill *fill)
 {
     struct gb_loop *loop = fill->loop;

@@ -85,12 +85,12 @@ struct gb_origin_body {
 /* The memory that a fill has taken, apart from its window (origin_gate.h). Owned by the home loop
  * until the fill has finished. */
 struct gb_origin_charge {
-    uint64_t transfer;     /* the part of the price for libcurl; 0: the fill has no transfer */
-    uint64_t fill;         /* the rest of the price, which is returned when the fill is freed */
-    uint64_t buffers;      /* larger buffers of libcurl, and for the request's body */
-    uint64_t headers;      /* for response headers beyond the usual size, from the network pool */
-    uint64_t header_bytes; /* that have been received */
-    bool is_event_stream;  /* the gate counts it as one */
+    uint64_t transfer; /* the part of the reservation for libcurl; 0: the fill has no transfer */
+    uint64_t fill;     /* the rest of the reservation, which is returned when the fill is freed */
+    uint64_t buffers;  /* larger buffers of libcurl, and for the request's body */
+    uint64_t headers;  /* for response headers beyond the usual size, from the network pool */
+    uint64_t header_bytes;        /* that have been received */
+    bool is_event_stream;         /* the gate counts it as one */
     struct gb_origin_route route; /* under which the gate counts the transfer */
 };
 

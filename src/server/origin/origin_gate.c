@@ -16,7 +16,7 @@
  * (origin_routes.h). The ticket with the smallest margin is called first. So that it starves no
  * other, the place of a transfer that was not quick goes to the lane whose turn it is.
  *
- * Invariants: The prices of clients and transfers are at most half of the pool. Neither kind can
+ * Invariants: The reservations of clients and transfers are at most half of the pool. Neither kind can
  * take all of that half, so a queue has space and keeps moving. No new transfer passes a waiting
  * ticket of its loop unless its margin is smaller or its login has a place (origin_login.h), and no
  * ticket waits longer than the timeout.
@@ -35,7 +35,7 @@
 
 #define REVIEW_MS    100
 #define PAUSE_MIN_MS 1000 /* a shorter pause is not worth a new request */
-#define CALL_MS      250  /* how long a price stays set aside */
+#define CALL_MS      250  /* how long a reservation stays set aside */
 
 #define RUNNING_PER_RESERVED 7u /* the reserve is an eighth of all transfers */
 
@@ -89,7 +89,7 @@ static bool take_locked(struct gb_origin_share *share, struct gb_loop *loop,
     share->bytes[kind] += counted;
     hold_pool(share, loop);
     if (gb_loop_grow_pool(loop, needed_pool(share)) &&
-        gb_loop_take_price(loop, taken, GB_LIMITS_LEVEL_ORIGIN)) {
+        gb_loop_take_reservation(loop, taken, GB_LIMITS_LEVEL_ORIGIN)) {
         return true;
     }
     uncount_locked(share, loop, kind, counted);
@@ -299,7 +299,7 @@ static enum gb_origin_shortage pay(struct gb_origin_gate *gate, struct gb_origin
     return shortage;
 }
 
-/* Returns `bytes`, and the price of the connections that libcurl no longer keeps. */
+/* Returns `bytes`, and the reservation of the connections that libcurl no longer keeps. */
 static void refund(struct gb_origin_gate *gate, uint64_t bytes)
 {
     const unsigned kept = gate->running + gate->idle_max;
@@ -449,7 +449,7 @@ static struct gb_origin_candidates find_candidates(struct gb_origin_gate *gate)
     return found;
 }
 
-/* Sets the price aside for waiting tickets, for as long as it can be paid. With `by_turn`, the
+/* Sets the reservation aside for waiting tickets, for as long as it can be paid. With `by_turn`, the
  * first place goes to the lane whose turn it is, unless it may be the last of the reserve. */
 static void call_tickets(struct gb_origin_gate *gate, bool by_turn)
 {
@@ -458,7 +458,7 @@ static void call_tickets(struct gb_origin_gate *gate, bool by_turn)
         struct gb_origin_ticket *ticket = by_turn && found.margin > 0 ? found.in_turn : found.best;
         publish_margin(gate, found.margin);
         const enum gb_origin_shortage shortage =
-            pay(gate, ticket, found.margin, ticket->price_bytes);
+            pay(gate, ticket, found.margin, ticket->reservation_bytes);
         if (shortage != GB_ORIGIN_SHORT_OF_NOTHING) {
             gate->shortage = shortage;
             return;
@@ -598,7 +598,7 @@ int gb_origin_gate_admit_client(struct gb_origin_gate *gate, struct gb_origin_ti
     return ticket->gate != NULL ? GOBLIN_OK : -EBUSY;
 }
 
-/* Ends a wait at its timeout, or takes back a price that the request has not used. */
+/* Ends a wait at its timeout, or takes back a reservation that the request has not used. */
 static void on_deadline(struct gb_deadline *deadline)
 {
     struct gb_origin_ticket *ticket = GB_CONTAINER_OF(deadline, struct gb_origin_ticket, deadline);
@@ -607,7 +607,7 @@ static void on_deadline(struct gb_deadline *deadline)
         ticket->wake(ticket->arg);
     } else {
         ticket->state = GB_ORIGIN_TICKET_USED;
-        gb_origin_gate_leave(ticket->gate, &ticket->route, ticket->price_bytes);
+        gb_origin_gate_leave(ticket->gate, &ticket->route, ticket->reservation_bytes);
     }
 }
 
@@ -649,7 +649,7 @@ static int enqueue(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket,
         ticket->until_ms = gate->loop->now_ms + gate->terms.timeout_ms;
     }
     ticket->state = GB_ORIGIN_TICKET_WAITING;
-    ticket->price_bytes = bytes;
+    ticket->reservation_bytes = bytes;
     ticket->deadline.fire = on_deadline;
     TAILQ_INSERT_TAIL(&gate->lanes[ticket->lane % GB_ORIGIN_GATE_LANES], ticket, link);
     publish_margin(gate, (unsigned)gb_min(margin, waiting_margin(gate->share, gate->loop->number)));
@@ -675,7 +675,7 @@ int gb_origin_gate_enter(struct gb_origin_gate *gate, struct gb_origin_ticket *t
     }
     if (state == GB_ORIGIN_TICKET_CALLED) {
         gb_wheel_drop(&gate->loop->wheel, &ticket->deadline);
-        *bytes = ticket->price_bytes;
+        *bytes = ticket->reservation_bytes;
     } else if (state != GB_ORIGIN_TICKET_EXPIRED) {
         const unsigned margin = margin_of(gate, &ticket->route);
         enum gb_origin_shortage shortage = gate->shortage;
@@ -707,7 +707,7 @@ void gb_origin_ticket_cancel(struct gb_origin_ticket *ticket)
     ticket->state = GB_ORIGIN_TICKET_USED;
     ticket->until_ms = 0;
     if (state == GB_ORIGIN_TICKET_CALLED) {
-        gb_origin_gate_leave(ticket->gate, &ticket->route, ticket->price_bytes);
+        gb_origin_gate_leave(ticket->gate, &ticket->route, ticket->reservation_bytes);
     }
 }
 

@@ -1,9 +1,9 @@
 /*
- * Admits work for the origin at its whole price, and queues or refuses the rest. origin_gate.c
+ * Admits work for the origin at its whole reservation, and queues or refuses the rest. origin_gate.c
  * describes the method, and docs/adr/0054-one-gate.md the reasons.
  *
  * A *transfer* is one request to the origin. A request that needs a transfer and cannot have one
- * waits with only its *ticket*. It is woken when the price has been set aside for it, and then
+ * waits with only its *ticket*. It is woken when the reservation has been set aside for it, and then
  * tries again: it may no longer need the transfer.
  *
  * Threads: a gate and its tickets belong to one loop. Any thread may use the share.
@@ -61,7 +61,7 @@ struct gb_origin_share {
 enum gb_origin_ticket_state {
     GB_ORIGIN_TICKET_NEW,     /* the request has never had a transfer */
     GB_ORIGIN_TICKET_WAITING, /* in a lane of the queue */
-    GB_ORIGIN_TICKET_CALLED,  /* its price has been set aside, for a short time */
+    GB_ORIGIN_TICKET_CALLED,  /* its reservation has been set aside, for a short time */
     GB_ORIGIN_TICKET_EXPIRED,
     GB_ORIGIN_TICKET_USED, /* it may queue again, even if the queue is full */
 };
@@ -74,10 +74,10 @@ struct gb_origin_ticket {
     enum gb_origin_shortage shortage; /* why it last had to wait, or was refused */
     bool has_place;                   /* one of the gate's kept_places is for this request */
     struct gb_deadline deadline;
-    int64_t until_ms;       /* the end of its wait; 0: it is not waiting for a transfer */
-    uint64_t price_bytes;   /* of the transfer that it waits for */
-    uint64_t paid_bytes;    /* what the request and its connection have taken already */
-    uint64_t request_bytes; /* memory that the request needs in order to use the origin */
+    int64_t until_ms;           /* the end of its wait; 0: it is not waiting for a transfer */
+    uint64_t reservation_bytes; /* of the transfer that it waits for */
+    uint64_t paid_bytes;        /* what the request and its connection have taken already */
+    uint64_t request_bytes;     /* memory that the request needs in order to use the origin */
     struct gb_origin_route route;
     unsigned lane;           /* lanes take turns */
     void (*wake)(void *arg); /* must not call the gate's functions */
@@ -92,7 +92,7 @@ struct gb_origin_pause {
     void (*close)(struct gb_origin_pause *pause); /* NULL: not paused */
 };
 
-/* The price of one connection to the origin, and the limits on their number. */
+/* The reservation of one connection to the origin, and the limits on their number. */
 struct gb_origin_terms {
     uint64_t bytes;
     unsigned descriptors;
@@ -142,7 +142,7 @@ int gb_origin_gate_admit_client(struct gb_origin_gate *gate, struct gb_origin_ti
  * Errors: -EAGAIN if the ticket waits and will be woken; -EBUSY, with the reason in the ticket. */
 int gb_origin_gate_enter(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket,
                          uint64_t *bytes);
-/* Ends a transfer and returns `bytes` of its price. Return the rest with gb_origin_share_give.
+/* Ends a transfer and returns `bytes` of its reservation. Return the rest with gb_origin_share_give.
  * `route` is a copy of the ticket's from after gb_origin_gate_enter, or zero without a ticket. */
 void gb_origin_gate_leave(struct gb_origin_gate *gate, const struct gb_origin_route *route,
                           uint64_t bytes);
@@ -155,7 +155,7 @@ void gb_origin_gate_end_event_stream(struct gb_origin_gate *gate);
 /* Makes libcurl's common pool keep `count` fewer idle connections. */
 void gb_origin_gate_set_idle_logins(struct gb_origin_gate *gate, unsigned count);
 
-/* Gives up the ticket's place in the queue, or the price that was set aside for it. */
+/* Gives up the ticket's place in the queue, or the reservation that was set aside for it. */
 void gb_origin_ticket_cancel(struct gb_origin_ticket *ticket);
 /* Does the same at the end of the request, and stops counting it as a client. */
 void gb_origin_ticket_fini(struct gb_origin_ticket *ticket);

@@ -7,7 +7,7 @@
  *     origin_fill.c       the life of a fill: start, body, end
  *     origin_response.c   the headers that are received, and who gets the response
  *     origin_request.c    the headers and body that are sent
- *     origin_head_price.c the memory of the headers that are received
+ *     origin_head_reservation.c the memory of the headers that are received
  *     origin_store.c      storing the body, by one put or as a stream
  *     origin_stream.c     the calls that write a window to a stream
  *     origin_update.c     other writes: separate headers, markers, invalidation, 304s
@@ -193,7 +193,7 @@ void gb_origin_store_maybe_finish(struct gb_origin_fill *fill);
 /* ---- origin_request.c ---------------------------------------------------------------------- */
 
 /* Returns the memory that libcurl needs for the request, apart from its handle and connection. */
-uint64_t gb_origin_request_price(const struct gb_origin_fetch_args *args);
+uint64_t gb_origin_request_reservation(const struct gb_origin_fetch_args *args);
 /* Creates and configures transfer.easy. Errors: -ENOMEM. */
 int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args);
 /* Resumes a paused transfer, which may end at once. The caller holds a reference to the fill. */

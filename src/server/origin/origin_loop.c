@@ -17,7 +17,7 @@
 #include "base/macros.h"
 #include "server/loop/listen.h"
 #include "server/loop/loop_internal.h"
-#include "server/origin/origin_head_price.h"
+#include "server/origin/origin_head_reservation.h"
 #include "server/origin/origin_internal.h"
 
 #define CONNECTION_BYTES (20 * GB_KIB) /* libcurl's handle and connection, and our socket */
@@ -76,7 +76,7 @@ static void run_curl(struct gb_origin_loop *home, curl_socket_t fd, int events)
 {
     int running = 0;
     gb_loop_update_time(home->loop);
-    gb_origin_head_price_begin_step();
+    gb_origin_head_reservation_begin_step();
     (void)curl_multi_socket_action(home->multi, fd, events, &running);
     handle_finished_transfers(home);
 }
@@ -475,7 +475,7 @@ static void offload(struct gb_origin_buffers *buffers, int fd, uint64_t len)
     }
 }
 
-/* Returns the price of a connection to this origin, and the limit on a loop's transfers. */
+/* Returns the reservation of a connection to this origin, and the limit on a loop's transfers. */
 static struct gb_origin_terms choose_terms(const struct gb_origin *origin)
 {
     const struct gb_origin_options *options = &origin->options;

@@ -434,7 +434,7 @@ static CURL *acquire_handle(struct gb_origin_fill *fill)
 }
 
 /* libcurl holds the headers as a list, and again as the text that it sends. */
-uint64_t gb_origin_request_price(const struct gb_origin_fetch_args *args)
+uint64_t gb_origin_request_reservation(const struct gb_origin_fetch_args *args)
 {
     const uint64_t head = strlen(args->path) + args->lines.len + args->extra.len + args->range.len +
                           args->conditions.len;

@@ -11,7 +11,7 @@
 #include <string.h>
 
 #include "base/assert.h"
-#include "server/origin/origin_head_price.h"
+#include "server/origin/origin_head_reservation.h"
 #include "server/origin/origin_internal.h"
 #include "server/origin/origin_path_rules.h"
 #include "server/origin/origin_redirects.h"
@@ -247,7 +247,7 @@ size_t gb_origin_response_on_header(char *bytes, size_t size, size_t count, void
     struct gb_origin_fill *fill = ((struct gb_origin_handle *)arg)->fill;
     size_t len = size * count;
     gb_origin_fill_reset_timeout(fill);
-    if (!gb_origin_head_price_add_line(fill, len)) {
+    if (!gb_origin_head_reservation_add_line(fill, len)) {
         return 0;
     }
     /* Ignore trailers. */

@@ -62,7 +62,7 @@ static bool take_privileged(void *arg)
 {
     struct gb_txn *txn = arg;
     const uint64_t bytes = txn->memory_wait.bytes - txn->attempt.charged_bytes;
-    if (!gb_loop_take_price(txn->loop, bytes, GB_LIMITS_LEVEL_SESSION)) {
+    if (!gb_loop_take_reservation(txn->loop, bytes, GB_LIMITS_LEVEL_SESSION)) {
         return false;
     }
     gb_limits_unfix(txn->loop->limits, bytes);

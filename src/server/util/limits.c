@@ -5,8 +5,8 @@
  * that new requests need.
  *
  * Method: Each use may raise used_bytes only to a threshold of its own, so the less important uses
- * fail first. *Fixed* bytes are the prices that connections and requests pay when they are
- * admitted, and that cover all they need to finish. Each kind of price has its level (enum
+ * fail first. *Fixed* bytes are the reservations that connections and requests pay when they are
+ * admitted, and that cover all they need to finish. Each kind of reservation has its level (enum
  * gb_limits_level). The *headroom* is the space between the fixed bytes and seven eighths of the
  * budget; larger buffers may use one, two or three thirds of it (enum gb_limits_need). The last
  * eighth is kept for requests that have begun, and for the listeners' *reserves*: a few connections
@@ -199,11 +199,11 @@ void gb_limits_give(struct gb_limits *limits, uint64_t bytes)
     GB_ASSERT(used >= bytes);
 }
 
-/* Returns the usage up to which a price is granted. Optional buffers may fill the pool to the level
+/* Returns the usage up to which a reservation is granted. Optional buffers may fill the pool to the level
  * of requests, so the level of connections applies only to the fixed bytes. During work for an
  * origin the buffers stop earlier, and connections leave memory for their own requests. */
-static uint64_t price_limit(const struct gb_limits *limits, enum gb_limits_level level,
-                            uint64_t budget_bytes)
+static uint64_t reservation_limit(const struct gb_limits *limits, enum gb_limits_level level,
+                                  uint64_t budget_bytes)
 {
     if (level != GB_LIMITS_LEVEL_CONNECTION) {
         return gb_shares_level(level, budget_bytes);
@@ -218,14 +218,14 @@ bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, enum gb_limi
 {
     uint64_t fixed = atomic_load_explicit(&limits->fixed_bytes, memory_order_relaxed);
     return fixed + bytes <= gb_shares_level(level, budget_bytes) &&
-           used_bytes(limits) + bytes <= price_limit(limits, level, budget_bytes);
+           used_bytes(limits) + bytes <= reservation_limit(limits, level, budget_bytes);
 }
 
 bool gb_limits_take_fixed(struct gb_limits *limits, uint64_t bytes, enum gb_limits_level level)
 {
     uint64_t budget = gb_limits_budget(limits);
     if (!gb_limits_fits(limits, bytes, level, budget) ||
-        !take_up_to(limits, bytes, price_limit(limits, level, budget))) {
+        !take_up_to(limits, bytes, reservation_limit(limits, level, budget))) {
         return false;
     }
     atomic_fetch_add_explicit(&limits->fixed_bytes, bytes, memory_order_relaxed);

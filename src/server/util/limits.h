@@ -78,7 +78,7 @@ struct gb_limits_options {
     int64_t drain_ms;   /* time for pending requests to finish after SIGTERM (30 s) */
 
     /* Behave like memcached: `connections` are guaranteed. Their own state is memory on top of the
-     * pool, and listeners have no reserves. Their requests pay the usual price. */
+     * pool, and listeners have no reserves. Their requests pay the usual reservation. */
     bool connections_guaranteed;
     /* Clients that are not admitted wait in the kernel's accept queue instead of being refused.
      * Does not apply to HTTP. */
@@ -113,7 +113,7 @@ struct gb_limits {
     struct gb_limits_options set;  /* constant after gb_limits_init */
     _Atomic uint64_t budget_bytes; /* set.network_bytes plus borrowed memory */
     _Atomic uint64_t used_bytes;
-    _Atomic uint64_t fixed_bytes;      /* the part of used_bytes that is prices (limits.c) */
+    _Atomic uint64_t fixed_bytes;      /* the part of used_bytes that is reservations (limits.c) */
     _Atomic uint64_t connection_bytes; /* the part of fixed_bytes that idle connections keep */
     _Atomic uint64_t watch_bytes[2];   /* parts of used_bytes, by enum gb_limits_watch */
     /* Further parts: reserved for long gRPC responses, and requests that wait for a reservation. */
@@ -175,10 +175,10 @@ uint64_t gb_limits_spare(const struct gb_limits *limits, enum gb_limits_need nee
 /* Returns bytes to the budget. Unlike gb_loop_give_bytes, it wakes no waiter. */
 void gb_limits_give(struct gb_limits *limits, uint64_t bytes);
 
-/* Returns whether a budget of `budget_bytes` has space for a price. */
+/* Returns whether a budget of `budget_bytes` has space for a reservation. */
 bool gb_limits_fits(const struct gb_limits *limits, uint64_t bytes, enum gb_limits_level level,
                     uint64_t budget_bytes);
-/* Takes a price as fixed bytes. Returns false, and takes nothing, if it does not fit. */
+/* Takes a reservation as fixed bytes. Returns false, and takes nothing, if it does not fit. */
 bool gb_limits_take_fixed(struct gb_limits *limits, uint64_t bytes, enum gb_limits_level level);
 /* Reclassifies fixed bytes as ordinary used bytes, which the caller then gives back. */
 void gb_limits_unfix(struct gb_limits *limits, uint64_t bytes);

@@ -46,7 +46,7 @@ enum gb_share_base {
     X(ORIGIN_TRANSFERS, BUDGET, 1, 4) /* their smallest buffers */                                 \
     X(ORIGIN_BUFFERS, BUDGET, 1, 6)   /* larger ones */                                            \
     X(ORIGIN_IDLE, FLOOR, 1, 8)       /* idle connections, outside the pool */                     \
-    X(HITS, ORIGIN, 3, 32)            /* what buffers then leave to prices */                      \
+    X(HITS, ORIGIN, 3, 32)            /* what buffers then leave to reservations */                \
     X(HIT_REQUESTS, ORIGIN, 1, 32)    /* and new connections to requests */                        \
     /* Calls and watches of gRPC. */                                                               \
     X(MESSAGE, LARGEST, 1, 2)     /* one request */                                                \
@@ -76,12 +76,13 @@ enum gb_limits_need {
     GB_LIMITS_FOR_LINE = 3,
 };
 
-/* The kind of a price. The value is how full the pool may become with it, in 32nds. */
+/* The kind of a reservation. The value is how full the pool may become with it, in 32nds. */
 enum gb_limits_level {
     GB_LIMITS_LEVEL_CONNECTION = 24,
     GB_LIMITS_LEVEL_ORIGIN = 26, /* a request that needs the origin, and its transfer */
     GB_LIMITS_LEVEL_REQUEST = 28,
-    GB_LIMITS_LEVEL_INPUT = 29,   /* a short head or command, which can then wait for its price */
+    GB_LIMITS_LEVEL_INPUT =
+        29, /* a short head or command, which can then wait for its reservation */
     GB_LIMITS_LEVEL_SESSION = 30, /* an HTTP/2 session's refusals; the privileged transaction */
     GB_LIMITS_LEVEL_RESERVE = 31, /* anything within a listener's reserve */
     GB_LIMITS_LEVEL_RUNNING = 32, /* a request that has been admitted */

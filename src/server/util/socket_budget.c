@@ -7,7 +7,7 @@
  *
  * Method: Claims differ by who decides when they end. *Standing* bytes stay with an idle peer, so
  * each socket gets few. Those of output cannot be taken back, and come only from the spare memory.
- * Windows can, at the price of a retransmission, and are when newcomers need them. *Moving*
+ * Windows can, at the reservation of a retransmission, and are when newcomers need them. *Moving*
  * bytes come back by themselves, so they borrow the memory of unused slots freely. A claim is
  * limited to a part of what the others leave, and is sized again as its transfer proceeds. With a
  * part of 1/2, n busy transfers converge on 1/(n + 1) each, and a newcomer starts with half of

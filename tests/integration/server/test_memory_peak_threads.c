@@ -101,7 +101,7 @@ static int64_t stopped_clock(void *arg)
     return 1;
 }
 
-static void a_request__waits_for_its_price(void **state)
+static void a_request__waits_for_its_reservation(void **state)
 {
     struct gb_serve *serve = *state;
     uint64_t bytes = 0;
@@ -114,7 +114,7 @@ static void a_request__waits_for_its_price(void **state)
     (void)close(fd);
 }
 
-static void a_request__is_refused_if_its_price_stays_unavailable(void **state)
+static void a_request__is_refused_if_its_reservation_stays_unavailable(void **state)
 {
     struct gb_serve *serve = *state;
     uint64_t bytes = 0;
@@ -176,9 +176,9 @@ int main(void)
         ON_SERVER(a_memcached_client__waits_for_a_short_peak),
         ON_SERVER(an_http_client__waits_for_a_short_peak),
         ON_SERVER(clients__are_refused_if_the_peak_lasts),
-        ON_SERVER(a_request__waits_for_its_price),
+        ON_SERVER(a_request__waits_for_its_reservation),
         ON_SERVER(waiters__need_no_timer_and_do_not_block_each_other),
-        ON_SERVER(a_request__is_refused_if_its_price_stays_unavailable),
+        ON_SERVER(a_request__is_refused_if_its_reservation_stays_unavailable),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -30,7 +30,7 @@ static struct {
     _Atomic unsigned submits;
     _Atomic unsigned writes;
     _Atomic unsigned short_writes;
-    _Atomic unsigned prices_taken; /* from the counters that all loops share */
+    _Atomic unsigned reservations_taken; /* from the counters that all loops share */
     _Atomic unsigned early_acknowledgements;
 } seen;
 
@@ -56,7 +56,7 @@ bool fake_take(struct gb_limits *limits, uint64_t bytes,
 
 bool fake_take(struct gb_limits *limits, uint64_t bytes, enum gb_limits_level level)
 {
-    seen.prices_taken++;
+    seen.reservations_taken++;
     return real_take(limits, bytes, level);
 }
 
@@ -211,7 +211,7 @@ static void hold_loop(void)
 {
     gb_client_say(holder, "h");
     assert_int_equal(sem_wait(&seen.held), 0);
-    seen.submits = seen.writes = seen.prices_taken = 0;
+    seen.submits = seen.writes = seen.reservations_taken = 0;
 }
 
 /* Sends one byte of `commands` to each of the first clients, so that one poll finds them all. */
@@ -332,12 +332,12 @@ static void acknowledgements__leave_together_after_the_save(void **state)
     assert_int_equal(seen.early_acknowledgements, 0);
 }
 
-static void waiting_replies__pass_their_price_on_within_the_loop(void **state)
+static void waiting_replies__pass_their_reservation_on_within_the_loop(void **state)
 {
     start(*state, GOBLIN_IO_AUTO);
     say_together("s1s1s1s1s1s1s1s1s1s1s1s1s1s1s1s1s1s1s1s1");
     expect_each("S1S1S1S1S1S1S1S1S1S1S1S1S1S1S1S1S1S1S1S1");
-    assert_in_range(seen.prices_taken, 0, 1);
+    assert_in_range(seen.reservations_taken, 0, 1);
 }
 
 static void a_frozen_file_system__stops_only_acknowledgements(void **state)
@@ -371,7 +371,7 @@ int main(void)
         TEST(closing_connections__get_their_replies_first),
         TEST(a_client_that_has_left__is_closed_and_harms_nobody),
         TEST(acknowledgements__leave_together_after_the_save),
-        TEST(waiting_replies__pass_their_price_on_within_the_loop),
+        TEST(waiting_replies__pass_their_reservation_on_within_the_loop),
         TEST(a_frozen_file_system__stops_only_acknowledgements),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -33,7 +33,7 @@
 #define GB_HTTP_MEMORY_WAIT_MS 2000 /* before a request is refused */
 
 /* The phases of a request, in order: receive the head (the request line and the headers), pay the
- * request's price, prepare
+ * request's reservation, prepare
  * for the body, receive the body, run the step until it responds, and send the response. The
  * connection then either cleans up for the next request or closes. */
 enum gb_http_phase {
@@ -236,7 +236,7 @@ bool gb_http_has_body(const struct gb_http_conn *conn);
 /* Returns whether the connection's requests are for an S3 origin. */
 bool gb_http_is_s3(const struct gb_http_conn *conn);
 
-/* Returns the memory that a request's price includes for its body, while none of that is read. */
+/* Returns the memory that a request's reservation includes for its body, while none of that is read. */
 size_t gb_http_paid_body_bytes(const struct gb_http_conn *conn);
 
 #endif

@@ -174,7 +174,7 @@ enum gb_http_outcome gb_http_respond_busy(struct gb_http_conn *conn, enum gb_lim
 enum gb_http_outcome gb_http_respond_copy(struct gb_http_conn *conn, int status, const char *type,
                                           struct gb_http_text body)
 {
-    /* The price of a request does not cover a long page, such as the metrics. */
+    /* The reservation of a request does not cover a long page, such as the metrics. */
     if (body.len > GB_HTTP_COPY_BYTES &&
         !gb_conn_admit(conn->socket, body.len + GB_HTTP_COPY_BYTES)) {
         return gb_http_respond_busy(conn, GB_LIMITS_MEMORY);

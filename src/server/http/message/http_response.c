@@ -94,7 +94,7 @@ struct gb_http_response *gb_http_response_produced(struct gb_http_conn *conn, ui
     memset(response, 0, offsetof(struct gb_http_response, date_s));
     response->length = length;
     response->produce = produce;
-    gb_download_set_source(conn->socket, GB_ALLOWANCE_FROM_SERVER);
+    gb_download_set_source(conn->socket, GB_BUFFER_LIMIT_FROM_SERVER);
     return response;
 }
 
@@ -290,7 +290,7 @@ void gb_http_response_probe(struct gb_http_conn *conn)
 static size_t find_socket_space(const struct gb_http_conn *conn, size_t max_len)
 {
     uint64_t share = gb_limits_share(conn->http->loop->limits, GB_SHARE_PIECE);
-    /* The request's price covers one short piece with its framing. */
+    /* The request's reservation covers one short piece with its framing. */
     uint64_t min_len = gb_conn_is_short_of_memory(conn->socket) ? GB_CONN_REPLY_BYTES - NUMBER_MAX
                                                                 : GB_LIMITS_BUFFER_MIN_BYTES;
     return gb_conn_is_blocked(conn->socket) ? 0 : gb_min(max_len, gb_max(share, min_len));

@@ -19,7 +19,7 @@ static void wake(void *arg)
 static bool is_memory_available(struct gb_http_conn *conn)
 {
     const uint64_t bytes = gb_http_paid_body_bytes(conn);
-    if (!gb_loop_take_price(conn->http->loop, bytes, GB_LIMITS_LEVEL_ORIGIN)) {
+    if (!gb_loop_take_reservation(conn->http->loop, bytes, GB_LIMITS_LEVEL_ORIGIN)) {
         return false;
     }
     gb_loop_give_bytes(conn->http->loop, bytes);

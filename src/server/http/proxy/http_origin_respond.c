@@ -42,7 +42,7 @@ static int switch_to_store(struct gb_http_conn *conn)
     const struct gb_http_range rest = {origin->relay.at,
                                        gb_min(origin->relay.end, info.size) - origin->relay.at};
     origin->relay.source = GB_HTTP_RELAY_STORE;
-    gb_download_set_source(conn->socket, GB_ALLOWANCE_FROM_SERVER);
+    gb_download_set_source(conn->socket, GB_BUFFER_LIMIT_FROM_SERVER);
     request->body.counted_end = info.size; /* the request was a miss, and is no hit as well */
     gb_http_origin_leave(origin);
     return gb_http_body_init(conn, &rest, 1, "");
@@ -96,7 +96,7 @@ static bool produce_body(struct gb_http_conn *conn)
     if (origin->relay.source == GB_HTTP_RELAY_STORE) {
         return gb_http_body_produce(conn);
     }
-    gb_download_set_source(conn->socket, GB_ALLOWANCE_FROM_ORIGIN);
+    gb_download_set_source(conn->socket, GB_BUFFER_LIMIT_FROM_ORIGIN);
     const struct gb_http_relay *relay = &origin->relay;
     uint64_t position = relay->at - relay->offset;
     const ssize_t rc =

@@ -381,7 +381,7 @@ static bool produce_body(struct gb_http_conn *conn)
     GB_ASSERT(pages->state == STATE_SENDING || pages->state == STATE_SENDING_STORED);
     const bool has_runs = conn->request.origin->follower != NULL || pages->streams.count > 0;
     gb_download_set_source(conn->socket,
-                           has_runs ? GB_ALLOWANCE_FROM_ORIGIN : GB_ALLOWANCE_FROM_SERVER);
+                           has_runs ? GB_BUFFER_LIMIT_FROM_ORIGIN : GB_BUFFER_LIMIT_FROM_SERVER);
     while (pages->rest.first < pages->rest.end && !gb_conn_is_closed(conn->socket) &&
            send_next(pages)) {
     }

@@ -115,7 +115,7 @@ static bool produce_body(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     struct gb_http_relay *relay = &origin->relay;
-    gb_download_set_source(conn->socket, GB_ALLOWANCE_FROM_ORIGIN);
+    gb_download_set_source(conn->socket, GB_BUFFER_LIMIT_FROM_ORIGIN);
     for (;;) {
         if (origin->follower != NULL && gb_origin_state(origin->follower) == GB_ORIGIN_REQUESTING) {
             return false;

@@ -179,7 +179,7 @@ static void release_source(struct gb_http_conn *conn)
     gb_http_origin_leave(conn->request.origin);
     gb_origin_ticket_cancel(&conn->request.origin->ticket);
     gb_http_pages_clean(conn);
-    gb_download_set_source(conn->socket, GB_ALLOWANCE_FROM_SERVER);
+    gb_download_set_source(conn->socket, GB_BUFFER_LIMIT_FROM_SERVER);
 }
 
 /* Runs the producer into the queue, unless it has ended. */

@@ -14,7 +14,7 @@
 #include "server/http/object/http_fence.h"
 #include "server/http/object/http_upload.h"
 #include "server/http/proxy/http_origin.h"
-#include "server/http/session/http_price.h"
+#include "server/http/session/http_reservation.h"
 #include "server/http/session/http_session.h"
 #include "server/loop/context.h"
 #include "server/loop/log.h"
@@ -269,7 +269,7 @@ void gb_http_begin(struct gb_http_conn *conn, struct gb_http_text head, int refu
     request->tier = GB_METRICS_TIER_none;
     refusal = refusal != 0 ? refusal : gb_http_parse_head(&request->head, head);
     uint64_t bytes = refusal == 0 ? request->head->allocated_bytes : 0;
-    if (refusal == 0 && !gb_http_price_pay_head(conn, bytes, bytes)) {
+    if (refusal == 0 && !gb_http_reservation_take_head(conn, bytes, bytes)) {
         free(request->head);
         request->head = NULL;
         refusal = 503;
@@ -411,7 +411,7 @@ void gb_http_clean(struct gb_http_conn *conn)
     gb_http_object_clear(&request->lookup.object);
     free_joined(&request->fields);
     free(request->body.ranges);
-    gb_http_price_refund(conn);
+    gb_http_reservation_release(conn);
     free(request->head);
     free(request->key);
     memset(request, 0, sizeof(*request));

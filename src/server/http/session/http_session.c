@@ -22,7 +22,7 @@
 #include "base/macros.h"
 #include "server/http/proxy/http_collect.h"
 #include "server/http/proxy/http_origin.h"
-#include "server/http/session/http_price.h"
+#include "server/http/session/http_reservation.h"
 
 /* An incomplete head is buffered in increments of this size. */
 #define PARTIAL_STEP_BYTES 1024u
@@ -50,7 +50,7 @@ static bool extend_partial_head(struct gb_http_conn *conn, struct gb_http_text t
     struct gb_http_partial_head *partial = &conn->session.partial;
     size_t capacity = gb_align_up(partial->len + text.len, PARTIAL_STEP_BYTES);
     if (capacity > partial->capacity) {
-        if (!gb_http_price_pay_head(conn, capacity - partial->capacity, capacity)) {
+        if (!gb_http_reservation_take_head(conn, capacity - partial->capacity, capacity)) {
             return false;
         }
         partial->capacity = capacity;
@@ -252,14 +252,14 @@ static bool advance_phase(struct gb_http_conn *conn)
     struct gb_http_session *session = &conn->session;
     if (session->phase < GB_HTTP_PHASE_RESPOND && conn->request.responded) {
         session->phase = GB_HTTP_PHASE_RESPOND;
-        gb_http_price_lower(conn);
+        gb_http_reservation_lower(conn);
     }
     if (session->phase < GB_HTTP_PHASE_RESPOND && session->suspended) {
         return false;
     }
     switch (session->phase) {
     case GB_HTTP_PHASE_ADMIT:
-        if (gb_http_price_admit(conn)) {
+        if (gb_http_reservation_admit(conn)) {
             session->phase = GB_HTTP_PHASE_PREPARE;
             gb_http_start(conn);
         }

@@ -326,7 +326,7 @@ void gb_reply_note_drive(struct gb_redis_call *call)
     }
 }
 
-/* Returns false if the pool cannot spare a pin. The command's price covers the first. */
+/* Returns false if the pool cannot spare a pin. The command's reservation covers the first. */
 static bool pin_value(struct gb_redis_call *call, struct gb_txn_key *key, struct gb_txn_range range)
 {
     struct gb_redis_reply *reply = call->reply;

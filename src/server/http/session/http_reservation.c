@@ -1,12 +1,12 @@
 /*
- * Admits HTTP requests; see http_price.h.
+ * Admits HTTP requests; see http_reservation.h.
  *
- * A price has two parts. The *state* is what the handlers allocate without asking: keys, ranges,
+ * A reservation has two parts. The *state* is what the handlers allocate without asking: keys, ranges,
  * copies of metadata and the proxy's structs. It is spent at once. The *buffers* stay in the
  * account until the connection or an upload needs them. Both fall once the response has begun, so a
  * slow download costs little more than an idle connection.
  */
-#include "server/http/session/http_price.h"
+#include "server/http/session/http_reservation.h"
 
 #include "base/bits.h"
 #include "base/macros.h"
@@ -23,7 +23,7 @@
 #define S3_TARGETS       12u
 #define RANGE_BYTES      4u /* for each byte of the Range header */
 
-bool gb_http_price_pay_head(struct gb_http_conn *conn, uint64_t bytes, uint64_t total_bytes)
+bool gb_http_reservation_take_head(struct gb_http_conn *conn, uint64_t bytes, uint64_t total_bytes)
 {
     enum gb_limits_level level = GB_LIMITS_LEVEL_CONNECTION;
     if (total_bytes <= SHORT_HEAD_BYTES) {
@@ -70,7 +70,7 @@ static bool pay(struct gb_http_conn *conn)
         return false;
     }
     conn->request.spent_bytes += state;
-    gb_conn_lower_price(conn->socket, buffers);
+    gb_conn_lower_reservation(conn->socket, buffers);
     return true;
 }
 
@@ -89,7 +89,7 @@ static void on_memory_available(struct gb_waiter *waiter)
     }
 }
 
-bool gb_http_price_admit(struct gb_http_conn *conn)
+bool gb_http_reservation_admit(struct gb_http_conn *conn)
 {
     struct gb_loop *loop = conn->http->loop;
     struct gb_waiter *waiter = &conn->session.admission;
@@ -112,7 +112,7 @@ bool gb_http_price_admit(struct gb_http_conn *conn)
     return false;
 }
 
-void gb_http_price_lower(struct gb_http_conn *conn)
+void gb_http_reservation_lower(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
     if (!is_paid(request) || gb_http_has_body(conn)) {
@@ -127,11 +127,11 @@ void gb_http_price_lower(struct gb_http_conn *conn)
         gb_account_refund(gb_conn_account(conn->socket), GOBLIN_META_MAX - meta_bytes);
         request->spent_bytes -= GOBLIN_META_MAX - meta_bytes;
     }
-    gb_conn_lower_price(conn->socket, 0);
+    gb_conn_lower_reservation(conn->socket, 0);
 }
 
-void gb_http_price_refund(struct gb_http_conn *conn)
+void gb_http_reservation_release(struct gb_http_conn *conn)
 {
     gb_account_refund(gb_conn_account(conn->socket), conn->request.spent_bytes);
-    gb_conn_lower_price(conn->socket, 0);
+    gb_conn_lower_reservation(conn->socket, 0);
 }

@@ -1,7 +1,7 @@
 /*
- * The prices that connections and their requests pay to the pool (docs/adr/0024).
+ * The reservations that connections and their requests pay to the pool (docs/adr/0024).
  *
- * A connection's price is its state, its TLS session and its *standing* bytes: the part of its
+ * A connection's reservation is its state, its TLS session and its *standing* bytes: the part of its
  * account that it keeps while idle. A session that admits its requests itself needs those to read a
  * head and to refuse it. Any other connection pays for its commands before it reads them, and more
  * for each further object that a pipeline has in progress.
@@ -52,21 +52,21 @@ static uint64_t state_bytes(const struct gb_loop *loop, const struct gb_listener
            (listener->tls ? GB_TLS_SESSION_BYTES : 0);
 }
 
-uint64_t gb_conn_price(const struct gb_loop *loop, const struct gb_listener *listener)
+uint64_t gb_conn_reservation(const struct gb_loop *loop, const struct gb_listener *listener)
 {
     return state_bytes(loop, listener) + standing_bytes(listener);
 }
 
-void gb_conn_price_init(struct gb_conn *conn)
+void gb_conn_reservation_init(struct gb_conn *conn)
 {
-    conn->charge = gb_conn_price(conn->loop, conn->listener);
+    conn->charge = gb_conn_reservation(conn->loop, conn->listener);
     conn->account =
         (struct gb_account){.loop = conn->loop, .unspent_bytes = standing_bytes(conn->listener)};
     atomic_fetch_add_explicit(&conn->loop->limits->connection_bytes, conn->charge,
                               memory_order_relaxed);
 }
 
-void gb_conn_price_fini(struct gb_conn *conn)
+void gb_conn_reservation_fini(struct gb_conn *conn)
 {
     uint64_t bytes = conn->charge > 0 ? state_bytes(conn->loop, conn->listener) : 0;
     atomic_fetch_sub_explicit(&conn->loop->limits->connection_bytes, conn->charge,
@@ -94,14 +94,14 @@ static enum gb_limits_level level_of(const struct gb_conn *conn)
     return gb_limits_request_level(conn->loop->limits, conn->listener->number);
 }
 
-bool gb_conn_price_pay(struct gb_conn *conn)
+bool gb_conn_reservation_take(struct gb_conn *conn)
 {
     uint64_t bytes = needed_bytes(conn);
     return admits_itself(conn->ops) || conn->account.unspent_bytes >= bytes ||
            gb_account_raise(&conn->account, bytes, level_of(conn));
 }
 
-bool gb_conn_price_is_available(const struct gb_conn *conn)
+bool gb_conn_reservation_is_available(const struct gb_conn *conn)
 {
     const struct gb_limits *limits = conn->loop->limits;
     uint64_t bytes = needed_bytes(conn);
@@ -111,8 +111,8 @@ bool gb_conn_price_is_available(const struct gb_conn *conn)
 
 /* Returns whether no request of the connection can need more memory. A reply that only waits for
  * the outbox or for its change to be saved is complete, and has paid for its pieces. So the next
- * connection can reuse the price without the counters that all loops share (account.c). */
-static bool is_price_unneeded(const struct gb_conn *conn)
+ * connection can reuse the reservation without the counters that all loops share (account.c). */
+static bool is_reservation_unneeded(const struct gb_conn *conn)
 {
     if (conn->lingering) {
         return true;
@@ -127,10 +127,10 @@ static bool is_price_unneeded(const struct gb_conn *conn)
     return conn->main.first == NULL || (conn->tls == NULL && !conn->blocked && !conn->full);
 }
 
-void gb_conn_price_settle(struct gb_conn *conn)
+void gb_conn_reservation_settle(struct gb_conn *conn)
 {
     uint64_t bytes = standing_bytes(conn->listener);
-    if (!is_price_unneeded(conn)) {
+    if (!is_reservation_unneeded(conn)) {
         bytes = gb_max(bytes, needed_bytes(conn));
     }
     gb_account_lower(&conn->account, bytes);
@@ -145,7 +145,7 @@ bool gb_conn_admit(struct gb_conn *conn, uint64_t bytes)
     return true;
 }
 
-void gb_conn_lower_price(struct gb_conn *conn, uint64_t bytes)
+void gb_conn_lower_reservation(struct gb_conn *conn, uint64_t bytes)
 {
     conn->request_bytes = gb_min(conn->request_bytes, bytes);
 }

@@ -1,24 +1,24 @@
 /*
- * Keeps a socket's send queue within its allowance.
+ * Keeps a socket's send queue within its buffer limit.
  *
  * Problem: A distant download needs megabytes in the kernel, and a container is charged for them.
  * Its client may pause at any moment, and would then keep them.
  *
  * Method: Bytes within the window that the peer has announced leave the queue even if its
  * application never reads again. A socket claims those as *moving* bytes, up to twice what TCP may
- * have in flight, so the allowance grows as fast as TCP does. Only a few bytes wait beyond that
- * window, as *standing* bytes. The owner writes no more than the allowance leaves; a *check* sizes
+ * have in flight, so the buffer limit grows as fast as TCP does. Only a few bytes wait beyond that
+ * window, as *standing* bytes. The owner writes no more than the buffer limit leaves; a *check* sizes
  * it again when that is used up. A *review* returns what the queue no longer needs, first when the
  * output should have arrived and then once a period.
  *
  * Moving bytes do stay if the peer has lost its link, and only a reset frees them. A review resets
  * such a connection while lost peers themselves crowd the budget; otherwise it may still come back.
  *
- * A socket that has used up its allowance must not poll as writable. If the peer limits it, it has
+ * A socket that has used up its buffer limit must not poll as writable. If the peer limits it, it has
  * unsent bytes, and TCP_NOTSENT_LOWAT reports when half of those have left. If the budget limits
- * it, all may be in flight, so the send buffer is set to the allowance.
+ * it, all may be in flight, so the send buffer is set to the buffer limit.
  *
- * Invariants: The bytes written since `checked_bytes` fit in the allowance, and so does the queue.
+ * Invariants: The bytes written since `checked_bytes` fit in the buffer limit, and so does the queue.
  * No low-water mark is set during a write.
  */
 #include <linux/sock_diag.h>
@@ -32,14 +32,14 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/macros.h"
-#include "server/loop/allowance.h"
+#include "server/loop/buffer_limit.h"
 #include "server/loop/listen.h"
 #include "server/util/tcp_state.h"
 
 #define BATCH_BYTES   (128 * GB_KIB) /* unsent output that makes a wake-up and a read worthwhile */
 #define LOST_TIMEOUTS 4u /* they double from 200 ms or more, so these take at least 3 s */
 
-static uint64_t allowance_of(const struct gb_allowance *socket)
+static uint64_t buffer_limit_of(const struct gb_buffer_limit *socket)
 {
     return socket->min_bytes + gb_socket_allocation_bytes(socket->out.allocation);
 }
@@ -50,7 +50,7 @@ static uint64_t beyond(uint64_t bytes, uint64_t limit)
 }
 
 /* Returns the length of the send queue. */
-static uint64_t measure_queue(struct gb_allowance *socket)
+static uint64_t measure_queue(struct gb_buffer_limit *socket)
 {
     int queued = 0;
     if (ioctl(socket->fd, SIOCOUTQ, &queued) != 0) {
@@ -60,28 +60,28 @@ static uint64_t measure_queue(struct gb_allowance *socket)
     return (uint64_t)queued;
 }
 
-static void resize_allocation(struct gb_allowance *socket, struct gb_socket_allocation wanted,
+static void resize_allocation(struct gb_buffer_limit *socket, struct gb_socket_allocation wanted,
                               uint64_t queued)
 {
-    struct gb_allowance_out *out = &socket->out;
+    struct gb_buffer_limit_out *out = &socket->out;
     if (out->is_lost) {
         out->is_lost = false;
         atomic_fetch_sub(&socket->loop->limits->sockets.lost_bytes, out->allocation.moving_bytes);
     }
-    gb_allowance_allocate(socket, GB_SOCKET_OUT, wanted, beyond(queued, socket->min_bytes));
-    GB_ASSERT(queued <= allowance_of(socket));
+    gb_buffer_limit_allocate(socket, GB_SOCKET_OUT, wanted, beyond(queued, socket->min_bytes));
+    GB_ASSERT(queued <= buffer_limit_of(socket));
     out->capacity_end =
-        gb_min(out->capacity_end, *out->total_bytes + allowance_of(socket) - queued);
+        gb_min(out->capacity_end, *out->total_bytes + buffer_limit_of(socket) - queued);
 }
 
-static uint32_t delivered_since_review(const struct gb_allowance_out *out)
+static uint32_t delivered_since_review(const struct gb_buffer_limit_out *out)
 {
     return (uint32_t)gb_min((uint64_t)llabs(out->checked_bytes - out->reviewed_bytes),
-                            GB_ALLOWANCE_MAX_BYTES);
+                            GB_BUFFER_LIMIT_MAX_BYTES);
 }
 
 /* A peer that has only paused acknowledges all that fits in its window. */
-static bool is_peer_lost(const struct gb_allowance *socket)
+static bool is_peer_lost(const struct gb_buffer_limit *socket)
 {
     struct gb_tcp_state tcp;
     return gb_tcp_state_read(&tcp, socket->fd) && tcp.timeouts >= LOST_TIMEOUTS &&
@@ -89,7 +89,7 @@ static bool is_peer_lost(const struct gb_allowance *socket)
 }
 
 /* Frees the queue at once. The owner then finds the connection reset, as if by the peer. */
-static bool reset_connection(const struct gb_allowance *socket)
+static bool reset_connection(const struct gb_buffer_limit *socket)
 {
     const struct sockaddr nobody = {.sa_family = AF_UNSPEC};
     return connect(socket->fd, &nobody, sizeof(nobody)) == 0;
@@ -97,8 +97,8 @@ static bool reset_connection(const struct gb_allowance *socket)
 
 static void on_review(struct gb_deadline *deadline)
 {
-    struct gb_allowance *socket = GB_CONTAINER_OF(deadline, struct gb_allowance, out.review);
-    struct gb_allowance_out *out = &socket->out;
+    struct gb_buffer_limit *socket = GB_CONTAINER_OF(deadline, struct gb_buffer_limit, out.review);
+    struct gb_buffer_limit_out *out = &socket->out;
     struct gb_socket_budget *budget = &socket->loop->limits->sockets;
     resize_allocation(socket, (struct gb_socket_allocation){0}, measure_queue(socket));
     if (out->allocation.moving_bytes > 0 && is_peer_lost(socket)) {
@@ -111,11 +111,11 @@ static void on_review(struct gb_deadline *deadline)
     out->recent_bytes = delivered_since_review(out);
     out->reviewed_bytes = out->checked_bytes;
     if (gb_socket_allocation_bytes(out->allocation) > 0) {
-        gb_loop_arm(socket->loop, deadline, socket->loop->now_ms + GB_ALLOWANCE_PERIOD_MS);
+        gb_loop_arm(socket->loop, deadline, socket->loop->now_ms + GB_BUFFER_LIMIT_PERIOD_MS);
     }
 }
 
-static void plan_review(struct gb_allowance *socket, uint32_t round_trip_us)
+static void plan_review(struct gb_buffer_limit *socket, uint32_t round_trip_us)
 {
     struct gb_deadline *review = &socket->out.review;
     struct gb_loop *loop = socket->loop;
@@ -127,14 +127,14 @@ static void plan_review(struct gb_allowance *socket, uint32_t round_trip_us)
 }
 
 /* Sets the buffer's size, which stops the kernel from choosing it. */
-static void set_buffer(struct gb_allowance *socket, uint64_t bytes)
+static void set_buffer(struct gb_buffer_limit *socket, uint64_t bytes)
 {
     const int half = (int)(bytes / 2); /* the kernel doubles the value */
     socket->out.buffer_bytes = (uint32_t)bytes;
     (void)setsockopt(socket->fd, SOL_SOCKET, SO_SNDBUF, &half, sizeof(half));
 }
 
-static void unlock_buffer(struct gb_allowance *socket)
+static void unlock_buffer(struct gb_buffer_limit *socket)
 {
     if (gb_listen_unlock_buffer(socket->fd, SO_SNDBUF)) {
         socket->out.buffer_bytes = 0;
@@ -142,7 +142,7 @@ static void unlock_buffer(struct gb_allowance *socket)
 }
 
 /* 0 removes the mark, whatever the system's setting is. */
-static void set_low_water(struct gb_allowance *socket, uint32_t bytes)
+static void set_low_water(struct gb_buffer_limit *socket, uint32_t bytes)
 {
     if (socket->out.low_water_bytes != bytes) {
         socket->out.low_water_bytes = bytes;
@@ -158,14 +158,14 @@ struct queue {
     uint64_t packet_bytes;
 };
 
-/* Sizes the allowance for `len` more bytes, and as many again, which then need no check. */
-static struct queue check(struct gb_allowance *socket, uint64_t len)
+/* Sizes the buffer limit for `len` more bytes, and as many again, which then need no check. */
+static struct queue check(struct gb_buffer_limit *socket, uint64_t len)
 {
-    struct gb_allowance_out *out = &socket->out;
+    struct gb_buffer_limit_out *out = &socket->out;
     struct gb_tcp_state tcp;
     const uint64_t queued = measure_queue(socket); /* first, as the window moves with the queue */
     const bool is_tcp = gb_tcp_state_read(&tcp, socket->fd);
-    const uint64_t recent = out->source == GB_ALLOWANCE_FROM_SERVER
+    const uint64_t recent = out->source == GB_BUFFER_LIMIT_FROM_SERVER
                                 ? gb_max(out->recent_bytes, delivered_since_review(out))
                                 : 0;
     const uint64_t flight = is_tcp ? beyond(queued, tcp.unsent_bytes) : 0;
@@ -174,7 +174,7 @@ static struct queue check(struct gb_allowance *socket, uint64_t len)
     const uint64_t window =
         tcp.window_bytes == GB_TCP_STATE_UNKNOWN ? 2 * flight : gb_max(tcp.window_bytes, flight);
     const uint64_t needed =
-        gb_min(beyond(2 * (queued + len), socket->min_bytes), GB_ALLOWANCE_MAX_BYTES);
+        gb_min(beyond(2 * (queued + len), socket->min_bytes), GB_BUFFER_LIMIT_MAX_BYTES);
     const uint64_t moving = gb_min(needed, gb_min(window, 2 * congestion + BATCH_BYTES));
     /* More than the peer has taken lately would hide its progress from the timeouts. An origin's
      * timeout would expire even so, if the peer slows down: the origin sees only the writes. */
@@ -182,9 +182,9 @@ static struct queue check(struct gb_allowance *socket, uint64_t len)
     resize_allocation(socket, (struct gb_socket_allocation){(uint32_t)standing, (uint32_t)moving},
                       queued);
     const bool has_enough = is_tcp && gb_socket_allocation_bytes(out->allocation) >= moving;
-    out->limited = has_enough ? GB_ALLOWANCE_BY_PEER : GB_ALLOWANCE_BY_BUDGET;
-    if (out->buffer_bytes != 0 && allowance_of(socket) > out->buffer_bytes) {
-        set_buffer(socket, allowance_of(socket));
+    out->limited = has_enough ? GB_BUFFER_LIMIT_BY_PEER : GB_BUFFER_LIMIT_BY_BUDGET;
+    if (out->buffer_bytes != 0 && buffer_limit_of(socket) > out->buffer_bytes) {
+        set_buffer(socket, buffer_limit_of(socket));
     }
     if (out->buffer_bytes != 0 && has_enough) {
         unlock_buffer(socket);
@@ -195,57 +195,58 @@ static struct queue check(struct gb_allowance *socket, uint64_t len)
     return (struct queue){queued, tcp.unsent_bytes, tcp.own_packet_bytes};
 }
 
-size_t gb_allowance_space(struct gb_allowance *socket, size_t len)
+size_t gb_buffer_limit_space(struct gb_buffer_limit *socket, size_t len)
 {
-    struct gb_allowance_out *out = &socket->out;
+    struct gb_buffer_limit_out *out = &socket->out;
     set_low_water(socket, 0);
     /* The queue holds at most what was not delivered at the last check. */
-    if ((int64_t)(*out->total_bytes + len) - out->checked_bytes < (int64_t)allowance_of(socket)) {
+    if ((int64_t)(*out->total_bytes + len) - out->checked_bytes <
+        (int64_t)buffer_limit_of(socket)) {
         return len;
     }
     const struct queue queue = check(socket, len);
-    const uint64_t space = allowance_of(socket) - queue.bytes;
-    const uint64_t packet = allowance_of(socket) / GB_ALLOWANCE_PACKETS;
+    const uint64_t space = buffer_limit_of(socket) - queue.bytes;
+    const uint64_t packet = buffer_limit_of(socket) / GB_BUFFER_LIMIT_PACKETS;
     /* Output that must wait for acknowledgements does not leave as a lone packet. */
-    if (len >= space && out->limited == GB_ALLOWANCE_BY_BUDGET && packet < queue.packet_bytes) {
+    if (len >= space && out->limited == GB_BUFFER_LIMIT_BY_BUDGET && packet < queue.packet_bytes) {
         return (size_t)gb_min(space, packet);
     }
     return (size_t)gb_min(space, len);
 }
 
-void gb_allowance_wait(struct gb_allowance *socket)
+void gb_buffer_limit_wait(struct gb_buffer_limit *socket)
 {
-    struct gb_allowance_out *out = &socket->out;
+    struct gb_buffer_limit_out *out = &socket->out;
     struct gb_tcp_state tcp;
-    const uint64_t allowance = allowance_of(socket);
+    const uint64_t buffer_limit = buffer_limit_of(socket);
     out->capacity_end = 0;
-    if (out->limited == GB_ALLOWANCE_BY_PEER ? out->low_water_bytes != 0
-                                             : out->buffer_bytes == allowance) {
+    if (out->limited == GB_BUFFER_LIMIT_BY_PEER ? out->low_water_bytes != 0
+                                                : out->buffer_bytes == buffer_limit) {
         return;
     }
     (void)gb_tcp_state_read(&tcp, socket->fd);
-    if (out->limited == GB_ALLOWANCE_BY_PEER) {
+    if (out->limited == GB_BUFFER_LIMIT_BY_PEER) {
         set_low_water(socket, tcp.unsent_bytes);
         return;
     }
     /* If net.core.wmem_max caps the buffer below what the round trip needs, the kernel may enlarge
      * it again, which it does only on an acknowledgement. */
-    set_buffer(socket, allowance);
+    set_buffer(socket, buffer_limit);
     const uint32_t bytes = gb_listen_buffer_bytes(socket->fd, SO_SNDBUF);
-    if (bytes < allowance / 4 * 3 &&
-        bytes < (uint64_t)tcp.round_trip_us * GB_ALLOWANCE_LINK_BYTES_PER_US) {
+    if (bytes < buffer_limit / 4 * 3 &&
+        bytes < (uint64_t)tcp.round_trip_us * GB_BUFFER_LIMIT_LINK_BYTES_PER_US) {
         unlock_buffer(socket);
     }
 }
 
-uint64_t gb_allowance_capacity(const struct gb_allowance *socket)
+uint64_t gb_buffer_limit_capacity(const struct gb_buffer_limit *socket)
 {
     return beyond(socket->out.capacity_end, *socket->out.total_bytes);
 }
 
 /* Returns what the kernel's own limit lets the socket accept. On a slow link that is a few packets,
  * so it is raised to hold a batch, if the kernel can tune it again afterwards. */
-static uint64_t space_in_buffer(struct gb_allowance *socket)
+static uint64_t space_in_buffer(struct gb_buffer_limit *socket)
 {
     uint32_t memory[SK_MEMINFO_VARS] = {[SK_MEMINFO_SNDBUF] = UINT32_MAX};
     (void)getsockopt(socket->fd, SOL_SOCKET, SO_MEMINFO, memory, &(socklen_t){sizeof(memory)});
@@ -260,18 +261,18 @@ static uint64_t space_in_buffer(struct gb_allowance *socket)
                   gb_max(memory[SK_MEMINFO_WMEM_QUEUED], memory[SK_MEMINFO_WMEM_ALLOC]));
 }
 
-uint64_t gb_allowance_raise_capacity(struct gb_allowance *socket, uint64_t len)
+uint64_t gb_buffer_limit_raise_capacity(struct gb_buffer_limit *socket, uint64_t len)
 {
     const struct queue queue = check(socket, len);
-    uint64_t space = gb_min(allowance_of(socket) - queue.bytes, space_in_buffer(socket));
+    uint64_t space = gb_min(buffer_limit_of(socket) - queue.bytes, space_in_buffer(socket));
     if (space >= gb_min(len, gb_max(queue.unsent_bytes / 2, queue.bytes / 4))) {
         space -= space / 32; /* for TLS records and the bookkeeping of packets */
         socket->out.capacity_end = *socket->out.total_bytes + space;
     }
-    return gb_allowance_capacity(socket);
+    return gb_buffer_limit_capacity(socket);
 }
 
-void gb_allowance_discard(struct gb_allowance *socket, uint64_t kept_bytes)
+void gb_buffer_limit_discard(struct gb_buffer_limit *socket, uint64_t kept_bytes)
 {
     const struct linger reset = {.l_onoff = 1};
     if (measure_queue(socket) > kept_bytes) {
@@ -279,7 +280,7 @@ void gb_allowance_discard(struct gb_allowance *socket, uint64_t kept_bytes)
     }
 }
 
-void gb_allowance_end_output(struct gb_allowance *socket)
+void gb_buffer_limit_end_output(struct gb_buffer_limit *socket)
 {
     gb_wheel_drop(&socket->loop->wheel, &socket->out.review);
     if (gb_socket_allocation_bytes(socket->out.allocation) > 0) {

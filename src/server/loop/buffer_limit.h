@@ -1,28 +1,29 @@
 /*
  * Keeps the kernel's buffers of a socket within the socket budget (util/socket_budget.h).
  *
- * Each direction has an *allowance*: the minimum that the socket's slot pays for, plus its claim on
- * the budget. allowance_out.c and allowance_in.c size and enforce them.
+ * Each direction has an *buffer limit*: the minimum that the socket's slot pays for, plus its claim on
+ * the budget. buffer_limit_out.c and buffer_limit_in.c size and enforce them.
  *
  * Units: bytes. Threads: the thread of the socket's loop.
  */
-#ifndef GB_SERVER_ALLOWANCE_H
-#define GB_SERVER_ALLOWANCE_H
+#ifndef GB_SERVER_BUFFER_LIMIT_H
+#define GB_SERVER_BUFFER_LIMIT_H
 
 #include "server/loop/retry.h"
 
-#define GB_ALLOWANCE_MAX_BYTES         (UINT64_C(64) << 20)
-#define GB_ALLOWANCE_PERIOD_MS         1000 /* between two checks whether a claim is still used */
-/* An allowance should hold this many packets. A peer delays the acknowledgement of a lone one by
+#define GB_BUFFER_LIMIT_MAX_BYTES (UINT64_C(64) << 20)
+#define GB_BUFFER_LIMIT_PERIOD_MS 1000 /* between two checks whether a claim is still used */
+/* A buffer limit should hold this many packets. A peer delays the acknowledgement of a lone one by
  * 40 ms, and waits 200 ms before it sends into a window that is smaller than one. */
-#define GB_ALLOWANCE_PACKETS           3u
-#define GB_ALLOWANCE_LINK_BYTES_PER_US 1250u /* 10 Gbit/s, to tell near peers from distant ones */
+#define GB_BUFFER_LIMIT_PACKETS   3u
+#define GB_BUFFER_LIMIT_LINK_BYTES_PER_US                                                          \
+    1250u /* 10 Gbit/s, to tell near peers from distant ones */
 
-enum gb_allowance_limit { GB_ALLOWANCE_BY_PEER, GB_ALLOWANCE_BY_BUDGET };
+enum gb_buffer_limit_cause { GB_BUFFER_LIMIT_BY_PEER, GB_BUFFER_LIMIT_BY_BUDGET };
 /* Where output comes from. An origin is read only as fast as the output is written. */
-enum gb_allowance_source { GB_ALLOWANCE_FROM_SERVER, GB_ALLOWANCE_FROM_ORIGIN };
+enum gb_buffer_limit_source { GB_BUFFER_LIMIT_FROM_SERVER, GB_BUFFER_LIMIT_FROM_ORIGIN };
 
-struct gb_allowance_out {
+struct gb_buffer_limit_out {
     const uint64_t *total_bytes; /* the owner's count of what it has written */
     struct gb_socket_allocation allocation;
     /* Values of that count: what had been delivered at the last check and at the last review, and
@@ -33,13 +34,13 @@ struct gb_allowance_out {
     uint32_t recent_bytes;     /* delivered between the last two reviews */
     uint32_t buffer_bytes;     /* the size that the buffer was set to; 0: the kernel chooses it */
     uint32_t low_water_bytes;  /* TCP_NOTSENT_LOWAT, which is set only while the owner waits */
-    uint8_t limited;           /* enum gb_allowance_limit, at the last check */
-    uint8_t source;            /* enum gb_allowance_source; the owner may change it */
+    uint8_t limited;           /* enum gb_buffer_limit_cause, at the last check */
+    uint8_t source;            /* enum gb_buffer_limit_source; the owner may change it */
     bool is_lost;              /* the claim counts in the budget's lost_bytes */
     struct gb_deadline review; /* armed while there is a claim */
 };
 
-struct gb_allowance_in {
+struct gb_buffer_limit_in {
     const uint64_t *total_bytes; /* the owner's count of what it has read */
     struct gb_socket_allocation allocation;
     uint64_t seen_bytes;      /* that count at the last read */
@@ -51,7 +52,7 @@ struct gb_allowance_in {
     uint8_t limited_ms;      /* the rounds since the last pause in which the buffer was too small */
     uint8_t former_bits : 6; /* the buffer has shrunk from at most 2 to this power; 0: never */
     bool is_relayed : 1;     /* the claim counts in the budget's relayed_bytes */
-    bool can_offload : 1;    /* set by the owner of a struct gb_offloading_allowance */
+    bool can_offload : 1;    /* set by the owner of a struct gb_offloading_buffer_limit */
     uint32_t peak_bytes;     /* the most that has arrived in one round since the last review */
     uint32_t buffer_bytes;   /* the size that the buffer was set to; 0: the kernel chooses it */
     struct gb_deadline review; /* armed while there is a claim */
@@ -59,51 +60,51 @@ struct gb_allowance_in {
 
 /* Embedded in its owner, which sets the first three fields and both `total_bytes`, and zeroes the
  * rest. */
-struct gb_allowance {
+struct gb_buffer_limit {
     struct gb_loop *loop;
     int fd;
     uint32_t min_bytes; /* what the socket's slot has paid for, in each direction */
-    struct gb_allowance_out out;
-    struct gb_allowance_in in;
+    struct gb_buffer_limit_out out;
+    struct gb_buffer_limit_in in;
 };
 
 /* That of an owner which can put input on disk. */
-struct gb_offloading_allowance {
-    struct gb_allowance socket;
+struct gb_offloading_buffer_limit {
+    struct gb_buffer_limit socket;
     /* Asks it to read `len` bytes, although its own reader has paused. */
-    void (*offload)(struct gb_offloading_allowance *allowance, uint64_t len);
+    void (*offload)(struct gb_offloading_buffer_limit *buffer_limit, uint64_t len);
 };
 
 /* Returns the receive buffer with which new sockets whose slots pay for `min_bytes` should start.
  * The handshake announces it, so pass it to gb_listen_limit_buffers before that. */
-uint32_t gb_allowance_first_buffer(const struct gb_limits *limits, uint32_t min_bytes);
+uint32_t gb_buffer_limit_first_buffer(const struct gb_limits *limits, uint32_t min_bytes);
 /* Starts to limit the input of a connected TCP socket. A unix socket needs neither this function
  * nor the next, because its input is charged to the sender. */
-void gb_allowance_begin_input(struct gb_allowance *socket);
+void gb_buffer_limit_begin_input(struct gb_buffer_limit *socket);
 /* Adapts the receive buffer. Call after bytes have been received. */
-void gb_allowance_received(struct gb_allowance *socket);
+void gb_buffer_limit_received(struct gb_buffer_limit *socket);
 /* Call instead for bytes that no client is ready for. The buffer then stays as it is. */
-void gb_allowance_offloaded(struct gb_allowance *socket);
+void gb_buffer_limit_offloaded(struct gb_buffer_limit *socket);
 /* Sets whether the input is read only as fast as another peer takes it. */
-void gb_allowance_set_relayed(struct gb_allowance *socket, bool is_relayed);
+void gb_buffer_limit_set_relayed(struct gb_buffer_limit *socket, bool is_relayed);
 
 /* Returns how many of `len` bytes may be written now. If those are fewer, the socket is full. */
-size_t gb_allowance_space(struct gb_allowance *socket, size_t len);
+size_t gb_buffer_limit_space(struct gb_buffer_limit *socket, size_t len);
 /* Makes a full socket unwritable until a good part of its output has left. May be repeated. */
-void gb_allowance_wait(struct gb_allowance *socket);
+void gb_buffer_limit_wait(struct gb_buffer_limit *socket);
 /* Returns how many bytes the socket is known to accept. Needs no system call. */
-uint64_t gb_allowance_capacity(const struct gb_allowance *socket);
+uint64_t gb_buffer_limit_capacity(const struct gb_buffer_limit *socket);
 /* Tries to raise that capacity to `len`, and returns it. A socket that is more full than empty
  * gains none, so that its owner waits and then writes much at once. */
-uint64_t gb_allowance_raise_capacity(struct gb_allowance *socket, uint64_t len);
+uint64_t gb_buffer_limit_raise_capacity(struct gb_buffer_limit *socket, uint64_t len);
 /* Makes the close discard the output that the peer has not read, if that is more than `kept_bytes`.
  * The kernel would otherwise keep it for minutes, outside the budget. */
-void gb_allowance_discard(struct gb_allowance *socket, uint64_t kept_bytes);
+void gb_buffer_limit_discard(struct gb_buffer_limit *socket, uint64_t kept_bytes);
 
 /* For the two directions: gb_socket_budget_resize, which also wakes those who wait for a slot. */
-static inline void gb_allowance_allocate(struct gb_allowance *socket,
-                                         enum gb_socket_direction direction,
-                                         struct gb_socket_allocation wanted, uint64_t used_bytes)
+static inline void gb_buffer_limit_allocate(struct gb_buffer_limit *socket,
+                                            enum gb_socket_direction direction,
+                                            struct gb_socket_allocation wanted, uint64_t used_bytes)
 {
     struct gb_socket_budget *budget = &socket->loop->limits->sockets;
     const unsigned lent = gb_socket_budget_lent_slots(budget);
@@ -117,7 +118,7 @@ static inline void gb_allowance_allocate(struct gb_allowance *socket,
 }
 
 /* These return the claims to the budget. Call both when the socket is closed. */
-void gb_allowance_end_output(struct gb_allowance *socket);
-void gb_allowance_end_input(struct gb_allowance *socket);
+void gb_buffer_limit_end_output(struct gb_buffer_limit *socket);
+void gb_buffer_limit_end_input(struct gb_buffer_limit *socket);
 
 #endif

@@ -1,4 +1,4 @@
-/* Socket allowances, against a model of a kernel with the stock rmem_max and wmem_max. */
+/* Socket buffer limits, against a model of a kernel with the stock rmem_max and wmem_max. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -14,7 +14,7 @@
 #include <unistd.h>
 
 #include "base/bits.h"
-#include "server/loop/allowance.h"
+#include "server/loop/buffer_limit.h"
 #include "server/loop/listen.h"
 #include "server/util/tcp_state.h"
 
@@ -41,7 +41,7 @@ static struct kernel {
 } kernel;
 static struct gb_limits limits;
 static struct gb_loop loop = {.limits = &limits};
-static struct gb_allowance allowance;
+static struct gb_buffer_limit buffer_limit;
 static uint64_t total_bytes[2];
 
 static void tune(enum direction direction, uint64_t bytes)
@@ -142,17 +142,17 @@ static void open_socket(uint64_t spare_bytes, struct kernel model)
     const struct gb_limits_options options = {.socket_bytes = MIN_BYTES,
                                               .socket_spare_bytes = spare_bytes};
     gb_limits_init(&limits, &options, 0);
-    allowance = (struct gb_allowance){.loop = &loop,
-                                      .min_bytes = MIN_BYTES,
-                                      .out.total_bytes = &total_bytes[OUT],
-                                      .in.total_bytes = &total_bytes[IN]};
-    gb_allowance_begin_input(&allowance);
+    buffer_limit = (struct gb_buffer_limit){.loop = &loop,
+                                            .min_bytes = MIN_BYTES,
+                                            .out.total_bytes = &total_bytes[OUT],
+                                            .in.total_bytes = &total_bytes[IN]};
+    gb_buffer_limit_begin_input(&buffer_limit);
 }
 
 static void close_socket(void)
 {
-    gb_allowance_end_output(&allowance);
-    gb_allowance_end_input(&allowance);
+    gb_buffer_limit_end_output(&buffer_limit);
+    gb_buffer_limit_end_input(&buffer_limit);
     assert_in_range(kernel.low_water_bytes, 0, 1);
     assert_int_equal(limits.sockets.allocated_bytes, 0);
 }
@@ -166,14 +166,14 @@ static bool upload(int64_t interval_ms, uint64_t step)
         uint64_t left = kernel.buffer_bytes[IN] / 3;
         loop.now_ms += interval_ms;
         if (loop.now_ms % 1000 < interval_ms) {
-            allowance.in.review.fire(&allowance.in.review);
+            buffer_limit.in.review.fire(&buffer_limit.in.review);
         }
         tune(IN, gb_min(step * kernel.buffer_bytes[IN],
                         kernel.mark_max_bytes != 0 ? 2 * kernel.mark_max_bytes : 32 * GB_MIB));
         const uint64_t tuned = kernel.buffer_bytes[IN];
         for (; left > 0; left -= gb_min(left, READ_BYTES)) {
             total_bytes[IN] += gb_min(left, READ_BYTES);
-            gb_allowance_received(&allowance);
+            gb_buffer_limit_received(&buffer_limit);
         }
         was_set_back |= kernel.buffer_bytes[IN] < tuned;
     }
@@ -184,7 +184,7 @@ static bool upload(int64_t interval_ms, uint64_t step)
     return was_set_back;
 }
 
-static void allowance__gives_a_receive_buffer_its_share_beyond_the_cap(void **state)
+static void buffer_limit__gives_a_receive_buffer_its_share_beyond_the_cap(void **state)
 {
     (void)state;
     for (uint64_t spare = 3 * GB_MIB; spare <= 48 * GB_MIB; spare *= 2) {
@@ -197,29 +197,29 @@ static void allowance__gives_a_receive_buffer_its_share_beyond_the_cap(void **st
     }
 }
 
-static void allowance__exceeds_the_cap_on_this_kernel(void **state)
+static void buffer_limit__exceeds_the_cap_on_this_kernel(void **state)
 {
     (void)state;
     open_socket(12 * GB_MIB, (struct kernel){.round_trip_ms = 50});
     kernel.is_real = true;
-    allowance.fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (!gb_listen_lock_receive_buffer(allowance.fd)) {
-        (void)close(allowance.fd);
+    buffer_limit.fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (!gb_listen_lock_receive_buffer(buffer_limit.fd)) {
+        (void)close(buffer_limit.fd);
         print_message("SO_BUF_LOCK needs Linux 5.14\n");
         skip();
     }
     for (int i = 0; i < 10; i++) {
         total_bytes[IN] += GB_MIB;
-        gb_allowance_received(&allowance);
+        gb_buffer_limit_received(&buffer_limit);
     }
     int bytes = 0;
-    (void)real_get(allowance.fd, SOL_SOCKET, SO_RCVBUF, &bytes, &(socklen_t){sizeof(bytes)});
-    (void)close(allowance.fd);
+    (void)real_get(buffer_limit.fd, SOL_SOCKET, SO_RCVBUF, &bytes, &(socklen_t){sizeof(bytes)});
+    (void)close(buffer_limit.fd);
     assert_in_range(bytes, CAP_BYTES + 1, MIN_BYTES + limits.sockets.allocated_bytes);
     close_socket();
 }
 
-static void allowance__grows_when_memory_is_free_again(void **state)
+static void buffer_limit__grows_when_memory_is_free_again(void **state)
 {
     (void)state;
     open_socket(48 * GB_MIB, (struct kernel){.round_trip_ms = 50});
@@ -232,7 +232,7 @@ static void allowance__grows_when_memory_is_free_again(void **state)
     close_socket();
 }
 
-static void allowance__reaches_the_kernels_largest_receive_buffer_only_within_its_share(
+static void buffer_limit__reaches_the_kernels_largest_receive_buffer_only_within_its_share(
     void **state)
 {
     (void)state;
@@ -245,7 +245,7 @@ static void allowance__reaches_the_kernels_largest_receive_buffer_only_within_it
     }
 }
 
-static void allowance__takes_back_an_idle_window_only_while_memory_is_short(void **state)
+static void buffer_limit__takes_back_an_idle_window_only_while_memory_is_short(void **state)
 {
     (void)state;
     for (uint64_t spare = 12 * GB_MIB; spare <= 1200 * GB_MIB; spare *= 100) {
@@ -253,8 +253,8 @@ static void allowance__takes_back_an_idle_window_only_while_memory_is_short(void
         (void)upload(50, 2);
         const uint64_t before = kernel.buffer_bytes[IN];
         limits.sockets.allocated_bytes += 3 * GB_MIB;
-        allowance.in.review.fire(&allowance.in.review);
-        allowance.in.review.fire(&allowance.in.review);
+        buffer_limit.in.review.fire(&buffer_limit.in.review);
+        buffer_limit.in.review.fire(&buffer_limit.in.review);
         limits.sockets.allocated_bytes -= 3 * GB_MIB;
         assert_in_range(kernel.buffer_bytes[IN], spare > GB_GIB ? before : MIN_BYTES,
                         spare > GB_GIB ? before : spare / 64);
@@ -262,28 +262,28 @@ static void allowance__takes_back_an_idle_window_only_while_memory_is_short(void
     }
 }
 
-static void allowance__restores_an_overrun_window_while_output_waits(void **state)
+static void buffer_limit__restores_an_overrun_window_while_output_waits(void **state)
 {
     (void)state;
     open_socket(12 * GB_MIB, (struct kernel){.round_trip_ms = 50});
     total_bytes[IN] = 100 * GB_KIB;
-    gb_allowance_received(&allowance);
+    gb_buffer_limit_received(&buffer_limit);
     const uint64_t before = kernel.buffer_bytes[IN];
     limits.sockets.allocated_bytes += 5 * GB_MIB;
-    allowance.in.review.fire(&allowance.in.review);
-    allowance.in.review.fire(&allowance.in.review);
+    buffer_limit.in.review.fire(&buffer_limit.in.review);
+    buffer_limit.in.review.fire(&buffer_limit.in.review);
     assert_true(kernel.buffer_bytes[IN] < before / 2);
     kernel.unread_bytes = 1000;
     kernel.queued_bytes = kernel.drops = 1;
     for (int i = 0; i < 3; i++) {
-        allowance.in.review.fire(&allowance.in.review);
+        buffer_limit.in.review.fire(&buffer_limit.in.review);
         assert_true(kernel.buffer_bytes[IN] >= before);
     }
     limits.sockets.allocated_bytes -= 5 * GB_MIB;
     close_socket();
 }
 
-static void allowance__limits_a_receive_buffer_without_buf_lock(void **state)
+static void buffer_limit__limits_a_receive_buffer_without_buf_lock(void **state)
 {
     (void)state;
     open_socket(12 * GB_MIB, (struct kernel){.round_trip_ms = 50, .lacks_buf_lock = true});
@@ -292,7 +292,7 @@ static void allowance__limits_a_receive_buffer_without_buf_lock(void **state)
     close_socket();
 }
 
-static void allowance__enlarges_the_receive_buffer_at_any_distance(void **state)
+static void buffer_limit__enlarges_the_receive_buffer_at_any_distance(void **state)
 {
     (void)state;
     for (uint32_t ms = 50; ms <= 2000; ms += 150) {
@@ -303,7 +303,7 @@ static void allowance__enlarges_the_receive_buffer_at_any_distance(void **state)
     }
 }
 
-static void allowance__keeps_the_receive_buffer_of_a_slow_peer_small(void **state)
+static void buffer_limit__keeps_the_receive_buffer_of_a_slow_peer_small(void **state)
 {
     (void)state;
     for (uint32_t ms = 0; ms <= 600; ms += 300) {
@@ -311,7 +311,7 @@ static void allowance__keeps_the_receive_buffer_of_a_slow_peer_small(void **stat
         for (int i = 0; i < 1000; i++) {
             loop.now_ms += ms + 1;
             total_bytes[IN] += 1448;
-            gb_allowance_received(&allowance);
+            gb_buffer_limit_received(&buffer_limit);
         }
         assert_in_range(kernel.buffer_bytes[IN], MIN_BYTES, 2 * MIN_BYTES);
         close_socket();
@@ -327,12 +327,12 @@ static bool is_writable(void)
 static void fill_send_queue(void)
 {
     while (is_writable()) {
-        const size_t len = gb_allowance_space(&allowance, 128 * GB_KIB);
+        const size_t len = gb_buffer_limit_space(&buffer_limit, 128 * GB_KIB);
         assert_int_equal(kernel.unsent_mark_bytes, 0);
         kernel.queued_bytes += len;
         total_bytes[OUT] += len;
         if (len < 128 * GB_KIB) {
-            gb_allowance_wait(&allowance);
+            gb_buffer_limit_wait(&buffer_limit);
         }
         assert_true(len > 0 || !is_writable()); /* or the loop would spin */
         assert_in_range(kernel.queued_bytes, 0, MIN_BYTES + limits.sockets.allocated_bytes);
@@ -348,7 +348,7 @@ static void download(void)
     }
 }
 
-static void allowance__lets_distant_output_exceed_the_cap_and_never_spins(void **state)
+static void buffer_limit__lets_distant_output_exceed_the_cap_and_never_spins(void **state)
 {
     (void)state;
     for (uint32_t ms = 0; ms <= 50; ms += 50) {
@@ -359,7 +359,8 @@ static void allowance__lets_distant_output_exceed_the_cap_and_never_spins(void *
     }
 }
 
-static void allowance__leaves_little_with_a_peer_that_pauses_and_nothing_after_the_end(void **state)
+static void buffer_limit__leaves_little_with_a_peer_that_pauses_and_nothing_after_the_end(
+    void **state)
 {
     (void)state;
     open_socket(12 * GB_MIB, (struct kernel){.round_trip_ms = 50, .window_bytes = 3 * GB_MIB});
@@ -368,43 +369,43 @@ static void allowance__leaves_little_with_a_peer_that_pauses_and_nothing_after_t
     kernel.queued_bytes -= kernel.window_bytes;
     kernel.window_bytes = 0;
     fill_send_queue();
-    allowance.out.review.fire(&allowance.out.review);
+    buffer_limit.out.review.fire(&buffer_limit.out.review);
     assert_in_range(limits.sockets.allocated_bytes, 1, 12 * GB_MIB / 64);
-    assert_int_equal(allowance.out.allocation.moving_bytes, 0);
+    assert_int_equal(buffer_limit.out.allocation.moving_bytes, 0);
     kernel.queued_bytes = 0;
-    allowance.out.review.fire(&allowance.out.review);
+    buffer_limit.out.review.fire(&buffer_limit.out.review);
     assert_int_equal(limits.sockets.allocated_bytes, 0);
     close_socket();
 }
 
-static void allowance__accepts_the_capacity_that_it_has_promised(void **state)
+static void buffer_limit__accepts_the_capacity_that_it_has_promised(void **state)
 {
     (void)state;
     for (uint64_t spare = 64 * GB_KIB; spare <= GB_GIB; spare *= 4) {
         open_socket(spare, (struct kernel){.round_trip_ms = 50, .window_bytes = 64 * GB_KIB});
-        const uint64_t space = gb_allowance_raise_capacity(&allowance, GB_MIB);
+        const uint64_t space = gb_buffer_limit_raise_capacity(&buffer_limit, GB_MIB);
         assert_in_range(space, gb_min(spare / 3, 64 * GB_KIB), kernel.buffer_bytes[OUT]);
-        assert_int_equal(gb_allowance_space(&allowance, space), space);
+        assert_int_equal(gb_buffer_limit_space(&buffer_limit, space), space);
         total_bytes[OUT] = kernel.queued_bytes = space;
-        assert_int_equal(gb_allowance_raise_capacity(&allowance, GB_MIB), 0);
+        assert_int_equal(gb_buffer_limit_raise_capacity(&buffer_limit, GB_MIB), 0);
         close_socket();
     }
 }
 
-static void allowance__is_shared_by_fast_downloads_and_a_later_upload(void **state)
+static void buffer_limit__is_shared_by_fast_downloads_and_a_later_upload(void **state)
 {
     (void)state;
-    static struct gb_allowance others[16];
+    static struct gb_buffer_limit others[16];
     uint64_t sent[16] = {0};
     const uint64_t received = 0;
     open_socket(8 * GB_MIB, (struct kernel){.round_trip_ms = 1, .window_bytes = 8 * GB_MIB});
     for (unsigned count = 1; count <= 16; count++) {
-        others[count - 1] = (struct gb_allowance){.loop = &loop,
-                                                  .min_bytes = MIN_BYTES,
-                                                  .out.total_bytes = &sent[count - 1],
-                                                  .in.total_bytes = &received};
+        others[count - 1] = (struct gb_buffer_limit){.loop = &loop,
+                                                     .min_bytes = MIN_BYTES,
+                                                     .out.total_bytes = &sent[count - 1],
+                                                     .in.total_bytes = &received};
         for (unsigned i = 0; i < 200 * count; i++) {
-            sent[i % count] += gb_allowance_space(&others[i % count], 4 * GB_MIB);
+            sent[i % count] += gb_buffer_limit_space(&others[i % count], 4 * GB_MIB);
         }
     }
     for (unsigned i = 0; i < 5; i++) {
@@ -413,7 +414,7 @@ static void allowance__is_shared_by_fast_downloads_and_a_later_upload(void **sta
     assert_in_range(kernel.buffer_bytes[IN], 128 * GB_KIB, GB_MIB);
     for (unsigned i = 0; i < 16; i++) {
         assert_in_range(gb_socket_allocation_bytes(others[i].out.allocation), 256 * GB_KIB, GB_MIB);
-        gb_allowance_end_output(&others[i]);
+        gb_buffer_limit_end_output(&others[i]);
     }
     close_socket();
 }
@@ -421,21 +422,21 @@ static void allowance__is_shared_by_fast_downloads_and_a_later_upload(void **sta
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(allowance__gives_a_receive_buffer_its_share_beyond_the_cap),
-        cmocka_unit_test(allowance__exceeds_the_cap_on_this_kernel),
-        cmocka_unit_test(allowance__grows_when_memory_is_free_again),
+        cmocka_unit_test(buffer_limit__gives_a_receive_buffer_its_share_beyond_the_cap),
+        cmocka_unit_test(buffer_limit__exceeds_the_cap_on_this_kernel),
+        cmocka_unit_test(buffer_limit__grows_when_memory_is_free_again),
         cmocka_unit_test(
-            allowance__reaches_the_kernels_largest_receive_buffer_only_within_its_share),
-        cmocka_unit_test(allowance__takes_back_an_idle_window_only_while_memory_is_short),
+            buffer_limit__reaches_the_kernels_largest_receive_buffer_only_within_its_share),
+        cmocka_unit_test(buffer_limit__takes_back_an_idle_window_only_while_memory_is_short),
         cmocka_unit_test(
-            allowance__leaves_little_with_a_peer_that_pauses_and_nothing_after_the_end),
-        cmocka_unit_test(allowance__accepts_the_capacity_that_it_has_promised),
-        cmocka_unit_test(allowance__restores_an_overrun_window_while_output_waits),
-        cmocka_unit_test(allowance__limits_a_receive_buffer_without_buf_lock),
-        cmocka_unit_test(allowance__enlarges_the_receive_buffer_at_any_distance),
-        cmocka_unit_test(allowance__keeps_the_receive_buffer_of_a_slow_peer_small),
-        cmocka_unit_test(allowance__lets_distant_output_exceed_the_cap_and_never_spins),
-        cmocka_unit_test(allowance__is_shared_by_fast_downloads_and_a_later_upload),
+            buffer_limit__leaves_little_with_a_peer_that_pauses_and_nothing_after_the_end),
+        cmocka_unit_test(buffer_limit__accepts_the_capacity_that_it_has_promised),
+        cmocka_unit_test(buffer_limit__restores_an_overrun_window_while_output_waits),
+        cmocka_unit_test(buffer_limit__limits_a_receive_buffer_without_buf_lock),
+        cmocka_unit_test(buffer_limit__enlarges_the_receive_buffer_at_any_distance),
+        cmocka_unit_test(buffer_limit__keeps_the_receive_buffer_of_a_slow_peer_small),
+        cmocka_unit_test(buffer_limit__lets_distant_output_exceed_the_cap_and_never_spins),
+        cmocka_unit_test(buffer_limit__is_shared_by_fast_downloads_and_a_later_upload),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

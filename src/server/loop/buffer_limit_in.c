@@ -1,10 +1,10 @@
 /*
- * Keeps a socket's receive buffer within its allowance.
+ * Keeps a socket's receive buffer within its buffer limit.
  *
  * Problem: A distant upload needs a window of megabytes. The kernel's tuning would grant that to
  * every socket and never take it back, and one step of it can exceed a small budget.
  *
- * Method: The buffer is locked at its allowance. It starts large enough for a sender's first
+ * Method: The buffer is locked at its buffer limit. It starts large enough for a sender's first
  * packets, as *standing* bytes. Time passes in *rounds* of one round trip, and the buffer grows by
  * *moving* bytes to GROWTH times what has arrived in one. That follows a sender's slow start at any
  * distance, and stops when the link or the sender sets the pace. While memory is short, a *review*
@@ -23,11 +23,11 @@
  * An owner that reads no more before its output has left would then wait indefinitely, so a review
  * restores that socket's buffer.
  *
- * The kernel tunes a buffer only if the allowance exceeds all that it may choose, or before Linux
- * 5.14, which cannot unlock one again. The allowance then follows the buffer, which grows only when
+ * The kernel tunes a buffer only if the buffer limit exceeds all that it may choose, or before Linux
+ * 5.14, which cannot unlock one again. The buffer limit then follows the buffer, which grows only when
  * it is read.
  *
- * Invariants: After each check, the buffer and the bytes in it fit in the allowance.
+ * Invariants: After each check, the buffer and the bytes in it fit in the buffer limit.
  */
 #include <linux/sock_diag.h>
 #include <linux/sockios.h>
@@ -39,7 +39,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/macros.h"
-#include "server/loop/allowance.h"
+#include "server/loop/buffer_limit.h"
 #include "server/loop/listen.h"
 #include "server/util/tcp_state.h"
 
@@ -49,27 +49,29 @@
 /* A sender doubles its flight in each round, and learns of a larger buffer one round late. */
 #define GROWTH           (UINT64_C(4) * PACKET_FACTOR)
 
-static uint64_t allowance_of(const struct gb_allowance *socket)
+static uint64_t buffer_limit_of(const struct gb_buffer_limit *socket)
 {
     return socket->in.min_bytes + gb_socket_allocation_bytes(socket->in.allocation);
 }
 
-/* Returns the allowance without the part that only unread bytes keep. */
-static uint64_t usable_bytes(const struct gb_allowance *socket)
+/* Returns the buffer limit without the part that only unread bytes keep. */
+static uint64_t usable_bytes(const struct gb_buffer_limit *socket)
 {
-    const struct gb_allowance_in *in = &socket->in;
-    return in->buffer_bytes == 0 ? allowance_of(socket) : gb_max(in->buffer_bytes, in->min_bytes);
+    const struct gb_buffer_limit_in *in = &socket->in;
+    return in->buffer_bytes == 0 ? buffer_limit_of(socket)
+                                 : gb_max(in->buffer_bytes, in->min_bytes);
 }
 
-/* Returns the claim that an allowance of `bytes` needs besides `standing_bytes`. */
-static uint32_t excess(const struct gb_allowance *socket, uint64_t bytes, uint32_t standing_bytes)
+/* Returns the claim that a buffer limit of `bytes` needs besides `standing_bytes`. */
+static uint32_t excess(const struct gb_buffer_limit *socket, uint64_t bytes,
+                       uint32_t standing_bytes)
 {
-    bytes = gb_min(bytes, GB_ALLOWANCE_MAX_BYTES);
+    bytes = gb_min(bytes, GB_BUFFER_LIMIT_MAX_BYTES);
     return (uint32_t)(bytes - gb_min(bytes, (uint64_t)socket->in.min_bytes + standing_bytes));
 }
 
-/* Returns the claim for an allowance of `bytes`, with no more standing bytes than now. */
-static struct gb_socket_allocation allocation_for_size(const struct gb_allowance *socket,
+/* Returns the claim for a buffer limit of `bytes`, with no more standing bytes than now. */
+static struct gb_socket_allocation allocation_for_size(const struct gb_buffer_limit *socket,
                                                        uint64_t bytes)
 {
     const uint32_t standing =
@@ -77,14 +79,14 @@ static struct gb_socket_allocation allocation_for_size(const struct gb_allowance
     return (struct gb_socket_allocation){standing, excess(socket, bytes, standing)};
 }
 
-static struct gb_tcp_state get_state(const struct gb_allowance *socket)
+static struct gb_tcp_state get_state(const struct gb_buffer_limit *socket)
 {
     struct gb_tcp_state tcp;
     (void)gb_tcp_state_read(&tcp, socket->fd);
     return tcp;
 }
 
-static void set_buffer(struct gb_allowance *socket, uint32_t bytes)
+static void set_buffer(struct gb_buffer_limit *socket, uint32_t bytes)
 {
     socket->in.buffer_bytes = bytes;
     gb_listen_set_receive_buffer(socket->fd, bytes);
@@ -96,29 +98,30 @@ static void set_buffer(struct gb_allowance *socket, uint32_t bytes)
     }
 }
 
-static uint64_t count_unread(const struct gb_allowance *socket)
+static uint64_t count_unread(const struct gb_buffer_limit *socket)
 {
     int unread = 0;
     (void)ioctl(socket->fd, SIOCINQ, &unread);
     return (uint64_t)unread;
 }
 
-static void plan_review(struct gb_allowance *socket)
+static void plan_review(struct gb_buffer_limit *socket)
 {
-    struct gb_allowance_in *in = &socket->in;
+    struct gb_buffer_limit_in *in = &socket->in;
     if (!gb_wheel_is_armed(&in->review)) {
         gb_loop_arm(socket->loop, &in->review,
-                    socket->loop->now_ms + (int64_t)gb_max(GB_ALLOWANCE_PERIOD_MS, in->round_ms));
+                    socket->loop->now_ms +
+                        (int64_t)gb_max(GB_BUFFER_LIMIT_PERIOD_MS, in->round_ms));
     }
 }
 
-static uint64_t relayed_part(const struct gb_allowance *socket)
+static uint64_t relayed_part(const struct gb_buffer_limit *socket)
 {
     return socket->in.is_relayed ? socket->in.allocation.moving_bytes : 0;
 }
 
 /* Updates the budget's count, of which the socket's part was `before`. */
-static void count_relayed(const struct gb_allowance *socket, uint64_t before)
+static void count_relayed(const struct gb_buffer_limit *socket, uint64_t before)
 {
     if (relayed_part(socket) != before) {
         atomic_fetch_add(&socket->loop->limits->sockets.relayed_bytes,
@@ -126,7 +129,7 @@ static void count_relayed(const struct gb_allowance *socket, uint64_t before)
     }
 }
 
-void gb_allowance_set_relayed(struct gb_allowance *socket, bool is_relayed)
+void gb_buffer_limit_set_relayed(struct gb_buffer_limit *socket, bool is_relayed)
 {
     const uint64_t before = relayed_part(socket);
     socket->in.is_relayed = is_relayed;
@@ -135,20 +138,20 @@ void gb_allowance_set_relayed(struct gb_allowance *socket, bool is_relayed)
 
 /* Changes the claim, and fits the buffer to it. The buffer keeps `kept_bytes` of its present
  * `size`, and the claim also covers the unread bytes. */
-static void resize(struct gb_allowance *socket, struct gb_socket_allocation wanted, uint64_t size,
-                   uint64_t kept_bytes)
+static void resize(struct gb_buffer_limit *socket, struct gb_socket_allocation wanted,
+                   uint64_t size, uint64_t kept_bytes)
 {
-    struct gb_allowance_in *in = &socket->in;
+    struct gb_buffer_limit_in *in = &socket->in;
     kept_bytes = gb_min(kept_bytes, size);
     const uint64_t used =
-        gb_min(PACKET_FACTOR * count_unread(socket), gb_max(size, allowance_of(socket)));
+        gb_min(PACKET_FACTOR * count_unread(socket), gb_max(size, buffer_limit_of(socket)));
     const uint64_t relayed = relayed_part(socket);
-    gb_allowance_allocate(socket, GB_SOCKET_IN, wanted,
-                          excess(socket, gb_max(kept_bytes, used), 0));
+    gb_buffer_limit_allocate(socket, GB_SOCKET_IN, wanted,
+                             excess(socket, gb_max(kept_bytes, used), 0));
     count_relayed(socket, relayed);
     const uint64_t bytes =
         gb_min(gb_max(in->min_bytes + gb_socket_allocation_bytes(wanted), kept_bytes),
-               allowance_of(socket));
+               buffer_limit_of(socket));
     if (in->buffer_bytes != 0 ? bytes != size : bytes < size) {
         set_buffer(socket, (uint32_t)bytes);
     }
@@ -158,22 +161,22 @@ static void resize(struct gb_allowance *socket, struct gb_socket_allocation want
     if (bytes >> in->former_bits > 0) {
         in->former_bits = 0;
     }
-    GB_ASSERT(in->buffer_bytes <= allowance_of(socket));
+    GB_ASSERT(in->buffer_bytes <= buffer_limit_of(socket));
     plan_review(socket);
 }
 
-static uint64_t buffer_size(const struct gb_allowance *socket)
+static uint64_t buffer_size(const struct gb_buffer_limit *socket)
 {
     return socket->in.buffer_bytes != 0 ? socket->in.buffer_bytes
                                         : gb_listen_buffer_bytes(socket->fd, SO_RCVBUF);
 }
 
 /* Enlarges the buffer for the current round. A large one may also shrink here, to its share. */
-static void check(struct gb_allowance *socket, uint64_t round_bytes)
+static void check(struct gb_buffer_limit *socket, uint64_t round_bytes)
 {
-    struct gb_allowance_in *in = &socket->in;
+    struct gb_buffer_limit_in *in = &socket->in;
     const struct gb_tcp_state tcp = get_state(socket);
-    const uint64_t packets = (uint64_t)GB_ALLOWANCE_PACKETS * tcp.packet_bytes;
+    const uint64_t packets = (uint64_t)GB_BUFFER_LIMIT_PACKETS * tcp.packet_bytes;
     const uint64_t size = buffer_size(socket);
     const uint64_t small = gb_socket_budget_small_share(&socket->loop->limits->sockets);
     in->round_ms = (uint16_t)gb_min(tcp.round_trip_us / 1000 + 1, UINT16_MAX);
@@ -181,8 +184,8 @@ static void check(struct gb_allowance *socket, uint64_t round_bytes)
     uint64_t useful = in->min_bytes + small;
     if ((unsigned)in->limited_ms + in->round_ms >= LIMITED_MAX_MS) {
         /* A round of a near peer is many round trips, as the clock counts milliseconds. */
-        useful +=
-            (uint64_t)PACKET_FACTOR * tcp.round_trip_us * GB_ALLOWANCE_LINK_BYTES_PER_US + packets;
+        useful += (uint64_t)PACKET_FACTOR * tcp.round_trip_us * GB_BUFFER_LIMIT_LINK_BYTES_PER_US +
+                  packets;
     }
     if (in->is_relayed) {
         useful = gb_min(useful, in->min_bytes + small +
@@ -195,27 +198,28 @@ static void check(struct gb_allowance *socket, uint64_t round_bytes)
         in->buffer_bytes == 0 ? size : gb_max(gb_min(GROWTH * round_bytes, useful), least);
     const uint32_t standing =
         (uint32_t)gb_max(in->allocation.standing_bytes, gb_min(excess(socket, bytes, 0), small));
-    if (bytes > gb_min(size, allowance_of(socket))) {
+    if (bytes > gb_min(size, buffer_limit_of(socket))) {
         resize(socket, (struct gb_socket_allocation){standing, excess(socket, bytes, standing)},
                size, packets);
     }
 }
 
-void gb_allowance_received(struct gb_allowance *socket)
+void gb_buffer_limit_received(struct gb_buffer_limit *socket)
 {
-    struct gb_allowance_in *in = &socket->in;
+    struct gb_buffer_limit_in *in = &socket->in;
     const uint64_t step = usable_bytes(socket) / GROWTH;
     const int64_t elapsed_ms = socket->loop->now_ms - in->round_since_ms;
     if (elapsed_ms >= in->round_ms) {
         const uint64_t limited_ms =
             (uint64_t)in->limited_ms + (in->round_bytes > step ? in->round_ms : 0);
-        in->limited_ms =
-            elapsed_ms > GB_ALLOWANCE_PERIOD_MS ? 0 : (uint8_t)gb_min(limited_ms, LIMITED_MAX_MS);
+        in->limited_ms = elapsed_ms > GB_BUFFER_LIMIT_PERIOD_MS
+                             ? 0
+                             : (uint8_t)gb_min(limited_ms, LIMITED_MAX_MS);
         in->round_since_ms = socket->loop->now_ms;
         in->round_bytes = 0;
     }
     const uint64_t round_bytes =
-        gb_min(in->round_bytes + *in->total_bytes - in->seen_bytes, GB_ALLOWANCE_MAX_BYTES);
+        gb_min(in->round_bytes + *in->total_bytes - in->seen_bytes, GB_BUFFER_LIMIT_MAX_BYTES);
     in->round_bytes = (uint32_t)round_bytes;
     in->unchecked_bytes =
         (uint32_t)gb_min(in->unchecked_bytes + *in->total_bytes - in->seen_bytes, UINT32_MAX);
@@ -230,16 +234,16 @@ void gb_allowance_received(struct gb_allowance *socket)
     }
 }
 
-void gb_allowance_offloaded(struct gb_allowance *socket)
+void gb_buffer_limit_offloaded(struct gb_buffer_limit *socket)
 {
     const uint64_t size = usable_bytes(socket);
-    if (allowance_of(socket) > size) {
+    if (buffer_limit_of(socket) > size) {
         resize(socket, allocation_for_size(socket, size), size, size);
     }
     plan_review(socket);
 }
 
-static uint32_t read_memory_info(const struct gb_allowance *socket, unsigned which)
+static uint32_t read_memory_info(const struct gb_buffer_limit *socket, unsigned which)
 {
     uint32_t memory[SK_MEMINFO_VARS] = {0};
     (void)getsockopt(socket->fd, SOL_SOCKET, SO_MEMINFO, memory, &(socklen_t){sizeof(memory)});
@@ -249,21 +253,21 @@ static uint32_t read_memory_info(const struct gb_allowance *socket, unsigned whi
 /* A socket whose packets exceed its buffer drops further ones, even within its window. Once that is
  * closed, only their contents count: a full socket often has slightly more packets than buffer, and
  * each offload would let the origin fill it again. */
-static void offload_excess(struct gb_allowance *socket, uint64_t waiting)
+static void offload_excess(struct gb_buffer_limit *socket, uint64_t waiting)
 {
     const uint64_t used = read_memory_info(socket, SK_MEMINFO_RMEM_ALLOC);
     const uint64_t size = buffer_size(socket);
     if (used > size && (waiting > size || get_state(socket).own_window_bytes != 0)) {
-        struct gb_offloading_allowance *owner =
-            GB_CONTAINER_OF(socket, struct gb_offloading_allowance, socket);
+        struct gb_offloading_buffer_limit *owner =
+            GB_CONTAINER_OF(socket, struct gb_offloading_buffer_limit, socket);
         owner->offload(owner, waiting - waiting * size / used);
     }
 }
 
 static void on_review(struct gb_deadline *deadline)
 {
-    struct gb_allowance *socket = GB_CONTAINER_OF(deadline, struct gb_allowance, in.review);
-    struct gb_allowance_in *in = &socket->in;
+    struct gb_buffer_limit *socket = GB_CONTAINER_OF(deadline, struct gb_buffer_limit, in.review);
+    struct gb_buffer_limit_in *in = &socket->in;
     const uint64_t size = usable_bytes(socket);
     const uint64_t needed = gb_min(GROWTH * in->peak_bytes, size);
     const struct gb_socket_allocation present = allocation_for_size(socket, size);
@@ -296,7 +300,7 @@ static void on_review(struct gb_deadline *deadline)
         wanted.moving_bytes =
             (uint32_t)gb_max(wanted.moving_bytes, excess(socket, needed, wanted.standing_bytes));
         resize(socket, wanted, buffer_size(socket),
-               gb_min((uint64_t)GB_ALLOWANCE_PACKETS * tcp.packet_bytes, needed));
+               gb_min((uint64_t)GB_BUFFER_LIMIT_PACKETS * tcp.packet_bytes, needed));
     }
     const bool is_receiving = in->can_offload && (in->peak_bytes > 0 || waiting > 0);
     in->peak_bytes = 0;
@@ -309,17 +313,17 @@ static void on_review(struct gb_deadline *deadline)
     }
 }
 
-uint32_t gb_allowance_first_buffer(const struct gb_limits *limits, uint32_t min_bytes)
+uint32_t gb_buffer_limit_first_buffer(const struct gb_limits *limits, uint32_t min_bytes)
 {
     return (uint32_t)gb_max(gb_socket_budget_first_window(&limits->sockets), min_bytes);
 }
 
-void gb_allowance_begin_input(struct gb_allowance *socket)
+void gb_buffer_limit_begin_input(struct gb_buffer_limit *socket)
 {
-    struct gb_allowance_in *in = &socket->in;
+    struct gb_buffer_limit_in *in = &socket->in;
     const uint32_t size = gb_listen_buffer_bytes(socket->fd, SO_RCVBUF);
     in->review.fire = on_review;
-    in->round_ms = GB_ALLOWANCE_PERIOD_MS; /* until enough arrives for a first check */
+    in->round_ms = GB_BUFFER_LIMIT_PERIOD_MS; /* until enough arrives for a first check */
     in->round_since_ms = socket->loop->now_ms;
     in->min_bytes = socket->min_bytes;
     if (!gb_listen_lock_receive_buffer(socket->fd)) {
@@ -332,11 +336,11 @@ void gb_allowance_begin_input(struct gb_allowance *socket)
     }
 }
 
-void gb_allowance_end_input(struct gb_allowance *socket)
+void gb_buffer_limit_end_input(struct gb_buffer_limit *socket)
 {
     gb_wheel_drop(&socket->loop->wheel, &socket->in.review);
-    gb_allowance_set_relayed(socket, false);
+    gb_buffer_limit_set_relayed(socket, false);
     if (gb_socket_allocation_bytes(socket->in.allocation) > 0) {
-        gb_allowance_allocate(socket, GB_SOCKET_IN, (struct gb_socket_allocation){0}, 0);
+        gb_buffer_limit_allocate(socket, GB_SOCKET_IN, (struct gb_socket_allocation){0}, 0);
     }
 }
