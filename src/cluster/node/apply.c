@@ -107,7 +107,7 @@ void gb_apply_require_check(struct gb_node *node)
 {
     gb_propose_close_entry(node);
     gb_apply_set_ready(node, false);
-    node->ready_ticket = gb_read_request_ticket(node);
+    node->ready_read_id = gb_read_request_id(node);
     node->ready_index = 0;
 }
 

@@ -4,7 +4,7 @@
  * Problem: A node whose data is intact may still be far behind, as after a pause or on a slow link.
  * Its own indexes do not show that, because the leader's commit index arrives behind the entries.
  *
- * Method: The node reads. A *probe* takes a ticket like any read (read.c), and succeeds once the
+ * Method: The node reads. A *probe* takes a read id like any read (read.c), and succeeds once the
  * node has applied its read index. The node is *current* for a limited time from the start of its
  * last successful probe, so a probe that took too long counts for nothing.
  *
@@ -25,10 +25,10 @@ static int64_t limit_ms(const struct gb_node *node)
     return (int64_t)gb_min((uint64_t)LIMIT_ELECTIONS * node->options.election_ms, LIMIT_MAX_MS);
 }
 
-void gb_lag_resolve(struct gb_node *node, uint64_t ticket, uint64_t index)
+void gb_lag_resolve(struct gb_node *node, uint64_t read_id, uint64_t index)
 {
     struct gb_lag *lag = &node->lag;
-    if (lag->probe == GB_PROBE_ASKING && lag->ticket <= ticket) {
+    if (lag->probe == GB_PROBE_ASKING && lag->read_id <= read_id) {
         lag->probe = GB_PROBE_APPLYING;
         lag->index = index;
     }
@@ -46,7 +46,7 @@ void gb_lag_tick(struct gb_node *node)
         (lag->probe == GB_PROBE_DONE &&
          node->now_ms - lag->began_ms >= limit_ms(node) / PROBES_PER_LIMIT)) {
         lag->probe = GB_PROBE_ASKING;
-        lag->ticket = gb_read_request_ticket(node);
+        lag->read_id = gb_read_request_id(node);
         lag->began_ms = node->now_ms;
     }
 }

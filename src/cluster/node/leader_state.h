@@ -21,19 +21,19 @@ struct gb_peer {
     uint64_t commit_sent;
     uint64_t sent_from; /* the entries after this one, up to `sent_to`, are in flight */
     uint64_t sent_to;
-    uint64_t sent_ticket; /* the first round issued after the first of those entries was sent */
+    uint64_t sent_read_id; /* the first round issued after the first of those entries was sent */
 
     /* read.c */
-    uint64_t confirmed; /* the highest ticket that the peer has confirmed; 0: none */
+    uint64_t confirmed; /* the highest read id that the peer has confirmed; 0: none */
     int64_t heard_ms;
     int64_t wall_ahead_ms; /* the peer's wall clock minus our monotonic clock */
     int64_t time_ahead_ms; /* its estimate of cluster time minus our monotonic clock */
     bool ready;
     /* The peer's pending queries for the read index, oldest first. */
     struct gb_peer_query {
-        uint64_t peer_ticket; /* the ticket of the query */
+        uint64_t peer_read_id; /* the read id of the query */
         /* The round that must be confirmed before the leader responds. */
-        uint64_t own_ticket;
+        uint64_t own_read_id;
     } queries[GB_PEER_QUERIES];
     unsigned query_count;
 };
@@ -52,8 +52,8 @@ struct gb_parts {
 
 /* The leader's state for one term. It is zeroed when the node stops leading. */
 struct gb_leading {
-    uint64_t term;         /* 0: this node does not lead */
-    uint64_t first_ticket; /* the first confirmation round of this term */
+    uint64_t term;          /* 0: this node does not lead */
+    uint64_t first_read_id; /* the first confirmation round of this term */
     int64_t since_ms;
     uint64_t time_term; /* the term of the last timestamp in the log when this term began */
     /* An entry at the start of this term. Once it is committed, so are all earlier ones. 0: none

@@ -38,7 +38,7 @@ static void retry_or_refuse(struct gb_node *node, struct gb_call *call, const ch
         call->refuse_at_ms =
             node->now_ms + (int64_t)gb_min(node->options.election_ms, call->timeout_ms / 2);
         /* A new round makes the peers report their readiness. */
-        (void)gb_read_request_ticket(node);
+        (void)gb_read_request_id(node);
     }
     if (is_temporary && node->now_ms < call->refuse_at_ms) {
         gb_route_enqueue(node, call);

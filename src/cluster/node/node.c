@@ -104,7 +104,7 @@ void gb_node_update_role(struct gb_node *node)
         node->leading.since_ms = node->now_ms;
         node->leading.time_term = gb_clock_last_term(node);
         node->counts.elections++;
-        node->leading.first_ticket = gb_read_request_ticket(node);
+        node->leading.first_read_id = gb_read_request_id(node);
         gb_node_log(node, GOBLIN_LOG_INFO, "elected leader of term %llu", (unsigned long long)term);
     }
     if (term != 0) {

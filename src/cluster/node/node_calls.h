@@ -51,9 +51,9 @@ void gb_route_expire(struct gb_node *node, int64_t now_ms);
 void gb_read_init(struct gb_node *node);
 /* Queues a read until it has a read index and the node has applied that index. */
 void gb_read_call(struct gb_node *node, struct gb_call *call);
-/* Requests a new confirmation round or query, and returns the ticket that it will have. It is sent
+/* Requests a new confirmation round or query, and returns the read id that it will have. It is sent
  * after this function returns. */
-uint64_t gb_read_request_ticket(struct gb_node *node);
+uint64_t gb_read_request_id(struct gb_node *node);
 void gb_read_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
 /* Sends rounds or queries, and gives out read indexes. */
 void gb_read_tick(struct gb_node *node);

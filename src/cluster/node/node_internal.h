@@ -176,8 +176,8 @@ static inline bool gb_health_is_withdrawn(const struct gb_node *node)
 
 /* ---- lag.c --------------------------------------------------------------------------------- */
 
-/* Reports the read index of all tickets up to `ticket`. */
-void gb_lag_resolve(struct gb_node *node, uint64_t ticket, uint64_t index);
+/* Reports the read index of all read ids up to `read_id`. */
+void gb_lag_resolve(struct gb_node *node, uint64_t read_id, uint64_t index);
 void gb_lag_tick(struct gb_node *node);
 /* Returns whether the node's data may be read, and is current. Only such a node calls itself
  * ready. */

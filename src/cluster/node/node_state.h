@@ -16,30 +16,30 @@
 
 #define GB_READ_ROUNDS 8u
 
-/* The state of read.c. Tickets number a leader's confirmation rounds and a follower's queries for
+/* The state of read.c. Read ids number a leader's confirmation rounds and a follower's queries for
  * the read index. */
 struct gb_reads {
-    uint64_t first; /* the first ticket of this process; random */
+    uint64_t first; /* the first read id of this process; random */
     uint64_t next;
-    uint64_t wanted;    /* the highest ticket that a read or other work waits for */
+    uint64_t wanted;    /* the highest read id that a read or other work waits for */
     uint64_t confirmed; /* the highest that a majority confirmed in this term as leader; 0: none */
-    uint64_t resolved;  /* the highest ticket that has received a read index */
-    /* When the latest tickets were sent, indexed by ticket modulo GB_READ_ROUNDS. */
+    uint64_t resolved;  /* the highest read id that has received a read index */
+    /* When the latest read ids were sent, indexed by read id modulo GB_READ_ROUNDS. */
     int64_t sent_ms[GB_READ_ROUNDS];
-    uint64_t lease_from; /* rounds with lower tickets grant no lease */
+    uint64_t lease_from; /* rounds with lower read ids grant no lease */
     /* Until then, the node neither votes nor campaigns, because the leader of `promised_term` may
      * hold a lease. */
     int64_t promised_until_ms;
     uint64_t promised_term;
-    struct gb_calls unconfirmed; /* reads that wait for a read index, in ticket order */
+    struct gb_calls unconfirmed; /* reads that wait for a read index, in read id order */
     struct gb_calls unapplied;   /* reads that wait for their index, version or readiness */
 };
 
 /* The state of lag.c. */
 struct gb_lag {
     enum { GB_PROBE_NONE, GB_PROBE_ASKING, GB_PROBE_APPLYING, GB_PROBE_DONE } probe;
-    uint64_t ticket;
-    uint64_t index; /* the ticket's read index, once it has arrived */
+    uint64_t read_id;
+    uint64_t index; /* the read id's read index, once it has arrived */
     int64_t began_ms;
     int64_t current_until_ms;
 };
@@ -157,11 +157,11 @@ struct gb_node {
     bool snapshot_requested;
     bool damaged; /* the data store needs a full copy, or is receiving one */
     /* The data store has been checked against the log, so it may be read. To become ready, the node
-     * obtains the read index for `ready_ticket`, applies up to it, and compares the totals
+     * obtains the read index for `ready_read_id`, applies up to it, and compares the totals
      * (apply.c). */
     bool ready;
-    uint64_t ready_ticket;
-    uint64_t ready_index; /* the read index for ready_ticket; 0: not known yet */
+    uint64_t ready_read_id;
+    uint64_t ready_index; /* the read index for ready_read_id; 0: not known yet */
 
     int64_t slice_until_us;
     struct gb_job_state jobs[GB_NODE_JOBS];

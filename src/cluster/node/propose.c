@@ -58,7 +58,7 @@ bool gb_propose_is_evaluating(struct gb_node *node)
      * majority must have confirmed a round of this term. */
     if (!gb_node_leads(node) || !node->ready || leading->successor != 0 ||
         gb_consensus_is_transferring(node) || leading->barrier == 0 ||
-        node->applied.index < leading->barrier || node->reads.confirmed < leading->first_ticket) {
+        node->applied.index < leading->barrier || node->reads.confirmed < leading->first_read_id) {
         return false;
     }
     if (!leading->evaluating) {

@@ -7,8 +7,8 @@
  * Method: A read waits for a *read index*, which is the commit index of a leader that a majority
  * has confirmed after the read arrived. It is served once the node has applied that index (Raft
  * thesis, section 6.4). A leader sends a *round* for its peers to confirm; a follower sends a
- * *query* to its leader. Both are numbered by *tickets*, and a read takes the ticket that is sent
- * next. The read index for one ticket also serves all earlier tickets, so lost messages need no
+ * *query* to its leader. Both are numbered by *read ids*, and a read takes the read id that is sent
+ * next. The read index for one read id also serves all earlier read ids, so lost messages need no
  * bookkeeping.
  *
  * With lease reads (Raft thesis, section 6.4.1), a node that confirms a round promises not to vote
@@ -16,7 +16,7 @@
  * leader needs no further round. Rounds also carry cluster time (clock.c), and their responses
  * report each peer's readiness.
  *
- * Invariants: Without a lease, a read's ticket is sent after the read has arrived. A leader gives
+ * Invariants: Without a lease, a read's read id is sent after the read has arrived. A leader gives
  * out no read index before an entry of its own term is committed.
  */
 #include "base/assert.h"
@@ -24,13 +24,13 @@
 #include "base/rng.h"
 #include "cluster/node/consensus.h"
 
-/* With this many tickets outstanding, the next one is sent only at the next heartbeat. */
+/* With this many read ids outstanding, the next one is sent only at the next heartbeat. */
 #define ROUNDS_IN_FLIGHT 4u
 
 void gb_read_init(struct gb_node *node)
 {
     struct gb_reads *reads = &node->reads;
-    /* Start at a random ticket, so that a response to an earlier process matches none of this
+    /* Start at a random read id, so that a response to an earlier process matches none of this
      * one's. */
     reads->first = (gb_rng_mix(node->options.seed) >> 2) + 1;
     reads->next = reads->first;
@@ -44,7 +44,7 @@ void gb_read_extend_promise(struct gb_node *node, int64_t until_ms)
     }
 }
 
-uint64_t gb_read_request_ticket(struct gb_node *node)
+uint64_t gb_read_request_id(struct gb_node *node)
 {
     node->reads.wanted = node->reads.next;
     return node->reads.next;
@@ -67,7 +67,7 @@ void gb_read_call(struct gb_node *node, struct gb_call *call)
         call->index = call->allow_stale ? 0 : node->commit;
         gb_route_push(&node->reads.unapplied, call);
     } else {
-        call->ticket = gb_read_request_ticket(node);
+        call->read_id = gb_read_request_id(node);
         gb_route_push(&node->reads.unconfirmed, call);
     }
 }
@@ -117,25 +117,25 @@ bool gb_read_has_majority(struct gb_node *node, uint64_t without)
     return live > voters / 2;
 }
 
-/* ---- resolving tickets ---------------------------------------------------------------------- */
+/* ---- resolving read ids ---------------------------------------------------------------------- */
 
-/* Sets the index that the node must apply to become ready, if it is waiting for this ticket. */
-static void resolve_readiness(struct gb_node *node, uint64_t ticket, uint64_t index)
+/* Sets the index that the node must apply to become ready, if it is waiting for this read id. */
+static void resolve_readiness(struct gb_node *node, uint64_t read_id, uint64_t index)
 {
-    if (node->ready_index == 0 && node->ready_ticket <= ticket) {
+    if (node->ready_index == 0 && node->ready_read_id <= read_id) {
         node->ready_index = index;
     }
 }
 
-/* Assigns the read index to all reads with tickets up to `ticket`. */
-static void resolve_ticket(struct gb_node *node, uint64_t ticket, uint64_t index)
+/* Assigns the read index to all reads with read ids up to `read_id`. */
+static void resolve_read_id(struct gb_node *node, uint64_t read_id, uint64_t index)
 {
-    GB_DEV_ASSERT(ticket < node->reads.next);
+    GB_DEV_ASSERT(read_id < node->reads.next);
     struct gb_reads *reads = &node->reads;
-    reads->resolved = gb_max(reads->resolved, ticket);
-    resolve_readiness(node, ticket, index);
-    gb_lag_resolve(node, ticket, index);
-    while (reads->unconfirmed.first != NULL && reads->unconfirmed.first->ticket <= ticket) {
+    reads->resolved = gb_max(reads->resolved, read_id);
+    resolve_readiness(node, read_id, index);
+    gb_lag_resolve(node, read_id, index);
+    while (reads->unconfirmed.first != NULL && reads->unconfirmed.first->read_id <= read_id) {
         struct gb_call *call = gb_route_pop(&reads->unconfirmed);
         call->index = index;
         gb_route_push(&reads->unapplied, call);
@@ -148,14 +148,14 @@ static void respond_to_queries(struct gb_node *node, struct gb_peer *peer)
 {
     GB_DEV_ASSERT(node->leading.barrier != 0 && node->commit >= node->leading.barrier);
     unsigned done = 0;
-    while (done < peer->query_count && peer->queries[done].own_ticket <= node->reads.confirmed) {
+    while (done < peer->query_count && peer->queries[done].own_read_id <= node->reads.confirmed) {
         done++;
     }
     if (done == 0) {
         return;
     }
     const struct gb_message message = {.type = GB_MESSAGE_READ_INDEX,
-                                       .id = peer->queries[done - 1].peer_ticket,
+                                       .id = peer->queries[done - 1].peer_read_id,
                                        .commit = node->commit};
     gb_node_send(node, peer->id, &message);
     peer->query_count -= done;
@@ -168,7 +168,7 @@ static void respond_to_queries(struct gb_node *node, struct gb_peer *peer)
  * must be later than the last revocation, and recent enough to be in sent_ms. */
 static void extend_lease(struct gb_node *node)
 {
-    GB_DEV_ASSERT(node->reads.confirmed >= node->leading.first_ticket);
+    GB_DEV_ASSERT(node->reads.confirmed >= node->leading.first_read_id);
     struct gb_reads *reads = &node->reads;
     if (node->options.lease_reads && !gb_timeouts_differ(node) && !node->leading.transferred &&
         reads->confirmed >= reads->lease_from && reads->next - reads->confirmed <= GB_READ_ROUNDS) {
@@ -194,7 +194,7 @@ static void resolve_as_leader(struct gb_node *node)
     reads->confirmed =
         gb_max(reads->confirmed, gb_read_majority_value(node, reads->next - 1, confirmed_by));
     if (leading->barrier == 0 || node->commit < leading->barrier ||
-        reads->confirmed < leading->first_ticket) {
+        reads->confirmed < leading->first_read_id) {
         return;
     }
     resolve_readiness(node, reads->confirmed, node->commit);
@@ -203,7 +203,7 @@ static void resolve_as_leader(struct gb_node *node)
         return;
     }
     extend_lease(node);
-    resolve_ticket(node, reads->confirmed, node->commit);
+    resolve_read_id(node, reads->confirmed, node->commit);
     for (unsigned i = 0; i < leading->peer_count; i++) {
         respond_to_queries(node, &node->leading.peers[i]);
     }
@@ -246,25 +246,25 @@ static void confirm_round(struct gb_node *node, uint64_t from, const struct gb_m
     gb_node_send(node, from, &message);
 }
 
-static bool is_issued(const struct gb_reads *reads, uint64_t ticket)
+static bool is_issued(const struct gb_reads *reads, uint64_t read_id)
 {
-    return ticket >= reads->first && ticket < reads->next;
+    return read_id >= reads->first && read_id < reads->next;
 }
 
 /* Handles a follower's query: responds at once under a lease, or else after the next round. */
-static void receive_query(struct gb_node *node, struct gb_peer *peer, uint64_t peer_ticket)
+static void receive_query(struct gb_node *node, struct gb_peer *peer, uint64_t peer_read_id)
 {
     GB_DEV_ASSERT(peer->query_count <= GB_PEER_QUERIES);
     if (node->now_ms < node->view->lease_until_ms) {
         const struct gb_message message = {
-            .type = GB_MESSAGE_READ_INDEX, .id = peer_ticket, .commit = node->commit};
+            .type = GB_MESSAGE_READ_INDEX, .id = peer_read_id, .commit = node->commit};
         gb_node_send(node, peer->id, &message);
         return;
     }
     /* If the list is full, replace the newest query. The response to this one will cover it. */
     peer->query_count -= peer->query_count == GB_PEER_QUERIES;
     peer->queries[peer->query_count++] =
-        (struct gb_peer_query){peer_ticket, gb_read_request_ticket(node)};
+        (struct gb_peer_query){peer_read_id, gb_read_request_id(node)};
 }
 
 void gb_read_receive(struct gb_node *node, uint64_t from, const struct gb_message *message)
@@ -273,7 +273,7 @@ void gb_read_receive(struct gb_node *node, uint64_t from, const struct gb_messag
     if (message->type == GB_MESSAGE_CONFIRM) {
         confirm_round(node, from, message);
     } else if (message->type == GB_MESSAGE_READ_INDEX && is_issued(&node->reads, message->id)) {
-        resolve_ticket(node, message->id, message->commit);
+        resolve_read_id(node, message->id, message->commit);
     } else if (message->type == GB_MESSAGE_ASK_INDEX && peer != NULL) {
         receive_query(node, peer, message->id);
     } else if (message->type == GB_MESSAGE_CONFIRMED && peer != NULL &&
@@ -289,15 +289,15 @@ void gb_read_receive(struct gb_node *node, uint64_t from, const struct gb_messag
     }
 }
 
-/* Sends the next ticket if one is wanted: a round from a leader, or a query from a follower. A
+/* Sends the next read id if one is wanted: a round from a leader, or a query from a follower. A
  * leader also sends a round at every heartbeat, which renews its lease and refreshes its knowledge
  * of the peers. A follower repeats its query at every heartbeat while a response is missing. */
-static void send_ticket(struct gb_node *node)
+static void send_read_id(struct gb_node *node)
 {
     struct gb_reads *reads = &node->reads;
     bool leads = gb_node_leads(node);
     uint64_t done =
-        leads ? gb_max(reads->confirmed, node->leading.first_ticket - 1) : reads->resolved;
+        leads ? gb_max(reads->confirmed, node->leading.first_read_id - 1) : reads->resolved;
     GB_DEV_ASSERT(done < reads->next && reads->wanted <= reads->next);
     bool due = node->now_ms - reads->sent_ms[(reads->next - 1) % GB_READ_ROUNDS] >=
                gb_node_heartbeat_ms(node);
@@ -330,9 +330,9 @@ static void send_ticket(struct gb_node *node)
 
 void gb_read_tick(struct gb_node *node)
 {
-    send_ticket(node);
+    send_read_id(node);
     if (gb_node_leads(node)) {
         resolve_as_leader(node);
-        send_ticket(node); /* a confirmed round may allow the next one to be sent */
+        send_read_id(node); /* a confirmed round may allow the next one to be sent */
     }
 }

@@ -55,7 +55,7 @@ void gb_replicate_schedule(struct gb_node *node, uint64_t to, const struct gb_me
 void gb_replicate_rejected(struct gb_node *node, uint64_t from)
 {
     struct gb_peer *peer = gb_node_peer(node, from);
-    if (peer != NULL && peer->confirmed >= peer->sent_ticket) {
+    if (peer != NULL && peer->confirmed >= peer->sent_read_id) {
         peer->sent_from = peer->sent_to = 0;
         peer->has_append = false;
     }
@@ -168,7 +168,7 @@ static void send_append(struct gb_node *node, struct gb_peer *peer)
     /* Start a new in-flight range, unless these entries continue the current one. */
     if (has_entries && message.index != peer->sent_to) {
         peer->sent_from = message.index;
-        peer->sent_ticket = gb_read_request_ticket(node);
+        peer->sent_read_id = gb_read_request_id(node);
     }
     peer->sent_to = has_entries ? peer->previous : peer->sent_to;
     peer->has_append = peer->previous < peer->send_to;

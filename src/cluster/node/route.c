@@ -88,7 +88,7 @@ static void respond_to_peer(struct gb_node *node, struct gb_call *call)
     /* GB_MESSAGE_FORWARDED is the response to GB_MESSAGE_FORWARD. The sender finds its call by the
      * id. */
     const struct gb_message message = {
-        .type = GB_MESSAGE_FORWARDED, .id = call->ticket, .body = gb_codec_slice(&call->response)};
+        .type = GB_MESSAGE_FORWARDED, .id = call->read_id, .body = gb_codec_slice(&call->response)};
     if (!call->response.failed) {
         gb_node_send(node, call->from, &message);
     }
@@ -254,12 +254,12 @@ bool gb_route_reaches_leader(struct gb_node *node)
 static void forward_call(struct gb_node *node, struct gb_call *call)
 {
     GB_DEV_ASSERT(call->from == 0 && !gb_node_leads(node));
-    call->ticket = node->next_id++;
+    call->read_id = node->next_id++;
     call->to = node->leader;
     call->term = node->journal.head.term;
     const struct gb_message message = {.type = GB_MESSAGE_FORWARD,
                                        .term = call->term,
-                                       .id = call->ticket,
+                                       .id = call->read_id,
                                        .body = gb_codec_slice(&call->request)};
     gb_node_send(node, node->leader, &message);
     gb_route_push(&node->forwarded, call);
@@ -432,7 +432,7 @@ static void receive_forwarded_call(struct gb_node *node, uint64_t from,
     bool fits = message->body.len > 0 && (node->remote_bytes < limit || has_reserve);
     int rc = fits ? gb_call_init_forwarded(call, message->body) : -EBUSY;
     call->from = from;
-    call->ticket = message->id;
+    call->read_id = message->id;
     call->term = message->term;
     node->remote_bytes += CALL_BYTES + call->request.len;
     node->remote_short_bytes += short_bytes(node, call->request.len);
@@ -450,7 +450,7 @@ static void receive_response(struct gb_node *node, const struct gb_message *mess
 {
     struct gb_call *before = NULL;
     struct gb_call *call = node->forwarded.first;
-    for (; call != NULL && call->ticket != message->id; call = call->next) {
+    for (; call != NULL && call->read_id != message->id; call = call->next) {
         before = call;
     }
     if (call == NULL) {

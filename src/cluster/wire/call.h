@@ -54,11 +54,11 @@ struct gb_call {
     /* An administrative call that waits for a member to become ready is refused at this time. 0: it
      * has not begun to wait. */
     int64_t refuse_at_ms;
-    uint64_t from;   /* the node that forwarded the call; 0: it is a local call */
-    uint64_t to;     /* the node to which the call was forwarded */
-    uint64_t ticket; /* a read's ticket, or a forwarded call's id */
-    uint64_t index;  /* the entry that must be applied before the call completes */
-    uint64_t term;   /* the term in which the call was evaluated or forwarded */
+    uint64_t from;    /* the node that forwarded the call; 0: it is a local call */
+    uint64_t to;      /* the node to which the call was forwarded */
+    uint64_t read_id; /* a read's read id, or a forwarded call's id */
+    uint64_t index;   /* the entry that must be applied before the call completes */
+    uint64_t term;    /* the term in which the call was evaluated or forwarded */
     struct gb_call_probe probe;
     uint32_t backup_token; /* of the backup that this call has begun; 0: none */
 };

@@ -10,10 +10,10 @@
  *     VOTED       -               -                    -                  -
  *     OFFER       -               -                    -                  a snapshot
  *     TAKE_OVER   last index      last term            -                  -
- *     CONFIRM     ticket          majority wall clock  cluster time       -
- *     CONFIRMED   ticket          cluster time         wall clock         -
- *     ASK_INDEX   ticket          -                    -                  -
- *     READ_INDEX  ticket          -                    read index         -
+ *     CONFIRM     read id          majority wall clock  cluster time       -
+ *     CONFIRMED   read id          cluster time         wall clock         -
+ *     ASK_INDEX   read id          -                    -                  -
+ *     READ_INDEX  read id          -                    read index         -
  *     FORWARD     call id         -                    -                  a call's request
  *     FORWARDED   call id         -                    -                  its response
  *     ASK_COPY    copy id         -                    snapshot index     -

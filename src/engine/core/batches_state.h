@@ -61,8 +61,8 @@ struct gb_batches {
     _Atomic uint64_t last; /* the highest batch appended; raised while its lanes are locked */
     /* Member records appended since the last write of the file BATCHES began. */
     _Atomic uint64_t unsettled_members;
-    _Atomic uint64_t last_ticket; /* for this and the next, see log/deferred_batches.h */
-    _Atomic uint64_t protected_ticket;
+    _Atomic uint64_t last_serial; /* for this and the next, see log/deferred_batches.h */
+    _Atomic uint64_t protected_serial;
     /* VOID records that remain to be appended. Under `lock`; a thread that shares that also takes
      * `rejects_lock`. */
     struct gb_pending *pending;

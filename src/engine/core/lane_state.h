@@ -136,7 +136,7 @@ struct gb_lane_reserve {
     _Atomic bool supplied; /* relaxed; other lanes read it without the lock */
 };
 
-#define GB_LANE_BATCH_TICKETS 64u
+#define GB_LANE_BATCH_SERIALS 64u
 
 struct gb_lane {
     pthread_mutex_t lock;
@@ -191,7 +191,7 @@ struct gb_lane {
     struct gb_shadows shadows;
     _Atomic unsigned write_through; /* bits of enum gb_write_through */
     /* The latest deferred batch for each class of keys; see log/deferred_batches.h. */
-    uint64_t batch_tickets[GB_LANE_BATCH_TICKETS];
+    uint64_t batch_serials[GB_LANE_BATCH_SERIALS];
 
     struct gb_cursor cursor; /* allocates this lane's new items in the arena */
     struct gb_counters counters;

@@ -7,11 +7,11 @@
 #include "engine/log/shadows.h"
 #include "engine/log/write_through.h"
 
-void gb_deferred_batches_cover(struct goblin *store, uint64_t ticket)
+void gb_deferred_batches_cover(struct goblin *store, uint64_t serial)
 {
-    _Atomic uint64_t *protected_ticket = &store->batches.protected_ticket;
-    uint64_t old = atomic_load(protected_ticket);
-    while (old < ticket && !atomic_compare_exchange_weak(protected_ticket, &old, ticket)) {
+    _Atomic uint64_t *protected_serial = &store->batches.protected_serial;
+    uint64_t old = atomic_load(protected_serial);
+    while (old < serial && !atomic_compare_exchange_weak(protected_serial, &old, serial)) {
     }
 }
 
@@ -31,16 +31,16 @@ int gb_deferred_batches_protect(struct gb_lane *lane, uint64_t hash, bool nowait
 {
     GB_ASSERT_LOCKED(&lane->lock);
     struct goblin *store = lane->store;
-    const uint64_t ticket = lane->batch_tickets[hash % GB_LANE_BATCH_TICKETS];
-    if (ticket == 0 || ticket <= atomic_load(&store->batches.protected_ticket)) {
+    const uint64_t serial = lane->batch_serials[hash % GB_LANE_BATCH_SERIALS];
+    if (serial == 0 || serial <= atomic_load(&store->batches.protected_serial)) {
         return 0;
     }
     if (nowait) {
         /* The lanes may have been saved one by one. */
         return goblin_list_changes(store, true);
     }
-    const uint64_t last_ticket = atomic_load(&store->batches.last_ticket);
-    GB_DEV_ASSERT(ticket <= last_ticket);
+    const uint64_t last_serial = atomic_load(&store->batches.last_serial);
+    GB_DEV_ASSERT(serial <= last_serial);
     gb_lane_stall_begin(lane);
     save_all_lanes(store);
     gb_lane_stall_end(lane);
@@ -49,6 +49,6 @@ int gb_deferred_batches_protect(struct gb_lane *lane, uint64_t hash, bool nowait
             return GB_MUST_LIST;
         }
     }
-    gb_deferred_batches_cover(store, last_ticket);
+    gb_deferred_batches_cover(store, last_serial);
     return 0;
 }

@@ -5,13 +5,13 @@
  * conditional change of one of its keys can then be saved or written with that key's lane alone.
  * Recovery would reject the batch and keep the change, and so leave half of the batch's effect.
  *
- * Method: Such a batch draws a *ticket* and leaves it in its lanes, for the classes of its keys'
- * hashes. Whoever has protected all lanes raises the store's protected ticket. A dependent change
- * that finds a higher ticket for its key protects all lanes first, or is refused if it must not
+ * Method: Such a batch draws a *serial number* and leaves it in its lanes, for the classes of its keys'
+ * hashes. Whoever has protected all lanes raises the store's protected serial number. A dependent change
+ * that finds a higher serial number for its key protects all lanes first, or is refused if it must not
  * wait. An unconditional put depends on nothing, and is not checked.
  *
- * Invariant: A batch draws its ticket after all its members are queued for protection. So a pass
- * over the lanes covers every ticket that was drawn before the pass began.
+ * Invariant: A batch draws its serial number after all its members are queued for protection. So a pass
+ * over the lanes covers every serial number that was drawn before the pass began.
  */
 #ifndef GB_ENGINE_DEFERRED_BATCHES_H
 #define GB_ENGINE_DEFERRED_BATCHES_H
@@ -25,17 +25,17 @@
 
 static inline uint64_t gb_deferred_batches_draw(struct goblin *store)
 {
-    return atomic_fetch_add(&store->batches.last_ticket, 1) + 1;
+    return atomic_fetch_add(&store->batches.last_serial, 1) + 1;
 }
 
-/* Leaves the ticket for a key, whose lane is locked. `hash` is the index's. */
-static inline void gb_deferred_batches_mark(struct gb_lane *lane, uint64_t hash, uint64_t ticket)
+/* Leaves the serial number for a key, whose lane is locked. `hash` is the index's. */
+static inline void gb_deferred_batches_mark(struct gb_lane *lane, uint64_t hash, uint64_t serial)
 {
-    lane->batch_tickets[hash % GB_LANE_BATCH_TICKETS] = ticket;
+    lane->batch_serials[hash % GB_LANE_BATCH_SERIALS] = serial;
 }
 
-/* Records that all lanes have been protected since `ticket` was read from `last_ticket`. */
-void gb_deferred_batches_cover(struct goblin *store, uint64_t ticket);
+/* Records that all lanes have been protected since `serial` was read from `last_serial`. */
+void gb_deferred_batches_cover(struct goblin *store, uint64_t serial);
 
 /* Protects any deferred batch that may have changed the key. Call it before a change that depends
  * on the key's state, and keep the lane locked until that is committed. Returns 0; with `nowait`,

@@ -66,7 +66,7 @@ int goblin_list_changes(struct goblin *store, bool nowait)
         return -EAGAIN;
     }
     const uint64_t last_ordered = atomic_load(&store->batches.last_ordered);
-    const uint64_t last_ticket = atomic_load(&store->batches.last_ticket);
+    const uint64_t last_serial = atomic_load(&store->batches.last_serial);
     const bool saves_all = store->options.kill_safe && !nowait;
     if (saves_all) {
         gb_shadows_save_all(store);
@@ -91,6 +91,6 @@ int goblin_list_changes(struct goblin *store, bool nowait)
     if (saves_all) {
         gb_saved_order_extend(store, last_ordered);
     }
-    gb_deferred_batches_cover(store, last_ticket);
+    gb_deferred_batches_cover(store, last_serial);
     return GOBLIN_OK;
 }

@@ -498,10 +498,10 @@ static int append_records(struct gb_batch *batch, uint64_t *first)
 
 static void mark_as_deferred(const struct gb_batch *batch)
 {
-    const uint64_t ticket = gb_deferred_batches_draw(batch->store);
+    const uint64_t serial = gb_deferred_batches_draw(batch->store);
     for (uint32_t i = 0; i < batch->count; i++) {
         const struct gb_batch_member *member = &batch->members[i];
-        gb_deferred_batches_mark(member->lane, member->locked.hash, ticket);
+        gb_deferred_batches_mark(member->lane, member->locked.hash, serial);
     }
 }
 

@@ -381,8 +381,8 @@ void gb_origin_unshare(struct gb_origin_fill *fill)
     (void)pthread_mutex_unlock(&fill->origin->lock);
 }
 
-bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool exact,
-                    struct gb_origin_cutoff *cutoff)
+bool gb_origin_invalidate(struct gb_origin *origin, struct goblin_slice key, bool exact,
+                          struct gb_origin_cutoff *cutoff)
 {
     /* The keys with a given prefix can be in any bucket. */
     struct gb_origin_fill **bucket = exact ? gb_origin_bucket(origin, key) : origin->buckets;
@@ -398,7 +398,7 @@ bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool exac
             if ((exact ? fill->request.base.len == key.len : fill->request.base.len >= key.len) &&
                 (key.len == 0 || memcmp(fill->request.base.data, key.data, key.len) == 0)) {
                 gb_origin_unshare_locked(fill);
-                atomic_store(&fill->entry.doomed, true);
+                atomic_store(&fill->entry.invalidated, true);
                 /* Wait for a commit, and for other writes only of fills older than the purge. */
                 must_wait = must_wait || fill->entry.claim == GB_ORIGIN_CLAIM_COMMIT ||
                             (fill->entry.claim == GB_ORIGIN_CLAIM_WRITE &&
@@ -499,7 +499,7 @@ static struct gb_origin_fill *find_run_locked(struct gb_origin *origin,
                                               uint64_t record_id)
 {
     struct gb_origin_fill *fill = *gb_origin_bucket(origin, args->base);
-    while (fill != NULL && (gb_origin_is_doomed(fill) ||
+    while (fill != NULL && (gb_origin_is_invalidated(fill) ||
                             !gb_origin_run_may_join(fill, record_id, args->pages.missing))) {
         fill = fill->entry.chain;
     }
@@ -573,8 +573,9 @@ int gb_origin_follow(struct gb_origin *origin, struct gb_loop *loop,
         return GOBLIN_ECLOSED;
     }
     struct gb_origin_follower *follower = NULL;
-    int rc =
-        args->ticket != NULL ? gb_origin_gate_admit_client(&home->gate, args->ticket) : GOBLIN_OK;
+    int rc = args->queue_entry != NULL
+                 ? gb_origin_queue_admit_client(&home->queue, args->queue_entry)
+                 : GOBLIN_OK;
     rc = rc < 0 ? rc : find_or_create(home, args, &fill, &follower, &is_new);
     if (rc < 0) {
         return rc;
@@ -585,8 +586,8 @@ int gb_origin_follow(struct gb_origin *origin, struct gb_loop *loop,
         if (rc < 0) {
             gb_origin_fill_abort(fill, rc);
         }
-    } else if (args->ticket != NULL) {
-        gb_origin_ticket_cancel(args->ticket);
+    } else if (args->queue_entry != NULL) {
+        gb_origin_queue_entry_cancel(args->queue_entry);
         gb_metrics_add(loop->metrics, GB_METRICS_origin_collapsed, 1);
     }
     if (follower == NULL) {

@@ -23,9 +23,9 @@
 #include "proto/cache/origin_kept.h"
 #include "proto/cache/path_rules.h"
 #include "server/loop/loop.h"
-#include "server/origin/origin_gate.h"
 #include "server/origin/origin_login.h"
 #include "server/origin/origin_match.h"
+#include "server/origin/origin_queue.h"
 #include "server/s3/s3_host.h"
 
 struct gb_origin;
@@ -159,10 +159,10 @@ struct gb_origin_fetch_args {
     enum gb_origin_old_use old_use;
     enum gb_origin_purpose purpose;
     enum gb_origin_role role;
-    struct gb_origin_pages pages;    /* for GB_ORIGIN_ROLE_PAGES */
-    uint64_t stamp;                  /* gb_origin_stamp before the lookup that missed; 0: unknown */
-    struct gb_origin_ticket *ticket; /* NULL for an optional request */
-    struct gb_origin_login *login;   /* NULL: none; otherwise `unshared` and `unstored` are set */
+    struct gb_origin_pages pages; /* for GB_ORIGIN_ROLE_PAGES */
+    uint64_t stamp;               /* gb_origin_stamp before the lookup that missed; 0: unknown */
+    struct gb_origin_queue_entry *queue_entry; /* NULL for an optional request */
+    struct gb_origin_login *login; /* NULL: none; otherwise `unshared` and `unstored` are set */
 
     /* For a request that is only forwarded, which must also be `unshared` and `unstored`. */
     const char *method;  /* NULL: GET */
@@ -187,7 +187,7 @@ enum gb_origin_state {
 /* Creates a follower of the key's fill, and starts that fill if there is none to join. If the
  * request cannot be sent, the follower sees GB_ORIGIN_FAILED.
  * Errors: -ENOMEM, GOBLIN_ECLOSED; -EEXIST if the response or the first missing page may have been
- * stored since the caller looked; -EAGAIN and -EBUSY as gb_origin_gate_enter. */
+ * stored since the caller looked; -EAGAIN and -EBUSY as gb_origin_queue_enter. */
 int gb_origin_follow(struct gb_origin *origin, struct gb_loop *loop,
                      const struct gb_origin_fetch_args *args, struct gb_origin_follower **out);
 /* Follows the fill of `base` that is streaming its response to `key`. Returns NULL if none is. */

@@ -34,9 +34,9 @@ static bool is_other_version(const struct gb_origin_fill *fill, const struct gb_
            a->cache.modified_s != b->cache.modified_s || !gb_http_text_equal(a->etag, b->etag);
 }
 
-/* Dooms the competing streams that this fill supersedes: all of them if its request has no-cache,
+/* Invalidates the competing streams that this fill supersedes: all of them if its request has no-cache,
  * otherwise those of another version. Returns whether the fill may write, which requires that every
- * competitor is doomed and none is already committing. */
+ * competitor is invalidated and none is already committing. */
 static bool displace_competitors_locked(const struct gb_origin_fill *fill)
 {
     GB_ASSERT_LOCKED(&fill->origin->lock);
@@ -49,10 +49,10 @@ static bool displace_competitors_locked(const struct gb_origin_fill *fill)
         }
         if (fill->request.control.no_cache || is_other_version(fill, &other->head)) {
             gb_origin_unshare_locked(other);
-            atomic_store(&other->entry.doomed, true);
+            atomic_store(&other->entry.invalidated, true);
         }
-        may_write =
-            may_write && gb_origin_is_doomed(other) && other->entry.claim != GB_ORIGIN_CLAIM_COMMIT;
+        may_write = may_write && gb_origin_is_invalidated(other) &&
+                    other->entry.claim != GB_ORIGIN_CLAIM_COMMIT;
     }
     return may_write;
 }
@@ -62,7 +62,7 @@ bool gb_origin_claim_take(struct gb_origin_fill *fill, enum gb_origin_claim want
     (void)pthread_mutex_lock(&fill->origin->lock);
     GB_DEV_ASSERT(fill->entry.claim == (wanted == GB_ORIGIN_CLAIM_COMMIT ? GB_ORIGIN_CLAIM_STREAM
                                                                          : GB_ORIGIN_CLAIM_NONE));
-    bool granted = !gb_origin_is_doomed(fill);
+    bool granted = !gb_origin_is_invalidated(fill);
     if (granted) {
         /* A fill that is already streaming has won the key before. */
         granted = fill->entry.claim == GB_ORIGIN_CLAIM_STREAM || displace_competitors_locked(fill);
@@ -72,13 +72,13 @@ bool gb_origin_claim_take(struct gb_origin_fill *fill, enum gb_origin_claim want
     return granted;
 }
 
-/* Returns the fill that streams to `key` and is not doomed, or NULL. */
+/* Returns the fill that streams to `key` and is not invalidated, or NULL. */
 static struct gb_origin_fill *find_writer_locked(struct gb_origin *origin, struct goblin_slice base,
                                                  struct goblin_slice key)
 {
     GB_ASSERT_LOCKED(&origin->lock);
     struct gb_origin_fill *fill = *gb_origin_bucket(origin, base);
-    while (fill != NULL && (!is_streaming_locked(fill, key) || gb_origin_is_doomed(fill))) {
+    while (fill != NULL && (!is_streaming_locked(fill, key) || gb_origin_is_invalidated(fill))) {
         fill = fill->entry.chain;
     }
     return fill;
@@ -152,7 +152,7 @@ void gb_origin_claim_note_version(struct gb_origin_fill *fill)
          other != NULL && fill->request.arriving_version == 0; other = other->entry.chain) {
         if (other->request.key.len == key.len &&
             memcmp(other->request.key.data, key.data, key.len) == 0 &&
-            !gb_origin_is_doomed(other) && gb_origin_has_responded(other) &&
+            !gb_origin_is_invalidated(other) && gb_origin_has_responded(other) &&
             other->paging.role != GB_ORIGIN_ROLE_RUN) {
             fill->request.arriving_version = hash_version(&other->head);
         }

@@ -142,27 +142,28 @@ int gb_origin_fill_admit(struct gb_origin_fill **out, struct gb_origin_loop *hom
                          GB_ORIGIN_HEAD_RESERVATION_BYTES + 3 * args->key.len + args->lines.len +
                          args->meta.len;
     uint64_t reservation = own + gb_origin_request_reservation(args);
-    if (args->ticket != NULL) {
+    if (args->queue_entry != NULL) {
         if (gb_origin_login_take_interruption(args->login)) {
-            gb_origin_ticket_cancel(args->ticket);
-            args->ticket->shortage = GB_ORIGIN_SHORT_OF_LOGINS;
+            gb_origin_queue_entry_cancel(args->queue_entry);
+            args->queue_entry->shortage = GB_ORIGIN_SHORT_OF_LOGINS;
             return -EBUSY;
         }
-        args->ticket->has_place = gb_origin_login_has_place(args->login);
+        args->queue_entry->has_place = gb_origin_login_has_place(args->login);
     }
-    int rc = gb_origin_gate_enter(&home->gate, args->ticket, &reservation);
+    int rc = gb_origin_queue_enter(&home->queue, args->queue_entry, &reservation);
     if (rc < 0) {
         return rc;
     }
-    const struct gb_origin_route route =
-        args->ticket != NULL ? args->ticket->route : (struct gb_origin_route){.number = 0};
+    const struct gb_origin_route route = args->queue_entry != NULL
+                                             ? args->queue_entry->route
+                                             : (struct gb_origin_route){.number = 0};
     rc = gb_origin_fill_create(out, home, args);
     if (rc < 0) {
-        gb_origin_gate_leave(&home->gate, &route, reservation);
+        gb_origin_queue_leave(&home->queue, &route, reservation);
         return rc;
     }
     (*out)->charge.route = route;
-    /* A ticket's reservation dates from when it began to wait, so it may differ a little. */
+    /* A queue entry's reservation dates from when it began to wait, so it may differ a little. */
     (*out)->charge.fill = gb_min(own, reservation - 1);
     (*out)->charge.transfer = reservation - (*out)->charge.fill;
     return GOBLIN_OK;
@@ -391,7 +392,7 @@ static void close_transfer(struct gb_origin_fill *fill)
     struct gb_loop *loop = fill->loop;
     gb_wheel_drop(&loop->wheel, &fill->transfer.deadline);
     gb_wheel_drop(&loop->wheel, &fill->transfer.orphan.deadline);
-    gb_origin_gate_end_pause(&fill->home->gate, &fill->transfer.orphan.pause);
+    gb_origin_queue_end_pause(&fill->home->queue, &fill->transfer.orphan.pause);
     gb_wheel_drop(&loop->wheel, &fill->transfer.pace_deadline);
     gb_origin_run_close(fill);
     if (fill->transfer.easy != NULL) {
@@ -399,13 +400,13 @@ static void close_transfer(struct gb_origin_fill *fill)
     }
     if (fill->charge.is_event_stream) {
         fill->charge.is_event_stream = false;
-        gb_origin_gate_end_event_stream(&fill->home->gate);
+        gb_origin_queue_end_event_stream(&fill->home->queue);
     }
     if (fill->charge.transfer > 0) {
         gb_origin_share_give(&fill->origin->share, loop, GB_ORIGIN_MEMORY_BUFFERS,
                              fill->charge.buffers);
         fill->charge.route.is_answered = gb_origin_has_head(fill);
-        gb_origin_gate_leave(&fill->home->gate, &fill->charge.route, fill->charge.transfer);
+        gb_origin_queue_leave(&fill->home->queue, &fill->charge.route, fill->charge.transfer);
         fill->charge.transfer = 0;
     }
 }
@@ -495,7 +496,7 @@ void gb_origin_fill_transfer_done(struct gb_origin_fill *fill, CURLcode code)
     const bool is_run = fill->window.mode == GB_ORIGIN_MODE_PAGES;
     const int local_error = -fill->transfer.attempt.local_error;
     if (code != CURLE_OK && is_local_error(local_error)) {
-        if (local_error != -EBUSY) { /* which the gate has reported */
+        if (local_error != -EBUSY) { /* which the admission queue has reported */
             gb_loop_report_limit(fill->loop,
                                  local_error == -ENOMEM ? GB_LIMITS_MEMORY : GB_LIMITS_FILES);
         }

@@ -68,7 +68,7 @@ struct gb_origin_entry {
     uint64_t number; /* in the order of insertion, from 1 */
     enum gb_origin_listing listing;
     enum gb_origin_claim claim; /* only the home loop writes it */
-    _Atomic bool doomed;        /* must store nothing, as after a purge; read without the lock */
+    _Atomic bool invalidated;   /* must store nothing, as after a purge; read without the lock */
 };
 
 /* Buffers a request body between gb_origin_send and libcurl. */
@@ -82,7 +82,7 @@ struct gb_origin_body {
     bool expects; /* the request has Expect: 100-continue */
 };
 
-/* The memory that a fill has taken, apart from its window (origin_gate.h). Owned by the home loop
+/* The memory that a fill has taken, apart from its window (origin_queue.h). Owned by the home loop
  * until the fill has finished. */
 struct gb_origin_charge {
     uint64_t transfer; /* the part of the reservation for libcurl; 0: the fill has no transfer */
@@ -90,8 +90,8 @@ struct gb_origin_charge {
     uint64_t buffers;  /* larger buffers of libcurl, and for the request's body */
     uint64_t headers;  /* for response headers beyond the usual size, from the network pool */
     uint64_t header_bytes;        /* that have been received */
-    bool is_event_stream;         /* the gate counts it as one */
-    struct gb_origin_route route; /* under which the gate counts the transfer */
+    bool is_event_stream;         /* the admission queue counts it as one */
+    struct gb_origin_route route; /* under which the admission queue counts the transfer */
 };
 
 /* The HTTP exchange with the origin. Owned by the home loop. */
@@ -253,9 +253,9 @@ static inline bool gb_origin_is_unstored(const struct gb_origin_fill *fill)
     return fill->storing == GB_ORIGIN_STORING_FORBIDDEN;
 }
 
-static inline bool gb_origin_is_doomed(const struct gb_origin_fill *fill)
+static inline bool gb_origin_is_invalidated(const struct gb_origin_fill *fill)
 {
-    return atomic_load(&fill->entry.doomed);
+    return atomic_load(&fill->entry.invalidated);
 }
 
 #endif

@@ -159,7 +159,7 @@ void gb_origin_leave(struct gb_origin_follower *follower)
     bool queued = follower->wake_posted;
     struct gb_origin_backlog *backlog = follower->backlog;
     if (fill->window.mode == GB_ORIGIN_MODE_PASS || fill->window.mode == GB_ORIGIN_MODE_PAGES ||
-        gb_origin_is_doomed(fill) ||
+        gb_origin_is_invalidated(fill) ||
         (fill->audience.followers == NULL && fill->window.flow != GB_ORIGIN_FLOW_COMPLETE)) {
         /* It may have been the slowest follower, or the last. */
         gb_origin_fill_wake_home_locked(fill);
@@ -229,8 +229,9 @@ bool gb_origin_is_held_up(struct gb_origin_follower *follower)
     (void)pthread_mutex_lock(&fill->lock);
     const struct gb_origin_window *window = &fill->window;
     /* A response that is being stored pauses for the store, and not for its followers. */
-    const bool is_stored = window->mode == GB_ORIGIN_MODE_BUFFER ||
-                           (window->mode == GB_ORIGIN_MODE_STREAM && !gb_origin_is_doomed(fill));
+    const bool is_stored =
+        window->mode == GB_ORIGIN_MODE_BUFFER ||
+        (window->mode == GB_ORIGIN_MODE_STREAM && !gb_origin_is_invalidated(fill));
     const bool waits = !is_stored && window->flow == GB_ORIGIN_FLOW_PAUSED;
     const bool will_wait = window->is_nearly_too_long && window->flow != GB_ORIGIN_FLOW_COMPLETE;
     const bool is_held_up =
@@ -244,7 +245,7 @@ bool gb_origin_is_finished(struct gb_origin_follower *follower)
     struct gb_origin_fill *fill = follower->fill;
     (void)pthread_mutex_lock(&fill->lock);
     bool finished = fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED ||
-                    fill->window.mode == GB_ORIGIN_MODE_PASS || gb_origin_is_doomed(fill);
+                    fill->window.mode == GB_ORIGIN_MODE_PASS || gb_origin_is_invalidated(fill);
     follower->wants_wake = !finished;
     (void)pthread_mutex_unlock(&fill->lock);
     return finished;
@@ -443,7 +444,7 @@ ssize_t gb_origin_read(struct gb_origin_follower *follower, uint64_t position, v
         consumed = NULL;
     }
     follower->backlog = consumed != NULL ? NULL : follower->backlog;
-    if (consumed != NULL && (gb_origin_is_doomed(fill) || fill->window.is_nearly_too_long)) {
+    if (consumed != NULL && (gb_origin_is_invalidated(fill) || fill->window.is_nearly_too_long)) {
         /* The stream may have stayed open, or be waiting, only for this follower. */
         gb_origin_fill_wake_home_locked(fill);
     }

@@ -20,7 +20,7 @@
  *     origin_paging.c     which responses are paged, and their records
  *     origin_run.c        cutting a response into pages
  *     origin_match.c      whether a response may supply bytes of a record
- *     origin_gate.c       admission, and the requests that wait for it
+ *     origin_queue.c       admission, and the requests that wait for it
  *     origin_s3.c         freshness and invalidation for S3
  *     origin_grant.c      the copies of S3 objects, and who may read them
  *     origin_downloads.c  S3 downloads that must not mix versions
@@ -93,11 +93,11 @@ void gb_origin_unshare(struct gb_origin_fill *fill);
 void gb_origin_unshare_locked(struct gb_origin_fill *fill);
 /* Removes the fill and drops the table's reference. Does nothing if it is not in the table. */
 void gb_origin_leave_table(struct gb_origin_fill *fill);
-/* Marks the fills whose base key is `key` (or, unless `exact`, begins with it) as *doomed*: they
+/* Marks the fills whose base key is `key` (or, unless `exact`, begins with it) as *invalidated*: they
  * store nothing and accept no new followers. Returns true if the purge has to wait for a write that
  * one of them has begun (origin_claim.h). */
-bool gb_origin_doom(struct gb_origin *origin, struct goblin_slice key, bool exact,
-                    struct gb_origin_cutoff *cutoff);
+bool gb_origin_invalidate(struct gb_origin *origin, struct goblin_slice key, bool exact,
+                          struct gb_origin_cutoff *cutoff);
 /* Returns the table's bucket for the fills of all variants of `base`. */
 struct gb_origin_fill **gb_origin_bucket(struct gb_origin *origin, struct goblin_slice base);
 /* Returns whether the fill's response has been published. Threads: any. */
@@ -115,8 +115,8 @@ void gb_origin_ref(struct gb_origin_fill *fill);
 /* Creates a fill, with one reference for its home loop. It has no transfer. Errors: -ENOMEM. */
 int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *home,
                           const struct gb_origin_fetch_args *args);
-/* Pays for a transfer at the gate, and then creates its fill.
- * Errors: -ENOMEM, and those of gb_origin_gate_enter. */
+/* Pays for a transfer at the admission queue, and then creates its fill.
+ * Errors: -ENOMEM, and those of gb_origin_queue_enter. */
 int gb_origin_fill_admit(struct gb_origin_fill **out, struct gb_origin_loop *home,
                          const struct gb_origin_fetch_args *args);
 /* Hands the request to libcurl. After an error the fill still exists, and the caller aborts it. */

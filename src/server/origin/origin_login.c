@@ -39,9 +39,9 @@ static void enter_idle_list(struct gb_origin_login *login)
     struct gb_origin_loop *home = login->home;
     TAILQ_INSERT_TAIL(&home->idle_logins, login, link);
     if (login->has_place) {
-        home->gate.kept_places++;
+        home->queue.kept_places++;
     }
-    gb_origin_gate_set_idle_logins(&home->gate, home->gate.idle_logins + 1);
+    gb_origin_queue_set_idle_logins(&home->queue, home->queue.idle_logins + 1);
 }
 
 static void leave_idle_list(struct gb_origin_login *login)
@@ -50,9 +50,9 @@ static void leave_idle_list(struct gb_origin_login *login)
     TAILQ_REMOVE(&home->idle_logins, login, link);
     gb_wheel_drop(&home->loop->wheel, &login->stall);
     if (login->has_place) {
-        home->gate.kept_places--;
+        home->queue.kept_places--;
     }
-    gb_origin_gate_set_idle_logins(&home->gate, home->gate.idle_logins - 1);
+    gb_origin_queue_set_idle_logins(&home->queue, home->queue.idle_logins - 1);
 }
 
 /* The login must not be in the idle list. */
@@ -78,7 +78,7 @@ static void on_stall(struct gb_deadline *stall)
 static void continue_handshake(struct gb_origin_login *login)
 {
     struct gb_origin_loop *home = login->home;
-    const uint64_t places_max = gb_min(home->gate.terms.running_max / 2, home->gate.idle_max);
+    const uint64_t places_max = gb_min(home->queue.terms.running_max / 2, home->queue.idle_max);
     login->is_handshaking = true;
     if (!login->has_place && home->handshake_places < places_max) {
         login->has_place = true;
@@ -191,7 +191,7 @@ void gb_origin_login_end_transfer(struct gb_origin_login *login, CURL *easy)
             end_handshake(login);
         }
         enter_idle_list(login);
-        gb_origin_login_limit_idle(login->home, login->home->gate.idle_max);
+        gb_origin_login_limit_idle(login->home, login->home->queue.idle_max);
     }
 }
 
@@ -213,7 +213,7 @@ static struct gb_origin_login *choose_victim(struct gb_origin_loop *home)
 
 void gb_origin_login_limit_idle(struct gb_origin_loop *home, unsigned count_max)
 {
-    while (home->gate.idle_logins > count_max) {
+    while (home->queue.idle_logins > count_max) {
         struct gb_origin_login *login = choose_victim(home);
         login->is_interrupted = login->is_handshaking;
         leave_idle_list(login);

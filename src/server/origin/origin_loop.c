@@ -286,12 +286,12 @@ static void limit_common_pool(struct gb_origin_loop *home, unsigned count_max)
 
 void gb_origin_loop_limit_connections(struct gb_origin_loop *home, bool can_reuse)
 {
-    const struct gb_origin_gate *gate = &home->gate;
-    GB_DEV_ASSERT(gate->running <= gate->terms.running_max);
-    const unsigned idle_max = gate->terms.running_max - gate->running;
+    const struct gb_origin_queue *queue = &home->queue;
+    GB_DEV_ASSERT(queue->running <= queue->terms.running_max);
+    const unsigned idle_max = queue->terms.running_max - queue->running;
     gb_origin_login_limit_idle(home, idle_max);
-    if (!can_reuse && idle_max - gate->idle_logins < gate->connections) {
-        limit_common_pool(home, idle_max - gate->idle_logins);
+    if (!can_reuse && idle_max - queue->idle_logins < queue->connections) {
+        limit_common_pool(home, idle_max - queue->idle_logins);
     }
 }
 
@@ -516,7 +516,7 @@ int gb_origin_start(struct gb_origin *origin, struct gb_loop *loop)
     home->timer.data = home;
     home->refs = 1;
     TAILQ_INIT(&home->idle_logins);
-    gb_origin_gate_init(&home->gate, &origin->share, loop, home->multi, choose_terms(origin));
+    gb_origin_queue_init(&home->queue, &origin->share, loop, home->multi, choose_terms(origin));
     gb_origin_windows_init(&home->windows, &origin->share, loop, origin->options.page_bytes);
     origin->loops[loop->number] = home;
     return GOBLIN_OK;
@@ -554,7 +554,7 @@ void gb_origin_stop(struct gb_origin *origin, struct gb_loop *loop)
         gb_origin_loop_destroy_handle(home->spare.handles[--home->spare.count]);
     }
     gb_origin_login_limit_idle(home, 0);
-    gb_origin_gate_fini(&home->gate);
+    gb_origin_queue_fini(&home->queue);
     gb_origin_windows_fini(&home->windows);
     (void)uv_timer_stop(&home->timer);
     (void)curl_multi_cleanup(home->multi);

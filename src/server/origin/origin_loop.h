@@ -18,8 +18,8 @@
 #include <curl/curl.h>
 
 #include "server/origin/origin_buffers.h"
-#include "server/origin/origin_gate.h"
 #include "server/origin/origin_login.h"
+#include "server/origin/origin_queue.h"
 #include "server/origin/origin_window.h"
 
 #define GB_ORIGIN_SPARE_HANDLES 32u
@@ -68,7 +68,7 @@ struct gb_origin_loop {
     struct gb_origin_spare_handles spare;
     struct gb_origin_logins idle_logins;
     unsigned handshake_places; /* of logins, whether idle or not */
-    struct gb_origin_gate gate;
+    struct gb_origin_queue queue;
     struct gb_origin_windows windows; /* for whole pages */
     /* The list of unfinished fills whose home is this loop. */
     struct gb_origin_fill *fills;

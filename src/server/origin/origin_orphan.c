@@ -49,7 +49,7 @@ static void on_deadline(struct gb_deadline *deadline)
     }
 }
 
-static void on_closed_by_gate(struct gb_origin_pause *pause)
+static void on_closed_by_queue(struct gb_origin_pause *pause)
 {
     abort_unless_followed(GB_CONTAINER_OF(pause, struct gb_origin_fill, transfer.orphan.pause));
 }
@@ -70,8 +70,8 @@ void gb_origin_orphan_watch(struct gb_origin_fill *fill)
         return;
     }
     if (!is_background(fill)) {
-        gb_origin_gate_begin_pause(&fill->home->gate, &fill->transfer.orphan.pause,
-                                   &fill->charge.route, on_closed_by_gate);
+        gb_origin_queue_begin_pause(&fill->home->queue, &fill->transfer.orphan.pause,
+                                    &fill->charge.route, on_closed_by_queue);
     }
     fill->transfer.orphan.received = fill->window.received;
     fill->transfer.orphan.deadline.fire = on_deadline;

@@ -16,7 +16,7 @@
 #ifndef GB_SERVER_ORIGIN_ORPHAN_H
 #define GB_SERVER_ORIGIN_ORPHAN_H
 
-#include "server/origin/origin_gate.h"
+#include "server/origin/origin_queue.h"
 #include "server/util/wheel.h"
 
 #define GB_ORIGIN_ORPHAN_MS 10000
@@ -31,7 +31,7 @@ enum gb_origin_orphan_fate {
 struct gb_origin_orphan {
     _Atomic enum gb_origin_orphan_fate fate; /* set by any loop, which then wakes the home loop */
     struct gb_deadline deadline;
-    struct gb_origin_pause pause; /* lets the gate end it while requests wait */
+    struct gb_origin_pause pause; /* lets the admission queue end it while requests wait */
     uint64_t received;            /* window.received when the deadline was armed */
 };
 

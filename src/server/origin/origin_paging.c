@@ -253,7 +253,7 @@ static void store_record(struct gb_origin_fill *from, struct gb_origin_record re
     if (fill == NULL) {
         return;
     }
-    if (gb_origin_is_doomed(from) ||
+    if (gb_origin_is_invalidated(from) ||
         (fill->head.varies && !gb_origin_fill_select_variant(fill, &fill->head))) {
         gb_origin_fill_abort(fill, -ECANCELED);
         return;

@@ -479,7 +479,7 @@ int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origi
     fill->transfer.attempt.socket = CURL_SOCKET_BAD;
     fill->transfer.attempt.reusable = args->method == NULL && args->role != GB_ORIGIN_ROLE_HEAD;
     (void)curl_easy_setopt(fill->transfer.easy, CURLOPT_HTTPHEADER, fill->transfer.fields);
-    const unsigned running = fill->home->gate.running;
+    const unsigned running = fill->home->queue.running;
     size_t receive_bytes = LARGE_RECEIVE_BYTES / (running <= LARGE_RECEIVERS ? 1 : 2);
     const uint64_t most = gb_origin_share_relay_bytes(&fill->origin->share, fill->loop);
     while (receive_bytes > most) {
@@ -510,7 +510,7 @@ void gb_origin_request_close(struct gb_origin_fill *fill)
     }
     /* Reuse the handle only after a plain GET that completed. */
     if (fill->transfer.attempt.reusable && fill->window.flow == GB_ORIGIN_FLOW_COMPLETE &&
-        spare->count < gb_min(GB_ORIGIN_SPARE_HANDLES, fill->home->gate.idle_max)) {
+        spare->count < gb_min(GB_ORIGIN_SPARE_HANDLES, fill->home->queue.idle_max)) {
         handle->fill = NULL;
         spare->handles[spare->count++] = handle;
     } else {

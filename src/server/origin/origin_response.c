@@ -182,7 +182,7 @@ static bool holds_whole(const struct gb_origin_fill *fill)
             (head->cache.status == 206 && fill->request.range == GB_ORIGIN_RANGE_PLAIN && is_cut));
 }
 
-/* Returns false if the response is an event stream for which the gate has no place. Its client then
+/* Returns false if the response is an event stream for which the admission queue has no place. Its client then
  * gets 503. A request does not always show that it asks for such a stream, so only the response can
  * decide. */
 static bool admit_event_stream(struct gb_origin_fill *fill)
@@ -190,7 +190,7 @@ static bool admit_event_stream(struct gb_origin_fill *fill)
     if (!gb_origin_is_event_stream(&fill->head)) {
         return true;
     }
-    fill->charge.is_event_stream = gb_origin_gate_begin_event_stream(&fill->home->gate);
+    fill->charge.is_event_stream = gb_origin_queue_begin_event_stream(&fill->home->queue);
     if (!fill->charge.is_event_stream) {
         fill->transfer.attempt.local_error = EBUSY;
     }

@@ -192,7 +192,7 @@ struct gb_origin_follower *gb_origin_run_follow_earlier(const struct gb_origin_f
     for (struct gb_origin_fill *fill = *gb_origin_bucket(own->origin, own->request.base);
          fill != NULL; fill = fill->entry.chain) {
         if (fill->entry.number < (earliest != NULL ? earliest : own)->entry.number &&
-            !gb_origin_is_doomed(fill) && gb_origin_has_responded(fill) &&
+            !gb_origin_is_invalidated(fill) && gb_origin_has_responded(fill) &&
             gb_origin_run_may_join(fill, own->paging.record.id, missing)) {
             earliest = fill;
         }
@@ -464,23 +464,23 @@ static bool may_linger(struct gb_origin_fill *fill)
     return may;
 }
 
-static void on_closed_by_gate(struct gb_origin_pause *pause)
+static void on_closed_by_queue(struct gb_origin_pause *pause)
 {
     gb_origin_fill_abort(GB_CONTAINER_OF(pause, struct gb_origin_fill, paging.run.pause),
                          -ECANCELED);
 }
 
-/* Lets the gate close the run. The pause restarts when a reader has advanced: its download has
+/* Lets the admission queue close the run. The pause restarts when a reader has advanced: its download has
  * been admitted, and the origin might refuse a repair. */
 static void wait_for_readers(struct gb_origin_fill *fill, struct demand demand)
 {
     struct gb_origin_run *run = &fill->paging.run;
     if (demand.paced >= run->paused_at + WAKE_BYTES) {
         run->paused_at = demand.paced;
-        gb_origin_gate_end_pause(&fill->home->gate, &run->pause);
+        gb_origin_queue_end_pause(&fill->home->queue, &run->pause);
     }
-    gb_origin_gate_begin_pause(&fill->home->gate, &run->pause, &fill->charge.route,
-                               on_closed_by_gate);
+    gb_origin_queue_begin_pause(&fill->home->queue, &run->pause, &fill->charge.route,
+                                on_closed_by_queue);
 }
 
 /* Returns this run's part of 1/divisor of the store. */
@@ -601,7 +601,7 @@ static size_t make_space(struct gb_origin_fill *fill, size_t min_bytes)
     if (space == 0 && demand.held != UINT64_MAX) {
         wait_for_readers(fill, demand);
     } else {
-        gb_origin_gate_end_pause(&fill->home->gate, &run->pause);
+        gb_origin_queue_end_pause(&fill->home->queue, &run->pause);
     }
     if (space == 0) {
         (void)may_linger(fill);
@@ -682,5 +682,5 @@ void gb_origin_run_begin(struct gb_origin_fill *fill, struct gb_origin_record re
 void gb_origin_run_close(struct gb_origin_fill *fill)
 {
     gb_wheel_drop(&fill->loop->wheel, &fill->paging.run.hurry);
-    gb_origin_gate_end_pause(&fill->home->gate, &fill->paging.run.pause);
+    gb_origin_queue_end_pause(&fill->home->queue, &fill->paging.run.pause);
 }

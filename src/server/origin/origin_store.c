@@ -179,15 +179,15 @@ static void abort_stream(struct gb_origin_fill *fill)
     }
 }
 
-static void doom_fill(struct gb_origin_fill *fill)
+static void invalidate_fill(struct gb_origin_fill *fill)
 {
-    atomic_store(&fill->entry.doomed, true);
+    atomic_store(&fill->entry.invalidated, true);
     gb_origin_leave_table(fill);
 }
 
 static void begin_relay(struct gb_origin_fill *fill)
 {
-    doom_fill(fill);
+    invalidate_fill(fill);
     give_up_storing(fill);
     fill->stream.use = GB_ORIGIN_STREAM_TO_RELAY;
     fill->stream.relay_from = fill->window.stored;
@@ -375,7 +375,7 @@ bool gb_origin_store_begin_relay(struct gb_origin_fill *fill)
         gb_origin_find_positions(fill).needed_from < start) {
         return false;
     }
-    doom_fill(fill);
+    invalidate_fill(fill);
     stream->use = GB_ORIGIN_STREAM_TO_RELAY;
     stream->state = GB_ORIGIN_STREAM_IDLE;
     stream->relay_from = 0;
@@ -391,7 +391,7 @@ bool gb_origin_store_begin_relay(struct gb_origin_fill *fill)
     return true;
 }
 
-/* Commits the stream after the last byte, unless the fill is doomed. */
+/* Commits the stream after the last byte, unless the fill is invalidated. */
 static void end_stream(struct gb_origin_fill *fill)
 {
     GB_DEV_ASSERT(fill->stream.state == GB_ORIGIN_STREAM_IDLE);
@@ -466,7 +466,7 @@ void gb_origin_store_pump(struct gb_origin_fill *fill)
     /* A body of unknown length has turned out too large to store. */
     const bool is_too_long = fill->window.received > fill->origin->options.object_bytes;
     if (is_too_long && fill->window.mode == GB_ORIGIN_MODE_BUFFER) {
-        doom_fill(fill);
+        invalidate_fill(fill);
         stop_storing(fill);
     } else if (is_too_long && fill->window.mode == GB_ORIGIN_MODE_STREAM &&
                fill->stream.use == GB_ORIGIN_STREAM_TO_STORE) {

@@ -203,9 +203,9 @@ static enum gb_edit_answer list_variant(struct gb_edit *edit, const struct gobli
     bool same = info != NULL && old.is_vary && !old.is_old && gb_http_text_equal(old.vary, vary);
     bool listed = same && gb_origin_kept_lists(&old, fill->response.variant.bytes);
     fill->object.displaced = 0;
-    /* Leave the key alone if a client has put an object there, if the fill is doomed, or if the
+    /* Leave the key alone if a client has put an object there, if the fill is invalidated, or if the
      * marker already lists the variant and outlives it. */
-    if ((put_meanwhile && !fill->origin->options.proxy) || gb_origin_is_doomed(fill) ||
+    if ((put_meanwhile && !fill->origin->options.proxy) || gb_origin_is_invalidated(fill) ||
         (listed && info->expires_ms >= fill->object.expires_ms)) {
         return GB_EDIT_LEAVE;
     }
@@ -304,7 +304,7 @@ static void purge_leftovers(struct gb_origin_fill *fill)
         size_t len = gb_origin_variant_key(key, fill->request.base.len, &fill->object.displaced);
         gb_origin_update_purge(fill, (struct goblin_slice){key, len}, 0);
     }
-    if (gb_origin_is_doomed(fill)) { /* by a purge or another fill, during the put */
+    if (gb_origin_is_invalidated(fill)) { /* by a purge or another fill, during the put */
         gb_origin_update_purge(fill, (struct goblin_slice){fill->object.key, fill->object.key_len},
                                fill->object.version);
     }

@@ -11,7 +11,7 @@
 #ifndef GB_SERVER_ORIGIN_WINDOW_H
 #define GB_SERVER_ORIGIN_WINDOW_H
 
-#include "server/origin/origin_gate.h"
+#include "server/origin/origin_queue.h"
 
 #define GB_ORIGIN_WINDOW_BYTES 262144u /* the usual size, unless the body is shorter */
 #define GB_ORIGIN_WINDOW_MIN   16384u  /* the largest chunk from libcurl */

@@ -194,7 +194,7 @@ enum gb_http_outcome gb_http_origin_serve_without_body(struct gb_http_conn *conn
 static enum gb_http_outcome serve_object(struct gb_http_conn *conn)
 {
     if (conn->request.lookup.object.kept.record.id == 0) {
-        gb_origin_ticket_cancel(&conn->request.origin->ticket);
+        gb_origin_queue_entry_cancel(&conn->request.origin->queue_entry);
     }
     return gb_http_origin_serve(conn);
 }

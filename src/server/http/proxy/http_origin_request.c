@@ -244,9 +244,9 @@ static void describe_forwarded(const struct gb_http_conn *conn, struct gb_origin
 
 #define LANES_PER_SEGMENT 16u
 
-/* Prepares the request's ticket. Requests take turns by the client's address and by the first
+/* Prepares the request's queue entry. Requests take turns by the client's address and by the first
  * segment of the path. */
-static void prepare_ticket(struct gb_http_conn *conn, const struct gb_origin_fetch_args *args)
+static void prepare_queue_entry(struct gb_http_conn *conn, const struct gb_origin_fetch_args *args)
 {
     struct gb_http_origin *origin = conn->request.origin;
     const char *peer = gb_conn_peer(conn->socket);
@@ -256,15 +256,16 @@ static void prepare_ticket(struct gb_http_conn *conn, const struct gb_origin_fet
     /* The files of the root share their lanes. */
     const struct goblin_slice segment = {origin->path,
                                          origin->path[segment_len] == '/' ? segment_len : 0};
-    origin->ticket.lane =
+    origin->queue_entry.lane =
         (unsigned)(gb_origin_hash(segment) + gb_origin_hash(address) % LANES_PER_SEGMENT *
-                                                 (GB_ORIGIN_GATE_LANES / LANES_PER_SEGMENT));
-    origin->ticket.route = gb_origin_routes_name(origin->path);
-    origin->ticket.request_bytes = STATE_BYTES + strlen(origin->path) + origin->headers.lines.len +
-                                   origin->headers.extra.len + 2 * args->meta.len;
-    origin->ticket.paid_bytes = gb_conn_paid_bytes(conn->socket);
-    origin->ticket.wake = wake;
-    origin->ticket.arg = conn;
+                                                 (GB_ORIGIN_QUEUE_LANES / LANES_PER_SEGMENT));
+    origin->queue_entry.route = gb_origin_routes_name(origin->path);
+    origin->queue_entry.request_bytes = STATE_BYTES + strlen(origin->path) +
+                                        origin->headers.lines.len + origin->headers.extra.len +
+                                        2 * args->meta.len;
+    origin->queue_entry.paid_bytes = gb_conn_paid_bytes(conn->socket);
+    origin->queue_entry.wake = wake;
+    origin->queue_entry.arg = conn;
 }
 
 int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args *args,
@@ -283,10 +284,10 @@ int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args 
     if (origin->path == NULL) {
         return -ENOMEM;
     }
-    if (origin->ticket.gate == NULL) {
-        prepare_ticket(conn, args);
+    if (origin->queue_entry.queue == NULL) {
+        prepare_queue_entry(conn, args);
     }
-    args->ticket = args->purpose < GB_ORIGIN_FOR_SPEED ? &origin->ticket : NULL;
+    args->queue_entry = args->purpose < GB_ORIGIN_FOR_SPEED ? &origin->queue_entry : NULL;
     args->path = origin->path;
     args->lines = args->lines.at != NULL ? args->lines : origin->headers.lines;
     args->extra = origin->headers.extra;
@@ -461,8 +462,8 @@ enum gb_http_outcome gb_http_origin_handle_error(struct gb_http_conn *conn, int 
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     case -EBUSY:
-        return gb_http_respond_text(conn, 503,
-                                    gb_origin_shortage_text(conn->request.origin->ticket.shortage));
+        return gb_http_respond_text(
+            conn, 503, gb_origin_shortage_text(conn->request.origin->queue_entry.shortage));
     case -ELOOP:
         return gb_http_respond_text(conn, 508, "request loop detected");
     default:
@@ -509,7 +510,7 @@ void gb_http_origin_clean(struct gb_http_conn *conn)
     gb_http_spool_clean(conn);
     gb_spool_queue_destroy(origin->collected);
     gb_http_origin_leave(origin);
-    gb_origin_ticket_fini(&origin->ticket);
+    gb_origin_queue_entry_fini(&origin->queue_entry);
     gb_http_pages_clean(conn);
     gb_http_s3_read_clean(conn);
     gb_http_s3_versions_clean(conn);

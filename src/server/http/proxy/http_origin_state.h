@@ -138,7 +138,7 @@ struct gb_http_origin {
     struct gb_origin_follower *parked;
     enum gb_http_confirmation confirmation;
     uint64_t stamp; /* gb_origin_stamp before the lookup of the base key */
-    struct gb_origin_ticket ticket;
+    struct gb_origin_queue_entry queue_entry;
     struct gb_http_relay relay;
     struct gb_http_repair repair;
     struct gb_http_spool spool;

@@ -697,7 +697,7 @@ static enum gb_http_outcome begin_response(struct gb_http_pages *pages)
     pages->state = pages->state == STATE_FIRST_READ ? STATE_SENDING_STORED : STATE_SENDING;
     const struct gb_http_range range = {pages->range.first, pages->range.end - pages->range.first};
     struct gb_http_response *response = gb_http_response_produced(conn, range.len, produce_body);
-    gb_origin_ticket_cancel(&origin->ticket);
+    gb_origin_queue_entry_cancel(&origin->queue_entry);
     gb_http_get_add_headers(conn, response, &range);
     return gb_http_respond(conn, conn->request.status, response);
 }

@@ -134,7 +134,7 @@ static bool produce_body(struct gb_http_conn *conn)
             return false;
         }
         request_rest(conn);
-        if (origin->ticket.state == GB_ORIGIN_TICKET_WAITING) {
+        if (origin->queue_entry.state == GB_ORIGIN_QUEUE_ENTRY_WAITING) {
             return false;
         }
     }

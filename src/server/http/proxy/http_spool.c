@@ -177,7 +177,7 @@ static void release_source(struct gb_http_conn *conn)
 {
     gb_http_body_clean(conn);
     gb_http_origin_leave(conn->request.origin);
-    gb_origin_ticket_cancel(&conn->request.origin->ticket);
+    gb_origin_queue_entry_cancel(&conn->request.origin->queue_entry);
     gb_http_pages_clean(conn);
     gb_download_set_source(conn->socket, GB_BUFFER_LIMIT_FROM_SERVER);
 }

@@ -1,15 +1,15 @@
 /*
- * Admits work for the origin at its whole reservation, and queues or refuses the rest. origin_gate.c
- * describes the method, and docs/adr/0054-one-gate.md the reasons.
+ * Admits work for the origin at its whole reservation, and queues or refuses the rest. origin_queue.c
+ * describes the method, and docs/adr/0054-one-admission-queue.md the reasons.
  *
  * A *transfer* is one request to the origin. A request that needs a transfer and cannot have one
- * waits with only its *ticket*. It is woken when the reservation has been set aside for it, and then
+ * waits with only its *queue entry*. It is woken when the reservation has been set aside for it, and then
  * tries again: it may no longer need the transfer.
  *
- * Threads: a gate and its tickets belong to one loop. Any thread may use the share.
+ * Threads: a admission queue and its queue entries belong to one loop. Any thread may use the share.
  */
-#ifndef GB_SERVER_ORIGIN_GATE_H
-#define GB_SERVER_ORIGIN_GATE_H
+#ifndef GB_SERVER_ORIGIN_QUEUE_H
+#define GB_SERVER_ORIGIN_QUEUE_H
 
 #include <pthread.h>
 #include <sys/queue.h>
@@ -19,8 +19,8 @@
 #include "server/loop/retry.h"
 #include "server/origin/origin_routes.h"
 
-#define GB_ORIGIN_GATE_LANES     512u
-#define GB_ORIGIN_GATE_LOOPS_MAX 64u
+#define GB_ORIGIN_QUEUE_LANES     512u
+#define GB_ORIGIN_QUEUE_LOOPS_MAX 64u
 
 /* The resource for which a request waits, or was refused. */
 enum gb_origin_shortage {
@@ -48,31 +48,31 @@ struct gb_origin_share {
     unsigned clients;
     unsigned event_streams;
     unsigned connections;           /* to the origin, running or idle */
-    struct gb_origin_routes routes; /* the transfers that had a ticket */
+    struct gb_origin_routes routes; /* the transfers that had a queue entry */
     /* Each loop writes its own entry. Relaxed: they only make the loops take turns. */
     struct {
         _Atomic unsigned running;
         _Atomic unsigned waiting;
-        _Atomic unsigned margin; /* the smallest of its waiting tickets */
-    } loops[GB_ORIGIN_GATE_LOOPS_MAX];
+        _Atomic unsigned margin; /* the smallest of its waiting queue entries */
+    } loops[GB_ORIGIN_QUEUE_LOOPS_MAX];
     _Atomic unsigned waiting; /* the sum over the loops */
 };
 
-enum gb_origin_ticket_state {
-    GB_ORIGIN_TICKET_NEW,     /* the request has never had a transfer */
-    GB_ORIGIN_TICKET_WAITING, /* in a lane of the queue */
-    GB_ORIGIN_TICKET_CALLED,  /* its reservation has been set aside, for a short time */
-    GB_ORIGIN_TICKET_EXPIRED,
-    GB_ORIGIN_TICKET_USED, /* it may queue again, even if the queue is full */
+enum gb_origin_queue_entry_state {
+    GB_ORIGIN_QUEUE_ENTRY_NEW,     /* the request has never had a transfer */
+    GB_ORIGIN_QUEUE_ENTRY_WAITING, /* in a lane of the queue */
+    GB_ORIGIN_QUEUE_ENTRY_CALLED,  /* its reservation has been set aside, for a short time */
+    GB_ORIGIN_QUEUE_ENTRY_EXPIRED,
+    GB_ORIGIN_QUEUE_ENTRY_USED, /* it may queue again, even if the queue is full */
 };
 
 /* A request's admission. The request embeds it, zeroed except for the last six fields. */
-struct gb_origin_ticket {
-    TAILQ_ENTRY(gb_origin_ticket) link;
-    struct gb_origin_gate *gate; /* NULL: the request is not counted as a client */
-    enum gb_origin_ticket_state state;
+struct gb_origin_queue_entry {
+    TAILQ_ENTRY(gb_origin_queue_entry) link;
+    struct gb_origin_queue *queue; /* NULL: the request is not counted as a client */
+    enum gb_origin_queue_entry_state state;
     enum gb_origin_shortage shortage; /* why it last had to wait, or was refused */
-    bool has_place;                   /* one of the gate's kept_places is for this request */
+    bool has_place; /* one of the admission queue's kept_places is for this request */
     struct gb_deadline deadline;
     int64_t until_ms;           /* the end of its wait; 0: it is not waiting for a transfer */
     uint64_t reservation_bytes; /* of the transfer that it waits for */
@@ -80,7 +80,7 @@ struct gb_origin_ticket {
     uint64_t request_bytes;     /* memory that the request needs in order to use the origin */
     struct gb_origin_route route;
     unsigned lane;           /* lanes take turns */
-    void (*wake)(void *arg); /* must not call the gate's functions */
+    void (*wake)(void *arg); /* must not call the admission queue's functions */
     void *arg;
 };
 
@@ -100,74 +100,75 @@ struct gb_origin_terms {
     int64_t timeout_ms;   /* of a wait in the queue */
 };
 
-/* The tickets that may be called next. */
+/* The queue entries that may be called next. */
 struct gb_origin_candidates {
-    struct gb_origin_ticket *in_turn;
-    struct gb_origin_ticket *best; /* the first in turn of those with the smallest margin */
+    struct gb_origin_queue_entry *in_turn;
+    struct gb_origin_queue_entry *best; /* the first in turn of those with the smallest margin */
     unsigned margin;
     uint64_t changes; /* starts and ends of transfers, when they were chosen */
 };
 
-struct gb_origin_gate {
+struct gb_origin_queue {
     struct gb_origin_share *share;
     struct gb_loop *loop;
     CURLM *multi;
     struct gb_origin_terms terms;
-    unsigned running;       /* transfers, including those of called tickets */
+    unsigned running;       /* transfers, including those of called queue entries */
     unsigned connections;   /* one for each transfer, and the idle ones */
     unsigned idle_max;      /* also the number of connections that need no memory of the pool */
     unsigned idle_logins;   /* their connections count towards idle_max (origin_login.h) */
     unsigned kept_places;   /* for idle logins in a handshake; they count towards running_max */
     unsigned event_streams; /* among the running transfers */
     unsigned waiting;
-    enum gb_origin_shortage shortage; /* what the waiting tickets lack */
+    enum gb_origin_shortage shortage; /* what the waiting queue entries lack */
     unsigned next_lane;
-    TAILQ_HEAD(, gb_origin_ticket) lanes[GB_ORIGIN_GATE_LANES];
+    TAILQ_HEAD(, gb_origin_queue_entry) lanes[GB_ORIGIN_QUEUE_LANES];
     TAILQ_HEAD(, gb_origin_pause) paused;   /* the longest pause first */
     struct gb_deadline review;              /* of the pauses */
-    struct gb_retry retry;                  /* queued while tickets wait */
+    struct gb_retry retry;                  /* queued while queue entries wait */
     struct gb_origin_candidates candidates; /* `best` is NULL if the lanes have changed since */
 };
 
-void gb_origin_gate_init(struct gb_origin_gate *gate, struct gb_origin_share *share,
-                         struct gb_loop *loop, CURLM *multi, struct gb_origin_terms terms);
-/* No transfer may be running, and no ticket in use. */
-void gb_origin_gate_fini(struct gb_origin_gate *gate);
+void gb_origin_queue_init(struct gb_origin_queue *queue, struct gb_origin_share *share,
+                          struct gb_loop *loop, CURLM *multi, struct gb_origin_terms terms);
+/* No transfer may be running, and no queue entry in use. */
+void gb_origin_queue_fini(struct gb_origin_queue *queue);
 
-/* Counts the ticket's request as a client of the origin, unless it is one already.
- * Errors: -EBUSY, with the reason in the ticket. */
-int gb_origin_gate_admit_client(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket);
+/* Counts the queue entry's request as a client of the origin, unless it is one already.
+ * Errors: -EBUSY, with the reason in the queue entry. */
+int gb_origin_queue_admit_client(struct gb_origin_queue *queue,
+                                 struct gb_origin_queue_entry *queue_entry);
 /* Admits a transfer that costs *bytes in addition to its connection, and sets *bytes to what was
- * paid. Without a ticket the transfer is optional: it is admitted only if no request waits.
- * Errors: -EAGAIN if the ticket waits and will be woken; -EBUSY, with the reason in the ticket. */
-int gb_origin_gate_enter(struct gb_origin_gate *gate, struct gb_origin_ticket *ticket,
-                         uint64_t *bytes);
+ * paid. Without a queue entry the transfer is optional: it is admitted only if no request waits.
+ * Errors: -EAGAIN if the queue entry waits and will be woken; -EBUSY, with the reason in the queue entry. */
+int gb_origin_queue_enter(struct gb_origin_queue *queue, struct gb_origin_queue_entry *queue_entry,
+                          uint64_t *bytes);
 /* Ends a transfer and returns `bytes` of its reservation. Return the rest with gb_origin_share_give.
- * `route` is a copy of the ticket's from after gb_origin_gate_enter, or zero without a ticket. */
-void gb_origin_gate_leave(struct gb_origin_gate *gate, const struct gb_origin_route *route,
-                          uint64_t bytes);
+ * `route` is a copy of the queue entry's from after gb_origin_queue_enter, or zero without a queue entry. */
+void gb_origin_queue_leave(struct gb_origin_queue *queue, const struct gb_origin_route *route,
+                           uint64_t bytes);
 
 /* Counts a running transfer as an event stream, which may never end. Returns false if the event
  * streams would then leave other requests less than the reserve. */
-bool gb_origin_gate_begin_event_stream(struct gb_origin_gate *gate);
-void gb_origin_gate_end_event_stream(struct gb_origin_gate *gate);
+bool gb_origin_queue_begin_event_stream(struct gb_origin_queue *queue);
+void gb_origin_queue_end_event_stream(struct gb_origin_queue *queue);
 
 /* Makes libcurl's common pool keep `count` fewer idle connections. */
-void gb_origin_gate_set_idle_logins(struct gb_origin_gate *gate, unsigned count);
+void gb_origin_queue_set_idle_logins(struct gb_origin_queue *queue, unsigned count);
 
-/* Gives up the ticket's place in the queue, or the reservation that was set aside for it. */
-void gb_origin_ticket_cancel(struct gb_origin_ticket *ticket);
+/* Gives up the queue entry's place in the queue, or the reservation that was set aside for it. */
+void gb_origin_queue_entry_cancel(struct gb_origin_queue_entry *queue_entry);
 /* Does the same at the end of the request, and stops counting it as a client. */
-void gb_origin_ticket_fini(struct gb_origin_ticket *ticket);
+void gb_origin_queue_entry_fini(struct gb_origin_queue_entry *queue_entry);
 /* Returns a text for the client that names the resource. */
 const char *gb_origin_shortage_text(enum gb_origin_shortage shortage);
 
-/* Lets the gate call `close` while other requests wait. The pause has ended by then. */
-void gb_origin_gate_begin_pause(struct gb_origin_gate *gate, struct gb_origin_pause *pause,
-                                const struct gb_origin_route *route,
-                                void (*close)(struct gb_origin_pause *pause));
+/* Lets the admission queue call `close` while other requests wait. The pause has ended by then. */
+void gb_origin_queue_begin_pause(struct gb_origin_queue *queue, struct gb_origin_pause *pause,
+                                 const struct gb_origin_route *route,
+                                 void (*close)(struct gb_origin_pause *pause));
 /* Does nothing if the transfer is not paused. */
-void gb_origin_gate_end_pause(struct gb_origin_gate *gate, struct gb_origin_pause *pause);
+void gb_origin_queue_end_pause(struct gb_origin_queue *queue, struct gb_origin_pause *pause);
 
 /* Takes memory for a buffer that only adds speed. Returns false if none is spare. */
 bool gb_origin_share_take_buffer(struct gb_origin_share *share, struct gb_loop *loop,
