@@ -86,7 +86,7 @@ bool gb_txn_require(struct gb_txn *txn, enum gb_txn_place place)
 void gb_txn_expect_single_read(struct gb_txn *txn)
 {
     txn->attempt.pieces_ended = atomic_load(&txn->txns->pieces_ended);
-    if (txn->deadline_ms == 0 && txn->joined.count == 0 && txn->place != GB_TXN_IN_ROUND &&
+    if (txn->deadline_ms == 0 && txn->joined.count == 0 && txn->place != GB_TXN_IN_COMMIT_GROUP &&
         atomic_load(&txn->txns->pieces_begun) == txn->attempt.pieces_ended) {
         txn->mode = GB_TXN_SINGLE_READ;
     }
@@ -225,7 +225,7 @@ static bool attempt(struct gb_txn *txn)
         return conclude(txn);
     }
     gb_metrics_add(txn->loop->metrics, GB_METRICS_to_workers, 1);
-    if (txn->place == GB_TXN_IN_ROUND) {
+    if (txn->place == GB_TXN_IN_COMMIT_GROUP) {
         gb_txn_ops_of(txn)->submit(txn);
         return false;
     }

@@ -76,7 +76,7 @@ void gb_txn_free_attempt(struct gb_txn *txn);
  * short. */
 bool gb_txn_keep_attempt(struct gb_txn *txn);
 /* The same for one in a round, which then keeps its memory while others run. */
-bool gb_txn_keep_in_round(struct gb_txn *txn);
+bool gb_txn_keep_in_commit_group(struct gb_txn *txn);
 /* Returns 1 if an attempt after GB_TXN_NEEDS_MEMORY would get further, 0 if not yet, or the error
  * that ends the wait. Threads: the loop's. */
 int gb_txn_check_memory(struct gb_txn *txn);

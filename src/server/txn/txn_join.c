@@ -25,7 +25,7 @@ bool gb_txn_may_join(const struct gb_txn *txn)
 bool gb_txn_join(struct gb_txn *txn)
 {
     GB_ASSERT(txn->mode == GB_TXN_LOCKING &&
-              (txn->attempt.write_count > 0 || txn->place == GB_TXN_IN_ROUND));
+              (txn->attempt.write_count > 0 || txn->place == GB_TXN_IN_COMMIT_GROUP));
     txn->joined.count++;
     txn->attempt.now_ms = 0; /* its TTLs count from its own start */
     return gb_txn_trim(txn);

@@ -141,7 +141,7 @@ static bool try_charge_up_to(struct gb_txn *txn, uint64_t bytes)
     return true;
 }
 
-bool gb_txn_keep_in_round(struct gb_txn *txn)
+bool gb_txn_keep_in_commit_group(struct gb_txn *txn)
 {
     return try_charge_up_to(txn, txn->attempt.used_bytes);
 }

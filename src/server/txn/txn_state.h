@@ -14,7 +14,7 @@
 /* What the transactions of one server share. */
 struct gb_txns {
     const struct gb_txn_ops *ops;
-    struct gb_rounds *rounds; /* NULL unless the server is a cluster node */
+    struct gb_committer *rounds; /* NULL unless the server is a cluster node */
     struct gb_locks locks;
     /* Transactions that have begun their pieces, and ended them. Sequentially consistent. */
     _Atomic uint64_t pieces_begun;
@@ -49,8 +49,8 @@ enum gb_txn_status {
 enum gb_txn_place {
     GB_TXN_ON_LOOP,
     GB_TXN_ON_WORKER,
-    GB_TXN_ON_LONG_WORKER, /* as a GB_JOB_WALK */
-    GB_TXN_IN_ROUND,       /* only on a node */
+    GB_TXN_ON_LONG_WORKER,  /* as a GB_JOB_WALK */
+    GB_TXN_IN_COMMIT_GROUP, /* only on a node */
 };
 
 enum gb_txn_mode {
@@ -115,7 +115,7 @@ struct gb_txn_node {
     uint64_t fenced;
     struct gb_fence fence;
     struct gb_transaction check;
-    struct gb_round *round;         /* while it runs in one */
+    struct gb_commit_group *round;  /* while it runs in one */
     unsigned members_max;           /* of its next round; 0: no limit */
     uint32_t ahead_ms;              /* how far its next round runs ahead of the clock */
     bool pauses_log;                /* its next attempt does, unless that runs in a round */

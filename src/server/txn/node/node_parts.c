@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "server/txn/node/committer.h"
 #include "server/txn/node/node_calls.h"
-#include "server/txn/node/rounds.h"
 
 uint64_t gb_node_parts_max_bytes(const struct gb_txn *txn)
 {
@@ -17,14 +17,14 @@ uint64_t gb_node_parts_max_bytes(const struct gb_txn *txn)
 const struct gb_txn_key *gb_node_parts_find_pending(struct gb_txn *txn,
                                                     const struct gb_txn_key *owner, unsigned slot)
 {
-    if (txn->node.round == NULL) {
+    if (txn->node.group == NULL) {
         return NULL;
     }
     unsigned char buffer[GB_PARTS_KEY_BYTES];
     const struct goblin_slice name = gb_parts_key(gb_txn_name(owner), slot, buffer);
     const uint64_t hash = gb_key_filter_hash(name);
     const struct gb_txn_key *key = gb_txn_find_key(&txn->attempt, name, hash);
-    key = key != NULL ? key : gb_round_find(txn->node.round, name, hash);
+    key = key != NULL ? key : gb_commit_group_find(txn->node.group, name, hash);
     return key != NULL && key->write == GB_TXN_PUT ? key : NULL;
 }
 
@@ -36,7 +36,7 @@ static int empty_slot(struct gb_txn *txn, struct goblin_slice name)
         return GOBLIN_OK;
     }
     const struct gb_txn_key *earlier =
-        gb_round_find(txn->node.round, name, gb_key_filter_hash(name));
+        gb_commit_group_find(txn->node.group, name, gb_key_filter_hash(name));
     if (earlier != NULL && earlier->seen == GB_TXN_PRESENT) {
         return -ENOSPC;
     }
@@ -73,8 +73,8 @@ static int repeat_if_transient(struct gb_txn *txn, int rc)
 {
     if (rc == GB_KV_ENOTLEADER || rc == GB_KV_EUNKNOWN || rc == -EBUSY) {
         gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);
-    } else if (rc == -ENOSPC && !gb_round_is_empty(txn->node.round)) {
-        gb_round_leave(txn); /* the earlier members may hold the reserve */
+    } else if (rc == -ENOSPC && !gb_commit_group_is_empty(txn->node.group)) {
+        gb_commit_group_leave(txn); /* the earlier members may hold the reserve */
     } else if (rc >= 0 && rc != GOBLIN_OK) {
         gb_txn_stop(txn, GB_TXN_CONFLICT);
     }
@@ -95,7 +95,7 @@ static int upload(struct gb_txn *txn, struct gb_txn_key *key, const struct gb_tx
                                   part->effect == GB_TXN_PART_REPLACES ? GB_BACKEND_USE_RESERVE : 0,
                               .fill = part->fill,
                               .arg = part->arg};
-    if (!gb_round_require_long(txn)) {
+    if (!gb_commit_group_require_long(txn)) {
         return -ECANCELED;
     }
     int rc = empty_slot(txn, put.key);
@@ -149,7 +149,7 @@ int gb_node_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
         return GOBLIN_EKEY;
     }
     GB_ASSERT(owner->seen != GB_TXN_UNSEEN || owner->write != GB_TXN_NO_WRITE);
-    if (!gb_round_admits_part(txn, key, part)) {
+    if (!gb_commit_group_admits_part(txn, key, part)) {
         return part->effect == GB_TXN_PART_REPLACES ? repeat_if_transient(txn, -ENOSPC) : -ENOSPC;
     }
     const bool may_wait =

@@ -2,8 +2,8 @@
 #include "server/txn/node/node_reads.h"
 
 #include "base/assert.h"
+#include "server/txn/node/committer.h"
 #include "server/txn/node/node_calls.h"
-#include "server/txn/node/rounds.h"
 
 static const struct gb_replicated_ops *ops_of(const struct gb_txn *txn)
 {
@@ -46,10 +46,10 @@ bool gb_node_reads_begin(struct gb_txn *txn)
     if (txn->attempt.epoch != 0 || !gb_txn_is_running(txn)) {
         return gb_txn_is_running(txn);
     }
-    if (txn->node.round == NULL && txn->node.fenced < txn->node.own_end) {
+    if (txn->node.group == NULL && txn->node.fenced < txn->node.own_end) {
         return gb_txn_stop(txn, GB_TXN_NEEDS_FENCE);
     }
-    if (txn->node.round == NULL && txn->node.pauses_log && !pause_log(txn)) {
+    if (txn->node.group == NULL && txn->node.pauses_log && !pause_log(txn)) {
         return false;
     }
     const struct gb_replica replica = gb_txn_replica(txn);
@@ -135,7 +135,7 @@ static void prepare_repeat(struct gb_txn *txn, bool has_conditions)
         return;
     }
     if (has_conditions && gb_txn_replica(txn).leads) {
-        txn->place = GB_TXN_IN_ROUND;
+        txn->place = GB_TXN_IN_COMMIT_GROUP;
     } else {
         txn->node.pauses_log = true;
     }

@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "server/txn/node/committer.h"
 #include "server/txn/node/node_calls.h"
-#include "server/txn/node/rounds.h"
 
 #define OPS_MAX     512u
 #define NAMES_BYTES (32 * GB_KIB)

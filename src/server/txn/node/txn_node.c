@@ -1,19 +1,19 @@
 /* Fills in the table of operations for a cluster node: see txn_node.h. */
 #include "server/txn/node/txn_node.h"
 
+#include "server/txn/node/committer.h"
 #include "server/txn/node/node_calls.h"
 #include "server/txn/node/node_parts.h"
 #include "server/txn/node/node_reads.h"
-#include "server/txn/node/rounds.h"
 
 #define JOINED_MAX 254u /* other clients wait meanwhile */
 
 static bool expect_writes(struct gb_txn *txn)
 {
-    if (txn->node.round != NULL) {
+    if (txn->node.group != NULL) {
         return gb_txn_is_running(txn);
     }
-    return gb_txn_replica(txn).leads ? gb_txn_require(txn, GB_TXN_IN_ROUND)
+    return gb_txn_replica(txn).leads ? gb_txn_require(txn, GB_TXN_IN_COMMIT_GROUP)
                                      : gb_txn_fail(txn, GB_KV_ENOTLEADER);
 }
 
@@ -24,7 +24,7 @@ static bool may_write(const struct gb_txn *txn)
 
 static bool trim(struct gb_txn *txn)
 {
-    if (txn->node.round == NULL) {
+    if (txn->node.group == NULL) {
         gb_node_reads_trim(txn);
     }
     return gb_txn_check(txn);
@@ -32,12 +32,12 @@ static bool trim(struct gb_txn *txn)
 
 /* A walk adds no conditions to its round. So the store must be current, the round must have no
  * earlier writes, and the other thread must not commit meanwhile. */
-static bool prepare_walk_in_round(struct gb_txn *txn)
+static bool prepare_walk_in_commit_group(struct gb_txn *txn)
 {
-    if (!gb_round_is_empty(txn->node.round)) {
-        return gb_round_leave(txn);
+    if (!gb_commit_group_is_empty(txn->node.group)) {
+        return gb_commit_group_leave(txn);
     }
-    return gb_round_lock_walk(txn) && gb_node_reads_await_store(txn);
+    return gb_commit_group_lock_walk(txn) && gb_node_reads_await_store(txn);
 }
 
 static bool publish(struct gb_txn *txn)
@@ -46,7 +46,7 @@ static bool publish(struct gb_txn *txn)
         return gb_txn_is_running(txn);
     }
     txn->attempt.reads.needs_index = true;
-    return txn->node.round == NULL || prepare_walk_in_round(txn);
+    return txn->node.group == NULL || prepare_walk_in_commit_group(txn);
 }
 
 static bool write_through(struct gb_txn *txn)
@@ -59,33 +59,33 @@ static bool expect_value(struct gb_txn *txn, uint64_t size)
     if (size <= GB_KV_BYTES_MAX) {
         return gb_txn_is_running(txn);
     }
-    return gb_txn_expect_writes(txn) && gb_round_require_long(txn);
+    return gb_txn_expect_writes(txn) && gb_commit_group_require_long(txn);
 }
 
 static int64_t read_clock_ms(const struct gb_txn *txn)
 {
     const struct gb_replica replica = gb_txn_replica(txn);
-    if (txn->node.round == NULL) {
+    if (txn->node.group == NULL) {
         return replica.now_ms;
     }
-    return gb_round_time_ms(txn->node.round, replica.steady_ms);
+    return gb_commit_group_time_ms(txn->node.group, replica.steady_ms);
 }
 
 static struct gb_txn_key *open_key(struct gb_txn *txn, struct goblin_slice name, uint64_t hash)
 {
-    if (gb_node_reads_begin(txn) && txn->node.round != NULL) {
-        gb_round_lock_key(txn, hash);
+    if (gb_node_reads_begin(txn) && txn->node.group != NULL) {
+        gb_commit_group_lock_key(txn, hash);
     }
     struct gb_txn_key *key = gb_txn_add_key(txn, name, hash);
-    if (key != NULL && txn->node.round != NULL) {
-        gb_round_inherit(txn, key);
+    if (key != NULL && txn->node.group != NULL) {
+        gb_commit_group_inherit(txn, key);
     }
     return key;
 }
 
 static bool hides(const struct gb_txn *txn, const struct goblin_info *info)
 {
-    return txn->node.round != NULL && gb_round_hides(txn->node.round, info);
+    return txn->node.group != NULL && gb_commit_group_hides(txn->node.group, info);
 }
 
 /* A transaction that was admitted keeps its keys if their slot leaves meanwhile. */
@@ -102,7 +102,7 @@ static int stat_key(struct gb_txn *txn, struct goblin_slice name, struct goblin_
 /* Most of a request is left for the next transaction, whose size is unknown. */
 static bool shares_wait(const struct gb_txn *txn)
 {
-    return txn->node.round != NULL && !txn->node.is_long && txn->joined.count < JOINED_MAX &&
+    return txn->node.group != NULL && !txn->node.is_long && txn->joined.count < JOINED_MAX &&
            txn->attempt.key_count < GB_KV_ITEMS_MAX / 4 &&
            txn->attempt.value_bytes < GB_TXN_WINDOW_BYTES;
 }
@@ -110,19 +110,19 @@ static bool shares_wait(const struct gb_txn *txn)
 /* The earlier members of its round keep their memory until it has ended. */
 static bool prepare_memory_wait(struct gb_txn *txn)
 {
-    if (txn->node.round != NULL && !gb_round_is_empty(txn->node.round)) {
-        return gb_round_leave(txn);
+    if (txn->node.group != NULL && !gb_commit_group_is_empty(txn->node.group)) {
+        return gb_commit_group_leave(txn);
     }
     return gb_txn_is_running(txn);
 }
 
 static void fini(struct gb_txns *txns)
 {
-    gb_rounds_destroy(txns->rounds);
+    gb_committer_destroy(txns->committer);
 }
 
 static const struct gb_txn_ops node_ops = {
-    .write_place = GB_TXN_IN_ROUND,
+    .write_place = GB_TXN_IN_COMMIT_GROUP,
     .holds_reserve = true,
     .may_write = may_write,
     .expect_writes = expect_writes,
@@ -145,7 +145,7 @@ static const struct gb_txn_ops node_ops = {
     .find_pending_part = gb_node_parts_find_pending,
     .expect_value = expect_value,
     .prepare_memory_wait = prepare_memory_wait,
-    .submit = gb_rounds_submit,
+    .submit = gb_committer_submit,
     .await_fence = gb_node_reads_await_fence,
     .check_reads = gb_node_reads_check,
     .fini = fini,
@@ -153,7 +153,7 @@ static const struct gb_txn_ops node_ops = {
 
 int gb_txns_replicate(struct gb_txns *txns)
 {
-    const int rc = gb_rounds_create(&txns->rounds);
+    const int rc = gb_committer_create(&txns->committer);
     if (rc == GOBLIN_OK) {
         txns->ops = &node_ops;
     }

@@ -19,36 +19,36 @@
 #include <time.h>
 
 #include "base/parts.h"
-#include "server/txn/node/rounds.h"
+#include "server/txn/node/committer.h"
 
 #define AHEAD_MAX_MS (GB_TXN_TIMEOUT_MS / 2)
 
-void gb_round_plan_ahead(const struct gb_round *round, struct gb_txn *txn)
+void gb_commit_group_plan_ahead(const struct gb_commit_group *group, struct gb_txn *txn)
 {
     const struct gb_replica replica = gb_txn_replica(txn);
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
         const int64_t expires_ms = key->info.expires_ms;
         if (key->seen == GB_TXN_PRESENT && expires_ms != 0 && expires_ms <= replica.now_ms) {
-            const uint64_t took_ms = (uint64_t)(replica.steady_ms - round->start.steady_ms) + 1;
+            const uint64_t took_ms = (uint64_t)(replica.steady_ms - group->start.steady_ms) + 1;
             txn->node.ahead_ms = (uint32_t)gb_min(2 * took_ms, AHEAD_MAX_MS);
             return;
         }
     }
 }
 
-bool gb_round_hides(const struct gb_round *round, const struct goblin_info *info)
+bool gb_commit_group_hides(const struct gb_commit_group *group, const struct goblin_info *info)
 {
     /* A collection with parts stays visible. A new one under its key would upload over those parts,
      * which readers still need. */
-    return round->moment_ms != 0 && info->expires_ms != 0 &&
-           info->expires_ms <= gb_round_time_ms(round, round->start.steady_ms) &&
+    return group->moment_ms != 0 && info->expires_ms != 0 &&
+           info->expires_ms <= gb_commit_group_time_ms(group, group->start.steady_ms) &&
            gb_parts_slots(info->marks, info->flags) == 0;
 }
 
-void gb_round_await_moment(const struct gb_round *round, const struct gb_txn *txn)
+void gb_commit_group_await_moment(const struct gb_commit_group *group, const struct gb_txn *txn)
 {
-    while (round->moment_ms != 0) {
-        const int64_t left_ms = round->moment_ms - gb_txn_replica(txn).steady_ms;
+    while (group->moment_ms != 0) {
+        const int64_t left_ms = group->moment_ms - gb_txn_replica(txn).steady_ms;
         if (left_ms <= 0) {
             return;
         }

@@ -1,5 +1,5 @@
 /*
- * Keeps the rounds of the two threads (rounds.h) from using the same keys.
+ * Keeps the rounds of the two threads (committer.h) from using the same keys.
  *
  * Problem: The conditions of a round make it safe beside the other thread's. But a long transaction
  * would lose against every short one on a busy key, and upload its value again each time.
@@ -18,38 +18,40 @@
  *
  * Threads: that of the round. All atomics are sequentially consistent.
  */
-#ifndef GB_SERVER_ROUND_LOCKS_H
-#define GB_SERVER_ROUND_LOCKS_H
+#ifndef GB_SERVER_COMMIT_GROUP_LOCKS_H
+#define GB_SERVER_COMMIT_GROUP_LOCKS_H
 
 #include <pthread.h>
 
 #include "server/txn/txn.h"
 
-#define GB_ROUND_LOCK_SLOTS 32768u
+#define GB_COMMIT_GROUP_LOCK_SLOTS 32768u
 
-enum gb_round_kind { GB_ROUND_SHORT, GB_ROUND_LONG, GB_ROUND_KINDS };
+enum gb_commit_group_kind { GB_COMMIT_GROUP_SHORT, GB_COMMIT_GROUP_LONG, GB_COMMIT_GROUP_KINDS };
 
-struct gb_round_locks {
-    _Atomic uint16_t running[GB_ROUND_KINDS]; /* the number of each thread's round; 0: none */
-    uint16_t last[GB_ROUND_KINDS];            /* each used by that thread */
+struct gb_commit_group_locks {
+    _Atomic uint16_t
+        running[GB_COMMIT_GROUP_KINDS];   /* the number of each thread's round; 0: none */
+    uint16_t last[GB_COMMIT_GROUP_KINDS]; /* each used by that thread */
     _Atomic bool long_has_all;
     pthread_mutex_t lock; /* for `short_ended`; a leaf lock */
     pthread_cond_t short_ended;
-    _Atomic uint16_t slots[GB_ROUND_LOCK_SLOTS];
+    _Atomic uint16_t slots[GB_COMMIT_GROUP_LOCK_SLOTS];
 };
 
 /* The struct must be zeroed before. */
-void gb_round_locks_init(struct gb_round_locks *locks);
-void gb_round_locks_fini(struct gb_round_locks *locks);
+void gb_commit_group_locks_init(struct gb_commit_group_locks *locks);
+void gb_commit_group_locks_fini(struct gb_commit_group_locks *locks);
 /* These enclose a round. The second releases all its locks. */
-void gb_round_locks_begin(struct gb_round_locks *locks, enum gb_round_kind kind);
-void gb_round_locks_end(struct gb_round_locks *locks, enum gb_round_kind kind);
+void gb_commit_group_locks_begin(struct gb_commit_group_locks *locks,
+                                 enum gb_commit_group_kind kind);
+void gb_commit_group_locks_end(struct gb_commit_group_locks *locks, enum gb_commit_group_kind kind);
 
 /* These take a lock for the transaction's round. A short transaction that has to wait ends its
- * attempt, and gets an `awaited_round`. They return gb_txn_is_running. */
-bool gb_round_lock_key(struct gb_txn *txn, uint64_t hash);
-bool gb_round_lock_walk(struct gb_txn *txn);
+ * attempt, and gets an `awaited_group`. They return gb_txn_is_running. */
+bool gb_commit_group_lock_key(struct gb_txn *txn, uint64_t hash);
+bool gb_commit_group_lock_walk(struct gb_txn *txn);
 /* Only for a long transaction. */
-void gb_round_lock_commit(struct gb_txn *txn);
+void gb_commit_group_lock_commit(struct gb_txn *txn);
 
 #endif

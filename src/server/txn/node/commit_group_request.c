@@ -1,5 +1,5 @@
 /*
- * Commits the keys of a round as one request: see rounds.h.
+ * Commits the keys of a round as one request: see committer.h.
  *
  * A large round is described one fragment at a time, so that it needs no array of all its keys. If
  * it has a long value, all parts but the last are logged first. The last part is the first fragment
@@ -10,9 +10,9 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/rng.h"
+#include "server/txn/node/committer.h"
 #include "server/txn/node/node_calls.h"
 #include "server/txn/node/node_reads.h"
-#include "server/txn/node/rounds.h"
 
 /* For each key: the memory of a fragment, and that of the encoded request besides keys and
  * values. */
@@ -23,16 +23,16 @@
 #define WALL_DRIFT_MS  520
 #define WALL_STEP_MS   50
 
-uint64_t gb_round_commit_bytes(const struct gb_round *round, struct gb_round_size size,
-                               size_t key_count)
+uint64_t gb_commit_group_request_bytes(const struct gb_commit_group *group,
+                                       struct gb_commit_group_size size, size_t key_count)
 {
-    if (!gb_round_is_large(size)) {
+    if (!gb_commit_group_is_large(size)) {
         return key_count * ITEM_BYTES;
     }
     uint64_t encoded = size.bytes + size.keys * ENCODED_BYTES;
-    if (round->long_put != NULL) {
+    if (group->long_put != NULL) {
         /* Only one part is in memory, as it is read and as it is encoded. */
-        encoded = encoded - round->long_put->value.len + 2 * GB_ROUND_PART_BYTES;
+        encoded = encoded - group->long_put->value.len + 2 * GB_COMMIT_GROUP_PART_BYTES;
     }
     return gb_min(size.keys, GB_KV_ITEMS_MAX) * ITEM_BYTES + encoded;
 }
@@ -87,7 +87,7 @@ static enum stage stage_of(const struct gb_txn_key *key)
 
 /* A position in the round's keys, which are visited once for each stage. */
 struct fragments {
-    const struct gb_round *round;
+    const struct gb_commit_group *group;
     int64_t now_ms;
     enum stage stage;
     size_t next_bucket;
@@ -103,24 +103,24 @@ static bool is_in_stage(const struct fragments *fragments, const struct gb_txn_k
     if (fragments->stage == CONDITIONS) {
         return key->seen != GB_TXN_UNSEEN;
     }
-    return key->write != GB_TXN_NO_WRITE && key != fragments->round->long_put &&
+    return key->write != GB_TXN_NO_WRITE && key != fragments->group->long_put &&
            stage_of(key) == fragments->stage;
 }
 
 /* Moves to the next key that needs a condition or an operation. */
 static void advance(struct fragments *fragments)
 {
-    const struct gb_round *round = fragments->round;
+    const struct gb_commit_group *group = fragments->group;
     const struct gb_txn_key *key = fragments->key != NULL ? fragments->key->next_in_bucket : NULL;
     size_t bucket = fragments->next_bucket;
     while (fragments->stage < STAGES) {
-        while (key == NULL && bucket < round->bucket_count) {
-            key = round->buckets[bucket++];
+        while (key == NULL && bucket < group->bucket_count) {
+            key = group->buckets[bucket++];
         }
         if (key == NULL) {
             fragments->stage++;
             /* Most rounds have no parts, and skip the walks for those. */
-            bucket = round->has_parts || fragments->stage == OTHER_KEYS ? 0 : round->bucket_count;
+            bucket = group->has_parts || fragments->stage == OTHER_KEYS ? 0 : group->bucket_count;
         } else if (is_in_stage(fragments, key)) {
             break;
         } else {
@@ -173,17 +173,18 @@ static void next_fragment(struct gb_kv_request *fragment)
 /* ---- the request ---------------------------------------------------------------------------- */
 
 /* Returns whether the times that the members have read and written are still right. */
-static bool is_clock_valid(const struct gb_round *round, const struct gb_txn *txn,
+static bool is_clock_valid(const struct gb_commit_group *group, const struct gb_txn *txn,
                            const struct gb_replica *replica)
 {
-    if (replica->offset_ms != round->start.offset_ms) {
+    if (replica->offset_ms != group->start.offset_ms) {
         return false; /* the expiries that were read since then refer to another clock */
     }
-    if (!round->has_wall_time) {
+    if (!group->has_wall_time) {
         return true;
     }
     /* A duration is right on any steady clock, but an absolute time only on the wall clock. */
-    return llabs(replica->now_ms - gb_round_time_ms(round, replica->steady_ms)) <= WALL_STEP_MS &&
+    return llabs(replica->now_ms - gb_commit_group_time_ms(group, replica->steady_ms)) <=
+               WALL_STEP_MS &&
            llabs(replica->now_ms - gb_loop_read_wall_ms(txn->loop)) <= WALL_DRIFT_MS;
 }
 
@@ -202,11 +203,11 @@ static int send_part(struct gb_txn *txn, const struct gb_kv_part *part, const st
 
 /* Ends an upload without a write, so that the leader can admit the next one at once. No object has
  * version 0. Returns GOBLIN_CHANGED. */
-static int cancel_upload(const struct gb_round *round, struct gb_txn *txn,
+static int cancel_upload(const struct gb_commit_group *group, struct gb_txn *txn,
                          const struct gb_kv_part *last, const void *last_bytes)
 {
     const struct gb_kv_op put = {.kind = GB_KV_PUT,
-                                 .key = gb_txn_name(round->long_put),
+                                 .key = gb_txn_name(group->long_put),
                                  .value = {last_bytes, last->size - last->offset},
                                  .condition = GOBLIN_IF_VERSION};
     (void)send_part(txn, last, &put);
@@ -214,17 +215,17 @@ static int cancel_upload(const struct gb_round *round, struct gb_txn *txn,
 }
 
 /* Sends the round's request. If it has a long value, `last` has the last part of that. */
-static int send_request(struct gb_round *round, struct gb_txn *txn, const struct gb_kv_part *last,
-                        const void *last_bytes)
+static int send_request(struct gb_commit_group *group, struct gb_txn *txn,
+                        const struct gb_kv_part *last, const void *last_bytes)
 {
-    gb_round_await_moment(round, txn);
+    gb_commit_group_await_moment(group, txn);
     const struct gb_replica replica = gb_txn_replica(txn);
-    if (!is_clock_valid(round, txn, &replica)) {
-        return last != NULL ? cancel_upload(round, txn, last, last_bytes) : GOBLIN_CHANGED;
+    if (!is_clock_valid(group, txn, &replica)) {
+        return last != NULL ? cancel_upload(group, txn, last, last_bytes) : GOBLIN_CHANGED;
     }
-    struct fragments fragments = {.round = round,
-                                  .now_ms = gb_round_time_ms(round, replica.steady_ms),
-                                  .capacity = gb_min(round->size.keys, GB_KV_ITEMS_MAX)};
+    struct fragments fragments = {.group = group,
+                                  .now_ms = gb_commit_group_time_ms(group, replica.steady_ms),
+                                  .capacity = gb_min(group->size.keys, GB_KV_ITEMS_MAX)};
     if (fragments.capacity == 0) {
         return GOBLIN_OK;
     }
@@ -238,15 +239,15 @@ static int send_request(struct gb_round *round, struct gb_txn *txn, const struct
 
     struct gb_kv_request request = {.part = last,
                                     .fragments = &fragments,
-                                    .is_paid = gb_round_is_large(round->size),
-                                    .leader_only = round->has_writes,
+                                    .is_paid = gb_commit_group_is_large(group->size),
+                                    .leader_only = group->has_writes,
                                     .ends_with_term = true,
                                     .ttl_start_ms = replica.steady_ms};
     struct gb_kv_op put;
     if (last == NULL) {
         next_fragment(&request);
     } else {
-        put = describe_write(round->long_put, fragments.now_ms);
+        put = describe_write(group->long_put, fragments.now_ms);
         put.value = (struct goblin_slice){last_bytes, last->size - last->offset};
         request.ops = &put;
         request.op_count = 1;
@@ -259,25 +260,25 @@ static int send_request(struct gb_round *round, struct gb_txn *txn, const struct
 
 /* ---- uploads -------------------------------------------------------------------------------- */
 
-static int upload(struct gb_round *round, struct gb_txn *txn, unsigned char *window)
+static int upload(struct gb_commit_group *group, struct gb_txn *txn, unsigned char *window)
 {
-    const struct gb_bytes *value = &round->long_put->value;
+    const struct gb_bytes *value = &group->long_put->value;
     struct gb_kv_part part = {.upload = gb_rng_mix(gb_clock_ns()) | 1, .size = value->len};
-    const int64_t until_ms = round->start.steady_ms + UPLOAD_WAIT_MS;
+    const int64_t until_ms = group->start.steady_ms + UPLOAD_WAIT_MS;
     struct gb_kv_op put = {
-        .kind = GB_KV_PUT, .key = gb_txn_name(round->long_put), .value = {window, 0}};
+        .kind = GB_KV_PUT, .key = gb_txn_name(group->long_put), .value = {window, 0}};
     int rc = 0;
     do {
         rc = send_part(txn, &part, &put);
     } while (rc == -EAGAIN && gb_txn_replica(txn).steady_ms < until_ms);
 
     while (rc == GOBLIN_OK) {
-        const size_t len = gb_min(part.size - part.offset, GB_ROUND_PART_BYTES);
+        const size_t len = gb_min(part.size - part.offset, GB_COMMIT_GROUP_PART_BYTES);
         if (!gb_txn_copy(txn, value, part.offset, window, len)) {
             return -EIO;
         }
         if (part.offset + len == part.size) {
-            rc = send_request(round, txn, &part, window);
+            rc = send_request(group, txn, &part, window);
             break;
         }
         put.value.len = len;
@@ -287,16 +288,16 @@ static int upload(struct gb_round *round, struct gb_txn *txn, unsigned char *win
     return rc == -EAGAIN ? -EBUSY : rc;
 }
 
-int gb_round_commit(struct gb_round *round, struct gb_txn *txn)
+int gb_commit_group_submit(struct gb_commit_group *group, struct gb_txn *txn)
 {
     if (txn->node.is_long) {
-        gb_round_lock_commit(txn);
+        gb_commit_group_lock_commit(txn);
     }
-    if (round->long_put == NULL) {
-        return send_request(round, txn, NULL, NULL);
+    if (group->long_put == NULL) {
+        return send_request(group, txn, NULL, NULL);
     }
-    unsigned char *window = malloc(GB_ROUND_PART_BYTES);
-    const int rc = window != NULL ? upload(round, txn, window) : -ENOMEM;
+    unsigned char *window = malloc(GB_COMMIT_GROUP_PART_BYTES);
+    const int rc = window != NULL ? upload(group, txn, window) : -ENOMEM;
     free(window);
     return rc;
 }

@@ -11,7 +11,7 @@
  */
 #include "backup/effect.h"
 #include "base/parts.h"
-#include "server/txn/node/rounds.h"
+#include "server/txn/node/committer.h"
 
 #define OBJECT_BYTES_MAX (8 * GB_KIB) /* that the quota charges besides a key and its value */
 
@@ -22,10 +22,11 @@ static bool changes_size(const struct gb_txn_key *key)
 
 /* Returns `info` with the key's object before this member's write, or NULL if there is none. An
  * expired one counts until it is removed. */
-static const struct goblin_info *find_before(struct gb_round *round, const struct gb_txn *txn,
-                                             const struct gb_txn_key *key, struct goblin_info *info)
+static const struct goblin_info *find_before(struct gb_commit_group *group,
+                                             const struct gb_txn *txn, const struct gb_txn_key *key,
+                                             struct goblin_info *info)
 {
-    const struct gb_txn_key *earlier = gb_round_find(round, gb_txn_name(key), key->hash);
+    const struct gb_txn_key *earlier = gb_commit_group_find(group, gb_txn_name(key), key->hash);
     if (earlier != NULL && changes_size(earlier)) {
         *info = (struct goblin_info){.size = earlier->value.len};
         return earlier->write == GB_TXN_PUT ? info : NULL;
@@ -51,19 +52,19 @@ static void count_write(struct gb_quota_use *use, const struct gb_txn_key *key,
 }
 
 /* Starts the count with the members that have joined without one. */
-static void count_earlier_members(struct gb_round *round, struct goblin *store)
+static void count_earlier_members(struct gb_commit_group *group, struct goblin *store)
 {
-    for (size_t i = 0; i < round->bucket_count; i++) {
-        for (const struct gb_txn_key *key = round->buckets[i]; key != NULL;
+    for (size_t i = 0; i < group->bucket_count; i++) {
+        for (const struct gb_txn_key *key = group->buckets[i]; key != NULL;
              key = key->next_in_bucket) {
             struct goblin_info stored;
             if (changes_size(key)) {
                 const int rc = goblin_stat(store, gb_txn_name(key), &stored);
-                count_write(&round->quota.growth, key, rc == GOBLIN_OK ? &stored : NULL);
+                count_write(&group->quota.growth, key, rc == GOBLIN_OK ? &stored : NULL);
             }
         }
     }
-    round->quota.is_counted = true;
+    group->quota.is_counted = true;
 }
 
 static struct gb_quota_use read_left(const struct gb_txn *txn)
@@ -81,17 +82,17 @@ static struct gb_quota_use read_reserve(const struct gb_txn *txn)
     return gb_kv_quota_reserve(quota, status.max_value_bytes);
 }
 
-bool gb_round_is_near_quota(const struct gb_round *round, const struct gb_txn *txn,
-                            struct gb_round_size size)
+bool gb_commit_group_is_near_quota(const struct gb_commit_group *group, const struct gb_txn *txn,
+                                   struct gb_commit_group_size size)
 {
     const struct gb_quota_use left = read_left(txn);
-    return round->quota.is_counted || (int64_t)size.keys > left.keys ||
+    return group->quota.is_counted || (int64_t)size.keys > left.keys ||
            (int64_t)size.bytes > left.key_bytes ||
            (int64_t)(2 * size.bytes + size.keys * OBJECT_BYTES_MAX) > left.bytes;
 }
 
-bool gb_round_admits_part(const struct gb_txn *txn, const struct gb_txn_key *key,
-                          const struct gb_txn_new_part *part)
+bool gb_commit_group_admits_part(const struct gb_txn *txn, const struct gb_txn_key *key,
+                                 const struct gb_txn_new_part *part)
 {
     struct gb_quota_use growth = {0};
     count_change(&growth, key, NULL, &(struct goblin_info){.size = part->size});
@@ -110,20 +111,20 @@ bool gb_round_admits_part(const struct gb_txn *txn, const struct gb_txn_key *key
     return false;
 }
 
-bool gb_round_check_quota(struct gb_round *round, struct gb_txn *txn)
+bool gb_commit_group_check_quota(struct gb_commit_group *group, struct gb_txn *txn)
 {
     struct gb_backend *backend = txn->loop->backend;
-    if (!round->quota.is_counted) {
-        count_earlier_members(round, txn->loop->store);
+    if (!group->quota.is_counted) {
+        count_earlier_members(group, txn->loop->store);
     }
-    struct gb_quota_use sum = round->quota.growth;
+    struct gb_quota_use sum = group->quota.growth;
     struct gb_quota_use own = {0};
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
         if (!changes_size(key)) {
             continue;
         }
         struct goblin_info info;
-        const struct goblin_info *before = find_before(round, txn, key, &info);
+        const struct goblin_info *before = find_before(group, txn, key, &info);
         count_write(&sum, key, before);
         /* Old parts only make up for new ones, which are stored already. */
         if (txn->attempt.reserve_parts == 0 || gb_parts_slot_of(gb_txn_name(key)) < 0) {
@@ -137,6 +138,6 @@ bool gb_round_check_quota(struct gb_round *round, struct gb_txn *txn)
         backend->ops->replicated->count_refusal(backend);
         return gb_txn_fail(txn, -ENOSPC);
     }
-    round->quota.growth = sum;
+    group->quota.growth = sum;
     return true;
 }

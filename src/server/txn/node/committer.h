@@ -16,7 +16,7 @@
  *
  * An upload can take a second. So a *long* transaction, which writes more than one request takes or
  * uploads a table, leaves its round. It is repeated on a second thread, in a round of its own,
- * while the first continues with the transactions that use other keys (round_locks.h).
+ * while the first continues with the transactions that use other keys (commit_group_locks.h).
  *
  * For example, three INCRs of a key at version 7 with the value 10 give the replies 11, 12 and 13,
  * and the request "if its version is 7, put 13".
@@ -25,26 +25,26 @@
  * applied this one, and the two threads use different keys, so Redis clients cause no conflicts
  * among themselves. A hold ends with its round, and only progress depends on it.
  */
-#ifndef GB_SERVER_TXN_ROUNDS_H
-#define GB_SERVER_TXN_ROUNDS_H
+#ifndef GB_SERVER_TXN_COMMITTER_H
+#define GB_SERVER_TXN_COMMITTER_H
 
-#include "server/txn/node/round_locks.h"
+#include "server/txn/node/commit_group_locks.h"
 #include "server/txn/node/txn_node.h"
 #include "server/txn/txn_internal.h"
 
 /* Starts the threads. Errors: -ENOMEM, -EAGAIN. */
-int gb_rounds_create(struct gb_rounds **out);
+int gb_committer_create(struct gb_committer **out);
 /* No transaction may be running. */
-void gb_rounds_destroy(struct gb_rounds *rounds);
+void gb_committer_destroy(struct gb_committer *committer);
 /* Queues an attempt. gb_txn_conclude follows its round. Threads: the transaction's loop. */
-void gb_rounds_submit(struct gb_txn *txn);
+void gb_committer_submit(struct gb_txn *txn);
 
-/* ---- round.c. Threads: that of the round ---------------------------------------------------- */
+/* ---- commit_group.c. Threads: that of the round ---------------------------------------------------- */
 
-#define GB_ROUND_BUCKETS 1024u
+#define GB_COMMIT_GROUP_BUCKETS 1024u
 
-struct gb_round {
-    struct gb_round_size {
+struct gb_commit_group {
+    struct gb_commit_group_size {
         size_t keys;
         uint64_t bytes;
     } size; /* of the request at most: keys that several members use count for each */
@@ -58,75 +58,76 @@ struct gb_round {
     bool has_wall_time;      /* of any member's attempt */
     bool has_writes;
     bool has_parts; /* some key is that of a part */
-    struct gb_round_locks *locks;
+    struct gb_commit_group_locks *locks;
     /* Each key as its last member has left it. A member with many keys brings a larger table. */
     struct gb_txn_key **buckets;
     size_t bucket_count; /* a power of two */
-    struct gb_txn_key *own_buckets[GB_ROUND_BUCKETS];
+    struct gb_txn_key *own_buckets[GB_COMMIT_GROUP_BUCKETS];
     struct gb_txn_key *long_put; /* the key whose value is uploaded, or NULL */
 };
 
 /* Returns whether the request of such a round needs several fragments. */
-static inline bool gb_round_is_large(struct gb_round_size size)
+static inline bool gb_commit_group_is_large(struct gb_commit_group_size size)
 {
     return size.keys > GB_KV_ITEMS_MAX || size.bytes > GB_KV_BYTES_MAX;
 }
 
-static inline bool gb_round_is_empty(const struct gb_round *round)
+static inline bool gb_commit_group_is_empty(const struct gb_commit_group *group)
 {
-    return round->members == 0;
+    return group->members == 0;
 }
 
-static inline int64_t gb_round_time_ms(const struct gb_round *round, int64_t steady_ms)
+static inline int64_t gb_commit_group_time_ms(const struct gb_commit_group *group,
+                                              int64_t steady_ms)
 {
-    if (steady_ms < round->moment_ms) {
-        steady_ms = round->moment_ms;
+    if (steady_ms < group->moment_ms) {
+        steady_ms = group->moment_ms;
     }
-    return round->start.now_ms + (steady_ms - round->start.steady_ms);
+    return group->start.now_ms + (steady_ms - group->start.steady_ms);
 }
 
 /* Returns the key of that name as the round's members have left it, or NULL. */
-const struct gb_txn_key *gb_round_find(struct gb_round *round, struct goblin_slice name,
-                                       uint64_t hash);
+const struct gb_txn_key *gb_commit_group_find(struct gb_commit_group *group,
+                                              struct goblin_slice name, uint64_t hash);
 /* Gives a key that has just been opened the state that it has in the round. */
-void gb_round_inherit(struct gb_txn *txn, struct gb_txn_key *key);
+void gb_commit_group_inherit(struct gb_txn *txn, struct gb_txn_key *key);
 /* Adds an attempt whose body has run, or ends that attempt. Returns whether others may follow. */
-bool gb_round_add(struct gb_round *round, struct gb_txn *txn);
+bool gb_commit_group_add(struct gb_commit_group *group, struct gb_txn *txn);
 /* Ends an attempt, so that the next one has a round of its own. Returns false. */
-bool gb_round_leave(struct gb_txn *txn);
+bool gb_commit_group_leave(struct gb_txn *txn);
 /* Returns whether the attempt runs on the thread for long transactions. If not, it ends. */
-bool gb_round_require_long(struct gb_txn *txn);
+bool gb_commit_group_require_long(struct gb_txn *txn);
 
-/* ---- round_ahead.c. Threads: that of the round ---------------------------------------------- */
+/* ---- commit_group_ahead.c. Threads: that of the round ---------------------------------------------- */
 
 /* After a conflict: makes the next round run ahead if a key that was read has expired. */
-void gb_round_plan_ahead(const struct gb_round *round, struct gb_txn *txn);
+void gb_commit_group_plan_ahead(const struct gb_commit_group *group, struct gb_txn *txn);
 /* Returns whether an object will have expired at the moment of a round that runs ahead. */
-bool gb_round_hides(const struct gb_round *round, const struct goblin_info *info);
+bool gb_commit_group_hides(const struct gb_commit_group *group, const struct goblin_info *info);
 /* Blocks until the clock has reached that moment. */
-void gb_round_await_moment(const struct gb_round *round, const struct gb_txn *txn);
+void gb_commit_group_await_moment(const struct gb_commit_group *group, const struct gb_txn *txn);
 
-/* ---- round_commit.c. Threads: that of the round --------------------------------------------- */
+/* ---- commit_group_request.c. Threads: that of the round --------------------------------------------- */
 
-#define GB_ROUND_PART_BYTES (512 * GB_KIB) /* of an uploaded value, in each request */
+#define GB_COMMIT_GROUP_PART_BYTES (512 * GB_KIB) /* of an uploaded value, in each request */
 
 /* Returns the memory that the commit needs for a member with that many keys. */
-uint64_t gb_round_commit_bytes(const struct gb_round *round, struct gb_round_size size,
-                               size_t key_count);
+uint64_t gb_commit_group_request_bytes(const struct gb_commit_group *group,
+                                       struct gb_commit_group_size size, size_t key_count);
 /* Returns the status of the round's request. `txn` is any of its members. */
-int gb_round_commit(struct gb_round *round, struct gb_txn *txn);
+int gb_commit_group_submit(struct gb_commit_group *group, struct gb_txn *txn);
 
-/* ---- round_quota.c. Threads: that of the round ---------------------------------------------- */
+/* ---- commit_group_quota.c. Threads: that of the round ---------------------------------------------- */
 
 /* Returns false if a round of that size surely fits. */
-bool gb_round_is_near_quota(const struct gb_round *round, const struct gb_txn *txn,
-                            struct gb_round_size size);
+bool gb_commit_group_is_near_quota(const struct gb_commit_group *group, const struct gb_txn *txn,
+                                   struct gb_commit_group_size size);
 /* Returns whether the quota can take a new part under `key`, after the attempt's pending ones. */
-bool gb_round_admits_part(const struct gb_txn *txn, const struct gb_txn_key *key,
-                          const struct gb_txn_new_part *part);
+bool gb_commit_group_admits_part(const struct gb_txn *txn, const struct gb_txn_key *key,
+                                 const struct gb_txn_new_part *part);
 /* Fails an attempt with -ENOSPC if the quota cannot take it after the earlier members.
  * Returns gb_txn_is_running. */
-bool gb_round_check_quota(struct gb_round *round, struct gb_txn *txn);
+bool gb_commit_group_check_quota(struct gb_commit_group *group, struct gb_txn *txn);
 
 /* ---- txn_delete_all.c ----------------------------------------------------------------------- */
 
