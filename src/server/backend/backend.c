@@ -77,10 +77,10 @@ static void run_change(struct gb_job *job)
 }
 
 /* Completes a change that was made on the loop, once it is on the change list. */
-static void on_change_listed(struct gb_waiter *waiter)
+static void on_change_saved(struct gb_waiter *waiter)
 {
-    struct gb_change *change = GB_CONTAINER_OF(waiter, struct gb_change, listing_waiter);
-    const int rc = gb_loop_listing_error(change->loop);
+    struct gb_change *change = GB_CONTAINER_OF(waiter, struct gb_change, save_waiter);
+    const int rc = gb_loop_save_error(change->loop);
     change->result = rc < 0 ? rc : change->result;
     change->done(change);
 }
@@ -111,14 +111,13 @@ static int change(struct gb_backend *backend, struct gb_loop *loop, struct gb_ch
 {
     struct gb_local *local = gb_local_of(backend);
     change->loop = loop;
-    if (!needs_worker(local, change) && gb_loop_may_defer_listing(loop)) {
+    if (!needs_worker(local, change) && gb_loop_may_defer_save(loop)) {
         change->result = apply_change(local->store, change, true);
         if (change->result != -EAGAIN) {
             /* Finished. Delay the acknowledgement until the change is on the change list
              * (docs/adr/0031), unless the caller does that itself. */
-            change->listing_waiter = (struct gb_waiter){.wake = on_change_listed};
-            bool unlisted =
-                !change->awaits_listing && gb_loop_await_listing(loop, &change->listing_waiter);
+            change->save_waiter = (struct gb_waiter){.wake = on_change_saved};
+            bool unlisted = !change->awaits_save && gb_loop_await_save(loop, &change->save_waiter);
             return unlisted ? GB_PENDING : change->result;
         }
     }

@@ -66,8 +66,8 @@ struct gb_change {
      * were copied from the existing object, and GOBLIN_IF_NOT_EMPTY. */
     unsigned keeps;
     /* The caller itself holds back its response until the change is on the change list
-     * (gb_conn_await_listing), so the backend does not wait for that. */
-    bool awaits_listing;
+     * (gb_conn_await_save), so the backend does not wait for that. */
+    bool awaits_save;
     /* Called on completion, only if gb_backend_change returned GB_PENDING. */
     void (*done)(struct gb_change *change);
     void *arg;
@@ -78,7 +78,7 @@ struct gb_change {
 
     struct gb_loop *loop; /* This and the following members are private to the backend. */
     struct gb_job job;
-    struct gb_waiter listing_waiter;
+    struct gb_waiter save_waiter;
 };
 
 /* Starts a change. If it finishes at once, returns its result or error, which is also in
@@ -132,7 +132,7 @@ struct gb_edit {
      * or a quarter of the network budget, whichever is larger. */
     uint64_t value_bytes;
 
-    bool awaits_listing;             /* as in struct gb_change */
+    bool awaits_save;                /* as in struct gb_change */
     const struct gb_edit_rule *rule; /* may be NULL; must live until the edit has finished */
 
     unsigned keeps; /* set by `decide`: the GOBLIN_KEEP bits, as in struct gb_change */

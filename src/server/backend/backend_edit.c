@@ -327,7 +327,7 @@ static void store_value(struct gb_edit_work *work, struct goblin_slice value)
         .value = value,
         .options = work->edit->options,
         .keeps = keeps_of(work),
-        .awaits_listing = work->edit->awaits_listing,
+        .awaits_save = work->edit->awaits_save,
         .done = on_change_done,
         .arg = work,
     };

@@ -278,7 +278,7 @@ void gb_conn_flush_soon(struct gb_conn *conn);
 /* Suspends all output until the store has put this loop's changes on its change list
  * (docs/adr/0031). Call after a change and before appending its response. Commands are still
  * processed, so the changes of a pipeline share one wait. */
-void gb_conn_await_listing(struct gb_conn *conn);
+void gb_conn_await_save(struct gb_conn *conn);
 /* The same for a wait that the session ends, and which must make a listing unnecessary. */
 size_t gb_conn_hold_output(struct gb_conn *conn);
 /* Drops the output after the length that the hold has returned. Returns false if that was SIZE_MAX,

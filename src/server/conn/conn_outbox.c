@@ -30,7 +30,7 @@ static bool has_short_reply(const struct gb_conn *conn)
         return false;
     }
     return conn->tls == NULL && !conn->blocked && !conn->flushing && !conn->in_iteration &&
-           !gb_conn_is_awaiting_listing(conn);
+           !gb_conn_is_awaiting_save(conn);
 }
 
 bool gb_outbox_add(struct gb_conn *conn)

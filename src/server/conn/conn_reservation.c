@@ -121,7 +121,7 @@ static bool is_reservation_unneeded(const struct gb_conn *conn)
         conn->pauses > 0 || conn->upload != NULL || gb_conn_tls_is_unsent(conn)) {
         return false;
     }
-    if (conn->listing_waiter.next == &conn->listing_waiter) {
+    if (conn->save_waiter.next == &conn->save_waiter) {
         return false; /* the session may still replace the output: gb_conn_hold_output */
     }
     return conn->main.first == NULL || (conn->tls == NULL && !conn->blocked && !conn->full);

@@ -408,7 +408,7 @@ static void before_sleep(uv_prepare_t *prepare)
     gb_loop_accept_fit_windows(loop);
     /* A stopping loop ends once nothing can call into it any more. */
     if (internal->stopping && internal->handles == 0 && atomic_load(&internal->jobs) == 0 &&
-        !has_posts(internal) && !internal->listing.due && !internal->listing.in_progress) {
+        !has_posts(internal) && !internal->saving.due && !internal->saving.in_progress) {
         close_handles(loop);
         return;
     }
@@ -416,7 +416,7 @@ static void before_sleep(uv_prepare_t *prepare)
     bool may_sleep = internal->options.conns->is_idle(loop) && !internal->poll_due &&
                      internal->deferred == NULL && !atomic_load(&internal->wake_bytes) &&
                      !internal->retries.is_due &&
-                     (!internal->listing.due || internal->listing.in_progress);
+                     (!internal->saving.due || internal->saving.in_progress);
     if (may_sleep) {
         (void)uv_idle_stop(&internal->busy);
     } else {
@@ -500,8 +500,8 @@ static void init_fields(struct gb_loop *loop, const struct gb_loop_options *opti
     init_queue(&loop->edit_queue, loop, &options->limits->waiters);
     init_queue(&loop->reader_queue, loop, NULL);
     init_queue(&loop->reread_queue, loop, NULL);
-    init_queue(&internal->listing.current, loop, NULL);
-    init_queue(&internal->listing.next, loop, NULL);
+    init_queue(&internal->saving.current, loop, NULL);
+    init_queue(&internal->saving.next, loop, NULL);
     TAILQ_INIT(&internal->retries.waiters);
     gb_loop_capacity_init(loop);
     (void)pthread_mutex_init(&internal->posts_lock, NULL);

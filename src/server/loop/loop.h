@@ -212,15 +212,15 @@ void gb_loop_leave(struct gb_wait_queue *queue, struct gb_waiter *waiter);
 
 /* Waits until the store has put this loop's changes on its change list (docs/adr/0031). Call after
  * a change and before acknowledging it. Returns false if no wait is needed. Returns true if the
- * waiter will be woken later, unless gb_loop_leave_listing cancels that. May be called again while
+ * waiter will be woken later, unless gb_loop_leave_save cancels that. May be called again while
  * the waiter is queued. */
-bool gb_loop_await_listing(struct gb_loop *loop, struct gb_waiter *waiter);
-void gb_loop_leave_listing(struct gb_loop *loop, struct gb_waiter *waiter);
+bool gb_loop_await_save(struct gb_loop *loop, struct gb_waiter *waiter);
+void gb_loop_leave_save(struct gb_loop *loop, struct gb_waiter *waiter);
 /* For a woken waiter: returns 0, or the error for which a kill may undo its change. */
-int gb_loop_listing_error(const struct gb_loop *loop);
+int gb_loop_save_error(const struct gb_loop *loop);
 /* Returns false after such an error, until the store has recovered. Changes must then be made on a
  * worker, which learns of an error before the response is written. */
-bool gb_loop_may_defer_listing(struct gb_loop *loop);
+bool gb_loop_may_defer_save(struct gb_loop *loop);
 
 /* ---- for the server ------------------------------------------------------------------------ */
 

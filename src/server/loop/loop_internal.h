@@ -32,15 +32,15 @@ struct gb_acceptor {
     int64_t limit_since_ms;     /* libuv time when the wait for capacity began; 0: no wait */
 };
 
-/* The waiters for goblin_list_changes; see loop_listing.c. */
-struct gb_listing {
+/* The waiters for goblin_list_changes; see loop_save.c. */
+struct gb_saving {
     struct gb_wait_queue current; /* waiters for the call in progress */
     /* Waiters for the next call. */
     struct gb_wait_queue next;
     bool due; /* changes were made since the last call began */
     bool in_progress;
     uint64_t begun;             /* the number of calls */
-    _Atomic uint64_t succeeded; /* see listing_mark.h; sequentially consistent */
+    _Atomic uint64_t succeeded; /* see save_mark.h; sequentially consistent */
     int error; /* of the last call; 0: it succeeded, or the store has recovered since */
 };
 
@@ -76,14 +76,14 @@ struct gb_fallback {
     pthread_t thread;
     enum gb_fallback_state state;
     enum gb_runner runner;
-    uint64_t listing_count; /* listings that the loop's thread has begun */
+    uint64_t save_count; /* listings that the loop's thread has begun */
 };
 
 struct gb_loop_internal {
     struct gb_loop_options options;
     pthread_t thread;
     bool started;
-    struct gb_listing listing;
+    struct gb_saving saving;
     struct gb_fallback fallback;
 
     uv_async_t async;
@@ -149,7 +149,7 @@ void gb_loop_accept_fit_windows(struct gb_loop *loop);
 /* Closes the listening sockets. Clients in their backlogs are refused. */
 void gb_loop_accept_end(struct gb_loop *loop);
 
-/* ---- loop_listing.c ------------------------------------------------------------------------ */
+/* ---- loop_save.c ------------------------------------------------------------------------ */
 
 /* Runs the loop on the calling thread until it has ended. */
 void gb_loop_run(struct gb_loop *loop);

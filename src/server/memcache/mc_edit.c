@@ -46,7 +46,7 @@ static void on_edit_done(struct gb_edit *edit)
     struct gb_mc_session *session = edit->arg;
     struct gb_conn *conn = session->conn;
     if (!gb_conn_is_closed(conn)) {
-        gb_conn_await_listing(conn);
+        gb_conn_await_save(conn);
         session->next_step(session, edit->result);
     }
     gb_conn_resume(conn);
@@ -55,7 +55,7 @@ static void on_edit_done(struct gb_edit *edit)
 /* Submits session->edit and calls `step` with the result, at once or after a pause. */
 static void run_edit(struct gb_mc_session *session, gb_mc_step *step)
 {
-    session->edit.awaits_listing = true;
+    session->edit.awaits_save = true;
     session->edit.done = on_edit_done;
     session->next_step = step;
     if (session->batch != NULL && gb_mc_batch_edit(session)) {
@@ -65,7 +65,7 @@ static void run_edit(struct gb_mc_session *session, gb_mc_step *step)
     if (result == GB_PENDING) {
         gb_conn_pause(session->conn);
     } else {
-        gb_conn_await_listing(session->conn);
+        gb_conn_await_save(session->conn);
         step(session, result);
     }
 }

@@ -135,7 +135,7 @@ static void continue_after_change(struct gb_mc_session *session, int result)
     if (session->replicated != NULL) {
         gb_mc_cluster_on_change(session, result);
     } else {
-        gb_conn_await_listing(session->conn);
+        gb_conn_await_save(session->conn);
         session->next_step(session, result);
     }
 }
@@ -186,7 +186,7 @@ static void on_pause_done(struct gb_job *job)
 
 void gb_mc_session_change(struct gb_mc_session *session, gb_mc_step *step)
 {
-    session->change.awaits_listing = true;
+    session->change.awaits_save = true;
     session->change.done = on_change_done;
     session->change.arg = session;
     session->next_step = step;

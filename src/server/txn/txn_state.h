@@ -7,8 +7,8 @@
 #include "base/key_filter.h"
 #include "server/backend/replicated.h"
 #include "server/backend/spoolbuf.h"
-#include "server/loop/listing_mark.h"
 #include "server/loop/retry.h"
+#include "server/loop/save_mark.h"
 #include "server/txn/locks.h"
 
 /* What the transactions of one server share. */
@@ -27,7 +27,7 @@ struct gb_txns {
         _Atomic uint64_t covered;
         uint64_t of_lock[GB_LOCKS_COUNT]; /* each guarded by that lock */
     } stamps;
-    struct gb_listing_mark unsaved[GB_LOCKS_COUNT]; /* see local/txn_unsaved.c; guarded likewise */
+    struct gb_save_mark unsaved[GB_LOCKS_COUNT]; /* see local/txn_unsaved.c; guarded likewise */
 };
 
 enum gb_txn_status {

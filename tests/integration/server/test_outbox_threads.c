@@ -116,7 +116,7 @@ static void change(struct gb_conn *conn)
     while (put(gb_conn_loop(conn)->store, true) == -EAGAIN) {
         (void)put(gb_conn_loop(conn)->store, false);
     }
-    gb_conn_await_listing(conn);
+    gb_conn_await_save(conn);
     gb_conn_append(conn, "S", 1);
 }
 

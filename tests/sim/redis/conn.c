@@ -89,8 +89,8 @@ static bool may_deliver(const struct gb_conn *conn)
 
 static void deliver(struct gb_conn *conn)
 {
-    if (conn->awaits_listing) {
-        conn->awaits_listing = false;
+    if (conn->awaits_save) {
+        conn->awaits_save = false;
         conn->is_closed = goblin_list_changes(sim.store, false) < 0;
     } else if (sim_host_is_dead()) {
         conn->is_closed = true;
@@ -172,9 +172,9 @@ void gb_conn_append(struct gb_conn *conn, const void *data, size_t len)
     sim_bytes_append(&conn->output, data, len);
 }
 
-void gb_conn_await_listing(struct gb_conn *conn)
+void gb_conn_await_save(struct gb_conn *conn)
 {
-    conn->awaits_listing = true;
+    conn->awaits_save = true;
 }
 
 size_t gb_conn_hold_output(struct gb_conn *conn)

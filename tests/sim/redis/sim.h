@@ -38,7 +38,7 @@ struct gb_conn {
     size_t delivered; /* the client has received this much of the output */
     unsigned pauses;
     bool is_held;
-    bool awaits_listing;
+    bool awaits_save;
     bool is_closed;
     struct {
         struct gb_stream *stream;

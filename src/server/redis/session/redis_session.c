@@ -118,16 +118,16 @@ static void end_command(struct gb_redis_session *session)
     const struct gb_redis_command *command = session->record.command;
     /* Any command that is not queued can be an EXEC, and any with counted keys a script. */
     const unsigned writing = GB_REDIS_WRITES | GB_REDIS_NOT_QUEUED | GB_REDIS_COUNTED_KEYS;
-    const bool needs_listing =
+    const bool needs_save =
         session->txn.place == GB_TXN_ON_LOOP && command != NULL && (command->flags & writing) != 0;
     const size_t joined = gb_redis_join_end(session);
     if (!gb_txn_is_running(&session->txn)) {
         reply_failure(session, joined);
     } else if (session->txn.awaits_flush ||
-               (needs_listing && session->hold.state != GB_REDIS_FLUSH_NONE)) {
+               (needs_save && session->hold.state != GB_REDIS_FLUSH_NONE)) {
         gb_redis_flush_await(session);
-    } else if (needs_listing) {
-        gb_conn_await_listing(session->peer.conn);
+    } else if (needs_save) {
+        gb_conn_await_save(session->peer.conn);
     }
     gb_redis_flush_count(session, 1 + joined);
     gb_redis_input_reset(session);

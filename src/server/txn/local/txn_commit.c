@@ -275,7 +275,7 @@ bool gb_txn_commit_blocks(const struct gb_txn *txn)
         return false;
     }
     if (txn->place == GB_TXN_ON_LOOP &&
-        (!gb_loop_may_defer_listing(txn->loop) || gb_txn_rests_on_unsaved_batch(txn))) {
+        (!gb_loop_may_defer_save(txn->loop) || gb_txn_rests_on_unsaved_batch(txn))) {
         return true;
     }
     if (writes == 1) {

@@ -15,14 +15,14 @@
  */
 #include "server/txn/local/local_internal.h"
 
-static struct gb_listing_mark *stamp_of(const struct gb_txn *txn, const struct gb_txn_key *key)
+static struct gb_save_mark *stamp_of(const struct gb_txn *txn, const struct gb_txn_key *key)
 {
     return &txn->txns->unsaved[gb_locks_number(key->hash)];
 }
 
 void gb_txn_note_unsaved_batch(struct gb_txn *txn)
 {
-    const struct gb_listing_mark mark = gb_loop_mark_listing(txn->loop);
+    const struct gb_save_mark mark = gb_loop_mark_save(txn->loop);
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
         if (key->write != GB_TXN_NO_WRITE) {
             *stamp_of(txn, key) = mark;
@@ -33,7 +33,7 @@ void gb_txn_note_unsaved_batch(struct gb_txn *txn)
 bool gb_txn_rests_on_unsaved_batch(const struct gb_txn *txn)
 {
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
-        if (key->seen != GB_TXN_UNSEEN && !gb_listing_mark_has_passed(*stamp_of(txn, key))) {
+        if (key->seen != GB_TXN_UNSEEN && !gb_save_mark_has_passed(*stamp_of(txn, key))) {
             /* Another thread may have saved it, and its loop then has nothing to list. */
             return goblin_list_changes(txn->loop->store, true) != GOBLIN_OK;
         }
@@ -49,7 +49,7 @@ bool gb_txn_save_sources(struct gb_txn *txn)
     /* A worker's attempt may have forgotten its reads, so any of its locks counts. */
     for (unsigned lock = gb_locks_next_held(&txn->locks, 0); lock < GB_LOCKS_COUNT;
          lock = gb_locks_next_held(&txn->locks, lock + 1)) {
-        if (!gb_listing_mark_has_passed(txn->txns->unsaved[lock])) {
+        if (!gb_save_mark_has_passed(txn->txns->unsaved[lock])) {
             const int rc = goblin_list_changes(txn->loop->store, false);
             return rc >= 0 || gb_txn_fail(txn, rc);
         }

@@ -23,8 +23,8 @@
 #include "base/assert.h"
 #include "base/clock.h"
 #include "base/thread.h"
-#include "server/loop/listing_mark.h"
 #include "server/loop/loop_internal.h"
+#include "server/loop/save_mark.h"
 
 #define WATCH_PERIOD_NS 10000000 /* the fallback thread takes over after one to two such periods */
 
@@ -62,12 +62,12 @@ static void *run_fallback(void *arg)
             (void)pthread_cond_wait(&fallback->changed, &fallback->lock);
             continue;
         }
-        uint64_t listing_count = fallback->listing_count;
+        uint64_t save_count = fallback->save_count;
         int64_t until_ns = gb_now_ns() + WATCH_PERIOD_NS;
         const struct timespec until = {until_ns / 1000000000, until_ns % 1000000000};
         int rc =
             pthread_cond_clockwait(&fallback->changed, &fallback->lock, CLOCK_MONOTONIC, &until);
-        if (rc != ETIMEDOUT || listing_count != fallback->listing_count) {
+        if (rc != ETIMEDOUT || save_count != fallback->save_count) {
             continue;
         }
         if (fallback->runner == GB_RUNNER_NONE) {
@@ -88,7 +88,7 @@ static void release_loop(struct gb_loop *loop)
     (void)pthread_mutex_lock(&fallback->lock);
     GB_DEV_ASSERT(fallback->runner == GB_RUNNER_LOOP_THREAD);
     fallback->runner = GB_RUNNER_NONE;
-    fallback->listing_count++;
+    fallback->save_count++;
     if (fallback->state == GB_FALLBACK_ASLEEP) {
         fallback->state = GB_FALLBACK_WATCHING;
         (void)pthread_cond_broadcast(&fallback->changed);
@@ -131,79 +131,78 @@ static void stop_fallback(struct gb_fallback *fallback)
 
 /* ---- listing ------------------------------------------------------------------------------- */
 
-bool gb_loop_await_listing(struct gb_loop *loop, struct gb_waiter *waiter)
+bool gb_loop_await_save(struct gb_loop *loop, struct gb_waiter *waiter)
 {
-    struct gb_listing *listing = &loop->internal->listing;
+    struct gb_saving *saving = &loop->internal->saving;
     /* With no unlisted changes, only a waiter that is already queued has to keep waiting. After an
      * error, the loop has made none. */
-    if (!listing->due &&
-        (listing->error < 0 || goblin_list_changes(loop->store, true) != -EAGAIN)) {
+    if (!saving->due && (saving->error < 0 || goblin_list_changes(loop->store, true) != -EAGAIN)) {
         return waiter->next != NULL;
     }
-    listing->due = true;
+    saving->due = true;
     /* A call in progress may have missed this change, so wait for the next one. */
-    gb_loop_leave(&listing->current, waiter);
-    gb_loop_wait(&listing->next, waiter);
+    gb_loop_leave(&saving->current, waiter);
+    gb_loop_wait(&saving->next, waiter);
     return true;
 }
 
-void gb_loop_leave_listing(struct gb_loop *loop, struct gb_waiter *waiter)
+void gb_loop_leave_save(struct gb_loop *loop, struct gb_waiter *waiter)
 {
-    gb_loop_leave(&loop->internal->listing.current, waiter); /* works for either queue */
+    gb_loop_leave(&loop->internal->saving.current, waiter); /* works for either queue */
 }
 
-int gb_loop_listing_error(const struct gb_loop *loop)
+int gb_loop_save_error(const struct gb_loop *loop)
 {
-    return loop->internal->listing.error;
+    return loop->internal->saving.error;
 }
 
-bool gb_loop_may_defer_listing(struct gb_loop *loop)
+bool gb_loop_may_defer_save(struct gb_loop *loop)
 {
-    struct gb_listing *listing = &loop->internal->listing;
+    struct gb_saving *saving = &loop->internal->saving;
     /* The waiters of a failed call must all see its error, although they may go on to other
      * changes. */
-    if (listing->error < 0 && listing->current.head.next == &listing->current.head &&
+    if (saving->error < 0 && saving->current.head.next == &saving->current.head &&
         goblin_list_changes(loop->store, true) == GOBLIN_OK) {
-        listing->error = 0;
+        saving->error = 0;
     }
-    return listing->error == 0;
+    return saving->error == 0;
 }
 
-struct gb_listing_mark gb_loop_mark_listing(struct gb_loop *loop)
+struct gb_save_mark gb_loop_mark_save(struct gb_loop *loop)
 {
-    const struct gb_listing *listing = &loop->internal->listing;
-    return (struct gb_listing_mark){&listing->succeeded, listing->begun + 1};
+    const struct gb_saving *saving = &loop->internal->saving;
+    return (struct gb_save_mark){&saving->succeeded, saving->begun + 1};
 }
 
 /* Lists the changes made so far, and wakes their waiters. Changes that the fallback thread makes
  * meanwhile wait for the next call. */
 static void list_changes(struct gb_loop *loop)
 {
-    struct gb_listing *listing = &loop->internal->listing;
-    GB_DEV_ASSERT(!listing->in_progress && listing->current.head.next == &listing->current.head);
-    while (listing->next.head.next != &listing->next.head) {
-        struct gb_waiter *waiter = listing->next.head.next;
-        gb_loop_leave(&listing->next, waiter);
-        gb_loop_wait(&listing->current, waiter);
+    struct gb_saving *saving = &loop->internal->saving;
+    GB_DEV_ASSERT(!saving->in_progress && saving->current.head.next == &saving->current.head);
+    while (saving->next.head.next != &saving->next.head) {
+        struct gb_waiter *waiter = saving->next.head.next;
+        gb_loop_leave(&saving->next, waiter);
+        gb_loop_wait(&saving->current, waiter);
     }
-    listing->due = false;
-    listing->in_progress = true;
-    listing->begun++;
+    saving->due = false;
+    saving->in_progress = true;
+    saving->begun++;
     release_loop(loop);
     int rc = goblin_list_changes(loop->store, false);
     reclaim_loop(loop);
-    listing->in_progress = false;
-    if (rc < 0 && listing->error == 0) {
+    saving->in_progress = false;
+    if (rc < 0 && saving->error == 0) {
         const struct gb_log_field fields[] = {GB_LOG_TEXT("error", goblin_strerror(rc))};
         gb_log_event(loop->log, GOBLIN_LOG_ERROR, "writes_not_durable", fields, 1);
     }
-    listing->error = rc < 0 ? rc : 0;
+    saving->error = rc < 0 ? rc : 0;
     if (rc >= 0) {
-        atomic_store(&listing->succeeded, listing->begun);
+        atomic_store(&saving->succeeded, saving->begun);
     }
-    while (listing->current.head.next != &listing->current.head) {
-        struct gb_waiter *waiter = listing->current.head.next;
-        gb_loop_leave(&listing->current, waiter);
+    while (saving->current.head.next != &saving->current.head) {
+        struct gb_waiter *waiter = saving->current.head.next;
+        gb_loop_leave(&saving->current, waiter);
         waiter->wake(waiter);
     }
     loop->internal->options.conns->send_replies(loop);
@@ -216,7 +215,7 @@ void gb_loop_run(struct gb_loop *loop)
     (void)pthread_cond_init(&fallback->changed, NULL);
     gb_log_never_wait();
     while (uv_run(&loop->uv, UV_RUN_ONCE) != 0) {
-        if (loop->internal->listing.due) {
+        if (loop->internal->saving.due) {
             list_changes(loop);
         }
     }
