@@ -18,7 +18,7 @@
 #include "engine/index/stub.h"
 #include "engine/read/reader.h"
 
-#define ENTRY_HEADER_BYTES 2u /* the two lengths before a front-coded key (keyrun.h) */
+#define ENTRY_HEADER_BYTES 2u /* the two lengths before a front-coded key (keylist.h) */
 /* The bytes of a tree for each 100 bytes of entries. */
 #define COMPACTED_PERCENT  109u /* the packed index at its limit, as measured */
 #define GROWING_PERCENT    120u /* the same before its first sweep */

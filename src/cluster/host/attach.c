@@ -14,7 +14,7 @@
 #include "base/explain.h"
 #include "base/tempfile.h"
 #include "cluster/host/directory.h"
-#include "cluster/host/run.h"
+#include "cluster/host/node_host.h"
 #include "cluster/peer/peers.h"
 #include "server/server.h"
 
@@ -33,9 +33,9 @@ static int create_backend(struct gb_backend **out, void *arg, struct goblin *sto
     (void)mallopt(M_TRIM_THRESHOLD, 2 * MAPPED_MIN_BYTES);
     cluster->plan.journal.log = gb_log_engine;
     cluster->plan.journal.log_arg = log;
-    int rc = gb_run_start(cluster, error);
+    int rc = gb_node_host_start(cluster, error);
     if (rc < 0) {
-        gb_run_stop(cluster);
+        gb_node_host_stop(cluster);
         return rc;
     }
     gb_backend_open_spool(&cluster->backend, store, cluster->options.dir, log);

@@ -8,7 +8,7 @@
 #include <string.h>
 #include <time.h>
 
-#include "cluster/host/run.h"
+#include "cluster/host/node_host.h"
 
 #define HANDOVER_STEP_NS 5000000
 
@@ -26,7 +26,7 @@ static bool is_visible(struct goblin_slice key, const struct goblin_info *info, 
 static bool check_visible(struct gb_backend *backend, struct goblin_slice key,
                           struct goblin_info *info)
 {
-    const struct gb_view *view = &gb_run_cluster_of(backend)->view;
+    const struct gb_view *view = &gb_node_host_cluster_of(backend)->view;
     bool is_shown = is_visible(key, info, view->time_ms);
     gb_effect_shift_expiry(info, view->clock_offset_ms);
     return is_shown;
@@ -37,7 +37,7 @@ static bool check_visible(struct gb_backend *backend, struct goblin_slice key,
 static int stat_key(struct gb_backend *backend, struct gb_loop *loop, struct goblin_slice key,
                     struct goblin_info *info)
 {
-    const struct gb_view *view = &gb_run_cluster_of(backend)->view;
+    const struct gb_view *view = &gb_node_host_cluster_of(backend)->view;
     const struct gb_view_mark mark = gb_view_mark(view);
     int rc = goblin_stat(loop->store, key, info);
     if (!gb_view_mark_is_valid(view, mark)) {
@@ -109,16 +109,16 @@ static void unwatch(struct gb_loop *loop, struct gb_watch *watch)
 
 static bool has_space(struct gb_backend *backend, uint64_t bytes)
 {
-    const struct gb_cluster *cluster = gb_run_cluster_of(backend);
-    return cluster->call_bytes + bytes <= gb_run_call_limit(cluster, bytes);
+    const struct gb_cluster *cluster = gb_node_host_cluster_of(backend);
+    return cluster->call_bytes + bytes <= gb_node_host_call_limit(cluster, bytes);
 }
 
 /* Clients that do not read can hold what long calls may, and so leave the margin of the others. */
 static bool lend(struct gb_backend *backend, uint64_t bytes)
 {
-    struct gb_cluster *cluster = gb_run_cluster_of(backend);
+    struct gb_cluster *cluster = gb_node_host_cluster_of(backend);
     uint64_t lent_bytes = atomic_fetch_add(&cluster->lent_call_bytes, bytes) + bytes;
-    if (lent_bytes > gb_run_call_limit(cluster, GB_KV_BYTES_MAX)) {
+    if (lent_bytes > gb_node_host_call_limit(cluster, GB_KV_BYTES_MAX)) {
         cluster->lent_call_bytes -= bytes;
         return false;
     }
@@ -128,29 +128,29 @@ static bool lend(struct gb_backend *backend, uint64_t bytes)
 
 static void take_back(struct gb_backend *backend, uint64_t bytes)
 {
-    struct gb_cluster *cluster = gb_run_cluster_of(backend);
+    struct gb_cluster *cluster = gb_node_host_cluster_of(backend);
     cluster->lent_call_bytes -= bytes;
     cluster->call_bytes -= bytes;
 }
 
 static uint64_t route_version(struct gb_backend *backend)
 {
-    return gb_run_cluster_of(backend)->view.route_version;
+    return gb_node_host_cluster_of(backend)->view.route_version;
 }
 
 static void read_status(struct gb_backend *backend, struct gb_kv_status *status)
 {
-    gb_run_status(gb_run_cluster_of(backend), status);
+    gb_node_host_status(gb_node_host_cluster_of(backend), status);
 }
 
 static struct gb_replica read_replica(struct gb_backend *backend)
 {
-    struct gb_cluster *cluster = gb_run_cluster_of(backend);
+    struct gb_cluster *cluster = gb_node_host_cluster_of(backend);
     const struct gb_view *view = &cluster->view;
     const bool is_stalled = gb_stall_is_active(&cluster->stall);
     const uint64_t epoch = view->epoch;
     const uint64_t applying = view->applying;
-    const int64_t steady_ms = gb_run_now_ms();
+    const int64_t steady_ms = gb_node_host_now_ms();
     const int64_t offset_ms = view->clock_offset_ms;
     return (struct gb_replica){
         .epoch = epoch % 2 == 1 && !is_stalled ? epoch : 0,
@@ -165,55 +165,55 @@ static struct gb_replica read_replica(struct gb_backend *backend)
 
 static struct gb_quota_use read_quota_left(struct gb_backend *backend)
 {
-    const struct gb_view *view = &gb_run_cluster_of(backend)->view;
+    const struct gb_view *view = &gb_node_host_cluster_of(backend)->view;
     return (struct gb_quota_use){view->quota.keys_left, view->quota.key_bytes_left,
                                  view->quota.bytes_left};
 }
 
 static void count_refusal(struct gb_backend *backend)
 {
-    struct gb_view *view = &gb_run_cluster_of(backend)->view;
+    struct gb_view *view = &gb_node_host_cluster_of(backend)->view;
     view->quota.refusals++;
-    view->quota.refused_ms = gb_run_now_ms();
+    view->quota.refused_ms = gb_node_host_now_ms();
 }
 
 static void hold_writes(struct gb_backend *backend, const struct gb_key_filter *keys)
 {
-    struct gb_cluster *cluster = gb_run_cluster_of(backend);
+    struct gb_cluster *cluster = gb_node_host_cluster_of(backend);
     for (unsigned i = 0; i < GB_KEY_FILTER_WORDS; i++) {
         cluster->view.held_keys[i] = keys->words[i];
     }
-    gb_run_wake(cluster);
+    gb_node_host_wake(cluster);
 }
 
 static void hold_time(struct gb_backend *backend, int64_t steady_ms)
 {
-    gb_run_cluster_of(backend)->view.held_time_ms = steady_ms;
+    gb_node_host_cluster_of(backend)->view.held_time_ms = steady_ms;
 }
 
 static void pause_log(struct gb_backend *backend)
 {
-    gb_run_cluster_of(backend)->view.pauses++;
+    gb_node_host_cluster_of(backend)->view.pauses++;
 }
 
 static void resume_log(struct gb_backend *backend)
 {
-    gb_run_cluster_of(backend)->view.pauses--;
-    gb_run_wake(gb_run_cluster_of(backend));
+    gb_node_host_cluster_of(backend)->view.pauses--;
+    gb_node_host_wake(gb_node_host_cluster_of(backend));
 }
 
 static void announce(struct gb_backend *backend, const char *redis)
 {
-    struct gb_cluster *cluster = gb_run_cluster_of(backend);
+    struct gb_cluster *cluster = gb_node_host_cluster_of(backend);
     (void)pthread_mutex_lock(&cluster->lock);
     (void)snprintf(cluster->redis_address, sizeof(cluster->redis_address), "%s", redis);
     (void)pthread_mutex_unlock(&cluster->lock);
-    gb_run_wake(cluster);
+    gb_node_host_wake(cluster);
 }
 
 static void count_streams(struct gb_backend *backend, unsigned *active, unsigned *waiting)
 {
-    *active = gb_run_cluster_of(backend)->streams;
+    *active = gb_node_host_cluster_of(backend)->streams;
     *waiting = 0;
 }
 
@@ -221,14 +221,14 @@ static void count_streams(struct gb_backend *backend, unsigned *active, unsigned
 
 static void reload(struct gb_backend *backend)
 {
-    gb_run_cluster_of(backend)->reload = true;
+    gb_node_host_cluster_of(backend)->reload = true;
 }
 
 /* Requests that the node's thread hand leadership over to another node. */
 static void drain(struct gb_backend *backend)
 {
-    gb_run_cluster_of(backend)->retire = true;
-    gb_run_wake(gb_run_cluster_of(backend));
+    gb_node_host_cluster_of(backend)->retire = true;
+    gb_node_host_wake(gb_node_host_cluster_of(backend));
 }
 
 /* Returns whether another voter is ready, and so could take over as leader. */
@@ -246,21 +246,21 @@ static bool has_successor(const struct gb_kv_status *status)
  * its successor gets its vote. It waits for at most two election timeouts. */
 static void stop(struct gb_backend *backend)
 {
-    struct gb_cluster *cluster = gb_run_cluster_of(backend);
+    struct gb_cluster *cluster = gb_node_host_cluster_of(backend);
     struct gb_kv_status status;
-    int64_t until_ms = gb_run_now_ms() + 2 * (int64_t)cluster->options.election_ms;
-    gb_run_status(cluster, &status);
+    int64_t until_ms = gb_node_host_now_ms() + 2 * (int64_t)cluster->options.election_ms;
+    gb_node_host_status(cluster, &status);
     while (cluster->retire && status.role == GB_KV_LEADER && has_successor(&status) &&
-           gb_run_now_ms() < until_ms) {
+           gb_node_host_now_ms() < until_ms) {
         (void)nanosleep(&(struct timespec){.tv_nsec = HANDOVER_STEP_NS}, NULL);
-        gb_run_status(cluster, &status);
+        gb_node_host_status(cluster, &status);
     }
-    gb_run_stop(cluster);
+    gb_node_host_stop(cluster);
 }
 
 static void destroy(struct gb_backend *backend)
 {
-    gb_run_stop(gb_run_cluster_of(backend));
+    gb_node_host_stop(gb_node_host_cluster_of(backend));
     gb_spool_close(&backend->spool);
 }
 

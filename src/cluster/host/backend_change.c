@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "base/bits.h"
-#include "cluster/host/run.h"
+#include "cluster/host/node_host.h"
 
 int64_t gb_backend_ttl_of(const struct gb_loop *loop, int64_t expires_ms)
 {
@@ -54,7 +54,7 @@ struct gb_kv_op gb_backend_op_of(const struct gb_loop *loop, const struct gb_cha
         op.options |= (change->keeps & GB_BACKEND_USE_RESERVE) != 0 ? GB_KV_USE_RESERVE : 0u;
         /* A leader that reads only format 1 does not know GB_KV_KEEP_TTL, and one before 0.5
          * ignores GB_KV_KEEP_MARKS. In a cluster, flags and values change only with the version. */
-        if (gb_run_cluster_of(loop->backend)->view.leader_format > 1) {
+        if (gb_node_host_cluster_of(loop->backend)->view.leader_format > 1) {
             op.options |= (change->keeps & GOBLIN_KEEP_EXPIRY) != 0 ? GB_KV_KEEP_TTL : 0u;
             op.options |= (change->keeps & GOBLIN_KEEP_MARKS) != 0 ? GB_KV_KEEP_MARKS : 0u;
         }
@@ -78,8 +78,8 @@ void gb_backend_set_change_result(struct gb_change *change, const struct gb_kv_r
         change->result = response->results[0].result;
         change->version = response->results[0].info.version;
         change->before = response->results[0].info;
-        gb_effect_shift_expiry(&change->before,
-                               gb_run_cluster_of(change->loop->backend)->view.clock_offset_ms);
+        gb_effect_shift_expiry(
+            &change->before, gb_node_host_cluster_of(change->loop->backend)->view.clock_offset_ms);
     }
 }
 

@@ -14,7 +14,7 @@
 #include <string.h>
 
 #include "base/bits.h"
-#include "cluster/host/run.h"
+#include "cluster/host/node_host.h"
 #include "server/backend/backend_local.h"
 
 /* The state of one edit while it waits for the leader or for a fence. */
@@ -73,7 +73,7 @@ static bool apply_leader_results(struct gb_loop *loop, struct gb_edit *edit,
      * it too. */
     info.version = edit->rule->if_version != 0 && stored ? edit->rule->if_version : info.version;
     bool has_value = found->value.len > 0 && found->value.len == info.size;
-    gb_effect_shift_expiry(&info, gb_run_cluster_of(loop->backend)->view.clock_offset_ms);
+    gb_effect_shift_expiry(&info, gb_node_host_cluster_of(loop->backend)->view.clock_offset_ms);
     /* `decide` may overwrite the value, so it gets a copy. */
     edit->scratch = has_value ? malloc(found->value.len) : NULL;
     if (has_value && edit->scratch == NULL) {

@@ -11,7 +11,7 @@
 
 #include "base/bits.h"
 #include "base/macros.h"
-#include "cluster/host/run.h"
+#include "cluster/host/node_host.h"
 
 /* The longest interval between two checks of a read's progress. */
 #define CHECK_MS_MAX 1000u
@@ -43,7 +43,7 @@ static void arm_check(struct filter *filter)
 {
     struct gb_loop *loop = filter->loop;
     uint64_t interval_ms =
-        gb_min(gb_run_cluster_of(loop->backend)->options.election_ms, CHECK_MS_MAX);
+        gb_min(gb_node_host_cluster_of(loop->backend)->options.election_ms, CHECK_MS_MAX);
     gb_loop_arm(loop, &filter->check, loop->now_ms + (int64_t)interval_ms);
 }
 
@@ -53,7 +53,7 @@ static void check_progress(struct gb_deadline *deadline)
 {
     struct filter *filter = GB_CONTAINER_OF(deadline, struct filter, check);
     struct gb_loop *loop = filter->loop;
-    struct gb_stall *stall = &gb_run_cluster_of(loop->backend)->stall;
+    struct gb_stall *stall = &gb_node_host_cluster_of(loop->backend)->stall;
     /* After its first chunk, a read may only be waiting for a slow client. It is then cancelled
      * only if the monitor has found the disk stalled. */
     if (loop->now_ms - filter->progress_ms >= GB_REPLICATED_TIMEOUT_MS &&
@@ -159,8 +159,8 @@ int gb_backend_cluster_read(struct gb_backend *backend, struct gb_loop *loop,
 int gb_backend_cluster_read_pinned(struct gb_backend *backend, struct gb_loop *loop,
                                    struct goblin_request *request, const struct goblin_pin *pin)
 {
-    struct gb_view *view = &gb_run_cluster_of(backend)->view;
-    if (pin == NULL && gb_stall_is_active(&gb_run_cluster_of(backend)->stall)) {
+    struct gb_view *view = &gb_node_host_cluster_of(backend)->view;
+    if (pin == NULL && gb_stall_is_active(&gb_node_host_cluster_of(backend)->stall)) {
         return GB_KV_EUNAVAILABLE;
     }
     struct filter *filter = malloc(sizeof(*filter) + request->key.len);

@@ -10,7 +10,7 @@
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/macros.h"
-#include "cluster/host/run.h"
+#include "cluster/host/node_host.h"
 
 /* The longest value that is spooled in memory. */
 #define MEMORY_BYTES  (256 * GB_KIB)
@@ -36,7 +36,7 @@ struct spool {
 static void release_bytes(struct gb_stream *stream)
 {
     struct spool *spool = stream->spool;
-    gb_run_give_bytes(stream->loop, spool->bytes.len);
+    gb_node_host_give_bytes(stream->loop, spool->bytes.len);
     gb_codec_free(&spool->bytes);
 }
 
@@ -45,7 +45,7 @@ static void release_bytes(struct gb_stream *stream)
 static void complete_operation(struct gb_stream *stream)
 {
     if (stream->spool != NULL && (stream->aborted || stream->state == SPOOL_ENDING)) {
-        struct gb_cluster *cluster = gb_run_cluster_of(stream->loop->backend);
+        struct gb_cluster *cluster = gb_node_host_cluster_of(stream->loop->backend);
         struct spool *spool = stream->spool;
         release_bytes(stream);
         gb_spool_file_destroy(spool->file);
@@ -87,7 +87,7 @@ void gb_backend_spool_begin(struct gb_backend *backend, struct gb_loop *loop,
                             struct gb_stream *stream)
 {
     (void)loop;
-    uint64_t max_len = max_value_bytes(gb_run_cluster_of(backend), stream);
+    uint64_t max_len = max_value_bytes(gb_node_host_cluster_of(backend), stream);
     bool fits = stream->size == GOBLIN_SIZE_UNKNOWN || stream->size <= max_len;
     struct spool *spool = fits ? malloc(sizeof(*spool)) : NULL;
     stream->aborted = false;
@@ -97,7 +97,7 @@ void gb_backend_spool_begin(struct gb_backend *backend, struct gb_loop *loop,
         return;
     }
     *spool = (struct spool){.max_len = max_len};
-    gb_run_cluster_of(backend)->streams++;
+    gb_node_host_cluster_of(backend)->streams++;
     complete_later(stream, GOBLIN_OK, SPOOL_PENDING);
 }
 
@@ -112,7 +112,7 @@ static void on_file_written(void *arg, int result, struct gb_outbuf *bytes)
     GB_DEV_ASSERT(stream->state == SPOOL_PENDING);
     stream->result = result;
     if (result < 0 && result != GB_KV_EUNAVAILABLE) {
-        struct gb_cluster *cluster = gb_run_cluster_of(stream->loop->backend);
+        struct gb_cluster *cluster = gb_node_host_cluster_of(stream->loop->backend);
         const struct gb_log_field field[] = {GB_LOG_TEXT("error", goblin_strerror(result))};
         int64_t period = gb_now_ns() / LOG_PERIOD_NS + 1;
         if (atomic_exchange(&cluster->spool_log_period, period) != period) {
@@ -137,7 +137,7 @@ static bool stays_in_memory(const struct gb_cluster *cluster, const struct spool
 void gb_backend_spool_write(struct gb_backend *backend, struct gb_stream *stream)
 {
     GB_DEV_ASSERT(stream->state == SPOOL_IDLE);
-    struct gb_cluster *cluster = gb_run_cluster_of(backend);
+    struct gb_cluster *cluster = gb_node_host_cluster_of(backend);
     struct spool *spool = stream->spool;
     spool->len += stream->len;
     if (spool->len > spool->max_len) {
@@ -174,7 +174,7 @@ static void on_committed(struct gb_change *change)
 void gb_backend_spool_commit(struct gb_backend *backend, struct gb_stream *stream)
 {
     GB_DEV_ASSERT(stream->state == SPOOL_IDLE);
-    struct gb_cluster *cluster = gb_run_cluster_of(backend);
+    struct gb_cluster *cluster = gb_node_host_cluster_of(backend);
     struct spool *spool = stream->spool;
     spool->change = (struct gb_change){
         .kind = GB_CHANGE_PUT,

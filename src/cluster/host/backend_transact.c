@@ -12,7 +12,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/macros.h"
-#include "cluster/host/run.h"
+#include "cluster/host/node_host.h"
 
 #define WAIT_MS 8000 /* of a get whose value exceeds the free call budget */
 
@@ -31,7 +31,7 @@ int gb_backend_cluster_fence(struct gb_loop *loop, struct gb_fence *fence)
     const struct gb_kv_request linearizable = {.ends_with_term = fence->ends_with_term};
     struct gb_call call = {.next = NULL};
     gb_call_init_fence(&call, &linearizable);
-    if (gb_run_fence_is_satisfied(gb_run_cluster_of(loop->backend), &call)) {
+    if (gb_node_host_fence_is_satisfied(gb_node_host_cluster_of(loop->backend), &call)) {
         return GOBLIN_OK;
     }
     struct gb_local_call *local_call = gb_local_call_create(loop, on_fence_done, fence);
@@ -166,7 +166,7 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
         uint64_t bytes = chunk->meta.len + (get->request.offset == 0 ? chunk->info->size : 0);
         bool fits = bytes <= GB_KV_BYTES_MAX + GOBLIN_META_MAX;
         uint64_t more = bytes - gb_min(bytes, get->wait.reserved_bytes);
-        if (!fits || (more > 0 && !gb_run_reserve_bytes(get->local_call->cluster, more))) {
+        if (!fits || (more > 0 && !gb_node_host_reserve_bytes(get->local_call->cluster, more))) {
             get->wait.needed_bytes = bytes;
             get->result.result = fits ? -EBUSY : GOBLIN_ETOOBIG;
             return GOBLIN_CHUNK_STOP;
@@ -194,7 +194,7 @@ static void on_retry(struct gb_retry *retry)
     const uint64_t bytes = get->wait.needed_bytes;
     const bool gives_up = loop->now_ms >= get->wait.until_ms || loop->draining;
     if (!gives_up && !(gb_turn_try(loop, &get->wait.turn, bytes) &&
-                       gb_run_reserve_bytes(get->local_call->cluster, bytes))) {
+                       gb_node_host_reserve_bytes(get->local_call->cluster, bytes))) {
         return;
     }
     gb_retry_leave(loop, retry);
@@ -214,7 +214,7 @@ static void on_retry(struct gb_retry *retry)
 static void wait_for_budget(struct get *get)
 {
     struct gb_loop *loop = get->local_call->loop;
-    gb_run_give_bytes(loop, get->wait.reserved_bytes);
+    gb_node_host_give_bytes(loop, get->wait.reserved_bytes);
     get->local_call->counted_bytes -= get->wait.reserved_bytes;
     get->wait.reserved_bytes = 0;
     if (get->wait.until_ms == 0) {
@@ -293,7 +293,7 @@ static int begin_get(struct gb_loop *loop, struct gb_transaction *transaction)
         .arg = get,
     };
     gb_call_init_fence(&local_call->call, &transaction->request);
-    if (gb_run_fence_is_satisfied(local_call->cluster, &local_call->call)) {
+    if (gb_node_host_fence_is_satisfied(local_call->cluster, &local_call->call)) {
         get->submitting = true;
         submit_read(&get->waiter);
         get->submitting = false;

@@ -16,7 +16,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "base/macros.h"
-#include "cluster/host/run.h"
+#include "cluster/host/node_host.h"
 
 #define PART_BYTES         (512 * GB_KIB)
 /* An upload is not restarted once it is this old. */
@@ -108,9 +108,10 @@ static void on_bytes_read(void *arg, int result, struct gb_outbuf *bytes)
 /* Starts reading the current part, or waits. Returns GB_PENDING or an error. */
 static int read_or_wait(struct upload *upload)
 {
-    struct gb_cluster *cluster = gb_run_cluster_of(upload->loop->backend);
+    struct gb_cluster *cluster = gb_node_host_cluster_of(upload->loop->backend);
     const uint64_t bytes = upload->awaited_bytes;
-    if (!gb_turn_try(upload->loop, &upload->turn, bytes) || !gb_run_reserve_bytes(cluster, bytes)) {
+    if (!gb_turn_try(upload->loop, &upload->turn, bytes) ||
+        !gb_node_host_reserve_bytes(cluster, bytes)) {
         return wait_for_budget(upload);
     }
     cluster->call_bytes -= bytes - upload->len;
@@ -122,7 +123,7 @@ static int read_or_wait(struct upload *upload)
                            on_bytes_read, upload);
         call->request = (struct gb_outbuf){.data = NULL};
     }
-    gb_run_give_bytes(upload->loop, upload->len); /* the file counts them now */
+    gb_node_host_give_bytes(upload->loop, upload->len); /* the file counts them now */
     end_wait(upload);
     return rc < 0 ? rc : GB_PENDING;
 }
@@ -152,10 +153,10 @@ static int read_next_part(struct upload *upload, size_t len)
 static int begin_parts(struct upload *upload)
 {
     uint64_t id = 0;
-    if (gb_stall_is_active(&gb_run_cluster_of(upload->loop->backend)->stall)) {
+    if (gb_stall_is_active(&gb_node_host_cluster_of(upload->loop->backend)->stall)) {
         return GB_KV_EUNAVAILABLE;
     }
-    if (gb_run_now_ms() > upload->deadline_ms || getrandom(&id, sizeof(id), 0) < 0) {
+    if (gb_node_host_now_ms() > upload->deadline_ms || getrandom(&id, sizeof(id), 0) < 0) {
         return -EBUSY;
     }
     upload->part.upload = id | 1;
@@ -211,7 +212,7 @@ int gb_backend_upload(struct gb_loop *loop, struct gb_change *change, struct gb_
                               .change = change,
                               .file = file,
                               .part = {.size = size},
-                              .deadline_ms = gb_run_now_ms() + RESTART_TIMEOUT_MS};
+                              .deadline_ms = gb_node_host_now_ms() + RESTART_TIMEOUT_MS};
     int rc = size <= gb_backend_single_put_max(change->key, change->options.meta)
                  ? read_next_part(upload, size)
                  : begin_parts(upload);

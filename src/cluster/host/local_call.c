@@ -18,7 +18,7 @@
 
 #include "base/assert.h"
 #include "base/macros.h"
-#include "cluster/host/run.h"
+#include "cluster/host/node_host.h"
 
 #define LONG_BYTES       (64u << 10)
 #define CALL_SLACK_BYTES 256u /* the unused end of its request, and a short response */
@@ -30,7 +30,7 @@ struct gb_local_call *gb_local_call_create(struct gb_loop *loop,
 {
     struct gb_local_call *local_call = calloc(1, sizeof(*local_call));
     if (local_call != NULL) {
-        local_call->cluster = gb_run_cluster_of(loop->backend);
+        local_call->cluster = gb_node_host_cluster_of(loop->backend);
         local_call->loop = loop;
         local_call->done = done;
         local_call->owner = owner;
@@ -41,7 +41,7 @@ struct gb_local_call *gb_local_call_create(struct gb_loop *loop,
 void gb_local_call_destroy(struct gb_local_call *local_call)
 {
     GB_ASSERT(!gb_wheel_is_armed(&local_call->deadline));
-    gb_run_give_bytes(local_call->loop, local_call->counted_bytes);
+    gb_node_host_give_bytes(local_call->loop, local_call->counted_bytes);
     gb_call_fini(&local_call->call);
     free(local_call);
 }
@@ -112,7 +112,7 @@ int gb_local_call_init(struct gb_local_call *local_call, const struct gb_kv_requ
     }
     local_call->is_paid = request->is_paid;
     if (request->is_paid || bytes < LONG_BYTES ||
-        cluster->call_bytes + bytes <= gb_run_call_limit(cluster, bytes)) {
+        cluster->call_bytes + bytes <= gb_node_host_call_limit(cluster, bytes)) {
         if (request->part != NULL) {
             return gb_call_init_part(&local_call->call, request->part, request);
         }
@@ -135,7 +135,7 @@ int gb_local_call_send(struct gb_local_call *local_call)
     } else {
         bytes += local_call->call.request.len;
     }
-    bool reserved = gb_run_reserve_bytes(cluster, bytes);
+    bool reserved = gb_node_host_reserve_bytes(cluster, bytes);
     local_call->counted_bytes += reserved ? bytes : 0;
     local_call->kind = local_call->call.kind;
     (void)pthread_mutex_lock(&cluster->lock);
@@ -152,7 +152,7 @@ int gb_local_call_send(struct gb_local_call *local_call)
     cluster->refusals.overload += !reserved;
     (void)pthread_mutex_unlock(&cluster->lock);
     if (wakes) {
-        gb_run_wake(cluster);
+        gb_node_host_wake(cluster);
     }
     if (rc == GB_PENDING) {
         local_call->deadline.fire = on_timeout;

@@ -1,6 +1,6 @@
 /* Borrows memory for the copies of long values: see margin.h. */
 #include "base/bits.h"
-#include "cluster/host/run.h"
+#include "cluster/host/node_host.h"
 
 #define LONG_BYTES     (640 * GB_KIB)
 #define NEEDED_MS      60000
@@ -12,7 +12,7 @@
 void gb_margin_notice(struct gb_margin *margin, uint64_t bytes)
 {
     if (bytes > LONG_BYTES) {
-        margin->needed_until_ms = gb_run_now_ms() + NEEDED_MS;
+        margin->needed_until_ms = gb_node_host_now_ms() + NEEDED_MS;
     }
 }
 

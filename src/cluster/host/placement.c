@@ -11,7 +11,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "cluster/host/run.h"
+#include "cluster/host/node_host.h"
 #include "server/grpc/grpc.h"
 #include "server/server.h"
 #include "server/tls/certs.h"
@@ -158,7 +158,7 @@ static const struct gb_lookup_result *poll_lookup(const struct gb_cluster *clust
                                                   struct gb_placement_check *check,
                                                   const char *address)
 {
-    int64_t now_ms = gb_run_now_ms();
+    int64_t now_ms = gb_node_host_now_ms();
     if (strcmp(check->address, address) != 0) {
         end_lookup(check);
         *check = (struct gb_placement_check){.result = GB_PLACEMENT_UNCHECKED};
@@ -183,10 +183,10 @@ static void warn_misplaced(const struct gb_cluster *cluster, struct gb_placement
                            const char *action, const char *why)
 {
     char text[LINE_BYTES];
-    if (gb_warning_raise(&check->warning, why, gb_run_now_ms())) {
+    if (gb_warning_raise(&check->warning, why, gb_node_host_now_ms())) {
         (void)snprintf(text, sizeof(text), "this node does not %s at its recorded address %s: %s",
                        action, check->address, why);
-        gb_run_log(cluster, GOBLIN_LOG_WARN, text);
+        gb_node_host_log(cluster, GOBLIN_LOG_WARN, text);
     }
 }
 
@@ -292,7 +292,7 @@ static void count_conflict(struct gb_cluster *cluster, bool is_conflict, const c
     bool is_catching_up = cluster->status.leader != 0 && !cluster->status.ready;
     check->conflicts = is_conflict && !is_catching_up ? check->conflicts + 1 : 0;
     if (check->conflicts == CONFLICTS_MAX) {
-        gb_run_fail(cluster, why);
+        gb_node_host_fail(cluster, why);
     }
 }
 
@@ -321,7 +321,7 @@ static bool move_peer_listener(struct gb_cluster *cluster, const struct gb_looku
     }
     char text[LINE_BYTES];
     (void)snprintf(text, sizeof(text), "now accepting peers at %s", check->address);
-    gb_run_log(cluster, GOBLIN_LOG_INFO, text);
+    gb_node_host_log(cluster, GOBLIN_LOG_INFO, text);
     return true;
 }
 

@@ -15,7 +15,7 @@
 #include "base/fd.h"
 #include "base/macros.h"
 #include "base/tempfile.h"
-#include "cluster/host/run.h"
+#include "cluster/host/node_host.h"
 
 #define FILES_MAX   128u
 #define PIECE_BYTES (32 * GB_KIB) /* an append is copied and written in jobs of this size */
@@ -193,7 +193,7 @@ void gb_spool_file_read(struct gb_spool_file *file, struct gb_outbuf start, uint
 
 int gb_spool_file_create(struct gb_spool_file **out, struct gb_loop *loop)
 {
-    struct gb_cluster *cluster = gb_run_cluster_of(loop->backend);
+    struct gb_cluster *cluster = gb_node_host_cluster_of(loop->backend);
     bool is_below_limit = ++cluster->spool_files <= FILES_MAX;
     struct gb_spool_file *file = is_below_limit ? malloc(sizeof(*file)) : NULL;
     if (file == NULL) {

@@ -9,7 +9,7 @@
 #include "base/bits.h"
 #include "base/clock.h"
 #include "base/thread.h"
-#include "cluster/host/run.h"
+#include "cluster/host/node_host.h"
 
 /* The interval between two checks of the monitor. */
 #define CHECK_MS    25
@@ -132,9 +132,9 @@ static void check_locked(struct gb_cluster *cluster, struct durations *durations
         gb_watch_notify(cluster, NULL);
     }
     if (cause != GB_STALL_NONE && !was_stalled) {
-        gb_run_log(cluster, GOBLIN_LOG_ERROR, stall_messages[cause]);
+        gb_node_host_log(cluster, GOBLIN_LOG_ERROR, stall_messages[cause]);
     } else if (cause == GB_STALL_NONE && was_stalled) {
-        gb_run_log(cluster, GOBLIN_LOG_INFO, "the disk answers again");
+        gb_node_host_log(cluster, GOBLIN_LOG_INFO, "the disk answers again");
     }
 }
 

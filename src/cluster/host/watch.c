@@ -17,7 +17,7 @@
 
 #include "base/assert.h"
 #include "base/bits.h"
-#include "cluster/host/run.h"
+#include "cluster/host/node_host.h"
 
 /* The maximum number of events for one log entry: the longest request for each of 2,500 watchers.
  * An entry's events are queued without a pause, so more would delay heartbeats. */
@@ -92,7 +92,7 @@ struct gb_watcher *gb_watch_create(struct gb_loop *loop, struct gb_watch *watch,
     if (watcher == NULL) {
         return NULL;
     }
-    watcher->cluster = gb_run_cluster_of(loop->backend);
+    watcher->cluster = gb_node_host_cluster_of(loop->backend);
     watcher->loop = loop;
     watcher->watch = watch;
     watcher->references = 1;
@@ -206,7 +206,7 @@ void gb_watch_hold_event(const struct gb_watch_event *event)
 
 void gb_watch_release_event(struct gb_loop *loop, const struct gb_watch_event *event)
 {
-    release_change(gb_run_cluster_of(loop->backend), change_of(event));
+    release_change(gb_node_host_cluster_of(loop->backend), change_of(event));
 }
 
 /* Charges `bytes` to the budget for events, or returns false. Long values, which slow watchers may

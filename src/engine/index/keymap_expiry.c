@@ -15,7 +15,8 @@
 
 #define REGION_UNITS (GB_EARLIEST_REGION_BYTES / GB_KEYPAGES_UNIT)
 
-_Static_assert(GB_KEYPAGES_RUN_MAX % REGION_UNITS == 0, "a range is within one word of the bitmap");
+_Static_assert(GB_KEYPAGES_UNITS_MAX % REGION_UNITS == 0,
+               "a range is within one word of the bitmap");
 
 void gb_keymap_track_expiries(struct gb_keymap *map, struct gb_earliest *earliest,
                               gb_keymap_expiry_fn expiry_of, const void *arg)
@@ -39,12 +40,12 @@ void gb_keymap_note_expiry(struct gb_keymap *map, const struct gb_keynode *leaf,
 static void visit_leaf(struct gb_keymap *map, struct gb_keynode *leaf,
                        const struct gb_region_visit *visit)
 {
-    const struct gb_keyrun run = gb_keytree_run(leaf);
+    const struct gb_keylist run = gb_keytree_list(leaf);
     int64_t next_ms = INT64_MAX;
     struct gb_keybuf key;
     uint32_t decoded = 0; /* `key` is that of the entry before this offset */
     for (uint32_t at = 0; at < run.used;) {
-        struct gb_keyrun_entry entry = gb_keyrun_entry(&run, at);
+        struct gb_keylist_entry entry = gb_keylist_entry(&run, at);
         int64_t expires_ms = gb_keymap_expiry_of(map, run.bytes + entry.key + entry.rest);
         at = entry.next;
         if (expires_ms != 0 && visit != NULL && expires_ms <= visit->now_ms) {
@@ -70,8 +71,8 @@ void gb_keymap_note_node(struct gb_keymap *map, uint32_t number)
  * allocator's bitmap, so their sizes lead from the start of the word to each of them. */
 static void visit_range(struct gb_keymap *map, uint32_t first, struct gb_region_visit *visit)
 {
-    uint64_t used = map->tree.pages.used[first / GB_KEYPAGES_RUN_MAX];
-    uint32_t start = first - first % GB_KEYPAGES_RUN_MAX;
+    uint64_t used = map->tree.pages.used[first / GB_KEYPAGES_UNITS_MAX];
+    uint32_t start = first - first % GB_KEYPAGES_UNITS_MAX;
     for (uint32_t unit = start; unit < first; unit++) {
         __builtin_prefetch(gb_keytree_node(&map->tree, unit));
     }
@@ -97,7 +98,7 @@ static void visit_range(struct gb_keymap *map, uint32_t first, struct gb_region_
 
 void gb_keymap_visit_region_shared(struct gb_keymap *map, struct gb_region_visit *visit)
 {
-    uint64_t end = (uint64_t)atomic_load(&map->tree.pages.words_used) * GB_KEYPAGES_RUN_MAX;
+    uint64_t end = (uint64_t)atomic_load(&map->tree.pages.words_used) * GB_KEYPAGES_UNITS_MAX;
     for (uint64_t range = visit->region; range * REGION_UNITS < end;
          range += map->expiries.earliest->regions) {
         visit_range(map, (uint32_t)(range * REGION_UNITS), visit);

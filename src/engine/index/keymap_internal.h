@@ -9,7 +9,7 @@
 
 #define GB_KEYMAP_SLOTS 8u
 
-#define GB_KEYMAP_ENTRY_MAX    (GB_KEYRUN_ENTRY_MAX + GB_KEYMAP_VALUE_MAX)
+#define GB_KEYMAP_ENTRY_MAX    (GB_KEYLIST_ENTRY_MAX + GB_KEYMAP_VALUE_MAX)
 /* The largest leaf: 17 units, which hold two of the longest entries. */
 #define GB_KEYMAP_LEAF_MAX     8704u
 /* The most that is repacked at once: at least three leaves and a new entry. */
@@ -58,7 +58,7 @@ void gb_keymap_merge_locked(struct gb_keymap *map, struct goblin_slice key);
 
 /* Decodes the entries in [at, end) into `key`, which holds the key before them. Returns their
  * number. */
-uint32_t gb_keymap_decode_keys(const struct gb_keyrun *run, uint32_t at, uint32_t end,
+uint32_t gb_keymap_decode_keys(const struct gb_keylist *run, uint32_t at, uint32_t end,
                                struct gb_keybuf *key);
 
 static inline int64_t gb_keymap_expiry_of(const struct gb_keymap *map, const unsigned char *value)

@@ -35,9 +35,9 @@ struct window {
     uint32_t last_at;
     uint32_t count;
     uint32_t leaves[WINDOW_LEAVES_MAX];
-    uint32_t used;        /* by the runs of all leaves */
-    uint32_t capacity;    /* of all leaves */
-    struct gb_keyrun run; /* the joined entries, set by join_leaves */
+    uint32_t used;         /* by the runs of all leaves */
+    uint32_t capacity;     /* of all leaves */
+    struct gb_keylist run; /* the joined entries, set by join_leaves */
 };
 
 /* The map's address space cannot run out (keymap.h). */
@@ -89,12 +89,12 @@ static void select_window(const struct gb_keymap *map, const struct gb_keypath *
                           uint32_t max_leaves, struct window *window)
 {
     *window = (struct window){.first_at = at};
-    struct gb_keyrun parent = {.used = 0};
+    struct gb_keylist parent = {.used = 0};
     if (path->depth > 0) {
-        parent = gb_keytree_run(parent_of(map, path));
+        parent = gb_keytree_list(parent_of(map, path));
     }
     do {
-        uint32_t number = path->depth > 0 ? gb_keyrun_child(&parent, at) : map->tree.root;
+        uint32_t number = path->depth > 0 ? gb_keylist_child(&parent, at) : map->tree.root;
         const struct gb_keynode *leaf = gb_keytree_node(&map->tree, number);
         if (window->used + leaf->used + GB_KEYMAP_ENTRY_MAX > GB_KEYMAP_WINDOW_BYTES) {
             return;
@@ -103,7 +103,7 @@ static void select_window(const struct gb_keymap *map, const struct gb_keypath *
         window->used += leaf->used;
         window->capacity += gb_keytree_capacity(leaf);
         window->last_at = at;
-        at = path->depth > 0 ? gb_keyrun_entry(&parent, at).next : 0;
+        at = path->depth > 0 ? gb_keylist_entry(&parent, at).next : 0;
     } while (at < parent.used && window->count < max_leaves);
 }
 
@@ -113,22 +113,22 @@ static void select_neighbourhood(const struct gb_keymap *map, const struct gb_ke
 {
     uint32_t at = 0;
     if (path->depth > 0) {
-        struct gb_keyrun parent = gb_keytree_run(parent_of(map, path));
+        struct gb_keylist parent = gb_keytree_list(parent_of(map, path));
         at = path->steps[path->depth - 1].at;
-        bool is_last = gb_keyrun_entry(&parent, at).next == parent.used;
+        bool is_last = gb_keylist_entry(&parent, at).next == parent.used;
         for (unsigned back = is_last ? 2 : 1; back > 0 && at > 0; back--) {
-            at = gb_keyrun_previous(&parent, at);
+            at = gb_keylist_previous(&parent, at);
         }
     }
     select_window(map, path, at, NEIGHBOURHOOD, window);
 }
 
-uint32_t gb_keymap_decode_keys(const struct gb_keyrun *run, uint32_t at, uint32_t end,
+uint32_t gb_keymap_decode_keys(const struct gb_keylist *run, uint32_t at, uint32_t end,
                                struct gb_keybuf *key)
 {
     uint32_t count = 0;
     for (; at < end; count++) {
-        struct gb_keyrun_entry entry = gb_keyrun_entry(run, at);
+        struct gb_keylist_entry entry = gb_keylist_entry(run, at);
         memcpy(key->bytes + entry.shared, run->bytes + entry.key, entry.rest);
         key->len = entry.shared + entry.rest;
         at = entry.next;
@@ -138,12 +138,12 @@ uint32_t gb_keymap_decode_keys(const struct gb_keyrun *run, uint32_t at, uint32_
 
 /* Appends the entries of `from` in [at, end) to `to`. The first of them has `key`, of which it
  * shares `shared` bytes with the last key in `to`. */
-static void append_entries(struct gb_keyrun *to, const struct gb_keyrun *from, uint32_t at,
+static void append_entries(struct gb_keylist *to, const struct gb_keylist *from, uint32_t at,
                            uint32_t end, struct goblin_slice key, uint32_t shared)
 {
-    const struct gb_keyrun_position position = {.at = to->used, .shared = shared};
-    gb_keyrun_put_value(to, &position, key, gb_keyrun_value(from, at));
-    uint32_t second = gb_keyrun_entry(from, at).next;
+    const struct gb_keylist_position position = {.at = to->used, .shared = shared};
+    gb_keylist_put_value(to, &position, key, gb_keylist_value(from, at));
+    uint32_t second = gb_keylist_entry(from, at).next;
     memcpy(to->bytes + to->used, from->bytes + second, end - second);
     to->used += end - second;
 }
@@ -151,18 +151,18 @@ static void append_entries(struct gb_keyrun *to, const struct gb_keyrun *from, u
 /* Joins the window's entries in map->window. If `edited` is not NULL, it stands in for the path's
  * leaf. */
 static void join_leaves(struct gb_keymap *map, const struct gb_keypath *path,
-                        const struct gb_keyrun *edited, struct window *window)
+                        const struct gb_keylist *edited, struct window *window)
 {
-    window->run = (struct gb_keyrun){.bytes = map->window, .payload = GB_KEYRUN_VALUES};
+    window->run = (struct gb_keylist){.bytes = map->window, .payload = GB_KEYLIST_VALUES};
     map->key.len = 0;
     for (uint32_t i = 0; i < window->count; i++) {
         struct gb_keynode *leaf = gb_keytree_node(&map->tree, window->leaves[i]);
-        struct gb_keyrun run =
-            edited != NULL && leaf == leaf_of(map, path) ? *edited : gb_keytree_run(leaf);
-        struct gb_keyrun_entry first = gb_keyrun_entry(&run, 0);
+        struct gb_keylist run =
+            edited != NULL && leaf == leaf_of(map, path) ? *edited : gb_keytree_list(leaf);
+        struct gb_keylist_entry first = gb_keylist_entry(&run, 0);
         const struct goblin_slice key = {run.bytes + first.key, first.rest};
         uint32_t shared =
-            gb_keyrun_common_prefix(map->key.bytes, map->key.len, key.data, first.rest);
+            gb_keylist_common_prefix(map->key.bytes, map->key.len, key.data, first.rest);
         append_entries(&window->run, &run, 0, run.used, key, shared);
         if (i + 1 < window->count) {
             (void)gb_keymap_decode_keys(&run, 0, run.used, &map->key);
@@ -174,16 +174,16 @@ static void join_leaves(struct gb_keymap *map, const struct gb_keypath *path,
 
 /* Returns the end of a leaf that begins with the run's entry at `at`. It takes entries until it has
  * `wanted` bytes or the next would exceed `fill`. */
-static uint32_t find_leaf_end(const struct gb_keyrun *run, uint32_t at, uint32_t wanted,
+static uint32_t find_leaf_end(const struct gb_keylist *run, uint32_t at, uint32_t wanted,
                               uint32_t fill)
 {
-    struct gb_keyrun_entry first = gb_keyrun_entry(run, at);
+    struct gb_keylist_entry first = gb_keylist_entry(run, at);
     /* The first key is stored in full, and its length may then take one more byte. */
     uint32_t extra = first.shared + (first.shared + first.rest >= 0x80);
     uint32_t max_bytes = leaf_limit(first.next - at + extra) * fill / GB_KEYMAP_FULL;
     uint32_t end = first.next;
     while (end < run->used && end - at < wanted) {
-        uint32_t next = gb_keyrun_entry(run, end).next;
+        uint32_t next = gb_keylist_entry(run, end).next;
         if (next - at + extra > max_bytes) {
             break;
         }
@@ -193,7 +193,7 @@ static uint32_t find_leaf_end(const struct gb_keyrun *run, uint32_t at, uint32_t
 }
 
 /* Returns the fewest leaves that hold the run at `fill`. */
-static uint32_t count_leaves(const struct gb_keyrun *run, uint32_t fill)
+static uint32_t count_leaves(const struct gb_keylist *run, uint32_t fill)
 {
     uint32_t count = 0;
     for (uint32_t at = 0; at < run->used; count++) {
@@ -210,9 +210,9 @@ static void unlink_leaves(struct gb_keymap *map, struct gb_keypath *path,
         return;
     }
     struct gb_keynode *parent = parent_of(map, path);
-    struct gb_keyrun run = gb_keytree_run(parent);
+    struct gb_keylist run = gb_keytree_list(parent);
     for (uint32_t i = 1; i < window->count; i++) {
-        gb_keyrun_remove(&run, gb_keyrun_entry(&run, window->first_at).next);
+        gb_keylist_remove(&run, gb_keylist_entry(&run, window->first_at).next);
     }
     parent->used = (uint16_t)run.used;
     parent->count = (uint16_t)(parent->count - (window->count - 1));
@@ -226,7 +226,7 @@ static void repack(struct gb_keymap *map, struct gb_keypath *path, const struct 
                    uint32_t spread, uint32_t fill)
 {
     struct gb_keytree *tree = &map->tree;
-    const struct gb_keyrun *run = &window->run;
+    const struct gb_keylist *run = &window->run;
     int64_t new_bytes = 0;
     uint32_t i = 0;
     gb_steps_count(0, run->used);
@@ -234,8 +234,8 @@ static void repack(struct gb_keymap *map, struct gb_keypath *path, const struct 
     for (uint32_t at = 0; at < run->used; i++) {
         uint32_t end =
             find_leaf_end(run, at, (run->used - at) / (i < spread ? spread - i : 1), fill);
-        struct gb_keyrun_entry first = gb_keyrun_entry(run, at);
-        struct gb_keyrun leaf = {.bytes = map->leaf, .payload = GB_KEYRUN_VALUES};
+        struct gb_keylist_entry first = gb_keylist_entry(run, at);
+        struct gb_keylist leaf = {.bytes = map->leaf, .payload = GB_KEYLIST_VALUES};
         (void)gb_keymap_decode_keys(run, at, first.next, &map->key);
         append_entries(&leaf, run, at, end, gb_keybuf_key(&map->key), 0);
         if (i > 0) {
@@ -262,15 +262,16 @@ static void repack(struct gb_keymap *map, struct gb_keypath *path, const struct 
 /* ---- one key --------------------------------------------------------------------------------- */
 
 /* Copies the leaf's run to map->leaf, where it has space to grow. */
-static struct gb_keyrun copy_for_editing(struct gb_keymap *map, const struct gb_keynode *leaf)
+static struct gb_keylist copy_for_editing(struct gb_keymap *map, const struct gb_keynode *leaf)
 {
     memcpy(map->leaf, leaf->bytes, leaf->used);
-    return (struct gb_keyrun){.bytes = map->leaf, .used = leaf->used, .payload = GB_KEYRUN_VALUES};
+    return (struct gb_keylist){
+        .bytes = map->leaf, .used = leaf->used, .payload = GB_KEYLIST_VALUES};
 }
 
 /* Stores the edited run, which has `count` entries, in the path's leaf. Resizes the leaf to fit. */
 static void store_edited(struct gb_keymap *map, struct gb_keypath *path,
-                         const struct gb_keyrun *edited, uint32_t count)
+                         const struct gb_keylist *edited, uint32_t count)
 {
     gb_keymap_account(map->slots, 0, (int64_t)edited->used - leaf_of(map, path)->used);
     must_succeed(gb_keytree_rewrite_node(&map->tree, path, path->depth, edited, count) == 0);
@@ -281,8 +282,8 @@ static void store_edited(struct gb_keymap *map, struct gb_keypath *path,
 static uint32_t make_leaf(struct gb_keymap *map, struct goblin_slice key,
                           const unsigned char *value)
 {
-    struct gb_keyrun run = {.bytes = map->leaf, .payload = GB_KEYRUN_VALUES};
-    gb_keyrun_put_value(&run, &(struct gb_keyrun_position){.at = 0}, key, value);
+    struct gb_keylist run = {.bytes = map->leaf, .payload = GB_KEYLIST_VALUES};
+    gb_keylist_put_value(&run, &(struct gb_keylist_position){.at = 0}, key, value);
     uint32_t number = gb_keytree_make_node(&map->tree, &run, 1, 0);
     must_succeed(number != GB_KEYPAGES_NONE);
     gb_keymap_account(map->slots, 0, run.used);
@@ -301,15 +302,15 @@ bool gb_keymap_put_locked(struct gb_keymap *map, struct goblin_slice key,
     }
     struct gb_keypath path;
     const struct gb_keynode *leaf = gb_keytree_descend(tree, key, &path);
-    struct gb_keyrun edited = copy_for_editing(map, leaf);
-    const struct gb_keyrun_position position = gb_keyrun_seek(&edited, key);
+    struct gb_keylist edited = copy_for_editing(map, leaf);
+    const struct gb_keylist_position position = gb_keylist_seek(&edited, key);
     if (position.found) {
-        const unsigned char *found = gb_keyrun_value(&edited, position.at);
+        const unsigned char *found = gb_keylist_value(&edited, position.at);
         memcpy(old, found, found[0]);
     }
-    gb_keyrun_put_value(&edited, &position, key, value);
+    gb_keylist_put_value(&edited, &position, key, value);
     gb_keymap_account(map->slots, !position.found, 0);
-    if (edited.used <= leaf_limit(gb_keyrun_entry(&edited, 0).next)) {
+    if (edited.used <= leaf_limit(gb_keylist_entry(&edited, 0).next)) {
         store_edited(map, &path, &edited, leaf->count + !position.found);
     } else if (position.at == leaf->used && gb_keytree_is_last_leaf(tree, &path)) {
         const struct goblin_slice separator = {key.data, position.shared + 1};
@@ -330,15 +331,15 @@ bool gb_keymap_remove_locked(struct gb_keymap *map, struct goblin_slice key)
     }
     struct gb_keypath path;
     const struct gb_keynode *leaf = gb_keytree_descend(&map->tree, key, &path);
-    struct gb_keyrun edited = copy_for_editing(map, leaf);
-    const struct gb_keyrun_position position = gb_keyrun_seek(&edited, key);
+    struct gb_keylist edited = copy_for_editing(map, leaf);
+    const struct gb_keylist_position position = gb_keylist_seek(&edited, key);
     if (position.found && leaf->count == 1) {
         gb_keymap_account(map->slots, -1, -(int64_t)leaf->used);
         gb_keytree_remove_leaf(&map->tree, &path);
         gb_keytree_lower_root(&map->tree);
     } else if (position.found) {
         gb_keymap_account(map->slots, -1, 0);
-        gb_keyrun_remove(&edited, position.at);
+        gb_keylist_remove(&edited, position.at);
         store_edited(map, &path, &edited, leaf->count - 1u);
     }
     return position.found;
@@ -375,18 +376,18 @@ static struct goblin_slice key_after(const struct gb_keymap *map, const struct g
     if (next == NULL) {
         return (struct goblin_slice){"", 0};
     }
-    struct gb_keyrun run = gb_keytree_run(next);
-    struct gb_keyrun_entry first = gb_keyrun_entry(&run, 0);
+    struct gb_keylist run = gb_keytree_list(next);
+    struct gb_keylist_entry first = gb_keylist_entry(&run, 0);
     return (struct goblin_slice){run.bytes + first.key, first.rest};
 }
 
-static void move_child_lower(struct gb_keymap *map, struct gb_keyrun *parent, uint32_t at)
+static void move_child_lower(struct gb_keymap *map, struct gb_keylist *parent, uint32_t at)
 {
     struct gb_keytree *tree = &map->tree;
-    uint32_t number = gb_keyrun_child(parent, at);
+    uint32_t number = gb_keylist_child(parent, at);
     if (gb_keypages_may_have_lower(&tree->pages, number, gb_keytree_node(tree, number)->units)) {
         gb_keytree_move_lower(tree, parent, at);
-        gb_keymap_note_node(map, gb_keyrun_child(parent, at));
+        gb_keymap_note_node(map, gb_keylist_child(parent, at));
     }
 }
 
@@ -397,9 +398,9 @@ static void move_window_lower(struct gb_keymap *map, const struct gb_keypath *pa
 {
     for (uint32_t depth = path->depth; depth-- > 0;) {
         const struct gb_keystep *step = &path->steps[depth];
-        struct gb_keyrun run = gb_keytree_run(gb_keytree_node(&map->tree, step->number));
+        struct gb_keylist run = gb_keytree_list(gb_keytree_node(&map->tree, step->number));
         uint32_t last_at = depth == path->depth - 1 ? window->last_at : step->at;
-        for (uint32_t at = step->at; at <= last_at; at = gb_keyrun_entry(&run, at).next) {
+        for (uint32_t at = step->at; at <= last_at; at = gb_keylist_entry(&run, at).next) {
             move_child_lower(map, &run, at);
         }
     }

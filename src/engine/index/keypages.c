@@ -131,7 +131,7 @@ static uint64_t free_page_bytes(const struct gb_keypages *pages, uint32_t first,
 
 uint32_t gb_keypages_alloc(struct gb_keypages *pages, uint32_t units)
 {
-    GB_ASSERT(units >= 1 && units <= GB_KEYPAGES_RUN_MAX);
+    GB_ASSERT(units >= 1 && units <= GB_KEYPAGES_UNITS_MAX);
     uint32_t word = pages->search[units];
     uint64_t starts = 0;
     while (word < pages->words && (starts = find_free_runs(pages->used[word], units)) == 0) {
@@ -149,7 +149,7 @@ uint32_t gb_keypages_alloc(struct gb_keypages *pages, uint32_t units)
     }
     pages->used[word] |= run_mask(bit, units);
     atomic_fetch_add_explicit(&pages->units, units, memory_order_relaxed);
-    if (units > GB_KEYPAGES_SHORT_RUN) {
+    if (units > GB_KEYPAGES_SHORT_UNITS) {
         atomic_fetch_add_explicit(&pages->long_units, units, memory_order_relaxed);
     }
     atomic_store_explicit(&pages->bytes, bytes, memory_order_relaxed);
@@ -167,10 +167,10 @@ void gb_keypages_free(struct gb_keypages *pages, uint32_t first, uint32_t units)
     GB_ASSERT((pages->used[word] & mask) == mask);
     pages->used[word] &= ~mask;
     atomic_fetch_sub_explicit(&pages->units, units, memory_order_relaxed);
-    if (units > GB_KEYPAGES_SHORT_RUN) {
+    if (units > GB_KEYPAGES_SHORT_UNITS) {
         atomic_fetch_sub_explicit(&pages->long_units, units, memory_order_relaxed);
     }
-    for (uint32_t i = 1; i <= GB_KEYPAGES_RUN_MAX; i++) {
+    for (uint32_t i = 1; i <= GB_KEYPAGES_UNITS_MAX; i++) {
         pages->search[i] = (uint32_t)gb_min(pages->search[i], word);
     }
     size_t page_bytes = (size_t)pages->page_units * GB_KEYPAGES_UNIT;

@@ -18,9 +18,9 @@
 #define GB_KEYPAGES_NONE UINT32_MAX
 
 /* The longest run that can be allocated, in units. */
-#define GB_KEYPAGES_RUN_MAX   64u
+#define GB_KEYPAGES_UNITS_MAX   64u
 /* Runs of up to this many units fill the gaps that others leave. */
-#define GB_KEYPAGES_SHORT_RUN 2u
+#define GB_KEYPAGES_SHORT_UNITS 2u
 
 struct gb_keypages {
     unsigned char *base; /* NULL: nothing is reserved */
@@ -29,11 +29,11 @@ struct gb_keypages {
     uint32_t words;      /* 64-bit words in `used`; a run never crosses a word */
     uint32_t page_units; /* units per memory page */
     /* Where to start searching: no word before search[n] has a free run of n units. */
-    uint32_t search[GB_KEYPAGES_RUN_MAX + 1];
+    uint32_t search[GB_KEYPAGES_UNITS_MAX + 1];
     uint64_t max_bytes;
     _Atomic uint64_t bytes;      /* bytes of the pages that contain allocated units */
     _Atomic uint32_t units;      /* allocated units */
-    _Atomic uint32_t long_units; /* those in runs above GB_KEYPAGES_SHORT_RUN */
+    _Atomic uint32_t long_units; /* those in runs above GB_KEYPAGES_SHORT_UNITS */
     _Atomic uint32_t words_used; /* leading words of `used` that have ever been written */
 };
 
@@ -76,7 +76,7 @@ static inline uint64_t gb_keypages_long_bytes(const struct gb_keypages *pages)
 static inline bool gb_keypages_may_have_lower(const struct gb_keypages *pages, uint32_t number,
                                               uint32_t units)
 {
-    return pages->search[units] < number / GB_KEYPAGES_RUN_MAX;
+    return pages->search[units] < number / GB_KEYPAGES_UNITS_MAX;
 }
 
 #endif

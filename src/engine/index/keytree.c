@@ -4,7 +4,7 @@
  * Problem: Scans need the keys in order, which the hash index does not provide. The ordered copy of
  * the keys must take little memory, even if the keys are long (ADR 11).
  *
- * Method: A node is a run of front-coded keys (keyrun.h) of up to 512 bytes. A node whose first key
+ * Method: A node is a run of front-coded keys (keylist.h) of up to 512 bytes. A node whose first key
  * is long may be larger: that key plus 256 bytes. Leaves hold the keys. Inner nodes hold
  * separators, each shortened to the prefix that distinguishes two children and followed by a
  * child's number. A full node is split in the middle by bytes. If the new key is its last, the node
@@ -34,7 +34,7 @@
 
 /* The largest contents of a node before it is split: three long separators and a new one, encoded
  * again with the first key in full. */
-#define SCRATCH_BYTES (6 * GB_KEYRUN_ENTRY_MAX)
+#define SCRATCH_BYTES (6 * GB_KEYLIST_ENTRY_MAX)
 
 /* Work buffers, allocated once per tree. */
 struct gb_keytree_scratch {
@@ -107,14 +107,14 @@ static void add_to_count(struct gb_keytree *tree, uint64_t change)
 
 /* ---- nodes --------------------------------------------------------------------------------- */
 
-static uint32_t units_for(const struct gb_keyrun *run)
+static uint32_t units_for(const struct gb_keylist *run)
 {
     uint64_t bytes = gb_align_up(run->used + sizeof(struct gb_keynode), GB_KEYPAGES_UNIT);
-    bytes = run->payload == GB_KEYRUN_VALUES ? gb_max(bytes, GB_KEYTREE_VALUE_LEAF) : bytes;
+    bytes = run->payload == GB_KEYLIST_VALUES ? gb_max(bytes, GB_KEYTREE_VALUE_LEAF) : bytes;
     return (uint32_t)(bytes / GB_KEYPAGES_UNIT);
 }
 
-uint32_t gb_keytree_make_node(struct gb_keytree *tree, const struct gb_keyrun *run, uint32_t count,
+uint32_t gb_keytree_make_node(struct gb_keytree *tree, const struct gb_keylist *run, uint32_t count,
                               uint32_t level)
 {
     GB_DEV_ASSERT(count > 0);
@@ -146,12 +146,12 @@ static void relink_node(struct gb_keytree *tree, const struct gb_keypath *path, 
         return;
     }
     const struct gb_keystep *step = &path->steps[depth - 1];
-    struct gb_keyrun parent = gb_keytree_run(gb_keytree_node(tree, step->number));
-    gb_keyrun_set_child(&parent, step->at, number);
+    struct gb_keylist parent = gb_keytree_list(gb_keytree_node(tree, step->number));
+    gb_keylist_set_child(&parent, step->at, number);
 }
 
 int gb_keytree_rewrite_node(struct gb_keytree *tree, struct gb_keypath *path, uint32_t depth,
-                            const struct gb_keyrun *run, uint32_t count)
+                            const struct gb_keylist *run, uint32_t count)
 {
     uint32_t old = path->steps[depth].number;
     struct gb_keynode *node = gb_keytree_node(tree, old);
@@ -174,10 +174,10 @@ int gb_keytree_rewrite_node(struct gb_keytree *tree, struct gb_keypath *path, ui
 /* ---- searching ------------------------------------------------------------------------------ */
 
 /* Returns the entry of an inner node whose child covers the key: the last that is not greater. */
-static uint32_t find_covering_entry(const struct gb_keyrun *run, struct goblin_slice key)
+static uint32_t find_covering_entry(const struct gb_keylist *run, struct goblin_slice key)
 {
-    struct gb_keyrun_position position = gb_keyrun_seek(run, key);
-    GB_DEV_ASSERT(position.found || position.before != GB_KEYRUN_NONE);
+    struct gb_keylist_position position = gb_keylist_seek(run, key);
+    GB_DEV_ASSERT(position.found || position.before != GB_KEYLIST_NONE);
     return position.found ? position.at : position.before;
 }
 
@@ -203,9 +203,9 @@ struct gb_keynode *gb_keytree_descend(const struct gb_keytree *tree, struct gobl
         if (level == 0) { /* known without waiting for the leaf's memory */
             return node;
         }
-        struct gb_keyrun run = gb_keytree_run(node);
+        struct gb_keylist run = gb_keytree_list(node);
         step->at = find_covering_entry(&run, key);
-        number = gb_keyrun_child(&run, step->at);
+        number = gb_keylist_child(&run, step->at);
         prefetch_node(gb_keytree_node(tree, number),
                       level == 1 ? tree->leaf_bytes : GB_KEYTREE_NODE);
         path->depth++;
@@ -231,11 +231,11 @@ struct insertion {
  * that follow each key, which is a child's number in an inner node and nothing in a leaf. Leaves
  * with values never get here: keymap_leaves.c splits them.
  */
-static uint32_t max_node_bytes(const struct gb_keyrun *run)
+static uint32_t max_node_bytes(const struct gb_keylist *run)
 {
-    uint32_t first = gb_keyrun_entry(run, 0).next;
+    uint32_t first = gb_keylist_entry(run, 0).next;
     if (run->payload > 0 && first < run->used) {
-        first = gb_keyrun_entry(run, first).next;
+        first = gb_keylist_entry(run, first).next;
     }
     uint32_t node = GB_KEYTREE_NODE - (uint32_t)sizeof(struct gb_keynode);
     return (uint32_t)gb_max(node, first + GB_KEYTREE_NODE / 2);
@@ -244,25 +244,25 @@ static uint32_t max_node_bytes(const struct gb_keyrun *run)
 /* Returns the offset of the first entry of the right half. If the new key went to the end of the
  * node (`at_end`), the split is as far right as possible, because more keys are likely to follow
  * there. Each half gets at least one key, or two children. */
-static uint32_t choose_split(const struct gb_keyrun *run, uint32_t count, bool at_end)
+static uint32_t choose_split(const struct gb_keylist *run, uint32_t count, bool at_end)
 {
     uint32_t min_per_half = run->payload > 0 ? 2 : 1;
     if (!at_end) {
-        return gb_keyrun_middle(run, count, min_per_half);
+        return gb_keylist_middle(run, count, min_per_half);
     }
     uint32_t split_at = run->used;
     uint32_t at = 0;
     for (uint32_t i = 0; i < count; i++) {
         split_at = i == count - min_per_half ? at : split_at;
-        at = gb_keyrun_entry(run, at).next;
+        at = gb_keylist_entry(run, at).next;
     }
     return split_at;
 }
 
-static uint32_t count_entries(const struct gb_keyrun *run)
+static uint32_t count_entries(const struct gb_keylist *run)
 {
     uint32_t count = 0;
-    for (uint32_t at = 0; at < run->used; at = gb_keyrun_entry(run, at).next) {
+    for (uint32_t at = 0; at < run->used; at = gb_keylist_entry(run, at).next) {
         count++;
     }
     return count;
@@ -271,23 +271,23 @@ static uint32_t count_entries(const struct gb_keyrun *run)
 /* Splits the overfull run `whole`. The path's node keeps the entries before `split_at`, and a new
  * node gets the rest. Sets the key and child of `insertion` to the entry that the parent needs for
  * the new node. Returns 0 or -ENOMEM. */
-static int split_node(struct gb_keytree *tree, struct gb_keypath *path, struct gb_keyrun *whole,
+static int split_node(struct gb_keytree *tree, struct gb_keypath *path, struct gb_keylist *whole,
                       uint32_t split_at, struct insertion *insertion)
 {
     GB_DEV_ASSERT(split_at > 0 && split_at < whole->used);
     struct gb_keytree_scratch *scratch = tree->scratch;
-    struct gb_keyrun right = {.bytes = scratch->right, .payload = whole->payload};
-    struct gb_keyrun_entry entry = gb_keyrun_entry(whole, split_at);
-    uint32_t len = gb_keyrun_key(whole, split_at, scratch->next_separator);
+    struct gb_keylist right = {.bytes = scratch->right, .payload = whole->payload};
+    struct gb_keylist_entry entry = gb_keylist_entry(whole, split_at);
+    uint32_t len = gb_keylist_key(whole, split_at, scratch->next_separator);
     if (whole->payload > 0) {
         /* Inner node: the separator at the split moves up to the parent. Its child becomes the
          * first child of the right half, under an empty separator. */
-        const struct gb_keyrun_position first = {.before = GB_KEYRUN_NONE};
-        gb_keyrun_insert(&right, &first, (struct goblin_slice){"", 0},
-                         gb_keyrun_child(whole, split_at));
-        gb_keyrun_append(&right, whole, entry.next);
+        const struct gb_keylist_position first = {.before = GB_KEYLIST_NONE};
+        gb_keylist_insert(&right, &first, (struct goblin_slice){"", 0},
+                          gb_keylist_child(whole, split_at));
+        gb_keylist_append(&right, whole, entry.next);
     } else {
-        gb_keyrun_append(&right, whole, split_at);
+        gb_keylist_append(&right, whole, split_at);
         len = entry.shared + 1; /* the shortest prefix that is greater than the left half's keys */
     }
     whole->used = split_at;
@@ -306,11 +306,11 @@ static int split_node(struct gb_keytree *tree, struct gb_keypath *path, struct g
 /* Adds a new root above the two halves of the old root, after a split. Returns 0 or -ENOMEM. */
 static int raise_root(struct gb_keytree *tree, const struct insertion *insertion)
 {
-    struct gb_keyrun run = {.bytes = tree->scratch->whole, .payload = GB_KEYTREE_CHILD};
-    const struct gb_keyrun_position first = {.before = GB_KEYRUN_NONE};
-    gb_keyrun_insert(&run, &first, (struct goblin_slice){"", 0}, tree->root);
-    struct gb_keyrun_position position = gb_keyrun_seek(&run, insertion->key);
-    gb_keyrun_insert(&run, &position, insertion->key, insertion->child);
+    struct gb_keylist run = {.bytes = tree->scratch->whole, .payload = GB_KEYTREE_CHILD};
+    const struct gb_keylist_position first = {.before = GB_KEYLIST_NONE};
+    gb_keylist_insert(&run, &first, (struct goblin_slice){"", 0}, tree->root);
+    struct gb_keylist_position position = gb_keylist_seek(&run, insertion->key);
+    gb_keylist_insert(&run, &position, insertion->key, insertion->child);
     uint32_t level = gb_keytree_node(tree, tree->root)->level + 1u;
     uint32_t number = gb_keytree_make_node(tree, &run, 2, level);
     if (number == GB_KEYPAGES_NONE) {
@@ -324,17 +324,17 @@ static int raise_root(struct gb_keytree *tree, const struct insertion *insertion
  * the node. Returns 0 if it was enlarged, 1 if it was split and `insertion` now describes the entry
  * for the parent, or -ENOMEM. */
 static int grow_or_split(struct gb_keytree *tree, struct gb_keypath *path,
-                         const struct gb_keyrun_position *position, struct insertion *insertion)
+                         const struct gb_keylist_position *position, struct insertion *insertion)
 {
     const struct gb_keynode *node = gb_keytree_node(tree, path->steps[insertion->depth].number);
-    struct gb_keyrun whole = {
+    struct gb_keylist whole = {
         .bytes = tree->scratch->whole,
         .used = node->used,
         .payload = node->payload,
     };
     memcpy(whole.bytes, node->bytes, node->used);
     bool at_end = position->at == whole.used;
-    gb_keyrun_insert(&whole, position, insertion->key, insertion->child);
+    gb_keylist_insert(&whole, position, insertion->key, insertion->child);
     uint32_t count = node->count + 1u;
     uint32_t min_to_split = node->level > 0 ? 4 : 2;
     if (count < min_to_split || whole.used <= max_node_bytes(&whole)) {
@@ -348,14 +348,14 @@ static int grow_or_split(struct gb_keytree *tree, struct gb_keypath *path,
 /* Inserts an entry at `position` of the path's node at insertion->depth, and propagates splits
  * towards the root. Returns 0 or -ENOMEM. */
 static int insert_entry(struct gb_keytree *tree, struct gb_keypath *path,
-                        struct gb_keyrun_position position, struct insertion *insertion)
+                        struct gb_keylist_position position, struct insertion *insertion)
 {
     for (;;) {
         struct gb_keynode *node = gb_keytree_node(tree, path->steps[insertion->depth].number);
-        struct gb_keyrun run = gb_keytree_run(node);
-        uint32_t growth = gb_keyrun_growth(&run, &position, (uint32_t)insertion->key.len);
+        struct gb_keylist run = gb_keytree_list(node);
+        uint32_t growth = gb_keylist_growth(&run, &position, (uint32_t)insertion->key.len);
         if (node->used + growth <= gb_keytree_capacity(node)) {
-            gb_keyrun_insert(&run, &position, insertion->key, insertion->child);
+            gb_keylist_insert(&run, &position, insertion->key, insertion->child);
             node->used = (uint16_t)run.used;
             node->count++;
             return 0;
@@ -369,8 +369,8 @@ static int insert_entry(struct gb_keytree *tree, struct gb_keypath *path,
         }
         insertion->depth--;
         node = gb_keytree_node(tree, path->steps[insertion->depth].number);
-        run = gb_keytree_run(node);
-        position = gb_keyrun_seek(&run, insertion->key);
+        run = gb_keytree_list(node);
+        position = gb_keylist_seek(&run, insertion->key);
     }
 }
 
@@ -385,9 +385,9 @@ int gb_keytree_add_leaf(struct gb_keytree *tree, struct gb_keypath *path,
         insertion.depth = path->depth - 1;
         struct gb_keystep *step = &path->steps[insertion.depth];
         struct gb_keynode *parent = gb_keytree_node(tree, step->number);
-        struct gb_keyrun run = gb_keytree_run(parent);
-        struct gb_keyrun_position position = gb_keyrun_seek(&run, separator);
-        bool fits = run.used + gb_keyrun_growth(&run, &position, (uint32_t)separator.len) <=
+        struct gb_keylist run = gb_keytree_list(parent);
+        struct gb_keylist_position position = gb_keylist_seek(&run, separator);
+        bool fits = run.used + gb_keylist_growth(&run, &position, (uint32_t)separator.len) <=
                     gb_keytree_capacity(parent);
         rc = insert_entry(tree, path, position, &insertion);
         if (fits) {
@@ -405,9 +405,9 @@ int gb_keytree_add_leaf(struct gb_keytree *tree, struct gb_keypath *path,
 /* Creates the root leaf of an empty tree, with one key. Returns 0 or -ENOMEM. */
 static int create_root(struct gb_keytree *tree, struct goblin_slice key)
 {
-    struct gb_keyrun run = {.bytes = tree->scratch->whole};
-    const struct gb_keyrun_position first = {.before = GB_KEYRUN_NONE};
-    gb_keyrun_insert(&run, &first, key, 0);
+    struct gb_keylist run = {.bytes = tree->scratch->whole};
+    const struct gb_keylist_position first = {.before = GB_KEYLIST_NONE};
+    gb_keylist_insert(&run, &first, key, 0);
     tree->root = gb_keytree_make_node(tree, &run, 1, 0);
     return tree->root != GB_KEYPAGES_NONE ? 0 : -ENOMEM;
 }
@@ -415,8 +415,8 @@ static int create_root(struct gb_keytree *tree, struct goblin_slice key)
 bool gb_keytree_is_last_leaf(const struct gb_keytree *tree, const struct gb_keypath *path)
 {
     for (uint32_t i = 0; i < path->depth; i++) {
-        struct gb_keyrun run = gb_keytree_run(gb_keytree_node(tree, path->steps[i].number));
-        if (gb_keyrun_entry(&run, path->steps[i].at).next < run.used) {
+        struct gb_keylist run = gb_keytree_list(gb_keytree_node(tree, path->steps[i].number));
+        if (gb_keylist_entry(&run, path->steps[i].at).next < run.used) {
             return false;
         }
     }
@@ -445,18 +445,18 @@ static bool try_append(struct gb_keytree *tree, struct goblin_slice key)
     }
     const unsigned char *bytes = key.data;
     uint32_t shared =
-        gb_keyrun_common_prefix(scratch->last, scratch->last_len, bytes, (uint32_t)key.len);
+        gb_keylist_common_prefix(scratch->last, scratch->last_len, bytes, (uint32_t)key.len);
     bool is_greatest =
         shared < key.len && (shared == scratch->last_len || bytes[shared] > scratch->last[shared]);
     struct gb_keynode *leaf = gb_keytree_node(tree, tree->last_leaf);
-    struct gb_keyrun run = gb_keytree_run(leaf);
-    const struct gb_keyrun_position position = {
+    struct gb_keylist run = gb_keytree_list(leaf);
+    const struct gb_keylist_position position = {
         .at = run.used, .before = scratch->last_at, .shared = shared};
-    if (!is_greatest || run.used + gb_keyrun_growth(&run, &position, (uint32_t)key.len) >
+    if (!is_greatest || run.used + gb_keylist_growth(&run, &position, (uint32_t)key.len) >
                             gb_keytree_capacity(leaf)) {
         return false;
     }
-    gb_keyrun_insert(&run, &position, key, 0);
+    gb_keylist_insert(&run, &position, key, 0);
     leaf->used = (uint16_t)run.used;
     leaf->count++;
     remember_last(tree, tree->last_leaf, position.at, key);
@@ -469,9 +469,9 @@ static int insert_by_descent(struct gb_keytree *tree, struct goblin_slice key)
 {
     struct gb_keypath path;
     struct gb_keynode *leaf = gb_keytree_descend(tree, key, &path);
-    struct gb_keyrun run = gb_keytree_run(leaf);
+    struct gb_keylist run = gb_keytree_list(leaf);
     uint32_t count = leaf->count;
-    struct gb_keyrun_position position = gb_keyrun_seek(&run, key);
+    struct gb_keylist_position position = gb_keylist_seek(&run, key);
     if (position.found) {
         return 0;
     }
@@ -523,14 +523,14 @@ static void remove_child(struct gb_keytree *tree, const struct gb_keypath *path,
         }
         return;
     }
-    struct gb_keyrun run = gb_keytree_run(node);
+    struct gb_keylist run = gb_keytree_list(node);
     if (at == 0) {
         /* The empty first separator must stay, so give it the second child and remove the second
          * entry instead. */
-        at = gb_keyrun_entry(&run, 0).next;
-        gb_keyrun_set_child(&run, 0, gb_keyrun_child(&run, at));
+        at = gb_keylist_entry(&run, 0).next;
+        gb_keylist_set_child(&run, 0, gb_keylist_child(&run, at));
     }
-    gb_keyrun_remove(&run, at);
+    gb_keylist_remove(&run, at);
     node->used = (uint16_t)run.used;
     node->count--;
 }
@@ -552,16 +552,16 @@ void gb_keytree_lower_root(struct gb_keytree *tree)
         if (root->level == 0 || root->count > 1) {
             return;
         }
-        struct gb_keyrun run = gb_keytree_run(root);
-        uint32_t child = gb_keyrun_child(&run, 0);
+        struct gb_keylist run = gb_keytree_list(root);
+        uint32_t child = gb_keylist_child(&run, 0);
         gb_keytree_free_node(tree, tree->root);
         tree->root = child;
     }
 }
 
-void gb_keytree_move_lower(struct gb_keytree *tree, struct gb_keyrun *parent, uint32_t at)
+void gb_keytree_move_lower(struct gb_keytree *tree, struct gb_keylist *parent, uint32_t at)
 {
-    uint32_t old = gb_keyrun_child(parent, at);
+    uint32_t old = gb_keylist_child(parent, at);
     const struct gb_keynode *node = gb_keytree_node(tree, old);
     uint32_t number = gb_keypages_alloc(&tree->pages, node->units);
     if (number == GB_KEYPAGES_NONE) {
@@ -572,7 +572,7 @@ void gb_keytree_move_lower(struct gb_keytree *tree, struct gb_keyrun *parent, ui
         return;
     }
     memcpy(gb_keytree_node(tree, number), node, sizeof(*node) + node->used);
-    gb_keyrun_set_child(parent, at, number);
+    gb_keylist_set_child(parent, at, number);
     gb_keytree_free_node(tree, old);
 }
 
@@ -582,17 +582,17 @@ static bool merge_leaves(struct gb_keytree *tree, const struct gb_keypath *path,
                          uint32_t right)
 {
     uint32_t depth = path->depth - 1;
-    struct gb_keyrun parent = gb_keytree_run(gb_keytree_node(tree, path->steps[depth].number));
-    uint32_t from_number = gb_keyrun_child(&parent, right);
-    struct gb_keynode *to = gb_keytree_node(tree, gb_keyrun_child(&parent, left));
+    struct gb_keylist parent = gb_keytree_list(gb_keytree_node(tree, path->steps[depth].number));
+    uint32_t from_number = gb_keylist_child(&parent, right);
+    struct gb_keynode *to = gb_keytree_node(tree, gb_keylist_child(&parent, left));
     struct gb_keynode *from = gb_keytree_node(tree, from_number);
     GB_DEV_ASSERT(to->level == 0 && from->level == 0);
     if ((uint32_t)to->used + from->used > MERGED_BYTES_MAX) {
         return false;
     }
-    struct gb_keyrun to_run = gb_keytree_run(to);
-    struct gb_keyrun from_run = gb_keytree_run(from);
-    gb_keyrun_append(&to_run, &from_run, 0);
+    struct gb_keylist to_run = gb_keytree_list(to);
+    struct gb_keylist from_run = gb_keytree_list(from);
+    gb_keylist_append(&to_run, &from_run, 0);
     GB_DEV_ASSERT(to_run.used <= gb_keytree_capacity(to));
     to->used = (uint16_t)to_run.used;
     to->count = (uint16_t)(to->count + from->count);
@@ -606,10 +606,10 @@ static bool merge_leaves(struct gb_keytree *tree, const struct gb_keypath *path,
 static void merge_with_neighbour(struct gb_keytree *tree, const struct gb_keypath *path)
 {
     const struct gb_keystep *step = &path->steps[path->depth - 1];
-    struct gb_keyrun parent = gb_keytree_run(gb_keytree_node(tree, step->number));
-    uint32_t next = gb_keyrun_entry(&parent, step->at).next;
+    struct gb_keylist parent = gb_keytree_list(gb_keytree_node(tree, step->number));
+    uint32_t next = gb_keylist_entry(&parent, step->at).next;
     if ((next == parent.used || !merge_leaves(tree, path, step->at, next)) && step->at > 0) {
-        (void)merge_leaves(tree, path, gb_keyrun_previous(&parent, step->at), step->at);
+        (void)merge_leaves(tree, path, gb_keylist_previous(&parent, step->at), step->at);
     }
 }
 
@@ -620,8 +620,8 @@ bool gb_keytree_remove(struct gb_keytree *tree, struct goblin_slice key)
     }
     struct gb_keypath path;
     struct gb_keynode *leaf = gb_keytree_descend(tree, key, &path);
-    struct gb_keyrun run = gb_keytree_run(leaf);
-    struct gb_keyrun_position position = gb_keyrun_seek(&run, key);
+    struct gb_keylist run = gb_keytree_list(leaf);
+    struct gb_keylist_position position = gb_keylist_seek(&run, key);
     if (!position.found) {
         return false;
     }
@@ -630,7 +630,7 @@ bool gb_keytree_remove(struct gb_keytree *tree, struct goblin_slice key)
     if (leaf->count == 1) {
         gb_keytree_remove_leaf(tree, &path);
     } else {
-        gb_keyrun_remove(&run, position.at);
+        gb_keylist_remove(&run, position.at);
         leaf->used = (uint16_t)run.used;
         leaf->count--;
         if (leaf->used < UNDERFULL_BYTES && path.depth > 0) {

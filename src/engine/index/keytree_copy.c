@@ -16,8 +16,8 @@ static struct gb_keynode *descend_to_edge(const struct gb_keytree *tree, struct 
                                           uint32_t depth, bool last)
 {
     for (;;) {
-        struct gb_keyrun run = gb_keytree_run(gb_keytree_node(tree, path->steps[depth].number));
-        uint32_t number = gb_keyrun_child(&run, path->steps[depth].at);
+        struct gb_keylist run = gb_keytree_list(gb_keytree_node(tree, path->steps[depth].number));
+        uint32_t number = gb_keylist_child(&run, path->steps[depth].at);
         struct gb_keynode *node = gb_keytree_node(tree, number);
         depth++;
         path->steps[depth] = (struct gb_keystep){.number = number};
@@ -25,8 +25,8 @@ static struct gb_keynode *descend_to_edge(const struct gb_keytree *tree, struct 
             path->depth = depth;
             return node;
         }
-        run = gb_keytree_run(node);
-        path->steps[depth].at = last ? gb_keyrun_previous(&run, run.used) : 0;
+        run = gb_keytree_list(node);
+        path->steps[depth].at = last ? gb_keylist_previous(&run, run.used) : 0;
     }
 }
 
@@ -34,8 +34,8 @@ struct gb_keynode *gb_keytree_next_leaf(const struct gb_keytree *tree, struct gb
 {
     for (uint32_t depth = path->depth; depth-- > 0;) {
         struct gb_keystep *step = &path->steps[depth];
-        struct gb_keyrun run = gb_keytree_run(gb_keytree_node(tree, step->number));
-        uint32_t next = gb_keyrun_entry(&run, step->at).next;
+        struct gb_keylist run = gb_keytree_list(gb_keytree_node(tree, step->number));
+        uint32_t next = gb_keylist_entry(&run, step->at).next;
         if (next < run.used) {
             step->at = next;
             return descend_to_edge(tree, path, depth, false);
@@ -49,9 +49,9 @@ static struct gb_keynode *previous_leaf(const struct gb_keytree *tree, struct gb
 {
     for (uint32_t depth = path->depth; depth-- > 0;) {
         struct gb_keystep *step = &path->steps[depth];
-        struct gb_keyrun run = gb_keytree_run(gb_keytree_node(tree, step->number));
+        struct gb_keylist run = gb_keytree_list(gb_keytree_node(tree, step->number));
         if (step->at > 0) {
-            step->at = gb_keyrun_previous(&run, step->at);
+            step->at = gb_keylist_previous(&run, step->at);
             return descend_to_edge(tree, path, depth, true);
         }
     }
@@ -66,8 +66,8 @@ static struct gb_keynode *last_leaf(const struct gb_keytree *tree, struct gb_key
     if (root->level == 0) {
         return root;
     }
-    struct gb_keyrun run = gb_keytree_run(root);
-    path->steps[0].at = gb_keyrun_previous(&run, run.used);
+    struct gb_keylist run = gb_keytree_list(root);
+    path->steps[0].at = gb_keylist_previous(&run, run.used);
     return descend_to_edge(tree, path, 0, true);
 }
 
@@ -80,8 +80,8 @@ static bool has_space(const struct gb_keybatch *batch, uint32_t max_keys, uint32
 
 /* Appends the entry's key to the batch: the shared prefix from `shared_from`, and the remaining
  * bytes from the run. */
-static void copy_key(struct gb_keybatch *batch, const struct gb_keyrun *run,
-                     const struct gb_keyrun_entry *entry, const unsigned char *shared_from)
+static void copy_key(struct gb_keybatch *batch, const struct gb_keylist *run,
+                     const struct gb_keylist_entry *entry, const unsigned char *shared_from)
 {
     unsigned char *to = batch->bytes + batch->len;
     memcpy(to, shared_from, entry->shared);
@@ -95,7 +95,7 @@ static void copy_key(struct gb_keybatch *batch, const struct gb_keyrun *run,
 /* Appends the keys of the entries in [begin, end) to the batch. Returns false if the batch fills up
  * before `end`. The first key is decoded from the start of the run; each later key takes its prefix
  * from the key copied before it. */
-static bool copy_entries(struct gb_keybatch *batch, const struct gb_keyrun *run, uint32_t begin,
+static bool copy_entries(struct gb_keybatch *batch, const struct gb_keylist *run, uint32_t begin,
                          uint32_t end, uint32_t max_keys)
 {
     GB_DEV_ASSERT(begin <= end && end <= run->used);
@@ -103,10 +103,10 @@ static bool copy_entries(struct gb_keybatch *batch, const struct gb_keyrun *run,
     if (begin == end) {
         return true;
     }
-    (void)gb_keyrun_key(run, begin, first);
+    (void)gb_keylist_key(run, begin, first);
     const unsigned char *last = first;
     for (uint32_t at = begin; at < end;) {
-        struct gb_keyrun_entry entry = gb_keyrun_entry(run, at);
+        struct gb_keylist_entry entry = gb_keylist_entry(run, at);
         if (!has_space(batch, max_keys, entry.shared + entry.rest)) {
             return false;
         }
@@ -129,11 +129,12 @@ void gb_keytree_forward(const struct gb_keytree *tree, struct goblin_slice from,
     struct gb_keypath path;
     from.data = from.len > 0 ? from.data : "";
     struct gb_keynode *leaf = gb_keytree_descend(tree, from, &path);
-    struct gb_keyrun run = gb_keytree_lock_leaf(leaf);
+    struct gb_keylist run = gb_keytree_lock_leaf(leaf);
     uint32_t begin = 0;
     if (from.len > 0) {
-        struct gb_keyrun_position position = gb_keyrun_seek(&run, from);
-        begin = position.found && exclusive ? gb_keyrun_entry(&run, position.at).next : position.at;
+        struct gb_keylist_position position = gb_keylist_seek(&run, from);
+        begin =
+            position.found && exclusive ? gb_keylist_entry(&run, position.at).next : position.at;
     }
     while (copy_entries(batch, &run, begin, run.used, max_keys)) {
         gb_keytree_unlock_leaf(leaf);
@@ -148,15 +149,15 @@ void gb_keytree_forward(const struct gb_keytree *tree, struct goblin_slice from,
 }
 
 /* Returns the offset at which the last `max_keys` entries before `end` begin. */
-static uint32_t find_last_entries(const struct gb_keyrun *run, uint32_t end, uint32_t max_keys)
+static uint32_t find_last_entries(const struct gb_keylist *run, uint32_t end, uint32_t max_keys)
 {
     uint32_t count = 0;
-    for (uint32_t at = 0; at < end; at = gb_keyrun_entry(run, at).next) {
+    for (uint32_t at = 0; at < end; at = gb_keylist_entry(run, at).next) {
         count++;
     }
     uint32_t begin = 0;
     for (; count > max_keys; count--) {
-        begin = gb_keyrun_entry(run, begin).next;
+        begin = gb_keylist_entry(run, begin).next;
     }
     return begin;
 }
@@ -185,8 +186,8 @@ void gb_keytree_backward(const struct gb_keytree *tree, struct goblin_slice to, 
     struct gb_keypath path;
     struct gb_keynode *leaf =
         to.len > 0 ? gb_keytree_descend(tree, to, &path) : last_leaf(tree, &path);
-    struct gb_keyrun run = gb_keytree_lock_leaf(leaf);
-    uint32_t end = to.len > 0 ? gb_keyrun_seek(&run, to).at : run.used;
+    struct gb_keylist run = gb_keytree_lock_leaf(leaf);
+    uint32_t end = to.len > 0 ? gb_keylist_seek(&run, to).at : run.used;
     if (end == 0) {
         gb_keytree_unlock_leaf(leaf);
         leaf = previous_leaf(tree, &path);

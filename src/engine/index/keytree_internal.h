@@ -17,7 +17,7 @@
 #include <stdint.h>
 
 #include "engine/index/index_internal.h"
-#include "engine/index/keyrun.h"
+#include "engine/index/keylist.h"
 #include "engine/index/keytree.h"
 
 #define GB_KEYTREE_NODE       GB_KEYPAGES_UNIT /* bytes of an ordinary node */
@@ -55,9 +55,9 @@ static inline struct gb_keynode *gb_keytree_node(const struct gb_keytree *tree, 
     return gb_keypages_at(&tree->pages, number);
 }
 
-static inline struct gb_keyrun gb_keytree_run(struct gb_keynode *node)
+static inline struct gb_keylist gb_keytree_list(struct gb_keynode *node)
 {
-    return (struct gb_keyrun){.bytes = node->bytes, .used = node->used, .payload = node->payload};
+    return (struct gb_keylist){.bytes = node->bytes, .used = node->used, .payload = node->payload};
 }
 
 /* Returns the bytes of run that fit in the node's allocation. */
@@ -67,19 +67,19 @@ static inline uint32_t gb_keytree_capacity(const struct gb_keynode *node)
 }
 
 /* Locks a leaf's `used`, `count` and run, if it has values. Returns the run. */
-static inline struct gb_keyrun gb_keytree_lock_leaf(struct gb_keynode *leaf)
+static inline struct gb_keylist gb_keytree_lock_leaf(struct gb_keynode *leaf)
 {
     unsigned spins = 0;
-    while (leaf->payload == GB_KEYRUN_VALUES &&
+    while (leaf->payload == GB_KEYLIST_VALUES &&
            atomic_exchange_explicit(&leaf->locked, true, memory_order_acquire)) {
         gb_index_wait(&spins);
     }
-    return gb_keytree_run(leaf);
+    return gb_keytree_list(leaf);
 }
 
 static inline void gb_keytree_unlock_leaf(struct gb_keynode *leaf)
 {
-    if (leaf->payload == GB_KEYRUN_VALUES) {
+    if (leaf->payload == GB_KEYLIST_VALUES) {
         atomic_store_explicit(&leaf->locked, false, memory_order_release);
     }
 }
@@ -96,14 +96,14 @@ bool gb_keytree_is_last_leaf(const struct gb_keytree *tree, const struct gb_keyp
 
 /* Allocates a node and copies the run into it. Returns its number, or GB_KEYPAGES_NONE if memory
  * has run out. */
-uint32_t gb_keytree_make_node(struct gb_keytree *tree, const struct gb_keyrun *run, uint32_t count,
+uint32_t gb_keytree_make_node(struct gb_keytree *tree, const struct gb_keylist *run, uint32_t count,
                               uint32_t level);
 void gb_keytree_free_node(struct gb_keytree *tree, uint32_t number);
 
 /* Replaces the contents of the path's node at `depth` by `run`. If that needs a different number of
  * units, the node is reallocated, and the path and the parent are updated. Returns 0 or -ENOMEM. */
 int gb_keytree_rewrite_node(struct gb_keytree *tree, struct gb_keypath *path, uint32_t depth,
-                            const struct gb_keyrun *run, uint32_t count);
+                            const struct gb_keylist *run, uint32_t count);
 
 /* Links the leaf `number` after the path's leaf, for the keys from `separator` on, and moves the
  * path to it. Returns 0 or -ENOMEM. */
@@ -116,6 +116,6 @@ void gb_keytree_lower_root(struct gb_keytree *tree);
 
 /* Moves the parent's child at `at` to the lowest free units, if they are lower than its present
  * ones. A shrinking tree thus frees whole pages. */
-void gb_keytree_move_lower(struct gb_keytree *tree, struct gb_keyrun *parent, uint32_t at);
+void gb_keytree_move_lower(struct gb_keytree *tree, struct gb_keylist *parent, uint32_t at);
 
 #endif

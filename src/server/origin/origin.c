@@ -500,7 +500,7 @@ static struct gb_origin_fill *find_run_locked(struct gb_origin *origin,
 {
     struct gb_origin_fill *fill = *gb_origin_bucket(origin, args->base);
     while (fill != NULL && (gb_origin_is_invalidated(fill) ||
-                            !gb_origin_run_may_join(fill, record_id, args->pages.missing))) {
+                            !gb_page_fill_may_join(fill, record_id, args->pages.missing))) {
         fill = fill->entry.chain;
     }
     return fill;

@@ -100,11 +100,11 @@ void gb_origin_release_store(struct gb_origin *origin, uint64_t bytes);
 /* The part that a fill plays in paging (origin_paging.h). */
 enum gb_origin_role {
     GB_ORIGIN_ROLE_UNPAGED,
-    GB_ORIGIN_ROLE_GET,    /* a 206, or a 200 above object_bytes, may become a run */
-    GB_ORIGIN_ROLE_HEAD,   /* a HEAD, which never makes a record */
-    GB_ORIGIN_ROLE_PAGES,  /* requests pages of the record in `meta`; a match becomes a run */
-    GB_ORIGIN_ROLE_RUN,    /* its response is being cut into pages (origin_run.h) */
-    GB_ORIGIN_ROLE_RECORD, /* has no transfer, and stores the record of another fill */
+    GB_ORIGIN_ROLE_GET,       /* a 206, or a 200 above object_bytes, may become a run */
+    GB_ORIGIN_ROLE_HEAD,      /* a HEAD, which never makes a record */
+    GB_ORIGIN_ROLE_PAGES,     /* requests pages of the record in `meta`; a match becomes a run */
+    GB_ORIGIN_ROLE_PAGE_FILL, /* its response is being cut into pages (origin_page_fill.h) */
+    GB_ORIGIN_ROLE_RECORD,    /* has no transfer, and stores the record of another fill */
 };
 
 /* Why a request is sent. From GB_ORIGIN_FOR_SPEED on it is optional, and never waits. */
@@ -232,7 +232,7 @@ struct gb_origin_facts {
     bool yielded;       /* not stored, because another fill is storing the key */
     enum gb_origin_role role;
     uint64_t received;
-    struct gb_origin_record record; /* for GB_ORIGIN_ROLE_RUN */
+    struct gb_origin_record record; /* for GB_ORIGIN_ROLE_PAGE_FILL */
     struct gb_http_text vary;       /* the names in Vary, as one list */
     struct gb_http_text variant;    /* see origin_keys.h */
     /* After a 304, or for a run: the metadata, store version and expiry of the object or record.

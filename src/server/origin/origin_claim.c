@@ -153,7 +153,7 @@ void gb_origin_claim_note_version(struct gb_origin_fill *fill)
         if (other->request.key.len == key.len &&
             memcmp(other->request.key.data, key.data, key.len) == 0 &&
             !gb_origin_is_invalidated(other) && gb_origin_has_responded(other) &&
-            other->paging.role != GB_ORIGIN_ROLE_RUN) {
+            other->paging.role != GB_ORIGIN_ROLE_PAGE_FILL) {
             fill->request.arriving_version = hash_version(&other->head);
         }
     }

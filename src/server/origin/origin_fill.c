@@ -247,7 +247,7 @@ static size_t on_bytes(char *bytes, size_t size, size_t count, void *arg)
         return len; /* discard a redirect's body */
     }
     if (fill->window.mode == GB_ORIGIN_MODE_PAGES) {
-        return gb_origin_run_receive(fill, bytes, len);
+        return gb_page_fill_receive(fill, bytes, len);
     }
     switch (append_to_window(fill, bytes, len)) {
     case 1:
@@ -319,7 +319,7 @@ static void on_home_wake(struct gb_post *post)
     bool orphaned = fill->audience.followers == NULL && fill->window.mode != GB_ORIGIN_MODE_PASS;
     (void)pthread_mutex_unlock(&fill->lock);
     if (!finished && fill->window.mode == GB_ORIGIN_MODE_PAGES) {
-        gb_origin_run_advance(fill);
+        gb_page_fill_advance(fill);
     } else if (!finished) {
         gb_origin_store_serve_followers(fill);
         gb_origin_fill_resume(fill);
@@ -394,7 +394,7 @@ static void close_transfer(struct gb_origin_fill *fill)
     gb_wheel_drop(&loop->wheel, &fill->transfer.orphan.deadline);
     gb_origin_queue_end_pause(&fill->home->queue, &fill->transfer.orphan.pause);
     gb_wheel_drop(&loop->wheel, &fill->transfer.pace_deadline);
-    gb_origin_run_close(fill);
+    gb_page_fill_close(fill);
     if (fill->transfer.easy != NULL) {
         gb_origin_request_close(fill);
     }
@@ -492,7 +492,7 @@ void gb_origin_fill_abort(struct gb_origin_fill *fill, int error)
 void gb_origin_fill_transfer_done(struct gb_origin_fill *fill, CURLcode code)
 {
     GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_TRANSFER);
-    const struct gb_origin_run *run = &fill->paging.run;
+    const struct gb_page_fill *run = &fill->paging.run;
     const bool is_run = fill->window.mode == GB_ORIGIN_MODE_PAGES;
     const int local_error = -fill->transfer.attempt.local_error;
     if (code != CURLE_OK && is_local_error(local_error)) {

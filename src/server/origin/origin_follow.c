@@ -200,7 +200,7 @@ struct gb_origin_facts gb_origin_facts(const struct gb_origin_follower *follower
     (void)pthread_mutex_lock(&fill->lock);
     /* The home loop writes object.version without the lock until one of these holds. */
     bool is_final = fill->audience.state == GB_ORIGIN_REVALIDATED ||
-                    fill->paging.role == GB_ORIGIN_ROLE_RUN ||
+                    fill->paging.role == GB_ORIGIN_ROLE_PAGE_FILL ||
                     fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED;
     const struct gb_origin_facts facts = {
         .first = follower->first,

@@ -17,7 +17,7 @@ struct gb_origin_backlog {
     unsigned char bytes[];
 };
 
-/* The bytes that the reader of a run wants, as offsets in the object (origin_run.h). */
+/* The bytes that the reader of a run wants, as offsets in the object (origin_page_fill.h). */
 struct gb_origin_reading {
     uint64_t start;    /* its first position; UINT64_MAX: not known yet */
     uint64_t end;      /* UINT64_MAX: not known yet */

@@ -18,7 +18,7 @@
  *     origin_pace.c       slow followers that delay others
  *     origin_window.c     the memory of a fill's window
  *     origin_paging.c     which responses are paged, and their records
- *     origin_run.c        cutting a response into pages
+ *     origin_page_fill.c        cutting a response into pages
  *     origin_match.c      whether a response may supply bytes of a record
  *     origin_queue.c       admission, and the requests that wait for it
  *     origin_s3.c         freshness and invalidation for S3

@@ -46,7 +46,7 @@ void gb_origin_pace_watch(struct gb_origin_fill *fill)
     /* A dropped follower must be able to fetch the rest of the same version by itself. An origin
      * that compresses on the fly may keep the ETag although it sends other bytes. */
     const struct gb_origin_head *head = &fill->head;
-    bool resumable = fill->paging.role == GB_ORIGIN_ROLE_RUN ||
+    bool resumable = fill->paging.role == GB_ORIGIN_ROLE_PAGE_FILL ||
                      (head->cache.status == 200 && head->etag.len > 0 && head->etag.at[0] == '"' &&
                       gb_origin_match_encoding(head->lines).len == 0);
     if (fill->storing == GB_ORIGIN_STORING_CHOSEN && resumable &&

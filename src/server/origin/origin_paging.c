@@ -6,7 +6,7 @@
  * must not mix two versions.
  *
  * Method: The object's key holds a record with the headers, the size and an id. Each page is stored
- * under that id and its number. A response becomes a run (origin_run.h) in two ways. The response
+ * under that id and its number. A response becomes a run (origin_page_fill.h) in two ways. The response
  * to a client's own request does if its object qualifies, and then makes the record. The response
  * to a request for pages does if it matches their record, and then renews it. In both cases a
  * second fill, without a transfer, stores the record, and the run is published afterwards.
@@ -296,7 +296,7 @@ static enum gb_origin_paging_verdict begin_run(struct gb_origin_fill *fill,
                                                struct gb_origin_span body, bool writes_record)
 {
     const bool is_stored = !gb_origin_is_unstored(fill) && may_store_whole(fill);
-    gb_origin_run_begin(fill, record, body);
+    gb_page_fill_begin(fill, record, body);
     if (is_stored && writes_record) {
         store_record(fill, record, true);
     } else if (writes_record) {
@@ -317,7 +317,7 @@ static enum gb_origin_paging_verdict begin_run(struct gb_origin_fill *fill,
     (void)pthread_mutex_unlock(&fill->lock);
     fill->outcome = GB_ORIGIN_RESPONDED;
     gb_origin_fill_publish(fill);
-    return GB_ORIGIN_PAGING_RUN;
+    return GB_ORIGIN_PAGING_FILL;
 }
 
 /* Keeps later requests from getting the record's version. An S3 record stays, since a versionId may

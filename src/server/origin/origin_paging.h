@@ -1,6 +1,6 @@
 /*
  * Decides which responses are cached in pages, and stores their records. origin_paging.c describes
- * the method, origin_run.h the cutting, and docs/adr/0036-pages.md the reasons.
+ * the method, origin_page_fill.h the cutting, and docs/adr/0036-pages.md the reasons.
  *
  * The object's key holds a *record*: an empty object with the response's headers and a
  * gb_origin_record. Each page is an object of its own.
@@ -10,7 +10,7 @@
 #ifndef GB_SERVER_ORIGIN_PAGING_H
 #define GB_SERVER_ORIGIN_PAGING_H
 
-#include "server/origin/origin_run.h"
+#include "server/origin/origin_page_fill.h"
 
 /* A fill's paging state. Followers may read `role`, `record` and `match` once the outcome has been
  * published, and other threads the first two under the fill's lock. */
@@ -20,7 +20,7 @@ struct gb_origin_paging {
     struct gb_origin_record record;
     enum gb_origin_match_result match; /* how the response to a request for pages matched */
     uint64_t wanted_end;               /* the end of a request for pages; 0: it is none */
-    struct gb_origin_run run;
+    struct gb_page_fill run;
     /* Of a fill that stores a record: the run that waits for it, with a reference; or NULL. */
     struct gb_origin_fill *waiting_run;
 };
@@ -39,7 +39,7 @@ void gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_f
 
 enum gb_origin_paging_verdict {
     GB_ORIGIN_PAGING_PLAIN, /* the caller handles the response like any other */
-    GB_ORIGIN_PAGING_RUN,   /* the fill has become a run, and publishes itself */
+    GB_ORIGIN_PAGING_FILL,  /* the fill has become a run, and publishes itself */
     GB_ORIGIN_PAGING_ABORT,
 };
 

@@ -218,7 +218,7 @@ static bool on_head(struct gb_origin_fill *fill, int status)
     }
     enum gb_origin_paging_verdict verdict = gb_origin_paging_on_head(fill);
     if (verdict != GB_ORIGIN_PAGING_PLAIN) {
-        return verdict == GB_ORIGIN_PAGING_RUN;
+        return verdict == GB_ORIGIN_PAGING_FILL;
     }
     if (holds_whole(fill)) {
         gb_origin_fill_treat_as_whole(fill);

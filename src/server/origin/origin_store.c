@@ -490,7 +490,7 @@ void gb_origin_store_pump(struct gb_origin_fill *fill)
         (fill->stream.use == GB_ORIGIN_STREAM_TO_STORE ? pump_stream : relay)(fill);
         break;
     case GB_ORIGIN_MODE_PAGES:
-        gb_origin_run_advance(fill);
+        gb_page_fill_advance(fill);
         break;
     }
 }
@@ -498,7 +498,7 @@ void gb_origin_store_pump(struct gb_origin_fill *fill)
 void gb_origin_store_abort(struct gb_origin_fill *fill, int error)
 {
     if (fill->window.mode == GB_ORIGIN_MODE_PAGES) {
-        gb_origin_run_advance(fill);
+        gb_page_fill_advance(fill);
         return;
     }
     if (fill->window.mode == GB_ORIGIN_MODE_STREAM &&

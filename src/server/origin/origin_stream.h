@@ -1,6 +1,6 @@
 /*
  * Writes a fill's window to a stream of the store, one call at a time. The stream holds a whole
- * object (origin_store.c) or a page (origin_run.c).
+ * object (origin_store.c) or a page (origin_page_fill.c).
  *
  * Threads: the fill's home loop.
  */

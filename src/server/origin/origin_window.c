@@ -127,7 +127,7 @@ bool gb_origin_window_create(struct gb_origin_fill *fill, uint64_t length)
 {
     size_t size = (size_t)gb_max(1, gb_min(length, GB_ORIGIN_WINDOW_BYTES));
     /* A body that is only passed on keeps its window for as long as its client pauses. */
-    if (length > size && fill->paging.role != GB_ORIGIN_ROLE_RUN &&
+    if (length > size && fill->paging.role != GB_ORIGIN_ROLE_PAGE_FILL &&
         !gb_origin_store_may_keep(fill)) {
         const uint64_t most = gb_origin_share_relay_bytes(&fill->origin->share, fill->loop);
         while (size > gb_max(most, GB_ORIGIN_WINDOW_MIN)) {

@@ -32,7 +32,7 @@
 #include "proto/cache/origin_url.h"
 #include "server/http/proxy/http_reuse.h"
 #include "server/loop/context.h"
-#include "server/origin/origin_run.h"
+#include "server/origin/origin_page_fill.h"
 
 /* After this many restarts, a request makes a fetch of its own that is not shared. */
 #define RESTARTS_MAX 4u
@@ -481,7 +481,7 @@ static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
     gb_http_object_fill(&request->lookup.object, &info, facts->meta);
     request->fetched = true;
     origin->stored.state = GB_HTTP_STORED_NONE;
-    origin->status.forward_status = gb_origin_run_status(origin->follower);
+    origin->status.forward_status = gb_page_fill_status(origin->follower);
     origin->status.stored = facts->version != 0;
     origin->status.collapsed = !facts->first;
     return request->lookup.object.kept.record.id != 0 ? serve_object(conn)
@@ -494,7 +494,7 @@ static enum gb_http_outcome validate_shared(struct gb_http_conn *conn,
                                             const struct gb_origin_facts *facts)
 {
     struct gb_http_origin *origin = conn->request.origin;
-    if (facts->role == GB_ORIGIN_ROLE_RUN) {
+    if (facts->role == GB_ORIGIN_ROLE_PAGE_FILL) {
         return start_over(conn);
     }
     if (facts->storing && facts->complete) {
@@ -578,7 +578,7 @@ static enum gb_http_outcome handle_response(struct gb_http_conn *conn)
         !gb_http_reuse_may_share(conn, &facts)) {
         return validate_shared(conn, &facts);
     }
-    if (facts.role == GB_ORIGIN_ROLE_RUN) {
+    if (facts.role == GB_ORIGIN_ROLE_PAGE_FILL) {
         return serve_record(conn, &facts);
     }
     /* The fill is for the whole object, and cannot supply the client's range soon or at all. */

@@ -39,7 +39,7 @@
 #include "base/bits.h"
 #include "proto/http/http_encoding.h"
 #include "server/http/proxy/http_origin.h"
-#include "server/http/proxy/http_runs.h"
+#include "server/http/proxy/http_page_fills.h"
 #include "server/origin/origin_paging.h"
 
 /* After the store has lost this many pages, the rest of the response bypasses it. */
@@ -122,7 +122,7 @@ static struct gb_origin_span span_of(struct gb_http_range range)
 static bool lacks_pages(struct gb_http_conn *conn, const struct gb_http_ranges *ranges)
 {
     for (size_t i = 0; i < ranges->count; i++) {
-        const struct gb_origin_span missing = gb_http_runs_find_missing(
+        const struct gb_origin_span missing = gb_http_page_fills_find_missing(
             conn->http->loop, &conn->request.lookup.object.kept.record, span_of(ranges->at[i]));
         if (missing.first < missing.end) {
             return true;
@@ -184,7 +184,7 @@ static bool locate_page(struct gb_http_conn *conn, uint64_t offset, struct gb_ht
     const uint64_t page = offset / record->page_bytes;
     struct goblin_info info;
     if (pages->losses >= LOSSES_MAX || pages->damaged == page + 1 ||
-        (origin->follower != NULL && gb_origin_run_holds(origin->follower, offset)) ||
+        (origin->follower != NULL && gb_page_fill_holds(origin->follower, offset)) ||
         !gb_origin_paging_find(conn->http->loop, record, page, &info)) {
         return false;
     }
@@ -243,7 +243,7 @@ static struct gb_origin_span find_missing(struct gb_http_pages *pages)
         return pages->rest;
     }
     struct gb_origin_span missing =
-        gb_http_runs_find_missing(pages->conn->http->loop, &pages->record, pages->rest);
+        gb_http_page_fills_find_missing(pages->conn->http->loop, &pages->record, pages->rest);
     if (pages->damaged != 0) {
         missing.end = missing.first < missing.end ? missing.end : pages->rest.first + 1;
         missing.first = pages->rest.first;
@@ -270,7 +270,7 @@ static int request_run(struct gb_http_pages *pages, struct gb_origin_span missin
         (origin->restarts > 0 || conn->request.fields.cache_control.no_cache);
     struct gb_origin_fetch_args args = {
         .purpose = purpose,
-        .pages = {gb_http_runs_align(&pages->record, missing), missing, pages->damaged},
+        .pages = {gb_http_page_fills_align(&pages->record, missing), missing, pages->damaged},
         .unshared = bypasses || must_validate || pages->damaged != 0 || count_setbacks(pages) > 0 ||
                     origin->repair.tries > 0,
         .unstored = bypasses,
@@ -279,16 +279,16 @@ static int request_run(struct gb_http_pages *pages, struct gb_origin_span missin
     const uint64_t store_bytes = conn->http->loop->context->disk_bytes;
     if (missing.end - missing.first > store_bytes / 4 &&
         pages->rest.end - pages->rest.first > store_bytes / 2) {
-        args.pages.requested = gb_http_runs_align(&pages->record, pages->rest);
+        args.pages.requested = gb_http_page_fills_align(&pages->record, pages->rest);
     }
     /* After a try without progress, do not risk the bytes before the missing one again. */
     if (bypasses || origin->repair.tries > 0) {
         args.pages.requested.first = missing.first;
     }
-    if (!gb_http_runs_are_allowed(conn)) {
+    if (!gb_http_page_fills_are_allowed(conn)) {
         args.pages.requested = pages->range;
     }
-    int rc = gb_http_runs_request(conn, &args, &origin->follower);
+    int rc = gb_http_page_fills_request(conn, &args, &origin->follower);
     if (rc >= 0) {
         pages->fetched = missing;
         conn->request.fetched = true;
@@ -363,7 +363,7 @@ static bool send_next(struct gb_http_pages *pages)
     }
     if (place == GB_ORIGIN_PLACE_COMING) {
         if (run == origin->follower && pages->losses < LOSSES_MAX &&
-            gb_origin_run_span(run).end > 0) {
+            gb_page_fill_span(run).end > 0) {
             gb_http_streams_consider(conn, &pages->streams, pages->rest);
         }
         return false;
@@ -464,7 +464,7 @@ static bool adopt_headers(struct gb_http_conn *conn)
 static void report_run(struct gb_http_origin *origin)
 {
     if (origin->status.forward_status == 0) {
-        origin->status.forward_status = gb_origin_run_status(origin->follower);
+        origin->status.forward_status = gb_page_fill_status(origin->follower);
         origin->status.collapsed = !gb_origin_is_first(origin->follower);
     }
 }
@@ -503,7 +503,7 @@ static bool await_run(struct gb_http_pages *pages, enum gb_http_outcome *outcome
         return false;
     }
     if (state != GB_ORIGIN_RESPONDED ||
-        gb_origin_facts(origin->follower).role != GB_ORIGIN_ROLE_RUN) {
+        gb_origin_facts(origin->follower).role != GB_ORIGIN_ROLE_PAGE_FILL) {
         *outcome = handle_failed_run(pages, state);
         return false;
     }
@@ -532,10 +532,10 @@ static struct gb_origin_span prefer_earlier_run(struct gb_http_pages *pages)
     uint64_t tried = 0;
     do {
         tried = missing.first;
-        earlier = gb_origin_run_follow_earlier(origin->follower, missing);
+        earlier = gb_page_fill_follow_earlier(origin->follower, missing);
         missing = earlier == NULL ? find_missing(pages) : missing;
     } while (missing.first > tried);
-    if (earlier != NULL && gb_origin_run_delivers(earlier, missing)) {
+    if (earlier != NULL && gb_page_fill_delivers(earlier, missing)) {
         gb_http_origin_leave(origin);
         origin->follower = earlier;
     } else {
@@ -557,7 +557,7 @@ static bool secure_bytes(struct gb_http_pages *pages, enum gb_http_outcome *outc
     const bool is_own = origin->follower != NULL && gb_origin_is_first(origin->follower);
     const struct gb_origin_span missing = is_own ? prefer_earlier_run(pages) : find_missing(pages);
     if (origin->follower != NULL &&
-        (missing.first == missing.end || gb_origin_run_delivers(origin->follower, missing))) {
+        (missing.first == missing.end || gb_page_fill_delivers(origin->follower, missing))) {
         pages->fetched = pages->fetched.end > 0 ? pages->fetched : missing;
         return true;
     }
@@ -572,7 +572,7 @@ static bool secure_bytes(struct gb_http_pages *pages, enum gb_http_outcome *outc
     } else if (missing.first == missing.end) {
         gb_http_pages_clean(conn);
         *outcome = gb_http_origin_start_over(conn);
-    } else if (!gb_http_runs_are_allowed(conn) ||
+    } else if (!gb_http_page_fills_are_allowed(conn) ||
                (origin->paging == GB_HTTP_PAGING_RESTARTED && conn->request.s3 == NULL)) {
         *outcome = fall_back(conn);
     } else {
@@ -639,14 +639,14 @@ static enum gb_http_outcome begin_paging(struct gb_http_conn *conn)
         .range = span_of(ranges.at[0]),
     };
     if (origin->follower != NULL && gb_origin_is_first(origin->follower)) {
-        const struct gb_origin_span body = pages->fetched = gb_origin_run_span(origin->follower);
+        const struct gb_origin_span body = pages->fetched = gb_page_fill_span(origin->follower);
         /* An origin may send less than the range that was requested. */
         if (request->status == 206 && body.first <= pages->range.first &&
             pages->range.first < body.end) {
             pages->range.end = gb_min(pages->range.end, body.end);
         }
         if (body.first < body.end) {
-            gb_http_runs_complete_edges(conn, body);
+            gb_http_page_fills_complete_edges(conn, body);
         }
     }
     pages->rest = pages->range;
@@ -690,7 +690,7 @@ static enum gb_http_outcome begin_response(struct gb_http_pages *pages)
     /* No run is unchecked: a request for pages becomes a run only if its headers match. */
     GB_ASSERT(pages->state == STATE_SEARCHING || pages->state == STATE_FIRST_READ);
     GB_DEV_ASSERT(origin->follower == NULL ||
-                  gb_origin_facts(origin->follower).role == GB_ORIGIN_ROLE_RUN);
+                  gb_origin_facts(origin->follower).role == GB_ORIGIN_ROLE_PAGE_FILL);
     /* The first byte is stored, or a run delivers it. */
     GB_DEV_ASSERT(pages->state == STATE_FIRST_READ || origin->follower != NULL);
     GB_ASSERT(pages->rest.first == pages->range.first);

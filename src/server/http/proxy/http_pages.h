@@ -1,6 +1,6 @@
 /*
  * Serves an object that is cached in pages (origin_paging.h). Its bytes come from the store or from
- * a run (origin_run.h). http_pages.c describes the method.
+ * a run (origin_page_fill.h). http_pages.c describes the method.
  *
  * Threads: the connection's event loop.
  */

@@ -6,7 +6,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
-#include "server/http/proxy/http_runs.h"
+#include "server/http/proxy/http_page_fills.h"
 
 #define TRIES_MAX    6u
 #define PAUSE_MS     100 /* quadruples with each try */
@@ -78,7 +78,7 @@ static void request_rest(struct gb_http_conn *conn)
     struct gb_http_request *request = &conn->request;
     struct gb_http_origin *origin = request->origin;
     const struct gb_origin_part part = find_rest(conn);
-    char range[GB_HTTP_RUNS_RANGE_MAX];
+    char range[GB_HTTP_PAGE_FILLS_RANGE_MAX];
     struct gb_origin_fetch_args args = {
         .key = {request->key, request->key_len},
         .base = {request->key, origin->base_len},
@@ -87,9 +87,9 @@ static void request_rest(struct gb_http_conn *conn)
         .unstored = true,
     };
     const bool is_encoded = request->s3 == NULL && gb_origin_match_encoding(part.of.lines).len > 0;
-    if (gb_http_runs_are_allowed(conn) && part.end > 0 && !is_encoded &&
+    if (gb_http_page_fills_are_allowed(conn) && part.end > 0 && !is_encoded &&
         !gb_http_repair_omits_range(&origin->repair)) {
-        args.range = gb_http_runs_range(range, (struct gb_origin_span){part.first, part.end});
+        args.range = gb_http_page_fills_range(range, (struct gb_origin_span){part.first, part.end});
     }
     origin->repair.tries += gb_http_origin_fetch(conn, &args, &origin->follower) != -EAGAIN;
 }

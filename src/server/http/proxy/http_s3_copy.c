@@ -3,7 +3,7 @@
 
 #include "base/assert.h"
 #include "server/http/proxy/http_origin.h"
-#include "server/http/proxy/http_runs.h"
+#include "server/http/proxy/http_page_fills.h"
 #include "server/origin/origin_source.h"
 
 static void wake(void *conn)
@@ -71,7 +71,7 @@ bool gb_http_s3_copy_lacks_pages(const struct gb_http_conn *conn)
     if (record->id == 0) {
         return false;
     }
-    const struct gb_origin_span missing = gb_http_runs_find_missing(
+    const struct gb_origin_span missing = gb_http_page_fills_find_missing(
         conn->http->loop, record,
         (struct gb_origin_span){ranges.at[0].first, ranges.at[0].first + ranges.at[0].len});
     return missing.first < missing.end;

@@ -11,7 +11,7 @@
 #include "base/assert.h"
 #include "base/bits.h"
 #include "server/http/proxy/http_origin.h"
-#include "server/http/proxy/http_runs.h"
+#include "server/http/proxy/http_page_fills.h"
 #include "server/http/proxy/http_s3_copy.h"
 #include "server/http/proxy/http_s3_rules.h"
 #include "server/http/proxy/http_s3_versions.h"
@@ -108,7 +108,7 @@ static enum gb_http_outcome request_grant(struct gb_http_s3_read *read, enum pha
 {
     struct gb_http_conn *conn = read->conn;
     struct gb_http_origin *origin = conn->request.origin;
-    char range[GB_HTTP_RUNS_RANGE_MAX];
+    char range[GB_HTTP_PAGE_FILLS_RANGE_MAX];
     struct gb_origin_fetch_args args = {
         .key = base_key(conn), .base = base_key(conn), .unshared = true, .unstored = true};
     if (conn->request.fields.cache_control.only_if_cached) {
@@ -119,7 +119,7 @@ static enum gb_http_outcome request_grant(struct gb_http_s3_read *read, enum pha
         gb_origin_grant_clear(&read->grant);
         read->source = GRANT_NONE;
     } else {
-        args.range = gb_http_runs_range(range, (struct gb_origin_span){0, 1});
+        args.range = gb_http_page_fills_range(range, (struct gb_origin_span){0, 1});
     }
     origin->status.forward = read->marker.revision != 0 ? "stale" : "uri-miss";
     gb_http_origin_leave(origin);
@@ -182,7 +182,7 @@ static bool set_grant(struct gb_http_s3_read *read, unsigned scope)
     struct gb_http_origin *origin = read->conn->request.origin;
     const struct gb_origin_head *head = gb_origin_head(origin->follower);
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
-    uint64_t size = facts.role == GB_ORIGIN_ROLE_RUN
+    uint64_t size = facts.role == GB_ORIGIN_ROLE_PAGE_FILL
                         ? facts.record.size
                         : gb_origin_match_head(head, facts.variant).size;
     gb_http_origin_keep_cookies(origin);
@@ -502,7 +502,7 @@ static int begin_fetch(struct gb_http_s3_read *read)
     const uint64_t page_bytes = gb_origin_options(conn->http->origin)->page_bytes;
     const struct gb_http_text query = gb_http_s3_query(request->s3);
     const uint64_t query_hash = gb_origin_hash((struct goblin_slice){query.at, query.len});
-    char range[GB_HTTP_RUNS_RANGE_MAX];
+    char range[GB_HTTP_PAGE_FILLS_RANGE_MAX];
     struct gb_http_ranges ranges;
     struct gb_origin_fetch_args args = {.base = base_key(conn),
                                         .stamp = request->origin->stamp,
@@ -520,7 +520,7 @@ static int begin_fetch(struct gb_http_s3_read *read)
         const struct gb_origin_record pages = {.size = size, .page_bytes = page_bytes};
         const struct gb_origin_span span = {ranges.at[0].first,
                                             ranges.at[0].first + ranges.at[0].len};
-        args.range = gb_http_runs_range(range, gb_http_runs_align(&pages, span));
+        args.range = gb_http_page_fills_range(range, gb_http_page_fills_align(&pages, span));
     }
     int rc = gb_http_origin_fetch(conn, &args, &request->origin->follower);
     if (rc != -EAGAIN) { /* a request that waits for admission has fetched nothing */
@@ -646,10 +646,11 @@ static uint64_t far_range_len(const struct gb_http_s3_read *read,
                               const struct gb_origin_facts *facts)
 {
     struct gb_http_ranges ranges;
-    bool is_far = facts->role != GB_ORIGIN_ROLE_RUN && !facts->range_ignored && facts->storing &&
-                  gb_http_range_resolve(read->conn->request.fields.range, read->grant.size,
-                                        &ranges) == GB_HTTP_RANGE_PART &&
-                  ranges.at[0].first > facts->received + NEAR_BYTES;
+    bool is_far =
+        facts->role != GB_ORIGIN_ROLE_PAGE_FILL && !facts->range_ignored && facts->storing &&
+        gb_http_range_resolve(read->conn->request.fields.range, read->grant.size, &ranges) ==
+            GB_HTTP_RANGE_PART &&
+        ranges.at[0].first > facts->received + NEAR_BYTES;
     return is_far ? ranges.at[0].len : 0;
 }
 
@@ -661,7 +662,7 @@ static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
     struct gb_http_conn *conn = read->conn;
     struct gb_http_origin *origin = conn->request.origin;
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
-    const bool is_record = facts.role == GB_ORIGIN_ROLE_RUN;
+    const bool is_record = facts.role == GB_ORIGIN_ROLE_PAGE_FILL;
     if (would_mix_versions(read)) {
         return gb_http_s3_versions_refuse(conn);
     }

@@ -60,14 +60,14 @@ static bool open_key(struct gb_collection *out, struct gb_redis_call *call, size
         return is_typed;
     }
     const bool is_on_drive = object->is_stored && object->resident < object->size;
-    whole_max = gb_max(whole_max, is_on_drive ? GB_RUN_READ_BYTES : 0);
+    whole_max = gb_max(whole_max, is_on_drive ? GB_LEVEL_READ_BYTES : 0);
     const size_t len = object->size <= whole_max ? object->size : HEAD_BYTES;
     const bool is_get = gb_redis_counts_reads(call);
     if (is_get) {
         gb_reply_note_read(call, &out->key, object->size);
     }
     unsigned char *bytes = read_start(out, len, is_get ? 0 : GOBLIN_GET_AUXILIARY);
-    if (bytes != NULL && len > 0 && bytes[0] == GB_RUNS_VERSION) {
+    if (bytes != NULL && len > 0 && bytes[0] == GB_LEVELS_VERSION) {
         return open_large(out, bytes, len);
     }
     if (len < object->size) {
@@ -129,8 +129,8 @@ static int compare_arguments(const void *left, const void *right, void *call)
 {
     const uint64_t a = *(const uint64_t *)left;
     const uint64_t b = *(const uint64_t *)right;
-    const int order = a >> 32 == b >> 32 ? gb_run_compare_names(gb_redis_arg(call, (uint32_t)a),
-                                                                gb_redis_arg(call, (uint32_t)b))
+    const int order = a >> 32 == b >> 32 ? gb_level_compare_names(gb_redis_arg(call, (uint32_t)a),
+                                                                  gb_redis_arg(call, (uint32_t)b))
                                          : 0;
     return order != 0 ? order : (a > b) - (a < b);
 }
@@ -146,14 +146,14 @@ static bool sort_arguments(struct gb_collection *collection)
         return false;
     }
     for (size_t n = 0, i = collection->arguments.first; n < count; n++, i += step) {
-        sorted[n] = (uint64_t)gb_runs_hash(gb_redis_arg(call, i)) << 32 | i;
+        sorted[n] = (uint64_t)gb_levels_hash(gb_redis_arg(call, i)) << 32 | i;
     }
     qsort_r(sorted, count, sizeof(*sorted), compare_arguments, call);
     collection->arguments.sorted = sorted;
     return true;
 }
 
-static uint64_t compact_size_of(const struct gb_run_totals *totals)
+static uint64_t compact_size_of(const struct gb_level_totals *totals)
 {
     return 1 + totals->bytes[GB_BY_NAME] - (uint64_t)totals->count * HASH_BYTES;
 }
@@ -162,7 +162,7 @@ static bool is_argument(void *arg, struct goblin_slice name, uint64_t score_key)
 {
     (void)score_key;
     const struct gb_collection *collection = arg;
-    const uint64_t hash = gb_runs_hash(name);
+    const uint64_t hash = gb_levels_hash(name);
     size_t low = 0;
     size_t high = collection->call->argc - collection->arguments.first;
     while (low < high) {
@@ -170,7 +170,7 @@ static bool is_argument(void *arg, struct goblin_slice name, uint64_t score_key)
         const uint64_t sorted = collection->arguments.sorted[middle];
         int order = sorted >> 32 < hash ? -1 : 1;
         if (sorted >> 32 == hash) {
-            order = gb_run_compare_names(gb_redis_arg(collection->call, (uint32_t)sorted), name);
+            order = gb_level_compare_names(gb_redis_arg(collection->call, (uint32_t)sorted), name);
         }
         if (order == 0) {
             return true;
@@ -192,9 +192,9 @@ bool gb_collection_expect_arguments(struct gb_collection *collection, size_t fir
     collection->arguments.first = first;
     collection->arguments.step = step;
     for (size_t i = first; i < call->argc; i++) {
-        if (adds && (i - first) % step == 0 && call->argv[i].len > GB_RUNS_NAME_MAX) {
+        if (adds && (i - first) % step == 0 && call->argv[i].len > GB_LEVELS_NAME_MAX) {
             return gb_reply_error(call, "ERR member is too long: the limit is %u bytes",
-                                  GB_RUNS_NAME_MAX);
+                                  GB_LEVELS_NAME_MAX);
         }
         bytes += call->argv[i].len + 2;
     }
@@ -230,7 +230,7 @@ static void end_name(struct gb_collection *collection)
 static void begin_name(struct gb_collection *collection, struct goblin_slice name)
 {
     struct gb_current_name *current = &collection->current;
-    if (current->name.data == NULL || gb_run_compare_names(current->name, name) != 0) {
+    if (current->name.data == NULL || gb_level_compare_names(current->name, name) != 0) {
         end_name(collection);
         const struct gb_member stored = gb_collection_find(collection, name);
         *current = (struct gb_current_name){.name = name, .stored = stored, .latest = stored};
@@ -274,7 +274,7 @@ struct gb_member gb_collection_find(struct gb_collection *collection, struct gob
         return gb_collection_at(collection, gb_compact_find(&collection->compact, name));
     }
     if (collection->current.name.data != NULL) {
-        GB_DEV_ASSERT(gb_run_compare_names(collection->current.name, name) == 0);
+        GB_DEV_ASSERT(gb_level_compare_names(collection->current.name, name) == 0);
         return collection->current.latest;
     }
     return gb_txn_is_running(collection->call->txn) ? gb_large_find(large, name)
@@ -349,14 +349,15 @@ bool gb_collection_remove(struct gb_collection *collection, const struct gb_memb
 
 /* The first and the last member of a range in a sorted set. */
 struct ends {
-    struct gb_run_entry of[2];
+    struct gb_level_entry of[2];
 };
 
 static bool is_between(void *arg, struct goblin_slice name, uint64_t score_key)
 {
     const struct ends *ends = arg;
-    const struct gb_run_entry entry = {.key = score_key, .name = name};
-    return gb_run_compare(&ends->of[0], &entry) <= 0 && gb_run_compare(&entry, &ends->of[1]) <= 0;
+    const struct gb_level_entry entry = {.key = score_key, .name = name};
+    return gb_level_compare(&ends->of[0], &entry) <= 0 &&
+           gb_level_compare(&entry, &ends->of[1]) <= 0;
 }
 
 static void omit_ranks(struct gb_collection *zset, size_t first, size_t last)
@@ -368,8 +369,8 @@ static void omit_ranks(struct gb_collection *zset, size_t first, size_t last)
     if (ends == NULL || low == NULL || high == NULL) {
         return;
     }
-    ends->of[0] = (struct gb_run_entry){.key = gb_runs_key_of(low->score), .name = low->name};
-    ends->of[1] = (struct gb_run_entry){.key = gb_runs_key_of(high->score), .name = high->name};
+    ends->of[0] = (struct gb_level_entry){.key = gb_levels_key_of(low->score), .name = low->name};
+    ends->of[1] = (struct gb_level_entry){.key = gb_levels_key_of(high->score), .name = high->name};
     zset->large->omission = (struct gb_omission){is_between, ends};
 }
 
@@ -379,8 +380,8 @@ static bool is_most(struct gb_collection *zset, size_t start, size_t end)
     const uint64_t half = zset->large->totals.bytes[GB_BY_SCORE] / 2;
     uint64_t bytes = 0;
     for (size_t i = start; i < end && bytes < half && gb_txn_is_running(zset->call->txn); i++) {
-        const struct gb_run_entry entry = {.name = gb_collection_at(zset, i).name};
-        bytes += gb_run_entry_size(GB_BY_SCORE, &entry);
+        const struct gb_level_entry entry = {.name = gb_collection_at(zset, i).name};
+        bytes += gb_level_entry_size(GB_BY_SCORE, &entry);
     }
     return bytes > 0 && bytes >= half;
 }
@@ -413,7 +414,7 @@ bool gb_collection_check_size(struct gb_collection *collection)
 {
     const struct gb_large *large = collection->large;
     /* A merge of all its tables must stay possible. */
-    const uint64_t size = gb_large_plan_run(large, 0).size;
+    const uint64_t size = gb_large_plan_level(large, 0).size;
     if (size > GB_KV_BYTES_MAX / 2 &&
         large->totals.bytes[GB_BY_NAME] > large->opened.bytes[GB_BY_NAME] &&
         size > gb_txn_part_max_bytes(collection->call->txn)) {

@@ -79,7 +79,7 @@ static bool is_before(struct gb_member member, const struct gb_collection_bound 
         order = (member.score > bound->score) - (member.score < bound->score);
     }
     if (bound->kind != GB_BOUND_SCORE && order == 0) {
-        order = gb_run_compare_names(member.name, bound->name);
+        order = gb_level_compare_names(member.name, bound->name);
     }
     return order < 0 || (order == 0 && bound->is_after);
 }
@@ -90,9 +90,9 @@ size_t gb_collection_rank(struct gb_collection *zset, struct gb_collection_bound
     if (zset->large != NULL) {
         const double score =
             bound.kind == GB_BOUND_NAME ? gb_collection_at(zset, 0).score : bound.score;
-        struct gb_run_entry target = {.key = gb_runs_key_of(score), .name = bound.name};
+        struct gb_level_entry target = {.key = gb_levels_key_of(score), .name = bound.name};
         if (bound.kind == GB_BOUND_SCORE) {
-            target = (struct gb_run_entry){.key = bound.is_after ? target.key + 1 : target.key};
+            target = (struct gb_level_entry){.key = bound.is_after ? target.key + 1 : target.key};
         }
         rank = gb_large_seek(zset->large, GB_BY_SCORE, &target);
         if (bound.kind != GB_BOUND_NAME) {
@@ -122,7 +122,7 @@ static uint64_t find_end(struct gb_collection *collection, const struct gb_colle
     uint32_t *hashes = gb_txn_alloc(txn, NULL, collection->count * sizeof(*hashes));
     size_t found = 0;
     for (size_t i = 0; hashes != NULL && i < collection->count; i++) {
-        hashes[found] = gb_runs_hash(gb_compact_at(&collection->compact, i).name);
+        hashes[found] = gb_levels_hash(gb_compact_at(&collection->compact, i).name);
         found += hashes[found] >= scan->from;
     }
     uint64_t end = scan->to;
@@ -140,7 +140,7 @@ static uint64_t scan_compact(struct gb_collection *collection, struct gb_collect
     const bool is_all = scan.to - scan.from == GB_COLLECTION_HASHES;
     for (size_t i = 0; i < collection->count && gb_txn_is_running(collection->call->txn); i++) {
         const struct gb_member member = gb_collection_at(collection, i);
-        const uint64_t hash = is_all ? 0 : gb_runs_hash(member.name);
+        const uint64_t hash = is_all ? 0 : gb_levels_hash(member.name);
         if (hash >= scan.from && hash < scan.to && !scan.visit(scan.arg, &member)) {
             break;
         }
@@ -155,7 +155,7 @@ uint64_t gb_collection_scan(struct gb_collection *collection, struct gb_collecti
     if (large == NULL) {
         return scan_compact(collection, scan);
     }
-    if (gb_large_seek(large, GB_BY_NAME, &(struct gb_run_entry){.key = scan.from}) == 0) {
+    if (gb_large_seek(large, GB_BY_NAME, &(struct gb_level_entry){.key = scan.from}) == 0) {
         (void)gb_large_seek_near(large, GB_BY_NAME, 0); /* skips what a client has drained */
     }
     struct gb_merge walk = {.cursors = large->cursors[GB_BY_NAME], .last = large->tables};
@@ -187,6 +187,6 @@ void gb_collection_reply_value(struct gb_redis_call *call, const struct gb_membe
     char line[GB_REPLY_HEADER_MAX];
     const size_t len = gb_reply_format_header(line, '$', (int64_t)field->value.len);
     gb_reply_raw(call, (struct goblin_slice){line, len});
-    gb_run_copy(field->place, field->value.len, reply_bytes, call);
+    gb_level_copy(field->place, field->value.len, reply_bytes, call);
     gb_reply_raw(call, GOBLIN_LITERAL("\r\n"));
 }

@@ -5,7 +5,7 @@
 
 #include "base/assert.h"
 #include "base/hash.h"
-#include "server/redis/collection/run_cursor.h"
+#include "server/redis/collection/level_cursor.h"
 
 #define LINEAR_SEARCHES 4u
 #define SPARE_POSITIONS 16u
@@ -188,7 +188,7 @@ static int compare_scores(const void *left, const void *right, void *collection)
     const struct gb_pair b = pair_at(collection, *(const uint32_t *)right);
     int order = (gb_compact_score_of(a) > gb_compact_score_of(b)) -
                 (gb_compact_score_of(a) < gb_compact_score_of(b));
-    return order != 0 ? order : gb_run_compare_names(a.name, b.name);
+    return order != 0 ? order : gb_level_compare_names(a.name, b.name);
 }
 
 static int compare_integers(const void *left, const void *right, void *collection)

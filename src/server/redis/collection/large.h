@@ -3,7 +3,7 @@
  *
  * Problem: A command on one member must neither read nor write a million of them.
  *
- * Method: The collection is a stack of sorted runs (proto/redis/runs.h), of which the newest wins.
+ * Method: The collection is a stack of sorted runs (proto/redis/levels.h), of which the newest wins.
  * The top one, the *journal*, is in the *root* under the user's key. The others, the *tables*, are
  * its parts (txn/txn_parts.h). A change rewrites the root, mostly of 4 KiB. A full journal is
  * merged with the tables up to its own *class* of size into a new table; each class is 16 times the
@@ -20,7 +20,7 @@
 #ifndef GB_SERVER_LARGE_H
 #define GB_SERVER_LARGE_H
 
-#include "server/redis/collection/run_cursor.h"
+#include "server/redis/collection/level_cursor.h"
 
 /* Hashes of up to this many fields keep their order of insertion, as in Redis. */
 #define GB_LARGE_ORDERED_FIELDS 512u
@@ -32,13 +32,13 @@ struct gb_member {
     struct goblin_slice name;
     struct goblin_slice value; /* of a hash; if `data` is NULL, it is at `place` */
     double score;
-    struct gb_run_value place;
-    size_t position; /* in a compact collection; otherwise gb_run_entry.serial */
+    struct gb_level_value place;
+    size_t position; /* in a compact collection; otherwise gb_level_entry.serial */
 };
 
 /* Changes that are in no run yet. Each entry owns one allocation, which starts with its name. */
 struct gb_changes {
-    struct gb_run_entry *entries;
+    struct gb_level_entry *entries;
     uint32_t count;
     uint32_t capacity;
     uint64_t bytes; /* when encoded */
@@ -46,13 +46,13 @@ struct gb_changes {
 
 /* Walks the runs from `first` up, and sorted changes above them, as if they were one run. */
 struct gb_merge {
-    struct gb_run_cursor *cursors; /* of all runs */
+    struct gb_level_cursor *cursors; /* of all runs */
     uint32_t first;
     uint32_t last;
-    const struct gb_run_entry *changes; /* those that remain */
+    const struct gb_level_entry *changes; /* those that remain */
     uint32_t change_count;
-    struct gb_run_entry entry;          /* with the sum of the effects; a NULL name at the end */
-    const struct gb_run_cursor *source; /* NULL: a change */
+    struct gb_level_entry entry;          /* with the sum of the effects; a NULL name at the end */
+    const struct gb_level_cursor *source; /* NULL: a change */
     uint32_t
         max_skips;  /* it stops, as at the end, after so many removed names in a row; 0: never */
     unsigned equal; /* a bit for each cursor at that name */
@@ -83,13 +83,13 @@ struct gb_large {
     enum gb_large_use use;
     int refusal; /* with GB_LARGE_CONVERTS: the error with which the store has refused a table */
     uint32_t postponed; /* flushes into a full store's reserve that still need a merge of all */
-    struct gb_run_totals totals;
-    struct gb_run_totals opened;
+    struct gb_level_totals totals;
+    struct gb_level_totals opened;
     uint64_t new_bytes; /* of the changes that set members */
 
     uint32_t tables; /* also the position of the journal */
-    struct gb_run runs[GB_RUNS_TABLES_MAX + 1];
-    struct gb_run_cursor cursors[GB_ORDERS][GB_RUNS_TABLES_MAX + 1];
+    struct gb_level runs[GB_LEVELS_TABLES_MAX + 1];
+    struct gb_level_cursor cursors[GB_ORDERS][GB_LEVELS_TABLES_MAX + 1];
     unsigned char *root;  /* has the journal's bytes, unless those are read as needed */
     uint32_t root_size;   /* 0 before the first flush */
     uint32_t padded_size; /* of a root with tables; it limits the journal */
@@ -118,12 +118,12 @@ struct gb_member gb_large_at(struct gb_large *large, uint64_t rank);
 /* Moves the cursors of one order to the first name that is not below `target`, and returns the
  * number of members before it. */
 uint64_t gb_large_seek(struct gb_large *large, enum gb_order order,
-                       const struct gb_run_entry *target);
+                       const struct gb_level_entry *target);
 /* Moves them to the last mark of any run that has at most `rank` members below it, and returns
  * their number. */
 uint64_t gb_large_seek_near(struct gb_large *large, enum gb_order order, uint64_t rank);
 struct gb_member gb_large_member_of(const struct gb_large *large,
-                                    const struct gb_run_cursor *cursor);
+                                    const struct gb_level_cursor *cursor);
 
 /* Set the first five members, with the cursors at their start. The first call finds that entry. */
 bool gb_merge_next(struct gb_merge *merge);
@@ -142,16 +142,16 @@ void gb_large_save(struct gb_large *large);
 /* ---- large_write.c -------------------------------------------------------------------------- */
 
 /* Returns the header of a run that can hold the merge of the changes and the runs from `first`. */
-struct gb_run_header gb_large_plan_run(const struct gb_large *large, uint32_t first);
+struct gb_level_header gb_large_plan_level(const struct gb_large *large, uint32_t first);
 
-struct gb_new_run {
+struct gb_new_level {
     struct gb_large *large;
     uint32_t first;
-    struct gb_run_header header; /* as planned; the write corrects its sections */
-    unsigned char *bytes;        /* receives the run if there is no sink */
+    struct gb_level_header header; /* as planned; the write corrects its sections */
+    unsigned char *bytes;          /* receives the run if there is no sink */
 };
 
-/* Writes a struct gb_new_run. Returns 0 or an error. */
-int gb_large_write_run(void *new_run, const struct gb_txn_sink *sink);
+/* Writes a struct gb_new_level. Returns 0 or an error. */
+int gb_large_write_level(void *new_run, const struct gb_txn_sink *sink);
 
 #endif

@@ -23,7 +23,7 @@ enum flush { FLUSH_SOME, FLUSH_LAST }; /* of a command's changes */
 
 /* ---- changes -------------------------------------------------------------------------------- */
 
-static void add_change(struct gb_large *large, enum gb_order order, struct gb_run_entry entry)
+static void add_change(struct gb_large *large, enum gb_order order, struct gb_level_entry entry)
 {
     struct gb_redis_call *call = large->call;
     struct gb_changes *changes = &large->changes[order];
@@ -49,19 +49,19 @@ static void add_change(struct gb_large *large, enum gb_order order, struct gb_ru
         entry.value.data = memcpy(copy + entry.name.len, entry.value.data, entry.value.len);
     }
     changes->entries[changes->count++] = entry;
-    changes->bytes += gb_run_entry_size(order, &entry);
+    changes->bytes += gb_level_entry_size(order, &entry);
     large->copied_bytes += entry.name.len;
 }
 
 /* Returns the entry that adds a member. Its value may be in `score`. */
-static struct gb_run_entry entry_of(const struct gb_large *large, enum gb_order order,
-                                    const struct gb_member *member, unsigned char score[8])
+static struct gb_level_entry entry_of(const struct gb_large *large, enum gb_order order,
+                                      const struct gb_member *member, unsigned char score[8])
 {
-    struct gb_run_entry entry = {
-        .key = gb_runs_key_of(member->score), .name = member->name, .effect = GB_ENTRY_ADDS};
+    struct gb_level_entry entry = {
+        .key = gb_levels_key_of(member->score), .name = member->name, .effect = GB_ENTRY_ADDS};
     gb_store_le64(score, entry.key);
     if (order == GB_BY_NAME) {
-        entry.key = gb_runs_hash(member->name);
+        entry.key = gb_levels_hash(member->name);
         entry.serial = (uint32_t)member->position;
         entry.value = large->key->object.marks == GB_REDIS_ZSET ? (struct goblin_slice){score, 8}
                                                                 : member->value;
@@ -76,19 +76,19 @@ static void change_section(struct gb_large *large, enum gb_order order, const st
     const bool replaces =
         order == GB_BY_NAME && old->name.data != NULL && member->name.data != NULL;
     if (old->name.data != NULL) {
-        const struct gb_run_entry entry = entry_of(large, order, old, score);
-        large->totals.bytes[order] -= gb_run_entry_size(order, &entry);
+        const struct gb_level_entry entry = entry_of(large, order, old, score);
+        large->totals.bytes[order] -= gb_level_entry_size(order, &entry);
         if (!replaces && large->omission.selects == NULL) {
             add_change(large, order,
-                       (struct gb_run_entry){
+                       (struct gb_level_entry){
                            .key = entry.key, .name = entry.name, .effect = GB_ENTRY_REMOVES});
         }
     }
     if (member->name.data != NULL) {
-        struct gb_run_entry entry = entry_of(large, order, member, score);
+        struct gb_level_entry entry = entry_of(large, order, member, score);
         entry.effect = replaces ? GB_ENTRY_REPLACES : GB_ENTRY_ADDS;
-        large->totals.bytes[order] += gb_run_entry_size(order, &entry);
-        large->new_bytes += gb_run_entry_size(order, &entry);
+        large->totals.bytes[order] += gb_level_entry_size(order, &entry);
+        large->new_bytes += gb_level_entry_size(order, &entry);
         add_change(large, order, entry);
     }
 }
@@ -96,9 +96,9 @@ static void change_section(struct gb_large *large, enum gb_order order, const st
 void gb_large_change(struct gb_large *large, const struct gb_member *old,
                      const struct gb_member *member)
 {
-    GB_DEV_ASSERT(member->name.len <= GB_RUNS_NAME_MAX);
+    GB_DEV_ASSERT(member->name.len <= GB_LEVELS_NAME_MAX);
     GB_DEV_ASSERT(large->omission.selects == NULL || member->name.data == NULL);
-    if (large->totals.bytes[GB_BY_NAME] + member->value.len > GB_RUNS_BYTES_MAX / 2) {
+    if (large->totals.bytes[GB_BY_NAME] + member->value.len > GB_LEVELS_BYTES_MAX / 2) {
         gb_txn_fail(large->call->txn, GOBLIN_ETOOBIG);
     }
     change_section(large, GB_BY_NAME, old, member);
@@ -114,7 +114,7 @@ void gb_large_change(struct gb_large *large, const struct gb_member *old,
 
 static int compare_changes(const void *left, const void *right)
 {
-    return gb_run_compare(left, right);
+    return gb_level_compare(left, right);
 }
 
 static void drop_changes(struct gb_large *large)
@@ -136,7 +136,7 @@ static uint32_t flags_of(const struct gb_large *large)
 {
     uint32_t flags = 0;
     for (uint32_t i = 0; i < large->tables; i++) {
-        const struct gb_run *table = &large->runs[i];
+        const struct gb_level *table = &large->runs[i];
         if (table->part.slot == GB_TXN_OWNER || table->owner != large->key->handle) {
             return 0;
         }
@@ -149,7 +149,7 @@ static uint32_t flags_of(const struct gb_large *large)
 static void merge_into_root(struct gb_large *large, uint32_t first)
 {
     struct gb_txn *txn = large->call->txn;
-    struct gb_new_run run = {large, first, gb_large_plan_run(large, first), NULL};
+    struct gb_new_level run = {large, first, gb_large_plan_level(large, first), NULL};
     const uint32_t used = gb_root_header_size(first) + run.header.size;
     /* A removal lengthens the journal, and a full store refuses a longer value. A cache pads too,
      * because it can be turned into a store. */
@@ -161,7 +161,7 @@ static void merge_into_root(struct gb_large *large, uint32_t first)
     }
     memset(root + used, 0, size - used);
     run.bytes = root + gb_root_header_size(first);
-    int rc = gb_large_write_run(&run, NULL);
+    int rc = gb_large_write_level(&run, NULL);
     if (rc < 0) {
         gb_txn_fail(txn, rc);
         return;
@@ -172,7 +172,7 @@ static void merge_into_root(struct gb_large *large, uint32_t first)
     large->tables = first;
     large->postponed = first > 0 ? large->postponed : 0;
     large->runs[first] =
-        (struct gb_run){.call = large->call, .header = run.header, .bytes = run.bytes};
+        (struct gb_level){.call = large->call, .header = run.header, .bytes = run.bytes};
 }
 
 static bool has_grown(const struct gb_large *large)
@@ -207,39 +207,39 @@ static uint32_t choose_padded_size(const struct gb_large *large, enum gb_txn_par
  * refuses the table. */
 static int merge_into_table(struct gb_large *large, uint32_t first, enum gb_txn_part_effect effect)
 {
-    GB_ASSERT(first < GB_RUNS_TABLES_MAX);
+    GB_ASSERT(first < GB_LEVELS_TABLES_MAX);
     /* The lower bits count, so that the sum in the owner's flags changes. The others are random, so
  * that no table of an abandoned attempt or an earlier collection matches. */
     const uint32_t random = (uint32_t)gb_rng_mix(gb_clock_ns());
     large->totals.last_id += large->totals.last_id != 0 ? random << 11 | 1 : random;
-    struct gb_new_run run = {large, first, gb_large_plan_run(large, first), NULL};
+    struct gb_new_level run = {large, first, gb_large_plan_level(large, first), NULL};
     const struct gb_txn_new_part part = {
         .id = run.header.id,
         .size = run.header.size,
         .busy_slots = gb_parts_slots(GB_PARTS_MARKS, flags_of(large)),
         .effect = effect,
-        .fill = gb_large_write_run,
+        .fill = gb_large_write_level,
         .arg = &run,
-        .fill_bytes = gb_min(run.header.size, (large->tables - first + 2) * GB_RUN_READ_BYTES)};
-    struct gb_run table = {.call = large->call, .owner = large->key->handle};
+        .fill_bytes = gb_min(run.header.size, (large->tables - first + 2) * GB_LEVEL_READ_BYTES)};
+    struct gb_level table = {.call = large->call, .owner = large->key->handle};
     int rc = gb_txn_write_part(large->call->txn, table.owner, &part, &table.part);
     if (rc < 0) {
         return rc;
     }
     table.header = run.header;
     table.header.slot = table.part.slot;
-    if (table.part.info.resident < table.header.size && table.header.size <= GB_RUN_READ_BYTES) {
+    if (table.part.info.resident < table.header.size && table.header.size <= GB_LEVEL_READ_BYTES) {
         gb_txn_warm_part(large->call->txn, table.owner, &table.part); /* saves the next hand-over */
     }
     for (uint32_t i = first; i <= large->tables && large->use != GB_LARGE_COPIES; i++) {
-        gb_run_forget(&large->runs[i]);
+        gb_level_forget(&large->runs[i]);
     }
     large->runs[first] = table;
     large->tables = first + 1;
     large->postponed = first > 0 ? large->postponed : 0;
     large->totals.copied_bytes = 0;
     large->padded_size = choose_padded_size(large, effect);
-    large->runs[large->tables] = (struct gb_run){.call = large->call};
+    large->runs[large->tables] = (struct gb_level){.call = large->call};
     drop_changes(large);
     merge_into_root(large, large->tables);
     return GOBLIN_OK;
@@ -250,7 +250,7 @@ static int merge_into_table(struct gb_large *large, uint32_t first, enum gb_txn_
 static unsigned class_of(uint64_t size)
 {
     unsigned class = 0;
-    for (uint64_t end = CLASS_BYTES; size >= end && class + 1 < GB_RUNS_TABLES_MAX;
+    for (uint64_t end = CLASS_BYTES; size >= end && class + 1 < GB_LEVELS_TABLES_MAX;
          end *= CLASS_FACTOR) {
         class ++;
     }
@@ -260,7 +260,7 @@ static unsigned class_of(uint64_t size)
 static bool fits_root(const struct gb_large *large, uint32_t first)
 {
     const uint32_t max_bytes = first > 0 ? large->padded_size : ROOT_BYTES;
-    return gb_root_header_size(first) + gb_large_plan_run(large, first).size <= max_bytes;
+    return gb_root_header_size(first) + gb_large_plan_level(large, first).size <= max_bytes;
 }
 
 static bool is_mostly_garbage(const struct gb_large *large)
@@ -269,16 +269,17 @@ static bool is_mostly_garbage(const struct gb_large *large)
     for (uint32_t i = 0; i < large->tables; i++) {
         stored += large->runs[i].header.size;
     }
-    return stored / 2 > gb_large_plan_run(large, 0).size;
+    return stored / 2 > gb_large_plan_level(large, 0).size;
 }
 
 /* Returns the oldest run that the changes must be merged with. */
 static uint32_t choose_first(const struct gb_large *large)
 {
     uint32_t first = flags_of(large) != 0 ? large->tables : 0;
-    while (first > 0 && !fits_root(large, first) &&
-           (first == GB_RUNS_TABLES_MAX || class_of(large->runs[first - 1].header.size) <=
-                                               class_of(gb_large_plan_run(large, first).size))) {
+    while (
+        first > 0 && !fits_root(large, first) &&
+        (first == GB_LEVELS_TABLES_MAX || class_of(large->runs[first - 1].header.size) <=
+                                              class_of(gb_large_plan_level(large, first).size))) {
         first--;
     }
     return first;
@@ -287,7 +288,7 @@ static uint32_t choose_first(const struct gb_large *large)
 static bool may_stay_flat(const struct gb_large *large)
 {
     return large->tables == 0 && large->use != GB_LARGE_REPLACES &&
-           gb_large_plan_run(large, 0).size <= FLAT_MAX_BYTES;
+           gb_large_plan_level(large, 0).size <= FLAT_MAX_BYTES;
 }
 
 /* Returns whether everything goes into the root. Caches keep an entry as a hash of a few fields,
@@ -295,7 +296,7 @@ static bool may_stay_flat(const struct gb_large *large)
  * than a table and its syncs cost. */
 static bool choose_flat(struct gb_large *large)
 {
-    const uint32_t size = gb_large_plan_run(large, 0).size;
+    const uint32_t size = gb_large_plan_level(large, 0).size;
     if (large->totals.count > GB_LARGE_ORDERED_FIELDS || size > FLAT_MAX_BYTES ||
         large->use == GB_LARGE_REPLACES) {
         return false;
@@ -331,7 +332,7 @@ static int merge_into_reserve(struct gb_large *large, int error, enum flush flus
     const uint32_t first = choose_first(large);
     const uint32_t postponing = flags_of(large) != 0 ? (uint32_t)gb_max(first, 1) : 0;
     if (error == -ENOSPC && flush == FLUSH_SOME && postponing > 0 &&
-        gb_large_plan_run(large, 0).size > large->runs[0].header.size / 2) {
+        gb_large_plan_level(large, 0).size > large->runs[0].header.size / 2) {
         large->postponed++;
         return merge(large, postponing, GB_TXN_PART_REPLACES);
     }
@@ -364,7 +365,7 @@ static int merge_in_full_store(struct gb_large *large, int error, enum flush flu
         /* A removal may follow in this transaction. If none does, the store judges the longer
          * root. */
         if (flags_of(large) == 0 ||
-            gb_large_plan_run(large, large->tables).size > CLASS_BYTES - ROOT_BYTES) {
+            gb_large_plan_level(large, large->tables).size > CLASS_BYTES - ROOT_BYTES) {
             return error;
         }
         merge_into_root(large, large->tables);

@@ -12,7 +12,7 @@ struct gb_large *gb_large_create(struct gb_redis_call *call, struct gb_redis_key
     }
     *large = (struct gb_large){
         .call = call, .key = key, .padded_size = GB_TXN_OWNER_BYTES, .walk_rank = UINT64_MAX};
-    for (unsigned i = 0; i <= GB_RUNS_TABLES_MAX; i++) {
+    for (unsigned i = 0; i <= GB_LEVELS_TABLES_MAX; i++) {
         large->runs[i].call = call;
         for (enum gb_order order = 0; order < GB_ORDERS; order++) {
             large->cursors[order][i].run = &large->runs[i];
@@ -24,18 +24,18 @@ struct gb_large *gb_large_create(struct gb_redis_call *call, struct gb_redis_key
 
 void gb_large_destroy(struct gb_large *large)
 {
-    for (unsigned i = 0; i <= GB_RUNS_TABLES_MAX; i++) {
-        gb_run_reset(&large->cursors[GB_BY_NAME][i]);
-        gb_run_reset(&large->cursors[GB_BY_SCORE][i]);
+    for (unsigned i = 0; i <= GB_LEVELS_TABLES_MAX; i++) {
+        gb_level_reset(&large->cursors[GB_BY_NAME][i]);
+        gb_level_reset(&large->cursors[GB_BY_SCORE][i]);
     }
     gb_txn_free(large->call->txn, large->root);
     gb_txn_free(large->call->txn, large);
 }
 
 /* Finds a table of a collection that has been restored from its joined form. */
-static int locate_joined(struct gb_run *table, const struct gb_root *root)
+static int locate_joined(struct gb_level *table, const struct gb_root *root)
 {
-    unsigned char id[GB_RUNS_ID_BYTES];
+    unsigned char id[GB_LEVELS_ID_BYTES];
     table->offset = root->size;
     for (uint32_t i = 0; i < root->tables; i++) {
         table->offset += root->runs[i].slot < table->header.slot ? root->runs[i].size : 0;
@@ -43,11 +43,11 @@ static int locate_joined(struct gb_run *table, const struct gb_root *root)
     if (table->offset + table->header.size > table->part.info.size) {
         return GOBLIN_ECORRUPT;
     }
-    bool is_own = gb_run_read(table, 0, id, sizeof(id)) && gb_load_le32(id) == table->header.id;
+    bool is_own = gb_level_read(table, 0, id, sizeof(id)) && gb_load_le32(id) == table->header.id;
     return is_own ? GOBLIN_OK : GOBLIN_MISS;
 }
 
-static int locate_part(struct gb_run *table)
+static int locate_part(struct gb_level *table)
 {
     table->part.slot = table->header.slot;
     bool exists = gb_txn_find_part(table->call->txn, table->owner, table->header.id, &table->part);
@@ -75,7 +75,7 @@ int gb_large_load(struct gb_large *large, unsigned char *bytes, size_t len)
     const struct gb_txn_part own = gb_txn_own_part(large->key->handle);
     int rc = GOBLIN_OK;
     for (uint32_t i = 0; rc == GOBLIN_OK && i <= root.tables; i++) {
-        struct gb_run *run = &large->runs[i];
+        struct gb_level *run = &large->runs[i];
         run->header = root.runs[i];
         run->owner = large->key->handle;
         run->part = own;
@@ -95,18 +95,18 @@ int gb_large_load(struct gb_large *large, unsigned char *bytes, size_t len)
 /* ---- walks ---------------------------------------------------------------------------------- */
 
 /* Returns the newest entry of the lowest name, or NULL. Sets `source` and `equal`. */
-static const struct gb_run_entry *find_lowest(struct gb_merge *merge, int *effects)
+static const struct gb_level_entry *find_lowest(struct gb_merge *merge, int *effects)
 {
-    const struct gb_run_entry *lowest = merge->change_count > 0 ? merge->changes : NULL;
+    const struct gb_level_entry *lowest = merge->change_count > 0 ? merge->changes : NULL;
     *effects = lowest != NULL ? lowest->effect : 0;
     merge->source = NULL;
     merge->equal = 0;
     for (uint32_t i = merge->last + 1; i-- > merge->first;) {
-        const struct gb_run_entry *entry = &merge->cursors[i].entry;
+        const struct gb_level_entry *entry = &merge->cursors[i].entry;
         if (entry->name.data == NULL) {
             continue;
         }
-        const int order = lowest != NULL ? gb_run_compare(entry, lowest) : -1;
+        const int order = lowest != NULL ? gb_level_compare(entry, lowest) : -1;
         if (order < 0) {
             lowest = entry;
             merge->source = &merge->cursors[i];
@@ -124,10 +124,10 @@ bool gb_merge_next(struct gb_merge *merge)
 {
     for (uint32_t skips = 1;; skips++) {
         for (; merge->equal != 0; merge->equal &= merge->equal - 1) {
-            gb_run_next(&merge->cursors[__builtin_ctz(merge->equal)]);
+            gb_level_next(&merge->cursors[__builtin_ctz(merge->equal)]);
         }
         int effects = 0;
-        const struct gb_run_entry *lowest = find_lowest(merge, &effects);
+        const struct gb_level_entry *lowest = find_lowest(merge, &effects);
         if (lowest == NULL || skips == merge->max_skips) {
             merge->entry.name.data = NULL;
             return false;
@@ -148,22 +148,22 @@ bool gb_merge_next(struct gb_merge *merge)
 }
 
 struct gb_member gb_large_member_of(const struct gb_large *large,
-                                    const struct gb_run_cursor *cursor)
+                                    const struct gb_level_cursor *cursor)
 {
-    const struct gb_run_entry *entry = &cursor->entry;
-    struct gb_member member = {entry->name, entry->value, 0, gb_run_value_of(cursor),
+    const struct gb_level_entry *entry = &cursor->entry;
+    struct gb_member member = {entry->name, entry->value, 0, gb_level_value_of(cursor),
                                entry->serial};
     if (cursor->order == GB_BY_SCORE) {
-        member.score = gb_runs_score_of(entry->key);
+        member.score = gb_levels_score_of(entry->key);
     } else if (large->key->object.marks == GB_REDIS_ZSET && entry->value.len == sizeof(double)) {
-        member.score = gb_runs_score_of(gb_load_le64(entry->value.data));
+        member.score = gb_levels_score_of(gb_load_le64(entry->value.data));
     }
     return member;
 }
 
 /* ---- searches, from the newest run down ----------------------------------------------------- */
 
-static struct gb_run_cursor *use_cursor(struct gb_large *large, enum gb_order order, uint32_t run)
+static struct gb_level_cursor *use_cursor(struct gb_large *large, enum gb_order order, uint32_t run)
 {
     large->walk_rank = UINT64_MAX;
     return &large->cursors[order][run];
@@ -171,11 +171,11 @@ static struct gb_run_cursor *use_cursor(struct gb_large *large, enum gb_order or
 
 struct gb_member gb_large_find(struct gb_large *large, struct goblin_slice name)
 {
-    const struct gb_run_entry target = {.key = gb_runs_hash(name), .name = name};
+    const struct gb_level_entry target = {.key = gb_levels_hash(name), .name = name};
     for (uint32_t i = large->tables + 1; i-- > 0;) {
-        struct gb_run_cursor *cursor = use_cursor(large, GB_BY_NAME, i);
-        gb_run_seek(cursor, &target);
-        if (cursor->entry.name.data != NULL && gb_run_compare(&cursor->entry, &target) == 0) {
+        struct gb_level_cursor *cursor = use_cursor(large, GB_BY_NAME, i);
+        gb_level_seek(cursor, &target);
+        if (cursor->entry.name.data != NULL && gb_level_compare(&cursor->entry, &target) == 0) {
             return cursor->entry.effect != GB_ENTRY_REMOVES ? gb_large_member_of(large, cursor)
                                                             : (struct gb_member){.score = 0};
         }
@@ -184,13 +184,13 @@ struct gb_member gb_large_find(struct gb_large *large, struct goblin_slice name)
 }
 
 uint64_t gb_large_seek(struct gb_large *large, enum gb_order order,
-                       const struct gb_run_entry *target)
+                       const struct gb_level_entry *target)
 {
     int64_t below = 0;
     for (uint32_t i = large->tables + 1; i-- > 0;) {
-        struct gb_run_cursor *cursor = use_cursor(large, order, i);
+        struct gb_level_cursor *cursor = use_cursor(large, order, i);
         if (target != &cursor->entry) {
-            gb_run_seek(cursor, target);
+            gb_level_seek(cursor, target);
         }
         below += cursor->below;
     }
@@ -199,16 +199,16 @@ uint64_t gb_large_seek(struct gb_large *large, enum gb_order order,
 
 /* The start of a block of one run. */
 struct point {
-    struct gb_run_cursor *cursor; /* NULL: the start or the end of all runs */
+    struct gb_level_cursor *cursor; /* NULL: the start or the end of all runs */
     uint32_t block;
 };
 
 /* Returns the entry at a point. After a failure, that is the lowest possible one. */
-static const struct gb_run_entry *entry_at(struct point point)
+static const struct gb_level_entry *entry_at(struct point point)
 {
-    static const struct gb_run_entry lowest;
+    static const struct gb_level_entry lowest;
     if (point.cursor != NULL) {
-        gb_run_rewind(point.cursor, point.block);
+        gb_level_rewind(point.cursor, point.block);
     }
     return point.cursor != NULL && point.cursor->entry.name.data != NULL ? &point.cursor->entry
                                                                          : &lowest;
@@ -220,9 +220,9 @@ uint64_t gb_large_seek_near(struct gb_large *large, enum gb_order order, uint64_
     struct point from = {NULL, 0};
     struct point to = {NULL, 0};
     for (uint32_t i = 0; i <= large->tables; i++) {
-        struct gb_run_cursor *cursor = use_cursor(large, order, i);
-        uint32_t low = from.cursor != NULL ? gb_run_find_block(cursor, entry_at(from)) : 0;
-        uint32_t high = to.cursor != NULL ? gb_run_find_block(cursor, entry_at(to))
+        struct gb_level_cursor *cursor = use_cursor(large, order, i);
+        uint32_t low = from.cursor != NULL ? gb_level_find_block(cursor, entry_at(from)) : 0;
+        uint32_t high = to.cursor != NULL ? gb_level_find_block(cursor, entry_at(to))
                                           : large->runs[i].header.sections[order].marks;
         /* Most commands want one of the ends, so those are tried first. */
         uint32_t block = rank < large->merged_count / 2 ? low + 1 : high;

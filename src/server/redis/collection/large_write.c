@@ -14,14 +14,14 @@
 
 #define BLOCK_MIN_BYTES 1024u
 
-static uint32_t block_bytes(const struct gb_run_section *planned)
+static uint32_t block_bytes(const struct gb_level_section *planned)
 {
-    return (uint32_t)gb_max(BLOCK_MIN_BYTES, planned->bytes / GB_RUNS_MARKS_MAX + 1);
+    return (uint32_t)gb_max(BLOCK_MIN_BYTES, planned->bytes / GB_LEVELS_MARKS_MAX + 1);
 }
 
-struct gb_run_header gb_large_plan_run(const struct gb_large *large, uint32_t first)
+struct gb_level_header gb_large_plan_level(const struct gb_large *large, uint32_t first)
 {
-    struct gb_run_header header = {.id = large->totals.last_id, .size = GB_RUNS_ID_BYTES};
+    struct gb_level_header header = {.id = large->totals.last_id, .size = GB_LEVELS_ID_BYTES};
     for (enum gb_order order = 0; order < GB_ORDERS; order++) {
         uint64_t bytes = first > 0 ? large->changes[order].bytes : large->totals.bytes[order];
         uint64_t entries = first > 0 ? large->changes[order].count : large->totals.count;
@@ -29,11 +29,11 @@ struct gb_run_header gb_large_plan_run(const struct gb_large *large, uint32_t fi
             bytes += large->runs[i].header.sections[order].bytes;
             entries += large->runs[i].header.sections[order].entries;
         }
-        struct gb_run_section *section = &header.sections[order];
-        section->bytes = (uint32_t)gb_min(bytes, GB_RUNS_BYTES_MAX);
+        struct gb_level_section *section = &header.sections[order];
+        section->bytes = (uint32_t)gb_min(bytes, GB_LEVELS_BYTES_MAX);
         section->marks =
-            (uint32_t)gb_min(gb_min(entries, bytes / BLOCK_MIN_BYTES), GB_RUNS_MARKS_MAX);
-        header.size += section->bytes + section->marks * GB_RUNS_MARK_BYTES;
+            (uint32_t)gb_min(gb_min(entries, bytes / BLOCK_MIN_BYTES), GB_LEVELS_MARKS_MAX);
+        header.size += section->bytes + section->marks * GB_LEVELS_MARK_BYTES;
     }
     return header;
 }
@@ -66,25 +66,25 @@ static inline void emit(void *arg, struct goblin_slice bytes)
 
 static void emit_entry(struct output *output, enum gb_order order, const struct gb_merge *merge)
 {
-    const struct gb_run_entry *entry = &merge->entry;
-    const struct gb_run_cursor *source = merge->source;
+    const struct gb_level_entry *entry = &merge->entry;
+    const struct gb_level_cursor *source = merge->source;
     if (source != NULL && source->entry.effect == entry->effect) {
         emit(output, source->encoded);
     } else {
-        unsigned char head[GB_RUNS_ENTRY_HEAD_MAX];
-        emit(output, (struct goblin_slice){head, gb_run_encode_head(head, order, entry)});
+        unsigned char head[GB_LEVELS_ENTRY_HEAD_MAX];
+        emit(output, (struct goblin_slice){head, gb_level_encode_head(head, order, entry)});
         emit(output, entry->name);
         if (entry->value.data != NULL) {
             emit(output, entry->value);
         }
     }
     if (source != NULL && entry->value.data == NULL) {
-        gb_run_copy(gb_run_value_of(source), entry->value.len, emit, output);
+        gb_level_copy(gb_level_value_of(source), entry->value.len, emit, output);
     }
 }
 
 static bool is_omitted(const struct gb_large *large, enum gb_order order,
-                       const struct gb_run_entry *entry)
+                       const struct gb_level_entry *entry)
 {
     if (large->omission.selects == NULL) {
         return false;
@@ -96,11 +96,11 @@ static bool is_omitted(const struct gb_large *large, enum gb_order order,
     return large->omission.selects(large->omission.arg, entry->name, score_key);
 }
 
-static void write_section(struct output *output, struct gb_new_run *run, enum gb_order order)
+static void write_section(struct output *output, struct gb_new_level *run, enum gb_order order)
 {
     struct gb_large *large = run->large;
-    const struct gb_run_section planned = run->header.sections[order];
-    struct gb_run_section section = {0};
+    const struct gb_level_section planned = run->header.sections[order];
+    struct gb_level_section section = {0};
     struct gb_merge merge = {.cursors = large->cursors[order],
                              .first = run->first,
                              .last = large->tables,
@@ -108,7 +108,7 @@ static void write_section(struct output *output, struct gb_new_run *run, enum gb
                              .change_count = large->changes[order].count};
     for (uint32_t i = merge.first; i <= merge.last; i++) {
         large->runs[i].is_merging = true;
-        gb_run_rewind(&merge.cursors[i], 0);
+        gb_level_rewind(&merge.cursors[i], 0);
     }
     const size_t left = output->left;
     uint32_t next_mark = block_bytes(&planned);
@@ -117,9 +117,9 @@ static void write_section(struct output *output, struct gb_new_run *run, enum gb
             continue;
         }
         if (section.bytes >= next_mark && section.marks < planned.marks) {
-            gb_run_encode_mark(output->marks + output->marks_len,
-                               (struct gb_run_mark){merge.entry.key, section.bytes, below});
-            output->marks_len += GB_RUNS_MARK_BYTES;
+            gb_level_encode_mark(output->marks + output->marks_len,
+                                 (struct gb_level_mark){merge.entry.key, section.bytes, below});
+            output->marks_len += GB_LEVELS_MARK_BYTES;
             section.marks++;
             next_mark = section.bytes + block_bytes(&planned);
         }
@@ -130,7 +130,7 @@ static void write_section(struct output *output, struct gb_new_run *run, enum gb
     }
     for (uint32_t i = merge.first; i <= merge.last; i++) {
         large->runs[i].is_merging = false;
-        gb_run_reset(&merge.cursors[i]);
+        gb_level_reset(&merge.cursors[i]);
     }
     if (output->error == 0 && run->first == 0 && section.bytes != planned.bytes) {
         output->error = GOBLIN_ECORRUPT;
@@ -138,22 +138,22 @@ static void write_section(struct output *output, struct gb_new_run *run, enum gb
     run->header.sections[order] = section;
 }
 
-int gb_large_write_run(void *new_run, const struct gb_txn_sink *sink)
+int gb_large_write_level(void *new_run, const struct gb_txn_sink *sink)
 {
     static const unsigned char zeros[1024];
-    struct gb_new_run *run = new_run;
+    struct gb_new_level *run = new_run;
     struct gb_txn *txn = run->large->call->txn;
-    const struct gb_run_section *sections = run->header.sections;
+    const struct gb_level_section *sections = run->header.sections;
     const size_t marks = sections[GB_BY_NAME].marks + sections[GB_BY_SCORE].marks;
     struct output output = {.sink = sink,
                             .bytes = run->bytes,
                             .left = run->header.size,
-                            .marks = gb_txn_alloc(txn, NULL, marks * GB_RUNS_MARK_BYTES)};
+                            .marks = gb_txn_alloc(txn, NULL, marks * GB_LEVELS_MARK_BYTES)};
     if (output.marks == NULL) {
         return -ECANCELED;
     }
     GB_ASSERT((sink == NULL) != (run->bytes == NULL));
-    unsigned char id[GB_RUNS_ID_BYTES];
+    unsigned char id[GB_LEVELS_ID_BYTES];
     gb_store_le32(id, run->header.id);
     emit(&output, (struct goblin_slice){id, sizeof(id)});
     write_section(&output, run, GB_BY_NAME);

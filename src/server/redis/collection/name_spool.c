@@ -39,7 +39,7 @@ bool gb_name_spool_add(struct gb_name_spool *spool, const struct gb_compact *nam
         return false;
     }
     for (size_t i = 0; i < names->count; i++) {
-        sorted[i] = (uint64_t)gb_runs_hash(gb_compact_at(names, i).name) << 32 | i;
+        sorted[i] = (uint64_t)gb_levels_hash(gb_compact_at(names, i).name) << 32 | i;
     }
     qsort(sorted, names->count, sizeof(*sorted), compare_numbers);
     batch->start = gb_spoolbuf_len(&spool->buffer);

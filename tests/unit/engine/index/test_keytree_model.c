@@ -178,14 +178,14 @@ struct census {
     uint64_t units;
 };
 
-static void check_run(const struct gb_keyrun *run, uint32_t count)
+static void check_run(const struct gb_keylist *run, uint32_t count)
 {
     unsigned char key[GOBLIN_KEY_MAX];
     unsigned char last[GOBLIN_KEY_MAX];
     uint32_t last_len = 0;
     uint32_t entries = 0;
     for (uint32_t at = 0; at < run->used; entries++) {
-        struct gb_keyrun_entry entry = gb_keyrun_entry(run, at);
+        struct gb_keylist_entry entry = gb_keylist_entry(run, at);
         uint32_t len = entry.shared + entry.rest;
         assert_true(entry.shared <= last_len && len <= GOBLIN_KEY_MAX);
         memcpy(key + entry.shared, run->bytes + entry.key, entry.rest);
@@ -204,7 +204,7 @@ static void check_node(const struct gb_keytree *tree, uint32_t number, const str
                        const struct member *high, struct census *census)
 {
     struct gb_keynode *node = gb_keytree_node(tree, number);
-    struct gb_keyrun run = gb_keytree_run(node);
+    struct gb_keylist run = gb_keytree_list(node);
     assert_true(node->count > 0);
     assert_true(node->used + sizeof(*node) <= node->units * GB_KEYPAGES_UNIT);
     check_run(&run, node->count);
@@ -213,18 +213,18 @@ static void check_node(const struct gb_keytree *tree, uint32_t number, const str
     unsigned char key[GOBLIN_KEY_MAX];
     unsigned char next_key[GOBLIN_KEY_MAX];
     for (uint32_t at = 0; at < run.used;) {
-        struct member here = {.key = key, .len = gb_keyrun_key(&run, at, key)};
-        uint32_t next = gb_keyrun_entry(&run, at).next;
+        struct member here = {.key = key, .len = gb_keylist_key(&run, at, key)};
+        uint32_t next = gb_keylist_entry(&run, at).next;
         if (node->level == 0) {
             assert_true(low == NULL || by_key(low, &here) <= 0);
             assert_true(high == NULL || by_key(&here, high) < 0);
         } else {
-            uint32_t child = gb_keyrun_child(&run, at);
+            uint32_t child = gb_keylist_child(&run, at);
             assert_int_equal(gb_keytree_node(tree, child)->level, node->level - 1);
             assert_int_equal(here.len == 0, at == 0);
             struct member upper = {.key = next_key};
             if (next < run.used) {
-                upper.len = gb_keyrun_key(&run, next, next_key);
+                upper.len = gb_keylist_key(&run, next, next_key);
             }
             check_node(tree, child, at == 0 ? low : &here, next < run.used ? &upper : high, census);
         }

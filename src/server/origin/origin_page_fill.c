@@ -1,5 +1,5 @@
 /*
- * Cuts one response of the origin into pages. See origin_run.h.
+ * Cuts one response of the origin into pages. See origin_page_fill.h.
  *
  * Problem: A direct download is one response, which the origin has authorised and versioned once.
  * The cache must deliver all of it at each reader's pace and store its pages, in a window that may
@@ -17,7 +17,7 @@
  * changes its size only between pages, and not while it holds unstored bytes for a reader. Only
  * complete pages are stored, and the last one only after the response has ended properly.
  */
-#include "server/origin/origin_run.h"
+#include "server/origin/origin_page_fill.h"
 
 #include <string.h>
 
@@ -43,14 +43,14 @@ static bool is_failed_locked(const struct gb_origin_follower *reader)
     const struct gb_origin_fill *fill = reader->fill;
     return reader->excluded || (fill->audience.state != GB_ORIGIN_REQUESTING &&
                                 (fill->audience.state != GB_ORIGIN_RESPONDED ||
-                                 fill->paging.role != GB_ORIGIN_ROLE_RUN));
+                                 fill->paging.role != GB_ORIGIN_ROLE_PAGE_FILL));
 }
 
 static enum gb_origin_place find_place_locked(const struct gb_origin_follower *reader,
                                               uint64_t offset)
 {
     const struct gb_origin_fill *fill = reader->fill;
-    const struct gb_origin_run *run = &fill->paging.run;
+    const struct gb_page_fill *run = &fill->paging.run;
     GB_ASSERT_LOCKED(&fill->lock);
     if (is_failed_locked(reader)) {
         return GB_ORIGIN_PLACE_NOWHERE;
@@ -73,8 +73,8 @@ static enum gb_origin_place find_place_locked(const struct gb_origin_follower *r
     return GB_ORIGIN_PLACE_COMING;
 }
 
-enum gb_origin_place gb_origin_run_want(struct gb_origin_follower *reader,
-                                        struct gb_origin_span wanted)
+enum gb_origin_place gb_page_fill_want(struct gb_origin_follower *reader,
+                                       struct gb_origin_span wanted)
 {
     struct gb_origin_fill *fill = reader->fill;
     struct gb_origin_reading *reading = &reader->reading;
@@ -96,7 +96,7 @@ enum gb_origin_place gb_origin_run_want(struct gb_origin_follower *reader,
     return place;
 }
 
-bool gb_origin_run_holds(const struct gb_origin_follower *reader, uint64_t offset)
+bool gb_page_fill_holds(const struct gb_origin_follower *reader, uint64_t offset)
 {
     (void)pthread_mutex_lock(&reader->fill->lock);
     const bool holds = find_place_locked(reader, offset) == GB_ORIGIN_PLACE_WINDOW;
@@ -104,7 +104,7 @@ bool gb_origin_run_holds(const struct gb_origin_follower *reader, uint64_t offse
     return holds;
 }
 
-struct gb_origin_span gb_origin_run_span(const struct gb_origin_follower *reader)
+struct gb_origin_span gb_page_fill_span(const struct gb_origin_follower *reader)
 {
     struct gb_origin_fill *fill = reader->fill;
     struct gb_origin_span span = {0, 0};
@@ -119,7 +119,7 @@ struct gb_origin_span gb_origin_run_span(const struct gb_origin_follower *reader
 
 static bool delivers_locked(const struct gb_origin_fill *fill, struct gb_origin_span missing)
 {
-    const struct gb_origin_run *run = &fill->paging.run;
+    const struct gb_page_fill *run = &fill->paging.run;
     const struct gb_origin_window *window = &fill->window;
     const uint64_t oldest =
         run->plan == GB_ORIGIN_PLAN_STREAM ? run->page.first : gb_origin_window_start(window);
@@ -127,14 +127,14 @@ static bool delivers_locked(const struct gb_origin_fill *fill, struct gb_origin_
     GB_ASSERT_LOCKED(&fill->lock);
     return window->error == 0 && run->plan != GB_ORIGIN_PLAN_STOP && missing.end <= run->body.end &&
            missing.first >= gb_max(oldest, run->body.first) &&
-           missing.first <= latest + GB_ORIGIN_RUN_AHEAD_PAGES * fill->paging.record.page_bytes;
+           missing.first <= latest + GB_PAGE_FILL_AHEAD_PAGES * fill->paging.record.page_bytes;
 }
 
 /* Earlier pages may have been stored since the caller looked. */
-bool gb_origin_run_delivers(const struct gb_origin_follower *reader, struct gb_origin_span missing)
+bool gb_page_fill_delivers(const struct gb_origin_follower *reader, struct gb_origin_span missing)
 {
     struct gb_origin_fill *fill = reader->fill;
-    const struct gb_origin_run *run = &fill->paging.run;
+    const struct gb_page_fill *run = &fill->paging.run;
     (void)pthread_mutex_lock(&fill->lock);
     const bool is_passed =
         missing.first < gb_origin_window_start(&fill->window) && missing.first < run->unstored.end;
@@ -143,15 +143,15 @@ bool gb_origin_run_delivers(const struct gb_origin_follower *reader, struct gb_o
         missing.first >= run->body.first && missing.end <= run->body.end &&
         (reader->first ||
          (!is_passed && fill->window.error == 0 && run->plan != GB_ORIGIN_PLAN_STOP &&
-          missing.first <= latest + GB_ORIGIN_RUN_AHEAD_PAGES * fill->paging.record.page_bytes));
+          missing.first <= latest + GB_PAGE_FILL_AHEAD_PAGES * fill->paging.record.page_bytes));
     (void)pthread_mutex_unlock(&fill->lock);
     return delivers;
 }
 
-bool gb_origin_run_is_spent(const struct gb_origin_follower *reader)
+bool gb_page_fill_is_spent(const struct gb_origin_follower *reader)
 {
     struct gb_origin_fill *fill = reader->fill;
-    const struct gb_origin_run *run = &fill->paging.run;
+    const struct gb_page_fill *run = &fill->paging.run;
     (void)pthread_mutex_lock(&fill->lock);
     /* After a break, the window has the beginning of a page that the store lacks. */
     const uint64_t unstored_end =
@@ -163,28 +163,28 @@ bool gb_origin_run_is_spent(const struct gb_origin_follower *reader)
     return is_spent;
 }
 
-int gb_origin_run_status(const struct gb_origin_follower *reader)
+int gb_page_fill_status(const struct gb_origin_follower *reader)
 {
     return reader->fill->paging.run.status;
 }
 
-bool gb_origin_run_may_join(struct gb_origin_fill *fill, uint64_t record_id,
-                            struct gb_origin_span missing)
+bool gb_page_fill_may_join(struct gb_origin_fill *fill, uint64_t record_id,
+                           struct gb_origin_span missing)
 {
     (void)pthread_mutex_lock(&fill->lock);
     const enum gb_origin_role role = fill->paging.role;
     const bool is_pending =
         role == GB_ORIGIN_ROLE_PAGES && fill->audience.state == GB_ORIGIN_REQUESTING;
     const bool may_join =
-        (is_pending || role == GB_ORIGIN_ROLE_RUN) && fill->paging.record.id == record_id &&
+        (is_pending || role == GB_ORIGIN_ROLE_PAGE_FILL) && fill->paging.record.id == record_id &&
         fill->audience.access != GB_ORIGIN_ACCESS_FIRST && delivers_locked(fill, missing);
     (void)pthread_mutex_unlock(&fill->lock);
     return may_join;
 }
 
 /* Only the earliest will last: the readers of the others are about to leave them for it. */
-struct gb_origin_follower *gb_origin_run_follow_earlier(const struct gb_origin_follower *reader,
-                                                        struct gb_origin_span missing)
+struct gb_origin_follower *gb_page_fill_follow_earlier(const struct gb_origin_follower *reader,
+                                                       struct gb_origin_span missing)
 {
     const struct gb_origin_fill *own = reader->fill;
     struct gb_origin_fill *earliest = NULL;
@@ -193,7 +193,7 @@ struct gb_origin_follower *gb_origin_run_follow_earlier(const struct gb_origin_f
          fill != NULL; fill = fill->entry.chain) {
         if (fill->entry.number < (earliest != NULL ? earliest : own)->entry.number &&
             !gb_origin_is_invalidated(fill) && gb_origin_has_responded(fill) &&
-            gb_origin_run_may_join(fill, own->paging.record.id, missing)) {
+            gb_page_fill_may_join(fill, own->paging.record.id, missing)) {
             earliest = fill;
         }
     }
@@ -220,7 +220,7 @@ struct demand {
  * origin's connection is not idle meanwhile. */
 static struct demand find_demand_locked(const struct gb_origin_fill *fill)
 {
-    const struct gb_origin_run *run = &fill->paging.run;
+    const struct gb_page_fill *run = &fill->paging.run;
     struct demand demand = {.held = UINT64_MAX};
     GB_ASSERT_LOCKED(&fill->lock);
     if (fill->request.purpose == GB_ORIGIN_FOR_STORE && fill->paging.wanted_end > 0) {
@@ -264,7 +264,7 @@ static size_t find_space_locked(const struct gb_origin_fill *fill, struct demand
 /* Sets the plan, and wakes the readers, who may now find the page in the store. */
 static void set_plan(struct gb_origin_fill *fill, enum gb_origin_plan plan)
 {
-    struct gb_origin_run *run = &fill->paging.run;
+    struct gb_page_fill *run = &fill->paging.run;
     (void)pthread_mutex_lock(&fill->lock);
     run->plan = plan;
     if (plan == GB_ORIGIN_PLAN_PASS) {
@@ -292,7 +292,7 @@ static void on_put_done(struct gb_change *change)
     struct gb_origin_fill *fill = change->arg;
     fill->object.step = GB_ORIGIN_WRITE_NONE;
     end_storing(fill, change->result);
-    gb_origin_run_advance(fill);
+    gb_page_fill_advance(fill);
 }
 
 static struct goblin_slice page_key(struct gb_origin_fill *fill)
@@ -341,7 +341,7 @@ static void on_stream_done(struct gb_stream *stream)
     } else if (stream->result < 0) {
         abort_stream(fill);
     }
-    gb_origin_run_advance(fill);
+    gb_page_fill_advance(fill);
 }
 
 /* Other streams can last as long as their clients like, so the wait for one is limited. */
@@ -383,7 +383,7 @@ static void pump_stream(struct gb_origin_fill *fill, bool is_complete)
  * left. */
 static void pump_page(struct gb_origin_fill *fill)
 {
-    struct gb_origin_run *run = &fill->paging.run;
+    struct gb_page_fill *run = &fill->paging.run;
     const bool has_arrived = fill->window.received == run->page.end;
     const bool is_complete = has_arrived && (run->page.end < run->body.end ||
                                              fill->window.flow == GB_ORIGIN_FLOW_COMPLETE);
@@ -409,7 +409,7 @@ static void pump_page(struct gb_origin_fill *fill)
 static enum gb_origin_plan choose_plan(struct gb_origin_fill *fill)
 {
     const struct gb_origin_record *record = &fill->paging.record;
-    const struct gb_origin_run *run = &fill->paging.run;
+    const struct gb_page_fill *run = &fill->paging.run;
     const uint64_t number = run->page.first / record->page_bytes;
     const bool is_whole =
         run->page.first == number * record->page_bytes &&
@@ -428,7 +428,7 @@ static enum gb_origin_plan choose_plan(struct gb_origin_fill *fill)
  * page has become available or other requests need the memory. Returns false if malloc fails. */
 static bool fit_window(struct gb_origin_fill *fill, enum gb_origin_plan plan, bool may_change)
 {
-    const struct gb_origin_run *run = &fill->paging.run;
+    const struct gb_page_fill *run = &fill->paging.run;
     const size_t page_bytes = fill->paging.record.page_bytes;
     if (may_change && fill->window.charge > 0 &&
         gb_origin_share_is_awaited(&fill->origin->share, fill->loop)) {
@@ -449,13 +449,13 @@ static void on_hurry(struct gb_deadline *deadline)
     struct gb_origin_fill *fill =
         GB_CONTAINER_OF(deadline, struct gb_origin_fill, paging.run.hurry);
     fill->paging.run.hurried_until = fill->window.received + fill->window.size;
-    gb_origin_run_advance(fill);
+    gb_page_fill_advance(fill);
 }
 
 /* Returns whether the run may still wait for a reader only to save work, and limits that wait. */
 static bool may_linger(struct gb_origin_fill *fill)
 {
-    struct gb_origin_run *run = &fill->paging.run;
+    struct gb_page_fill *run = &fill->paging.run;
     const bool may = fill->window.received >= run->hurried_until;
     if (may && !gb_wheel_is_armed(&run->hurry)) {
         run->hurry.fire = on_hurry;
@@ -474,7 +474,7 @@ static void on_closed_by_queue(struct gb_origin_pause *pause)
  * been admitted, and the origin might refuse a repair. */
 static void wait_for_readers(struct gb_origin_fill *fill, struct demand demand)
 {
-    struct gb_origin_run *run = &fill->paging.run;
+    struct gb_page_fill *run = &fill->paging.run;
     if (demand.paced >= run->paused_at + WAKE_BYTES) {
         run->paused_at = demand.paced;
         gb_origin_queue_end_pause(&fill->home->queue, &run->pause);
@@ -502,7 +502,7 @@ static uint64_t find_lead_bytes(const struct gb_origin_fill *fill, struct demand
         return page_bytes;
     }
     const uint64_t share = share_of_store(fill, LEAD_DIVISOR);
-    return gb_max(1, gb_min(share / page_bytes, GB_ORIGIN_RUN_AHEAD_PAGES)) * page_bytes;
+    return gb_max(1, gb_min(share / page_bytes, GB_PAGE_FILL_AHEAD_PAGES)) * page_bytes;
 }
 
 /* Stops the run if its next bytes, which would have this plan, are of no use. Returns the demand.
@@ -523,7 +523,7 @@ static struct demand stop_if_unwanted(struct gb_origin_fill *fill, enum gb_origi
  * GB_ORIGIN_PLAN_STOP. */
 static bool begin_page(struct gb_origin_fill *fill)
 {
-    struct gb_origin_run *run = &fill->paging.run;
+    struct gb_page_fill *run = &fill->paging.run;
     const uint64_t page_bytes = fill->paging.record.page_bytes;
     const uint64_t at = fill->window.received;
     (void)pthread_mutex_lock(&fill->lock);
@@ -581,7 +581,7 @@ static bool begin_page(struct gb_origin_fill *fill)
  * than `min_bytes` and the page has more, returns 0 and marks the transfer as paused. */
 static size_t make_space(struct gb_origin_fill *fill, size_t min_bytes)
 {
-    struct gb_origin_run *run = &fill->paging.run;
+    struct gb_page_fill *run = &fill->paging.run;
     struct gb_origin_window *window = &fill->window;
     /* Set first, so that a reader that advances from now on wakes the run. */
     (void)pthread_mutex_lock(&fill->lock);
@@ -609,9 +609,9 @@ static size_t make_space(struct gb_origin_fill *fill, size_t min_bytes)
     return space;
 }
 
-size_t gb_origin_run_receive(struct gb_origin_fill *fill, const char *bytes, size_t len)
+size_t gb_page_fill_receive(struct gb_origin_fill *fill, const char *bytes, size_t len)
 {
-    struct gb_origin_run *run = &fill->paging.run;
+    struct gb_page_fill *run = &fill->paging.run;
     size_t taken = gb_min(run->accepted, len);
     run->accepted -= taken;
     while (taken < len) {
@@ -639,9 +639,9 @@ size_t gb_origin_run_receive(struct gb_origin_fill *fill, const char *bytes, siz
     return len;
 }
 
-void gb_origin_run_advance(struct gb_origin_fill *fill)
+void gb_page_fill_advance(struct gb_origin_fill *fill)
 {
-    struct gb_origin_run *run = &fill->paging.run;
+    struct gb_page_fill *run = &fill->paging.run;
     struct gb_loop *loop = fill->loop;
     pump_page(fill);
     if (fill->phase != GB_ORIGIN_PHASE_TRANSFER) {
@@ -666,11 +666,11 @@ void gb_origin_run_advance(struct gb_origin_fill *fill)
     }
 }
 
-void gb_origin_run_begin(struct gb_origin_fill *fill, struct gb_origin_record record,
-                         struct gb_origin_span body)
+void gb_page_fill_begin(struct gb_origin_fill *fill, struct gb_origin_record record,
+                        struct gb_origin_span body)
 {
     (void)pthread_mutex_lock(&fill->lock);
-    fill->paging.role = GB_ORIGIN_ROLE_RUN;
+    fill->paging.role = GB_ORIGIN_ROLE_PAGE_FILL;
     fill->paging.record = record;
     fill->paging.run.body = body;
     fill->paging.run.status = fill->head.cache.status;
@@ -679,7 +679,7 @@ void gb_origin_run_begin(struct gb_origin_fill *fill, struct gb_origin_record re
     (void)pthread_mutex_unlock(&fill->lock);
 }
 
-void gb_origin_run_close(struct gb_origin_fill *fill)
+void gb_page_fill_close(struct gb_origin_fill *fill)
 {
     gb_wheel_drop(&fill->loop->wheel, &fill->paging.run.hurry);
     gb_origin_queue_end_pause(&fill->home->queue, &fill->paging.run.pause);

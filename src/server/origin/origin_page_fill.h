@@ -1,5 +1,5 @@
 /*
- * A *run* is a fill whose response is cut into pages as it passes. origin_run.c describes the
+ * A *run* is a fill whose response is cut into pages as it passes. origin_page_fill.c describes the
  * method, origin_paging.h the records, and docs/adr/0036-pages.md the reasons.
  *
  * The followers of a run are its *readers*. Their positions, and those of the window, are offsets
@@ -7,14 +7,14 @@
  *
  * Threads: the functions that take a follower run on its loop, the others on the fill's home loop.
  */
-#ifndef GB_SERVER_ORIGIN_RUN_H
-#define GB_SERVER_ORIGIN_RUN_H
+#ifndef GB_SERVER_ORIGIN_PAGE_FILL_H
+#define GB_SERVER_ORIGIN_PAGE_FILL_H
 
 #include "server/origin/origin.h"
 #include "server/origin/origin_keys.h"
 
 /* How many pages a run may be ahead of its fastest reader, or a new reader ahead of the run. */
-#define GB_ORIGIN_RUN_AHEAD_PAGES 8u
+#define GB_PAGE_FILL_AHEAD_PAGES 8u
 
 struct gb_origin_fill;
 
@@ -30,7 +30,7 @@ enum gb_origin_plan {
 
 /* The state of a run. The home loop writes it; other threads may read the first four fields under
  * the fill's lock. */
-struct gb_origin_run {
+struct gb_page_fill {
     struct gb_origin_span body; /* the bytes that were requested, and then those of the response */
     enum gb_origin_plan plan;
     struct gb_origin_span page;     /* the part of `body` that is in the current page */
@@ -59,41 +59,41 @@ enum gb_origin_place {
 /* Reports that the reader needs the bytes from `wanted.first` on, and none from `wanted.end` on.
  * That sets the run's pace. Returns the place of the first such byte. Accepts any follower of a
  * request for pages, in any state. */
-enum gb_origin_place gb_origin_run_want(struct gb_origin_follower *reader,
-                                        struct gb_origin_span wanted);
+enum gb_origin_place gb_page_fill_want(struct gb_origin_follower *reader,
+                                       struct gb_origin_span wanted);
 /* Returns whether the window holds the byte at `offset`. */
-bool gb_origin_run_holds(const struct gb_origin_follower *reader, uint64_t offset);
+bool gb_page_fill_holds(const struct gb_origin_follower *reader, uint64_t offset);
 /* Returns the bytes that the run has delivered or will deliver. Empty before its headers have
  * matched, and after it has failed. */
-struct gb_origin_span gb_origin_run_span(const struct gb_origin_follower *reader);
+struct gb_origin_span gb_page_fill_span(const struct gb_origin_follower *reader);
 
 /* Returns whether the run will deliver all of these bytes, in its window or through the store. */
-bool gb_origin_run_delivers(const struct gb_origin_follower *reader, struct gb_origin_span missing);
+bool gb_page_fill_delivers(const struct gb_origin_follower *reader, struct gb_origin_span missing);
 /* Follows an earlier run of the same record that has matched and will deliver these bytes, with the
  * reader's `wake`. Returns NULL if there is none. */
-struct gb_origin_follower *gb_origin_run_follow_earlier(const struct gb_origin_follower *reader,
-                                                        struct gb_origin_span missing);
+struct gb_origin_follower *gb_page_fill_follow_earlier(const struct gb_origin_follower *reader,
+                                                       struct gb_origin_span missing);
 /* Returns whether the run has ended, and has nothing for the reader that the store lacks. */
-bool gb_origin_run_is_spent(const struct gb_origin_follower *reader);
+bool gb_page_fill_is_spent(const struct gb_origin_follower *reader);
 /* Returns the status of the run's response. Its `head` describes the whole object instead. */
-int gb_origin_run_status(const struct gb_origin_follower *reader);
+int gb_page_fill_status(const struct gb_origin_follower *reader);
 
 /* ---- for the fill --------------------------------------------------------------------------- */
 
 /* Returns whether a reader that lacks these bytes may join the fill. The caller holds the table's
  * lock. Threads: any. */
-bool gb_origin_run_may_join(struct gb_origin_fill *fill, uint64_t record_id,
-                            struct gb_origin_span missing);
+bool gb_page_fill_may_join(struct gb_origin_fill *fill, uint64_t record_id,
+                           struct gb_origin_span missing);
 /* Makes the fill a run for `body`, the bytes of its response. */
-void gb_origin_run_begin(struct gb_origin_fill *fill, struct gb_origin_record record,
-                         struct gb_origin_span body);
+void gb_page_fill_begin(struct gb_origin_fill *fill, struct gb_origin_record record,
+                        struct gb_origin_span body);
 /* Takes body bytes from libcurl. Returns `len`, CURL_WRITEFUNC_PAUSE, or another number to end the
  * transfer. */
-size_t gb_origin_run_receive(struct gb_origin_fill *fill, const char *bytes, size_t len);
+size_t gb_page_fill_receive(struct gb_origin_fill *fill, const char *bytes, size_t len);
 /* Continues after a reader, the store or the transfer has made progress. May resume or end the
  * transfer, so never call it from a callback of libcurl. The fill may be freed on return. */
-void gb_origin_run_advance(struct gb_origin_fill *fill);
+void gb_page_fill_advance(struct gb_origin_fill *fill);
 /* Stops the run's timers, when its transfer ends. */
-void gb_origin_run_close(struct gb_origin_fill *fill);
+void gb_page_fill_close(struct gb_origin_fill *fill);
 
 #endif

@@ -6,8 +6,8 @@
  * them back through posts (local_call.c). backend*.c implements the backend's operations on the
  * loops, and watch.c carries watch events from the node's thread to the loops.
  */
-#ifndef GB_CLUSTER_RUN_H
-#define GB_CLUSTER_RUN_H
+#ifndef GB_CLUSTER_NODE_HOST_H
+#define GB_CLUSTER_NODE_HOST_H
 
 #include <sys/queue.h>
 
@@ -140,7 +140,7 @@ struct gb_cluster {
     struct gb_job_thread jobs[GB_NODE_JOBS];
 };
 
-static inline struct gb_cluster *gb_run_cluster_of(struct gb_backend *backend)
+static inline struct gb_cluster *gb_node_host_cluster_of(struct gb_backend *backend)
 {
     return (struct gb_cluster *)(void *)backend;
 }
@@ -149,34 +149,35 @@ static inline struct gb_cluster *gb_run_cluster_of(struct gb_backend *backend)
 
 /* Returns the time on CLOCK_BOOTTIME. That clock runs during a suspend, so a lease cannot outlast
  * one. */
-int64_t gb_run_now_ms(void);
+int64_t gb_node_host_now_ms(void);
 /* Opens the journal, creates the node and its peer connections, and starts the threads. After a
- * failure, the caller must still call gb_run_stop. */
-int gb_run_start(struct gb_cluster *cluster, struct goblin_error *error);
+ * failure, the caller must still call gb_node_host_stop. */
+int gb_node_host_start(struct gb_cluster *cluster, struct goblin_error *error);
 /* Stops the node, which responds to every pending call. May be called twice, and after a failed
  * start. */
-void gb_run_stop(struct gb_cluster *cluster);
-void gb_run_wake(struct gb_cluster *cluster);
+void gb_node_host_stop(struct gb_cluster *cluster);
+void gb_node_host_wake(struct gb_cluster *cluster);
 /* Logs a cluster message. Such messages are rare and explain outages, so those of level INFO are
  * shown at the default level too. */
-void gb_run_log(const struct gb_cluster *cluster, enum goblin_log_level level, const char *text);
+void gb_node_host_log(const struct gb_cluster *cluster, enum goblin_log_level level,
+                      const char *text);
 /* Logs an error and exits the process. Everything that the node has acknowledged is in its
  * journal. */
-_Noreturn void gb_run_fail(const struct gb_cluster *cluster, const char *text);
+_Noreturn void gb_node_host_fail(const struct gb_cluster *cluster, const char *text);
 /* Copies the node's latest status. A stalled node is reported as a follower that is not ready and
  * knows no leader. */
-void gb_run_status(struct gb_cluster *cluster, struct gb_kv_status *status);
+void gb_node_host_status(struct gb_cluster *cluster, struct gb_kv_status *status);
 
 /* Returns whether the call budget is used up. This is the `is_busy` callback of gb_node_host. */
-bool gb_run_is_busy(void *arg);
+bool gb_node_host_is_busy(void *arg);
 /* Returns how high a call of `bytes` may raise `call_bytes`. */
-uint64_t gb_run_call_limit(const struct gb_cluster *cluster, uint64_t bytes);
+uint64_t gb_node_host_call_limit(const struct gb_cluster *cluster, uint64_t bytes);
 /* Charges `bytes` to the call budget. Returns false, and charges nothing, if they do not fit. */
-bool gb_run_reserve_bytes(struct gb_cluster *cluster, uint64_t bytes);
+bool gb_node_host_reserve_bytes(struct gb_cluster *cluster, uint64_t bytes);
 /* Returns bytes to the call budget, and wakes its waiters. Threads: any. */
-void gb_run_give_bytes(struct gb_loop *loop, uint64_t bytes);
+void gb_node_host_give_bytes(struct gb_loop *loop, uint64_t bytes);
 /* Returns whether the data store may be read at once, without sending this fence to the node. */
-bool gb_run_fence_is_satisfied(const struct gb_cluster *cluster, const struct gb_call *fence);
+bool gb_node_host_fence_is_satisfied(const struct gb_cluster *cluster, const struct gb_call *fence);
 
 /* ---- local_call.c. Threads: the call's event loop ------------------------------------------- */
 

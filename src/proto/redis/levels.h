@@ -8,22 +8,22 @@
  *
  * Only a sorted set has entries by score. An index has a *mark* for every few entries.
  */
-#ifndef GB_PROTO_RUNS_H
-#define GB_PROTO_RUNS_H
+#ifndef GB_PROTO_LEVELS_H
+#define GB_PROTO_LEVELS_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
 #include <goblin/goblin.h>
 
-#define GB_RUNS_VERSION        2u
-#define GB_RUNS_TABLES_MAX     4u /* the runs outside the root */
-#define GB_RUNS_ID_BYTES       4u
-#define GB_RUNS_MARK_BYTES     16u
-#define GB_RUNS_MARKS_MAX      1024u
-#define GB_RUNS_ENTRY_HEAD_MAX 23u
-#define GB_RUNS_NAME_MAX       (1u << 20)
-#define GB_RUNS_BYTES_MAX      (1u << 29) /* of one run, so that sums do not overflow */
+#define GB_LEVELS_VERSION        2u
+#define GB_LEVELS_TABLES_MAX     4u /* the runs outside the root */
+#define GB_LEVELS_ID_BYTES       4u
+#define GB_LEVELS_MARK_BYTES     16u
+#define GB_LEVELS_MARKS_MAX      1024u
+#define GB_LEVELS_ENTRY_HEAD_MAX 23u
+#define GB_LEVELS_NAME_MAX       (1u << 20)
+#define GB_LEVELS_BYTES_MAX      (1u << 29) /* of one run, so that sums do not overflow */
 
 enum gb_order { GB_BY_NAME, GB_BY_SCORE, GB_ORDERS };
 
@@ -31,34 +31,34 @@ enum gb_order { GB_BY_NAME, GB_BY_SCORE, GB_ORDERS };
 enum gb_entry_effect { GB_ENTRY_REMOVES = -1, GB_ENTRY_REPLACES = 0, GB_ENTRY_ADDS = 1 };
 
 /* Entries are ordered by key, and then by name. */
-struct gb_run_entry {
-    uint64_t key; /* gb_runs_hash of the name, or gb_runs_key_of the score */
+struct gb_level_entry {
+    uint64_t key; /* gb_levels_hash of the name, or gb_levels_key_of the score */
     struct goblin_slice name;
     struct goblin_slice value;
     uint32_t serial; /* orders the fields of a hash by their insertion; may be 0 */
     enum gb_entry_effect effect;
 };
 
-struct gb_run_mark {
+struct gb_level_mark {
     uint64_t key;
     uint32_t offset; /* of an entry in its section; never the first */
     int32_t below;   /* the sum of the effects before it */
 };
 
-struct gb_run_section {
+struct gb_level_section {
     uint32_t bytes;
     uint32_t entries;
     uint32_t marks;
 };
 
-struct gb_run_header {
+struct gb_level_header {
     uint32_t slot; /* of a table: see base/parts.h */
     uint32_t id;
     uint32_t size;
-    struct gb_run_section sections[GB_ORDERS];
+    struct gb_level_section sections[GB_ORDERS];
 };
 
-struct gb_run_totals {
+struct gb_level_totals {
     uint32_t count;
     uint32_t bytes[GB_ORDERS]; /* that the members' entries would take in a single run */
     uint32_t last_serial;
@@ -67,10 +67,10 @@ struct gb_run_totals {
 };
 
 struct gb_root {
-    struct gb_run_totals totals;
+    struct gb_level_totals totals;
     uint32_t size;
     uint32_t tables;
-    struct gb_run_header runs[GB_RUNS_TABLES_MAX + 1]; /* oldest first */
+    struct gb_level_header runs[GB_LEVELS_TABLES_MAX + 1]; /* oldest first */
 };
 
 /* Returns the offset of the newest run in a root. */
@@ -80,34 +80,34 @@ void gb_root_encode(unsigned char *to, const struct gb_root *root);
 bool gb_root_decode(struct gb_root *out, struct goblin_slice encoded);
 
 /* These return offsets in the run. */
-uint32_t gb_run_entries_at(const struct gb_run_header *run, enum gb_order order);
-uint32_t gb_run_marks_at(const struct gb_run_header *run, enum gb_order order);
+uint32_t gb_level_entries_at(const struct gb_level_header *run, enum gb_order order);
+uint32_t gb_level_marks_at(const struct gb_level_header *run, enum gb_order order);
 
-void gb_run_encode_mark(unsigned char *to, struct gb_run_mark mark);
-struct gb_run_mark gb_run_decode_mark(const unsigned char *from);
+void gb_level_encode_mark(unsigned char *to, struct gb_level_mark mark);
+struct gb_level_mark gb_level_decode_mark(const unsigned char *from);
 
 /* Writes the part of an entry that precedes its name and its value, and returns its length. That
  * does not depend on the effect. */
-uint32_t gb_run_encode_head(unsigned char to[GB_RUNS_ENTRY_HEAD_MAX], enum gb_order order,
-                            const struct gb_run_entry *entry);
+uint32_t gb_level_encode_head(unsigned char to[GB_LEVELS_ENTRY_HEAD_MAX], enum gb_order order,
+                              const struct gb_level_entry *entry);
 /* The reverse, which sets no pointers. Returns 0 for invalid bytes. */
-uint32_t gb_run_decode_head(struct gb_run_entry *out, enum gb_order order,
-                            struct goblin_slice encoded);
-uint32_t gb_run_entry_size(enum gb_order order, const struct gb_run_entry *entry);
+uint32_t gb_level_decode_head(struct gb_level_entry *out, enum gb_order order,
+                              struct goblin_slice encoded);
+uint32_t gb_level_entry_size(enum gb_order order, const struct gb_level_entry *entry);
 
-struct gb_run_skipped {
+struct gb_level_skipped {
     uint32_t bytes;
     int64_t effects;
     uint64_t key; /* of the last entry */
 };
 
 /* Adds the first entries of `encoded` to *skipped, while they are whole, valid and below `key`. */
-void gb_run_skip(struct gb_run_skipped *skipped, enum gb_order order, struct goblin_slice encoded,
-                 uint64_t key);
+void gb_level_skip(struct gb_level_skipped *skipped, enum gb_order order,
+                   struct goblin_slice encoded, uint64_t key);
 
-uint32_t gb_runs_hash(struct goblin_slice name);
+uint32_t gb_levels_hash(struct goblin_slice name);
 /* Scores and their keys have the same order. Zero has no sign. */
-uint64_t gb_runs_key_of(double score);
-double gb_runs_score_of(uint64_t key);
+uint64_t gb_levels_key_of(double score);
+double gb_levels_score_of(uint64_t key);
 
 #endif

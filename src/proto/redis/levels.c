@@ -1,5 +1,5 @@
-/* Encodes and decodes large collections: see runs.h. */
-#include "proto/redis/runs.h"
+/* Encodes and decodes large collections: see levels.h. */
+#include "proto/redis/levels.h"
 
 #include <string.h>
 
@@ -13,7 +13,7 @@
 
 /* After its version, a root has the members of the struct in their order. */
 _Static_assert(sizeof(struct gb_root) ==
-                   sizeof(uint32_t) * (ROOT_WORDS + (GB_RUNS_TABLES_MAX + 1) * RUN_WORDS),
+                   sizeof(uint32_t) * (ROOT_WORDS + (GB_LEVELS_TABLES_MAX + 1) * RUN_WORDS),
                "all members have 32 bits");
 
 uint32_t gb_root_header_size(uint32_t tables)
@@ -23,7 +23,7 @@ uint32_t gb_root_header_size(uint32_t tables)
 
 void gb_root_encode(unsigned char *to, const struct gb_root *root)
 {
-    to[0] = GB_RUNS_VERSION;
+    to[0] = GB_LEVELS_VERSION;
     for (size_t at = 0; at + 1 < gb_root_header_size(root->tables); at += 4) {
         uint32_t word = 0;
         memcpy(&word, (const char *)root + at, 4);
@@ -31,17 +31,17 @@ void gb_root_encode(unsigned char *to, const struct gb_root *root)
     }
 }
 
-static bool is_valid_run(const struct gb_run_header *run)
+static bool is_valid_run(const struct gb_level_header *run)
 {
-    uint64_t used = GB_RUNS_ID_BYTES;
+    uint64_t used = GB_LEVELS_ID_BYTES;
     for (unsigned i = 0; i < GB_ORDERS; i++) {
-        const struct gb_run_section *section = &run->sections[i];
-        if (section->marks > GB_RUNS_MARKS_MAX || section->entries > section->bytes) {
+        const struct gb_level_section *section = &run->sections[i];
+        if (section->marks > GB_LEVELS_MARKS_MAX || section->entries > section->bytes) {
             return false;
         }
-        used += section->bytes + (uint64_t)section->marks * GB_RUNS_MARK_BYTES;
+        used += section->bytes + (uint64_t)section->marks * GB_LEVELS_MARK_BYTES;
     }
-    return used <= run->size && run->size <= GB_RUNS_BYTES_MAX && run->slot < GB_PARTS_SLOTS;
+    return used <= run->size && run->size <= GB_LEVELS_BYTES_MAX && run->slot < GB_PARTS_SLOTS;
 }
 
 bool gb_root_decode(struct gb_root *out, struct goblin_slice encoded)
@@ -52,8 +52,8 @@ bool gb_root_decode(struct gb_root *out, struct goblin_slice encoded)
         const uint32_t word = gb_load_le32(from + 1 + at);
         memcpy((char *)out + at, &word, 4);
     }
-    if (out->tables > GB_RUNS_TABLES_MAX || encoded.len < gb_root_header_size(out->tables) ||
-        from[0] != GB_RUNS_VERSION) {
+    if (out->tables > GB_LEVELS_TABLES_MAX || encoded.len < gb_root_header_size(out->tables) ||
+        from[0] != GB_LEVELS_VERSION) {
         return false;
     }
     unsigned slots = 0;
@@ -63,34 +63,35 @@ bool gb_root_decode(struct gb_root *out, struct goblin_slice encoded)
         }
         slots |= 1u << out->runs[i].slot;
     }
-    const struct gb_run_totals *totals = &out->totals;
+    const struct gb_level_totals *totals = &out->totals;
     return totals->count > 0 && totals->count <= totals->bytes[GB_BY_NAME] / 6 &&
-           (uint64_t)totals->bytes[GB_BY_NAME] + totals->bytes[GB_BY_SCORE] <= GB_RUNS_BYTES_MAX &&
+           (uint64_t)totals->bytes[GB_BY_NAME] + totals->bytes[GB_BY_SCORE] <=
+               GB_LEVELS_BYTES_MAX &&
            gb_root_header_size(out->tables) + out->runs[out->tables].size <= out->size;
 }
 
-uint32_t gb_run_entries_at(const struct gb_run_header *run, enum gb_order order)
+uint32_t gb_level_entries_at(const struct gb_level_header *run, enum gb_order order)
 {
-    return GB_RUNS_ID_BYTES + (order == GB_BY_SCORE ? run->sections[GB_BY_NAME].bytes : 0);
+    return GB_LEVELS_ID_BYTES + (order == GB_BY_SCORE ? run->sections[GB_BY_NAME].bytes : 0);
 }
 
-uint32_t gb_run_marks_at(const struct gb_run_header *run, enum gb_order order)
+uint32_t gb_level_marks_at(const struct gb_level_header *run, enum gb_order order)
 {
-    return gb_run_entries_at(run, GB_BY_SCORE) + run->sections[GB_BY_SCORE].bytes +
-           (order == GB_BY_SCORE ? run->sections[GB_BY_NAME].marks * GB_RUNS_MARK_BYTES : 0);
+    return gb_level_entries_at(run, GB_BY_SCORE) + run->sections[GB_BY_SCORE].bytes +
+           (order == GB_BY_SCORE ? run->sections[GB_BY_NAME].marks * GB_LEVELS_MARK_BYTES : 0);
 }
 
-void gb_run_encode_mark(unsigned char *to, struct gb_run_mark mark)
+void gb_level_encode_mark(unsigned char *to, struct gb_level_mark mark)
 {
     gb_store_le64(to, mark.key);
     gb_store_le32(to + 8, mark.offset);
     gb_store_le32(to + 12, (uint32_t)mark.below);
 }
 
-struct gb_run_mark gb_run_decode_mark(const unsigned char *from)
+struct gb_level_mark gb_level_decode_mark(const unsigned char *from)
 {
-    return (struct gb_run_mark){gb_load_le64(from), gb_load_le32(from + 8),
-                                (int32_t)gb_load_le32(from + 12)};
+    return (struct gb_level_mark){gb_load_le64(from), gb_load_le32(from + 8),
+                                  (int32_t)gb_load_le32(from + 12)};
 }
 
 /* ---- entries -------------------------------------------------------------------------------- */
@@ -123,8 +124,8 @@ static inline bool read_number(struct goblin_slice encoded, uint32_t *at, uint32
     return false;
 }
 
-uint32_t gb_run_encode_head(unsigned char to[GB_RUNS_ENTRY_HEAD_MAX], enum gb_order order,
-                            const struct gb_run_entry *entry)
+uint32_t gb_level_encode_head(unsigned char to[GB_LEVELS_ENTRY_HEAD_MAX], enum gb_order order,
+                              const struct gb_level_entry *entry)
 {
     gb_store_le64(to, entry->key);
     uint32_t at = write_number(to, key_bytes(order),
@@ -133,8 +134,8 @@ uint32_t gb_run_encode_head(unsigned char to[GB_RUNS_ENTRY_HEAD_MAX], enum gb_or
     return entry->serial != 0 ? write_number(to, at, entry->serial) : at;
 }
 
-uint32_t gb_run_decode_head(struct gb_run_entry *out, enum gb_order order,
-                            struct goblin_slice encoded)
+uint32_t gb_level_decode_head(struct gb_level_entry *out, enum gb_order order,
+                              struct goblin_slice encoded)
 {
     uint32_t at = key_bytes(order);
     uint32_t name = 0;
@@ -142,7 +143,7 @@ uint32_t gb_run_decode_head(struct gb_run_entry *out, enum gb_order order,
     out->serial = 0;
     if (!read_number(encoded, &at, &name) || !read_number(encoded, &at, &value) ||
         ((value & 1) != 0 && (!read_number(encoded, &at, &out->serial) || out->serial == 0)) ||
-        (name & 3) == 3 || name >> 2 > GB_RUNS_NAME_MAX) {
+        (name & 3) == 3 || name >> 2 > GB_LEVELS_NAME_MAX) {
         return 0;
     }
     out->key = order == GB_BY_NAME ? gb_load_le32(encoded.data) : gb_load_le64(encoded.data);
@@ -153,43 +154,44 @@ uint32_t gb_run_decode_head(struct gb_run_entry *out, enum gb_order order,
 }
 
 /* Flattened, so that the decoded head stays in registers. */
-__attribute__((flatten)) void gb_run_skip(struct gb_run_skipped *skipped, enum gb_order order,
-                                          struct goblin_slice encoded, uint64_t key)
+__attribute__((flatten)) void gb_level_skip(struct gb_level_skipped *skipped, enum gb_order order,
+                                            struct goblin_slice encoded, uint64_t key)
 {
-    struct gb_run_skipped sum = *skipped;
+    struct gb_level_skipped sum = *skipped;
     for (;;) {
-        struct gb_run_entry entry = {0};
-        const uint32_t head = gb_run_decode_head(&entry, order, encoded);
+        struct gb_level_entry entry = {0};
+        const uint32_t head = gb_level_decode_head(&entry, order, encoded);
         const size_t size = head + entry.name.len + entry.value.len;
         if (head == 0 || entry.key >= key || size > encoded.len) {
             break;
         }
-        sum = (struct gb_run_skipped){sum.bytes + (uint32_t)size, sum.effects + entry.effect,
-                                      entry.key};
+        sum = (struct gb_level_skipped){sum.bytes + (uint32_t)size, sum.effects + entry.effect,
+                                        entry.key};
         encoded = (struct goblin_slice){(const char *)encoded.data + size, encoded.len - size};
     }
     *skipped = sum;
 }
 
-uint32_t gb_run_entry_size(enum gb_order order, const struct gb_run_entry *entry)
+uint32_t gb_level_entry_size(enum gb_order order, const struct gb_level_entry *entry)
 {
-    unsigned char head[GB_RUNS_ENTRY_HEAD_MAX];
-    return gb_run_encode_head(head, order, entry) + (uint32_t)(entry->name.len + entry->value.len);
+    unsigned char head[GB_LEVELS_ENTRY_HEAD_MAX];
+    return gb_level_encode_head(head, order, entry) +
+           (uint32_t)(entry->name.len + entry->value.len);
 }
 
-uint32_t gb_runs_hash(struct goblin_slice name)
+uint32_t gb_levels_hash(struct goblin_slice name)
 {
     return (uint32_t)(gb_hash_bytes(name, 0) >> 32);
 }
 
-uint64_t gb_runs_key_of(double score)
+uint64_t gb_levels_key_of(double score)
 {
     uint64_t bits = 0;
     memcpy(&bits, &score, sizeof(bits));
     return score < 0 ? ~bits : bits | SIGN;
 }
 
-double gb_runs_score_of(uint64_t key)
+double gb_levels_score_of(uint64_t key)
 {
     const uint64_t bits = (key & SIGN) != 0 ? key & ~SIGN : ~key;
     double score = 0;

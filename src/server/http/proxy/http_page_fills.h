@@ -1,42 +1,42 @@
 /*
- * Finds the pages that a response lacks, and requests runs for them (origin_run.h): the one that it
+ * Finds the pages that a response lacks, and requests runs for them (origin_page_fill.h): the one that it
  * needs, parallel ones, and those that complete the pages at the ends of a first range.
  *
  * Threads: the connection's event loop.
  */
-#ifndef GB_SERVER_HTTP_RUNS_H
-#define GB_SERVER_HTTP_RUNS_H
+#ifndef GB_SERVER_HTTP_PAGE_FILLS_H
+#define GB_SERVER_HTTP_PAGE_FILLS_H
 
 #include "server/http/message/http_conn.h"
-#include "server/origin/origin_run.h"
+#include "server/origin/origin_page_fill.h"
 
 /* Size of a buffer for a Range header line. */
-#define GB_HTTP_RUNS_RANGE_MAX 64u
+#define GB_HTTP_PAGE_FILLS_RANGE_MAX 64u
 
 /* Writes a Range header line for the span, and returns it. An end of INT64_MAX is left open. */
-struct gb_http_text gb_http_runs_range(char text[GB_HTTP_RUNS_RANGE_MAX],
-                                       struct gb_origin_span span);
+struct gb_http_text gb_http_page_fills_range(char text[GB_HTTP_PAGE_FILLS_RANGE_MAX],
+                                             struct gb_origin_span span);
 
 /* Returns the bytes of `span` from its first missing page to its last; empty if none is missing. */
-struct gb_origin_span gb_http_runs_find_missing(struct gb_loop *loop,
-                                                const struct gb_origin_record *record,
-                                                struct gb_origin_span span);
+struct gb_origin_span gb_http_page_fills_find_missing(struct gb_loop *loop,
+                                                      const struct gb_origin_record *record,
+                                                      struct gb_origin_span span);
 
 /* Returns the span, widened to whole pages within the object. */
-struct gb_origin_span gb_http_runs_align(const struct gb_origin_record *record,
-                                         struct gb_origin_span span);
+struct gb_origin_span gb_http_page_fills_align(const struct gb_origin_record *record,
+                                               struct gb_origin_span span);
 
 /* Returns whether the cache may choose the range that it sends for this client. */
-bool gb_http_runs_are_allowed(const struct gb_http_conn *conn);
+bool gb_http_page_fills_are_allowed(const struct gb_http_conn *conn);
 
 /* Starts or joins a run of the record that is the request's object. The caller sets `pages`,
  * `purpose`, `unshared` and `unstored` in `args`. A signed request is sent with its own range,
  * which must be `pages.requested`. Errors: as gb_http_origin_fetch. */
-int gb_http_runs_request(struct gb_http_conn *conn, struct gb_origin_fetch_args *args,
-                         struct gb_origin_follower **out);
+int gb_http_page_fills_request(struct gb_http_conn *conn, struct gb_origin_fetch_args *args,
+                               struct gb_origin_follower **out);
 
 /* Fetches, in the background, the pages that a run for `body` leaves incomplete. */
-void gb_http_runs_complete_edges(struct gb_http_conn *conn, struct gb_origin_span body);
+void gb_http_page_fills_complete_edges(struct gb_http_conn *conn, struct gb_origin_span body);
 
 /* A part of a response that a parallel run fetches. */
 struct gb_http_part {

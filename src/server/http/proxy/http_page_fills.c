@@ -1,5 +1,5 @@
-/* Requests the runs of a paged response. See http_runs.h. */
-#include "server/http/proxy/http_runs.h"
+/* Requests the runs of a paged response. See http_page_fills.h. */
+#include "server/http/proxy/http_page_fills.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -28,20 +28,21 @@
 
 /* ---- one run -------------------------------------------------------------------------------- */
 
-struct gb_http_text gb_http_runs_range(char text[GB_HTTP_RUNS_RANGE_MAX],
-                                       struct gb_origin_span span)
+struct gb_http_text gb_http_page_fills_range(char text[GB_HTTP_PAGE_FILLS_RANGE_MAX],
+                                             struct gb_origin_span span)
 {
     char last[24] = "";
     if (span.end < INT64_MAX) {
         (void)snprintf(last, sizeof(last), "%" PRIu64, span.end - 1);
     }
-    (void)snprintf(text, GB_HTTP_RUNS_RANGE_MAX, "Range:bytes=%" PRIu64 "-%s\n", span.first, last);
+    (void)snprintf(text, GB_HTTP_PAGE_FILLS_RANGE_MAX, "Range:bytes=%" PRIu64 "-%s\n", span.first,
+                   last);
     return gb_http_text_of(text);
 }
 
-struct gb_origin_span gb_http_runs_find_missing(struct gb_loop *loop,
-                                                const struct gb_origin_record *record,
-                                                struct gb_origin_span span)
+struct gb_origin_span gb_http_page_fills_find_missing(struct gb_loop *loop,
+                                                      const struct gb_origin_record *record,
+                                                      struct gb_origin_span span)
 {
     const uint64_t page_bytes = record->page_bytes;
     uint64_t first = span.first / page_bytes;
@@ -62,8 +63,8 @@ struct gb_origin_span gb_http_runs_find_missing(struct gb_loop *loop,
                                    gb_min(span.end, end * page_bytes)};
 }
 
-struct gb_origin_span gb_http_runs_align(const struct gb_origin_record *record,
-                                         struct gb_origin_span span)
+struct gb_origin_span gb_http_page_fills_align(const struct gb_origin_record *record,
+                                               struct gb_origin_span span)
 {
     const uint64_t page_bytes = record->page_bytes;
     const uint64_t last = span.end - 1;
@@ -71,7 +72,7 @@ struct gb_origin_span gb_http_runs_align(const struct gb_origin_record *record,
                                    gb_min(last - last % page_bytes + page_bytes, record->size)};
 }
 
-bool gb_http_runs_are_allowed(const struct gb_http_conn *conn)
+bool gb_http_page_fills_are_allowed(const struct gb_http_conn *conn)
 {
     return conn->request.origin->client.signed_parts < GB_ORIGIN_SIGNED_FIELDS;
 }
@@ -86,7 +87,7 @@ static char *omit_accept_encoding(const struct gb_http_conn *conn, struct goblin
     const struct gb_http_text header = GB_HTTP_TEXT("Accept-Encoding");
     struct gb_origin_kept record;
     gb_origin_kept_read(&record, meta.data, meta.len, 0);
-    if (gb_origin_head_find(lines, header).at == NULL || !gb_http_runs_are_allowed(conn) ||
+    if (gb_origin_head_find(lines, header).at == NULL || !gb_http_page_fills_are_allowed(conn) ||
         gb_origin_match_encoding(record.lines).len > 0 ||
         gb_origin_match_varies_by(record.lines, header)) {
         return NULL;
@@ -103,13 +104,13 @@ static char *omit_accept_encoding(const struct gb_http_conn *conn, struct goblin
     return copy;
 }
 
-int gb_http_runs_request(struct gb_http_conn *conn, struct gb_origin_fetch_args *args,
-                         struct gb_origin_follower **out)
+int gb_http_page_fills_request(struct gb_http_conn *conn, struct gb_origin_fetch_args *args,
+                               struct gb_origin_follower **out)
 {
     const struct gb_http_request *request = &conn->request;
     const struct gb_http_origin *origin = request->origin;
     const struct gb_http_object *object = &request->lookup.object;
-    char range[GB_HTTP_RUNS_RANGE_MAX];
+    char range[GB_HTTP_PAGE_FILLS_RANGE_MAX];
     int rc = gb_http_origin_build_headers(conn);
     if (rc < 0) {
         return rc;
@@ -129,11 +130,11 @@ int gb_http_runs_request(struct gb_http_conn *conn, struct gb_origin_fetch_args 
     const bool is_whole = args->purpose == GB_ORIGIN_FOR_REPAIR &&
                           origin->status.forward_status == 200 &&
                           gb_http_repair_omits_range(&origin->repair);
-    if (!gb_http_runs_are_allowed(conn)) {
+    if (!gb_http_page_fills_are_allowed(conn)) {
         args->range = origin->headers.range;
         args->conditions = origin->headers.conditions;
     } else if (!is_whole) {
-        args->range = gb_http_runs_range(range, args->pages.requested);
+        args->range = gb_http_page_fills_range(range, args->pages.requested);
     }
     char *lines = omit_accept_encoding(conn, args->meta);
     args->lines = gb_http_text_of(lines);
@@ -154,17 +155,17 @@ static struct gb_origin_follower *request_optional(struct gb_http_conn *conn,
         struct gb_origin_fetch_args args = {
             .purpose = purpose,
             .unshared = !may_join,
-            .pages = {.requested = gb_http_runs_align(record, span), .missing = span},
+            .pages = {.requested = gb_http_page_fills_align(record, span), .missing = span},
         };
-        (void)gb_http_runs_request(conn, &args, &run);
+        (void)gb_http_page_fills_request(conn, &args, &run);
     }
     return run;
 }
 
-void gb_http_runs_complete_edges(struct gb_http_conn *conn, struct gb_origin_span body)
+void gb_http_page_fills_complete_edges(struct gb_http_conn *conn, struct gb_origin_span body)
 {
     const struct gb_origin_record *record = &conn->request.lookup.object.kept.record;
-    const struct gb_origin_span whole = gb_http_runs_align(record, body);
+    const struct gb_origin_span whole = gb_http_page_fills_align(record, body);
     struct gb_origin_span edges[] = {
         {whole.first, whole.first < body.first ? whole.first + 1 : whole.first},
         {body.end < whole.end ? whole.end - 1 : whole.end, whole.end},
@@ -174,12 +175,12 @@ void gb_http_runs_complete_edges(struct gb_http_conn *conn, struct gb_origin_spa
         whole.end - whole.first <= 2 * record->page_bytes) {
         edges[0].end = edges[1].first = whole.end;
     }
-    for (size_t i = 0; i < 2 && gb_http_runs_are_allowed(conn); i++) {
+    for (size_t i = 0; i < 2 && gb_http_page_fills_are_allowed(conn); i++) {
         const struct gb_origin_span missing =
-            gb_http_runs_find_missing(conn->http->loop, record, edges[i]);
+            gb_http_page_fills_find_missing(conn->http->loop, record, edges[i]);
         if (missing.first < missing.end) {
             gb_origin_leave(request_optional(conn, GB_ORIGIN_FOR_STORE,
-                                             gb_http_runs_align(record, missing), true));
+                                             gb_http_page_fills_align(record, missing), true));
         }
     }
 }
@@ -215,7 +216,7 @@ static void split(struct gb_http_conn *conn, struct gb_http_streams *streams,
         const struct gb_origin_span span = {
             first + pages * i / count * page_bytes,
             i + 1 < count ? first + pages * (i + 1) / count * page_bytes : rest.end};
-        part->span = fits ? gb_http_runs_find_missing(conn->http->loop, record, span) : span;
+        part->span = fits ? gb_http_page_fills_find_missing(conn->http->loop, record, span) : span;
         part->run = request_optional(conn, GB_ORIGIN_FOR_SPEED, part->span, fits);
     }
 }
@@ -264,11 +265,11 @@ void gb_http_streams_consider(struct gb_http_conn *conn, struct gb_http_streams 
 {
     const struct gb_http_origin *origin = conn->request.origin;
     const int64_t now_ms = conn->http->loop->now_ms;
-    if (streams->count > 0 || !gb_http_runs_are_allowed(conn)) {
+    if (streams->count > 0 || !gb_http_page_fills_are_allowed(conn)) {
         return;
     }
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
-    rest.end = gb_max(rest.first, gb_min(rest.end, gb_origin_run_span(origin->follower).end));
+    rest.end = gb_max(rest.first, gb_min(rest.end, gb_page_fill_span(origin->follower).end));
     /* A client gets ahead of its own run by reading the stored pages between two holes. */
     const uint64_t far_bytes = gb_max(facts.first ? PART_MIN_BYTES : 0, facts.record.page_bytes);
     if (rest.first >= facts.received + far_bytes &&
@@ -299,8 +300,7 @@ static bool is_covered(const struct gb_http_part *part)
     if (part->run == NULL) {
         return part->span.first == part->span.end;
     }
-    return gb_origin_run_span(part->run).end >= part->span.end &&
-           gb_origin_facts(part->run).storing;
+    return gb_page_fill_span(part->run).end >= part->span.end && gb_origin_facts(part->run).storing;
 }
 
 /* Leaves all parallel runs if the origin has refused one, and the first run can still deliver
@@ -313,7 +313,7 @@ static void yield_if_refused(struct gb_http_streams *streams,
         const struct gb_origin_follower *run = streams->parts[i].run;
         is_refused = is_refused || (run != NULL && gb_origin_failure_status(run) != 0);
     }
-    if (is_refused && first != NULL && gb_origin_run_span(first).end > 0) {
+    if (is_refused && first != NULL && gb_page_fill_span(first).end > 0) {
         for (unsigned i = 0; i < streams->count; i++) {
             gb_origin_leave(streams->parts[i].run);
             streams->parts[i].run = NULL;
@@ -327,11 +327,11 @@ static void want(struct gb_http_conn *conn, struct gb_origin_follower **run,
                  struct gb_origin_span wanted, struct gb_origin_follower **best,
                  enum gb_origin_place *place)
 {
-    const enum gb_origin_place own = gb_origin_run_want(*run, wanted);
+    const enum gb_origin_place own = gb_page_fill_want(*run, wanted);
     /* A client that is behind or slow must not keep the memory of a run that has ended. */
     if (conn->request.responded &&
         (own != GB_ORIGIN_PLACE_WINDOW || gb_http_response_is_blocked(conn)) &&
-        gb_origin_run_is_spent(*run)) {
+        gb_page_fill_is_spent(*run)) {
         gb_origin_leave(*run);
         *run = NULL;
     } else if (own < *place) {

@@ -1,5 +1,5 @@
-/* Searching and editing runs of front-coded keys. keyrun.h describes the encoding. */
-#include "engine/index/keyrun.h"
+/* Searching and editing runs of front-coded keys. keylist.h describes the encoding. */
+#include "engine/index/keylist.h"
 
 #include <string.h>
 
@@ -40,57 +40,57 @@ static unsigned char *put_header(unsigned char *to, uint32_t shared, uint32_t re
  * - If it is smaller, the entry exceeds its predecessor at a byte where `key` still equals the
  *   predecessor, so the entry is greater than `key`.
  * - Only if the two are equal must the remaining bytes be compared. */
-static inline __attribute__((always_inline)) struct gb_keyrun_position seek(
-    const struct gb_keyrun run, const unsigned char *key, uint32_t len)
+static inline __attribute__((always_inline)) struct gb_keylist_position seek(
+    const struct gb_keylist run, const unsigned char *key, uint32_t len)
 {
     uint32_t at = 0;
-    uint32_t before = GB_KEYRUN_NONE;
+    uint32_t before = GB_KEYLIST_NONE;
     uint32_t matched = 0;
     while (at < run.used) {
-        struct gb_keyrun_entry entry = gb_keyrun_entry(&run, at);
+        struct gb_keylist_entry entry = gb_keylist_entry(&run, at);
         const unsigned char *rest = run.bytes + entry.key;
         /* Most entries are skipped by `shared`, or by their first byte. */
         bool skips = entry.shared > matched || (entry.shared == matched && entry.rest > 0 &&
                                                 matched < len && rest[0] < key[matched]);
         if (!skips && entry.shared < matched) {
-            return (struct gb_keyrun_position){at, before, matched, entry.shared, false};
+            return (struct gb_keylist_position){at, before, matched, entry.shared, false};
         }
         if (!skips) {
-            uint32_t n = gb_keyrun_common_prefix(rest, entry.rest, key + matched, len - matched);
+            uint32_t n = gb_keylist_common_prefix(rest, entry.rest, key + matched, len - matched);
             /* The entry is not less if the key is a prefix of it, or has the smaller byte where
              * they first differ. */
             if (matched + n == len || (n < entry.rest && rest[n] > key[matched + n])) {
-                return (struct gb_keyrun_position){at, before, matched, matched + n,
-                                                   n == entry.rest};
+                return (struct gb_keylist_position){at, before, matched, matched + n,
+                                                    n == entry.rest};
             }
             matched += n;
         }
         before = at;
         at = entry.next;
     }
-    return (struct gb_keyrun_position){at, before, matched, 0, false};
+    return (struct gb_keylist_position){at, before, matched, 0, false};
 }
 
-struct gb_keyrun_position gb_keyrun_seek(const struct gb_keyrun *run, struct goblin_slice key)
+struct gb_keylist_position gb_keylist_seek(const struct gb_keylist *run, struct goblin_slice key)
 {
     /* Each branch gets a loop of its own, without the test of the payload. */
-    if (run->payload == GB_KEYRUN_VALUES) {
-        return seek((struct gb_keyrun){run->bytes, run->used, GB_KEYRUN_VALUES}, key.data,
+    if (run->payload == GB_KEYLIST_VALUES) {
+        return seek((struct gb_keylist){run->bytes, run->used, GB_KEYLIST_VALUES}, key.data,
                     (uint32_t)key.len);
     }
-    return seek((struct gb_keyrun){run->bytes, run->used, run->payload & 4}, key.data,
+    return seek((struct gb_keylist){run->bytes, run->used, run->payload & 4}, key.data,
                 (uint32_t)key.len);
 }
 
-uint32_t gb_keyrun_child(const struct gb_keyrun *run, uint32_t at)
+uint32_t gb_keylist_child(const struct gb_keylist *run, uint32_t at)
 {
-    struct gb_keyrun_entry entry = gb_keyrun_entry(run, at);
+    struct gb_keylist_entry entry = gb_keylist_entry(run, at);
     return gb_load_le32(run->bytes + entry.key + entry.rest);
 }
 
-void gb_keyrun_set_child(struct gb_keyrun *run, uint32_t at, uint32_t child)
+void gb_keylist_set_child(struct gb_keylist *run, uint32_t at, uint32_t child)
 {
-    struct gb_keyrun_entry entry = gb_keyrun_entry(run, at);
+    struct gb_keylist_entry entry = gb_keylist_entry(run, at);
     gb_store_le32(run->bytes + entry.key + entry.rest, child);
 }
 
@@ -106,13 +106,13 @@ struct successor_change {
 };
 
 /* Returns the effect of an insertion at `position` on the next entry; all zero if there is none. */
-static struct successor_change plan_successor_change(const struct gb_keyrun *run,
-                                                     const struct gb_keyrun_position *position)
+static struct successor_change plan_successor_change(const struct gb_keylist *run,
+                                                     const struct gb_keylist_position *position)
 {
     if (position->at == run->used) {
         return (struct successor_change){0};
     }
-    struct gb_keyrun_entry next = gb_keyrun_entry(run, position->at);
+    struct gb_keylist_entry next = gb_keylist_entry(run, position->at);
     uint32_t dropped = position->next_shared - next.shared;
     uint32_t rest = next.rest - dropped;
     return (struct successor_change){
@@ -128,16 +128,16 @@ static uint32_t key_size(uint32_t shared, uint32_t key_len)
     return header_size(shared, key_len - shared) + key_len - shared;
 }
 
-uint32_t gb_keyrun_growth(const struct gb_keyrun *run, const struct gb_keyrun_position *position,
-                          uint32_t key_len)
+uint32_t gb_keylist_growth(const struct gb_keylist *run, const struct gb_keylist_position *position,
+                           uint32_t key_len)
 {
     struct successor_change next = plan_successor_change(run, position);
-    uint32_t payload = run->payload == GB_KEYRUN_VALUES ? 0 : run->payload;
+    uint32_t payload = run->payload == GB_KEYLIST_VALUES ? 0 : run->payload;
     return key_size(position->shared, key_len) + payload + next.header - next.removed;
 }
 
 /* Inserts the key with space for `payload_len` bytes after it, and returns that space. */
-static unsigned char *insert_key(struct gb_keyrun *run, const struct gb_keyrun_position *position,
+static unsigned char *insert_key(struct gb_keylist *run, const struct gb_keylist_position *position,
                                  struct goblin_slice key, uint32_t payload_len)
 {
     GB_ASSERT(!position->found);
@@ -156,21 +156,21 @@ static unsigned char *insert_key(struct gb_keyrun *run, const struct gb_keyrun_p
     return to + rest;
 }
 
-void gb_keyrun_insert(struct gb_keyrun *run, const struct gb_keyrun_position *position,
-                      struct goblin_slice key, uint32_t child)
+void gb_keylist_insert(struct gb_keylist *run, const struct gb_keylist_position *position,
+                       struct goblin_slice key, uint32_t child)
 {
-    GB_DEV_ASSERT(run->payload != GB_KEYRUN_VALUES);
+    GB_DEV_ASSERT(run->payload != GB_KEYLIST_VALUES);
     unsigned char *payload = insert_key(run, position, key, run->payload);
     if (run->payload > 0) {
         gb_store_le32(payload, child);
     }
 }
 
-void gb_keyrun_put_value(struct gb_keyrun *run, const struct gb_keyrun_position *position,
-                         struct goblin_slice key, const unsigned char *value)
+void gb_keylist_put_value(struct gb_keylist *run, const struct gb_keylist_position *position,
+                          struct goblin_slice key, const unsigned char *value)
 {
-    GB_DEV_ASSERT(run->payload == GB_KEYRUN_VALUES && value[0] > 0);
-    unsigned char *to = position->found ? gb_keyrun_value(run, position->at)
+    GB_DEV_ASSERT(run->payload == GB_KEYLIST_VALUES && value[0] > 0);
+    unsigned char *to = position->found ? gb_keylist_value(run, position->at)
                                         : insert_key(run, position, key, value[0]);
     if (position->found && to[0] != value[0]) {
         uint32_t old_len = to[0];
@@ -180,15 +180,15 @@ void gb_keyrun_put_value(struct gb_keyrun *run, const struct gb_keyrun_position 
     memcpy(to, value, value[0]);
 }
 
-void gb_keyrun_remove(struct gb_keyrun *run, uint32_t at)
+void gb_keylist_remove(struct gb_keylist *run, uint32_t at)
 {
     GB_DEV_ASSERT(at < run->used);
-    struct gb_keyrun_entry entry = gb_keyrun_entry(run, at);
+    struct gb_keylist_entry entry = gb_keylist_entry(run, at);
     if (entry.next == run->used) {
         run->used = at;
         return;
     }
-    struct gb_keyrun_entry next = gb_keyrun_entry(run, entry.next);
+    struct gb_keylist_entry next = gb_keylist_entry(run, entry.next);
     unsigned char *to = run->bytes + at;
     uint32_t from = entry.next;
     if (next.shared > entry.shared) {
@@ -204,11 +204,11 @@ void gb_keyrun_remove(struct gb_keyrun *run, uint32_t at)
     run->used -= from - (uint32_t)(to - run->bytes);
 }
 
-uint32_t gb_keyrun_key(const struct gb_keyrun *run, uint32_t at, unsigned char *key)
+uint32_t gb_keylist_key(const struct gb_keylist *run, uint32_t at, unsigned char *key)
 {
     GB_DEV_ASSERT(at < run->used);
     for (uint32_t here = 0;;) {
-        struct gb_keyrun_entry entry = gb_keyrun_entry(run, here);
+        struct gb_keylist_entry entry = gb_keylist_entry(run, here);
         memcpy(key + entry.shared, run->bytes + entry.key, entry.rest);
         if (here == at) {
             return entry.shared + entry.rest;
@@ -217,18 +217,18 @@ uint32_t gb_keyrun_key(const struct gb_keyrun *run, uint32_t at, unsigned char *
     }
 }
 
-uint32_t gb_keyrun_previous(const struct gb_keyrun *run, uint32_t at)
+uint32_t gb_keylist_previous(const struct gb_keylist *run, uint32_t at)
 {
     GB_ASSERT(at > 0);
     uint32_t here = 0;
     for (uint32_t next = 0; next != at;) {
         here = next;
-        next = gb_keyrun_entry(run, here).next;
+        next = gb_keylist_entry(run, here).next;
     }
     return here;
 }
 
-uint32_t gb_keyrun_middle(const struct gb_keyrun *run, uint32_t count, uint32_t min_entries)
+uint32_t gb_keylist_middle(const struct gb_keylist *run, uint32_t count, uint32_t min_entries)
 {
     GB_ASSERT(count >= 2 * min_entries);
     uint32_t at = 0;
@@ -236,12 +236,12 @@ uint32_t gb_keyrun_middle(const struct gb_keyrun *run, uint32_t count, uint32_t 
         if (i >= min_entries && at >= run->used / 2) {
             break;
         }
-        at = gb_keyrun_entry(run, at).next;
+        at = gb_keylist_entry(run, at).next;
     }
     return at;
 }
 
-void gb_keyrun_append(struct gb_keyrun *to, const struct gb_keyrun *from, uint32_t at)
+void gb_keylist_append(struct gb_keylist *to, const struct gb_keylist *from, uint32_t at)
 {
     GB_DEV_ASSERT(to->payload == from->payload && at <= from->used);
     unsigned char last[GOBLIN_KEY_MAX];
@@ -250,7 +250,7 @@ void gb_keyrun_append(struct gb_keyrun *to, const struct gb_keyrun *from, uint32
     /* Decode the last key of `to`. Only the first appended key is encoded again, relative to that
      * key; the later entries are copied unchanged. */
     for (uint32_t here = 0; here < to->used;) {
-        struct gb_keyrun_entry entry = gb_keyrun_entry(to, here);
+        struct gb_keylist_entry entry = gb_keylist_entry(to, here);
         memcpy(last + entry.shared, to->bytes + entry.key, entry.rest);
         last_len = entry.shared + entry.rest;
         here = entry.next;
@@ -258,9 +258,9 @@ void gb_keyrun_append(struct gb_keyrun *to, const struct gb_keyrun *from, uint32
     if (at == from->used) {
         return;
     }
-    uint32_t len = gb_keyrun_key(from, at, first);
-    uint32_t shared = gb_keyrun_common_prefix(last, last_len, first, len);
-    struct gb_keyrun_entry entry = gb_keyrun_entry(from, at);
+    uint32_t len = gb_keylist_key(from, at, first);
+    uint32_t shared = gb_keylist_common_prefix(last, last_len, first, len);
+    struct gb_keylist_entry entry = gb_keylist_entry(from, at);
     unsigned char *out = put_header(to->bytes + to->used, shared, len - shared);
     memcpy(out, first + shared, len - shared);
     out += len - shared;

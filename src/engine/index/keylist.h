@@ -16,8 +16,8 @@
  *
  * Threads: the caller serializes access. Blocks: never.
  */
-#ifndef GB_ENGINE_KEYRUN_H
-#define GB_ENGINE_KEYRUN_H
+#ifndef GB_ENGINE_KEYLIST_H
+#define GB_ENGINE_KEYLIST_H
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -26,22 +26,22 @@
 
 #include "base/bits.h"
 
-#define GB_KEYRUN_NONE UINT32_MAX
+#define GB_KEYLIST_NONE UINT32_MAX
 
 /* The maximum growth of a run by one entry, including a change of the next entry's header. */
-#define GB_KEYRUN_ENTRY_MAX (GOBLIN_KEY_MAX + 12u)
+#define GB_KEYLIST_ENTRY_MAX (GOBLIN_KEY_MAX + 12u)
 
 /* The `payload` of a run whose entries have values. */
-#define GB_KEYRUN_VALUES 255u
+#define GB_KEYLIST_VALUES 255u
 
-struct gb_keyrun {
+struct gb_keylist {
     unsigned char *bytes;
     uint32_t used;
-    uint32_t payload; /* bytes per entry, 0 or 4; or GB_KEYRUN_VALUES */
+    uint32_t payload; /* bytes per entry, 0 or 4; or GB_KEYLIST_VALUES */
 };
 
 /* One entry, decoded. */
-struct gb_keyrun_entry {
+struct gb_keylist_entry {
     uint32_t shared;
     uint32_t rest;
     uint32_t key;  /* offset of the rest bytes */
@@ -49,17 +49,17 @@ struct gb_keyrun_entry {
 };
 
 /* The position in a run at which a key is stored, or would be inserted. */
-struct gb_keyrun_position {
+struct gb_keylist_position {
     uint32_t at;          /* the first entry that is not less than the key; `used` if none is */
-    uint32_t before;      /* the previous entry, or GB_KEYRUN_NONE */
+    uint32_t before;      /* the previous entry, or GB_KEYLIST_NONE */
     uint32_t shared;      /* length of the key's common prefix with the entry at `before` */
     uint32_t next_shared; /* length of its common prefix with the entry at `at` */
     bool found;           /* the entry at `at` equals the key */
 };
 
 /* Decodes a one- or two-byte length into *value. Returns a pointer to the next byte. */
-static inline const unsigned char *gb_keyrun_decode_length(const unsigned char *from,
-                                                           uint32_t *value)
+static inline const unsigned char *gb_keylist_decode_length(const unsigned char *from,
+                                                            uint32_t *value)
 {
     *value = from[0];
     if (*value < 0x80) {
@@ -69,31 +69,31 @@ static inline const unsigned char *gb_keyrun_decode_length(const unsigned char *
     return from + 2;
 }
 
-static inline struct gb_keyrun_entry gb_keyrun_entry(const struct gb_keyrun *run, uint32_t at)
+static inline struct gb_keylist_entry gb_keylist_entry(const struct gb_keylist *run, uint32_t at)
 {
-    struct gb_keyrun_entry entry;
+    struct gb_keylist_entry entry;
     const unsigned char *from = run->bytes + at;
     if (__builtin_expect((from[0] | from[1]) < 0x80, 1)) {
-        entry = (struct gb_keyrun_entry){.shared = from[0], .rest = from[1], .key = at + 2};
+        entry = (struct gb_keylist_entry){.shared = from[0], .rest = from[1], .key = at + 2};
     } else {
-        from = gb_keyrun_decode_length(gb_keyrun_decode_length(from, &entry.shared), &entry.rest);
+        from = gb_keylist_decode_length(gb_keylist_decode_length(from, &entry.shared), &entry.rest);
         entry.key = (uint32_t)(from - run->bytes);
     }
     entry.next = entry.key + entry.rest;
-    entry.next += run->payload == GB_KEYRUN_VALUES ? run->bytes[entry.next] : run->payload;
+    entry.next += run->payload == GB_KEYLIST_VALUES ? run->bytes[entry.next] : run->payload;
     return entry;
 }
 
 /* Returns the value of the entry at `at`. */
-static inline unsigned char *gb_keyrun_value(const struct gb_keyrun *run, uint32_t at)
+static inline unsigned char *gb_keylist_value(const struct gb_keylist *run, uint32_t at)
 {
-    struct gb_keyrun_entry entry = gb_keyrun_entry(run, at);
+    struct gb_keylist_entry entry = gb_keylist_entry(run, at);
     return run->bytes + entry.key + entry.rest;
 }
 
 /* Returns the length of the common prefix of two keys. */
-static inline uint32_t gb_keyrun_common_prefix(const unsigned char *a, uint32_t a_len,
-                                               const unsigned char *b, uint32_t b_len)
+static inline uint32_t gb_keylist_common_prefix(const unsigned char *a, uint32_t a_len,
+                                                const unsigned char *b, uint32_t b_len)
 {
     uint32_t n = a_len < b_len ? a_len : b_len;
     uint32_t i = 0;
@@ -110,40 +110,40 @@ static inline uint32_t gb_keyrun_common_prefix(const unsigned char *a, uint32_t 
 }
 
 /* Returns the position of `key` in the run. */
-struct gb_keyrun_position gb_keyrun_seek(const struct gb_keyrun *run, struct goblin_slice key);
+struct gb_keylist_position gb_keylist_seek(const struct gb_keylist *run, struct goblin_slice key);
 
 /* Returns the child number in the payload of the entry at `at`. */
-uint32_t gb_keyrun_child(const struct gb_keyrun *run, uint32_t at);
-void gb_keyrun_set_child(struct gb_keyrun *run, uint32_t at, uint32_t child);
+uint32_t gb_keylist_child(const struct gb_keylist *run, uint32_t at);
+void gb_keylist_set_child(struct gb_keylist *run, uint32_t at, uint32_t child);
 
 /* Returns the bytes by which the run grows if a key that is not in it is inserted at `position`.
  * A value is not included. */
-uint32_t gb_keyrun_growth(const struct gb_keyrun *run, const struct gb_keyrun_position *position,
-                          uint32_t key_len);
+uint32_t gb_keylist_growth(const struct gb_keylist *run, const struct gb_keylist_position *position,
+                           uint32_t key_len);
 /* Inserts the key at `position`. The buffer must have space for the growth. `child` is ignored if
  * the run has no payloads. */
-void gb_keyrun_insert(struct gb_keyrun *run, const struct gb_keyrun_position *position,
-                      struct goblin_slice key, uint32_t child);
+void gb_keylist_insert(struct gb_keylist *run, const struct gb_keylist_position *position,
+                       struct goblin_slice key, uint32_t child);
 /* Stores `value` for the key at `position`, and inserts the key if it was not found. The buffer
  * must have space for the growth. */
-void gb_keyrun_put_value(struct gb_keyrun *run, const struct gb_keyrun_position *position,
-                         struct goblin_slice key, const unsigned char *value);
+void gb_keylist_put_value(struct gb_keylist *run, const struct gb_keylist_position *position,
+                          struct goblin_slice key, const unsigned char *value);
 /* Removes the entry at `at`. This never makes the run longer. */
-void gb_keyrun_remove(struct gb_keyrun *run, uint32_t at);
+void gb_keylist_remove(struct gb_keylist *run, uint32_t at);
 
 /* Decodes the whole key of the entry at `at` into `key`, a buffer of GOBLIN_KEY_MAX bytes. Returns
  * the key's length. */
-uint32_t gb_keyrun_key(const struct gb_keyrun *run, uint32_t at, unsigned char *key);
+uint32_t gb_keylist_key(const struct gb_keylist *run, uint32_t at, unsigned char *key);
 
 /* Returns the entry before offset `at`, which must not be 0. Pass `used` to get the last entry. */
-uint32_t gb_keyrun_previous(const struct gb_keyrun *run, uint32_t at);
+uint32_t gb_keylist_previous(const struct gb_keylist *run, uint32_t at);
 
 /* Returns the entry at which to split a run of `count` entries: the one nearest to the middle by
  * bytes that leaves at least `min_entries` on each side. */
-uint32_t gb_keyrun_middle(const struct gb_keyrun *run, uint32_t count, uint32_t min_entries);
+uint32_t gb_keylist_middle(const struct gb_keylist *run, uint32_t count, uint32_t min_entries);
 
 /* Appends the entries of `from`, from offset `at` on, to `to`. Their keys must be greater than all
  * keys in `to`, and the two buffers must not overlap. */
-void gb_keyrun_append(struct gb_keyrun *to, const struct gb_keyrun *from, uint32_t at);
+void gb_keylist_append(struct gb_keylist *to, const struct gb_keylist *from, uint32_t at);
 
 #endif

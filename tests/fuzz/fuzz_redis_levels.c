@@ -5,11 +5,11 @@
 #include "fuzz/fuzz.h"
 #include "server/redis/collection/large.h"
 
-static void walk_run(struct gb_run_cursor *cursor)
+static void walk_run(struct gb_level_cursor *cursor)
 {
-    for (gb_run_rewind(cursor, 0); cursor->entry.name.data != NULL; gb_run_next(cursor)) {
-        unsigned char head[GB_RUNS_ENTRY_HEAD_MAX];
-        uint32_t len = gb_run_encode_head(head, cursor->order, &cursor->entry);
+    for (gb_level_rewind(cursor, 0); cursor->entry.name.data != NULL; gb_level_next(cursor)) {
+        unsigned char head[GB_LEVELS_ENTRY_HEAD_MAX];
+        uint32_t len = gb_level_encode_head(head, cursor->order, &cursor->entry);
         GB_ASSERT(len <= cursor->encoded.len && memcmp(head, cursor->encoded.data, len) == 0);
     }
 }
@@ -22,7 +22,7 @@ static void search(struct gb_large *large)
         const struct gb_member member = gb_large_at(large, ranks[i]);
         GB_ASSERT(member.name.data != NULL || !gb_txn_is_running(large->call->txn));
         const struct gb_member found = gb_large_find(large, member.name);
-        GB_ASSERT(found.name.data == NULL || gb_run_compare_names(found.name, member.name) == 0);
+        GB_ASSERT(found.name.data == NULL || gb_level_compare_names(found.name, member.name) == 0);
     }
 }
 
@@ -50,9 +50,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             return 0;
         }
         large.runs[i] =
-            (struct gb_run){.call = &call, .header = root.runs[i], .bytes = data + offset};
+            (struct gb_level){.call = &call, .header = root.runs[i], .bytes = data + offset};
         for (enum gb_order order = 0; order < GB_ORDERS; order++) {
-            large.cursors[order][i] = (struct gb_run_cursor){.run = &large.runs[i], .order = order};
+            large.cursors[order][i] =
+                (struct gb_level_cursor){.run = &large.runs[i], .order = order};
             walk_run(&large.cursors[order][i]);
         }
     }

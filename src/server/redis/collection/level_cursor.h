@@ -1,5 +1,5 @@
 /*
- * Reads the runs of a large collection (proto/redis/runs.h) in bounded memory.
+ * Reads the runs of a large collection (proto/redis/levels.h) in bounded memory.
  *
  * Problem: A run may be on the drive, and far larger than a command's memory. A lookup should read
  * little of it, and a listing or many sorted lookups should need few reads.
@@ -10,22 +10,22 @@
  * Invariants: Stored bytes are not trusted. After an invalid entry or a failed read, the attempt
  * has ended and the cursor is at its end.
  */
-#ifndef GB_SERVER_RUN_CURSOR_H
-#define GB_SERVER_RUN_CURSOR_H
+#ifndef GB_SERVER_LEVEL_CURSOR_H
+#define GB_SERVER_LEVEL_CURSOR_H
 
-#include "proto/redis/runs.h"
+#include "proto/redis/levels.h"
 #include "server/redis/core/redis_reply.h"
 #include "server/txn/txn_parts.h"
 
 /* A cursor leaves the pointer of a longer value NULL. No number is that long. */
-#define GB_RUN_SHORT_VALUE_MAX GB_RESP_DECIMAL_MAX
+#define GB_LEVEL_SHORT_VALUE_MAX GB_RESP_DECIMAL_MAX
 /* The drive transfers about this much in the time that it takes to start a read. */
-#define GB_RUN_READ_BYTES      (128 * GB_KIB)
+#define GB_LEVEL_READ_BYTES      (128 * GB_KIB)
 
 /* A run, and where its bytes are. */
-struct gb_run {
+struct gb_level {
     struct gb_redis_call *call;
-    struct gb_run_header header;
+    struct gb_level_header header;
     const unsigned char *bytes; /* all of them; NULL: they are at `offset` of `part` */
     struct gb_txn_key *owner;
     struct gb_txn_part part;
@@ -36,17 +36,17 @@ struct gb_run {
 };
 
 /* Set `run` and `order`, and zero the rest. Then seek or rewind. */
-struct gb_run_cursor {
-    struct gb_run *run;
+struct gb_level_cursor {
+    struct gb_level *run;
     enum gb_order order;
-    struct gb_run_entry entry;   /* valid until the cursor moves; its name is NULL at the end */
+    struct gb_level_entry entry; /* valid until the cursor moves; its name is NULL at the end */
     struct goblin_slice encoded; /* its bytes, without a long value */
     int64_t below;               /* the sum of the effects before it */
     uint32_t end;                /* the offset after it, in the section */
 
     uint64_t passed_key; /* no earlier entry has a higher key */
     unsigned char *marks;
-    struct gb_run_window {
+    struct gb_level_window {
         unsigned char *bytes;
         uint32_t capacity;
         uint32_t offset; /* in the section */
@@ -55,44 +55,44 @@ struct gb_run_cursor {
 };
 
 /* Compares like memcmp, with a prefix before the longer name. */
-int gb_run_compare_names(struct goblin_slice a, struct goblin_slice b);
+int gb_level_compare_names(struct goblin_slice a, struct goblin_slice b);
 
-static inline int gb_run_compare(const struct gb_run_entry *a, const struct gb_run_entry *b)
+static inline int gb_level_compare(const struct gb_level_entry *a, const struct gb_level_entry *b)
 {
     if (a->key != b->key) {
         return a->key < b->key ? -1 : 1;
     }
-    return gb_run_compare_names(a->name, b->name);
+    return gb_level_compare_names(a->name, b->name);
 }
 
 /* Moves to the start of a block: the first for 0, and otherwise that of mark `block` - 1. */
-void gb_run_rewind(struct gb_run_cursor *cursor, uint32_t block);
+void gb_level_rewind(struct gb_level_cursor *cursor, uint32_t block);
 /* Moves to the first entry that is not below `target`, which must not be the cursor's own. */
-void gb_run_seek(struct gb_run_cursor *cursor, const struct gb_run_entry *target);
-void gb_run_next(struct gb_run_cursor *cursor);
+void gb_level_seek(struct gb_level_cursor *cursor, const struct gb_level_entry *target);
+void gb_level_next(struct gb_level_cursor *cursor);
 /* Returns how many marks are not above `target`. May move the cursor. */
-uint32_t gb_run_find_block(struct gb_run_cursor *cursor, const struct gb_run_entry *target);
+uint32_t gb_level_find_block(struct gb_level_cursor *cursor, const struct gb_level_entry *target);
 /* Frees the cursor's memory. It can then be used again. */
-void gb_run_reset(struct gb_run_cursor *cursor);
+void gb_level_reset(struct gb_level_cursor *cursor);
 
 /* Where a long value is. */
-struct gb_run_value {
-    struct gb_run *run;
+struct gb_level_value {
+    struct gb_level *run;
     uint32_t offset;
 };
 
-static inline struct gb_run_value gb_run_value_of(const struct gb_run_cursor *cursor)
+static inline struct gb_level_value gb_level_value_of(const struct gb_level_cursor *cursor)
 {
-    return (struct gb_run_value){cursor->run,
-                                 gb_run_entries_at(&cursor->run->header, cursor->order) +
-                                     cursor->end - (uint32_t)cursor->entry.value.len};
+    return (struct gb_level_value){cursor->run,
+                                   gb_level_entries_at(&cursor->run->header, cursor->order) +
+                                       cursor->end - (uint32_t)cursor->entry.value.len};
 }
 
 /* Passes `len` bytes to `take`, a window at a time. */
-void gb_run_copy(struct gb_run_value value, size_t len,
-                 void (*take)(void *arg, struct goblin_slice bytes), void *arg);
-bool gb_run_read(struct gb_run *run, uint32_t offset, void *to, size_t len);
+void gb_level_copy(struct gb_level_value value, size_t len,
+                   void (*take)(void *arg, struct goblin_slice bytes), void *arg);
+bool gb_level_read(struct gb_level *run, uint32_t offset, void *to, size_t len);
 /* Frees the cached blocks of a run that a merge has replaced. */
-void gb_run_forget(const struct gb_run *run);
+void gb_level_forget(const struct gb_level *run);
 
 #endif

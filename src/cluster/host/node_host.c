@@ -2,7 +2,7 @@
  * Hosts a real node: runs the node's thread, implements the callbacks through which the node uses
  * the network, the disk and the clocks, and publishes the node's status to other threads.
  */
-#include "cluster/host/run.h"
+#include "cluster/host/node_host.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -34,17 +34,18 @@
 #define SHORT_CALL_BYTES (8 * GB_KIB)
 #define RESERVE_BYTES    (512 * GB_KIB)
 
-int64_t gb_run_now_ms(void)
+int64_t gb_node_host_now_ms(void)
 {
     return gb_clock_read_ms(CLOCK_BOOTTIME);
 }
 
-void gb_run_wake(struct gb_cluster *cluster)
+void gb_node_host_wake(struct gb_cluster *cluster)
 {
     (void)eventfd_write(cluster->wake_fd, 1);
 }
 
-void gb_run_log(const struct gb_cluster *cluster, enum goblin_log_level level, const char *text)
+void gb_node_host_log(const struct gb_cluster *cluster, enum goblin_log_level level,
+                      const char *text)
 {
     const struct gb_log_field field[] = {GB_LOG_TEXT("text", text)};
     if (gb_log_wants(cluster->log, level == GOBLIN_LOG_INFO ? GOBLIN_LOG_WARN : level)) {
@@ -52,13 +53,13 @@ void gb_run_log(const struct gb_cluster *cluster, enum goblin_log_level level, c
     }
 }
 
-_Noreturn void gb_run_fail(const struct gb_cluster *cluster, const char *text)
+_Noreturn void gb_node_host_fail(const struct gb_cluster *cluster, const char *text)
 {
-    gb_run_log(cluster, GOBLIN_LOG_ERROR, text);
+    gb_node_host_log(cluster, GOBLIN_LOG_ERROR, text);
     _exit(EXIT_FAILED);
 }
 
-void gb_run_status(struct gb_cluster *cluster, struct gb_kv_status *status)
+void gb_node_host_status(struct gb_cluster *cluster, struct gb_kv_status *status)
 {
     (void)pthread_mutex_lock(&cluster->lock);
     *status = cluster->status;
@@ -74,19 +75,19 @@ void gb_run_status(struct gb_cluster *cluster, struct gb_kv_status *status)
     }
 }
 
-bool gb_run_fence_is_satisfied(const struct gb_cluster *cluster, const struct gb_call *fence)
+bool gb_node_host_fence_is_satisfied(const struct gb_cluster *cluster, const struct gb_call *fence)
 {
     return !gb_stall_is_active(&cluster->stall) &&
-           gb_view_satisfies_fence(&cluster->view, fence, gb_run_now_ms());
+           gb_view_satisfies_fence(&cluster->view, fence, gb_node_host_now_ms());
 }
 
-bool gb_run_is_busy(void *arg)
+bool gb_node_host_is_busy(void *arg)
 {
     const struct gb_cluster *cluster = arg;
     return cluster->call_bytes >= cluster->plan.call_bytes;
 }
 
-uint64_t gb_run_call_limit(const struct gb_cluster *cluster, uint64_t bytes)
+uint64_t gb_node_host_call_limit(const struct gb_cluster *cluster, uint64_t bytes)
 {
     if (bytes > LONG_CALL_BYTES) {
         return cluster->plan.call_bytes - MARGIN_BYTES;
@@ -94,9 +95,9 @@ uint64_t gb_run_call_limit(const struct gb_cluster *cluster, uint64_t bytes)
     return cluster->plan.call_bytes + (bytes <= SHORT_CALL_BYTES ? RESERVE_BYTES : 0);
 }
 
-bool gb_run_reserve_bytes(struct gb_cluster *cluster, uint64_t bytes)
+bool gb_node_host_reserve_bytes(struct gb_cluster *cluster, uint64_t bytes)
 {
-    uint64_t limit = gb_run_call_limit(cluster, bytes);
+    uint64_t limit = gb_node_host_call_limit(cluster, bytes);
     uint64_t used = cluster->call_bytes;
     gb_margin_notice(&cluster->margin, bytes);
     do {
@@ -107,10 +108,11 @@ bool gb_run_reserve_bytes(struct gb_cluster *cluster, uint64_t bytes)
     return true;
 }
 
-void gb_run_give_bytes(struct gb_loop *loop, uint64_t bytes)
+void gb_node_host_give_bytes(struct gb_loop *loop, uint64_t bytes)
 {
     if (bytes > 0) {
-        uint64_t used = atomic_fetch_sub(&gb_run_cluster_of(loop->backend)->call_bytes, bytes);
+        uint64_t used =
+            atomic_fetch_sub(&gb_node_host_cluster_of(loop->backend)->call_bytes, bytes);
         GB_ASSERT(used >= bytes);
         gb_retry_notify(loop);
     }
@@ -149,7 +151,7 @@ static void flush_peers(void *arg)
 {
     struct gb_cluster *cluster = arg;
     if (gb_peers_flush(cluster->peers)) {
-        gb_run_wake(cluster); /* a congested peer can take more messages now */
+        gb_node_host_wake(cluster); /* a congested peer can take more messages now */
     }
 }
 
@@ -190,7 +192,7 @@ static void set_members(void *arg, const struct gb_kv_members *members)
 
 static void log_peer_message(void *arg, enum goblin_log_level level, const char *text)
 {
-    gb_run_log(arg, level, text);
+    gb_node_host_log(arg, level, text);
 }
 
 /* Pauses before the node retries a failing disk. Returns false if the node should stop instead. */
@@ -208,7 +210,7 @@ static bool wait_for_disk(void *arg)
 static void log_node_message(void *arg, enum goblin_log_level level, const char *text, bool fatal)
 {
     const struct gb_cluster *cluster = arg;
-    gb_run_log(cluster, level, text);
+    gb_node_host_log(cluster, level, text);
     if (fatal && cluster->node != NULL) {
         _exit(EXIT_FAILED);
     }
@@ -228,8 +230,9 @@ static void on_dial_result(void *arg, uint64_t id, const struct gb_greeting *gre
 {
     struct gb_cluster *cluster = arg;
     if (gb_founding_on_dial_result(&cluster->founding, id, greeting, why == NULL) < 0) {
-        gb_run_log(cluster, GOBLIN_LOG_ERROR,
-                   "cannot record in the node's directory that another cluster has this name");
+        gb_node_host_log(
+            cluster, GOBLIN_LOG_ERROR,
+            "cannot record in the node's directory that another cluster has this name");
     }
 }
 
@@ -250,8 +253,8 @@ static bool on_message(void *arg, const struct gb_sender *from, struct goblin_sl
     struct gb_cluster *cluster = arg;
     gb_margin_notice(&cluster->margin, message.len);
     if (gb_founding_on_message(&cluster->founding, from, message) < 0) {
-        gb_run_log(cluster, GOBLIN_LOG_ERROR,
-                   "cannot record in the node's directory that its cluster exists already");
+        gb_node_host_log(cluster, GOBLIN_LOG_ERROR,
+                         "cannot record in the node's directory that its cluster exists already");
     }
     return !gb_founding_admits(&cluster->founding, message) ||
            gb_node_receive(cluster->node, from, message);
@@ -278,9 +281,9 @@ static void update_founding(struct gb_cluster *cluster)
     char text[512];
     if (cluster->status.commit_index > 1) {
         gb_founding_end(&cluster->founding);
-    } else if (gb_founding_format_warning(&cluster->founding, gb_run_now_ms(), text,
+    } else if (gb_founding_format_warning(&cluster->founding, gb_node_host_now_ms(), text,
                                           sizeof(text))) {
-        gb_run_log(cluster, GOBLIN_LOG_WARN, text);
+        gb_node_host_log(cluster, GOBLIN_LOG_WARN, text);
     }
 }
 
@@ -308,7 +311,7 @@ static void publish_status(struct gb_cluster *cluster)
 static void deliver_events(struct gb_cluster *cluster, bool last)
 {
     struct gb_call *calls = gb_local_call_take_all(cluster, last);
-    gb_node_set_time(cluster->node, gb_run_now_ms(), gb_wall_ms());
+    gb_node_set_time(cluster->node, gb_node_host_now_ms(), gb_wall_ms());
     for (unsigned store = GB_NODE_JOURNAL; store <= GB_NODE_DATA; store++) {
         int result = 0;
         if (gb_helper_thread_poll(&cluster->syncs[store], &result)) {
@@ -355,7 +358,7 @@ static void *run_node(void *arg)
         if (wake->revents != 0) {
             (void)eventfd_read(cluster->wake_fd, &count);
         }
-        int64_t now_ms = gb_run_now_ms();
+        int64_t now_ms = gb_node_host_now_ms();
         last = cluster->stop;
         gb_peers_read(cluster->peers, fds, now_ms);
         deliver_events(cluster, last);
@@ -414,13 +417,13 @@ static int create_node(struct gb_cluster *cluster, struct goblin_error *error)
     const struct gb_layout_plan *plan = &cluster->plan;
     struct gb_node_options options = {
         .host = {cluster, is_connected, can_send, send_message, begin_sync, gb_local_call_complete,
-                 gb_run_is_busy, on_changed, on_entry_applied, set_members, log_node_message,
+                 gb_node_host_is_busy, on_changed, on_entry_applied, set_members, log_node_message,
                  wait_for_disk, now_us, flush_peers, start_job, is_backlogged},
         .journal = cluster->journal,
         .data = cluster->data,
         .data_origin = cluster->data_origin,
         .view = &cluster->view,
-        .now_ms = gb_run_now_ms(),
+        .now_ms = gb_node_host_now_ms(),
         .wall_ms = gb_wall_ms(),
         .election_ms = cluster->options.election_ms,
         .lease_reads = cluster->options.lease_reads,
@@ -492,7 +495,7 @@ static int create_peers(struct gb_cluster *cluster, struct goblin_error *error)
     return rc;
 }
 
-int gb_run_start(struct gb_cluster *cluster, struct goblin_error *error)
+int gb_node_host_start(struct gb_cluster *cluster, struct goblin_error *error)
 {
     static const char *const names[] = {"goblin-journal", "goblin-floor"};
     GB_DEV_ASSERT(!cluster->running && cluster->node == NULL);
@@ -520,11 +523,11 @@ int gb_run_start(struct gb_cluster *cluster, struct goblin_error *error)
     return rc < 0 ? rc : gb_stall_start(cluster);
 }
 
-void gb_run_stop(struct gb_cluster *cluster)
+void gb_node_host_stop(struct gb_cluster *cluster)
 {
     if (cluster->running) {
         cluster->stop = true;
-        gb_run_wake(cluster);
+        gb_node_host_wake(cluster);
         (void)pthread_join(cluster->thread, NULL);
         cluster->running = false;
     }

@@ -1,5 +1,5 @@
-/* Reads the entries of one run: see run_cursor.h. */
-#include "server/redis/collection/run_cursor.h"
+/* Reads the entries of one run: see level_cursor.h. */
+#include "server/redis/collection/level_cursor.h"
 
 #include "base/assert.h"
 #include "base/clock.h"
@@ -14,19 +14,19 @@
 #define POPULAR_ACCESSES  3u
 #define RESIDENT_SHARE    8u /* the engine keeps no object in RAM that needs more of its memory */
 
-int gb_run_compare_names(struct goblin_slice a, struct goblin_slice b)
+int gb_level_compare_names(struct goblin_slice a, struct goblin_slice b)
 {
     int order = a.len > 0 && b.len > 0 ? memcmp(a.data, b.data, gb_min(a.len, b.len)) : 0;
     return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
 }
 
-static bool is_resident(const struct gb_run *run)
+static bool is_resident(const struct gb_level *run)
 {
     return run->bytes != NULL || run->part.info.resident >= run->offset + run->header.size;
 }
 
 /* A node's cache of blocks is small, so the engine keeps whole tables there, as far as it can. */
-static bool prefers_whole(const struct gb_run *run)
+static bool prefers_whole(const struct gb_level *run)
 {
     return run->call->redis->options.is_node &&
            run->part.info.size <= run->call->txn->loop->context->memory_bytes / RESIDENT_SHARE;
@@ -34,38 +34,38 @@ static bool prefers_whole(const struct gb_run *run)
 
 /* The engine keeps only an object in RAM that is read whole. The chance of such a read is set so
  * that they cost the drive no more than the lookups do. */
-static void consider_warming(struct gb_run *run)
+static void consider_warming(struct gb_level *run)
 {
     const struct goblin_info *info = &run->part.info;
-    if (info->size <= GB_RUN_READ_BYTES ||
+    if (info->size <= GB_LEVEL_READ_BYTES ||
         (info->accesses >= POPULAR_ACCESSES && prefers_whole(run) &&
-         gb_rng_mix(gb_clock_ns()) % info->size < GB_RUN_READ_BYTES)) {
+         gb_rng_mix(gb_clock_ns()) % info->size < GB_LEVEL_READ_BYTES)) {
         gb_txn_warm_part(run->call->txn, run->owner, &run->part);
     }
 }
 
-static struct gb_block_source source_of(const struct gb_run *run)
+static struct gb_block_source source_of(const struct gb_level *run)
 {
     const uint64_t seed = (uint64_t)run->part.slot << 32 | run->part.info.flags;
     return (struct gb_block_source){gb_hash_bytes(gb_txn_name(run->owner), seed),
                                     run->part.info.version};
 }
 
-void gb_run_forget(const struct gb_run *run)
+void gb_level_forget(const struct gb_level *run)
 {
     if (run->owner != NULL && !is_resident(run)) {
         gb_block_cache_forget(run->call->redis->blocks, source_of(run), run->part.info.size);
     }
 }
 
-static bool is_in_ram(const struct gb_run *run, uint32_t offset, size_t len)
+static bool is_in_ram(const struct gb_level *run, uint32_t offset, size_t len)
 {
     return is_resident(run) || gb_block_cache_read(run->call->redis->blocks, source_of(run),
                                                    run->offset + offset, NULL, len);
 }
 
 /* Reads the whole blocks around a range, and offers them to the cache. */
-static bool read_from_drive(struct gb_run *run, struct gb_txn_range range, void *to)
+static bool read_from_drive(struct gb_level *run, struct gb_txn_range range, void *to)
 {
     struct gb_txn *txn = run->call->txn;
     if (!gb_txn_require(txn, GB_TXN_ON_WORKER)) {
@@ -78,7 +78,7 @@ static bool read_from_drive(struct gb_run *run, struct gb_txn_range range, void 
     }
     /* A small table is replaced often, and would otherwise need a worker for each of its blocks. */
     const uint64_t unit =
-        run->part.info.size <= SMALL_TABLE_BYTES ? GB_RUN_READ_BYTES : GB_BLOCK_CACHE_BLOCK_BYTES;
+        run->part.info.size <= SMALL_TABLE_BYTES ? GB_LEVEL_READ_BYTES : GB_BLOCK_CACHE_BLOCK_BYTES;
     const uint64_t start = gb_align_down(range.offset, unit);
     const uint64_t end = gb_min(gb_align_up(range.offset + range.len, unit), run->part.info.size);
     if (run->is_merging || is_resident(run) || !gb_txn_try_reserve(txn, end - start + GB_KIB)) {
@@ -97,7 +97,7 @@ static bool read_from_drive(struct gb_run *run, struct gb_txn_range range, void 
     return is_read;
 }
 
-bool gb_run_read(struct gb_run *run, uint32_t offset, void *to, size_t len)
+bool gb_level_read(struct gb_level *run, uint32_t offset, void *to, size_t len)
 {
     struct gb_txn *txn = run->call->txn;
     const struct gb_txn_range range = {run->offset + offset, len, 0};
@@ -113,18 +113,18 @@ bool gb_run_read(struct gb_run *run, uint32_t offset, void *to, size_t len)
            read_from_drive(run, range, to);
 }
 
-void gb_run_copy(struct gb_run_value value, size_t len,
-                 void (*take)(void *arg, struct goblin_slice bytes), void *arg)
+void gb_level_copy(struct gb_level_value value, size_t len,
+                   void (*take)(void *arg, struct goblin_slice bytes), void *arg)
 {
     if (value.run->bytes != NULL) {
         take(arg, (struct goblin_slice){value.run->bytes + value.offset, len});
         return;
     }
     struct gb_txn *txn = value.run->call->txn;
-    void *window = gb_txn_alloc(txn, NULL, gb_min(len, GB_RUN_READ_BYTES));
-    for (uint32_t at = 0; at < len; at += GB_RUN_READ_BYTES) {
-        const struct goblin_slice bytes = {window, gb_min(len - at, GB_RUN_READ_BYTES)};
-        if (gb_run_read(value.run, value.offset + at, window, bytes.len)) {
+    void *window = gb_txn_alloc(txn, NULL, gb_min(len, GB_LEVEL_READ_BYTES));
+    for (uint32_t at = 0; at < len; at += GB_LEVEL_READ_BYTES) {
+        const struct goblin_slice bytes = {window, gb_min(len - at, GB_LEVEL_READ_BYTES)};
+        if (gb_level_read(value.run, value.offset + at, window, bytes.len)) {
             take(arg, bytes);
         }
     }
@@ -133,31 +133,32 @@ void gb_run_copy(struct gb_run_value value, size_t len,
 
 /* ---- the window ----------------------------------------------------------------------------- */
 
-static const struct gb_run_section *section_of(const struct gb_run_cursor *cursor)
+static const struct gb_level_section *section_of(const struct gb_level_cursor *cursor)
 {
     return &cursor->run->header.sections[cursor->order];
 }
 
 /* Reads a table whole once a command's scattered reads have cost more than that. */
-static void count_jump(struct gb_run *run)
+static void count_jump(struct gb_level *run)
 {
     run->jumps++;
-    if (run->jumps == 8 + 2 * run->part.info.size / GB_RUN_READ_BYTES && prefers_whole(run)) {
+    if (run->jumps == 8 + 2 * run->part.info.size / GB_LEVEL_READ_BYTES && prefers_whole(run)) {
         gb_txn_warm_part(run->call->txn, run->owner, &run->part);
     }
 }
 
-static const unsigned char *fill_window(struct gb_run_cursor *cursor, uint32_t offset, uint32_t len)
+static const unsigned char *fill_window(struct gb_level_cursor *cursor, uint32_t offset,
+                                        uint32_t len)
 {
-    struct gb_run *run = cursor->run;
-    struct gb_run_window *window = &cursor->window;
-    const struct gb_run_section *section = section_of(cursor);
-    const uint32_t start = gb_run_entries_at(&run->header, cursor->order) + offset;
-    const uint64_t block_bytes = section->bytes / GB_RUNS_MARKS_MAX + 256;
+    struct gb_level *run = cursor->run;
+    struct gb_level_window *window = &cursor->window;
+    const struct gb_level_section *section = section_of(cursor);
+    const uint32_t start = gb_level_entries_at(&run->header, cursor->order) + offset;
+    const uint64_t block_bytes = section->bytes / GB_LEVELS_MARKS_MAX + 256;
     const bool continues = offset >= window->offset && offset - window->offset < 2 * window->len;
     uint64_t wanted = gb_max(gb_min(block_bytes, RAM_START_BYTES), WINDOW_MIN_BYTES);
     if (continues) {
-        wanted = gb_max(wanted, gb_min(2 * (uint64_t)window->len, GB_RUN_READ_BYTES));
+        wanted = gb_max(wanted, gb_min(2 * (uint64_t)window->len, GB_LEVEL_READ_BYTES));
     }
     if (!is_in_ram(run, start, gb_min(wanted, section->bytes - offset))) {
         wanted = gb_max(wanted, gb_max(block_bytes, DRIVE_MIN_BYTES));
@@ -172,39 +173,40 @@ static const unsigned char *fill_window(struct gb_run_cursor *cursor, uint32_t o
         window->capacity = window->bytes != NULL ? (uint32_t)wanted : 0;
     }
     window->offset = offset;
-    window->len = gb_run_read(run, start, window->bytes, wanted) ? (uint32_t)wanted : 0;
+    window->len = gb_level_read(run, start, window->bytes, wanted) ? (uint32_t)wanted : 0;
     return window->len > 0 ? window->bytes : NULL;
 }
 
 /* Returns `len` bytes of the section, or NULL if the attempt has ended. */
-static inline const unsigned char *view(struct gb_run_cursor *cursor, uint32_t offset, uint32_t len)
+static inline const unsigned char *view(struct gb_level_cursor *cursor, uint32_t offset,
+                                        uint32_t len)
 {
-    const struct gb_run_window *window = &cursor->window;
-    const struct gb_run *run = cursor->run;
+    const struct gb_level_window *window = &cursor->window;
+    const struct gb_level *run = cursor->run;
     GB_DEV_ASSERT(len > 0 && offset + len <= section_of(cursor)->bytes);
     if (run->bytes != NULL) {
-        return run->bytes + gb_run_entries_at(&run->header, cursor->order) + offset;
+        return run->bytes + gb_level_entries_at(&run->header, cursor->order) + offset;
     }
     bool is_inside = offset >= window->offset && offset + len <= window->offset + window->len;
     return is_inside ? window->bytes + (offset - window->offset) : fill_window(cursor, offset, len);
 }
 
-static void read_entry(struct gb_run_cursor *cursor, uint32_t offset)
+static void read_entry(struct gb_level_cursor *cursor, uint32_t offset)
 {
-    struct gb_run_entry *entry = &cursor->entry;
+    struct gb_level_entry *entry = &cursor->entry;
     entry->name.data = NULL;
     if (offset >= section_of(cursor)->bytes) {
         return;
     }
     const uint32_t left = section_of(cursor)->bytes - offset;
-    const uint32_t head_max = (uint32_t)gb_min(left, GB_RUNS_ENTRY_HEAD_MAX);
+    const uint32_t head_max = (uint32_t)gb_min(left, GB_LEVELS_ENTRY_HEAD_MAX);
     const struct goblin_slice encoded = {view(cursor, offset, head_max), head_max};
-    uint32_t head = encoded.data != NULL ? gb_run_decode_head(entry, cursor->order, encoded) : 0;
+    uint32_t head = encoded.data != NULL ? gb_level_decode_head(entry, cursor->order, encoded) : 0;
     if (head == 0 || head + entry->name.len + entry->value.len > left) {
         gb_txn_fail(cursor->run->call->txn, GOBLIN_ECORRUPT);
         return;
     }
-    const bool is_short = entry->value.len <= GB_RUN_SHORT_VALUE_MAX;
+    const bool is_short = entry->value.len <= GB_LEVEL_SHORT_VALUE_MAX;
     const uint32_t value_at = head + (uint32_t)entry->name.len;
     const uint32_t size = value_at + (uint32_t)entry->value.len;
     const unsigned char *bytes = view(cursor, offset, is_short ? size : value_at);
@@ -216,7 +218,7 @@ static void read_entry(struct gb_run_cursor *cursor, uint32_t offset)
     }
 }
 
-void gb_run_next(struct gb_run_cursor *cursor)
+void gb_level_next(struct gb_level_cursor *cursor)
 {
     GB_DEV_ASSERT(cursor->entry.name.data != NULL);
     cursor->below += cursor->entry.effect;
@@ -224,56 +226,56 @@ void gb_run_next(struct gb_run_cursor *cursor)
     read_entry(cursor, cursor->end);
 }
 
-void gb_run_reset(struct gb_run_cursor *cursor)
+void gb_level_reset(struct gb_level_cursor *cursor)
 {
     gb_txn_free(cursor->run->call->txn, cursor->marks);
     gb_txn_free(cursor->run->call->txn, cursor->window.bytes);
-    *cursor = (struct gb_run_cursor){.run = cursor->run, .order = cursor->order};
+    *cursor = (struct gb_level_cursor){.run = cursor->run, .order = cursor->order};
 }
 
 /* ---- the index ------------------------------------------------------------------------------ */
 
 /* Returns the mark at the start of a block; after a failure, one beyond the end. */
-static struct gb_run_mark mark_of(struct gb_run_cursor *cursor, uint32_t block)
+static struct gb_level_mark mark_of(struct gb_level_cursor *cursor, uint32_t block)
 {
-    struct gb_run *run = cursor->run;
+    struct gb_level *run = cursor->run;
     GB_ASSERT(block <= section_of(cursor)->marks);
     if (block == 0) {
-        return (struct gb_run_mark){0};
+        return (struct gb_level_mark){0};
     }
-    const uint32_t start = gb_run_marks_at(&run->header, cursor->order);
+    const uint32_t start = gb_level_marks_at(&run->header, cursor->order);
     if (run->bytes == NULL && cursor->marks == NULL) {
-        const size_t len = (size_t)section_of(cursor)->marks * GB_RUNS_MARK_BYTES;
+        const size_t len = (size_t)section_of(cursor)->marks * GB_LEVELS_MARK_BYTES;
         cursor->marks = gb_txn_alloc(run->call->txn, &run->call->heap, len);
-        gb_run_read(run, start, cursor->marks, len);
+        gb_level_read(run, start, cursor->marks, len);
     }
     const unsigned char *marks = run->bytes != NULL ? run->bytes + start : cursor->marks;
     return gb_txn_is_running(run->call->txn)
-               ? gb_run_decode_mark(marks + (size_t)(block - 1) * GB_RUNS_MARK_BYTES)
-               : (struct gb_run_mark){.offset = UINT32_MAX};
+               ? gb_level_decode_mark(marks + (size_t)(block - 1) * GB_LEVELS_MARK_BYTES)
+               : (struct gb_level_mark){.offset = UINT32_MAX};
 }
 
-void gb_run_rewind(struct gb_run_cursor *cursor, uint32_t block)
+void gb_level_rewind(struct gb_level_cursor *cursor, uint32_t block)
 {
-    const struct gb_run_mark mark = mark_of(cursor, block);
+    const struct gb_level_mark mark = mark_of(cursor, block);
     cursor->below = mark.below;
     cursor->passed_key = mark.key;
     read_entry(cursor, mark.offset);
 }
 
-static bool is_at_most(const struct gb_run_cursor *cursor, const struct gb_run_entry *target)
+static bool is_at_most(const struct gb_level_cursor *cursor, const struct gb_level_entry *target)
 {
-    return cursor->entry.name.data != NULL && gb_run_compare(&cursor->entry, target) <= 0;
+    return cursor->entry.name.data != NULL && gb_level_compare(&cursor->entry, target) <= 0;
 }
 
-uint32_t gb_run_find_block(struct gb_run_cursor *cursor, const struct gb_run_entry *target)
+uint32_t gb_level_find_block(struct gb_level_cursor *cursor, const struct gb_level_entry *target)
 {
     uint32_t low = 0;
     for (uint32_t high = section_of(cursor)->marks; low < high;) {
         const uint32_t middle = high - (high - low) / 2;
         const uint64_t key = mark_of(cursor, middle).key;
         if (key == target->key) {
-            gb_run_rewind(cursor, middle); /* only the entry has the name */
+            gb_level_rewind(cursor, middle); /* only the entry has the name */
         }
         if (key < target->key || (key == target->key && is_at_most(cursor, target))) {
             low = middle;
@@ -286,37 +288,37 @@ uint32_t gb_run_find_block(struct gb_run_cursor *cursor, const struct gb_run_ent
 
 /* Moves to the next entry, and then past those with a lower key that are at hand. A lookup passes
  * hundreds in a large run, and needs only their heads. */
-static void skip_below(struct gb_run_cursor *cursor, uint64_t key)
+static void skip_below(struct gb_level_cursor *cursor, uint64_t key)
 {
-    const struct gb_run *run = cursor->run;
-    const struct gb_run_window *window = &cursor->window;
+    const struct gb_level *run = cursor->run;
+    const struct gb_level_window *window = &cursor->window;
     const bool is_whole = run->bytes != NULL;
     const unsigned char *bytes =
-        is_whole ? run->bytes + gb_run_entries_at(&run->header, cursor->order) : window->bytes;
+        is_whole ? run->bytes + gb_level_entries_at(&run->header, cursor->order) : window->bytes;
     const uint32_t start = is_whole ? 0 : window->offset;
     const uint32_t len = is_whole ? section_of(cursor)->bytes : window->len;
     GB_DEV_ASSERT(cursor->entry.name.data != NULL && cursor->end >= start);
-    struct gb_run_skipped skipped = {.effects = cursor->entry.effect, .key = cursor->entry.key};
+    struct gb_level_skipped skipped = {.effects = cursor->entry.effect, .key = cursor->entry.key};
     const uint32_t at = cursor->end - start;
     if (at < len) {
-        gb_run_skip(&skipped, cursor->order, (struct goblin_slice){bytes + at, len - at}, key);
+        gb_level_skip(&skipped, cursor->order, (struct goblin_slice){bytes + at, len - at}, key);
     }
     cursor->below += skipped.effects;
     cursor->passed_key = skipped.key;
     read_entry(cursor, cursor->end + skipped.bytes);
 }
 
-void gb_run_seek(struct gb_run_cursor *cursor, const struct gb_run_entry *target)
+void gb_level_seek(struct gb_level_cursor *cursor, const struct gb_level_entry *target)
 {
     GB_DEV_ASSERT(target != &cursor->entry);
-    const uint32_t block = gb_run_find_block(cursor, target);
+    const uint32_t block = gb_level_find_block(cursor, target);
     /* Sorted lookups continue where the last one has ended. */
     bool is_past_start =
         cursor->entry.name.data != NULL && cursor->end > mark_of(cursor, block).offset;
     if (!is_past_start || !(cursor->passed_key < target->key || is_at_most(cursor, target))) {
-        gb_run_rewind(cursor, block);
+        gb_level_rewind(cursor, block);
     }
-    while (cursor->entry.name.data != NULL && gb_run_compare(&cursor->entry, target) < 0) {
+    while (cursor->entry.name.data != NULL && gb_level_compare(&cursor->entry, target) < 0) {
         skip_below(cursor, target->key);
     }
 }
