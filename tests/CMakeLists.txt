@@ -165,7 +165,7 @@ target_link_options(engine_page_sizes PRIVATE
     LINKER:--wrap=gb_huge_page_bytes,--wrap=gb_huge_pages_are_enabled)
 goblin_tests(unit/proto/test_*.c proto unit)
 goblin_tests(unit/server/test_*.c server unit)
-target_link_options(server_allowance PRIVATE
+target_link_options(server_buffer_limit PRIVATE
     LINKER:--wrap=getsockopt,--wrap=setsockopt,--wrap=ioctl,--wrap=gb_loop_arm
     LINKER:--wrap=gb_tcp_state_read)
 goblin_tests(unit/client/test_*.c client unit)
