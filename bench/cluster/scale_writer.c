@@ -99,7 +99,7 @@ static void *send_all(void *arg)
 {
     struct gb_scale_sender *sender = arg;
     const struct gb_cbench_system *system = sender->run->nodes->system;
-    struct gb_pace pace = {.started_ns = gb_clock_ns(), .per_s = sender->writer->per_s};
+    struct gb_bench_pace pace = {.started_ns = gb_clock_ns(), .per_s = sender->writer->per_s};
     sender->until_ns = gb_scale_deadline(sender->run);
     do {
         for (; has_more(sender) && sender->free_slots != NULL &&

@@ -50,7 +50,7 @@ struct gb_kv_config {
 /* Receives one entry. `key` and `value` are valid only until the callback returns. */
 typedef void (*gb_kv_entry_fn)(void *arg, struct gb_kv_bytes key, struct gb_kv_bytes value);
 
-struct gb_kv_range {
+struct gb_kv_engine_range {
     /* The range begins with the first key >= `from` or, in reverse, with the last key <= `from`. */
     struct gb_kv_bytes from;
     unsigned count; /* maximum number of entries, up to GB_KV_BATCH_MAX */
@@ -83,7 +83,8 @@ struct gb_kv_ops {
 
     /* Passes the entries of the range to `entry`, in the range's order, and returns their
      * number. */
-    int (*scan)(void *session, const struct gb_kv_range *range, gb_kv_entry_fn entry, void *arg);
+    int (*scan)(void *session, const struct gb_kv_engine_range *range, gb_kv_entry_fn entry,
+                void *arg);
 
     /* Starts all outstanding writes and, if the engine can detect their end, waits for them, but
      * not beyond `until_ns` (CLOCK_MONOTONIC). NULL if the engine has no such call. */

@@ -334,7 +334,7 @@ static int on_scan_chunk(void *arg, struct goblin_slice key, const struct goblin
     return 0;
 }
 
-static int kv_scan(void *arg, const struct gb_kv_range *range, gb_kv_entry_fn entry,
+static int kv_scan(void *arg, const struct gb_kv_engine_range *range, gb_kv_entry_fn entry,
                    void *entry_arg)
 {
     struct session *session = arg;

@@ -199,7 +199,7 @@ static int kv_get(void *session, struct gb_kv_bytes key, gb_kv_entry_fn entry, v
  * `from`, so a reverse range steps back by one if that key is greater, or starts at the last key if
  * there is no such key. */
 static void seek_range_start(const struct leveldb_calls *calls, void *iterator,
-                             const struct gb_kv_range *range)
+                             const struct gb_kv_engine_range *range)
 {
     calls->iter_seek(iterator, range->from.data, range->from.len);
     if (!range->reverse) {
@@ -216,7 +216,8 @@ static void seek_range_start(const struct leveldb_calls *calls, void *iterator,
     }
 }
 
-static int kv_scan(void *session, const struct gb_kv_range *range, gb_kv_entry_fn entry, void *arg)
+static int kv_scan(void *session, const struct gb_kv_engine_range *range, gb_kv_entry_fn entry,
+                   void *arg)
 {
     struct leveldb_kv *leveldb = session;
     const struct leveldb_calls *calls = &leveldb->calls;

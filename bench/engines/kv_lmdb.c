@@ -268,7 +268,7 @@ static int kv_get(void *arg, struct gb_kv_bytes key, gb_kv_entry_fn entry, void 
 
 /* Positions the cursor at the first entry of the range and stores that entry in *key and *value.
  * Returns 0, NOT_FOUND if the range is empty, or another LMDB error code. */
-static int seek_range_start(const struct session *session, const struct gb_kv_range *range,
+static int seek_range_start(const struct session *session, const struct gb_kv_engine_range *range,
                             struct lmdb_value *key, struct lmdb_value *value)
 {
     const struct lmdb_calls *calls = &session->lmdb->calls;
@@ -289,7 +289,7 @@ static int seek_range_start(const struct session *session, const struct gb_kv_ra
     return code;
 }
 
-static int kv_scan(void *arg, const struct gb_kv_range *range, gb_kv_entry_fn entry,
+static int kv_scan(void *arg, const struct gb_kv_engine_range *range, gb_kv_entry_fn entry,
                    void *entry_arg)
 {
     struct session *session = arg;

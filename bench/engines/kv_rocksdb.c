@@ -218,7 +218,8 @@ static int kv_multiget(void *session, const struct gb_kv_bytes *keys, unsigned c
     return rc < 0 ? rc : found;
 }
 
-static int kv_scan(void *session, const struct gb_kv_range *range, gb_kv_entry_fn entry, void *arg)
+static int kv_scan(void *session, const struct gb_kv_engine_range *range, gb_kv_entry_fn entry,
+                   void *arg)
 {
     struct rocksdb_kv *rocksdb = session;
     const struct gb_rocksdb_api *calls = &rocksdb->base.api;

@@ -214,7 +214,7 @@ static int wait_child(pid_t pid, struct goblin_error *error)
 static int run_task(const struct column *column, const struct gb_kv_task *task,
                     struct goblin_error *error)
 {
-    struct gb_kv_result *result = &column->shared->result;
+    struct gb_kv_step_result *result = &column->shared->result;
     pid_t parent = getpid();
     /* This code remains if the child exits before it starts the task. */
     result->code = -ECHILD;
@@ -321,7 +321,7 @@ static void name_build(struct gb_kv_row *row, const struct kv *kv, const struct 
 static void add_row(struct kv *kv, const struct column *column, enum gb_kv_workload workload,
                     size_t step)
 {
-    const struct gb_kv_result *result = &column->shared->result;
+    const struct gb_kv_step_result *result = &column->shared->result;
     struct gb_kv_row *row = &kv->rows[kv->row_count++];
     *row = (struct gb_kv_row){
         .engine = column->ops->name,

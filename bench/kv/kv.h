@@ -114,7 +114,7 @@ struct gb_kv_row {
     uint64_t memory_bytes;
     /* The cgroup's limit for engine and page cache together; 0: no limit. */
     uint64_t page_cache_bytes;
-    struct gb_kv_result result;
+    struct gb_kv_step_result result;
 };
 
 /* Returns whether the row is invalid: the engine returned wrong bytes or versions, or lost

@@ -14,13 +14,13 @@ static double ratio(uint64_t part, uint64_t whole)
     return whole ? (double)part / (double)whole : 0;
 }
 
-static double per_second(const struct gb_kv_result *result)
+static double per_second(const struct gb_kv_step_result *result)
 {
     return result->seconds > 0 ? (double)result->ops / result->seconds : 0;
 }
 
 /* Returns the microseconds of CPU time per operation. */
-static double cpu_us(const struct gb_kv_result *result)
+static double cpu_us(const struct gb_kv_step_result *result)
 {
     static const double us_per_s = 1e6;
     return result->ops ? result->cpu_s * us_per_s / (double)result->ops : 0;
@@ -28,7 +28,7 @@ static double cpu_us(const struct gb_kv_result *result)
 
 static void json_row(struct gb_json *json, const struct gb_kv_row *row)
 {
-    const struct gb_kv_result *result = &row->result;
+    const struct gb_kv_step_result *result = &row->result;
     gb_json_object(json, NULL);
     gb_json_string(json, "engine", row->engine);
     gb_json_string(json, "version", row->version);
@@ -134,7 +134,7 @@ void gb_kv_report_print(const struct gb_kv_row *rows, size_t count, FILE *out)
 {
     for (size_t i = 0; i < count; i++) {
         const struct gb_kv_row *row = &rows[i];
-        const struct gb_kv_result *result = &row->result;
+        const struct gb_kv_step_result *result = &row->result;
         if (i == 0 || rows[i - 1].workload != row->workload) {
             fprintf(out, "%s%-6s %-14s %-13s %-18s %11s %9s %9s %10s %8s %7s %7s %8s\n",
                     i ? "\n" : "", gb_kv_workload_names[row->workload], "step", "engine", "version",

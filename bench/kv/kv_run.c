@@ -31,7 +31,7 @@ static const double ns_per_s = 1e9;
 /* The state of the running task. */
 struct task {
     const struct gb_kv_task *spec;
-    struct gb_kv_result *result;
+    struct gb_kv_step_result *result;
     struct gb_kv_run run;
     /* The value of written_bytes() when the measurement began. */
     uint64_t written_before;
@@ -140,7 +140,7 @@ static int pool_run(struct pool *pool)
 
 /* ---- measuring ------------------------------------------------------------------------------ */
 
-static void add_verify_errors(struct gb_kv_result *result, const struct gb_kv_thread *thread)
+static void add_verify_errors(struct gb_kv_step_result *result, const struct gb_kv_thread *thread)
 {
     result->wrong += thread->wrong;
     result->stale += thread->stale;
@@ -149,7 +149,7 @@ static void add_verify_errors(struct gb_kv_result *result, const struct gb_kv_th
 
 /* Merges the threads' counters and latencies into `result`. The background writer contributes only
  * its puts and verification errors. */
-static void collect_results(struct gb_kv_result *result, const struct pool *pool)
+static void collect_results(struct gb_kv_step_result *result, const struct pool *pool)
 {
     static const double ns_per_us = 1e3;
     static const double ns_per_ms = 1e6;
@@ -188,7 +188,7 @@ static void collect_results(struct gb_kv_result *result, const struct pool *pool
  * performance figures only if `is_measured`, but verification errors always. */
 static int run_threads(struct task *task, double seconds, bool is_measured)
 {
-    struct gb_kv_result *result = task->result;
+    struct gb_kv_step_result *result = task->result;
     struct pool pool;
     int rc = pool_init(&pool, task);
     if (rc < 0) {
@@ -247,7 +247,7 @@ static int warm_up(struct task *task)
 static int wait_until_settled(struct task *task)
 {
     const struct timespec pause = {.tv_nsec = QUIET_POLL_NS};
-    struct gb_kv_result *result = task->result;
+    struct gb_kv_step_result *result = task->result;
     uint64_t started_ns = gb_clock_ns();
     uint64_t until_ns = started_ns + (uint64_t)(task->spec->settle_s * ns_per_s);
     int rc = 0;
@@ -306,7 +306,7 @@ static int execute_task(struct task *task)
 
 void gb_kv_task_run(const struct gb_kv_task *spec)
 {
-    struct gb_kv_result *result = &spec->shared->result;
+    struct gb_kv_step_result *result = &spec->shared->result;
     struct task task = {.spec = spec, .result = result, .run = {.task = spec}};
     memset(result, 0, sizeof(*result));
     pthread_mutex_init(&task.run.insert_lock, NULL);

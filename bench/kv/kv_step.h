@@ -59,7 +59,7 @@ extern const struct gb_kv_step gb_kv_step_check;
 /* Returns the step with the given name, or NULL. */
 const struct gb_kv_step *gb_kv_step_find(const char *name, size_t len);
 
-struct gb_kv_result {
+struct gb_kv_step_result {
     int code; /* 0, or a negative code that `error` describes */
     struct goblin_error error;
     struct gb_peer peer;
@@ -92,7 +92,7 @@ struct gb_kv_shared {
     uint64_t capacity; /* length of `versions` */
     /* Keys [0, keys) exist; writers store with release, readers load with acquire. */
     _Atomic uint64_t keys;
-    struct gb_kv_result result;
+    struct gb_kv_step_result result;
     struct gb_churn_versions versions[];
 };
 

@@ -234,7 +234,7 @@ static int read_range(struct gb_kv_thread *thread, uint64_t number, unsigned cou
     }
     /* Request only as many entries as are known to exist, because concurrent inserts may append
      * more. */
-    const struct gb_kv_range range = {
+    const struct gb_kv_engine_range range = {
         .from = {key, task->values->key_len}, .count = expected.count, .reverse = reverse};
     return finish_read(&expected,
                        task->ops->scan(thread->session, &range, verify_entry, &expected));
@@ -338,7 +338,7 @@ static int run_operation(struct gb_kv_thread *thread, uint64_t i)
 static int run_background_writer(struct gb_kv_thread *thread)
 {
     const struct gb_kv_values *values = thread->run->task->values;
-    struct gb_pace pace = {.started_ns = gb_clock_ns(), .per_s = thread->write_rate};
+    struct gb_bench_pace pace = {.started_ns = gb_clock_ns(), .per_s = thread->write_rate};
     int rc = 0;
     while (rc == 0) {
         (void)gb_pace_wait(&pace, thread->until_ns);

@@ -74,7 +74,7 @@ struct gb_net_thread {
     _Atomic uint64_t *next;
     uint64_t limit; /* the first position not to use; UINT64_MAX: no limit */
     unsigned number;
-    struct gb_pace pace; /* schedules the requests of an open loop */
+    struct gb_bench_pace pace; /* schedules the requests of an open loop */
     struct gb_rng rng;
     struct gb_payload_window window;
     unsigned char *in; /* receive buffer of GB_NET_IN_BYTES */

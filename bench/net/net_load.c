@@ -354,7 +354,7 @@ static void set_times(struct generator *generator)
         thread->last_reply_ns = thread->count_from_ns;
         /* The threads share one sequence of due times: with n threads, thread i issues requests i,
          * i + n, i + 2n and so on. */
-        thread->pace = (struct gb_pace){
+        thread->pace = (struct gb_bench_pace){
             .started_ns = now_ns,
             .per_s = load->rate_per_s,
             .taken = i,

@@ -88,8 +88,8 @@ struct gb_net_load {
     void *boundary_arg;
 };
 
-/* The counters and latency histograms ("counters") of one or more runs; about 230 KiB. Latencies are
- * in nanoseconds since the request was due. Only `errors` and `wrong` include the warm-up. */
+/* The counters and latency histograms ("counters") of one or more runs; about 230 KiB. Latencies
+ * are in nanoseconds since the request was due. Only `errors` and `wrong` include the warm-up. */
 struct gb_net_counters {
     uint64_t requests; /* requests with a complete reply */
     uint64_t asked;    /* keys requested by gets */

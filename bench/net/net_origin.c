@@ -103,7 +103,8 @@ static bool send_head(int fd, const struct response *response, int flags)
 static bool send_body(struct connection *connection, const struct response *response)
 {
     uint64_t end = response->range.first + response->range.len;
-    struct gb_pace pace = {.started_ns = (uint64_t)gb_now_ns(), .per_s = response->bytes_per_s};
+    struct gb_bench_pace pace = {.started_ns = (uint64_t)gb_now_ns(),
+                                 .per_s = response->bytes_per_s};
     bool ok = true;
     for (uint64_t at = response->range.first; at < end && ok; at += PIECE_BYTES) {
         uint64_t len = gb_min(end - at, PIECE_BYTES);

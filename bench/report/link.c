@@ -6,10 +6,10 @@
 
 __extension__ typedef unsigned __int128 wide;
 
-void gb_link_init(struct gb_link *link, uint64_t rate_bps)
+void gb_link_init(struct gb_link_model *link, uint64_t rate_bps)
 {
     GB_ASSERT(rate_bps != 0);
-    *link = (struct gb_link){.rate_bps = rate_bps};
+    *link = (struct gb_link_model){.rate_bps = rate_bps};
 }
 
 /* Returns the time to transmit `bytes`, rounded up to whole nanoseconds. Large sizes need 128-bit
@@ -29,7 +29,7 @@ uint64_t gb_link_chunk_end_ns(uint64_t rate_bps, struct gb_chunk chunk, uint64_t
     return gb_max(chunk.ready_ns, previous_end_ns) + wire_ns(chunk.bytes, rate_bps);
 }
 
-void gb_link_add(struct gb_link *link, const struct gb_chunk *chunks, size_t count,
+void gb_link_add(struct gb_link_model *link, const struct gb_chunk *chunks, size_t count,
                  uint64_t storage_ns)
 {
     uint64_t end = count == 0 ? storage_ns : 0;
@@ -43,7 +43,7 @@ void gb_link_add(struct gb_link *link, const struct gb_chunk *chunks, size_t cou
     link->total_ns += end;
 }
 
-int64_t gb_link_overlap_ns(const struct gb_link *link)
+int64_t gb_link_overlap_ns(const struct gb_link_model *link)
 {
     return (int64_t)(link->storage_ns + link->wire_ns - link->total_ns);
 }
@@ -53,12 +53,12 @@ static double mib_s(uint64_t bytes, uint64_t ns)
     return ns == 0 ? 0 : (double)bytes / (double)GB_MIB / ((double)ns / 1e9);
 }
 
-double gb_link_mib_s(const struct gb_link *link)
+double gb_link_mib_s(const struct gb_link_model *link)
 {
     return mib_s(link->bytes, link->total_ns);
 }
 
-double gb_link_wire_mib_s(const struct gb_link *link)
+double gb_link_wire_mib_s(const struct gb_link_model *link)
 {
     return (double)link->rate_bps / 8 / (double)GB_MIB;
 }

@@ -22,7 +22,7 @@ struct gb_chunk {
 };
 
 /* Totals over all requests added so far. */
-struct gb_link {
+struct gb_link_model {
     uint64_t rate_bps;
     uint64_t requests;
     uint64_t bytes;
@@ -33,7 +33,7 @@ struct gb_link {
 };
 
 /* Initializes an empty link. `rate_bps`, in bits per second, must not be 0. */
-void gb_link_init(struct gb_link *link, uint64_t rate_bps);
+void gb_link_init(struct gb_link_model *link, uint64_t rate_bps);
 
 /* Returns the time at which `chunk` has been sent, if the previous one ended at
  * `previous_end_ns`. */
@@ -41,11 +41,11 @@ uint64_t gb_link_chunk_end_ns(uint64_t rate_bps, struct gb_chunk chunk, uint64_t
 
 /* Adds one request; `storage_ns` is its measured time to completion. A request without chunks (an
  * empty value or a miss) takes only its storage time. */
-void gb_link_add(struct gb_link *link, const struct gb_chunk *chunks, size_t count,
+void gb_link_add(struct gb_link_model *link, const struct gb_chunk *chunks, size_t count,
                  uint64_t storage_ns);
 
-int64_t gb_link_overlap_ns(const struct gb_link *link);
-double gb_link_mib_s(const struct gb_link *link);      /* throughput: bytes over total time */
-double gb_link_wire_mib_s(const struct gb_link *link); /* the link's rate in MiB/s */
+int64_t gb_link_overlap_ns(const struct gb_link_model *link);
+double gb_link_mib_s(const struct gb_link_model *link);      /* throughput: bytes over total time */
+double gb_link_wire_mib_s(const struct gb_link_model *link); /* the link's rate in MiB/s */
 
 #endif

@@ -93,7 +93,7 @@ static void write_latency(struct gb_json *json, const char *name, const struct g
     gb_json_end(json);
 }
 
-static void write_link(struct gb_json *json, const struct gb_link *link)
+static void write_link(struct gb_json *json, const struct gb_link_model *link)
 {
     gb_json_object(json, "link");
     gb_json_unsigned(json, "rate_bps", link->rate_bps);

@@ -65,7 +65,7 @@ struct gb_engine_result {
     uint64_t promotions;         /* extra: objects promoted by adaptive residency while replaying */
     uint64_t arena_moved_bytes;  /* extra: bytes moved within the arena while replaying */
     double second_half_seconds;  /* extra: replay time of the schedule's second half */
-    struct gb_link link;
+    struct gb_link_model link;
     const struct gb_rss_sample *rss; /* borrowed; may be NULL */
     size_t rss_count;
 };

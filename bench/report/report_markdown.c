@@ -123,7 +123,7 @@ static void write_resources(FILE *file, const struct gb_report *report)
 static void write_link(FILE *file, const struct gb_report *report)
 {
     char rate[GB_UNITS_TEXT];
-    const struct gb_link *first = &report->engines[0].link;
+    const struct gb_link_model *first = &report->engines[0].link;
     if (first->rate_bps == 0) {
         return;
     }
@@ -134,7 +134,7 @@ static void write_link(FILE *file, const struct gb_report *report)
                        gb_units_format_rate(rate, sizeof(rate), first->rate_bps),
                        gb_link_wire_mib_s(first));
     for (size_t i = 0; i < report->engine_count; i++) {
-        const struct gb_link *link = &report->engines[i].link;
+        const struct gb_link_model *link = &report->engines[i].link;
         (void)fprintf(file, "| %s | %.3f | %.3f | %.3f | %.3f | %.2f | %.2f %% |\n",
                       report->engines[i].name, (double)link->storage_ns / 1e9,
                       (double)link->wire_ns / 1e9, (double)gb_link_overlap_ns(link) / 1e9,

@@ -84,7 +84,7 @@ static int write_data(const struct gb_simulation *simulation, const char *direct
         bool is_wire = e == simulation->engine_count;
         (void)fprintf(file, "\"%s\"\n", is_wire ? "wire" : simulation->engines[e].name);
         for (size_t i = 1; i < simulation->rate_count; i++) {
-            const struct gb_link *link = &simulation->engines[is_wire ? 0 : e].links[i];
+            const struct gb_link_model *link = &simulation->engines[is_wire ? 0 : e].links[i];
             (void)fprintf(file, "%.3f %.3f\n", (double)link->rate_bps / 1e6,
                           is_wire ? gb_link_wire_mib_s(link) : gb_link_mib_s(link));
         }

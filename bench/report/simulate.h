@@ -24,7 +24,8 @@ enum {
 
 struct gb_simulate_engine {
     char name[GB_READ_ENGINE_MAX];
-    struct gb_link links[GB_SIMULATE_RATES_MAX]; /* one for each rate, in the order of rates_bps */
+    struct gb_link_model
+        links[GB_SIMULATE_RATES_MAX]; /* one for each rate, in the order of rates_bps */
 };
 
 struct gb_simulation {

@@ -77,14 +77,14 @@ static int parse_options(struct simulate_options *options, int argc, char **argv
 static void print_table(const struct gb_simulation *simulation)
 {
     char rate[GB_UNITS_TEXT];
-    const struct gb_link *first = &simulation->engines[0].links[0];
+    const struct gb_link_model *first = &simulation->engines[0].links[0];
     (void)printf("idealised link at %s; the wire's own limit is %.2f MiB/s\n\n",
                  gb_units_format_rate(rate, sizeof(rate), simulation->rates_bps[0]),
                  gb_link_wire_mib_s(first));
     (void)printf("%-18s %12s %12s %12s %12s %8s %12s %9s %7s\n", "engine", "requests", "storage s",
                  "wire s", "overlap s", "of wire", "total s", "MiB/s", "limit");
     for (size_t i = 0; i < simulation->engine_count; i++) {
-        const struct gb_link *link = &simulation->engines[i].links[0];
+        const struct gb_link_model *link = &simulation->engines[i].links[0];
         char requests[GB_UNITS_TEXT];
         double overlap_s = (double)gb_link_overlap_ns(link) / 1e9;
         double wire_s = (double)link->wire_ns / 1e9;
@@ -105,7 +105,7 @@ static int print_json(const struct gb_simulation *simulation)
     gb_json_unsigned(&json, "rate_bps", simulation->rates_bps[0]);
     gb_json_array(&json, "engines");
     for (size_t i = 0; i < simulation->engine_count; i++) {
-        const struct gb_link *link = &simulation->engines[i].links[0];
+        const struct gb_link_model *link = &simulation->engines[i].links[0];
         gb_json_object(&json, NULL);
         gb_json_string(&json, "name", simulation->engines[i].name);
         gb_json_unsigned(&json, "requests", link->requests);

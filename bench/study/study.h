@@ -68,13 +68,14 @@ int gb_study_options_parse(struct gb_study_options *options, int argc, char **ar
 
 /* ---- measurements of one engine ------------------------------------------------------------- */
 
-/* The counters (the "counters") in which the parent process accumulates one engine's measurements. */
+/* The counters (the "counters") in which the parent process accumulates one engine's
+ * measurements. */
 struct gb_study_counters {
     struct gb_histogram first; /* ns to the first byte of each hit; `last` is to the last byte */
     struct gb_histogram last;
     struct gb_histogram disk_first; /* the same two for the hits that needed the device */
     struct gb_histogram disk_last;
-    struct gb_link link;
+    struct gb_link_model link;
     uint64_t total_ns;
     /* The part of total_ns spent in the second half of the schedule. */
     uint64_t second_half_ns;

@@ -9,7 +9,7 @@
 
 enum { SECOND_NS = 1000 * 1000 * 1000 };
 
-uint64_t gb_pace_due_ns(const struct gb_pace *pace)
+uint64_t gb_pace_due_ns(const struct gb_bench_pace *pace)
 {
     if (pace->per_s == 0) {
         return pace->started_ns;
@@ -19,7 +19,7 @@ uint64_t gb_pace_due_ns(const struct gb_pace *pace)
     return pace->started_ns + seconds * SECOND_NS + (uint64_t)(rest * SECOND_NS);
 }
 
-uint64_t gb_pace_wait(const struct gb_pace *pace, uint64_t end_ns)
+uint64_t gb_pace_wait(const struct gb_bench_pace *pace, uint64_t end_ns)
 {
     uint64_t now_ns = gb_clock_ns();
     uint64_t due_ns = gb_pace_due_ns(pace);

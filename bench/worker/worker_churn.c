@@ -139,7 +139,7 @@ static void *overwriter_run(void *arg)
 {
     struct overwriter *overwriter = arg;
     struct gb_churn_store *store = overwriter->state->worker->churn;
-    struct gb_pace pace = {.started_ns = gb_clock_ns(), .per_s = store->write_rate};
+    struct gb_bench_pace pace = {.started_ns = gb_clock_ns(), .per_s = store->write_rate};
     struct gb_churn_operation operation;
     while (gb_pace_wait(&pace, overwriter->end_ns), gb_clock_ns() < overwriter->end_ns) {
         int rc = overwrite(overwriter, &operation);
@@ -270,7 +270,7 @@ static int read_until(struct gb_worker_state *state, struct gb_churn_counters *c
                       uint64_t end_ns, struct gb_rng *rng)
 {
     struct gb_churn_store *store = state->worker->churn;
-    struct gb_pace pace = {.started_ns = gb_clock_ns(), .per_s = store->read_rate};
+    struct gb_bench_pace pace = {.started_ns = gb_clock_ns(), .per_s = store->read_rate};
     struct reading reading;
     int rc = gb_samples_init(&reading.samples);
     while (rc >= 0) {

@@ -94,7 +94,7 @@ char (&GOBLIN_LITERAL_NEEDS_AN_ARRAY(const T (&)[N]))[N * sizeof(T)];
     (sizeof(text) + 0 * sizeof(struct {                                                            \
                         int goblin_literal_needs_an_array_so_use_goblin_string                     \
                             : __builtin_types_compatible_p(__typeof__(text),                       \
-                                                           __typeof__(1 ? (text) : (text)))        \
+                                                           __typeof__((text) + 0))                 \
                               ? -1                                                                 \
                               : 1;                                                                 \
                     }))

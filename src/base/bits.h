@@ -1,6 +1,6 @@
 /*
- * Integer helpers for all modules: size units, alignment, minimum and maximum, and unaligned
- * little-endian loads and stores.
+ * Integer helpers for all modules: size units, alignment, comparison, minimum and maximum, and
+ * unaligned little-endian loads and stores.
  */
 #ifndef GB_BASE_BITS_H
 #define GB_BASE_BITS_H
@@ -23,6 +23,31 @@ static inline uint64_t gb_align_up(uint64_t value, uint64_t alignment)
 static inline uint64_t gb_align_down(uint64_t value, uint64_t alignment)
 {
     return value & ~(alignment - 1);
+}
+
+/* These return -1, 0 or 1 if `a` is below, equal to or above `b`, as qsort expects. */
+static inline int gb_order_u64(uint64_t a, uint64_t b)
+{
+    if (a < b) {
+        return -1;
+    }
+    return a > b ? 1 : 0;
+}
+
+static inline int gb_order_i64(int64_t a, int64_t b)
+{
+    if (a < b) {
+        return -1;
+    }
+    return a > b ? 1 : 0;
+}
+
+static inline int gb_order_double(double a, double b)
+{
+    if (a < b) {
+        return -1;
+    }
+    return a > b ? 1 : 0;
 }
 
 static inline uint64_t gb_min(uint64_t a, uint64_t b)

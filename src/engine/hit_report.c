@@ -1,5 +1,6 @@
 /*
- * Turns the sample of keys (core/access/key_sample.h) and the store's counters into goblin_hit_report.
+ * Turns the sample of keys (core/access/key_sample.h) and the store's counters into
+ * goblin_hit_report.
  *
  * Problem: The sample's counts are noisy, and describe LRU caches. The report must agree with the
  * exact counters, describe this cache, and follow a workload that changes.

@@ -365,7 +365,7 @@ void gb_maintenance_tick(struct goblin *store)
 /* Sleeps until one of the `wanted` wake bits is set, the store stops, or `ns` have passed. Clears
  * and returns the wanted bits that were set. The timeout uses the monotonic clock, because the wall
  * clock may be set back. */
-static uint32_t wait_round(struct goblin *store, struct gb_worker *worker, uint32_t wanted,
+static uint32_t wait_round(struct goblin *store, struct gb_store_thread *worker, uint32_t wanted,
                            int64_t ns)
 {
     int64_t until_ns = gb_now_ns() + ns;
@@ -505,7 +505,7 @@ static void *run_warmer(void *arg)
     return NULL;
 }
 
-static int start_worker(struct gb_worker *worker, struct goblin *store, void *(*work)(void *),
+static int start_worker(struct gb_store_thread *worker, struct goblin *store, void *(*work)(void *),
                         const char *name)
 {
     GB_DEV_ASSERT(!worker->running);
@@ -514,7 +514,7 @@ static int start_worker(struct gb_worker *worker, struct goblin *store, void *(*
     return rc;
 }
 
-static void join_worker(struct gb_worker *worker)
+static void join_worker(struct gb_store_thread *worker)
 {
     if (worker->running) {
         (void)pthread_join(worker->thread, NULL);

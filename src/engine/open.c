@@ -279,8 +279,8 @@ static void warn_of_buffering(const struct goblin *store)
     }
 }
 
-/* Writes the corrections that recovery found necessary: discards the old shadow blocks, repairs segment
- * headers, reopens segments if none is free, and records the keys that were dropped or have
+/* Writes the corrections that recovery found necessary: discards the old shadow blocks, repairs
+ * segment headers, reopens segments if none is free, and records the keys that were dropped or have
  * reverted. */
 static int apply_repairs(struct goblin *store, const struct gb_discards *discards,
                          struct goblin_error *error)

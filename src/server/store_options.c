@@ -7,8 +7,8 @@
 
 void gb_store_options_complete(struct goblin_options *options, uint32_t page_bytes)
 {
-    /* Only a cluster's node keeps expired objects. It has its journal instead of shadow blocks, its quota
-     * instead of the reserve, and the cluster's time instead of the clock. */
+    /* Only a cluster's node keeps expired objects. It has its journal instead of shadow blocks, its
+     * quota instead of the reserve, and the cluster's time instead of the clock. */
     const bool is_standalone = !options->keep_expired;
     options->catch_sigbus = true;
     options->defer_listing = true;

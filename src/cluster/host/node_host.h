@@ -60,7 +60,7 @@ struct gb_local_call {
 };
 
 /* Counts the local calls that the host itself failed, without a response from the node. */
-struct gb_refusals {
+struct gb_refusal_log {
     uint64_t overload;
     uint64_t unavailable;
     uint64_t unknown;
@@ -111,7 +111,7 @@ struct gb_cluster {
     TAILQ_HEAD(gb_local_call_queue, gb_local_call) local_calls;
     /* The node's thread accepts no more calls. */
     bool closed;
-    struct gb_refusals refusals;
+    struct gb_refusal_log refusals;
     struct gb_kv_status status;
     char redis_address[GB_KV_ADDRESS_MAX];
 

@@ -34,7 +34,7 @@ enum gb_placement_result {
 struct gb_placement_check {
     char address[GB_KV_ADDRESS_MAX];
     enum gb_placement_result result;
-    struct gb_lookup *lookup; /* NULL: no lookup is in progress */
+    struct gb_name_lookup *lookup; /* NULL: no lookup is in progress */
     /* When the next lookup may start. */
     int64_t due_ms;
     unsigned conflicts; /* consecutive checks that count towards exiting: see count_conflict */

@@ -144,20 +144,21 @@ void gb_clock_on_round(struct gb_node *node, int64_t time_ms, int64_t wall_ms)
 /* ---- leading ------------------------------------------------------------------------------- */
 
 /* Returns a peer's estimate of cluster time, or 0 if the peer is not live. */
-static uint64_t peer_cluster_time(const struct gb_node *node, const struct gb_peer *peer)
+static uint64_t peer_cluster_time(const struct gb_node *node, const struct gb_follower_state *peer)
 {
     return gb_read_is_live(node, peer) ? (uint64_t)(node->now_ms + peer->time_ahead_ms) : 0;
 }
 
 /* Returns a peer's wall clock, or 0 if the peer is not live. */
-static uint64_t peer_wall_time(const struct gb_node *node, const struct gb_peer *peer)
+static uint64_t peer_wall_time(const struct gb_node *node, const struct gb_follower_state *peer)
 {
     return gb_read_is_live(node, peer) ? (uint64_t)(node->now_ms + peer->wall_ahead_ms) : 0;
 }
 
 /* Returns GB_TIME_MS_MAX minus a peer's wall clock, or 0 if the peer is not live. With this
  * reversed order, gb_read_majority_value finds the earliest time that a majority has not passed. */
-static uint64_t peer_wall_time_left(const struct gb_node *node, const struct gb_peer *peer)
+static uint64_t peer_wall_time_left(const struct gb_node *node,
+                                    const struct gb_follower_state *peer)
 {
     return gb_read_is_live(node, peer) ? GB_TIME_MS_MAX - peer_wall_time(node, peer) : 0;
 }

@@ -343,7 +343,7 @@ static void redraw_timeout(struct gb_node *node)
 /* A follower's responses wait behind its long message, such as a forwarded write. So the leader
  * counts that message as a response which acknowledges nothing. Reads and leases still need a
  * confirmed round. */
-static void note_live_peer(struct gb_node *node, struct gb_peer *peer)
+static void note_live_peer(struct gb_node *node, struct gb_follower_state *peer)
 {
     const struct gb_message nothing = {.type = GB_MESSAGE_APPENDED, .term = node->leading.term};
     if (node->now_ms - peer->heard_ms >= gb_node_heartbeat_ms(node)) {
@@ -359,7 +359,7 @@ static void note_live_peer(struct gb_node *node, struct gb_peer *peer)
 void gb_consensus_receive_partial(struct gb_node *node, uint64_t from)
 {
     struct raft *raft = &node->consensus->raft;
-    struct gb_peer *peer = gb_node_peer(node, from);
+    struct gb_follower_state *peer = gb_node_peer(node, from);
     if (peer != NULL) {
         note_live_peer(node, peer);
         return;

@@ -83,7 +83,7 @@ static uint64_t choose_member(const struct gb_node *node, uint64_t attempt)
     unsigned count = 0;
     for (unsigned pass = 0; pass < 2; pass++) {
         for (unsigned i = 0; i < leading->peer_count; i++) {
-            const struct gb_peer *peer = &leading->peers[i];
+            const struct gb_follower_state *peer = &leading->peers[i];
             if (peer->ready == (pass == 0) &&
                 gb_consensus_match(node, peer->id) >= node->journal.head.snapshot.index) {
                 ids[count++] = peer->id;

@@ -201,7 +201,7 @@ void gb_evaluate_read(struct gb_node *node, struct gb_call *call)
  * with a client id is stored, so that a retry gets it again (Raft paper, section 8). Returns a
  * negative error, GOBLIN_CHANGED if earlier fragments must be undone, or else 0. */
 static int evaluate_once(struct gb_evaluation *eval, struct gb_kv_request *request,
-                         const struct gb_usage *before)
+                         const struct gb_quota_usage *before)
 {
     struct goblin_slice rest;
     int rc = decode_first(eval, request, &rest);
@@ -251,7 +251,7 @@ bool gb_evaluate_write(struct gb_node *node, struct gb_call *call)
 {
     struct gb_leading *leading = &node->leading;
     /* Save the state that an error must restore. */
-    const struct gb_usage usage = gb_evaluate_usage(node);
+    const struct gb_quota_usage usage = gb_evaluate_usage(node);
     size_t len = leading->open_entry.len;
     uint64_t records = node->overlay.last;
     struct gb_kv_request request;

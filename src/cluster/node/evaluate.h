@@ -56,16 +56,16 @@ int64_t gb_evaluate_expiry(const struct gb_evaluation *eval, int64_t ttl_ms);
 #define GB_RESPONSE_KEY_MAX (sizeof(GB_KV_INTERNAL_PREFIX) + 4 + GB_KV_CLIENT_MAX)
 
 /* The totals of all objects, and the part of them that stored responses take. */
-struct gb_usage {
+struct gb_quota_usage {
     struct gb_totals all;
     struct gb_totals responses;
 };
 
 /* Returns the usage after all evaluations so far. */
-struct gb_usage gb_evaluate_usage(const struct gb_node *node);
+struct gb_quota_usage gb_evaluate_usage(const struct gb_node *node);
 /* Checks the growth since `earlier` against the quota. Returns 0, -ENOSPC if the users' keys exceed
  * the quota, or -EBUSY if stored responses take the space. */
-int gb_evaluate_check_quota(const struct gb_evaluation *eval, const struct gb_usage *earlier);
+int gb_evaluate_check_quota(const struct gb_evaluation *eval, const struct gb_quota_usage *earlier);
 
 /* Builds the internal key that holds the last response for the request's client id and slot. */
 struct goblin_slice gb_evaluate_response_key(unsigned char key[GB_RESPONSE_KEY_MAX],

@@ -38,7 +38,7 @@ struct measure {
 };
 #define MEASURES 3u
 
-static void fill_measures(const struct gb_node *node, const struct gb_usage *usage,
+static void fill_measures(const struct gb_node *node, const struct gb_quota_usage *usage,
                           struct measure out[MEASURES])
 {
     const struct gb_quota *quota = &node->applied.quota;
@@ -55,9 +55,9 @@ static uint64_t buffer_limit_of(const struct measure *at)
     return at->quota * GB_KV_QUOTA_EXTRA_PERCENT / 100 + free / 2;
 }
 
-struct gb_usage gb_evaluate_usage(const struct gb_node *node)
+struct gb_quota_usage gb_evaluate_usage(const struct gb_node *node)
 {
-    return (struct gb_usage){node->leading.state.totals, node->leading.responses};
+    return (struct gb_quota_usage){node->leading.state.totals, node->leading.responses};
 }
 
 static struct gb_quota_use use_of(const struct gb_totals *totals)
@@ -67,17 +67,17 @@ static struct gb_quota_use use_of(const struct gb_totals *totals)
                                  .bytes = (int64_t)totals->bytes};
 }
 
-static struct gb_quota_use use_of_users(const struct gb_usage *usage)
+static struct gb_quota_use use_of_users(const struct gb_quota_usage *usage)
 {
     return gb_kv_quota_subtract(use_of(&usage->all), use_of(&usage->responses));
 }
 
 /* Only growth is refused: of the users' objects beyond the quota, of the responses beyond their
  * buffer limit, or of both together beyond the quota and its extra. */
-int gb_evaluate_check_quota(const struct gb_evaluation *eval, const struct gb_usage *earlier)
+int gb_evaluate_check_quota(const struct gb_evaluation *eval, const struct gb_quota_usage *earlier)
 {
     const struct gb_node *node = eval->node;
-    const struct gb_usage usage = gb_evaluate_usage(node);
+    const struct gb_quota_usage usage = gb_evaluate_usage(node);
     struct measure before[MEASURES];
     struct measure after[MEASURES];
     fill_measures(node, earlier, before);
@@ -108,10 +108,11 @@ int gb_evaluate_check_quota(const struct gb_evaluation *eval, const struct gb_us
     return 0;
 }
 
-/* Returns the percentage of their buffer limit that stored responses take, in the fullest measure. */
+/* Returns the percentage of their buffer limit that stored responses take, in the fullest
+ * measure. */
 static uint64_t percent_taken(const struct gb_node *node)
 {
-    const struct gb_usage usage = gb_evaluate_usage(node);
+    const struct gb_quota_usage usage = gb_evaluate_usage(node);
     struct measure at[MEASURES];
     uint64_t highest = 0;
     fill_measures(node, &usage, at);
@@ -125,7 +126,7 @@ static uint64_t percent_taken(const struct gb_node *node)
  * additional bytes. */
 static uint64_t percent_of_bytes(const struct gb_node *node, uint64_t more)
 {
-    const struct gb_usage usage = gb_evaluate_usage(node);
+    const struct gb_quota_usage usage = gb_evaluate_usage(node);
     const struct measure at = {usage.all.bytes, usage.responses.bytes, node->applied.quota.bytes};
     return (at.answers + more) * 100 / gb_max(buffer_limit_of(&at), 1);
 }
@@ -222,8 +223,8 @@ int gb_evaluate_trim_response(struct gb_evaluation *eval, struct goblin_slice ke
         return 0;
     }
     struct gb_effect effect = {.kind = GB_EFFECT_DELETE, .key = key, .info = object.info};
-    /* A long response becomes a marker once responses take a quarter of their byte buffer limit. Any
-     * other response is deleted if the buffer limit is mostly used. */
+    /* A long response becomes a marker once responses take a quarter of their byte buffer limit.
+     * Any other response is deleted if the buffer limit is mostly used. */
     if (object.info.size <= LONG_BYTES || percent_of_bytes(eval->node, 0) < 25) {
         return gb_evaluate_needs_trim(eval->node) ? gb_evaluate_emit(eval, &effect, &object) : 0;
     }

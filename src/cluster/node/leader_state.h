@@ -7,7 +7,7 @@
 #define GB_PEER_QUERIES 4u
 
 /* The leader's state for another member, during one term. */
-struct gb_peer {
+struct gb_follower_state {
     uint64_t id;
 
     /* replicate.c: libraft has scheduled the entries after `previous`, up to `send_to`. They are
@@ -86,7 +86,7 @@ struct gb_leading {
     uint64_t successor;
     int64_t transfer_until_ms;
     bool transferred; /* a node was instructed to take over, so this term has no more leases */
-    struct gb_peer peers[GB_KV_MEMBERS_MAX];
+    struct gb_follower_state peers[GB_KV_MEMBERS_MAX];
     unsigned peer_count;
 };
 

@@ -49,7 +49,7 @@ static void retry_or_refuse(struct gb_node *node, struct gb_call *call, const ch
 
 static bool is_ready(struct gb_node *node, uint64_t id)
 {
-    const struct gb_peer *peer = gb_node_peer(node, id);
+    const struct gb_follower_state *peer = gb_node_peer(node, id);
     return peer != NULL ? peer->ready && gb_read_is_live(node, peer) : node->ready;
 }
 

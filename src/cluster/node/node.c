@@ -50,7 +50,7 @@ void gb_node_send(struct gb_node *node, uint64_t to, const struct gb_message *me
 
 /* ---- leadership ----------------------------------------------------------------------------- */
 
-struct gb_peer *gb_node_peer(struct gb_node *node, uint64_t id)
+struct gb_follower_state *gb_node_peer(struct gb_node *node, uint64_t id)
 {
     for (unsigned i = 0; i < node->leading.peer_count; i++) {
         if (node->leading.peers[i].id == id) {
@@ -73,7 +73,7 @@ static void update_peers(struct gb_node *node)
         uint64_t id = node->members.list[i].id;
         if (id != node->id && gb_node_peer(node, id) == NULL) {
             GB_DEV_ASSERT(leading->peer_count < GB_KV_MEMBERS_MAX);
-            leading->peers[leading->peer_count++] = (struct gb_peer){.id = id};
+            leading->peers[leading->peer_count++] = (struct gb_follower_state){.id = id};
         }
     }
 }
@@ -431,7 +431,7 @@ static void describe_members(const struct gb_node *node, struct gb_kv_status *st
             gb_contacts_is_excluded(node, id) ? 0 : gb_consensus_match(node, id);
         status->member_ready[i] = id == node->id && gb_lag_can_serve(node);
         for (unsigned j = 0; j < node->leading.peer_count; j++) {
-            const struct gb_peer *peer = &node->leading.peers[j];
+            const struct gb_follower_state *peer = &node->leading.peers[j];
             status->member_ready[i] |= peer->id == id && peer->ready && gb_read_is_live(node, peer);
         }
         const struct gb_report *report = gb_reports_current(node, id);

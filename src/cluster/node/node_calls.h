@@ -65,12 +65,12 @@ void gb_read_extend_promise(struct gb_node *node, int64_t until_ms);
  * and `of_peer` returns a peer's. For leaders only. */
 uint64_t gb_read_majority_value(struct gb_node *node, uint64_t own,
                                 uint64_t (*of_peer)(const struct gb_node *,
-                                                    const struct gb_peer *));
+                                                    const struct gb_follower_state *));
 /* Returns whether a majority of the voters is live, without counting the member `without` (0: count
  * all). For leaders only. */
 bool gb_read_has_majority(struct gb_node *node, uint64_t without);
 /* Returns whether the peer has confirmed a round within half an election timeout. */
-bool gb_read_is_live(const struct gb_node *node, const struct gb_peer *peer);
+bool gb_read_is_live(const struct gb_node *node, const struct gb_follower_state *peer);
 
 /* Serves the reads whose index is applied. Returns true if more can be served at once. */
 bool gb_serve_tick(struct gb_node *node);

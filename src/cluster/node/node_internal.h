@@ -28,7 +28,7 @@ void gb_node_send(struct gb_node *node, uint64_t to, const struct gb_message *me
 bool gb_node_has_live_leader(const struct gb_node *node);
 /* Returns the leader's state for another member. Returns NULL for this node's own id, for a
  * non-member, and if this node does not lead. */
-struct gb_peer *gb_node_peer(struct gb_node *node, uint64_t id);
+struct gb_follower_state *gb_node_peer(struct gb_node *node, uint64_t id);
 /* Updates `leading` after libraft may have changed the role, the term or the members. */
 void gb_node_update_role(struct gb_node *node);
 

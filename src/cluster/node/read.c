@@ -56,7 +56,7 @@ void gb_read_revoke_lease(struct gb_node *node)
     node->view->lease_until_ms = 0;
 }
 
-bool gb_read_is_live(const struct gb_node *node, const struct gb_peer *peer)
+bool gb_read_is_live(const struct gb_node *node, const struct gb_follower_state *peer)
 {
     return peer->confirmed != 0 && node->now_ms - peer->heard_ms < node->options.election_ms / 2;
 }
@@ -75,7 +75,8 @@ void gb_read_call(struct gb_node *node, struct gb_call *call)
 /* ---- majorities ---------------------------------------------------------------------------- */
 
 uint64_t gb_read_majority_value(struct gb_node *node, uint64_t own,
-                                uint64_t (*of_peer)(const struct gb_node *, const struct gb_peer *))
+                                uint64_t (*of_peer)(const struct gb_node *,
+                                                    const struct gb_follower_state *))
 {
     GB_DEV_ASSERT(gb_node_leads(node));
     uint64_t sorted[GB_KV_MEMBERS_MAX] = {0};
@@ -85,7 +86,7 @@ uint64_t gb_read_majority_value(struct gb_node *node, uint64_t own,
         if (!member->voter) {
             continue;
         }
-        const struct gb_peer *peer = gb_node_peer(node, member->id);
+        const struct gb_follower_state *peer = gb_node_peer(node, member->id);
         uint64_t value = peer != NULL ? of_peer(node, peer) : own;
         /* Insert the value in descending order. */
         unsigned at = count++;
@@ -97,7 +98,7 @@ uint64_t gb_read_majority_value(struct gb_node *node, uint64_t own,
     return sorted[count / 2];
 }
 
-static uint64_t confirmed_by(const struct gb_node *node, const struct gb_peer *peer)
+static uint64_t confirmed_by(const struct gb_node *node, const struct gb_follower_state *peer)
 {
     (void)node;
     return peer->confirmed;
@@ -109,7 +110,7 @@ bool gb_read_has_majority(struct gb_node *node, uint64_t without)
     unsigned live = 0;
     for (unsigned i = 0; i < node->members.count; i++) {
         const struct gb_kv_member *member = &node->members.list[i];
-        const struct gb_peer *peer = gb_node_peer(node, member->id);
+        const struct gb_follower_state *peer = gb_node_peer(node, member->id);
         voters += member->voter;
         live +=
             member->voter && member->id != without && (peer == NULL || gb_read_is_live(node, peer));
@@ -144,7 +145,7 @@ static void resolve_read_id(struct gb_node *node, uint64_t read_id, uint64_t ind
 
 /* Sends the read index for the peer's latest query whose round is confirmed. That response covers
  * the peer's earlier queries too. */
-static void respond_to_queries(struct gb_node *node, struct gb_peer *peer)
+static void respond_to_queries(struct gb_node *node, struct gb_follower_state *peer)
 {
     GB_DEV_ASSERT(node->leading.barrier != 0 && node->commit >= node->leading.barrier);
     unsigned done = 0;
@@ -252,7 +253,8 @@ static bool is_issued(const struct gb_reads *reads, uint64_t read_id)
 }
 
 /* Handles a follower's query: responds at once under a lease, or else after the next round. */
-static void receive_query(struct gb_node *node, struct gb_peer *peer, uint64_t peer_read_id)
+static void receive_query(struct gb_node *node, struct gb_follower_state *peer,
+                          uint64_t peer_read_id)
 {
     GB_DEV_ASSERT(peer->query_count <= GB_PEER_QUERIES);
     if (node->now_ms < node->view->lease_until_ms) {
@@ -269,7 +271,7 @@ static void receive_query(struct gb_node *node, struct gb_peer *peer, uint64_t p
 
 void gb_read_receive(struct gb_node *node, uint64_t from, const struct gb_message *message)
 {
-    struct gb_peer *peer = gb_node_peer(node, from);
+    struct gb_follower_state *peer = gb_node_peer(node, from);
     if (message->type == GB_MESSAGE_CONFIRM) {
         confirm_round(node, from, message);
     } else if (message->type == GB_MESSAGE_READ_INDEX && is_issued(&node->reads, message->id)) {

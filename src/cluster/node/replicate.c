@@ -26,7 +26,7 @@
 void gb_replicate_schedule(struct gb_node *node, uint64_t to, const struct gb_message *append,
                            uint64_t count)
 {
-    struct gb_peer *peer = gb_node_peer(node, to);
+    struct gb_follower_state *peer = gb_node_peer(node, to);
     if (peer == NULL) {
         return;
     }
@@ -54,7 +54,7 @@ void gb_replicate_schedule(struct gb_node *node, uint64_t to, const struct gb_me
  * earlier message. */
 void gb_replicate_rejected(struct gb_node *node, uint64_t from)
 {
-    struct gb_peer *peer = gb_node_peer(node, from);
+    struct gb_follower_state *peer = gb_node_peer(node, from);
     if (peer != NULL && peer->confirmed >= peer->sent_read_id) {
         peer->sent_from = peer->sent_to = 0;
         peer->has_append = false;
@@ -68,7 +68,7 @@ void gb_replicate_rejected(struct gb_node *node, uint64_t from)
  * its vote, which it would refuse because its log is longer (Raft paper, section 5.4.1). So the
  * leader syncs a change before it sends it, and a standby gets it only once it is committed.
  */
-static bool must_hold_back(const struct gb_node *node, const struct gb_peer *peer)
+static bool must_hold_back(const struct gb_node *node, const struct gb_follower_state *peer)
 {
     uint64_t next = peer->previous + 1;
     if (next > peer->send_to || next < node->journal.first ||
@@ -80,7 +80,7 @@ static bool must_hold_back(const struct gb_node *node, const struct gb_peer *pee
 }
 
 /* Reduces the scheduled range to a heartbeat, at the peer's match index if the journal has it. */
-static void reduce_to_heartbeat(struct gb_node *node, struct gb_peer *peer)
+static void reduce_to_heartbeat(struct gb_node *node, struct gb_follower_state *peer)
 {
     uint64_t match = gb_consensus_match(node, peer->id);
     uint64_t term = gb_journal_term(&node->journal, match);
@@ -111,7 +111,7 @@ static void send_long_entry(struct gb_node *node, uint64_t to, const struct gb_m
 
 /* Collects the next scheduled entries in node->body. Returns true if the last one is long, and is
  * in *entry instead. */
-static bool collect_entries(struct gb_node *node, struct gb_peer *peer,
+static bool collect_entries(struct gb_node *node, struct gb_follower_state *peer,
                             struct gb_message_entry *entry)
 {
     const uint64_t max_bytes = MESSAGE_BATCHES * node->options.batch_bytes;
@@ -137,7 +137,7 @@ static bool collect_entries(struct gb_node *node, struct gb_peer *peer,
 }
 
 /* Skips the scheduled entries that the peer has acknowledged since a rejection. */
-static void skip_acknowledged(struct gb_node *node, struct gb_peer *peer)
+static void skip_acknowledged(struct gb_node *node, struct gb_follower_state *peer)
 {
     uint64_t index = gb_min(gb_consensus_match(node, peer->id), peer->send_to);
     uint64_t term = index > peer->previous ? gb_journal_term(&node->journal, index) : 0;
@@ -148,7 +148,7 @@ static void skip_acknowledged(struct gb_node *node, struct gb_peer *peer)
 }
 
 /* Sends one append with the next scheduled entries, or a heartbeat if there are none. */
-static void send_append(struct gb_node *node, struct gb_peer *peer)
+static void send_append(struct gb_node *node, struct gb_follower_state *peer)
 {
     skip_acknowledged(node, peer);
     struct gb_message message = {
@@ -185,7 +185,7 @@ static void send_append(struct gb_node *node, struct gb_peer *peer)
 /* Schedules a heartbeat if the peer has entries that it does not know to be committed. libraft
  * would report the commit only with its next entries or heartbeat, and reads at the follower would
  * wait for that. */
-static void announce_commit(struct gb_node *node, struct gb_peer *peer)
+static void announce_commit(struct gb_node *node, struct gb_follower_state *peer)
 {
     uint64_t match = gb_consensus_match(node, peer->id);
     const struct gb_message append = {.index = match,
@@ -201,7 +201,7 @@ bool gb_replicate_tick(struct gb_node *node)
     const struct gb_node_host *host = &node->options.host;
     bool more = false;
     for (unsigned i = 0; i < node->leading.peer_count && !node->failed; i++) {
-        struct gb_peer *peer = &node->leading.peers[i];
+        struct gb_follower_state *peer = &node->leading.peers[i];
         announce_commit(node, peer);
         if (peer->has_append && gb_copy_carries_log(node, peer->id)) {
             reduce_to_heartbeat(node, peer);

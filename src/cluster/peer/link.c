@@ -154,7 +154,7 @@ void gb_link_open(struct gb_link *link, struct gb_link_group *group, int fd,
     }
     identity->references++;
     unsigned flags = (host != NULL ? GNUTLS_CLIENT : GNUTLS_SERVER) | GNUTLS_NONBLOCK |
-                     GNUTLS_NO_SIGNAL | GNUTLS_NO_READ_IDS;
+                     GNUTLS_NO_SIGNAL | GNUTLS_NO_TICKETS;
     link->broken =
         gnutls_init(&link->session, flags) < 0 ||
         gnutls_priority_set_direct(link->session, PRIORITIES, NULL) < 0 ||

@@ -8,7 +8,7 @@
 #include "base/address.h"
 #include "base/thread.h"
 
-struct gb_lookup {
+struct gb_name_lookup {
     struct gb_lookup_result result;
     /* One for the owner, and one for the thread until it has written the result. So the owner knows
      * that the result is ready when only one is left. */
@@ -41,15 +41,15 @@ void gb_lookup_resolve(struct gb_lookup_result *result, const char *address)
 
 static void *resolve_name(void *arg)
 {
-    struct gb_lookup *lookup = arg;
+    struct gb_name_lookup *lookup = arg;
     resolve(&lookup->result, 0);
     gb_lookup_destroy(lookup);
     return NULL;
 }
 
-struct gb_lookup *gb_lookup_create(const char *address)
+struct gb_name_lookup *gb_lookup_create(const char *address)
 {
-    struct gb_lookup *lookup = calloc(1, sizeof(*lookup));
+    struct gb_name_lookup *lookup = calloc(1, sizeof(*lookup));
     if (lookup == NULL) {
         return NULL;
     }
@@ -69,12 +69,12 @@ struct gb_lookup *gb_lookup_create(const char *address)
     return lookup;
 }
 
-const struct gb_lookup_result *gb_lookup_poll(const struct gb_lookup *lookup)
+const struct gb_lookup_result *gb_lookup_poll(const struct gb_name_lookup *lookup)
 {
     return lookup->references == 1 ? &lookup->result : NULL;
 }
 
-void gb_lookup_destroy(struct gb_lookup *lookup)
+void gb_lookup_destroy(struct gb_name_lookup *lookup)
 {
     if (lookup == NULL || --lookup->references > 0) {
         return;

@@ -22,16 +22,16 @@ struct gb_lookup_result {
  * frees `result->addresses` with freeaddrinfo. */
 void gb_lookup_resolve(struct gb_lookup_result *result, const char *address);
 
-struct gb_lookup;
+struct gb_name_lookup;
 
 /* Starts resolving `address` without blocking. Returns NULL if memory or a thread is
  * unavailable. */
-struct gb_lookup *gb_lookup_create(const char *address);
+struct gb_name_lookup *gb_lookup_create(const char *address);
 /* Returns the result, or NULL while the lookup is in progress. The result is valid until the lookup
  * is destroyed. */
-const struct gb_lookup_result *gb_lookup_poll(const struct gb_lookup *lookup);
+const struct gb_lookup_result *gb_lookup_poll(const struct gb_name_lookup *lookup);
 /* Releases the lookup without waiting for its thread. Accepts NULL. */
-void gb_lookup_destroy(struct gb_lookup *lookup);
+void gb_lookup_destroy(struct gb_name_lookup *lookup);
 
 bool gb_lookup_is_loopback(const struct sockaddr *address);
 

@@ -49,7 +49,7 @@ struct target {
     struct gb_kv_member member;
     int64_t dialled_ms; /* when the last attempt began */
     unsigned attempts;
-    struct gb_lookup *lookup; /* NULL: no lookup is in progress */
+    struct gb_name_lookup *lookup; /* NULL: no lookup is in progress */
     /* For the log: the IP address of its name. Empty if it has no name or the lookup failed. */
     char resolved[INET6_ADDRSTRLEN];
     /* Where the member was when it was last reached. */

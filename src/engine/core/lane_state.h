@@ -155,8 +155,8 @@ struct gb_lane {
     unsigned futile_waits; /* consecutive waits for space while no drive accepted writes */
     struct gb_write_block blocks[GB_LANE_BLOCKS_MAX];
     unsigned block_count; /* maximum number of blocks; allocated on demand, freed when idle */
-    /* A block takes no further record beyond this fill. With shadow blocks it may be less than the size of
-     * a block (log/shadows.h). */
+    /* A block takes no further record beyond this fill. With shadow blocks it may be less than the
+     * size of a block (log/shadows.h). */
     uint32_t cut_bytes;
     /* Holds a new segment's second header while it is being written. NULL until a `nowait` put
      * first switches segments. */

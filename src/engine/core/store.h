@@ -97,11 +97,11 @@ struct goblin {
     _Atomic unsigned writer_count;
     struct gb_exit_state exit;
 
-    struct gb_worker maintenance;
-    struct gb_worker sealer;
-    struct gb_worker cleaner;
-    struct gb_worker checkpointer;
-    struct gb_worker warmer;
+    struct gb_store_thread maintenance;
+    struct gb_store_thread sealer;
+    struct gb_store_thread cleaner;
+    struct gb_store_thread checkpointer;
+    struct gb_store_thread warmer;
     void (*run_round)(struct goblin *store); /* gb_maintenance_tick, for a store without threads */
     bool (*purge_expired)(struct goblin *store, bool again); /* gb_expire_for_write */
     pthread_mutex_t wake_lock;  /* the mutex for the threads' condition variables */
@@ -229,7 +229,8 @@ static inline int gb_check_key(struct goblin_slice key)
 void gb_store_log(const struct goblin *store, enum goblin_log_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* Does what goblin_open does, on the given I/O backend and without background threads (maintenance.h).
+/* Does what goblin_open does, on the given I/O backend and without background threads
+ * (maintenance.h).
  * Owns: io, on success and on failure. */
 int gb_store_open(struct goblin **out, const struct goblin_options *options, struct gb_io *io,
                   struct goblin_error *error);

@@ -16,7 +16,7 @@
 #include "engine/io/io.h"
 #include "engine/util/backoff.h"
 
-struct gb_worker {
+struct gb_store_thread {
     pthread_t thread;
     bool running;
     pthread_cond_t wake;

@@ -1,8 +1,8 @@
 /*
  * The format of the change list, the file PENDING (docs/internals/format.md). It is an array of
  * entries, each a key's hash and a sequence. Entries 0 to 15 are the lanes' overflow marks, 16 to
- * 31 their watermarks, 32 to 47 their replay watermarks, and a ring of changes for each lane follows.
- * A reader identifies an entry by its hash, not by its position.
+ * 31 their watermarks, 32 to 47 their replay watermarks, and a ring of changes for each lane
+ * follows. A reader identifies an entry by its hash, not by its position.
  */
 #ifndef GB_ENGINE_FORMAT_PENDING_H
 #define GB_ENGINE_FORMAT_PENDING_H

@@ -1,6 +1,7 @@
 /*
  * The format of the file BLOCKS (docs/internals/format.md). Its first GB_BLOCK bytes are a table of
- * entries, each of which describes the shadow block of one write block. The shadow blocks' bytes follow.
+ * entries, each of which describes the shadow block of one write block. The shadow blocks' bytes
+ * follow.
  *
  *      0  u64  salt of the segment
  *      8  u32  slot of the segment
@@ -11,8 +12,8 @@
  *
  * An entry has no checksum, because only records that verify are taken from its shadow block.
  *
- * The last entry is no shadow block's, and its length stays 0. Its first two u64 are the first and the last
- * batch of the saved ordered changes (log/saved_order.h).
+ * The last entry is no shadow block's, and its length stays 0. Its first two u64 are the first and
+ * the last batch of the saved ordered changes (log/saved_order.h).
  */
 #ifndef GB_ENGINE_FORMAT_SHADOW_H
 #define GB_ENGINE_FORMAT_SHADOW_H

@@ -6,10 +6,10 @@
  * small objects nearly as many writes as the objects did.
  *
  * Method: The usual victim is the oldest segment of its lane, so one number describes what has been
- * evicted from it: the lane's watermark (core/files/pending_file.h), up to which recovery drops everything.
- * The watermark cannot describe an object in any other segment, nor one that has extents in the
- * victim and its PUT record in a later segment. Such an object is evicted like a delete, with a
- * tombstone and an entry in the change list (log/pending.h).
+ * evicted from it: the lane's watermark (core/files/pending_file.h), up to which recovery drops
+ * everything. The watermark cannot describe an object in any other segment, nor one that has
+ * extents in the victim and its PUT record in a later segment. Such an object is evicted like a
+ * delete, with a tombstone and an entry in the change list (log/pending.h).
  *
  * Invariants: The watermark or the change list covers an object before it leaves the index. The
  * watermark passes no live record but those of the objects that are being evicted, and no record

@@ -22,9 +22,10 @@ bool gb_drop_if_in_victim(struct gb_mover *mover, struct goblin_slice key, enum 
  * the error of appending the tombstone. The object then stays, unless `even_unrecorded` is set. */
 int gb_drop_with_tombstone(struct gb_mover *mover, struct goblin_slice key, bool even_unrecorded);
 
-/* Raises the lane's watermark over some PUT records of the mover's segment, and evicts their objects.
- * Raising it may take a system call, so pass as many records as are at hand. Every other record of
- * the lane up to the last of them must be dead, and the copies of those that moved durable. */
+/* Raises the lane's watermark over some PUT records of the mover's segment, and evicts their
+ * objects. Raising it may take a system call, so pass as many records as are at hand. Every other
+ * record of the lane up to the last of them must be dead, and the copies of those that moved
+ * durable. */
 void gb_drop_below_watermark(struct gb_mover *mover, const struct gb_entry *entries, size_t count,
                              enum gb_counter reason);
 

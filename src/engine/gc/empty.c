@@ -12,9 +12,9 @@
  * the oldest of its lane gets a tombstone. Then the replacements are synced, the victim's headers
  * are wiped, and the segment is free (release.h).
  *
- * An eviction by the watermark (drop.c) takes two walks. The first moves the objects that are reinserted
- * (reinsertion.h). The second evicts the rest, after the sync: until then a crash could lose a copy,
- * and the watermark would hide its original.
+ * An eviction by the watermark (drop.c) takes two walks. The first moves the objects that are
+ * reinserted (reinsertion.h). The second evicts the rest, after the sync: until then a crash could
+ * lose a copy, and the watermark would hide its original.
  *
  * Invariants: An error never costs store mode an object: the segment stays, and is tried again with
  * back-off. Apart from expiry and eviction, a cache drops an object only if it is damaged, is in a
@@ -101,8 +101,8 @@ static enum fate decide_fate(struct emptying *emptying, const struct gb_entry *e
     return fate;
 }
 
-/* Evicts the key's object, or leaves it to the second walk if the watermark can describe it. Returns
- * 0 if the walk can continue. */
+/* Evicts the key's object, or leaves it to the second walk if the watermark can describe it.
+ * Returns 0 if the walk can continue. */
 static int evict(struct emptying *emptying, struct goblin_slice key)
 {
     const struct gb_victim *victim = &emptying->victim;

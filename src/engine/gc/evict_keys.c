@@ -8,8 +8,8 @@
  * Method: A watermark (drop.c) can stop at any record. So each lane has an *end*, a position that
  * moves through its segments, open or sealed. A *step* takes the lane with the oldest end, and
  * walks the next stretch of it. It moves the objects that are reinserted, and lists the other live
- * ones. After a sync, it raises the watermark over those and evicts them. A segment is freed once the
- * end has left it without live records.
+ * ones. After a sync, it raises the watermark over those and evicts them. A segment is freed once
+ * the end has left it without live records.
  *
  * Invariants: No live PUT record that can be read is before its lane's end, so a kill drops no
  * object but the one that is being evicted. The work of a step does not grow with the store.

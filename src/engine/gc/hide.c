@@ -5,8 +5,8 @@
  * in the lane then needs a tombstone, and none can be dropped. With small values they fill the
  * disk.
  *
- * Method: The lane's end (evict_keys.c) passes the whole segment, and the watermark rises to the next
- * one. Recovery then ignores the segment's objects, so the next segment counts as the oldest.
+ * Method: The lane's end (evict_keys.c) passes the whole segment, and the watermark rises to the
+ * next one. Recovery then ignores the segment's objects, so the next segment counts as the oldest.
  *
  * Invariants: The watermark is durable on the segment's own drive before a tombstone is dropped for
  * it.

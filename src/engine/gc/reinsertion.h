@@ -1,6 +1,6 @@
 /*
- * Decides which objects at the end of the log are moved instead of evicted. reinsertion.c describes the
- * policy.
+ * Decides which objects at the end of the log are moved instead of evicted. reinsertion.c describes
+ * the policy.
  *
  * Threads: the cleaner, or the open before it starts.
  */

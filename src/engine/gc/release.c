@@ -54,7 +54,8 @@ static int sync_lane(struct goblin *store, struct gb_lane *lane)
 }
 
 /* A cache keeps working on a failing device, as long as no older value can return. A victim with
- * the only durable copies of reinserted objects is first deferred once, so the drive can recover. */
+ * the only durable copies of reinserted objects is first deferred once, so the drive can
+ * recover. */
 static bool may_evict_without_sync(const struct gb_emptied *emptied)
 {
     const struct gb_victim *victim = &emptied->victim;

@@ -384,9 +384,9 @@ static bool choose_best(void *arg, struct gb_segment *segment)
     return false;
 }
 
-/* Ranks a segment for eviction. Above all, reinsertion its objects must leave the cleaner a segment.
- * While the moves have drawn on their reserve, only the lane that took it is sure to have space.
- * And a segment that is not the oldest of its lane costs a tombstone for each object. */
+/* Ranks a segment for eviction. Above all, reinsertion its objects must leave the cleaner a
+ * segment. While the moves have drawn on their reserve, only the lane that took it is sure to have
+ * space. And a segment that is not the oldest of its lane costs a tombstone for each object. */
 static unsigned eviction_rank(const struct overview *overview, const struct gb_segment *segment)
 {
     const struct goblin *store = overview->store;

@@ -4,8 +4,8 @@
  * Problem: Scans need the keys in order, which the hash index does not provide. The ordered copy of
  * the keys must take little memory, even if the keys are long (ADR 11).
  *
- * Method: A node is a run of front-coded keys (keylist.h) of up to 512 bytes. A node whose first key
- * is long may be larger: that key plus 256 bytes. Leaves hold the keys. Inner nodes hold
+ * Method: A node is a run of front-coded keys (keylist.h) of up to 512 bytes. A node whose first
+ * key is long may be larger: that key plus 256 bytes. Leaves hold the keys. Inner nodes hold
  * separators, each shortened to the prefix that distinguishes two children and followed by a
  * child's number. A full node is split in the middle by bytes. If the new key is its last, the node
  * is split at the end instead, so keys that arrive in order leave full nodes. A nearly empty leaf

@@ -120,7 +120,7 @@ static struct gb_alignment query_direct_alignment(int fd)
 
 static struct gb_owner get_owner(struct gb_io *io)
 {
-    struct gb_locks *locks = &as_real_io(io)->locks;
+    struct gb_file_locks *locks = &as_real_io(io)->locks;
     (void)pthread_mutex_lock(&locks->lock);
     struct gb_owner owner = locks->owner;
     (void)pthread_mutex_unlock(&locks->lock);
@@ -130,7 +130,7 @@ static struct gb_owner get_owner(struct gb_io *io)
 /* Remembers the owner and permissions of the first file that is opened. New files inherit them. */
 static void remember_owner(struct gb_io *io, int fd)
 {
-    struct gb_locks *locks = &as_real_io(io)->locks;
+    struct gb_file_locks *locks = &as_real_io(io)->locks;
     struct stat status;
     (void)pthread_mutex_lock(&locks->lock);
     if (!locks->owner.known && fstat(fd, &status) == 0) {
@@ -270,7 +270,7 @@ int gb_io_file_open_temporary(struct gb_io *io, const char *dir, unsigned flags,
     return 0;
 }
 
-static struct gb_locks *locks_of(struct gb_file *file)
+static struct gb_file_locks *locks_of(struct gb_file *file)
 {
     return &as_real_io(file->io)->locks;
 }
@@ -278,7 +278,7 @@ static struct gb_locks *locks_of(struct gb_file *file)
 /* Releases the file's lock and removes its descriptor from the list of locks. */
 static void unregister_lock(struct gb_file *file)
 {
-    struct gb_locks *locks = locks_of(file);
+    struct gb_file_locks *locks = locks_of(file);
     (void)pthread_mutex_lock(&locks->lock);
     for (unsigned i = 0; i < locks->count; i++) {
         if (locks->fds[i] == as_real_file(file)->descriptor.fd) {
@@ -456,7 +456,7 @@ void gb_io_deadline(struct timespec *deadline, int timeout_ms)
  * `fd`. Returns 0, or -ENOLCK if the list is full. */
 static int register_lock(struct gb_file *file, int fd)
 {
-    struct gb_locks *locks = locks_of(file);
+    struct gb_file_locks *locks = locks_of(file);
     int rc = 0;
     (void)pthread_mutex_lock(&locks->lock);
     if (as_real_file(file)->locked) {

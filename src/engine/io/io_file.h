@@ -24,7 +24,7 @@ struct gb_owner {
 };
 
 /* The descriptors that hold a file lock, which io_uring rings must also hold (see io_uring.c). */
-struct gb_locks {
+struct gb_file_locks {
     /* Guards the other members. */
     pthread_mutex_t lock;
     int fds[GB_LOCKS_MAX];
@@ -36,7 +36,7 @@ struct gb_locks {
 struct gb_real_io {
     struct gb_io base;
     struct gb_descriptors descriptors;
-    struct gb_locks locks;
+    struct gb_file_locks locks;
 };
 
 void gb_io_file_init(struct gb_real_io *io);

@@ -146,7 +146,7 @@ static int create_fallback_queue(struct uring_io *io, unsigned depth, int ring_e
  * those writes still reach the disk. */
 static int hold_locks(struct uring_io *io, struct io_uring *ring)
 {
-    struct gb_locks *locks = &io->real.locks;
+    struct gb_file_locks *locks = &io->real.locks;
     (void)pthread_mutex_lock(&locks->lock);
     int rc = locks->count > 0 ? io_uring_register_files(ring, locks->fds, locks->count) : 0;
     (void)pthread_mutex_unlock(&locks->lock);

@@ -5,13 +5,13 @@
  * conditional change of one of its keys can then be saved or written with that key's lane alone.
  * Recovery would reject the batch and keep the change, and so leave half of the batch's effect.
  *
- * Method: Such a batch draws a *serial number* and leaves it in its lanes, for the classes of its keys'
- * hashes. Whoever has protected all lanes raises the store's protected serial number. A dependent change
- * that finds a higher serial number for its key protects all lanes first, or is refused if it must not
- * wait. An unconditional put depends on nothing, and is not checked.
+ * Method: Such a batch draws a *serial number* and leaves it in its lanes, for the classes of its
+ * keys' hashes. Whoever has protected all lanes raises the store's protected serial number. A
+ * dependent change that finds a higher serial number for its key protects all lanes first, or is
+ * refused if it must not wait. An unconditional put depends on nothing, and is not checked.
  *
- * Invariant: A batch draws its serial number after all its members are queued for protection. So a pass
- * over the lanes covers every serial number that was drawn before the pass began.
+ * Invariant: A batch draws its serial number after all its members are queued for protection. So a
+ * pass over the lanes covers every serial number that was drawn before the pass began.
  */
 #ifndef GB_ENGINE_DEFERRED_BATCHES_H
 #define GB_ENGINE_DEFERRED_BATCHES_H

@@ -17,9 +17,9 @@
  * them. While a change waits, a compaction then borrows the deletes' part, provided that it has the
  * space to finish and will return more.
  *
- * Invariants: Only GB_PRIORITY_REWRITE takes the deletes' part. It makes a long value dead, which the
- * cleaner can collect once no open segment holds it. Unless a change waits, compaction passes over
- * the log at most once for each segment that a writer takes from the reserve.
+ * Invariants: Only GB_PRIORITY_REWRITE takes the deletes' part. It makes a long value dead, which
+ * the cleaner can collect once no open segment holds it. Unless a change waits, compaction passes
+ * over the log at most once for each segment that a writer takes from the reserve.
  */
 #ifndef GB_ENGINE_LANE_RESERVE_H
 #define GB_ENGINE_LANE_RESERVE_H

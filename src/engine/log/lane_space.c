@@ -60,9 +60,9 @@ static void seal_all_garbage(struct goblin *store)
     }
 }
 
-/* Unlocks the lane, waits until more segments are free than `priority` must leave, and locks the lane
- * again. Returns 0, the error that stops the cleaner, or -ENOSPC once several rounds of the cleaner
- * have freed nothing. */
+/* Unlocks the lane, waits until more segments are free than `priority` must leave, and locks the
+ * lane again. Returns 0, the error that stops the cleaner, or -ENOSPC once several rounds of the
+ * cleaner have freed nothing. */
 static int wait_for_free_segment(struct gb_lane *lane, enum gb_priority priority)
 {
     GB_ASSERT_LOCKED(&lane->lock);

@@ -13,7 +13,8 @@
  *
  * Invariants:
  * - `order_lock` is held from before a change draws its sequence until its record is marked for the
- *   shadow blocks. So a predecessor has a lower number, and a change that fails is nobody's predecessor.
+ *   shadow blocks. So a predecessor has a lower number, and a change that fails is nobody's
+ *   predecessor.
  * - The first change after an open needs no predecessor, because recovery syncs what it finds.
  * - A change is acknowledged only when its predecessors are as safe as itself.
  * - No segment with extents is wiped while an ordered stream is unsettled and has no STANDIN.
@@ -36,7 +37,8 @@ static inline bool gb_order_is_wanted(const struct goblin_put_options *options)
 int gb_order_prepare(struct goblin *store, bool nowait);
 
 /* Returns the durability that decides whether an ordered change is protected from a kill. With
- * shadow blocks it always is, because a successor may be acknowledged before its call has returned. */
+ * shadow blocks it always is, because a successor may be acknowledged before its call has
+ * returned. */
 static inline enum goblin_durability gb_order_protection(const struct goblin *store,
                                                          enum goblin_durability durability)
 {
@@ -49,7 +51,8 @@ void gb_order_unlock(struct goblin *store);
 
 /* Marks the first record of the batch `record->link`, which has `members` records. */
 void gb_order_mark(struct goblin *store, struct gb_record *record, uint32_t members);
-/* Makes a batch the predecessor of the next. It can no longer fail, and is marked for the shadow blocks. */
+/* Makes a batch the predecessor of the next. It can no longer fail, and is marked for the shadow
+ * blocks. */
 void gb_order_advance(struct goblin *store, uint64_t batch);
 
 /* Like gb_lane_commit, for the only record of an ordered change. Also protects it from a kill. */

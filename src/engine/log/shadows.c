@@ -61,7 +61,8 @@ static bool write_length(struct goblin *store, uint64_t entry_at, uint64_t len)
     return gb_blocks_file_write(store, entry_at + GB_SHADOW_LENGTH_AT, &word, sizeof(word));
 }
 
-/* Copies the bytes [from, to) of the block to its shadow block, and returns whether that has succeeded. */
+/* Copies the bytes [from, to) of the block to its shadow block, and returns whether that has
+ * succeeded. */
 static bool write_shadow(struct gb_lane *lane, unsigned block, uint64_t from, uint64_t to)
 {
     struct goblin *store = lane->store;

@@ -5,21 +5,23 @@
  * Waiting for the drive is too slow, and a mapped write block would make every append wait for a
  * frozen file system.
  *
- * Method: Each write block has a *shadow block* in the file BLOCKS, which the page cache keeps when the
- * process dies. A change marks the bytes in all of its lane's unwritten blocks as *wanted*. They
- * are *saved*, that is copied, before it is acknowledged: at once, or by goblin_list_changes
+ * Method: Each write block has a *shadow block* in the file BLOCKS, which the page cache keeps when
+ * the process dies. A change marks the bytes in all of its lane's unwritten blocks as *wanted*.
+ * They are *saved*, that is copied, before it is acknowledged: at once, or by goblin_list_changes
  * without the lane's lock. The next open adds them to their segments (recovery/completion.h). After
- * a failed write of a block or a shadow block, the lane's shadow blocks stay as they are, and changes wait for the
- * drive (write_through.h).
+ * a failed write of a block or a shadow block, the lane's shadow blocks stay as they are, and
+ * changes wait for the drive (write_through.h).
  *
- * Shadow blocks must stay small: in a full cgroup the kernel writes their dirty pages at once, and the
- * drive gets every byte twice. So two blocks of each lane divide a share of the memory. A block is
- * *cut*, that is submitted, once it holds its part. A record that is larger than that part is not
- * copied: it begins write-through.
+ * Shadow blocks must stay small: in a full cgroup the kernel writes their dirty pages at once, and
+ * the drive gets every byte twice. So two blocks of each lane divide a share of the memory. A block
+ * is *cut*, that is submitted, once it holds its part. A record that is larger than that part is
+ * not copied: it begins write-through.
  *
  * Invariants:
- * - A shadow block is a prefix of its block, so it includes the cleaner's moves, which later records name.
- * - In the file, a shadow block's length is zeroed before its reuse, and grows only after its bytes.
+ * - A shadow block is a prefix of its block, so it includes the cleaner's moves, which later
+ *   records name.
+ * - In the file, a shadow block's length is zeroed before its reuse, and grows only after its
+ *   bytes.
  * - A shadow block is no longer than the cut and one record.
  * - A block with wanted bytes is neither reused nor freed until they are saved.
  *
@@ -30,11 +32,12 @@
 
 #include "engine/log/lane.h"
 
-/* Returns the fill at which the lane's blocks are cut; their size if the store keeps no shadow blocks. */
+/* Returns the fill at which the lane's blocks are cut; their size if the store keeps no shadow
+ * blocks. */
 uint32_t gb_shadows_cut_bytes(const struct gb_lane *lane);
 
-/* Returns whether the record is too large for a shadow block. A value of a round size still fits with its
- * metadata. Needs no lock. */
+/* Returns whether the record is too large for a shadow block. A value of a round size still fits
+ * with its metadata. Needs no lock. */
 static inline bool gb_shadows_is_too_large(const struct gb_lane *lane,
                                            const struct gb_append *append)
 {

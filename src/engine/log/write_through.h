@@ -1,9 +1,10 @@
 /*
  * Keeps buffered changes safe from a kill when the usual protection fails.
  *
- * Problem: A change with durability `none` is acknowledged once it is in its block's shadow block (shadows.h)
- * or on the change list (pending.h). Writing either file can fail. With shadow blocks, so can the write of
- * a block, whose shadow block must then stay as it is, and a record can be too large for a shadow block.
+ * Problem: A change with durability `none` is acknowledged once it is in its block's shadow block
+ * (shadows.h) or on the change list (pending.h). Writing either file can fail. With shadow blocks,
+ * so can the write of a block, whose shadow block must then stay as it is, and a record can be too
+ * large for a shadow block.
  *
  * Method: The lane switches to *write-through*: its changes wait until the drive has them, and fail
  * if it does not take them. `nowait` changes are refused. A change that had already been made is

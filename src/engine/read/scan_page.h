@@ -1,5 +1,6 @@
 /*
- * Selects the next keys of a scan when the ordered set (core/catalog/ordered.h) does not fit in memory.
+ * Selects the next keys of a scan when the ordered set (core/catalog/ordered.h) does not fit in
+ * memory.
  *
  * Problem: The hash table has no order, and only a small part of its keys can be copied.
  *

@@ -132,7 +132,8 @@ void gb_checkpoint_reserve_space(struct goblin *store)
         store->cleaning.checkpoint_objects = objects;
         store->cleaning.checkpoint_estimate_bytes = estimate_bytes(store);
     }
-    /* A cache that was filled without shadow blocks must not evict for them until it takes new objects. */
+    /* A cache that was filled without shadow blocks must not evict for them until it takes new
+     * objects. */
     bool must_not_evict = store->options.kill_safe && store->options.mode == GOBLIN_MODE_CACHE &&
                           gb_budget_is_before_first_put(store);
     uint32_t min_free = must_not_evict ? gb_reclaim_target(store)

@@ -269,7 +269,8 @@ int gb_completion_write(struct goblin *store)
         return 0;
     }
     retain_file(store, rc);
-    /* From now on the store counts the shadow blocks' records as durable, and lists them in checkpoints. */
+    /* From now on the store counts the shadow blocks' records as durable, and lists them in
+     * checkpoints. */
     rc = 0;
     for (unsigned i = 0; rc == 0 && i < store->drive_count; i++) {
         rc = store->drives[i].missing ? 0 : sync_file(store, &store->drives[i]);

@@ -1,16 +1,18 @@
 /*
  * Completes the segments with the shadow blocks that a killed process has left (log/shadows.h).
  *
- * Problem: A shadow block may be outdated, or torn by a power loss. Its segment may have been freed, or
- * have synced records in the same pages. A read-only open must see its records without writing. And
- * an open may yet be refused, as when a segment's headers cannot be read: that segment's shadow block is
- * then the only copy of acknowledged changes, and must be there for the next attempt.
+ * Problem: A shadow block may be outdated, or torn by a power loss. Its segment may have been
+ * freed, or have synced records in the same pages. A read-only open must see its records without
+ * writing. And an open may yet be refused, as when a segment's headers cannot be read: that
+ * segment's shadow block is then the only copy of acknowledged changes, and must be there for the
+ * next attempt.
  *
- * Method: A shadow block counts only if the header of its segment has its salt, and the segment has no
- * footer. It becomes a range of the segment's overlay (disk/segment_overlay.h), and is cut before
- * its first record that does not verify. Recovery reads the log through the overlays. Only when it
- * has accepted the store does a writable open merge them into the files, sync those, and empty the
- * file BLOCKS. If a write fails, overlay and file stay for this run, and the file is synced.
+ * Method: A shadow block counts only if the header of its segment has its salt, and the segment has
+ * no footer. It becomes a range of the segment's overlay (disk/segment_overlay.h), and is cut
+ * before its first record that does not verify. Recovery reads the log through the overlays. Only
+ * when it has accepted the store does a writable open merge them into the files, sync those, and
+ * empty the file BLOCKS. If a write fails, overlay and file stay for this run, and the file is
+ * synced.
  *
  * Invariants: Only bytes of whole, verified records replace bytes of a segment. Nothing is written
  * before recovery has succeeded.
@@ -26,9 +28,9 @@
  * -ENOMEM or the error of a read, unless that has met a bad block. */
 int gb_completion_load(struct goblin *store);
 
-/* Writes the shadow blocks' records to their segments. Call it after recovery, and before a checkpoint can
- * refer to them. If that fails, logs it and syncs the file BLOCKS instead. Returns 0, or the error
- * of that sync, which must fail the open. */
+/* Writes the shadow blocks' records to their segments. Call it after recovery, and before a
+ * checkpoint can refer to them. If that fails, logs it and syncs the file BLOCKS instead. Returns
+ * 0, or the error of that sync, which must fail the open. */
 int gb_completion_write(struct goblin *store);
 
 /* Empties the file BLOCKS, if all its records are in their segments. Call it once the new epoch is

@@ -3,11 +3,11 @@
  *
  * Problem: Recovery cannot move objects, and it does not meet them in the order of their age.
  *
- * Method: Whenever the memory is full, a cutoff (core/residency/cutoff.h) rises over an eighth of the loaded
- * objects. All that it covers are evicted, whether they are loaded yet or not. A volatile store
- * evicts only objects with an expiry that no later record removes (renewals.h). Afterwards the
- * evictions are recorded: by the watermarks if no older object has stayed, and otherwise by
- * collecting the segments that hold the evicted records.
+ * Method: Whenever the memory is full, a cutoff (core/residency/cutoff.h) rises over an eighth of
+ * the loaded objects. All that it covers are evicted, whether they are loaded yet or not. A
+ * volatile store evicts only objects with an expiry that no later record removes (renewals.h).
+ * Afterwards the evictions are recorded: by the watermarks if no older object has stayed, and
+ * otherwise by collecting the segments that hold the evicted records.
  *
  * Invariants: Once the open has returned, no kill brings back an evicted object or drops another.
  *

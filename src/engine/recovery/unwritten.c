@@ -235,9 +235,9 @@ static void drop_if_evicted(void *arg, struct gb_locked *locked, struct gb_item 
 }
 
 /* Drops the checkpoint's objects that have been evicted since, before they take the memory of newer
- * ones. An exact checkpoint has none. If a watermark has passed its objects, a release up to 0.5 has
- * reinserted them without a move. That watermark becomes a replay watermark, so no later kill drops
- * them. */
+ * ones. An exact checkpoint has none. If a watermark has passed its objects, a release up to 0.5
+ * has reinserted them without a move. That watermark becomes a replay watermark, so no later kill
+ * drops them. */
 static void apply_watermarks(struct goblin *store)
 {
     uint64_t *watermarks = store->unwritten->watermarks;

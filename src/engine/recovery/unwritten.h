@@ -17,8 +17,8 @@
  * Errors: -ENOMEM, resource errors, and read errors other than a bad block. */
 int gb_unwritten_load(struct goblin *store);
 
-/* Returns whether the watermark of the key's lane had reached `sequence`, so that an object with this
- * sequence may have been evicted. */
+/* Returns whether the watermark of the key's lane had reached `sequence`, so that an object with
+ * this sequence may have been evicted. */
 bool gb_unwritten_may_be_evicted(struct goblin *store, const void *key, size_t key_len,
                                  uint64_t sequence);
 

@@ -1,7 +1,7 @@
 /*
- * The engine's event counters, named by GOBLIN_COUNTERS in the public header. A struct gb_counters is
- * one set of all counters. Either one thread or lock owns the set (gb_counters_add), or all threads
- * share it (gb_counters_add_shared). goblin_stats adds up all sets.
+ * The engine's event counters, named by GOBLIN_COUNTERS in the public header. A struct gb_counters
+ * is one set of all counters. Either one thread or lock owns the set (gb_counters_add), or all
+ * threads share it (gb_counters_add_shared). goblin_stats adds up all sets.
  */
 #ifndef GB_ENGINE_COUNTERS_H
 #define GB_ENGINE_COUNTERS_H

@@ -16,7 +16,8 @@
 #include "server/backend/backend.h"
 #include "server/loop/account.h"
 
-/* The size of each buffer when the pool has nothing left. The owner's reservation must cover two. */
+/* The size of each buffer when the pool has nothing left. The owner's reservation must cover
+ * two. */
 #define GB_FEED_PAID_BYTES 512u
 
 /* Embedded in its owner, which sets the first four members and zeroes the others. */

@@ -16,10 +16,10 @@
  * of progress.
  *
  * Memory. A connection pays for its state when it is accepted, and for its requests before it reads
- * them; without that reservation it waits in turn, for up to request_ms. The reservation stays in its account
- * (loop/account.h) until the connection is idle again. A session that uses stages admits each
- * request itself, with gb_conn_admit, and the connection can always read a little and send a short
- * refusal for it.
+ * them; without that reservation it waits in turn, for up to request_ms. The reservation stays in
+ * its account (loop/account.h) until the connection is idle again. A session that uses stages
+ * admits each request itself, with gb_conn_admit, and the connection can always read a little and
+ * send a short refusal for it.
  *
  * A TLS connection (tls.h) behaves in the same way after its handshake.
  *
@@ -138,8 +138,8 @@ struct gb_conn_ops {
 
 /* ---- lifecycle ------------------------------------------------------------------------------ */
 
-/* Creates a connection for an accepted socket that has its slot and has paid its reservation. Uses TLS
- * unless `tls` is NULL.
+/* Creates a connection for an accepted socket that has its slot and has paid its reservation. Uses
+ * TLS unless `tls` is NULL.
  * Owns: takes fd, also on failure. The connection frees itself.
  * Errors: -ENOMEM. */
 int gb_conn_open(struct gb_loop *loop, const struct gb_listener *listener, int fd,

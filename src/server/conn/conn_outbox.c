@@ -54,7 +54,8 @@ bool gb_outbox_add(struct gb_conn *conn)
     return true;
 }
 
-/* Writes those replies through the ring that fit in their socket's buffer limit. Calls no session. */
+/* Writes those replies through the ring that fit in their socket's buffer limit. Calls no
+ * session. */
 static void write_together(struct gb_outbox *outbox)
 {
     struct gb_send_ring_write writes[GB_SEND_RING_WRITES_MAX];

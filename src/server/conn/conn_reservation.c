@@ -1,10 +1,10 @@
 /*
  * The reservations that connections and their requests pay to the pool (docs/adr/0024).
  *
- * A connection's reservation is its state, its TLS session and its *standing* bytes: the part of its
- * account that it keeps while idle. A session that admits its requests itself needs those to read a
- * head and to refuse it. Any other connection pays for its commands before it reads them, and more
- * for each further object that a pipeline has in progress.
+ * A connection's reservation is its state, its TLS session and its *standing* bytes: the part of
+ * its account that it keeps while idle. A session that admits its requests itself needs those to
+ * read a head and to refuse it. Any other connection pays for its commands before it reads them,
+ * and more for each further object that a pipeline has in progress.
  */
 #include "base/bits.h"
 #include "server/backend/feed.h"

@@ -1,8 +1,8 @@
 /*
  * The allocator of one nghttp2 session. It counts the session's memory, and takes from the pool
- * whatever exceeds the reservations of the connection and its calls. A client controls that excess, with
- * long header fields or unread acknowledgements. If the pool refuses, the allocation fails and the
- * connection ends.
+ * whatever exceeds the reservations of the connection and its calls. A client controls that excess,
+ * with long header fields or unread acknowledgements. If the pool refuses, the allocation fails and
+ * the connection ends.
  *
  * Threads: the thread of the session's loop.
  */
@@ -13,8 +13,8 @@
 
 #include "server/loop/loop.h"
 
-/* The reservation of a session. With nghttp2 1.52, its state takes 9 KiB, its frame buffer 4 KiB, and the
- * header tables of a gRPC library about 2 KiB. */
+/* The reservation of a session. With nghttp2 1.52, its state takes 9 KiB, its frame buffer 4 KiB,
+ * and the header tables of a gRPC library about 2 KiB. */
 #define GB_GRPC_HEAP_BYTES 15360u
 
 struct gb_grpc_heap {

@@ -1,5 +1,6 @@
 /*
- * An account holds the reservation that a connection's requests have paid to the pool (util/limits.h).
+ * An account holds the reservation that a connection's requests have paid to the pool
+ * (util/limits.h).
  *
  * Admission raises the account, and may be refused. The request then *spends* from the account on
  * its smallest buffers, and gets the bytes back when it frees them. No other client can take them
@@ -27,8 +28,8 @@ bool gb_account_raise(struct gb_account *account, uint64_t bytes, enum gb_limits
 /* Returns the unspent bytes beyond `bytes` to the pool. */
 void gb_account_lower(struct gb_account *account, uint64_t bytes);
 
-/* Spends bytes. Any excess over the reservation, such as a rare long reply, comes from the pool's last
- * eighth. Returns false if that is used up too. */
+/* Spends bytes. Any excess over the reservation, such as a rare long reply, comes from the pool's
+ * last eighth. Returns false if that is used up too. */
 static inline bool gb_account_spend(struct gb_account *account, uint64_t bytes)
 {
     if (account->unspent_bytes < bytes &&

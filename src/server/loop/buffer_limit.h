@@ -1,8 +1,8 @@
 /*
  * Keeps the kernel's buffers of a socket within the socket budget (util/socket_budget.h).
  *
- * Each direction has an *buffer limit*: the minimum that the socket's slot pays for, plus its claim on
- * the budget. buffer_limit_out.c and buffer_limit_in.c size and enforce them.
+ * Each direction has an *buffer limit*: the minimum that the socket's slot pays for, plus its claim
+ * on the budget. buffer_limit_out.c and buffer_limit_in.c size and enforce them.
  *
  * Units: bytes. Threads: the thread of the socket's loop.
  */

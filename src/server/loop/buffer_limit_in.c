@@ -23,9 +23,9 @@
  * An owner that reads no more before its output has left would then wait indefinitely, so a review
  * restores that socket's buffer.
  *
- * The kernel tunes a buffer only if the buffer limit exceeds all that it may choose, or before Linux
- * 5.14, which cannot unlock one again. The buffer limit then follows the buffer, which grows only when
- * it is read.
+ * The kernel tunes a buffer only if the buffer limit exceeds all that it may choose, or before
+ * Linux 5.14, which cannot unlock one again. The buffer limit then follows the buffer, which grows
+ * only when it is read.
  *
  * Invariants: After each check, the buffer and the bytes in it fit in the buffer limit.
  */

@@ -7,19 +7,19 @@
  * Method: Bytes within the window that the peer has announced leave the queue even if its
  * application never reads again. A socket claims those as *moving* bytes, up to twice what TCP may
  * have in flight, so the buffer limit grows as fast as TCP does. Only a few bytes wait beyond that
- * window, as *standing* bytes. The owner writes no more than the buffer limit leaves; a *check* sizes
- * it again when that is used up. A *review* returns what the queue no longer needs, first when the
- * output should have arrived and then once a period.
+ * window, as *standing* bytes. The owner writes no more than the buffer limit leaves; a *check*
+ * sizes it again when that is used up. A *review* returns what the queue no longer needs, first
+ * when the output should have arrived and then once a period.
  *
  * Moving bytes do stay if the peer has lost its link, and only a reset frees them. A review resets
  * such a connection while lost peers themselves crowd the budget; otherwise it may still come back.
  *
- * A socket that has used up its buffer limit must not poll as writable. If the peer limits it, it has
- * unsent bytes, and TCP_NOTSENT_LOWAT reports when half of those have left. If the budget limits
- * it, all may be in flight, so the send buffer is set to the buffer limit.
+ * A socket that has used up its buffer limit must not poll as writable. If the peer limits it, it
+ * has unsent bytes, and TCP_NOTSENT_LOWAT reports when half of those have left. If the budget
+ * limits it, all may be in flight, so the send buffer is set to the buffer limit.
  *
- * Invariants: The bytes written since `checked_bytes` fit in the buffer limit, and so does the queue.
- * No low-water mark is set during a write.
+ * Invariants: The bytes written since `checked_bytes` fit in the buffer limit, and so does the
+ * queue. No low-water mark is set during a write.
  */
 #include <linux/sock_diag.h>
 #include <linux/sockios.h>

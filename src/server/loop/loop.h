@@ -174,8 +174,8 @@ bool gb_loop_close_idle(struct gb_loop *loop);
 /* Like gb_limits_begin_watch, but grows the pool if necessary. */
 bool gb_loop_begin_watch(struct gb_loop *loop, uint64_t bytes, enum gb_limits_watch use);
 
-/* Takes the reservation of work that is being admitted, and borrows from the store if necessary. Returns
- * false, and takes nothing, if that would leave too little for other clients. */
+/* Takes the reservation of work that is being admitted, and borrows from the store if necessary.
+ * Returns false, and takes nothing, if that would leave too little for other clients. */
 bool gb_loop_take_fixed(struct gb_loop *loop, uint64_t bytes);
 /* The same for a reservation of any kind. */
 bool gb_loop_take_reservation(struct gb_loop *loop, uint64_t bytes, enum gb_limits_level level);

@@ -305,8 +305,8 @@ void gb_loop_balance_loan(struct gb_loop *loop)
     struct gb_limits *limits = loop->limits;
     struct gb_trim *trim = &loop->internal->trim;
     uint64_t budget = gb_limits_budget(limits);
-    /* Borrow if reservations are well above the connections' level, or too little is left for reading.
-     * The margin keeps a steady load from borrowing and returning alternately. */
+    /* Borrow if reservations are well above the connections' level, or too little is left for
+     * reading. The margin keeps a steady load from borrowing and returning alternately. */
     bool is_short =
         !gb_limits_fits(limits, 0, GB_LIMITS_LEVEL_CONNECTION, budget + 2 * loan_step(limits)) ||
         !gb_limits_may_read(limits, 0);

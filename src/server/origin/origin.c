@@ -381,8 +381,8 @@ void gb_origin_unshare(struct gb_origin_fill *fill)
     (void)pthread_mutex_unlock(&fill->origin->lock);
 }
 
-bool gb_origin_invalidate(struct gb_origin *origin, struct goblin_slice key, bool exact,
-                          struct gb_origin_cutoff *cutoff)
+bool gb_origin_invalidate_fills(struct gb_origin *origin, struct goblin_slice key, bool exact,
+                                struct gb_origin_cutoff *cutoff)
 {
     /* The keys with a given prefix can be in any bucket. */
     struct gb_origin_fill **bucket = exact ? gb_origin_bucket(origin, key) : origin->buckets;

@@ -81,7 +81,7 @@ bool gb_origin_buffers_received(struct gb_origin_buffers *buffers, int fd, size_
     entry->received_bytes += len;
     gb_buffer_limit_set_relayed(&entry->buffer_limit.socket, is_relayed);
     gb_buffer_limit_received(&entry->buffer_limit.socket);
-    const uint64_t moving = entry->buffer_limit.socket.in.claim.moving_bytes;
+    const uint64_t moving = entry->buffer_limit.socket.in.allocation.moving_bytes;
     return is_relayed || gb_socket_budget_may_relay(&buffers->loop->limits->sockets, moving);
 }
 

@@ -1,5 +1,6 @@
 /*
- * Gives libcurl's connections the same socket buffer limits as those of clients (loop/buffer_limit.h).
+ * Gives libcurl's connections the same socket buffer limits as those of clients
+ * (loop/buffer_limit.h).
  *
  * A connection is registered when it first carries a body. libcurl reports the close of such a
  * socket, but not that of every failed attempt to connect.

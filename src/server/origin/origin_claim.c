@@ -34,9 +34,9 @@ static bool is_other_version(const struct gb_origin_fill *fill, const struct gb_
            a->cache.modified_s != b->cache.modified_s || !gb_http_text_equal(a->etag, b->etag);
 }
 
-/* Invalidates the competing streams that this fill supersedes: all of them if its request has no-cache,
- * otherwise those of another version. Returns whether the fill may write, which requires that every
- * competitor is invalidated and none is already committing. */
+/* Invalidates the competing streams that this fill supersedes: all of them if its request has
+ * no-cache, otherwise those of another version. Returns whether the fill may write, which requires
+ * that every competitor is invalidated and none is already committing. */
 static bool displace_competitors_locked(const struct gb_origin_fill *fill)
 {
     GB_ASSERT_LOCKED(&fill->origin->lock);

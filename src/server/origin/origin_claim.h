@@ -26,8 +26,8 @@ enum gb_origin_claim {
     GB_ORIGIN_CLAIM_COMMIT, /* the stream is committing; lasts until the object is pinned */
 };
 
-/* Acquires the claim `wanted` on object.key. Invalidates any fill that streams another version of the
- * object to that key. Returns false if this fill is invalidated or has to yield to another. */
+/* Acquires the claim `wanted` on object.key. Invalidates any fill that streams another version of
+ * the object to that key. Returns false if this fill is invalidated or has to yield to another. */
 bool gb_origin_claim_take(struct gb_origin_fill *fill, enum gb_origin_claim wanted);
 /* Replaces any claim by GB_ORIGIN_CLAIM_WRITE, which lasts until the fill leaves the table. */
 void gb_origin_claim_update(struct gb_origin_fill *fill);

@@ -53,8 +53,9 @@ static void *grow_buffer(void *buffer, size_t bytes)
     return realloc(buffer, bytes);
 }
 
-/* CURLOPT_XFERINFOFUNCTION. A result other than 0 ends the transfer. The reservation covers libcurl's
- * other growing buffers: the text of the request, and the body bytes of a paused transfer. */
+/* CURLOPT_XFERINFOFUNCTION. A result other than 0 ends the transfer. The reservation covers
+ * libcurl's other growing buffers: the text of the request, and the body bytes of a paused
+ * transfer. */
 static int on_progress(void *arg, curl_off_t to_receive, curl_off_t received, curl_off_t to_send,
                        curl_off_t sent)
 {

@@ -9,7 +9,8 @@
 #include "base/bits.h"
 #include "server/origin/origin_loop.h"
 
-/* The part of a transfer's reservation that is for the response's headers. It covers 2 KiB of them. */
+/* The part of a transfer's reservation that is for the response's headers. It covers 2 KiB of
+ * them. */
 #define GB_ORIGIN_HEAD_RESERVATION_BYTES (12 * GB_KIB)
 
 /* Initializes libcurl. Nothing in the process may have called curl_global_init before. */

@@ -41,7 +41,8 @@ struct gb_origin_login *gb_origin_login_create(void);
 /* Closes the login's connection and frees it, once its transfers have ended. Accepts NULL. */
 void gb_origin_login_release(struct gb_origin_login *login);
 
-/* Returns whether the admission queue is keeping a place for the login's next transfer. Accepts NULL. */
+/* Returns whether the admission queue is keeping a place for the login's next transfer. Accepts
+ * NULL. */
 bool gb_origin_login_has_place(const struct gb_origin_login *login);
 /* Returns whether its handshake has lost its connection since the last call. Accepts NULL. */
 bool gb_origin_login_take_interruption(struct gb_origin_login *login);

@@ -470,8 +470,8 @@ static void on_closed_by_queue(struct gb_origin_pause *pause)
                          -ECANCELED);
 }
 
-/* Lets the admission queue close the run. The pause restarts when a reader has advanced: its download has
- * been admitted, and the origin might refuse a repair. */
+/* Lets the admission queue close the run. The pause restarts when a reader has advanced: its
+ * download has been admitted, and the origin might refuse a repair. */
 static void wait_for_readers(struct gb_origin_fill *fill, struct demand demand)
 {
     struct gb_page_fill *run = &fill->paging.run;

@@ -6,10 +6,10 @@
  * must not mix two versions.
  *
  * Method: The object's key holds a record with the headers, the size and an id. Each page is stored
- * under that id and its number. A response becomes a run (origin_page_fill.h) in two ways. The response
- * to a client's own request does if its object qualifies, and then makes the record. The response
- * to a request for pages does if it matches their record, and then renews it. In both cases a
- * second fill, without a transfer, stores the record, and the run is published afterwards.
+ * under that id and its number. A response becomes a run (origin_page_fill.h) in two ways. The
+ * response to a client's own request does if its object qualifies, and then makes the record. The
+ * response to a request for pages does if it matches their record, and then renews it. In both
+ * cases a second fill, without a transfer, stores the record, and the run is published afterwards.
  *
  * Invariants: A response supplies pages only if it made or matches their record (origin_match.h).
  * The id is a digest of the representation and of the key's purge epoch, so concurrent fills agree

@@ -1,9 +1,9 @@
 /*
  * Deletes a key with its variants and separately stored headers (origin_keys.h).
  *
- * A purge first invalidates the key's fills and waits for their pending writes. It then reads the variant
- * ids from the key's marker, and deletes the objects one at a time. Each stage may complete at once
- * or through a callback.
+ * A purge first invalidates the key's fills and waits for their pending writes. It then reads the
+ * variant ids from the key's marker, and deletes the objects one at a time. Each stage may complete
+ * at once or through a callback.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -129,13 +129,13 @@ static void on_variants_listed(struct gb_edit *edit)
 
 static void on_pause_done(struct gb_job *job);
 
-/* Invalidates the key's fills and starts the deletes, or schedules a retry if a fill is writing. Returns
- * true if the purge has finished, and false if a callback will continue it. */
+/* Invalidates the key's fills and starts the deletes, or schedules a retry if a fill is writing.
+ * Returns true if the purge has finished, and false if a callback will continue it. */
 static bool begin_purge(struct purge_state *state)
 {
     struct gb_loop *loop = state->home->loop;
     if (state->args.version == 0 && !state->args.keeps_key &&
-        gb_origin_invalidate(state->home->origin, state->args.key, true, &state->cutoff)) {
+        gb_origin_invalidate_fills(state->home->origin, state->args.key, true, &state->cutoff)) {
         state->job = (struct gb_job){.run = gb_origin_purge_pause, .done = on_pause_done};
         gb_work_submit(loop->work, loop, &state->job);
         return false;
@@ -182,7 +182,7 @@ int gb_origin_purge(struct gb_origin *origin, struct gb_loop *loop,
 bool gb_origin_purge_fills(struct gb_origin *origin, struct goblin_slice key, bool exact,
                            struct gb_origin_cutoff *cutoff)
 {
-    return !gb_origin_invalidate(origin, key, exact, cutoff);
+    return !gb_origin_invalidate_fills(origin, key, exact, cutoff);
 }
 
 void gb_origin_purge_pause(struct gb_job *job)

@@ -9,17 +9,17 @@
  * for its smallest buffers and its connection before anything is allocated. Both succeed only if
  * the network pool is, or can grow, large enough for the shares of needed_pool. A transfer that
  * cannot pay waits in a lane that depends on its client and its route, and the lanes take turns.
- * Queue entries are called when a transfer ends or memory returns (retry.h). While any wait, a timer
- * closes the transfers that have been paused longest.
+ * Queue entries are called when a transfer ends or memory returns (retry.h). While any wait, a
+ * timer closes the transfers that have been paused longest.
  *
  * A transfer starts only if the resources would suffice for its *margin* of further ones
- * (origin_routes.h). The queue entry with the smallest margin is called first. So that it starves no
- * other, the place of a transfer that was not quick goes to the lane whose turn it is.
+ * (origin_routes.h). The queue entry with the smallest margin is called first. So that it starves
+ * no other, the place of a transfer that was not quick goes to the lane whose turn it is.
  *
- * Invariants: The reservations of clients and transfers are at most half of the pool. Neither kind can
- * take all of that half, so a queue has space and keeps moving. No new transfer passes a waiting
- * queue entry of its loop unless its margin is smaller or its login has a place (origin_login.h), and no
- * queue entry waits longer than the timeout.
+ * Invariants: The reservations of clients and transfers are at most half of the pool. Neither kind
+ * can take all of that half, so a queue has space and keeps moving. No new transfer passes a
+ * waiting queue entry of its loop unless its margin is smaller or its login has a place
+ * (origin_login.h), and no queue entry waits longer than the timeout.
  */
 #include "server/origin/origin_queue.h"
 
@@ -179,7 +179,8 @@ static void publish_margin(struct gb_origin_queue *queue, unsigned margin)
                           memory_order_relaxed);
 }
 
-/* Returns whether a loop with fewer transfers has a queue entry that waits with at most this margin. */
+/* Returns whether a loop with fewer transfers has a queue entry that waits with at most this
+ * margin. */
 static bool should_yield(const struct gb_origin_queue *queue, unsigned margin)
 {
     const struct gb_origin_share *share = queue->share;
@@ -457,8 +458,9 @@ static struct gb_origin_candidates find_candidates(struct gb_origin_queue *queue
     return found;
 }
 
-/* Sets the reservation aside for waiting queue entries, for as long as it can be paid. With `by_turn`, the
- * first place goes to the lane whose turn it is, unless it may be the last of the reserve. */
+/* Sets the reservation aside for waiting queue entries, for as long as it can be paid. With
+ * `by_turn`, the first place goes to the lane whose turn it is, unless it may be the last of the
+ * reserve. */
 static void call_queue_entries(struct gb_origin_queue *queue, bool by_turn)
 {
     for (; queue->waiting > 0; by_turn = false) {
@@ -555,7 +557,7 @@ void gb_origin_queue_end_pause(struct gb_origin_queue *queue, struct gb_origin_p
     }
 }
 
-/* ---- queue entries -------------------------------------------------------------------------------- */
+/* ---- queue entries --------------------------------------------------------------------------- */
 
 const char *gb_origin_shortage_text(enum gb_origin_shortage shortage)
 {
@@ -743,7 +745,7 @@ void gb_origin_queue_entry_fini(struct gb_origin_queue_entry *queue_entry)
     queue_entry->queue = NULL;
 }
 
-/* ---- the admission queue ------------------------------------------------------------------------------- */
+/* ---- the admission queue --------------------------------------------------------------------- */
 
 /* Idle connections get less memory in a small server, and a quarter of the descriptors. */
 void gb_origin_queue_init(struct gb_origin_queue *queue, struct gb_origin_share *share,

@@ -1,12 +1,13 @@
 /*
- * Admits work for the origin at its whole reservation, and queues or refuses the rest. origin_queue.c
- * describes the method, and docs/adr/0054-one-admission-queue.md the reasons.
+ * Admits work for the origin at its whole reservation, and queues or refuses the rest.
+ * origin_queue.c describes the method, and docs/adr/0054-one-admission-queue.md the reasons.
  *
  * A *transfer* is one request to the origin. A request that needs a transfer and cannot have one
- * waits with only its *queue entry*. It is woken when the reservation has been set aside for it, and then
- * tries again: it may no longer need the transfer.
+ * waits with only its *queue entry*. It is woken when the reservation has been set aside for it,
+ * and then tries again: it may no longer need the transfer.
  *
- * Threads: a admission queue and its queue entries belong to one loop. Any thread may use the share.
+ * Threads: a admission queue and its queue entries belong to one loop. Any thread may use the
+ * share.
  */
 #ifndef GB_SERVER_ORIGIN_QUEUE_H
 #define GB_SERVER_ORIGIN_QUEUE_H
@@ -140,11 +141,13 @@ int gb_origin_queue_admit_client(struct gb_origin_queue *queue,
                                  struct gb_origin_queue_entry *queue_entry);
 /* Admits a transfer that costs *bytes in addition to its connection, and sets *bytes to what was
  * paid. Without a queue entry the transfer is optional: it is admitted only if no request waits.
- * Errors: -EAGAIN if the queue entry waits and will be woken; -EBUSY, with the reason in the queue entry. */
+ * Errors: -EAGAIN if the queue entry waits and will be woken; -EBUSY, with the reason in the queue
+ * entry. */
 int gb_origin_queue_enter(struct gb_origin_queue *queue, struct gb_origin_queue_entry *queue_entry,
                           uint64_t *bytes);
-/* Ends a transfer and returns `bytes` of its reservation. Return the rest with gb_origin_share_give.
- * `route` is a copy of the queue entry's from after gb_origin_queue_enter, or zero without a queue entry. */
+/* Ends a transfer and returns `bytes` of its reservation. Return the rest with
+ * gb_origin_share_give. `route` is a copy of the queue entry's from after gb_origin_queue_enter, or
+ * zero without a queue entry. */
 void gb_origin_queue_leave(struct gb_origin_queue *queue, const struct gb_origin_route *route,
                            uint64_t bytes);
 

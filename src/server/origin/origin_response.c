@@ -182,9 +182,9 @@ static bool holds_whole(const struct gb_origin_fill *fill)
             (head->cache.status == 206 && fill->request.range == GB_ORIGIN_RANGE_PLAIN && is_cut));
 }
 
-/* Returns false if the response is an event stream for which the admission queue has no place. Its client then
- * gets 503. A request does not always show that it asks for such a stream, so only the response can
- * decide. */
+/* Returns false if the response is an event stream for which the admission queue has no place. Its
+ * client then gets 503. A request does not always show that it asks for such a stream, so only the
+ * response can decide. */
 static bool admit_event_stream(struct gb_origin_fill *fill)
 {
     if (!gb_origin_is_event_stream(&fill->head)) {

@@ -348,8 +348,8 @@ static void on_bucket_purged(struct gb_job *job)
     gb_origin_update_done(fill_of(job), GOBLIN_OK);
 }
 
-/* Invalidates the bucket's fills and submits purge_bucket to a worker. While one of those fills is still
- * writing, pauses and runs again. */
+/* Invalidates the bucket's fills and submits purge_bucket to a worker. While one of those fills is
+ * still writing, pauses and runs again. */
 static void begin_bucket_purge(struct gb_job *job)
 {
     struct gb_origin_fill *fill = fill_of(job);

@@ -203,8 +203,8 @@ static enum gb_edit_answer list_variant(struct gb_edit *edit, const struct gobli
     bool same = info != NULL && old.is_vary && !old.is_old && gb_http_text_equal(old.vary, vary);
     bool listed = same && gb_origin_kept_lists(&old, fill->response.variant.bytes);
     fill->object.displaced = 0;
-    /* Leave the key alone if a client has put an object there, if the fill is invalidated, or if the
-     * marker already lists the variant and outlives it. */
+    /* Leave the key alone if a client has put an object there, if the fill is invalidated, or if
+     * the marker already lists the variant and outlives it. */
     if ((put_meanwhile && !fill->origin->options.proxy) || gb_origin_is_invalidated(fill) ||
         (listed && info->expires_ms >= fill->object.expires_ms)) {
         return GB_EDIT_LEAVE;

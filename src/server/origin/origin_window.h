@@ -1,10 +1,11 @@
 /*
  * The memory of a fill's window: a ring buffer of the latest bytes of the body.
  *
- * The reservation of a transfer covers a window of GB_ORIGIN_WINDOW_MIN. A larger one comes from spare
- * memory. Each loop keeps the freed windows of a page's size, because a new one is a new mapping,
- * whose page faults cost more than the bytes that pass through it. A kept window stays charged. It
- * is freed if no fill has needed it for a period, and none is kept while memory is awaited.
+ * The reservation of a transfer covers a window of GB_ORIGIN_WINDOW_MIN. A larger one comes from
+ * spare memory. Each loop keeps the freed windows of a page's size, because a new one is a new
+ * mapping, whose page faults cost more than the bytes that pass through it. A kept window stays
+ * charged. It is freed if no fill has needed it for a period, and none is kept while memory is
+ * awaited.
  *
  * Threads: the fill's home loop, unless a function takes the caller's loop.
  */

@@ -18,8 +18,8 @@
 #include "base/explain.h"
 
 #define RECORDS_MAX     16u /* records that one gb_tls_receive reads at most */
-/* GnuTLS keeps a client's handshake messages, so their length is limited to what the reservation of a
- * session covers. A ClientHello has about 2 KiB. A chain of client certificates may add more. */
+/* GnuTLS keeps a client's handshake messages, so their length is limited to what the reservation of
+ * a session covers. A ClientHello has about 2 KiB. A chain of client certificates may add more. */
 #define HANDSHAKE_BYTES 8192u
 #define CHAIN_BYTES     24576u
 

@@ -27,8 +27,9 @@
 #define GB_TLS_SHORT_RECORD_BYTES 1024u
 #define GB_TLS_OVERHEAD_BYTES     128u
 
-/* The reservation of a session, without its unsent output. GnuTLS takes 11 KiB when idle and somewhat
- * more during the handshake, and holds one record of input that is incomplete or unread. */
+/* The reservation of a session, without its unsent output. GnuTLS takes 11 KiB when idle and
+ * somewhat more during the handshake, and holds one record of input that is incomplete or
+ * unread. */
 #define GB_TLS_SESSION_BYTES (14336u + GB_TLS_RECORD_BYTES)
 
 /* The length of the secret from which GnuTLS derives its rotating keys for session tickets. */

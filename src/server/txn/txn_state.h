@@ -14,7 +14,7 @@
 /* What the transactions of one server share. */
 struct gb_txns {
     const struct gb_txn_ops *ops;
-    struct gb_committer *rounds; /* NULL unless the server is a cluster node */
+    struct gb_committer *committer; /* NULL unless the server is a cluster node */
     struct gb_locks locks;
     /* Transactions that have begun their pieces, and ended them. Sequentially consistent. */
     _Atomic uint64_t pieces_begun;
@@ -115,12 +115,12 @@ struct gb_txn_node {
     uint64_t fenced;
     struct gb_fence fence;
     struct gb_transaction check;
-    struct gb_commit_group *round;  /* while it runs in one */
+    struct gb_commit_group *group;  /* while it runs in one */
     unsigned members_max;           /* of its next round; 0: no limit */
     uint32_t ahead_ms;              /* how far its next round runs ahead of the clock */
     bool pauses_log;                /* its next attempt does, unless that runs in a round */
     bool is_long;                   /* its rounds run on the thread for long transactions */
-    uint16_t awaited_round;         /* the long round that has one of its keys; 0: none */
+    uint16_t awaited_group;         /* the long round that has one of its keys; 0: none */
     struct gb_key_filter contended; /* the keys that may have caused its conflicts */
     TAILQ_ENTRY(gb_txn) link;
 };

@@ -199,9 +199,9 @@ void gb_limits_give(struct gb_limits *limits, uint64_t bytes)
     GB_ASSERT(used >= bytes);
 }
 
-/* Returns the usage up to which a reservation is granted. Optional buffers may fill the pool to the level
- * of requests, so the level of connections applies only to the fixed bytes. During work for an
- * origin the buffers stop earlier, and connections leave memory for their own requests. */
+/* Returns the usage up to which a reservation is granted. Optional buffers may fill the pool to the
+ * level of requests, so the level of connections applies only to the fixed bytes. During work for
+ * an origin the buffers stop earlier, and connections leave memory for their own requests. */
 static uint64_t reservation_limit(const struct gb_limits *limits, enum gb_limits_level level,
                                   uint64_t budget_bytes)
 {

@@ -135,7 +135,8 @@ static void evicted_from_ram__costs_no_others_after_a_restart(void **state)
     expect_all_to_survive(fixture, OBJECTS / 3, false);
 }
 
-/* The only unread objects are then the newest, and evicting one would take the watermark past all. */
+/* The only unread objects are then the newest, and evicting one would take the watermark past
+ * all. */
 static void evicted_from_ram__costs_no_others_after_all_were_read(void **state)
 {
     struct gb_fixture *fixture = *state;

@@ -27,7 +27,8 @@ bool simloss_has_change_list(const struct simrun *run)
 /* ---- evictions ----------------------------------------------------------------------------- */
 
 /* A dead process reports nothing, and only the eviction that it had begun may have had effect. That
- * is one write of a watermark or one tombstone, and the next changes a watermark or the sequence. */
+ * is one write of a watermark or one tombstone, and the next changes a watermark or the
+ * sequence. */
 static bool had_begun_eviction(struct simrun *run)
 {
     struct simloss *loss = &run->loss;

@@ -1,4 +1,5 @@
-/* The margins of routes, against a model of a admission queue whose slow requests take all that they may. */
+/* The margins of routes, against a model of a admission queue whose slow requests take all that
+ * they may. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

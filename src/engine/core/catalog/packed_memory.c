@@ -8,13 +8,13 @@
  * Method: Writers ask for memory before they change anything; the changes themselves cannot fail.
  * The tree may grow up to its *limit*, which leaves the arena and the hash table an eighth of the
  * memory. The arena gives that memory up in *grants*, a little ahead of the growth. Near the limit,
- * the maintenance thread *compactions* the tree in key order, in short steps. A compaction compacts the
- * leaves. A cache also evicts from the log before that gains too little (key_limit.h).
+ * the maintenance thread *compactions* the tree in key order, in short steps. A compaction compacts
+ * the leaves. A cache also evicts from the log before that gains too little (key_limit.h).
  *
- * A writer that finds the tree at its limit takes a few steps of the compaction, in proportion to its
- * bytes, and may then pass the limit by an *overdraft* of 1/64. That is far more than writers add
- * during one compaction. Half of the overdraft also lets new keys replace deleted ones whose space is
- * too scattered to be worth a compaction. A compaction begins when that half is used up.
+ * A writer that finds the tree at its limit takes a few steps of the compaction, in proportion to
+ * its bytes, and may then pass the limit by an *overdraft* of 1/64. That is far more than writers
+ * add during one compaction. Half of the overdraft also lets new keys replace deleted ones whose
+ * space is too scattered to be worth a compaction. A compaction begins when that half is used up.
  *
  * Invariants: The compaction's lock comes after the lanes.
  */
@@ -48,7 +48,8 @@ struct gb_compaction_policy {
 
 /* Compacts as far as possible, to avoid refusing keys or losing them during recovery. */
 static const struct gb_compaction_policy tight = {GB_KEYMAP_FULL, 32};
-/* A full cache compactions all the time. Full leaves would split at once, and cause more compactions. */
+/* A full cache compactions all the time. Full leaves would split at once, and cause more
+ * compactions. */
 static const struct gb_compaction_policy loose = {14, 8};
 
 static void set_policy(struct gb_compaction *compaction, const struct gb_compaction_policy *policy)
@@ -237,13 +238,14 @@ static void adjust_grant(struct goblin *store)
     (void)atomic_compare_exchange_strong(&packed->granted_bytes, &granted, wanted);
 }
 
-/* ---- compactions ---------------------------------------------------------------------------------- */
+/* ---- compactions ----------------------------------------------------------------------------- */
 
 /* Returns whether compaction alone would free the policy's share of the tree. The result is
  * estimated as the entries' bytes times an overhead, which is 1.04 for full leaves. Some keys pack
- * worse. For example, 100 MB of entries may still take 112 MB after a compaction, and the estimate of
- * 104 MB would then start one useless compaction after another. So such a compaction records 1.12 as
- * `overhead`, which applies until there have been a quarter as many writes as there are keys. */
+ * worse. For example, 100 MB of entries may still take 112 MB after a compaction, and the estimate
+ * of 104 MB would then start one useless compaction after another. So such a compaction records
+ * 1.12 as `overhead`, which applies until there have been a quarter as many writes as there are
+ * keys. */
 static bool is_worth_compacting(const struct goblin *store)
 {
     const struct gb_compaction *compaction = &store->packed->compaction;
@@ -291,8 +293,8 @@ static void compact_step(struct goblin *store)
     compaction->phase = GB_COMPACTION_IDLE;
 }
 
-/* Takes one step of the current compaction. If there is none, begins one if `bytes` more would bring
- * the tree near its limit. Returns false if it has done nothing. */
+/* Takes one step of the current compaction. If there is none, begins one if `bytes` more would
+ * bring the tree near its limit. Returns false if it has done nothing. */
 static bool compaction_step(struct goblin *store, uint64_t bytes)
 {
     struct gb_compaction *compaction = &store->packed->compaction;
@@ -330,8 +332,8 @@ static bool has_lost_entries(struct gb_packed *packed, uint64_t bytes)
     return now + bytes <= full;
 }
 
-/* Begins to collect the space of lost entries. They count only once, so a compaction that gains nothing
- * is not repeated. */
+/* Begins to collect the space of lost entries. They count only once, so a compaction that gains
+ * nothing is not repeated. */
 static void begin_compaction(struct goblin *store)
 {
     struct gb_packed *packed = store->packed;
@@ -343,9 +345,10 @@ static void begin_compaction(struct goblin *store)
     atomic_store(&packed->full_entry_bytes, 0);
 }
 
-/* Returns whether a writer that has taken its steps may add `bytes` during a compaction. New readers may
- * have put a cache far beyond its limit. Its writers then use the memory that recovery may use. A
- * volatile store may be unable to evict later, so its writers only refill what it has freed. */
+/* Returns whether a writer that has taken its steps may add `bytes` during a compaction. New
+ * readers may have put a cache far beyond its limit. Its writers then use the memory that recovery
+ * may use. A volatile store may be unable to evict later, so its writers only refill what it has
+ * freed. */
 static bool may_overdraw(const struct goblin *store, uint64_t bytes)
 {
     if (!gb_evict_is_enabled(store) && !gb_key_limit_may_refill(store, bytes)) {
@@ -363,8 +366,8 @@ static bool must_await_eviction(const struct goblin *store, uint64_t bytes)
            !gb_key_limit_may_refill(store, bytes) && gb_evict_count_candidates(store) > 0;
 }
 
-/* Takes a writer's steps of the compaction. Returns whether the tree may then grow by `bytes`. A cache
- * and recovery would evict or fail next, so they take as many steps as are necessary. */
+/* Takes a writer's steps of the compaction. Returns whether the tree may then grow by `bytes`. A
+ * cache and recovery would evict or fail next, so they take as many steps as are necessary. */
 static bool compaction_for_writer(struct goblin *store, uint32_t keys, uint64_t bytes)
 {
     bool serving = store->packed->stage == GB_PACKED_SERVING;
@@ -437,7 +440,8 @@ bool gb_packed_shrink(struct goblin *store, uint64_t bytes, int64_t change)
     }
 }
 
-/* Finishes the current compaction, and compacts the tree while that helps it to get below its limit. */
+/* Finishes the current compaction, and compacts the tree while that helps it to get below its
+ * limit. */
 static void compact_after_recovery(struct goblin *store)
 {
     while (store->packed->compaction.phase != GB_COMPACTION_IDLE ||

@@ -2,10 +2,10 @@
  * Writes the file PENDING (docs/adr/0031). The open after a kill reads this file to make sure that
  * no key returns to an older value. It holds the change list (log/pending.h) and the watermarks.
  *
- * Each lane has a watermark, which is a sequence number. Most evictions write no record, so recovery
- * would find the object in the log again. Such an object is therefore evicted only after the
- * watermark has reached its sequence number, and an open that replays the log drops all objects up to
- * the watermark.
+ * Each lane has a watermark, which is a sequence number. Most evictions write no record, so
+ * recovery would find the object in the log again. Such an object is therefore evicted only after
+ * the watermark has reached its sequence number, and an open that replays the log drops all objects
+ * up to the watermark.
  *
  * Blocks: writing an entry may wait for the file system, so it is never done under a bucket lock or
  * the residency lock.
@@ -58,8 +58,8 @@ void gb_pending_file_put_watermarks(struct goblin *store);
 /* Makes the watermarks survive a power loss, if it can. */
 void gb_pending_file_sync_watermarks(struct goblin *store);
 
-/* Makes a lane's watermark durable in the file of one drive, so that the segments there do not depend
- * on the first drive for it. Returns 0 or an error. Threads: the cleaner. */
+/* Makes a lane's watermark durable in the file of one drive, so that the segments there do not
+ * depend on the first drive for it. Returns 0 or an error. Threads: the cleaner. */
 int gb_pending_file_persist_watermark(struct goblin *store, unsigned drive, unsigned lane);
 
 #endif

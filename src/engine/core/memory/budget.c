@@ -267,8 +267,8 @@ static bool is_warmer(const struct goblin *store)
     return store->warmer.running && pthread_equal(pthread_self(), store->warmer.thread);
 }
 
-/* A store that was filled without shadow blocks must grant the same readers with them. A program creates
- * those before its first change. */
+/* A store that was filled without shadow blocks must grant the same readers with them. A program
+ * creates those before its first change. */
 static void unmap_shadows_if_needed(struct goblin *store, uint64_t reader_bytes)
 {
     const _Atomic uint64_t *account = &store->budget.read;

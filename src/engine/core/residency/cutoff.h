@@ -2,9 +2,9 @@
  * Chooses many objects to evict at once, for an open with less memory or a resize to less space.
  *
  * Problem: A running cache keeps an object that has been read for further rounds through the log
- * (gc/reinsertion.c). An open and a resize cannot go through the log several times, and do not meet the
- * objects in the order of their age. Evicting by age alone would drop exactly the old and popular
- * objects, such as a shop's tags.
+ * (gc/reinsertion.c). An open and a resize cannot go through the log several times, and do not meet
+ * the objects in the order of their age. Evicting by age alone would drop exactly the old and
+ * popular objects, such as a shop's tags.
  *
  * Method: Each round that an object has earned divides its age by four, and the oldest objects by
  * that measure go. A *cutoff* has the resulting limit on the sequence for each number of rounds.

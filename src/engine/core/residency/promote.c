@@ -12,8 +12,8 @@
  * more limits keep futile attempts cheap. *Small* candidates, which need no more than a minimum
  * head, skip a growing number of attempts while they are refused. *Large* candidates share an
  * allowance for copying that frees nothing. A hot candidate that still gets no memory makes a claim
- * (promote_request.c). An admitted candidate gets a larger copy of its item, which the reader fills and
- * gb_residency_finish publishes.
+ * (promote_request.c). An admitted candidate gets a larger copy of its item, which the reader fills
+ * and gb_residency_finish publishes.
  *
  * Invariants: Promotions leave the blocks that are reserved for puts, the hand and the claim. A
  * block has one *filler* for each unfinished copy in it, and the hand does not walk a block with

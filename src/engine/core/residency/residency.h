@@ -12,8 +12,8 @@
  * - residency_choice.c chooses the block to walk.
  * - residency_space.c moves the hand for new objects and for the other accounts of the budget.
  * - promote.c moves the hand for a *candidate*, an object that is being read from the device.
- * - promote_request.c moves the hand on the maintenance thread, for a hot candidate that needs more memory
- *   than one read can wait for.
+ * - promote_request.c moves the hand on the maintenance thread, for a hot candidate that needs more
+ *   memory than one read can wait for.
  *
  * Lock order: residency -> bucket -> arena. A caller may hold a lane's lock, so the hand only tries
  * those of the lanes.
@@ -50,7 +50,8 @@ struct gb_demand {
     bool for_puts; /* the memory is for new objects, not for a promotion */
 };
 
-/* The request of one hot object that the maintenance thread free memory for it; see promote_request.c. */
+/* The request of one hot object that the maintenance thread free memory for it; see
+ * promote_request.c. */
 struct gb_promote_request {
     _Atomic uint32_t blocks; /* blocks that other promotions must leave free; 0: no active claim */
     /* A claim was made and has not been fulfilled. Stays set after the claim expires. */

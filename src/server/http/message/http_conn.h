@@ -236,7 +236,8 @@ bool gb_http_has_body(const struct gb_http_conn *conn);
 /* Returns whether the connection's requests are for an S3 origin. */
 bool gb_http_is_s3(const struct gb_http_conn *conn);
 
-/* Returns the memory that a request's reservation includes for its body, while none of that is read. */
+/* Returns the memory that a request's reservation includes for its body, while none of that is
+ * read. */
 size_t gb_http_paid_body_bytes(const struct gb_http_conn *conn);
 
 #endif

@@ -1,6 +1,6 @@
 /*
- * Finds the pages that a response lacks, and requests runs for them (origin_page_fill.h): the one that it
- * needs, parallel ones, and those that complete the pages at the ends of a first range.
+ * Finds the pages that a response lacks, and requests runs for them (origin_page_fill.h): the one
+ * that it needs, parallel ones, and those that complete the pages at the ends of a first range.
  *
  * Threads: the connection's event loop.
  */

@@ -1,10 +1,10 @@
 /*
  * Admits HTTP requests; see http_reservation.h.
  *
- * A reservation has two parts. The *state* is what the handlers allocate without asking: keys, ranges,
- * copies of metadata and the proxy's structs. It is spent at once. The *buffers* stay in the
- * account until the connection or an upload needs them. Both fall once the response has begun, so a
- * slow download costs little more than an idle connection.
+ * A reservation has two parts. The *state* is what the handlers allocate without asking: keys,
+ * ranges, copies of metadata and the proxy's structs. It is spent at once. The *buffers* stay in
+ * the account until the connection or an upload needs them. Both fall once the response has begun,
+ * so a slow download costs little more than an idle connection.
  */
 #include "server/http/session/http_reservation.h"
 

@@ -1,6 +1,6 @@
 /*
- * The reservation of an HTTP request: the memory that it needs to finish, however little the pool can
- * spare later (docs/adr/0024).
+ * The reservation of an HTTP request: the memory that it needs to finish, however little the pool
+ * can spare later (docs/adr/0024).
  *
  * Threads: only the thread of the connection's loop.
  */
@@ -12,8 +12,9 @@
 /* Spends `bytes` on a head that then takes `total_bytes`. Returns false if memory is short. */
 bool gb_http_reservation_take_head(struct gb_http_conn *conn, uint64_t bytes, uint64_t total_bytes);
 
-/* Pays the rest of the reservation of a request whose head is valid, and returns true. Otherwise suspends
- * the request until it should try again or, if it has waited too long, responds with 503. */
+/* Pays the rest of the reservation of a request whose head is valid, and returns true. Otherwise
+ * suspends the request until it should try again or, if it has waited too long, responds with
+ * 503. */
 bool gb_http_reservation_admit(struct gb_http_conn *conn);
 
 /* Releases what the request does not need for the rest of its response. */

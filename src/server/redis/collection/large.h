@@ -3,11 +3,11 @@
  *
  * Problem: A command on one member must neither read nor write a million of them.
  *
- * Method: The collection is a stack of sorted runs (proto/redis/levels.h), of which the newest wins.
- * The top one, the *journal*, is in the *root* under the user's key. The others, the *tables*, are
- * its parts (txn/txn_parts.h). A change rewrites the root, mostly of 4 KiB. A full journal is
- * merged with the tables up to its own *class* of size into a new table; each class is 16 times the
- * last.
+ * Method: The collection is a stack of sorted runs (proto/redis/levels.h), of which the newest
+ * wins. The top one, the *journal*, is in the *root* under the user's key. The others, the
+ * *tables*, are its parts (txn/txn_parts.h). A change rewrites the root, mostly of 4 KiB. A full
+ * journal is merged with the tables up to its own *class* of size into a new table; each class is
+ * 16 times the last.
  *
  * Each entry says whether it adds a member, replaces it or removes it. The number of members below
  * any point is thus a sum over the runs, which gives ranks without a walk. For example, a table

@@ -3,7 +3,8 @@
  * (redis_session.c), and passes its reply to the connection (redis_output.c).
  *
  * The last byte of a command stays unconsumed until its reply has been passed on. The connection
- * therefore calls on_bytes again whenever it can take more output, and keeps the command's reservation.
+ * therefore calls on_bytes again whenever it can take more output, and keeps the command's
+ * reservation.
  *
  * Threads: the loop. While a transaction or a job is pending, the connection is paused, and a
  * worker may use the session.

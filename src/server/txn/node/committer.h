@@ -39,7 +39,7 @@ void gb_committer_destroy(struct gb_committer *committer);
 /* Queues an attempt. gb_txn_conclude follows its round. Threads: the transaction's loop. */
 void gb_committer_submit(struct gb_txn *txn);
 
-/* ---- commit_group.c. Threads: that of the round ---------------------------------------------------- */
+/* ---- commit_group.c. Threads: that of the round ---------------------------------------------- */
 
 #define GB_COMMIT_GROUP_BUCKETS 1024u
 
@@ -98,7 +98,7 @@ bool gb_commit_group_leave(struct gb_txn *txn);
 /* Returns whether the attempt runs on the thread for long transactions. If not, it ends. */
 bool gb_commit_group_require_long(struct gb_txn *txn);
 
-/* ---- commit_group_ahead.c. Threads: that of the round ---------------------------------------------- */
+/* ---- commit_group_ahead.c. Threads: that of the round ---------------------------------------- */
 
 /* After a conflict: makes the next round run ahead if a key that was read has expired. */
 void gb_commit_group_plan_ahead(const struct gb_commit_group *group, struct gb_txn *txn);
@@ -107,7 +107,7 @@ bool gb_commit_group_hides(const struct gb_commit_group *group, const struct gob
 /* Blocks until the clock has reached that moment. */
 void gb_commit_group_await_moment(const struct gb_commit_group *group, const struct gb_txn *txn);
 
-/* ---- commit_group_request.c. Threads: that of the round --------------------------------------------- */
+/* ---- commit_group_request.c. Threads: that of the round -------------------------------------- */
 
 #define GB_COMMIT_GROUP_PART_BYTES (512 * GB_KIB) /* of an uploaded value, in each request */
 
@@ -117,7 +117,7 @@ uint64_t gb_commit_group_request_bytes(const struct gb_commit_group *group,
 /* Returns the status of the round's request. `txn` is any of its members. */
 int gb_commit_group_submit(struct gb_commit_group *group, struct gb_txn *txn);
 
-/* ---- commit_group_quota.c. Threads: that of the round ---------------------------------------------- */
+/* ---- commit_group_quota.c. Threads: that of the round ---------------------------------------- */
 
 /* Returns false if a round of that size surely fits. */
 bool gb_commit_group_is_near_quota(const struct gb_commit_group *group, const struct gb_txn *txn,

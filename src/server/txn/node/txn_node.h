@@ -5,8 +5,8 @@
  * strictly serializable, also beside the writes of other protocols.
  *
  * Method: The body reads the node's own store, and takes no locks. One that writes runs in a round
- * at the leader (committer.h), whose request has a condition for each key that was read. One that only
- * reads needs no entry in the log (node_reads.h).
+ * at the leader (committer.h), whose request has a condition for each key that was read. One that
+ * only reads needs no entry in the log (node_reads.h).
  *
  * Invariants: Every key that a transaction has read was unchanged at one moment between its start
  * and its end, at which its writes took effect. All errors but GB_KV_EUNKNOWN mean that nothing

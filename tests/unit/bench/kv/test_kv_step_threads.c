@@ -57,7 +57,7 @@ static int teardown(void **state)
     return 0;
 }
 
-static const struct gb_kv_result *do_step(struct bench *bench, const struct gb_kv_step *step)
+static const struct gb_kv_step_result *do_step(struct bench *bench, const struct gb_kv_step *step)
 {
     const struct gb_kv_task task = {
         .step = step,
@@ -87,11 +87,11 @@ static const struct gb_kv_result *do_step(struct bench *bench, const struct gb_k
     return &bench->shared->result;
 }
 
-static const struct gb_kv_result *step_well(struct bench *bench, const char *name)
+static const struct gb_kv_step_result *step_well(struct bench *bench, const char *name)
 {
     const struct gb_kv_step *step = gb_kv_step_find(name, strlen(name));
     assert_non_null(step);
-    const struct gb_kv_result *result = do_step(bench, step);
+    const struct gb_kv_step_result *result = do_step(bench, step);
     if (result->code != 0) {
         print_error("%s: %s\n", name, result->error.text);
     }
@@ -108,7 +108,7 @@ static const struct gb_kv_result *step_well(struct bench *bench, const char *nam
 
 static void check_well(struct bench *bench)
 {
-    const struct gb_kv_result *result = do_step(bench, &gb_kv_step_check);
+    const struct gb_kv_step_result *result = do_step(bench, &gb_kv_step_check);
     assert_int_equal(result->code, 0);
     assert_int_equal(result->wrong + result->stale + result->missed, 0);
     assert_int_equal(result->entries, atomic_load(&bench->shared->keys));
@@ -121,9 +121,10 @@ static bool writes(const struct gb_kv_step *step)
 }
 
 /* Where processors are scarce a writer may not have its turn in a moment: it gets longer ones. */
-static const struct gb_kv_result *step_until_put(struct bench *bench, const struct gb_kv_step *step)
+static const struct gb_kv_step_result *step_until_put(struct bench *bench,
+                                                      const struct gb_kv_step *step)
 {
-    const struct gb_kv_result *result = step_well(bench, step->name);
+    const struct gb_kv_step_result *result = step_well(bench, step->name);
     while (writes(step) && result->puts == 0 && bench->seconds < 5) {
         bench->seconds *= 2;
         result = step_well(bench, step->name);
@@ -135,7 +136,7 @@ static const struct gb_kv_result *step_until_put(struct bench *bench, const stru
 static void kv_steps__all_give_right_answers(void **state)
 {
     struct bench *bench = *state;
-    const struct gb_kv_result *result = step_well(bench, "fillseq");
+    const struct gb_kv_step_result *result = step_well(bench, "fillseq");
     assert_int_equal(result->ops, KEYS);
     assert_int_equal(result->live_bytes, (uint64_t)KEYS * (KEY_BYTES + VALUE_BYTES));
     assert_true(result->disk_bytes > result->live_bytes);
@@ -186,7 +187,7 @@ static void spoil(void *arg, struct gb_kv_bytes key, struct gb_kv_bytes value)
     spoiler->entry(spoiler->arg, key, (struct gb_kv_bytes){copy, value.len});
 }
 
-static int spoilt_scan(void *session, const struct gb_kv_range *range, gb_kv_entry_fn entry,
+static int spoilt_scan(void *session, const struct gb_kv_engine_range *range, gb_kv_entry_fn entry,
                        void *arg)
 {
     struct spoiler spoiler = {entry, arg, true};
@@ -226,7 +227,7 @@ static void kv_steps__find_what_is_not_right(void **state)
 static void kv_steps__say_why_an_engine_does_not_open(void **state)
 {
     struct bench *bench = *state;
-    const struct gb_kv_result *result = do_step(bench, gb_kv_step_find("readww", 6));
+    const struct gb_kv_step_result *result = do_step(bench, gb_kv_step_find("readww", 6));
     assert_true(result->code < 0);
     assert_true(result->error.text[0] != '\0');
 }

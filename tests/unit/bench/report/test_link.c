@@ -18,7 +18,7 @@
 static void chunk__takes_its_bits_over_the_rate_rounded_up(void **state)
 {
     (void)state;
-    struct gb_link link;
+    struct gb_link_model link;
     gb_link_init(&link, 3);
     gb_link_add(&link, &(struct gb_chunk){.bytes = 1, .ready_ns = 0}, 1, 0);
     assert_true(link.wire_ns == 2666666667);
@@ -31,7 +31,7 @@ static void chunk__takes_its_bits_over_the_rate_rounded_up(void **state)
 static void whole_value__waits_for_storage_and_then_for_the_wire(void **state)
 {
     (void)state;
-    struct gb_link link;
+    struct gb_link_model link;
     gb_link_init(&link, UINT64_C(8000000000)); /* a byte a nanosecond */
     gb_link_add(&link, &(struct gb_chunk){.bytes = 1000, .ready_ns = 300}, 1, 300);
     assert_true(link.storage_ns == 300);
@@ -43,7 +43,7 @@ static void whole_value__waits_for_storage_and_then_for_the_wire(void **state)
 static void chunks__go_out_while_later_ones_are_read(void **state)
 {
     (void)state;
-    struct gb_link link;
+    struct gb_link_model link;
     gb_link_init(&link, UINT64_C(8000000000));
     const struct gb_chunk chunks[] = {{100, 10}, {50, 60}, {200, 500}};
     gb_link_add(&link, chunks, 3, 500);
@@ -58,7 +58,7 @@ static void chunks__go_out_while_later_ones_are_read(void **state)
 static void empty_request__only_spends_its_storage_time(void **state)
 {
     (void)state;
-    struct gb_link link;
+    struct gb_link_model link;
     gb_link_init(&link, 1000);
     gb_link_add(&link, NULL, 0, 77);
     assert_true(link.total_ns == 77 && link.wire_ns == 0 && link.storage_ns == 77);
@@ -68,7 +68,7 @@ static void empty_request__only_spends_its_storage_time(void **state)
 static void huge_chunk__does_not_overflow(void **state)
 {
     (void)state;
-    struct gb_link link;
+    struct gb_link_model link;
     gb_link_init(&link, UINT64_C(8000000000));
     gb_link_add(&link, &(struct gb_chunk){.bytes = UINT64_C(64) << 30, .ready_ns = 5}, 1, 5);
     assert_true(link.wire_ns == UINT64_C(64) << 30);
@@ -88,7 +88,7 @@ static void study__wire_time_comes_out_as_published(void **state)
     (void)state;
     struct gb_rng rng;
     gb_rng_init(&rng, 5);
-    struct gb_link link;
+    struct gb_link_model link;
     gb_link_init(&link, STUDY_RATE_BPS);
     uint64_t mean = GB_STUDY_REQUEST_BYTES / GB_STUDY_REQUESTS;
     for (uint64_t i = 0; i + 2 < GB_STUDY_REQUESTS; i += 2) {
@@ -110,11 +110,11 @@ static void study__wire_time_comes_out_as_published(void **state)
 static void study__rates_follow_from_its_totals(void **state)
 {
     (void)state;
-    struct gb_link link = {.rate_bps = STUDY_RATE_BPS,
-                           .bytes = GB_STUDY_REQUEST_BYTES,
-                           .storage_ns = UINT64_C(946484000000),
-                           .wire_ns = UINT64_C(2439768000000),
-                           .total_ns = UINT64_C(2772919000000)};
+    struct gb_link_model link = {.rate_bps = STUDY_RATE_BPS,
+                                 .bytes = GB_STUDY_REQUEST_BYTES,
+                                 .storage_ns = UINT64_C(946484000000),
+                                 .wire_ns = UINT64_C(2439768000000),
+                                 .total_ns = UINT64_C(2772919000000)};
     assert_true(fabs(gb_link_mib_s(&link) - 98.28) < 0.005);
     assert_true(gb_link_overlap_ns(&link) == INT64_C(613333000000));
     link.storage_ns = UINT64_C(1628405000000);

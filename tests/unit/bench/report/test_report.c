@@ -20,7 +20,7 @@
 static char directory[] = "/tmp/goblin-test-report-XXXXXX";
 static char reads_path[64];
 
-static void write_reads(struct gb_link *links)
+static void write_reads(struct gb_link_model *links)
 {
     static const char *const engines[] = {"goblin", "rocksdb"};
     struct gb_reads_writer *writer;
@@ -49,7 +49,7 @@ static void write_reads(struct gb_link *links)
     assert_int_equal(gb_reads_writer_close(writer), 0);
 }
 
-static struct gb_link links[2];
+static struct gb_link_model links[2];
 
 static int set_up(void **state)
 {

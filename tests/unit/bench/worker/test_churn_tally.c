@@ -118,7 +118,7 @@ static void churn_timeline__has_a_row_for_every_second_of_a_stretch(void **state
 static void pace__says_when_the_next_unit_is_due(void **state)
 {
     (void)state;
-    struct gb_pace pace = {.started_ns = 3 * s, .per_s = 8};
+    struct gb_bench_pace pace = {.started_ns = 3 * s, .per_s = 8};
     assert_int_equal(gb_pace_due_ns(&pace), 3 * s);
     pace.taken = 4;
     assert_int_equal(gb_pace_due_ns(&pace), 3 * s + s / 2);
@@ -132,13 +132,13 @@ static void pace__counts_from_when_a_late_unit_was_due(void **state)
 {
     (void)state;
     uint64_t now_ns = gb_clock_ns();
-    struct gb_pace pace = {.started_ns = now_ns - 10 * s, .per_s = 1, .taken = 4};
+    struct gb_bench_pace pace = {.started_ns = now_ns - 10 * s, .per_s = 1, .taken = 4};
     assert_int_equal(gb_pace_wait(&pace, now_ns + s), now_ns - 6 * s);
     /* Without a rate nothing is late. */
     pace.per_s = 0;
     assert_true(gb_pace_wait(&pace, now_ns + s) >= now_ns);
     /* What is due after the end is waited for until then. */
-    pace = (struct gb_pace){.started_ns = now_ns, .per_s = 1, .taken = 3600};
+    pace = (struct gb_bench_pace){.started_ns = now_ns, .per_s = 1, .taken = 3600};
     uint64_t end_ns = gb_clock_ns() + ms;
     assert_in_range(gb_pace_wait(&pace, end_ns), end_ns, now_ns + 3600 * s - 1);
 }
