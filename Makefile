@@ -19,6 +19,8 @@ ENDURANCE_S ?= 3600
 FRESH_SEED := $(strip $(if $(filter command line environment,$(origin SEED)),$(SEED),\
     $(shell od -An -N3 -tu4 /dev/urandom)))
 SOAK = GOBLIN_SEED=$(FRESH_SEED) GOBLIN_TIME_BOUNDS=1
+# Runs a Python test on the programs of build/dev.
+RUN = GOBLIN=$(CURDIR)/build/dev/goblin tests/e2e/lib/run.py
 export JOBS FUZZ_SECONDS
 
 .DEFAULT_GOAL := help
@@ -136,10 +138,10 @@ restarts: need-test ## CHURN_S (3600) seconds of churn, then 20 clean and 20 unc
 
 netkills: need-test ## kill a loaded server KILLS (500) times and verify it each time; SEED= replays
 	@scripts/build dev goblin
-	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_KILLS=$(KILLS) \
-	    $(SOAK) bash tests/e2e/kills/kills.sh
-	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_KILLS=$(KILLS) \
-	    $(SOAK) bash tests/e2e/cli/restarts.sh
+	GOBLIN_KILLS=$(KILLS) \
+	    $(SOAK) $(RUN) tests/e2e/kills/test_kills.py
+	GOBLIN_KILLS=$(KILLS) \
+	    $(SOAK) $(RUN) tests/e2e/cli/test_restarts.py
 
 outages: need-test-all ## as root: read and write outages of a real block device below a server
 	@scripts/build dev goblin faultload
@@ -156,23 +158,23 @@ cluster-sim: need-test ## SEEDS (10,000) runs of a simulated cluster, from a fre
 
 cluster-chaos: need-test-all ## CHAOS_ROUNDS (200) faults under load, then operators' changes; SEED=
 	@scripts/build dev goblin
-	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(CHAOS_ROUNDS) \
-	    $(SOAK) bash tests/e2e/cluster/faults/cluster_chaos.sh
-	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(CHAOS_ROUNDS) \
-	    $(SOAK) bash tests/e2e/cluster/membership/cluster_operators.sh
+	GOBLIN_ROUNDS=$(CHAOS_ROUNDS) \
+	    $(SOAK) $(RUN) tests/e2e/cluster/faults/test_cluster_chaos.py
+	GOBLIN_ROUNDS=$(CHAOS_ROUNDS) \
+	    $(SOAK) $(RUN) tests/e2e/cluster/membership/test_cluster_operators.py
 
 proxy-traffic: need-test ## TRAFFIC_ROUNDS (1000) rounds of concurrent clients through --proxy; SEED=
 	@scripts/build dev goblin
-	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(TRAFFIC_ROUNDS) \
-	    $(SOAK) bash tests/e2e/http/http_traffic.sh
-	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(TRAFFIC_ROUNDS) \
-	    $(SOAK) bash tests/e2e/http/http_traffic_pages.sh
-	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(TRAFFIC_ROUNDS) \
-	    $(SOAK) bash tests/e2e/http/http_traffic_downloads.sh
-	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(TRAFFIC_ROUNDS) \
-	    $(SOAK) bash tests/e2e/http/http_traffic_logins.sh
-	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$$(($(TRAFFIC_ROUNDS) / 5 + 42)) \
-	    $(SOAK) bash tests/e2e/http/http_traffic_distance.sh || [ $$? = 77 ]
+	GOBLIN_ROUNDS=$(TRAFFIC_ROUNDS) \
+	    $(SOAK) $(RUN) tests/e2e/http/proxy/test_http_traffic.py
+	GOBLIN_ROUNDS=$(TRAFFIC_ROUNDS) \
+	    $(SOAK) $(RUN) tests/e2e/http/proxy/test_http_traffic_pages.py
+	GOBLIN_ROUNDS=$(TRAFFIC_ROUNDS) \
+	    $(SOAK) $(RUN) tests/e2e/http/proxy/test_http_traffic_downloads.py
+	GOBLIN_ROUNDS=$(TRAFFIC_ROUNDS) \
+	    $(SOAK) $(RUN) tests/e2e/http/proxy/test_http_traffic_logins.py
+	GOBLIN_ROUNDS=$$(($(TRAFFIC_ROUNDS) / 5 + 42)) \
+	    $(SOAK) $(RUN) tests/e2e/http/proxy/test_http_traffic_distance.py || [ $$? = 77 ]
 
 netfuzz: need-test ## NET_ROUNDS (2000) rounds of split, mixed and cut network streams; SEED= replays
 	@scripts/build dev integration_netfuzz_threads
@@ -181,18 +183,18 @@ netfuzz: need-test ## NET_ROUNDS (2000) rounds of split, mixed and cut network s
 
 differences: need-test-all ## compare with memcached on DIFFER_SEEDS (300) random sessions; SEED= replays
 	@scripts/build dev goblin
-	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_DIFFER_SEEDS=$(DIFFER_SEEDS) \
-	    $(SOAK) tests/e2e/memcache/memcache_differences.sh
+	GOBLIN_DIFFER_SEEDS=$(DIFFER_SEEDS) \
+	    $(SOAK) $(RUN) tests/e2e/memcache/test_memcache_differences.py
 
 valkey: need-test ## compare with conda-forge's Valkey on DIFFER_SEEDS (300) random sessions; SEED=
 	@scripts/build dev goblin
 	test -x build/valkey/bin/valkey-server || \
 	    micromamba create -y -p $(CURDIR)/build/valkey -c conda-forge 'valkey-server=9.1'
-	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_DIFFER_SEEDS=$(DIFFER_SEEDS) \
-	    REDIS_PEER=$(CURDIR)/build/valkey/bin/valkey-server $(SOAK) tests/e2e/redis/redis_differences.sh
-	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_DIFFER_SEEDS=$$(($(DIFFER_SEEDS) / 10 + 1)) \
+	GOBLIN_DIFFER_SEEDS=$(DIFFER_SEEDS) \
+	    REDIS_PEER=$(CURDIR)/build/valkey/bin/valkey-server $(SOAK) $(RUN) tests/e2e/redis/test_redis_differences.py
+	GOBLIN_DIFFER_SEEDS=$$(($(DIFFER_SEEDS) / 10 + 1)) \
 	    REDIS_PEER=$(CURDIR)/build/valkey/bin/valkey-server \
-	    $(SOAK) bash tests/e2e/cluster/redis/cluster_redis_differences.sh
+	    $(SOAK) $(RUN) tests/e2e/cluster/redis/test_cluster_redis_differences.py
 
 cache-tests: need-clients build ## the public HTTP caching suite, compared with nginx and Varnish
 	scripts/cache-tests build/release/goblin
@@ -204,15 +206,15 @@ s3: need-clients ## the AWS CLI, SDKs, s3cmd, rclone and pyarrow through --s3 to
 	test -d build/s3/node_modules || npm install --silent --ignore-scripts --prefix build/s3 \
 	    @aws-sdk/client-s3@3 @aws-sdk/s3-request-presigner@3
 	PATH="$$PATH:$(CURDIR)/build/s3/bin" NODE_PATH=$(CURDIR)/build/s3/node_modules \
-	    ARROW_PYTHON=$(CURDIR)/build/s3/bin/python GOBLIN=$(CURDIR)/build/dev/goblin \
-	    /usr/bin/python3 -B tests/e2e/http/proxy/s3_clients.py
+	    ARROW_PYTHON=$(CURDIR)/build/s3/bin/python \
+	    $(RUN) tests/e2e/http/proxy/s3_clients.py
 
 recipes: need-recipes ## the manual's recipes for Maven, Bazel, Nix, Nx and Turborepo, with those programs
 	@scripts/build dev goblin
 	test -d build/recipes/node_modules || \
 	    npm install --silent --ignore-scripts --prefix build/recipes nx@24.1 turbo@2.11
-	NODE_MODULES=$(CURDIR)/build/recipes/node_modules GOBLIN=$(CURDIR)/build/dev/goblin \
-	    unshare -rn sh -c 'ip link set lo up && /usr/bin/python3 -B tests/e2e/http/recipes.py'
+	NODE_MODULES=$(CURDIR)/build/recipes/node_modules \
+	    unshare -rn sh -c 'ip link set lo up && $(RUN) tests/e2e/http/recipes.py'
 
 newest: need-test-all ## the network tests against conda-forge's current libcurl and other libraries
 	scripts/newest
@@ -226,24 +228,23 @@ netmany: need-test ## check that CONNECTIONS (20000) unfinished requests leak no
 
 crowds: need-test ## latency of new requests during 5,000 idle connections or 1,000 slow transfers
 	@scripts/build dev goblin
-	GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/cli/crowds.sh --measure
+	$(RUN) tests/e2e/cli/test_crowds.py manual_measure
 
 overload: need-test ## OVERLOAD_ROUNDS (60) mixes of slow clients and origins in a small cgroup; needs root; SEED=
 	@scripts/build dev goblin
-	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$(OVERLOAD_ROUNDS) \
-	    $(SOAK) bash tests/e2e/overload/overload.sh
-	GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/overload/overload_scenarios.sh
-	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$$(($(OVERLOAD_ROUNDS) / 3 + 1)) \
-	    $(SOAK) bash tests/e2e/overload/overload_redis.sh
-	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$$(($(OVERLOAD_ROUNDS) / 3 + 1)) \
-	    $(SOAK) bash tests/e2e/overload/overload_distance.sh
-	GOBLIN=$(CURDIR)/build/dev/goblin GOBLIN_ROUNDS=$$(($(OVERLOAD_ROUNDS) / 5 + 1)) \
-	    $(SOAK) bash tests/e2e/overload/overload_cluster.sh
+	GOBLIN_ROUNDS=$(OVERLOAD_ROUNDS) \
+	    $(SOAK) $(RUN) tests/e2e/overload/test_overload.py
+	$(RUN) tests/e2e/overload/test_overload_scenarios.py
+	GOBLIN_ROUNDS=$$(($(OVERLOAD_ROUNDS) / 3 + 1)) \
+	    $(SOAK) $(RUN) tests/e2e/overload/test_overload_redis.py
+	GOBLIN_ROUNDS=$$(($(OVERLOAD_ROUNDS) / 3 + 1)) \
+	    $(SOAK) $(RUN) tests/e2e/overload/test_overload_distance.py
+	GOBLIN_ROUNDS=$$(($(OVERLOAD_ROUNDS) / 5 + 1)) \
+	    $(SOAK) $(RUN) tests/e2e/overload/test_overload_cluster.py
 
 endurance: need-test ## ENDURANCE_S (3600) seconds of mixed load in 256 MiB, with four kills; needs root; SEED=
 	@scripts/build dev goblin
-	GOBLIN=$(CURDIR)/build/dev/goblin \
-	    $(SOAK) bash tests/e2e/overload/overload_endurance.sh --seconds $(ENDURANCE_S)
+	GOBLIN_ENDURANCE_S=$(ENDURANCE_S) $(SOAK) $(RUN) tests/e2e/overload/test_overload_endurance.py
 
 jitter: need-test-all ## run the tests matching TESTS (all) ROUNDS (1) times, with random thread delays
 	@scripts/build dev
@@ -268,8 +269,8 @@ throttled: need-test-all ## p99 of RAM hits and stats while the drive serves onl
 clients: need-clients ## all third-party clients and tools against the server; a few minutes
 	@scripts/build dev goblin
 	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/memcache/clients.sh
-	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/redis/redis_applications.sh
-	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/cluster/redis/cluster_redis_clients.sh
+	CLIENTS_ALL=yes $(RUN) tests/e2e/redis/test_redis_applications.py
+	CLIENTS_ALL=yes $(RUN) tests/e2e/cluster/redis/test_cluster_redis_clients.py
 	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/http/http_tools.sh
 	CLIENTS_ALL=yes GOBLIN=$(CURDIR)/build/dev/goblin bash tests/e2e/http/http_caches.sh
 

@@ -1,6 +1,6 @@
 # Every test_*.c below tests/unit/<module> and tests/integration is one cmocka program and one
-# test; every tests/fuzz/fuzz_*.c replays its corpus; every *.sh below tests/e2e and tests/checks is
-# a test. Labels:
+# test; every tests/fuzz/fuzz_*.c replays its corpus; every test_*.py below tests/e2e, and every *.sh
+# below tests/e2e, tests/checks and tests/fault, is a test. Labels:
 #   unit, integration, fuzz, crash, e2e, checks, fault   the kind of test
 #   quick, full   the tier: quick (`make test`) unless tiers.txt says otherwise
 #   threads       has threads or concurrent in its name, or that mark in tiers.txt;
@@ -8,18 +8,15 @@
 #   brief         has the label threads, and is not marked slow-tsan; CI runs it under that sanitizer
 #   seeded        reads GOBLIN_SEED; `make soak` runs it with a fresh one
 #   tests/...     the path of its source, for scripts/sanitize
-# The targets `quick`, `threaded` and `brief` build only what the tests with those labels need.
+# Each test has a target of its name, which builds what it needs. The targets `quick`, `threaded` and
+# `brief` do that for the tests with those labels, and `nothing` lets scripts/build only configure.
 pkg_check_modules(CMOCKA REQUIRED IMPORTED_TARGET cmocka)
 add_custom_target(threaded)
 add_custom_target(brief)
 add_custom_target(quick)
-# For the scripts among them.
-if(TARGET goblin)
-    add_dependencies(threaded goblin)
-    add_dependencies(brief goblin)
-endif()
+add_custom_target(nothing)
 get_property(products DIRECTORY ${CMAKE_SOURCE_DIR} PROPERTY BUILDSYSTEM_TARGETS)
-add_dependencies(quick ${products} goblin-crash faultload)
+add_dependencies(quick ${products})
 
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS tiers.txt)
 file(STRINGS tiers.txt tier_lines REGEX "^[^#]")
@@ -68,6 +65,12 @@ function(goblin_add_test test label timeout_s source)
         return()
     endif()
     add_test(NAME ${test} COMMAND ${ARGN})
+    if(NOT TARGET ${test})
+        add_custom_target(${test})
+        if(TARGET ${ARGV4})
+            add_dependencies(${test} ${ARGV4})
+        endif()
+    endif()
 
     get_filename_component(path ${source} ABSOLUTE)
     file(RELATIVE_PATH path ${PROJECT_SOURCE_DIR} ${path})
@@ -90,11 +93,9 @@ function(goblin_add_test test label timeout_s source)
             list(APPEND groups brief)
         endif()
     endif()
-    if(TARGET ${test})
-        foreach(group ${groups})
-            add_dependencies(${group} ${test})
-        endforeach()
-    endif()
+    foreach(group ${groups})
+        add_dependencies(${group} ${test})
+    endforeach()
     file(STRINGS ${source} seeds REGEX "gb_seed_get|GOBLIN_SEED")
     if(seeds OR label STREQUAL "fault" OR test MATCHES "fault_loops")
         list(APPEND labels seeded)
@@ -121,7 +122,6 @@ target_link_libraries(goblin-redis-sim PRIVATE goblin_testlib)
 target_link_options(goblin-redis-sim PRIVATE
     LINKER:--wrap=gb_work_submit,--wrap=sem_wait,--wrap=gb_retry_block
     LINKER:--wrap=gb_txn_trim,--wrap=gb_txn_drop_parts,--wrap=gb_txn_note_unsaved_batch)
-add_dependencies(quick goblin-redis-sim)
 goblin_add_test(integration_redis_simulator integration ${unit_timeout_s} sim/redis/sim_main.c
     goblin-redis-sim)
 
@@ -259,41 +259,34 @@ add_executable(confine fault/confine.c)
 add_executable(faultdamage fault/faultdamage.c)
 target_link_libraries(faultdamage PRIVATE goblin_testlib)
 
-# For e2e/cluster/clients/cluster_client.sh. They use the shared library, as an application does.
+# For e2e/cluster/clients/test_cluster_client.py. They use the shared library, as an application does.
 add_executable(cluster_client_test e2e/cluster/clients/client_test.c)
 add_executable(cluster_client_example ${CMAKE_SOURCE_DIR}/examples/cluster_client.c)
 add_executable(cluster_ranges_test e2e/cluster/clients/client_ranges_test.c)
 foreach(target cluster_ranges_test cluster_client_test cluster_client_example)
     target_include_directories(${target} PRIVATE ${CMAKE_SOURCE_DIR}/include)
     target_link_libraries(${target} PRIVATE libgoblin_client PkgConfig::CMOCKA Threads::Threads)
-    add_dependencies(threaded ${target})
 endforeach()
-add_dependencies(quick cluster_ranges_test)
 
-# Preloaded by e2e/cluster/data/cluster_promises.sh, ahead of any sanitizer's library.
+# Preloaded by e2e/cluster/data/test_cluster_promises.py, ahead of any sanitizer's library.
 add_library(wrong_clock MODULE e2e/cluster/rig/wrong_clock.c)
 set_target_properties(wrong_clock PROPERTIES COMPILE_OPTIONS -fno-sanitize=all LINK_OPTIONS -fno-sanitize=all)
 
-# The same for e2e/cluster/faults/cluster_outages.sh.
+# The same for e2e/cluster/faults/test_cluster_outages.py.
 add_library(failing_reads MODULE e2e/cluster/rig/failing_reads.c)
 set_target_properties(failing_reads PROPERTIES COMPILE_OPTIONS -fno-sanitize=all LINK_OPTIONS -fno-sanitize=all)
-add_dependencies(quick failing_reads)
 add_library(failing_writes MODULE e2e/redis/failing_writes.c)
 set_target_properties(failing_writes PROPERTIES COMPILE_OPTIONS -fno-sanitize=all LINK_OPTIONS -fno-sanitize=all)
-add_dependencies(quick failing_writes)
-add_dependencies(threaded failing_writes)
-add_dependencies(brief failing_writes)
 
-# The same for e2e/http/proxy/runs.py.
+# The same for e2e/http/proxy/test_http_runs.py.
 add_library(slow_close MODULE e2e/http/proxy/slow_close.c)
 set_target_properties(slow_close PROPERTIES COMPILE_OPTIONS -fno-sanitize=all LINK_OPTIONS -fno-sanitize=all)
 
-# The same for e2e/cli/read_failures.sh.
+# The same for e2e/cli/test_read_failures.py.
 add_library(failing_io MODULE e2e/cli/failing_io.c)
 set_target_properties(failing_io PROPERTIES COMPILE_OPTIONS -fno-sanitize=all LINK_OPTIONS -fno-sanitize=all)
-add_dependencies(quick failing_io)
 
-# For e2e/packaging/features.sh: goblin with some files compiled again, without the definitions of
+# For e2e/packaging/test_features.py: goblin with some files compiled again, without the definitions of
 # cmake/optional.cmake. The linker then takes nothing from their other copies.
 function(goblin_without name)
     list(TRANSFORM ARGN PREPEND ${PROJECT_SOURCE_DIR}/src/)
@@ -330,33 +323,76 @@ endif()
 set(script_failures "(^|\n)FAILED: " "line [0-9]+: [^\n]*: command not found"
     "line [0-9]+: [^\n]*(integer expression|operator|operand) expected")
 
-function(goblin_scripts pattern label timeout_s)
+# A script needs each of these programs and libraries that its text names, as GOBLIN_SLOW_CLOSE does
+# slow_close. One that names GOBLIN_BUILD needs all products.
+set(script_helpers goblin-bench faultdamage confine wrong_clock failing_reads failing_writes
+    failing_io slow_close cluster_client_test cluster_client_example cluster_ranges_test
+    goblin-without-libraries goblin-without-modules)
+
+function(goblin_script_needs test label script)
+    file(READ ${script} text)
+    set(needs)
+    if(text MATCHES "GOBLIN_BUILD")
+        list(APPEND needs ${products})
+    endif()
+    if(NOT label STREQUAL "checks")
+        list(APPEND needs goblin)
+    endif()
+    if(label STREQUAL "fault")
+        list(APPEND needs faultload)
+    endif()
+    foreach(helper ${script_helpers})
+        string(MAKE_C_IDENTIFIER ${helper} variable)
+        string(TOUPPER ${variable} variable)
+        if(text MATCHES "${variable}|[/\"]${helper}['\"]")
+            list(APPEND needs ${helper})
+        endif()
+    endforeach()
+    foreach(target ${needs})
+        if(TARGET ${target})
+            add_dependencies(${test} ${target})
+        endif()
+    endforeach()
+endfunction()
+
+# More environment variables may follow.
+function(goblin_script test label script)
+    set(runner bash)
+    if(script MATCHES "\\.py$")
+        set(runner ${CMAKE_CURRENT_SOURCE_DIR}/e2e/lib/run.py)
+    endif()
+    goblin_add_test(${test} ${label} ${e2e_timeout_s} ${script} ${runner} ${script})
+    if(TEST ${test})
+        set(environment ${script_environment} ${ARGN})
+        set_tests_properties(${test} PROPERTIES ENVIRONMENT "${environment}"
+            SKIP_RETURN_CODE 77 FAIL_REGULAR_EXPRESSION "${script_failures}")
+        goblin_script_needs(${test} ${label} ${script})
+    endif()
+endfunction()
+
+# Replies leave through a ring by default (docs/adr/0068). The wire tests run again without one.
+set(wire_tests e2e_http e2e_http_wire e2e_memcache e2e_memcache_sessions e2e_redis_differences
+    e2e_redis_store)
+
+function(goblin_scripts pattern label)
     file(GLOB_RECURSE scripts CONFIGURE_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/${pattern})
     foreach(script ${scripts})
         get_filename_component(name ${script} NAME_WE)
+        string(REGEX REPLACE "^test_" "" name ${name})
         if(name MATCHES "^lib")
             continue() # what the others source
         endif()
         if(name MATCHES "^(cluster|grpc)" AND NOT TARGET goblin_cluster)
             continue()
         endif()
-        goblin_add_test(${label}_${name} ${label} ${timeout_s} ${script} bash ${script})
-        if(TEST ${label}_${name})
-            set_tests_properties(${label}_${name} PROPERTIES ENVIRONMENT "${script_environment}"
-                SKIP_RETURN_CODE 77 FAIL_REGULAR_EXPRESSION "${script_failures}")
+        goblin_script(${label}_${name} ${label} ${script})
+        if(${label}_${name} IN_LIST wire_tests)
+            goblin_script(${label}_${name}_sync ${label} ${script} GOBLIN_IO=sync)
         endif()
     endforeach()
 endfunction()
 
-goblin_scripts(e2e/*.sh e2e ${e2e_timeout_s})
-# Replies leave through a ring by default (docs/adr/0068). The wire tests run again without one.
-foreach(script http/http http/http_wire memcache/memcache memcache/memcache_sessions
-        redis/redis_differences redis/redis_store)
-    get_filename_component(name ${script} NAME)
-    goblin_add_test(e2e_${name}_sync e2e ${e2e_timeout_s} e2e/${script}.sh
-        bash ${CMAKE_CURRENT_SOURCE_DIR}/e2e/${script}.sh)
-    set_tests_properties(e2e_${name}_sync PROPERTIES ENVIRONMENT "${script_environment};GOBLIN_IO=sync"
-        SKIP_RETURN_CODE 77 FAIL_REGULAR_EXPRESSION "${script_failures}")
-endforeach()
-goblin_scripts(checks/*.sh checks ${e2e_timeout_s})
-goblin_scripts(fault/*.sh fault ${e2e_timeout_s})
+goblin_scripts(e2e/test_*.py e2e)
+goblin_scripts(e2e/*.sh e2e)
+goblin_scripts(checks/*.sh checks)
+goblin_scripts(fault/*.sh fault)

@@ -23,7 +23,7 @@ for file in tests/e2e/new.sh scripts/new; do
 done
 
 unused='#!/usr/bin/env python3\nimport os\n'
-printf '%b' "$unused" >"$root/tests/e2e/cli/restarts.py"
+printf '%b' "$unused" >"$root/tests/e2e/cli/test_restarts.py"
 printf 'print(1)\n' >"$root/tests/e2e/good.py"
 passes 'a good Python file and an exempt one' "$house/scripts/check-python" "$root"
 for file in tests/e2e/new.py scripts/new; do

@@ -281,7 +281,3 @@ class Kv(PageTest):
         page = self.studies("write", "releases")
         self.assertIn("| Step | 6.29.5, ops/s | 7.8.3 debian | 10.9.1 | Callaghan's 10.8 |", page)
         self.assertIn("| direct I/O: overwrites | 1,000 | 0.50 | 0.90 | 0.93 |", page)
-
-
-if __name__ == "__main__":
-    unittest.main()

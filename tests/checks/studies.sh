@@ -3,7 +3,7 @@
 # shellcheck source=tests/checks/lib.sh
 . "$(dirname "$0")/lib.sh"
 
-/usr/bin/python3 -B "$house/tests/checks/studies.py"
+"$house/tests/e2e/lib/run.py" "$house/tests/checks/studies.py"
 
 passes 'the cluster page' /usr/bin/python3 -B "$house/scripts/studies" check cluster
 passes 'the study' /usr/bin/python3 -B "$house/scripts/studies" check study

@@ -5,7 +5,6 @@ The server is told that the kernel is old, so it saves changes with system calls
 import http.client
 import os
 import subprocess
-import unittest
 
 from harness import GOBLIN, PATIENCE_S, Case, Process, read, write
 
@@ -60,7 +59,3 @@ class Changes(Case):
 
     def test_http(self):
         self.check(self.put, "201", "5")
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -47,7 +47,7 @@ done
 
 for protocol in memcache redis http; do
     pass mount_ext4 defaults user_xattr
-    pass env PYTHONPATH="$here/../e2e/memcache/dropin" DISK="$work/disk" TRIGGER="$(trigger_file)" \
-        /usr/bin/python3 -B "$here/ext4_error.py" "Changes.test_$protocol"
+    pass env DISK="$work/disk" TRIGGER="$(trigger_file)" \
+        "$here/../e2e/lib/run.py" "$here/ext4_error.py" "Changes.test_$protocol"
 done
 finish

@@ -6,7 +6,6 @@ import select
 import shutil
 import subprocess
 import time
-import unittest
 
 from harness import PATIENCE_S, Case, read
 
@@ -95,7 +94,3 @@ class Frozen(Case):
 
     def test_store(self):
         self.check("--store-mode", "store", listed=False)
-
-
-if __name__ == "__main__":
-    unittest.main()

@@ -6,6 +6,5 @@ here=$(cd "$(dirname "$0")" && pwd)
 need mkfs.ext4 fsfreeze python3
 
 mounted_file "$work/disk" 512M '' mkfs.ext4 -q -m 0 || { fail "no file system"; finish; }
-pass env PYTHONPATH="$here/../e2e/memcache/dropin" DISK="$work/disk" \
-    /usr/bin/python3 -B "$here/frozen.py"
+pass env DISK="$work/disk" "$here/../e2e/lib/run.py" "$here/frozen.py"
 finish

@@ -2,11 +2,9 @@
 import os
 import pathlib
 import subprocess
-import sys
 
-sys.path += [os.path.join(os.path.dirname(__file__), "../e2e", folder) for folder in ("lib", "redis")]
 from launch import until
-from resp import expect, run_tests
+from resp import expect, new_site
 
 VALUE = b"x" * 400000
 
@@ -61,4 +59,4 @@ def test_a_backup_is_written_and_restored(site):
     expect(subprocess.check_output([goblin, "get", site.directory + "/copy", "a"]), VALUE)
 
 
-run_tests(globals())
+fixture = new_site

@@ -7,5 +7,5 @@ need bindfs python3
 
 mkdir below volume
 bindfs below volume || skip "no FUSE here"
-pass env TMPDIR="$work/volume" /usr/bin/python3 -B "$here/fuse.py"
+pass env TMPDIR="$work/volume" "$here/../e2e/lib/run.py" "$here/fuse.py"
 finish

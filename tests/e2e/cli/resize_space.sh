@@ -9,7 +9,7 @@ if [ "${1:-}" != inside ]; then
     unshare -rm "$0" inside "$work"
     exit
 fi
-/usr/bin/python3 -B "$(dirname "$0")/../redis/resize_kill.py" || die "a kill during a resize"
+"$(dirname "$0")/../lib/run.py" "$(dirname "$0")/../redis/resize_kill.py" || die "a kill during a resize"
 cd "$2" || exit 1
 
 drive() { # name, size

@@ -9,14 +9,12 @@ import os
 import pathlib
 import re
 import subprocess
-import sys
 import tempfile
 import textwrap
 import threading
 import unittest
 import urllib.request
 
-sys.path.append(os.path.join(os.path.dirname(__file__), "../lib"))
 from launch import Process, scratch
 
 MANUAL = pathlib.Path(__file__).parent.joinpath("../../../docs/guide/recipes.md").read_text()
@@ -174,7 +172,3 @@ class Recipes(unittest.TestCase):
         first = build("a")
         self.assertEqual(build("a"), first, self.output)
         self.assertNotEqual(build("b"), first)
-
-
-if __name__ == "__main__":
-    unittest.main()

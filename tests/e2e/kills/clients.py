@@ -1,4 +1,4 @@
-"""The clients of kills.py. Each draws requests for keys of its own, and reports the replies to the model."""
+"""The clients of test_kills.py. Each draws requests for keys of its own, and reports the replies to the model."""
 import collections
 import contextlib
 import random

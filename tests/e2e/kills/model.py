@@ -1,4 +1,4 @@
-"""The oracle of kills.py: the states that each key may have after a kill.
+"""The oracle of test_kills.py: the states that each key may have after a kill.
 
 Method: A write is a function from a key's state to its next. Only one connection writes to a key, so
 its writes take effect in the order in which they were sent. An acknowledgement applies the function.

@@ -10,6 +10,7 @@ import tempfile
 import time
 
 FOREVER = math.inf
+SANITIZER = re.compile(r"^(==[0-9]+==)?(ERROR|WARNING): [A-Za-z]+Sanitizer|^.*: runtime error: ", re.MULTILINE)
 
 
 def until(holds, what="the condition", patience_s=60, pause_s=0.01, ignore=()):
@@ -23,10 +24,10 @@ def until(holds, what="the condition", patience_s=60, pause_s=0.01, ignore=()):
         time.sleep(pause_s)
 
 
-def scratch(name):
+def scratch(name, **how):
     """A context that yields the path of a new directory, and then removes it."""
     return tempfile.TemporaryDirectory(prefix=f"goblin-{name}.",
-                                       dir=os.environ.get("TMPDIR", "/var/tmp"))
+                                       dir=os.environ.get("TMPDIR", "/var/tmp"), **how)
 
 
 @contextlib.contextmanager
@@ -42,6 +43,13 @@ def reserved_port():
 def metric_in(text, name):
     """The value of the first metric in `text` whose whole name matches the expression `name`."""
     return float(re.search(rf"^{name} (\S+)$", text, re.MULTILINE)[1])
+
+
+def sanitizer_report(log):
+    """The start of the first report in a file, or an empty string."""
+    text = pathlib.Path(log).read_text(errors="replace")
+    found = SANITIZER.search(text)
+    return "\n".join(text[found.start():].splitlines()[:81]) if found else ""
 
 
 class Process(subprocess.Popen):

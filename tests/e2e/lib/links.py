@@ -22,6 +22,7 @@ import select
 import struct
 import subprocess
 import time
+import unittest
 
 CLONE_NEWNET = 0x40000000
 TUNSETIFF, TUNSETOFFLOAD = 0x400454CA, 0x400454D0
@@ -32,7 +33,7 @@ SETTINGS = {"tcp_rmem": "4096 131072 6291456", "tcp_wmem": "4096 16384 4194304",
             "tcp_no_metrics_save": "1", "tcp_slow_start_after_idle": "0", "conf/far/route_localnet": "1"}
 
 
-class NoLinks(Exception):
+class NoLinks(unittest.SkipTest):
     """This process cannot create a network namespace with a TUN device."""
 
 

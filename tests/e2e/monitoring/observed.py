@@ -5,11 +5,8 @@ import http.client
 import os
 import random
 import subprocess
-import sys
 import unittest
 
-sys.path += [os.path.join(os.path.dirname(__file__), "..", name)
-             for name in ("lib", "memcache", "http/proxy")]
 import wire
 from launch import Process, scratch, until
 

@@ -5,6 +5,7 @@ import os
 import pathlib
 import re
 import threading
+import unittest
 
 from launch import until
 
@@ -12,7 +13,7 @@ MIB = 1 << 20
 NUMBERS = itertools.count()
 
 
-class Unavailable(Exception):
+class Unavailable(unittest.SkipTest):
     """This process cannot create a memory cgroup."""
 
 

@@ -1,11 +1,8 @@
 """gRPC for the overload test, with one call on each connection. A library would cost too much for thousands."""
 import gzip
-import os
 import socket
 import struct
-import sys
 
-sys.path.append(os.path.join(os.path.dirname(__file__), "../cluster/rig"))
 from clients import TIMEOUT_S, Protocol, content
 from http2 import DATA, GOAWAY, HEADERS, RESET, SETTINGS, frame, frames, header_block
 

@@ -1,4 +1,4 @@
-"""The oracle of endurance.py: the states that each key of a cache may have, and the keys that it has lost.
+"""The oracle of test_overload_endurance.py: the states that each key of a cache may have, and the keys that it has lost.
 
 Method: kills/model.py has each key's last acknowledged state, and those of the writes that a kill left
 without a reply. A read must show one of them, which is the key's state from then on. So a key that was
@@ -13,11 +13,8 @@ A state's value is the serial number of its write, from which its bytes follow, 
 Threads: clients share a ledger, but not keys.
 """
 import itertools
-import os
-import sys
 import time
 
-sys.path.append(os.path.join(os.path.dirname(__file__), "../kills"))
 from clients import CONTENT_BYTES, content
 from model import ABSENT, Model
 

@@ -7,7 +7,7 @@ docs/guide/sizing.md:
 
 A round is a deployment, a container, the state of the store and a mix of behaviours, all drawn from
 GOBLIN_SEED. GOBLIN_ROUNDS sets their number, and GOBLIN_ROUND selects some. To add a protocol, give it
-a class in clients.py; to add a deployment, subclass Deployment, as cluster.py does.
+a class in clients.py; to add a deployment, subclass Deployment, as test_overload_cluster.py does.
 """
 import collections
 import concurrent.futures
@@ -15,18 +15,16 @@ import contextlib
 import functools
 import os
 import random
-import resource
-import signal
 import subprocess
 import sys
 import time
 import urllib.request
 
-sys.path.append(os.path.join(os.path.dirname(__file__), "../lib"))
 from clients import ACCESS_KEY, CONTENT_BYTES, TIMEOUT_S, S3, SECRET_KEY, Client, Http, Memcached, Redis, content
-from container import MIB, Container, Unavailable
+from container import MIB, Container
 from launch import Process, metric_in, scratch, until
-from links import Links, NoLinks
+from links import Links
+from testbed import need_open_files
 
 CONSTANT_MIB = 24
 CLIENTS_MAX = 2000
@@ -36,6 +34,8 @@ FINISHED = 12  # clients of each behaviour that complete their request
 ANY_PORT = "127.0.0.1:0"
 FAST, SLOW, STILL = 1 << 16, 2000, 0
 links = functools.cache(Links)
+
+need_open_files(2 * CLIENTS_MAX)
 
 
 # ---- behaviours: each opens one client ----------------------------------------------------------
@@ -372,22 +372,3 @@ def run_rounds(run=run_round, count=6):
     chosen = os.environ.get("GOBLIN_ROUND")
     for number in map(int, chosen.split()) if chosen else range(int(os.environ.get("GOBLIN_ROUNDS", count))):
         run(seed, number)
-
-
-def main(run):
-    hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
-    if hard < 2 * CLIENTS_MAX:
-        print(f"SKIPPED: the limit of {hard} open files is too low")
-        return 77
-    resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(2))  # removes the cgroup and the store
-    try:
-        run()
-    except (Unavailable, NoLinks) as reason:
-        print("SKIPPED:", reason)
-        return 77
-    return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main(run_rounds))

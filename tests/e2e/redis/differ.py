@@ -1,16 +1,17 @@
-"""differ.py PEER FIRST_SEED SEEDS: random commands get the same replies from Goblin as from PEER,
+"""Random commands get the same replies from Goblin as from a peer,
 which is Valkey or Redis 7.0. `normal` removes only what Redis leaves open: orders and elapsed time."""
 import contextlib
+import os
 import pathlib
 import random
 import re
 import subprocess
-import sys
 
 from generate import CALLS, Generator
 from generate_large import LargeGenerator
-from resp import FAR_MS, Client, Reply, new_site
+from resp import FAR_MS, Client, Reply
 from launch import reserved_port, until
+from testbed import need_tools, skip
 
 STEPS = 400
 LARGE_STEPS = 60
@@ -137,16 +138,16 @@ def run_seeds(ports, seeds, peer, adapt=list):
     return failures
 
 
-def main(peer, first, count):
-    failures = 0
-    for number, options in enumerate(SERVERS):
-        with new_site() as site, start_peer(peer, site.directory) as port:
-            site.start(*options)
-            seeds = (seed for seed in range(first, first + count) if seed // 2 % len(SERVERS) == number)
-            failures += run_seeds((site.process.ports["redis"], port), seeds, peer)
-    print(f"{failures} of {count} seeds from {first} differ")
-    return failures > 0
+def need_peer():
+    """Returns REDIS_PEER, or Debian's Redis."""
+    peer = os.environ.get("REDIS_PEER", "redis-server")
+    need_tools(peer)
+    version = subprocess.check_output([peer, "--version"], text=True).strip()
+    if not version.startswith("Valkey") and "v=7.0." not in version:
+        skip(f"the replies are not those of {version}")
+    return peer
 
 
-if __name__ == "__main__":
-    sys.exit(main(sys.argv[1], int(sys.argv[2]), int(sys.argv[3])))
+def chosen_seeds(default_count):
+    first = int(os.environ.get("GOBLIN_SEED", 1))
+    return range(first, first + int(os.environ.get("GOBLIN_DIFFER_SEEDS", default_count)))

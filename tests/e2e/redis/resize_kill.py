@@ -6,8 +6,8 @@ import random
 import subprocess
 import time
 
-from eviction import VOLATILE, count, fill, fill_hashes, hash_lengths
-from resp import expect, run_tests
+from test_redis_eviction import VOLATILE, count, fill, fill_hashes, hash_lengths
+from resp import expect, new_site
 
 HASHES = 250
 
@@ -52,5 +52,4 @@ def test_large_collections_stay_whole_and_fit(site):
         subprocess.run(["umount", "--lazy", drive], check=True)
 
 
-if __name__ == "__main__":
-    run_tests(globals())
+fixture = new_site

@@ -1,13 +1,11 @@
-"""What the Redis tests share: a client that keeps each reply's type, servers, and a test runner."""
+"""What the Redis tests share: a client that keeps each reply's type, and servers."""
 import collections
 import concurrent.futures
 import contextlib
 import os
 import socket
-import sys
 import urllib.request
 
-sys.path.append(os.path.join(os.path.dirname(__file__), "../lib"))
 from launch import Process, metric_in, scratch
 
 ANY_PORT = "127.0.0.1:0"
@@ -145,12 +143,3 @@ def expect_error(got, start):
 def in_parallel(*jobs):
     with concurrent.futures.ThreadPoolExecutor(len(jobs)) as pool:
         return list(pool.map(lambda job: job(), jobs))
-
-
-def run_tests(names):
-    """Runs each test_ function of a module, or those that the arguments name, on a new site."""
-    for name, test in list(names.items()):
-        if name.startswith("test_") and all(word in name for word in sys.argv[1:]):
-            print(name, flush=True)
-            with new_site() as site:
-                test(site)

@@ -1,22 +1,17 @@
-"""A cluster of one node, for the tests of its limits that take the arguments GOBLIN SCRATCH [TEST...]."""
-import contextlib
+"""A cluster of one node, for the tests of its limits."""
 import json
-import os
 import socket
 import subprocess
-import sys
 import tempfile
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 
-sys.path += [os.path.join(os.path.dirname(__file__), '../..', name) for name in ('lib', 'overload')]
 from clients import TIMEOUT_S
 from grpc_client import KV, Call, entry, field, is_ok, unary, watch_of
 from launch import Process, metric_in, reserved_port, until
-
-GOBLIN, WORK = sys.argv[1:3]
+from testbed import GOBLIN, WORK
 
 
 def first_events(receive):
@@ -88,12 +83,3 @@ class Node:
 
 def run(*words):
     subprocess.run([GOBLIN, *words], check=True, stdout=subprocess.DEVNULL, timeout=TIMEOUT_S)
-
-
-def run_tests(*tests):
-    for test in tests:
-        if sys.argv[3:] and test.__name__ not in sys.argv[3:]:
-            continue
-        with contextlib.ExitStack() as stack:
-            test(stack)
-        print('ok', test.__name__, flush=True)

@@ -1,4 +1,4 @@
-"""One read or write by each protocol, for the histories of chaos.py.
+"""One read or write by each protocol, for the histories of test_cluster_chaos.py.
 
 Each returns (outcome, value, version). It reads if `value` is None.
 """

@@ -3,12 +3,10 @@ import contextlib
 import http.client
 import http.server
 import os
-import sys
 import threading
 import time
 import unittest
 
-sys.path.append(os.path.join(os.path.dirname(__file__), "../../lib"))
 from launch import FOREVER, Process, metric_in, scratch, until
 
 

@@ -9,7 +9,6 @@ import socketserver
 import subprocess
 import threading
 import time
-import unittest
 import urllib.request
 
 from s3_origin import KEYS, REGION, Signer, client, isolate
@@ -153,7 +152,3 @@ class Clients(Servers):
         ask(self.ports["http"], "/bucket/k", {**fields, "Authorization": signer.authorization}, "PUT",
             signer.encode([DATA[:65536], DATA[65536:70000]], b""))
         self.assertTrue(self.s3.get_object(**where)["Body"].read() == DATA[:70000])
-
-
-if __name__ == "__main__":
-    unittest.main(warnings="ignore")

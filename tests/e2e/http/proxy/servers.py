@@ -3,10 +3,8 @@ import http.client
 import os
 import socket
 import subprocess
-import sys
 import unittest
 
-sys.path.append(os.path.join(os.path.dirname(__file__), "../../lib"))
 from launch import Process, scratch, until
 
 __all__ = ["Servers", "ask", "until"]

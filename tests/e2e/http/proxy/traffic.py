@@ -3,10 +3,9 @@
 GOBLIN_SEED picks each client's requests, GOBLIN_ROUNDS how many rounds they make. In a round all
 clients begin on the same few paths, so that they meet in the same fetches. Only the paths below
 /flaky/ may fail. The store evicts, and an evicted page of a former version cannot be fetched again,
-so a response from pages may be cut once its object has changed; traffic_downloads.py has the rounds
-without that excuse. The argument is the page size, or 0 for no pages. A second one is the round trip
-to the clients and to the origin, in ms. Whatever arrives, even in part, must be a response that
-the origin could have given to that request.
+so a response from pages may be cut once its object has changed; test_http_traffic_downloads.py has
+the rounds without that excuse. Whatever arrives, even in part, must be a response that the
+origin could have given to that request.
 """
 import collections
 import gzip
@@ -19,15 +18,12 @@ import uuid
 import zlib
 from concurrent.futures import ThreadPoolExecutor
 
-sys.path.append(os.path.join(os.path.dirname(__file__), "../../lib"))
 from launch import Process, scratch, until
-from links import Links, NoLinks, far
 from traffic_client import PATIENCE_S, Connection, Cut, Gauges
 from traffic_origin import KINDS, SigningOrigin, body_of, etag_of, kind_of, page_for, page_of
 
 SEED = int(os.environ.get("GOBLIN_SEED", "1"))
 ROUNDS = int(os.environ.get("GOBLIN_ROUNDS", "42"))
-HOST = far(int(sys.argv[2])) if sys.argv[2:] else "127.0.0.1"
 CLIENTS = 36
 USERS = ("", "", "ann", "bob", "cy", "di")
 PATHS_OF_A_KIND = 36
@@ -47,7 +43,7 @@ class Client:
 
     def exchange(self, method, path, fields, body=b""):
         """The response; None if the client hung up, or if the origin may have broken it off."""
-        self.connection = self.connection or Connection(self.site.port, host=HOST)
+        self.connection = self.connection or Connection(self.site.port, host=self.site.host)
         roll = self.random.random()
         try:
             self.connection.send(method, path, fields, body)
@@ -171,7 +167,8 @@ def check_cut_body(connection, page):
 
 
 class Site:
-    def __init__(self, origin, port, paged):
+    def __init__(self, origin, port, paged, host):
+        self.host = host
         self.origin, self.port, self.paged = origin, port, paged
         self.paths = [f"/{kind}/{i}" for kind in KINDS for i in range(PATHS_OF_A_KIND)]
         self.lock = threading.Lock()
@@ -212,13 +209,8 @@ def check_end(site, gauges):
     gauges.check_nothing_remains()
 
 
-def main(page):
-    try:
-        if sys.argv[2:]:
-            Links()
-    except NoLinks as reason:
-        print("SKIPPED:", reason)
-        return 77
+def check_traffic(page, host="127.0.0.1"):
+    """`page` is the page size, or "0" for no pages. Clients and the proxy connect to `host`."""
     origin = SigningOrigin(SEED)
     threading.Thread(target=origin.serve_forever, daemon=True).start()
     with scratch("traffic") as work:
@@ -227,16 +219,13 @@ def main(page):
                  "--store-size", "64M", "--memory", "128M", "--threads", "2",
                  "--origin-page", page, *["--origin-object", "1M"] * (page != "0"),
                  "--http", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--port-file", f"{work}/ports",
-                 "--proxy", f"http://{HOST}:{origin.server_port}"],
+                 "--proxy", f"http://{host}:{origin.server_port}"],
                 f"{work}/ports", PATIENCE_S) as server:
             try:
-                site = Site(origin, server.ports["http"], page != "0")
+                site = Site(origin, server.ports["http"], page != "0", host)
                 gauges = Gauges(server.ports["admin"])
                 run_rounds(site)
                 check_end(site, gauges)
             finally:
                 server.terminate()
-    return server.returncode
-
-
-sys.exit(main(sys.argv[1]))
+    assert server.returncode == 0

@@ -1,4 +1,4 @@
-"""The origin of traffic_downloads.py: files behind links and limits. It logs each request under the id of
+"""The origin of test_http_traffic_downloads.py: files behind links and limits. It logs each request under the id of
 the client's request, so that a test can count what one download has cost."""
 import collections
 import dataclasses

@@ -5,10 +5,8 @@ import os
 import shutil
 import signal
 import socket
-import sys
 import unittest
 
-sys.path.append(os.path.join(os.path.dirname(__file__), "../../lib"))
 from launch import Process, reserved_port, scratch, until
 
 GOBLIN = os.path.abspath(os.environ["GOBLIN"])
@@ -119,8 +117,7 @@ class Case(unittest.TestCase):
         if root and os.geteuid() != 0:
             missing.append("root")
         if missing:
-            print(f"\nSKIPPED: {self.id()}: needs {', '.join(missing)}", flush=True)
-            self.skipTest("")
+            self.skipTest(f"needs {', '.join(missing)}")
 
     def reserve_port(self):
         return self.enterContext(reserved_port())

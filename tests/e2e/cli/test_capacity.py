@@ -1,0 +1,102 @@
+"""Fills servers, and compares what they hold with the capacity that they logged at the start."""
+import itertools
+import os
+import pathlib
+import random
+import re
+import shutil
+import subprocess
+
+from launch import Process, metric_in, until
+from resp import expect, new_site
+
+BATCH = 1000
+MODES, INDEXES = ("cache", "store"), ("hashed", "packed")
+
+
+def logged(site):
+    """Returns the number of objects and the value size of each start."""
+    lines = re.findall(r"info capacity objects=\d+ memory_indexes_about=(\d+) with_key_bytes=20 "
+                       r"disk_fills_from_value_bytes=(\d+)\n", pathlib.Path(site.directory, "log").read_text())
+    return [tuple(map(int, line)) for line in lines]
+
+
+def fill(site, value_bytes, mode="store"):
+    """Adds objects until one is evicted or refused. Returns their number.
+
+    With `mode` "cache", it also ends at the limit on keys, which writers can pass before the first eviction."""
+    memcached, rng = site.memcached(), random.Random(1)
+    request = b"set user%%016d 0 9999 %d noreply\r\n%b\r\n" % (value_bytes, b"v" * value_bytes)
+    for count in itertools.count(BATCH, BATCH):
+        memcached(b"".join(request % rng.getrandbits(48) for _ in range(BATCH)) + b"version")
+        metrics = site.http("metrics").read().decode()
+        is_at_limit = mode == "cache" and metric_in(metrics, "goblin_memory_fill_permille") == 1000
+        if is_at_limit or metric_in(metrics, "goblin_objects") < count:
+            return count
+
+
+def test_as_many_objects_fit_within_5_percent(site):
+    errors = []
+    layouts = ("16M", "1", "1"), ("32M", "2", "4"), ("48M", "16", "2"), ("80M", "4", "8")
+    for (memory, lanes, threads), mode, index in itertools.product(layouts, MODES, INDEXES):
+        site.start("--memory", memory, "--lanes", lanes, "--threads", threads, "--store-mode", mode, "--index", index,
+                   size="1G")
+        estimate, count = logged(site)[-1][0], fill(site, 1, mode)
+        errors.append(estimate / count - 1)
+        print(f"  {memory}, {lanes} lanes, {mode}, {index}: {count} objects, estimated {estimate} ({errors[-1]:+.1%})")
+        site.process.stop()
+        shutil.rmtree(site.directory + "/store")
+    assert max(map(abs, errors)) <= 0.05
+
+
+def test_the_advised_memory_takes_a_new_key(site):
+    for index, threads in itertools.product(INDEXES, ("1", "16")):
+        options = ["--store-mode", "store", "--index", index]
+        site.start(*options, "--memory", "64M", "--threads", "1", size="1G")
+        fill(site, 1)
+        site.process.stop()
+        options += ["--threads", threads]
+        refusal = subprocess.run([os.environ["GOBLIN"], "serve", "--store", site.directory + "/store", *options,
+                                  "--memcache", "127.0.0.1:0", "--memory", "16M"],
+                                 capture_output=True, text=True, timeout=100, check=False).stderr
+        advice = re.findall(r"increase the memory limit to (\d+M)", refusal)[0]
+        print(f"  {index}, {threads} threads: {advice}")
+        site.start(*options, "--memory", advice, size="1G")
+        until(lambda: site.metric("warming") == 0, "the end of the warming")
+        expect(site.memcached()(b"set new 0 0 1\r\nv"), b"STORED")
+        site.process.stop()
+        shutil.rmtree(site.directory + "/store")
+
+
+def test_values_of_the_logged_size_would_fill_the_disk(site):
+    site.start("--memory", "16M", "--threads", "2", size="64M")
+    estimate, value_bytes = logged(site)[0]
+    count = fill(site, 2 * value_bytes)
+    print(f"  {count} values of {2 * value_bytes} bytes, estimated {estimate} of half the size")
+    assert 0.5 < count / estimate < 0.75
+    # One scrape can show the lower number of objects before it shows their eviction.
+    until(lambda: metric_in(site.http("metrics").read().decode(), "goblin_left_disk_total") > 0, "an eviction")
+    expect(metric_in(site.http("metrics").read().decode(), "goblin_left_ram_total"), 0)
+
+
+def test_every_start_logs_it(site):
+    for level in "warn", "error":
+        site.start("--memory", "256M", "--log", level, size="32M")
+        site.process.stop()
+    first, second = logged(site)
+    expect(second, first)
+    expect(first[1], 0)  # even empty values fill this disk first
+
+
+def test_memcached_logs_it(site):
+    os.chmod(site.directory, 0o777)  # it gives up root
+    ports = site.directory + "/ports"
+    with open(site.directory + "/log", "w") as log:
+        site.process = Process([os.environ["GOBLIN"], "memcached", "-u", "nobody", "-l", "127.0.0.1", "-p", "-1"],
+                               ports, stderr=log, env=dict(os.environ, MEMCACHED_PORT_FILENAME=ports,
+                                                           TMPDIR=site.directory))
+    site.process.stop()
+    expect(len(logged(site)), 1)
+
+
+fixture = new_site

@@ -1,3 +1,0 @@
-#!/usr/bin/env bash
-# --proxy without pages under seeded concurrent traffic; GOBLIN_SEED and GOBLIN_ROUNDS vary it.
-exec /usr/bin/python3 -B "$(dirname "$0")/proxy/traffic.py" 0

@@ -1,0 +1,216 @@
+"""The choice of protocol, SASL, long and split packets, statistics, and flush_all across restarts."""
+import contextlib
+import os
+import pathlib
+import random
+import re
+import shutil
+import struct
+import subprocess
+import time
+
+from launch import until
+
+import wire
+from testbed import GOBLIN, WORK
+
+STORE = f'{WORK}/store'
+
+
+def expect(got, wanted):
+    assert got == wanted, f'{got!r:.300}, not {wanted!r:.300}'
+
+
+def start(*options, size='128M'):
+    return wire.Server([GOBLIN, 'memcached'], f'{WORK}/socket', '-t', '2', '--test-clock',
+                       '-o', f'ext_path={STORE}:{size}', *options)
+
+
+def statuses(connection, data):
+    return [response.status for response in connection.binary(data)]
+
+
+def plain(name, password, opcode=wire.SASL_AUTH):
+    return wire.packet(opcode, b'PLAIN', b'\0%s\0%s' % (name, password))
+
+
+def test_a_listener_speaks_only_its_protocol():
+    with start('-B', 'binary') as server:
+        expect(statuses(server.connect(), wire.packet(wire.VERBOSITY, extras=bytes(4))), [0])
+        text = server.connect()
+        expect((text.text(b'version\r\n'), text.closed), ([], True))
+    with start('-B', 'ascii') as server:
+        expect(server.connect().text(wire.packet(wire.VERSION) + b'\r\n'), [b'ERROR'])
+        expect(server.connect().stats(b'settings')['binding_protocol'], 'ascii')
+
+
+def test_sasl_guards_every_command():
+    with open(f'{WORK}/users', 'w', encoding='ascii') as file:
+        file.write('anna:secret\nbert:pass:word\n')
+    get = wire.packet(wire.GET, b'k')
+    with start('-S', '-Y', f'{WORK}/users') as server:
+        for opening in (b'', plain(b'anna', b'wrong'), plain(b'anna', b''), plain(b'', b''),
+                        plain(b'bert:pass', b'word'), plain(b'anna', b'secret\0'),
+                        plain(b'anna', b'secret', wire.SASL_STEP), plain(b'anna', b'x' * 5000),
+                        wire.packet(wire.SASL_AUTH, b'CRAM-MD5', b'\0anna\0secret'),
+                        wire.packet(wire.SASL_AUTH, b'PLAIN', b'anna secret')):
+            client = server.connect()
+            expect(set(statuses(client, opening + wire.store(wire.SETQ, b'k', b'v'))), {0x20})
+            assert client.closed
+        client = server.connect()
+        answers = client.binary(wire.packet(wire.VERSION) + wire.packet(wire.SASL_MECHS) +
+                                plain(b'anna', b'wrong') + plain(b'anna', b'secret') + get)
+        expect([(r.status, r.value) for r in answers[1:]],
+               [(0, b'PLAIN'), (0x20, b'Auth failure.'), (0, b'Authenticated'), (1, b'Not found')])
+        expect(statuses(client, plain(b'anna', b'wrong') + get), [0x20, 0x20])
+        expect(statuses(server.connect(), wire.packet(wire.SASL_AUTH, b'PLAIN') +
+                        plain(b'bert', b'pass:word', wire.SASL_STEP) + get), [0x21, 0, 1])
+        text = server.connect()
+        expect((text.text(b'set k 0 0 11\r\nanna secret\r\n'), text.closed), ([], True))
+    with start('-Y', f'{WORK}/users') as server:
+        assert 1 not in statuses(server.connect(), get + b'\n' + b'quit\r\n' + bytes(24))
+
+
+def test_packets_may_be_split_anywhere():
+    data = (wire.store(wire.SETQ, b'k', b'get k\r\n', flags=3) + wire.packet(0x77, b'k', b'value') +
+            wire.packet(wire.APPENDQ, b'k', b'') + wire.packet(wire.GETK, b'k', opaque=5))
+    with start() as server:
+        client = server.connect()
+        for at in range(len(data)):
+            client.send(data[at:at + 1])
+            time.sleep(0.0005)
+        expect([r._replace(cas=0) for r in client.binary(b'')],
+               [(0x77, 0x81, 0, 0, b'', b'', b'Unknown command'),
+                (wire.GETK, 0, 5, 0, struct.pack('>I', 3), b'k', b'get k\r\n')])
+
+
+def test_long_values_stream_and_their_errors_keep_the_connection():
+    value = random.Random(1).randbytes(20 << 20)  # more than the server's memory
+    with start('-m', '16', '-I', '24m', size='256M') as server:
+        client = server.connect()
+        [stored] = client.binary(wire.store(wire.SET, b'k', value))
+        [found] = client.binary(wire.packet(wire.GET, b'k'))
+        assert (found.cas, found.value) == (stored.cas, value)
+        expect(statuses(client, wire.store(wire.ADDQ, b'k', value[:1 << 20]) +
+                        wire.packet(wire.APPENDQ, b'k', value[:3 << 20]) +
+                        wire.store(wire.REPLACEQ, b'k', value + value[:4 << 20]) +
+                        wire.packet(wire.PREPEND, b'k', value[:300000])), [2, 0x82, 3, 0])
+        for cut in (wire.store(wire.SET, b'k', value[:1 << 20]),
+                    wire.packet(wire.APPEND, b'k', value[:300000])):
+            other = server.connect()
+            other.send(cut[:-1])
+            other.close()
+        assert client.binary(wire.packet(wire.GET, b'k'))[0].value == value[:300000] + value
+
+
+def test_statistics_are_true_and_start_again():
+    with start() as server:
+        text, binary = server.connect(), server.connect()
+        text.text(b'set a 0 0 1\r\n1\r\nincr a 1\r\nset b 0 0 1\r\n1\r\nflush_all 5000\r\n')
+        before = text.stats()
+        expect([before[name] for name in ('curr_items', 'total_items', 'extstore_objects_used')],
+               ['2'] * 3)
+        expect(before['extstore_limit_maxbytes'], before['limit_maxbytes'])
+        assert 0 < int(before['extstore_bytes_used']) < int(before['extstore_limit_maxbytes'])
+        listed = binary.binary(wire.packet(wire.STAT))
+        expect([r.key.decode() for r in listed], [*before, ''])
+        expect(len(text.text(b'lru_crawler metadump all\r\n')), 3)
+        binary.close()  # its loop may count the bytes of a response after it has sent them
+        until(lambda: text.stats()['curr_connections'] == '1', 'the other connections to close')
+        text.send(b'stats reset\r\n')
+        expect(text.read(), b'RESET\r\n')
+        after = text.stats()
+        expect([after[name] for name in ('total_connections', 'total_items', 'cmd_set', 'curr_items',
+                                         'bytes_read', 'bytes_written')],
+               ['0', '0', '0', '2', str(len('stats \r\nmn\r\n')), str(len('RESET\r\n'))])
+
+
+def has(server, key):
+    client = server.connect()
+    found = client.text(b'mg %s\r\n' % key) == [b'HD']
+    client.close()
+    return found
+
+
+def ask(server, command, *answers):
+    client = server.connect()
+    expect(client.text(command), list(answers))
+    client.close()
+
+
+def fill(server):
+    ask(server, b'set old 0 0 1\r\nx\r\n', b'STORED')
+
+
+def test_flush_all_outlives_the_process():
+    with start() as server:
+        fill(server)
+    with start() as server:
+        assert has(server, b'old')
+        ask(server, b'flush_all\r\n', b'OK')
+        server.kill()
+    with start() as server:
+        assert not has(server, b'old')
+        fill(server)
+    for kill in (True, False):  # the time comes in the next run
+        with start() as server:
+            ask(server, b'flush_all 1000\r\n', b'OK')
+            if kill:
+                server.kill()
+        with start() as server:
+            assert has(server, b'old')
+            ask(server, b'debugtime 1002\r\n', b'OK')
+            until(lambda: not has(server, b'old'))
+            fill(server)
+    with start() as server:  # it has come while no server ran: this clock is behind
+        assert has(server, b'old')
+        ask(server, b'debugtime -2000\r\nflush_all 1000\r\n', b'OK', b'OK')
+        server.kill()
+    subprocess.run([GOBLIN, 'backup', STORE, f'{WORK}/backup'], check=True)
+    with start() as server:
+        assert not has(server, b'old')
+    subprocess.run([GOBLIN, 'restore', f'{WORK}/backup', STORE], check=True)
+    with start() as server:
+        assert has(server, b'old')  # the backup has no flush
+
+
+def test_a_later_flush_all_replaces_a_delayed_one():
+    with start() as server:
+        ask(server, b'flush_all 1000\r\n', b'OK')
+        ask(server, b'flush_all\r\n', b'OK')
+        fill(server)
+        ask(server, b'debugtime -2000\r\nflush_all 1000\r\n', b'OK', b'OK')
+        ask(server, b'flush_all 5000\r\n', b'OK')
+    with start() as server:
+        assert has(server, b'old')
+
+
+def notes_on_disk():
+    """The places of the records in which the store keeps the time of a delayed flush_all."""
+    return {(path, found.start()) for path in pathlib.Path(STORE).glob('*.seg')
+            for found in re.finditer(b'gb/clear-at', path.read_bytes())}
+
+
+def test_a_delayed_flush_all_is_not_evicted():
+    value = bytes(200000)
+    with start('-m', '16', size='64M') as server:
+        client = server.connect()
+        expect(client.text(b'debugtime -2000\r\nflush_all 1000\r\n'), [b'OK', b'OK'])
+        for round_ in range(6):
+            notes = notes_on_disk()
+            for i in range(80):
+                expect(client.text(b'set %d-%d 0 0 200000\r\n%s\r\n' % (round_, i, value)),
+                       [b'STORED'])
+            # The server writes the note again after an eighth of the disk; a round is a quarter.
+            until(lambda: notes_on_disk() - notes, 'a new copy of the note', pause_s=0.05)
+        assert int(client.stats()['evictions']) > 0 and not has(server, b'0-0')
+        fill(server)
+    with start('-m', '16', size='64M') as server:
+        expect(server.connect().stats()['curr_items'], '0')
+
+
+@contextlib.contextmanager
+def fixture():
+    if os.path.exists(STORE):
+        shutil.rmtree(STORE)
+    yield ()
