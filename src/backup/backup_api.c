@@ -87,9 +87,11 @@ int goblin_backup_sized(struct goblin *store, const struct goblin_backup_options
     struct goblin_backup_result found = {0};
     int rc = import_options(&own, sizeof(own), options, options_size, error);
     if (rc == 0) {
-        rc = store != NULL && own.write != NULL
-                 ? write_pages(store, &own, &found, error)
-                 : gb_explain_fail(error, -EINVAL, "a backup needs a store and `write`");
+        if (store != NULL && own.write != NULL) {
+            rc = write_pages(store, &own, &found, error);
+        } else {
+            rc = gb_explain_fail(error, -EINVAL, "a backup needs a store and `write`");
+        }
     }
     return export_result(result, result_size, &found, rc);
 }

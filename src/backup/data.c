@@ -158,7 +158,10 @@ static int apply_partial(struct gb_data *data, const struct gb_effect *effect)
     if (rc < 0) {
         return rc;
     }
-    return gb_effect_ends_value(effect) ? apply_change(data, effect) : 0;
+    if (gb_effect_ends_value(effect)) {
+        return apply_change(data, effect);
+    }
+    return 0;
 }
 
 int gb_data_apply_one(struct gb_data *data, const struct gb_effect *effect)
@@ -167,7 +170,10 @@ int gb_data_apply_one(struct gb_data *data, const struct gb_effect *effect)
         gb_data_abort(&data->parts);
         return 0;
     }
-    return gb_effect_is_partial(effect) ? apply_partial(data, effect) : apply_change(data, effect);
+    if (gb_effect_is_partial(effect)) {
+        return apply_partial(data, effect);
+    }
+    return apply_change(data, effect);
 }
 
 int gb_data_apply(struct gb_data *data, struct gb_inbuf *effects)

@@ -211,9 +211,12 @@ static int submit_request(struct gb_dump *dump)
     release_holds(dump);
     reading->request_offset = reading->offset + dump->value.len;
     reading->done = false;
-    int rc = dump->joined.count > 0
-                 ? gb_joined_submit(&dump->joined, dump->reader, &reading->request)
-                 : goblin_submit(dump->reader, &reading->request);
+    int rc;
+    if (dump->joined.count > 0) {
+        rc = gb_joined_submit(&dump->joined, dump->reader, &reading->request);
+    } else {
+        rc = goblin_submit(dump->reader, &reading->request);
+    }
     reading->active = rc >= 0;
     return rc;
 }
@@ -248,9 +251,10 @@ static int retry_object(struct gb_dump *dump)
     dump->reading.active = false;
     if (goblin_stat(dump->store, key, &info) != GOBLIN_OK) {
         /* The key is gone. That is a loss only if the store has dropped an unreadable object. */
-        bool was_bad = count_bad(dump->store) > dump->left_bad;
-        dump->page.unreadable += was_bad;
-        dump->left_bad += was_bad;
+        if (count_bad(dump->store) > dump->left_bad) {
+            dump->page.unreadable++;
+            dump->left_bad++;
+        }
         return 0;
     }
     if (dump->joined.submitted > 0) {
@@ -316,7 +320,10 @@ static int continue_object(struct gb_dump *dump)
     }
     if (reading->done && reading->result != GOBLIN_OK) {
         bool is_object_error = reading->result == GOBLIN_MISS || reading->result == GOBLIN_ECORRUPT;
-        return is_object_error ? retry_object(dump) : reading->result;
+        if (is_object_error) {
+            return retry_object(dump);
+        }
+        return reading->result;
     }
     if (reading->done && dump->value.len < dump->page_bytes && gb_joined_has_next(&dump->joined)) {
         return submit_request(dump);
@@ -420,7 +427,12 @@ static int advance_dump(struct gb_dump *dump)
         dump->failures = 0;
         return begin_object(dump, gb_codec_get_sized(&dump->waiting));
     }
-    int rc = dump->small_waiting.left > 0 ? read_small_objects(dump) : fetch_keys(dump);
+    int rc;
+    if (dump->small_waiting.left > 0) {
+        rc = read_small_objects(dump);
+    } else {
+        rc = fetch_keys(dump);
+    }
     dump->waiting = gb_codec_reader(gb_codec_slice(&dump->keys));
     return dump->keys.failed || dump->small_keys.failed ? -ENOMEM : rc;
 }

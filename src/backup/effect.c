@@ -57,12 +57,16 @@ static bool decode_effect(struct gb_inbuf *in, struct gb_effect *effect, uint64_
         uint64_t size_max = effect->kind == GB_EFFECT_PIECE ? piece_size_max : GB_KV_LONG_MAX;
         effect->offset = gb_codec_get_bounded(in, 8, size_max);
         info->size = gb_codec_get_bounded(in, 8, size_max);
-        in->failed |= value_len == 0 || effect->offset + value_len > info->size;
+        if (value_len == 0 || effect->offset + value_len > info->size) {
+            in->failed = true;
+        }
     }
     effect->key = gb_codec_get_raw(in, key_len);
     effect->meta = gb_codec_get_raw(in, info->meta_len);
     effect->value = gb_codec_get_raw(in, value_len);
-    in->failed |= effect->kind < GB_EFFECT_PUT || key_len == 0 || info->version == 0;
+    if (effect->kind < GB_EFFECT_PUT || key_len == 0 || info->version == 0) {
+        in->failed = true;
+    }
     return !in->failed;
 }
 
@@ -95,7 +99,9 @@ static void add_to_totals(struct gb_totals *totals, struct goblin_slice key,
     totals->key_bytes += sign * key.len;
     totals->bytes += sign * (OBJECT_BYTES + 2 * key.len + payload +
                              (payload > ALIGNED_FROM ? ALIGNED_BYTES : 0));
-    totals->expiring += sign * (info->expires_ms != 0);
+    if (info->expires_ms != 0) {
+        totals->expiring += sign;
+    }
     totals->checksum +=
         sign * XXH3_64bits_withSeed(fields, sizeof(fields), XXH3_64bits(key.data, key.len));
 }
@@ -128,7 +134,9 @@ void gb_effect_encode_state(struct gb_outbuf *out, const struct gb_state *state)
 void gb_effect_decode_state(struct gb_inbuf *in, struct gb_state *state)
 {
     bool known = gb_codec_get(in, 1) == GB_CLUSTER_FORMAT;
-    in->failed |= !known;
+    if (!known) {
+        in->failed = true;
+    }
     state->time_ms = (int64_t)gb_codec_get_bounded(in, 8, GB_TIME_MS_MAX);
     state->version = gb_codec_get(in, 8);
     state->totals.keys = gb_codec_get(in, 8);

@@ -28,7 +28,9 @@ static int add_pin(struct gb_joined *joined, struct goblin *store, struct goblin
     int rc = goblin_pin_version(store, key, info->version, info->size,
                                 &joined->objects[joined->count].pin);
     joined->objects[joined->count].version = info->version;
-    joined->count += rc == GOBLIN_OK;
+    if (rc == GOBLIN_OK) {
+        joined->count++;
+    }
     return rc;
 }
 

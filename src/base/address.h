@@ -24,8 +24,12 @@ static inline bool gb_address_split(struct gb_address *out, const char *text, si
         return false;
     }
     out->bracketed = colon - text >= 2 && text[0] == '[' && colon[-1] == ']';
-    out->host = text + out->bracketed;
-    out->host_len = (int)(colon - text) - 2 * out->bracketed;
+    out->host = text;
+    out->host_len = (int)(colon - text);
+    if (out->bracketed) {
+        out->host++;
+        out->host_len -= 2;
+    }
     out->port = colon + 1;
     return true;
 }

@@ -56,7 +56,9 @@ void gb_codec_put_sized(struct gb_outbuf *out, struct goblin_slice raw)
 void gb_codec_join(struct gb_outbuf *out, struct gb_outbuf *tail)
 {
     size_t len = tail->len;
-    tail->failed |= out->failed;
+    if (out->failed) {
+        tail->failed = true;
+    }
     if (out->len > 0 && gb_codec_extend(tail, out->len) != NULL) {
         memmove(tail->data + out->len, tail->data, len);
         memcpy(tail->data, out->data, out->len);
@@ -83,7 +85,9 @@ void gb_codec_free(struct gb_outbuf *out)
 
 struct goblin_slice gb_codec_get_raw(struct gb_inbuf *in, size_t len)
 {
-    in->failed |= len > in->left;
+    if (len > in->left) {
+        in->failed = true;
+    }
     if (in->failed || len == 0) {
         return (struct goblin_slice){"", 0};
     }
@@ -106,7 +110,9 @@ uint64_t gb_codec_get(struct gb_inbuf *in, unsigned bytes)
 uint64_t gb_codec_get_bounded(struct gb_inbuf *in, unsigned bytes, uint64_t max)
 {
     uint64_t value = gb_codec_get(in, bytes);
-    in->failed |= value > max;
+    if (value > max) {
+        in->failed = true;
+    }
     return in->failed ? 0 : value;
 }
 

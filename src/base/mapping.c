@@ -36,7 +36,10 @@ static int compare_ranges(const void *left, const void *right)
 {
     const struct range *a = left;
     const struct range *b = right;
-    return (a->start >= b->end) - (a->end <= b->start);
+    if (a->end <= b->start) {
+        return -1;
+    }
+    return a->start >= b->end ? 1 : 0;
 }
 
 /* Without memory for the entry, the mapping only loses its huge pages. */

@@ -277,8 +277,11 @@ static struct gb_option_rejection describe_rejection(const struct parser *parser
 static int reject(const struct parser *parser, struct gb_option_rejection rejection,
                   struct goblin_error *error)
 {
-    (parser->syntax->explain != NULL ? parser->syntax->explain : gb_options_explain)(&rejection,
-                                                                                     error);
+    if (parser->syntax->explain != NULL) {
+        parser->syntax->explain(&rejection, error);
+    } else {
+        gb_options_explain(&rejection, error);
+    }
     return GOBLIN_EOPTION;
 }
 

@@ -23,7 +23,10 @@ static size_t edit_distance(const char *typed, size_t typed_len, const char *nam
     for (; *name != '\0'; name++) {
         size_t diagonal = costs[0]++;
         for (size_t i = 1; i <= typed_len; i++) {
-            size_t replaced = diagonal + (tolower((unsigned char)typed[i - 1]) != *name);
+            size_t replaced = diagonal;
+            if (tolower((unsigned char)typed[i - 1]) != *name) {
+                replaced++;
+            }
             diagonal = costs[i];
             costs[i] = gb_min(replaced, gb_min(costs[i], costs[i - 1]) + 1);
         }

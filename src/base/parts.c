@@ -46,8 +46,10 @@ struct goblin_slice gb_parts_key(struct goblin_slice owner, unsigned slot,
     GB_DEV_ASSERT(slot < GB_PARTS_SLOTS);
     const unsigned group = byte_after_prefix(owner);
     const unsigned first = GROUPS + slot * FORMS;
-    return group < GROUPS ? compose(first + group, rest_of(owner), buffer)
-                          : compose(first + NO_GROUP, owner, buffer);
+    if (group < GROUPS) {
+        return compose(first + group, rest_of(owner), buffer);
+    }
+    return compose(first + NO_GROUP, owner, buffer);
 }
 
 int gb_parts_slot_of(struct goblin_slice key)

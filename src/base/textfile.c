@@ -61,7 +61,14 @@ static int read_all(struct gb_textfile *file, int fd)
 static size_t put_utf8(char *out, uint32_t code)
 {
     static const unsigned char leads[] = {0, 0xc0, 0xe0, 0xf0};
-    size_t trailing = (size_t)(code >= 0x80) + (size_t)(code >= 0x800) + (size_t)(code >= 0x10000);
+    size_t trailing = 0;
+    if (code >= 0x10000) {
+        trailing = 3;
+    } else if (code >= 0x800) {
+        trailing = 2;
+    } else if (code >= 0x80) {
+        trailing = 1;
+    }
     for (size_t i = trailing; i > 0; i--, code >>= 6) {
         out[i] = (char)(0x80 | (code & 0x3f));
     }
@@ -150,7 +157,10 @@ char *gb_textfile_next(struct gb_textfile *file)
     char *line = file->text + file->at;
     size_t len = strcspn(line, "\r\n");
     /* A file whose line ends were converted twice has CR CR LF, which counts as one terminator. */
-    size_t returns = line[len] == '\r' ? 1 + (size_t)(line[len + 1] == '\r') : 0;
+    size_t returns = 0;
+    if (line[len] == '\r') {
+        returns = line[len + 1] == '\r' ? 2 : 1;
+    }
     file->at += len + (line[len + returns] == '\n' ? returns : 0) + 1;
     file->line++;
     line[len] = '\0';

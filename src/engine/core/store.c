@@ -192,7 +192,8 @@ void gb_store_move_locked(struct goblin *store, struct gb_item *item, uint64_t p
 static void note_new_expiry(struct goblin *store, const struct gb_item *item,
                             int64_t old_expires_ms)
 {
-    gb_groups_add(&store->groups, item, 0, (gb_item_expiry(item) != 0) - (old_expires_ms != 0));
+    gb_groups_add(&store->groups, item, 0,
+                  gb_groups_expiring_change(old_expires_ms, gb_item_expiry(item)));
     add_volatile(store, item);
     remove_volatile(store, item, old_expires_ms);
     if (!gb_item_ram_only(item) && (old_expires_ms == 0 || gb_item_expiry(item) < old_expires_ms)) {

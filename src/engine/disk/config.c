@@ -211,7 +211,10 @@ uint32_t gb_config_slots(uint64_t size_bytes, uint64_t segment_bytes, unsigned d
     /* Leave the space of one slot to checkpoints and the small files, unless there are few
      * slots. */
     uint64_t slots = size_bytes / drives / segment_bytes;
-    return (uint32_t)gb_min(slots - (slots > SLOTS_FEW), GB_SLOTS_MAX / drives);
+    if (slots > SLOTS_FEW) {
+        slots--;
+    }
+    return (uint32_t)gb_min(slots, GB_SLOTS_MAX / drives);
 }
 
 static unsigned usable_cpus(void)

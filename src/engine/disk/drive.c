@@ -279,9 +279,12 @@ static int write_block(struct gb_drive *drive, const struct gb_identity *identit
     gb_identity_encode(identity, block);
     int64_t n = io->ops->file_write(drive->identity_file, block, sizeof(block),
                                     (uint64_t)number * GB_BLOCK);
-    drive->writes += n >= 0;
-    drive->syncs += n >= 0;
-    int rc = n < 0 ? (int)n : io->ops->file_sync(drive->identity_file);
+    if (n < 0) {
+        return (int)n;
+    }
+    drive->writes++;
+    drive->syncs++;
+    int rc = io->ops->file_sync(drive->identity_file);
     return rc < 0 ? rc : io->ops->sync_dir(io, drive->dir);
 }
 

@@ -18,7 +18,9 @@ struct listing {
 static int visit_name(void *arg, const char *name)
 {
     struct listing *listing = arg;
-    listing->has_superblock |= strcmp(name, GB_SUPERBLOCK_NAME) == 0;
+    if (strcmp(name, GB_SUPERBLOCK_NAME) == 0) {
+        listing->has_superblock = true;
+    }
     return listing->visit(listing->arg, name);
 }
 

@@ -372,8 +372,12 @@ static int open_all(struct drive_set *set)
             return claims[i];
         }
         failed = claims[i] < 0 && claims[i] != -ENOENT ? i : failed;
-        present_count += claims[i] >= GB_FOUND_BARE;
-        opened |= was_opened(drive, claims[i]);
+        if (claims[i] >= GB_FOUND_BARE) {
+            present_count++;
+        }
+        if (was_opened(drive, claims[i])) {
+            opened = true;
+        }
     }
     /* Do not create a store if a drive could not be read, because that drive may hold one. */
     if (set->options->create && !opened && (claims[failed] >= 0 || claims[failed] == -ENOENT)) {
@@ -434,11 +438,13 @@ void gb_drives_close(struct gb_drive *drives, unsigned count)
 
 bool gb_drives_have_new_loss(const struct gb_drive *drives, unsigned count)
 {
-    bool bereft = false;
+    bool has_loss = false;
     for (unsigned i = 0; i < count; i++) {
-        bereft |= drives[i].newly_lost || drives[i].lost_segment;
+        if (drives[i].newly_lost || drives[i].lost_segment) {
+            has_loss = true;
+        }
     }
-    return bereft;
+    return has_loss;
 }
 
 uint64_t gb_drives_epoch(const struct gb_drive *drives, unsigned count)
@@ -459,10 +465,10 @@ uint64_t gb_drives_epoch_reached(const struct gb_drive *drives, unsigned count)
     for (unsigned i = 0; i < count; i++) {
         const struct gb_drive *drive = &drives[i];
         if (!drive->missing && !drive->newly_lost && drive->identity.epoch + 1 >= newest) {
-            torn &= drive->identity.epoch == newest && drive->one_block;
+            torn = torn && drive->identity.epoch == newest && drive->one_block;
         }
     }
-    return newest + torn;
+    return torn ? newest + 1 : newest;
 }
 
 /* ---- epochs -------------------------------------------------------------------------------- */
@@ -489,8 +495,8 @@ bool gb_drives_collect_refusals(const struct gb_drive *drives, unsigned count, i
             refusals->errors[i] = error;
             refusals->epoch = gb_max(refusals->epoch, drives[i].identity.epoch);
             any = true;
-        } else {
-            remaining += !drives[i].missing;
+        } else if (!drives[i].missing) {
+            remaining++;
         }
     }
     return any && remaining > 0;
@@ -506,7 +512,9 @@ static void set_final_fields(struct gb_drive *drives, unsigned count, struct gb_
     identity->floor = params->replay_start;
     memset(identity->absent, 0, sizeof(identity->absent));
     for (unsigned i = 0; i < count; i++) {
-        identity->absent[i / 8] |= (unsigned char)(drives[i].missing << i % 8);
+        if (drives[i].missing) {
+            identity->absent[i / 8] |= (unsigned char)(1u << i % 8);
+        }
     }
 }
 
@@ -517,7 +525,9 @@ static uint64_t max_possible_epoch(const struct gb_drive *drives, unsigned count
 {
     bool lost = false;
     for (unsigned i = 0; i < count; i++) {
-        lost |= drives[i].missing || drives[i].newly_lost;
+        if (drives[i].missing || drives[i].newly_lost) {
+            lost = true;
+        }
     }
     return lost ? newest + 1 : newest;
 }
@@ -611,12 +621,18 @@ int gb_drives_record_strayed_lane(struct gb_drive *drive, unsigned lane, bool re
     GB_DEV_ASSERT(lane < GB_LANES_MAX && !drive->missing);
     uint32_t bit = 1u << lane;
     if ((drive->identity.strayed & bit) != 0) {
-        return retry && (drive->strayed_unwritten & bit) != 0 ? gb_drives_note_again(drive) : 0;
+        if (retry && (drive->strayed_unwritten & bit) != 0) {
+            return gb_drives_note_again(drive);
+        }
+        return 0;
     }
     drive->identity.strayed |= bit;
     drive->strayed_unwritten |= bit;
-    /* Try twice. */
-    return gb_drives_note_again(drive) == 0 ? 0 : gb_drives_note_again(drive);
+    int rc = gb_drives_note_again(drive);
+    if (rc != 0) {
+        rc = gb_drives_note_again(drive); /* try twice */
+    }
+    return rc;
 }
 
 int gb_drives_write_mode(struct gb_drive *drives, unsigned count, enum goblin_mode mode)

@@ -48,7 +48,9 @@ static int write_list(struct gb_segments *segments, const struct gb_drive *drive
     struct gb_state_files files = {.epoch = drive->identity.epoch};
     for (uint32_t i = 0; i < listable_count(drive); i++) {
         bool durable = atomic_load(&drive_segments[i].listing) != GB_FILE_UNLISTED;
-        files.bits[i / 8] |= (unsigned char)(durable << i % 8);
+        if (durable) {
+            files.bits[i / 8] |= (unsigned char)(1u << i % 8);
+        }
     }
     int rc = gb_state_write_files(drive, &files, sync);
     for (uint32_t i = 0; rc >= 0 && i < listable_count(drive); i++) {

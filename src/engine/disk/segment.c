@@ -121,8 +121,11 @@ int gb_segment_open_file(struct gb_segments *segments, struct gb_segment *segmen
         flags |= drive->read_only ? GB_OPEN_READ_ONLY : 0u;
         /* Without `create` this is the scan at open, which lists the directory once for all
          * files. */
-        rc = create ? gb_drive_open_file(drive, path, flags, &segment->file)
-                    : segments->io->ops->file_open(segments->io, path, flags, &segment->file);
+        if (create) {
+            rc = gb_drive_open_file(drive, path, flags, &segment->file);
+        } else {
+            rc = segments->io->ops->file_open(segments->io, path, flags, &segment->file);
+        }
     }
     if (rc < 0 || !create) {
         return rc;
@@ -205,7 +208,9 @@ static uint32_t count_ready_locked(const struct gb_segments *segments)
     GB_ASSERT_LOCKED(&segments->lock);
     uint32_t count = 0;
     for (uint32_t i = 0; i < segments->count; i++) {
-        count += segments->table[i].status == GB_SEGMENT_FREE && segments->table[i].file != NULL;
+        if (segments->table[i].status == GB_SEGMENT_FREE && segments->table[i].file != NULL) {
+            count++;
+        }
     }
     return count;
 }
@@ -224,8 +229,12 @@ static int on_create_failed(struct gb_segments *segments, struct gb_segment *seg
     bool reported = no_space ? drive->full_reported : was_free && drive->reported_error == error;
     drive->reported_error = was_free ? error : drive->reported_error;
     drive->create_error = no_space ? 0 : error;
-    drive->full |= no_space;
-    drive->full_reported |= no_space && was_free; /* only gb_segments_prepare reports it */
+    if (no_space) {
+        drive->full = true;
+    }
+    if (no_space && was_free) {
+        drive->full_reported = true; /* only gb_segments_prepare reports it */
+    }
     bool usable = (was_free || gb_error_is_resource(error)) && !drive->retired;
     gb_segments_set_status_locked(segments, segment,
                                   usable ? GB_SEGMENT_FREE : GB_SEGMENT_SET_ASIDE);
@@ -269,8 +278,10 @@ static uint32_t free_count_locked(const struct gb_segments *segments)
         const struct gb_identity *identity = &segments->drives[d].identity;
         for (uint32_t i = 0; segments->drives[d].full && i < identity->slot_count; i++) {
             const struct gb_segment *segment = &segments->table[identity->first_slot + i];
-            count -= segment->status == GB_SEGMENT_PREPARING ||
-                     (segment->status == GB_SEGMENT_FREE && segment->file == NULL);
+            if (segment->status == GB_SEGMENT_PREPARING ||
+                (segment->status == GB_SEGMENT_FREE && segment->file == NULL)) {
+                count--;
+            }
         }
     }
     GB_DEV_ASSERT(count <= segments->count);
@@ -462,7 +473,9 @@ void gb_segments_sync_many(struct gb_segments *segments, struct gb_queue **queue
                                                           : sync_dir_entry(segments, list[i]);
         results[i] = list[i]->file == NULL ? ALREADY_PARKED : results[i];
         syncs[i] = (struct gb_operation){.op = GB_OP_SYNC, .file = list[i]->file};
-        requested += results[i] == 0;
+        if (results[i] == 0) {
+            requested++;
+        }
         gb_drive_cache_sync_started(&segments->drives[list[i]->drive].cache);
     }
     gb_io_many(queue, syncs, count, results);
@@ -550,7 +563,9 @@ bool gb_segments_fail(struct gb_segments *segments, struct gb_segment *segment, 
     gb_outage_suspect(&drive->write_outage, error);
     if (no_device_error) {
         segment->health.failed_in_period = drive->reinstatements;
-        drive->failures += !is_resource;
+        if (!is_resource) {
+            drive->failures++;
+        }
         if (drive->failures >= GB_DRIVE_FAILURES_MAX && !drive->retired) {
             retire_locked(segments, segment->drive);
             retired = true;
@@ -606,7 +621,9 @@ bool gb_segments_all_retired(struct gb_segments *segments)
     bool all = true;
     (void)pthread_mutex_lock(&segments->lock);
     for (unsigned i = 0; i < segments->drive_count; i++) {
-        all &= segments->drives[i].retired || segments->drives[i].missing;
+        if (!segments->drives[i].retired && !segments->drives[i].missing) {
+            all = false;
+        }
     }
     (void)pthread_mutex_unlock(&segments->lock);
     return all;

@@ -527,7 +527,9 @@ static bool may_be_torn(struct gb_segment_reader *reader, uint64_t offset,
         const struct gb_part unit = {layout->payload_offset, layout->payload_len, at,
                                      gb_min(at + GB_UNIT, layout->payload_len), true};
         is_last_bad = gb_segment_reader_part(reader, &unit, NULL) < 0;
-        bad += is_last_bad;
+        if (is_last_bad) {
+            bad++;
+        }
     }
     /* Either loss spoils at least two units of a payload that has several, unless the last checksum
      * is alone in its device block (GB_BLOCK). A record within one such block cannot be torn. */

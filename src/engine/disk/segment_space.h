@@ -19,10 +19,15 @@ static inline void gb_segment_count_appended(struct gb_segment *segment,
     uint64_t payload = extent ? record->size : gb_record_inline_len(record);
     uint64_t span = gb_span(record->key_len, payload);
     atomic_fetch_add_explicit(&segment->appended_bytes, span, memory_order_relaxed);
-    segment->writing.has_extents |= extent;
+    if (extent) {
+        segment->writing.has_extents = true;
+    }
     /* No other thread changes `records`, so a load and a store save an atomic addition per put. */
     int64_t records = atomic_load_explicit(&segment->records, memory_order_relaxed);
-    atomic_store_explicit(&segment->records, records + !extent, memory_order_relaxed);
+    if (!extent) {
+        records++;
+    }
+    atomic_store_explicit(&segment->records, records, memory_order_relaxed);
     gb_packing_add(&segment->packing, record->key_len, payload, extent);
     gb_packing_add_growth(&segment->packing, record);
     if (gb_record_is_member(record) && atomic_load(&segment->batch) < record->link) {

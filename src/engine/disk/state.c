@@ -77,8 +77,12 @@ static int merge_drive_state(const struct gb_drive *drive, struct gb_state_info 
     bool have_birth_times = found.birth_ns != 0 && fingerprint.born_ns != 0;
     bool same_file = found.inode == fingerprint.inode &&
                      (!have_birth_times || found.birth_ns == fingerprint.born_ns);
-    state->copied |= found.copied || (found.open && !same_file);
-    state->packed |= found.packed;
+    if (found.copied || (found.open && !same_file)) {
+        state->copied = true;
+    }
+    if (found.packed) {
+        state->packed = true;
+    }
     state->restoring = state->restoring || found.restoring;
     state->memory_bytes = gb_max(state->memory_bytes, found.memory_bytes);
     state->running_ms = (int64_t)gb_max((uint64_t)state->running_ms, found.running_ms);

@@ -187,8 +187,13 @@ static unsigned get_type_and_presence(struct cursor *cursor, struct gb_record *r
     if ((first & HAS_MORE) == 0) {
         return first & HAS_ALL;
     }
-    unsigned second = cursor->at < cursor->end ? *cursor->at++ : 0u;
-    cursor->bad |= second == 0;
+    unsigned second = 0;
+    if (cursor->at < cursor->end) {
+        second = *cursor->at++;
+    }
+    if (second == 0) {
+        cursor->bad = true;
+    }
     return (first & 0xf0) | second << 8;
 }
 
@@ -203,7 +208,9 @@ static void get_fields(struct cursor *cursor, unsigned present, struct gb_entry 
     record->version = record->sequence;
     if ((present & HAS_VERSION) != 0) {
         record->version = get_varint(cursor, UINT64_MAX);
-        cursor->bad |= record->version == record->sequence;
+        if (record->version == record->sequence) {
+            cursor->bad = true;
+        }
     }
     record->expires_ms = (int64_t)get_optional(cursor, present, HAS_EXPIRY, INT64_MAX);
     record->flags = (uint32_t)get_optional(cursor, present, HAS_FLAGS, UINT32_MAX);

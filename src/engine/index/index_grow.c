@@ -117,7 +117,11 @@ static unsigned drain_bucket(const struct gb_index *index, struct gb_bucket *buc
                              bool prefetch_keys, uint64_t values[static GB_BUCKET_SLOTS])
 {
     unsigned used = 0;
-    while (used < GB_BUCKET_SLOTS && (values[used] = gb_index_slot(bucket, used)) != 0) {
+    while (used < GB_BUCKET_SLOTS) {
+        values[used] = gb_index_slot(bucket, used);
+        if (values[used] == 0) {
+            break;
+        }
         if (prefetch_keys) {
             const struct gb_item *item = gb_index_item(index, values[used]);
             __builtin_prefetch(&item->shape);
@@ -293,8 +297,11 @@ void gb_index_visit_locked(struct gb_locked *locked, gb_index_visit_fn visit, vo
 
 static void prefetch_items(const struct gb_index *index, const struct gb_bucket *bucket)
 {
-    uint64_t value = 0;
-    for (unsigned i = 0; i < GB_BUCKET_SLOTS && (value = gb_index_slot(bucket, i)) != 0; i++) {
+    for (unsigned i = 0; i < GB_BUCKET_SLOTS; i++) {
+        uint64_t value = gb_index_slot(bucket, i);
+        if (value == 0) {
+            break;
+        }
         const unsigned char *item = (const unsigned char *)gb_index_item(index, value);
         __builtin_prefetch(item);
         __builtin_prefetch(item + GB_HEADER_WIDE_BYTES + 8);

@@ -78,7 +78,9 @@ static inline unsigned gb_index_match_tags(const struct gb_bucket *bucket, uint6
     unsigned matches = 0;
     for (unsigned i = 0; i < GB_BUCKET_SLOTS; i++) {
         uint64_t tag = gb_index_slot(bucket, i) >> GB_TAG_LOW;
-        matches |= (unsigned)(tag == hash >> GB_TAG_LOW) << (2 * i + 2);
+        /* Every lookup runs this loop, and a branch on the tag would be unpredictable. */
+        unsigned match = tag == hash >> GB_TAG_LOW ? 1u : 0u;
+        matches |= match << (2 * i + 2);
     }
     return matches;
 }

@@ -5,13 +5,14 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "base/bits.h"
 #include "engine/index/index_internal.h"
 
 static int compare_buckets(const void *a, const void *b)
 {
     const struct gb_locked *x = *(struct gb_locked *const *)a;
     const struct gb_locked *y = *(struct gb_locked *const *)b;
-    return (x->bucket > y->bucket) - (x->bucket < y->bucket);
+    return gb_order_u64((uintptr_t)x->bucket, (uintptr_t)y->bucket);
 }
 
 /* Returns whether element `i` of the sorted array is the first with its bucket. Several keys may

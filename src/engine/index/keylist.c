@@ -170,8 +170,12 @@ void gb_keylist_put_value(struct gb_keylist *run, const struct gb_keylist_positi
                           struct goblin_slice key, const unsigned char *value)
 {
     GB_DEV_ASSERT(run->payload == GB_KEYLIST_VALUES && value[0] > 0);
-    unsigned char *to = position->found ? gb_keylist_value(run, position->at)
-                                        : insert_key(run, position, key, value[0]);
+    unsigned char *to;
+    if (position->found) {
+        to = gb_keylist_value(run, position->at);
+    } else {
+        to = insert_key(run, position, key, value[0]);
+    }
     if (position->found && to[0] != value[0]) {
         uint32_t old_len = to[0];
         memmove(to + value[0], to + old_len, run->used - (uint32_t)(to - run->bytes) - old_len);

@@ -179,7 +179,10 @@ static uint32_t find_leaf_end(const struct gb_keylist *run, uint32_t at, uint32_
 {
     struct gb_keylist_entry first = gb_keylist_entry(run, at);
     /* The first key is stored in full, and its length may then take one more byte. */
-    uint32_t extra = first.shared + (first.shared + first.rest >= 0x80);
+    uint32_t extra = first.shared;
+    if (first.shared + first.rest >= 0x80) {
+        extra++;
+    }
     uint32_t max_bytes = leaf_limit(first.next - at + extra) * fill / GB_KEYMAP_FULL;
     uint32_t end = first.next;
     while (end < run->used && end - at < wanted) {
@@ -243,8 +246,8 @@ static void repack(struct gb_keymap *map, struct gb_keypath *path, const struct 
             uint32_t number =
                 i < window->count ? window->leaves[i] : gb_keytree_make_node(tree, &leaf, 1, 0);
             const struct goblin_slice separator = {map->key.bytes, first.shared + 1};
-            must_succeed(number != GB_KEYPAGES_NONE &&
-                         gb_keytree_add_leaf(tree, path, separator, number) == 0);
+            must_succeed(number != GB_KEYPAGES_NONE);
+            must_succeed(gb_keytree_add_leaf(tree, path, separator, number) == 0);
         }
         uint32_t count = 1 + gb_keymap_decode_keys(run, first.next, end, &map->key);
         must_succeed(gb_keytree_rewrite_node(tree, path, path->depth, &leaf, count) == 0);
@@ -309,9 +312,10 @@ bool gb_keymap_put_locked(struct gb_keymap *map, struct goblin_slice key,
         memcpy(old, found, found[0]);
     }
     gb_keylist_put_value(&edited, &position, key, value);
-    gb_keymap_account(map->slots, !position.found, 0);
+    uint32_t added_keys = position.found ? 0 : 1;
+    gb_keymap_account(map->slots, added_keys, 0);
     if (edited.used <= leaf_limit(gb_keylist_entry(&edited, 0).next)) {
-        store_edited(map, &path, &edited, leaf->count + !position.found);
+        store_edited(map, &path, &edited, leaf->count + added_keys);
     } else if (position.at == leaf->used && gb_keytree_is_last_leaf(tree, &path)) {
         const struct goblin_slice separator = {key.data, position.shared + 1};
         must_succeed(gb_keytree_add_leaf(tree, &path, separator, make_leaf(map, key, value)) == 0);

@@ -134,8 +134,11 @@ uint32_t gb_keypages_alloc(struct gb_keypages *pages, uint32_t units)
     GB_ASSERT(units >= 1 && units <= GB_KEYPAGES_UNITS_MAX);
     uint32_t word = pages->search[units];
     uint64_t starts = 0;
-    while (word < pages->words && (starts = find_free_runs(pages->used[word], units)) == 0) {
-        word++;
+    for (; word < pages->words; word++) {
+        starts = find_free_runs(pages->used[word], units);
+        if (starts != 0) {
+            break;
+        }
     }
     pages->search[units] = word;
     if (word == pages->words) {

@@ -121,7 +121,10 @@ struct gb_stub gb_stub_decode(const struct gb_stub_layout *layout, const unsigne
     const unsigned char *from = value + PLACE_AT + layout->place_bytes;
     uint64_t place = number_before(from, layout->place_bytes);
     uint64_t fields[FIELD_COUNT] = {0};
-    unsigned present = from < value + value[0] ? *from++ : 0;
+    unsigned present = 0;
+    if (from < value + value[0]) {
+        present = *from++;
+    }
     for (; present != 0; present &= present - 1) {
         unsigned i = (unsigned)__builtin_ctz(present);
         from += field_bytes[i];

@@ -252,8 +252,12 @@ int gb_io_file_open_temporary(struct gb_io *io, const char *dir, unsigned flags,
 {
     const struct gb_tempfile_calls calls = {open_for_tempfile, unlink_for_tempfile, io};
     bool direct = (flags & GB_OPEN_DIRECT) != 0;
-    int fd =
-        dir == NULL ? open_in_memory() : gb_tempfile_open_with(&calls, dir, direct ? O_DIRECT : 0);
+    int fd;
+    if (dir == NULL) {
+        fd = open_in_memory();
+    } else {
+        fd = gb_tempfile_open_with(&calls, dir, direct ? O_DIRECT : 0);
+    }
     if (fd < 0) {
         return fd;
     }

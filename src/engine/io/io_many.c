@@ -69,11 +69,15 @@ void gb_io_many(struct gb_queue **queue, const struct gb_operation *operations, 
             struct gb_operation tagged = operations[i];
             tagged.tag = &results[i];
             results[i] = PENDING;
-            rc = rc < 0 ? rc : (*queue)->io->ops->queue_prepare(*queue, &tagged);
+            if (rc >= 0) {
+                rc = (*queue)->io->ops->queue_prepare(*queue, &tagged);
+            }
         }
     }
-    int reap_rc = sequential ? 0 : reap_all(*queue);
-    rc = rc < 0 ? rc : reap_rc;
+    if (!sequential) {
+        int reap_rc = reap_all(*queue);
+        rc = rc < 0 ? rc : reap_rc;
+    }
     if (rc < 0) {
         gb_io_many_end(queue); /* waits for the operations still in flight */
     }

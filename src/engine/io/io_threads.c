@@ -212,8 +212,11 @@ static void wait_for_done_locked(struct thread_queue *queue, int timeout_ms)
     gb_io_deadline(&until, timeout_ms);
     int rc = 0;
     while (queue->done.first == NULL && rc == 0) {
-        rc = timeout_ms < 0 ? pthread_cond_wait(&queue->work_done, &queue->lock)
-                            : pthread_cond_timedwait(&queue->work_done, &queue->lock, &until);
+        if (timeout_ms < 0) {
+            rc = pthread_cond_wait(&queue->work_done, &queue->lock);
+        } else {
+            rc = pthread_cond_timedwait(&queue->work_done, &queue->lock, &until);
+        }
     }
 }
 

@@ -355,10 +355,12 @@ static int32_t execute_blocking(const struct slot *slot)
         return gb_io_file_sync(operation->file);
     }
     struct remainder remaining = remainder_of(slot);
-    int64_t n =
-        operation->op == GB_OP_READ
-            ? gb_io_file_read(operation->file, remaining.buffer, remaining.len, remaining.offset)
-            : gb_io_file_write(operation->file, remaining.buffer, remaining.len, remaining.offset);
+    int64_t n;
+    if (operation->op == GB_OP_READ) {
+        n = gb_io_file_read(operation->file, remaining.buffer, remaining.len, remaining.offset);
+    } else {
+        n = gb_io_file_write(operation->file, remaining.buffer, remaining.len, remaining.offset);
+    }
     return n < 0 ? (int32_t)n : (int32_t)(slot->done + n);
 }
 
@@ -691,7 +693,10 @@ static int run_self_test(struct gb_io *io, struct gb_queue *queue, const char *d
 {
     int rc = probe_dir_files(io, queue, dir, step);
     bool retry_in_memory = dir != NULL && gb_error_is_resource(rc) && queue_in_flight(queue) == 0;
-    return retry_in_memory ? probe_dir_files(io, queue, NULL, step) : rc;
+    if (retry_in_memory) {
+        return probe_dir_files(io, queue, NULL, step);
+    }
+    return rc;
 }
 
 int gb_io_uring_create(struct gb_io **out, const char *probe_dir, char *why, size_t why_len)

@@ -20,6 +20,7 @@
 #include <goblin/hit_ratio.h>
 
 #include "base/assert.h"
+#include "base/bits.h"
 #include "base/parts.h"
 #include "base/rng.h"
 #include "engine/core/memory/budget.h"
@@ -151,7 +152,7 @@ static int compare_ranks(const void *a, const void *b)
 {
     const struct rank *x = a;
     const struct rank *y = b;
-    return (x->gets < y->gets) - (x->gets > y->gets);
+    return gb_order_u64(y->gets, x->gets);
 }
 
 size_t goblin_hot_keys(struct goblin *store, struct goblin_hot_key *keys, size_t max)
@@ -169,7 +170,10 @@ size_t goblin_hot_keys(struct goblin *store, struct goblin_hot_key *keys, size_t
         const struct owner *owner = &hot->owners[i];
         ranks[count] = (struct rank){hot->gets[i] - owner->error, owner};
         /* A key that was seen once has its counter by chance, unless the counts are exact. */
-        count += ranks[count].gets > (owner->error > 0);
+        bool is_exact = owner->error == 0;
+        if (ranks[count].gets >= (is_exact ? 1u : 2u)) {
+            count++;
+        }
     }
     qsort(ranks, count, sizeof(ranks[0]), compare_ranks);
     count = gb_min(count, max);

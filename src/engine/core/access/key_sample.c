@@ -298,7 +298,9 @@ static void use(struct gb_key_sample *sample, uint64_t hash, uint64_t bytes, enu
     struct entry *entry = find(table, hash);
     /* A hit of an absent key has raced with the departure, and must not undo it. */
     bool is_late = kind != USE_PUT && entry != NULL && LOAD(entry->absence) != GB_ABSENCE_UNKNOWN;
-    entry = entry != NULL ? entry : insert(sample, hash, zone_of_unknown(table));
+    if (entry == NULL) {
+        entry = insert(sample, hash, zone_of_unknown(table));
+    }
     if (entry != NULL && !is_late) {
         table->result.counts.hits[LOAD(entry->zone)] += kind == USE_GET ? table->result.weight : 0;
         STORE(entry->absence, GB_ABSENCE_UNKNOWN);
@@ -374,7 +376,9 @@ void gb_key_sample_miss(struct gb_key_sample *sample, uint64_t hash, enum gb_abs
 
 static void count_age(struct gb_sample_table *table, int64_t age_ms)
 {
-    table->ages += table->ages < AGES_MAX;
+    if (table->ages < AGES_MAX) {
+        table->ages++;
+    }
     double *mean = &table->result.eviction_age_ms;
     *mean += ((age_ms > 0 ? (double)age_ms : 0) - *mean) / table->ages;
 }

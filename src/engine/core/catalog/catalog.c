@@ -110,8 +110,10 @@ bool gb_catalog_keys_fit(const struct goblin *store, uint64_t memory_bytes, enum
 
 bool gb_catalog_shrink(struct goblin *store, uint64_t bytes, int64_t change)
 {
-    return store->packed != NULL ? gb_packed_shrink(store, bytes, change)
-                                 : gb_hashed_shrink(store, change);
+    if (store->packed != NULL) {
+        return gb_packed_shrink(store, bytes, change);
+    }
+    return gb_hashed_shrink(store, change);
 }
 
 bool gb_catalog_would_grow(const struct goblin *store, const struct gb_item *old,
@@ -307,8 +309,14 @@ static bool record_new_item(struct goblin *store, const struct gb_item *old_item
         gb_groups_weigh_part(&store->groups, old, -1);
     }
     bool existed = old != NULL && !count_off_leftover(store, old);
-    gb_groups_add(&store->groups, item, !existed,
-                  (gb_item_expiry(item) != 0) - (existed && gb_item_expiry(old) != 0));
+    int added_objects = 1;
+    int64_t old_expires_ms = 0;
+    if (existed) {
+        added_objects = 0;
+        old_expires_ms = gb_item_expiry(old);
+    }
+    gb_groups_add(&store->groups, item, added_objects,
+                  gb_groups_expiring_change(old_expires_ms, gb_item_expiry(item)));
     note_expiry(store, item);
     if (gb_arena_contains(&store->arena, item)) {
         gb_arena_add_live(&store->arena, item);

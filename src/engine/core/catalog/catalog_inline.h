@@ -104,8 +104,10 @@ static inline int gb_catalog_ensure_memory(struct goblin *store, uint32_t keys, 
  * as a first expiry. It comes from the slack that new keys must leave. Returns 0 or -ENOMEM. */
 static inline int gb_catalog_overdraw(struct goblin *store, uint32_t keys)
 {
-    return store->packed != NULL ? gb_packed_overdraw(store, keys)
-                                 : gb_hashed_overdraw(store, keys);
+    if (store->packed != NULL) {
+        return gb_packed_overdraw(store, keys);
+    }
+    return gb_hashed_overdraw(store, keys);
 }
 
 #endif

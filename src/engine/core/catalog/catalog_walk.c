@@ -164,9 +164,11 @@ static void visit_unweighted(void *arg, struct gb_locked *locked, struct gb_item
 static void sample_first_objects(struct goblin *store, struct sampling *sampling)
 {
     struct gb_catalog_cursor cursor = {0};
-    unsigned steps = 0;
-    while (gb_catalog_step(store, &cursor, visit_unweighted, sampling) &&
-           sampling->count < GB_CATALOG_SAMPLES && ++steps < SAMPLE_STEPS_MAX) {
+    for (unsigned steps = 0; steps < SAMPLE_STEPS_MAX; steps++) {
+        bool has_more = gb_catalog_step(store, &cursor, visit_unweighted, sampling);
+        if (!has_more || sampling->count >= GB_CATALOG_SAMPLES) {
+            return;
+        }
     }
 }
 

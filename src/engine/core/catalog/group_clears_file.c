@@ -87,9 +87,13 @@ int gb_group_clears_load(struct goblin *store, struct goblin_error *error)
         }
         merge_copy(&store->cleared, &copies[0]);
         merge_copy(&store->cleared, &copies[1]);
-        any_valid |= copies[0].state == COPY_VALID || copies[1].state == COPY_VALID;
+        if (copies[0].state == COPY_VALID || copies[1].state == COPY_VALID) {
+            any_valid = true;
+        }
         /* A crash during the file's creation can tear the first block, but not both. */
-        any_damaged |= copies[1].state == COPY_DAMAGED;
+        if (copies[1].state == COPY_DAMAGED) {
+            any_damaged = true;
+        }
     }
     if (any_damaged && !any_valid) {
         return gb_explain_fail(error, GOBLIN_ECORRUPT,
@@ -110,7 +114,9 @@ static bool is_more_recent(const struct copy *copy, const struct copy *other)
 {
     bool is_ahead = copy->state == COPY_VALID && other->state != COPY_VALID;
     for (unsigned i = 0; i < GOBLIN_GROUPS; i++) {
-        is_ahead |= copy->contents.before[i] > other->contents.before[i];
+        if (copy->contents.before[i] > other->contents.before[i]) {
+            is_ahead = true;
+        }
     }
     return is_ahead;
 }

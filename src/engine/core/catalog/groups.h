@@ -17,6 +17,17 @@ struct gb_groups {
 
 /* Adds -1, 0 or 1 to each count of the item's group. */
 void gb_groups_add(struct gb_groups *groups, const struct gb_item *item, int objects, int expiring);
+
+/* Returns the argument `expiring` of gb_groups_add for an object whose expiry changes. An expiry of
+ * 0 means that the object has none. */
+static inline int gb_groups_expiring_change(int64_t old_expires_ms, int64_t new_expires_ms)
+{
+    if (old_expires_ms == 0) {
+        return new_expires_ms != 0 ? 1 : 0;
+    }
+    return new_expires_ms == 0 ? -1 : 0;
+}
+
 /* Call it with 1 for each item that enters the catalog, and with -1 for each that leaves. */
 void gb_groups_weigh_part(struct gb_groups *groups, const struct gb_item *item, int sign);
 /* Returns between one and two times the size of the largest part. */

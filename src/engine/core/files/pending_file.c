@@ -95,8 +95,10 @@ void gb_pending_file_sync_watermarks(struct goblin *store)
 {
     bool any = false;
     for (unsigned lane = 0; lane < store->lane_count; lane++) {
-        any |= atomic_load(&store->pending.watermarks.of_lane[lane]) > 0 ||
-               store->pending.watermarks.of_replay[lane] > 0;
+        if (atomic_load(&store->pending.watermarks.of_lane[lane]) > 0 ||
+            store->pending.watermarks.of_replay[lane] > 0) {
+            any = true;
+        }
     }
     if (any && store->pending.file != NULL) {
         (void)store->io->ops->file_sync(store->pending.file);

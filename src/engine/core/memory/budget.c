@@ -226,9 +226,12 @@ static enum verdict ask_keys(struct goblin *store, const _Atomic uint64_t *accou
     int64_t more = announced ? 0 : (int64_t)bytes;
     const struct gb_budget *budget = &store->budget;
     const struct gb_reserves unused = unused_reserves(budget, load_charges(budget));
-    uint64_t reserve = account == &budget->read    ? unused.read
-                       : account == &budget->write ? unused.streams
-                                                   : 0;
+    uint64_t reserve = 0;
+    if (account == &budget->read) {
+        reserve = unused.read;
+    } else if (account == &budget->write) {
+        reserve = unused.streams;
+    }
     /* A read-only store needs no memory to work in, so it grants all that the arena can free. */
     if (!gb_budget_has_reserves(store) ||
         gb_catalog_shrink(store, bytes, (int64_t)reserve - more)) {

@@ -81,12 +81,17 @@ unsigned char *gb_slabs_take(struct goblin *store)
     (void)pthread_mutex_lock(&slabs->lock);
     unsigned char *block = take_locked(slabs, block_bytes);
     bool adds = block == NULL && slabs->count < store->budget.plan.slabs;
-    slabs->count += adds;
+    if (adds) {
+        slabs->count++;
+    }
     (void)pthread_mutex_unlock(&slabs->lock);
     if (block != NULL) {
         return block;
     }
-    return adds ? add_slab(store) : map_and_charge(store, block_bytes);
+    if (adds) {
+        return add_slab(store);
+    }
+    return map_and_charge(store, block_bytes);
 }
 
 /* Returns the slab that contains the block, or NULL if the block was mapped individually. */

@@ -35,8 +35,8 @@
 #define PAUSE_MIN             3u
 #define PAUSE_MAX             255u
 #define SPAN_COUNT            2u /* accesses needed to get a span while half the arena is free */
-#define PROMOTE_REQUEST_COUNT 4u /* accesses needed to use any free memory, or to claim some */
-#define MIN_HEAD_COUNT        8u /* accesses needed to displace the minimum head of another object */
+#define PROMOTE_REQUEST_COUNT 4u /* accesses needed to use any free memory, or request it */
+#define MIN_HEAD_COUNT        8u /* accesses needed to displace another minimum head */
 
 /* Copying an item that has only its minimum head takes time and frees nothing. Large candidates pay
  * for such copying, and for each step of the hand, from a shared allowance of bytes. */
@@ -142,7 +142,9 @@ static bool earn_credit(struct goblin *store, const struct candidate *candidate)
             int64_t copied = step == GB_STEP_CUT ? residency->last_kept : 0;
             add_allowance(store, (int64_t)freed * ALLOWANCE_TIMES - copied - STEP_BYTES);
         }
-        survivors += step == GB_STEP_SURVIVED;
+        if (step == GB_STEP_SURVIVED) {
+            survivors++;
+        }
         if (step == GB_STEP_NOTHING || survivors >= SURVIVORS_MAX || steps >= STEPS_MAX) {
             return false;
         }

@@ -177,7 +177,9 @@ static inline unsigned gb_heat_touch_sampled(struct gb_item *item, uint32_t epoc
     }
     unsigned count = gb_heat_count(heat, epoch);
     bool writes = count < sample_from || sampled;
-    count += count < 15;
+    if (count < 15) {
+        count++;
+    }
     uint8_t next = (uint8_t)(count << 4 | (epoch & 15u));
     if (writes && next != heat) {
         atomic_store_explicit(&item->accesses, next, memory_order_relaxed);

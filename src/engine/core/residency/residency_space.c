@@ -289,10 +289,13 @@ struct gb_cursor *gb_residency_acquire(struct goblin *store, struct gb_cursor *o
         gb_cursor_seal_gap(arena, &residency->hot);
         gb_cursor_seal_gap(arena, &residency->cold);
     }
-    bool has_space =
-        nowait ? gb_arena_available(arena) > 0 ||
-                     (gb_cursor_fits(arena, &residency->hot, bytes) && free_bytes(store) >= bytes)
-               : pay_for_item(store, bytes);
+    bool has_space;
+    if (nowait) {
+        has_space = gb_arena_available(arena) > 0 ||
+                    (gb_cursor_fits(arena, &residency->hot, bytes) && free_bytes(store) >= bytes);
+    } else {
+        has_space = pay_for_item(store, bytes);
+    }
     if (has_space && (gb_cursor_fits(arena, &residency->hot, bytes) ||
                       gb_cursor_renew(arena, &residency->hot, GB_RENEW_FORCED))) {
         return &residency->hot;
@@ -405,9 +408,11 @@ uint32_t gb_residency_update_spare_target(struct goblin *store)
         uint32_t kept = (uint32_t)gb_min(starved ? 2 * target : target, share);
         target = (uint32_t)gb_max(wanted, kept);
         residency->calm_rounds = 0;
-    } else if (target > share || ++residency->calm_rounds >= SPARE_CALM_ROUNDS) {
+    } else if (target > share || residency->calm_rounds + 1 >= SPARE_CALM_ROUNDS) {
         target = (uint32_t)gb_max(target - 1, 1);
         residency->calm_rounds = 0;
+    } else {
+        residency->calm_rounds++;
     }
     atomic_store(&residency->spare_target, target);
     return target;

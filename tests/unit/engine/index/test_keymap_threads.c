@@ -60,7 +60,7 @@ static size_t draw_key(struct gb_rng *rng, enum shape shape, unsigned char *key)
 static int compare_keys(struct goblin_slice a, struct goblin_slice b)
 {
     int order = memcmp(a.data, b.data, gb_min(a.len, b.len));
-    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
+    return order != 0 ? order : gb_order_u64(a.len, b.len);
 }
 
 static int compare_members(const void *a, const void *b)
@@ -169,7 +169,10 @@ static const struct member *next_present(struct model *model)
     while (model->visited < model->count && model->members[model->visited].value[0] == 0) {
         model->visited++;
     }
-    return model->visited < model->count ? &model->members[model->visited++] : NULL;
+    if (model->visited >= model->count) {
+        return NULL;
+    }
+    return &model->members[model->visited++];
 }
 
 static bool expect_next(void *arg, struct goblin_slice key, const unsigned char *value)

@@ -86,7 +86,9 @@ void *model_mmap(void *at, size_t len, int prot, int flags, int fd, off_t offset
 static bool is_misaligned(const void *at)
 {
     bool misaligned = (uintptr_t)at % kernel.page != 0;
-    misaligned_calls += misaligned;
+    if (misaligned) {
+        misaligned_calls++;
+    }
     errno = misaligned ? EINVAL : errno;
     return misaligned;
 }

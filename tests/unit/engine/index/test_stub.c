@@ -16,7 +16,13 @@ static uint64_t draw(struct gb_rng *rng, unsigned bits)
 {
     uint64_t max = UINT64_MAX >> (64 - bits);
     uint64_t kind = gb_rng_below(rng, 4);
-    return kind == 0 ? 0 : kind == 1 ? max : (gb_rng_next(rng) & max) >> gb_rng_below(rng, bits);
+    if (kind == 0) {
+        return 0;
+    }
+    if (kind == 1) {
+        return max;
+    }
+    return (gb_rng_next(rng) & max) >> gb_rng_below(rng, bits);
 }
 
 static void expect_same(const struct gb_stub *a, const struct gb_stub *b)
