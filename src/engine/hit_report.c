@@ -196,11 +196,10 @@ static struct contents find_capacity(struct goblin *store, enum goblin_limit lim
     double disk = record_space_bytes(store);
     double fill = now.keys > 0 ? lesser(gb_key_limit_fill(store), 1) : 0;
     double user_share = (now.bytes + 1) / ((double)gb_segments_live_bytes(segments) + 1);
+    double estimated_keys = fill > 0 ? now.keys / fill : (double)FLT_MAX;
     return (struct contents){
         .bytes = limit == GOBLIN_LIMIT_DISK ? full->bytes : disk * lesser(user_share, 1),
-        .keys = limit == GOBLIN_LIMIT_MEMORY ? full->keys
-                : fill > 0                   ? now.keys / fill
-                                             : (double)FLT_MAX,
+        .keys = limit == GOBLIN_LIMIT_MEMORY ? full->keys : estimated_keys,
     };
 }
 

@@ -95,7 +95,9 @@ static bool may_wait_for_lanes(struct goblin *store)
     struct gb_backoff *backoff = &store->cleaning.rescues;
     bool has_failed = false;
     for (unsigned i = 0; i < store->lane_count; i++) {
-        has_failed |= atomic_load(&store->lanes[i].rescue_error) != 0;
+        if (atomic_load(&store->lanes[i].rescue_error) != 0) {
+            has_failed = true;
+        }
     }
     if (!has_failed) {
         *backoff = (struct gb_backoff){0};
@@ -143,7 +145,10 @@ static int free_pinned_segment(struct goblin *store, bool last_resort)
     bool due = last_resort ? held > 0 && gb_segments_free_soon_count(segments) <=
                                              gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN)
                            : held > gb_segments_usable_count(segments) / HELD_SHARE;
-    return due && gb_segments_free_held(segments, true) > 0;
+    if (!due) {
+        return false;
+    }
+    return gb_segments_free_held(segments, true) > 0;
 }
 
 /* Returns the free segments on drives with an outage of writes. Store mode must free others while
@@ -157,7 +162,9 @@ static uint32_t count_unwritable(struct goblin *store)
         const struct gb_segment *first = &segments->table[drive->identity.first_slot];
         uint32_t slots = gb_outage_error(&drive->write_outage) < 0 ? drive->identity.slot_count : 0;
         for (uint32_t i = 0; i < slots; i++) {
-            count += gb_segments_status(segments, &first[i]) == GB_SEGMENT_FREE;
+            if (gb_segments_status(segments, &first[i]) == GB_SEGMENT_FREE) {
+                count++;
+            }
         }
     }
     return count;
@@ -209,8 +216,9 @@ static void collect_garbage(struct goblin *store)
     /* Bounds the loop. A collection that gains nothing by itself may be needed once for each
      * segment. */
     uint32_t steps = 0;
-    while (found && steps++ < store->segments.count && needs_segments(store) &&
+    while (found && steps < store->segments.count && needs_segments(store) &&
            !atomic_load(&store->stopping)) {
+        steps++;
         gb_throttle_begin(store, gb_segments_free_count(&store->segments),
                           gb_reclaim_target(store));
         /* Try the least harmful way first. Each returns 0 if it finds nothing to do. */
@@ -221,8 +229,13 @@ static void collect_garbage(struct goblin *store)
         }
         rc = rc != 0 ? rc : seal_and_reclaim(store);
         rc = rc != 0 ? rc : free_pinned_segment(store, true);
-        found = rc > 0 || resume_if_none_free(store);
-        freed += found;
+        found = rc > 0;
+        if (!found) {
+            found = resume_if_none_free(store);
+        }
+        if (found) {
+            freed++;
+        }
         if (goblin_group_count_parts(store) > 0) {
             (void)gb_expire_some(store); /* only that frees the parts of expired values */
         }
@@ -563,7 +576,9 @@ static bool has_write_errors(struct goblin *store)
 {
     bool any = atomic_load(&store->segments.failing_count) > 0 || !gb_device_can_write(store);
     for (unsigned i = 0; i < store->drive_count; i++) {
-        any |= gb_outage_is_possible(&store->drives[i].write_outage);
+        if (gb_outage_is_possible(&store->drives[i].write_outage)) {
+            any = true;
+        }
     }
     return any;
 }

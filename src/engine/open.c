@@ -229,8 +229,9 @@ static uint32_t find_displaced_lanes(struct goblin *store)
     uint32_t displaced = 0;
     for (unsigned lane = 0; lane < store->lane_count; lane++) {
         unsigned home = gb_segments_home_drive(&store->segments, lane);
-        bool away = home < store->drive_count && store->drives[home].missing;
-        displaced |= (uint32_t)away << lane;
+        if (home < store->drive_count && store->drives[home].missing) {
+            displaced |= UINT32_C(1) << lane;
+        }
     }
     for (uint32_t i = 0; i < store->segments.count; i++) {
         const struct gb_segment *segment = &store->segments.table[i];

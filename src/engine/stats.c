@@ -60,13 +60,20 @@ struct segment_counts {
 static bool count_segment(void *arg, struct gb_segment *segment)
 {
     struct segment_counts *segment_counts = arg;
-    segment_counts->with_file += segment->status == GB_SEGMENT_FREE && segment->file != NULL;
-    segment_counts->unavailable += gb_store_drive(segment_counts->store, segment)->missing ||
-                                   segment->status == GB_SEGMENT_PARKED;
+    if (segment->status == GB_SEGMENT_FREE && segment->file != NULL) {
+        segment_counts->with_file++;
+    }
+    if (gb_store_drive(segment_counts->store, segment)->missing ||
+        segment->status == GB_SEGMENT_PARKED) {
+        segment_counts->unavailable++;
+    }
     segment_counts->stats->segments_free = segment_counts->store->segments.free_count;
-    segment_counts->stats->segments_lost += gb_segment_is_out_of_use(segment);
-    segment_counts->stats->segments_failing +=
-        atomic_load(&segment->health.failing) && gb_segment_is_log(segment);
+    if (gb_segment_is_out_of_use(segment)) {
+        segment_counts->stats->segments_lost++;
+    }
+    if (atomic_load(&segment->health.failing) && gb_segment_is_log(segment)) {
+        segment_counts->stats->segments_failing++;
+    }
     return false;
 }
 
@@ -83,8 +90,12 @@ static void count_segments(struct goblin *store, struct goblin_stats *stats)
                              segments->segment_bytes;
     stats->drives = store->drive_count;
     for (unsigned i = 0; i < store->drive_count; i++) {
-        stats->drives_missing += store->drives[i].missing;
-        stats->drives_retired += gb_segments_is_retired(segments, i);
+        if (store->drives[i].missing) {
+            stats->drives_missing++;
+        }
+        if (gb_segments_is_retired(segments, i)) {
+            stats->drives_retired++;
+        }
     }
     /* Add the files other than segments, including two superblock copies per drive. */
     stats->disk_used_bytes += atomic_load(&store->checkpoint_bytes) +
@@ -118,8 +129,12 @@ static bool count_supply(void *arg, struct gb_segment *segment)
         segment->status == GB_SEGMENT_FREE && segment->file == NULL && drive->full;
     if (!gb_segment_is_out_of_use(segment) && !drive->retired && !cannot_be_made) {
         supply->usable++;
-        supply->empty += !gb_segment_is_log(segment);
-        supply->parked += segment->status == GB_SEGMENT_PARKED;
+        if (!gb_segment_is_log(segment)) {
+            supply->empty++;
+        }
+        if (segment->status == GB_SEGMENT_PARKED) {
+            supply->parked++;
+        }
     }
     return false;
 }

@@ -196,7 +196,9 @@ static bool warn_of_copies(const struct goblin *store, const struct gb_drive *dr
     enum gb_overwrite how = store->io->ops->file_overwrite(drive->identity_file);
     uint32_t copied = 0;
     for (uint32_t i = 0; i < drive->identity.slot_count; i++) {
-        copied += is_copied(store, store->segments.table[drive->identity.first_slot + i].file);
+        if (is_copied(store, store->segments.table[drive->identity.first_slot + i].file)) {
+            copied++;
+        }
     }
     if (how == GB_OVERWRITE_ALWAYS_COPIES || (how == GB_OVERWRITE_FILE_COPIES && drive->created)) {
         gb_store_log(store, GOBLIN_LOG_WARN,
@@ -218,7 +220,9 @@ static uint64_t missing_bytes(const struct goblin *store, const struct gb_drive 
 {
     uint64_t count = 0;
     for (uint32_t i = 0; i < drive->identity.slot_count; i++) {
-        count += store->segments.table[drive->identity.first_slot + i].file == NULL;
+        if (store->segments.table[drive->identity.first_slot + i].file == NULL) {
+            count++;
+        }
     }
     return count * store->segments.segment_bytes;
 }

@@ -157,10 +157,14 @@ void gb_check_add_finding(struct gb_check *check, const struct gb_finding *findi
     GB_DEV_ASSERT(*check->last == NULL);
     *check->last = found;
     check->last = &found->next;
-    bool harmless = problems[found->problem].harmless;
-    check->result->harmless += harmless;
-    check->result->damaged += !harmless;
-    check->result->bad_objects += problems[found->problem].part == GOBLIN_PART_OBJECT;
+    if (problems[found->problem].harmless) {
+        check->result->harmless++;
+    } else {
+        check->result->damaged++;
+    }
+    if (problems[found->problem].part == GOBLIN_PART_OBJECT) {
+        check->result->bad_objects++;
+    }
     report_finding(check, found, GOBLIN_FINDING_FOUND, 0);
 }
 
@@ -175,8 +179,11 @@ bool gb_check_is_bad_block(struct gb_check *check, unsigned drive, int error)
 void gb_check_report_repair(struct gb_check *check, const struct gb_finding *finding, bool repaired,
                             int error)
 {
-    check->result->repaired += repaired;
-    check->result->unrepaired += !repaired;
+    if (repaired) {
+        check->result->repaired++;
+    } else {
+        check->result->unrepaired++;
+    }
     report_finding(check, finding, repaired ? GOBLIN_FINDING_REPAIRED : GOBLIN_FINDING_UNREPAIRED,
                    error);
 }

@@ -322,7 +322,9 @@ static void check_sealed(struct gb_check *check, struct segment_check *segment_c
     }
     enum footer footer = rc < 0 ? FOOTER_BAD : classify_footer(block, segment);
     check->result->segments++;
-    check->result->unsealed += footer == FOOTER_NONE;
+    if (footer == FOOTER_NONE) {
+        check->result->unsealed++;
+    }
     if (footer == FOOTER_BAD) {
         report_in_segment(check, segment, GB_PROBLEM_FOOTER, at);
     }
@@ -394,7 +396,9 @@ void gb_check_files(struct gb_check *check)
         }
         (void)store->io->ops->list(store->io, store->drives[i].dir, visit_name, &listing);
         check_superblock(check, &store->drives[i]);
-        has_checkpoint |= check_checkpoint(check, &store->drives[i]);
+        if (check_checkpoint(check, &store->drives[i])) {
+            has_checkpoint = true;
+        }
     }
     /* A replay start means that data was lost earlier, and only a checkpoint records which. */
     if (check->error == 0 && !has_checkpoint && store->drives[0].identity.floor != 0 &&

@@ -39,7 +39,9 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct object_read *object = arg;
     struct gb_check *check = object->pass->check;
-    object->out_of_order |= chunk->offset != object->next;
+    if (chunk->offset != object->next) {
+        object->out_of_order = true;
+    }
     object->next += chunk->len;
     check->result->bytes += chunk->len;
     if (check->options->on_progress != NULL) {
@@ -186,9 +188,12 @@ static int read_all(struct pass *pass)
         }
     }
     int rc = goblin_iterate(check->store, &cursor, 0, start_read, pass);
-    while (rc >= 0 && (rc = goblin_poll(pass->reader, -1)) > 0) {
-        /* wait for the remaining reads */
+    if (rc < 0) {
+        return rc;
     }
+    do {
+        rc = goblin_poll(pass->reader, -1); /* wait for the remaining reads */
+    } while (rc > 0);
     return rc;
 }
 

@@ -222,7 +222,9 @@ static void repair_finding(struct gb_check *check, const struct gb_finding *find
         rc = goblin_mark_restoring(store, false);
     } else if (finding->problem == GB_PROBLEM_OBJECT) {
         rc = remove_object(store, finding);
-        check->result->removed += rc >= 0;
+        if (rc >= 0) {
+            check->result->removed++;
+        }
     } else {
         rc = repair_segment(store, finding);
     }

@@ -57,7 +57,7 @@ static int compare_lane_and_age(const void *a, const void *b)
     if (x->lane != y->lane) {
         return x->lane < y->lane ? -1 : 1;
     }
-    return (x->generation > y->generation) - (x->generation < y->generation);
+    return gb_order_u64(x->generation, y->generation);
 }
 
 static int collect_segments(struct goblin *store, const struct stale *list, uint32_t count,

@@ -287,7 +287,9 @@ static int on_record(void *arg, const struct gb_entry *entry)
     struct emptying *emptying = arg;
     struct gb_mover *mover = &emptying->mover;
     note_progress(emptying, entry->place);
-    emptying->records += entry->record.type != GB_RECORD_EXTENT;
+    if (entry->record.type != GB_RECORD_EXTENT) {
+        emptying->records++;
+    }
     mover->member_written = false;
     mover->member = (struct gb_record){.sequence = 0};
     if (gb_batches_needs_member(emptying->store, &entry->record)) {
@@ -463,7 +465,9 @@ static int walk_victim(struct emptying *emptying, gb_segment_reader_fn visit)
      * would find no others. */
     bool complete = sealed && emptying->obstacle == GB_OBSTACLE_BAD_BLOCK;
     /* The objects that are left for the watermark are live too. */
-    complete |= emptying->victim.eviction == GB_EVICTION_BY_WATERMARK;
+    if (emptying->victim.eviction == GB_EVICTION_BY_WATERMARK) {
+        complete = true;
+    }
     return rc == 0 && !complete && atomic_load(&segment->live_bytes) > 0
                ? move_unlisted_objects(emptying)
                : rc;

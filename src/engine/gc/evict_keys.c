@@ -143,8 +143,10 @@ static int move_object(struct step *step, const struct gb_entry *entry)
         list_victim(step, entry);
     }
     if (mover->read_error < 0) {
-        return mover->payloads.bad_block ? gb_health_probe_reads(step->store, mover->segment->drive)
-                                         : rc;
+        if (mover->payloads.bad_block) {
+            return gb_health_probe_reads(step->store, mover->segment->drive);
+        }
+        return rc;
     }
     if (rc == -ENOSPC || rc == -ENOMEM) {
         gb_reinsertion_exhaust(&step->limits);
@@ -156,19 +158,29 @@ static int move_object(struct step *step, const struct gb_entry *entry)
 static int spare_record(void *arg, const struct gb_entry *entry)
 {
     struct step *step = arg;
-    if (step->live >= step->max_live || step->records++ >= STEP_RECORDS ||
-        step->mover.cost_bytes >= step->limits.victim_bytes ||
-        step->victims_len + GB_ENTRY_MAX > STEP_KEY_BYTES) {
+    bool is_over = step->live >= step->max_live;
+    if (!is_over) {
+        step->records++;
+        is_over = step->records > STEP_RECORDS ||
+                  step->mover.cost_bytes >= step->limits.victim_bytes ||
+                  step->victims_len + GB_ENTRY_MAX > STEP_KEY_BYTES;
+    }
+    if (is_over) {
         step->walk.stretch.to = entry->place;
         return 1;
     }
     step->sequence = gb_max(step->sequence, entry->record.sequence);
     enum fate fate = entry->record.type == GB_RECORD_PUT ? find_fate(step, entry) : FATE_DEAD;
-    step->live += fate != FATE_DEAD;
+    if (fate != FATE_DEAD) {
+        step->live++;
+    }
     if (fate == FATE_EVICTED) {
         list_victim(step, entry);
     }
-    return fate == FATE_REINSERTED ? move_object(step, entry) : 0;
+    if (fate == FATE_REINSERTED) {
+        return move_object(step, entry);
+    }
+    return 0;
 }
 
 static void evict_victims(struct step *step)
@@ -272,8 +284,11 @@ static bool take_step(struct goblin *store)
         return gb_evict_volatile_for_memory(store, objects_per_step(store));
     }
     uint32_t tried = 0;
-    for (struct gb_segment *segment;
-         gb_device_can_write(store) && (segment = choose_segment(store, tried)) != NULL;) {
+    while (gb_device_can_write(store)) {
+        struct gb_segment *segment = choose_segment(store, tried);
+        if (segment == NULL) {
+            break;
+        }
         int rc = gb_evict_keys_advance_end(store, segment, GB_COUNT_left_ram);
         if (rc > 0) {
             return true;
@@ -289,18 +304,18 @@ static bool take_step(struct goblin *store)
 
 /* Returns whether so many objects have expired since the last step that this one can be left out.
  * The cleaner's next round then looks for more of them. */
-static bool has_removed_expired(struct goblin *store)
+static bool have_many_expired(struct goblin *store)
 {
     uint64_t before = store->cleaning.expired_at_step;
     store->cleaning.expired_at_step = gb_counters_get(&store->counters, GB_COUNT_left_expired);
     return store->cleaning.expired_at_step - before > objects_per_step(store) / STEPS_PER_LANE;
 }
 
-/* Sweeps in place of a step, if as many objects are left over from cleared groups. */
-static bool has_swept_leftovers(struct goblin *store)
+/* Returns whether so many objects of cleared groups are still in the index that a sweep, which
+ * removes them, can take the place of a step. */
+static bool has_many_leftovers(struct goblin *store)
 {
-    return atomic_load(&store->group_clears.leftovers) > objects_per_step(store) / STEPS_PER_LANE &&
-           gb_group_clears_sweep(store);
+    return atomic_load(&store->group_clears.leftovers) > objects_per_step(store) / STEPS_PER_LANE;
 }
 
 void gb_evict_keys(struct goblin *store)
@@ -309,8 +324,13 @@ void gb_evict_keys(struct goblin *store)
         return;
     }
     uint64_t evicted = gb_counters_get(&store->counters, GB_COUNT_left_ram);
-    bool made_progress =
-        has_removed_expired(store) || has_swept_leftovers(store) || take_step(store);
+    bool made_progress = have_many_expired(store);
+    if (!made_progress && has_many_leftovers(store)) {
+        made_progress = gb_group_clears_sweep(store);
+    }
+    if (!made_progress) {
+        made_progress = take_step(store);
+    }
     gb_key_limit_end_step(store, made_progress,
                           gb_counters_get(&store->counters, GB_COUNT_left_ram) - evicted);
     if (made_progress) {

@@ -230,7 +230,10 @@ static int visit_record(void *arg, const struct gb_entry *entry)
     if (fate == FATE_REINSERTED && has_space_for_move(step->store)) {
         return move_object(step, entry);
     }
-    return fate == FATE_STAYS ? 0 : evict_object(step, entry);
+    if (fate == FATE_STAYS) {
+        return 0;
+    }
+    return evict_object(step, entry);
 }
 
 /* Walks the segment from the record at offset `from`. `step->mover` is ready. */

@@ -299,7 +299,9 @@ static void count_if_expired(void *arg, struct gb_locked *locked, struct gb_item
 {
     (void)locked;
     struct expired_count *count = arg;
-    count->objects += gb_expired(gb_item_expiry(item), count->now_ms);
+    if (gb_expired(gb_item_expiry(item), count->now_ms)) {
+        count->objects++;
+    }
 }
 
 void gb_expire_count_at_open(struct goblin *store)
@@ -328,9 +330,10 @@ int gb_expire_some(struct goblin *store)
     bool more = true;
     for (unsigned i = 0; more && i < SEARCHES_MAX && removed < REMOVALS_MAX; i++) {
         /* A writer that holds the lock may be waiting for the cleaner. */
-        rc = pthread_mutex_trylock(&expiry->lock) == 0
-                 ? search_and_unlock(store, allowance, &removed)
-                 : 0;
+        rc = 0;
+        if (pthread_mutex_trylock(&expiry->lock) == 0) {
+            rc = search_and_unlock(store, allowance, &removed);
+        }
         /* Writers that wait for a segment or for memory come first. */
         more = rc > 0 && atomic_load(&store->cleaning.waiting) == 0 &&
                atomic_load(&store->evictions.key_limit.waiting) == 0;

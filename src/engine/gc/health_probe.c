@@ -272,7 +272,9 @@ static void check_writes(struct goblin *store, unsigned number)
     bool scheduled =
         start_if_due(&outage->backoff, gb_device_now_ms(store), state >= GB_OUTAGE_CONFIRMED);
     /* Without a free segment, waiting for the schedule would make a cache evict. */
-    scheduled |= state == GB_OUTAGE_ENDING && gb_segments_free_soon_count(segments) == 0;
+    if (state == GB_OUTAGE_ENDING && gb_segments_free_soon_count(segments) == 0) {
+        scheduled = true;
+    }
     if (!scheduled && (state == GB_OUTAGE_NONE || state == GB_OUTAGE_CONFIRMED)) {
         return;
     }

@@ -61,7 +61,10 @@ static void hide_segment(struct goblin *store, struct gb_segment *segment)
             return;
         }
     }
-    if (next != 0 && gb_evict_keys_sync_replacements(store, &store->lanes[segment->lane]) >= 0) {
+    if (next == 0) {
+        return;
+    }
+    if (gb_evict_keys_sync_replacements(store, &store->lanes[segment->lane]) >= 0) {
         gb_pending_file_raise(store, segment->lane, next);
         if (gb_pending_file_persist_watermark(store, segment->drive, segment->lane) == 0) {
             atomic_store(&store->cleaning.hidden_below[segment->lane], segment->generation + 1);

@@ -179,8 +179,11 @@ static bool choose_victim(struct goblin *store, enum gb_effort effort, struct gb
     uint32_t left = cache ? CACHE_MEASUREMENTS_MAX : store->segments.count;
     bool measured = true;
     while (measured && gb_device_can_write(store)) {
-        measured = effort == GB_EFFORT_MOVE && left-- > 0 && !atomic_load(&store->stopping) &&
-                   gb_expired_space_measure(store);
+        measured = false;
+        if (effort == GB_EFFORT_MOVE && left > 0 && !atomic_load(&store->stopping)) {
+            left--;
+            measured = gb_expired_space_measure(store);
+        }
         if (choose_by_exact_counts(store, effort, victim)) {
             return true;
         }

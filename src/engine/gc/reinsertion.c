@@ -126,9 +126,11 @@ void gb_reinsertion_reserve(struct goblin *store)
     struct oldest oldest = {.store = store, .generation = UINT64_MAX};
     (void)gb_segments_visit(segments, 0, note_if_oldest, &oldest);
     uint32_t usable = gb_segments_usable_count(segments);
-    atomic_store_explicit(&store->cleaning.reinsertion.reserve,
-                          usable >= RESERVE_MIN_SEGMENTS ? 1u + oldest.is_downloaded : 0,
-                          memory_order_relaxed);
+    uint32_t reserve = 0;
+    if (usable >= RESERVE_MIN_SEGMENTS) {
+        reserve = oldest.is_downloaded ? 2 : 1;
+    }
+    atomic_store_explicit(&store->cleaning.reinsertion.reserve, reserve, memory_order_relaxed);
     gb_write_budget_keep_for_moves(&store->admission,
                                    gb_segments_used_count(segments) > usable / 2 ||
                                        gb_catalog_fill(store) > 0.5);
@@ -141,7 +143,10 @@ void gb_reinsertion_stop(struct goblin *store)
 
 static bool count_if_streaming(void *arg, struct gb_segment *segment)
 {
-    *(uint32_t *)arg += atomic_load(&segment->pending) > 0;
+    uint32_t *streaming = arg;
+    if (atomic_load(&segment->pending) > 0) {
+        (*streaming)++;
+    }
     return false;
 }
 
@@ -149,7 +154,10 @@ static unsigned find_min_rounds(struct gb_segments *segments, uint32_t usable)
 {
     uint32_t streaming = 0;
     (void)gb_segments_visit(segments, 0, count_if_streaming, &streaming);
-    return 2 * streaming <= usable ? 1 : GB_REINSERTIONS_MAX + (3 * streaming > 2 * usable);
+    if (2 * streaming <= usable) {
+        return 1;
+    }
+    return 3 * streaming > 2 * usable ? GB_REINSERTIONS_MAX + 1 : GB_REINSERTIONS_MAX;
 }
 
 struct gb_reinsertion_limits gb_reinsertion_begin(const struct gb_mover *mover,
@@ -315,8 +323,9 @@ bool gb_reinsertion_keeps(const struct gb_reinsertion_limits *limits, const stru
     int64_t bytes = (int64_t)gb_span(gb_item_key_len(item),
                                      only_list ? gb_item_side_len(item) : gb_item_size(item));
     int64_t cost = (int64_t)mover->cost_bytes;
+    unsigned overdrafts = rounds < GB_REINSERTIONS_MAX ? rounds - 1 : rounds;
     return cost + bytes <= limits->budget_bytes &&
-           bytes <= credit + (rounds - (rounds < GB_REINSERTIONS_MAX)) * limits->overdraft_bytes &&
+           bytes <= credit + overdrafts * limits->overdraft_bytes &&
            cost <
                limits->wait_bytes + max_arrears(limits->victim_bytes) / 4 * wait_overdrafts[rounds];
 }
@@ -325,7 +334,7 @@ static int compare_generations(const void *a, const void *b)
 {
     const struct gb_extent *x = a;
     const struct gb_extent *y = b;
-    return (x->generation > y->generation) - (x->generation < y->generation);
+    return gb_order_u64(x->generation, y->generation);
 }
 
 /* A value's extents in the order of the log. Each `len` counts the segments up to the next. */

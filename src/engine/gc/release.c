@@ -98,7 +98,9 @@ void gb_release_sync(struct goblin *store, struct gb_emptied_group *group)
             /* Its unsynced records have been moved, so the lane need not sync it any more. */
             gb_lane_segment_evacuated(&store->lanes[segment->lane], segment);
         }
-        due[segment->lane] |= needs_sync(&group->entries[i]) || failing;
+        if (needs_sync(&group->entries[i]) || failing) {
+            due[segment->lane] = true;
+        }
     }
     for (unsigned i = 0; i < store->lane_count; i++) {
         errors[i] = due[i] ? sync_lane(store, &store->lanes[i]) : 0;
@@ -119,7 +121,9 @@ void gb_release_sync(struct goblin *store, struct gb_emptied_group *group)
          * only space in which its lane can recover. */
         bool unused = atomic_load(&victim->segment->appended_bytes) == 0;
         group->entries[i].error = evicted || unused ? 0 : rc;
-        victim->segment->cleaning.sync_failures += group->entries[i].error < 0;
+        if (group->entries[i].error < 0) {
+            victim->segment->cleaning.sync_failures++;
+        }
     }
 }
 
@@ -195,7 +199,9 @@ static uint32_t wipe_and_free(struct goblin *store, struct gb_segment *const *dr
             continue;
         }
         gb_counters_add_shared(&store->counters, GB_COUNT_segments_reclaimed, 1);
-        freed += gb_segments_free(&store->segments, drained[i]);
+        if (gb_segments_free(&store->segments, drained[i])) {
+            freed++;
+        }
     }
     return freed;
 }

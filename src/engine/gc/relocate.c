@@ -294,7 +294,9 @@ static int append_object_locked(struct gb_mover *mover, const struct source *sou
         return 0;
     }
     (void)gb_lane_commit(lane, &append, append.record.sequence);
-    mover->member_written |= is_member;
+    if (is_member) {
+        mover->member_written = true;
+    }
     gb_mover_count(mover, (uint32_t)source->key.len, source->size);
     return 1;
 }
@@ -585,7 +587,9 @@ static int publish_extents(struct gb_mover *mover, const struct source *source,
     }
     gb_lane_unlock(publication.lane);
     if (rc == GOBLIN_OK) {
-        mover->member_written |= is_member;
+        if (is_member) {
+            mover->member_written = true;
+        }
         gb_mover_count(mover, (uint32_t)source->key.len, list_bytes);
     }
     return rc < 0 ? rc : 0;
@@ -667,8 +671,10 @@ int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key)
         bool extents = rc == 1 && source.extents != NULL;
         if (rc == 1 && attempts == MOVE_ATTEMPTS) {
             rc = -EIO;
+        } else if (extents) {
+            rc = move_extents(mover, &source);
         } else if (rc == 1) {
-            rc = extents ? move_extents(mover, &source) : move_direct(mover, &source);
+            rc = move_direct(mover, &source);
         }
         release_source(mover, &source);
         if (rc != 0 || !extents) {
@@ -701,8 +707,7 @@ static int append_delete_or_meta(struct gb_mover *mover, const struct gb_entry *
     struct gb_lane *lane = gb_store_lane(store, entry->key, entry->record.key_len);
     struct gb_append append = {
         .record = entry->record, .key = entry->key, .priority = GB_PRIORITY_MOVE};
-    /* The record stays a member of its batch only while that batch is neither settled nor
-     * rejected. */
+    /* The record stays a member of its batch only until that batch is settled or rejected. */
     gb_batches_strip_membership(store, &append.record);
     gb_lane_lock(lane);
     int rc = gb_lane_begin(lane, &append);
@@ -719,7 +724,9 @@ static int append_delete_or_meta(struct gb_mover *mover, const struct gb_entry *
         rc = tombstone == GB_TOMBSTONE_AFTER_SYNC ? NEEDS_SYNC : 0;
         if (tombstone == GB_TOMBSTONE_SAFE) {
             (void)gb_lane_commit(lane, &append, sequence);
-            mover->member_written |= gb_record_is_member(&append.record);
+            if (gb_record_is_member(&append.record)) {
+                mover->member_written = true;
+            }
             gb_mover_count(mover, entry->record.key_len, 0);
         } else {
             gb_lane_cancel(lane, &append);

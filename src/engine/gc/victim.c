@@ -86,12 +86,16 @@ static bool find_obstacle(void *arg, struct gb_segment *segment)
 {
     struct obstacles *obstacles = arg;
     int error = atomic_load(&segment->cleaning.error);
-    obstacles->unreleased |= is_emptied(segment);
-    obstacles->unrescued |=
-        segment->status == GB_SEGMENT_OPEN && atomic_load(&segment->health.failing);
-    obstacles->recent_error |= error < 0 && error != -ENOSPC &&
-                               segment->status == GB_SEGMENT_SEALED &&
-                               segment->cleaning.collect.pause_ms < GB_BACKOFF_MAX_MS;
+    if (is_emptied(segment)) {
+        obstacles->unreleased = true;
+    }
+    if (segment->status == GB_SEGMENT_OPEN && atomic_load(&segment->health.failing)) {
+        obstacles->unrescued = true;
+    }
+    if (error < 0 && error != -ENOSPC && segment->status == GB_SEGMENT_SEALED &&
+        segment->cleaning.collect.pause_ms < GB_BACKOFF_MAX_MS) {
+        obstacles->recent_error = true;
+    }
     return false;
 }
 
@@ -111,8 +115,9 @@ static bool add_to_overview(void *arg, struct gb_segment *segment)
             overview->newest = segment->generation;
             overview->newest_lane = segment->lane;
         }
-        lane->open |= segment->status == GB_SEGMENT_OPEN;
-        if (segment->status == GB_SEGMENT_SEALED) {
+        if (segment->status == GB_SEGMENT_OPEN) {
+            lane->open = true;
+        } else if (segment->status == GB_SEGMENT_SEALED) {
             lane->largest_bytes = gb_max(lane->largest_bytes, segment->packing.largest_bytes);
         }
     }
@@ -184,8 +189,10 @@ static bool has_write_only_drive(const struct goblin *store)
     bool any = false;
     for (unsigned i = 0; i < store->drive_count; i++) {
         const struct gb_drive *drive = &store->drives[i];
-        any |= gb_outage_error(&drive->read_outage) < 0 && !drive->retired &&
-               gb_outage_error(&drive->write_outage) == 0;
+        if (gb_outage_error(&drive->read_outage) < 0 && !drive->retired &&
+            gb_outage_error(&drive->write_outage) == 0) {
+            any = true;
+        }
     }
     return any;
 }
@@ -395,7 +402,14 @@ static unsigned eviction_rank(const struct overview *overview, const struct gb_s
     bool has_space = overview->free_count == 1 &&
                      atomic_load(&store->cleaning.reinsertion.reserve) > 0 &&
                      segment->lane == overview->newest_lane;
-    return 4u * is_safe + 2u * has_space + is_oldest(overview, segment);
+    unsigned rank = is_safe ? 4 : 0;
+    if (has_space) {
+        rank += 2;
+    }
+    if (is_oldest(overview, segment)) {
+        rank += 1;
+    }
+    return rank;
 }
 
 /* Segment visitor: finds the oldest segment of the highest rank that can be evicted. */
@@ -579,7 +593,9 @@ static struct gb_segment *choose_for_tombstones(struct goblin *store, struct ove
                                                 enum gb_effort effort)
 {
     bool ahead = effort == GB_EFFORT_AHEAD;
-    store->cleaning.prefer_tombstones ^= !ahead;
+    if (!ahead) {
+        store->cleaning.prefer_tombstones = !store->cleaning.prefer_tombstones;
+    }
     /* Moving an old segment that is completely full may take more than one free segment. */
     if (overview->free_count <= 1 || effort == GB_EFFORT_RESCUE ||
         (!ahead && !store->cleaning.prefer_tombstones)) {
@@ -593,59 +609,6 @@ static struct gb_segment *choose_for_tombstones(struct goblin *store, struct ove
         return NULL;
     }
     return gb_segments_visit(&store->segments, 0, frees_tombstones_cheaply, overview);
-}
-
-static bool end_wait_for_space(void *arg, struct gb_segment *segment)
-{
-    (void)arg;
-    if (segment->cleaning.wait == GB_WAIT_FOR_SPACE) {
-        segment->cleaning.wait = GB_WAIT_NONE;
-    }
-    return false;
-}
-
-void gb_victim_clear_no_space(struct goblin *store)
-{
-    (void)gb_segments_visit(&store->segments, 0, end_wait_for_space, NULL);
-}
-
-void gb_victim_defer(struct goblin *store, struct gb_segment *segment, int error)
-{
-    GB_DEV_ASSERT(error < 0);
-    GB_DEV_ASSERT(gb_segments_status(&store->segments, segment) == GB_SEGMENT_SEALED);
-    atomic_store(&segment->cleaning.error, error);
-    if (segment->cleaning.failures++ > 1) {
-        gb_backoff_extend(&segment->cleaning.collect, gb_device_now_ms(store));
-    }
-}
-
-static bool forget_failures(void *arg, struct gb_segment *segment)
-{
-    (void)arg;
-    segment->cleaning.collect = segment->cleaning.rewrite = (struct gb_backoff){0};
-    atomic_store(&segment->cleaning.error, 0);
-    return false;
-}
-
-void gb_victim_forget_failures(struct goblin *store)
-{
-    (void)gb_segments_visit(&store->segments, 0, forget_failures, NULL);
-}
-
-static bool expire_error(void *arg, struct gb_segment *segment)
-{
-    const int64_t *now_ms = arg;
-    if (atomic_load(&segment->cleaning.error) < 0 && !gb_segment_is_at_risk(segment) &&
-        gb_backoff_is_due(&segment->cleaning.collect, *now_ms)) {
-        atomic_store(&segment->cleaning.error, 0);
-    }
-    return false;
-}
-
-void gb_victim_expire_errors(struct goblin *store)
-{
-    int64_t now_ms = gb_device_now_ms(store);
-    (void)gb_segments_visit(&store->segments, 0, expire_error, &now_ms);
 }
 
 static void take_overview_for_cleaner(struct goblin *store, struct overview *overview)
@@ -674,8 +637,11 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
     bool evict = false;
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
     struct choice choice = {.overview = &overview, .failing = effort == GB_EFFORT_RESCUE};
-    choice.best = effort == GB_EFFORT_DEAD ? gb_segments_visit(segments, 0, is_dead_end, &overview)
-                                           : choose_for_tombstones(store, &overview, effort);
+    if (effort == GB_EFFORT_DEAD) {
+        choice.best = gb_segments_visit(segments, 0, is_dead_end, &overview);
+    } else {
+        choice.best = choose_for_tombstones(store, &overview, effort);
+    }
     if (choice.best == NULL &&
         (choice.failing || effort == GB_EFFORT_MOVE || effort == GB_EFFORT_ANY)) {
         (void)gb_segments_visit(segments, 0, choose_best, &choice);

@@ -333,10 +333,14 @@ static int write_batches_files(struct goblin *store, uint64_t settled)
             continue;
         }
         int drive_rc = write_batches_file(store, drive, settled);
-        all_written &= drive_rc >= 0;
+        if (drive_rc < 0) {
+            all_written = false;
+        }
         rc = rc >= 0 ? rc : drive_rc;
     }
-    store->batches.file_is_durable |= all_written;
+    if (all_written) {
+        store->batches.file_is_durable = true;
+    }
     if (rc < 0 && rc != store->batches.note_error) {
         gb_store_log(store, GOBLIN_LOG_WARN, "recording completed batches failed: %s",
                      goblin_strerror(rc));

@@ -108,7 +108,9 @@ int gb_batches_load(struct goblin *store)
         if (recorded > settled && (store->options.read_only || sync_batches_file(store, drive))) {
             settled = recorded;
         }
-        found_valid |= rc == 1;
+        if (rc == 1) {
+            found_valid = true;
+        }
         error = rc < 0 ? rc : error;
     }
     if (error < 0 && !found_valid) {
@@ -225,14 +227,14 @@ static int compare_members(const void *a, const void *b)
     if (x->members != y->members) {
         return x->members > y->members ? 1 : -1;
     }
-    return (x->member > y->member) - (x->member < y->member);
+    return gb_order_u64(x->member, y->member);
 }
 
 static int compare_rejects(const void *a, const void *b)
 {
     const struct gb_reject *x = a;
     const struct gb_reject *y = b;
-    return (x->batch > y->batch) - (x->batch < y->batch);
+    return gb_order_u64(x->batch, y->batch);
 }
 
 /* The members of one batch that the replay found. */

@@ -45,7 +45,9 @@ static float median(const struct gb_drive_samples *samples)
     for (unsigned i = 0; i < count; i++) {
         unsigned within = 0;
         for (unsigned j = 0; j < count; j++) {
-            within += samples->waits[j] <= samples->waits[i];
+            if (samples->waits[j] <= samples->waits[i]) {
+                within++;
+            }
         }
         result = within >= MAJORITY && samples->waits[i] < result ? samples->waits[i] : result;
     }

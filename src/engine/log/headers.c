@@ -83,7 +83,9 @@ int gb_headers_look(struct goblin *store, const struct gb_segment *segment,
         }
         headers->copies[copy] = (enum gb_copy)rc;
         unreadable = rc == GB_COPY_UNREADABLE ? headers->error : unreadable;
-        headers->empty |= rc == GB_COPY_ZERO || rc == GB_COPY_TORN;
+        if (rc == GB_COPY_ZERO || rc == GB_COPY_TORN) {
+            headers->empty = true;
+        }
         if (rc == GB_COPY_GOOD &&
             (!headers->good || found[copy].generation > headers->header.generation)) {
             headers->header = found[copy];
@@ -91,7 +93,9 @@ int gb_headers_look(struct goblin *store, const struct gb_segment *segment,
         }
     }
     headers->error = unreadable < 0 ? unreadable : headers->error;
-    headers->empty &= !headers->good;
+    if (headers->good) {
+        headers->empty = false;
+    }
     /* Two good copies differ if the device has lost a write. The older one then counts as
      * damaged. */
     for (unsigned copy = 0; copy < GB_HEADER_COPIES; copy++) {
@@ -130,7 +134,9 @@ static void schedule_repair(struct goblin *store, struct gb_segment *segment,
         enum gb_copy found = headers->copies[copy];
         bool as_expected = found == (headers->good ? GB_COPY_GOOD : GB_COPY_ZERO);
         segment->at_open.headers_to_repair |= as_expected ? 0 : (uint8_t)(1u << copy);
-        damaged |= found == GB_COPY_DAMAGED || found == GB_COPY_UNREADABLE;
+        if (found == GB_COPY_DAMAGED || found == GB_COPY_UNREADABLE) {
+            damaged = true;
+        }
     }
     if (damaged && headers->good) {
         gb_counters_add_shared(&store->counters, GB_COUNT_headers_by_copy, 1);
@@ -367,8 +373,12 @@ int gb_headers_check_lost(struct goblin *store, bool exact, struct goblin_error 
          * the segment's records deleted or replaced. */
         const bool may_have_records =
             !exact || segment->at_open.in_checkpoint || segment->at_open.live_in_checkpoint;
-        drive->lost_segment |= segment->at_open.header_error < 0 && may_have_records;
-        drive->lost_segment |= exact && is_unexpectedly_empty(store, segment);
+        if (segment->at_open.header_error < 0 && may_have_records) {
+            drive->lost_segment = true;
+        }
+        if (exact && is_unexpectedly_empty(store, segment)) {
+            drive->lost_segment = true;
+        }
         /* There are three cases: unusable headers, but an exact checkpoint lists no object in the
          * segment; unusable headers otherwise; and an empty segment that should hold objects. */
         if (segment->at_open.header_error < 0 && exact && !segment->at_open.live_in_checkpoint) {

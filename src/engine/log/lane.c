@@ -704,7 +704,9 @@ uint64_t gb_lane_commit(struct gb_lane *lane, struct gb_append *append, uint64_t
     uint64_t serial = lane->current != NULL ? lane->current->serial : lane->next_serial - 1;
     /* gb_lane_begin made space for the summary, so an error here comes from the device or from a
      * lack of memory. The segment then gets no footer, and recovery scans it. */
-    lane->omits_footer |= add_to_summary(lane, append) < 0;
+    if (add_to_summary(lane, append) < 0) {
+        lane->omits_footer = true;
+    }
     gb_lane_reserve_update(lane);
     return serial;
 }
@@ -777,7 +779,9 @@ int gb_lane_reserve(struct gb_lane *lane, struct goblin_slice key, uint64_t stre
     /* Skip the reserved space. */
     lane->position = extent.layout.end;
     gb_segment_count_appended(lane->segment, &extent.record);
-    lane->omits_footer |= add_to_summary(lane, &extent) < 0;
+    if (add_to_summary(lane, &extent) < 0) {
+        lane->omits_footer = true;
+    }
     gb_lane_reserve_update(lane);
     return 0;
 }

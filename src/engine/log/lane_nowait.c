@@ -45,8 +45,10 @@ static unsigned count_free_blocks(const struct gb_lane *lane)
     unsigned count = 0;
     for (unsigned i = 0; i < lane->block_count; i++) {
         const struct gb_write_block *block = &lane->blocks[i];
-        count += block->state == GB_WRITE_FREE && block->data != NULL &&
-                 gb_shadows_is_saved(lane, block);
+        if (block->state == GB_WRITE_FREE && block->data != NULL &&
+            gb_shadows_is_saved(lane, block)) {
+            count++;
+        }
     }
     return count;
 }
@@ -174,7 +176,8 @@ bool gb_lane_switch_nowait(struct gb_lane *lane, enum gb_priority priority)
     uint64_t summary = lane->summary_len > 0 ? gb_lane_padded_span(0, lane->summary_len) : 0;
     uint64_t left =
         lane->current != NULL ? lane->store->options.write_block_bytes - lane->current->fill : 0;
-    if (!has_header_block(lane) || count_free_blocks(lane) < 1u + (summary > left)) {
+    unsigned needed_blocks = summary > left ? 2 : 1;
+    if (!has_header_block(lane) || count_free_blocks(lane) < needed_blocks) {
         return false;
     }
     return gb_lane_seal(lane) == 0 && gb_lane_open_segment(lane, priority, true) == 0;

@@ -370,8 +370,10 @@ static int salvage_record(struct gb_lane *lane, struct gb_segment_reader *reader
     }
     salvage->records++;
     rc = fetch_payload(lane, reader, &layout, salvage);
-    return rc < 0 ? classify_read_error(lane, reader, offset, rc)
-                  : append_record_or_tombstone(lane, &record, salvage);
+    if (rc < 0) {
+        return classify_read_error(lane, reader, offset, rc);
+    }
+    return append_record_or_tombstone(lane, &record, salvage);
 }
 
 /* Rewrites the segment's first header, which was in the failed block. If that fails and the second
@@ -389,7 +391,9 @@ static void rewrite_header(struct gb_lane *lane, struct gb_rescue *rescue)
     if (segment->writing.failed_headers != GB_FAILED_NO_HEADER &&
         gb_headers_write(lane->store, segment, 1) < 0) {
         segment->writing.failed_headers = GB_FAILED_BOTH_HEADERS;
-        rescue->lost |= segment->writing.block_written;
+        if (segment->writing.block_written) {
+            rescue->lost = true;
+        }
     }
 }
 
@@ -397,7 +401,9 @@ static void rewrite_header(struct gb_lane *lane, struct gb_rescue *rescue)
  * other errors, such as lack of space, unchanged: the block then awaits another attempt. */
 static int skip_if_corrupt(struct gb_rescue *rescue, int rc)
 {
-    rescue->lost |= rc == GOBLIN_ECORRUPT;
+    if (rc == GOBLIN_ECORRUPT) {
+        rescue->lost = true;
+    }
     return rc == GOBLIN_ECORRUPT ? 0 : rc;
 }
 
@@ -519,9 +525,15 @@ int gb_lane_rescue(struct gb_lane *lane)
         if (rescue->done) {
             continue;
         }
-        rc = attempts > 0 ? salvage_block(lane, rescue) : gb_lane_rescue_error(lane);
-        attempts -= attempts > 0;
-        rc = rc < 0 && write_in_place(lane, rescue) == 0 ? 0 : rc;
+        if (attempts > 0) {
+            rc = salvage_block(lane, rescue);
+            attempts--;
+        } else {
+            rc = gb_lane_rescue_error(lane);
+        }
+        if (rc < 0) {
+            rc = write_in_place(lane, rescue) == 0 ? 0 : rc;
+        }
         if (rc == 0) {
             rescue->done = true;
             if (rescue->lost) {

@@ -63,8 +63,10 @@ static bool has_spare_segment(const struct gb_lane *lane)
     struct goblin *store = lane->store;
     uint32_t supplied = 0;
     for (unsigned i = 0; i < store->lane_count; i++) {
-        supplied += i != lane->number &&
-                    atomic_load_explicit(&store->lanes[i].reserve.supplied, memory_order_relaxed);
+        if (i != lane->number &&
+            atomic_load_explicit(&store->lanes[i].reserve.supplied, memory_order_relaxed)) {
+            supplied++;
+        }
     }
     return gb_segments_free_count(&store->segments) + supplied >=
            gb_lane_reserve_for_deletes(store);
@@ -140,7 +142,9 @@ bool gb_lane_reserve_is_awaited(struct goblin *store)
         gb_lane_lock(lane);
         for (const struct gb_reserve_waiter *waiter = lane->reserve.waiters; waiter != NULL;
              waiter = waiter->next) {
-            awaited |= !gb_lane_can_get_space(lane, waiter->need, waiter->priority);
+            if (!gb_lane_can_get_space(lane, waiter->need, waiter->priority)) {
+                awaited = true;
+            }
         }
         gb_lane_unlock(lane);
     }

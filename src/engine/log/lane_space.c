@@ -297,11 +297,15 @@ int gb_lane_ensure_space(struct gb_lane *lane, uint64_t need, enum gb_priority p
         bool is_plain = priority == GB_PRIORITY_PLAIN;
         if (rc == -ENOSPC && priority < GB_PRIORITY_DELETE &&
             full_waits < (is_plain ? FULL_WAITS_MAX : RESERVE_WAITS_MAX)) {
-            full_waits +=
-                !is_plain || gb_segments_usable_count(&store->segments) < store->segments.count;
+            if (!is_plain || gb_segments_usable_count(&store->segments) < store->segments.count) {
+                full_waits++;
+            }
             const uint64_t sequence = atomic_load(&store->sequence);
-            rc = is_plain ? gb_lane_wait_for_space(lane, priority)
-                          : wait_for_reserve(lane, need, priority);
+            if (is_plain) {
+                rc = gb_lane_wait_for_space(lane, priority);
+            } else {
+                rc = wait_for_reserve(lane, need, priority);
+            }
             /* The cleaner may have switched the lane to a segment with space, without freeing
              * one. */
             rc = rc == -ENOSPC && gb_lane_has_space(lane, need, priority) ? 0 : rc;

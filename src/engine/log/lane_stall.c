@@ -102,9 +102,11 @@ int gb_lane_peek(struct gb_lane *lane, struct gb_segment *segment, uint64_t offs
     }
     int rc = GB_PEEKED_NOTHING;
     if (atomic_load(&segment->written) < end) {
-        rc = gb_lane_copy_blocks(lane, segment, offset, to, len)
-                 ? GB_PEEKED_BLOCKS
-                 : copy_mixed(lane, segment, offset, to, len);
+        if (gb_lane_copy_blocks(lane, segment, offset, to, len)) {
+            rc = GB_PEEKED_BLOCKS;
+        } else {
+            rc = copy_mixed(lane, segment, offset, to, len);
+        }
     }
     (void)pthread_mutex_unlock(lock);
     return rc;

@@ -313,8 +313,11 @@ static int sync_dirty(struct gb_lane *lane, uint64_t serial, uint64_t *durable_s
         rc = rc < 0 ? rc : synced;
     }
     uint32_t at = 0;
-    for (struct gb_segment *segment = NULL;
-         overflowed && (segment = next_unlisted_dirty(lane, &at)) != NULL;) {
+    while (overflowed) {
+        struct gb_segment *segment = next_unlisted_dirty(lane, &at);
+        if (segment == NULL) {
+            break;
+        }
         int synced = sync_segment(lane, segment);
         rc = rc < 0 ? rc : synced;
     }
@@ -354,8 +357,10 @@ int gb_lane_roll(struct gb_lane *lane)
     gb_lane_lock(lane);
     if (lane->segment != NULL && lane->position > GB_SEGMENT_HEADER) {
         /* Only a footer lets recovery tell known damage from a torn write. */
-        lane->omits_footer |= gb_segments_free_soon_count(&lane->store->segments) == 0 &&
-                              !atomic_load(&lane->segment->health.damaged);
+        if (gb_segments_free_soon_count(&lane->store->segments) == 0 &&
+            !atomic_load(&lane->segment->health.damaged)) {
+            lane->omits_footer = true;
+        }
         rc = gb_lane_seal(lane);
     }
     gb_lane_unlock(lane);
@@ -370,10 +375,14 @@ bool gb_lane_has_unwritten(const struct gb_lane *lane, const struct gb_segment *
     bool unwritten = lane->header != NULL && lane->header->state != GB_WRITE_FREE &&
                      lane->header->segment == segment;
     for (unsigned i = 0; i < lane->block_count; i++) {
-        unwritten |= lane->blocks[i].state != GB_WRITE_FREE && lane->blocks[i].segment == segment;
+        if (lane->blocks[i].state != GB_WRITE_FREE && lane->blocks[i].segment == segment) {
+            unwritten = true;
+        }
     }
     for (const struct gb_rescue *rescue = lane->rescues; rescue != NULL; rescue = rescue->next) {
-        unwritten |= !rescue->done && rescue->segment == segment;
+        if (!rescue->done && rescue->segment == segment) {
+            unwritten = true;
+        }
     }
     return unwritten;
 }

@@ -89,7 +89,9 @@ bool gb_shadows_has_unsaved(const struct gb_lane *lane)
 {
     bool any = false;
     for (unsigned i = 0; i < lane->block_count; i++) {
-        any |= !gb_shadows_is_saved(lane, &lane->blocks[i]);
+        if (!gb_shadows_is_saved(lane, &lane->blocks[i])) {
+            any = true;
+        }
     }
     return any;
 }

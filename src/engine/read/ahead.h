@@ -53,9 +53,13 @@ static inline bool gb_ahead_has_grown(const struct gb_ahead *ahead)
 static inline void gb_ahead_adapt(struct gb_ahead *ahead, unsigned before, unsigned after)
 {
     if (before == 0) {
-        ahead->limit += ahead->limit < ahead->max;
+        if (ahead->limit < ahead->max) {
+            ahead->limit++;
+        }
     } else if (after >= ahead->limit) {
-        ahead->limit -= ahead->limit > ahead->guaranteed;
+        if (ahead->limit > ahead->guaranteed) {
+            ahead->limit--;
+        }
     }
 }
 

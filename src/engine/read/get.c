@@ -100,8 +100,11 @@ void gb_get_end(struct gb_get *get, int result)
     }
     bool counts = gb_usage_is_get(request->flags);
     bool found = result == GOBLIN_OK || result == GOBLIN_ECANCELED;
-    gb_counters_add(&reader->counters, GB_COUNT_hits, counts && found);
-    gb_counters_add(&reader->counters, GB_COUNT_misses, counts && result == GOBLIN_MISS);
+    if (counts && found) {
+        gb_counters_add(&reader->counters, GB_COUNT_hits, 1);
+    } else if (counts && result == GOBLIN_MISS) {
+        gb_counters_add(&reader->counters, GB_COUNT_misses, 1);
+    }
     if (get->result != NULL) {
         *get->result = result;
     }

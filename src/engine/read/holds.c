@@ -32,7 +32,8 @@ void gb_get_release_hold(struct goblin_reader *reader, uint64_t hold)
         break;
     case GB_HOLD_SMALL: {
         struct gb_get *get = &reader->gets[value];
-        if (--get->small_holds == 0) {
+        get->small_holds--;
+        if (get->small_holds == 0) {
             gb_get_recycle(get);
         }
         break;

@@ -6,7 +6,9 @@
 void gb_limit_begin(struct gb_get *get)
 {
     const uint64_t chunk = get->reader->store->options.first_chunk_bytes;
-    get->ahead.is_running |= gb_limit_starts_closed(get->request);
+    if (gb_limit_starts_closed(get->request)) {
+        get->ahead.is_running = true;
+    }
     if (get->start < get->resident || gb_limit_starts_closed(get->request)) {
         get->limit = get->start;
     } else if (get->end - get->start > chunk + chunk / 2) {

@@ -294,7 +294,10 @@ void gb_reader_free_buffer(struct goblin_reader *reader, unsigned number)
 {
     struct gb_chunk_buffer *buffer = &reader->buffers[number];
     GB_ASSERT(number < reader->buffer_count && buffer->used);
-    if (buffer->slices > 0 && --buffer->slices > 0) {
+    if (buffer->slices > 0) {
+        buffer->slices--;
+    }
+    if (buffer->slices > 0) {
         return;
     }
     if (reader->slice_buffer == number) {

@@ -151,7 +151,8 @@ int gb_scan_next(struct gb_scan *scan, struct gb_keybatch *batch, size_t max_key
 
 void gb_scan_count_skipped(struct gb_scan *scan)
 {
-    if (++scan->skipped == SKIPPED_MAX && atomic_load(&scan->store->expiring)) {
+    scan->skipped++;
+    if (scan->skipped == SKIPPED_MAX && atomic_load(&scan->store->expiring)) {
         atomic_store(&scan->store->expiry.hurried, true);
     }
 }

@@ -35,7 +35,7 @@ struct gb_scan {
 static inline int gb_scan_compare(struct goblin_slice a, struct goblin_slice b)
 {
     int order = memcmp(a.data, b.data, a.len < b.len ? a.len : b.len);
-    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
+    return order != 0 ? order : gb_order_u64(a.len, b.len);
 }
 
 /* Starts a scan of `range`, which is copied. End it with gb_scan_page_fini. Returns 0,

@@ -65,7 +65,9 @@ static void move_root_to(struct gb_scan *scan, size_t last)
     struct gb_scan_page *page = &scan->page;
     swap_keys(page, 0, last);
     for (size_t i = 0, child = 1; child < last; i = child, child = 2 * i + 1) {
-        child += child + 1 < last && precedes(scan, key_at(page, child), key_at(page, child + 1));
+        if (child + 1 < last && precedes(scan, key_at(page, child), key_at(page, child + 1))) {
+            child++;
+        }
         if (!precedes(scan, key_at(page, i), key_at(page, child))) {
             break;
         }

@@ -135,7 +135,9 @@ static void on_entry_done(void *arg, int result, const struct goblin_info *info)
     GB_DEV_ASSERT(!entry->ended && (!entry->started || entry->scan->active > 0));
     entry->result = result;
     entry->ended = true;
-    entry->scan->active -= entry->started;
+    if (entry->started) {
+        entry->scan->active--;
+    }
 }
 
 static uint32_t remaining(const struct batch *batch)
@@ -421,7 +423,9 @@ static int deliver_next(struct gb_value_scan *scan, struct batch *batch)
     }
     drop_plan(entry);
     batch->next++;
-    scan->left -= entry->delivered;
+    if (entry->delivered) {
+        scan->left--;
+    }
     if (!entry->delivered) {
         gb_scan_count_skipped(&scan->scan);
     }

@@ -248,8 +248,11 @@ static bool choose_destination(struct gb_get *get, struct gb_piece *piece, uint3
         }
     }
     bool use_slice = piece->to >= get->end && piece->len <= reader->buffer_bytes / SLICES_MIN;
-    piece->data = use_slice ? gb_reader_alloc_slice(reader, piece->len, &piece->buffer)
-                            : gb_reader_alloc_buffer(reader, &piece->buffer);
+    if (use_slice) {
+        piece->data = gb_reader_alloc_slice(reader, piece->len, &piece->buffer);
+    } else {
+        piece->data = gb_reader_alloc_buffer(reader, &piece->buffer);
+    }
     return piece->data != NULL;
 }
 
@@ -304,8 +307,10 @@ static int copy_unwritten(const struct gb_get *get, struct gb_segment *segment, 
                           void *to, uint64_t len, uint64_t need)
 {
     struct gb_lane *lane = &get->reader->store->lanes[segment->lane];
-    return get->result == NULL ? gb_lane_peek(lane, segment, offset, to, (uint32_t)len, need)
-                               : gb_lane_fetch(lane, segment, offset, to, (uint32_t)len, need);
+    if (get->result == NULL) {
+        return gb_lane_peek(lane, segment, offset, to, (uint32_t)len, need);
+    }
+    return gb_lane_fetch(lane, segment, offset, to, (uint32_t)len, need);
 }
 
 /* Verifies a piece that was copied from the lane, by copying its checksums in the same way. Returns
@@ -438,8 +443,10 @@ static int plan_piece(struct gb_get *get, const struct extent_view *view, struct
         return 0;
     }
     uint32_t alignment = gb_store_drive(get->reader->store, view->segment)->alignment.memory;
-    return choose_destination(get, piece, alignment) ? read_piece(get, view, piece, with_checksums)
-                                                     : 1;
+    if (!choose_destination(get, piece, alignment)) {
+        return 1;
+    }
+    return read_piece(get, view, piece, with_checksums);
 }
 
 /* Returns whether further reads must wait for the first piece of a long tail. That piece is read
@@ -598,7 +605,13 @@ bool gb_tail_retry(struct gb_get *get, struct gb_piece *piece)
     }
     bool window_failed = piece->window != NULL && piece->window->result < 0;
     int rc = window_failed ? start_window(get, piece->window, piece->segment) : 0;
-    return rc == 0 && (piece->result >= 0 || start_piece(get, piece) == 0);
+    if (rc != 0) {
+        return false;
+    }
+    if (piece->result >= 0) {
+        return true;
+    }
+    return start_piece(get, piece) == 0;
 }
 
 void gb_tail_release(struct gb_get *get, struct gb_piece *piece, bool keep_buffer)

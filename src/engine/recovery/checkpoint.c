@@ -344,7 +344,9 @@ static void remove_older_copies(const struct output *output)
         const struct gb_drive *drive = &store->drives[i];
         bool written = false;
         for (unsigned c = 0; c < output->copy_count; c++) {
-            written |= output->copies[c].drive == drive;
+            if (output->copies[c].drive == drive) {
+                written = true;
+            }
         }
         char path[4096];
         if (!written && !drive->missing && gb_checkpoint_path(drive, "", path, sizeof(path)) == 0) {
@@ -409,7 +411,9 @@ static int write_locked(struct goblin *store, enum gb_checkpoint_kind kind)
     if (rc >= 0) {
         uint64_t copies = 0;
         for (unsigned i = 0; i < output.copy_count; i++) {
-            copies += output.copies[i].error >= 0;
+            if (output.copies[i].error >= 0) {
+                copies++;
+            }
         }
         atomic_store(&store->checkpoint_bytes, copies * output.offset);
         gb_counters_add_shared(&store->counters, GB_COUNT_checkpoints, 1);

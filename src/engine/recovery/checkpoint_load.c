@@ -157,7 +157,9 @@ static void note_if_lost(struct gb_segments *segments, uint64_t place)
 {
     if (gb_place_slot(place) < segments->count) {
         struct gb_segment *segment = gb_segment_at(segments, place);
-        segment->at_open.live_in_checkpoint |= segment->at_open.header_error < 0;
+        if (segment->at_open.header_error < 0) {
+            segment->at_open.live_in_checkpoint = true;
+        }
     }
 }
 
@@ -176,7 +178,9 @@ static int load_object(struct input *input, struct gb_entry *entry)
     }
     if (!input->covered[gb_place_slot(entry->place)]) {
         struct gb_segment *segment = gb_segment_at(&input->store->segments, entry->place);
-        segment->at_open.live_in_checkpoint |= segment->status == GB_SEGMENT_SEALED;
+        if (segment->status == GB_SEGMENT_SEALED) {
+            segment->at_open.live_in_checkpoint = true;
+        }
         (void)gb_losses_count_object(input->store, gb_place_slot(entry->place));
         return 0; /* its segment is gone or will be replayed */
     }
@@ -370,8 +374,13 @@ int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact, int *un
          * pass through an odd epoch together before anything is written, so that epoch does not
          * count. */
         uint64_t reached = gb_drives_epoch_reached(store->drives, store->drive_count);
-        *exact |= input.head.clean &&
-                  input.head.epoch + (store->drive_count > 1 && reached % 2 == 1) >= reached;
+        uint64_t exact_until = input.head.epoch;
+        if (store->drive_count > 1 && reached % 2 == 1) {
+            exact_until++;
+        }
+        if (input.head.clean && exact_until >= reached) {
+            *exact = true;
+        }
     }
     close_input(&input);
     free(input.body);

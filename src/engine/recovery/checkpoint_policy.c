@@ -53,7 +53,10 @@ bool gb_checkpoint_is_due(struct goblin *store, uint64_t log_bytes, uint64_t seq
 static void note_if_read(void *arg, const struct gb_item *item, double weight)
 {
     (void)weight;
-    *(bool *)arg |= gb_heat_stored(atomic_load(&item->accesses)) > 0;
+    bool *any_read = arg;
+    if (gb_heat_stored(atomic_load(&item->accesses)) > 0) {
+        *any_read = true;
+    }
 }
 
 bool gb_checkpoint_saves_reads(struct goblin *store, uint64_t log_bytes)
@@ -141,7 +144,9 @@ void gb_checkpoint_reserve_space(struct goblin *store)
     unsigned copies = 0;
     for (unsigned i = 0; i < store->drive_count; i++) {
         const struct gb_drive *drive = &store->drives[i];
-        copies += !drive->missing;
+        if (!drive->missing) {
+            copies++;
+        }
         uint64_t slots = slots_for(store, drive, store->cleaning.checkpoint_estimate_bytes);
         if (!drive->missing && copies <= GB_CHECKPOINT_COPIES) {
             gb_segments_park(segments, i, (uint32_t)gb_min(slots, drive->identity.slot_count / 2),
@@ -162,8 +167,12 @@ static bool count_file(void *arg, struct gb_segment *segment)
     struct file_scan *scan = arg;
     bool has_no_file = segment->status == GB_SEGMENT_PARKED ||
                        (segment->status == GB_SEGMENT_FREE && segment->file == NULL);
-    scan->files += segment->drive == scan->drive && !has_no_file;
-    scan->failing |= gb_segment_is_out_of_use(segment) || atomic_load(&segment->health.failing);
+    if (segment->drive == scan->drive && !has_no_file) {
+        scan->files++;
+    }
+    if (gb_segment_is_out_of_use(segment) || atomic_load(&segment->health.failing)) {
+        scan->failing = true;
+    }
     return false;
 }
 

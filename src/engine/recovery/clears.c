@@ -53,7 +53,9 @@ void gb_clears_note(struct gb_clears *clears, struct goblin *store, unsigned lan
                     const struct gb_record *record)
 {
     struct gb_lane_clear *clear = &clears->lanes[lane];
-    clear->objects += record->type == GB_RECORD_PUT;
+    if (record->type == GB_RECORD_PUT) {
+        clear->objects++;
+    }
     clears->ends[lane] = gb_max(clears->ends[lane], record->sequence);
     if (record->type == GB_RECORD_CLEAR) {
         clears->last = gb_max(clears->last, record->sequence);
@@ -88,7 +90,9 @@ void gb_clears_finish(struct gb_clears *clears, struct goblin *store)
     (void)gb_clears_apply(clears, store);
     bool may_be_torn = false;
     for (unsigned i = 0; i < store->lane_count; i++) {
-        may_be_torn |= store->checkpoint_sequence < clears->last && reaches(clears, i);
+        if (store->checkpoint_sequence < clears->last && reaches(clears, i)) {
+            may_be_torn = true;
+        }
     }
     if (may_be_torn && gb_catalog_count(store) > 0) {
         store->cleared.torn.sequence = clears->last;

@@ -91,7 +91,10 @@ static int load_shadows(struct goblin *store, const struct gb_drive *drive)
         store->pending.blocks.old_last_saved = gb_load_le64(table + GB_SAVED_LAST_AT);
     }
     store->io->ops->file_close(source.file);
-    return rc < 0 ? rc : n == 0 || memcmp(table, empty_table, sizeof(table)) != 0;
+    if (rc < 0) {
+        return rc;
+    }
+    return n == 0 || memcmp(table, empty_table, sizeof(table)) != 0;
 }
 
 /* Cuts the range before its first record that does not verify. */
@@ -246,7 +249,9 @@ int gb_completion_load(struct goblin *store)
         if (rc < 0) {
             return rc;
         }
-        store->pending.blocks.has_old_shadows |= rc > 0;
+        if (rc > 0) {
+            store->pending.blocks.has_old_shadows = true;
+        }
     }
     for (uint32_t i = 0; i < store->segments.count; i++) {
         struct gb_segment *segment = &store->segments.table[i];

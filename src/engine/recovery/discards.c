@@ -75,18 +75,27 @@ void gb_discards_report(struct goblin *store, const struct gb_discards *list)
         bool torn = gb_discard_may_be_torn(discard, gb_store_drive(store, segment));
         const char *kind = torn ? "torn or damaged" : "damaged";
         /* A torn record is not damage: a crash can tear a write that was never acknowledged. */
-        gb_counters_add_shared(&store->counters, GB_COUNT_damage_at_open, reverts && !torn);
-        if (reverts && count++ < LINES_MAX) {
-            gb_store_log(store, GOBLIN_LOG_WARN,
-                         "segment %u, offset %llu: a %s record is discarded, so an older value of "
-                         "its key %s served; goblin check lists such keys",
-                         list->slot, (unsigned long long)discard->entry.place, kind,
-                         discard->verified ? "is" : "may be");
-        } else if (!reverts && may_be_lost(store, discard) && lost++ < LINES_MAX) {
-            gb_store_log(store, GOBLIN_LOG_WARN,
-                         "segment %u, offset %llu: a %s value is discarded: its key is "
-                         "lost, unless it had been deleted or was never synced",
-                         list->slot, (unsigned long long)discard->entry.place, kind);
+        if (reverts && !torn) {
+            gb_counters_add_shared(&store->counters, GB_COUNT_damage_at_open, 1);
+        }
+        if (reverts) {
+            count++;
+            if (count <= LINES_MAX) {
+                gb_store_log(
+                    store, GOBLIN_LOG_WARN,
+                    "segment %u, offset %llu: a %s record is discarded, so an older value of "
+                    "its key %s served; goblin check lists such keys",
+                    list->slot, (unsigned long long)discard->entry.place, kind,
+                    discard->verified ? "is" : "may be");
+            }
+        } else if (may_be_lost(store, discard)) {
+            lost++;
+            if (lost <= LINES_MAX) {
+                gb_store_log(store, GOBLIN_LOG_WARN,
+                             "segment %u, offset %llu: a %s value is discarded: its key is "
+                             "lost, unless it had been deleted or was never synced",
+                             list->slot, (unsigned long long)discard->entry.place, kind);
+            }
         }
     }
     if (count > LINES_MAX) {
@@ -124,7 +133,9 @@ void gb_discards_persist(struct goblin *store, const struct gb_discards *list)
         const struct gb_entry *entry = &list->discard.entry;
         if (list->discard.verified && entry->record.extent_count > 0 &&
             entry->record.expires_ms != 0) {
-            appended |= supersede(store, entry);
+            if (supersede(store, entry)) {
+                appended = true;
+            }
         }
     }
     int rc = appended ? goblin_sync(store) : 0;

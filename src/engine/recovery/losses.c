@@ -101,14 +101,18 @@ void gb_losses_count_segments(struct goblin *store, bool exact)
     uint64_t objects = 0;
     uint64_t unknown_losses = 0;
     for (unsigned i = 0; !exact && i < store->drive_count; i++) {
-        unknown_losses +=
-            find_removed_files(store, &store->drives[i]) + store->drives[i].newly_lost;
+        unknown_losses += find_removed_files(store, &store->drives[i]);
+        if (store->drives[i].newly_lost) {
+            unknown_losses++;
+        }
     }
     for (uint32_t i = 0; i < store->segments.count; i++) {
         const struct gb_segment *segment = &store->segments.table[i];
         objects += segment->at_open.contents_lost ? segment->at_open.missing_objects : 0;
-        unknown_losses += (segment->at_open.contents_lost || segment->at_open.header_error < 0) &&
-                          segment->at_open.missing_objects == 0;
+        if ((segment->at_open.contents_lost || segment->at_open.header_error < 0) &&
+            segment->at_open.missing_objects == 0) {
+            unknown_losses++;
+        }
     }
     gb_counters_add_shared(&store->counters, GB_COUNT_left_drive, objects);
     gb_counters_add_shared(&store->counters, GB_COUNT_damage_at_open, unknown_losses);
@@ -137,7 +141,9 @@ static bool has_lost_buffered_changes(const struct goblin *store)
         }
         may_be_next = false;
         for (unsigned k = 0; k < store->drive_count; k++) {
-            may_be_next |= gb_identity_absent(&store->drives[k].identity, i);
+            if (gb_identity_absent(&store->drives[k].identity, i)) {
+                may_be_next = true;
+            }
         }
     }
     return false;
@@ -167,7 +173,9 @@ void gb_losses_drop_outdated(struct goblin *store, bool exact)
     for (unsigned i = 0; i < store->lane_count; i++) {
         scan.lanes[i] =
             !exact && (gb_losses_affect_lane(store, i) || has_lost_buffered_changes(store));
-        lanes += scan.lanes[i];
+        if (scan.lanes[i]) {
+            lanes++;
+        }
     }
     if (lanes == 0) {
         return;

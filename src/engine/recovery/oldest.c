@@ -95,7 +95,9 @@ static void note_if_older(void *arg, struct gb_locked *locked, struct gb_item *i
 {
     (void)locked;
     struct older *older = arg;
-    older->exists |= atomic_load(&item->sequence) <= older->sequence;
+    if (atomic_load(&item->sequence) <= older->sequence) {
+        older->exists = true;
+    }
 }
 
 /* A cache that cannot move the older objects, as on a failing drive, evicts them too. */
@@ -147,7 +149,10 @@ int gb_oldest_evict_for_reserves(struct goblin *store)
     }
     if (!leaves_buffers(store)) {
         gb_catalog_compact(store);
-        while (!leaves_buffers(store) && gb_oldest_evict(store)) {
+        while (!leaves_buffers(store)) {
+            if (!gb_oldest_evict(store)) {
+                break;
+            }
         }
         (void)gb_residency_shrink(store, 0, UINT64_MAX);
     }

@@ -527,7 +527,7 @@ static int compare_generations(const void *a, const void *b)
 {
     const struct gb_segment *x = *(struct gb_segment *const *)a;
     const struct gb_segment *y = *(struct gb_segment *const *)b;
-    return (x->generation > y->generation) - (x->generation < y->generation);
+    return gb_order_u64(x->generation, y->generation);
 }
 
 /* Returns whether all segments in which the checkpoint lists objects are covered or gone, so that
@@ -537,8 +537,10 @@ static bool covers_its_objects(const struct gb_segments *segments, const bool *c
     bool all = true;
     for (uint32_t i = 0; i < segments->count; i++) {
         const struct gb_segment *segment = &segments->table[i];
-        all &= covered[i] || !segment->at_open.live_in_checkpoint ||
-               segment->status != GB_SEGMENT_SEALED;
+        if (!covered[i] && segment->at_open.live_in_checkpoint &&
+            segment->status == GB_SEGMENT_SEALED) {
+            all = false;
+        }
     }
     return all;
 }
@@ -708,7 +710,9 @@ static bool log_may_have_unindexed(const struct goblin *store)
     bool unindexed =
         store->options.mode == GOBLIN_MODE_CACHE && segments->free_count < segments->count;
     for (uint32_t i = 0; i < segments->count; i++) {
-        unindexed |= gb_segment_is_out_of_use(&segments->table[i]);
+        if (gb_segment_is_out_of_use(&segments->table[i])) {
+            unindexed = true;
+        }
     }
     return unindexed;
 }
@@ -717,7 +721,9 @@ static uint32_t count_free_segments(const struct gb_segments *segments)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < segments->count; i++) {
-        count += segments->table[i].status == GB_SEGMENT_FREE;
+        if (segments->table[i].status == GB_SEGMENT_FREE) {
+            count++;
+        }
     }
     return count;
 }

@@ -120,8 +120,9 @@ static int build_filter(struct goblin *store, struct gb_remaining_log log, int64
 static void drop_item(struct goblin *store, struct gb_locked *locked, const struct gb_item *item)
 {
     GB_DEV_ASSERT(store->options.mode == GOBLIN_MODE_CACHE);
-    gb_counters_add_shared(&store->counters, GB_COUNT_left_expired,
-                           gb_store_forget_locked(store, locked, item));
+    if (gb_store_forget_locked(store, locked, item)) {
+        gb_counters_add_shared(&store->counters, GB_COUNT_left_expired, 1);
+    }
 }
 
 static void drop_if_final(void *arg, struct gb_locked *locked, struct gb_item *item)

@@ -114,9 +114,14 @@ void gb_resume_if_stalled(struct goblin *store)
     bool listed = false;
     for (unsigned i = 0; i < lanes; i++) {
         resumptions[i] = reopen_newest(store, i);
-        listed |= resumptions[i].end > 0 && resumptions[i].segment->at_open.in_checkpoint;
+        if (resumptions[i].end > 0 && resumptions[i].segment->at_open.in_checkpoint) {
+            listed = true;
+        }
     }
-    bool stays_listed = listed && gb_checkpoint_write(store, GB_CHECKPOINT_RUNNING) < 0;
+    bool stays_listed = false;
+    if (listed) {
+        stays_listed = gb_checkpoint_write(store, GB_CHECKPOINT_RUNNING) < 0;
+    }
     for (unsigned i = 0; i < lanes; i++) {
         /* If the new checkpoint failed, seal the segments that the old one lists again. */
         const struct resumption *resumption = &resumptions[i];
@@ -176,7 +181,9 @@ bool gb_resume_after_errors(struct goblin *store)
         if (segment != NULL && was_interrupted(store, segment) &&
             gb_backoff_is_due(&segment->cleaning.rewrite, now_ms)) {
             gb_backoff_extend(&segment->cleaning.rewrite, now_ms);
-            resumed |= resume_interrupted(store, segment);
+            if (resume_interrupted(store, segment)) {
+                resumed = true;
+            }
         }
     }
     return resumed;

@@ -158,8 +158,12 @@ void gb_run_state_begin(struct goblin *store)
     bool packed = store->options.index == GOBLIN_INDEX_PACKED;
     bool must_sync = memory_bytes != store->state.memory_bytes || packed != store->state.packed ||
                      store->state.copied;
-    must_sync |= end_last_run(store);
-    must_sync |= update_clock_at_open(store);
+    if (end_last_run(store)) {
+        must_sync = true;
+    }
+    if (update_clock_at_open(store)) {
+        must_sync = true;
+    }
     store->state.memory_bytes = memory_bytes;
     store->state.packed = packed;
     if (gb_catalog_count(store) == 0) {

@@ -133,7 +133,9 @@ static int add_change(struct gb_unwritten *list, uint64_t hash, uint64_t sequenc
         return -ENOMEM;
     }
     struct change *slot = take_slot(list->table, list->slots, hash);
-    list->count += slot->sequence == 0;
+    if (slot->sequence == 0) {
+        list->count++;
+    }
     *slot = (struct change){hash, gb_max(slot->sequence, sequence)};
     GB_DEV_ASSERT(list->count <= list->slots / 4 * 3);
     return 0;
@@ -190,8 +192,11 @@ static int parse_entries(struct goblin *store, const unsigned char *bytes, size_
             *watermark =
                 store->options.mode == GOBLIN_MODE_CACHE ? gb_max(*watermark, sequence) : 0;
         } else if (!store->closed_cleanly && sequence > store->checkpoint_sequence) {
-            list->all |= hash == overflow_hash && !lists_only_evictions(store);
-            list->expiring |= hash == overflow_hash && lists_only_evictions(store);
+            if (hash == overflow_hash && lists_only_evictions(store)) {
+                list->expiring = true;
+            } else if (hash == overflow_hash) {
+                list->all = true;
+            }
             rc = add_change(list, hash, sequence);
             rc = rc < 0 ? rc : append_bytes(&list->sequences, &sequence, sizeof(sequence));
         }
@@ -251,7 +256,9 @@ static void apply_watermarks(struct goblin *store)
             of_replay[segment->lane] = gb_max(of_replay[segment->lane], watermarks[segment->lane]);
             watermarks[segment->lane] = 0;
         }
-        has_evicted |= is_passed && !store->closed_cleanly;
+        if (is_passed && !store->closed_cleanly) {
+            has_evicted = true;
+        }
     }
     for (unsigned lane = 0; lane < store->lane_count; lane++) {
         gb_pending_file_raise(store, lane, watermarks[lane]);
@@ -279,8 +286,12 @@ int gb_unwritten_load(struct goblin *store)
         }
         if (rc < 0 && rc != -ENOENT) {
             /* A watermark may have taken the place of tombstones (gc/hide.c). */
-            list->all |= is_crashed_cache;
-            list->expiring |= store->options.mode == GOBLIN_MODE_VOLATILE && !store->closed_cleanly;
+            if (is_crashed_cache) {
+                list->all = true;
+            }
+            if (store->options.mode == GOBLIN_MODE_VOLATILE && !store->closed_cleanly) {
+                list->expiring = true;
+            }
             gb_store_log(store, GOBLIN_LOG_WARN, "%s/" GB_PENDING_NAME " cannot be read (%s): %s",
                          store->drives[i].dir, goblin_strerror(rc),
                          effect_of_unreadable_list(list));
@@ -375,7 +386,9 @@ int gb_unwritten_drop(struct goblin *store)
         return 0;
     }
     bool overdue = store->options.mode == GOBLIN_MODE_CACHE && gb_run_state_check_downtime(store);
-    list->all |= overdue;
+    if (overdue) {
+        list->all = true;
+    }
     if (list->all || list->expiring || list->count > 0) {
         gb_catalog_walk(store, drop_if_outdated, store);
     }

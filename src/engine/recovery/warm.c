@@ -144,7 +144,7 @@ static int compare_places(const void *a, const void *b)
 {
     const struct candidate *x = a;
     const struct candidate *y = b;
-    return (x->place > y->place) - (x->place < y->place);
+    return gb_order_u64(x->place, y->place);
 }
 
 /* Returns the number of consecutive small objects, from entry `i` of the sorted batch on, that end
@@ -341,7 +341,9 @@ static int warm_batch(struct warming *warming)
         }
         rc = together > 0 ? warm_from_segment(warming, candidate) : 0;
         rc = rc == 0 ? warm_with_get(warming, candidate) : rc;
-        together -= together > 0;
+        if (together > 0) {
+            together--;
+        }
     }
     release_segment(warming);
     return rc < 0 ? rc : 0;

@@ -149,7 +149,9 @@ void gb_resize_count_losses(struct goblin_resize_result *result, struct goblin *
     /* A caller that opens a store as `degraded` or without a drive has accepted that loss. */
     bool accepted = store->options.degraded;
     for (unsigned i = 0; i < store->drive_count; i++) {
-        accepted |= store->drives[i].missing || store->drives[i].newly_lost;
+        if (store->drives[i].missing || store->drives[i].newly_lost) {
+            accepted = true;
+        }
     }
     /* Each loss of unknown size counts as one object. The warning about a store that was copied
      * while open does not count. */
@@ -182,7 +184,9 @@ static uint64_t free_share(const struct gb_plan *plan, const uint64_t ids[], uns
     uint64_t sharers = 1;
     (void)plan->io->ops->free_space(plan->io, plan->dirs[dir].path, &bytes);
     for (unsigned i = 0; i < plan->count; i++) {
-        sharers += i != dir && ids[i] == ids[dir] && plan->dirs[i].new_position != 0;
+        if (i != dir && ids[i] == ids[dir] && plan->dirs[i].new_position != 0) {
+            sharers++;
+        }
     }
     return bytes / sharers;
 }
@@ -255,7 +259,9 @@ static bool removes_drive(const struct gb_plan *plan)
 {
     bool removes = false;
     for (unsigned i = 0; i < plan->count; i++) {
-        removes |= plan->dirs[i].new_position == 0;
+        if (plan->dirs[i].new_position == 0) {
+            removes = true;
+        }
     }
     return removes;
 }

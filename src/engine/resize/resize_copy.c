@@ -221,9 +221,10 @@ static int copy_value(struct copying *copying, const struct gb_item *item,
                       const struct goblin_info *info)
 {
     copying->write_error = 0;
-    return gb_item_form(item) != GB_FORM_EXTENTS && gb_item_size(item) <= SMALL_BYTES
-               ? copy_small(copying, info, gb_place_offset(atomic_load(&item->place)))
-               : copy_large(copying);
+    if (gb_item_form(item) != GB_FORM_EXTENTS && gb_item_size(item) <= SMALL_BYTES) {
+        return copy_small(copying, info, gb_place_offset(atomic_load(&item->place)));
+    }
+    return copy_large(copying);
 }
 
 static void copy_access_count(const struct copying *copying, const struct gb_item *item)
@@ -342,8 +343,12 @@ static int copy_segment(struct copying *copying, struct gb_segment *segment)
     bool sealed = false;
     copying->segment = segment;
     bool tight = copying->copy->to->cleaning.shed.active;
-    int rc = tight ? gb_segment_reader_open_narrow(&copying->payloads, segments, segment)
-                   : gb_segment_reader_open(&copying->payloads, segments, segment);
+    int rc;
+    if (tight) {
+        rc = gb_segment_reader_open_narrow(&copying->payloads, segments, segment);
+    } else {
+        rc = gb_segment_reader_open(&copying->payloads, segments, segment);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -388,7 +393,7 @@ static int compare_generations(const void *a, const void *b)
 {
     uint64_t x = (*(struct gb_segment *const *)a)->generation;
     uint64_t y = (*(struct gb_segment *const *)b)->generation;
-    return (x > y) - (x < y);
+    return gb_order_u64(x, y);
 }
 
 /* Copies all segments, oldest first. `order` is scratch space with an entry for each segment. */

@@ -154,7 +154,9 @@ static bool is_store_file(const char *name)
                                         GB_CHECKPOINT_NAME, (GB_CHECKPOINT_NAME GB_CHECKPOINT_NEW)};
     bool known = strspn(name, "0123456789") == 8 && strcmp(name + 8, ".seg") == 0;
     for (size_t i = 0; i < GB_ARRAY_LEN(names); i++) {
-        known |= strcmp(name, names[i]) == 0;
+        if (strcmp(name, names[i]) == 0) {
+            known = true;
+        }
     }
     return known;
 }

@@ -22,7 +22,10 @@ struct inspect_context {
 /* Counts the directory entries other than the superblock and lost+found. */
 static int count_other_file(void *arg, const char *name)
 {
-    *(unsigned *)arg += strcmp(name, "GOBLIN") != 0 && strcmp(name, "lost+found") != 0;
+    unsigned *count = arg;
+    if (strcmp(name, "GOBLIN") != 0 && strcmp(name, "lost+found") != 0) {
+        (*count)++;
+    }
     return 0;
 }
 
@@ -161,7 +164,9 @@ static bool is_among(const char *dir, const char *const *dirs, size_t count)
 {
     bool found = false;
     for (size_t i = 0; i < count; i++) {
-        found |= strcmp(dirs[i], dir) == 0;
+        if (strcmp(dirs[i], dir) == 0) {
+            found = true;
+        }
     }
     return found;
 }
@@ -225,8 +230,12 @@ static int compare_with_options(const struct inspect_context *context)
     target->mode = wanted_mode(context);
     /* With `caches_only`, only a cache may change its drives, and a volatile store its size. */
     if (!context->options->caches_only) {
-        changes |= target->segment_bytes != 0 && target->segment_bytes != identity->segment_bytes;
-        changes |= target->lanes != 0 && target->lanes != identity->lanes;
+        if (target->segment_bytes != 0 && target->segment_bytes != identity->segment_bytes) {
+            changes = true;
+        }
+        if (target->lanes != 0 && target->lanes != identity->lanes) {
+            changes = true;
+        }
     } else if (identity->mode != GOBLIN_MODE_CACHE && other_drives) {
         return gb_explain_fail(context->error, GOBLIN_EIDENTITY,
                                "%s: the store has %u drive(s), but %zu were given; goblin resize "
@@ -264,9 +273,12 @@ int gb_resize_inspect(struct gb_resize_inspection *inspection, struct gb_io *io,
     const struct inspect_context context = {inspection, io, options, error};
     const struct goblin_options *store = options->store;
     *inspection = (struct gb_resize_inspection){.target = *store};
-    int rc = options->from_dirs != NULL
-                 ? find_drives(&context, options->from_dirs, options->from_dir_count)
-                 : find_drives(&context, store->dirs, store->dir_count);
+    int rc;
+    if (options->from_dirs != NULL) {
+        rc = find_drives(&context, options->from_dirs, options->from_dir_count);
+    } else {
+        rc = find_drives(&context, store->dirs, store->dir_count);
+    }
     for (size_t i = 0; rc >= 0 && i < inspection->from_count; i++) {
         rc = check_drive(&context, i);
     }

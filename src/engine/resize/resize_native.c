@@ -17,7 +17,9 @@ static bool is_interrupted(struct gb_io *io, const char *const *dirs, size_t cou
 {
     bool found = false;
     for (size_t i = 0; i < count; i++) {
-        found |= gb_resize_file_exists(io, dirs[i], GB_RESIZE_NAME);
+        if (gb_resize_file_exists(io, dirs[i], GB_RESIZE_NAME)) {
+            found = true;
+        }
     }
     return found;
 }

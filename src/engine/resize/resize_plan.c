@@ -56,8 +56,11 @@ static struct gb_plan_dir *add_dir(struct gb_plan *plan, const char *path)
     GB_DEV_ASSERT(plan->count < GB_PLAN_DIRS_MAX);
     struct gb_plan_dir *dir = &plan->dirs[plan->count];
     *dir = (struct gb_plan_dir){.path = strdup(path)};
-    plan->count += dir->path != NULL;
-    return dir->path != NULL ? dir : NULL;
+    if (dir->path == NULL) {
+        return NULL;
+    }
+    plan->count++;
+    return dir;
 }
 
 /* Opens and locks the directory's RESIZE file. Returns 0, -EBUSY if another process keeps the lock,

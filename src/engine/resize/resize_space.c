@@ -64,7 +64,12 @@ bool gb_resize_make_space(struct gb_io *io, const struct gb_resize_inspection *i
     gb_reinsertion_stop(store);
     bool removed = false;
     for (unsigned i = 0; i < store->drive_count; i++) {
-        removed |= !store->drives[i].missing && remove_files(store, i);
+        if (store->drives[i].missing) {
+            continue;
+        }
+        if (remove_files(store, i)) {
+            removed = true;
+        }
     }
     struct goblin_resize_result result = {.dropped = 0};
     gb_resize_count_losses(&result, store);

@@ -238,7 +238,9 @@ static int write_object(struct goblin *store, struct goblin_slice key, enum gb_p
     rc = gb_publish(store, &publication);
     gb_lane_unlock(publication.lane);
     free(copy.payload);
-    gb_counters_add_shared(&store->counters, GB_COUNT_admission_written, rc == GOBLIN_OK);
+    if (rc == GOBLIN_OK) {
+        gb_counters_add_shared(&store->counters, GB_COUNT_admission_written, 1);
+    }
     return rc < 0 ? rc : 0;
 }
 

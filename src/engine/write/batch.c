@@ -152,7 +152,9 @@ static int build_members(struct gb_batch *batch)
         struct goblin_change *change = &batch->changes[i];
         member->change = change;
         member->options = gb_batch_options(change);
-        batch->is_ordered |= gb_order_is_wanted(member->options);
+        if (gb_order_is_wanted(member->options)) {
+            batch->is_ordered = true;
+        }
         member->locked.hash = gb_index_hash(batch->store->index, change->key.data, change->key.len);
         member->lane = gb_store_lane(batch->store, change->key.data, change->key.len);
         gb_index_prefetch(batch->store->index, member->locked.hash);

@@ -90,7 +90,9 @@ static void publish_put(struct gb_batch *batch, struct gb_batch_member *member)
         replaced = gb_catalog_set_locked(store, &member->locked, item);
         GB_ASSERT(replaced >= 0); /* it inserts nothing into the hash table */
     }
-    gb_counters_add(counters, GB_COUNT_left_overwritten, replaced > 0);
+    if (replaced > 0) {
+        gb_counters_add(counters, GB_COUNT_left_overwritten, 1);
+    }
     member->change->version = member->record.version;
     gb_counters_add(counters, GB_COUNT_puts, 1);
     gb_counters_add(counters, GB_COUNT_put_bytes, gb_batch_payload_len(member));

@@ -27,7 +27,9 @@ static int append_clears(struct goblin *store, uint64_t serials[GB_LANES_MAX])
         gb_lane_stall_end(&store->lanes[begun]);
         rc = gb_lane_begin(&store->lanes[begun], &appends[begun]);
         gb_lane_stall_begin(&store->lanes[begun]);
-        begun += rc == 0;
+        if (rc == 0) {
+            begun++;
+        }
     }
     /* Commit the records only if all lanes had space; otherwise cancel those that were begun. */
     for (unsigned i = 0; i < begun; i++) {

@@ -73,5 +73,11 @@ int gb_growth_begin_append(struct gb_lane *lane, struct gb_append *append)
         (void)raise_priority(lane->store, append);
     }
     int rc = gb_lane_begin(lane, append);
-    return rc == -ENOSPC && raise_priority(lane->store, append) ? gb_lane_begin(lane, append) : rc;
+    if (rc != -ENOSPC) {
+        return rc;
+    }
+    if (raise_priority(lane->store, append)) {
+        rc = gb_lane_begin(lane, append);
+    }
+    return rc;
 }

@@ -235,7 +235,9 @@ static int update_index(struct goblin *store, struct gb_publication *publication
     }
     if (result == GOBLIN_OK && publication->source_sequence == 0) {
         gb_evict_note_put(&store->evictions, publication->hash, key.len + publication->object_size);
-        gb_counters_add(&publication->lane->counters, GB_COUNT_left_overwritten, old != NULL);
+        if (old != NULL) {
+            gb_counters_add(&publication->lane->counters, GB_COUNT_left_overwritten, 1);
+        }
     }
     gb_index_unlock(&locked);
     return result;
@@ -371,6 +373,22 @@ int gb_would_wait(struct goblin *store)
     return -EAGAIN;
 }
 
+/* Counts one more try of a write. Returns whether the write may still make it. */
+static bool take_try(unsigned *tries)
+{
+    (*tries)++;
+    return *tries <= PURGES_MAX;
+}
+
+/* Waits for an eviction, and returns whether to try again. Only a wait in vain counts as a try. */
+static bool await_eviction_or_retry(struct goblin *store, unsigned *tries)
+{
+    if (gb_key_limit_await(store)) {
+        return true;
+    }
+    return take_try(tries);
+}
+
 bool gb_put_purge_for_retry(struct goblin *store, int *result, unsigned *tries)
 {
     if (*result == GB_MUST_LIST) {
@@ -385,21 +403,31 @@ bool gb_put_purge_for_retry(struct goblin *store, int *result, unsigned *tries)
         }
         bool keys_fit =
             gb_catalog_keys_fit(store, gb_budget_remaining_bytes(store), GB_KEYS_PRESENT);
-        return (!keys_fit && gb_key_limit_await(store)) || (*tries)++ < PURGES_MAX;
+        if (!keys_fit) {
+            return await_eviction_or_retry(store, tries);
+        }
+        return take_try(tries);
     }
     if (*result == GB_MUST_EVICT) {
         /* After a step that has failed, the keys may pass their limit. */
         *result = -ENOMEM;
-        return gb_key_limit_await(store) || (*tries)++ < PURGES_MAX;
+        return await_eviction_or_retry(store, tries);
     }
     if (*result == -ENOMEM && gb_group_clears_sweep_for_write(store)) {
         return true;
     }
     /* Another thread may have finished that sweep since the attempt. */
     bool may_be_swept = *tries == 0 && atomic_load(&store->cleared.last_group_clear) != 0;
-    return *result == -ENOMEM && (*tries)++ < PURGES_MAX &&
-           (gb_budget_stop_warmer(store) || store->purge_expired(store, *tries > 1) ||
-            may_be_swept);
+    if (*result != -ENOMEM) {
+        return false;
+    }
+    if (!take_try(tries)) {
+        return false;
+    }
+    if (gb_budget_stop_warmer(store)) {
+        return true;
+    }
+    return store->purge_expired(store, *tries > 1) || may_be_swept;
 }
 
 /* Applies throttling for a put of `bytes` and locks the lane. With `nowait`, returns false and
@@ -432,11 +460,13 @@ static int put_inline(struct goblin *store, struct gb_publication *publication, 
         return gb_would_wait(store);
     }
     int result = gb_admission_publish(store, publication);
-    gb_counters_add(&lane->counters, result == GOBLIN_OK ? GB_COUNT_puts : GB_COUNT_puts_refused,
-                    result >= 0);
-    gb_counters_add(&lane->counters, GB_COUNT_put_bytes, result == GOBLIN_OK ? size : 0);
-    gb_counters_add(&lane->counters, GB_COUNT_put_key_bytes,
-                    result == GOBLIN_OK ? record->key_len : 0);
+    if (result == GOBLIN_OK) {
+        gb_counters_add(&lane->counters, GB_COUNT_puts, 1);
+        gb_counters_add(&lane->counters, GB_COUNT_put_bytes, size);
+        gb_counters_add(&lane->counters, GB_COUNT_put_key_bytes, record->key_len);
+    } else if (result >= 0) {
+        gb_counters_add(&lane->counters, GB_COUNT_puts_refused, 1);
+    }
     gb_lane_unlock(lane);
     if (version != NULL) {
         *version = publication->version;
@@ -468,8 +498,10 @@ int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_s
     }
     uint64_t size = options->meta.len + value.len;
     if (size > gb_lane_inline_max(store)) {
-        return options->nowait ? gb_would_wait(store)
-                               : gb_put_streamed(store, key, value, options, version);
+        if (options->nowait) {
+            return gb_would_wait(store);
+        }
+        return gb_put_streamed(store, key, value, options, version);
     }
     uint64_t hash = gb_index_hash(store->index, key.data, key.len);
     gb_catalog_prefetch(store, hash, key);

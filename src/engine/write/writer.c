@@ -309,6 +309,28 @@ static void note_unsafe_extents(const struct goblin_writer *writer)
     }
 }
 
+/* Lets a value that replaces other objects use the reserves of disk space and index memory. */
+static void allow_reserves(struct goblin *store, struct gb_publication *publication, bool extents)
+{
+    publication->append.priority = extents ? GB_PRIORITY_REWRITE : GB_PRIORITY_SHRINK;
+    if (publication->index_memory == -ENOMEM) {
+        publication->index_memory = gb_catalog_overdraw(store, 1);
+    }
+}
+
+/* Counts a put that ended with `result`. The caller holds the lane's lock. */
+static void count_put(const struct goblin_writer *writer, int result)
+{
+    struct gb_lane *lane = writer->lane;
+    if (result == GOBLIN_OK) {
+        gb_counters_add(&lane->counters, GB_COUNT_puts, 1);
+        gb_counters_add(&lane->counters, GB_COUNT_put_bytes, writer->payload_len);
+        gb_counters_add(&lane->counters, GB_COUNT_put_key_bytes, writer->key_len);
+    } else if (result >= 0) {
+        gb_counters_add(&lane->counters, GB_COUNT_puts_refused, 1);
+    }
+}
+
 /* Appends the PUT record, with the list of extents or else with the value itself, and waits for the
  * requested durability. Returns an enum goblin_answer or an error. */
 static int publish_value(struct goblin_writer *writer, bool extents, uint64_t *version)
@@ -347,28 +369,24 @@ static int publish_value(struct goblin_writer *writer, bool extents, uint64_t *v
                                                                  : writer->payload_len},
     };
     if (writer->replaces == GB_WRITER_REPLACES_OTHERS) {
-        publication.append.priority = extents ? GB_PRIORITY_REWRITE : GB_PRIORITY_SHRINK;
-        if (publication.index_memory == -ENOMEM) {
-            publication.index_memory = gb_catalog_overdraw(store, 1);
-        }
+        allow_reserves(store, &publication, extents);
     }
     gb_lane_lock(lane);
-    int result =
-        extents ? gb_publish(store, &publication) : gb_admission_publish(store, &publication);
-    gb_counters_add(&lane->counters, result == GOBLIN_OK ? GB_COUNT_puts : GB_COUNT_puts_refused,
-                    result >= 0);
-    gb_counters_add(&lane->counters, GB_COUNT_put_bytes,
-                    result == GOBLIN_OK ? writer->payload_len : 0);
-    gb_counters_add(&lane->counters, GB_COUNT_put_key_bytes,
-                    result == GOBLIN_OK ? writer->key_len : 0);
+    int result;
+    if (extents) {
+        result = gb_publish(store, &publication);
+    } else {
+        result = gb_admission_publish(store, &publication);
+    }
+    count_put(writer, result);
     note_unsafe_extents(writer);
     gb_lane_unlock(lane);
     *version = publication.version;
-    int rc = 0;
-    if (result == GOBLIN_OK) {
-        rc = gb_make_durable(store, lane, publication.serial, writer->options.durability);
+    if (result != GOBLIN_OK) {
+        return result;
     }
-    if (result == GOBLIN_OK && rc >= 0 && gb_order_is_wanted(&writer->options)) {
+    int rc = gb_make_durable(store, lane, publication.serial, writer->options.durability);
+    if (rc >= 0 && gb_order_is_wanted(&writer->options)) {
         rc = gb_order_finish(store, writer->options.durability, false);
     }
     return rc < 0 ? rc : result;

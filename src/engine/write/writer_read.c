@@ -77,8 +77,12 @@ static int fetch_range(struct goblin_writer *writer, uint64_t at, uint64_t end,
     uint64_t from = gb_align_down(at - start, GB_UNIT);
     *out =
         (struct range){buffer, from, gb_min(gb_align_up(end - start, GB_UNIT), from + STEP_BYTES)};
-    int rc = number < writer->extent_count ? read_closed(writer, &extent, out, buffer)
-                                           : read_open(writer, out, buffer);
+    int rc;
+    if (number < writer->extent_count) {
+        rc = read_closed(writer, &extent, out, buffer);
+    } else {
+        rc = read_open(writer, out, buffer);
+    }
     out->at += start;
     out->until += start;
     return rc;

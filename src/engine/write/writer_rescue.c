@@ -83,7 +83,11 @@ static int copy_to_carrier(const struct goblin_writer *writer, struct goblin_wri
             bytes = buffer;
             *lost = rc < 0;
         }
-        rc = rc == 0 ? goblin_writer_write(carrier, bytes, until - at) : report_loss(writer, rc);
+        if (rc == 0) {
+            rc = goblin_writer_write(carrier, bytes, until - at);
+        } else {
+            rc = report_loss(writer, rc);
+        }
         rc = rc == GOBLIN_OK ? 0 : rc;
     }
     return rc;
@@ -145,9 +149,10 @@ int gb_writer_rescue(struct goblin_writer *writer)
     unsigned tries = GB_DRIVE_FAILURES_MAX * store->drive_count;
     bool lost = false;
     (void)pthread_mutex_lock(&store->rescue_lock);
-    do {
+    rc = try_rescue(writer, buffer, &lost);
+    for (; rc == -EIO && !lost && tries > 0; tries--) {
         rc = try_rescue(writer, buffer, &lost);
-    } while (rc == -EIO && !lost && tries-- > 0);
+    }
     (void)pthread_mutex_unlock(&store->rescue_lock);
     free(buffer);
     if (rc == 0) {
