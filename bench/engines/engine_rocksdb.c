@@ -69,6 +69,11 @@ static const char load_tuning[] =
            "level0_file_num_compaction_trigger=256;level0_slowdown_writes_trigger=512;"
            "level0_stop_writes_trigger=1024";
 
+/* For the tuned configuration with blob files, if the release has it: a put appends a large value
+ * to a blob file itself, instead of copying it through a memtable. */
+static const char direct_blob_writes[] =
+    "enable_blob_direct_write=true;allow_concurrent_memtable_write=false";
+
 /* Flags that select a configuration. */
 enum { PLAIN = 0, BLOB = 1, CACHED = 2, FILTERS = 4, TUNED = 8 };
 
@@ -184,6 +189,9 @@ static void rocksdb_set_options(struct rocksdb *rocksdb, const struct gb_engine_
     if (rocksdb->tuned) {
         rocksdb->base.tuning = rocksdb->blob || config->disk_bytes ? tuning : load_tuning;
         rocksdb->base.overrides = config->rocksdb_options;
+    }
+    if (rocksdb->tuned && rocksdb->blob) {
+        gb_rocksdb_db_try_options(&rocksdb->base, direct_blob_writes);
     }
     if (config->disk_bytes) {
         rocksdb_set_bounded(rocksdb);

@@ -85,6 +85,12 @@ static int apply_options(struct gb_rocksdb_db *rocks, const char *settings,
     return convert_error(rocks, text, error);
 }
 
+void gb_rocksdb_db_try_options(struct gb_rocksdb_db *rocks, const char *settings)
+{
+    struct goblin_error ignored;
+    (void)apply_options(rocks, settings, &ignored);
+}
+
 int gb_rocksdb_db_open(struct gb_rocksdb_db *rocks, const char *dir, struct goblin_error *error)
 {
     rocks->api.options_set_block_based_table_factory(rocks->options, rocks->table);

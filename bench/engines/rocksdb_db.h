@@ -34,6 +34,10 @@ struct gb_rocksdb_db {
 int gb_rocksdb_db_init(struct gb_rocksdb_db *rocks, enum gb_rocksdb_use use, const char *library,
                        struct goblin_error *error);
 
+/* Applies an option string that only some releases of RocksDB know. A release that rejects any part
+ * of the string keeps all its options as they were. */
+void gb_rocksdb_db_try_options(struct gb_rocksdb_db *rocks, const char *settings);
+
 /* Applies `tuning` and `overrides`, and opens the database in `dir`. Errors: -EIO, with RocksDB's
  * message. */
 int gb_rocksdb_db_open(struct gb_rocksdb_db *rocks, const char *dir, struct goblin_error *error);

@@ -11,8 +11,9 @@ MIB = 1 << 20
 GIB = 1 << 30
 FULL_SIZE_DISK_GIB = 73  # one engine's files, which peak at 71 GiB, and reads.csv
 LINK_MIB_S = 937e6 / 8 / MIB
-ENGINES = ("goblin", "goblin-fixed", "rocksdb", "rocksdb-tuned")
-PAIRS = (("goblin", "rocksdb-tuned"), ("goblin", "rocksdb"), ("goblin-fixed", "rocksdb"))
+ENGINES = ("goblin", "goblin-fixed", "rocksdb", "rocksdb-tuned", "rocksdb-blob-tuned")
+PAIRS = (("goblin", "rocksdb-tuned"), ("goblin", "rocksdb-blob-tuned"),
+         ("goblin", "rocksdb"), ("goblin-fixed", "rocksdb"))
 PLOTS = {"latency_cdf.svg": "Latency distributions", "throughput.svg": "Throughput over time",
          "link.svg": "Throughput through an ideal link"}
 
