@@ -195,7 +195,9 @@ static int churn_wait_for_writes(struct gb_churn *churn, size_t i, struct goblin
     int rc = churn_run_order(churn, i, &order, "settle", &reply, error);
     if (rc == 0) {
         churn->outcomes[i].settle_seconds += churn->workers[i].churn->settle_seconds;
-        churn->outcomes[i].unsettled |= !churn->workers[i].churn->quiet;
+        if (!churn->workers[i].churn->quiet) {
+            churn->outcomes[i].unsettled = true;
+        }
         churn->outcomes[i].disk_bytes = churn_sample_disk_usage(churn, i);
     }
     return rc;
@@ -244,7 +246,8 @@ static int churn_fill_and_age(struct gb_churn *churn, size_t i, struct goblin_er
 static uint64_t round_seconds(const struct gb_churn_options *options, uint64_t seconds,
                               uint64_t round)
 {
-    return seconds / options->rounds + (round < seconds % options->rounds);
+    const uint64_t share = seconds / options->rounds;
+    return round < seconds % options->rounds ? share + 1 : share;
 }
 
 /* Runs one round of engine i. The bytes written are counted from the start of the busy phase until

@@ -27,7 +27,9 @@ static void on_probe_done(struct gb_cbench_request *request, int status, size_t 
     struct probe *probe = (struct probe *)request;
     if (probe->succeeded_ns == 0) {
         probe->succeeded_ns = status == GOBLIN_OK ? gb_now_ns() : 0;
-        probe->failed += status < 0;
+        if (status < 0) {
+            probe->failed++;
+        }
     }
 }
 
@@ -51,7 +53,9 @@ static int send_until_success(const struct gb_cbench_nodes *nodes, unsigned id,
     int64_t until_ns = due_ns + TIMEOUT_NS;
     while (probe->succeeded_ns == 0 && due_ns < until_ns && !gb_interrupt_seen()) {
         if (gb_now_ns() >= due_ns) {
-            probe->failed += nodes->system->submit(connection, &probe->request) < 0;
+            if (nodes->system->submit(connection, &probe->request) < 0) {
+                probe->failed++;
+            }
             due_ns = gb_now_ns() + INTERVAL_NS;
         }
         nodes->system->poll(connection, 1);

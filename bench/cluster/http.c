@@ -96,8 +96,11 @@ int gb_cbench_http_wait_applied(const struct gb_cbench_nodes *nodes, unsigned id
     int rc = 0;
     /* Reads are linearizable, so even a miss shows that the node has applied all earlier writes. */
     while (gb_cbench_http(id, "GET /absent", (struct goblin_slice){NULL, 0}, response, error) !=
-               404 &&
-           (rc = gb_cbench_nodes_check(nodes, error)) == 0) {
+           404) {
+        rc = gb_cbench_nodes_check(nodes, error);
+        if (rc != 0) {
+            break;
+        }
         if (gb_now_ns() > until_ns) {
             return gb_explain_fail(error, -ETIMEDOUT, "node %u does not catch up", id);
         }

@@ -84,7 +84,9 @@ static void send_next(struct client *client, int64_t now_ns)
     client->sent_ns = now_ns;
     int rc = load->system->submit(load->connection, &client->request);
     client->request.key = (struct goblin_slice){NULL, 0};
-    load->in_flight += rc >= 0;
+    if (rc >= 0) {
+        load->in_flight++;
+    }
     load->submit_error = rc < 0 ? rc : load->submit_error;
 }
 

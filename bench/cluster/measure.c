@@ -77,15 +77,17 @@ static void init_groups(struct run *run, unsigned clients)
     bool reads = which != GB_CBENCH_WRITE && which != GB_CBENCH_DELETE;
     bool writes = which != GB_CBENCH_LEADER_READ && which != GB_CBENCH_FOLLOWER_READ;
     unsigned share = reads && writes ? clients / 2 : clients;
+    unsigned writers = low ? GB_CBENCH_LOW_WRITERS : share;
+    unsigned readers = low ? LOW_READERS : share;
     run->groups[WRITERS] = (struct gb_cbench_group){
         .verb = which == GB_CBENCH_DELETE ? GB_CBENCH_REMOVE : GB_CBENCH_PUT,
-        .clients = writes * (low ? GB_CBENCH_LOW_WRITERS : share),
+        .clients = writes ? writers : 0,
         .in_order = which == GB_CBENCH_DELETE,
         .keys = run->nodes->options->keys,
     };
     run->groups[READERS] = (struct gb_cbench_group){
         .verb = which == GB_CBENCH_FOLLOWER_READ ? GB_CBENCH_GET_STALE : GB_CBENCH_GET,
-        .clients = reads * (low ? LOW_READERS : share),
+        .clients = reads ? readers : 0,
         .absent = which == GB_CBENCH_READ_ABSENT,
         .keys = run->nodes->options->keys,
     };
@@ -139,8 +141,11 @@ static int warm_up_and_measure(struct run *run, unsigned clients, struct goblin_
         nodes, run->row.case_id == GB_CBENCH_FOLLOWER_READ ? nodes->near_id : nodes->leader, error);
     init_groups(run, clients);
     int rc = run->connection != NULL ? apply_load(run, duration_s / 5, error) : -ENOMEM;
-    if (rc >= 0 && (rc = gb_ping_start(&run->ping, nodes->far_id)) < 0) {
-        gb_explain_set(error, "cannot ping: %s", strerror(-rc));
+    if (rc >= 0) {
+        rc = gb_ping_start(&run->ping, nodes->far_id);
+        if (rc < 0) {
+            gb_explain_set(error, "cannot ping: %s", strerror(-rc));
+        }
     }
     if (rc >= 0) {
         init_groups(run, clients);

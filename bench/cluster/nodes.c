@@ -75,8 +75,11 @@ int gb_cbench_nodes_place(struct gb_cbench_nodes *nodes, struct goblin_error *er
     unsigned count = (unsigned)nodes->options->nodes;
     int64_t until_ns = gb_now_ns() + ELECTION_TIMEOUT_NS;
     int rc = 0;
-    while ((rc = gb_cbench_nodes_check(nodes, error)) == 0 &&
-           (nodes->leader = nodes->system->find_leader(nodes)) == 0) {
+    while ((rc = gb_cbench_nodes_check(nodes, error)) == 0) {
+        nodes->leader = nodes->system->find_leader(nodes);
+        if (nodes->leader != 0) {
+            break;
+        }
         if (gb_now_ns() > until_ns) {
             return gb_explain_fail(error, -ETIMEDOUT, "no leader was elected");
         }

@@ -57,7 +57,9 @@ static void on_message(struct gb_channel_call *call, struct goblin_slice respons
     struct background *background = client->background;
     bool synced = client->synced;
     int count = background->rpcs[client->role]->count(response, &synced);
-    client->failed |= count < 0;
+    if (count < 0) {
+        client->failed = true;
+    }
     if (count > 0 && (client->role == READER || client->synced)) {
         background->values[client->role] += (uint64_t)count;
     }
@@ -75,9 +77,15 @@ static void on_end(struct gb_channel_call *call)
     struct client *client = (struct client *)call;
     struct background *background = client->background;
     bool failed = client->role == WATCHER || client->failed || call->status != GB_RPC_OK;
-    background->failures[client->role] += failed;
-    background->synced -= client->synced;
-    background->unsynced -= client->role == WATCHER && !client->synced;
+    if (failed) {
+        background->failures[client->role]++;
+    }
+    if (client->synced) {
+        background->synced--;
+    }
+    if (client->role == WATCHER && !client->synced) {
+        background->unsynced--;
+    }
     client->synced = client->failed = false;
     client->start_ns = failed ? gb_now_ns() + RETRY_NS : 0;
 }
@@ -92,7 +100,9 @@ static void start_due_calls(struct background *background)
         bool may_start =
             client->role == READER ? background->reading : background->unsynced < WATCHES_AT_ONCE;
         if (may_start && client->call.connection == NULL && now_ns >= client->start_ns) {
-            background->unsynced += client->role == WATCHER;
+            if (client->role == WATCHER) {
+                background->unsynced++;
+            }
             if (!gb_channel_start(&background->channels[client->role], &client->call,
                                   no_metadata)) {
                 on_end(&client->call);
@@ -147,8 +157,11 @@ static int await_watches(const struct gb_cbench_nodes *nodes, const struct backg
 {
     int64_t until_ns = gb_now_ns() + ESTABLISH_TIMEOUT_NS;
     int rc = 0;
-    while (background->synced < GB_CBENCH_PREFIX_WATCHES &&
-           (rc = gb_cbench_nodes_check(nodes, error)) == 0) {
+    while (background->synced < GB_CBENCH_PREFIX_WATCHES) {
+        rc = gb_cbench_nodes_check(nodes, error);
+        if (rc != 0) {
+            break;
+        }
         if (gb_now_ns() > until_ns) {
             return gb_explain_fail(error, -ETIMEDOUT, "only %u watches were established",
                                    (unsigned)background->synced);

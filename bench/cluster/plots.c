@@ -113,9 +113,11 @@ static int draw_plot(const char *directory, struct plot *plot, struct goblin_err
     fprintf(out, "\nunset multiplot\n");
     int rc = fclose(out) == 0 ? 0 : gb_explain_fail(error, -ENOMEM, "out of memory");
     (void)snprintf(name, sizeof(name), "cluster_%s_%s", topology, label);
-    if (rc >= 0 && plot->series != 0 &&
-        (rc = gb_gnuplot_draw(directory, name, error, "%s", commands)) == 0) {
-        fprintf(stderr, "gnuplot is not installed: %s.svg is not drawn\n", name);
+    if (rc >= 0 && plot->series != 0) {
+        rc = gb_gnuplot_draw(directory, name, error, "%s", commands);
+        if (rc == 0) {
+            fprintf(stderr, "gnuplot is not installed: %s.svg is not drawn\n", name);
+        }
     }
     free(commands);
     return rc;

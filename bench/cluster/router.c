@@ -60,10 +60,11 @@ static void enqueue_packet(struct queue *queue, const struct packet *head, const
 static void route_packets(struct gb_wan *wan, struct queue *queue, unsigned from)
 {
     unsigned char bytes[GB_WAN_MTU];
-    ssize_t len = 0;
-    for (int i = 0;
-         i < PACKETS_PER_ITERATION && (len = read(wan->devices[from], bytes, sizeof(bytes))) > 0;
-         i++) {
+    for (int i = 0; i < PACKETS_PER_ITERATION; i++) {
+        const ssize_t len = read(wan->devices[from], bytes, sizeof(bytes));
+        if (len <= 0) {
+            break;
+        }
         if (len < 20 || bytes[0] >> 4 != 4) {
             continue; /* not IPv4 */
         }

@@ -83,9 +83,10 @@ static int send_set(struct gb_scale_run *run, int fd, struct gb_rng *rng)
     len += options->value_bytes;
     request[len++] = '\r';
     request[len++] = '\n';
-    return fd >= 0 && gb_net_socket_send(fd, request, len, 0)
-               ? 0
-               : gb_explain_fail(&run->error, -EIO, "cannot send a set to the router");
+    if (fd < 0 || !gb_net_socket_send(fd, request, len, 0)) {
+        return gb_explain_fail(&run->error, -EIO, "cannot send a set to the router");
+    }
+    return 0;
 }
 
 static int receive_stored(struct gb_scale_run *run, int fd)
@@ -93,9 +94,11 @@ static int receive_stored(struct gb_scale_run *run, int fd)
     static const char stored[] = "STORED\r\n";
     char line[128] = "";
     size_t len = 0;
-    ssize_t got = 0;
-    while (strchr(line, '\n') == NULL &&
-           (got = recv(fd, line + len, sizeof(line) - 1 - len, 0)) > 0) {
+    while (strchr(line, '\n') == NULL) {
+        const ssize_t got = recv(fd, line + len, sizeof(line) - 1 - len, 0);
+        if (got <= 0) {
+            break;
+        }
         len += (size_t)got;
     }
     return strcmp(line, stored) == 0 ? 0
@@ -124,8 +127,11 @@ static int measure_sets(struct gb_scale_run *run, const struct gb_net_server *ro
         for (size_t i = 0; rc == 0 && ready > 0 && i < count; i++) {
             if (clients[i].revents != 0) {
                 rc = receive_stored(run, clients[i].fd);
-                rc = rc < 0 || ending ? rc : send_set(run, clients[i].fd, &rng);
-                pending -= ending;
+                if (ending) {
+                    pending--;
+                } else if (rc >= 0) {
+                    rc = send_set(run, clients[i].fd, &rng);
+                }
                 sets++;
                 until_ns = gb_scale_deadline(run);
             }

@@ -121,8 +121,10 @@ int gb_scale_writer_start(struct gb_scale_writer *writer, struct gb_scale_run *r
 {
     struct gb_scale_sender *sender =
         calloc(1, sizeof(*sender) + writer->in_flight_max * sizeof(struct slot));
-    if (sender == NULL ||
-        (sender->connection = gb_cbench_nodes_connect(run->nodes, id, &run->error)) == NULL) {
+    if (sender != NULL) {
+        sender->connection = gb_cbench_nodes_connect(run->nodes, id, &run->error);
+    }
+    if (sender == NULL || sender->connection == NULL) {
         free(sender);
         return gb_explain_fail(&run->error, -ENOMEM, "out of memory");
     }

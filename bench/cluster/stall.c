@@ -104,8 +104,11 @@ static int write_during_event(struct gb_cbench_nodes *nodes, enum gb_cbench_even
                                                  .stop = &writers.stop};
     gb_histogram_init(&writers.groups[0].latency_ns);
     int rc = gb_cbench_nodes_place(nodes, error);
-    if (rc < 0 ||
-        (writers.connection = gb_cbench_nodes_connect(nodes, nodes->leader, error)) == NULL) {
+    if (rc < 0) {
+        return -EIO;
+    }
+    writers.connection = gb_cbench_nodes_connect(nodes, nodes->leader, error);
+    if (writers.connection == NULL) {
         return -EIO;
     }
     if (pthread_create(&thread, NULL, run_writers, &writers) != 0) {
@@ -113,7 +116,11 @@ static int write_during_event(struct gb_cbench_nodes *nodes, enum gb_cbench_even
         return gb_explain_fail(error, -EAGAIN, "cannot start a thread");
     }
     pause_for(nodes->options->duration_s / 5);
-    rc = event == GB_CBENCH_COPY ? force_copy(nodes, error) : put_large(nodes, error);
+    if (event == GB_CBENCH_COPY) {
+        rc = force_copy(nodes, error);
+    } else {
+        rc = put_large(nodes, error);
+    }
     pause_for(nodes->options->duration_s / 5);
     atomic_store_explicit(&writers.stop, true, memory_order_relaxed);
     (void)pthread_join(thread, NULL);

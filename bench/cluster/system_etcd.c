@@ -192,7 +192,9 @@ static int count_events(struct goblin_slice bytes, bool *synced)
     const Etcd__WatchResponse *response =
         gb_rpc_decode(&arena, &etcd__watch_response__descriptor, bytes);
     int count = response != NULL && !response->canceled ? (int)response->n_events : -1;
-    *synced |= count >= 0 && response->created;
+    if (count >= 0 && response->created) {
+        *synced = true;
+    }
     gb_rpc_arena_fini(&arena);
     return count;
 }

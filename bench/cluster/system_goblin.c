@@ -163,7 +163,9 @@ static int count_events(struct goblin_slice bytes, bool *synced)
         gb_rpc_decode(&arena, &goblin__v1__watch_prefix_response__descriptor, bytes);
     int count = response != NULL && is_ok(response->header) ? (int)response->n_events : -1;
     for (int i = 0; i < count; i++) {
-        *synced |= response->events[i]->kind == GOBLIN__V1__EVENT__KIND__SYNCED;
+        if (response->events[i]->kind == GOBLIN__V1__EVENT__KIND__SYNCED) {
+            *synced = true;
+        }
     }
     gb_rpc_arena_fini(&arena);
     return count;

@@ -99,7 +99,9 @@ static void print_line(FILE *out, const struct table *table, const struct line *
 {
     bool measured = false;
     for (size_t column = 0; column < table->column_count; column++) {
-        measured |= find_cell(table, line, column) != NULL;
+        if (find_cell(table, line, column) != NULL) {
+            measured = true;
+        }
     }
     if (!measured) {
         return;

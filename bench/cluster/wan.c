@@ -81,8 +81,11 @@ static bool configure_device(int device, unsigned endpoint)
  * Returns NULL, or the name of the resource that could not be created, with errno set. */
 static const char *add_endpoint(struct gb_wan *wan, unsigned endpoint)
 {
-    if (unshare(CLONE_NEWNET) < 0 ||
-        (wan->namespaces[endpoint] = open("/proc/thread-self/ns/net", O_RDONLY | O_CLOEXEC)) < 0) {
+    if (unshare(CLONE_NEWNET) < 0) {
+        return "a network namespace";
+    }
+    wan->namespaces[endpoint] = open("/proc/thread-self/ns/net", O_RDONLY | O_CLOEXEC);
+    if (wan->namespaces[endpoint] < 0) {
         return "a network namespace";
     }
     wan->devices[endpoint] = open("/dev/net/tun", O_RDWR | O_NONBLOCK | O_CLOEXEC);
@@ -100,8 +103,8 @@ int gb_wan_open(struct gb_wan *wan, unsigned nodes, double round_trip_ms,
     }
     const char *failed = geteuid() == 0 || enter_user_namespace() ? NULL : "a user namespace";
     /* Count down, so that this thread ends up in the namespace of the client, endpoint 0. */
-    for (unsigned i = wan->endpoints; failed == NULL && i-- > 0;) {
-        failed = add_endpoint(wan, i);
+    for (unsigned i = wan->endpoints; failed == NULL && i > 0; i--) {
+        failed = add_endpoint(wan, i - 1);
     }
     int rc = failed != NULL ? errno : pthread_create(&wan->router, NULL, gb_wan_route, wan);
     wan->routing = failed == NULL && rc == 0;

@@ -304,9 +304,12 @@ int gb_cbench_watchers(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *row
     run->seen = calloc(run->figures.receivers * run->group.clients, sizeof(*run->seen));
     run->client = gb_cbench_nodes_connect(nodes, nodes->leader, error);
     run->idle = gb_cbench_nodes_connect(nodes, nodes->leader, error);
-    int rc = run->watchers == NULL || run->seen == NULL || run->client == NULL || run->idle == NULL
-                 ? gb_explain_fail(error, -ENOMEM, "out of memory")
-                 : measure(run, rows, error);
+    int rc;
+    if (run->watchers == NULL || run->seen == NULL || run->client == NULL || run->idle == NULL) {
+        rc = gb_explain_fail(error, -ENOMEM, "out of memory");
+    } else {
+        rc = measure(run, rows, error);
+    }
     goblin_client_close(run->client);
     goblin_client_close(run->idle);
     free(run->seen);

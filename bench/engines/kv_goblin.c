@@ -188,7 +188,9 @@ static void deliver_finished(struct session *session)
                            (struct gb_kv_bytes){slot->key, session->goblin->key_bytes},
                            (struct gb_kv_bytes){slot->value, slot->value_len});
         }
-        session->found += slot->result == GOBLIN_OK;
+        if (slot->result == GOBLIN_OK) {
+            session->found++;
+        }
         if (slot->result < 0 && session->error == 0) {
             session->error = slot->result;
         }

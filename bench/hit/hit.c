@@ -275,8 +275,12 @@ static int measure_row(struct gb_hit_run run, enum cache which, struct gb_hit_ro
     if (run.dir == NULL) {
         return gb_explain_fail(error, -EIO, "--dir %s: %s", run.options->dir, strerror(errno));
     }
-    int rc = run.trace->sample_count > 0 ? run_with_kill(run, which, row, error)
-                                         : run_cache(&run, which, row, error);
+    int rc;
+    if (run.trace->sample_count > 0) {
+        rc = run_with_kill(run, which, row, error);
+    } else {
+        rc = run_cache(&run, which, row, error);
+    }
     int removed = gb_scratch_remove(dir);
     return rc < 0 ? rc : removed;
 }

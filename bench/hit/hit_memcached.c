@@ -105,7 +105,9 @@ static int start_server(struct gb_hit_client *client, enum gb_hit_extstore extst
 static bool check_response(struct gb_hit_client *client, const char *expected)
 {
     const bool is_refusal = gb_has_prefix(client->line, "SERVER_ERROR ");
-    client->refused += is_refusal;
+    if (is_refusal) {
+        client->refused++;
+    }
     return is_refusal || strcmp(client->line, expected) == 0;
 }
 

@@ -52,7 +52,9 @@ int gb_hit_trace_add(struct gb_hit_trace *trace, const char *key, uint64_t size_
         trace->capacity = capacity;
     }
     trace->requests[trace->count++] = (struct gb_hit_request){object, is_upload};
-    trace->gets += !is_upload;
+    if (!is_upload) {
+        trace->gets++;
+    }
     return 0;
 }
 
@@ -71,8 +73,11 @@ static int read_line(FILE *file, char line[GB_HIT_LINE_MAX_BYTES + 1], struct go
         line[len++] = (char)c;
     }
     line[len] = '\0';
-    if (c == '\r' && (c = getc_unlocked(file)) != '\n') {
-        (void)ungetc(c, file);
+    if (c == '\r') {
+        c = getc_unlocked(file);
+        if (c != '\n') {
+            (void)ungetc(c, file);
+        }
     }
     return ferror(file) ? gb_explain_fail(error, -EIO, "%s", strerror(errno)) : 0;
 }

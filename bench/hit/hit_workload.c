@@ -129,10 +129,12 @@ static int format_shop_key(char *key, size_t size, uint32_t number)
 void gb_hit_workload_describe(const struct gb_hit_trace *trace, uint32_t number,
                               struct gb_hit_object *object)
 {
-    const int len =
-        trace->keys == GB_HIT_KEYS_SHOP
-            ? format_shop_key(object->key, sizeof(object->key), number)
-            : snprintf(object->key, sizeof(object->key), "%016" PRIx64, gb_rng_mix(number));
+    int len;
+    if (trace->keys == GB_HIT_KEYS_SHOP) {
+        len = format_shop_key(object->key, sizeof(object->key), number);
+    } else {
+        len = snprintf(object->key, sizeof(object->key), "%016" PRIx64, gb_rng_mix(number));
+    }
     object->key_len = (size_t)len;
     object->number = number;
     object->ttl_s = trace->ttl_s;

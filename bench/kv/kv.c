@@ -191,9 +191,10 @@ static int wait_child(pid_t pid, struct goblin_error *error)
 {
     const struct timespec pause = {.tv_nsec = WAIT_NS};
     int status = 0;
-    pid_t ended;
-    while ((ended = waitpid(pid, &status, WNOHANG)) == 0 && !gb_interrupt_seen()) {
+    pid_t ended = waitpid(pid, &status, WNOHANG);
+    while (ended == 0 && !gb_interrupt_seen()) {
         nanosleep(&pause, NULL);
+        ended = waitpid(pid, &status, WNOHANG);
     }
     if (ended == 0) {
         kill(pid, SIGKILL);
@@ -284,7 +285,9 @@ static void name_step(struct gb_kv_row *row, const struct gb_kv_options *options
 {
     int nth = 1;
     for (size_t i = 0; i < index; i++) {
-        nth += options->steps[i] == options->steps[index];
+        if (options->steps[i] == options->steps[index]) {
+            nth++;
+        }
     }
     if (nth == 1) {
         snprintf(row->step, sizeof(row->step), "%s", options->steps[index]->name);
@@ -307,8 +310,10 @@ static void name_build(struct gb_kv_row *row, const struct kv *kv, const struct 
     const char *label = label_of(column);
     int nth = 1;
     for (const struct column *other = kv->columns; other < column; other++) {
-        nth += other->ops == column->ops && strcmp(label_of(other), label) == 0 &&
-               strcmp(other->shared->result.peer.version, version) == 0;
+        if (other->ops == column->ops && strcmp(label_of(other), label) == 0 &&
+            strcmp(other->shared->result.peer.version, version) == 0) {
+            nth++;
+        }
     }
     snprintf(row->version, sizeof(row->version), "%s%s%s", version, label[0] ? " " : "", label);
     size_t used = strlen(row->version);

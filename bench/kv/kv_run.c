@@ -94,7 +94,8 @@ static int pool_init(struct pool *pool, struct task *task)
         return -ENOMEM;
     }
     task->run.writers = step->writer ? 1 : clients;
-    for (unsigned i = 0; i < clients + step->writer && rc == 0; i++) {
+    const unsigned threads = step->writer ? clients + 1 : clients;
+    for (unsigned i = 0; i < threads && rc == 0; i++) {
         pool->threads[i] = gb_kv_thread_create(&task->run, i, i == clients, &rc);
         if (pool->threads[i]) {
             pool->threads[i]->write_rate = i == clients ? task->spec->write_rate : 0;
@@ -127,8 +128,11 @@ static int pool_run(struct pool *pool)
     pthread_t *handles = calloc((size_t)pool->count + 1, sizeof(*handles));
     unsigned started = 0;
     int rc = handles ? 0 : -ENOMEM;
-    for (; started < pool->count && rc == 0; started += rc == 0) {
+    while (started < pool->count && rc == 0) {
         rc = -pthread_create(&handles[started], NULL, gb_kv_thread_run, pool->threads[started]);
+        if (rc == 0) {
+            started++;
+        }
     }
     for (unsigned i = 0; i < started; i++) {
         pthread_join(handles[i], NULL);

@@ -189,7 +189,9 @@ static void verify_entry(void *arg, struct gb_kv_bytes key, struct gb_kv_bytes v
     }
     uint32_t newest =
         atomic_load_explicit(&versions_of(thread, number)->begun, memory_order_acquire);
-    thread->stale += version < expected->oldest[expected->seen] || version > newest;
+    if (version < expected->oldest[expected->seen] || version > newest) {
+        thread->stale++;
+    }
     expected->seen++;
 }
 

@@ -83,7 +83,11 @@ static int read_paths(struct key_set *set, const char *dir, struct goblin_error 
     set->paths = calloc(PATHS_MAX, sizeof(*set->paths));
     FTS *walk = fts_open((char *[]){root, NULL}, FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR, NULL);
     int rc = set->paths && walk ? 0 : -ENOMEM;
-    for (FTSENT *file; rc == 0 && set->path_count < PATHS_MAX && (file = fts_read(walk));) {
+    while (rc == 0 && set->path_count < PATHS_MAX) {
+        const FTSENT *file = fts_read(walk);
+        if (!file) {
+            break;
+        }
         if (file->fts_info == FTS_F && file->fts_pathlen <= PATH_BYTES) {
             set->paths[set->path_count] = strdup(file->fts_path);
             rc = set->paths[set->path_count++] ? 0 : -ENOMEM;

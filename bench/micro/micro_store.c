@@ -206,8 +206,11 @@ static int getter_get_batch(struct getter *getter, struct gb_rng *rng, uint64_t 
     }
     int rc = 0;
     for (uint64_t i = 0; i < count && rc == 0; i++) {
-        rc = getter->load ? getter_load(getter, keys[i], numbers[i])
-                          : getter_get(getter, keys[i], numbers[i]);
+        if (getter->load) {
+            rc = getter_load(getter, keys[i], numbers[i]);
+        } else {
+            rc = getter_get(getter, keys[i], numbers[i]);
+        }
     }
     return rc;
 }

@@ -92,9 +92,11 @@ static int start_and_fill(struct gb_net_fixture *fixture, struct gb_net_instance
     instance->plan.threads = (unsigned)fixture->net->options.server_threads;
     int rc = gb_net_fixture_start(fixture, instance, error);
     if (rc == 0) {
-        rc = strcmp(instance->peer->name, "extstore") == 0
-                 ? fill_extstore(fixture, instance, error)
-                 : gb_net_fixture_fill(fixture, instance, FILL_DEPTH, error);
+        if (strcmp(instance->peer->name, "extstore") == 0) {
+            rc = fill_extstore(fixture, instance, error);
+        } else {
+            rc = gb_net_fixture_fill(fixture, instance, FILL_DEPTH, error);
+        }
     }
     return rc < 0 ? rc : gb_net_fixture_check(fixture, instance, error);
 }

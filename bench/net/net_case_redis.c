@@ -78,7 +78,9 @@ static int compare(struct gb_net *net, const char *name, const char *peer, uint6
     if (rc == 0 && in_ram) {
         rc = gb_net_fixture_wrap_logs(&fixture, error);
     }
-    rc = rc < 0 ? rc : gb_net_fixture_run_rounds(&fixture, workloads, in_ram ? 3 : 1, error);
+    if (rc >= 0) {
+        rc = gb_net_fixture_run_rounds(&fixture, workloads, in_ram ? 3 : 1, error);
+    }
     gb_net_fixture_close(&fixture);
     return rc;
 }

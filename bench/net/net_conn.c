@@ -268,8 +268,12 @@ static int append_get(struct gb_net_conn *conn, const struct gb_net_request *req
     }
     if (thread->load->protocol != GB_NET_MEMCACHE) {
         GB_ASSERT(request->keys == 1);
-        (thread->load->protocol == GB_NET_REDIS ? append_redis_request : append_binary_request)(
-            conn, gb_net_thread_object(thread, request->position), false, 0);
+        const uint64_t object = gb_net_thread_object(thread, request->position);
+        if (thread->load->protocol == GB_NET_REDIS) {
+            append_redis_request(conn, object, false, 0);
+        } else {
+            append_binary_request(conn, object, false, 0);
+        }
         return 0;
     }
     append_text(conn, "get");
@@ -368,7 +372,12 @@ int gb_net_conn_queue_request(struct gb_net_conn *conn, uint64_t due_ns, uint64_
     request.due_ns = due_ns ? due_ns : now_ns;
     request.sent_ns = now_ns;
     bool is_set = request.is_set;
-    int rc = is_set ? append_set(conn, &request) : append_get(conn, &request);
+    int rc;
+    if (is_set) {
+        rc = append_set(conn, &request);
+    } else {
+        rc = append_get(conn, &request);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -382,8 +391,10 @@ int gb_net_conn_queue_request(struct gb_net_conn *conn, uint64_t due_ns, uint64_
 
 static ssize_t transmit(struct gb_net_conn *conn, const void *data, size_t len, int flags)
 {
-    return conn->tls.session ? gb_net_tls_send(&conn->tls, data, len)
-                             : send(conn->fd, data, len, MSG_NOSIGNAL | MSG_DONTWAIT | flags);
+    if (conn->tls.session) {
+        return gb_net_tls_send(&conn->tls, data, len);
+    }
+    return send(conn->fd, data, len, MSG_NOSIGNAL | MSG_DONTWAIT | flags);
 }
 
 /* Sends one piece of the large value, or of the CRLF after it. Returns as send(2) does. */
@@ -536,14 +547,20 @@ static void count_request(struct gb_net_thread *thread, const struct gb_net_requ
     struct gb_net_counters *counters = thread->counters;
     uint64_t bytes = request_bytes(thread, request);
     counters->requests++;
-    counters->refused += status == GB_NET_REFUSED;
+    if (status == GB_NET_REFUSED) {
+        counters->refused++;
+    }
     if (request->is_refill) {
-        counters->refilled += status == GB_NET_DONE;
+        if (status == GB_NET_DONE) {
+            counters->refilled++;
+        }
         return;
     }
     if (request->is_set) {
         counters->sets++;
-        counters->stored += status == GB_NET_DONE;
+        if (status == GB_NET_DONE) {
+            counters->stored++;
+        }
         counters->set_bytes += status == GB_NET_DONE ? bytes : 0;
         return;
     }
@@ -562,8 +579,12 @@ static void on_reply(struct gb_net_conn *conn, struct gb_net_request *request,
     struct gb_net_thread *thread = conn->thread;
     end_value(conn, request);
     /* Wrong values and errors invalidate the result, so they count during the warm-up too. */
-    thread->counters->wrong += request->is_wrong;
-    thread->counters->errors += status == GB_NET_ERROR;
+    if (request->is_wrong) {
+        thread->counters->wrong++;
+    }
+    if (status == GB_NET_ERROR) {
+        thread->counters->errors++;
+    }
     if (now_ns >= thread->count_from_ns) {
         count_request(thread, request, status);
         if (status == GB_NET_DONE) {
@@ -626,8 +647,12 @@ static int on_event(struct gb_net_conn *conn, const struct gb_net_event *event, 
 int gb_net_conn_receive(struct gb_net_conn *conn)
 {
     struct gb_net_thread *thread = conn->thread;
-    ssize_t got = conn->tls.session ? gb_net_tls_receive(&conn->tls, thread->in, GB_NET_IN_BYTES)
-                                    : recv(conn->fd, thread->in, GB_NET_IN_BYTES, MSG_DONTWAIT);
+    ssize_t got;
+    if (conn->tls.session) {
+        got = gb_net_tls_receive(&conn->tls, thread->in, GB_NET_IN_BYTES);
+    } else {
+        got = recv(conn->fd, thread->in, GB_NET_IN_BYTES, MSG_DONTWAIT);
+    }
     if (got < 0) {
         return errno == EAGAIN || errno == EINTR ? 0 : -errno;
     }

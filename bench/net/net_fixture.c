@@ -26,7 +26,9 @@ bool gb_net_is_peer_selected(const struct gb_net *net, const char *peer)
     const char *list = net->options.peers;
     size_t len = strlen(peer);
     for (const char *at = list; at; at = strchr(at, ',')) {
-        at += *at == ',';
+        if (*at == ',') {
+            at++;
+        }
         if (strncmp(at, peer, len) == 0 && (at[len] == ',' || at[len] == '\0')) {
             return true;
         }
@@ -279,8 +281,12 @@ int gb_net_fixture_run(struct gb_net_fixture *fixture, struct gb_net_instance *i
     load.boundary_arg = &meter;
     const struct gb_net_wrk wrk = {.program = workload->wrk, .dir = fixture->dir};
     double wrk_p99_us = 0;
-    int rc = wrk.program ? gb_net_wrk_run(&wrk, &load, counters, &wrk_p99_us, error)
-                         : gb_net_load_run(&load, counters, error);
+    int rc;
+    if (wrk.program) {
+        rc = gb_net_wrk_run(&wrk, &load, counters, &wrk_p99_us, error);
+    } else {
+        rc = gb_net_load_run(&load, counters, error);
+    }
     char how[32];
     /* A server's exit is reported in preference to the connection error that it caused. */
     if (rc != -EINTR && gb_net_server_has_ended(&instance->server, how)) {

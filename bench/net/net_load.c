@@ -103,7 +103,9 @@ static int replace_connection(struct gb_net_conn *conn)
 {
     struct gb_net_thread *thread = conn->thread;
     if (gb_clock_ns() >= thread->count_from_ns) {
-        thread->counters->broken += conn->in_flight > 0;
+        if (conn->in_flight > 0) {
+            thread->counters->broken++;
+        }
         thread->counters->unanswered += conn->in_flight;
     }
     return gb_net_conn_reconnect(conn);
@@ -170,7 +172,9 @@ static int send_due_requests(struct gb_net_thread *thread, uint64_t now_ns)
             return rc;
         }
         thread->pace.taken += thread->load->threads;
-        thread->counters->late += now_ns >= thread->count_from_ns && due_ns <= thread->full_ns;
+        if (now_ns >= thread->count_from_ns && due_ns <= thread->full_ns) {
+            thread->counters->late++;
+        }
         if (gb_net_conn_flush(conn) < 0) {
             rc = replace_connection(conn);
             if (rc < 0) {
@@ -292,7 +296,9 @@ static int thread_open(struct generator *generator, unsigned number)
     const struct gb_net_load *load = generator->load;
     struct gb_net_thread *thread = &generator->threads[number];
     unsigned connections = load->connections / load->threads;
-    connections += number < load->connections % load->threads;
+    if (number < load->connections % load->threads) {
+        connections++;
+    }
     *thread = (struct gb_net_thread){.load = load, .next = &generator->next, .number = number};
     thread->limit = load->requests ? load->requests : UINT64_MAX;
     if (load->in_turn && load->requests == 0) {
@@ -385,7 +391,9 @@ static int run_threads(struct generator *generator)
     while (started < generator->count && rc == 0) {
         rc = -pthread_create(&generator->ids[started], NULL, thread_main,
                              &generator->threads[started]);
-        started += rc == 0;
+        if (rc == 0) {
+            started++;
+        }
     }
     if (load->on_boundary && load->warm_ms > 0) {
         sleep_until(generator->threads[0].count_from_ns);

@@ -147,8 +147,13 @@ struct transfer {
 static void send_chunk(void *arg, const void *data, size_t len)
 {
     struct transfer *transfer = arg;
-    transfer->ok = transfer->ok && len <= transfer->left &&
-                   gb_net_socket_send(transfer->fd, data, len, len < transfer->left ? MSG_MORE : 0);
+    if (len > transfer->left) {
+        transfer->ok = false;
+    }
+    if (transfer->ok) {
+        transfer->ok =
+            gb_net_socket_send(transfer->fd, data, len, len < transfer->left ? MSG_MORE : 0);
+    }
     transfer->left -= gb_min(len, transfer->left);
 }
 
@@ -166,9 +171,13 @@ static bool send_object(struct table *table, int fd, uint64_t object)
     char header[2 * GB_NET_NULL_HEADER_MAX + 32];
     int len = snprintf(header, sizeof(header), "%s%llu%s", null->before, (unsigned long long)size,
                        null->after);
-    return gb_net_socket_send(fd, header, (size_t)len, size > 0 ? MSG_MORE : 0) &&
-           (null->engine ? send_from_engine(table, fd, object, size)
-                         : send_from_ram(table, fd, object, size));
+    if (!gb_net_socket_send(fd, header, (size_t)len, size > 0 ? MSG_MORE : 0)) {
+        return false;
+    }
+    if (null->engine) {
+        return send_from_engine(table, fd, object, size);
+    }
+    return send_from_ram(table, fd, object, size);
 }
 
 /* Responds to one request with the object or a 404. Returns false if the connection must be
@@ -184,8 +193,10 @@ static bool handle_request(void *arg, int fd, const char *request)
     }
     const struct entry *found = bsearch(&wanted, table->entries, table->null->set->corpus.count,
                                         sizeof(wanted), compare_entries);
-    return found ? send_object(table, fd, found->object)
-                 : gb_net_socket_send(fd, missing, sizeof(missing) - 1, 0);
+    if (found) {
+        return send_object(table, fd, found->object);
+    }
+    return gb_net_socket_send(fd, missing, sizeof(missing) - 1, 0);
 }
 
 /* Opens the engine and stores all objects in it. This happens before the server listens. */

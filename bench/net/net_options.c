@@ -26,7 +26,9 @@ static int parse_cases(void *target, const char *text, struct goblin_error *erro
     struct gb_net_options *options = target;
     options->case_count = 0;
     for (const char *at = text; at; at = strchr(at, ',')) {
-        at += *at == ',';
+        if (*at == ',') {
+            at++;
+        }
         size_t len = strcspn(at, ",");
         const struct gb_net_case *found = find_case(at, len);
         if (!found) {
@@ -52,7 +54,9 @@ static int parse_peers(void *target, const char *text, struct goblin_error *erro
     options->peers = text;
     for (const char *at = text; at; at = strchr(at, ',')) {
         char name[32];
-        at += *at == ',';
+        if (*at == ',') {
+            at++;
+        }
         size_t len = strcspn(at, ",");
         snprintf(name, sizeof(name), "%.*s", (int)len, at);
         if (!gb_net_peer_find(name)) {

@@ -150,8 +150,10 @@ static bool handle_request(void *arg, int fd, const char *request)
     }
     response.is_part = resolution == GB_HTTP_RANGE_PART && ranges.count == 1;
     response.range = response.is_part ? ranges.at[0] : (struct gb_http_range){.len = response.size};
-    return is_head ? send_head(fd, &response, 0)
-                   : send_head(fd, &response, MSG_MORE) && send_body(connection, &response);
+    if (is_head) {
+        return send_head(fd, &response, 0);
+    }
+    return send_head(fd, &response, MSG_MORE) && send_body(connection, &response);
 }
 
 static void *serve_connection(void *arg)

@@ -200,7 +200,10 @@ int gb_relative_dbbench(const char *text, size_t len, const char *name, unsigned
         memcpy(line, text + line_len - kept, kept); /* keep only the end of an overlong line */
         line[kept] = '\0';
         rc = parse_line(&parser, line, error);
-        text += line_len + (newline != NULL);
+        text += line_len;
+        if (newline != NULL) {
+            text++;
+        }
     }
     if (rc == 0 && rows->count == before) {
         gb_explain_set(error, "it is neither from goblin-bench kv nor from db_bench");

@@ -67,7 +67,9 @@ static int line_of_element(const char *text, size_t len, size_t index)
     }
     int line = 1;
     for (size_t i = 0; i < at; i++) {
-        line += text[i] == '\n';
+        if (text[i] == '\n') {
+            line++;
+        }
     }
     return line;
 }
@@ -89,9 +91,11 @@ int gb_relative_json(const char *text, size_t len, unsigned source, struct gb_re
     int rc = json_is_array(array) ? 0 : report_bad_format(error, 1);
     for (size_t i = 0; rc == 0 && i < json_array_size(array); i++) {
         struct gb_relative_row row = {.source = source};
-        rc = read_row(&row, json_array_get(array, i))
-                 ? gb_relative_rows_add(rows, &row, error)
-                 : report_bad_format(error, line_of_element(text, len, i));
+        if (read_row(&row, json_array_get(array, i))) {
+            rc = gb_relative_rows_add(rows, &row, error);
+        } else {
+            rc = report_bad_format(error, line_of_element(text, len, i));
+        }
     }
     json_decref(array);
     return rc;

@@ -102,8 +102,12 @@ static int parse_any_format(const char *text, size_t len, const char *path, unsi
     }
     const char *slash = strrchr(path, '/');
     const char *name = slash ? slash + 1 : path;
-    int rc = is_json ? gb_relative_json(text, len, source, rows, error)
-                     : gb_relative_dbbench(text, len, name, source, rows, error);
+    int rc;
+    if (is_json) {
+        rc = gb_relative_json(text, len, source, rows, error);
+    } else {
+        rc = gb_relative_dbbench(text, len, name, source, rows, error);
+    }
     if (rc < 0) {
         gb_explain_wrap(error, "%s", path);
     }
@@ -322,7 +326,9 @@ size_t gb_relative_regressions(const struct gb_relative_table *table)
     size_t count = 0;
     for (size_t line = 0; line < table->line_count; line++) {
         for (size_t column = 0; column < table->column_count; column++) {
-            count += gb_relative_ratio(table, line, column).regressed;
+            if (gb_relative_ratio(table, line, column).regressed) {
+                count++;
+            }
         }
     }
     return count;

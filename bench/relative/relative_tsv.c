@@ -153,7 +153,10 @@ static int parse_line(struct report *report, struct goblin_error *error)
     if (csv->filled > 1 && gb_csv_column(csv, "ops_sec") != GB_CSV_ABSENT) {
         return parse_header(report, error);
     }
-    return report->width == 0 ? parse_build_path(report, error) : parse_result_row(report, error);
+    if (report->width == 0) {
+        return parse_build_path(report, error);
+    }
+    return parse_result_row(report, error);
 }
 
 int gb_relative_tsv(const char *text, size_t len, const char *path, unsigned source,
@@ -170,7 +173,11 @@ int gb_relative_tsv(const char *text, size_t len, const char *path, unsigned sou
     }
     gb_csv_init(&report.csv, file, path);
     int rc = 0;
-    while (rc == 0 && (rc = gb_csv_next(&report.csv, error)) > 0) {
+    while (rc == 0) {
+        rc = gb_csv_next(&report.csv, error);
+        if (rc <= 0) {
+            break;
+        }
         rc = parse_line(&report, error);
     }
     rc = rc < 0 ? rc : end_group(&report, error);

@@ -18,7 +18,8 @@ static uint64_t wire_ns(uint64_t bytes, uint64_t rate_bps)
 {
     if (bytes <= UINT64_MAX / UINT64_C(8000000000)) {
         uint64_t scaled = bytes * UINT64_C(8000000000);
-        return scaled / rate_bps + (scaled % rate_bps != 0);
+        uint64_t whole_ns = scaled / rate_bps;
+        return scaled % rate_bps != 0 ? whole_ns + 1 : whole_ns;
     }
     wide scaled = (wide)bytes * 8 * 1000000000;
     return (uint64_t)((scaled + rate_bps - 1) / rate_bps);

@@ -215,8 +215,11 @@ static int find_header(struct gb_reads_reader *reader, struct goblin_error *erro
     uint64_t error_line = 1;
     int widest = 0;
     int result = 0;
-    for (int titles = 0; titles < GB_CSV_TITLES_MAX && (result = gb_csv_next(csv, error)) > 0;
-         titles += !csv->is_comment) {
+    for (int titles = 0; titles < GB_CSV_TITLES_MAX;) {
+        result = gb_csv_next(csv, error);
+        if (result <= 0) {
+            break;
+        }
         if (parse_header(reader)) {
             return 0;
         }
@@ -225,6 +228,9 @@ static int find_header(struct gb_reads_reader *reader, struct goblin_error *erro
         if (csv->separator != ' ' && csv->filled > widest) {
             widest = csv->filled;
             error_line = csv->line;
+        }
+        if (!csv->is_comment) {
+            titles++;
         }
     }
     csv->line = error_line;
@@ -297,7 +303,7 @@ static bool parse_number(const char **cursor, char end_mark, uint64_t *out)
     if (*at != end_mark) {
         return false;
     }
-    *cursor = at + (end_mark != '\0');
+    *cursor = end_mark != '\0' ? at + 1 : at;
     *out = value;
     return true;
 }

@@ -35,8 +35,12 @@ void gb_versus_set(struct gb_versus *versus, const char *engine, const char *mea
         column++;
     }
     GB_ASSERT(row < GB_VERSUS_MEASURES_MAX && column < GB_VERSUS_ENGINES_MAX);
-    versus->measure_count += row == versus->measure_count;
-    versus->engine_count += column == versus->engine_count;
+    if (row == versus->measure_count) {
+        versus->measure_count++;
+    }
+    if (column == versus->engine_count) {
+        versus->engine_count++;
+    }
     (void)snprintf(versus->engines[column], GB_VERSUS_NAME, "%s", engine);
     (void)snprintf(versus->measures[row].name, GB_VERSUS_NAME, "%s", measure);
     versus->measures[row].kind = kind;

@@ -369,9 +369,11 @@ int gb_cgroup_throttle(char path[PATH_MAX], const char *memory_group, const char
     if (rc == 0) {
         char device[32];
         snprintf(device, sizeof(device), "%u:%u", device_major, device_minor);
-        rc = access("/sys/fs/cgroup/cgroup.controllers", F_OK) == 0
-                 ? throttle_v2(path, memory_group, device)
-                 : throttle_v1(path, strrchr(memory_group, '/') + 1, device);
+        if (access("/sys/fs/cgroup/cgroup.controllers", F_OK) == 0) {
+            rc = throttle_v2(path, memory_group, device);
+        } else {
+            rc = throttle_v1(path, strrchr(memory_group, '/') + 1, device);
+        }
     }
     if (rc < 0) {
         gb_explain_set(error, "no cgroup that limits IOPS: %s", strerror(-rc));

@@ -98,8 +98,11 @@ static int read_line(struct gb_csv *csv, struct goblin_error *error)
     csv->has_newline = c != EOF;
     csv->lines_read++;
     /* Treat CRLF as one line end. */
-    if (c == '\r' && (c = getc_unlocked(csv->file)) != '\n') {
-        (void)ungetc(c, csv->file);
+    if (c == '\r') {
+        c = getc_unlocked(csv->file);
+        if (c != '\n') {
+            (void)ungetc(c, csv->file);
+        }
     }
     if (c == EOF && ferror(csv->file)) {
         (void)gb_csv_fail(csv, error, "cannot be read");
@@ -192,7 +195,9 @@ static int copy_quoted_field(struct gb_csv *csv, struct cursor *cursor, struct g
                 return rc;
             }
         }
-        at.from += csv->raw[at.from] == '"';
+        if (csv->raw[at.from] == '"') {
+            at.from++;
+        }
         csv->text[at.to++] = csv->raw[at.from++];
     }
     at.from++;
@@ -272,7 +277,9 @@ int gb_csv_next(struct gb_csv *csv, struct goblin_error *error)
         size_t from = strlen(BYTE_ORDER_MARK);
         from = strncmp(csv->raw, BYTE_ORDER_MARK, from) == 0 ? from : 0;
         csv->is_comment = is_comment(csv->raw + from);
-        from += csv->is_comment;
+        if (csv->is_comment) {
+            from++;
+        }
         if (!csv->in_table) {
             csv->separator = find_separator(csv->raw + from);
         }

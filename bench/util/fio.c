@@ -18,8 +18,12 @@ enum { ARGUMENTS_MAX = 20 };
 int gb_fio_capture(struct gb_process process, const char *log, char output[GB_FIO_OUTPUT_TEXT])
 {
     output[0] = '\0';
-    int fd = log ? open(log, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0644)
-                 : memfd_create("fio", MFD_CLOEXEC);
+    int fd;
+    if (log) {
+        fd = open(log, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC, 0644);
+    } else {
+        fd = memfd_create("fio", MFD_CLOEXEC);
+    }
     if (fd < 0) {
         return -errno;
     }

@@ -11,7 +11,9 @@ void gb_markdown_header(FILE *out, const char *format, ...)
     va_end(arguments);
     size_t bars = 0;
     for (const char *at = format; *at; at++) {
-        bars += *at == '|';
+        if (*at == '|') {
+            bars++;
+        }
     }
     gb_markdown_end_header(out, bars - 1);
 }

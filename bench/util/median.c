@@ -2,6 +2,7 @@
 #include "bench/util/median.h"
 
 #include "base/assert.h"
+#include "base/bits.h"
 
 #include <stdlib.h>
 
@@ -9,7 +10,7 @@ static int compare_doubles(const void *a, const void *b)
 {
     double left = *(const double *)a;
     double right = *(const double *)b;
-    return (left > right) - (left < right);
+    return gb_order_double(left, right);
 }
 
 double gb_median_sort(double *values, size_t count)

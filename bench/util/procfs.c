@@ -35,7 +35,9 @@ static uint64_t find_field(const char *text, const char *name)
 {
     size_t len = strlen(name);
     for (const char *line = text; line; line = strchr(line, '\n')) {
-        line += *line == '\n';
+        if (*line == '\n') {
+            line++;
+        }
         if (strncmp(line, name, len) == 0) {
             return strtoull(line + len, NULL, 10);
         }

@@ -335,7 +335,12 @@ int gb_worker_phase(struct gb_worker_state *state, const struct gb_worker_order 
         gb_churn_counters_begin(&store->writes, now_ns);
         gb_churn_timeline_begin(&store->write_timeline, first, end, now_ns);
     }
-    int rc = busy ? run_busy(state, end_ns, &rng) : read_until(state, counters, end_ns, &rng);
+    int rc;
+    if (busy) {
+        rc = run_busy(state, end_ns, &rng);
+    } else {
+        rc = read_until(state, counters, end_ns, &rng);
+    }
     now_ns = gb_clock_ns();
     gb_churn_counters_end(counters, now_ns);
     gb_churn_timeline_end(&store->read_timeline);
@@ -409,7 +414,9 @@ int gb_worker_inspect(struct gb_worker_state *state, struct gb_worker_reply *rep
             return explain_error(reply, "get", result);
         }
         store->checked++;
-        store->lost += result == GB_ENGINE_MISS;
+        if (result == GB_ENGINE_MISS) {
+            store->lost++;
+        }
         if (result != GB_ENGINE_MISS) {
             uint32_t oldest = atomic_load(&store->versions[object].ended);
             check_read(store, object, oldest, &inspection.claim,

@@ -180,7 +180,9 @@ static int replay_requests(struct gb_worker_state *state, const struct gb_worker
         chunks_used += record->chunk_count;
         if (result != GB_ENGINE_MISS) {
             record->is_bad = request_is_bad(request, &state->windows[0], object, reply);
-            reply->verify_failures += record->is_bad;
+            if (record->is_bad) {
+                reply->verify_failures++;
+            }
         }
         if (worker->verify_every && worker->ops->keeps_bytes && index % worker->verify_every == 0) {
             result = verify_during_replay(state, object, reply);

@@ -99,8 +99,12 @@ static int list_files_or_packages(struct gb_corpus_build *build,
                                   struct goblin_error *error)
 {
     const char *path = options->path != NULL ? options->path : apt_lists;
-    int result = options->kind == GB_CORPUS_DATA ? gb_corpus_data_list(build, path, error)
-                                                 : gb_corpus_debian_list(build, path, error);
+    int result;
+    if (options->kind == GB_CORPUS_DATA) {
+        result = gb_corpus_data_list(build, path, error);
+    } else {
+        result = gb_corpus_debian_list(build, path, error);
+    }
     if (result < 0) {
         return result;
     }

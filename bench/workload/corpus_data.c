@@ -51,8 +51,11 @@ int gb_corpus_data_list(struct gb_corpus_build *build, const char *directory,
     int result = 0;
     /* Sorting by name makes the corpus independent of the order of directory entries. */
     FTS *walk = fts_open(roots, FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR, compare_names);
-    FTSENT *entry;
-    while (walk != NULL && result == 0 && (entry = fts_read(walk)) != NULL) {
+    while (walk != NULL && result == 0) {
+        FTSENT *entry = fts_read(walk);
+        if (entry == NULL) {
+            break;
+        }
         bool is_root_invalid = entry->fts_level == FTS_ROOTLEVEL && entry->fts_info != FTS_D &&
                                entry->fts_info != FTS_DP;
         if (is_root_invalid) {

@@ -95,8 +95,11 @@ static int read_index(struct gb_corpus_build *build, const char *path, struct go
     char *line = NULL;
     size_t line_bytes = 0;
     uint64_t line_number = 0;
-    ssize_t len;
-    while (result == 0 && (len = getline(&line, &line_bytes, source.file)) >= 0) {
+    while (result == 0) {
+        const ssize_t len = getline(&line, &line_bytes, source.file);
+        if (len < 0) {
+            break;
+        }
         line_number++;
         if (len > 0 && line[len - 1] == '\n') {
             line[len - 1] = '\0';

@@ -125,8 +125,11 @@ static int read_lines(struct trace_reader *trace_reader, enum gb_trace_format fo
     struct gb_trace_entry entry;
     int result = 0;
     gb_trace_columns_init(&columns, format, trace_reader->file, trace_reader->name);
-    while (result == 0 &&
-           (result = gb_trace_columns_next(&columns, &entry, trace_reader->error)) > 0) {
+    while (result == 0) {
+        result = gb_trace_columns_next(&columns, &entry, trace_reader->error);
+        if (result <= 0) {
+            break;
+        }
         trace_reader->number = columns.csv.line;
         result = add_entry(trace_reader, &entry);
     }
@@ -177,8 +180,12 @@ int gb_trace_read_stream(struct gb_corpus_build *build, const struct gb_corpus_o
                                "\"%s\" is not a trace format (oracle, csv, twitter, wiki)",
                                options->trace_format);
     }
-    int result =
-        format == GB_TRACE_ORACLE ? read_records(&trace_reader) : read_lines(&trace_reader, format);
+    int result;
+    if (format == GB_TRACE_ORACLE) {
+        result = read_records(&trace_reader);
+    } else {
+        result = read_lines(&trace_reader, format);
+    }
     if (result >= 0 && ferror(file)) {
         return fail(&trace_reader, -EIO, "cannot be read");
     }

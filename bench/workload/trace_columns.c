@@ -270,7 +270,11 @@ static int find_layout(struct gb_trace_columns *columns, struct goblin_error *er
     struct gb_csv *csv = &columns->csv;
     struct preamble preamble = {.count = 0};
     int rc = 0;
-    while (preamble.count < GB_CSV_TITLES_MAX && (rc = gb_csv_next(csv, error)) > 0) {
+    while (preamble.count < GB_CSV_TITLES_MAX) {
+        rc = gb_csv_next(csv, error);
+        if (rc <= 0) {
+            break;
+        }
         struct title *title = &preamble.titles[preamble.count];
         /* A comment may be the header. Keep its layout until a row confirms it. */
         if (csv->is_comment) {
@@ -419,7 +423,15 @@ int gb_trace_columns_next(struct gb_trace_columns *columns, struct gb_trace_entr
     struct gb_csv *csv = &columns->csv;
     int rc;
     /* The first call finds the layout, and fixes the separator for the rest of the file. */
-    while ((rc = csv->in_table ? gb_csv_next(csv, error) : find_layout(columns, error)) > 0) {
+    for (;;) {
+        if (csv->in_table) {
+            rc = gb_csv_next(csv, error);
+        } else {
+            rc = find_layout(columns, error);
+        }
+        if (rc <= 0) {
+            break;
+        }
         gb_csv_begin_table(csv);
         rc = read_row(columns, entry, error);
         if (rc != 0) {

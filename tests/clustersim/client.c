@@ -68,7 +68,9 @@ static void draw_job(struct world *world, struct client *client)
     client->busy = true;
     client->in_doubt = false;
     client->identified = world_one_in(world, 2) && client->part.size == 0;
-    client->identified &= world->options.quota_keys == 0 || client == world->clients;
+    if (world->options.quota_keys != 0 && client != world->clients) {
+        client->identified = false;
+    }
     client->serial++;
     client->op.began = ++world->events;
     client->began_ms = world_real_ms(world);
@@ -83,11 +85,17 @@ static void end_job(struct world *world, struct client *client, bool done)
     struct history *history = &world->histories[client->key];
     client->op.ended = done ? ++world->events : HISTORY_NEVER;
     history->ops[history->count++] = client->op;
-    world->result->unknown += !done;
-    world->result->reads += client->op.kind == HISTORY_READ;
+    if (!done) {
+        world->result->unknown++;
+    }
+    if (client->op.kind == HISTORY_READ) {
+        world->result->reads++;
+    }
     if (done && client->op.kind != HISTORY_READ) {
         world->result->writes++;
-        world->result->long_writes += client->part.size != 0;
+        if (client->part.size != 0) {
+            world->result->long_writes++;
+        }
         world->last_write_ms = world->now_ms;
     }
 }
@@ -123,6 +131,14 @@ static struct goblin_slice fill(struct draft *draft, uint32_t value, uint64_t of
     return (struct goblin_slice){draft->value, len};
 }
 
+static enum goblin_condition condition_of(const struct history_op *op)
+{
+    if (op->kind == HISTORY_CREATE) {
+        return GOBLIN_IF_ABSENT;
+    }
+    return op->kind == HISTORY_REPLACE ? GOBLIN_IF_VERSION : GOBLIN_ALWAYS;
+}
+
 static void draft_key(const struct client *client, struct draft *draft)
 {
     const struct history_op *op = &client->op;
@@ -139,9 +155,7 @@ static void draft_key(const struct client *client, struct draft *draft)
                          ? fill(draft, op->written, client->part.offset, client->part_len)
                          : fill(draft, op->written, 0, 4 + (size_t)op->written * 37 % 296),
             .flags = op->written,
-            .condition = op->kind == HISTORY_CREATE    ? GOBLIN_IF_ABSENT
-                         : op->kind == HISTORY_REPLACE ? GOBLIN_IF_VERSION
-                                                       : GOBLIN_ALWAYS,
+            .condition = condition_of(op),
             .number = client->if_version,
         };
     }
@@ -183,7 +197,9 @@ static struct gb_kv_admin draw_admin(struct world *world)
     struct gb_kv_admin admin = {.kind = GB_KV_ADMIN_TRANSFER, .member = {.id = machine->id}};
     unsigned voters = 0;
     for (unsigned i = 0; i < members->count; i++) {
-        voters += members->list[i].voter;
+        if (members->list[i].voter) {
+            voters++;
+        }
     }
     (void)snprintf(admin.member.peer, sizeof(admin.member.peer), "node:%u", (unsigned)machine->id);
     if (!world->changes_members || world_one_in(world, 4)) {
@@ -239,7 +255,7 @@ static void prepare_call(struct world *world, struct client *client)
     request->ops = draft.ops;
     request->allow_stale = world->options.plant == CLUSTERSIM_STALE_READ;
     request->leader_only = world_one_in(world, 4);
-    request->known_version = client->known_version * !request->allow_stale;
+    request->known_version = request->allow_stale ? 0 : client->known_version;
     request->serial = client->serial;
     if (client->identified && world->options.plant != CLUSTERSIM_DOUBLE_APPLY) {
         request->client = (struct goblin_slice){&name, 1};
@@ -361,7 +377,9 @@ static void check_deadline(struct world *world, const struct client *client, int
                    (status == -EAGAIN && client->part.size != 0) ||
                    ((status == -ENOSPC || status == -EBUSY) && world->options.quota_keys != 0);
     int64_t took_ms = world_real_ms(world) - client->sent_ms;
-    world->result->quota_refusals += status == -ENOSPC;
+    if (status == -ENOSPC) {
+        world->result->quota_refusals++;
+    }
     if (owed && ((status < 0 && !refused) || (took_ms > DEADLINE_MS && client->part.size == 0))) {
         world_fail(world, "job %d got %d after %lld ms in calm times", client->job, status,
                    (long long)took_ms);
@@ -407,7 +425,9 @@ static void take_answer(struct world *world, struct client *client)
         take_results(world, client, &answer);
     }
     client->known_version = gb_max(client->known_version, answer.latest_version);
-    client->in_doubt |= answer.status == GB_KV_EUNKNOWN;
+    if (answer.status == GB_KV_EUNKNOWN) {
+        client->in_doubt = true;
+    }
     client->at = NULL;
     client->next_ms = world->now_ms + (int64_t)world_below(world, 12);
     if (!done && client->in_doubt && client->identified &&
@@ -455,7 +475,9 @@ void client_step(struct world *world, struct client *client)
 
 void client_give_up(struct world *world, struct client *client)
 {
-    client->in_doubt |= client->at != NULL && client->op.kind != HISTORY_READ;
+    if (client->at != NULL && client->op.kind != HISTORY_READ) {
+        client->in_doubt = true;
+    }
     if (client->busy) {
         end_job(world, client, false);
     }

@@ -47,8 +47,12 @@ static void draw_dead(struct world *world)
     unsigned empty = 0;
     bool whole = world->least_voters >= 3 && world_one_in(world, 2);
     for (unsigned i = 0; i < WORLD_MACHINES; i++) {
-        whole &= !world->machines[i].hurt && !world->machines[i].barred;
-        empty += world->machines[i].empty && world->machines[i].member;
+        if (world->machines[i].hurt || world->machines[i].barred) {
+            whole = false;
+        }
+        if (world->machines[i].empty && world->machines[i].member) {
+            empty++;
+        }
     }
     if (whole && empty < 2) {
         struct machine *leader = world_leader(world);
@@ -91,11 +95,15 @@ static void heal(struct world *world)
             return;
         }
         if (world->now_ms > began_ms + HEALING_MS) {
-            world_fail(world, "%s after healing",
-                       index == 0                  ? "no write succeeds"
-                       : !has_healed(world, index) ? "a member lags"
-                       : !audited ? "a damaged key is neither repaired nor reported"
-                                  : "the leader does not settle");
+            const char *why = "the leader does not settle";
+            if (index == 0) {
+                why = "no write succeeds";
+            } else if (!has_healed(world, index)) {
+                why = "a member lags";
+            } else if (!audited) {
+                why = "a damaged key is neither repaired nor reported";
+            }
+            world_fail(world, "%s after healing", why);
         }
     }
 }

@@ -84,7 +84,9 @@ void damage_draw(struct world *world)
         struct machine *machine = &world->machines[i];
         if ((machines >> i & 1) != 0 && machine->node != NULL && !machine->doomed &&
             !machine->ended && machine->outage.kinds == 0 && !machine->outage.hit_writes) {
-            hit |= damage_value(machine, key_of(text, key));
+            if (damage_value(machine, key_of(text, key))) {
+                hit = true;
+            }
         }
     }
     if (hit && !damage_has_hit(world, key)) {
@@ -153,13 +155,19 @@ static void take_answer(struct world *world)
     client->next_ms = world->now_ms + GB_NODE_TICK_MS;
     if (client->op.kind == HISTORY_READ) {
         bool lost = status == GOBLIN_ECORRUPT && !has_intact_replica(world, key_of(text, key));
-        damage->is_lost |= lost;
-        damage->machine += lost || status == GOBLIN_OK;
+        if (lost) {
+            damage->is_lost = true;
+        }
+        if (lost || status == GOBLIN_OK) {
+            damage->machine++;
+        }
     } else if (status == GOBLIN_OK || status == GB_KV_EUNKNOWN) {
         client->op.ended = status == GOBLIN_OK ? ++world->events : HISTORY_NEVER;
         GB_ASSERT(history->count < HISTORY_OPS_MAX);
         history->ops[history->count++] = client->op;
-        world->result->lost_values += status == GOBLIN_OK;
+        if (status == GOBLIN_OK) {
+            world->result->lost_values++;
+        }
         damage->is_lost = false;
         damage->machine = 0;
     }
@@ -181,7 +189,9 @@ bool damage_audit(struct world *world)
         if (is_serving(world, machine)) {
             begin_call(world, machine, GB_KV_GET);
         }
-        damage->machine += !world_serves(world, machine);
+        if (!world_serves(world, machine)) {
+            damage->machine++;
+        }
     } else if (!damage->is_lost) {
         damage->audited++;
         damage->machine = 0;

@@ -33,7 +33,9 @@ static int recover(struct machine *machine)
 void ending_expect_refusal(struct machine *machine)
 {
     int rc = recover(machine);
-    machine->world->result->refusals += rc == GB_BOOTSTRAP_EINCOMPLETE;
+    if (rc == GB_BOOTSTRAP_EINCOMPLETE) {
+        machine->world->result->refusals++;
+    }
     if (rc != GB_BOOTSTRAP_EINCOMPLETE && rc != -ENODATA) {
         world_fail(machine->world, "recover answers %d in the middle of a copy", rc);
     }
@@ -144,12 +146,20 @@ void ending_run(struct world *world)
     }
     network_drop(world, 0);
     world_trace(world, restores ? "restoring" : "recovering");
-    int rc = restores ? restore(world, survivor) : recover(survivor);
+    int rc;
+    if (restores) {
+        rc = restore(world, survivor);
+    } else {
+        rc = recover(survivor);
+    }
     if (rc < 0) {
         world_fail(world, "%s fails: %d", restores ? "restore" : "recover", rc);
         return;
     }
-    world->result->restores += restores;
-    world->result->recoveries += !restores;
+    if (restores) {
+        world->result->restores++;
+    } else {
+        world->result->recoveries++;
+    }
     expect_serving(world, survivor, restores ? world->backup.counted : world->timed.counted);
 }

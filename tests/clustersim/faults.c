@@ -38,7 +38,9 @@ static void crash(struct world *world, struct machine *machine)
 {
     bool copying = machine->node != NULL && machine->node->journal.head.data_is_empty &&
                    !machine->doomed && !machine->ended && machine->outage.kinds == 0;
-    world->result->crashes += machine->node != NULL;
+    if (machine->node != NULL) {
+        world->result->crashes++;
+    }
     machine_crash(machine, world_one_in(world, 2));
     machine->up_at_ms =
         world->now_ms + (int64_t)world_below(world, UINT64_C(6) * WORLD_ELECTION_MS);
@@ -65,9 +67,11 @@ static void lose_key(struct world *world, struct machine *machine)
     int len = snprintf(key, sizeof(key), "k%u", (unsigned)world_below(world, world->key + 1));
     world_trace(world, "node %llu loses %s", (unsigned long long)machine->id, key);
     machine->hurt = true;
-    world->result->damages += goblin_delete(machine->stores[GB_NODE_DATA],
-                                            (struct goblin_slice){key, (size_t)len}, NULL) >= 0 &&
-                              goblin_sync(machine->stores[GB_NODE_DATA]) == GOBLIN_OK;
+    struct goblin *data = machine->stores[GB_NODE_DATA];
+    if (goblin_delete(data, (struct goblin_slice){key, (size_t)len}, NULL) >= 0 &&
+        goblin_sync(data) == GOBLIN_OK) {
+        world->result->damages++;
+    }
     crash(world, machine);
 }
 
@@ -79,7 +83,9 @@ static bool is_known_to_all(const struct world *world, const struct machine *mac
         bool knows = other == machine || (other->node == NULL && !world_wants(world, other));
         for (unsigned j = 0; other->node != NULL && j < other->node->roster.count; j++) {
             const struct gb_roster_entry *entry = &other->node->roster.list[j];
-            knows |= entry->id == machine->id && entry->known;
+            if (entry->id == machine->id && entry->known) {
+                knows = true;
+            }
         }
         if (!knows ||
             (other != machine && other->node != NULL && other->node->damaged && other->member)) {

@@ -91,7 +91,9 @@ bool history_is_linearizable(const struct history *history)
 {
     struct search search = {.history = history};
     for (unsigned i = 0; i < history->count; i++) {
-        search.needed |= (uint64_t)(history->ops[i].ended != HISTORY_NEVER) << i;
+        if (history->ops[i].ended != HISTORY_NEVER) {
+            search.needed |= UINT64_C(1) << i;
+        }
     }
     bool found = explore(&search, (struct state){.done = UINT64_C(1) << 63});
     free(search.seen);

@@ -88,9 +88,11 @@ void machine_create(struct machine *machine, const struct gb_snapshot *floor)
     }
     GB_ASSERT(machine_open(machine, GB_NODE_JOURNAL) == GOBLIN_OK);
     struct goblin *store = machine->stores[GB_NODE_JOURNAL];
-    GB_ASSERT((machine->format == 1
-                   ? gb_journal_create(store, &head)
-                   : gb_bootstrap_journal(store, &head, machine->incarnation, 0)) == 0);
+    if (machine->format == 1) {
+        GB_ASSERT(gb_journal_create(store, &head) == 0);
+    } else {
+        GB_ASSERT(gb_bootstrap_journal(store, &head, machine->incarnation, 0) == 0);
+    }
     GB_ASSERT(goblin_close(machine->stores[GB_NODE_JOURNAL]) == GOBLIN_OK);
     machine->stores[GB_NODE_JOURNAL] = NULL;
 }
@@ -140,7 +142,9 @@ static void start_job(void *arg, enum gb_node_job kind)
     machine->jobs[kind].run_at_ms = world->now_ms + (int64_t)world_below(world, most_ms);
     machine->jobs[kind].end_at_ms =
         machine->jobs[kind].run_at_ms + (int64_t)world_below(world, most_ms);
-    world->result->fetches += kind == GB_JOB_FETCH;
+    if (kind == GB_JOB_FETCH) {
+        world->result->fetches++;
+    }
 }
 
 static void answer(void *arg, struct gb_call *call)
@@ -182,7 +186,9 @@ static void set_members(void *arg, const struct gb_kv_members *members)
     char text[3 * GB_KV_MEMBERS_MAX + 1] = "";
     unsigned voters = 0;
     for (size_t i = 0; i < members->count; i++) {
-        voters += members->list[i].voter;
+        if (members->list[i].voter) {
+            voters++;
+        }
         text[3 * i] = (char)('0' + members->list[i].id % 10);
         text[3 * i + 1] = members->list[i].voter ? 'v' : 's';
         text[3 * i + 2] = ' ';
@@ -197,13 +203,17 @@ static void log_line(void *arg, enum goblin_log_level level, const char *text, b
 {
     struct machine *machine = arg;
     world_trace(machine->world, "node %llu: %s", (unsigned long long)machine->id, text);
-    machine->ended |= fatal;
+    if (fatal) {
+        machine->ended = true;
+    }
     bool resumes = strstr(text, "continuing the copy") != NULL;
     if (resumes || strstr(text, "receiving a copy") != NULL) {
         const struct machine *source = world_machine(machine->world, machine->node->copy_in.source);
         machine->copy_is_hurt =
             (resumes && machine->copy_is_hurt) || (source != NULL && source->hurt);
-        machine->world->result->resumed_copies += resumes;
+        if (resumes) {
+            machine->world->result->resumed_copies++;
+        }
     }
     if (strstr(text, "new id") != NULL && machine->world->mistakes == 0) {
         world_fail(machine->world, "node %llu, without a mistake: %s",
@@ -366,7 +376,9 @@ void machine_turn(struct machine *machine)
     if (world->rough && world->now_ms % 1024 == 0) {
         machine->view.held_time_ms = machine->node->now_ms + 1;
     }
-    machine->has_events |= world->now_ms - machine->turned_ms >= GB_NODE_TICK_MS / 2;
+    if (world->now_ms - machine->turned_ms >= GB_NODE_TICK_MS / 2) {
+        machine->has_events = true;
+    }
     for (unsigned i = 0; i < TURNS_MAX && machine->has_events; i++) {
         int64_t began_us = now_us(machine);
         machine->has_events = gb_node_tick(machine->node);

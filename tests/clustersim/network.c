@@ -114,12 +114,17 @@ void network_send(const struct machine *from, uint64_t to, struct goblin_slice h
     unsigned copies = 1;
     if (world->rough) {
         bool lost = link->cut || world_below(world, 1000) < world->loss_permille;
-        copies = lost ? 0 : 1u + (type != GB_MESSAGE_FORWARD && world_one_in(world, 30));
+        if (lost) {
+            copies = 0;
+        } else if (type != GB_MESSAGE_FORWARD && world_one_in(world, 30)) {
+            copies = 2;
+        }
     }
     link->entry_bytes += type == GB_MESSAGE_APPEND ? body.len : 0;
-    world->result->archived_appends +=
-        type == GB_MESSAGE_APPEND && body.len > 0 &&
-        gb_load_le64((const char *)header.data + 10) + 1 < from->node->journal.first;
+    if (type == GB_MESSAGE_APPEND && body.len > 0 &&
+        gb_load_le64((const char *)header.data + 10) + 1 < from->node->journal.first) {
+        world->result->archived_appends++;
+    }
     for (; copies > 0; copies--) {
         size_t len = header.len + body.len;
         struct packet *packet = malloc(sizeof(*packet) + len);

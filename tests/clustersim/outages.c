@@ -25,7 +25,9 @@ void outages_set(struct machine *machine, unsigned kinds, int error)
 {
     simdisk_outage(machine->disk, kinds, error);
     machine->outage.kinds = kinds;
-    machine->outage.hit_writes |= (kinds & OTHERS) != 0;
+    if ((kinds & OTHERS) != 0) {
+        machine->outage.hit_writes = true;
+    }
 }
 
 static void begin(struct world *world)

@@ -121,7 +121,9 @@ static void compare(struct machine *machine, struct prefix_watch *watch)
                          &comparison);
     size_t known = 0;
     for (unsigned i = 0; i < gb_max(machine->world->timed.lease_count, WORLD_LOCKS); i++) {
-        known += watch->versions[i] != 0;
+        if (watch->versions[i] != 0) {
+            known++;
+        }
     }
     if (rc != GOBLIN_OK || known != comparison.found) {
         world_fail(machine->world, "a prefix watch has missed a change");

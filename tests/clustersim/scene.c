@@ -8,7 +8,9 @@ void step(struct scene *scene)
     struct world *world = scene->world;
     for (struct packet **link = &world->packets; *link != NULL;) {
         struct packet *packet = *link;
-        scene->sent[packet->from.id][packet->bytes[0]] += packet->at_ms > world->now_ms;
+        if (packet->at_ms > world->now_ms) {
+            scene->sent[packet->from.id][packet->bytes[0]]++;
+        }
         if ((scene->lost[packet->from.id][packet->to] >> packet->bytes[0] & 1u) != 0) {
             *link = packet->next;
             free(packet);

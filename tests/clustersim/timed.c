@@ -158,7 +158,9 @@ static void peek(struct world *world, const struct client *client, bool found)
     } else if (found && overdue) {
         world_fail(world, "a key is there %lld ms after its TTL", (long long)late_ms);
     }
-    world->result->expiries += !found;
+    if (!found) {
+        world->result->expiries++;
+    }
 }
 
 static void count(struct world *world, const struct client *client,
@@ -192,7 +194,9 @@ static void renew(struct world *world, const struct client *client,
         if (done && grant->version == client->renewed[i] && until_ms > grant->until_ms) {
             grant->until_ms = until_ms;
         }
-        world->result->renewals += done;
+        if (done) {
+            world->result->renewals++;
+        }
     }
 }
 

@@ -152,7 +152,9 @@ static void check_serving(struct world *world, struct machine *machine)
     const struct gb_node *node = machine->node;
     unsigned voters = 0;
     for (unsigned i = 0; i < node->members.count; i++) {
-        voters += node->members.list[i].voter;
+        if (node->members.list[i].voter) {
+            voters++;
+        }
     }
     if (voters > 1 && machine->turned_ms - machine->heard_ms > SILENT_MS) {
         struct gb_kv_status status;
@@ -177,7 +179,9 @@ static void check_machine(struct world *world, struct machine *machine)
     const struct gb_snapshot *applied = &node->applied;
     GB_ASSERT(node->commit < WORLD_INDEXES && node->leading.term < WORLD_TERMS);
     if (gb_node_leads(node)) {
-        world->result->elections += world->leaders[node->leading.term] == 0;
+        if (world->leaders[node->leading.term] == 0) {
+            world->result->elections++;
+        }
         agree(world, &world->leaders[node->leading.term], node->id, "the leader of a term");
     }
     while (machine->checked < node->commit) {
@@ -190,7 +194,9 @@ static void check_machine(struct world *world, struct machine *machine)
                     gb_rng_mix((uint64_t)applied->state.time_ms + applied->members_index);
     agree(world, &world->states[applied->index], hash | 1, "the state at an index");
     if (applied->index > world->latest.index) {
-        world->result->changes += applied->members_index != world->latest.members_index;
+        if (applied->members_index != world->latest.members_index) {
+            world->result->changes++;
+        }
         world->latest = *applied;
     }
     if (world->least_voters >= 3 &&
@@ -198,7 +204,9 @@ static void check_machine(struct world *world, struct machine *machine)
         world_fail(world, "one wrong clock has moved cluster time");
     }
     machine->empty = node->damaged;
-    machine->member |= gb_effect_find_member(&world->latest.members, machine->id) != NULL;
+    if (gb_effect_find_member(&world->latest.members, machine->id) != NULL) {
+        machine->member = true;
+    }
 }
 
 void world_step(struct world *world)

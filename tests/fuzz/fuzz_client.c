@@ -98,8 +98,11 @@ static void start_call(struct goblin_client *client, unsigned kind)
         start_blocking(client, kind == 7);
         return;
     }
-    GB_ASSERT((kind == 4 ? goblin_client_watch(&watch, client, &ops[0].key, 1, on_event, NULL)
-                         : goblin_client_submit(client, &request, on_answer, NULL)) == GOBLIN_OK);
+    if (kind == 4) {
+        GB_ASSERT(goblin_client_watch(&watch, client, &ops[0].key, 1, on_event, NULL) == GOBLIN_OK);
+    } else {
+        GB_ASSERT(goblin_client_submit(client, &request, on_answer, NULL) == GOBLIN_OK);
+    }
 }
 
 static void feed_frame(struct gb_connection *connection, uint8_t type, uint8_t flags,
@@ -107,8 +110,9 @@ static void feed_frame(struct gb_connection *connection, uint8_t type, uint8_t f
 {
     const unsigned char head[] = {0, (uint8_t)(len >> 8),     (uint8_t)len, type, flags, 0, 0,
                                   0, type != NGHTTP2_SETTINGS};
-    (void)(gb_connection_feed(connection, head, sizeof(head)) &&
-           gb_connection_feed(connection, payload, len));
+    if (gb_connection_feed(connection, head, sizeof(head))) {
+        (void)gb_connection_feed(connection, payload, len);
+    }
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -25,7 +25,7 @@ static struct gb_http_text copy_lines(struct gb_http_text *rest, char **out)
         gb_origin_head_add(*out + at, rest->at + at, len);
         at += len;
     }
-    const size_t used = lines.len + (lines.len < rest->len);
+    const size_t used = lines.len < rest->len ? lines.len + 1 : lines.len;
     *rest = (struct gb_http_text){rest->at + used, rest->len - used};
     *out += lines.len;
     return lines;

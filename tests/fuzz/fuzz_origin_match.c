@@ -56,7 +56,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     }
     const char *text = (const char *)data;
     const size_t first_len = strnlen(text, size);
-    const size_t rest = first_len + (first_len < size);
+    const size_t rest = first_len < size ? first_len + 1 : first_len;
     struct gb_origin_head first;
     struct gb_origin_head second;
     gb_origin_head_read(&first, 200, (struct gb_http_text){text, first_len}, NOW_S, NOW_S);

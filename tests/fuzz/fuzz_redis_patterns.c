@@ -24,9 +24,10 @@ static void check_glob(struct goblin_slice pattern, struct goblin_slice text)
 
 static void check_trial(const char *pattern, struct goblin_slice text)
 {
-    const struct gb_pattern_search search = {.pattern = pattern + (pattern[0] == '^'),
+    const bool is_anchored = pattern[0] == '^';
+    const struct gb_pattern_search search = {.pattern = is_anchored ? pattern + 1 : pattern,
                                              .subject = text,
-                                             .is_anchored = pattern[0] == '^',
+                                             .is_anchored = is_anchored,
                                              .matches_max = INT64_MAX,
                                              .steps_max = 100000};
     int64_t matches = gb_pattern_cost_try(&search);

@@ -32,8 +32,11 @@ void gb_ballast_fill(struct gb_ballast *ballast, const struct gb_fixture *fixtur
     uint64_t evicted = gb_fixture_stats(fixture).left_ram;
     uint64_t number = 0;
     int rc = GOBLIN_OK;
-    while ((rc = put(ballast, number)) == GOBLIN_OK &&
-           (++number % 256 != 0 || gb_fixture_stats(fixture).left_ram == evicted)) {
+    while ((rc = put(ballast, number)) == GOBLIN_OK) {
+        number++;
+        if (number % 256 == 0 && gb_fixture_stats(fixture).left_ram != evicted) {
+            break;
+        }
     }
     assert_int_equal(rc, ballast->is_cache ? GOBLIN_OK : -ENOMEM);
     assert_true(number > 0);

@@ -36,9 +36,10 @@ static int hold_change(struct gb_loop *loop, struct gb_change *change)
 
 static int on_change(struct gb_backend *backend, struct gb_loop *loop, struct gb_change *change)
 {
-    return change->kind == GB_CHANGE_PUT && takes(GB_HELD_PUT)
-               ? hold_change(loop, change)
-               : held.local->change(backend, loop, change);
+    if (change->kind == GB_CHANGE_PUT && takes(GB_HELD_PUT)) {
+        return hold_change(loop, change);
+    }
+    return held.local->change(backend, loop, change);
 }
 
 static void edit_stored(struct gb_change *change)

@@ -90,7 +90,9 @@ static int transact(struct gb_loop *loop, struct gb_transaction *transaction)
     if (value != NULL) {
         pending->results[0].value = *value;
     }
-    watch_count += transaction->watch != NULL;
+    if (transaction->watch != NULL) {
+        watch_count++;
+    }
     gb_loop_post(loop, &pending->post);
     return GB_PENDING;
 }

@@ -57,7 +57,9 @@ static void receive(struct load *load, struct client *client)
         errx(1, "unexpected reply: %.*s", len > 0 ? (int)len : 0, text);
     }
     for (ssize_t i = 0; i < len; i++) {
-        client->lines += text[i] == '\n';
+        if (text[i] == '\n') {
+            client->lines++;
+        }
     }
     if (client->lines >= load->lines) {
         load->replies++;

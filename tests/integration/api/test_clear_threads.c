@@ -45,11 +45,13 @@ static struct put put_key(struct client *client, struct goblin_slice key)
     struct put put = {.exists = true, .ended_before = atomic_load(&run->ended)};
     struct goblin_change change = {
         .key = key, .value = {value, gb_rng_below(&client->rng, 64) == 0 ? sizeof(value) : 8}};
-    int rc =
-        gb_rng_below(&client->rng, 8) == 0
-            ? goblin_batch_commit(run->fixture->store, &change, 1, GOBLIN_DURABILITY_NONE, NULL)
-            : goblin_put(run->fixture->store, key, change.value,
-                         &(struct goblin_put_options){.durability = GOBLIN_DURABILITY_NONE}, NULL);
+    int rc;
+    if (gb_rng_below(&client->rng, 8) == 0) {
+        rc = goblin_batch_commit(run->fixture->store, &change, 1, GOBLIN_DURABILITY_NONE, NULL);
+    } else {
+        rc = goblin_put(run->fixture->store, key, change.value,
+                        &(struct goblin_put_options){.durability = GOBLIN_DURABILITY_NONE}, NULL);
+    }
     GB_ASSERT(rc == GOBLIN_OK);
     put.begun_after = atomic_load(&run->begun);
     return put;

@@ -89,7 +89,9 @@ static bool refuses_everything(struct gb_fixture *fixture, struct goblin_writer 
     };
     bool all = true;
     for (size_t i = 0; i < sizeof(answers) / sizeof(answers[0]); i++) {
-        all &= answers[i] == GOBLIN_EFORKED;
+        if (answers[i] != GOBLIN_EFORKED) {
+            all = false;
+        }
     }
     return all;
 }

@@ -92,8 +92,11 @@ static void scan__resumes_after_the_key_that_stopped_it(void **state)
         struct goblin_range range = {.reverse = form % 2 == 1};
         int rc = 0;
         do {
-            rc = form < 2 ? goblin_scan(fixture->store, &range, visit, &listing)
-                          : goblin_scan_values(fixture->reader, &range, 0, visit_value, &listing);
+            if (form < 2) {
+                rc = goblin_scan(fixture->store, &range, visit, &listing);
+            } else {
+                rc = goblin_scan_values(fixture->reader, &range, 0, visit_value, &listing);
+            }
             range.after = (struct goblin_slice){&listing.last, sizeof(listing.last)};
             assert_true(listing.total <= KEYS);
         } while (rc == PAGE_FULL);

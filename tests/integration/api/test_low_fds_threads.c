@@ -41,7 +41,9 @@ static bool use_store(struct gb_fixture *fixture, uint64_t round)
                 gb_fixture_put(fixture, round, 3 * GB_MIB, round) == GOBLIN_OK &&
                 goblin_checkpoint(fixture->store) == GOBLIN_OK;
     goblin_reader_destroy(reader);
-    good &= goblin_close(fixture->store) == GOBLIN_OK;
+    if (goblin_close(fixture->store) != GOBLIN_OK) {
+        good = false;
+    }
     fixture->store = NULL;
     return good;
 }
@@ -64,10 +66,14 @@ static void store__stays_off_closed_standard_descriptors(void **state)
         good = use_store(fixture, round);
     }
     atomic_store(&printer.stop, true);
-    good &= started && pthread_join(thread, NULL) == 0;
+    if (!started || pthread_join(thread, NULL) != 0) {
+        good = false;
+    }
     unsigned left_open = 0;
     for (int fd = 0; fd < LOW_COUNT; fd++) {
-        left_open += fcntl(fd, F_GETFD) >= 0;
+        if (fcntl(fd, F_GETFD) >= 0) {
+            left_open++;
+        }
         if (saved[fd] >= 0) {
             (void)dup2(saved[fd], fd);
             (void)close(saved[fd]);

@@ -12,7 +12,10 @@
 
 static size_t size_of(uint64_t number)
 {
-    return number % 50 == 1 ? 1200 * GB_KIB : number % 3 == 0 ? 60 * GB_KIB : number * 7;
+    if (number % 50 == 1) {
+        return 1200 * GB_KIB;
+    }
+    return number % 3 == 0 ? 60 * GB_KIB : number * 7;
 }
 
 static bool is_evicted(uint64_t number)
@@ -118,7 +121,9 @@ static void cut_off_everywhere(enum goblin_mode from, enum goblin_mode to)
         (void)change(sim, to);
         simdisk_restart(sim->disk);
         bool changed = expect_objects(sim) == to;
-        through += changed;
+        if (changed) {
+            through++;
+        }
         assert_int_equal(change(sim, to), changed ? GOBLIN_EXISTS : GOBLIN_OK);
         lose_checkpoints(sim);
         assert_int_equal(expect_objects(sim), to);

@@ -120,7 +120,9 @@ static void any_legal_options__give_a_store_that_works(void **state)
     struct gb_rng rng;
     gb_rng_init(&rng, gb_seed_get());
     for (unsigned opened = 0; opened < ROUNDS;) {
-        opened += try_options(*state, &rng);
+        if (try_options(*state, &rng)) {
+            opened++;
+        }
         assert_int_equal(gb_simstore_teardown(state), 0);
         assert_int_equal(gb_simstore_setup(state), 0);
     }
@@ -146,7 +148,9 @@ static void a_large_put__does_not_wait_for_open_writers(void **state)
     while (rc == GOBLIN_OK && count < sizeof(writers) / sizeof(writers[0])) {
         rc = goblin_writer_begin(&writers[count], sim->store, GOBLIN_LITERAL("w"),
                                  GOBLIN_SIZE_UNKNOWN, NULL);
-        count += rc == GOBLIN_OK;
+        if (rc == GOBLIN_OK) {
+            count++;
+        }
     }
     assert_int_equal(rc, -ENOMEM);
     assert_int_equal(write_value(sim->store, GOBLIN_LITERAL("k"), VALUE_MAX, PUT), GOBLIN_OK);

@@ -73,9 +73,11 @@ static void get_across_blocks(struct gb_simstore *sim, unsigned checksums, bool 
     struct goblin_request request = {
         .key = GOBLIN_LITERAL("value"), .on_chunk = on_chunk, .on_done = on_done, .arg = &download};
     size_t size = put_across_blocks(sim, request.key, checksums);
-    assert_int_equal(blocking ? goblin_get(sim->reader, &request)
-                              : goblin_submit(sim->reader, &request),
-                     GOBLIN_OK);
+    if (blocking) {
+        assert_int_equal(goblin_get(sim->reader, &request), GOBLIN_OK);
+    } else {
+        assert_int_equal(goblin_submit(sim->reader, &request), GOBLIN_OK);
+    }
     while (!download.done) {
         assert_true(goblin_poll(sim->reader, -1) >= 0);
     }

@@ -32,12 +32,18 @@ static const struct change changes[] = {
 
 static size_t count_of(const char *const dirs[3])
 {
-    return dirs[2] != NULL ? 3 : dirs[1] != NULL ? 2 : 1;
+    if (dirs[2] != NULL) {
+        return 3;
+    }
+    return dirs[1] != NULL ? 2 : 1;
 }
 
 static size_t size_of(uint64_t number)
 {
-    return number % 40 == 1 ? 1500 * GB_KIB : number % 3 == 0 ? 150 * GB_KIB : number * 7;
+    if (number % 40 == 1) {
+        return 1500 * GB_KIB;
+    }
+    return number % 3 == 0 ? 150 * GB_KIB : number * 7;
 }
 
 static bool is_deleted(uint64_t number)
@@ -196,7 +202,9 @@ static void cut_off_everywhere(const struct change *change, enum goblin_mode mod
         sim = create(change, mode, versions);
         simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, at);
         (void)resize(sim, change, &error);
-        through += settle(sim, change, 1 + (seed + i * 37) % 150);
+        if (settle(sim, change, 1 + (seed + i * 37) % 150)) {
+            through++;
+        }
         expect_all(sim, change, versions);
     }
     assert_in_range(through, change->cramped ? CUTS + 3 : 1, 2 * CUTS - 1);

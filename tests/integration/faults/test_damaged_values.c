@@ -267,7 +267,9 @@ static void damage__that_was_found_in_an_open_segment_outlasts_a_crash(void **st
 static void note_loss(void *arg, enum goblin_log_level level, const char *line)
 {
     (void)level;
-    *(bool *)arg |= strstr(line, "a damaged value is discarded") != NULL;
+    if (strstr(line, "a damaged value is discarded") != NULL) {
+        *(bool *)arg = true;
+    }
 }
 
 static void damage__that_a_crash_hides_is_logged(void **state)

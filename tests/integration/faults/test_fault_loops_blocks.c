@@ -75,7 +75,9 @@ static void summary__without_a_second_block_is_left_out(void **state)
                 assert_int_equal(goblin_sync(store), GOBLIN_OK); /* frees the only block */
             }
         }
-        failed_summaries += store->lanes[0].omits_footer;
+        if (store->lanes[0].omits_footer) {
+            failed_summaries++;
+        }
         expect_after_crash(sim, stored);
         assert_int_equal(gb_simstore_teardown(&sim), 0);
     }

@@ -30,8 +30,13 @@ static struct {
 
 static bool fails_now(void)
 {
-    bool fails = drive.skip-- <= 0 && drive.count-- > 0;
-    drive.failed += fails;
+    if (drive.skip-- > 0) {
+        return false;
+    }
+    bool fails = drive.count-- > 0;
+    if (fails) {
+        drive.failed++;
+    }
     return fails;
 }
 
@@ -128,7 +133,9 @@ static unsigned try_all(struct gb_fixture *fixture, int (*attempt)(struct gb_fix
             assert_true(rc >= 0 || (runs[i].count > 1 && hit));
             assert_true(rc >= 0 || rc == -EIO || rc == GOBLIN_ESEGMENT ||
                         (runs[i].open_error == ENOENT && (rc == -EAGAIN || rc == -ENOENT)));
-            failures += rc < 0;
+            if (rc < 0) {
+                failures++;
+            }
             expect_unchanged(fixture, restoring);
         }
     }

@@ -76,8 +76,11 @@ static uint64_t fill_with_two_lifetimes(struct gb_simstore *sim, size_t size)
 {
     uint64_t count = 0;
     int rc = GOBLIN_OK;
-    for (; rc == GOBLIN_OK; count += rc == GOBLIN_OK) {
+    while (rc == GOBLIN_OK) {
         rc = put_frame(sim, count, size, sim->now_ms + (count % 2 == 0 ? TTL_MS : 86400000));
+        if (rc == GOBLIN_OK) {
+            count++;
+        }
     }
     assert_int_equal(rc, -ENOSPC);
     return count;
@@ -105,7 +108,9 @@ static void refusal__reads_nothing_while_nothing_expires(void **state)
     sim->now_ms += TTL_MS;
     uint64_t number = FRAMES;
     for (unsigned refused = 0; refused < 20; number++) {
-        refused += put_frame(sim, number, 30 * GB_KIB, 0) == -ENOSPC;
+        if (put_frame(sim, number, 30 * GB_KIB, 0) == -ENOSPC) {
+            refused++;
+        }
     }
     uint64_t reads = gb_simstore_stats(sim).device_reads;
     for (unsigned i = 0; i < 20; i++) {

@@ -76,7 +76,9 @@ static void full_store__takes_few_steps_for_each_expired_key(void **state)
             run.sim->now_ms++;
             int rc = put(&run, count + i, random_expiry(&run));
             assert_true(rc == GOBLIN_OK || rc == -ENOMEM);
-            added += rc == GOBLIN_OK;
+            if (rc == GOBLIN_OK) {
+                added++;
+            }
         }
         uint64_t steps = gb_steps_since(start).steps;
         uint64_t expired = gb_simstore_stats(run.sim).left_expired;
@@ -118,7 +120,9 @@ static void cleaner__leaves_no_expired_key_and_then_rests(void **state)
             assert_int_equal(gb_expire_some(run.sim->store), 0);
             uint64_t live = 0;
             for (unsigned i = 0; i < CHANGED_KEYS; i++) {
-                live += expiries[i] > run.sim->now_ms;
+                if (expiries[i] > run.sim->now_ms) {
+                    live++;
+                }
             }
             assert_int_equal(gb_catalog_count(run.sim->store), live);
             expect_rest(&run);

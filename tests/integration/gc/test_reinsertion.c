@@ -355,7 +355,12 @@ static void write_budget__lets_moves_use_what_the_day_has_left(void **state)
         sim->now_ms += INT64_C(1000) * STEP_S;
         bool busy = i >= 3 * STEPS; /* from then on, puts take all that they can get */
         for (unsigned n = 0; n < (busy ? 4 : 1); n++) {
-            uint64_t number = i >= 50 && i < 50 + COUNT ? i - 50 : next_filler++;
+            uint64_t number;
+            if (i >= 50 && i < 50 + COUNT) {
+                number = i - 50;
+            } else {
+                number = next_filler++;
+            }
             int rc = gb_simstore_try_put(sim, number, FILLER, number, GOBLIN_DURABILITY_NONE);
             assert_true(rc == GOBLIN_OK || (rc == -EDQUOT && (busy || i < 50)));
         }

@@ -324,8 +324,10 @@ static int put_long_key(const struct run *run, uint64_t number, struct long_keys
         words[i] = gb_rng_mix(number * 1024 + i);
     }
     const struct goblin_slice key = {words, keys.len};
-    return touches ? goblin_touch(run->sim->store, key, run->sim->now_ms + DAY_MS, 0)
-                   : goblin_put(run->sim->store, key, (struct goblin_slice){zeros, 1}, NULL, NULL);
+    if (touches) {
+        return goblin_touch(run->sim->store, key, run->sim->now_ms + DAY_MS, 0);
+    }
+    return goblin_put(run->sim->store, key, (struct goblin_slice){zeros, 1}, NULL, NULL);
 }
 
 /* With these lengths, the packed index fills its leaves well only until the keys have expiries. */

@@ -221,7 +221,9 @@ static void expect_recovery_from_each_write(bool closes)
         assert_int_equal(gb_simstore_setup(&state), 0);
         struct gb_simstore *sim = state;
         uint64_t end = fill_and_thin_out(sim);
-        without_free_segment += crash_while_copying(sim, nth);
+        if (crash_while_copying(sim, nth)) {
+            without_free_segment++;
+        }
         if (closes) {
             restart(sim, false);
         }
@@ -266,7 +268,9 @@ static void store__recovers_from_a_close_without_a_free_segment(void **state)
         void *sim = NULL;
         assert_int_equal(gb_simstore_setup(&sim), 0);
         uint64_t end = fill_and_thin_out(sim);
-        without_free_segment += close_while_copying(sim, nth);
+        if (close_while_copying(sim, nth)) {
+            without_free_segment++;
+        }
         expect_recovery(sim, end);
         assert_int_equal(gb_simstore_teardown(&sim), 0);
     }

@@ -190,7 +190,9 @@ static void expect_whole_batches(unsigned later)
     for (unsigned i = 0; i < KILLS; i++) {
         void *sim = NULL;
         assert_int_equal(gb_simstore_setup(&sim), 0);
-        undone += kill_while_collecting(sim, i % 2 == 0 ? delete_and_put : renew, later, 1 + i / 2);
+        if (kill_while_collecting(sim, i % 2 == 0 ? delete_and_put : renew, later, 1 + i / 2)) {
+            undone++;
+        }
         assert_int_equal(gb_simstore_teardown(&sim), 0);
     }
     assert_in_range(undone, 1, KILLS - 1);

@@ -164,9 +164,10 @@ static void cleared_objects__stay_away_after_a_restart(void **state)
         if (i / KINDS == 0) {
             gb_simstore_close(sim);
             gb_simstore_open(sim);
+        } else if (i / KINDS == 1) {
+            assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
         } else {
-            assert_int_equal((i / KINDS == 1 ? goblin_sync : goblin_checkpoint)(sim->store),
-                             GOBLIN_OK);
+            assert_int_equal(goblin_checkpoint(sim->store), GOBLIN_OK);
             gb_simstore_crash(sim);
         }
         expect_absent_for_reads(sim, 5);
@@ -184,7 +185,11 @@ static uint64_t evictions(const struct gb_simstore *sim)
 static uint64_t fill(struct gb_simstore *sim, size_t size)
 {
     uint64_t count = 0;
-    while (put(sim, count, size, NULL) == GOBLIN_OK && (++count % 64 != 0 || evictions(sim) == 0)) {
+    while (put(sim, count, size, NULL) == GOBLIN_OK) {
+        count++;
+        if (count % 64 == 0 && evictions(sim) != 0) {
+            break;
+        }
     }
     return count;
 }
@@ -327,7 +332,9 @@ static void clear_that_the_open_cannot_complete__precedes_later_writes(void **st
     for (unsigned step = 0; !finished; step++) {
         struct gb_simstore *sim = open_kind(state, 0, 32, 32);
         finished = cut_clear(sim, 1 + step / OPEN_WRITES);
-        incomplete += open_with_failing_write(sim, step % OPEN_WRITES);
+        if (open_with_failing_write(sim, step % OPEN_WRITES)) {
+            incomplete++;
+        }
         const uint64_t left = gb_simstore_stats(sim).objects;
         put_many(sim, 100, 20, 4);
         assert_int_equal(goblin_sync(sim->store), GOBLIN_OK);
@@ -383,7 +390,9 @@ static void clear_in_one_lane__reaches_a_used_lane_only_with_its_flag(void **sta
         put_many(sim, 0, 100, 4);
         unsigned elsewhere = 0;
         for (unsigned i = 0; i < 100; i++) {
-            elsewhere += gb_store_lane(sim->store, KEY(i).data, sizeof(struct key)) != lane;
+            if (gb_store_lane(sim->store, KEY(i).data, sizeof(struct key)) != lane) {
+                elsewhere++;
+            }
         }
         assert_in_range(elsewhere, 1, 99);
         struct gb_append append = {.record = {.type = GB_RECORD_CLEAR, .flags = flags}};

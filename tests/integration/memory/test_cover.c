@@ -61,7 +61,9 @@ static unsigned read_objects(struct goblin *store, uint32_t latency_ns)
                              GOBLIN_OK);
             assert_int_equal(buffer.len, VALUE_BYTES);
             assert_int_equal(memcmp(buffer.data, value_of(i).data, VALUE_BYTES), 0);
-            covered += info.resident == 24 * GB_KIB;
+            if (info.resident == 24 * GB_KIB) {
+                covered++;
+            }
             gb_maintenance_tick(store);
             goblin_stats(store, &stats);
             assert_true(stats.memory_used_bytes <= stats.memory_budget_bytes);

@@ -77,8 +77,11 @@ static uint64_t fill(struct gb_fixture *fixture)
 {
     uint64_t count = 0;
     int rc = GOBLIN_OK;
-    while ((count % 256 != 0 || gb_fixture_stats(fixture).left_ram == 0) &&
-           (rc = put(fixture, count)) == GOBLIN_OK) {
+    while (count % 256 != 0 || gb_fixture_stats(fixture).left_ram == 0) {
+        rc = put(fixture, count);
+        if (rc != GOBLIN_OK) {
+            break;
+        }
         count++;
     }
     assert_true(rc == GOBLIN_OK || rc == -ENOMEM);
@@ -96,8 +99,9 @@ static uint64_t count_absent(struct gb_fixture *fixture, uint64_t first, uint64_
             continue;
         }
         int rc = goblin_load(fixture->reader, key_at(&key, i), &value, NULL, NULL);
-        absent += rc == GOBLIN_MISS;
-        if (rc != GOBLIN_MISS) {
+        if (rc == GOBLIN_MISS) {
+            absent++;
+        } else {
             assert_int_equal(rc, GOBLIN_OK);
             assert_int_equal(value.len, value_at(i).len);
             assert_memory_equal(value.data, value_at(i).data, value.len);

@@ -150,7 +150,8 @@ static uint64_t fill(struct run *run)
     uint64_t first = run->count;
     int rc = GOBLIN_OK;
     while ((rc = put(run, run->count)) == GOBLIN_OK) {
-        if (++run->count % 256 == 0 && gb_simstore_stats(run->sim).left_ram > 0) {
+        run->count++;
+        if (run->count % 256 == 0 && gb_simstore_stats(run->sim).left_ram > 0) {
             return run->count - first;
         }
     }
@@ -202,7 +203,9 @@ static void churn(struct run *run, struct goblin_reader *reader, unsigned calls)
             break;
         case 3:
             rc = put(run, run->count);
-            run->count += rc == GOBLIN_OK;
+            if (rc == GOBLIN_OK) {
+                run->count++;
+            }
             rc = rc == -ENOMEM && !is_cache(run) ? GOBLIN_OK : rc;
             break;
         default:
@@ -224,7 +227,11 @@ static void churn_with_grants(struct run *run, unsigned readers_max, unsigned ca
     struct goblin_reader *readers[READERS_MAX];
     unsigned count = 0;
     int rc = GOBLIN_OK;
-    while (count < readers_max && (rc = create_reader(run, &readers[count])) == GOBLIN_OK) {
+    while (count < readers_max) {
+        rc = create_reader(run, &readers[count]);
+        if (rc != GOBLIN_OK) {
+            break;
+        }
         count++;
     }
     assert_true(count > 0 && (rc == GOBLIN_OK || rc == -ENOMEM));
@@ -434,7 +441,9 @@ static void full_store__finds_a_few_expired_keys_and_then_rests(void **state)
         }
         run.sim->now_ms += 2;
         for (unsigned j = 0; j < 200; j++) {
-            run.count += put(&run, run.count) == GOBLIN_OK;
+            if (put(&run, run.count) == GOBLIN_OK) {
+                run.count++;
+            }
         }
         for (unsigned j = 0; j < 100; j++) {
             gb_maintenance_tick(run.sim->store);
@@ -468,7 +477,9 @@ static void *request_large_readers(void *arg)
     const struct goblin_reader_options options = {.buffers = 20}; /* almost half of the memory */
     while (!atomic_load(&greedy->done)) {
         struct goblin_reader *reader = NULL;
-        greedy->refusals += goblin_reader_create(&reader, greedy->store, &options) == -ENOMEM;
+        if (goblin_reader_create(&reader, greedy->store, &options) == -ENOMEM) {
+            greedy->refusals++;
+        }
         goblin_reader_destroy(reader);
     }
     return NULL;
@@ -486,7 +497,9 @@ static void refused_readers__make_no_put_fail(void **state)
         assert_int_equal(pthread_create(&thread, NULL, request_large_readers, &greedy), 0);
         unsigned failures = 0;
         for (uint64_t j = 0; j < 50000 || atomic_load(&greedy.refusals) == 0; j++) {
-            failures += delete_key(&run, j % 1000) < 0 || put(&run, j % 1000) != GOBLIN_OK;
+            if (delete_key(&run, j % 1000) < 0 || put(&run, j % 1000) != GOBLIN_OK) {
+                failures++;
+            }
         }
         atomic_store(&greedy.done, true);
         assert_int_equal(pthread_join(thread, NULL), 0);

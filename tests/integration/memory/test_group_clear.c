@@ -147,7 +147,9 @@ static uint64_t check_model(const struct model *model)
             int rc = goblin_stat(model->sim->store, KEY(group, i), &info);
             assert_int_equal(rc, size > 0 ? GOBLIN_OK : GOBLIN_MISS);
             assert_true(size == 0 || info.size == size);
-            count += size > 0;
+            if (size > 0) {
+                count++;
+            }
         }
         assert_int_equal(goblin_group_count(model->sim->store, group, NULL), count);
         total += count;
@@ -295,7 +297,11 @@ static uint64_t evictions(const struct gb_simstore *sim)
 static void refill(struct gb_simstore *sim, size_t size)
 {
     uint64_t count = 0;
-    while (put(sim, 1, count, size) == GOBLIN_OK && (++count % 64 != 0 || evictions(sim) == 0)) {
+    while (put(sim, 1, count, size) == GOBLIN_OK) {
+        count++;
+        if (count % 64 == 0 && evictions(sim) != 0) {
+            break;
+        }
     }
     count = goblin_group_count(sim->store, 1, NULL) / 10 * 9;
     uint64_t evicted = evictions(sim);

@@ -54,7 +54,9 @@ static unsigned get_range(struct gb_fixture *fixture, uint64_t first, unsigned c
     unsigned misses = 0;
     for (unsigned i = 0; i < count; i++) {
         struct gb_key key;
-        misses += !get_key(fixture, gb_key_at(&key, first + i), 0);
+        if (!get_key(fixture, gb_key_at(&key, first + i), 0)) {
+            misses++;
+        }
     }
     return misses;
 }
@@ -256,7 +258,10 @@ static void cache_full_of_keys__blames_the_memory(void **state)
     unsigned evicted = 0;
     for (unsigned i = 0; i < 2 * KEYS; i++) {
         uint64_t words[16];
-        evicted += !get_key(fixture, long_key(words, i), 0) && i < KEYS;
+        const bool found = get_key(fixture, long_key(words, i), 0);
+        if (!found && i < KEYS) {
+            evicted++;
+        }
     }
     const struct goblin_hit_report report = report_of(fixture);
     assert_int_equal(report.limit, GOBLIN_LIMIT_MEMORY);
@@ -315,7 +320,9 @@ static void spent_write_budget__is_named(void **state)
     open_cache(fixture);
     unsigned refused = 0;
     for (unsigned i = 0; i < 20; i++) {
-        refused += gb_fixture_put(fixture, i, 400000, 1) == -EDQUOT;
+        if (gb_fixture_put(fixture, i, 400000, 1) == -EDQUOT) {
+            refused++;
+        }
     }
     assert_in_range(refused, 10, 19);
     delete_range(fixture, 20 - refused, refused);
@@ -348,8 +355,10 @@ static void hot_keys__are_ranked_and_forgotten(void **state)
     for (unsigned i = 0; i < 160000; i++) {
         if (i % 16 == 0) {
             assert_false(get_key(fixture, absent_key, 0));
+        } else if (i % 2 == 1) {
+            (void)get_range(fixture, 0, 1);
         } else {
-            (void)get_range(fixture, i % 2 == 1 ? 0 : i % 4 == 2 ? 1 : i, 1);
+            (void)get_range(fixture, i % 4 == 2 ? 1 : i, 1);
         }
     }
     struct gb_key key;

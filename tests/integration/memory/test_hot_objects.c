@@ -261,7 +261,9 @@ static double read_crowd(struct bed *bed, uint64_t step, unsigned reads)
     gb_rng_init(&rng, reads);
     unsigned hits = 0;
     for (unsigned i = 0; i < reads; i++) {
-        hits += load(bed, step * gb_rng_below(&rng, CROWD / step));
+        if (load(bed, step * gb_rng_below(&rng, CROWD / step))) {
+            hits++;
+        }
         if (i % 128 == 0) {
             pass_time(bed);
         }

@@ -468,7 +468,11 @@ static void full_cache__keeps_objects_that_are_read_now_and_then(void **state)
     for (uint64_t i = 0; i < 8 * hot; i++) {
         assert_false(get(sim->reader, i, false));
         assert_int_equal(put(sim->store, i, false), GOBLIN_OK);
-        misses += i >= hot && !get(sim->reader, i % hot, false);
+        if (i >= hot) {
+            if (!get(sim->reader, i % hot, false)) {
+                misses++;
+            }
+        }
     }
     assert_true(gb_simstore_stats(sim).left_ram > 3 * hot);
     assert_in_range(misses, 0, hot / 10);

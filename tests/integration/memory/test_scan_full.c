@@ -45,7 +45,10 @@ static int check_key(void *arg, struct goblin_slice key, const struct goblin_inf
     (void)info;
     struct listing *listing = arg;
     int order = memcmp(key.data, listing->last, DIGITS);
-    assert_true(listing->count++ == 0 || (listing->range.reverse ? order < 0 : order > 0));
+    if (listing->count != 0) {
+        assert_true(listing->range.reverse ? order < 0 : order > 0);
+    }
+    listing->count++;
     memcpy(listing->last, key.data, key.len);
     listing->last_len = key.len;
     return 0;
@@ -73,7 +76,9 @@ static uint64_t list(const struct gb_simstore *sim, struct goblin_range range)
 static int count_prefix(void *count, struct goblin_slice key, const struct goblin_info *info)
 {
     (void)info;
-    *(uint64_t *)count += *(const char *)key.data == '7';
+    if (*(const char *)key.data == '7') {
+        (*(uint64_t *)count)++;
+    }
     return 0;
 }
 

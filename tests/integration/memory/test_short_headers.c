@@ -97,7 +97,11 @@ static void widening__is_refused_when_memory_is_full_and_loses_nothing(void **st
     }
     assert_int_equal(rc, -ENOMEM);
     uint32_t flagged = 0;
-    while (flagged < count && (rc = set_flags(sim, flagged, false)) == GOBLIN_OK) {
+    while (flagged < count) {
+        rc = set_flags(sim, flagged, false);
+        if (rc != GOBLIN_OK) {
+            break;
+        }
         flagged++;
     }
     assert_int_equal(rc, -ENOMEM);

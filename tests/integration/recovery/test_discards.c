@@ -57,7 +57,9 @@ static void crash_and_damage(struct gb_fixture *fixture, off_t distance)
         char *at = memmem(bytes, (size_t)len, MARKER, strlen(MARKER));
         if (at != NULL) {
             at[distance] ^= 1;
-            flipped += pwrite(fd, at + distance, 1, at + distance - bytes) == 1;
+            if (pwrite(fd, at + distance, 1, at + distance - bytes) == 1) {
+                flipped++;
+            }
         }
         assert_int_equal(close(fd), 0);
     }
@@ -67,8 +69,10 @@ static void crash_and_damage(struct gb_fixture *fixture, off_t distance)
 
 static void count_naming(void *arg, const struct goblin_finding *finding)
 {
-    *(unsigned *)arg += finding->state == GOBLIN_FINDING_FOUND && finding->key.len == KEY.len &&
-                        memcmp(finding->key.data, KEY.data, KEY.len) == 0;
+    if (finding->state == GOBLIN_FINDING_FOUND && finding->key.len == KEY.len &&
+        memcmp(finding->key.data, KEY.data, KEY.len) == 0) {
+        (*(unsigned *)arg)++;
+    }
 }
 
 /* How many findings name the key; all of them are damage unless `harmless`. */

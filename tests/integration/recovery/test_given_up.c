@@ -45,7 +45,9 @@ static void give_up_files(struct gb_fixture *fixture, enum goblin_mode mode)
     unsigned given_up = 0;
     for (uint32_t i = 0; i < store->segments.count; i++) {
         const struct gb_segment *segment = &store->segments.table[i];
-        given_up += segment->at_open.live_in_checkpoint && segment->file == NULL;
+        if (segment->at_open.live_in_checkpoint && segment->file == NULL) {
+            given_up++;
+        }
     }
     assert_true(given_up > 0);
     assert_int_equal(goblin_clear(store), GOBLIN_OK);

@@ -101,7 +101,9 @@ static void one_drive__opens_after_a_kill_and_a_power_cut_during_opens(void **st
 static void count_unreadable(void *arg, enum goblin_log_level level, const char *line)
 {
     (void)level;
-    *(unsigned *)arg += strstr(line, "cannot be read") != NULL;
+    if (strstr(line, "cannot be read") != NULL) {
+        (*(unsigned *)arg)++;
+    }
 }
 
 static void completed_batches__stay_recorded_after_a_kill_and_a_power_cut(void **state)

@@ -226,7 +226,11 @@ static void random_bytes_in_the_file__drop_nothing(void **state)
     kill_store(fixture);
     static uint64_t words[20001];
     for (size_t i = 0; i < sizeof(words) / sizeof(words[0]); i++) {
-        words[i] = i % 7 == 0 ? UINT64_MAX : i % 5 == 0 ? 0 : gb_rng_mix(i);
+        if (i % 7 == 0) {
+            words[i] = UINT64_MAX;
+        } else {
+            words[i] = i % 5 == 0 ? 0 : gb_rng_mix(i);
+        }
     }
     char path[400];
     pending_path(fixture, path);

@@ -117,9 +117,12 @@ static void failed_write__of_a_shadow_or_a_block_loses_nothing(void **state)
         simdisk_fail_nth(sim->disk, SIMDISK_WRITE, nth);
         struct simdisk_counts counts = {.failed = 0};
         unsigned count = 0;
-        for (unsigned more = nth % 4 + 1; more > 0; more -= counts.failed > 0) {
+        for (unsigned more = nth % 4 + 1; more > 0;) {
             gb_simstore_put(sim, count++, 9000);
             simdisk_counts(sim->disk, &counts);
+            if (counts.failed > 0) {
+                more--;
+            }
         }
         reopen(sim);
         while (count-- > 0) {

@@ -67,7 +67,9 @@ static int visit_full_segment(struct gb_simstore *sim, struct visit *visit)
     size_t before = allocated_bytes();
     int rc = gb_segment_reader_records(&visit->reader, visit_record, visit, &used, &sealed);
     gb_segment_reader_close(&visit->reader);
-    segments->table[slot].salt ^= visit->damages;
+    if (visit->damages) {
+        segments->table[slot].salt ^= 1;
+    }
     assert_true(sealed);
     assert_in_range(visit->peak_bytes, before, before + 3 * GB_MIB);
     return rc;

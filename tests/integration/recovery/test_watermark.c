@@ -35,7 +35,9 @@ static unsigned note_objects(struct gb_fixture *fixture, unsigned count)
     unsigned present = 0;
     for (unsigned i = 0; i < count; i++) {
         had[i] = has(fixture, i);
-        present += had[i];
+        if (had[i]) {
+            present++;
+        }
     }
     return present;
 }
@@ -47,7 +49,9 @@ static unsigned expect_none_back(struct gb_fixture *fixture, unsigned count)
     for (unsigned i = 0; i < count; i++) {
         bool present = has(fixture, i);
         assert_true(had[i] || !present);
-        left += present;
+        if (present) {
+            left++;
+        }
     }
     return left;
 }

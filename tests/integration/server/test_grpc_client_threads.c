@@ -36,8 +36,12 @@ static struct goblin_client *start(struct gb_serve *serve, uint64_t network_byte
 static void count(void *arg, const struct goblin_client_event *event)
 {
     struct counters *counters = arg;
-    counters->served += event->status == GOBLIN_OK;
-    counters->refused += event->status == -ENOSPC;
+    if (event->status == GOBLIN_OK) {
+        counters->served++;
+    }
+    if (event->status == -ENOSPC) {
+        counters->refused++;
+    }
 }
 
 static struct goblin_client_watch *watch(struct goblin_client *client, struct counters *counters)

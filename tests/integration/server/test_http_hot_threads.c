@@ -247,7 +247,9 @@ static unsigned heat_all(struct gb_serve *serve, int fd, unsigned count)
         keep_hot(serve, fd, n);
     }
     for (unsigned n = 0; n < count; n++) {
-        copied += get_small(serve, fd, n, n);
+        if (get_small(serve, fd, n, n)) {
+            copied++;
+        }
     }
     return copied;
 }

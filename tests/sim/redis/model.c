@@ -234,10 +234,14 @@ static bool deletes_set(const struct model_txn *txn, const struct state *before,
     bool is_deleted = false;
     bool is_set = false;
     for (unsigned i = 0; i < txn->op_count; i++) {
-        is_deleted |= txn->ops[i].kind == MODEL_DEL && txn->ops[i].key == key;
+        if (txn->ops[i].kind == MODEL_DEL && txn->ops[i].key == key) {
+            is_deleted = true;
+        }
     }
     for (unsigned i = 0; i < before->keys[key].count; i++) {
-        is_set |= before->keys[key].of[i].type == MODEL_SET;
+        if (before->keys[key].of[i].type == MODEL_SET) {
+            is_set = true;
+        }
     }
     return is_deleted && is_set;
 }

@@ -353,7 +353,9 @@ static void run_trial(uint64_t *evictions)
     }
     const uint64_t evictions_before_reads = count_evictions();
     exchange(&trial->read_back, 1);
-    trial->has_evicted |= count_evictions() != *evictions;
+    if (count_evictions() != *evictions) {
+        trial->has_evicted = true;
+    }
     *evictions = evictions_before_reads;
     trial->end_ms = sim.wall_ms;
     if (trial->has_evicted && sim.options.mode == GOBLIN_MODE_STORE) {

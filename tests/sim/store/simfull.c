@@ -61,7 +61,10 @@ uint64_t simfull_draw_size(struct simrun *run)
     uint64_t block = run->options.write_block_bytes;
     uint64_t roll = simrun_below(run, 100);
     if (run->full.kind == SIMFULL_OF_KEYS) {
-        return simrun_below(run, roll < 1 ? 2 * block : roll < 50 ? 4 * GB_KIB : 64);
+        if (roll < 1) {
+            return simrun_below(run, 2 * block);
+        }
+        return simrun_below(run, roll < 50 ? 4 * GB_KIB : 64);
     }
     if (roll < 2) {
         return simrun_below(run, SIMRUN_VALUE_MAX * UINT64_C(2) / 3);
@@ -130,8 +133,11 @@ bool simfull_pass_short_lived(struct simrun *run)
     bool good = true;
     while (good && full->short_lived > 0) {
         int rc = put_short_lived(run, --full->short_lived);
-        good = rc >= 0 || (rc == -ENOMEM ? simlimits_may_lack_memory(run, "put", true)
-                                         : simrun_fail(run, "a short-lived key: %d", rc));
+        if (rc == -ENOMEM) {
+            good = simlimits_may_lack_memory(run, "put", true);
+        } else if (rc < 0) {
+            good = simrun_fail(run, "a short-lived key: %d", rc);
+        }
         if (good && full->short_lived % PUTS_PER_ROUND == 0) {
             run->now_ms++;
             gb_maintenance_tick(run->store);

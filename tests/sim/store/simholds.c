@@ -43,7 +43,9 @@ static int take_chunk(void *arg, const struct goblin_chunk *chunk)
     struct reading *reading = arg;
     struct simpin *pin = reading->pin_to_take;
     reading->flags = chunk->info->flags;
-    reading->is_wrong |= chunk->offset != reading->next || !has_right_bytes(reading, chunk);
+    if (chunk->offset != reading->next || !has_right_bytes(reading, chunk)) {
+        reading->is_wrong = true;
+    }
     reading->next = chunk->offset + chunk->len;
     if (pin != NULL && pin->pin == NULL) {
         *pin = (struct simpin){
@@ -90,8 +92,11 @@ static int submit(struct reading *reading, const struct goblin_pin *pin)
                 return polled;
             }
         }
-        rc = pin != NULL ? goblin_submit_pinned(reader, &reading->request, pin)
-                         : goblin_submit(reader, &reading->request);
+        if (pin != NULL) {
+            rc = goblin_submit_pinned(reader, &reading->request, pin);
+        } else {
+            rc = goblin_submit(reader, &reading->request);
+        }
     }
     return rc;
 }
@@ -146,7 +151,9 @@ static bool read_through_pin(struct simrun *run, const struct simpin *pin)
         return simrun_fail(run, "a pin of key %u gives wrong bytes", pin->key);
     }
     if (rc == GOBLIN_OK) {
-        run->result->reads_of_old_values += !has_pinned_value(run, pin);
+        if (!has_pinned_value(run, pin)) {
+            run->result->reads_of_old_values++;
+        }
         return true;
     }
     if (rc == GOBLIN_MISS && pin->may_be_lost && !has_pinned_value(run, pin)) {
@@ -233,7 +240,9 @@ bool simholds_step_chunk(struct simrun *run, unsigned key)
     }
     bool good = simrun_dark(run) || simwork_put(run, key);
     good = good && (simrun_dark(run) || simwork_put(run, (key + 1) % run->key_count));
-    reading.is_wrong |= !has_right_bytes(&reading, &reading.held);
+    if (!has_right_bytes(&reading, &reading.held)) {
+        reading.is_wrong = true;
+    }
     goblin_release(run->reader, reading.held.hold);
     return good && (!reading.is_wrong || simrun_fail(run, "a held chunk of key %u is wrong", key));
 }

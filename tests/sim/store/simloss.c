@@ -78,8 +78,12 @@ static void on_eviction(void *arg, const struct goblin_eviction *eviction)
         (void)simrun_fail(run, "key %u is evicted, although it has no expiry", key);
         return;
     }
-    run->full.reached |= eviction->cause != GOBLIN_EVICTION_ADMISSION;
-    loss->unchecked_count += !loss->reports[key].unchecked;
+    if (eviction->cause != GOBLIN_EVICTION_ADMISSION) {
+        run->full.reached = true;
+    }
+    if (!loss->reports[key].unchecked) {
+        loss->unchecked_count++;
+    }
     loss->reports[key] = (struct simreport){write, eviction->cause, true};
     if (simrun_dark(run) && !had_begun_eviction(run)) {
         return;
@@ -89,7 +93,9 @@ static void on_eviction(void *arg, const struct goblin_eviction *eviction)
         struct simstate *state = &model->states[i];
         if (state->present && write_of(state) == write) {
             state->reported = true;
-            loss->log_has_evicted |= stays_in_log(run, eviction->cause);
+            if (stays_in_log(run, eviction->cause)) {
+                loss->log_has_evicted = true;
+            }
         }
     }
 }
@@ -203,7 +209,9 @@ static bool has_state_that_may_vanish(const struct simrun *run, unsigned key, en
     const struct simkey *model = &run->keys[key];
     bool any = false;
     for (size_t i = simkey_floor(model, crash); i < model->count; i++) {
-        any |= may_vanish(&model->states[i]);
+        if (may_vanish(&model->states[i])) {
+            any = true;
+        }
     }
     return any;
 }
@@ -214,7 +222,9 @@ static bool may_be_evicted(const struct simrun *run, unsigned key, enum simcrash
     const struct simkey *model = &run->keys[key];
     bool may = run->options.mode == GOBLIN_MODE_CACHE;
     for (size_t i = simkey_floor(model, crash); i < model->count; i++) {
-        may |= model->states[i].present && model->states[i].expires_ms != 0;
+        if (model->states[i].present && model->states[i].expires_ms != 0) {
+            may = true;
+        }
     }
     return may;
 }
@@ -235,7 +245,9 @@ bool simloss_accept_absence(struct simrun *run, unsigned key, enum simcrash cras
     if (!simloss_may_be_absent(run, key, crash)) {
         return false;
     }
-    run->loss.opening.evicted -= !has_state_that_may_vanish(run, key, crash);
+    if (!has_state_that_may_vanish(run, key, crash)) {
+        run->loss.opening.evicted--;
+    }
     make_absent(run, key, run->loss.log_has_evicted);
     return true;
 }
@@ -248,15 +260,21 @@ bool simloss_check_counted(struct simrun *run, unsigned key, enum simcrash crash
     bool certain = opening->checking && crash != SIMCRASH_NONE && model->states[0].present;
     for (size_t i = 0; i < model->count; i++) {
         struct simstate *state = &model->states[i];
-        certain &= state->dropped || (simstate_visible(state, run->now_ms) && !may_vanish(state));
-        state->dropped &= !opening->checking;
+        if (!state->dropped && (!simstate_visible(state, run->now_ms) || may_vanish(state))) {
+            certain = false;
+        }
+        if (opening->checking) {
+            state->dropped = false;
+        }
     }
     if (!certain || opening->interrupted || opening->evicted > 0 || run->losing ||
         !simloss_has_change_list(run)) {
         return true;
     }
-    return opening->dropped-- > 0 ||
-           simrun_fail(run, "key %u is lost in a crash, and no counter shows it", key);
+    if (opening->dropped-- > 0) {
+        return true;
+    }
+    return simrun_fail(run, "key %u is lost in a crash, and no counter shows it", key);
 }
 
 /* ---- the whole store ----------------------------------------------------------------------- */
@@ -298,7 +316,9 @@ bool simloss_begin_opening(struct simrun *run)
     loss->opening.checking = true;
     loss->opening.dropped = stats.crash_dropped;
     loss->opening.evicted = stats.left_disk + stats.left_ram;
-    loss->log_has_evicted |= stats.left_ram > 0 && stays_in_log(run, GOBLIN_EVICTION_RAM);
+    if (stats.left_ram > 0 && stays_in_log(run, GOBLIN_EVICTION_RAM)) {
+        loss->log_has_evicted = true;
+    }
     loss->watched = run->store;
     goblin_watch_evictions(run->store, on_eviction, run);
     return check_no_damage(run, &stats);
@@ -312,7 +332,9 @@ void simloss_end_opening(struct simrun *run)
         struct simkey *model = &run->keys[key];
         const struct simstate *current = simkey_current(model);
         for (size_t i = 0; current->present && i < model->count; i++) {
-            model->states[i].reported &= write_of(&model->states[i]) != write_of(current);
+            if (write_of(&model->states[i]) == write_of(current)) {
+                model->states[i].reported = false;
+            }
         }
         simloss_note_residency(run, key);
     }

@@ -107,7 +107,11 @@ bool simoutage_hear(struct simrun *run, const char *line)
     struct simoutage *outage = &run->outage;
     bool alone = outage->kinds != 0 && !outage->limited && !outage->refused && !simrun_dark(run);
     for (unsigned i = 0; i < 2 && alone; i++) {
-        if (strstr(line, reports[i]) != NULL && ++outage->lines[i] > run->options.dir_count) {
+        if (strstr(line, reports[i]) == NULL) {
+            continue;
+        }
+        outage->lines[i]++;
+        if (outage->lines[i] > run->options.dir_count) {
             return false;
         }
     }
@@ -124,14 +128,21 @@ static void begin(struct simrun *run, unsigned kinds, unsigned error, bool limit
     outage->error = errors[error];
     outage->errors |= 1u << error;
     /* Making a segment includes the write of its header. */
-    outage->no_files |= (kinds & (NAMES | WRITES)) != 0 && outage->error == -ENOSPC;
+    if ((kinds & (NAMES | WRITES)) != 0 && outage->error == -ENOSPC) {
+        outage->no_files = true;
+    }
     memset(outage->lines, 0, sizeof(outage->lines));
     simdisk_outage(run->disk, kinds, outage->error);
     uint64_t skip = limited ? below(run, 60) : 0;
-    uint64_t count = limited ? 1 + below(run, chance(run, 50) ? 6 : 60) : UINT64_MAX;
+    uint64_t count = UINT64_MAX;
+    if (limited) {
+        count = 1 + below(run, chance(run, 50) ? 6 : 60);
+    }
     simdisk_limit_outage(run->disk, skip, count);
     run->faults.writes_alone = false;
-    run->faults.lacked_files |= (kinds & NAMES) != 0;
+    if ((kinds & NAMES) != 0) {
+        run->faults.lacked_files = true;
+    }
     run->result->outages++;
     simrun_trace(run, "outage of kinds %x with %s, after %llu operations, for %lld", kinds,
                  strerror(-outage->error), (unsigned long long)skip, (long long)count);
@@ -167,7 +178,9 @@ bool simoutage_after_open(struct simrun *run, int rc)
     /* A header that cannot be read is not known to be a bad block while other reads fail too. */
     bool explained = rc < 0 && simoutage_recovering(run) &&
                      (rc == run->outage.error || (rc == -EIO && run->headers.count > 0));
-    run->result->failed_opens += explained;
+    if (explained) {
+        run->result->failed_opens++;
+    }
     run->outage.hit_open = counts_of(run).failed_reads > run->outage.at.failed_reads;
     end(run);
     forget_failures(run);
@@ -232,7 +245,9 @@ static bool expect_report(struct simrun *run)
 
 static bool count_set_aside(void *arg, struct gb_segment *segment)
 {
-    *(unsigned *)arg += segment->status == GB_SEGMENT_SET_ASIDE;
+    if (segment->status == GB_SEGMENT_SET_ASIDE) {
+        (*(unsigned *)arg)++;
+    }
     return false;
 }
 

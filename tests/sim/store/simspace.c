@@ -151,7 +151,9 @@ static bool is_short_of_readable_segments(struct goblin *store)
 {
     bool has_outage = false;
     for (unsigned i = 0; i < store->drive_count; i++) {
-        has_outage |= gb_outage_error(&store->drives[i].read_outage) < 0;
+        if (gb_outage_error(&store->drives[i].read_outage) < 0) {
+            has_outage = true;
+        }
     }
     return has_outage && gb_segments_free_count(&store->segments) < gb_reclaim_target(store);
 }

@@ -52,7 +52,9 @@ bool simwhole_list_changes(struct simrun *run)
         return simrun_fail(run, "the listing of changes reports a write that could be repeated");
     }
     if (rc != GOBLIN_OK) {
-        run->result->failed_listings += !simrun_dark(run);
+        if (!simrun_dark(run)) {
+            run->result->failed_listings++;
+        }
         return (rc == -ENOSPC && run->faults.was_full) || may_fail(run, "list changes", rc);
     }
     for (unsigned key = 0; !simrun_dark(run) && key < run->key_count; key++) {
@@ -93,7 +95,9 @@ static bool note_clear(struct simrun *run, unsigned group, const struct simstate
 
 bool simwhole_clear(struct simrun *run)
 {
-    run->result->clears_in_sweeps += gb_cleared_is_sweeping(&run->store->cleared);
+    if (gb_cleared_is_sweeping(&run->store->cleared)) {
+        run->result->clears_in_sweeps++;
+    }
     int rc = goblin_clear(run->store);
     simrun_trace(run, "clear: %d", rc);
     if (!simoutage_explains(run, rc) && simwork_may_refuse(run, rc)) {
@@ -116,7 +120,9 @@ bool simwhole_clear_group(struct simrun *run, unsigned group)
         rc = goblin_group_clear(run->store, group);
     }
     simrun_trace(run, "clear group %u: %d", group, rc);
-    run->result->group_clears += rc == GOBLIN_OK;
+    if (rc == GOBLIN_OK) {
+        run->result->group_clears++;
+    }
     const bool lacks_space = rc == -ENOSPC && run->faults.was_full;
     if (rc != GOBLIN_OK && !simrun_dark(run) && !simoutage_explains(run, rc) && !lacks_space) {
         return simrun_fail(run, "clear of group %u: %s", group, goblin_strerror(rc));

@@ -14,7 +14,12 @@
 /* An event is three characters: its kind (+ put, - delete, = marker), key and version. */
 static void note(void *arg, const struct goblin_client_event *event)
 {
-    const char *kind = event->status == GOBLIN_OK ? "+" : event->status == GOBLIN_MISS ? "-" : "=";
+    const char *kind = "=";
+    if (event->status == GOBLIN_OK) {
+        kind = "+";
+    } else if (event->status == GOBLIN_MISS) {
+        kind = "-";
+    }
     (void)snprintf((char *)arg + strlen(arg), 4, "%s%c%c", kind,
                    event->key.len > 0 ? *(const char *)event->key.data : '.',
                    (int)('0' + event->version));

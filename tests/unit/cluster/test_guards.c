@@ -90,7 +90,9 @@ static unsigned count_voters(const struct gb_node *node)
 {
     unsigned voters = 0;
     for (unsigned i = 0; i < node->members.count; i++) {
-        voters += node->members.list[i].voter;
+        if (node->members.list[i].voter) {
+            voters++;
+        }
     }
     return voters;
 }

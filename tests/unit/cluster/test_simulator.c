@@ -18,7 +18,7 @@
 static bool has_seen_everything(const struct clustersim_result *result)
 {
     bool seen = true;
-#define CLUSTERSIM_X(name) seen &= result->name > 0;
+#define CLUSTERSIM_X(name) seen = seen && result->name > 0;
     CLUSTERSIM_COUNTS(CLUSTERSIM_X)
 #undef CLUSTERSIM_X
     return seen;

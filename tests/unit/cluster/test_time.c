@@ -239,7 +239,9 @@ static void expiry__reaches_every_watcher_before_the_next_put_does(void **state)
     uint64_t events = scene->result.events;
     scene->leader->node->leading.sweep_at_ms = INT64_MAX;
     for (unsigned taken = 0; taken < 2;) {
-        taken += await(scene, begin(scene, scene->leader, request)).results[0].result == GOBLIN_OK;
+        if (await(scene, begin(scene, scene->leader, request)).results[0].result == GOBLIN_OK) {
+            taken++;
+        }
     }
     pass_time(scene, WORLD_ELECTION_MS / 2);
     assert_int_equal(scene->result.events - events, 3 * 3); /* put, delete and put, on each node */

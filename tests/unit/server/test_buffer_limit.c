@@ -175,7 +175,9 @@ static bool upload(int64_t interval_ms, uint64_t step)
             total_bytes[IN] += gb_min(left, READ_BYTES);
             gb_buffer_limit_received(&buffer_limit);
         }
-        was_set_back |= kernel.buffer_bytes[IN] < tuned;
+        if (kernel.buffer_bytes[IN] < tuned) {
+            was_set_back = true;
+        }
     }
     assert_in_range(kernel.buffer_bytes[IN], MIN_BYTES,
                     (kernel.lacks_buf_lock ? 192 * GB_KIB : MIN_BYTES) +

@@ -111,7 +111,11 @@ static void allocations_and_open_slots__always_fit_the_budget(void **state)
     for (unsigned i = 0; i < 100000; i++) {
         const uint64_t roll = gb_rng_split(&seed);
         review(i % SLOTS);
-        refusals += limits.connections < SLOTS && !gb_limits_begin_connection(&limits, 0);
+        if (limits.connections < SLOTS) {
+            if (!gb_limits_begin_connection(&limits, 0)) {
+                refusals++;
+            }
+        }
         (void)allocation((unsigned)(roll % limits.connections),
                          roll >> 63 ? GB_SOCKET_IN : GB_SOCKET_OUT, (uint32_t)(roll >> 16) % 100000,
                          (uint32_t)(roll >> 32) % ANY_BYTES);
