@@ -197,7 +197,7 @@ int gb_data_clear(struct gb_data *data)
 
 /* ---- reading ------------------------------------------------------------------------------- */
 
-struct reading {
+struct data_reading {
     struct gb_outbuf *buffer;
     struct goblin_info info;
     bool started;
@@ -205,7 +205,7 @@ struct reading {
 
 static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
-    struct reading *reading = arg;
+    struct data_reading *reading = arg;
     if (!reading->started) {
         reading->started = true;
         reading->info = *chunk->info;
@@ -221,7 +221,7 @@ static int read_range(struct goblin_reader *reader, struct gb_outbuf *buffer,
                       struct goblin_slice key, uint64_t offset, uint64_t length,
                       struct gb_effect *object)
 {
-    struct reading reading = {.buffer = buffer};
+    struct data_reading reading = {.buffer = buffer};
     struct goblin_request request = {
         .key = key,
         .offset = offset,

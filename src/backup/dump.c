@@ -38,7 +38,7 @@
 #define ATTEMPTS      3u /* to read one version of an object */
 
 /* The streaming read of one object. */
-struct reading {
+struct dump_reading {
     struct goblin_request request;
     struct goblin_info info; /* valid once `started` */
     uint64_t offset;         /* of dump->value within the whole value */
@@ -50,7 +50,7 @@ struct reading {
 };
 
 /* A small object that is read in a group with others. */
-struct small {
+struct dump_small_object {
     struct goblin_info info;
     struct gb_outbuf bytes; /* metadata, then value */
 };
@@ -68,11 +68,11 @@ struct gb_dump {
     bool has_last_keys;
     struct gb_outbuf small_keys;
     struct gb_inbuf small_waiting; /* the unread part of `small_keys` */
-    struct small small[SMALL_AT_ONCE];
+    struct dump_small_object small[SMALL_AT_ONCE];
     struct gb_outbuf keys;   /* of the objects that are read singly */
     struct gb_inbuf waiting; /* the unread part of `keys` */
 
-    struct reading reading;
+    struct dump_reading reading;
     struct gb_joined joined;
     unsigned failures; /* consecutive failed reads of `failed_version` of the current object */
     uint64_t failed_version;
@@ -207,7 +207,7 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
 /* Starts the request for the object, or for its next part. */
 static int submit_request(struct gb_dump *dump)
 {
-    struct reading *reading = &dump->reading;
+    struct dump_reading *reading = &dump->reading;
     release_holds(dump);
     reading->request_offset = reading->offset + dump->value.len;
     reading->done = false;
@@ -226,7 +226,7 @@ static int begin_object(struct gb_dump *dump, struct goblin_slice key)
     GB_DEV_ASSERT(!dump->reading.active);
     dump->meta.len = 0;
     dump->value.len = 0;
-    dump->reading = (struct reading){
+    dump->reading = (struct dump_reading){
         .request = {.key = key,
                     .flags = GOBLIN_GET_META | GOBLIN_GET_QUIET | GOBLIN_GET_ADAPTIVE,
                     .ahead = AHEAD,
@@ -283,7 +283,7 @@ static void append_effect(struct gb_dump *dump, const struct gb_effect *effect)
  * value and otherwise as a PIECE. */
 static void flush_value(struct gb_dump *dump)
 {
-    struct reading *reading = &dump->reading;
+    struct dump_reading *reading = &dump->reading;
     GB_DEV_ASSERT(reading->started && reading->offset + dump->value.len <= reading->info.size);
     size_t len = gb_min(dump->value.len, dump->page_bytes);
     const struct gb_effect effect = {
@@ -308,7 +308,7 @@ static void flush_value(struct gb_dump *dump)
 /* Waits for more of the current object, and adds its next effect to the page. */
 static int continue_object(struct gb_dump *dump)
 {
-    struct reading *reading = &dump->reading;
+    struct dump_reading *reading = &dump->reading;
     /* Wait for a page's worth of bytes. Before the last bytes, also wait for the result. */
     while (!reading->done && (dump->value.len < dump->page_bytes ||
                               reading->offset + dump->value.len == reading->info.size)) {
@@ -340,7 +340,7 @@ static int continue_object(struct gb_dump *dump)
 
 static int on_small_chunk(void *arg, const struct goblin_chunk *chunk)
 {
-    struct small *small = arg;
+    struct dump_small_object *small = arg;
     if (small->bytes.len == 0) {
         small->info = *chunk->info;
         gb_codec_put_raw(&small->bytes, chunk->meta);
@@ -369,7 +369,7 @@ static int read_small_objects(struct gb_dump *dump)
     release_holds(dump);
     int rc = goblin_get_many(dump->reader, requests, count, results);
     for (size_t i = 0; rc >= 0 && i < count; i++) {
-        const struct small *small = &dump->small[i];
+        const struct dump_small_object *small = &dump->small[i];
         const struct goblin_info *info = &small->info;
         if (results[i] != GOBLIN_OK || small->bytes.failed || info->size > SMALL_BYTES ||
             gb_parts_slots(info->marks, info->flags) != 0) {

@@ -18,7 +18,7 @@
 #define ADVICE_COLLAPSE        25  /* MADV_COLLAPSE */
 #define EXCEPT_ADVISED         2ul /* PR_THP_DISABLE_EXCEPT_ADVISED */
 
-struct range {
+struct mapping_range {
     uintptr_t start;
     uintptr_t end;
 };
@@ -34,8 +34,8 @@ static struct {
 /* Ranges that overlap are equal. */
 static int compare_ranges(const void *left, const void *right)
 {
-    const struct range *a = left;
-    const struct range *b = right;
+    const struct mapping_range *a = left;
+    const struct mapping_range *b = right;
     if (a->end <= b->start) {
         return -1;
     }
@@ -45,9 +45,9 @@ static int compare_ranges(const void *left, const void *right)
 /* Without memory for the entry, the mapping only loses its huge pages. */
 static void list_owned(const void *at, size_t bytes)
 {
-    struct range *range = owned.maps != NULL ? malloc(sizeof(*range)) : NULL;
+    struct mapping_range *range = owned.maps != NULL ? malloc(sizeof(*range)) : NULL;
     if (range != NULL) {
-        *range = (struct range){(uintptr_t)at, (uintptr_t)at + bytes};
+        *range = (struct mapping_range){(uintptr_t)at, (uintptr_t)at + bytes};
         (void)pthread_mutex_lock(&owned.lock);
         if (tsearch(range, &owned.tree, compare_ranges) == NULL) {
             free(range);
@@ -59,7 +59,7 @@ static void list_owned(const void *at, size_t bytes)
 void gb_mapping_destroy(void *at, size_t bytes)
 {
     if (owned.maps != NULL) {
-        const struct range key = {(uintptr_t)at, (uintptr_t)at + bytes};
+        const struct mapping_range key = {(uintptr_t)at, (uintptr_t)at + bytes};
         (void)pthread_mutex_lock(&owned.lock);
         void *const *node = tfind(&key, &owned.tree, compare_ranges);
         void *range = node != NULL ? *node : NULL;
@@ -117,7 +117,7 @@ bool gb_mapping_discard(void *at, size_t bytes)
 static void restrict_range(const char *line)
 {
     char *rest = NULL;
-    struct range range = {.start = strtoul(line, &rest, 16)};
+    struct mapping_range range = {.start = strtoul(line, &rest, 16)};
     range.end = strtoul(rest + 1, &rest, 16);
     if (strstr(rest, " 00:00 0 ") == NULL) {
         return;

@@ -202,7 +202,7 @@ int gb_options_set(const struct gb_option_group *groups, size_t group_count, con
 
 /* ---- command lines ------------------------------------------------------------------------- */
 
-struct parser {
+struct options_parser {
     struct option longs[GB_OPTIONS_MAX + 1];
     const struct gb_option *rows[GB_OPTIONS_MAX];
     void *settings[GB_OPTIONS_MAX];
@@ -212,7 +212,7 @@ struct parser {
     const struct gb_option_syntax *syntax;
 };
 
-static void add_row(struct parser *parser, const struct gb_option *row, void *settings)
+static void add_row(struct options_parser *parser, const struct gb_option *row, void *settings)
 {
     GB_ASSERT(parser->count < GB_OPTIONS_MAX);
     size_t index = parser->count++;
@@ -239,7 +239,7 @@ static void add_row(struct parser *parser, const struct gb_option *row, void *se
 
 /* Returns the index of the row for a code from getopt_long, which is a long option's `val` or a
  * letter. Returns parser->count if there is no such row. */
-static size_t find_row(const struct parser *parser, int code)
+static size_t find_row(const struct options_parser *parser, int code)
 {
     if (code >= LONG_BASE) {
         return (size_t)(code - LONG_BASE);
@@ -254,7 +254,7 @@ static size_t find_row(const struct parser *parser, int code)
 
 /* Describes the argument that getopt_long has rejected. `code` is ':' for a missing value, and '?'
  * for an unknown option or an unwanted value. */
-static struct gb_option_rejection describe_rejection(const struct parser *parser, int code,
+static struct gb_option_rejection describe_rejection(const struct options_parser *parser, int code,
                                                      char **argv)
 {
     size_t index = find_row(parser, optopt);
@@ -274,7 +274,7 @@ static struct gb_option_rejection describe_rejection(const struct parser *parser
     return rejection;
 }
 
-static int reject(const struct parser *parser, struct gb_option_rejection rejection,
+static int reject(const struct options_parser *parser, struct gb_option_rejection rejection,
                   struct goblin_error *error)
 {
     if (parser->syntax->explain != NULL) {
@@ -296,7 +296,7 @@ static void reset_list(const struct gb_option *row, void *settings)
 }
 
 /* Whoever names two origins or files may expect both to be used. */
-static void warn_of_repetition(struct parser *parser, size_t index, const char *text)
+static void warn_of_repetition(struct options_parser *parser, size_t index, const char *text)
 {
     const struct gb_option *row = parser->rows[index];
     const char *earlier = parser->given[index];
@@ -318,7 +318,7 @@ int gb_options_parse_with(const struct gb_option_group *groups, size_t group_cou
                           struct goblin_error *error)
 {
     GB_ASSERT(!syntax->first_match_wins || syntax->explain != NULL);
-    struct parser parser = {.syntax = syntax};
+    struct options_parser parser = {.syntax = syntax};
     (void)snprintf(parser.letters, sizeof(parser.letters), "%s",
                    syntax->stop_at_operand ? "+:" : ":");
     for (size_t i = 0; i < group_count; i++) {

@@ -13,7 +13,7 @@
 #define CALLS_BYTES (32 * GB_KIB) /* of stack, for the calls of keep_stack_small */
 #define DEEP_BYTES  (8 * GB_MIB)
 
-struct start {
+struct thread_start {
     void *(*work)(void *);
     void *arg;
 };
@@ -41,7 +41,7 @@ static void keep_stack_small(void)
 
 static void *run_thread(void *arg)
 {
-    const struct start start = *(struct start *)arg;
+    const struct thread_start start = *(struct thread_start *)arg;
     free(arg);
     keep_stack_small();
     return start.work(start.arg);
@@ -50,11 +50,11 @@ static void *run_thread(void *arg)
 static int start_thread(pthread_t *thread, const pthread_attr_t *attributes, const char *name,
                         void *(*work)(void *), void *arg)
 {
-    struct start *start = malloc(sizeof(*start));
+    struct thread_start *start = malloc(sizeof(*start));
     if (start == NULL) {
         return -ENOMEM;
     }
-    *start = (struct start){work, arg};
+    *start = (struct thread_start){work, arg};
     sigset_t all;
     sigset_t before;
     (void)sigfillset(&all);

@@ -13,8 +13,8 @@
 
 #include <goblin/error.h>
 
-/* Return the length in bytes of the character, run of blanks, word or quotation mark at the start
- * of `text`, or 0 if `text` starts with something else. */
+/* Return the length in bytes of the character, sequence of blanks, word or quotation mark at the
+ * start of `text`, or 0 if `text` starts with something else. */
 size_t gb_words_char_len(const char *text);
 size_t gb_words_blanks_len(const char *text);
 size_t gb_words_word_len(const char *text); /* up to the next blank */

@@ -394,7 +394,7 @@ static struct goblin *create_store(struct gb_io *io)
     }
     store->io = io;
     store->forks = gb_forks_depth;
-    store->run_round = gb_maintenance_tick;
+    store->run_tick = gb_maintenance_tick;
     store->purge_expired = gb_expire_for_write;
     store->evictions.key_limit.take_step = gb_evict_keys_for_caller;
     gb_expire_init(&store->expiry);

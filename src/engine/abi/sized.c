@@ -214,7 +214,7 @@ int goblin_writer_begin_sized(struct goblin_writer **out, struct goblin *store,
 }
 
 /* A batch in the library's layout. */
-struct batch {
+struct native_batch {
     struct goblin_change *changes;
     struct goblin_put_options *options;
     size_t count;
@@ -227,8 +227,8 @@ static struct goblin_change *change_at(struct goblin_change *changes, size_t siz
 
 /* Converts all changes and their options. sizes[0] and sizes[1] are the caller's sizes of a change
  * and of its options. Returns 0, or -E2BIG with the change's position in *which. */
-static int import_batch(struct batch *own, struct goblin_change *theirs, const size_t sizes[2],
-                        size_t *which)
+static int import_batch(struct native_batch *own, struct goblin_change *theirs,
+                        const size_t sizes[2], size_t *which)
 {
     for (size_t i = 0; i < own->count; i++) {
         struct goblin_change *change = &own->changes[i];
@@ -245,7 +245,8 @@ static int import_batch(struct batch *own, struct goblin_change *theirs, const s
     return 0;
 }
 
-static void export_versions(const struct batch *own, struct goblin_change *theirs, size_t size)
+static void export_versions(const struct native_batch *own, struct goblin_change *theirs,
+                            size_t size)
 {
     for (size_t i = 0; i < own->count; i++) {
         change_at(theirs, size, i)->version = own->changes[i].version;
@@ -264,7 +265,7 @@ int goblin_batch_commit_sized(struct goblin *store, struct goblin_change *change
     if (same || count == 0 || count > GOBLIN_BATCH_MAX) {
         return gb_native_batch_commit(store, changes, count, durability, which);
     }
-    struct batch own = {
+    struct native_batch own = {
         .changes = calloc(count, sizeof(*own.changes)),
         .options = calloc(count, sizeof(*own.options)),
         .count = count,
@@ -293,7 +294,7 @@ int goblin_batch_try_commit_sized(struct goblin *store, struct goblin_change *ch
     }
     struct goblin_change own_changes[GOBLIN_BATCH_SHORT_MAX];
     struct goblin_put_options own_options[GOBLIN_BATCH_SHORT_MAX];
-    struct batch own = {own_changes, own_options, count};
+    struct native_batch own = {own_changes, own_options, count};
     int rc = import_batch(&own, changes, sizes, which);
     if (rc == 0) {
         rc = gb_native_batch_try_commit(store, own.changes, count, which);

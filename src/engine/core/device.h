@@ -60,7 +60,7 @@ int gb_device_write_error(struct goblin *store, uint32_t reserve);
 int gb_device_cleaning_error(struct goblin *store, uint32_t reserve);
 
 /* Returns the time for back-offs. That is the monotonic clock, except in a store without background
- * threads, whose owner runs their rounds: such a store uses its own clock. */
+ * threads, whose owner runs their ticks: such a store uses its own clock. */
 int64_t gb_device_now_ms(const struct goblin *store);
 
 #endif

@@ -38,9 +38,9 @@ struct gb_write_block {
     uint32_t state;
     uint64_t serial;      /* increases with every block that the lane starts */
     uint64_t spills_from; /* offset of the record that continues from the previous block; 0: none */
-    uint64_t first_record; /* offset of the first record that begins in this block; 0: none */
-    int64_t since_ns;      /* when the first byte was appended */
-    uint64_t listed;       /* the lane's `listed` when this block was started */
+    uint64_t first_record;  /* offset of the first record that begins in this block; 0: none */
+    int64_t since_ns;       /* when the first byte was appended */
+    uint64_t changes_added; /* the lane's `changes_added` when this block was started */
 };
 
 /* A write block whose write failed. It is kept until its records have been saved; see
@@ -182,9 +182,9 @@ struct gb_lane {
     struct gb_sealing *sealing;      /* closed segments that still need their footer */
 
     /* The lane's ring in the change list; see log/pending.h. */
-    uint64_t listed;         /* entries added since open */
-    uint64_t listed_written; /* lower bound on the entries whose records are on the device */
-    uint32_t list_at;        /* ring position of the next entry */
+    uint64_t changes_added;   /* entries added since open */
+    uint64_t changes_written; /* lower bound on the entries whose records are on the device */
+    uint32_t list_at;         /* ring position of the next entry */
     /* The ring has overwritten entries that still matter, and the file is marked accordingly. */
     bool overflows;
     struct gb_deferred deferred;

@@ -61,7 +61,7 @@ bool gb_store_request_cleaning(struct goblin *store)
     if (store->cleaner.running) {
         gb_store_wake(store, GB_SEALER | GB_CLEANER);
     } else {
-        store->run_round(store);
+        store->run_tick(store);
     }
     return store->cleaner.running;
 }

@@ -102,7 +102,7 @@ struct goblin {
     struct gb_store_thread cleaner;
     struct gb_store_thread checkpointer;
     struct gb_store_thread warmer;
-    void (*run_round)(struct goblin *store); /* gb_maintenance_tick, for a store without threads */
+    void (*run_tick)(struct goblin *store); /* gb_maintenance_tick, for a store without threads */
     bool (*purge_expired)(struct goblin *store, bool again); /* gb_expire_for_write */
     pthread_mutex_t wake_lock;  /* the mutex for the threads' condition variables */
     _Atomic bool stopping;      /* all background threads must exit */
@@ -247,7 +247,7 @@ void gb_store_tighten(struct goblin *store);
 void gb_store_wake(struct goblin *store, uint32_t threads);
 
 /* Requests free segments. Wakes the cleaner and returns true; in a store without background
- * threads, runs their round and returns false. The caller must hold no lock. */
+ * threads, runs their tick and returns false. The caller must hold no lock. */
 bool gb_store_request_cleaning(struct goblin *store);
 
 /* Calls on_loss for a damaged value, or for an unreadable one that a cache reports as a miss. */

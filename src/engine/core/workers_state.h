@@ -30,7 +30,7 @@ struct gb_store_thread {
 
 /* The state for writing segment footers; see log/footers.h. */
 struct gb_footers {
-    pthread_mutex_t lock;     /* allows one round at a time; taken before lane locks */
+    pthread_mutex_t lock;     /* lets one thread write footers; taken before lane locks */
     struct gb_queue *queue;   /* guarded by `lock` */
     _Atomic uint32_t waiting; /* segments that still need their footer */
 };

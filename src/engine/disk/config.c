@@ -28,7 +28,7 @@
 #define WRITE_BUDGET_MAX  (UINT64_C(1) << 45)
 
 /* One numeric option to validate. Its value must be 0 (the default) or within [min, max]. */
-struct range {
+struct config_range {
     const char *name;
     uint64_t value;
     uint64_t min;
@@ -54,7 +54,7 @@ static const char *format_value(char text[GB_UNITS_TEXT], const char *name, uint
 
 /* Checks one numeric option. Messages begin with the field's name, which the command line tool
  * replaces with the flag. */
-static int check_range(const struct range *range, struct goblin_error *error)
+static int check_range(const struct config_range *range, struct goblin_error *error)
 {
     if (range->value == 0) {
         return GOBLIN_OK;
@@ -149,7 +149,7 @@ int gb_native_options_check(const struct goblin_options *options, struct goblin_
         gb_explain_set(error, "create cannot be used with read_only");
         return GOBLIN_EOPTION;
     }
-    const struct range ranges[] = {
+    const struct config_range ranges[] = {
         {"size_bytes", options->size_bytes, SEGMENTS_MIN * GB_MIB, UINT64_C(1) << 50, 1},
         {"segment_bytes", options->segment_bytes, GB_MIB, GB_GIB, 0},
         {"lanes", options->lanes, 1, GB_LANES_MAX, 1},

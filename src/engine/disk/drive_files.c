@@ -9,7 +9,7 @@
 
 #include "engine/disk/segment.h"
 
-struct listing {
+struct drive_listing {
     gb_list_fn visit;
     void *arg;
     bool has_superblock;
@@ -17,7 +17,7 @@ struct listing {
 
 static int visit_name(void *arg, const char *name)
 {
-    struct listing *listing = arg;
+    struct drive_listing *listing = arg;
     if (strcmp(name, GB_SUPERBLOCK_NAME) == 0) {
         listing->has_superblock = true;
     }
@@ -26,7 +26,7 @@ static int visit_name(void *arg, const char *name)
 
 int gb_drive_list(const struct gb_drive *drive, gb_list_fn visit, void *arg)
 {
-    struct listing listing = {visit, arg, false};
+    struct drive_listing listing = {visit, arg, false};
     int rc = drive->io->ops->list(drive->io, drive->dir, visit_name, &listing);
     return rc == -ENOENT || (rc == 0 && !listing.has_superblock) ? -EAGAIN : rc;
 }

@@ -16,7 +16,7 @@
 
 enum gb_outage_state {
     GB_OUTAGE_NONE,
-    GB_OUTAGE_SUSPECTED, /* an operation has failed; the cleaner probes in its next round */
+    GB_OUTAGE_SUSPECTED, /* an operation has failed; the cleaner probes in its next tick */
     GB_OUTAGE_CONFIRMED, /* the probe has failed too */
     GB_OUTAGE_ENDING,    /* confirmed, but an operation has succeeded since; probed at once */
 };

@@ -49,7 +49,7 @@ static unsigned char *put_varint(unsigned char *out, uint64_t value)
 
 /* The decoder's position in its input. `bad` is set by the first error and stays set, so the caller
  * checks it once, at the end. A read that fails returns 0. */
-struct cursor {
+struct entry_decoder {
     const unsigned char *at;
     const unsigned char *end;
     bool bad;
@@ -57,7 +57,7 @@ struct cursor {
 
 /* Reads an integer of at most `max`. Sets cursor->bad and returns 0 if the integer is truncated,
  * too large or not in its shortest form. */
-static inline uint64_t get_varint(struct cursor *cursor, uint64_t max)
+static inline uint64_t get_varint(struct entry_decoder *cursor, uint64_t max)
 {
     if (cursor->at < cursor->end && *cursor->at < 0x80 && *cursor->at <= max) {
         return *cursor->at++;
@@ -83,7 +83,7 @@ static inline uint64_t get_varint(struct cursor *cursor, uint64_t max)
 
 /* Reads an optional field, or returns 0 if its presence bit is clear. A stored 0 is an error,
  * because the encoder omits such a field. */
-static uint64_t get_optional(struct cursor *cursor, unsigned present, enum presence bit,
+static uint64_t get_optional(struct entry_decoder *cursor, unsigned present, enum presence bit,
                              uint64_t max)
 {
     if ((present & bit) == 0) {
@@ -176,7 +176,7 @@ size_t gb_entry_encode(const struct gb_entry *entry, unsigned char *out)
 }
 
 /* Reads the first one or two bytes of an entry. Sets record->type and returns the presence bits. */
-static unsigned get_type_and_presence(struct cursor *cursor, struct gb_record *record)
+static unsigned get_type_and_presence(struct entry_decoder *cursor, struct gb_record *record)
 {
     if (cursor->at == cursor->end) {
         cursor->bad = true;
@@ -198,7 +198,7 @@ static unsigned get_type_and_presence(struct cursor *cursor, struct gb_record *r
 }
 
 /* Reads all integer fields of an entry, in the order in which gb_entry_encode writes them. */
-static void get_fields(struct cursor *cursor, unsigned present, struct gb_entry *entry)
+static void get_fields(struct entry_decoder *cursor, unsigned present, struct gb_entry *entry)
 {
     struct gb_record *record = &entry->record;
     record->key_len = (uint16_t)get_varint(cursor, UINT16_MAX);
@@ -229,7 +229,7 @@ static void get_fields(struct cursor *cursor, unsigned present, struct gb_entry 
 
 int gb_entry_decode(struct gb_entry *entry, const unsigned char *in, size_t len)
 {
-    struct cursor cursor = {.at = in, .end = in + len};
+    struct entry_decoder cursor = {.at = in, .end = in + len};
     unsigned present = get_type_and_presence(&cursor, &entry->record);
     get_fields(&cursor, present, entry);
     if (cursor.bad || !entry_valid(entry) ||

@@ -16,7 +16,8 @@
 #define GB_PENDING_REPLAY_WATERMARKS 16u /* added to a lane's number for its replay watermark */
 #define GB_PENDING_RINGS             48u /* index of the first entry of the rings */
 
-/* Returns the hash under which a key is listed. An overflow mark has the hash of the empty key. */
+/* Returns the hash under which a key is saved in the change list. An overflow mark has the hash of
+ * the empty key. */
 static inline uint64_t gb_pending_hash(const unsigned char store_id[16], const void *key,
                                        size_t key_len)
 {

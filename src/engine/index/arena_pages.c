@@ -177,10 +177,10 @@ static void discard_locked(struct gb_arena *arena, uint32_t first, uint32_t coun
 }
 
 /* The free blocks that a pass of gb_arena_trim discards, in the order of the passes. */
-enum pass { BEYOND_LIMIT, IN_SMALL_PAGES, ANY };
+enum trim_pass { BEYOND_LIMIT, IN_SMALL_PAGES, ANY };
 
 static bool is_chosen_locked(const struct gb_arena *arena, uint32_t number, uint32_t limit,
-                             enum pass pass)
+                             enum trim_pass pass)
 {
     bool excess = count_backed_locked(arena) > limit;
     if (pass == BEYOND_LIMIT) {
@@ -189,7 +189,7 @@ static bool is_chosen_locked(const struct gb_arena *arena, uint32_t number, uint
     return excess && (pass == ANY || !is_huge_locked(arena, number));
 }
 
-static void discard_free_locked(struct gb_arena *arena, uint32_t limit, enum pass pass)
+static void discard_free_locked(struct gb_arena *arena, uint32_t limit, enum trim_pass pass)
 {
     struct gb_arena_pages *pages = &arena->pages;
     for (uint32_t *link = &pages->free_head; *link != GB_NO_BLOCK;) {
@@ -219,7 +219,7 @@ void gb_arena_trim(struct gb_arena *arena, uint32_t spare)
         pages->prefaulted = (uint32_t)gb_min(pages->prefaulted, end);
     }
     if (pages->backed_end > limit) {
-        for (enum pass pass = BEYOND_LIMIT; pass <= ANY; pass++) {
+        for (enum trim_pass pass = BEYOND_LIMIT; pass <= ANY; pass++) {
             discard_free_locked(arena, limit, pass);
         }
     }

@@ -252,7 +252,7 @@ static inline uint32_t gb_item_fixed_bytes(const struct gb_item *item)
 
 /* While the count in `accesses` is 0, its four bits of epoch can say more. An upload that nobody
  * has asked for (core/access/recent_misses.h) is first GB_HEAT_UNASKED. Its first read makes it
- * GB_HEAT_READ_ONCE, plus three bits of epoch: that is one access, but earns no round. */
+ * GB_HEAT_READ_ONCE, plus three bits of epoch: that is one access, but earns no reinsertion. */
 #define GB_HEAT_UNASKED   1u
 #define GB_HEAT_READ_ONCE 8u
 

@@ -1,4 +1,4 @@
-/* Searching and editing runs of front-coded keys. keylist.h describes the encoding. */
+/* Searching and editing lists of front-coded keys. keylist.h describes the encoding. */
 #include "engine/index/keylist.h"
 
 #include <string.h>
@@ -32,7 +32,7 @@ static unsigned char *put_header(unsigned char *to, uint32_t shared, uint32_t re
     return put_length(put_length(to, shared), rest);
 }
 
-/* Scans the run from its start without reconstructing any key. All entries passed so far are less
+/* Scans the list from its start without rebuilding any key. All entries passed so far are less
  * than `key`, and `matched` is the length of the prefix that `key` shares with the last of
  * them. The next entry's `shared` then often decides the comparison:
  * - If it is larger, the entry has the same smaller byte where its predecessor differs from `key`,
@@ -41,14 +41,14 @@ static unsigned char *put_header(unsigned char *to, uint32_t shared, uint32_t re
  *   predecessor, so the entry is greater than `key`.
  * - Only if the two are equal must the remaining bytes be compared. */
 static inline __attribute__((always_inline)) struct gb_keylist_position seek(
-    const struct gb_keylist run, const unsigned char *key, uint32_t len)
+    const struct gb_keylist list, const unsigned char *key, uint32_t len)
 {
     uint32_t at = 0;
     uint32_t before = GB_KEYLIST_NONE;
     uint32_t matched = 0;
-    while (at < run.used) {
-        struct gb_keylist_entry entry = gb_keylist_entry(&run, at);
-        const unsigned char *rest = run.bytes + entry.key;
+    while (at < list.used) {
+        struct gb_keylist_entry entry = gb_keylist_entry(&list, at);
+        const unsigned char *rest = list.bytes + entry.key;
         /* Most entries are skipped by `shared`, or by their first byte. */
         bool skips = entry.shared > matched || (entry.shared == matched && entry.rest > 0 &&
                                                 matched < len && rest[0] < key[matched]);
@@ -71,27 +71,27 @@ static inline __attribute__((always_inline)) struct gb_keylist_position seek(
     return (struct gb_keylist_position){at, before, matched, 0, false};
 }
 
-struct gb_keylist_position gb_keylist_seek(const struct gb_keylist *run, struct goblin_slice key)
+struct gb_keylist_position gb_keylist_seek(const struct gb_keylist *list, struct goblin_slice key)
 {
     /* Each branch gets a loop of its own, without the test of the payload. */
-    if (run->payload == GB_KEYLIST_VALUES) {
-        return seek((struct gb_keylist){run->bytes, run->used, GB_KEYLIST_VALUES}, key.data,
+    if (list->payload == GB_KEYLIST_VALUES) {
+        return seek((struct gb_keylist){list->bytes, list->used, GB_KEYLIST_VALUES}, key.data,
                     (uint32_t)key.len);
     }
-    return seek((struct gb_keylist){run->bytes, run->used, run->payload & 4}, key.data,
+    return seek((struct gb_keylist){list->bytes, list->used, list->payload & 4}, key.data,
                 (uint32_t)key.len);
 }
 
-uint32_t gb_keylist_child(const struct gb_keylist *run, uint32_t at)
+uint32_t gb_keylist_child(const struct gb_keylist *list, uint32_t at)
 {
-    struct gb_keylist_entry entry = gb_keylist_entry(run, at);
-    return gb_load_le32(run->bytes + entry.key + entry.rest);
+    struct gb_keylist_entry entry = gb_keylist_entry(list, at);
+    return gb_load_le32(list->bytes + entry.key + entry.rest);
 }
 
-void gb_keylist_set_child(struct gb_keylist *run, uint32_t at, uint32_t child)
+void gb_keylist_set_child(struct gb_keylist *list, uint32_t at, uint32_t child)
 {
-    struct gb_keylist_entry entry = gb_keylist_entry(run, at);
-    gb_store_le32(run->bytes + entry.key + entry.rest, child);
+    struct gb_keylist_entry entry = gb_keylist_entry(list, at);
+    gb_store_le32(list->bytes + entry.key + entry.rest, child);
 }
 
 /* The effect of an insertion on the entry that follows the new key. That entry may share a longer
@@ -106,13 +106,13 @@ struct successor_change {
 };
 
 /* Returns the effect of an insertion at `position` on the next entry; all zero if there is none. */
-static struct successor_change plan_successor_change(const struct gb_keylist *run,
+static struct successor_change plan_successor_change(const struct gb_keylist *list,
                                                      const struct gb_keylist_position *position)
 {
-    if (position->at == run->used) {
+    if (position->at == list->used) {
         return (struct successor_change){0};
     }
-    struct gb_keylist_entry next = gb_keylist_entry(run, position->at);
+    struct gb_keylist_entry next = gb_keylist_entry(list, position->at);
     uint32_t dropped = position->next_shared - next.shared;
     uint32_t rest = next.rest - dropped;
     return (struct successor_change){
@@ -128,92 +128,93 @@ static uint32_t key_size(uint32_t shared, uint32_t key_len)
     return header_size(shared, key_len - shared) + key_len - shared;
 }
 
-uint32_t gb_keylist_growth(const struct gb_keylist *run, const struct gb_keylist_position *position,
-                           uint32_t key_len)
+uint32_t gb_keylist_growth(const struct gb_keylist *list,
+                           const struct gb_keylist_position *position, uint32_t key_len)
 {
-    struct successor_change next = plan_successor_change(run, position);
-    uint32_t payload = run->payload == GB_KEYLIST_VALUES ? 0 : run->payload;
+    struct successor_change next = plan_successor_change(list, position);
+    uint32_t payload = list->payload == GB_KEYLIST_VALUES ? 0 : list->payload;
     return key_size(position->shared, key_len) + payload + next.header - next.removed;
 }
 
 /* Inserts the key with space for `payload_len` bytes after it, and returns that space. */
-static unsigned char *insert_key(struct gb_keylist *run, const struct gb_keylist_position *position,
+static unsigned char *insert_key(struct gb_keylist *list,
+                                 const struct gb_keylist_position *position,
                                  struct goblin_slice key, uint32_t payload_len)
 {
     GB_ASSERT(!position->found);
-    GB_DEV_ASSERT(position->at <= run->used && position->shared <= key.len);
-    struct successor_change next = plan_successor_change(run, position);
+    GB_DEV_ASSERT(position->at <= list->used && position->shared <= key.len);
+    struct successor_change next = plan_successor_change(list, position);
     uint32_t size = key_size(position->shared, (uint32_t)key.len) + payload_len;
-    unsigned char *to = run->bytes + position->at;
-    memmove(to + size + next.header, to + next.removed, run->used - position->at - next.removed);
+    unsigned char *to = list->bytes + position->at;
+    memmove(to + size + next.header, to + next.removed, list->used - position->at - next.removed);
     if (next.header > 0) {
         (void)put_header(to + size, next.shared, next.rest);
     }
     uint32_t rest = (uint32_t)key.len - position->shared;
     to = put_header(to, position->shared, rest);
     memcpy(to, (const unsigned char *)key.data + position->shared, rest);
-    run->used += size + next.header - next.removed;
+    list->used += size + next.header - next.removed;
     return to + rest;
 }
 
-void gb_keylist_insert(struct gb_keylist *run, const struct gb_keylist_position *position,
+void gb_keylist_insert(struct gb_keylist *list, const struct gb_keylist_position *position,
                        struct goblin_slice key, uint32_t child)
 {
-    GB_DEV_ASSERT(run->payload != GB_KEYLIST_VALUES);
-    unsigned char *payload = insert_key(run, position, key, run->payload);
-    if (run->payload > 0) {
+    GB_DEV_ASSERT(list->payload != GB_KEYLIST_VALUES);
+    unsigned char *payload = insert_key(list, position, key, list->payload);
+    if (list->payload > 0) {
         gb_store_le32(payload, child);
     }
 }
 
-void gb_keylist_put_value(struct gb_keylist *run, const struct gb_keylist_position *position,
+void gb_keylist_put_value(struct gb_keylist *list, const struct gb_keylist_position *position,
                           struct goblin_slice key, const unsigned char *value)
 {
-    GB_DEV_ASSERT(run->payload == GB_KEYLIST_VALUES && value[0] > 0);
+    GB_DEV_ASSERT(list->payload == GB_KEYLIST_VALUES && value[0] > 0);
     unsigned char *to;
     if (position->found) {
-        to = gb_keylist_value(run, position->at);
+        to = gb_keylist_value(list, position->at);
     } else {
-        to = insert_key(run, position, key, value[0]);
+        to = insert_key(list, position, key, value[0]);
     }
     if (position->found && to[0] != value[0]) {
         uint32_t old_len = to[0];
-        memmove(to + value[0], to + old_len, run->used - (uint32_t)(to - run->bytes) - old_len);
-        run->used += value[0] - old_len;
+        memmove(to + value[0], to + old_len, list->used - (uint32_t)(to - list->bytes) - old_len);
+        list->used += value[0] - old_len;
     }
     memcpy(to, value, value[0]);
 }
 
-void gb_keylist_remove(struct gb_keylist *run, uint32_t at)
+void gb_keylist_remove(struct gb_keylist *list, uint32_t at)
 {
-    GB_DEV_ASSERT(at < run->used);
-    struct gb_keylist_entry entry = gb_keylist_entry(run, at);
-    if (entry.next == run->used) {
-        run->used = at;
+    GB_DEV_ASSERT(at < list->used);
+    struct gb_keylist_entry entry = gb_keylist_entry(list, at);
+    if (entry.next == list->used) {
+        list->used = at;
         return;
     }
-    struct gb_keylist_entry next = gb_keylist_entry(run, entry.next);
-    unsigned char *to = run->bytes + at;
+    struct gb_keylist_entry next = gb_keylist_entry(list, entry.next);
+    unsigned char *to = list->bytes + at;
     uint32_t from = entry.next;
     if (next.shared > entry.shared) {
         /* The next entry shares more with the removed key than with its new predecessor, so it must
          * now store those `kept` bytes itself. */
         uint32_t kept = next.shared - entry.shared;
         uint32_t header = header_size(entry.shared, kept + next.rest);
-        memmove(to + header, run->bytes + entry.key, kept);
+        memmove(to + header, list->bytes + entry.key, kept);
         to = put_header(to, entry.shared, kept + next.rest) + kept;
         from = next.key;
     }
-    memmove(to, run->bytes + from, run->used - from);
-    run->used -= from - (uint32_t)(to - run->bytes);
+    memmove(to, list->bytes + from, list->used - from);
+    list->used -= from - (uint32_t)(to - list->bytes);
 }
 
-uint32_t gb_keylist_key(const struct gb_keylist *run, uint32_t at, unsigned char *key)
+uint32_t gb_keylist_key(const struct gb_keylist *list, uint32_t at, unsigned char *key)
 {
-    GB_DEV_ASSERT(at < run->used);
+    GB_DEV_ASSERT(at < list->used);
     for (uint32_t here = 0;;) {
-        struct gb_keylist_entry entry = gb_keylist_entry(run, here);
-        memcpy(key + entry.shared, run->bytes + entry.key, entry.rest);
+        struct gb_keylist_entry entry = gb_keylist_entry(list, here);
+        memcpy(key + entry.shared, list->bytes + entry.key, entry.rest);
         if (here == at) {
             return entry.shared + entry.rest;
         }
@@ -221,26 +222,26 @@ uint32_t gb_keylist_key(const struct gb_keylist *run, uint32_t at, unsigned char
     }
 }
 
-uint32_t gb_keylist_previous(const struct gb_keylist *run, uint32_t at)
+uint32_t gb_keylist_previous(const struct gb_keylist *list, uint32_t at)
 {
     GB_ASSERT(at > 0);
     uint32_t here = 0;
     for (uint32_t next = 0; next != at;) {
         here = next;
-        next = gb_keylist_entry(run, here).next;
+        next = gb_keylist_entry(list, here).next;
     }
     return here;
 }
 
-uint32_t gb_keylist_middle(const struct gb_keylist *run, uint32_t count, uint32_t min_entries)
+uint32_t gb_keylist_middle(const struct gb_keylist *list, uint32_t count, uint32_t min_entries)
 {
     GB_ASSERT(count >= 2 * min_entries);
     uint32_t at = 0;
     for (uint32_t i = 0; i < count - min_entries; i++) {
-        if (i >= min_entries && at >= run->used / 2) {
+        if (i >= min_entries && at >= list->used / 2) {
             break;
         }
-        at = gb_keylist_entry(run, at).next;
+        at = gb_keylist_entry(list, at).next;
     }
     return at;
 }

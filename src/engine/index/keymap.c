@@ -161,15 +161,15 @@ static void unlock_exclusive(struct gb_keymap *map)
 struct location {
     struct gb_keymap_slot *slot;
     struct gb_keynode *leaf; /* NULL: the map is empty */
-    struct gb_keylist run;
+    struct gb_keylist list;
     struct gb_keylist_position position;
 };
 
 static void search_leaf(struct location *location, struct gb_keynode *leaf, struct goblin_slice key)
 {
     location->leaf = leaf;
-    location->run = gb_keytree_lock_leaf(leaf);
-    location->position = gb_keylist_seek(&location->run, key);
+    location->list = gb_keytree_lock_leaf(leaf);
+    location->position = gb_keylist_seek(&location->list, key);
 }
 
 /* Searches the slot's recent leaf. Returns false, with no leaf locked, unless the keys in that leaf
@@ -184,7 +184,7 @@ static bool search_recent_leaf(struct gb_keymap *map, struct location *location,
     search_leaf(location, gb_keytree_node(&map->tree, (uint32_t)(recent >> RECENT_SHIFT)), key);
     uint32_t at = location->position.at;
     if (location->position.found ||
-        (at > 0 && (at < location->run.used || (recent & RECENT_LAST) != 0))) {
+        (at > 0 && (at < location->list.used || (recent & RECENT_LAST) != 0))) {
         return true;
     }
     gb_keytree_unlock_leaf(location->leaf);
@@ -217,7 +217,7 @@ static unsigned char *lock_key(struct gb_keymap *map, struct goblin_slice key,
         remember_leaf(map, location->slot, &path);
         search_leaf(location, leaf, key);
     }
-    return location->position.found ? gb_keylist_value(&location->run, location->position.at)
+    return location->position.found ? gb_keylist_value(&location->list, location->position.at)
                                     : NULL;
 }
 
@@ -268,12 +268,12 @@ void gb_keymap_set_byte(struct gb_keymap *map, struct goblin_slice key, uint32_t
     unlock_key(&location);
 }
 
-/* Completes a change of the location's run, which has added `keys` entries. */
-static void commit_run(struct location *location, int keys)
+/* Completes a change of the location's key list, which has added `keys` entries. */
+static void commit_list(struct location *location, int keys)
 {
     struct gb_keynode *leaf = location->leaf;
-    gb_keymap_account(location->slot, keys, (int64_t)location->run.used - leaf->used);
-    leaf->used = (uint16_t)location->run.used;
+    gb_keymap_account(location->slot, keys, (int64_t)location->list.used - leaf->used);
+    leaf->used = (uint16_t)location->list.used;
     leaf->count = (uint16_t)(leaf->count + keys);
 }
 
@@ -290,14 +290,14 @@ bool gb_keymap_put(struct gb_keymap *map, struct goblin_slice key, const unsigne
     bool fits = false;
     if (found != NULL) {
         memcpy(old, found, found[0]);
-        fits = location.run.used - found[0] + value[0] <= gb_keytree_capacity(location.leaf);
+        fits = location.list.used - found[0] + value[0] <= gb_keytree_capacity(location.leaf);
     } else if (location.leaf != NULL) {
-        uint32_t growth = gb_keylist_growth(&location.run, &location.position, (uint32_t)key.len);
-        fits = location.run.used + growth + value[0] <= gb_keytree_capacity(location.leaf);
+        uint32_t growth = gb_keylist_growth(&location.list, &location.position, (uint32_t)key.len);
+        fits = location.list.used + growth + value[0] <= gb_keytree_capacity(location.leaf);
     }
     if (fits) {
-        gb_keylist_put_value(&location.run, &location.position, key, value);
-        commit_run(&location, found == NULL);
+        gb_keylist_put_value(&location.list, &location.position, key, value);
+        commit_list(&location, found == NULL);
         gb_keymap_note_expiry(map, location.leaf, expires_ms);
     }
     unlock_key(&location);
@@ -317,11 +317,11 @@ bool gb_keymap_remove(struct gb_keymap *map, struct goblin_slice key)
     bool empties_leaf = found && location.leaf->count == 1;
     bool should_merge = false;
     if (found && !empties_leaf) {
-        gb_keylist_remove(&location.run, location.position.at);
+        gb_keylist_remove(&location.list, location.position.at);
         should_merge =
-            location.run.used < gb_keytree_capacity(location.leaf) / 3 * 2 &&
-            location.run.used / MERGE_STEP_BYTES < location.leaf->used / MERGE_STEP_BYTES;
-        commit_run(&location, -1);
+            location.list.used < gb_keytree_capacity(location.leaf) / 3 * 2 &&
+            location.list.used / MERGE_STEP_BYTES < location.leaf->used / MERGE_STEP_BYTES;
+        commit_list(&location, -1);
     }
     unlock_key(&location);
     if (empties_leaf || should_merge) {
@@ -365,16 +365,16 @@ void gb_keymap_backward(struct gb_keymap *map, struct goblin_slice to, uint32_t 
     unlock_shared(slot);
 }
 
-/* Visits the run's entries from `at` on, and decodes their keys in `key`. That must already begin
- * with the prefix that the first of them shares. Returns whether an entry was refused. */
-static bool visit_run(const struct gb_keylist *run, uint32_t at, struct gb_keybuf *key,
-                      gb_keymap_visit_fn visit, void *arg)
+/* Visits the key list's entries from `at` on, and decodes their keys in `key`. That must already
+ * begin with the prefix that the first of them shares. Returns whether an entry was refused. */
+static bool visit_list(const struct gb_keylist *list, uint32_t at, struct gb_keybuf *key,
+                       gb_keymap_visit_fn visit, void *arg)
 {
-    while (at < run->used) {
-        struct gb_keylist_entry entry = gb_keylist_entry(run, at);
-        memcpy(key->bytes + entry.shared, run->bytes + entry.key, entry.rest);
+    while (at < list->used) {
+        struct gb_keylist_entry entry = gb_keylist_entry(list, at);
+        memcpy(key->bytes + entry.shared, list->bytes + entry.key, entry.rest);
         key->len = entry.shared + entry.rest;
-        if (!visit(arg, gb_keybuf_key(key), run->bytes + entry.key + entry.rest)) {
+        if (!visit(arg, gb_keybuf_key(key), list->bytes + entry.key + entry.rest)) {
             return true;
         }
         at = entry.next;
@@ -396,9 +396,9 @@ bool gb_keymap_visit(struct gb_keymap *map, struct gb_keybuf *cursor, gb_keymap_
     for (bool first = true; leaf != NULL && !refused; first = false) {
         /* The cursor lies between the first entry and its predecessor, so it has their common
          * prefix. */
-        struct gb_keylist run = gb_keytree_lock_leaf(leaf);
-        uint32_t at = first ? gb_keylist_seek(&run, gb_keybuf_key(cursor)).at : 0;
-        refused = visit_run(&run, at, cursor, visit, arg);
+        struct gb_keylist list = gb_keytree_lock_leaf(leaf);
+        uint32_t at = first ? gb_keylist_seek(&list, gb_keybuf_key(cursor)).at : 0;
+        refused = visit_list(&list, at, cursor, visit, arg);
         gb_keytree_unlock_leaf(leaf);
         leaf = refused ? leaf : gb_keytree_next_leaf(&map->tree, &path);
     }
@@ -414,12 +414,12 @@ void gb_keymap_visit_region(struct gb_keymap *map, struct gb_region_visit *visit
     unlock_shared(slot);
 }
 
-/* Returns the offset of a random one of the run's `count` entries. */
-static uint32_t random_entry(const struct gb_keylist *run, uint32_t count, struct gb_rng *rng)
+/* Returns the offset of a random one of the key list's `count` entries. */
+static uint32_t random_entry(const struct gb_keylist *list, uint32_t count, struct gb_rng *rng)
 {
     uint32_t at = 0;
     for (uint64_t skip = gb_rng_below(rng, count); skip > 0; skip--) {
-        at = gb_keylist_entry(run, at).next;
+        at = gb_keylist_entry(list, at).next;
     }
     return at;
 }
@@ -431,14 +431,14 @@ double gb_keymap_sample(struct gb_keymap *map, struct gb_rng *rng, struct gb_key
     if (map->tree.root != GB_KEYPAGES_NONE) {
         struct gb_keynode *node = gb_keytree_node(&map->tree, map->tree.root);
         for (weight = 1; node->level > 0;) {
-            struct gb_keylist run = gb_keytree_list(node);
+            struct gb_keylist list = gb_keytree_list(node);
             weight *= node->count;
             node = gb_keytree_node(&map->tree,
-                                   gb_keylist_child(&run, random_entry(&run, node->count, rng)));
+                                   gb_keylist_child(&list, random_entry(&list, node->count, rng)));
         }
-        struct gb_keylist run = gb_keytree_lock_leaf(node);
+        struct gb_keylist list = gb_keytree_lock_leaf(node);
         weight *= node->count;
-        key->len = gb_keylist_key(&run, random_entry(&run, node->count, rng), key->bytes);
+        key->len = gb_keylist_key(&list, random_entry(&list, node->count, rng), key->bytes);
         gb_keytree_unlock_leaf(node);
     }
     unlock_shared(slot);

@@ -40,16 +40,16 @@ void gb_keymap_note_expiry(struct gb_keymap *map, const struct gb_keynode *leaf,
 static void visit_leaf(struct gb_keymap *map, struct gb_keynode *leaf,
                        const struct gb_region_visit *visit)
 {
-    const struct gb_keylist run = gb_keytree_list(leaf);
+    const struct gb_keylist list = gb_keytree_list(leaf);
     int64_t next_ms = INT64_MAX;
     struct gb_keybuf key;
     uint32_t decoded = 0; /* `key` is that of the entry before this offset */
-    for (uint32_t at = 0; at < run.used;) {
-        struct gb_keylist_entry entry = gb_keylist_entry(&run, at);
-        int64_t expires_ms = gb_keymap_expiry_of(map, run.bytes + entry.key + entry.rest);
+    for (uint32_t at = 0; at < list.used;) {
+        struct gb_keylist_entry entry = gb_keylist_entry(&list, at);
+        int64_t expires_ms = gb_keymap_expiry_of(map, list.bytes + entry.key + entry.rest);
         at = entry.next;
         if (expires_ms != 0 && visit != NULL && expires_ms <= visit->now_ms) {
-            (void)gb_keymap_decode_keys(&run, decoded, at, &key);
+            (void)gb_keymap_decode_keys(&list, decoded, at, &key);
             decoded = at;
             visit->found(visit->arg, gb_keybuf_key(&key));
         } else if (expires_ms != 0 && expires_ms < next_ms) {

@@ -58,7 +58,7 @@ void gb_keymap_merge_locked(struct gb_keymap *map, struct goblin_slice key);
 
 /* Decodes the entries in [at, end) into `key`, which holds the key before them. Returns their
  * number. */
-uint32_t gb_keymap_decode_keys(const struct gb_keylist *run, uint32_t at, uint32_t end,
+uint32_t gb_keymap_decode_keys(const struct gb_keylist *list, uint32_t at, uint32_t end,
                                struct gb_keybuf *key);
 
 static inline int64_t gb_keymap_expiry_of(const struct gb_keymap *map, const unsigned char *value)

@@ -30,14 +30,14 @@
 #define LONG_RAMP  16u
 
 /* Adjacent children of one parent. */
-struct window {
+struct leaf_window {
     uint32_t first_at; /* the parent's entry for the first leaf */
     uint32_t last_at;
     uint32_t count;
     uint32_t leaves[WINDOW_LEAVES_MAX];
-    uint32_t used;         /* by the runs of all leaves */
-    uint32_t capacity;     /* of all leaves */
-    struct gb_keylist run; /* the joined entries, set by join_leaves */
+    uint32_t used;          /* by the key lists of all leaves */
+    uint32_t capacity;      /* of all leaves */
+    struct gb_keylist list; /* the joined entries, set by join_leaves */
 };
 
 /* The map's address space cannot run out (keymap.h). */
@@ -86,9 +86,9 @@ static struct gb_keynode *parent_of(const struct gb_keymap *map, const struct gb
 /* Selects up to `max_leaves` siblings, starting with the parent's entry at `at`. If the path's leaf
  * is the root, selects that alone. */
 static void select_window(const struct gb_keymap *map, const struct gb_keypath *path, uint32_t at,
-                          uint32_t max_leaves, struct window *window)
+                          uint32_t max_leaves, struct leaf_window *window)
 {
-    *window = (struct window){.first_at = at};
+    *window = (struct leaf_window){.first_at = at};
     struct gb_keylist parent = {.used = 0};
     if (path->depth > 0) {
         parent = gb_keytree_list(parent_of(map, path));
@@ -109,7 +109,7 @@ static void select_window(const struct gb_keymap *map, const struct gb_keypath *
 
 /* Selects the path's leaf and the two nearest siblings, as far as it has any. */
 static void select_neighbourhood(const struct gb_keymap *map, const struct gb_keypath *path,
-                                 struct window *window)
+                                 struct leaf_window *window)
 {
     uint32_t at = 0;
     if (path->depth > 0) {
@@ -123,13 +123,13 @@ static void select_neighbourhood(const struct gb_keymap *map, const struct gb_ke
     select_window(map, path, at, NEIGHBOURHOOD, window);
 }
 
-uint32_t gb_keymap_decode_keys(const struct gb_keylist *run, uint32_t at, uint32_t end,
+uint32_t gb_keymap_decode_keys(const struct gb_keylist *list, uint32_t at, uint32_t end,
                                struct gb_keybuf *key)
 {
     uint32_t count = 0;
     for (; at < end; count++) {
-        struct gb_keylist_entry entry = gb_keylist_entry(run, at);
-        memcpy(key->bytes + entry.shared, run->bytes + entry.key, entry.rest);
+        struct gb_keylist_entry entry = gb_keylist_entry(list, at);
+        memcpy(key->bytes + entry.shared, list->bytes + entry.key, entry.rest);
         key->len = entry.shared + entry.rest;
         at = entry.next;
     }
@@ -151,33 +151,33 @@ static void append_entries(struct gb_keylist *to, const struct gb_keylist *from,
 /* Joins the window's entries in map->window. If `edited` is not NULL, it stands in for the path's
  * leaf. */
 static void join_leaves(struct gb_keymap *map, const struct gb_keypath *path,
-                        const struct gb_keylist *edited, struct window *window)
+                        const struct gb_keylist *edited, struct leaf_window *window)
 {
-    window->run = (struct gb_keylist){.bytes = map->window, .payload = GB_KEYLIST_VALUES};
+    window->list = (struct gb_keylist){.bytes = map->window, .payload = GB_KEYLIST_VALUES};
     map->key.len = 0;
     for (uint32_t i = 0; i < window->count; i++) {
         struct gb_keynode *leaf = gb_keytree_node(&map->tree, window->leaves[i]);
-        struct gb_keylist run =
+        struct gb_keylist list =
             edited != NULL && leaf == leaf_of(map, path) ? *edited : gb_keytree_list(leaf);
-        struct gb_keylist_entry first = gb_keylist_entry(&run, 0);
-        const struct goblin_slice key = {run.bytes + first.key, first.rest};
+        struct gb_keylist_entry first = gb_keylist_entry(&list, 0);
+        const struct goblin_slice key = {list.bytes + first.key, first.rest};
         uint32_t shared =
             gb_keylist_common_prefix(map->key.bytes, map->key.len, key.data, first.rest);
-        append_entries(&window->run, &run, 0, run.used, key, shared);
+        append_entries(&window->list, &list, 0, list.used, key, shared);
         if (i + 1 < window->count) {
-            (void)gb_keymap_decode_keys(&run, 0, run.used, &map->key);
+            (void)gb_keymap_decode_keys(&list, 0, list.used, &map->key);
         }
     }
 }
 
 /* ---- repacking ------------------------------------------------------------------------------- */
 
-/* Returns the end of a leaf that begins with the run's entry at `at`. It takes entries until it has
- * `wanted` bytes or the next would exceed `fill`. */
-static uint32_t find_leaf_end(const struct gb_keylist *run, uint32_t at, uint32_t wanted,
+/* Returns the end of a leaf that begins with the key list's entry at `at`. It takes entries until
+ * it has `wanted` bytes or the next would exceed `fill`. */
+static uint32_t find_leaf_end(const struct gb_keylist *list, uint32_t at, uint32_t wanted,
                               uint32_t fill)
 {
-    struct gb_keylist_entry first = gb_keylist_entry(run, at);
+    struct gb_keylist_entry first = gb_keylist_entry(list, at);
     /* The first key is stored in full, and its length may then take one more byte. */
     uint32_t extra = first.shared;
     if (first.shared + first.rest >= 0x80) {
@@ -185,8 +185,8 @@ static uint32_t find_leaf_end(const struct gb_keylist *run, uint32_t at, uint32_
     }
     uint32_t max_bytes = leaf_limit(first.next - at + extra) * fill / GB_KEYMAP_FULL;
     uint32_t end = first.next;
-    while (end < run->used && end - at < wanted) {
-        uint32_t next = gb_keylist_entry(run, end).next;
+    while (end < list->used && end - at < wanted) {
+        uint32_t next = gb_keylist_entry(list, end).next;
         if (next - at + extra > max_bytes) {
             break;
         }
@@ -195,52 +195,52 @@ static uint32_t find_leaf_end(const struct gb_keylist *run, uint32_t at, uint32_
     return end;
 }
 
-/* Returns the fewest leaves that hold the run at `fill`. */
-static uint32_t count_leaves(const struct gb_keylist *run, uint32_t fill)
+/* Returns the fewest leaves that hold the key list at `fill`. */
+static uint32_t count_leaves(const struct gb_keylist *list, uint32_t fill)
 {
     uint32_t count = 0;
-    for (uint32_t at = 0; at < run->used; count++) {
-        at = find_leaf_end(run, at, UINT32_MAX, fill);
+    for (uint32_t at = 0; at < list->used; count++) {
+        at = find_leaf_end(list, at, UINT32_MAX, fill);
     }
     return count;
 }
 
 /* Unlinks all of the window's leaves but the first, and moves the path to that one. */
 static void unlink_leaves(struct gb_keymap *map, struct gb_keypath *path,
-                          const struct window *window)
+                          const struct leaf_window *window)
 {
     if (path->depth == 0) {
         return;
     }
     struct gb_keynode *parent = parent_of(map, path);
-    struct gb_keylist run = gb_keytree_list(parent);
+    struct gb_keylist list = gb_keytree_list(parent);
     for (uint32_t i = 1; i < window->count; i++) {
-        gb_keylist_remove(&run, gb_keylist_entry(&run, window->first_at).next);
+        gb_keylist_remove(&list, gb_keylist_entry(&list, window->first_at).next);
     }
-    parent->used = (uint16_t)run.used;
+    parent->used = (uint16_t)list.used;
     parent->count = (uint16_t)(parent->count - (window->count - 1));
     path->steps[path->depth - 1].at = window->first_at;
     path->steps[path->depth].number = window->leaves[0];
 }
 
-/* Replaces the window's leaves by leaves that hold its joined run, none above `fill`. The entries
- * are spread evenly over `spread` leaves; with 1, each leaf is filled in turn. */
-static void repack(struct gb_keymap *map, struct gb_keypath *path, const struct window *window,
+/* Replaces the window's leaves by leaves that hold its joined key list, none above `fill`. The
+ * entries are spread evenly over `spread` leaves; with 1, each leaf is filled in turn. */
+static void repack(struct gb_keymap *map, struct gb_keypath *path, const struct leaf_window *window,
                    uint32_t spread, uint32_t fill)
 {
     struct gb_keytree *tree = &map->tree;
-    const struct gb_keylist *run = &window->run;
+    const struct gb_keylist *list = &window->list;
     int64_t new_bytes = 0;
     uint32_t i = 0;
-    gb_steps_count(0, run->used);
+    gb_steps_count(0, list->used);
     unlink_leaves(map, path, window);
-    for (uint32_t at = 0; at < run->used; i++) {
+    for (uint32_t at = 0; at < list->used; i++) {
         uint32_t end =
-            find_leaf_end(run, at, (run->used - at) / (i < spread ? spread - i : 1), fill);
-        struct gb_keylist_entry first = gb_keylist_entry(run, at);
+            find_leaf_end(list, at, (list->used - at) / (i < spread ? spread - i : 1), fill);
+        struct gb_keylist_entry first = gb_keylist_entry(list, at);
         struct gb_keylist leaf = {.bytes = map->leaf, .payload = GB_KEYLIST_VALUES};
-        (void)gb_keymap_decode_keys(run, at, first.next, &map->key);
-        append_entries(&leaf, run, at, end, gb_keybuf_key(&map->key), 0);
+        (void)gb_keymap_decode_keys(list, at, first.next, &map->key);
+        append_entries(&leaf, list, at, end, gb_keybuf_key(&map->key), 0);
         if (i > 0) {
             /* Reuse an old leaf, so that pages are not returned only to be faulted in again. */
             uint32_t number =
@@ -249,7 +249,7 @@ static void repack(struct gb_keymap *map, struct gb_keypath *path, const struct 
             must_succeed(number != GB_KEYPAGES_NONE);
             must_succeed(gb_keytree_add_leaf(tree, path, separator, number) == 0);
         }
-        uint32_t count = 1 + gb_keymap_decode_keys(run, first.next, end, &map->key);
+        uint32_t count = 1 + gb_keymap_decode_keys(list, first.next, end, &map->key);
         must_succeed(gb_keytree_rewrite_node(tree, path, path->depth, &leaf, count) == 0);
         gb_keymap_note_node(map, path->steps[path->depth].number);
         new_bytes += leaf.used;
@@ -264,7 +264,7 @@ static void repack(struct gb_keymap *map, struct gb_keypath *path, const struct 
 
 /* ---- one key --------------------------------------------------------------------------------- */
 
-/* Copies the leaf's run to map->leaf, where it has space to grow. */
+/* Copies the leaf's key list to map->leaf, where it has space to grow. */
 static struct gb_keylist copy_for_editing(struct gb_keymap *map, const struct gb_keynode *leaf)
 {
     memcpy(map->leaf, leaf->bytes, leaf->used);
@@ -272,7 +272,8 @@ static struct gb_keylist copy_for_editing(struct gb_keymap *map, const struct gb
         .bytes = map->leaf, .used = leaf->used, .payload = GB_KEYLIST_VALUES};
 }
 
-/* Stores the edited run, which has `count` entries, in the path's leaf. Resizes the leaf to fit. */
+/* Stores the edited key list, which has `count` entries, in the path's leaf. Resizes the leaf to
+ * fit. */
 static void store_edited(struct gb_keymap *map, struct gb_keypath *path,
                          const struct gb_keylist *edited, uint32_t count)
 {
@@ -285,11 +286,11 @@ static void store_edited(struct gb_keymap *map, struct gb_keypath *path,
 static uint32_t make_leaf(struct gb_keymap *map, struct goblin_slice key,
                           const unsigned char *value)
 {
-    struct gb_keylist run = {.bytes = map->leaf, .payload = GB_KEYLIST_VALUES};
-    gb_keylist_put_value(&run, &(struct gb_keylist_position){.at = 0}, key, value);
-    uint32_t number = gb_keytree_make_node(&map->tree, &run, 1, 0);
+    struct gb_keylist list = {.bytes = map->leaf, .payload = GB_KEYLIST_VALUES};
+    gb_keylist_put_value(&list, &(struct gb_keylist_position){.at = 0}, key, value);
+    uint32_t number = gb_keytree_make_node(&map->tree, &list, 1, 0);
     must_succeed(number != GB_KEYPAGES_NONE);
-    gb_keymap_account(map->slots, 0, run.used);
+    gb_keymap_account(map->slots, 0, list.used);
     gb_keymap_note_node(map, number);
     return number;
 }
@@ -320,10 +321,10 @@ bool gb_keymap_put_locked(struct gb_keymap *map, struct goblin_slice key,
         const struct goblin_slice separator = {key.data, position.shared + 1};
         must_succeed(gb_keytree_add_leaf(tree, &path, separator, make_leaf(map, key, value)) == 0);
     } else {
-        struct window window;
+        struct leaf_window window;
         select_neighbourhood(map, &path, &window);
         join_leaves(map, &path, &edited, &window);
-        repack(map, &path, &window, count_leaves(&window.run, SHARED_FILL), GB_KEYMAP_FULL);
+        repack(map, &path, &window, count_leaves(&window.list, SHARED_FILL), GB_KEYMAP_FULL);
     }
     return position.found;
 }
@@ -355,14 +356,14 @@ void gb_keymap_merge_locked(struct gb_keymap *map, struct goblin_slice key)
         return;
     }
     struct gb_keypath path;
-    struct window window;
+    struct leaf_window window;
     (void)gb_keytree_descend(&map->tree, key, &path);
     select_neighbourhood(map, &path, &window);
     /* Repacking pays if it frees at least the smallest leaf. */
     uint32_t smaller = window.capacity - leaf_limit(0);
     if (window.used <= smaller * SHARED_FILL / GB_KEYMAP_FULL) {
         join_leaves(map, &path, NULL, &window);
-        repack(map, &path, &window, count_leaves(&window.run, SHARED_FILL), GB_KEYMAP_FULL);
+        repack(map, &path, &window, count_leaves(&window.list, SHARED_FILL), GB_KEYMAP_FULL);
     }
 }
 
@@ -370,7 +371,7 @@ void gb_keymap_merge_locked(struct gb_keymap *map, struct goblin_slice key)
 
 /* Returns the first key after the window, in place, or an empty key at the end of the tree. */
 static struct goblin_slice key_after(const struct gb_keymap *map, const struct gb_keypath *path,
-                                     const struct window *window)
+                                     const struct leaf_window *window)
 {
     struct gb_keypath last = *path;
     if (last.depth > 0) {
@@ -380,9 +381,9 @@ static struct goblin_slice key_after(const struct gb_keymap *map, const struct g
     if (next == NULL) {
         return (struct goblin_slice){"", 0};
     }
-    struct gb_keylist run = gb_keytree_list(next);
-    struct gb_keylist_entry first = gb_keylist_entry(&run, 0);
-    return (struct goblin_slice){run.bytes + first.key, first.rest};
+    struct gb_keylist list = gb_keytree_list(next);
+    struct gb_keylist_entry first = gb_keylist_entry(&list, 0);
+    return (struct goblin_slice){list.bytes + first.key, first.rest};
 }
 
 static void move_child_lower(struct gb_keymap *map, struct gb_keylist *parent, uint32_t at)
@@ -398,21 +399,21 @@ static void move_child_lower(struct gb_keymap *map, struct gb_keylist *parent, u
 /* Moves the window's leaves and their ancestors into free space at lower addresses. Compaction
  * frees nodes all over the tree, but only whole pages can be returned to the system. */
 static void move_window_lower(struct gb_keymap *map, const struct gb_keypath *path,
-                              const struct window *window)
+                              const struct leaf_window *window)
 {
     for (uint32_t depth = path->depth; depth-- > 0;) {
         const struct gb_keystep *step = &path->steps[depth];
-        struct gb_keylist run = gb_keytree_list(gb_keytree_node(&map->tree, step->number));
+        struct gb_keylist list = gb_keytree_list(gb_keytree_node(&map->tree, step->number));
         uint32_t last_at = depth == path->depth - 1 ? window->last_at : step->at;
-        for (uint32_t at = step->at; at <= last_at; at = gb_keylist_entry(&run, at).next) {
-            move_child_lower(map, &run, at);
+        for (uint32_t at = step->at; at <= last_at; at = gb_keylist_entry(&list, at).next) {
+            move_child_lower(map, &list, at);
         }
     }
 }
 
 /* Selects the window that begins with the leaf of the cursor's key. */
 static void select_from_cursor(struct gb_keymap *map, const struct gb_keybuf *cursor,
-                               struct gb_keypath *path, struct window *window)
+                               struct gb_keypath *path, struct leaf_window *window)
 {
     (void)gb_keytree_descend(&map->tree, gb_keybuf_key(cursor), path);
     uint32_t at = path->depth > 0 ? path->steps[path->depth - 1].at : 0;
@@ -426,7 +427,7 @@ bool gb_keymap_compact_locked(struct gb_keymap *map, struct gb_keybuf *cursor, u
         return false;
     }
     struct gb_keypath path;
-    struct window window;
+    struct leaf_window window;
     select_from_cursor(map, cursor, &path, &window);
     gb_steps_count(window.count, 0);
     move_window_lower(map, &path, &window);

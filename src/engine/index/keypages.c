@@ -17,7 +17,7 @@
 
 int gb_keypages_init(struct gb_keypages *pages, uint64_t max_bytes)
 {
-    /* Reserve twice the address space, because runs of several units leave gaps. */
+    /* Reserve twice the address space, because ranges of several units leave gaps. */
     uint64_t page_words = gb_whole_pages(WORD_BYTES) / WORD_BYTES;
     uint64_t words = gb_min(2 * (max_bytes / WORD_BYTES + page_words), WORDS_MAX);
     words = gb_align_down(words, page_words); /* the bitmap shares no page with units */
@@ -91,13 +91,13 @@ uint64_t gb_keypages_bytes(const struct gb_keypages *pages)
 }
 
 /* Returns a mask of `units` consecutive bits, starting at `bit`. */
-static uint64_t run_mask(uint32_t bit, uint32_t units)
+static uint64_t range_mask(uint32_t bit, uint32_t units)
 {
     return (units == WORD_UNITS ? UINT64_MAX : (UINT64_C(1) << units) - 1) << bit;
 }
 
 /* Returns a mask of the positions in the bitmap word `used` at which `units` free units begin. */
-static uint64_t find_free_runs(uint64_t used, uint32_t units)
+static uint64_t find_free_ranges(uint64_t used, uint32_t units)
 {
     uint64_t starts = ~used;
     for (uint32_t i = 1; i < units; i++) {
@@ -110,7 +110,7 @@ static uint64_t find_free_runs(uint64_t used, uint32_t units)
  * part of one bitmap word, or cover several. */
 static bool is_page_free(const struct gb_keypages *pages, uint32_t first)
 {
-    uint64_t mask = run_mask(first % WORD_UNITS, (uint32_t)gb_min(pages->page_units, WORD_UNITS));
+    uint64_t mask = range_mask(first % WORD_UNITS, (uint32_t)gb_min(pages->page_units, WORD_UNITS));
     uint64_t used = 0;
     for (uint32_t i = 0; i < pages->page_units; i += WORD_UNITS) {
         used |= pages->used[(first + i) / WORD_UNITS] & mask;
@@ -118,7 +118,7 @@ static bool is_page_free(const struct gb_keypages *pages, uint32_t first)
     return used == 0;
 }
 
-/* Returns the bytes of the free pages that a run overlaps. */
+/* Returns the bytes of the free pages that a range overlaps. */
 static uint64_t free_page_bytes(const struct gb_keypages *pages, uint32_t first, uint32_t units)
 {
     uint64_t bytes = 0;
@@ -135,7 +135,7 @@ uint32_t gb_keypages_alloc(struct gb_keypages *pages, uint32_t units)
     uint32_t word = pages->search[units];
     uint64_t starts = 0;
     for (; word < pages->words; word++) {
-        starts = find_free_runs(pages->used[word], units);
+        starts = find_free_ranges(pages->used[word], units);
         if (starts != 0) {
             break;
         }
@@ -150,7 +150,7 @@ uint32_t gb_keypages_alloc(struct gb_keypages *pages, uint32_t units)
     if (bytes > pages->max_bytes) {
         return GB_KEYPAGES_NONE;
     }
-    pages->used[word] |= run_mask(bit, units);
+    pages->used[word] |= range_mask(bit, units);
     atomic_fetch_add_explicit(&pages->units, units, memory_order_relaxed);
     if (units > GB_KEYPAGES_SHORT_UNITS) {
         atomic_fetch_add_explicit(&pages->long_units, units, memory_order_relaxed);
@@ -166,7 +166,7 @@ void gb_keypages_free(struct gb_keypages *pages, uint32_t first, uint32_t units)
 {
     uint32_t word = first / WORD_UNITS;
     uint32_t bit = first % WORD_UNITS;
-    uint64_t mask = run_mask(bit, units);
+    uint64_t mask = range_mask(bit, units);
     GB_ASSERT((pages->used[word] & mask) == mask);
     pages->used[word] &= ~mask;
     atomic_fetch_sub_explicit(&pages->units, units, memory_order_relaxed);

@@ -1,6 +1,6 @@
 /*
- * The allocator for the nodes of a key tree (keytree.h). It divides a reserved address range
- * into 512-byte units with 32-bit numbers, and allocates short runs of consecutive units. A memory
+ * The allocator for the nodes of a key tree (keytree.h). It divides reserved address space into
+ * 512-byte units with 32-bit numbers, and allocates short ranges of consecutive units. A memory
  * page is returned to the system as soon as all its units are free, so the bytes counted are the
  * bytes that the process really holds.
  *
@@ -17,7 +17,7 @@
 #define GB_KEYPAGES_UNIT 512u
 #define GB_KEYPAGES_NONE UINT32_MAX
 
-/* The longest run that can be allocated, in units. */
+/* The longest range that can be allocated, in units. */
 #define GB_KEYPAGES_UNITS_MAX   64u
 /* Runs of up to this many units fill the gaps that others leave. */
 #define GB_KEYPAGES_SHORT_UNITS 2u
@@ -26,14 +26,14 @@ struct gb_keypages {
     unsigned char *base; /* NULL: nothing is reserved */
     uint64_t *used;      /* bitmap of allocated units; stored after the units */
     size_t range_bytes;
-    uint32_t words;      /* 64-bit words in `used`; a run never crosses a word */
+    uint32_t words;      /* 64-bit words in `used`; a range never crosses a word */
     uint32_t page_units; /* units per memory page */
-    /* Where to start searching: no word before search[n] has a free run of n units. */
+    /* Where to start searching: no word before search[n] has a free range of n units. */
     uint32_t search[GB_KEYPAGES_UNITS_MAX + 1];
     uint64_t max_bytes;
     _Atomic uint64_t bytes;      /* bytes of the pages that contain allocated units */
     _Atomic uint32_t units;      /* allocated units */
-    _Atomic uint32_t long_units; /* those in runs above GB_KEYPAGES_SHORT_UNITS */
+    _Atomic uint32_t long_units; /* those in ranges above GB_KEYPAGES_SHORT_UNITS */
     _Atomic uint32_t words_used; /* leading words of `used` that have ever been written */
 };
 
@@ -46,8 +46,8 @@ void gb_keypages_fini(struct gb_keypages *pages);
  * The caller passes that to gb_keypages_fini when it holds no lock. */
 void gb_keypages_reset(struct gb_keypages *pages, struct gb_keypages *old);
 
-/* Allocates a run of `units`, which may contain old data. Returns the number of its first unit, or
- * GB_KEYPAGES_NONE if the range is full or `max_bytes` would be exceeded. */
+/* Allocates a range of `units`, which may contain old data. Returns the number of its first unit,
+ * or GB_KEYPAGES_NONE if the address space is full or `max_bytes` would be exceeded. */
 uint32_t gb_keypages_alloc(struct gb_keypages *pages, uint32_t units);
 void gb_keypages_free(struct gb_keypages *pages, uint32_t first, uint32_t units);
 
@@ -65,7 +65,7 @@ static inline uint64_t gb_keypages_allocated_bytes(const struct gb_keypages *pag
     return (uint64_t)atomic_load_explicit(&pages->units, memory_order_relaxed) * GB_KEYPAGES_UNIT;
 }
 
-/* Returns the part of those bytes that is in long runs. Threads: any. */
+/* Returns the part of those bytes that is in long ranges. Threads: any. */
 static inline uint64_t gb_keypages_long_bytes(const struct gb_keypages *pages)
 {
     return (uint64_t)atomic_load_explicit(&pages->long_units, memory_order_relaxed) *

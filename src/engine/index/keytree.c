@@ -4,7 +4,7 @@
  * Problem: Scans need the keys in order, which the hash index does not provide. The ordered copy of
  * the keys must take little memory, even if the keys are long (ADR 11).
  *
- * Method: A node is a run of front-coded keys (keylist.h) of up to 512 bytes. A node whose first
+ * Method: A node is a list of front-coded keys (keylist.h) of up to 512 bytes. A node whose first
  * key is long may be larger: that key plus 256 bytes. Leaves hold the keys. Inner nodes hold
  * separators, each shortened to the prefix that distinguishes two children and followed by a
  * child's number. A full node is split in the middle by bytes. If the new key is its last, the node
@@ -107,27 +107,27 @@ static void add_to_count(struct gb_keytree *tree, uint64_t change)
 
 /* ---- nodes --------------------------------------------------------------------------------- */
 
-static uint32_t units_for(const struct gb_keylist *run)
+static uint32_t units_for(const struct gb_keylist *list)
 {
-    uint64_t bytes = gb_align_up(run->used + sizeof(struct gb_keynode), GB_KEYPAGES_UNIT);
-    bytes = run->payload == GB_KEYLIST_VALUES ? gb_max(bytes, GB_KEYTREE_VALUE_LEAF) : bytes;
+    uint64_t bytes = gb_align_up(list->used + sizeof(struct gb_keynode), GB_KEYPAGES_UNIT);
+    bytes = list->payload == GB_KEYLIST_VALUES ? gb_max(bytes, GB_KEYTREE_VALUE_LEAF) : bytes;
     return (uint32_t)(bytes / GB_KEYPAGES_UNIT);
 }
 
-uint32_t gb_keytree_make_node(struct gb_keytree *tree, const struct gb_keylist *run, uint32_t count,
-                              uint32_t level)
+uint32_t gb_keytree_make_node(struct gb_keytree *tree, const struct gb_keylist *list,
+                              uint32_t count, uint32_t level)
 {
     GB_DEV_ASSERT(count > 0);
-    uint32_t units = units_for(run);
+    uint32_t units = units_for(list);
     uint32_t number = gb_keypages_alloc(&tree->pages, units);
     if (number != GB_KEYPAGES_NONE) {
         struct gb_keynode *node = gb_keypages_at(&tree->pages, number);
-        *node = (struct gb_keynode){.used = (uint16_t)run->used,
+        *node = (struct gb_keynode){.used = (uint16_t)list->used,
                                     .count = (uint16_t)count,
                                     .units = (uint8_t)units,
                                     .level = (uint8_t)level,
-                                    .payload = (uint8_t)run->payload};
-        memcpy(node->bytes, run->bytes, run->used);
+                                    .payload = (uint8_t)list->payload};
+        memcpy(node->bytes, list->bytes, list->used);
     }
     return number;
 }
@@ -151,17 +151,17 @@ static void relink_node(struct gb_keytree *tree, const struct gb_keypath *path, 
 }
 
 int gb_keytree_rewrite_node(struct gb_keytree *tree, struct gb_keypath *path, uint32_t depth,
-                            const struct gb_keylist *run, uint32_t count)
+                            const struct gb_keylist *list, uint32_t count)
 {
     uint32_t old = path->steps[depth].number;
     struct gb_keynode *node = gb_keytree_node(tree, old);
-    if (units_for(run) == node->units) {
-        memcpy(node->bytes, run->bytes, run->used);
-        node->used = (uint16_t)run->used;
+    if (units_for(list) == node->units) {
+        memcpy(node->bytes, list->bytes, list->used);
+        node->used = (uint16_t)list->used;
         node->count = (uint16_t)count;
         return 0;
     }
-    uint32_t number = gb_keytree_make_node(tree, run, count, node->level);
+    uint32_t number = gb_keytree_make_node(tree, list, count, node->level);
     if (number == GB_KEYPAGES_NONE) {
         return -ENOMEM;
     }
@@ -174,9 +174,9 @@ int gb_keytree_rewrite_node(struct gb_keytree *tree, struct gb_keypath *path, ui
 /* ---- searching ------------------------------------------------------------------------------ */
 
 /* Returns the entry of an inner node whose child covers the key: the last that is not greater. */
-static uint32_t find_covering_entry(const struct gb_keylist *run, struct goblin_slice key)
+static uint32_t find_covering_entry(const struct gb_keylist *list, struct goblin_slice key)
 {
-    struct gb_keylist_position position = gb_keylist_seek(run, key);
+    struct gb_keylist_position position = gb_keylist_seek(list, key);
     GB_DEV_ASSERT(position.found || position.before != GB_KEYLIST_NONE);
     return position.found ? position.at : position.before;
 }
@@ -203,9 +203,9 @@ struct gb_keynode *gb_keytree_descend(const struct gb_keytree *tree, struct gobl
         if (level == 0) { /* known without waiting for the leaf's memory */
             return node;
         }
-        struct gb_keylist run = gb_keytree_list(node);
-        step->at = find_covering_entry(&run, key);
-        number = gb_keylist_child(&run, step->at);
+        struct gb_keylist list = gb_keytree_list(node);
+        step->at = find_covering_entry(&list, key);
+        number = gb_keylist_child(&list, step->at);
         prefetch_node(gb_keytree_node(tree, number),
                       level == 1 ? tree->leaf_bytes : GB_KEYTREE_NODE);
         path->depth++;
@@ -223,19 +223,19 @@ struct insertion {
 };
 
 /*
- * Returns the maximum bytes that a node with this run may hold before it is split. A long first key
- * raises the limit, so that other keys still fit. The empty first separator of an inner node does
- * not count as that key.
+ * Returns the maximum bytes that a node with this key list may hold before it is split. A long
+ * first key raises the limit, so that other keys still fit. The empty first separator of an inner
+ * node does not count as that key.
  *
- * Here and below, `payload > 0` identifies an inner node: a run's `payload` is the number of bytes
- * that follow each key, which is a child's number in an inner node and nothing in a leaf. Leaves
- * with values never get here: keymap_leaves.c splits them.
+ * Here and below, `payload > 0` identifies an inner node: a key list's `payload` is the number of
+ * bytes that follow each key, which is a child's number in an inner node and nothing in a leaf.
+ * Leaves with values never get here: keymap_leaves.c splits them.
  */
-static uint32_t max_node_bytes(const struct gb_keylist *run)
+static uint32_t max_node_bytes(const struct gb_keylist *list)
 {
-    uint32_t first = gb_keylist_entry(run, 0).next;
-    if (run->payload > 0 && first < run->used) {
-        first = gb_keylist_entry(run, first).next;
+    uint32_t first = gb_keylist_entry(list, 0).next;
+    if (list->payload > 0 && first < list->used) {
+        first = gb_keylist_entry(list, first).next;
     }
     uint32_t node = GB_KEYTREE_NODE - (uint32_t)sizeof(struct gb_keynode);
     return (uint32_t)gb_max(node, first + GB_KEYTREE_NODE / 2);
@@ -244,33 +244,33 @@ static uint32_t max_node_bytes(const struct gb_keylist *run)
 /* Returns the offset of the first entry of the right half. If the new key went to the end of the
  * node (`at_end`), the split is as far right as possible, because more keys are likely to follow
  * there. Each half gets at least one key, or two children. */
-static uint32_t choose_split(const struct gb_keylist *run, uint32_t count, bool at_end)
+static uint32_t choose_split(const struct gb_keylist *list, uint32_t count, bool at_end)
 {
-    uint32_t min_per_half = run->payload > 0 ? 2 : 1;
+    uint32_t min_per_half = list->payload > 0 ? 2 : 1;
     if (!at_end) {
-        return gb_keylist_middle(run, count, min_per_half);
+        return gb_keylist_middle(list, count, min_per_half);
     }
-    uint32_t split_at = run->used;
+    uint32_t split_at = list->used;
     uint32_t at = 0;
     for (uint32_t i = 0; i < count; i++) {
         split_at = i == count - min_per_half ? at : split_at;
-        at = gb_keylist_entry(run, at).next;
+        at = gb_keylist_entry(list, at).next;
     }
     return split_at;
 }
 
-static uint32_t count_entries(const struct gb_keylist *run)
+static uint32_t count_entries(const struct gb_keylist *list)
 {
     uint32_t count = 0;
-    for (uint32_t at = 0; at < run->used; at = gb_keylist_entry(run, at).next) {
+    for (uint32_t at = 0; at < list->used; at = gb_keylist_entry(list, at).next) {
         count++;
     }
     return count;
 }
 
-/* Splits the overfull run `whole`. The path's node keeps the entries before `split_at`, and a new
- * node gets the rest. Sets the key and child of `insertion` to the entry that the parent needs for
- * the new node. Returns 0 or -ENOMEM. */
+/* Splits the overfull key list `whole`. The path's node keeps the entries before `split_at`, and a
+ * new node gets the rest. Sets the key and child of `insertion` to the entry that the parent needs
+ * for the new node. Returns 0 or -ENOMEM. */
 static int split_node(struct gb_keytree *tree, struct gb_keypath *path, struct gb_keylist *whole,
                       uint32_t split_at, struct insertion *insertion)
 {
@@ -306,13 +306,13 @@ static int split_node(struct gb_keytree *tree, struct gb_keypath *path, struct g
 /* Adds a new root above the two halves of the old root, after a split. Returns 0 or -ENOMEM. */
 static int raise_root(struct gb_keytree *tree, const struct insertion *insertion)
 {
-    struct gb_keylist run = {.bytes = tree->scratch->whole, .payload = GB_KEYTREE_CHILD};
+    struct gb_keylist list = {.bytes = tree->scratch->whole, .payload = GB_KEYTREE_CHILD};
     const struct gb_keylist_position first = {.before = GB_KEYLIST_NONE};
-    gb_keylist_insert(&run, &first, (struct goblin_slice){"", 0}, tree->root);
-    struct gb_keylist_position position = gb_keylist_seek(&run, insertion->key);
-    gb_keylist_insert(&run, &position, insertion->key, insertion->child);
+    gb_keylist_insert(&list, &first, (struct goblin_slice){"", 0}, tree->root);
+    struct gb_keylist_position position = gb_keylist_seek(&list, insertion->key);
+    gb_keylist_insert(&list, &position, insertion->key, insertion->child);
     uint32_t level = gb_keytree_node(tree, tree->root)->level + 1u;
-    uint32_t number = gb_keytree_make_node(tree, &run, 2, level);
+    uint32_t number = gb_keytree_make_node(tree, &list, 2, level);
     if (number == GB_KEYPAGES_NONE) {
         return -ENOMEM;
     }
@@ -352,11 +352,11 @@ static int insert_entry(struct gb_keytree *tree, struct gb_keypath *path,
 {
     for (;;) {
         struct gb_keynode *node = gb_keytree_node(tree, path->steps[insertion->depth].number);
-        struct gb_keylist run = gb_keytree_list(node);
-        uint32_t growth = gb_keylist_growth(&run, &position, (uint32_t)insertion->key.len);
+        struct gb_keylist list = gb_keytree_list(node);
+        uint32_t growth = gb_keylist_growth(&list, &position, (uint32_t)insertion->key.len);
         if (node->used + growth <= gb_keytree_capacity(node)) {
-            gb_keylist_insert(&run, &position, insertion->key, insertion->child);
-            node->used = (uint16_t)run.used;
+            gb_keylist_insert(&list, &position, insertion->key, insertion->child);
+            node->used = (uint16_t)list.used;
             node->count++;
             return 0;
         }
@@ -369,8 +369,8 @@ static int insert_entry(struct gb_keytree *tree, struct gb_keypath *path,
         }
         insertion->depth--;
         node = gb_keytree_node(tree, path->steps[insertion->depth].number);
-        run = gb_keytree_list(node);
-        position = gb_keylist_seek(&run, insertion->key);
+        list = gb_keytree_list(node);
+        position = gb_keylist_seek(&list, insertion->key);
     }
 }
 
@@ -385,9 +385,9 @@ int gb_keytree_add_leaf(struct gb_keytree *tree, struct gb_keypath *path,
         insertion.depth = path->depth - 1;
         struct gb_keystep *step = &path->steps[insertion.depth];
         struct gb_keynode *parent = gb_keytree_node(tree, step->number);
-        struct gb_keylist run = gb_keytree_list(parent);
-        struct gb_keylist_position position = gb_keylist_seek(&run, separator);
-        bool fits = run.used + gb_keylist_growth(&run, &position, (uint32_t)separator.len) <=
+        struct gb_keylist list = gb_keytree_list(parent);
+        struct gb_keylist_position position = gb_keylist_seek(&list, separator);
+        bool fits = list.used + gb_keylist_growth(&list, &position, (uint32_t)separator.len) <=
                     gb_keytree_capacity(parent);
         rc = insert_entry(tree, path, position, &insertion);
         if (fits) {
@@ -405,18 +405,18 @@ int gb_keytree_add_leaf(struct gb_keytree *tree, struct gb_keypath *path,
 /* Creates the root leaf of an empty tree, with one key. Returns 0 or -ENOMEM. */
 static int create_root(struct gb_keytree *tree, struct goblin_slice key)
 {
-    struct gb_keylist run = {.bytes = tree->scratch->whole};
+    struct gb_keylist list = {.bytes = tree->scratch->whole};
     const struct gb_keylist_position first = {.before = GB_KEYLIST_NONE};
-    gb_keylist_insert(&run, &first, key, 0);
-    tree->root = gb_keytree_make_node(tree, &run, 1, 0);
+    gb_keylist_insert(&list, &first, key, 0);
+    tree->root = gb_keytree_make_node(tree, &list, 1, 0);
     return tree->root != GB_KEYPAGES_NONE ? 0 : -ENOMEM;
 }
 
 bool gb_keytree_is_last_leaf(const struct gb_keytree *tree, const struct gb_keypath *path)
 {
     for (uint32_t i = 0; i < path->depth; i++) {
-        struct gb_keylist run = gb_keytree_list(gb_keytree_node(tree, path->steps[i].number));
-        if (gb_keylist_entry(&run, path->steps[i].at).next < run.used) {
+        struct gb_keylist list = gb_keytree_list(gb_keytree_node(tree, path->steps[i].number));
+        if (gb_keylist_entry(&list, path->steps[i].at).next < list.used) {
             return false;
         }
     }
@@ -449,15 +449,15 @@ static bool try_append(struct gb_keytree *tree, struct goblin_slice key)
     bool is_greatest =
         shared < key.len && (shared == scratch->last_len || bytes[shared] > scratch->last[shared]);
     struct gb_keynode *leaf = gb_keytree_node(tree, tree->last_leaf);
-    struct gb_keylist run = gb_keytree_list(leaf);
+    struct gb_keylist list = gb_keytree_list(leaf);
     const struct gb_keylist_position position = {
-        .at = run.used, .before = scratch->last_at, .shared = shared};
-    if (!is_greatest || run.used + gb_keylist_growth(&run, &position, (uint32_t)key.len) >
+        .at = list.used, .before = scratch->last_at, .shared = shared};
+    if (!is_greatest || list.used + gb_keylist_growth(&list, &position, (uint32_t)key.len) >
                             gb_keytree_capacity(leaf)) {
         return false;
     }
-    gb_keylist_insert(&run, &position, key, 0);
-    leaf->used = (uint16_t)run.used;
+    gb_keylist_insert(&list, &position, key, 0);
+    leaf->used = (uint16_t)list.used;
     leaf->count++;
     remember_last(tree, tree->last_leaf, position.at, key);
     return true;
@@ -469,14 +469,14 @@ static int insert_by_descent(struct gb_keytree *tree, struct goblin_slice key)
 {
     struct gb_keypath path;
     struct gb_keynode *leaf = gb_keytree_descend(tree, key, &path);
-    struct gb_keylist run = gb_keytree_list(leaf);
+    struct gb_keylist list = gb_keytree_list(leaf);
     uint32_t count = leaf->count;
-    struct gb_keylist_position position = gb_keylist_seek(&run, key);
+    struct gb_keylist_position position = gb_keylist_seek(&list, key);
     if (position.found) {
         return 0;
     }
     tree->last_leaf = GB_KEYPAGES_NONE;
-    bool last = position.at == run.used && gb_keytree_is_last_leaf(tree, &path);
+    bool last = position.at == list.used && gb_keytree_is_last_leaf(tree, &path);
     struct insertion insertion = {.key = key, .depth = path.depth};
     int rc = insert_entry(tree, &path, position, &insertion);
     if (rc < 0) {
@@ -523,15 +523,15 @@ static void remove_child(struct gb_keytree *tree, const struct gb_keypath *path,
         }
         return;
     }
-    struct gb_keylist run = gb_keytree_list(node);
+    struct gb_keylist list = gb_keytree_list(node);
     if (at == 0) {
         /* The empty first separator must stay, so give it the second child and remove the second
          * entry instead. */
-        at = gb_keylist_entry(&run, 0).next;
-        gb_keylist_set_child(&run, 0, gb_keylist_child(&run, at));
+        at = gb_keylist_entry(&list, 0).next;
+        gb_keylist_set_child(&list, 0, gb_keylist_child(&list, at));
     }
-    gb_keylist_remove(&run, at);
-    node->used = (uint16_t)run.used;
+    gb_keylist_remove(&list, at);
+    node->used = (uint16_t)list.used;
     node->count--;
 }
 
@@ -552,8 +552,8 @@ void gb_keytree_lower_root(struct gb_keytree *tree)
         if (root->level == 0 || root->count > 1) {
             return;
         }
-        struct gb_keylist run = gb_keytree_list(root);
-        uint32_t child = gb_keylist_child(&run, 0);
+        struct gb_keylist list = gb_keytree_list(root);
+        uint32_t child = gb_keylist_child(&list, 0);
         gb_keytree_free_node(tree, tree->root);
         tree->root = child;
     }
@@ -620,8 +620,8 @@ bool gb_keytree_remove(struct gb_keytree *tree, struct goblin_slice key)
     }
     struct gb_keypath path;
     struct gb_keynode *leaf = gb_keytree_descend(tree, key, &path);
-    struct gb_keylist run = gb_keytree_list(leaf);
-    struct gb_keylist_position position = gb_keylist_seek(&run, key);
+    struct gb_keylist list = gb_keytree_list(leaf);
+    struct gb_keylist_position position = gb_keylist_seek(&list, key);
     if (!position.found) {
         return false;
     }
@@ -630,8 +630,8 @@ bool gb_keytree_remove(struct gb_keytree *tree, struct goblin_slice key)
     if (leaf->count == 1) {
         gb_keytree_remove_leaf(tree, &path);
     } else {
-        gb_keylist_remove(&run, position.at);
-        leaf->used = (uint16_t)run.used;
+        gb_keylist_remove(&list, position.at);
+        leaf->used = (uint16_t)list.used;
         leaf->count--;
         if (leaf->used < UNDERFULL_BYTES && path.depth > 0) {
             merge_with_neighbour(tree, &path);

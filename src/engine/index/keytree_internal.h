@@ -3,11 +3,11 @@
  *
  *     0       2       4       5       6         7        8
  *     +-------+-------+-------+-------+---------+--------+------------
- *     | used  | count | units | level | payload | locked | key run ...
+ *     | used  | count | units | level | payload | locked | key list ...
  *     +-------+-------+-------+-------+---------+--------+------------
  *
  * `units` is the node's size in units of keypages.h, and the number of its first unit identifies
- * it. A leaf has level 0. In an inner node, each key of the run is followed by the number of a
+ * it. A leaf has level 0. In an inner node, each key of the key list is followed by the number of a
  * child. Only the leaves of a key map (keymap.h) have values and use `locked`.
  */
 #ifndef GB_ENGINE_KEYTREE_INTERNAL_H
@@ -28,11 +28,11 @@
 #define GB_KEYTREE_DEPTH      40u
 
 struct gb_keynode {
-    uint16_t used;  /* bytes of the run */
+    uint16_t used;  /* bytes of the key list */
     uint16_t count; /* entries */
     uint8_t units;
     uint8_t level;
-    uint8_t payload; /* of the run */
+    uint8_t payload; /* of the key list */
     _Atomic bool locked;
     unsigned char bytes[];
 };
@@ -60,13 +60,13 @@ static inline struct gb_keylist gb_keytree_list(struct gb_keynode *node)
     return (struct gb_keylist){.bytes = node->bytes, .used = node->used, .payload = node->payload};
 }
 
-/* Returns the bytes of run that fit in the node's allocation. */
+/* Returns the bytes of key list that fit in the node's allocation. */
 static inline uint32_t gb_keytree_capacity(const struct gb_keynode *node)
 {
     return node->units * GB_KEYPAGES_UNIT - (uint32_t)sizeof(*node);
 }
 
-/* Locks a leaf's `used`, `count` and run, if it has values. Returns the run. */
+/* Locks a leaf's `used`, `count` and key list, if it has values. Returns the key list. */
 static inline struct gb_keylist gb_keytree_lock_leaf(struct gb_keynode *leaf)
 {
     unsigned spins = 0;
@@ -94,16 +94,17 @@ bool gb_keytree_is_last_leaf(const struct gb_keytree *tree, const struct gb_keyp
 
 /* ---- changing the shape of the tree ---------------------------------------------------------- */
 
-/* Allocates a node and copies the run into it. Returns its number, or GB_KEYPAGES_NONE if memory
- * has run out. */
-uint32_t gb_keytree_make_node(struct gb_keytree *tree, const struct gb_keylist *run, uint32_t count,
-                              uint32_t level);
+/* Allocates a node and copies the key list into it. Returns its number, or GB_KEYPAGES_NONE if
+ * memory has run out. */
+uint32_t gb_keytree_make_node(struct gb_keytree *tree, const struct gb_keylist *list,
+                              uint32_t count, uint32_t level);
 void gb_keytree_free_node(struct gb_keytree *tree, uint32_t number);
 
-/* Replaces the contents of the path's node at `depth` by `run`. If that needs a different number of
- * units, the node is reallocated, and the path and the parent are updated. Returns 0 or -ENOMEM. */
+/* Replaces the contents of the path's node at `depth` by `list`. If that needs a different number
+ * of units, the node is reallocated, and the path and the parent are updated. Returns 0 or
+ * -ENOMEM. */
 int gb_keytree_rewrite_node(struct gb_keytree *tree, struct gb_keypath *path, uint32_t depth,
-                            const struct gb_keylist *run, uint32_t count);
+                            const struct gb_keylist *list, uint32_t count);
 
 /* Links the leaf `number` after the path's leaf, for the keys from `separator` on, and moves the
  * path to it. Returns 0 or -ENOMEM. */

@@ -178,7 +178,7 @@ static void unlink_locked(struct gb_descriptors *pool, struct gb_descriptor *des
     pool->open--;
 }
 
-/* Closes one descriptor that is not acquired. Returns false if all are in use. Two rounds are
+/* Closes one descriptor that is not acquired. Returns false if all are in use. Two passes are
  * enough, because the first clears every `recent` flag. */
 static bool evict_locked(struct gb_descriptors *pool)
 {

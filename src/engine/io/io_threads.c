@@ -17,24 +17,24 @@
 #include "base/thread.h"
 #include "engine/io/io_file.h"
 
-struct slot {
+struct thread_queue_slot {
     struct gb_operation operation;
     int32_t result;
-    struct slot *next;
+    struct thread_queue_slot *next;
 };
 
 /* A FIFO list of slots. */
 struct slot_list {
-    struct slot *first;
+    struct thread_queue_slot *first;
     /* The link to which the next slot is appended. */
-    struct slot **last;
+    struct thread_queue_slot **last;
 };
 
 struct thread_queue {
     struct gb_queue base; /* base.io points to `io`, which serves only this queue */
     struct gb_io io;
     unsigned in_flight; /* this and the next two are used only by the owning thread */
-    struct slot *free;
+    struct thread_queue_slot *free;
     struct slot_list prepared;
 
     pthread_mutex_t lock; /* guards all members below; a leaf lock */
@@ -52,7 +52,7 @@ struct thread_queue {
     int event_fd; /* readable while `done` is not empty; -1 until queue_eventfd creates it */
     bool stopping;
 
-    struct slot slots[];
+    struct thread_queue_slot slots[];
 };
 
 static struct thread_queue *queue_of(struct gb_queue *queue)
@@ -68,7 +68,7 @@ static void list_init(struct slot_list *list)
     list->last = &list->first;
 }
 
-static void list_append(struct slot_list *list, struct slot *slot)
+static void list_append(struct slot_list *list, struct thread_queue_slot *slot)
 {
     slot->next = NULL;
     *list->last = slot;
@@ -76,9 +76,9 @@ static void list_append(struct slot_list *list, struct slot *slot)
 }
 
 /* Removes and returns the oldest slot. The list must not be empty. */
-static struct slot *list_pop(struct slot_list *list)
+static struct thread_queue_slot *list_pop(struct slot_list *list)
 {
-    struct slot *slot = list->first;
+    struct thread_queue_slot *slot = list->first;
     list->first = slot->next;
     if (list->first == NULL) {
         list->last = &list->first;
@@ -104,7 +104,7 @@ static void execute_next_locked(struct thread_queue *queue)
 {
     GB_ASSERT_LOCKED(&queue->lock);
     GB_DEV_ASSERT(queue->waiting > 0);
-    struct slot *slot = list_pop(&queue->submitted);
+    struct thread_queue_slot *slot = list_pop(&queue->submitted);
     queue->waiting--;
     (void)pthread_mutex_unlock(&queue->lock);
     slot->result = gb_io_execute(&slot->operation);
@@ -171,7 +171,7 @@ static int queue_prepare(struct gb_queue *base, const struct gb_operation *opera
 {
     struct thread_queue *queue = queue_of(base);
     GB_ASSERT(operation->tag != NULL && operation->len <= INT32_MAX);
-    struct slot *slot = queue->free;
+    struct thread_queue_slot *slot = queue->free;
     if (slot == NULL) {
         return -EAGAIN;
     }
@@ -246,7 +246,7 @@ static int queue_reap(struct gb_queue *base, struct gb_event *events, unsigned m
     }
     bool had_events = queue->done.first != NULL;
     while (count < max && queue->done.first != NULL) {
-        struct slot *slot = list_pop(&queue->done);
+        struct thread_queue_slot *slot = list_pop(&queue->done);
         events[count++] = (struct gb_event){slot->operation.tag, slot->result};
         slot->next = queue->free;
         queue->free = slot;

@@ -66,12 +66,12 @@ struct uring_io {
     void *log_arg;
 };
 
-struct slot {
+struct uring_slot {
     struct gb_operation operation;
     int fd; /* acquired while the operation is in flight; negative: the errno from acquiring it */
     uint32_t done; /* bytes transferred so far */
     uint32_t transient_errors;
-    struct slot *next; /* in the free list or the waiting list */
+    struct uring_slot *next; /* in the free list or the waiting list */
 };
 
 /* Used only by the thread that currently owns the queue. */
@@ -82,10 +82,10 @@ struct uring_queue {
     int event_fd;                          /* -1 until queue_eventfd creates it */
     unsigned depth;
     unsigned in_flight;
-    struct slot *free;
-    struct slot *waiting; /* operations not yet in the submission ring, oldest first */
-    struct slot **waiting_end;
-    struct slot slots[];
+    struct uring_slot *free;
+    struct uring_slot *waiting; /* operations not yet in the submission ring, oldest first */
+    struct uring_slot **waiting_end;
+    struct uring_slot slots[];
 };
 
 static struct uring_queue *uring_of(struct gb_queue *queue)
@@ -226,7 +226,7 @@ static int queue_create(struct gb_io *io, unsigned depth, struct gb_queue **out)
 
 /* ---- submission ---------------------------------------------------------------------------- */
 
-static void append_waiting(struct uring_queue *queue, struct slot *slot)
+static void append_waiting(struct uring_queue *queue, struct uring_slot *slot)
 {
     GB_DEV_ASSERT((queue->waiting == NULL) == (queue->waiting_end == &queue->waiting));
     slot->next = NULL;
@@ -238,7 +238,7 @@ static int queue_prepare(struct gb_queue *base, const struct gb_operation *opera
 {
     struct uring_queue *queue = uring_of(base);
     GB_ASSERT(operation->tag != NULL && operation->len <= INT32_MAX);
-    struct slot *slot = queue->free;
+    struct uring_slot *slot = queue->free;
     if (slot == NULL) {
         return -EAGAIN;
     }
@@ -259,7 +259,7 @@ struct remainder {
     uint64_t offset;
 };
 
-static struct remainder remainder_of(const struct slot *slot)
+static struct remainder remainder_of(const struct uring_slot *slot)
 {
     const struct gb_operation *operation = &slot->operation;
     struct remainder remaining = {operation->buffer, operation->len, operation->offset};
@@ -271,7 +271,7 @@ static struct remainder remainder_of(const struct slot *slot)
     return remaining;
 }
 
-static void fill_sqe(struct io_uring_sqe *sqe, struct slot *slot)
+static void fill_sqe(struct io_uring_sqe *sqe, struct uring_slot *slot)
 {
     int fd = slot->fd;
     struct remainder remaining = remainder_of(slot);
@@ -302,7 +302,7 @@ static void fill_ring(struct uring_queue *queue)
         if (sqe == NULL) {
             return;
         }
-        struct slot *slot = queue->waiting;
+        struct uring_slot *slot = queue->waiting;
         queue->waiting = slot->next;
         if (queue->waiting == NULL) {
             queue->waiting_end = &queue->waiting;
@@ -348,7 +348,7 @@ static bool is_transient_error(int32_t res)
 }
 
 /* Executes the remainder of an operation with a blocking call. Returns the result for its event. */
-static int32_t execute_blocking(const struct slot *slot)
+static int32_t execute_blocking(const struct uring_slot *slot)
 {
     const struct gb_operation *operation = &slot->operation;
     if (operation->op == GB_OP_SYNC) {
@@ -367,7 +367,7 @@ static int32_t execute_blocking(const struct slot *slot)
 /* Applies the result of one completion, `res`, to its operation. Returns true if the operation
  * has finished, and sets *result for its event. Returns false if the remainder must be submitted
  * again. */
-static bool apply_completion(struct slot *slot, int32_t res, int32_t *result)
+static bool apply_completion(struct uring_slot *slot, int32_t res, int32_t *result)
 {
     const struct gb_operation *operation = &slot->operation;
     if (slot->fd < 0) {
@@ -402,7 +402,7 @@ static bool apply_completion(struct slot *slot, int32_t res, int32_t *result)
     return true;
 }
 
-static void release_file(const struct slot *slot)
+static void release_file(const struct uring_slot *slot)
 {
     if (slot->fd >= 0) {
         gb_io_file_release(slot->operation.file);
@@ -417,7 +417,7 @@ static unsigned collect_events(struct uring_queue *queue, struct gb_event *event
     struct io_uring_cqe *cqe;
     while (count < max && io_uring_cq_ready(&queue->ring) > 0 &&
            io_uring_peek_cqe(&queue->ring, &cqe) == 0) {
-        struct slot *slot = io_uring_cqe_get_data(cqe);
+        struct uring_slot *slot = io_uring_cqe_get_data(cqe);
         int32_t res = cqe->res;
         io_uring_cqe_seen(&queue->ring, cqe);
         if (!apply_completion(slot, res, &events[count].result)) {

@@ -103,7 +103,7 @@ static void start_block(struct gb_lane *lane, struct gb_write_block *block)
     block->spills_from = 0;
     block->first_record = 0;
     block->since_ns = gb_now_ns();
-    block->listed = lane->listed;
+    block->changes_added = lane->changes_added;
     lane->current = block;
     GB_ASSERT(block->offset % GB_BLOCK == 0);
 }

@@ -100,12 +100,12 @@ bool gb_pending_has_space(const struct gb_lane *lane, uint32_t changes)
  * hold rescued records. */
 static uint64_t count_written(const struct gb_lane *lane)
 {
-    uint64_t written = lane->rescues == NULL ? lane->listed : lane->listed_written;
+    uint64_t written = lane->rescues == NULL ? lane->changes_added : lane->changes_written;
     for (unsigned i = 0; i < lane->block_count; i++) {
         const struct gb_write_block *block = &lane->blocks[i];
         if (block->state != GB_WRITE_FREE) {
             bool rescued = block->serial <= atomic_load(&lane->moved_to);
-            written = gb_min(written, rescued ? lane->listed_written : block->listed);
+            written = gb_min(written, rescued ? lane->changes_written : block->changes_added);
         }
     }
     return written;
@@ -117,9 +117,9 @@ static uint64_t count_written(const struct gb_lane *lane)
 static void update_overflow_mark(struct gb_lane *lane, uint64_t listed)
 {
     struct goblin *store = lane->store;
-    lane->listed_written = count_written(lane);
-    GB_DEV_ASSERT(lane->listed_written <= listed);
-    bool overflows = listed - lane->listed_written > store->pending.ring;
+    lane->changes_written = count_written(lane);
+    GB_DEV_ASSERT(lane->changes_written <= listed);
+    bool overflows = listed - lane->changes_written > store->pending.ring;
     if (overflows != lane->overflows) {
         lane->overflows = overflows;
         add_entry(lane, lane->number, gb_pending_hash(store->segments.store_id, "", 0),
@@ -133,14 +133,14 @@ static void add_hash(struct gb_lane *lane, const void *key, size_t key_len, uint
     GB_ASSERT_LOCKED(&lane->lock);
     struct goblin *store = lane->store;
     uint32_t ring = store->pending.ring;
-    /* listed_written is a lower bound. Recompute it only when the ring appears to be full. */
-    if (lane->listed - lane->listed_written >= ring) {
-        update_overflow_mark(lane, lane->listed + 1);
+    /* changes_written is a lower bound. Recompute it only when the ring appears to be full. */
+    if (lane->changes_added - lane->changes_written >= ring) {
+        update_overflow_mark(lane, lane->changes_added + 1);
     }
     add_entry(lane, GB_PENDING_RINGS + (uint64_t)lane->number * ring + lane->list_at,
               gb_pending_hash(store->segments.store_id, key, key_len), sequence);
     lane->list_at = lane->list_at + 1 == ring ? 0 : lane->list_at + 1;
-    lane->listed++;
+    lane->changes_added++;
     if (!nowait) {
         write_deferred_locked(lane);
     }
@@ -174,7 +174,7 @@ void gb_pending_update_overflow(struct gb_lane *lane)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     if (lane->store->pending.file != NULL) {
-        update_overflow_mark(lane, lane->listed);
+        update_overflow_mark(lane, lane->changes_added);
         write_deferred_locked(lane);
     }
 }

@@ -27,8 +27,8 @@ static struct gb_cutoff_rank rank_of(const struct goblin *store, const struct gb
     gb_item_describe(item, &info);
     return (struct gb_cutoff_rank){
         .weight = may_evict(store, atomic_load(&item->sequence), info.expires_ms) ? 1 : 0,
-        .rounds = rounds_of(gb_item_key_slice(item), info.marks, info.flags,
-                            atomic_load(&item->accesses)),
+        .reinsertions = rounds_of(gb_item_key_slice(item), info.marks, info.flags,
+                                  atomic_load(&item->accesses)),
     };
 }
 
@@ -50,7 +50,7 @@ static void evict_if_covered(void *arg, struct gb_locked *locked, struct gb_item
     struct goblin *store = arg;
     const struct gb_cutoff_rank rank = rank_of(store, item);
     if (rank.weight > 0 && gb_cutoff_covers(&store->budget.overflow.evicted,
-                                            atomic_load(&item->sequence), rank.rounds)) {
+                                            atomic_load(&item->sequence), rank.reinsertions)) {
         gb_evict_locked(store, locked, item, GOBLIN_EVICTION_RAM);
     }
 }

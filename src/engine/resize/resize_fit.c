@@ -77,9 +77,9 @@ static struct gb_cutoff_rank rank_in_cache(const struct goblin *store, const str
     if (gb_parts_is_part(gb_item_key_slice(item), info.marks, info.flags)) {
         return (struct gb_cutoff_rank){0}; /* see add_parts */
     }
-    return (struct gb_cutoff_rank){.weight =
-                                       bytes_at_most(gb_item_key_len(item), gb_item_size(item)),
-                                   .rounds = gb_heat_reinsertions(atomic_load(&item->accesses))};
+    return (struct gb_cutoff_rank){
+        .weight = bytes_at_most(gb_item_key_len(item), gb_item_size(item)),
+        .reinsertions = gb_heat_reinsertions(atomic_load(&item->accesses))};
 }
 
 static struct gb_cutoff_rank rank_in_volatile(const struct goblin *store,
@@ -213,7 +213,7 @@ static bool is_left_out(const struct gb_copy_job *copy, const struct gb_item *it
     if (parts != PARTS_TO_COPY) {
         return parts == PARTS_INCOMPLETE;
     }
-    return gb_cutoff_covers(&copy->cutoff, atomic_load(&item->sequence), rank.rounds);
+    return gb_cutoff_covers(&copy->cutoff, atomic_load(&item->sequence), rank.reinsertions);
 }
 
 /* A part (base/parts.h) shares the fate of its owner. An evicted owner that comes first in the log

@@ -56,7 +56,7 @@
     X(CACHE_PASSING, 1, 4)   /* short-lived buffers that displace values instead of keys */        \
     X(TREE_SLACK, 1, 20)     /* covers the tree's overdraft and its free nodes */                  \
     X(TREE_OVERDRAFT, 1, 64) /* of the tree's limit, by which writers may pass it */               \
-    X(TREE_MARGIN, 1, 32)    /* of that limit, below which a sweep begins */                       \
+    X(TREE_MARGIN, 1, 32)    /* of that limit, below which a compaction begins */                  \
     X(CHECKPOINT_KEYS, 3, 4) /* those for which recovery sizes the hash table at once */           \
     X(ORDERED_RETRY, 3, 4)   /* a set that was dropped with less is built again */                 \
     X(RESIZE_KEYS, 1, 2)     /* the keys that the new store of a resize keeps in RAM */            \

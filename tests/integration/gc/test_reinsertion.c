@@ -143,13 +143,13 @@ static void working_set__stays_whole_in_several_lanes(void **state)
         read_times(sim, i, SIZE, 1);
     }
     /* Writers that outrun the cleaner leave no space in any lane. */
-    void (*run_round)(struct goblin *) = sim->store->run_round;
-    sim->store->run_round = skip_round;
+    void (*run_tick)(struct goblin *) = sim->store->run_tick;
+    sim->store->run_tick = skip_round;
     for (unsigned i = 0; i < 1500; i++) {
         int rc = gb_simstore_try_put(sim, next_filler++, FILLER, 1, GOBLIN_DURABILITY_NONE);
         assert_true(rc == GOBLIN_OK || rc == -ENOSPC);
     }
-    sim->store->run_round = run_round;
+    sim->store->run_tick = run_tick;
     put_fillers(sim, 16 * GB_MIB);
     for (unsigned i = 0; i < COUNT; i++) {
         read_times(sim, i, SIZE, 1);

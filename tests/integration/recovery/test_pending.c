@@ -191,7 +191,7 @@ static void overflow__drops_everything_once(void **state)
     struct gb_lane *lane = fixture->store->lanes;
     assert_int_equal(erase(fixture, 0), GOBLIN_OK);
     gb_lane_lock(lane);
-    lane->listed += fixture->store->pending.ring;
+    lane->changes_added += fixture->store->pending.ring;
     gb_lane_unlock(lane);
     assert_int_equal(erase(fixture, 1), GOBLIN_OK);
     kill_and_open(fixture);

@@ -66,7 +66,7 @@ static void count_eviction(struct goblin *store)
 
 void simlimits_watch(struct simrun *run)
 {
-    run->store->run_round = count_round;
+    run->store->run_tick = count_round;
     run->store->evictions.key_limit.take_step = count_eviction;
 }
 

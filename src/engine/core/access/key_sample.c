@@ -36,7 +36,7 @@
 #define AGES_MAX      64u  /* evictions over which the age is averaged */
 
 /* Atomic fields are read without the lock, in relaxed order. */
-struct entry {
+struct sample_entry {
     _Atomic uint64_t hash;
     /* The last use of a present key, which is also written without the lock. For an evicted key,
      * the expiry. */
@@ -68,7 +68,7 @@ struct gb_sample_table {
     uint32_t ages;
     uint16_t free;
     /* The first GB_ZONES entries are the heads of the zones' circular lists. */
-    struct entry entries[];
+    struct sample_entry entries[];
 };
 
 #define LOAD(field)         atomic_load_explicit(&(field), memory_order_relaxed)
@@ -76,7 +76,7 @@ struct gb_sample_table {
 
 /* ---- the table ------------------------------------------------------------------------------- */
 
-static uint16_t number_of(const struct gb_sample_table *table, const struct entry *entry)
+static uint16_t number_of(const struct gb_sample_table *table, const struct sample_entry *entry)
 {
     return (uint16_t)(entry - table->entries);
 }
@@ -86,11 +86,11 @@ static _Atomic uint16_t *bucket_of(const struct gb_sample_table *table, uint64_t
     return &table->buckets[hash & (table->capacity - 1)];
 }
 
-static inline struct entry *find(struct gb_sample_table *table, uint64_t hash)
+static inline struct sample_entry *find(struct gb_sample_table *table, uint64_t hash)
 {
     uint16_t number = LOAD(*bucket_of(table, hash));
     for (unsigned i = 0; number != 0 && i < CHAIN_MAX; i++) {
-        struct entry *entry = &table->entries[number];
+        struct sample_entry *entry = &table->entries[number];
         if (LOAD(entry->hash) == hash) {
             return entry;
         }
@@ -99,9 +99,9 @@ static inline struct entry *find(struct gb_sample_table *table, uint64_t hash)
     return NULL;
 }
 
-static void enter_zone(struct gb_sample_table *table, struct entry *entry, enum gb_zone zone)
+static void enter_zone(struct gb_sample_table *table, struct sample_entry *entry, enum gb_zone zone)
 {
-    struct entry *head = &table->entries[zone];
+    struct sample_entry *head = &table->entries[zone];
     entry->newer = (uint16_t)zone;
     entry->older = head->older;
     table->entries[head->older].newer = number_of(table, entry);
@@ -111,7 +111,7 @@ static void enter_zone(struct gb_sample_table *table, struct entry *entry, enum 
     table->zones[zone].bytes += (double)LOAD(entry->bytes);
 }
 
-static void leave_zone(struct gb_sample_table *table, struct entry *entry)
+static void leave_zone(struct gb_sample_table *table, struct sample_entry *entry)
 {
     table->entries[entry->newer].older = entry->older;
     table->entries[entry->older].newer = entry->newer;
@@ -119,20 +119,20 @@ static void leave_zone(struct gb_sample_table *table, struct entry *entry)
     table->zones[LOAD(entry->zone)].bytes -= (double)LOAD(entry->bytes);
 }
 
-static struct entry *oldest_of(struct gb_sample_table *table, enum gb_zone zone)
+static struct sample_entry *oldest_of(struct gb_sample_table *table, enum gb_zone zone)
 {
     GB_DEV_ASSERT(table->zones[zone].keys > 0);
     return &table->entries[table->entries[zone].newer];
 }
 
-static void add_to_free_list(struct gb_sample_table *table, struct entry *entry)
+static void add_to_free_list(struct gb_sample_table *table, struct sample_entry *entry)
 {
     STORE(entry->zone, GB_ZONES);
     STORE(entry->chain, table->free);
     table->free = number_of(table, entry);
 }
 
-static void forget(struct gb_sample_table *table, struct entry *entry)
+static void forget(struct gb_sample_table *table, struct sample_entry *entry)
 {
     _Atomic uint16_t *link = bucket_of(table, LOAD(entry->hash));
     while (LOAD(*link) != number_of(table, entry)) {
@@ -146,7 +146,7 @@ static void forget(struct gb_sample_table *table, struct entry *entry)
 static void forget_from(struct gb_sample_table *table, uint64_t min_hash)
 {
     for (uint32_t i = 0; i < table->capacity; i++) {
-        struct entry *entry = &table->entries[GB_ZONES + i];
+        struct sample_entry *entry = &table->entries[GB_ZONES + i];
         if (LOAD(entry->zone) != GB_ZONES && LOAD(entry->hash) >= min_hash) {
             forget(table, entry);
         }
@@ -175,7 +175,7 @@ static bool objects_exceed(const struct gb_sample_table *table, unsigned share)
 }
 
 /* Adds a key of 0 bytes to the zone. Returns NULL if the key is no longer in the sample. */
-static struct entry *insert(struct gb_key_sample *sample, uint64_t hash, enum gb_zone zone)
+static struct sample_entry *insert(struct gb_key_sample *sample, uint64_t hash, enum gb_zone zone)
 {
     struct gb_sample_table *table = sample->table;
     while (table->free == 0) {
@@ -190,7 +190,7 @@ static struct entry *insert(struct gb_key_sample *sample, uint64_t hash, enum gb
     if (!gb_key_sample_has(sample, hash)) {
         return NULL;
     }
-    struct entry *entry = &table->entries[table->free];
+    struct sample_entry *entry = &table->entries[table->free];
     table->free = LOAD(entry->chain);
     STORE(entry->hash, hash);
     STORE(entry->bytes, 0);
@@ -201,7 +201,8 @@ static struct entry *insert(struct gb_key_sample *sample, uint64_t hash, enum gb
 }
 
 /* Moves the entry to the front of a zone, and passes the excess of each zone on to the next. */
-static void move(struct gb_key_sample *sample, struct entry *entry, enum gb_zone to, float bytes)
+static void move(struct gb_key_sample *sample, struct sample_entry *entry, enum gb_zone to,
+                 float bytes)
 {
     struct gb_sample_table *table = sample->table;
     GB_ASSERT_LOCKED(&table->lock);
@@ -214,7 +215,7 @@ static void move(struct gb_key_sample *sample, struct entry *entry, enum gb_zone
         const struct zone *zone = &table->zones[i];
         while (zone->keys > 0 && ((before.bytes + zone->bytes) * weight > table->limits.bytes[i] ||
                                   (before.keys + zone->keys) * weight > table->limits.keys[i])) {
-            struct entry *oldest = oldest_of(table, i);
+            struct sample_entry *oldest = oldest_of(table, i);
             leave_zone(table, oldest);
             enter_zone(table, oldest, i + 1);
         }
@@ -225,7 +226,7 @@ static void move(struct gb_key_sample *sample, struct entry *entry, enum gb_zone
 
 size_t gb_key_sample_bytes(uint32_t capacity)
 {
-    return sizeof(struct gb_sample_table) + (GB_ZONES + capacity) * sizeof(struct entry) +
+    return sizeof(struct gb_sample_table) + (GB_ZONES + capacity) * sizeof(struct sample_entry) +
            capacity * sizeof(uint16_t);
 }
 
@@ -265,9 +266,9 @@ void gb_key_sample_fini(struct gb_key_sample *sample)
 /* ---- uses ------------------------------------------------------------------------------------ */
 
 /* Records the use of a present key in the first zone, and returns its entry; otherwise NULL. */
-static inline struct entry *use_in_place(struct gb_sample_table *table, uint64_t hash)
+static inline struct sample_entry *use_in_place(struct gb_sample_table *table, uint64_t hash)
 {
-    struct entry *entry = find(table, hash);
+    struct sample_entry *entry = find(table, hash);
     if (entry == NULL || LOAD(entry->zone) != 0 || LOAD(entry->absence) != GB_ABSENCE_UNKNOWN) {
         return NULL;
     }
@@ -295,7 +296,7 @@ static void use(struct gb_key_sample *sample, uint64_t hash, uint64_t bytes, enu
     struct gb_sample_table *table = sample->table;
     int64_t now_ms = gb_store_now_ms(table->store);
     (void)pthread_mutex_lock(&table->lock);
-    struct entry *entry = find(table, hash);
+    struct sample_entry *entry = find(table, hash);
     /* A hit of an absent key has raced with the departure, and must not undo it. */
     bool is_late = kind != USE_PUT && entry != NULL && LOAD(entry->absence) != GB_ABSENCE_UNKNOWN;
     if (entry == NULL) {
@@ -327,7 +328,7 @@ void gb_key_sample_hit(struct gb_key_sample *sample, uint64_t hash, const struct
 /* An overwrite with a similar size is not worth the lock. */
 void gb_key_sample_put(struct gb_key_sample *sample, uint64_t hash, uint64_t bytes)
 {
-    struct entry *entry = use_in_place(sample->table, hash);
+    struct sample_entry *entry = use_in_place(sample->table, hash);
     float old_bytes = entry != NULL ? LOAD(entry->bytes) : 0;
     if ((float)bytes > 2 * old_bytes || 2 * (float)bytes < old_bytes) {
         use(sample, hash, bytes, USE_PUT);
@@ -341,7 +342,7 @@ static bool is_eviction(enum gb_absence absence)
 }
 
 /* Records that an evicted key would have left a cache of any size by now. */
-static void supersede_eviction(struct gb_key_sample *sample, struct entry *entry,
+static void supersede_eviction(struct gb_key_sample *sample, struct sample_entry *entry,
                                enum gb_absence cause)
 {
     if (entry != NULL && LOAD(entry->zone) != GB_ZONES && is_eviction(LOAD(entry->absence))) {
@@ -358,7 +359,7 @@ void gb_key_sample_miss(struct gb_key_sample *sample, uint64_t hash, enum gb_abs
     }
     int64_t now_ms = gb_store_expiry_now_ms(table->store);
     (void)pthread_mutex_lock(&table->lock);
-    struct entry *entry = find(table, hash);
+    struct sample_entry *entry = find(table, hash);
     if (cause == GB_ABSENCE_UNKNOWN && entry != NULL) {
         if (gb_expired(LOAD(entry->time_ms), now_ms)) {
             supersede_eviction(sample, entry, GB_ABSENCE_EXPIRED);
@@ -393,7 +394,7 @@ void gb_key_sample_leave(struct gb_key_sample *sample, uint64_t hash,
     bool evicted = is_eviction(departure->cause);
     int64_t now_ms = evicted ? gb_store_now_ms(table->store) : 0;
     (void)pthread_mutex_lock(&table->lock);
-    struct entry *entry = find(table, hash);
+    struct sample_entry *entry = find(table, hash);
     if (entry == NULL) {
         entry = insert(sample, hash, GB_ZONE_BEYOND);
         if (entry != NULL && evicted) {
@@ -415,7 +416,7 @@ void gb_key_sample_refuse(struct gb_key_sample *sample, uint64_t hash)
 {
     if (gb_key_sample_has(sample, hash)) {
         /* A present key keeps its old value. */
-        struct entry *entry = find(sample->table, hash);
+        struct sample_entry *entry = find(sample->table, hash);
         if (entry == NULL || LOAD(entry->absence) != GB_ABSENCE_UNKNOWN) {
             gb_key_sample_leave(sample, hash,
                                 &(struct gb_departure){.cause = GB_ABSENCE_ADMISSION});
@@ -428,7 +429,7 @@ void gb_key_sample_delete_absent(struct gb_key_sample *sample, uint64_t hash)
     struct gb_sample_table *table = sample->table;
     if (gb_key_sample_has(sample, hash) && find(table, hash) != NULL) {
         (void)pthread_mutex_lock(&table->lock);
-        struct entry *entry = find(table, hash);
+        struct sample_entry *entry = find(table, hash);
         /* Callers delete a key whose put was refused, so that no older value stays. */
         if (entry != NULL && LOAD(entry->absence) != GB_ABSENCE_ADMISSION) {
             supersede_eviction(sample, entry, GB_ABSENCE_DELETED);
@@ -443,7 +444,7 @@ void gb_key_sample_clear(struct gb_key_sample *sample)
     if (table != NULL) {
         (void)pthread_mutex_lock(&table->lock);
         for (uint32_t i = 0; i < table->capacity; i++) {
-            struct entry *entry = &table->entries[GB_ZONES + i];
+            struct sample_entry *entry = &table->entries[GB_ZONES + i];
             if (LOAD(entry->zone) != GB_ZONES && LOAD(entry->absence) == GB_ABSENCE_UNKNOWN) {
                 STORE(entry->absence, (uint8_t)GB_ABSENCE_DELETED);
                 move(sample, entry, GB_ZONE_BEYOND, 0);

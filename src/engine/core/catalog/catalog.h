@@ -44,7 +44,7 @@ void gb_catalog_reserve(struct goblin *store, uint64_t objects, uint64_t bytes);
 void gb_catalog_end_recovery(struct goblin *store);
 void gb_catalog_close(struct goblin *store);
 
-/* Does a short slice of background work. Threads: the maintenance thread, once per round. */
+/* Does a short slice of background work. Threads: the maintenance thread, once per tick. */
 void gb_catalog_maintain(struct goblin *store);
 
 /* Returns the number of objects, including leftovers (group_clears.h). */

@@ -12,7 +12,7 @@
 #define SAMPLE_STEPS_MAX   (UINT64_C(16) * GB_CATALOG_SAMPLES)
 #define GOLDEN_STEP        UINT64_C(0x9e3779b97f4a7c15) /* its multiples are spread evenly */
 
-struct visitor {
+struct catalog_visitor {
     struct goblin *store;
     gb_index_visit_fn visit;
     void *arg;
@@ -20,7 +20,7 @@ struct visitor {
 
 static void visit_unless_cleared(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
-    const struct visitor *visitor = arg;
+    const struct catalog_visitor *visitor = arg;
     if (!gb_cleared_remove_locked(visitor->store, locked, item)) {
         visitor->visit(visitor->arg, locked, item);
     }
@@ -30,7 +30,7 @@ static void scan_bucket(struct goblin *store, uint64_t *position, gb_index_visit
                         void *arg)
 {
     gb_index_scan_bucket(store->index, position, visit_unless_cleared,
-                         &(struct visitor){store, visit, arg});
+                         &(struct catalog_visitor){store, visit, arg});
 }
 
 bool gb_catalog_step(struct goblin *store, struct gb_catalog_cursor *cursor,

@@ -150,6 +150,6 @@ void gb_cleared_sweep(struct goblin *store, uint32_t buckets)
     sweep->cursor = cursor;
     (void)pthread_mutex_unlock(&sweep->lock);
     if (gb_cleared_is_sweeping(cleared)) {
-        gb_store_wake(store, GB_MAINTENANCE); /* start the next round without a pause */
+        gb_store_wake(store, GB_MAINTENANCE); /* start the next tick without a pause */
     }
 }

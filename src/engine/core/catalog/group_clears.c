@@ -71,7 +71,7 @@ static bool sweep_slice(struct goblin *store, uint64_t removals_max)
         (void)gb_catalog_step(store, &clears->cursor, keep_object, NULL);
     }
     (void)pthread_mutex_unlock(&clears->sweep_lock);
-    gb_store_wake(store, GB_MAINTENANCE); /* start the next round without a pause */
+    gb_store_wake(store, GB_MAINTENANCE); /* start the next tick without a pause */
     return true;
 }
 

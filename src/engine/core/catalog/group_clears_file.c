@@ -22,14 +22,14 @@ enum copy_state {
     COPY_VALID,
 };
 
-struct copy {
+struct clears_copy {
     enum copy_state state;
     struct gb_clears_block contents; /* zero unless it is valid */
 };
 
 /* Reads both blocks into `copies`, which must be zero. Returns 0 or an error of the whole drive. */
 static int read_copies(struct goblin *store, const struct gb_drive *drive, struct gb_file *file,
-                       struct copy copies[2])
+                       struct clears_copy copies[2])
 {
     (void)store->io->ops->file_advise_away(file); /* the page cache may hold a failed write */
     for (uint64_t i = 0; i < 2; i++) {
@@ -44,7 +44,7 @@ static int read_copies(struct goblin *store, const struct gb_drive *drive, struc
         if (got < 0 || gb_clears_block_decode(&found, block) != 0) {
             copies[i].state = got >= 0 && gb_load_le64(block) == 0 ? COPY_ABSENT : COPY_DAMAGED;
         } else if (memcmp(found.store_id, store->segments.store_id, sizeof(found.store_id)) == 0) {
-            copies[i] = (struct copy){COPY_VALID, found};
+            copies[i] = (struct clears_copy){COPY_VALID, found};
         }
     }
     return 0;
@@ -52,7 +52,8 @@ static int read_copies(struct goblin *store, const struct gb_drive *drive, struc
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
-static int read_drive(struct goblin *store, const struct gb_drive *drive, struct copy copies[2])
+static int read_drive(struct goblin *store, const struct gb_drive *drive,
+                      struct clears_copy copies[2])
 {
     struct gb_file *file = NULL;
     int rc = gb_drive_open_named(drive, GB_CLEARS_NAME, GB_OPEN_READ_ONLY, &file);
@@ -64,7 +65,7 @@ static int read_drive(struct goblin *store, const struct gb_drive *drive, struct
     return rc;
 }
 
-static void merge_copy(struct gb_cleared *cleared, const struct copy *copy)
+static void merge_copy(struct gb_cleared *cleared, const struct clears_copy *copy)
 {
     for (unsigned i = 0; i < GOBLIN_GROUPS; i++) {
         uint64_t before = gb_max(copy->contents.before[i], atomic_load(&cleared->group_before[i]));
@@ -80,7 +81,7 @@ int gb_group_clears_load(struct goblin *store, struct goblin_error *error)
     bool any_valid = false;
     bool any_damaged = false;
     for (unsigned i = 0; i < store->drive_count; i++) {
-        struct copy copies[2] = {{.state = COPY_ABSENT}, {.state = COPY_ABSENT}};
+        struct clears_copy copies[2] = {{.state = COPY_ABSENT}, {.state = COPY_ABSENT}};
         int rc = store->drives[i].missing ? 0 : read_drive(store, &store->drives[i], copies);
         if (rc < 0) {
             return gb_explain_fail(error, rc, GB_CLEARS_NAME ": %s", goblin_strerror(rc));
@@ -110,7 +111,7 @@ int gb_group_clears_load(struct goblin *store, struct goblin_error *error)
 
 /* ---- saving ---------------------------------------------------------------------------------- */
 
-static bool is_more_recent(const struct copy *copy, const struct copy *other)
+static bool is_more_recent(const struct clears_copy *copy, const struct clears_copy *other)
 {
     bool is_ahead = copy->state == COPY_VALID && other->state != COPY_VALID;
     for (unsigned i = 0; i < GOBLIN_GROUPS; i++) {
@@ -137,7 +138,7 @@ static int write_drive(struct goblin *store, const struct gb_drive *drive,
     if (rc < 0) {
         return rc;
     }
-    struct copy copies[2] = {{.state = COPY_ABSENT}, {.state = COPY_ABSENT}};
+    struct clears_copy copies[2] = {{.state = COPY_ABSENT}, {.state = COPY_ABSENT}};
     rc = sync_file(store, file);
     rc = rc < 0 ? rc : read_copies(store, drive, file, copies);
     uint64_t older = is_more_recent(&copies[0], &copies[1]) ? 1 : 0;

@@ -237,7 +237,7 @@ void gb_ordered_maintain(struct goblin *store)
         (void)pthread_mutex_lock(&ordered->building);
         if (always) {
             /* Ignore an error: a set that does not fit has caused a warning already, and a later
-             * round tries again. */
+             * tick tries again. */
             more = build_slice(store) == 0;
         } else if (state_of(ordered) == GB_ORDERED_DROPPED) {
             free_dropped_tree(store);
@@ -245,7 +245,7 @@ void gb_ordered_maintain(struct goblin *store)
         (void)pthread_mutex_unlock(&ordered->building);
     }
     if (more) {
-        gb_store_wake(store, GB_MAINTENANCE); /* start the next round without a pause */
+        gb_store_wake(store, GB_MAINTENANCE); /* start the next tick without a pause */
     }
 }
 

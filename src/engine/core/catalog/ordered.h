@@ -74,7 +74,7 @@ uint64_t gb_ordered_count(const struct gb_ordered *ordered);
 int gb_ordered_build(struct goblin *store);
 
 /* Frees a dropped set, and continues the build if the options always require the set. Threads: the
- * maintenance thread, once per round. */
+ * maintenance thread, once per tick. */
 void gb_ordered_maintain(struct goblin *store);
 
 /* Drops the set, and leaves it to the maintenance thread to free its memory, which takes time in

@@ -8,8 +8,8 @@
  * Method: Writers ask for memory before they change anything; the changes themselves cannot fail.
  * The tree may grow up to its *limit*, which leaves the arena and the hash table an eighth of the
  * memory. The arena gives that memory up in *grants*, a little ahead of the growth. Near the limit,
- * the maintenance thread *compactions* the tree in key order, in short steps. A compaction compacts
- * the leaves. A cache also evicts from the log before that gains too little (key_limit.h).
+ * the maintenance thread runs a *compaction*, which packs the leaves more densely, in key order and
+ * in short steps. A cache also evicts from the log before that gains too little (key_limit.h).
  *
  * A writer that finds the tree at its limit takes a few steps of the compaction, in proportion to
  * its bytes, and may then pass the limit by an *overdraft* of 1/64. That is far more than writers
@@ -24,7 +24,7 @@
 #include "engine/core/memory/budget.h"
 #include "engine/util/memory_shares.h"
 
-#define STEPS_PER_ROUND  64u  /* the maintenance thread has other work too */
+#define STEPS_PER_TICK   64u  /* the maintenance thread has other work too */
 #define BYTES_PER_STEP   256u /* a caller takes one step for this many bytes that it needs */
 #define CALLER_STEPS_MIN 2u
 #define KEY_STEPS_MAX    8u /* longer keys have larger leaves, so a step covers more bytes */
@@ -41,14 +41,13 @@
 #define MIN_TREE_BLOCKS 4u /* the limit if other accounts leave nothing */
 
 struct gb_compaction_policy {
-    uint32_t fill; /* of compacted leaves, in sixteenths */
-    uint32_t
-        gain_share; /* a compaction that only compacts must free at least 1/gain_share of the tree */
+    uint32_t fill;       /* of compacted leaves, in sixteenths */
+    uint32_t gain_share; /* a compaction must free at least 1/gain_share of the tree */
 };
 
 /* Compacts as far as possible, to avoid refusing keys or losing them during recovery. */
 static const struct gb_compaction_policy tight = {GB_KEYMAP_FULL, 32};
-/* A full cache compactions all the time. Full leaves would split at once, and cause more
+/* A full cache compacts all the time. Full leaves would split at once, and cause more
  * compactions. */
 static const struct gb_compaction_policy loose = {14, 8};
 
@@ -177,8 +176,8 @@ double gb_packed_fill(const struct goblin *store)
     uint64_t limit = tree_limit(store);
     uint64_t size = tree_size(store);
     uint64_t entries = gb_keymap_entry_bytes(store->packed->tree);
-    uint64_t swept = entries + gb_memory_share(GB_MEMORY_TREE_NODES, entries);
-    size = size + gb_memory_share(GB_MEMORY_TREE_OVERDRAFT, limit) < limit ? gb_min(size, swept)
+    uint64_t compacted = entries + gb_memory_share(GB_MEMORY_TREE_NODES, entries);
+    size = size + gb_memory_share(GB_MEMORY_TREE_OVERDRAFT, limit) < limit ? gb_min(size, compacted)
                                                                            : size;
     uint64_t items = extent_items_bytes(store);
     return (double)(size + items) / (double)(limit + items);
@@ -299,14 +298,14 @@ static bool compaction_step(struct goblin *store, uint64_t bytes)
 {
     struct gb_compaction *compaction = &store->packed->compaction;
     (void)pthread_mutex_lock(&compaction->lock);
-    bool sweeping = compaction->phase != GB_COMPACTION_IDLE ||
-                    (is_near_limit(store, bytes) && is_worth_compacting(store));
-    if (sweeping) {
+    bool is_compacting = compaction->phase != GB_COMPACTION_IDLE ||
+                         (is_near_limit(store, bytes) && is_worth_compacting(store));
+    if (is_compacting) {
         compaction->phase = GB_COMPACTION_COMPACTING;
         compact_step(store);
     }
     (void)pthread_mutex_unlock(&compaction->lock);
-    return sweeping;
+    return is_compacting;
 }
 
 /* Returns whether the tree can grow by `bytes` within its limit and `halves` of the overdraft. */
@@ -358,7 +357,8 @@ static bool may_overdraw(const struct goblin *store, uint64_t bytes)
 }
 
 /* Returns whether the writer of a volatile store should wait for the next eviction instead of
- * sweeping. It tries again after each of many, and must not compaction in vain every time. */
+ * compacting. It tries again after each of many evictions, and must not compact in vain every
+ * time. */
 static bool must_await_eviction(const struct goblin *store, uint64_t bytes)
 {
     return store->options.mode == GOBLIN_MODE_VOLATILE &&
@@ -482,11 +482,11 @@ void gb_packed_end_recovery(struct goblin *store)
 void gb_packed_maintain(struct goblin *store)
 {
     unsigned steps = 0;
-    while (steps < STEPS_PER_ROUND && compaction_step(store, 0)) {
+    while (steps < STEPS_PER_TICK && compaction_step(store, 0)) {
         steps++;
     }
-    if (steps == STEPS_PER_ROUND) {
-        gb_store_wake(store, GB_MAINTENANCE); /* start the next round without a pause */
+    if (steps == STEPS_PER_TICK) {
+        gb_store_wake(store, GB_MAINTENANCE); /* start the next tick without a pause */
     } else if (is_near_limit(store, 0) && !gb_evict_is_enabled(store)) {
         gb_catalog_warn_full(store);
     }

@@ -48,7 +48,7 @@ struct counters {
     _Atomic uint64_t *part;
 };
 
-static struct counters counters_of(struct gb_budget *budget, enum gb_account account)
+static struct counters counters_of(struct gb_budget *budget, enum gb_budget_account account)
 {
     const struct counters counters[] = {
         [GB_ACCOUNT_WRITE] = {&budget->write, NULL},
@@ -67,7 +67,7 @@ static void subtract(_Atomic uint64_t *counter, uint64_t bytes)
     GB_ASSERT(before >= bytes);
 }
 
-void gb_budget_charge(struct goblin *store, enum gb_account account, uint64_t bytes)
+void gb_budget_charge(struct goblin *store, enum gb_budget_account account, uint64_t bytes)
 {
     const struct counters counters = counters_of(&store->budget, account);
     atomic_fetch_add(counters.whole, bytes);
@@ -76,7 +76,7 @@ void gb_budget_charge(struct goblin *store, enum gb_account account, uint64_t by
     }
 }
 
-void gb_budget_refund(struct goblin *store, enum gb_account account, uint64_t bytes)
+void gb_budget_refund(struct goblin *store, enum gb_budget_account account, uint64_t bytes)
 {
     const struct counters counters = counters_of(&store->budget, account);
     if (counters.part != NULL) {
@@ -202,7 +202,7 @@ void gb_store_tighten(struct goblin *store)
 
 /* ---- grants ---------------------------------------------------------------------------------- */
 
-enum verdict {
+enum budget_verdict {
     REFUSED,
     ALLOWED,
     /* One small reader is allowed after the reserve is used, so that a full store can be backed up
@@ -220,8 +220,8 @@ bool gb_budget_barely_fits(const struct goblin *store, enum gb_buffers buffers, 
 }
 
 /* Decides whether the keys allow a grant of `bytes`, which count as incoming if `announced`. */
-static enum verdict ask_keys(struct goblin *store, const _Atomic uint64_t *account, uint64_t bytes,
-                             bool announced)
+static enum budget_verdict ask_keys(struct goblin *store, const _Atomic uint64_t *account,
+                                    uint64_t bytes, bool announced)
 {
     int64_t more = announced ? 0 : (int64_t)bytes;
     const struct gb_budget *budget = &store->budget;
@@ -296,7 +296,8 @@ static bool may_evict_for(const struct goblin *store, const _Atomic uint64_t *ac
 }
 
 /* Does the work of gb_budget_take, but charges only the counter of the whole. */
-static bool grant(struct goblin *store, enum gb_account use, uint64_t bytes, uint64_t max_bytes)
+static bool grant(struct goblin *store, enum gb_budget_account use, uint64_t bytes,
+                  uint64_t max_bytes)
 {
     _Atomic uint64_t *account = counters_of(&store->budget, use).whole;
     if (atomic_load(account) + bytes > max_bytes) {
@@ -320,7 +321,7 @@ static bool grant(struct goblin *store, enum gb_account use, uint64_t bytes, uin
                             : 0;
     atomic_fetch_add(&budget->incoming_reserved, reserved);
     atomic_fetch_add(&budget->incoming, bytes - reserved);
-    enum verdict verdict = forced ? ALLOWED : ask_keys(store, account, bytes, true);
+    enum budget_verdict verdict = forced ? ALLOWED : ask_keys(store, account, bytes, true);
     while (verdict == REFUSED && evicts && may_evict_for(store, account, 0) &&
            (gb_budget_stop_warmer(store) || gb_key_limit_await(store))) {
         verdict = ask_keys(store, account, bytes, true);
@@ -343,7 +344,7 @@ static bool grant(struct goblin *store, enum gb_account use, uint64_t bytes, uin
     return granted && taken + bytes <= max_bytes;
 }
 
-bool gb_budget_take(struct goblin *store, enum gb_account account, uint64_t bytes,
+bool gb_budget_take(struct goblin *store, enum gb_budget_account account, uint64_t bytes,
                     uint64_t max_bytes)
 {
     _Atomic uint64_t *part = counters_of(&store->budget, account).part;

@@ -12,7 +12,7 @@
 void gb_budget_reserve(struct goblin *store, struct gb_reserves reserves);
 
 /* The uses of memory besides the catalog and the arena. */
-enum gb_account {
+enum gb_budget_account {
     GB_ACCOUNT_WRITE,
     GB_ACCOUNT_LANES, /* the lanes' write blocks, which also count as GB_ACCOUNT_WRITE */
     GB_ACCOUNT_READ,
@@ -24,12 +24,12 @@ enum gb_account {
 /* Shrinks the arena and charges `bytes` to `account`. Fails if that would pass max_bytes or take
  * memory that keys need, but never if max_bytes is UINT64_MAX: such memory has a reserve.
  * Blocks: may wait for an RCU grace period. */
-bool gb_budget_take(struct goblin *store, enum gb_account account, uint64_t bytes,
+bool gb_budget_take(struct goblin *store, enum gb_budget_account account, uint64_t bytes,
                     uint64_t max_bytes);
 
 /* These only change the account. The arena's limit follows at the next gb_store_rebudget. */
-void gb_budget_charge(struct goblin *store, enum gb_account account, uint64_t bytes);
-void gb_budget_refund(struct goblin *store, enum gb_account account, uint64_t bytes);
+void gb_budget_charge(struct goblin *store, enum gb_budget_account account, uint64_t bytes);
+void gb_budget_refund(struct goblin *store, enum gb_budget_account account, uint64_t bytes);
 
 /* Returns whether gb_budget_reserve has been called: the store is recovered and writable. */
 static inline bool gb_budget_has_reserves(const struct goblin *store)

@@ -52,9 +52,9 @@ void gb_cutoff_add(struct gb_cutoff_histogram *histogram, uint64_t sequence,
             high = middle;
         }
     }
-    GB_DEV_ASSERT(rank.rounds <= GB_REINSERTIONS_MAX);
+    GB_DEV_ASSERT(rank.reinsertions <= GB_REINSERTIONS_MAX);
     histogram->ends[low] = gb_max(histogram->ends[low], sequence);
-    histogram->weights[rank.rounds][low] += rank.weight;
+    histogram->weights[rank.reinsertions][low] += rank.weight;
     histogram->total += rank.weight;
 }
 
@@ -66,9 +66,10 @@ static void add_object(void *arg, struct gb_locked *locked, struct gb_item *item
 }
 
 /* Returns the age of a class for objects with these rounds. The unit keeps it a whole number. */
-static uint64_t age_of(const struct gb_cutoff_histogram *histogram, unsigned rounds, unsigned class)
+static uint64_t age_of(const struct gb_cutoff_histogram *histogram, unsigned reinsertions,
+                       unsigned class)
 {
-    return (uint64_t)(histogram->count - class) << 2 * (GB_REINSERTIONS_MAX - rounds);
+    return (uint64_t)(histogram->count - class) << 2 * (GB_REINSERTIONS_MAX - reinsertions);
 }
 
 uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_cutoff_rank_fn rank,
@@ -93,10 +94,10 @@ uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_cuto
     unsigned next[GB_REINSERTIONS_MAX + 1] = {0};
     for (uint64_t taken = 0; taken < gb_min(wanted, histogram.total);) {
         unsigned oldest = 0;
-        for (unsigned rounds = 1; rounds <= GB_REINSERTIONS_MAX; rounds++) {
-            if (age_of(&histogram, rounds, next[rounds]) >
+        for (unsigned reinsertions = 1; reinsertions <= GB_REINSERTIONS_MAX; reinsertions++) {
+            if (age_of(&histogram, reinsertions, next[reinsertions]) >
                 age_of(&histogram, oldest, next[oldest])) {
-                oldest = rounds;
+                oldest = reinsertions;
             }
         }
         GB_ASSERT(next[oldest] < histogram.count);

@@ -34,7 +34,7 @@ struct gb_cutoff {
 
 struct gb_cutoff_rank {
     uint64_t weight; /* what the object's eviction gains; 0: it may not be evicted */
-    unsigned rounds;
+    unsigned reinsertions;
 };
 
 typedef struct gb_cutoff_rank (*gb_cutoff_rank_fn)(const struct goblin *store,
@@ -55,9 +55,9 @@ uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_cuto
                          gb_cutoff_extras_fn add_extras, uint64_t wanted);
 
 static inline bool gb_cutoff_covers(const struct gb_cutoff *cutoff, uint64_t sequence,
-                                    unsigned rounds)
+                                    unsigned reinsertions)
 {
-    return sequence <= cutoff->sequences[rounds];
+    return sequence <= cutoff->sequences[reinsertions];
 }
 
 #endif

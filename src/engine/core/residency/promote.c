@@ -10,12 +10,12 @@
  * reader moves the clock hand (residency.c), which cuts items worth less than the candidate, until
  * the freed bytes pay for it. The candidate is refused after SURVIVORS_MAX more valuable items. Two
  * more limits keep futile attempts cheap. *Small* candidates, which need no more than a minimum
- * head, skip a growing number of attempts while they are refused. *Large* candidates share an
- * allowance for copying that frees nothing. A hot candidate that still gets no memory makes a claim
- * (promote_request.c). An admitted candidate gets a larger copy of its item, which the reader fills
- * and gb_residency_finish publishes.
+ * head, skip a growing number of attempts while they are refused. *Large* candidates share a *copy
+ * budget* for copying that frees nothing. A hot candidate that still gets no memory makes a
+ * promotion request (promote_request.c). An admitted candidate gets a larger copy of its item,
+ * which the reader fills and gb_residency_finish publishes.
  *
- * Invariants: Promotions leave the blocks that are reserved for puts, the hand and the claim. A
+ * Invariants: Promotions leave the blocks that are reserved for puts, the hand and that request. A
  * block has one *filler* for each unfinished copy in it, and the hand does not walk a block with
  * fillers. A copy is published only if the object's sequence number is unchanged.
  */
@@ -39,13 +39,13 @@
 #define MIN_HEAD_COUNT        8u /* accesses needed to displace another minimum head */
 
 /* Copying an item that has only its minimum head takes time and frees nothing. Large candidates pay
- * for such copying, and for each step of the hand, from a shared allowance of bytes. */
-#define ALLOWANCE_SHARE 8   /* each attempt adds 1/8 of the candidate's size */
-#define ALLOWANCE_TIMES 16  /* each freed byte adds 16 bytes */
-#define STEP_BYTES      256 /* the cost of a step: an index lookup takes as long as this copy */
+ * for such copying, and for each step of the hand, from a shared copy budget, in bytes. */
+#define COPY_BUDGET_SHARE 8   /* each attempt adds 1/8 of the candidate's size */
+#define COPY_BUDGET_TIMES 16  /* each freed byte adds 16 bytes */
+#define STEP_BYTES        256 /* the cost of a step: an index lookup takes as long as this copy */
 
 /* An object that is to have its first shape.resident bytes in RAM. */
-struct candidate {
+struct promote_candidate {
     struct gb_shape shape;
     uint64_t hash;
     uint32_t old_resident; /* payload bytes that are resident now */
@@ -89,24 +89,24 @@ static void update_small_pause(struct gb_residency *residency, bool admitted)
     atomic_store_explicit(&residency->small_pause, residency->small_backoff, memory_order_relaxed);
 }
 
-static double worth_of(const struct goblin *store, const struct candidate *candidate)
+static double worth_of(const struct goblin *store, const struct promote_candidate *candidate)
 {
     return gb_residency_worth(store, candidate->count, candidate->shape.size,
                               candidate->old_resident, candidate->shape.resident);
 }
 
-/* Adds `bytes`, which may be negative, to the allowance of large candidates, up to its maximum. */
-static void add_allowance(struct goblin *store, int64_t bytes)
+/* Adds `bytes`, which may be negative, to the copy budget, up to its maximum. */
+static void add_to_copy_budget(struct goblin *store, int64_t bytes)
 {
-    int64_t sum = store->residency.allowance_bytes + bytes;
-    int64_t max_bytes = (int64_t)store->arena.block_bytes * ALLOWANCE_TIMES;
-    store->residency.allowance_bytes = sum < max_bytes ? sum : max_bytes;
+    int64_t sum = store->residency.copy_budget_bytes + bytes;
+    int64_t max_bytes = (int64_t)store->arena.block_bytes * COPY_BUDGET_TIMES;
+    store->residency.copy_budget_bytes = sum < max_bytes ? sum : max_bytes;
 }
 
 /* Moves the hand until the credit covers the candidate's footprint, then spends that much and
  * returns true. The credit is the memory freed for candidates and not yet spent, so bytes freed by
  * a refused attempt help the next one. Returns false if the candidate is refused. */
-static bool earn_credit(struct goblin *store, const struct candidate *candidate)
+static bool earn_credit(struct goblin *store, const struct promote_candidate *candidate)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
     GB_DEV_ASSERT(store->residency.credit >= 0);
@@ -123,9 +123,9 @@ static bool earn_credit(struct goblin *store, const struct candidate *candidate)
     unsigned survivors = 0;
     /* Small ones pause instead. */
     bool large = candidate->shape.resident > store->options.head_bytes;
-    add_allowance(store, large ? bytes / ALLOWANCE_SHARE : 0);
+    add_to_copy_budget(store, large ? bytes / COPY_BUDGET_SHARE : 0);
     for (unsigned steps = 0; residency->credit < bytes; steps++) {
-        if (large && residency->allowance_bytes <= 0) {
+        if (large && residency->copy_budget_bytes <= 0) {
             return false;
         }
         if (gb_arena_available(&store->arena) == 0) {
@@ -135,12 +135,12 @@ static bool earn_credit(struct goblin *store, const struct candidate *candidate)
             return false;
         }
         uint32_t freed = 0;
-        enum gb_step step = gb_residency_step(store, &demand, &freed);
+        enum gb_hand_step step = gb_residency_step(store, &demand, &freed);
         residency->credit += freed;
         if (large) {
-            /* Freed bytes earn allowance; the step and the copy of a cut item cost some. */
+            /* Freed bytes add to the copy budget; the step and the copy of a cut item cost some. */
             int64_t copied = step == GB_STEP_CUT ? residency->last_kept : 0;
-            add_allowance(store, (int64_t)freed * ALLOWANCE_TIMES - copied - STEP_BYTES);
+            add_to_copy_budget(store, (int64_t)freed * COPY_BUDGET_TIMES - copied - STEP_BYTES);
         }
         if (step == GB_STEP_SURVIVED) {
             survivors++;
@@ -155,7 +155,8 @@ static bool earn_credit(struct goblin *store, const struct candidate *candidate)
 
 /* Returns whether the candidate may displace the minimum heads of unread objects: its access count
  * is saturated, and it fits in the hot share. */
-static bool outranks_min_heads(const struct goblin *store, const struct candidate *candidate)
+static bool outranks_min_heads(const struct goblin *store,
+                               const struct promote_candidate *candidate)
 {
     return candidate->count == GB_HEAT_MAX &&
            gb_residency_within_hot_share(store,
@@ -172,8 +173,8 @@ static bool has_garbage(const struct goblin *store, uint32_t bytes)
     return live + bytes < used - used / 8;
 }
 
-/* Makes a claim for the candidate, unless another recent claim exists. */
-static void make_promote_request(struct goblin *store, const struct candidate *candidate)
+/* Makes a promotion request for the candidate, unless another recent request exists. */
+static void make_promote_request(struct goblin *store, const struct promote_candidate *candidate)
 {
     if (!gb_promote_request_is_vacant(store)) {
         return;
@@ -183,8 +184,8 @@ static void make_promote_request(struct goblin *store, const struct candidate *c
                                      .min_heads =
                                          outranks ? GB_MIN_HEADS_CUT_UNREAD : GB_MIN_HEADS_KEEP};
     uint32_t bytes = gb_shape_footprint(&candidate->shape);
-    /* Claim only if the hand can free something: unread minimum heads, promoted bytes beyond the
-     * hot share, or dead items. A futile claim would only block other claims. */
+    /* Make a request only if the hand can free something: unread minimum heads, promoted bytes
+     * beyond the hot share, or dead items. A futile request would only block others. */
     if (outranks || !gb_residency_within_hot_share(store, 0) || has_garbage(store, bytes)) {
         gb_promote_request_make(store, candidate->hash, gb_arena_span_blocks(&store->arena, bytes),
                                 &demand);
@@ -192,21 +193,21 @@ static void make_promote_request(struct goblin *store, const struct candidate *c
 }
 
 /* Allocates a span for the candidate, and returns its place with one filler counted. Returns 0 if
- * there is not enough free memory; a hot candidate then makes a claim. */
-static uint64_t place_in_span(struct goblin *store, const struct candidate *candidate)
+ * there is not enough free memory; a hot candidate then makes a promotion request. */
+static uint64_t place_in_span(struct goblin *store, const struct promote_candidate *candidate)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
-    bool claimed = gb_promote_request_is_for(store, candidate->hash);
-    /* The claim's owner may use the claimed blocks and those kept for puts. A candidate with few
-     * accesses must leave half of the arena free. */
-    uint32_t reserve = claimed ? GB_RESIDENCY_RESERVE : gb_residency_reserve(store);
-    if (!claimed && candidate->count < PROMOTE_REQUEST_COUNT) {
+    bool has_request = gb_promote_request_is_for(store, candidate->hash);
+    /* The object that made the request may use the requested blocks and those kept for puts. A
+     * candidate with few accesses must leave half of the arena free. */
+    uint32_t reserve = has_request ? GB_RESIDENCY_RESERVE : gb_residency_reserve(store);
+    if (!has_request && candidate->count < PROMOTE_REQUEST_COUNT) {
         reserve +=
             (uint32_t)gb_memory_share(GB_MEMORY_FREE_OF_SPANS, atomic_load(&store->arena.allowed));
     }
     uint64_t place =
         gb_arena_span_open(&store->arena, gb_shape_footprint(&candidate->shape), reserve);
-    if (place != 0 && claimed) {
+    if (place != 0 && has_request) {
         gb_promote_request_end(store);
     } else if (place == 0 && candidate->count >= PROMOTE_REQUEST_COUNT) {
         make_promote_request(store, candidate);
@@ -225,7 +226,7 @@ static bool renew_cursor(struct goblin *store, struct gb_cursor *cursor, uint32_
 /* Allocates the candidate's copy in a hot block, and counts a filler for that block. A new block is
  * opened only if `reserve` blocks stay free. May shorten the candidate to fit the rest of the
  * current block, if it still gains bytes. Returns the place, or 0. */
-static uint64_t allocate_promotion(struct goblin *store, struct candidate *candidate,
+static uint64_t allocate_promotion(struct goblin *store, struct promote_candidate *candidate,
                                    uint32_t reserve)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
@@ -245,10 +246,10 @@ static uint64_t allocate_promotion(struct goblin *store, struct candidate *candi
     return place;
 }
 
-/* Finds memory for the candidate in a block: from its own claim, from free memory, or by moving
- * the hand, in that order. Returns the place with one filler counted, or 0. May shorten the
- * candidate. */
-static uint64_t place_in_block(struct goblin *store, struct candidate *candidate)
+/* Finds memory for the candidate in a block: from its own promotion request, from free memory, or
+ * by moving the hand, in that order. Returns the place with one filler counted, or 0. May shorten
+ * the candidate. */
+static uint64_t place_in_block(struct goblin *store, struct promote_candidate *candidate)
 {
     uint32_t reserve = gb_residency_reserve(store);
     bool whole = candidate->shape.resident == candidate->shape.size;
@@ -294,7 +295,8 @@ static bool fits_span(const struct goblin *store, const struct gb_shape *shape)
 /* When memory is short, an object gets its cover first and the rest at a later read. Returns the
  * cover if it should be the target of this promotion. Returns 0 if the object already has most of
  * its cover, or if promoting it to `part` bytes is the better use of memory. */
-static uint32_t cover_first(struct goblin *store, const struct candidate *candidate, uint32_t part)
+static uint32_t cover_first(struct goblin *store, const struct promote_candidate *candidate,
+                            uint32_t part)
 {
     uint64_t size = candidate->shape.size;
     uint32_t old_resident = candidate->old_resident;
@@ -314,7 +316,7 @@ bool gb_residency_admit(struct goblin *store, const struct gb_item *item, unsign
     promotion->place = 0;
     uint64_t size = gb_item_size(item);
     uint32_t old_resident = gb_item_resident(item);
-    struct candidate candidate = {
+    struct promote_candidate candidate = {
         .shape = gb_shape_of(item, 0), .old_resident = old_resident, .count = count};
     /* The target for a copy in a block: the minimum head, as much as fits, or the cover. */
     uint32_t part = store->options.residency == GOBLIN_RESIDENCY_FIXED

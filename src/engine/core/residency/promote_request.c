@@ -1,26 +1,26 @@
 /*
- * Claims: the maintenance thread frees memory for one hot object at a time (ADR 33).
+ * Promotion requests: the maintenance thread frees memory for one hot object at a time (ADR 33).
  *
  * Problem: Promoting a large object may require freeing megabytes, which is too slow for a read on
  * an event loop.
  *
- * Method: The read records a claim and returns. The maintenance thread then moves the clock hand
- * and shortens items that are worth less than the object. Other promotions leave the claimed blocks
- * free, and the object's next read takes them.
+ * Method: The read records a *promotion request* and returns. The maintenance thread then moves the
+ * clock hand and shortens items that are worth less than the object. Other promotions leave the
+ * requested blocks free, and the object's next read takes them.
  *
- * Invariants: There is at most one claim, and it changes only under the residency lock. A claim
+ * Invariants: There is at most one request, and it changes only under the residency lock. A request
  * expires after EXPIRY_MS, or when too many bytes have proved more valuable than the object.
  */
 #include "base/assert.h"
 #include "engine/core/residency/residency_internal.h"
 #include "engine/core/store.h"
 
-#define EXCLUSIVE_MS     1000  /* age at which another object may replace the claim */
-#define EXPIRY_MS        10000 /* age at which the claimed memory is open to all again */
-#define SURVIVOR_FACTOR  8u    /* give up when this many times the claimed bytes have survived */
-#define BLOCKS_PER_ROUND 32u   /* limits one call: the maintenance thread has other work too */
+#define EXCLUSIVE_MS    1000  /* age at which another object may replace the request */
+#define EXPIRY_MS       10000 /* age at which the requested memory is open to all again */
+#define SURVIVOR_FACTOR 8u    /* give up when this many times the requested bytes have survived */
+#define BLOCKS_PER_TICK 32u   /* limits one call: the maintenance thread has other work too */
 
-static int64_t promote_request_age_ms(struct goblin *store)
+static int64_t request_age_ms(struct goblin *store)
 {
     int64_t age = gb_store_now_ms(store) - store->residency.promote_request.made_ms;
     return age < 0 ? EXPIRY_MS : age; /* negative: the clock was set back */
@@ -29,29 +29,29 @@ static int64_t promote_request_age_ms(struct goblin *store)
 bool gb_promote_request_is_vacant(struct goblin *store)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
-    return !store->residency.promote_request.made || promote_request_age_ms(store) >= EXCLUSIVE_MS;
+    return !store->residency.promote_request.made || request_age_ms(store) >= EXCLUSIVE_MS;
 }
 
 void gb_promote_request_make(struct goblin *store, uint64_t hash, uint32_t blocks,
                              const struct gb_demand *demand)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
-    struct gb_promote_request *promote_request = &store->residency.promote_request;
-    promote_request->made = true;
-    promote_request->hash = hash;
-    promote_request->demand = *demand;
-    promote_request->made_ms = gb_store_now_ms(store);
-    promote_request->survivor_limit_bytes =
+    struct gb_promote_request *request = &store->residency.promote_request;
+    request->made = true;
+    request->hash = hash;
+    request->demand = *demand;
+    request->made_ms = gb_store_now_ms(store);
+    request->survivor_limit_bytes =
         (int64_t)SURVIVOR_FACTOR * (blocks + 1) * store->arena.block_bytes;
-    atomic_store(&promote_request->blocks, blocks);
+    atomic_store(&request->blocks, blocks);
     gb_store_wake(store, GB_MAINTENANCE);
 }
 
 bool gb_promote_request_is_for(const struct goblin *store, uint64_t hash)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
-    const struct gb_promote_request *promote_request = &store->residency.promote_request;
-    return atomic_load(&promote_request->blocks) > 0 && promote_request->hash == hash;
+    const struct gb_promote_request *request = &store->residency.promote_request;
+    return atomic_load(&request->blocks) > 0 && request->hash == hash;
 }
 
 void gb_promote_request_end(struct goblin *store)
@@ -62,29 +62,29 @@ void gb_promote_request_end(struct goblin *store)
     atomic_store(&store->residency.promote_request.blocks, 0);
 }
 
-/* Moves the clock hand to the end of one block on behalf of the claim. Returns false if there is
- * nothing to do now: the claim has ended, enough memory is free, or no block can be walked. */
-static bool walk_for_promote_request(struct goblin *store)
+/* Moves the clock hand to the end of one block on behalf of the request. Returns false if there is
+ * nothing to do now: the request has ended, enough memory is free, or no block can be walked. */
+static bool walk_for_request(struct goblin *store)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
     struct gb_residency *residency = &store->residency;
-    struct gb_promote_request *promote_request = &residency->promote_request;
-    if (promote_request->survivor_limit_bytes < 0 || promote_request_age_ms(store) >= EXPIRY_MS) {
-        atomic_store(&promote_request->blocks,
-                     0); /* `made` stays set, so the next claim must wait */
+    struct gb_promote_request *request = &residency->promote_request;
+    if (request->survivor_limit_bytes < 0 || request_age_ms(store) >= EXPIRY_MS) {
+        /* `made` stays set, so the next request must wait. */
+        atomic_store(&request->blocks, 0);
     }
-    if (atomic_load(&promote_request->blocks) == 0 ||
+    if (atomic_load(&request->blocks) == 0 ||
         gb_arena_available(&store->arena) >= gb_residency_reserve(store)) {
         return false;
     }
-    const struct gb_demand demand = promote_request->demand;
+    const struct gb_demand demand = request->demand;
     uint32_t freed = 0;
     if (gb_residency_step(store, &demand, &freed) == GB_STEP_NOTHING) {
         return false;
     }
     gb_residency_finish_block(store, &demand);
     /* The hand never copies a span, so a surviving span counts as one block at most. */
-    promote_request->survivor_limit_bytes -=
+    request->survivor_limit_bytes -=
         (int64_t)gb_min(residency->walked_kept, store->arena.block_bytes);
     return true;
 }
@@ -92,18 +92,18 @@ static bool walk_for_promote_request(struct goblin *store)
 void gb_residency_serve_promote_request(struct goblin *store)
 {
     struct gb_residency *residency = &store->residency;
-    for (unsigned i = 0; i < BLOCKS_PER_ROUND; i++) {
+    for (unsigned i = 0; i < BLOCKS_PER_TICK; i++) {
         if (atomic_load(&residency->promote_request.blocks) == 0) {
             return;
         }
         (void)pthread_mutex_lock(&residency->lock);
-        bool walked = walk_for_promote_request(store);
+        bool walked = walk_for_request(store);
         (void)pthread_mutex_unlock(&residency->lock);
         if (!walked) {
             return;
         }
         gb_residency_release(store);
     }
-    /* The claim may need more blocks: continue in the next round, without a pause. */
+    /* The request may need more blocks: continue in the next tick, without a pause. */
     gb_store_wake(store, GB_MAINTENANCE);
 }

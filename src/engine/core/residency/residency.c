@@ -349,8 +349,8 @@ static struct gb_item *next_item(struct goblin *store, uint64_t *hash)
     return gb_arena_item(&store->arena, base + residency->offset);
 }
 
-enum gb_step gb_residency_step(struct goblin *store, const struct gb_demand *demand,
-                               uint32_t *freed)
+enum gb_hand_step gb_residency_step(struct goblin *store, const struct gb_demand *demand,
+                                    uint32_t *freed)
 {
     GB_ASSERT_LOCKED(&store->residency.lock);
     struct gb_residency *residency = &store->residency;

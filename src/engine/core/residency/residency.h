@@ -53,12 +53,13 @@ struct gb_demand {
 /* The request of one hot object that the maintenance thread free memory for it; see
  * promote_request.c. */
 struct gb_promote_request {
-    _Atomic uint32_t blocks; /* blocks that other promotions must leave free; 0: no active claim */
-    /* A claim was made and has not been fulfilled. Stays set after the claim expires. */
+    _Atomic uint32_t
+        blocks; /* blocks that other promotions must leave free; 0: no active request */
+    /* A request was made and has not been fulfilled. Stays set after the request expires. */
     bool made;
     uint64_t hash;
     int64_t made_ms;
-    int64_t survivor_limit_bytes; /* the claim expires when walks have kept this many more bytes */
+    int64_t survivor_limit_bytes; /* the request expires when walks have kept so many more bytes */
     struct gb_demand demand;
 };
 
@@ -74,24 +75,24 @@ struct gb_residency {
     uint32_t prefetch_first;
     uint32_t prefetch_end;
     uint64_t prefetch_hash[GB_RESIDENCY_PREFETCH];
-    int64_t prefetch_ms;     /* those items are removed if they have expired by this time */
-    int64_t credit;          /* bytes that walks for candidates have freed, not yet spent */
-    double threshold;        /* the worth up to which bytes are cut for new objects */
-    uint32_t walked_fixed;   /* its headers and keys when the walk of `block` began */
-    uint32_t walked_kept;    /* bytes of `block` that have survived so far */
-    uint32_t last_kept;      /* bytes kept of the last live item that the hand met */
-    int64_t allowance_bytes; /* copying that large candidates may still cause; see promote.c */
+    int64_t prefetch_ms;       /* those items are removed if they have expired by this time */
+    int64_t credit;            /* bytes that walks for candidates have freed, not yet spent */
+    double threshold;          /* the worth up to which bytes are cut for new objects */
+    uint32_t walked_fixed;     /* its headers and keys when the walk of `block` began */
+    uint32_t walked_kept;      /* bytes of `block` that have survived so far */
+    uint32_t last_kept;        /* bytes kept of the last live item that the hand met */
+    int64_t copy_budget_bytes; /* copying that large candidates may still cause; see promote.c */
     _Atomic uint32_t spare_target; /* blocks that the maintenance thread keeps free for puts */
-    _Atomic uint32_t renewals;     /* blocks that puts requested since the last maintenance round */
-    _Atomic bool starved;          /* a put found no free block since the last maintenance round */
+    _Atomic uint32_t renewals;     /* blocks that puts requested since the last maintenance tick */
+    _Atomic bool starved;          /* a put found no free block since the last maintenance tick */
     bool urgent; /* the hand walks even if pinned blocks make it exceed the budget */
     _Atomic uint32_t waiting_callers; /* threads to which the maintenance thread yields `lock` */
     _Atomic uint32_t small_pause;     /* reads of small objects to skip before the next attempt */
     uint32_t small_backoff;           /* the length of the last such pause */
     struct gb_promote_request promote_request;
     struct gb_cover cover;
-    /* Maintenance rounds since spare_target was last too low or changed. Owned by that thread. */
-    uint32_t calm_rounds;
+    /* Maintenance ticks since spare_target was last too low or changed. Owned by that thread. */
+    uint32_t calm_ticks;
     _Atomic uint32_t epoch;          /* each new epoch halves all access counts */
     _Atomic uint64_t epoch_requests; /* requests since the epoch began */
 };
@@ -132,14 +133,14 @@ static inline unsigned gb_heat_count(uint8_t heat, uint32_t epoch)
     return (unsigned)(heat >> 4) >> ((epoch - heat) & 15u);
 }
 
-/* Returns the access count without that decay. Eviction uses it (gc/reinsertion.c), because a
- * round through the log can take any number of epochs. */
+/* Returns the access count without that decay. Eviction uses it (gc/reinsertion.c), because any
+ * number of epochs can pass before the cleaner reaches an object. */
 static inline unsigned gb_heat_stored(uint8_t heat)
 {
     return heat >> 4;
 }
 
-/* Returns the further rounds through the log that the count has earned: from 0 to 4. */
+/* Returns how often the count lets a cache reinsert the object instead of evicting it: 0 to 4. */
 static inline unsigned gb_heat_reinsertions(uint8_t heat)
 {
     const unsigned count = gb_heat_stored(heat);
@@ -199,7 +200,7 @@ void gb_residency_tick(struct goblin *store, uint64_t requests);
 /* ---- freeing memory ------------------------------------------------------------------------- */
 
 /* Adapts spare_target to the number of blocks that puts have taken recently, and returns it.
- * Threads: the maintenance thread, once per round. */
+ * Threads: the maintenance thread, once per tick. */
 uint32_t gb_residency_update_spare_target(struct goblin *store);
 
 /* While the budget is tight, seals the arena blocks of idle lanes, so that the hand can reach them.
@@ -223,7 +224,7 @@ bool gb_residency_renew(struct goblin *store, struct gb_cursor *cursor);
  * more can be freed. */
 bool gb_residency_reclaim(struct goblin *store, uint32_t blocks);
 
-/* Frees memory for the claim, if there is one. Threads: the maintenance thread. */
+/* Frees memory for the promotion request, if there is one. Threads: the maintenance thread. */
 void gb_residency_serve_promote_request(struct goblin *store);
 
 /* Frees dead items by finishing the current walk, or else by walking one sparsely filled block.

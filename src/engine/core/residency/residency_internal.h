@@ -1,6 +1,6 @@
 /*
  * Declarations shared by the files that residency.h lists. Functions that use the clock hand, a
- * cursor or the claim require the residency lock.
+ * cursor or the promotion request require the residency lock.
  */
 #ifndef GB_ENGINE_RESIDENCY_INTERNAL_H
 #define GB_ENGINE_RESIDENCY_INTERNAL_H
@@ -32,7 +32,7 @@ void gb_residency_finish_block(struct goblin *store, const struct gb_demand *dem
 void gb_residency_adjust_threshold(struct goblin *store);
 
 /* The result of one step of the clock hand. */
-enum gb_step {
+enum gb_hand_step {
     GB_STEP_NOTHING,  /* no block can be walked */
     GB_STEP_BLOCK,    /* the hand reached the end of its block */
     GB_STEP_DEAD,     /* the item was dead, or has now been removed */
@@ -42,8 +42,8 @@ enum gb_step {
 
 /* Moves the hand over one item, and chooses a block first if none is being walked. Sets *freed to
  * the number of bytes that the item no longer takes. */
-enum gb_step gb_residency_step(struct goblin *store, const struct gb_demand *demand,
-                               uint32_t *freed);
+enum gb_hand_step gb_residency_step(struct goblin *store, const struct gb_demand *demand,
+                                    uint32_t *freed);
 
 /* Returns the number of blocks that promotions must leave free. Needs no lock. */
 uint32_t gb_residency_reserve(const struct goblin *store);
@@ -53,14 +53,14 @@ uint32_t gb_residency_reserve(const struct goblin *store);
  * heads are worth more per access. Needs no lock. */
 bool gb_residency_within_hot_share(const struct goblin *store, uint64_t more);
 
-/* Returns whether a new claim may be made. There is only one claim at a time. */
+/* Returns whether a new promotion request may be made. There is only one at a time. */
 bool gb_promote_request_is_vacant(struct goblin *store);
 /* Requests that the maintenance thread free `blocks` blocks for the key with this hash. */
 void gb_promote_request_make(struct goblin *store, uint64_t hash, uint32_t blocks,
                              const struct gb_demand *demand);
-/* Returns whether the key with this hash holds the active claim. */
+/* Returns whether the key with this hash has made the active promotion request. */
 bool gb_promote_request_is_for(const struct goblin *store, uint64_t hash);
-/* Ends the claim, because its object has taken the memory. */
+/* Ends the promotion request, because its object has taken the memory. */
 void gb_promote_request_end(struct goblin *store);
 
 /* Returns the worth of keeping [0, to) of an object in RAM instead of [0, from): the nanoseconds of

@@ -27,15 +27,15 @@
 #include "engine/util/memory_shares.h"
 #include "engine/util/rcu.h"
 
-#define SLICE_BYTES       ((uint32_t)(128 * GB_KIB)) /* the smallest block */
-#define FUTILE_SHARE      64u /* a futile slice frees less than 1/64 of its bytes */
-#define FUTILE_SLICES     4u
-#define SPARE_MAX         8u  /* limits the spare blocks that follow from the rate of puts */
-#define SPARE_CALM_ROUNDS 16u /* rounds with a surplus until the target falls by one */
-#define DEAD_BYTES_MIN    (8 * GB_MIB) /* less is not worth recycling */
-#define PINNED_TRIES      32u
-#define PINNED_NS         100000 /* pause while readers pin the walked blocks */
-#define YIELDS_MAX        64u
+#define SLICE_BYTES      ((uint32_t)(128 * GB_KIB)) /* the smallest block */
+#define FUTILE_SHARE     64u /* a futile slice frees less than 1/64 of its bytes */
+#define FUTILE_SLICES    4u
+#define SPARE_MAX        8u  /* limits the spare blocks that follow from the rate of puts */
+#define SPARE_CALM_TICKS 16u /* ticks with a surplus until the target falls by one */
+#define DEAD_BYTES_MIN   (8 * GB_MIB) /* less is not worth recycling */
+#define PINNED_TRIES     32u
+#define PINNED_NS        100000 /* pause while readers pin the walked blocks */
+#define YIELDS_MAX       64u
 
 /* ---- slices ---------------------------------------------------------------------------------- */
 
@@ -398,7 +398,7 @@ uint32_t gb_residency_update_spare_target(struct goblin *store)
     share = gb_max(1, gb_min(share, UINT64_C(2) * SPARE_MAX));
     /* If puts used up the spare blocks, aim at one more than they took, and double the target, up
      * to `share`, if a put found none. Otherwise lower the target by one: at once if it is above
-     * `share`, else after SPARE_CALM_ROUNDS rounds. */
+     * `share`, else after SPARE_CALM_TICKS ticks. */
     if (gb_budget_is_tight(store)) {
         target = 1; /* each further free block would make the walks less productive */
     } else if (starved || taken >= target) {
@@ -407,12 +407,12 @@ uint32_t gb_residency_update_spare_target(struct goblin *store)
         uint32_t wanted = (uint32_t)gb_min(gb_min(taken + 1, SPARE_MAX), max_blocks);
         uint32_t kept = (uint32_t)gb_min(starved ? 2 * target : target, share);
         target = (uint32_t)gb_max(wanted, kept);
-        residency->calm_rounds = 0;
-    } else if (target > share || residency->calm_rounds + 1 >= SPARE_CALM_ROUNDS) {
+        residency->calm_ticks = 0;
+    } else if (target > share || residency->calm_ticks + 1 >= SPARE_CALM_TICKS) {
         target = (uint32_t)gb_max(target - 1, 1);
-        residency->calm_rounds = 0;
+        residency->calm_ticks = 0;
     } else {
-        residency->calm_rounds++;
+        residency->calm_ticks++;
     }
     atomic_store(&residency->spare_target, target);
     return target;

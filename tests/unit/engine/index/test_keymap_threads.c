@@ -147,16 +147,16 @@ struct census {
 static void count_node(const struct gb_keytree *tree, uint32_t number, struct census *census)
 {
     struct gb_keynode *node = gb_keytree_node(tree, number);
-    struct gb_keylist run = gb_keytree_list(node);
+    struct gb_keylist list = gb_keytree_list(node);
     assert_in_range(node->used, 1, gb_keytree_capacity(node));
     assert_in_range(node->units, 1, 28); /* gb_keymap_create relies on this */
     census->units += node->units;
     census->keys += node->level == 0 ? node->count : 0;
     census->entry_bytes += node->level == 0 ? node->used : 0;
     uint32_t count = 0;
-    for (uint32_t at = 0; at < run.used; at = gb_keylist_entry(&run, at).next, count++) {
+    for (uint32_t at = 0; at < list.used; at = gb_keylist_entry(&list, at).next, count++) {
         if (node->level > 0) {
-            uint32_t child = gb_keylist_child(&run, at);
+            uint32_t child = gb_keylist_child(&list, at);
             assert_int_equal(gb_keytree_node(tree, child)->level, node->level - 1);
             count_node(tree, child, census);
         }

@@ -183,24 +183,24 @@ static int tear_down(void **state)
 
 static void keypages__free_only_whole_pages_and_count_them(void **state)
 {
-    enum { RUNS = 600, UNITS = 8, BYTES = UNITS * GB_KEYPAGES_UNIT };
+    enum { RANGES = 600, UNITS = 8, BYTES = UNITS * GB_KEYPAGES_UNIT };
     struct gb_keypages pages = {0};
-    uint32_t runs[RUNS];
+    uint32_t ranges[RANGES];
     (void)state;
     assert_int_equal(gb_keypages_init(&pages, 8 * GB_MIB), 0);
-    for (unsigned i = 0; i < RUNS; i++) {
-        runs[i] = gb_keypages_alloc(&pages, UNITS);
-        memset(gb_keypages_at(&pages, runs[i]), 0xa5, BYTES);
+    for (unsigned i = 0; i < RANGES; i++) {
+        ranges[i] = gb_keypages_alloc(&pages, UNITS);
+        memset(gb_keypages_at(&pages, ranges[i]), 0xa5, BYTES);
     }
-    for (unsigned i = 0; i < RUNS; i++) {
+    for (unsigned i = 0; i < RANGES; i++) {
         if (i % 75 != 10) {
-            gb_keypages_free(&pages, runs[i], UNITS);
+            gb_keypages_free(&pages, ranges[i], UNITS);
         }
     }
     assert_int_equal(measure(pages.base, 8 * GB_MIB).bytes, pages.bytes);
-    for (unsigned i = 10; i < RUNS; i += 75) {
-        assert_int_equal(*(unsigned char *)gb_keypages_at(&pages, runs[i]), 0xa5);
-        gb_keypages_free(&pages, runs[i], UNITS);
+    for (unsigned i = 10; i < RANGES; i += 75) {
+        assert_int_equal(*(unsigned char *)gb_keypages_at(&pages, ranges[i]), 0xa5);
+        gb_keypages_free(&pages, ranges[i], UNITS);
     }
     assert_int_equal(pages.bytes, 0);
     gb_keypages_fini(&pages);
@@ -235,7 +235,7 @@ static struct goblin_slice long_key(char text[static 128], unsigned number)
 
 static void store__keeps_the_neighbours_of_deleted_keys(void **state)
 {
-    enum { KEYS = 12000, RUN = 1000 };
+    enum { KEYS = 12000, STRIPE = 1000 };
     struct gb_fixture *fixture = *state;
     char text[128];
     fixture->options.index = GOBLIN_INDEX_PACKED;
@@ -245,7 +245,7 @@ static void store__keeps_the_neighbours_of_deleted_keys(void **state)
         assert_int_equal(goblin_put(store, long_key(text, i), GOBLIN_LITERAL("v"), NULL, NULL),
                          GOBLIN_OK);
     }
-    for (unsigned i = 0; i < KEYS; i += i % RUN == RUN - 1 ? RUN + 1 : 1) {
+    for (unsigned i = 0; i < KEYS; i += i % STRIPE == STRIPE - 1 ? STRIPE + 1 : 1) {
         assert_int_equal(goblin_delete(store, long_key(text, i), NULL), GOBLIN_OK);
     }
     unsigned count = 0;
@@ -305,7 +305,7 @@ static void arena__stays_within_its_share_and_regains_huge_pages(void **state)
         (void)expect_within_share(&arena);
         fill(&arena, &cursor);
         (void)expect_within_share(&arena);
-        for (uint32_t number = 0; number < 2 * BLOCKS; number++) { /* two rounds of the hand */
+        for (uint32_t number = 0; number < 2 * BLOCKS; number++) { /* two passes of the hand */
             free_block(&arena, number % BLOCKS);
             gb_arena_trim(&arena, 0);
             fill(&arena, &cursor);
