@@ -47,7 +47,9 @@ void gb_channel_drop(struct gb_channel *channel, const char *why)
 void gb_channel_retire(struct gb_channel *channel)
 {
     for (struct gb_connection *at = channel->connections; at != NULL; at = at->next) {
-        at->retired |= at->has_received;
+        if (at->has_received) {
+            at->retired = true;
+        }
     }
 }
 
@@ -74,9 +76,12 @@ static const char *start_call(struct gb_channel *channel, struct gb_channel_call
     }
     struct gb_connection **at = find_connection(channel, call->long_lived);
     if (*at == NULL) {
-        const char *why = channel->connection_count < GB_CHANNEL_CONNECTIONS_MAX
-                              ? gb_connection_create(at, channel)
-                              : "there are too many connections to the node";
+        const char *why;
+        if (channel->connection_count < GB_CHANNEL_CONNECTIONS_MAX) {
+            why = gb_connection_create(at, channel);
+        } else {
+            why = "there are too many connections to the node";
+        }
         if (why != NULL) {
             return why;
         }

@@ -80,7 +80,11 @@ static bool copy_strings(struct goblin_client *client)
     bool copied = true;
     for (unsigned i = 0; i < STRING_OPTION_COUNT; i++) {
         const char **text = string_option(&client->options, i);
-        if (*text != NULL && (*text = strdup(*text)) == NULL) {
+        if (*text == NULL) {
+            continue;
+        }
+        *text = strdup(*text);
+        if (*text == NULL) {
             copied = false;
         }
     }

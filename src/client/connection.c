@@ -42,7 +42,9 @@ static void attach_call(struct gb_connection *connection, struct gb_channel_call
         call->next->prev = call;
     }
     connection->calls = call;
-    connection->long_lived_calls += call->long_lived;
+    if (call->long_lived) {
+        connection->long_lived_calls++;
+    }
 }
 
 /* Makes a call inactive, without running its callback. */
@@ -56,7 +58,9 @@ static void detach_call(struct gb_connection *connection, struct gb_channel_call
     if (call->next != NULL) {
         call->next->prev = call->prev;
     }
-    connection->long_lived_calls -= call->long_lived;
+    if (call->long_lived) {
+        connection->long_lived_calls--;
+    }
     connection->channel->ended_calls++;
     free(call->message);
     call->message = NULL;
@@ -154,9 +158,12 @@ static size_t consume_message_bytes(struct gb_channel_call *call, const unsigned
         return len;
     }
     /* Only a message that spans chunks needs a buffer. Others are delivered in place. */
-    if (part < size && call->message == NULL && (call->message = malloc(size)) == NULL) {
-        abort_call(call, "out of memory");
-        return len;
+    if (part < size && call->message == NULL) {
+        call->message = malloc(size);
+        if (call->message == NULL) {
+            abort_call(call, "out of memory");
+            return len;
+        }
     }
     unsigned char *message = call->message;
     if (message != NULL) {
@@ -178,9 +185,12 @@ static int on_data(nghttp2_session *h2, uint8_t flags, int32_t stream_id, const 
 {
     (void)flags;
     (void)arg;
-    struct gb_channel_call *call = NULL;
     /* Look the call up again after each message, because its callback may have cancelled it. */
-    for (size_t at = 0; at < len && (call = call_of(h2, stream_id)) != NULL;) {
+    for (size_t at = 0; at < len;) {
+        struct gb_channel_call *call = call_of(h2, stream_id);
+        if (call == NULL) {
+            break;
+        }
         at += consume_message_bytes(call, data + at, len - at);
     }
     return 0;
@@ -301,8 +311,11 @@ bool gb_connection_has_capacity(const struct gb_connection *connection, bool lon
         gb_min(STREAMS_MAX, nghttp2_session_get_remote_settings(
                                 connection->h2, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS));
     streams = connection->has_received ? streams : STREAMS_MAX;
-    return connection->long_lived_calls == 0 ||
-           connection->long_lived_calls + long_lived <= streams / 2;
+    uint64_t long_lived_calls = connection->long_lived_calls;
+    if (long_lived) {
+        long_lived_calls++;
+    }
+    return connection->long_lived_calls == 0 || long_lived_calls <= streams / 2;
 }
 
 static nghttp2_nv make_header(const char *name, const char *value)
@@ -380,8 +393,10 @@ static const char *fill_output(struct gb_connection *connection)
 static const char *flush_output(struct gb_connection *connection)
 {
     for (;;) {
-        const char *why =
-            connection->output_at == connection->output_len ? fill_output(connection) : NULL;
+        const char *why = NULL;
+        if (connection->output_at == connection->output_len) {
+            why = fill_output(connection);
+        }
         if (why != NULL) {
             return why;
         }
@@ -403,7 +418,10 @@ static const char *flush_output(struct gb_connection *connection)
 const char *gb_connection_send(struct gb_connection *connection, int64_t now_ms)
 {
     ping_if_quiet(connection, now_ms);
-    return connection->transport.ready ? flush_output(connection) : NULL;
+    if (connection->transport.ready) {
+        return flush_output(connection);
+    }
+    return NULL;
 }
 
 struct pollfd gb_connection_events(const struct gb_connection *connection)

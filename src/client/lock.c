@@ -209,7 +209,10 @@ static void *renewal_main(void *arg)
         rc = put_key(lock);
         /* The version may differ because of an own put whose response was lost. In that case
          * check_owner updates the version, and the put is repeated after RETRY_MS. */
-        int state = rc == GOBLIN_CHANGED ? check_owner(lock) : rc;
+        int state = rc;
+        if (rc == GOBLIN_CHANGED) {
+            state = check_owner(lock);
+        }
         if (state == GOBLIN_MISS) {
             set_lost(lock);
         } else if (state < 0) {

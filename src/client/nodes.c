@@ -93,7 +93,9 @@ static size_t find_or_add_node(struct goblin_client *client, const char *address
     if (free_index < GB_CLIENT_NODES_MAX) {
         init_channel(client, free_index, address);
         client->nodes[free_index] = (struct gb_client_node){0};
-        client->node_count += free_index == client->node_count;
+        if (free_index == client->node_count) {
+            client->node_count++;
+        }
     }
     return free_index;
 }
@@ -150,7 +152,11 @@ static void on_route_done(struct gb_client_call *call, int status,
 {
     struct goblin_client *client = call->client;
     client->route_pending = false;
-    client->route_status = response != NULL ? update_members(client, response->message) : status;
+    if (response != NULL) {
+        client->route_status = update_members(client, response->message);
+    } else {
+        client->route_status = status;
+    }
     goblin_client_answer_free(response != NULL ? &response->answer : NULL);
 }
 

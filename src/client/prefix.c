@@ -42,7 +42,7 @@ static int compare_keys(const void *left, const void *right)
     const struct goblin_slice *a = left;
     const struct goblin_slice *b = right;
     int order = memcmp(a->data, b->data, gb_min(a->len, b->len));
-    return order != 0 ? order : (a->len > b->len) - (a->len < b->len);
+    return order != 0 ? order : gb_order_u64(a->len, b->len);
 }
 
 static struct known *find_key(const struct gb_prefix *prefix, struct goblin_slice key)
@@ -78,7 +78,9 @@ static int handle_put(struct gb_prefix *prefix, uint64_t stream, const Goblin__V
         .value_omitted = entry->value_omitted,
     };
     struct known *known = find_key(prefix, event.key);
-    known = known != NULL ? known : add_key(prefix, stream, event.key);
+    if (known == NULL) {
+        known = add_key(prefix, stream, event.key);
+    }
     if (known == NULL) {
         return -ENOMEM;
     }

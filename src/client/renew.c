@@ -99,8 +99,11 @@ int goblin_client_renew_sized(struct goblin_client *client,
     }
     gb_rpc_arena_init(&arena, GB_RPC_REQUEST_MAX);
     int rc = build_request(&message, renewals, count, renewal_size, &arena);
-    rc = rc < 0 ? gb_client_fail(client, rc)
-                : gb_blocking_call(client, &call, &message.base, &response);
+    if (rc < 0) {
+        rc = gb_client_fail(client, rc);
+    } else {
+        rc = gb_blocking_call(client, &call, &message.base, &response);
+    }
     gb_rpc_arena_fini(&arena);
     if (response == NULL) {
         return rc < 0 ? rc : gb_client_fail(client, -EPROTO);
@@ -111,5 +114,8 @@ int goblin_client_renew_sized(struct goblin_client *client,
     } else {
         goblin_client_answer_free(&response->answer);
     }
-    return rc < 0 ? gb_client_fail(client, rc) : rc;
+    if (rc < 0) {
+        return gb_client_fail(client, rc);
+    }
+    return rc;
 }

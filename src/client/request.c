@@ -173,7 +173,9 @@ static int to_transaction(Goblin__Proto__Transaction__Request *out,
         struct goblin_client_op op;
         rc = gb_client_import(&op, sizeof(op), (const char *)request->ops + i * sizes.op, sizes.op);
         rc = rc < 0 ? rc : to_entry(&entries[i], &op, arena);
-        out->ismetareturned |= op.kind == GOBLIN_CLIENT_GET_WITH_META;
+        if (op.kind == GOBLIN_CLIENT_GET_WITH_META) {
+            out->ismetareturned = true;
+        }
         out->entries[out->n_entries++] = &entries[i].entry;
     }
     for (size_t i = 0; rc >= 0 && i < request->condition_count; i++) {
@@ -340,9 +342,12 @@ void goblin_client_answer_free(struct goblin_client_answer *answer)
 static void on_done(struct gb_client_call *call, int status, struct gb_client_response *response)
 {
     struct request *request = (struct request *)call;
-    if (response != NULL && (status = decode_results(request, response)) < 0) {
-        goblin_client_answer_free(&response->answer);
-        response = NULL;
+    if (response != NULL) {
+        status = decode_results(request, response);
+        if (status < 0) {
+            goblin_client_answer_free(&response->answer);
+            response = NULL;
+        }
     }
     if (request->done == NULL) {
         *(struct waiter *)request->arg = (struct waiter){true, status, response};
@@ -373,8 +378,9 @@ static int submit_request(struct goblin_client *client, const struct goblin_clie
     int rc = gb_client_import(&ours, sizeof(ours), given, sizes.request);
     rc = rc < 0 ? rc : to_transaction(&message, &ours, sizes, &arena);
     for (size_t i = 0; rc >= 0 && i < message.n_entries; i++) {
-        writes |=
-            message.entries[i]->kind_case != GOBLIN__PROTO__READ_WRITE__ENTRY__KIND_READ_ENTRY;
+        if (message.entries[i]->kind_case != GOBLIN__PROTO__READ_WRITE__ENTRY__KIND_READ_ENTRY) {
+            writes = true;
+        }
     }
     /* Only a request without writes may be stale, and not older than anything that this client has
      * seen. */
@@ -404,8 +410,10 @@ int goblin_client_submit_sized(struct goblin_client *client,
                                goblin_client_done_fn done, void *arg,
                                struct goblin_client_sizes sizes)
 {
-    return done != NULL ? submit_request(client, request, done, arg, sizes)
-                        : gb_client_fail(client, -EINVAL);
+    if (done != NULL) {
+        return submit_request(client, request, done, arg, sizes);
+    }
+    return gb_client_fail(client, -EINVAL);
 }
 
 int goblin_client_execute_sized(struct goblin_client *client,
@@ -414,8 +422,12 @@ int goblin_client_execute_sized(struct goblin_client *client,
                                 struct goblin_client_sizes sizes)
 {
     struct waiter waiter = {0};
-    int rc = client->polling ? gb_client_fail(client, -EDEADLK)
-                             : submit_request(client, request, NULL, &waiter, sizes);
+    int rc;
+    if (client->polling) {
+        rc = gb_client_fail(client, -EDEADLK);
+    } else {
+        rc = submit_request(client, request, NULL, &waiter, sizes);
+    }
     while (rc >= 0 && !waiter.done) {
         (void)goblin_client_poll(client, -1);
     }

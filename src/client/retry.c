@@ -48,7 +48,9 @@ static void drop_response(struct gb_client_call *call)
 void gb_retry_finish(struct gb_client_call *call, int status)
 {
     struct goblin_client *client = call->client;
-    call->may_be_applied |= call->writes && call->attempt.connection != NULL;
+    if (call->writes && call->attempt.connection != NULL) {
+        call->may_be_applied = true;
+    }
     gb_channel_cancel(&call->attempt);
     if (client->calls == call) {
         client->calls = call->next;
@@ -111,7 +113,9 @@ static void record_overload(struct gb_client_call *call)
 /* Handles an attempt that the node did not serve, and schedules a retry. */
 static void handle_node_failure(struct gb_client_call *call)
 {
-    call->may_be_applied |= call->writes && !call->attempt.unsent;
+    if (call->writes && !call->attempt.unsent) {
+        call->may_be_applied = true;
+    }
     record_overload(call);
     gb_nodes_failed(call->client, call->node);
     retry_later(call);
@@ -384,7 +388,9 @@ void gb_retry_run_timers(struct goblin_client *client)
         if (now_ms < call->wake_ms) {
             set_timer(call, call->wake_ms);
         } else if (call->attempt.connection != NULL) {
-            silent[call->node] |= time_out_attempt(call);
+            if (time_out_attempt(call)) {
+                silent[call->node] = true;
+            }
         } else if (now_ms >= call->deadline_ms && call->unsupported_nodes != 0) {
             finish_unsupported(call);
         } else if (now_ms >= call->deadline_ms) {

@@ -71,7 +71,11 @@ int goblin_client_transfer(struct goblin_client *client, struct goblin_slice fro
     struct gb_rpc_arena arena;
     gb_rpc_arena_init(&arena, GB_RPC_REQUEST_MAX);
     int rc = encode_request(&transfer.call.attempt.request, &command, &arena);
-    rc = rc < 0 ? gb_client_fail(client, rc) : gb_retry_start(client, &transfer.call);
+    if (rc < 0) {
+        rc = gb_client_fail(client, rc);
+    } else {
+        rc = gb_retry_start(client, &transfer.call);
+    }
     while (rc >= 0 && !transfer.done) {
         (void)goblin_client_poll(client, -1);
     }

@@ -39,9 +39,11 @@ int gb_transport_credentials(gnutls_certificate_credentials_t *out, const char *
     const char *source = ca_file != NULL ? ca_file : "the system's certificate authorities";
     int rc = 0;
     if (!insecure) {
-        rc = ca_file != NULL
-                 ? gnutls_certificate_set_x509_trust_file(*out, ca_file, GNUTLS_X509_FMT_PEM)
-                 : trust_system(*out);
+        if (ca_file != NULL) {
+            rc = gnutls_certificate_set_x509_trust_file(*out, ca_file, GNUTLS_X509_FMT_PEM);
+        } else {
+            rc = trust_system(*out);
+        }
         rc = rc == 0 ? GNUTLS_E_NO_CERTIFICATE_FOUND : rc;
     }
     if (rc >= 0 && cert_file != NULL) {
@@ -65,7 +67,9 @@ int gb_transport_credentials(gnutls_certificate_credentials_t *out, const char *
 static int fail(struct gb_transport *transport, const char *why)
 {
     transport->why = why;
-    *transport->connect_failures += !transport->connected;
+    if (!transport->connected) {
+        (*transport->connect_failures)++;
+    }
     return -ECONNRESET;
 }
 
@@ -167,14 +171,20 @@ int gb_transport_advance(struct gb_transport *transport)
             return fail(transport, strerror(rc != 0 ? rc : errno));
         }
         transport->connected = true;
-        rc = transport->credentials != NULL ? begin_tls(transport) : 0;
+        if (transport->credentials != NULL) {
+            rc = begin_tls(transport);
+        } else {
+            rc = 0;
+        }
     }
     if (rc >= 0 && transport->tls != NULL) {
         rc = gnutls_handshake(transport->tls);
     }
     transport->ready = rc >= 0;
-    return rc < 0 && gnutls_error_is_fatal(rc) != 0 ? fail(transport, gnutls_strerror(rc))
-                                                    : GOBLIN_OK;
+    if (rc < 0 && gnutls_error_is_fatal(rc) != 0) {
+        return fail(transport, gnutls_strerror(rc));
+    }
+    return GOBLIN_OK;
 }
 
 /* Converts the result of a send or receive, by GnuTLS or the kernel: returns the byte count, 0 if
@@ -188,18 +198,23 @@ static ssize_t convert_io_result(struct gb_transport *transport, ssize_t result)
         return fail(transport, "the node closed the connection");
     }
     if (transport->tls != NULL) {
-        return gnutls_error_is_fatal((int)result) == 0
-                   ? 0
-                   : fail(transport, gnutls_strerror((int)result));
+        if (gnutls_error_is_fatal((int)result) == 0) {
+            return 0;
+        }
+        return fail(transport, gnutls_strerror((int)result));
     }
-    return errno == EAGAIN || errno == EINTR ? 0 : fail(transport, strerror(errno));
+    if (errno == EAGAIN || errno == EINTR) {
+        return 0;
+    }
+    return fail(transport, strerror(errno));
 }
 
 ssize_t gb_transport_send(struct gb_transport *transport, const void *data, size_t len)
 {
-    return convert_io_result(transport, transport->tls != NULL
-                                            ? gnutls_record_send(transport->tls, data, len)
-                                            : send(transport->fd, data, len, MSG_NOSIGNAL));
+    if (transport->tls != NULL) {
+        return convert_io_result(transport, gnutls_record_send(transport->tls, data, len));
+    }
+    return convert_io_result(transport, send(transport->fd, data, len, MSG_NOSIGNAL));
 }
 
 ssize_t gb_transport_receive(struct gb_transport *transport, void *to, size_t capacity)

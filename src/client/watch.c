@@ -372,9 +372,10 @@ static void report_prefix_event(void *arg, const struct goblin_client_event *eve
 static void on_prefix_response(struct gb_client_call *call, const void *message)
 {
     struct goblin_client_watch *watch = (struct goblin_client_watch *)call;
-    int rc = is_reporting(watch)
-                 ? gb_prefix_handle_response(&watch->prefix, call->attempt_id, message)
-                 : GOBLIN_OK;
+    int rc = GOBLIN_OK;
+    if (is_reporting(watch)) {
+        rc = gb_prefix_handle_response(&watch->prefix, call->attempt_id, message);
+    }
     if (rc < 0) {
         fail_watch(watch, gb_client_fail(call->client, rc));
     }
@@ -458,7 +459,10 @@ static int create_watch(struct goblin_client_watch **out, struct goblin_client *
 static int start_watch(struct goblin_client_watch **out, struct goblin_client *client,
                        struct goblin_client_watch *watch, int encode_status)
 {
-    int rc = encode_status < 0 ? encode_status : gb_retry_start(client, &watch->call);
+    int rc = encode_status;
+    if (encode_status >= 0) {
+        rc = gb_retry_start(client, &watch->call);
+    }
     if (rc < 0) {
         destroy_watch(watch);
         return gb_client_fail(client, rc);
@@ -499,7 +503,10 @@ int goblin_client_watch_prefix_sized(struct goblin_client_watch **out, struct go
         return gb_client_fail(client, rc < 0 ? rc : -EINVAL);
     }
     rc = create_watch(&watch, client, on_event, arg);
-    return watch == NULL ? rc : start_watch(out, client, watch, encode_prefix(watch, &ours));
+    if (watch == NULL) {
+        return rc;
+    }
+    return start_watch(out, client, watch, encode_prefix(watch, &ours));
 }
 
 bool goblin_client_watch_is_connected(const struct goblin_client_watch *watch)

@@ -100,11 +100,16 @@ ssize_t gb_base64_decode_lenient(void *to, const char *from, size_t len)
         /* Padding counts as a digit with the value 0. Digits after the first padded group are not
          * decoded, but still count towards the total, which must be a multiple of 4. */
         int value = from[i] == '=' ? 0 : digit_value(from[i]);
-        digits += value >= 0;
-        if (value < 0 || ended) {
+        if (value < 0) {
             continue;
         }
-        padding += from[i] == '=';
+        digits++;
+        if (ended) {
+            continue;
+        }
+        if (from[i] == '=') {
+            padding++;
+        }
         word = word << 6 | (uint32_t)value;
         if (digits % 4 == 0) {
             for (size_t at = 0; at + padding < 3; at++) {

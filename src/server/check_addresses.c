@@ -172,11 +172,12 @@ static int take_unix(struct check *check, const char *path, size_t number)
 
 static int explain_address(const char *address, int rc, struct goblin_error *error)
 {
-    return rc == 0 ? GOBLIN_OK
-                   : gb_explain_fail(error, rc, "listen at %s: %s", address,
-                                     rc == -EEXIST
-                                         ? "already in use by another of this server's listeners"
-                                         : strerror(-rc));
+    if (rc == 0) {
+        return GOBLIN_OK;
+    }
+    const char *why =
+        rc == -EEXIST ? "already in use by another of this server's listeners" : strerror(-rc);
+    return gb_explain_fail(error, rc, "listen at %s: %s", address, why);
 }
 
 /* Checks at most `limit` of the name's addresses. As at the start, the host may lack some. */
@@ -193,7 +194,10 @@ static int check_tcp(struct check *check, const char *address, int limit,
             return explain_address(address, rc, error);
         }
     }
-    return found < 0 ? found : explain_address(address, check->count > before ? 0 : rc, error);
+    if (found < 0) {
+        return found;
+    }
+    return explain_address(address, check->count > before ? 0 : rc, error);
 }
 
 int gb_server_check_addresses(const struct gb_server_options *options, const char *peer,
@@ -204,13 +208,19 @@ int gb_server_check_addresses(const struct gb_server_options *options, const cha
     for (size_t i = 0; rc >= 0 && i < options->listen_count; i++) {
         const char *address = options->listen[i].address;
         const char *path = gb_listen_unix_path(address);
-        rc = path != NULL ? explain_address(address, take_unix(&check, path, i), error)
-                          : check_tcp(&check, address, GB_LISTEN_PLACES_MAX, error);
+        if (path != NULL) {
+            rc = explain_address(address, take_unix(&check, path, i), error);
+        } else {
+            rc = check_tcp(&check, address, GB_LISTEN_PLACES_MAX, error);
+        }
         if (rc >= 0 && check.count > GB_LOOP_LISTENERS_MAX) {
             rc = gb_explain_fail(error, -EINVAL,
                                  "%s: a server can listen on at most %u resolved addresses",
                                  address, GB_LOOP_LISTENERS_MAX);
         }
     }
-    return rc < 0 || peer == NULL ? rc : check_tcp(&check, peer, 1, error);
+    if (rc < 0 || peer == NULL) {
+        return rc;
+    }
+    return check_tcp(&check, peer, 1, error);
 }

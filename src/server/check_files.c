@@ -36,8 +36,10 @@ void gb_server_find_ancestor(char out[PATH_MAX], const char *path)
 int gb_server_check_dir(const char *path)
 {
     struct stat status;
-    return stat(path, &status) == 0 && !S_ISDIR(status.st_mode) ? -ENOTDIR
-                                                                : check_access(path, W_OK | X_OK);
+    if (stat(path, &status) == 0 && !S_ISDIR(status.st_mode)) {
+        return -ENOTDIR;
+    }
+    return check_access(path, W_OK | X_OK);
 }
 
 bool gb_server_is_same_path(const char *a, const char *b)
@@ -75,7 +77,10 @@ static int check_log(const char *path)
         if (S_ISDIR(status.st_mode)) {
             return -EISDIR;
         }
-        return S_ISSOCK(status.st_mode) ? -ENXIO : check_access(path, W_OK);
+        if (S_ISSOCK(status.st_mode)) {
+            return -ENXIO;
+        }
+        return check_access(path, W_OK);
     }
     if (errno != ENOENT) {
         return -errno;
@@ -155,7 +160,10 @@ static int check_outside_new_store(const char *path, const struct goblin_options
 
 static int explain_file(const char *path, int rc, struct goblin_error *error)
 {
-    return rc < 0 ? gb_explain_fail(error, rc, "%s: %s", path, strerror(-rc)) : GOBLIN_OK;
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "%s: %s", path, strerror(-rc));
+    }
+    return GOBLIN_OK;
 }
 
 int gb_server_check_files(const struct gb_server_options *options, struct goblin_error *error)
@@ -179,7 +187,9 @@ int gb_server_check_files(const struct gb_server_options *options, struct goblin
     /* With max_downtime_ms, the store is opened before the listeners. */
     for (size_t i = 0; rc >= 0 && store->max_downtime_ms == 0 && i < options->listen_count; i++) {
         const char *path = gb_listen_unix_path(options->listen[i].address);
-        rc = path != NULL ? check_outside_new_store(path, store, error) : rc;
+        if (path != NULL) {
+            rc = check_outside_new_store(path, store, error);
+        }
     }
     return rc < 0 ? rc : GOBLIN_OK;
 }

@@ -12,9 +12,10 @@ static unsigned describe_listeners(struct gb_listener out[GB_LOOP_LISTENERS_MAX]
         const struct gb_server_listen *listen = &options->listen[i];
         struct sockaddr_storage places[GB_LISTEN_PLACES_MAX];
         struct goblin_error ignored; /* gb_server_check_addresses reports it */
-        const int found = gb_listen_unix_path(listen->address) == NULL
-                              ? gb_listen_resolve(places, listen->address, &ignored)
-                              : 0;
+        int found = 0;
+        if (gb_listen_unix_path(listen->address) == NULL) {
+            found = gb_listen_resolve(places, listen->address, &ignored);
+        }
         for (int place = 0; place < found && count < GB_LOOP_LISTENERS_MAX; place++) {
             const int rc = gb_listen_probe(&places[place]);
             if (rc != -EAFNOSUPPORT && rc != -EADDRNOTAVAIL) {
@@ -40,9 +41,9 @@ int gb_server_check_protocols(const struct gb_server_options *options, struct go
     int rc = GOBLIN_OK;
     for (size_t i = 0; rc >= 0 && i < options->listen_count; i++) {
         const struct gb_server_listen *listen = &options->listen[i];
-        rc = listen->protocol->check != NULL
-                 ? listen->protocol->check(listen->options, &context, true, error)
-                 : GOBLIN_OK;
+        if (listen->protocol->check != NULL) {
+            rc = listen->protocol->check(listen->options, &context, true, error);
+        }
         /* Counting the objects takes an open of the store, so it comes last. */
         if (rc < 0 && gb_server_store_is_empty(&options->store)) {
             rc = listen->protocol->check(listen->options, &context, false, error);

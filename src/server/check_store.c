@@ -72,7 +72,10 @@ static void copy_superblock(const char *from_dir, const char *to_dir)
     if (from < 0) {
         return;
     }
-    int to = mkdir(to_dir, 0700) == 0 ? open_superblock(to_dir, O_WRONLY | O_CREAT) : -1;
+    int to = -1;
+    if (mkdir(to_dir, 0700) == 0) {
+        to = open_superblock(to_dir, O_WRONLY | O_CREAT);
+    }
     if (to >= 0) {
         (void)sendfile(to, from, NULL, GB_MIB);
         (void)close(to);
@@ -112,8 +115,12 @@ static int open_model(const struct goblin_options *store, bool copies, struct go
     }
     struct goblin_options model = *store;
     model.dirs = (const char *const *)dirs;
-    int rc = count == store->dir_count ? try_open(model, copies, error)
-                                       : gb_explain_fail(error, -ENOMEM, "no memory");
+    int rc;
+    if (count == store->dir_count) {
+        rc = try_open(model, copies, error);
+    } else {
+        rc = gb_explain_fail(error, -ENOMEM, "no memory");
+    }
     while (count > 0) {
         free(dirs[--count]);
     }
@@ -145,8 +152,10 @@ static int check_files_in(const char *path, struct goblin_error *error)
     DIR *dir = opendir(path);
     if (dir == NULL) {
         int rc = -errno;
-        return rc == -ENOENT ? GOBLIN_OK
-                             : gb_explain_fail(error, rc, "%s: %s", path, strerror(-rc));
+        if (rc == -ENOENT) {
+            return GOBLIN_OK;
+        }
+        return gb_explain_fail(error, rc, "%s: %s", path, strerror(-rc));
     }
     int rc = GOBLIN_OK;
     for (const struct dirent *file = readdir(dir); rc >= 0 && file != NULL; file = readdir(dir)) {
@@ -173,8 +182,10 @@ static int check_drive(const struct goblin_options *store, size_t drive, struct 
     }
     gb_server_find_ancestor(path, dir);
     int rc = gb_server_check_dir(path);
-    return rc < 0 ? gb_explain_fail(error, rc, "%s: %s", dir, strerror(-rc))
-                  : check_files_in(dir, error);
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "%s: %s", dir, strerror(-rc));
+    }
+    return check_files_in(dir, error);
 }
 
 /* Checks that the volumes have the minimum space for a new store: a segment for each lane,
@@ -333,7 +344,9 @@ static int check_opening(const struct gb_server_options *options, int state,
     int rc = GOBLIN_OK;
     if (state == GOBLIN_EXISTS) {
         rc = try_open(store, true, error);
-        rc = rc == -EBUSY ? try_model(&store, true, error) : rc;
+        if (rc == -EBUSY) {
+            rc = try_model(&store, true, error);
+        }
     } else if (store.size_bytes != 0) {
         rc = try_model(&store, false, error);
     }
@@ -356,13 +369,20 @@ int gb_server_check_store(const struct gb_server_options *options, struct goblin
         gb_server_explain_missing_store(options, error);
     }
     bool creates = state == -ENOENT && store->create;
-    int rc = creates ? check_space(store, error) : state;
+    int rc = state;
+    if (creates) {
+        rc = check_space(store, error);
+    }
     /* A cache that stays as it is may run without some of its drives. */
     bool needs_all = state != GOBLIN_EXISTS || needs_all_drives(store);
     size_t unusable = 0;
     for (size_t i = 0; rc >= 0 && i < store->dir_count; i++) {
         int drive_rc = check_drive(store, i, error);
-        if (drive_rc < 0 && (needs_all || ++unusable == store->dir_count)) {
+        if (drive_rc >= 0) {
+            continue;
+        }
+        unusable++;
+        if (needs_all || unusable == store->dir_count) {
             rc = drive_rc;
         }
     }

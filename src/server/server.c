@@ -253,9 +253,10 @@ static int start_protocols(struct gb_server *server, struct gb_loop *loop,
             continue;
         }
         void *state = NULL;
-        int rc = listener->protocol->start == NULL
-                     ? GOBLIN_OK
-                     : listener->protocol->start(loop, listener->options, &state, error);
+        int rc = GOBLIN_OK;
+        if (listener->protocol->start != NULL) {
+            rc = listener->protocol->start(loop, listener->options, &state, error);
+        }
         if (rc < 0) {
             return rc;
         }

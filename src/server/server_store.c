@@ -218,7 +218,10 @@ int gb_server_open_store(struct gb_server *server, struct goblin_error *error)
     }
     gb_store_options_complete(&options, (uint32_t)server->options.origin.page_bytes);
     int existed = adapt_store(server, &options, error);
-    int rc = existed < 0 ? existed : goblin_open(&server->store, &options, error);
+    int rc = existed;
+    if (existed >= 0) {
+        rc = goblin_open(&server->store, &options, error);
+    }
     gb_mapping_trim_heaps(); /* the allocator would keep what a resize or a recovery has freed */
     if (rc < 0) {
         gb_memory_advice_explain(&server->advice, rc, error);

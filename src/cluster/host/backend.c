@@ -234,12 +234,13 @@ static void drain(struct gb_backend *backend)
 /* Returns whether another voter is ready, and so could take over as leader. */
 static bool has_successor(const struct gb_kv_status *status)
 {
-    bool found = false;
     for (unsigned i = 0; i < status->members.count; i++) {
         const struct gb_kv_member *member = &status->members.list[i];
-        found |= member->voter && member->id != status->id && status->member_ready[i];
+        if (member->voter && member->id != status->id && status->member_ready[i]) {
+            return true;
+        }
     }
-    return found;
+    return false;
 }
 
 /* Stops the node. After `drain`, a leader first keeps running until it has stepped down, so that

@@ -94,17 +94,30 @@ static bool apply_leader_results(struct gb_loop *loop, struct gb_edit *edit,
     return stored || !wants_store;
 }
 
+/* Returns how many operations carry out `rule`: the edit, and a put if it creates a missing key. */
+static unsigned op_count_of(const struct gb_edit_rule *rule)
+{
+    return rule->creates ? 2 : 1;
+}
+
 /* Finishes the edit with the leader's response, or falls back to editing locally if the leader does
  * not support the edit or declined it. */
 int gb_backend_finish_edit(struct gb_loop *loop, struct gb_edit *edit,
                            const struct gb_kv_response *response)
 {
     bool has_all_results =
-        response->status == GOBLIN_OK && response->result_count == 1u + edit->rule->creates;
+        response->status == GOBLIN_OK && response->result_count == op_count_of(edit->rule);
     edit->result = response->status < 0 ? response->status : GB_KV_EUNKNOWN;
-    bool finished =
-        has_all_results ? apply_leader_results(loop, edit, response) : response->status != -ENOTSUP;
-    return finished ? edit->result : edit_locally(loop, edit);
+    bool finished;
+    if (has_all_results) {
+        finished = apply_leader_results(loop, edit, response);
+    } else {
+        finished = response->status != -ENOTSUP;
+    }
+    if (finished) {
+        return edit->result;
+    }
+    return edit_locally(loop, edit);
 }
 
 static void on_leader_response(struct gb_transaction *transaction,
@@ -146,7 +159,7 @@ size_t gb_backend_describe_edit(const struct gb_loop *loop, const struct gb_edit
         .ttl_ms = gb_backend_ttl_of(loop, rule->created_expires_ms),
         .flags = rule->created_flags,
     };
-    return 1u + rule->creates;
+    return op_count_of(rule);
 }
 
 /* Sends the edit's rule to the leader. Returns GB_PENDING or an error. */
@@ -174,6 +187,13 @@ int gb_backend_cluster_edit(struct gb_backend *backend, struct gb_loop *loop, st
 {
     (void)backend;
     /* An edit without a rule runs locally, like an edit that is too large for a request. */
-    edit->result = edit->rule != NULL ? edit_at_leader(loop, edit) : GOBLIN_ETOOBIG;
-    return edit->result == GOBLIN_ETOOBIG ? edit_locally(loop, edit) : edit->result;
+    if (edit->rule != NULL) {
+        edit->result = edit_at_leader(loop, edit);
+    } else {
+        edit->result = GOBLIN_ETOOBIG;
+    }
+    if (edit->result == GOBLIN_ETOOBIG) {
+        return edit_locally(loop, edit);
+    }
+    return edit->result;
 }

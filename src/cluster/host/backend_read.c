@@ -186,8 +186,12 @@ int gb_backend_cluster_read_pinned(struct gb_backend *backend, struct gb_loop *l
     request->on_chunk = filter_chunk;
     request->on_done = filter_done;
     request->arg = filter;
-    int rc = pin != NULL ? goblin_submit_pinned(loop->reader, request, pin)
-                         : goblin_submit(loop->reader, request);
+    int rc;
+    if (pin != NULL) {
+        rc = goblin_submit_pinned(loop->reader, request, pin);
+    } else {
+        rc = goblin_submit(loop->reader, request);
+    }
     if (rc < 0) {
         remove_filter(filter);
     }

@@ -55,7 +55,11 @@ static void complete_operation(struct gb_stream *stream)
         stream->spool = NULL;
     }
     stream->state = SPOOL_IDLE;
-    (stream->aborted ? stream->gone : stream->done)(stream);
+    if (stream->aborted) {
+        stream->gone(stream);
+    } else {
+        stream->done(stream);
+    }
 }
 
 static void on_completion_posted(struct gb_post *post)
@@ -151,7 +155,10 @@ void gb_backend_spool_write(struct gb_backend *backend, struct gb_stream *stream
         return;
     }
     /* Append to the file, beginning with any bytes that were spooled in memory. */
-    int rc = spool->file != NULL ? GOBLIN_OK : gb_spool_file_create(&spool->file, stream->loop);
+    int rc = GOBLIN_OK;
+    if (spool->file == NULL) {
+        rc = gb_spool_file_create(&spool->file, stream->loop);
+    }
     if (rc < 0) {
         complete_later(stream, rc, SPOOL_PENDING);
         return;
@@ -192,9 +199,11 @@ void gb_backend_spool_commit(struct gb_backend *backend, struct gb_stream *strea
     cluster->call_bytes -= spool->bytes.len;
     int rc = GOBLIN_ESIZE;
     if (stream->size == GOBLIN_SIZE_UNKNOWN || stream->size == spool->len) {
-        rc = spool->file != NULL
-                 ? gb_backend_upload(stream->loop, &spool->change, spool->file, spool->len)
-                 : gb_backend_cluster_change(backend, stream->loop, &spool->change);
+        if (spool->file != NULL) {
+            rc = gb_backend_upload(stream->loop, &spool->change, spool->file, spool->len);
+        } else {
+            rc = gb_backend_cluster_change(backend, stream->loop, &spool->change);
+        }
     }
     gb_codec_free(&spool->bytes);
     stream->state = SPOOL_ENDING;

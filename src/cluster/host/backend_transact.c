@@ -180,7 +180,9 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
         get->bytes.len = 0;
         gb_codec_put_raw(&get->bytes, chunk->meta);
     }
-    get->result.from_disk |= !chunk->resident;
+    if (!chunk->resident) {
+        get->result.from_disk = true;
+    }
     gb_codec_put_raw(&get->bytes, (struct goblin_slice){chunk->data, chunk->len});
     return GOBLIN_CHUNK_DONE;
 }
@@ -333,8 +335,11 @@ int gb_backend_transact(struct gb_loop *loop, struct gb_transaction *transaction
     /* The first page of a watch creates its watcher, and later pages reuse that watcher. */
     if (rc == 0 && transaction->watch != NULL) {
         struct gb_watch *watch = transaction->watch;
-        local_call->watcher =
-            watch->internal != NULL ? watch->internal : gb_watch_create(loop, watch, request);
+        if (watch->internal != NULL) {
+            local_call->watcher = watch->internal;
+        } else {
+            local_call->watcher = gb_watch_create(loop, watch, request);
+        }
         rc = local_call->watcher == NULL ? -ENOMEM : 0;
     }
     if (rc == 0) {

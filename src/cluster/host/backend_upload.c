@@ -55,13 +55,20 @@ static int create_call(struct upload *upload)
     const struct gb_kv_op op = gb_backend_op_of(upload->loop, upload->change);
     const struct gb_kv_request request = gb_backend_request_of(upload->change, &op);
     int rc = gb_kv_check(&request);
-    upload->local_call = rc >= 0 ? gb_local_call_create(upload->loop, on_response, upload) : NULL;
+    if (rc >= 0) {
+        upload->local_call = gb_local_call_create(upload->loop, on_response, upload);
+    } else {
+        upload->local_call = NULL;
+    }
     if (upload->local_call == NULL) {
         return rc < 0 ? rc : -ENOMEM;
     }
     struct gb_call *call = &upload->local_call->call;
-    rc = upload->part.upload != 0 ? gb_call_init_part(call, &upload->part, &request)
-                                  : gb_call_init(call, &request);
+    if (upload->part.upload != 0) {
+        rc = gb_call_init_part(call, &upload->part, &request);
+    } else {
+        rc = gb_call_init(call, &request);
+    }
     if (rc < 0) {
         gb_local_call_destroy(upload->local_call);
     }
@@ -98,7 +105,9 @@ static void on_bytes_read(void *arg, int result, struct gb_outbuf *bytes)
     if (result != GB_PENDING) {
         gb_local_call_destroy(upload->local_call);
         upload->awaited_bytes = gb_max(upload->awaited_bytes, upload->len + CALL_BYTES);
-        result = result == -EBUSY ? wait_for_budget(upload) : result;
+        if (result == -EBUSY) {
+            result = wait_for_budget(upload);
+        }
     }
     if (result != GB_PENDING) {
         finish_upload(upload, result);
@@ -213,9 +222,12 @@ int gb_backend_upload(struct gb_loop *loop, struct gb_change *change, struct gb_
                               .file = file,
                               .part = {.size = size},
                               .deadline_ms = gb_node_host_now_ms() + RESTART_TIMEOUT_MS};
-    int rc = size <= gb_backend_single_put_max(change->key, change->options.meta)
-                 ? read_next_part(upload, size)
-                 : begin_parts(upload);
+    int rc;
+    if (size <= gb_backend_single_put_max(change->key, change->options.meta)) {
+        rc = read_next_part(upload, size);
+    } else {
+        rc = begin_parts(upload);
+    }
     if (rc != GB_PENDING) {
         free(upload);
     }

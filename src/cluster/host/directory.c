@@ -54,7 +54,10 @@ void gb_directory_set_owner(const char *path, int fd)
 /* Creates a directory durably, with the owner of its parent. Returns 0 or a negative errno. */
 static int make_directory(int at_fd, const char *name)
 {
-    int fd = mkdirat(at_fd, name, DIR_MODE) == 0 ? openat(at_fd, name, DIR_FLAGS | O_NOFOLLOW) : -1;
+    int fd = -1;
+    if (mkdirat(at_fd, name, DIR_MODE) == 0) {
+        fd = openat(at_fd, name, DIR_FLAGS | O_NOFOLLOW);
+    }
     if (fd < 0) {
         return -errno;
     }
@@ -76,7 +79,10 @@ int gb_directory_ensure_data(const char *path, struct goblin_error *error)
     if (rc == -EEXIST) {
         return GOBLIN_EXISTS;
     }
-    return rc < 0 ? fail_with_path(error, rc, data) : GOBLIN_OK;
+    if (rc < 0) {
+        return fail_with_path(error, rc, data);
+    }
+    return GOBLIN_OK;
 }
 
 /* ---- removing ------------------------------------------------------------------------------ */
@@ -86,11 +92,12 @@ static bool is_store_file(const char *name)
 {
     static const char *const names[] = {"GOBLIN",  "STATE",  "PENDING",    "BLOCKS",
                                         "BATCHES", "CLEARS", "CHECKPOINT", "CHECKPOINT.new"};
-    bool known = strspn(name, "0123456789") == 8 && strcmp(name + 8, ".seg") == 0;
     for (size_t i = 0; i < GB_ARRAY_LEN(names); i++) {
-        known |= strcmp(name, names[i]) == 0;
+        if (strcmp(name, names[i]) == 0) {
+            return true;
+        }
     }
-    return known;
+    return strspn(name, "0123456789") == 8 && strcmp(name + 8, ".seg") == 0;
 }
 
 /* Removes the store directory `name`. Deletes only a store's own files; if any other file is there,
@@ -148,17 +155,20 @@ static int check_vacant(int dir_fd, const char *path, struct goblin_error *error
             error, -EEXIST,
             "%s holds other data, or a node that has lost its journal: " GB_LAYOUT_NEW_ID, path);
     }
-    return has_file(dir_fd, GB_LAYOUT_DATA)
-               ? gb_explain_fail(error, -EEXIST, "%s holds other data: use an empty directory",
-                                 path)
-               : GOBLIN_OK;
+    if (has_file(dir_fd, GB_LAYOUT_DATA)) {
+        return gb_explain_fail(error, -EEXIST, "%s holds other data: use an empty directory", path);
+    }
+    return GOBLIN_OK;
 }
 
 int gb_directory_check_vacant(const char *path, struct goblin_error *error)
 {
     int fd = open(path, DIR_FLAGS);
     if (fd < 0) {
-        return errno == ENOENT ? GOBLIN_OK : fail_with_path(error, -errno, path);
+        if (errno == ENOENT) {
+            return GOBLIN_OK;
+        }
+        return fail_with_path(error, -errno, path);
     }
     int rc = check_vacant(fd, path, error);
     (void)close(fd);
@@ -169,9 +179,10 @@ int gb_directory_check_no_store(const char *path, struct goblin_error *error)
 {
     char superblock[PATH_MAX];
     (void)snprintf(superblock, sizeof(superblock), "%s/GOBLIN", path);
-    return has_file(AT_FDCWD, superblock)
-               ? gb_explain_fail(error, -ENOTEMPTY, "%s holds a store, not a cluster node", path)
-               : GOBLIN_OK;
+    if (has_file(AT_FDCWD, superblock)) {
+        return gb_explain_fail(error, -ENOTEMPTY, "%s holds a store, not a cluster node", path);
+    }
+    return GOBLIN_OK;
 }
 
 /* Locks the directory, retrying for about two seconds. Returns -EBUSY if it stays locked. */
@@ -212,7 +223,10 @@ static int create_marker_and_dirs(int dir_fd)
     copy_owner(dir_fd, ".", fd);
     (void)close(fd);
     (void)unlinkat(dir_fd, GB_LAYOUT_AWAIT_ALL, 0); /* an earlier node may have left it */
-    int rc = fsync(dir_fd) == 0 ? make_directory(dir_fd, GB_LAYOUT_DATA) : -errno;
+    int rc = -errno;
+    if (fsync(dir_fd) == 0) {
+        rc = make_directory(dir_fd, GB_LAYOUT_DATA);
+    }
     return rc < 0 ? rc : make_directory(dir_fd, GB_LAYOUT_JOURNAL);
 }
 
@@ -252,7 +266,12 @@ int gb_directory_commit(struct gb_directory *directory, const struct gb_layout_p
 {
     int dir_fd = directory->fd;
     int fd = openat(dir_fd, UNFINISHED, O_WRONLY | O_NOFOLLOW | O_CLOEXEC);
-    int rc = fd < 0 ? -errno : gb_layout_write(plan, fd);
+    int rc;
+    if (fd < 0) {
+        rc = -errno;
+    } else {
+        rc = gb_layout_write(plan, fd);
+    }
     if (fd >= 0) {
         (void)close(fd);
     }

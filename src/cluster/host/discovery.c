@@ -59,7 +59,9 @@ static bool knows_id(const struct gb_greeting *greeting, uint64_t id)
 {
     bool used = greeting->phase != GB_PHASE_BLANK && greeting->sender.id == id;
     for (unsigned i = 0; i < greeting->used_count; i++) {
-        used |= greeting->used_ids[i] == id;
+        if (greeting->used_ids[i] == id) {
+            used = true;
+        }
     }
     return used;
 }
@@ -100,13 +102,14 @@ static bool is_member(const struct discovery *discovery, const struct host *host
 /* Returns whether a host of the cluster `cluster_id` knows an earlier node with this host's id. */
 static bool is_id_used(const struct discovery *discovery, uint64_t cluster_id)
 {
-    bool used = false;
     for (const struct host *host = discovery->hosts; host < discovery->hosts + discovery->count;
          host++) {
-        used |= host->state == HOST_RESPONDED && host->greeting.cluster_id == cluster_id &&
-                knows_id(&host->greeting, discovery->own.sender.id);
+        if (host->state == HOST_RESPONDED && host->greeting.cluster_id == cluster_id &&
+            knows_id(&host->greeting, discovery->own.sender.id)) {
+            return true;
+        }
     }
-    return used;
+    return false;
 }
 
 /* Sets *running to the id of the cluster that the hosts are members of, or to 0 if none is a
@@ -289,5 +292,8 @@ int gb_cluster_discover(struct gb_cluster_init_options *options,
     rc = poll_until_decided(&discovery, peers, LISTEN_ELECTIONS * (int64_t)settings.election_ms,
                             options, report);
     gb_peers_destroy(peers);
-    return rc < 0 ? gb_explain_fail(error, rc, "interrupted") : GOBLIN_OK;
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "interrupted");
+    }
+    return GOBLIN_OK;
 }

@@ -111,7 +111,10 @@ static int await_all(struct gb_founding *founding)
     GB_DEV_ASSERT(founding->rule != GB_FOUNDING_DONE);
     bool recorded = founding->rule == GB_FOUNDING_AWAIT_ALL;
     founding->rule = GB_FOUNDING_AWAIT_ALL;
-    return recorded ? 0 : gb_founding_require_all(founding->dir);
+    if (recorded) {
+        return 0;
+    }
+    return gb_founding_require_all(founding->dir);
 }
 
 int gb_founding_on_dial_result(struct gb_founding *founding, uint64_t id,
@@ -150,7 +153,9 @@ static bool reports_removal(const struct gb_message *roster, uint64_t id)
     struct gb_inbuf in = gb_codec_reader(roster->body);
     struct gb_roster_entry entry;
     while (gb_roster_next_entry(&in, &entry)) {
-        removed |= entry.id == id && entry.removed_index > 0;
+        if (entry.id == id && entry.removed_index > 0) {
+            removed = true;
+        }
     }
     return removed;
 }
@@ -165,7 +170,10 @@ int gb_founding_on_message(struct gb_founding *founding, const struct gb_sender 
     }
     bool removed = reports_removal(&message, founding->id);
     peer->reply = removed ? GB_FOUNDING_REMOVED : GB_FOUNDING_SAME_CLUSTER;
-    return removed ? await_all(founding) : 0;
+    if (removed) {
+        return await_all(founding);
+    }
+    return 0;
 }
 
 bool gb_founding_admits(const struct gb_founding *founding, struct goblin_slice bytes)

@@ -53,8 +53,12 @@ static void fail_call(struct gb_local_call *local_call, int status)
 {
     struct gb_cluster *cluster = local_call->cluster;
     (void)pthread_mutex_lock(&cluster->lock);
-    cluster->refusals.unavailable += status == GB_KV_EUNAVAILABLE;
-    cluster->refusals.unknown += status == GB_KV_EUNKNOWN;
+    if (status == GB_KV_EUNAVAILABLE) {
+        cluster->refusals.unavailable++;
+    }
+    if (status == GB_KV_EUNKNOWN) {
+        cluster->refusals.unknown++;
+    }
     (void)pthread_mutex_unlock(&cluster->lock);
     gb_call_set_status(&local_call->call, status);
     local_call->done(local_call);
@@ -149,7 +153,9 @@ int gb_local_call_send(struct gb_local_call *local_call)
         atomic_store_explicit(&local_call->state, GB_LOCAL_CALL_QUEUED, memory_order_relaxed);
         TAILQ_INSERT_TAIL(&cluster->local_calls, local_call, queue);
     }
-    cluster->refusals.overload += !reserved;
+    if (!reserved) {
+        cluster->refusals.overload++;
+    }
     (void)pthread_mutex_unlock(&cluster->lock);
     if (wakes) {
         gb_node_host_wake(cluster);

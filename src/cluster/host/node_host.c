@@ -298,8 +298,12 @@ static void publish_status(struct gb_cluster *cluster)
     cluster->status.wait = gb_founding_wait_reason(&cluster->founding);
     cluster->status.peer_certificate_expiry_seconds = expiry.own_s;
     cluster->status.peer_ca_certificate_expiry_seconds = expiry.authority_s;
-    cluster->lacks_keys &= !cluster->status.ready;
-    cluster->status.complete &= !cluster->lacks_keys;
+    if (cluster->status.ready) {
+        cluster->lacks_keys = false;
+    }
+    if (cluster->lacks_keys) {
+        cluster->status.complete = false;
+    }
     (void)pthread_mutex_unlock(&cluster->lock);
     const struct gb_summary summary = summary_of(cluster);
     gb_summary_write(&cluster->summary, &summary, cluster->options.dir);
@@ -364,7 +368,9 @@ static void *run_node(void *arg)
         deliver_events(cluster, last);
         more = gb_node_tick(cluster->node);
         gb_watch_flush(cluster);
-        more |= gb_peers_flush(cluster->peers);
+        if (gb_peers_flush(cluster->peers)) {
+            more = true;
+        }
         /* Publish at most once per millisecond. While the status is stale, the next poll waits for
          * at most a millisecond. */
         stale = now_ms == published_ms;
@@ -500,9 +506,12 @@ int gb_node_host_start(struct gb_cluster *cluster, struct goblin_error *error)
     static const char *const names[] = {"goblin-journal", "goblin-floor"};
     GB_DEV_ASSERT(!cluster->running && cluster->node == NULL);
     cluster->wake_fd = eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
-    int rc = cluster->wake_fd < 0
-                 ? -errno
-                 : gb_summary_open_journal(&cluster->journal, &cluster->plan.journal, error);
+    int rc;
+    if (cluster->wake_fd < 0) {
+        rc = -errno;
+    } else {
+        rc = gb_summary_open_journal(&cluster->journal, &cluster->plan.journal, error);
+    }
     cluster->summary.quota.keys = UINT64_MAX; /* forces the first write of the summary file */
     cluster->lacks_keys = rc >= 0 && gb_summary_lacks_keys(cluster->journal, cluster->data);
     for (unsigned store = GB_NODE_JOURNAL; rc >= 0 && store <= GB_NODE_DATA; store++) {

@@ -194,13 +194,14 @@ static void warn_misplaced(const struct gb_cluster *cluster, struct gb_placement
 static bool is_loopback_only(const struct gb_placement *placement,
                              const struct gb_placement_listener *listener)
 {
-    bool only = true;
     for (unsigned i = 0; i < placement->grpc_count; i++) {
         const struct sockaddr_storage *other = &placement->grpc_listeners[i].address;
-        only &= endpoint_of(other).port != endpoint_of(&listener->address).port ||
-                gb_lookup_is_loopback((const void *)other);
+        if (endpoint_of(other).port == endpoint_of(&listener->address).port &&
+            !gb_lookup_is_loopback((const void *)other)) {
+            return false;
+        }
     }
-    return only;
+    return true;
 }
 
 /* Returns the best result that any gRPC listener achieves for the resolved address. */
@@ -239,7 +240,9 @@ static bool needs_grpc_address(const struct gb_cluster *cluster)
 {
     bool any_recorded = false;
     for (unsigned i = 0; i < cluster->members.count; i++) {
-        any_recorded |= cluster->members.list[i].grpc[0] != '\0';
+        if (cluster->members.list[i].grpc[0] != '\0') {
+            any_recorded = true;
+        }
     }
     return any_recorded && cluster->placement.has_server && cluster->placement.grpc_count > 0;
 }

@@ -151,9 +151,11 @@ static int open_journal(struct resize *resize, bool read_only, struct goblin **s
     options.read_only = read_only;
     options.preallocate = false;
     int rc = gb_summary_open_journal(store, &options, error);
-    return rc == -EBUSY ? gb_explain_fail(error, rc, "%s is in use: stop its node first",
-                                          resize->directory.path)
-                        : rc;
+    if (rc == -EBUSY) {
+        return gb_explain_fail(error, rc, "%s is in use: stop its node first",
+                               resize->directory.path);
+    }
+    return rc;
 }
 
 /* Reads the cluster's quota from the journal. Opens the journal read-only, unless its store is
@@ -170,13 +172,16 @@ static int read_quota(struct resize *resize, struct goblin_error *error)
     struct gb_summary summary = {.id = 0};
     /* -EROFS is harmless: gb_journal_init writes only after it has checked everything. */
     rc = gb_journal_init(&journal, store, 0);
-    rc = rc < 0 && rc != -EROFS ? rc : gb_summary_from_journal(&summary, &journal);
+    if (rc >= 0 || rc == -EROFS) {
+        rc = gb_summary_from_journal(&summary, &journal);
+    }
     resize->quota = summary.quota;
     gb_journal_fini(&journal);
     (void)goblin_close(store);
-    return rc < 0
-               ? gb_explain_fail(error, rc, "%s: %s", resize->from.journal_dir, goblin_strerror(rc))
-               : GOBLIN_OK;
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "%s: %s", resize->from.journal_dir, goblin_strerror(rc));
+    }
+    return GOBLIN_OK;
 }
 
 static enum work find_work(const struct resize *resize)
@@ -233,7 +238,10 @@ static int plan_resize(struct resize *resize, const struct gb_cluster_resizing *
     }
     rc = check_quota(resize, error);
     if (rc < 0) {
-        return gb_founding_requires_all(resizing->dir) ? suggest_new_cluster(rc, error) : rc;
+        if (gb_founding_requires_all(resizing->dir)) {
+            return suggest_new_cluster(rc, error);
+        }
+        return rc;
     }
     /* Give the data store enough memory for an index of the quota's keys. The layout's default may
      * be too small if the node's memory is unknown. */
@@ -242,7 +250,10 @@ static int plan_resize(struct resize *resize, const struct gb_cluster_resizing *
         gb_max(1, (resize->quota.keys + to->capacity.keys - 1) / to->capacity.keys);
     resize->from.data.memory_bytes = to->data.memory_bytes;
     resize->work = find_work(resize);
-    return resize->work == WORK_STORES ? check_space(resize, error) : GOBLIN_OK;
+    if (resize->work == WORK_STORES) {
+        return check_space(resize, error);
+    }
+    return GOBLIN_OK;
 }
 
 /* ---- resizing ------------------------------------------------------------------------------- */
@@ -269,9 +280,10 @@ static int trim_journal(struct resize *resize, struct goblin_error *error)
     gb_journal_fini(&journal);
     int closed = goblin_close(store);
     rc = rc < 0 ? rc : closed;
-    return rc < 0
-               ? gb_explain_fail(error, rc, "%s: %s", resize->from.journal_dir, goblin_strerror(rc))
-               : GOBLIN_OK;
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "%s: %s", resize->from.journal_dir, goblin_strerror(rc));
+    }
+    return GOBLIN_OK;
 }
 
 /* Resizes the journal and then the data store to the sizes in `plan`, and counts damaged
@@ -317,9 +329,11 @@ static int write_marker(const struct resize *resize, struct goblin_error *error)
     if (fd >= 0) {
         (void)close(fd);
     }
-    return rc < 0 ? gb_explain_fail(error, rc, "%s/" GB_LAYOUT_RESIZING ": %s",
-                                    resize->directory.path, strerror(-rc))
-                  : GOBLIN_OK;
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "%s/" GB_LAYOUT_RESIZING ": %s", resize->directory.path,
+                               strerror(-rc));
+    }
+    return GOBLIN_OK;
 }
 
 static int restore_stores(struct resize *resize, struct goblin_error *error)
@@ -381,7 +395,9 @@ int gb_cluster_resize(struct gb_cluster_resizing *resizing, struct goblin_error 
         return rc;
     }
     rc = plan_resize(&resize, resizing, error);
-    rc = rc < 0 || resize.work == WORK_NONE ? rc : execute_resize(&resize, error);
+    if (rc >= 0 && resize.work != WORK_NONE) {
+        rc = execute_resize(&resize, error);
+    }
     (void)close(resize.directory.fd);
     if (rc >= 0) {
         const struct gb_quota offer = gb_layout_offered_quota(&resize.to);

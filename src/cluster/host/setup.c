@@ -32,7 +32,7 @@ static int compare_member_ids(const void *a, const void *b)
 {
     uint64_t x = ((const struct gb_kv_member *)a)->id;
     uint64_t y = ((const struct gb_kv_member *)b)->id;
-    return (x > y) - (x < y);
+    return gb_order_u64(x, y);
 }
 
 /* Fills in the journal head of a founding member. Every cluster starts from a snapshot at index 1,
@@ -61,7 +61,10 @@ static int init_founding_head(struct gb_journal_head *head,
     gb_effect_decode_snapshot(&in, &decoded);
     head->cluster_id = XXH3_64bits_withSeed(out.data, out.len, XXH3_64bits(name, strlen(name))) | 1;
     gb_codec_free(&out);
-    return in.failed ? gb_explain_option(error, "members need distinct ids and peer addresses") : 0;
+    if (in.failed) {
+        return gb_explain_option(error, "members need distinct ids and peer addresses");
+    }
+    return 0;
 }
 
 /* Draws a random nonzero id. Returns 0 or a negative errno. */
@@ -87,7 +90,10 @@ static ssize_t read_unless_interrupted(void *arg, char *to, size_t len)
 {
     const struct backup_source *source = arg;
     errno = EINTR;
-    return is_interrupted(source->options) ? -1 : read(source->fd, to, len);
+    if (is_interrupted(source->options)) {
+        return -1;
+    }
+    return read(source->fd, to, len);
 }
 
 /* Reads the whole backup into `data`, or only verifies it if `data` is NULL. `last` receives the
@@ -106,8 +112,12 @@ static int read_backup(const struct gb_cluster_init_options *options, struct gb_
     }
     FILE *file =
         fopencookie(&source, "r", (cookie_io_functions_t){.read = read_unless_interrupted});
-    int rc = file != NULL ? gb_backup_file_read(file, path, data, last, error)
-                          : gb_explain_fail(error, -ENOMEM, "%s", goblin_strerror(-ENOMEM));
+    int rc;
+    if (file != NULL) {
+        rc = gb_backup_file_read(file, path, data, last, error);
+    } else {
+        rc = gb_explain_fail(error, -ENOMEM, "%s", goblin_strerror(-ENOMEM));
+    }
     if (file != NULL) {
         (void)fclose(file);
     }
@@ -150,8 +160,11 @@ static int load_backup(struct goblin *store, const struct gb_cluster_init_option
 {
     struct gb_data data;
     int rc = gb_data_init(&data, store);
-    rc = rc < 0 ? gb_explain_fail(error, rc, "%s", goblin_strerror(rc))
-                : read_backup(options, &data, last, error);
+    if (rc < 0) {
+        rc = gb_explain_fail(error, rc, "%s", goblin_strerror(rc));
+    } else {
+        rc = read_backup(options, &data, last, error);
+    }
     gb_data_fini(&data);
     return rc;
 }
@@ -167,7 +180,11 @@ static int create_stores(struct gb_layout_plan *plan, struct gb_journal_head *he
         return rc;
     }
     struct gb_backup_page last = {.id = 0};
-    rc = options->backup != NULL ? load_backup(store, options, &last, error) : 0;
+    if (options->backup != NULL) {
+        rc = load_backup(store, options, &last, error);
+    } else {
+        rc = 0;
+    }
     head->snapshot.state.totals = last.state.totals;
     int closed = goblin_close(store);
     if (rc == 0 && closed < 0) {
@@ -183,8 +200,10 @@ static int create_stores(struct gb_layout_plan *plan, struct gb_journal_head *he
     rc = rc < 0 ? rc : gb_bootstrap_journal(store, head, incarnation, last.clock_offset_ms);
     closed = goblin_close(store);
     rc = rc < 0 ? rc : closed;
-    return rc < 0 ? gb_explain_fail(error, rc, "%s: %s", plan->journal_dir, goblin_strerror(rc))
-                  : 0;
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "%s: %s", plan->journal_dir, goblin_strerror(rc));
+    }
+    return 0;
 }
 
 /* Creates the node's directory and stores. Removes the stores again after an error or an
@@ -201,7 +220,9 @@ static int create_node_dir(struct gb_layout_plan *plan, struct gb_journal_head *
     rc = create_stores(plan, head, options, error);
     if (rc >= 0 && options->await_all) {
         rc = gb_founding_require_all(options->dir);
-        rc = rc < 0 ? gb_explain_fail(error, rc, "%s: %s", options->dir, strerror(-rc)) : rc;
+        if (rc < 0) {
+            rc = gb_explain_fail(error, rc, "%s: %s", options->dir, strerror(-rc));
+        }
     }
     if (is_interrupted(options)) {
         rc = gb_explain_fail(error, -EINTR, "interrupted");
@@ -328,13 +349,16 @@ int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *clu
     if (rc >= 0 && (options->id == 0 || options->id > INT32_MAX)) {
         rc = gb_explain_option(error, "a node's id must be between 1 and %d", INT32_MAX);
     }
-    rc = rc < 0 || options->join != 0 ? rc
-                                      : init_founding_head(&head, options, &plan.capacity, error);
+    if (rc >= 0 && options->join == 0) {
+        rc = init_founding_head(&head, options, &plan.capacity, error);
+    }
     plan.record.name_hash = hash_name(options->name);
     rc = rc < 0 ? rc : gb_directory_check_vacant(options->dir, error);
     rc = rc < 0 || !options->if_absent ? rc : gb_directory_check_no_store(options->dir, error);
     rc = rc < 0 ? rc : check_addresses(&head.snapshot.members, error);
-    rc = rc < 0 || options->backup == NULL ? rc : adopt_backup(&head, options, error);
+    if (rc >= 0 && options->backup != NULL) {
+        rc = adopt_backup(&head, options, error);
+    }
     rc = rc < 0 ? rc : create_node_dir(&plan, &head, options, error);
     if (rc == -EEXIST && options->if_absent) {
         rc = match_existing_node(options->dir, &head, plan.record.name_hash, error);
@@ -384,7 +408,10 @@ static int recover_stores(struct goblin *journal, struct goblin *data,
             recovery->dir);
     }
     const char *why = rc == -ENODATA ? "the node has never received data" : goblin_strerror(rc);
-    return rc < 0 ? gb_explain_fail(error, rc, "%s: %s", recovery->dir, why) : GOBLIN_OK;
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "%s: %s", recovery->dir, why);
+    }
+    return GOBLIN_OK;
 }
 
 int gb_cluster_recover(struct gb_cluster_recovery *recovery, struct goblin_error *error)

@@ -27,14 +27,22 @@ static int visit_segments(const char *store_dir, int open_flags,
         return errno == ENOENT ? 0 : -errno;
     }
     int rc = 0;
-    for (const struct dirent *entry = NULL; rc == 0 && (entry = readdir(listing)) != NULL;) {
+    while (rc == 0) {
+        const struct dirent *entry = readdir(listing);
+        if (entry == NULL) {
+            break;
+        }
         const char *suffix = strrchr(entry->d_name, '.');
         if (suffix == NULL || strcmp(suffix, ".seg") != 0) {
             continue;
         }
         struct stat status;
         int fd = openat(dirfd(listing), entry->d_name, open_flags | O_NOFOLLOW | O_CLOEXEC);
-        rc = fd >= 0 && fstat(fd, &status) == 0 ? visit(fd, &status, arg) : -errno;
+        if (fd >= 0 && fstat(fd, &status) == 0) {
+            rc = visit(fd, &status, arg);
+        } else {
+            rc = -errno;
+        }
         if (fd >= 0) {
             (void)close(fd);
         }
@@ -78,7 +86,10 @@ static int measure_store(struct demand *demand, const struct goblin_options *sto
                               .free_bytes = (uint64_t)space.f_bavail * space.f_frsize,
                               .wanted_bytes = store->size_bytes};
     int rc = visit_segments(store->dirs[0], O_RDONLY, add_blocks, &demand->held_bytes);
-    return rc < 0 ? gb_explain_fail(error, rc, "%s: %s", path, strerror(-rc)) : GOBLIN_OK;
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "%s: %s", path, strerror(-rc));
+    }
+    return GOBLIN_OK;
 }
 
 static int check_demand(const struct demand *demand, const char *dir, struct goblin_error *error)
@@ -165,7 +176,10 @@ static int allocate_store(const struct goblin_options *options, struct goblin_er
         return rc;
     }
     rc = goblin_close(store);
-    return rc < 0 ? gb_explain_fail(error, rc, "%s: %s", dir, goblin_strerror(rc)) : GOBLIN_OK;
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "%s: %s", dir, goblin_strerror(rc));
+    }
+    return GOBLIN_OK;
 }
 
 int gb_space_allocate(const struct gb_layout_plan *plan, struct goblin_error *error)

@@ -120,7 +120,9 @@ static void on_job_done(struct gb_job *job)
     GB_DEV_ASSERT(state == FILE_WORKING || file->cluster->stall.overdue_jobs > 0);
     GB_DEV_ASSERT(file->cluster->call_bytes >= bytes.len);
     gb_wheel_drop(&file->loop->wheel, &file->deadline);
-    file->cluster->stall.overdue_jobs -= state != FILE_WORKING;
+    if (state != FILE_WORKING) {
+        file->cluster->stall.overdue_jobs--;
+    }
     file->cluster->call_bytes -= bytes.len;
     file->bytes = (struct gb_outbuf){.data = NULL};
     file->state = FILE_IDLE;

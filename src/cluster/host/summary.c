@@ -86,7 +86,9 @@ static uint64_t count_deletes(const struct gb_message_entry *entry)
     if (entry->type == GB_ENTRY_EFFECTS) {
         gb_effect_decode_state(&in, &state);
         while (gb_effect_next(&in, &effect)) {
-            count += effect.kind == GB_EFFECT_DELETE;
+            if (effect.kind == GB_EFFECT_DELETE) {
+                count++;
+            }
         }
     }
     return count;
@@ -170,12 +172,17 @@ int gb_summary_load(struct gb_summary *summary, const struct gb_layout_plan *pla
     options.preallocate = false;
     int rc = gb_summary_open_journal(&store, &options, error);
     if (rc < 0) {
-        return rc == -EBUSY ? read_summary(summary, dir) : rc;
+        if (rc == -EBUSY) {
+            return read_summary(summary, dir);
+        }
+        return rc;
     }
     struct gb_journal journal;
     /* -EROFS is harmless: gb_journal_init writes only after it has checked everything. */
     rc = gb_journal_init(&journal, store, 0);
-    rc = rc < 0 && rc != -EROFS ? rc : gb_summary_from_journal(summary, &journal);
+    if (rc >= 0 || rc == -EROFS) {
+        rc = gb_summary_from_journal(summary, &journal);
+    }
     gb_journal_fini(&journal);
     (void)goblin_close(store);
     if (rc < 0) {

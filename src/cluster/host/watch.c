@@ -124,9 +124,12 @@ static int add_page_locked(struct gb_watcher *watcher, const struct gb_call *cal
     struct gb_cluster *cluster = watcher->cluster;
     struct gb_call_scratch scratch = {.items = {.data = NULL}};
     struct gb_kv_response page;
-    int rc = watcher->lost
-                 ? GB_KV_EUNAVAILABLE
-                 : gb_call_decode_response(&page, gb_codec_slice(&call->response), &scratch);
+    int rc;
+    if (watcher->lost) {
+        rc = GB_KV_EUNAVAILABLE;
+    } else {
+        rc = gb_call_decode_response(&page, gb_codec_slice(&call->response), &scratch);
+    }
     if (rc == 0) {
         cluster->prefixes.expiries.max_bytes = cluster->plan.call_bytes;
         rc = gb_prefixes_add(&cluster->prefixes, &watcher->prefix, &page, cluster->view.time_ms);
@@ -141,7 +144,10 @@ void gb_watch_start(struct gb_watcher *watcher, struct gb_call *call)
     GB_ASSERT_LOCKED(&cluster->stall.lock);
     (void)pthread_mutex_lock(&cluster->watch_lock);
     watcher->posted = NULL; /* later events must follow this response */
-    int rc = watcher->prefix.owner != NULL ? add_page_locked(watcher, call) : 0;
+    int rc = 0;
+    if (watcher->prefix.owner != NULL) {
+        rc = add_page_locked(watcher, call);
+    }
     if (rc < 0) {
         gb_call_set_status(call, rc);
     }
@@ -187,7 +193,10 @@ static void deliver_loss(struct gb_post *post)
 
 static void release_change(struct gb_cluster *cluster, struct change *change)
 {
-    if (change != NULL && --change->references == 0) {
+    if (change == NULL) {
+        return;
+    }
+    if (--change->references == 0) {
         GB_DEV_ASSERT(cluster->event_bytes >= change->size);
         cluster->event_bytes -= change->size;
         free(change);
@@ -378,9 +387,11 @@ static void queue_change(struct gb_watcher *watcher, struct change *change)
     if (watcher->lost) {
         return;
     }
-    if (change != NULL && watcher->cluster->watch_entry.events++ < ENTRY_EVENTS_MAX &&
-        add_to_batch(watcher, change)) {
-        return;
+    if (change != NULL) {
+        const uint64_t earlier_events = watcher->cluster->watch_entry.events++;
+        if (earlier_events < ENTRY_EVENTS_MAX && add_to_batch(watcher, change)) {
+            return;
+        }
     }
     post_batch(watcher);
     watcher->references++;

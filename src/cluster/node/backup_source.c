@@ -95,7 +95,9 @@ static void account_for_omitted(struct gb_node *node, struct gb_state *state)
         struct goblin_info info;
         if (goblin_stat(node->data.store, key, &info) == GOBLIN_OK) {
             gb_effect_update_totals(&state->totals, key, &info, NULL);
-            lost += !gb_kv_is_internal(key) && !gb_effect_is_expired(&info, state->time_ms);
+            if (!gb_kv_is_internal(key) && !gb_effect_is_expired(&info, state->time_ms)) {
+                lost++;
+            }
         }
     }
     if (lost > 0) {

@@ -119,9 +119,11 @@ static void write_entries(struct gb_node *node, const struct gb_step *step,
      * cover their replacements. A conflict with a committed entry is fatal. */
     if (update->entries.index <= journal->last) {
         node->journal_sync_to = gb_min(node->journal_sync_to, update->entries.index - 1);
-        rc = update->entries.index > node->commit
-                 ? gb_journal_truncate(journal, update->entries.index)
-                 : -EPROTO;
+        if (update->entries.index > node->commit) {
+            rc = gb_journal_truncate(journal, update->entries.index);
+        } else {
+            rc = -EPROTO;
+        }
     }
     /* Without entries in the event, this is the no-op entry that libraft appends after an
      * election. */
@@ -240,7 +242,9 @@ static unsigned count_voters(const struct raft *raft)
 {
     unsigned voters = 0;
     for (unsigned i = 0; i < raft->configuration.n; i++) {
-        voters += raft->configuration.servers[i].role == RAFT_VOTER;
+        if (raft->configuration.servers[i].role == RAFT_VOTER) {
+            voters++;
+        }
     }
     return voters;
 }
@@ -396,7 +400,9 @@ static void announce_archive(struct gb_node *node)
         const struct gb_archive_bundle *bundle = gb_archive_find(&journal->archive, index);
         uint64_t term = gb_journal_term(journal, index);
         index = bundle != NULL ? bundle->last : index;
-        trail->back += trail->back == 0 || trail->records[trail->back - 1].term != term;
+        if (trail->back == 0 || trail->records[trail->back - 1].term != term) {
+            trail->back++;
+        }
         trail->records[trail->back - 1].index = index;
         trail->records[trail->back - 1].term = term;
     }

@@ -52,7 +52,9 @@ static struct gb_roster_entry *find_or_add_entry(struct gb_node *node, uint64_t 
         }
     }
     GB_ASSERT(entry != NULL || roster->count < GB_ROSTER_MAX);
-    entry = entry != NULL ? entry : &roster->list[roster->count++];
+    if (entry == NULL) {
+        entry = &roster->list[roster->count++];
+    }
     *entry = (struct gb_roster_entry){.id = id};
     return entry;
 }
@@ -226,9 +228,13 @@ bool gb_contacts_admit(struct gb_node *node, const struct gb_sender *sender)
     bool is_first_contact = is_member && (known == NULL || !known->known);
     if (is_first_contact || (sender->format == 1 && (known == NULL || !known->met_old))) {
         struct gb_roster_entry *entry = find_or_add_entry(node, sender->id);
-        entry->known |= is_first_contact;
+        if (is_first_contact) {
+            entry->known = true;
+        }
         entry->incarnation = sender->incarnation;
-        entry->met_old |= sender->format == 1;
+        if (sender->format == 1) {
+            entry->met_old = true;
+        }
         save_roster(node);
     }
     /* A removed id may belong to a second cluster. A sender of format 1 cannot prove its origin. */
@@ -272,7 +278,9 @@ static void send_roster(struct gb_node *node, const struct gb_sender *to)
     gb_codec_reset(&node->body);
     for (unsigned i = 0; i < node->roster.count; i++) {
         struct gb_roster_entry entry = node->roster.list[i];
-        entry.known &= entry.incarnation != 0 || entry.id == to->id;
+        if (entry.incarnation == 0 && entry.id != to->id) {
+            entry.known = false;
+        }
         if (!removed || entry.id == node->id) {
             gb_roster_put_entry(&node->body, &entry);
         }
@@ -415,7 +423,9 @@ static bool merge_roster(struct gb_node *node, uint64_t from, const struct gb_me
     struct gb_inbuf in = gb_codec_reader(roster->body);
     struct gb_roster_entry reported;
     while (gb_roster_next_entry(&in, &reported)) {
-        changed |= merge_entry(node, &reported, met_old);
+        if (merge_entry(node, &reported, met_old)) {
+            changed = true;
+        }
     }
     if (node->roster.standing == GB_STANDING_GOOD && has_lost_entries(node, roster)) {
         node->roster.standing = GB_STANDING_ROLLED_BACK;
@@ -456,13 +466,14 @@ static bool correct_incarnation(struct gb_node *node, const struct gb_sender *se
 /* Returns whether the sender's roster shows a removal of its own id. */
 static bool knows_of_removal(const struct gb_sender *sender, const struct gb_message *roster)
 {
-    bool knows = false;
     struct gb_inbuf in = gb_codec_reader(roster->body);
     struct gb_roster_entry reported;
     while (gb_roster_next_entry(&in, &reported)) {
-        knows |= reported.id == sender->id && reported.removed_index > 0;
+        if (reported.id == sender->id && reported.removed_index > 0) {
+            return true;
+        }
     }
-    return knows;
+    return false;
 }
 
 void gb_contacts_receive(struct gb_node *node, const struct gb_sender *sender,
@@ -473,7 +484,9 @@ void gb_contacts_receive(struct gb_node *node, const struct gb_sender *sender,
     if (!is_recreated(node, sender)) {
         bool withdrawn = (roster->flags & GB_MESSAGE_WITHDRAWN) != 0;
         state = withdrawn ? GB_CONTACT_WITHDRAWN : GB_CONTACT_GOOD;
-        changed |= merge_roster(node, sender->id, roster);
+        if (merge_roster(node, sender->id, roster)) {
+            changed = true;
+        }
     }
     struct gb_contact *contact = find_or_add_contact(node, sender);
     contact->origin = knows_of_removal(sender, roster) ? GB_CONTACT_PROVEN : contact->origin;

@@ -279,7 +279,10 @@ void gb_copy_on_chunk(struct gb_node *node, uint64_t from, const struct gb_messa
         copy->id = 0;
         return;
     }
-    int rc = chunk->chunks == 0 ? prepare_store(node, (chunk->flags & GB_MESSAGE_RESUME) != 0) : 0;
+    int rc = 0;
+    if (chunk->chunks == 0) {
+        rc = prepare_store(node, (chunk->flags & GB_MESSAGE_RESUME) != 0);
+    }
     if (!gb_node_check(node, rc < 0 ? rc : store_chunk(node, chunk), "storing a copy")) {
         return;
     }

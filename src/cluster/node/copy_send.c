@@ -247,7 +247,10 @@ static int fill_chunk(struct gb_node *node)
 {
     gb_codec_reset(&node->body);
     int rc = gb_export_take(node, &node->copy_export, CHUNK_BATCHES * node->options.batch_bytes);
-    return rc == 0 || rc == GB_KV_EREAD || rc == -ENOMEM ? rc : handle_failed_object(node, rc);
+    if (rc == 0 || rc == GB_KV_EREAD || rc == -ENOMEM) {
+        return rc;
+    }
+    return handle_failed_object(node, rc);
 }
 
 /* Builds and sends a chunk. A chunk that a failed read has cut short is sent too, so that the

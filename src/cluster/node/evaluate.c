@@ -46,13 +46,19 @@ int gb_evaluate_fetch(struct gb_evaluation *eval, struct goblin_slice key,
     if (object->put_index <= node->applied.index) {
         /* The last part of a long value cannot be postponed, so it is not fetched. It has only one
          * key. */
-        int rc = eval->part.upload != 0 ? gb_data_read(&node->data, key, with_value, put)
-                                        : gb_fetch_read(node, key, &object->info, with_value, put);
+        int rc;
+        if (eval->part.upload != 0) {
+            rc = gb_data_read(&node->data, key, with_value, put);
+        } else {
+            rc = gb_fetch_read(node, key, &object->info, with_value, put);
+        }
         if (rc == GOBLIN_OK || rc == GB_FETCH_INTERRUPTED) {
             return rc == GOBLIN_OK ? 0 : rc;
         }
-        return rc == GOBLIN_MISS ? GB_KV_EUNAVAILABLE
-                                 : gb_repair_queue_report(&node->view->repairs, key, rc);
+        if (rc == GOBLIN_MISS) {
+            return GB_KV_EUNAVAILABLE;
+        }
+        return gb_repair_queue_report(&node->view->repairs, key, rc);
     }
     /* Otherwise they are in the open entry, or in a journal entry that is not applied yet. */
     struct gb_message_entry entry = {.payload = gb_codec_slice(&node->leading.open_entry)};
@@ -146,7 +152,9 @@ static int evaluate_request(struct gb_evaluation *eval)
             if (eval->declined_edits > 0) {
                 break;
             }
-            eval->version += eval->wrote;
+            if (eval->wrote) {
+                eval->version++;
+            }
         }
         int rc = gb_evaluate_op(eval, i);
         status = rc < 0 ? rc : status;
@@ -160,9 +168,12 @@ static int decode_first(struct gb_evaluation *eval, struct gb_kv_request *reques
 {
     struct gb_call_scratch *scratch = &eval->node->scratch;
     *rest = gb_codec_slice(&eval->call->request);
-    const int rc = eval->call->kind == GB_CALL_PART
-                       ? gb_call_decode_part(&eval->part, request, rest, scratch)
-                       : gb_call_decode_fragment(request, rest, scratch);
+    int rc;
+    if (eval->call->kind == GB_CALL_PART) {
+        rc = gb_call_decode_part(&eval->part, request, rest, scratch);
+    } else {
+        rc = gb_call_decode_fragment(request, rest, scratch);
+    }
     eval->request = request;
     eval->has_fragments = rest->len > 0;
     return rc == 0 && eval->has_fragments && eval->call->from != 0 ? -EINVAL : rc;
@@ -211,7 +222,11 @@ static int evaluate_once(struct gb_evaluation *eval, struct gb_kv_request *reque
     unsigned char key_bytes[GB_RESPONSE_KEY_MAX];
     bool has_client_id = request->client.len > 0;
     const struct goblin_slice key = gb_evaluate_response_key(key_bytes, request);
-    rc = has_client_id ? gb_evaluate_load_response(eval, key) : 0;
+    if (has_client_id) {
+        rc = gb_evaluate_load_response(eval, key);
+    } else {
+        rc = 0;
+    }
     if (rc > 0) {
         return 0;
     }
@@ -223,7 +238,9 @@ static int evaluate_once(struct gb_evaluation *eval, struct gb_kv_request *reque
     if (rc == GOBLIN_CHANGED && eval->has_fragments) {
         return rc;
     }
-    rc = rc >= 0 && has_client_id ? gb_evaluate_store_response(eval, key) : rc;
+    if (rc >= 0 && has_client_id) {
+        rc = gb_evaluate_store_response(eval, key);
+    }
     return rc < 0 ? rc : gb_evaluate_check_quota(eval, before);
 }
 
@@ -271,7 +288,9 @@ bool gb_evaluate_write(struct gb_node *node, struct gb_call *call)
             node->view->quota.refused_ms = node->now_ms;
         }
         leading->open_entry.len = len;
-        leading->open_entry.failed &= len == 0;
+        if (len != 0) {
+            leading->open_entry.failed = false;
+        }
         gb_overlay_undo(&node->overlay, records);
         gb_call_set_status(call, rc);
         /* Local failures can be reported at once. Other errors may depend on uncommitted writes. */

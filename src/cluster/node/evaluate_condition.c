@@ -29,18 +29,13 @@ static bool satisfies(enum gb_kv_compare compare, int order)
     }
 }
 
-static int compare_numbers(uint64_t a, uint64_t b)
-{
-    return (a > b) - (a < b);
-}
-
 static int compare_items(const struct gb_kv_meta_item *a, const struct gb_kv_meta_item *b)
 {
     if (!a->is_text) {
-        return compare_numbers(a->number, b->number);
+        return gb_order_u64(a->number, b->number);
     }
     int order = memcmp(a->text.data, b->text.data, gb_min(a->text.len, b->text.len));
-    return order != 0 ? order : compare_numbers(a->text.len, b->text.len);
+    return order != 0 ? order : gb_order_u64(a->text.len, b->text.len);
 }
 
 /* Finds the item of `meta` that the condition names: the text or number, according to the
@@ -50,10 +45,13 @@ static bool find_item(const struct gb_kv_condition *condition, struct goblin_sli
 {
     uint64_t position = 0;
     for (size_t at = 0; gb_kv_meta_next(meta, &at, item);) {
-        if (item->is_text == (condition->kind == GB_KV_IF_META_TEXT) &&
-            position++ == condition->number) {
+        if (item->is_text != (condition->kind == GB_KV_IF_META_TEXT)) {
+            continue;
+        }
+        if (position == condition->number) {
             return true;
         }
+        position++;
     }
     return false;
 }
@@ -108,8 +106,7 @@ static int compare_key_uses(const void *a, const void *b)
 {
     const struct key_use *x = a;
     const struct key_use *y = b;
-    return x->hash != y->hash ? compare_numbers(x->hash, y->hash)
-                              : compare_numbers(x->number, y->number);
+    return x->hash != y->hash ? gb_order_u64(x->hash, y->hash) : gb_order_u64(x->number, y->number);
 }
 
 static int sort_keys(const struct gb_evaluation *eval, struct sorted_keys *keys)
@@ -165,7 +162,9 @@ static int check_meta_condition(struct gb_evaluation *eval, const struct sorted_
         if (verdict == VERDICT_HOLDS && !gb_codec_equal(request->ops[i].meta, condition->meta)) {
             return -EINVAL;
         }
-        eval->skips[i / 8] |= (unsigned char)((verdict == VERDICT_FAILS) << i % 8);
+        if (verdict == VERDICT_FAILS) {
+            eval->skips[i / 8] |= (unsigned char)(1u << i % 8);
+        }
     }
     return verdict < 0 ? verdict : GOBLIN_OK;
 }
@@ -184,8 +183,7 @@ static int check_plain_condition(struct gb_evaluation *eval,
         met = (uint64_t)object.info.expires_ms == gb_load_le64(condition->meta.data);
     }
     if (met && condition->kind >= GB_KV_IF_VERSION) {
-        met =
-            satisfies(condition->compare, compare_numbers(object.info.version, condition->number));
+        met = satisfies(condition->compare, gb_order_u64(object.info.version, condition->number));
     }
     return met ? GOBLIN_OK : GOBLIN_CHANGED;
 }
@@ -199,7 +197,11 @@ int gb_evaluate_conditions(struct gb_evaluation *eval)
         if (!gb_kv_compares_meta(condition)) {
             status = check_plain_condition(eval, condition);
         } else {
-            status = keys.list == NULL ? sort_keys(eval, &keys) : GOBLIN_OK;
+            if (keys.list == NULL) {
+                status = sort_keys(eval, &keys);
+            } else {
+                status = GOBLIN_OK;
+            }
             status = status < 0 ? status : check_meta_condition(eval, &keys, i);
         }
     }

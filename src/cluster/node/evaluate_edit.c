@@ -72,7 +72,9 @@ int gb_evaluate_edit(struct gb_evaluation *eval, const struct gb_kv_op *op,
         result.result = GOBLIN_OK;
         result.info.version = eval->version;
     }
-    eval->declined_edits += result.result != GOBLIN_OK;
+    if (result.result != GOBLIN_OK) {
+        eval->declined_edits++;
+    }
     /* An increase or decrease returns the old value. */
     result.value = is_arithmetic ? old.value : result.value;
     gb_call_add_result(eval->call, &result);

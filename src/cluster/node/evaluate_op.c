@@ -50,9 +50,12 @@ static int add_result(struct op_context *ctx, int status)
         struct gb_effect put;
         eval->read_bytes += (with_value ? result.info.size : 0) +
                             ((wanted & GB_KV_WANT_META) != 0 ? result.info.meta_len : 0);
-        int rc = eval->read_bytes > GB_KV_BYTES_MAX + GOBLIN_META_MAX
-                     ? GOBLIN_ETOOBIG
-                     : gb_evaluate_fetch(eval, ctx->op->key, &ctx->object, with_value, &put);
+        int rc;
+        if (eval->read_bytes > GB_KV_BYTES_MAX + GOBLIN_META_MAX) {
+            rc = GOBLIN_ETOOBIG;
+        } else {
+            rc = gb_evaluate_fetch(eval, ctx->op->key, &ctx->object, with_value, &put);
+        }
         if (rc < 0) {
             return rc;
         }
@@ -217,8 +220,12 @@ static int update_balance(struct gb_evaluation *eval, const struct gb_kv_op *tra
 static int transfer(struct gb_evaluation *eval, const struct gb_kv_op *op)
 {
     struct gb_kv_result result = {.result = GOBLIN_OK};
-    int rc = gb_codec_equal(op->key, op->value) ? -EINVAL
-                                                : update_balance(eval, op, false, &result.info);
+    int rc;
+    if (gb_codec_equal(op->key, op->value)) {
+        rc = -EINVAL;
+    } else {
+        rc = update_balance(eval, op, false, &result.info);
+    }
     rc = rc < 0 ? rc : update_balance(eval, op, true, &result.info);
     gb_call_add_result(eval->call, &result);
     return rc;
@@ -241,7 +248,10 @@ int gb_evaluate_op(struct gb_evaluation *eval, size_t number)
     if (op->kind == GB_KV_PUT) {
         struct gb_kv_result result = {.result = GOBLIN_OK, .info = ctx.object.info};
         result.skipped = (eval->skips[number / 8] >> number % 8 & 1) != 0;
-        int rc = result.skipped ? 0 : emit_put(&ctx, &result.info);
+        int rc = 0;
+        if (!result.skipped) {
+            rc = emit_put(&ctx, &result.info);
+        }
         gb_call_add_result(eval->call, &result);
         return rc;
     }
@@ -251,5 +261,8 @@ int gb_evaluate_op(struct gb_evaluation *eval, size_t number)
     if (rc < 0) {
         return rc;
     }
-    return op->kind == GB_KV_AMEND ? emit_amend(&ctx) : emit(&ctx, &removal);
+    if (op->kind == GB_KV_AMEND) {
+        return emit_amend(&ctx);
+    }
+    return emit(&ctx, &removal);
 }

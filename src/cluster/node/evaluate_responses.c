@@ -191,7 +191,12 @@ static int emit_response(struct gb_evaluation *eval, struct gb_effect *effect, u
     effect->meta = (struct goblin_slice){meta, sizeof(meta)};
     effect->value = gb_codec_slice(response);
     (void)gb_evaluate_find(eval, effect->key, &before);
-    int rc = response->failed ? -ENOMEM : gb_evaluate_emit(eval, effect, &before);
+    int rc;
+    if (response->failed) {
+        rc = -ENOMEM;
+    } else {
+        rc = gb_evaluate_emit(eval, effect, &before);
+    }
     effect->meta = effect->value = (struct goblin_slice){NULL, 0};
     gb_call_fini(&marker);
     return rc;
@@ -226,7 +231,10 @@ int gb_evaluate_trim_response(struct gb_evaluation *eval, struct goblin_slice ke
     /* A long response becomes a marker once responses take a quarter of their byte buffer limit.
      * Any other response is deleted if the buffer limit is mostly used. */
     if (object.info.size <= LONG_BYTES || percent_of_bytes(eval->node, 0) < 25) {
-        return gb_evaluate_needs_trim(eval->node) ? gb_evaluate_emit(eval, &effect, &object) : 0;
+        if (gb_evaluate_needs_trim(eval->node)) {
+            return gb_evaluate_emit(eval, &effect, &object);
+        }
+        return 0;
     }
     struct gb_effect put;
     if (gb_evaluate_fetch(eval, key, &object, false, &put) < 0 || put.meta.len != 8) {

@@ -64,7 +64,9 @@ void gb_export_changed(struct gb_export *export, const struct gb_effect *effect)
     export->gentle_jobs = GENTLE_JOBS;
     bool puts = effect->kind == GB_EFFECT_PUT || gb_effect_is_partial(effect);
     if (export->state != GB_EXPORT_NONE && puts && effect->info.size > export->walk.piece_bytes) {
-        export->rewritten.failed |= export->rewritten.len == REWRITTEN_BYTES_MAX;
+        if (export->rewritten.len == REWRITTEN_BYTES_MAX) {
+            export->rewritten.failed = true;
+        }
         gb_codec_put(&export->rewritten, XXH3_64bits(effect->key.data, effect->key.len), 8);
     }
 }
@@ -99,7 +101,9 @@ bool gb_export_advance(struct gb_node *node, struct gb_export *export)
     if (export->state == GB_EXPORT_IDLE) {
         drop_rewritten_value(export);
         export->walk.reads_max = export->gentle_jobs > 0 ? GENTLE_READS : GB_BULK_ITEMS_MAX;
-        export->gentle_jobs -= export->gentle_jobs > 0;
+        if (export->gentle_jobs > 0) {
+            export->gentle_jobs--;
+        }
         export->state = GB_EXPORT_READING;
         gb_jobs_start(node, export->job);
     }
@@ -178,9 +182,14 @@ int gb_export_take(struct gb_node *node, struct gb_export *export, size_t log_by
 {
     GB_ASSERT(export->state == GB_EXPORT_READY);
     gb_codec_put_raw(&node->body, gb_codec_slice(&export->objects));
-    node->body.failed |= export->objects.failed;
+    if (export->objects.failed) {
+        node->body.failed = true;
+    }
     export->objects.len = 0;
-    int rc = export->with_log ? add_effects(node, export, log_bytes) : 0;
+    int rc = 0;
+    if (export->with_log) {
+        rc = add_effects(node, export, log_bytes);
+    }
     if (node->body.failed) {
         return -ENOMEM;
     }

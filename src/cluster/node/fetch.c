@@ -152,7 +152,9 @@ bool gb_fetch_resume(struct gb_node *node, bool (*attempt)(struct gb_node *, str
         } else if (gb_slice_has_expired(node)) {
             break;
         }
-        taken |= resume_call(node, fetch, attempt);
+        if (resume_call(node, fetch, attempt)) {
+            taken = true;
+        }
     }
     return taken;
 }

@@ -56,7 +56,9 @@ static void handle_damaged_entry(struct gb_node *node, uint64_t index)
                     "and is dropped",
                     (unsigned long long)index);
         node->damaged_entry = index;
-        node->snapshot_requested |= index > node->journal.head.snapshot.index;
+        if (index > node->journal.head.snapshot.index) {
+            node->snapshot_requested = true;
+        }
     }
 }
 

@@ -65,8 +65,12 @@ static bool has_live_majority(struct gb_node *node, const struct gb_kv_members *
     for (unsigned i = 0; i < members->count; i++) {
         uint64_t id = members->list[i].id;
         uint64_t synced = id == node->id ? node->journal.synced : gb_consensus_match(node, id);
-        voters += members->list[i].voter;
-        live += members->list[i].voter && is_ready(node, id) && synced >= index;
+        if (members->list[i].voter) {
+            voters++;
+        }
+        if (members->list[i].voter && is_ready(node, id) && synced >= index) {
+            live++;
+        }
     }
     return live > voters / 2;
 }

@@ -164,7 +164,10 @@ static int open_stores(struct gb_node *node, struct goblin_error *error)
     rc = gb_data_init(&node->data, options->data);
     node->data.on_change = on_data_change;
     node->data.arg = node;
-    return rc < 0 ? gb_explain_fail(error, rc, "reading the data: %s", goblin_strerror(rc)) : 0;
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "reading the data: %s", goblin_strerror(rc));
+    }
+    return 0;
 }
 
 int gb_node_create(struct gb_node **out, const struct gb_node_options *options,
@@ -194,7 +197,11 @@ int gb_node_create(struct gb_node **out, const struct gb_node_options *options,
         gb_consensus_start(node);
         gb_contacts_init(node);
         gb_log_gap_init(node);
-        rc = node->failed ? gb_explain_fail(error, -EIO, "the node cannot start: see its log") : 0;
+        if (node->failed) {
+            rc = gb_explain_fail(error, -EIO, "the node cannot start: see its log");
+        } else {
+            rc = 0;
+        }
     }
     if (rc < 0) {
         gb_node_destroy(node);
@@ -355,6 +362,21 @@ static void release_buffers(struct gb_node *node)
     gb_codec_reset(&node->scratch.items);
 }
 
+/* Sends entries and copies, and serves reads. Returns whether work remains that the next tick can
+ * do at once. */
+static bool replicate_and_serve(struct gb_node *node)
+{
+    /* New entries are sent while the leader's own sync runs (Raft thesis, section 10.2.1). */
+    const bool more_entries = gb_replicate_tick(node);
+    gb_read_tick(node);
+    const bool more_reads = gb_serve_tick(node);
+    const bool more_fetches = gb_fetch_tick(node);
+    const bool more_to_retain = gb_retain_tick(node);
+    gb_copy_receive_tick(node);
+    const bool more_to_copy = gb_copy_send_tick(node);
+    return more_entries || more_reads || more_fetches || more_to_retain || more_to_copy;
+}
+
 bool gb_node_tick(struct gb_node *node)
 {
     if (node->now_ms - node->expired_ms >= GB_NODE_TICK_MS) {
@@ -380,7 +402,9 @@ bool gb_node_tick(struct gb_node *node)
     gb_clock_publish(node);
     /* Apply committed entries, and respond to the calls that waited for them. */
     bool more = gb_apply_tick(node);
-    more |= gb_repair_tick(node);
+    if (gb_repair_tick(node)) {
+        more = true;
+    }
     release_buffers(node);
     gb_route_complete_writes(node);
     gb_members_tick(node);
@@ -389,17 +413,14 @@ bool gb_node_tick(struct gb_node *node)
     gb_reports_tick(node);
     gb_quota_tick(node);
     gb_parts_admit(node);
-    more |= gb_route_tick(node);
+    if (gb_route_tick(node)) {
+        more = true;
+    }
     gb_propose_tick(node);
     sync_journal(node);
-    /* New entries are sent while the leader's own sync runs (Raft thesis, section 10.2.1). */
-    more |= gb_replicate_tick(node);
-    gb_read_tick(node);
-    more |= gb_serve_tick(node);
-    more |= gb_fetch_tick(node);
-    more |= gb_retain_tick(node);
-    gb_copy_receive_tick(node);
-    more |= gb_copy_send_tick(node);
+    if (replicate_and_serve(node)) {
+        more = true;
+    }
     release_buffers(node);
     GB_ASSERT(node->failed || (node->journal.head.snapshot.index <= node->applied.index &&
                                node->applied.index <= node->journal.last &&
@@ -432,10 +453,14 @@ static void describe_members(const struct gb_node *node, struct gb_kv_status *st
         status->member_ready[i] = id == node->id && gb_lag_can_serve(node);
         for (unsigned j = 0; j < node->leading.peer_count; j++) {
             const struct gb_follower_state *peer = &node->leading.peers[j];
-            status->member_ready[i] |= peer->id == id && peer->ready && gb_read_is_live(node, peer);
+            if (peer->id == id && peer->ready && gb_read_is_live(node, peer)) {
+                status->member_ready[i] = true;
+            }
         }
         const struct gb_report *report = gb_reports_current(node, id);
-        status->member_ready[i] &= report == NULL || report->ready;
+        if (report != NULL && !report->ready) {
+            status->member_ready[i] = false;
+        }
     }
 }
 

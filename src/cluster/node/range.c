@@ -61,16 +61,23 @@ static int add_key(void *arg, struct goblin_slice key, const struct goblin_info 
         return STOP_SCAN;
     }
     struct gb_effect put = {.value = {NULL, 0}};
-    int rc = result.skipped ? GOBLIN_OK : gb_fetch_read(node, key, info, true, &put);
+    int rc = GOBLIN_OK;
+    if (!result.skipped) {
+        rc = gb_fetch_read(node, key, info, true, &put);
+    }
     if (rc == GB_FETCH_INTERRUPTED) {
         listing->error = rc;
         return STOP_SCAN;
     }
     /* Omit a damaged value, so that the other keys need not wait for its repair. A get of the key
      * returns the value or the error. */
-    result.skipped |= rc == GOBLIN_ECORRUPT;
+    if (rc == GOBLIN_ECORRUPT) {
+        result.skipped = true;
+    }
     rc = gb_repair_queue_report(&node->view->repairs, key, rc);
-    result.skipped |= rc == GOBLIN_ECORRUPT;
+    if (rc == GOBLIN_ECORRUPT) {
+        result.skipped = true;
+    }
     if (rc != GOBLIN_OK && !result.skipped) {
         listing->error = rc < 0 ? rc : GB_KV_EUNAVAILABLE;
         return STOP_SCAN;

@@ -111,9 +111,13 @@ bool gb_read_has_majority(struct gb_node *node, uint64_t without)
     for (unsigned i = 0; i < node->members.count; i++) {
         const struct gb_kv_member *member = &node->members.list[i];
         const struct gb_follower_state *peer = gb_node_peer(node, member->id);
-        voters += member->voter;
-        live +=
-            member->voter && member->id != without && (peer == NULL || gb_read_is_live(node, peer));
+        if (member->voter) {
+            voters++;
+        }
+        if (member->voter && member->id != without &&
+            (peer == NULL || gb_read_is_live(node, peer))) {
+            live++;
+        }
     }
     return live > voters / 2;
 }
@@ -264,7 +268,9 @@ static void receive_query(struct gb_node *node, struct gb_follower_state *peer,
         return;
     }
     /* If the list is full, replace the newest query. The response to this one will cover it. */
-    peer->query_count -= peer->query_count == GB_PEER_QUERIES;
+    if (peer->query_count == GB_PEER_QUERIES) {
+        peer->query_count--;
+    }
     peer->queries[peer->query_count++] =
         (struct gb_peer_query){peer_read_id, gb_read_request_id(node)};
 }
@@ -321,7 +327,9 @@ static void send_read_id(struct gb_node *node)
         message.step = node->leading.time_term;
     }
     reads->sent_ms[message.id % GB_READ_ROUNDS] = node->now_ms;
-    node->counts.read_rounds += leads;
+    if (leads) {
+        node->counts.read_rounds++;
+    }
     for (unsigned i = 0; i < node->leading.peer_count; i++) {
         gb_node_send(node, node->leading.peers[i].id, &message);
     }

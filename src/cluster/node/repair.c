@@ -215,7 +215,9 @@ static void receive_piece(struct gb_node *node, const struct gb_message *respons
         try_next_member(node);
         return;
     }
-    repair->unverified |= (response->flags & GB_MESSAGE_READY) == 0;
+    if ((response->flags & GB_MESSAGE_READY) == 0) {
+        repair->unverified = true;
+    }
     bool last = gb_effect_ends_value(&piece);
     /* Stop serving before bytes become visible that may be ahead of this node's applied state. */
     if (last && repair->unverified) {
@@ -259,7 +261,9 @@ static bool choose_key(struct gb_node *node)
         }
     }
     bool due = repair->retries > 0;
-    repair->retries -= due;
+    if (due) {
+        repair->retries--;
+    }
     return due && gb_repair_queue_peek(queue, 1u << GB_REPAIR_UNREADABLE | 1u << GB_REPAIR_FAILED,
                                        &repair->item);
 }

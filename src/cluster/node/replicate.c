@@ -209,7 +209,9 @@ bool gb_replicate_tick(struct gb_node *node)
         if (peer->has_append && !must_hold_back(node, peer) &&
             host->can_send(host->arg, peer->id)) {
             send_append(node, peer);
-            more |= peer->has_append;
+            if (peer->has_append) {
+                more = true;
+            }
         }
     }
     return more;

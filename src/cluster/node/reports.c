@@ -86,11 +86,12 @@ void gb_reports_receive(struct gb_node *node, uint64_t from, const struct gb_mes
 
 static bool is_unreached(const struct gb_kv_reach *reach, uint64_t id)
 {
-    bool found = false;
     for (unsigned i = 0; i < reach->unreached_count; i++) {
-        found |= reach->unreached[i] == id;
+        if (reach->unreached[i] == id) {
+            return true;
+        }
     }
-    return found;
+    return false;
 }
 
 /* A connection is not enough: a member whose format has reports counts as unreached unless it has a

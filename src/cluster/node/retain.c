@@ -69,7 +69,9 @@ static void add_member(const struct gb_node *node, uint64_t id, struct demand *d
     }
     if (gb_max(resume, last) + 1 >= oldest) {
         demand->first = gb_min(demand->first, gb_max(resume, oldest));
-        demand->is_at_risk |= is_at_risk;
+        if (is_at_risk) {
+            demand->is_at_risk = true;
+        }
     }
 }
 

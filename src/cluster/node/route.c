@@ -107,11 +107,17 @@ void gb_route_respond(struct gb_node *node, struct gb_call *call)
         return;
     }
     int status = gb_call_status(call);
-    node->counts.refused_not_leader += status == GB_KV_ENOTLEADER;
-    node->counts.refused_unavailable += status == GB_KV_EUNAVAILABLE;
-    node->counts.refused_quota += status == -ENOSPC;
-    node->counts.refused_overload += status == -EBUSY;
-    node->counts.unknown_outcomes += status == GB_KV_EUNKNOWN;
+    if (status == GB_KV_ENOTLEADER) {
+        node->counts.refused_not_leader++;
+    } else if (status == GB_KV_EUNAVAILABLE) {
+        node->counts.refused_unavailable++;
+    } else if (status == -ENOSPC) {
+        node->counts.refused_quota++;
+    } else if (status == -EBUSY) {
+        node->counts.refused_overload++;
+    } else if (status == GB_KV_EUNKNOWN) {
+        node->counts.unknown_outcomes++;
+    }
     node->options.host.respond(node->options.host.arg, call);
 }
 
@@ -430,7 +436,10 @@ static void receive_forwarded_call(struct gb_node *node, uint64_t from,
                        node->remote_short_bytes < node->options.window_bytes / 4;
     /* The body is missing if the host had no memory for it. */
     bool fits = message->body.len > 0 && (node->remote_bytes < limit || has_reserve);
-    int rc = fits ? gb_call_init_forwarded(call, message->body) : -EBUSY;
+    int rc = -EBUSY;
+    if (fits) {
+        rc = gb_call_init_forwarded(call, message->body);
+    }
     call->from = from;
     call->read_id = message->id;
     call->term = message->term;

@@ -137,7 +137,10 @@ int gb_link_load_identity(struct gb_link_identity **out, const char *cert, const
 
 void gb_link_release_identity(struct gb_link_identity *identity)
 {
-    if (identity != NULL && --identity->references == 0) {
+    if (identity == NULL) {
+        return;
+    }
+    if (--identity->references == 0) {
         gnutls_certificate_free_credentials(identity->credentials);
         free(identity);
     }
@@ -173,7 +176,10 @@ static void release_body(struct gb_link *link)
 {
     struct gb_link_body *body = link->shared.body;
     link->shared.body = NULL;
-    if (body != NULL && --body->references == 0) {
+    if (body == NULL) {
+        return;
+    }
+    if (--body->references == 0) {
         link->group->body = link->group->body != body ? link->group->body : NULL;
         free(body);
     }
@@ -382,7 +388,9 @@ static void begin_cut(struct gb_link *link)
 {
     const unsigned char *at = link->in.data + link->in_at;
     link->cut = (struct gb_link_cut){XXH3_createState(), gb_load_le32(at) - GB_MESSAGE_HEADER};
-    link->broken |= link->cut.checksum == NULL;
+    if (link->cut.checksum == NULL) {
+        link->broken = true;
+    }
     if (link->cut.checksum != NULL) {
         (void)XXH3_64bits_reset(link->cut.checksum);
         (void)XXH3_64bits_update(link->cut.checksum, at + FRAME_HEADER, GB_MESSAGE_HEADER);
@@ -491,7 +499,9 @@ static uint64_t queue_shared(struct gb_link *link, struct goblin_slice header,
                              struct goblin_slice body)
 {
     link->shared.body = acquire_body(link->group, body);
-    link->broken |= link->shared.body == NULL;
+    if (link->shared.body == NULL) {
+        link->broken = true;
+    }
     if (link->shared.body != NULL) {
         link->shared.before_bytes = link->out.len - link->out_at;
         link->shared.left_bytes = body.len;
@@ -502,7 +512,10 @@ static uint64_t queue_shared(struct gb_link *link, struct goblin_slice header,
 /* Moves spilled bytes to the output buffer. */
 static void unspill(struct gb_link *link, size_t max_len)
 {
-    int rc = link->spill.len > 0 ? gb_spill_take(&link->spill, &link->out, max_len) : 0;
+    int rc = 0;
+    if (link->spill.len > 0) {
+        rc = gb_spill_take(&link->spill, &link->out, max_len);
+    }
     if (rc < 0) {
         link->broken = true;
         link->error = -rc;
@@ -561,7 +574,9 @@ void gb_link_queue(struct gb_link *link, struct goblin_slice header, struct gobl
     if (!shares) {
         gb_codec_put_raw(&link->out, body);
     }
-    link->broken |= link->out.failed;
+    if (link->out.failed) {
+        link->broken = true;
+    }
     if (!link->out.failed) {
         unsigned char *frame = link->out.data + start;
         gb_store_le64(frame + 4, shares ? queue_shared(link, header, body)
@@ -609,9 +624,13 @@ void gb_link_flush(struct gb_link *link)
             transferred = check_io_result(link, send(link->fd, next.data, next.len, MSG_NOSIGNAL));
         } else {
             /* GnuTLS resumes an interrupted send when it is called without data. */
-            transferred = check_io_result(
-                link, link->send_pending ? gnutls_record_send(link->session, NULL, 0)
-                                         : gnutls_record_send(link->session, next.data, next.len));
+            ssize_t sent;
+            if (link->send_pending) {
+                sent = gnutls_record_send(link->session, NULL, 0);
+            } else {
+                sent = gnutls_record_send(link->session, next.data, next.len);
+            }
+            transferred = check_io_result(link, sent);
             link->send_pending = transferred == 0;
         }
         consume_output(link, transferred);

@@ -76,7 +76,10 @@ const struct gb_lookup_result *gb_lookup_poll(const struct gb_name_lookup *looku
 
 void gb_lookup_destroy(struct gb_name_lookup *lookup)
 {
-    if (lookup == NULL || --lookup->references > 0) {
+    if (lookup == NULL) {
+        return;
+    }
+    if (--lookup->references > 0) {
         return;
     }
     if (lookup->result.addresses != NULL) {

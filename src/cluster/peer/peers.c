@@ -20,10 +20,6 @@
 #define DEAD_ELECTIONS 3
 #define LINE_BYTES     1024u
 
-#define ELECTION_MS_MIN     100u
-#define ELECTION_MS_DEFAULT 1000u
-#define ELECTION_MS_MAX     60000u
-
 enum origin {
     ORIGIN_ACCEPTED,
     ORIGIN_DIALLED,
@@ -304,7 +300,9 @@ static void send_greeting(struct gb_peers *peers, struct gb_link *link)
     greeting.sender.election_ms = peers->options.settings->election_ms;
     gb_greeting_encode(&out, &greeting);
     gb_link_queue(link, gb_codec_slice(&out), (struct goblin_slice){NULL, 0});
-    link->broken |= out.failed;
+    if (out.failed) {
+        link->broken = true;
+    }
     gb_codec_free(&out);
 }
 
@@ -389,8 +387,9 @@ static const char *handle_greeting(struct gb_peers *peers, struct connection *co
     uint64_t id = greeting.sender.id;
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
         struct connection *older = &peers->connections[i];
-        older->link.broken |=
-            older->link.fd >= 0 && older->id == id && supersedes(connection, older);
+        if (older->link.fd >= 0 && older->id == id && supersedes(connection, older)) {
+            older->link.broken = true;
+        }
     }
     connection->id = id;
     connection->greeted = true;
@@ -516,26 +515,6 @@ static void dial(struct gb_peers *peers, struct target *target)
 
 /* ---- creating and configuring --------------------------------------------------------------- */
 
-int gb_peers_prepare_options(struct gb_cluster_options *options, struct goblin_error *error)
-{
-    options->peer_key = options->peer_key != NULL ? options->peer_key : options->peer_cert;
-    int files =
-        (options->peer_cert != NULL) + (options->peer_key != NULL) + (options->peer_ca != NULL);
-    options->election_ms = options->election_ms != 0 ? options->election_ms : ELECTION_MS_DEFAULT;
-    if (options->election_ms < ELECTION_MS_MIN || options->election_ms > ELECTION_MS_MAX) {
-        return gb_explain_option(error, "--election-timeout must be between 100 ms and 60 s");
-    }
-    if (files != 3) {
-        return files == 0 ? GOBLIN_OK
-                          : gb_explain_option(error, "give --peer-cert and --peer-ca together");
-    }
-    struct gb_link_identity *identity = NULL;
-    int rc = gb_link_load_identity(&identity, options->peer_cert, options->peer_key,
-                                   options->peer_ca, error);
-    gb_link_release_identity(identity);
-    return rc;
-}
-
 /* Loads or reloads the certificates, if TLS is configured. After an error, the old identity
  * remains. */
 static int load_identity(struct gb_peers *peers, struct goblin_error *error)
@@ -616,7 +595,9 @@ static void outdate_connections(struct gb_peers *peers, uint64_t id)
         if (connection->link.fd >= 0 && connection->origin == ORIGIN_DIALLED &&
             connection->id == id) {
             connection->origin = ORIGIN_OUTDATED;
-            connection->link.broken |= !connection->greeted;
+            if (!connection->greeted) {
+                connection->link.broken = true;
+            }
         }
     }
 }
@@ -711,7 +692,9 @@ bool gb_peers_flush(struct gb_peers *peers)
         }
         bool full = gb_link_load(link) != GB_LINK_FREE;
         gb_link_flush(link);
-        has_space_again |= full && gb_link_load(link) == GB_LINK_FREE;
+        if (full && gb_link_load(link) == GB_LINK_FREE) {
+            has_space_again = true;
+        }
         if (link->broken || link->why != NULL) {
             report_broken(peers, &peers->connections[i]);
             gb_link_close(link);
@@ -737,8 +720,11 @@ static struct gb_link *find_link(struct gb_peers *peers, uint64_t to)
         struct connection *connection = &peers->connections[i];
         bool preferred = (connection->origin != ORIGIN_ACCEPTED) == (peers->options.id < to);
         bool waits = !preferred && peers->now_ms - connection->since_ms < redial_ms(peers) * 3 / 2;
-        unsigned rank = waits ? 0 : 1u + 2u * connection->trusted + preferred;
-        if (connection->id == to && is_open(connection) && rank > best) {
+        unsigned rank = connection->trusted ? 3 : 1;
+        if (preferred) {
+            rank++;
+        }
+        if (!waits && connection->id == to && is_open(connection) && rank > best) {
             found = &connection->link;
             best = rank;
         }

@@ -10,16 +10,20 @@
 int gb_spill_append(struct gb_spill *spill, const char *dir, const struct goblin_slice *parts,
                     size_t count)
 {
-    int fd = spill->len > 0 ? spill->fd : gb_tempfile_open(dir);
+    int fd = spill->fd;
+    if (spill->len == 0) {
+        fd = gb_tempfile_open(dir);
+    }
     if (fd < 0) {
         return fd;
     }
     size_t len = spill->len;
     int rc = 0;
     for (size_t i = 0; rc == 0 && i < count; len += parts[i++].len) {
-        ssize_t written =
-            parts[i].len > 0 ? pwrite(fd, parts[i].data, parts[i].len, (off_t)(spill->offset + len))
-                             : 0;
+        ssize_t written = 0;
+        if (parts[i].len > 0) {
+            written = pwrite(fd, parts[i].data, parts[i].len, (off_t)(spill->offset + len));
+        }
         if (written != (ssize_t)parts[i].len) {
             rc = written < 0 ? -errno : -ENOSPC;
         }

@@ -68,7 +68,10 @@ static int compare_index(const void *key, const void *element)
 {
     const uint64_t *index = key;
     const struct gb_archive_bundle *bundle = element;
-    return (*index > bundle->last) - (*index < bundle->first);
+    if (*index < bundle->first) {
+        return -1;
+    }
+    return *index > bundle->last ? 1 : 0;
 }
 
 const struct gb_archive_bundle *gb_archive_find(const struct gb_archive *archive, uint64_t index)
@@ -103,7 +106,10 @@ static int delete_unlisted(void *arg, struct goblin_slice key, const struct gobl
     uint64_t last = parse_key(key);
     const struct gb_archive_bundle *bundle = gb_archive_find(archive, last);
     bool keeps = last == 0 || (bundle != NULL && bundle->last == last);
-    int rc = keeps ? 0 : goblin_delete(archive->store, key, NULL);
+    int rc = 0;
+    if (!keeps) {
+        rc = goblin_delete(archive->store, key, NULL);
+    }
     return rc < 0 ? rc : 0;
 }
 

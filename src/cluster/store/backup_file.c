@@ -28,8 +28,14 @@ static int apply_effect(void *arg, const struct gb_effect *effect, struct goblin
         return gb_explain_fail(error, -EINVAL,
                                "an object has a key or version that a cluster reserves");
     }
-    int rc = restore->data != NULL ? gb_data_apply_one(restore->data, effect) : 0;
-    return rc < 0 ? gb_explain_fail(error, rc, "%s", goblin_strerror(rc)) : 0;
+    int rc = 0;
+    if (restore->data != NULL) {
+        rc = gb_data_apply_one(restore->data, effect);
+    }
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "%s", goblin_strerror(rc));
+    }
+    return 0;
 }
 
 int gb_backup_file_read(FILE *file, const char *name, struct gb_data *data,

@@ -109,7 +109,10 @@ static int form_new_cluster(struct gb_journal *journal, struct gb_data *data,
     /* Without `force`, a node with an unfinished copy is refused. Its log is still replayed,
      * without the data, to report the number of logged keys. */
     bool refused = head->data_is_empty && !recovery->force;
-    int rc = refused || recovery->force ? 0 : check_roster(journal);
+    int rc = 0;
+    if (!refused && !recovery->force) {
+        rc = check_roster(journal);
+    }
     if (rc >= 0) {
         rc = replay_journal(journal, refused ? NULL : data, recovery->force, &snapshot);
     }
@@ -117,7 +120,9 @@ static int form_new_cluster(struct gb_journal *journal, struct gb_data *data,
     recovery->keys = data->totals.keys;
     recovery->logged_keys = snapshot.state.totals.keys;
     bool matches = memcmp(&data->totals, &snapshot.state.totals, sizeof(data->totals)) == 0;
-    refused |= !recovery->force && (!matches || recovery->damaged > 0);
+    if (!recovery->force && (!matches || recovery->damaged > 0)) {
+        refused = true;
+    }
     if (rc < 0 || refused) {
         return rc < 0 ? rc : GB_BOOTSTRAP_EINCOMPLETE;
     }
@@ -152,7 +157,11 @@ int gb_bootstrap_recover(struct goblin *journal_store, struct goblin *data_store
     struct gb_data data = {.store = NULL};
     int rc = gb_journal_init(&journal, journal_store, 0);
     if (rc == GOBLIN_ECORRUPT && gb_journal_lacks_synced(&journal)) {
-        rc = recovery->force ? gb_journal_drop_tail(&journal) : GB_BOOTSTRAP_EFORGOTTEN;
+        if (recovery->force) {
+            rc = gb_journal_drop_tail(&journal);
+        } else {
+            rc = GB_BOOTSTRAP_EFORGOTTEN;
+        }
     }
     rc = rc >= 0 && journal.head.snapshot.index == 0 ? -ENODATA : rc;
     rc = rc < 0 ? rc : gb_data_init(&data, data_store);

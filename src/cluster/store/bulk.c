@@ -68,7 +68,10 @@ void gb_bulk_read(struct gb_bulk *bulk, struct gb_bulk_item *items, size_t count
                                               .on_done = on_done,
                                               .arg = &items[i]};
     }
-    int rc = bulk->reader == NULL ? create_reader(bulk) : GOBLIN_OK;
+    int rc = GOBLIN_OK;
+    if (bulk->reader == NULL) {
+        rc = create_reader(bulk);
+    }
     rc = rc < 0 ? rc : goblin_get_many(bulk->reader, requests, count, results);
     for (size_t i = 0; rc < 0 && i < count; i++) {
         items[i].result = rc;

@@ -21,7 +21,10 @@ int gb_data_apply_entry(struct gb_data *data, enum gb_entry_type type, uint64_t 
     } else if (type == GB_ENTRY_EFFECTS) {
         gb_effect_decode_state(&in, &at->state);
     }
-    return data != NULL ? gb_data_apply(data, &in) : 0;
+    if (data != NULL) {
+        return gb_data_apply(data, &in);
+    }
+    return 0;
 }
 
 int gb_data_put_damaged(struct gb_data *data, struct goblin_slice key,

@@ -33,7 +33,9 @@ static void sift(struct gb_expiries *set, struct gb_expiry *expiry, size_t at)
     }
     for (size_t child = 2 * at + 1; child < heap_length(set); child = 2 * at + 1) {
         bool has_sibling = child + 1 < heap_length(set);
-        child += has_sibling && heap[child + 1]->expires_ms < heap[child]->expires_ms;
+        if (has_sibling && heap[child + 1]->expires_ms < heap[child]->expires_ms) {
+            child++;
+        }
         if (heap[child]->expires_ms >= expiry->expires_ms) {
             break;
         }
@@ -79,7 +81,9 @@ bool gb_expiries_set(struct gb_expiries *set, struct goblin_slice key,
                      const struct goblin_info *info)
 {
     struct gb_expiry *expiry = gb_expiries_find(set, key);
-    expiry = expiry != NULL ? expiry : create_entry(set, key);
+    if (expiry == NULL) {
+        expiry = create_entry(set, key);
+    }
     if (expiry == NULL) {
         return false;
     }

@@ -211,8 +211,12 @@ int gb_journal_put_copy(struct gb_journal *journal, struct gb_journal_copy copy)
 {
     const struct goblin_put_options options = {
         .version = copy.index, .flags = copy.sections, .durability = GOBLIN_DURABILITY_SYNCED};
-    int rc = copy.sections > 0 ? put_with_retry(journal, copy_key, GOBLIN_LITERAL(""), &options)
-                               : delete_with_retry(journal, copy_key);
+    int rc;
+    if (copy.sections > 0) {
+        rc = put_with_retry(journal, copy_key, GOBLIN_LITERAL(""), &options);
+    } else {
+        rc = delete_with_retry(journal, copy_key);
+    }
     return rc < 0 ? rc : 0;
 }
 

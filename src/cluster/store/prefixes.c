@@ -169,7 +169,11 @@ int gb_prefixes_add(struct gb_prefixes *prefixes, struct gb_prefix_watch *watch,
     if (watch->group == NULL) {
         struct gb_prefix_group *group =
             find_group(prefixes, watch->prefix, hash_of(prefixes, watch->prefix));
-        watch->group = group != NULL ? group : create_group(prefixes, watch->prefix);
+        if (group != NULL) {
+            watch->group = group;
+        } else {
+            watch->group = create_group(prefixes, watch->prefix);
+        }
         if (watch->group == NULL) {
             return GB_KV_EWATCHES;
         }

@@ -62,9 +62,15 @@ static bool remove_locked(struct gb_repair_queue *queue, size_t at)
         return false;
     }
     size_t next = next_at(queue, at);
-    queue->damaged -= queue->bytes[at] != GB_REPAIR_UNREADABLE;
-    queue->waiting -= is_waiting(queue->bytes[at]);
-    queue->fresh -= queue->bytes[at] == GB_REPAIR_NEW;
+    if (queue->bytes[at] != GB_REPAIR_UNREADABLE) {
+        queue->damaged--;
+    }
+    if (is_waiting(queue->bytes[at])) {
+        queue->waiting--;
+    }
+    if (queue->bytes[at] == GB_REPAIR_NEW) {
+        queue->fresh--;
+    }
     memmove(queue->bytes + at, queue->bytes + next, queue->len - next);
     queue->len -= next - at;
     GB_DEV_ASSERT(queue->fresh <= queue->damaged);
@@ -90,9 +96,15 @@ static void append_locked(struct gb_repair_queue *queue, struct goblin_slice key
     gb_store_le16(item + 2, (uint16_t)key.len);
     memcpy(item + HEADER_BYTES, key.data, key.len);
     queue->len += HEADER_BYTES + key.len;
-    queue->damaged += state != GB_REPAIR_UNREADABLE;
-    queue->waiting += is_waiting(state);
-    queue->fresh += state == GB_REPAIR_NEW;
+    if (state != GB_REPAIR_UNREADABLE) {
+        queue->damaged++;
+    }
+    if (is_waiting(state)) {
+        queue->waiting++;
+    }
+    if (state == GB_REPAIR_NEW) {
+        queue->fresh++;
+    }
 }
 
 /* ---- called by readers ---------------------------------------------------------------------- */

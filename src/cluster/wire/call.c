@@ -155,7 +155,9 @@ int gb_call_init(struct gb_call *call, const struct gb_kv_request *request)
         encode_fragment(call, &fragment);
         GB_ASSERT(request->client.len == 0 && (request->leader_only || call->kind == GB_CALL_READ));
     }
-    call->allow_stale &= call->kind == GB_CALL_READ;
+    if (call->kind != GB_CALL_READ) {
+        call->allow_stale = false;
+    }
     return call->request.failed ? -ENOMEM : 0;
 }
 

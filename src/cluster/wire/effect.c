@@ -32,10 +32,14 @@ void gb_effect_decode_members(struct gb_inbuf *in, struct gb_kv_members *members
         const struct goblin_slice raw = gb_codec_get_sized(in);
         /* An overlong text is left empty, so that parsing fails. */
         memcpy(text, raw.data, raw.len < sizeof(text) ? raw.len : 0);
-        in->failed |= gb_kv_member_parse(&member, text) < 0;
+        if (gb_kv_member_parse(&member, text) < 0) {
+            in->failed = true;
+        }
         for (unsigned i = 0; i < members->count; i++) {
-            in->failed |=
-                members->list[i].id == member.id || strcmp(members->list[i].peer, member.peer) == 0;
+            if (members->list[i].id == member.id ||
+                strcmp(members->list[i].peer, member.peer) == 0) {
+                in->failed = true;
+            }
         }
         member.voter = voter;
         members->list[members->count++] = member;
@@ -62,12 +66,16 @@ bool gb_effect_is_valid_entry(enum gb_entry_type type, struct goblin_slice paylo
         /* PIECEs are read from a store, for copies, repairs and backups. They never appear in the
          * log. */
         while (gb_effect_next(&in, &effect)) {
-            in.failed |= effect.kind == GB_EFFECT_PIECE;
+            if (effect.kind == GB_EFFECT_PIECE) {
+                in.failed = true;
+            }
         }
     } else if (type == GB_ENTRY_MEMBERS) {
         struct gb_kv_members members;
         gb_effect_decode_members(&in, &members);
-        in.failed |= members.count == 0;
+        if (members.count == 0) {
+            in.failed = true;
+        }
     } else if (type == GB_ENTRY_QUOTA) {
         struct gb_quota quota;
         gb_effect_decode_quota(&in, &quota);

@@ -99,7 +99,9 @@ void gb_message_get_reach(struct gb_inbuf *in, struct gb_message_reach *reach)
     reach->election_ms = (uint32_t)gb_codec_get(in, 4);
     for (size_t i = 0; in->left > 0 && !in->failed && i + 1 < sizeof(reach->redis); i++) {
         reach->redis[i] = (char)gb_codec_get_bounded(in, 1, '~');
-        in->failed |= reach->redis[i] <= ' ';
+        if (reach->redis[i] <= ' ') {
+            in->failed = true;
+        }
     }
 }
 
@@ -110,8 +112,10 @@ static void check_entries(struct gb_inbuf *in, const struct gb_message *message)
     struct gb_message_entry entry;
     uint64_t term = gb_max(message->log_term, 1);
     while (gb_message_next_entry(in, &entry)) {
-        in->failed |= entry.term < term || entry.term > message->term ||
-                      !gb_effect_is_valid_entry(entry.type, entry.payload);
+        if (entry.term < term || entry.term > message->term ||
+            !gb_effect_is_valid_entry(entry.type, entry.payload)) {
+            in->failed = true;
+        }
         term = entry.term;
     }
 }
@@ -127,7 +131,9 @@ bool gb_message_decode(struct gb_message *message, struct goblin_slice bytes)
     bool has_sections = message->type == GB_MESSAGE_ASK_COPY || message->type == GB_MESSAGE_COPY;
     message->sections = has_sections ? (unsigned)(message->step >> 56) : 0;
     message->step -= (uint64_t)message->sections << 56;
-    in.failed |= message->sections >= GB_MESSAGE_SECTIONS;
+    if (message->sections >= GB_MESSAGE_SECTIONS) {
+        in.failed = true;
+    }
     message->commit = gb_codec_get_bounded(&in, 8, INT64_MAX);
     message->body = (struct goblin_slice){in.at, in.left};
     /* Validate the body. Each branch must consume all of it; other types must have none. */
@@ -136,29 +142,37 @@ bool gb_message_decode(struct gb_message *message, struct goblin_slice bytes)
     } else if (message->type == GB_MESSAGE_OFFER) {
         struct gb_snapshot snapshot;
         gb_effect_decode_snapshot(&in, &snapshot);
-        in.failed |=
-            snapshot.members_index == 0 || snapshot.term == 0 || snapshot.members.count == 0;
+        if (snapshot.members_index == 0 || snapshot.term == 0 || snapshot.members.count == 0) {
+            in.failed = true;
+        }
     } else if (message->type == GB_MESSAGE_COPY || message->type == GB_MESSAGE_FETCHED) {
         /* Without log effects, the body holds only objects. ABORT is a placeholder that fails the
          * check for a damaged object below if the body is empty. */
         struct gb_effect effect = {.kind = GB_EFFECT_ABORT};
         bool logged = message->type == GB_MESSAGE_COPY && (message->flags & GB_MESSAGE_LOGGED) != 0;
         while (gb_effect_next(&in, &effect)) {
-            in.failed |= !logged && effect.kind != GB_EFFECT_PUT && effect.kind != GB_EFFECT_PIECE;
+            if (!logged && effect.kind != GB_EFFECT_PUT && effect.kind != GB_EFFECT_PIECE) {
+                in.failed = true;
+            }
         }
-        in.failed |= message->type == GB_MESSAGE_COPY &&
-                     (message->flags & GB_MESSAGE_DAMAGE) != 0 &&
-                     !gb_effect_decode_damaged(&effect);
+        if (message->type == GB_MESSAGE_COPY && (message->flags & GB_MESSAGE_DAMAGE) != 0 &&
+            !gb_effect_decode_damaged(&effect)) {
+            in.failed = true;
+        }
     } else if (message->type == GB_MESSAGE_ROSTER) {
         struct gb_roster_entry entry;
         while (gb_roster_next_entry(&in, &entry)) {
-            in.failed |= entry.id == 0;
+            if (entry.id == 0) {
+                in.failed = true;
+            }
         }
     } else if (message->type == GB_MESSAGE_REPORT) {
         struct gb_message_reach reach;
         gb_message_get_reach(&in, &reach);
     } else if (message->type == GB_MESSAGE_FETCH) {
-        in.failed |= in.left == 0 || in.left > GOBLIN_KEY_MAX;
+        if (in.left == 0 || in.left > GOBLIN_KEY_MAX) {
+            in.failed = true;
+        }
         in.left = 0;
     } else if (message->type == GB_MESSAGE_FORWARD || message->type == GB_MESSAGE_FORWARDED) {
         in.left = 0;

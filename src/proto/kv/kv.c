@@ -63,7 +63,10 @@ int gb_kv_check(const struct gb_kv_request *request)
 {
     if (request->range != NULL) {
         bool alone = request->op_count + request->condition_count == 0;
-        return alone ? check_range(&request->range->keys) : -EINVAL;
+        if (alone) {
+            return check_range(&request->range->keys);
+        }
+        return -EINVAL;
     }
     if (request->op_count > GB_KV_ITEMS_MAX || request->condition_count > GB_KV_ITEMS_MAX) {
         return GOBLIN_ETOOBIG;

@@ -117,14 +117,18 @@ static bool add_member_reasons(struct gb_kv_verdict *verdict, const struct gb_kv
         uint64_t id = status->members.list[i].id;
         char text[64];
         if (health == GB_KV_HEALTH_GOOD || health == GB_KV_HEALTH_MISADDRESSED) {
-            has_problem |= add_address_reasons(verdict, status, i);
+            if (add_address_reasons(verdict, status, i)) {
+                has_problem = true;
+            }
         } else if (id != status->id) {
             bool known = health != GB_KV_HEALTH_UNKNOWN;
             (void)snprintf(text, sizeof(text), "node %" PRIu64 " is %s", id,
                            known ? gb_kv_verdict_health_name(health)
                                  : "older and reports only to the leader");
             add_reason(verdict, text);
-            has_problem |= known;
+            if (known) {
+                has_problem = true;
+            }
         }
     }
     return has_problem;

@@ -34,7 +34,9 @@ static int parse_decimal(struct gb_mc_text text, bool *negative, uint64_t *magni
         i++;
     }
     *negative = i < text.len && text.data[i] == '-';
-    i += *negative || (i < text.len && text.data[i] == '+');
+    if (*negative || (i < text.len && text.data[i] == '+')) {
+        i++;
+    }
     size_t first = i;
     uint64_t value = 0;
     bool fits = true;
@@ -79,7 +81,8 @@ int gb_mc_read_signed(struct gb_mc_text text, int64_t *out)
         return result;
     }
     /* The magnitude of INT64_MIN is INT64_MAX + 1. */
-    if (value > (uint64_t)INT64_MAX + negative) {
+    const uint64_t magnitude_max = negative ? (uint64_t)INT64_MAX + 1 : (uint64_t)INT64_MAX;
+    if (value > magnitude_max) {
         return -ERANGE;
     }
     *out = (int64_t)(negative ? -value : value);
@@ -133,7 +136,7 @@ int64_t gb_mc_left_s(int64_t expires_ms, int64_t now_ms)
         return -1;
     }
     int64_t left_ms = expires_ms - now_ms;
-    return left_ms > 0 ? left_ms / 1000 + (left_ms % 1000 != 0) : 0;
+    return left_ms > 0 ? (left_ms - 1) / 1000 + 1 : 0;
 }
 
 const char *gb_mc_verb_name(enum gb_mc_verb verb)

@@ -92,7 +92,9 @@ static int includes_object_class(struct gb_mc_text list)
              class < 1 || class >= CLASSES)) {
             return -EINVAL;
         }
-        included |= class == 1;
+        if (class == 1) {
+            included = true;
+        }
     }
     return included;
 }

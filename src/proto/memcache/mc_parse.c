@@ -178,7 +178,10 @@ static size_t parse_line(struct gb_mc_parser *parser, const char *data, size_t l
     size_t window = len < GB_MC_LINE_MAX ? len : GB_MC_LINE_MAX;
     const char *newline = window > 0 ? memchr(data, '\n', window) : NULL;
     size_t line_len = newline != NULL ? (size_t)(newline - data) : window;
-    size_t keys_at = line_len >= KEYS_LINE_MAX ? try_long_key_line(parser, data) : 0;
+    size_t keys_at = 0;
+    if (line_len >= KEYS_LINE_MAX) {
+        keys_at = try_long_key_line(parser, data);
+    }
     if (keys_at > 0) {
         return keys_at;
     }

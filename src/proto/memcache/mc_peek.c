@@ -97,8 +97,11 @@ size_t gb_mc_parser_peek(const struct gb_mc_parser *parser, const char *data, si
         struct gb_mc_text verb = next_word(&cursor);
         size_t wanted = has_many_keys(verb) ? max_keys - count : 1;
         count += collect_keys(&cursor, keys + count, wanted);
-        more = has_value(verb) ? skip_value(&cursor, gb_mc_is(verb, "ms"))
-                               : count < max_keys && skip_line(&cursor);
+        if (has_value(verb)) {
+            more = skip_value(&cursor, gb_mc_is(verb, "ms"));
+        } else {
+            more = count < max_keys && skip_line(&cursor);
+        }
     }
     size_t seen = (size_t)(cursor.at - data);
     *covered = seen > 0 ? seen : 1;

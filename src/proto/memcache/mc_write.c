@@ -72,7 +72,10 @@ char *gb_mc_write_stat(char *to, struct gb_mc_text name, struct gb_mc_text value
 
 static char *write_key(char *to, struct gb_mc_text key, bool binary)
 {
-    return binary ? to + gb_base64_encode(to, key.data, key.len) : gb_mc_write_text(to, key);
+    if (binary) {
+        return to + gb_base64_encode(to, key.data, key.len);
+    }
+    return gb_mc_write_text(to, key);
 }
 
 static char *write_field(char *to, char letter, uint64_t value)
@@ -130,7 +133,10 @@ static char *write_key_field(char *to, const struct gb_mc_request *request)
     *to++ = ' ';
     *to++ = 'k';
     to = write_key(to, request->key, request->key_binary);
-    return request->key_binary ? gb_mc_write_text(to, GB_MC_LITERAL(" b")) : to;
+    if (request->key_binary) {
+        return gb_mc_write_text(to, GB_MC_LITERAL(" b"));
+    }
+    return to;
 }
 
 char *gb_mc_write_meta(char *to, const struct gb_mc_request *request, const char code[2],

@@ -280,9 +280,10 @@ int gb_backend_read_pinned(struct gb_loop *loop, struct goblin_request *request,
         return gb_backend_read(loop, request);
     }
     struct gb_backend *backend = loop->backend;
-    return backend->ops->read_pinned != NULL
-               ? backend->ops->read_pinned(backend, loop, request, pin)
-               : goblin_submit_pinned(loop->reader, request, pin);
+    if (backend->ops->read_pinned != NULL) {
+        return backend->ops->read_pinned(backend, loop, request, pin);
+    }
+    return goblin_submit_pinned(loop->reader, request, pin);
 }
 
 int gb_backend_stat(struct gb_loop *loop, struct goblin_slice key, struct goblin_info *info)
@@ -374,8 +375,9 @@ bool gb_backend_is_visible(struct gb_backend *backend, struct goblin_slice key,
     if (gb_parts_is_part(key, info->marks, info->flags)) {
         return false;
     }
-    return gb_backend_is_replicated(backend)
-               ? backend->ops->replicated->visible(backend, key, info)
-               : !gb_clear_note_matches(key.data, key.len, info->marks) &&
-                     gb_served_slots_has(backend->slots, key);
+    if (gb_backend_is_replicated(backend)) {
+        return backend->ops->replicated->visible(backend, key, info);
+    }
+    return !gb_clear_note_matches(key.data, key.len, info->marks) &&
+           gb_served_slots_has(backend->slots, key);
 }

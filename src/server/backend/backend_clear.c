@@ -57,7 +57,12 @@ static int write_note_locked(struct gb_local *local, int64_t at_ms)
 /* Clears the store if at_ms is 0; otherwise records a clear for that time. */
 static int clear_locked(struct gb_local *local, int64_t at_ms)
 {
-    int result = at_ms == 0 ? goblin_clear(local->store) : write_note_locked(local, at_ms);
+    int result;
+    if (at_ms == 0) {
+        result = goblin_clear(local->store);
+    } else {
+        result = write_note_locked(local, at_ms);
+    }
     if (result == GOBLIN_OK) {
         atomic_store(&local->clear.at_ms, at_ms);
     }
@@ -159,7 +164,10 @@ void gb_local_schedule_clear(struct gb_local *local, struct gb_loop *loop)
 
 int gb_backend_resume(struct gb_loop *loop, struct goblin_error *error)
 {
-    int64_t at_ms = gb_backend_is_replicated(loop->backend) ? 0 : read_note(loop->store);
+    int64_t at_ms = 0;
+    if (!gb_backend_is_replicated(loop->backend)) {
+        at_ms = read_note(loop->store);
+    }
     if (at_ms == 0) {
         return GOBLIN_OK;
     }
@@ -191,5 +199,7 @@ void gb_backend_stats(struct gb_loop *loop, struct goblin_stats *stats)
     read_visible_stats(loop->store, stats);
     stats->puts -= gb_min(notes, stats->puts);
     /* While a clear is pending, its note is one of the objects. */
-    stats->objects -= stats->objects > 0 && atomic_load(&clear->at_ms) != 0;
+    if (stats->objects > 0 && atomic_load(&clear->at_ms) != 0) {
+        stats->objects--;
+    }
 }

@@ -300,7 +300,10 @@ static void set_condition(const struct gb_edit_work *work, struct goblin_put_opt
  * it, and so does memcached's md with x, which empties the value. */
 static unsigned keeps_of(const struct gb_edit_work *work)
 {
-    return work->found ? work->edit->keeps | (work->info.size > 0 ? GOBLIN_IF_NOT_EMPTY : 0) : 0;
+    if (!work->found) {
+        return 0;
+    }
+    return work->edit->keeps | (work->info.size > 0 ? GOBLIN_IF_NOT_EMPTY : 0);
 }
 
 /* Handles the result of the put or commit: restarts if its condition failed, else finishes. */

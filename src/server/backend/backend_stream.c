@@ -82,13 +82,25 @@ static void end_direct_write(struct gb_job *job);
 /* Changes a stream's usage and updates the counters to match. */
 static void set_usage_locked(struct gb_local *local, struct gb_stream *stream, uint8_t usage)
 {
-    local->waiting -= stream->usage == USAGE_WAITING;
-    local->direct -= stream->usage == USAGE_DIRECT;
-    local->active -= stream->usage >= USAGE_DIRECT;
+    if (stream->usage == USAGE_WAITING) {
+        local->waiting--;
+    }
+    if (stream->usage == USAGE_DIRECT) {
+        local->direct--;
+    }
+    if (stream->usage >= USAGE_DIRECT) {
+        local->active--;
+    }
     stream->usage = usage;
-    local->waiting += usage == USAGE_WAITING;
-    local->direct += usage == USAGE_DIRECT;
-    local->active += usage >= USAGE_DIRECT;
+    if (usage == USAGE_WAITING) {
+        local->waiting++;
+    }
+    if (usage == USAGE_DIRECT) {
+        local->direct++;
+    }
+    if (usage >= USAGE_DIRECT) {
+        local->active++;
+    }
 }
 
 static void insert_locked(struct gb_stream *before, struct gb_stream *stream)
@@ -205,7 +217,9 @@ static void release_stream(struct gb_stream *stream, enum stream_state state)
     stream->state = (uint8_t)state;
     set_usage_locked(local, stream, USAGE_NONE);
     if (had_writer) {
-        local->ended += stream->begun;
+        if (stream->begun) {
+            local->ended++;
+        }
         atomic_fetch_sub(&local->unsized_bytes, unsized_charge(stream, stream->writer_bytes));
         local->finisher = local->finisher == stream ? NULL : local->finisher;
         unblock_locked(local);
@@ -260,9 +274,11 @@ static void run_begin(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
     stream->options.condition |= stream->keeps;
-    stream->result = gb_served_slots_has(stream->loop->backend->slots, stream->key)
-                         ? open_writer(stream)
-                         : GB_BACKEND_EFOREIGN;
+    if (gb_served_slots_has(stream->loop->backend->slots, stream->key)) {
+        stream->result = open_writer(stream);
+    } else {
+        stream->result = GB_BACKEND_EFOREIGN;
+    }
     if (stream->result == -ENOMEM) {
         (void)pthread_rwlock_wrlock(&local_of(stream)->copying);
         stream->result = open_writer(stream);
@@ -352,7 +368,9 @@ static int write_or_overflow(struct gb_stream *stream, enum gb_spool_use use)
         rc = write_through(stream);
     } else if (len <= overflow_max_bytes(stream)) {
         rc = append_as(stream, use, stream->len);
-        rc = rc == -EIO ? write_through(stream) : rc;
+        if (rc == -EIO) {
+            rc = write_through(stream);
+        }
     }
     atomic_fetch_sub(&local->unsized_bytes, charge - unsized_charge(stream, stream->writer_bytes));
     return rc < 0 ? rc : GOBLIN_OK;
@@ -382,7 +400,10 @@ static int read_back(struct gb_stream *stream, uint64_t offset, void *to, size_t
 {
     const uint64_t border = gb_max(offset, stream->writer_bytes);
     const size_t first = (size_t)gb_min(len, border - offset);
-    int rc = first > 0 ? goblin_writer_read(stream->writer, offset, to, first) : GOBLIN_OK;
+    int rc = GOBLIN_OK;
+    if (first > 0) {
+        rc = goblin_writer_read(stream->writer, offset, to, first);
+    }
     if (rc == GOBLIN_OK && first < len) {
         rc = gb_spool_read(&stream->loop->backend->spool, &stream->spooled,
                            border - stream->writer_bytes - stream->dropped_bytes,
@@ -429,7 +450,12 @@ static bool stays(const struct gb_stream *stream)
 static void run_commit(struct gb_job *job)
 {
     struct gb_stream *stream = stream_of(job);
-    int rc = stream->writer != NULL ? copy_spooled(stream) : stream->result;
+    int rc;
+    if (stream->writer != NULL) {
+        rc = copy_spooled(stream);
+    } else {
+        rc = stream->result;
+    }
     stream->result = rc < 0 ? rc : goblin_writer_try_commit(stream->writer, &stream->version);
     if (stream->result == GOBLIN_OK) {
         stream->writer = NULL;

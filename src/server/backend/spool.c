@@ -17,7 +17,10 @@ int gb_spool_open(struct gb_spool *spool, const char *dir, uint64_t max_bytes)
     if (dir != NULL) {
         gb_tempfile_remove_leftovers(dir);
     }
-    int fd = dir != NULL ? gb_tempfile_open(dir) : -1;
+    int fd = -1;
+    if (dir != NULL) {
+        fd = gb_tempfile_open(dir);
+    }
     *spool = (struct gb_spool){.fd = fd >= 0 ? fd : -1, .max_bytes = fd >= 0 ? max_bytes : 0};
     (void)pthread_mutex_init(&spool->lock, NULL);
     return dir != NULL && fd < 0 ? fd : 0;
@@ -165,7 +168,7 @@ static int compare_descending(const void *left, const void *right)
 {
     const uint32_t a = *(const uint32_t *)left;
     const uint32_t b = *(const uint32_t *)right;
-    return (a < b) - (a > b);
+    return gb_order_u64(b, a);
 }
 
 /* Cuts off the free slots at the end of the file, and has the lowest used first. */

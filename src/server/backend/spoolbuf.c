@@ -77,7 +77,10 @@ int gb_spoolbuf_write(struct gb_spoolbuf *buffer, const void *data, size_t len)
 
 int gb_spoolbuf_append(struct gb_spoolbuf *buffer, const void *data, size_t len)
 {
-    return gb_spoolbuf_try_append(buffer, data, len) ? 0 : gb_spoolbuf_write(buffer, data, len);
+    if (gb_spoolbuf_try_append(buffer, data, len)) {
+        return 0;
+    }
+    return gb_spoolbuf_write(buffer, data, len);
 }
 
 int gb_spoolbuf_read(const struct gb_spoolbuf *buffer, uint64_t offset, void *to, size_t len)
@@ -88,8 +91,10 @@ int gb_spoolbuf_read(const struct gb_spoolbuf *buffer, uint64_t offset, void *to
         memcpy((char *)to + first, buffer->tail + (offset + first - buffer->spooled.len),
                len - first);
     }
-    return first > 0 ? gb_spool_read(spool_of(buffer->loop), &buffer->spooled, offset, to, first)
-                     : 0;
+    if (first > 0) {
+        return gb_spool_read(spool_of(buffer->loop), &buffer->spooled, offset, to, first);
+    }
+    return 0;
 }
 
 void gb_spoolbuf_truncate(struct gb_spoolbuf *buffer, uint64_t len)
@@ -169,10 +174,12 @@ static void free_window(struct gb_spoolbuf_reader *reader)
 static void run_fill(struct gb_job *job)
 {
     struct gb_spoolbuf_reader *reader = GB_CONTAINER_OF(job, struct gb_spoolbuf_reader, job);
-    reader->result = reader->window == NULL
-                         ? -ENOMEM
-                         : gb_spoolbuf_read(reader->buffer, reader->window_offset, reader->window,
-                                            reader->window_len);
+    if (reader->window == NULL) {
+        reader->result = -ENOMEM;
+    } else {
+        reader->result = gb_spoolbuf_read(reader->buffer, reader->window_offset, reader->window,
+                                          reader->window_len);
+    }
 }
 
 static void end_fill(struct gb_job *job)

@@ -63,7 +63,11 @@ static void run_flush(struct gb_job *job)
     gb_spoolbuf_drop_read(&backlog->buffer, &backlog->reader);
     bool fits =
         backlog->buffer.tail_len > 0 && gb_spoolbuf_len(&backlog->buffer) <= BACKLOG_MAX_BYTES;
-    backlog->flush_result = fits ? gb_spoolbuf_flush(&backlog->buffer) : GB_SPOOLBUF_EFULL;
+    if (fits) {
+        backlog->flush_result = gb_spoolbuf_flush(&backlog->buffer);
+    } else {
+        backlog->flush_result = GB_SPOOLBUF_EFULL;
+    }
 }
 
 static void end_flush(struct gb_job *job)
@@ -96,14 +100,17 @@ void gb_conn_backlog_watch(struct gb_conn *conn)
 {
     struct gb_loop *loop = conn->loop;
     struct gb_backlog *backlog = conn->backlog;
-    if (backlog == NULL && conn->ops->has_backlog && (backlog = malloc(sizeof(*backlog))) != NULL) {
-        *backlog =
-            (struct gb_backlog){.conn = conn,
-                                .timer.fire = on_timer,
-                                .buffer.loop = loop,
-                                .reader = {.buffer = &backlog->buffer, .on_filled = on_filled},
-                                .flush = {.run = run_flush, .done = end_flush}};
-        conn->backlog = backlog;
+    if (backlog == NULL && conn->ops->has_backlog) {
+        backlog = malloc(sizeof(*backlog));
+        if (backlog != NULL) {
+            *backlog =
+                (struct gb_backlog){.conn = conn,
+                                    .timer.fire = on_timer,
+                                    .buffer.loop = loop,
+                                    .reader = {.buffer = &backlog->buffer, .on_filled = on_filled},
+                                    .flush = {.run = run_flush, .done = end_flush}};
+            conn->backlog = backlog;
+        }
     }
     if (backlog != NULL && backlog->state != INPUT_ENDED && !is_stuck(backlog) &&
         !gb_wheel_is_armed(&backlog->timer)) {

@@ -63,18 +63,29 @@ static int read_file(struct gb_passwords *auth, const char *path, struct goblin_
     if (result < 0) {
         return result;
     }
-    for (char *line = NULL; result == 0 && (line = gb_textfile_next(&file)) != NULL;) {
+    while (result == 0) {
+        char *line = gb_textfile_next(&file);
+        if (line == NULL) {
+            break;
+        }
         result = add_line(auth, line, error);
     }
     gb_textfile_close(&file);
-    return result < 0 ? gb_textfile_fail_at_line(&file, result, error) : 0;
+    if (result < 0) {
+        return gb_textfile_fail_at_line(&file, result, error);
+    }
+    return 0;
 }
 
 int gb_passwords_load(struct gb_passwords **out, const char *path, struct goblin_error *error)
 {
     struct gb_passwords *auth = calloc(1, sizeof(*auth));
-    int result = auth == NULL ? gb_explain_fail(error, -ENOMEM, "%s", goblin_strerror(-ENOMEM))
-                              : read_file(auth, path, error);
+    int result;
+    if (auth == NULL) {
+        result = gb_explain_fail(error, -ENOMEM, "%s", goblin_strerror(-ENOMEM));
+    } else {
+        result = read_file(auth, path, error);
+    }
     if (result < 0) {
         gb_explain_wrap(error, "authentication file");
         gb_passwords_free(auth);
@@ -159,7 +170,9 @@ int gb_passwords_check_file(const char *path, struct goblin_error *error)
 {
     struct gb_passwords *auth = NULL;
     int result = gb_passwords_load(&auth, path, error);
-    result = auth != NULL ? check_table(auth, path, error) : result;
+    if (auth != NULL) {
+        result = check_table(auth, path, error);
+    }
     gb_passwords_free(auth);
     return result;
 }

@@ -20,7 +20,10 @@ static int load_tls(struct gb_tls **out, const struct gb_grpc_options *options,
     struct gb_tls_options tls = options->tls;
     tls.alpn = "h2";
     *out = NULL;
-    return tls.certificate_count > 0 ? gb_tls_load(out, &tls, error) : GOBLIN_OK;
+    if (tls.certificate_count > 0) {
+        return gb_tls_load(out, &tls, error);
+    }
+    return GOBLIN_OK;
 }
 
 int gb_grpc_check(const struct gb_grpc_options *options, struct goblin_error *error)

@@ -70,8 +70,14 @@ static void *allocate(size_t bytes, void *arg)
 static void *allocate_zeroed(size_t count, size_t item_bytes, void *arg)
 {
     size_t bytes = 0;
-    void *memory = __builtin_mul_overflow(count, item_bytes, &bytes) ? NULL : allocate(bytes, arg);
-    return memory != NULL ? memset(memory, 0, bytes) : NULL;
+    void *memory = NULL;
+    if (!__builtin_mul_overflow(count, item_bytes, &bytes)) {
+        memory = allocate(bytes, arg);
+    }
+    if (memory != NULL) {
+        return memset(memory, 0, bytes);
+    }
+    return NULL;
 }
 
 /* Returns NULL if a mapping would save nothing, or if it fails. */
@@ -111,7 +117,9 @@ static void *reallocate(void *old, size_t bytes, void *arg)
     bool is_frame_buffer = old == NULL && bytes >= FRAME_BYTES && heap->used_bytes < FRAME_BYTES &&
                            heap->frame_buffer == NULL;
     void *memory = is_frame_buffer ? map_frame_buffer(heap, bytes) : NULL;
-    memory = memory != NULL ? memory : allocate(bytes, heap);
+    if (memory == NULL) {
+        memory = allocate(bytes, heap);
+    }
     if (memory != NULL && old != NULL) {
         size_t old_bytes = old == heap->frame_buffer ? heap->frame_bytes : malloc_usable_size(old);
         memcpy(memory, old, gb_min(bytes, old_bytes));

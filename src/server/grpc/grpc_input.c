@@ -183,8 +183,10 @@ static bool inflate_input(struct gb_grpc_call *call)
 {
     const struct goblin_slice compressed = {call->input->bytes, call->input->len};
     unsigned char *scratch = malloc(GB_RPC_REQUEST_MAX);
-    ssize_t len =
-        scratch != NULL ? gb_grpc_gzip_inflate(scratch, GB_RPC_REQUEST_MAX, compressed) : -ENOMEM;
+    ssize_t len = -ENOMEM;
+    if (scratch != NULL) {
+        len = gb_grpc_gzip_inflate(scratch, GB_RPC_REQUEST_MAX, compressed);
+    }
     if (len >= 0) {
         replace_input(call, scratch, (size_t)len);
     } else if (len == -EMSGSIZE) {

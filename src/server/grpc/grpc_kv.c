@@ -224,7 +224,8 @@ static void submit_request(struct gb_grpc_call *call, enum kind kind,
     }
     call->tag = kind;
     call->transaction = (struct gb_transaction){.request = *request, .done = on_transaction_done};
-    if (gb_grpc_submit(call, header) && keeps_request) {
+    const bool is_submitted = gb_grpc_submit(call, header);
+    if (is_submitted && keeps_request) {
         call->state = gb_grpc_keep_request(call);
     }
 }

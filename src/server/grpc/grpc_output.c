@@ -112,8 +112,16 @@ bool gb_grpc_output_add(struct gb_grpc_call *call, const ProtobufCMessage *messa
     GB_ASSERT(bytes > len);
     size_t charge = call->output == NULL && bytes <= GB_GRPC_SHORT_BYTES ? 0 : bytes;
     bool is_unary = call->watch_bytes == 0 && !gb_grpc_call_is_endless(call);
-    if (charge > 0 && !(is_unary ? gb_grpc_reserve_extend : take_memory)(call, charge)) {
-        return false;
+    if (charge > 0) {
+        bool is_taken;
+        if (is_unary) {
+            is_taken = gb_grpc_reserve_extend(call, charge);
+        } else {
+            is_taken = take_memory(call, charge);
+        }
+        if (!is_taken) {
+            return false;
+        }
     }
     charge = is_unary ? 0 : charge;
     struct gb_grpc_response *response = malloc(bytes);
@@ -253,7 +261,10 @@ size_t gb_grpc_output_send_payload(struct gb_grpc_session *session)
     gb_grpc_hold(call); /* keeps `parts` valid if the connection closes */
     gb_conn_append(session->conn, payload->header, payload->header_len);
     payload->header_len = 0;
-    size_t sent = copies ? 0 : gb_conn_write(session->conn, parts, count);
+    size_t sent = 0;
+    if (!copies) {
+        sent = gb_conn_write(session->conn, parts, count);
+    }
     for (size_t i = 0; copies && i < count; i++) {
         gb_conn_append(session->conn, parts[i].iov_base, parts[i].iov_len);
         sent += parts[i].iov_len;

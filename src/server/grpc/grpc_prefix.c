@@ -143,7 +143,7 @@ static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event
  * for lack of memory. */
 static bool send_page(struct gb_grpc_call *call, const struct gb_kv_response *page, bool is_last)
 {
-    size_t count = page->result_count + is_last;
+    size_t count = is_last ? page->result_count + 1 : page->result_count;
     struct gb_rpc_arena arena;
     gb_rpc_arena_init(&arena, GB_RPC_REQUEST_MAX);
     Goblin__V1__Entry *entries = gb_rpc_alloc(&arena, count, sizeof(*entries));
@@ -159,10 +159,12 @@ static bool send_page(struct gb_grpc_call *call, const struct gb_kv_response *pa
             gb_grpc_from_range(&entries[i], &page->results[i]);
         }
     }
+    bool is_sent = false;
     if (arena.exhausted) {
         gb_grpc_finish_no_memory(call);
+    } else {
+        is_sent = send_events(call, pointers, count, NULL);
     }
-    bool is_sent = !arena.exhausted && send_events(call, pointers, count, NULL);
     gb_rpc_arena_fini(&arena);
     return is_sent;
 }
@@ -244,8 +246,13 @@ static void process_page(struct gb_grpc_call *call, const struct gb_kv_response 
     struct gb_grpc_buffer *key = last.len > 0 ? gb_grpc_buffer_create(call->loop, last.len) : NULL;
     watch->latest_version = page->latest_version;
     const bool lacks_key = last.len > 0 && key == NULL;
-    call->failed_sends += lacks_key; /* so that the next read waits for memory */
-    if (lacks_key || !send_page(call, page, last.len == 0)) {
+    bool is_sent = false;
+    if (lacks_key) {
+        call->failed_sends++; /* so that the next read waits for memory */
+    } else {
+        is_sent = send_page(call, page, last.len == 0);
+    }
+    if (!is_sent) {
         gb_grpc_buffer_destroy(call->loop, key);
         watch->page.min_bytes = measure_page(page);
         wait_for(call, AWAITS_MEMORY);
@@ -310,7 +317,10 @@ static bool read_page(struct gb_grpc_call *call, size_t bytes)
     };
     Goblin__Proto__RequestHeader header = GOBLIN__PROTO__REQUEST_HEADER__INIT;
     header.routeversion = watch->route_version;
-    bool is_pending = bytes > 0 && !call->finished && gb_grpc_try_submit(call, &header);
+    bool is_pending = false;
+    if (bytes > 0 && !call->finished) {
+        is_pending = gb_grpc_try_submit(call, &header);
+    }
     if (bytes == 0) {
         wait_for(call, AWAITS_MEMORY);
     } else if (!is_pending) {

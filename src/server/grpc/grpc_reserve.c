@@ -82,7 +82,7 @@ static int compare_ops(const void *left, const void *right)
         return a->key.len < b->key.len ? -1 : 1;
     }
     int order = a->key.len > 0 ? memcmp(a->key.data, b->key.data, a->key.len) : 0;
-    return order != 0 ? order : (a > b) - (a < b);
+    return order != 0 ? order : gb_order_u64((uintptr_t)a, (uintptr_t)b);
 }
 
 /* Returns the maximum size of the values in the response. A put may be skipped, so a read
@@ -150,9 +150,12 @@ static uint64_t margin_bytes(const struct gb_grpc_call *call, size_t bytes)
 static bool try_reserve(struct gb_grpc_call *call, size_t bytes)
 {
     uint64_t margin = margin_bytes(call, bytes);
-    bool taken = margin == 0 ? take_urgently(call->loop, bytes)
-                             : !holds_share(call, bytes) &&
-                                   gb_grpc_take_for_message(call->loop, bytes, margin);
+    bool taken;
+    if (margin == 0) {
+        taken = take_urgently(call->loop, bytes);
+    } else {
+        taken = !holds_share(call, bytes) && gb_grpc_take_for_message(call->loop, bytes, margin);
+    }
     set_bytes(call, taken ? bytes : 0);
     return taken;
 }

@@ -151,9 +151,13 @@ static int on_begin_headers(nghttp2_session *h2, const nghttp2_frame *frame, voi
                                     ? gb_grpc_call_create(session, frame->hd.stream_id)
                                     : NULL;
     session->headers = (struct gb_grpc_headers){0};
-    int rc = call != NULL ? nghttp2_session_set_stream_user_data(h2, frame->hd.stream_id, call)
-                          : nghttp2_submit_rst_stream(h2, NGHTTP2_FLAG_NONE, frame->hd.stream_id,
-                                                      NGHTTP2_REFUSED_STREAM);
+    int rc;
+    if (call != NULL) {
+        rc = nghttp2_session_set_stream_user_data(h2, frame->hd.stream_id, call);
+    } else {
+        rc = nghttp2_submit_rst_stream(h2, NGHTTP2_FLAG_NONE, frame->hd.stream_id,
+                                       NGHTTP2_REFUSED_STREAM);
+    }
     return rc == 0 ? 0 : NGHTTP2_ERR_CALLBACK_FAILURE;
 }
 
@@ -218,10 +222,12 @@ static int on_frame_sent(nghttp2_session *h2, const nghttp2_frame *frame, void *
         gb_grpc_count_growth(arg);
     }
     if (ends_stream(frame) &&
-        nghttp2_session_get_stream_remote_close(h2, frame->hd.stream_id) == 0 &&
-        nghttp2_submit_rst_stream(h2, NGHTTP2_FLAG_NONE, frame->hd.stream_id, NGHTTP2_NO_ERROR) !=
-            0) {
-        return NGHTTP2_ERR_CALLBACK_FAILURE;
+        nghttp2_session_get_stream_remote_close(h2, frame->hd.stream_id) == 0) {
+        int rc =
+            nghttp2_submit_rst_stream(h2, NGHTTP2_FLAG_NONE, frame->hd.stream_id, NGHTTP2_NO_ERROR);
+        if (rc != 0) {
+            return NGHTTP2_ERR_CALLBACK_FAILURE;
+        }
     }
     return 0;
 }

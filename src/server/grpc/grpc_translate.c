@@ -188,8 +188,11 @@ static Goblin__Proto__UserDefinedMeta *from_meta(struct goblin_slice meta,
     size_t texts = 0;
     size_t numbers = 0;
     for (size_t at = 0; gb_kv_meta_next(meta, &at, &item);) {
-        texts += item.is_text;
-        numbers += !item.is_text;
+        if (item.is_text) {
+            texts++;
+        } else {
+            numbers++;
+        }
     }
     Goblin__Proto__UserDefinedMeta *out =
         texts + numbers > 0 ? gb_rpc_alloc(arena, 1, sizeof(*out)) : NULL;

@@ -243,7 +243,10 @@ int gb_listen_probe(const struct sockaddr_storage *address)
 static int open_tcp_place(struct gb_listen_place *place, struct sockaddr_storage address,
                           const struct gb_listen_options *options)
 {
-    int rc = port_of(&address) != 0 ? gb_listen_probe(&address) : 0;
+    int rc = 0;
+    if (port_of(&address) != 0) {
+        rc = gb_listen_probe(&address);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -262,7 +265,9 @@ static int open_tcp_place(struct gb_listen_place *place, struct sockaddr_storage
         if (getsockname(fd, (struct sockaddr *)&address, &(socklen_t){sizeof(address)}) != 0) {
             rc = -errno;
         }
-        rc = rc == 0 ? start_listening(fd, options->backlog) : rc;
+        if (rc == 0) {
+            rc = start_listening(fd, options->backlog);
+        }
     }
     if (rc < 0) {
         gb_listen_close(place);
@@ -287,7 +292,9 @@ static int copy_distinct(struct sockaddr_storage *out, const struct addrinfo *li
     for (const struct addrinfo *at = list; at != NULL; at = at->ai_next) {
         bool repeated = false;
         for (unsigned i = 0; i < count; i++) {
-            repeated |= memcmp(&out[i], at->ai_addr, at->ai_addrlen) == 0;
+            if (memcmp(&out[i], at->ai_addr, at->ai_addrlen) == 0) {
+                repeated = true;
+            }
         }
         if (repeated) {
             continue;
@@ -407,7 +414,12 @@ static int open_unix(struct gb_listen_place *place, const char *path,
         return -ENOMEM;
     }
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    int rc = fd < 0 ? -errno : bind_unix(fd, &address, options->unix_mode);
+    int rc;
+    if (fd < 0) {
+        rc = -errno;
+    } else {
+        rc = bind_unix(fd, &address, options->unix_mode);
+    }
     if (rc == -EADDRINUSE && is_stale_socket(&address) && unlink(path) == 0) {
         rc = bind_unix(fd, &address, options->unix_mode);
     }
@@ -442,8 +454,10 @@ int gb_listen_open(struct gb_listen_place places[GB_LISTEN_PLACES_MAX], const ch
         return open_tcp(places, address, options, error);
     }
     rc = open_unix(&places[0], parsed.host, options);
-    return rc < 0 ? gb_explain_fail(error, rc, "listen at %s: %s", address, goblin_strerror(rc))
-                  : 1;
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "listen at %s: %s", address, goblin_strerror(rc));
+    }
+    return 1;
 }
 
 void gb_listen_close(struct gb_listen_place *place)

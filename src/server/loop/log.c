@@ -158,7 +158,9 @@ static void count_lost(struct log_file *file, const char *bytes, size_t len, uin
 {
     uint64_t lines = len > 0 ? reported : 0;
     for (size_t i = 0; i < len; i++) {
-        lines += bytes[i] == '\n';
+        if (bytes[i] == '\n') {
+            lines++;
+        }
     }
     atomic_fetch_add_explicit(&file->lost, lines, memory_order_relaxed);
 }
@@ -209,7 +211,11 @@ static int open_file(struct log_file *file, char **copy, const char *name, int d
         return GOBLIN_OK;
     }
     *copy = strdup(name);
-    file->fd = *copy == NULL ? -ENOMEM : open_name(name);
+    if (*copy == NULL) {
+        file->fd = -ENOMEM;
+    } else {
+        file->fd = open_name(name);
+    }
     if (file->fd < 0) {
         int rc = file->fd;
         file->fd = -1;

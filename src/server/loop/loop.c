@@ -180,7 +180,9 @@ bool gb_loop_begin_reread(struct gb_loop *loop, struct gb_waiter *waiter)
     const struct gb_wait_queue *queue = &loop->reread_queue;
     const bool would_overtake = queue->head.next != &queue->head && queue->woken != waiter;
     if (would_overtake || loop->internal->rereads >= gb_max(downloads_max(loop), REREADS_MIN)) {
-        loop->internal->poll_due |= would_overtake && loop->internal->rereads == 0;
+        if (would_overtake && loop->internal->rereads == 0) {
+            loop->internal->poll_due = true;
+        }
         gb_loop_wait(&loop->reread_queue, waiter);
         return false;
     }
@@ -454,7 +456,10 @@ static int add_completions(struct gb_loop *loop)
 {
     struct gb_loop_internal *internal = loop->internal;
     int fd = goblin_reader_eventfd(loop->reader);
-    int rc = fd < 0 ? fd : uv_poll_init(&loop->uv, &internal->completions, fd);
+    int rc = fd;
+    if (fd >= 0) {
+        rc = uv_poll_init(&loop->uv, &internal->completions, fd);
+    }
     if (rc == 0) {
         internal->completions.data = loop;
         internal->has_completions = true;
@@ -477,7 +482,10 @@ static int add_handles(struct gb_loop *loop)
     (void)uv_check_start(&internal->check, after_events);
     int rc = uv_async_init(&loop->uv, &internal->async, on_async);
     internal->has_async = rc == 0;
-    return rc == 0 ? add_completions(loop) : rc;
+    if (rc == 0) {
+        return add_completions(loop);
+    }
+    return rc;
 }
 
 static void init_fields(struct gb_loop *loop, const struct gb_loop_options *options)

@@ -277,9 +277,12 @@ static void refuse_client(struct gb_acceptor *acceptor, int fd, enum gb_limits_k
     gb_metrics_add(loop->metrics, GB_METRICS_rejected, 1);
     set_stopped(acceptor, true);
     gb_retry_join(loop, &acceptor->retry, on_capacity);
-    if (entry->protocol->refuse != NULL && limit != GB_LIMITS_FILES &&
-        entry->protocol->refuse(loop, entry->state, acceptor->listener, fd, limit)) {
-        return;
+    if (entry->protocol->refuse != NULL && limit != GB_LIMITS_FILES) {
+        const bool took_socket =
+            entry->protocol->refuse(loop, entry->state, acceptor->listener, fd, limit);
+        if (took_socket) {
+            return;
+        }
     }
     if (!acceptor->listener->tls) {
         char unread[4096]; /* closing a socket with unread bytes would reset it */
@@ -434,8 +437,14 @@ static bool refuse_with_spare(struct gb_acceptor *acceptor)
  * worked. */
 static void leave_in_backlog(struct gb_acceptor *acceptor, enum gb_limits_kind limit)
 {
-    if (try_free_capacity(acceptor, limit) == GB_CAPACITY_NONE &&
-        (limit != GB_LIMITS_FILES || !refuse_with_spare(acceptor))) {
+    if (try_free_capacity(acceptor, limit) != GB_CAPACITY_NONE) {
+        return;
+    }
+    bool is_refused = false;
+    if (limit == GB_LIMITS_FILES) {
+        is_refused = refuse_with_spare(acceptor);
+    }
+    if (!is_refused) {
         stop_at_limit(acceptor, limit);
     }
 }

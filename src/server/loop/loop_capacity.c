@@ -118,7 +118,9 @@ bool gb_loop_close_idle(struct gb_loop *loop)
     bool is_freed = false;
     for (unsigned i = 0; i < context->loop_count; i++) {
         if (oldest_idle_since(context->loops[i]) <= (int64_t)uv_now(&loop->uv) - SHORT_IDLE_MS) {
-            is_freed |= evict_from(loop, context->loops[i], SHORT_IDLE_MS) == GB_CAPACITY_FREED;
+            if (evict_from(loop, context->loops[i], SHORT_IDLE_MS) == GB_CAPACITY_FREED) {
+                is_freed = true;
+            }
         }
     }
     return is_freed;
@@ -147,9 +149,16 @@ static bool borrow_step(struct gb_loop *loop)
     struct gb_limits *limits = loop->limits;
     uint64_t step = loan_step(limits);
     uint64_t budget = gb_limits_budget(limits);
-    if (step == 0 || budget + step > limits->set.network_bytes + limits->set.loan_bytes ||
-        (limits->set.keys == GB_LIMITS_KEYS_BOUNDED ? goblin_borrow_margin : goblin_borrow_memory)(
-            loop->store, step) < 0) {
+    if (step == 0 || budget + step > limits->set.network_bytes + limits->set.loan_bytes) {
+        return false;
+    }
+    int rc;
+    if (limits->set.keys == GB_LIMITS_KEYS_BOUNDED) {
+        rc = goblin_borrow_margin(loop->store, step);
+    } else {
+        rc = goblin_borrow_memory(loop->store, step);
+    }
+    if (rc < 0) {
         return false;
     }
     if (!atomic_compare_exchange_strong(&limits->budget_bytes, &budget, budget + step)) {

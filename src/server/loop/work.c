@@ -100,7 +100,9 @@ static int start_worker_locked(struct gb_work *work)
     GB_ASSERT_LOCKED(&work->lock);
     GB_DEV_ASSERT(work->threads < work->max_threads);
     int rc = gb_thread_start_deep(&work->ids[work->threads], "goblin-worker", run_worker, work);
-    work->threads += rc == 0;
+    if (rc == 0) {
+        work->threads++;
+    }
     return rc;
 }
 
@@ -154,7 +156,9 @@ void gb_work_submit(struct gb_work *work, struct gb_loop *loop, struct gb_job *j
     if (job->kind == GB_JOB_WALK && work->walks * WALK_SHARE >= work->max_threads) {
         push(&work->held, job);
     } else {
-        work->walks += job->kind == GB_JOB_WALK;
+        if (job->kind == GB_JOB_WALK) {
+            work->walks++;
+        }
         push(&work->ready, job);
     }
     if (work->ready.count > work->idle && work->threads < work->max_threads) {

@@ -83,7 +83,7 @@ static void handle_text_login(struct gb_mc_session *session, struct gb_mc_text t
 static struct gb_mc_text next_field(struct gb_mc_text *rest)
 {
     struct gb_mc_text field = {rest->data, strnlen(rest->data, rest->len)};
-    size_t used = field.len + (field.len < rest->len);
+    size_t used = field.len < rest->len ? field.len + 1 : field.len;
     *rest = (struct gb_mc_text){rest->data + used, rest->len - used};
     return field;
 }
@@ -114,31 +114,36 @@ static void handle_sasl_plain(struct gb_mc_session *session, struct gb_mc_text m
 
 /* ---- dispatch ------------------------------------------------------------------------------- */
 
-/* Responds to a command that has no credentials to check, and returns true. Returns false, without
- * responding, for a login attempt. */
-static bool respond_unless_login(struct gb_mc_session *session)
+/* Returns whether the command is a login attempt with credentials that the server can check. */
+static bool is_login(const struct gb_mc_session *session)
 {
     const struct gb_mc_request *request = &session->event.request;
     bool logs_in = request->binary ? request->verb >= GB_MC_SASL_AUTH : request->verb == GB_MC_SET;
+    return session->mc_loop->auth != NULL && request->verb != GB_MC_SASL_MECHS && logs_in &&
+           request->size <= GB_PASSWORDS_LOGIN_MAX;
+}
+
+/* Responds to a command that has no credentials to check. */
+static void respond_without_login(struct gb_mc_session *session)
+{
+    const struct gb_mc_request *request = &session->event.request;
     if (session->mc_loop->auth == NULL) {
         /* Without authentication, the SASL opcodes are unknown commands. */
         gb_mc_parser_skip(&session->parser);
         gb_mc_reply_packet(session, GB_MC_STATUS_UNKNOWN, 0, GB_MC_LITERAL(""));
     } else if (request->verb == GB_MC_SASL_MECHS) {
         gb_mc_reply_packet(session, GB_MC_STATUS_OK, 0, GB_MC_LITERAL("PLAIN"));
-    } else if (!logs_in || request->size > GB_PASSWORDS_LOGIN_MAX) {
-        gb_mc_auth_deny(session);
     } else {
-        return false;
+        gb_mc_auth_deny(session);
     }
-    return true;
 }
 
 ptrdiff_t gb_mc_auth_handle(struct gb_mc_session *session, const struct gb_mc_parser *before,
                             const char *data, size_t len, size_t used)
 {
     session->event.request.noreply = false;
-    if (respond_unless_login(session)) {
+    if (!is_login(session)) {
+        respond_without_login(session);
         return (ptrdiff_t)used;
     }
     const struct gb_mc_text value = {data + used, (size_t)session->event.request.size};

@@ -249,7 +249,11 @@ static void keep_results(struct gb_mc_batch *batch, const struct gb_kv_response 
                entry->write.op_count * sizeof(entry->results[0]));
         struct goblin_slice *old = &entry->results[0].value;
         old->len = (size_t)gb_min(old->len, sizeof(entry->old_number));
-        old->data = old->len > 0 ? memcpy(entry->old_number, old->data, old->len) : NULL;
+        if (old->len > 0) {
+            old->data = memcpy(entry->old_number, old->data, old->len);
+        } else {
+            old->data = NULL;
+        }
     }
 }
 

@@ -93,25 +93,25 @@ static int fence_command(struct gb_mc_session *session, size_t unread)
     return session->fence_result;
 }
 
-/* Refuses flush_all, and meta commands that set their own version with E. Returns whether it
- * responded. */
-static bool refuse_unsupported(struct gb_mc_session *session)
+/* A cluster supports neither flush_all nor meta commands that set their own version with E. */
+static bool is_unsupported(const struct gb_mc_request *request)
+{
+    return request->verb == GB_MC_FLUSH_ALL || gb_mc_has(request, 'E');
+}
+
+static void refuse_unsupported(struct gb_mc_session *session)
 {
     struct gb_mc_request *request = &session->event.request;
     if (request->verb == GB_MC_FLUSH_ALL) {
         gb_mc_reply_status(session, GB_MC_STATUS_UNSUPPORTED,
                            "CLIENT_ERROR flush_all not allowed in a cluster");
-        return true;
-    }
-    if (!gb_mc_has(request, 'E')) {
-        return false;
+        return;
     }
     if (gb_mc_stores(request->verb)) {
         gb_mc_parser_swallow(&session->parser);
     }
     request->noreply = false;
     gb_mc_reply_line(session, GB_MC_LITERAL("CLIENT_ERROR the E flag is not allowed in a cluster"));
-    return true;
 }
 
 /* Prepares one key of a text get or gat. `fenced` is the result of its fence, and `rest` the input
@@ -141,10 +141,14 @@ enum gb_mc_cluster_action gb_mc_cluster_prepare(struct gb_mc_session *session, c
                                                 size_t len, size_t *used)
 {
     const struct gb_mc_request *request = &session->event.request;
-    if (refuse_unsupported(session)) {
+    if (is_unsupported(request)) {
+        refuse_unsupported(session);
         return GB_MC_RESPONDED;
     }
-    int fenced = reads_first(request) ? fence_command(session, len - *used) : GOBLIN_OK;
+    int fenced = GOBLIN_OK;
+    if (reads_first(request)) {
+        fenced = fence_command(session, len - *used);
+    }
     if (fenced == GB_PENDING) {
         return GB_MC_WAIT;
     }
@@ -202,9 +206,10 @@ void gb_mc_cluster_on_change(struct gb_mc_session *session, int result)
 {
     session->fenced_bytes = 0;
     session->change.result = result;
-    int fenced = reads_after(&session->event.request, result)
-                     ? begin_fence(session, on_fence_after_change)
-                     : GOBLIN_OK;
+    int fenced = GOBLIN_OK;
+    if (reads_after(&session->event.request, result)) {
+        fenced = begin_fence(session, on_fence_after_change);
+    }
     if (fenced != GB_PENDING) {
         continue_command(session, fenced);
     }

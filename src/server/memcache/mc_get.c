@@ -225,8 +225,12 @@ static void append_miss(struct gb_send *send, const struct gb_mc_answer *respons
     const struct gb_mc_request *request = &response->request;
     if ((request->binary || request->verb == GB_MC_MG) && !request->noreply) {
         char text[GB_MC_META_HEAD_MAX];
-        const char *end = request->binary ? write_packet_head(response, NULL, text)
-                                          : gb_mc_write_meta(text, request, "EN", NULL);
+        const char *end;
+        if (request->binary) {
+            end = write_packet_head(response, NULL, text);
+        } else {
+            end = gb_mc_write_meta(text, request, "EN", NULL);
+        }
         gb_send_append(send, text, (size_t)(end - text));
     }
 }

@@ -481,9 +481,10 @@ static ptrdiff_t execute_request(struct gb_mc_session *session, const struct gb_
     if (verb == GB_MC_GET || verb == GB_MC_GETS || verb == GB_MC_GAT || verb == GB_MC_GATS) {
         /* If the line ends after this key, consume the ending now, so that the key's send can end
          * the response. */
-        size_t end = request->binary
-                         ? 0
-                         : gb_mc_parser_finish_keys(&session->parser, data + used, len - used);
+        size_t end = 0;
+        if (!request->binary) {
+            end = gb_mc_parser_finish_keys(&session->parser, data + used, len - used);
+        }
         gb_mc_get_key(session, end > 0);
         return (ptrdiff_t)(used + end);
     }
@@ -558,13 +559,22 @@ static ptrdiff_t dispatch_event(struct gb_conn *conn, const unsigned char *bytes
     switch (session->event.kind) {
     case GB_MC_REQUEST:
         start_timer(session);
-        ptrdiff_t consumed = gb_mc_auth_intercepts(session)
-                                 ? gb_mc_auth_handle(session, &before, data, len, used)
-                                 : execute_request(session, &before, data, len, used);
-        gb_metrics_add(session->mc_loop->loop->metrics, GB_METRICS_requests, consumed != 0);
+        ptrdiff_t consumed;
+        if (gb_mc_auth_intercepts(session)) {
+            consumed = gb_mc_auth_handle(session, &before, data, len, used);
+        } else {
+            consumed = execute_request(session, &before, data, len, used);
+        }
+        if (consumed != 0) {
+            gb_metrics_add(session->mc_loop->loop->metrics, GB_METRICS_requests, 1);
+        }
         return consumed;
     case GB_MC_KEYS_END:
-        (session->authenticated ? gb_mc_get_end : gb_mc_auth_deny)(session);
+        if (session->authenticated) {
+            gb_mc_get_end(session);
+        } else {
+            gb_mc_auth_deny(session);
+        }
         break;
     case GB_MC_REFUSED:
         handle_refusal(session);

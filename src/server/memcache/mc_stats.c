@@ -32,9 +32,12 @@ static void add_stat(struct gb_mc_session *session, const char *name, const char
     const struct gb_mc_text value = {text, strnlen(text, STAT_TEXT_MAX)};
     const struct gb_mc_request *request = &session->event.request;
     const struct gb_mc_response response = {.key = key, .value_len = value.len};
-    const char *end = request->binary
-                          ? gb_mc_write_text(gb_mc_binary_write(line, request, &response), value)
-                          : gb_mc_write_stat(line, key, value);
+    const char *end;
+    if (request->binary) {
+        end = gb_mc_write_text(gb_mc_binary_write(line, request, &response), value);
+    } else {
+        end = gb_mc_write_stat(line, key, value);
+    }
     gb_conn_append(session->conn, line, (size_t)(end - line));
 }
 

@@ -16,15 +16,20 @@ static int load_auth(struct gb_passwords **out, const struct gb_memcache_options
                      struct goblin_error *error)
 {
     *out = NULL;
-    return options->auth_file != NULL ? gb_passwords_load(out, options->auth_file, error)
-                                      : GOBLIN_OK;
+    if (options->auth_file != NULL) {
+        return gb_passwords_load(out, options->auth_file, error);
+    }
+    return GOBLIN_OK;
 }
 
 static int load_tls(struct gb_tls **out, const struct gb_memcache_options *options,
                     struct goblin_error *error)
 {
     *out = NULL;
-    return options->tls.certificate_count > 0 ? gb_tls_load(out, &options->tls, error) : GOBLIN_OK;
+    if (options->tls.certificate_count > 0) {
+        return gb_tls_load(out, &options->tls, error);
+    }
+    return GOBLIN_OK;
 }
 
 /* Checks that the authentication file and the certificates can be loaded. Each loop later loads its

@@ -26,9 +26,11 @@ static void *extend_main(void *arg)
 void gb_extend_timeout_begin(struct gb_extend_timeout *extension)
 {
     (void)sem_init(&extension->ended, 0, 0);
-    extension->running =
-        gb_supervisor_is_waiting() &&
-        gb_thread_start(&extension->thread, "goblin-patience", extend_main, extension) == 0;
+    extension->running = false;
+    if (gb_supervisor_is_waiting()) {
+        extension->running =
+            gb_thread_start(&extension->thread, "goblin-patience", extend_main, extension) == 0;
+    }
 }
 
 void gb_extend_timeout_end(struct gb_extend_timeout *extension)

@@ -93,7 +93,10 @@ static int parse_line(struct gb_tokens *tokens, char *line, struct goblin_error 
                                "expected 'read', 'write' or 'admin', a space and a token");
     }
     const char *token = gb_words_cut_token(line, error);
-    return token == NULL ? -EINVAL : add_token(tokens, token, role, error);
+    if (token == NULL) {
+        return -EINVAL;
+    }
+    return add_token(tokens, token, role, error);
 }
 
 bool gb_tokens_are_empty(const struct gb_tokens *tokens)
@@ -114,10 +117,16 @@ int gb_tokens_load(struct gb_tokens **out, const char *path, struct goblin_error
     struct gb_textfile file;
     int rc = gb_textfile_open(&file, path, error);
     if (rc == 0) {
-        for (char *line = NULL; rc == 0 && (line = gb_textfile_next(&file)) != NULL;) {
+        while (rc == 0) {
+            char *line = gb_textfile_next(&file);
+            if (line == NULL) {
+                break;
+            }
             rc = parse_line(tokens, line, error);
         }
-        rc = rc < 0 ? gb_textfile_fail_at_line(&file, rc, error) : rc;
+        if (rc < 0) {
+            rc = gb_textfile_fail_at_line(&file, rc, error);
+        }
         gb_textfile_close(&file);
     }
     if (rc < 0) {
