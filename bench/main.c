@@ -18,13 +18,13 @@
 
 #include "base/macros.h"
 
-struct command {
+struct bench_command {
     const char *name;
     const char *help;
     int (*run)(int argc, char **argv); /* argv[0] is the command's name; returns an exit code */
 };
 
-static const struct command commands[] = {
+static const struct bench_command commands[] = {
     {"study", "load and replay a corpus of large objects on several engines", gb_cmd_study},
     {"churn", "read latency during overwrites of a nearly full store", gb_cmd_churn},
     {"kv", "small values and range scans on several engines", gb_cmd_kv},

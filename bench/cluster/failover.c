@@ -13,7 +13,7 @@
 /* A request that is resent every INTERVAL_NS without waiting for a response. A request that went to
  * the dead leader is lost, and waiting for it would measure the client's timeout instead of the
  * failover. */
-struct probe {
+struct failover_probe {
     struct gb_cbench_request request; /* must be first: on_probe_done casts it to the probe */
     int64_t succeeded_ns;             /* time of the first success; 0: none yet */
     uint64_t failed;
@@ -24,7 +24,7 @@ static void on_probe_done(struct gb_cbench_request *request, int status, size_t 
 {
     (void)value_bytes;
     (void)why;
-    struct probe *probe = (struct probe *)request;
+    struct failover_probe *probe = (struct failover_probe *)request;
     if (probe->succeeded_ns == 0) {
         probe->succeeded_ns = status == GOBLIN_OK ? gb_now_ns() : 0;
         if (status < 0) {
@@ -36,8 +36,8 @@ static void on_probe_done(struct gb_cbench_request *request, int status, size_t 
 /* Sends `verb` for key `number` to node `id` repeatedly until it succeeds, and records the time of
  * the success in `probe`. Returns 0, -ENOMEM, -EINTR, or -ETIMEDOUT after a minute. */
 static int send_until_success(const struct gb_cbench_nodes *nodes, unsigned id,
-                              enum gb_cbench_verb verb, uint64_t number, struct probe *probe,
-                              struct goblin_error *error)
+                              enum gb_cbench_verb verb, uint64_t number,
+                              struct failover_probe *probe, struct goblin_error *error)
 {
     static const char value[GB_CBENCH_VALUE_BYTES];
     char key[GB_CBENCH_KEY_TEXT];
@@ -45,10 +45,10 @@ static int send_until_success(const struct gb_cbench_nodes *nodes, unsigned id,
     if (connection == NULL) {
         return -ENOMEM;
     }
-    *probe = (struct probe){.request = {verb,
-                                        gb_cbench_key(key, number),
-                                        {value, verb == GB_CBENCH_PUT ? sizeof(value) : 0},
-                                        on_probe_done}};
+    *probe = (struct failover_probe){.request = {verb,
+                                                 gb_cbench_key(key, number),
+                                                 {value, verb == GB_CBENCH_PUT ? sizeof(value) : 0},
+                                                 on_probe_done}};
     int64_t due_ns = gb_now_ns();
     int64_t until_ns = due_ns + TIMEOUT_NS;
     while (probe->succeeded_ns == 0 && due_ns < until_ns && !gb_interrupt_seen()) {
@@ -80,7 +80,7 @@ static int send_until_success(const struct gb_cbench_nodes *nodes, unsigned id,
 static int measure_one_kill(struct gb_cbench_nodes *nodes, uint64_t number,
                             struct gb_cbench_group *kills, struct goblin_error *error)
 {
-    struct probe probe;
+    struct failover_probe probe;
     unsigned victim = nodes->leader;
     int rc = send_until_success(nodes, victim, GB_CBENCH_PUT, 0, &probe, error);
     if (rc < 0) {

@@ -15,15 +15,15 @@
 #define POOL_BYTES (64 * GB_KIB)              /* random bytes; each value is a slice of them */
 #define TIMEOUT_NS (60 * INT64_C(1000000000)) /* a run fails after this long without any success */
 
-struct client {
+struct load_client {
     struct gb_cbench_request request; /* must be first: on_request_done casts it to the client */
-    struct load *load;
+    struct load_generator *load;
     struct gb_cbench_group *group;
     int64_t sent_ns;      /* 0 before the first request */
     int64_t succeeded_ns; /* time of the last success, or of the start of the run */
 };
 
-struct load {
+struct load_generator {
     const struct gb_cbench_system *system;
     void *connection;
     int64_t until_ns;
@@ -32,7 +32,7 @@ struct load {
     /* The last error from submit(), which aborts the run; 0: none. */
     int submit_error;
     struct gb_rng rng;
-    struct client clients[GB_CBENCH_CLIENTS_MAX];
+    struct load_client clients[GB_CBENCH_CLIENTS_MAX];
     unsigned char pool[POOL_BYTES + GB_CBENCH_MEMORY_VALUE_BYTES];
 };
 
@@ -53,7 +53,7 @@ static size_t value_size(const struct gb_cbench_group *group)
 }
 
 /* Ends the client's current interval without a success, and updates the group's longest gap. */
-static void end_gap(struct client *client, int64_t now_ns)
+static void end_gap(struct load_client *client, int64_t now_ns)
 {
     if (now_ns - client->succeeded_ns > client->group->longest_gap_ns) {
         client->group->longest_gap_ns = now_ns - client->succeeded_ns;
@@ -63,9 +63,9 @@ static void end_gap(struct client *client, int64_t now_ns)
 
 /* Sends the client's next request, unless the time is up, the keys are used up or the stop flag is
  * set. */
-static void send_next(struct client *client, int64_t now_ns)
+static void send_next(struct load_client *client, int64_t now_ns)
 {
-    struct load *load = client->load;
+    struct load_generator *load = client->load;
     struct gb_cbench_group *group = client->group;
     char key[GB_CBENCH_KEY_TEXT];
     bool is_late = now_ns >= load->until_ns && client->sent_ns != 0;
@@ -94,7 +94,7 @@ static void send_next(struct client *client, int64_t now_ns)
 static void on_request_done(struct gb_cbench_request *request, int status, size_t value_bytes,
                             const char *why)
 {
-    struct client *client = (struct client *)request;
+    struct load_client *client = (struct load_client *)request;
     struct gb_cbench_group *group = client->group;
     int64_t now_ns = gb_now_ns();
     bool has_value =
@@ -117,7 +117,7 @@ static void on_request_done(struct gb_cbench_request *request, int status, size_
 double gb_cbench_load(const struct gb_cbench_system *system, void **connection,
                       struct gb_cbench_group groups[2], double seconds, struct goblin_error *error)
 {
-    struct load load = {.system = system, .connection = *connection};
+    struct load_generator load = {.system = system, .connection = *connection};
     gb_rng_init(&load.rng, (uint64_t)(seconds * 1000) + groups[0].clients);
     for (size_t at = 0; at < sizeof(load.pool); at += 8) {
         gb_store_le64(load.pool + at, gb_rng_next(&load.rng));
@@ -126,7 +126,7 @@ double gb_cbench_load(const struct gb_cbench_system *system, void **connection,
     load.until_ns = begun_ns + (int64_t)(seconds * 1e9);
     for (unsigned i = 0; i < groups[0].clients + groups[1].clients; i++) {
         struct gb_cbench_group *group = &groups[i >= groups[0].clients];
-        load.clients[i] = (struct client){
+        load.clients[i] = (struct load_client){
             {.verb = group->verb, .done = on_request_done}, &load, group, 0, begun_ns};
         send_next(&load.clients[i], gb_now_ns());
     }

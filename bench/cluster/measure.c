@@ -26,7 +26,7 @@ struct cost {
 };
 
 /* The measurement of one case at one client count. */
-struct run {
+struct case_measurement {
     struct gb_cbench_nodes *nodes;
     struct gb_cbench_row row; /* the fields that the run's read and write rows share */
     struct gb_cbench_group groups[2];
@@ -70,7 +70,7 @@ int gb_cbench_send_to_all_keys(const struct gb_cbench_nodes *nodes, enum gb_cben
 /* Sets up the writer and reader groups for the run's case, and resets the results. At extreme
  * pressure, a mixed case splits `clients` evenly. Low pressure ignores `clients` and uses fixed
  * counts. */
-static void init_groups(struct run *run, unsigned clients)
+static void init_groups(struct case_measurement *run, unsigned clients)
 {
     enum gb_cbench_case which = run->row.case_id;
     bool low = run->row.pressure == GB_CBENCH_LOW;
@@ -99,7 +99,7 @@ static void init_groups(struct run *run, unsigned clients)
 
 /* Adds the CPU time used so far, multiplied by `sign`, to run->cost. A call with -1 before an
  * interval and one with +1 after it add the interval's CPU time. Also updates the peak RSS. */
-static void add_cpu_time(struct run *run, double sign)
+static void add_cpu_time(struct case_measurement *run, double sign)
 {
     struct timespec thread_cpu;
     double nodes_s = 0;
@@ -112,7 +112,7 @@ static void add_cpu_time(struct run *run, double sign)
 
 /* Runs the load until run->seconds reaches `seconds`. Deletes use up the keys, so after each pass
  * the deleted keys are stored again, outside the measured time. */
-static int apply_load(struct run *run, double seconds, struct goblin_error *error)
+static int apply_load(struct case_measurement *run, double seconds, struct goblin_error *error)
 {
     struct gb_cbench_group *writers = &run->groups[WRITERS];
     int rc = 0;
@@ -133,7 +133,8 @@ static int apply_load(struct run *run, double seconds, struct goblin_error *erro
 
 /* Connects, warms up for a fifth of the duration, and then measures while pinging the farthest
  * node. */
-static int warm_up_and_measure(struct run *run, unsigned clients, struct goblin_error *error)
+static int warm_up_and_measure(struct case_measurement *run, unsigned clients,
+                               struct goblin_error *error)
 {
     const struct gb_cbench_nodes *nodes = run->nodes;
     double duration_s = nodes->options->duration_s;
@@ -178,7 +179,7 @@ static void print_progress(const struct gb_cbench_row *row, const char *why)
 
 /* Appends and prints the row of one group. CPU times are divided by the operations of both
  * groups. */
-static int add_row(const struct run *run, const struct gb_cbench_group *group,
+static int add_row(const struct case_measurement *run, const struct gb_cbench_group *group,
                    struct gb_cbench_rows *rows, struct goblin_error *error)
 {
     double total =
@@ -200,7 +201,7 @@ static int add_row(const struct run *run, const struct gb_cbench_group *group,
 
 /* Measures one client count and adds a row for each active group. Repeats the run if the leader
  * changed during it, and returns -EAGAIN after TRIES attempts. */
-static int measure_once(struct run *run, unsigned clients, struct gb_cbench_rows *rows,
+static int measure_once(struct case_measurement *run, unsigned clients, struct gb_cbench_rows *rows,
                         struct goblin_error *error)
 {
     int rc = 0;
@@ -224,7 +225,8 @@ static int measure_once(struct run *run, unsigned clients, struct gb_cbench_rows
 
 /* Measures the case run->row.case_id at low pressure, then at each client count of extreme
  * pressure, as far as those pressures are selected. */
-static int measure_case(struct run *run, struct gb_cbench_rows *rows, struct goblin_error *error)
+static int measure_case(struct case_measurement *run, struct gb_cbench_rows *rows,
+                        struct goblin_error *error)
 {
     const struct gb_cbench_options *options = run->nodes->options;
     int rc = 0;
@@ -251,8 +253,8 @@ static int measure_case(struct run *run, struct gb_cbench_rows *rows, struct gob
 int gb_cbench_measure(struct gb_cbench_nodes *nodes, unsigned cases, struct gb_cbench_rows *rows,
                       struct goblin_error *error)
 {
-    struct run run = {.nodes = nodes,
-                      .row = {.system = nodes->system_id, .topology = nodes->topology}};
+    struct case_measurement run = {
+        .nodes = nodes, .row = {.system = nodes->system_id, .topology = nodes->topology}};
     int rc = gb_cbench_send_to_all_keys(nodes, GB_CBENCH_PUT, nodes->options->keys, error);
     for (; rc >= 0 && run.row.case_id < GB_CBENCH_FAILOVER; run.row.case_id++) {
         rc = gb_cbench_has(cases, run.row.case_id) ? measure_case(&run, rows, error) : 0;

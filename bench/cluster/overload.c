@@ -20,13 +20,13 @@
 #define RETRY_NS             INT64_C(100000000)
 #define ESTABLISH_TIMEOUT_NS INT64_C(120000000000)
 
-enum role { WATCHER, READER, ROLES };
+enum overload_role { WATCHER, READER, ROLES };
 
 /* One range reader or watcher. It restarts its call whenever the call ends. */
-struct client {
+struct overload_client {
     struct gb_channel_call call; /* must be first: the callbacks cast it to the client */
     struct background *background;
-    enum role role;
+    enum overload_role role;
     int64_t start_ns; /* earliest start of the next call */
     /* The watch is established: it has received the initial contents of its prefix. */
     bool synced;
@@ -39,7 +39,7 @@ struct client {
 struct background {
     const struct gb_cbench_prefix_rpc *rpcs[ROLES];
     struct gb_channel channels[ROLES];
-    struct client clients[CLIENTS];
+    struct overload_client clients[CLIENTS];
     unsigned unsynced; /* watches that are started but not yet established */
     /* The number of established watches. */
     _Atomic unsigned synced;
@@ -53,7 +53,7 @@ struct background {
 /* Counts the values in a response. A watcher's values count only once its watch is established. */
 static void on_message(struct gb_channel_call *call, struct goblin_slice response)
 {
-    struct client *client = (struct client *)call;
+    struct overload_client *client = (struct overload_client *)call;
     struct background *background = client->background;
     bool synced = client->synced;
     int count = background->rpcs[client->role]->count(response, &synced);
@@ -74,7 +74,7 @@ static void on_message(struct gb_channel_call *call, struct goblin_slice respons
  * A watch should never end, so its end always counts as a failure. */
 static void on_end(struct gb_channel_call *call)
 {
-    struct client *client = (struct client *)call;
+    struct overload_client *client = (struct overload_client *)call;
     struct background *background = client->background;
     bool failed = client->role == WATCHER || client->failed || call->status != GB_RPC_OK;
     if (failed) {
@@ -95,8 +95,8 @@ static void start_due_calls(struct background *background)
 {
     static const char *const no_metadata[] = {NULL};
     int64_t now_ns = gb_now_ns();
-    for (struct client *client = background->clients; client < background->clients + CLIENTS;
-         client++) {
+    for (struct overload_client *client = background->clients;
+         client < background->clients + CLIENTS; client++) {
         bool may_start =
             client->role == READER ? background->reading : background->unsynced < WATCHES_AT_ONCE;
         if (may_start && client->call.connection == NULL && now_ns >= client->start_ns) {
@@ -136,8 +136,8 @@ static void init_background(struct background *background, const struct gb_cbenc
                         gb_cbench_address(address, nodes->leader, GB_CBENCH_PORT), NULL);
     }
     for (unsigned i = 0; i < CLIENTS; i++) {
-        struct client *client = &background->clients[i];
-        const enum role role = i < GB_CBENCH_PREFIX_WATCHES ? WATCHER : READER;
+        struct overload_client *client = &background->clients[i];
+        const enum overload_role role = i < GB_CBENCH_PREFIX_WATCHES ? WATCHER : READER;
         const char digits[] = {"0123456789abcdef"[i % 16], "0123456789abcdef"[i / 16 % 16]};
         const struct goblin_slice prefix = {digits, role == WATCHER ? 2 : 1};
         client->background = background;

@@ -13,7 +13,7 @@
 #define MODES  (GB_CBENCH_STALE + 1u)
 #define SERIES (GB_CBENCH_SYSTEMS * MODES)
 
-struct plot {
+struct cluster_plot {
     const struct gb_cbench_rows *rows;
     enum gb_cbench_topology topology;
     bool reads;
@@ -21,7 +21,8 @@ struct plot {
     unsigned series;
 };
 
-static bool is_point(const struct plot *plot, const struct gb_cbench_row *row, unsigned series)
+static bool is_point(const struct cluster_plot *plot, const struct gb_cbench_row *row,
+                     unsigned series)
 {
     bool only_reads =
         row->case_id == GB_CBENCH_LEADER_READ || row->case_id == GB_CBENCH_FOLLOWER_READ;
@@ -31,7 +32,7 @@ static bool is_point(const struct plot *plot, const struct gb_cbench_row *row, u
 
 /* Writes one gnuplot data block per series, with the columns clients, qps, p50 and p99. Sets
  * plot->series. */
-static void write_data(FILE *out, struct plot *plot)
+static void write_data(FILE *out, struct cluster_plot *plot)
 {
     for (unsigned series = 0; series < SERIES; series++) {
         fprintf(out, "$s%u << END\n", series);
@@ -49,7 +50,7 @@ static void write_data(FILE *out, struct plot *plot)
 
 /* Writes a curve of data column `column` for each series that has points. The colour shows the
  * system and the point the read mode. The p99 curves are dashed, and are not in the key. */
-static void write_curves(FILE *out, const struct plot *plot, unsigned column)
+static void write_curves(FILE *out, const struct cluster_plot *plot, unsigned column)
 {
     static const unsigned points[MODES] = {7, 9, 7, 4};
     for (unsigned series = 0; series < SERIES; series++) {
@@ -64,7 +65,7 @@ static void write_curves(FILE *out, const struct plot *plot, unsigned column)
 
 /* Writes the colours and the title, which compares the highest rates. Of the reads it compares
  * those that a majority confirms, because etcd has no leases. */
-static void write_heading(FILE *out, const struct plot *plot)
+static void write_heading(FILE *out, const struct cluster_plot *plot)
 {
     char subject[64];
     char text[GB_GNUPLOT_TEXT];
@@ -91,7 +92,7 @@ static void write_heading(FILE *out, const struct plot *plot)
 
 /* Draws one plot, with throughput on the left and latency on the right. Skips a plot without
  * points. */
-static int draw_plot(const char *directory, struct plot *plot, struct goblin_error *error)
+static int draw_plot(const char *directory, struct cluster_plot *plot, struct goblin_error *error)
 {
     const char *topology = gb_cbench_topology_names[plot->topology];
     const char *label = plot->reads ? "reads" : "writes";
@@ -129,7 +130,8 @@ int gb_cbench_draw_plots(const char *directory, const struct gb_cbench_rows *row
     int rc = 0;
     for (unsigned i = 0; rc >= 0 && i < 2 * GB_CBENCH_TOPOLOGIES; i++) {
         rc = draw_plot(directory,
-                       &(struct plot){.rows = rows, .topology = i / 2, .reads = i % 2 == 1}, error);
+                       &(struct cluster_plot){.rows = rows, .topology = i / 2, .reads = i % 2 == 1},
+                       error);
     }
     return rc;
 }

@@ -25,7 +25,7 @@ struct packet {
     unsigned char bytes[];
 };
 
-struct queue {
+struct packet_queue {
     struct packet *first;
     struct packet *last;
     size_t bytes;
@@ -39,7 +39,7 @@ static void deliver(int device, const void *bytes, size_t len)
 
 /* Queues a packet with the fields of `head` and a copy of `bytes`. Drops the packet if the queue is
  * full or memory runs out. */
-static void enqueue_packet(struct queue *queue, const struct packet *head, const void *bytes)
+static void enqueue_packet(struct packet_queue *queue, const struct packet *head, const void *bytes)
 {
     struct packet *packet = queue->bytes < QUEUE_BYTES ? malloc(sizeof(*packet) + head->len) : NULL;
     if (packet == NULL) {
@@ -57,7 +57,7 @@ static void enqueue_packet(struct queue *queue, const struct packet *head, const
 }
 
 /* Reads up to PACKETS_PER_ITERATION packets from endpoint `from`, and delivers or queues each. */
-static void route_packets(struct gb_wan *wan, struct queue *queue, unsigned from)
+static void route_packets(struct gb_wan *wan, struct packet_queue *queue, unsigned from)
 {
     unsigned char bytes[GB_WAN_MTU];
     for (int i = 0; i < PACKETS_PER_ITERATION; i++) {
@@ -86,7 +86,7 @@ static void route_packets(struct gb_wan *wan, struct queue *queue, unsigned from
     }
 }
 
-static void deliver_due(struct queue *queue, int64_t now_ns)
+static void deliver_due(struct packet_queue *queue, int64_t now_ns)
 {
     while (queue->first != NULL && queue->first->due_ns <= now_ns) {
         struct packet *packet = queue->first;
@@ -100,7 +100,7 @@ static void deliver_due(struct queue *queue, int64_t now_ns)
 void *gb_wan_route(void *wan)
 {
     struct gb_wan *network = wan;
-    struct queue queue = {0};
+    struct packet_queue queue = {0};
     struct pollfd devices[GB_WAN_NODES_MAX + 1] = {0};
     /* Reduce the timer slack to 1 microsecond, so that delays are accurate. */
     (void)prctl(PR_SET_TIMERSLACK, 1000UL);

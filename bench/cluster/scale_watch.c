@@ -17,7 +17,7 @@
 #define PREFIXES 256u
 
 /* Owned by its thread until that is joined. */
-struct watcher {
+struct scale_watcher {
     struct gb_scale_watch watch;
     const struct gb_scale_driver *driver;
     pthread_rwlock_t *gate; /* write-locked until all threads exist */
@@ -45,7 +45,7 @@ void gb_scale_digest_add(struct gb_scale_digest *digest, struct goblin_slice key
 
 static void *run_watcher(void *arg)
 {
-    struct watcher *watcher = arg;
+    struct scale_watcher *watcher = arg;
     (void)pthread_rwlock_rdlock(watcher->gate);
     (void)pthread_rwlock_unlock(watcher->gate);
     watcher->driver->sync(&watcher->watch);
@@ -56,16 +56,17 @@ static void *run_watcher(void *arg)
 }
 
 /* Runs the watchers until each has synced or failed. Returns the time of their start. */
-static int64_t run_watchers(struct gb_scale_run *run, struct round round, struct watcher *watchers)
+static int64_t run_watchers(struct gb_scale_run *run, struct round round,
+                            struct scale_watcher *watchers)
 {
     const struct gb_cbench_nodes *nodes = run->nodes;
     pthread_rwlock_t gate = PTHREAD_RWLOCK_INITIALIZER;
     unsigned started = 0;
     (void)pthread_rwlock_wrlock(&gate);
     for (; started < WATCHERS; started++) {
-        struct watcher *watcher = &watchers[started];
+        struct scale_watcher *watcher = &watchers[started];
         struct gb_scale_watch *watch = &watcher->watch;
-        *watcher = (struct watcher){.driver = nodes->system->scale, .gate = &gate};
+        *watcher = (struct scale_watcher){.driver = nodes->system->scale, .gate = &gate};
         (void)snprintf(watch->prefix, sizeof(watch->prefix), "%02x",
                        (round.first + started % round.prefixes) % PREFIXES);
         watch->until_ns = gb_scale_deadline(run);
@@ -86,8 +87,9 @@ static int64_t run_watchers(struct gb_scale_run *run, struct round round, struct
 }
 
 /* Counts the watchers that synced with exactly their objects, and closes all connections. */
-static int check_watchers(struct gb_scale_run *run, struct round round, struct watcher *watchers,
-                          const struct gb_scale_digest *expected, int64_t start_ns)
+static int check_watchers(struct gb_scale_run *run, struct round round,
+                          struct scale_watcher *watchers, const struct gb_scale_digest *expected,
+                          int64_t start_ns)
 {
     unsigned synced = 0;
     double last_s = NAN;
@@ -129,7 +131,7 @@ static double count_read_mib(const struct gb_cbench_nodes *nodes)
 static int run_round(struct gb_scale_run *run, struct round round,
                      const struct gb_scale_digest *expected)
 {
-    struct watcher *watchers = calloc(WATCHERS, sizeof(*watchers));
+    struct scale_watcher *watchers = calloc(WATCHERS, sizeof(*watchers));
     if (watchers == NULL) {
         return gb_explain_fail(&run->error, -ENOMEM, "out of memory");
     }

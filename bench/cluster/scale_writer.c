@@ -13,10 +13,10 @@
 #include "bench/cluster/scale.h"
 #include "bench/util/pace.h"
 
-struct slot {
+struct sender_slot {
     struct gb_cbench_request request; /* must be first: on_done casts it to the slot */
     struct gb_scale_sender *sender;
-    struct slot *next_free;
+    struct sender_slot *next_free;
     int64_t sent_ns;
 };
 
@@ -31,17 +31,17 @@ struct gb_scale_sender {
     uint64_t sent_keys;
     int64_t until_ns; /* the deadline for the next success */
     unsigned in_flight;
-    struct slot *free_slots;
+    struct sender_slot *free_slots;
     char keys[GB_SCALE_BATCH_KEYS][GB_CBENCH_KEY_TEXT];
     unsigned char values[GB_SCALE_BATCH_KEYS * GB_CBENCH_MEMORY_VALUE_BYTES];
-    struct slot slots[];
+    struct sender_slot slots[];
 };
 
 static void on_done(struct gb_cbench_request *request, int status, size_t value_bytes,
                     const char *why)
 {
     (void)value_bytes;
-    struct slot *slot = (struct slot *)request;
+    struct sender_slot *slot = (struct sender_slot *)request;
     struct gb_scale_sender *sender = slot->sender;
     if (status == GOBLIN_OK) {
         gb_histogram_add(&sender->writer->latency_ns, (uint64_t)(gb_now_ns() - slot->sent_ns));
@@ -61,7 +61,7 @@ static void send_next(struct gb_scale_sender *sender)
     const struct gb_scale_writer *writer = sender->writer;
     bool is_batch = writer->batch_keys > 0;
     size_t count = is_batch ? gb_min(writer->batch_keys, writer->keys - sender->sent_keys) : 1;
-    struct slot *slot = sender->free_slots;
+    struct sender_slot *slot = sender->free_slots;
     slot->request = (struct gb_cbench_request){
         .verb = GB_CBENCH_PUT,
         .key = {sender->keys, count * GB_CBENCH_KEY_TEXT},
@@ -120,7 +120,7 @@ static void *send_all(void *arg)
 int gb_scale_writer_start(struct gb_scale_writer *writer, struct gb_scale_run *run, unsigned id)
 {
     struct gb_scale_sender *sender =
-        calloc(1, sizeof(*sender) + writer->in_flight_max * sizeof(struct slot));
+        calloc(1, sizeof(*sender) + writer->in_flight_max * sizeof(struct sender_slot));
     if (sender != NULL) {
         sender->connection = gb_cbench_nodes_connect(run->nodes, id, &run->error);
     }
@@ -135,7 +135,7 @@ int gb_scale_writer_start(struct gb_scale_writer *writer, struct gb_scale_run *r
     sender->run = run;
     gb_rng_init(&sender->rng, gb_clock_ns()); /* repeated keys would be resident */
     for (unsigned i = 0; i < writer->in_flight_max; i++) {
-        sender->slots[i] = (struct slot){.sender = sender, .next_free = sender->free_slots};
+        sender->slots[i] = (struct sender_slot){.sender = sender, .next_free = sender->free_slots};
         sender->free_slots = &sender->slots[i];
     }
     if (pthread_create(&sender->thread, NULL, send_all, sender) != 0) {

@@ -202,7 +202,7 @@ static int count_events(struct goblin_slice bytes, bool *synced)
 /* ---- requests ------------------------------------------------------------------------------ */
 
 /* One request in flight, followed by its encoded message. on_end frees it. */
-struct call {
+struct etcd_call {
     struct gb_channel_call call;
     struct gb_cbench_request *request;
     int status;
@@ -212,7 +212,7 @@ struct call {
 
 static void on_message(struct gb_channel_call *attempt, struct goblin_slice bytes)
 {
-    struct call *call = (struct call *)attempt;
+    struct etcd_call *call = (struct etcd_call *)attempt;
     struct gb_rpc_arena arena;
     gb_rpc_arena_init(&arena, bytes.len);
     if (call->request->verb == GB_CBENCH_PUT) {
@@ -236,7 +236,7 @@ static void on_message(struct gb_channel_call *attempt, struct goblin_slice byte
 
 static void on_end(struct gb_channel_call *attempt)
 {
-    struct call *call = (struct call *)attempt;
+    struct etcd_call *call = (struct etcd_call *)attempt;
     call->request->done(call->request, attempt->status == GB_RPC_OK ? call->status : -EIO,
                         call->value_bytes, attempt->text);
     free(call);
@@ -246,11 +246,11 @@ static int start_call(void *channel, struct gb_cbench_request *request, const ch
                       const ProtobufCMessage *message)
 {
     size_t size = gb_rpc_encoded_bytes(message);
-    struct call *call = malloc(sizeof(*call) + size);
+    struct etcd_call *call = malloc(sizeof(*call) + size);
     if (call == NULL) {
         return -ENOMEM;
     }
-    *call = (struct call){
+    *call = (struct etcd_call){
         .call = {.path = path,
                  .request = {call->body, size},
                  .on_message = on_message,

@@ -10,7 +10,7 @@
 
 /* The lines of a steady-load table. `published` holds eBay's figures (QPS / p99 ms / p50 ms) for
  * cross-DC extreme, cross-DC low and same-DC low pressure, or NULL if the line has none. */
-static const struct line {
+static const struct load_table_line {
     const char *label;
     enum gb_cbench_case which;
     enum gb_cbench_mode mode;
@@ -56,7 +56,7 @@ static const struct line {
 #define LINE_COUNT GB_ARRAY_LEN(lines)
 
 /* The steady-load table of one system, with a column for each selected topology and pressure. */
-struct table {
+struct load_table {
     const struct gb_cbench_rows *rows;
     enum gb_cbench_system_id system;
     struct {
@@ -66,8 +66,8 @@ struct table {
     size_t column_count;
 };
 
-static bool is_in_cell(const struct gb_cbench_row *row, const struct table *table,
-                       const struct line *line, size_t column)
+static bool is_in_cell(const struct gb_cbench_row *row, const struct load_table *table,
+                       const struct load_table_line *line, size_t column)
 {
     return row->system == table->system && row->case_id == line->which && row->mode == line->mode &&
            row->topology == table->columns[column].topology &&
@@ -77,8 +77,8 @@ static bool is_in_cell(const struct gb_cbench_row *row, const struct table *tabl
 /* Returns the row to show in a cell: the run with the fewest clients that reaches SATURATED times
  * the cell's best throughput. Rows are in ascending order of clients. Returns NULL if the cell was
  * not measured. */
-static const struct gb_cbench_row *find_cell(const struct table *table, const struct line *line,
-                                             size_t column)
+static const struct gb_cbench_row *find_cell(const struct load_table *table,
+                                             const struct load_table_line *line, size_t column)
 {
     double best = 0;
     for (size_t i = 0; i < table->rows->count; i++) {
@@ -95,7 +95,8 @@ static const struct gb_cbench_row *find_cell(const struct table *table, const st
     return NULL;
 }
 
-static void print_line(FILE *out, const struct table *table, const struct line *line)
+static void print_line(FILE *out, const struct load_table *table,
+                       const struct load_table_line *line)
 {
     bool measured = false;
     for (size_t column = 0; column < table->column_count; column++) {
@@ -121,7 +122,7 @@ static void print_line(FILE *out, const struct table *table, const struct line *
     fputc('\n', out);
 }
 
-static void print_round_trips(FILE *out, const struct table *table)
+static void print_round_trips(FILE *out, const struct load_table *table)
 {
     fprintf(out, "| round trip under load, highest median |");
     for (size_t column = 0; column < table->column_count; column++) {
@@ -135,7 +136,7 @@ static void print_round_trips(FILE *out, const struct table *table)
     fprintf(out, "\n\n");
 }
 
-static void print_measured(FILE *out, const struct table *table)
+static void print_measured(FILE *out, const struct load_table *table)
 {
     fprintf(out, "| %s |", gb_cbench_system_names[table->system]);
     for (size_t i = 0; i < table->column_count; i++) {
@@ -152,7 +153,7 @@ static void print_measured(FILE *out, const struct table *table)
 static void print_steady(FILE *out, const struct gb_cbench_options *options,
                          const struct gb_cbench_rows *rows)
 {
-    struct table table = {.rows = rows};
+    struct load_table table = {.rows = rows};
     for (unsigned i = 0; i < GB_CBENCH_TOPOLOGIES * GB_CBENCH_PRESSURES; i++) {
         if (gb_cbench_has(options->topologies, i / GB_CBENCH_PRESSURES) &&
             gb_cbench_has(options->pressures, i % GB_CBENCH_PRESSURES)) {

@@ -22,32 +22,32 @@
 #define TIMEOUT_NS   INT64_C(30000000000)
 #define IDLE_POLL_NS INT64_C(100000000)
 
-struct run;
+struct watchers_run;
 
 /* A writer of one key. It sends its next put once the last put has its response and has reached
  * every watcher of the written prefix. */
-struct writer {
-    struct run *run;
+struct watchers_writer {
+    struct watchers_run *run;
     uint32_t writes;
     uint64_t outstanding; /* events and the response still outstanding for the last put */
     int64_t sent_ns;
 };
 
-struct watcher {
-    struct run *run;
+struct watchers_watcher {
+    struct watchers_run *run;
     uint32_t *seen; /* per writer, the number of the last write received; NULL for an idle watch */
     bool synced;
 };
 
-struct run {
+struct watchers_run {
     const struct gb_cbench_nodes *nodes;
     struct goblin_client *client; /* sends the writes and holds the watches of the written prefix */
     struct goblin_client *idle;   /* holds the idle watches, whose prefixes are never written */
     struct gb_cbench_watches figures;
     struct gb_cbench_group group;
-    struct writer writers[GB_CBENCH_CLIENTS_MAX];
+    struct watchers_writer writers[GB_CBENCH_CLIENTS_MAX];
     /* All watchers, and the storage for their `seen` arrays. */
-    struct watcher *watchers;
+    struct watchers_watcher *watchers;
     uint32_t *seen;
     uint64_t outstanding; /* outstanding GOBLIN_CLIENT_SYNCED markers, events and responses */
     /* The number of puts sent since the warm-up or the measurement began. */
@@ -58,21 +58,21 @@ struct run {
     const char *first_error; /* the first error, a static string; NULL: none */
 };
 
-static void fail(struct run *run, const char *why)
+static void fail(struct watchers_run *run, const char *why)
 {
     run->first_error = run->first_error != NULL ? run->first_error : why;
 }
 
-static void count_arrival(struct run *run)
+static void count_arrival(struct watchers_run *run)
 {
     run->outstanding--;
     run->progress_ns = gb_now_ns();
 }
 
 /* Checks that an event is the next write expected from its writer, and records its latency. */
-static void on_change(struct watcher *watcher, const struct goblin_client_event *event)
+static void on_change(struct watchers_watcher *watcher, const struct goblin_client_event *event)
 {
-    struct run *run = watcher->run;
+    struct watchers_run *run = watcher->run;
     if (watcher->seen == NULL || event->status != GOBLIN_OK || event->value.len != VALUE_BYTES) {
         fail(run, "a watcher got an event that no write explains");
         return;
@@ -93,7 +93,7 @@ static void on_change(struct watcher *watcher, const struct goblin_client_event 
 
 static void on_event(void *arg, const struct goblin_client_event *event)
 {
-    struct watcher *watcher = arg;
+    struct watchers_watcher *watcher = arg;
     if (event->status < 0) {
         fail(watcher->run, goblin_client_strerror(event->status));
     } else if (event->status != GOBLIN_CLIENT_SYNCED) {
@@ -108,7 +108,7 @@ static void on_event(void *arg, const struct goblin_client_event *event)
 
 static void on_response(void *arg, const struct goblin_client_answer *response)
 {
-    struct writer *writer = arg;
+    struct watchers_writer *writer = arg;
     if (response->status != GOBLIN_OK) {
         fail(writer->run, goblin_client_strerror(response->status));
     }
@@ -118,26 +118,26 @@ static void on_response(void *arg, const struct goblin_client_answer *response)
 
 /* Returns the number of the prefix that is written. Idle watches have the even numbers below 2 *
  * others, so this odd number sorts into their middle. */
-static uint64_t written_prefix(const struct run *run)
+static uint64_t written_prefix(const struct watchers_run *run)
 {
     return run->figures.others | 1;
 }
 
 /* Sends the next put of writer `index`, which then awaits one response and one event per
  * receiver. */
-static void send_put(struct run *run, unsigned index)
+static void send_put(struct watchers_run *run, unsigned index)
 {
-    struct writer *writer = &run->writers[index];
+    struct watchers_writer *writer = &run->writers[index];
     char key[NAME_TEXT];
     unsigned char value[VALUE_BYTES] = {0};
     int len = snprintf(key, sizeof(key), "w/%08" PRIu64 "/%u", written_prefix(run), index);
     const struct goblin_client_op op = {
         .kind = GOBLIN_CLIENT_PUT, .key = {key, (size_t)len}, .value = {value, sizeof(value)}};
     const struct goblin_client_request request = {.ops = &op, .op_count = 1};
-    *writer = (struct writer){.run = run,
-                              .writes = writer->writes + 1,
-                              .outstanding = run->figures.receivers + 1,
-                              .sent_ns = gb_now_ns()};
+    *writer = (struct watchers_writer){.run = run,
+                                       .writes = writer->writes + 1,
+                                       .outstanding = run->figures.receivers + 1,
+                                       .sent_ns = gb_now_ns()};
     gb_store_le64(value, index);
     gb_store_le64(value + 8, writer->writes);
     run->outstanding += writer->outstanding;
@@ -150,7 +150,7 @@ static void send_put(struct run *run, unsigned index)
 
 /* Polls `client` for up to 10 ms. Every IDLE_POLL_NS it also polls the idle watches and checks the
  * nodes. Fails the run if nothing has arrived for TIMEOUT_NS. */
-static void poll_once(struct run *run, struct goblin_client *client)
+static void poll_once(struct watchers_run *run, struct goblin_client *client)
 {
     (void)goblin_client_poll(client, 10);
     int64_t now_ns = gb_now_ns();
@@ -167,7 +167,7 @@ static void poll_once(struct run *run, struct goblin_client *client)
 }
 
 /* Polls `client` until nothing is outstanding or the run has failed. */
-static void drain(struct run *run, struct goblin_client *client)
+static void drain(struct watchers_run *run, struct goblin_client *client)
 {
     run->progress_ns = gb_now_ns();
     while (run->outstanding > 0 && run->first_error == NULL) {
@@ -177,8 +177,8 @@ static void drain(struct run *run, struct goblin_client *client)
 
 /* Starts a watch of prefix `number`. The handle is not kept, because closing the client frees the
  * watch. */
-static void start_watch(struct run *run, struct goblin_client *client, struct watcher *watcher,
-                        uint64_t number)
+static void start_watch(struct watchers_run *run, struct goblin_client *client,
+                        struct watchers_watcher *watcher, uint64_t number)
 {
     char text[NAME_TEXT];
     int len = snprintf(text, sizeof(text), "w/%08" PRIu64 "/", number);
@@ -192,7 +192,7 @@ static void start_watch(struct run *run, struct goblin_client *client, struct wa
     }
 }
 
-static struct gb_net_usage leader_usage(struct run *run)
+static struct gb_net_usage leader_usage(struct watchers_run *run)
 {
     struct gb_net_usage usage = {0};
     if (gb_net_server_usage(&run->nodes->servers[run->nodes->leader], &usage) < 0) {
@@ -203,7 +203,7 @@ static struct gb_net_usage leader_usage(struct run *run)
 
 /* Starts all watches and waits until they are established. Records the time taken and the growth of
  * the leader's RSS. */
-static void establish_watches(struct run *run)
+static void establish_watches(struct watchers_run *run)
 {
     struct gb_cbench_watches *figures = &run->figures;
     uint64_t rss_bytes = leader_usage(run).rss_bytes;
@@ -222,7 +222,7 @@ static void establish_watches(struct run *run)
 }
 
 /* Runs the writers for `seconds`, then waits for outstanding events. Returns the total seconds. */
-static double write_for(struct run *run, double seconds)
+static double write_for(struct watchers_run *run, double seconds)
 {
     int64_t start_ns = gb_now_ns();
     run->progress_ns = start_ns;
@@ -241,7 +241,8 @@ static double write_for(struct run *run, double seconds)
 }
 
 /* Establishes the watches, warms up for a fifth of the duration, measures, and adds the row. */
-static int measure(struct run *run, struct gb_cbench_rows *rows, struct goblin_error *error)
+static int measure(struct watchers_run *run, struct gb_cbench_rows *rows,
+                   struct goblin_error *error)
 {
     const struct gb_cbench_nodes *nodes = run->nodes;
     struct gb_cbench_row shared = {.topology = nodes->topology,
@@ -293,7 +294,7 @@ size_t gb_cbench_watchers_plan(const struct gb_cbench_options *options,
 int gb_cbench_watchers(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
                        struct goblin_error *error)
 {
-    struct run *run = calloc(1, sizeof(*run));
+    struct watchers_run *run = calloc(1, sizeof(*run));
     if (run == NULL) {
         return gb_explain_fail(error, -ENOMEM, "out of memory");
     }

@@ -39,11 +39,11 @@ struct goblin_kv {
     size_t value_bytes;
 };
 
-struct session;
+struct kv_goblin_session;
 
 /* One key of a get or multi-get, with space for its value. */
-struct slot {
-    struct session *session;
+struct kv_goblin_slot {
+    struct kv_goblin_session *session;
     unsigned char *key; /* key_bytes long */
     unsigned char *value;
     size_t value_len;
@@ -53,7 +53,7 @@ struct slot {
 };
 
 /* A reader and the state of its current operation. Used by one thread. */
-struct session {
+struct kv_goblin_session {
     struct goblin_kv *goblin;
     struct goblin_reader *reader;
     unsigned char *bytes; /* storage for the keys and values of the slots */
@@ -65,7 +65,7 @@ struct session {
     unsigned found;
     /* The operation's error; 0: none. */
     int error;
-    struct slot slots[GB_KV_BATCH_MAX];
+    struct kv_goblin_slot slots[GB_KV_BATCH_MAX];
     struct goblin_request requests[GB_KV_BATCH_MAX]; /* one for each slot */
 };
 
@@ -129,7 +129,7 @@ static int kv_open_packed(void **engine, const struct gb_kv_config *config,
 
 static void kv_detach(void *arg)
 {
-    struct session *session = arg;
+    struct kv_goblin_session *session = arg;
     goblin_reader_destroy(session->reader);
     free(session->bytes);
     free(session);
@@ -140,7 +140,7 @@ static int kv_attach(void *engine, void **out)
     struct goblin_kv *goblin = engine;
     size_t slot_bytes = goblin->key_bytes + goblin->value_bytes;
     struct goblin_reader_options options = {.buffers = BUFFERS, .requests = GB_KV_BATCH_MAX};
-    struct session *session = calloc(1, sizeof(*session));
+    struct kv_goblin_session *session = calloc(1, sizeof(*session));
     if (!session) {
         return -ENOMEM;
     }
@@ -179,10 +179,10 @@ static int kv_put(void *engine, struct gb_kv_bytes key, struct gb_kv_bytes value
 
 /* Delivers finished slots in order, stopping at the first unfinished one. Counts the hits and
  * records the first error. */
-static void deliver_finished(struct session *session)
+static void deliver_finished(struct kv_goblin_session *session)
 {
     while (session->next < session->submitted && session->slots[session->next].is_done) {
-        struct slot *slot = &session->slots[session->next++];
+        struct kv_goblin_slot *slot = &session->slots[session->next++];
         if (slot->result == GOBLIN_OK && !slot->is_delivered) {
             session->entry(session->arg,
                            (struct gb_kv_bytes){slot->key, session->goblin->key_bytes},
@@ -201,8 +201,8 @@ static void deliver_finished(struct session *session)
  * the callback, without a copy. Any other chunk is copied into the slot. */
 static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
-    struct slot *slot = arg;
-    struct session *session = slot->session;
+    struct kv_goblin_slot *slot = arg;
+    struct kv_goblin_session *session = slot->session;
     if (slot == &session->slots[session->next] && chunk->offset == 0 && chunk->last) {
         session->entry(session->arg, (struct gb_kv_bytes){slot->key, session->goblin->key_bytes},
                        (struct gb_kv_bytes){chunk->data, chunk->len});
@@ -220,14 +220,14 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 
 static void on_done(void *arg, int result, const struct goblin_info *info)
 {
-    struct slot *slot = arg;
+    struct kv_goblin_slot *slot = arg;
     (void)info;
     slot->result = result;
     slot->is_done = true;
     deliver_finished(slot->session);
 }
 
-static void begin_operation(struct session *session, gb_kv_entry_fn entry, void *arg)
+static void begin_operation(struct kv_goblin_session *session, gb_kv_entry_fn entry, void *arg)
 {
     session->entry = entry;
     session->arg = arg;
@@ -239,12 +239,12 @@ static void begin_operation(struct session *session, gb_kv_entry_fn entry, void 
 
 /* Sets up slot `number` and its request for `key`. Returns 0, or -EINVAL if there is no such slot
  * or the key has the wrong length. */
-static int prepare_slot(struct session *session, unsigned number, struct goblin_slice key)
+static int prepare_slot(struct kv_goblin_session *session, unsigned number, struct goblin_slice key)
 {
     if (number == GB_KV_BATCH_MAX || key.len != session->goblin->key_bytes) {
         return -EINVAL;
     }
-    struct slot *slot = &session->slots[number];
+    struct kv_goblin_slot *slot = &session->slots[number];
     memcpy(slot->key, key.data, key.len);
     slot->is_done = false;
     slot->is_delivered = false;
@@ -254,7 +254,7 @@ static int prepare_slot(struct session *session, unsigned number, struct goblin_
     return 0;
 }
 
-static int submit_get(struct session *session, struct goblin_slice key)
+static int submit_get(struct kv_goblin_session *session, struct goblin_slice key)
 {
     int rc = prepare_slot(session, session->submitted, key);
     if (rc == 0) {
@@ -271,7 +271,7 @@ static int submit_get(struct session *session, struct goblin_slice key)
 
 /* Waits for all submitted requests, even if `rc`, the result of submitting them, is an error.
  * Returns the number of keys found, or a negative error. */
-static int finish_operation(struct session *session, int rc)
+static int finish_operation(struct kv_goblin_session *session, int rc)
 {
     while (session->next < session->submitted) {
         int polled = goblin_poll(session->reader, -1);
@@ -290,7 +290,7 @@ static int finish_operation(struct session *session, int rc)
 static int kv_multiget(void *arg, const struct gb_kv_bytes *keys, unsigned count,
                        gb_kv_entry_fn entry, void *entry_arg)
 {
-    struct session *session = arg;
+    struct kv_goblin_session *session = arg;
     int results[GB_KV_BATCH_MAX];
     int rc = 0;
     begin_operation(session, entry, entry_arg);
@@ -309,7 +309,7 @@ static int kv_multiget(void *arg, const struct gb_kv_bytes *keys, unsigned count
 
 static int kv_get(void *arg, struct gb_kv_bytes key, gb_kv_entry_fn entry, void *entry_arg)
 {
-    struct session *session = arg;
+    struct kv_goblin_session *session = arg;
     begin_operation(session, entry, entry_arg);
     return finish_operation(session, submit_get(session, (struct goblin_slice){key.data, key.len}));
 }
@@ -317,8 +317,8 @@ static int kv_get(void *arg, struct gb_kv_bytes key, gb_kv_entry_fn entry, void 
 /* Receives a chunk from a scan. A value that arrives in several chunks is assembled in slot 0. */
 static int on_scan_chunk(void *arg, struct goblin_slice key, const struct goblin_chunk *chunk)
 {
-    struct session *session = arg;
-    struct slot *slot = &session->slots[0];
+    struct kv_goblin_session *session = arg;
+    struct kv_goblin_slot *slot = &session->slots[0];
     const void *value = chunk->data;
     size_t len = chunk->offset + chunk->len;
     if (chunk->len != chunk->info->size) {
@@ -339,7 +339,7 @@ static int on_scan_chunk(void *arg, struct goblin_slice key, const struct goblin
 static int kv_scan(void *arg, const struct gb_kv_engine_range *range, gb_kv_entry_fn entry,
                    void *entry_arg)
 {
-    struct session *session = arg;
+    struct kv_goblin_session *session = arg;
     unsigned char successor[GOBLIN_KEY_MAX];
     struct goblin_range keys = {.limit = range->count, .reverse = range->reverse};
     if (range->from.len >= sizeof(successor)) {

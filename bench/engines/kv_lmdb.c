@@ -86,7 +86,7 @@ struct lmdb_kv {
 
 /* A read transaction and its cursor. The transaction is renewed for each call and reset after it.
  * Used by one thread. */
-struct session {
+struct kv_lmdb_session {
     struct lmdb_kv *lmdb;
     void *txn;
     void *cursor;
@@ -189,7 +189,7 @@ static int kv_open(void **engine, const struct gb_kv_config *config, struct gobl
 
 static void kv_detach(void *arg)
 {
-    struct session *session = arg;
+    struct kv_lmdb_session *session = arg;
     const struct lmdb_calls *calls = &session->lmdb->calls;
     if (session->cursor) {
         calls->cursor_close(session->cursor);
@@ -203,7 +203,7 @@ static void kv_detach(void *arg)
 static int kv_attach(void *engine, void **out)
 {
     struct lmdb_kv *lmdb = engine;
-    struct session *session = calloc(1, sizeof(*session));
+    struct kv_lmdb_session *session = calloc(1, sizeof(*session));
     if (!session) {
         return -ENOMEM;
     }
@@ -247,7 +247,7 @@ static int kv_put(void *engine, struct gb_kv_bytes key, struct gb_kv_bytes value
 
 static int kv_get(void *arg, struct gb_kv_bytes key, gb_kv_entry_fn entry, void *entry_arg)
 {
-    struct session *session = arg;
+    struct kv_lmdb_session *session = arg;
     const struct lmdb_calls *calls = &session->lmdb->calls;
     struct lmdb_value name = to_lmdb_value(key);
     struct lmdb_value value;
@@ -268,8 +268,9 @@ static int kv_get(void *arg, struct gb_kv_bytes key, gb_kv_entry_fn entry, void 
 
 /* Positions the cursor at the first entry of the range and stores that entry in *key and *value.
  * Returns 0, NOT_FOUND if the range is empty, or another LMDB error code. */
-static int seek_range_start(const struct session *session, const struct gb_kv_engine_range *range,
-                            struct lmdb_value *key, struct lmdb_value *value)
+static int seek_range_start(const struct kv_lmdb_session *session,
+                            const struct gb_kv_engine_range *range, struct lmdb_value *key,
+                            struct lmdb_value *value)
 {
     const struct lmdb_calls *calls = &session->lmdb->calls;
     *key = to_lmdb_value(range->from);
@@ -292,7 +293,7 @@ static int seek_range_start(const struct session *session, const struct gb_kv_en
 static int kv_scan(void *arg, const struct gb_kv_engine_range *range, gb_kv_entry_fn entry,
                    void *entry_arg)
 {
-    struct session *session = arg;
+    struct kv_lmdb_session *session = arg;
     const struct lmdb_calls *calls = &session->lmdb->calls;
     struct lmdb_value key;
     struct lmdb_value value;

@@ -17,8 +17,19 @@
 #include <string.h>
 
 /* The caches from FIFO to S3_FIFO are in the order of enum gb_hit_policy. */
-enum cache { GOBLIN, HASHED, PACKED, FIFO, LRU, S3_FIFO, MEMCACHED, EXTSTORE, EAGER, VALKEY };
-enum figure { OBJECTS, HITS, BYTE_HITS, LIVE, WRITTEN, FROM_DRIVE, WARM_WRITTEN, AFTER_KILL };
+enum hit_cache_kind {
+    GOBLIN,
+    HASHED,
+    PACKED,
+    FIFO,
+    LRU,
+    S3_FIFO,
+    MEMCACHED,
+    EXTSTORE,
+    EAGER,
+    VALKEY
+};
+enum hit_figure { OBJECTS, HITS, BYTE_HITS, LIVE, WRITTEN, FROM_DRIVE, WARM_WRITTEN, AFTER_KILL };
 enum { ROWS_MAX = 6, COLUMNS_MAX = 5, SYNTHETIC_PERCENT = 10 };
 
 static const char *const cache_names[] = {
@@ -27,7 +38,7 @@ static const char *const cache_names[] = {
 static const char *const workload_names[GB_HIT_WORKLOADS] = {"skewed", "stable", "scans", "small"};
 static const char *const index_names[] = {"hashed", "packed"};
 
-static const struct column {
+static const struct hit_column {
     const char *title;
     const char *json_name;
     double printed_factor;
@@ -44,17 +55,17 @@ static const struct column {
 };
 
 /* The rows, columns and default sizes for workloads that fill the same resource. */
-struct comparison {
-    enum cache caches[ROWS_MAX];
+struct hit_comparison {
+    enum hit_cache_kind caches[ROWS_MAX];
     int cache_count;
-    enum figure figures[COLUMNS_MAX];
+    enum hit_figure figures[COLUMNS_MAX];
     int figure_count;
     uint64_t size_bytes;
     uint64_t memory_bytes;
     const char *legend;
 };
 
-static const struct comparison full_disk = {
+static const struct hit_comparison full_disk = {
     .caches = {GOBLIN, FIFO, LRU, S3_FIFO, EXTSTORE, EAGER},
     .cache_count = 6,
     .figures = {HITS, BYTE_HITS, LIVE, WRITTEN},
@@ -69,7 +80,7 @@ static const struct comparison full_disk = {
         "Goblin's does not. It writes values when RAM is short; extstore-eager writes early.\n",
 };
 
-static const struct comparison full_memory = {
+static const struct hit_comparison full_memory = {
     .caches = {HASHED, PACKED, MEMCACHED, EXTSTORE, VALKEY},
     .cache_count = 5,
     .figures = {OBJECTS, HITS, FROM_DRIVE, WARM_WRITTEN, AFTER_KILL},
@@ -89,7 +100,7 @@ static bool is_small(const struct gb_hit_options *options)
     return options->workload == 1 + GB_HIT_SMALL;
 }
 
-static const struct comparison *comparison_of(const struct gb_hit_options *options)
+static const struct hit_comparison *comparison_of(const struct gb_hit_options *options)
 {
     return is_small(options) ? &full_memory : &full_disk;
 }
@@ -100,9 +111,9 @@ static const char *index_name(const struct gb_hit_options *options)
 }
 
 /* The results of one workload. */
-struct table {
+struct hit_table {
     const char *name;
-    const struct comparison *comparison;
+    const struct hit_comparison *comparison;
     uint64_t objects;
     uint64_t distinct_bytes;
     struct gb_hit_row rows[ROWS_MAX];
@@ -120,7 +131,7 @@ static double nan_if_unknown(double figure)
     return figure > 0 ? figure : (double)NAN;
 }
 
-static void print_heading(const struct gb_hit_run *run, const struct table *table)
+static void print_heading(const struct gb_hit_run *run, const struct hit_table *table)
 {
     const struct gb_hit_options *options = run->options;
     char text[2][GB_UNITS_TEXT];
@@ -140,7 +151,7 @@ static void print_heading(const struct gb_hit_run *run, const struct table *tabl
 }
 
 /* Returns NAN for a figure that is unknown. */
-static double figure_of(const struct gb_hit_row *row, enum figure figure)
+static double figure_of(const struct gb_hit_row *row, enum hit_figure figure)
 {
     const double figures[] = {
         [OBJECTS] = nan_if_unknown((double)row->counters.objects),
@@ -155,13 +166,13 @@ static double figure_of(const struct gb_hit_row *row, enum figure figure)
     return figures[figure];
 }
 
-static void print_row(const struct table *table, int number)
+static void print_row(const struct hit_table *table, int number)
 {
-    const struct comparison *comparison = table->comparison;
+    const struct hit_comparison *comparison = table->comparison;
     const struct gb_hit_row *row = &table->rows[number];
     printf("%-14s", cache_names[comparison->caches[number]]);
     for (int i = 0; i < comparison->figure_count; i++) {
-        const struct column *column = &columns[comparison->figures[i]];
+        const struct hit_column *column = &columns[comparison->figures[i]];
         const double figure = figure_of(row, comparison->figures[i]);
         if (isnan(figure)) {
             printf(" %11s", "-");
@@ -173,7 +184,7 @@ static void print_row(const struct table *table, int number)
     fflush(stdout);
 }
 
-static void write_table(struct gb_json *json, const struct table *table)
+static void write_table(struct gb_json *json, const struct hit_table *table)
 {
     gb_json_object(json, NULL);
     gb_json_string(json, "name", table->name);
@@ -185,7 +196,7 @@ static void write_table(struct gb_json *json, const struct table *table)
         const struct gb_hit_row *row = &table->rows[i];
         gb_json_object(json, cache_names[table->comparison->caches[i]]);
         for (int j = 0; j < table->comparison->figure_count; j++) {
-            const enum figure figure = table->comparison->figures[j];
+            const enum hit_figure figure = table->comparison->figures[j];
             gb_json_real(json, columns[figure].json_name, figure_of(row, figure));
         }
         gb_json_string(json, "note", row->note);
@@ -196,7 +207,7 @@ static void write_table(struct gb_json *json, const struct table *table)
 }
 
 static int write_json(const struct gb_hit_options *options, const char *command,
-                      const struct table *tables, int count, struct goblin_error *error)
+                      const struct hit_table *tables, int count, struct goblin_error *error)
 {
     FILE *file = fopen(options->json, "we");
     if (file == NULL) {
@@ -225,8 +236,8 @@ static int write_json(const struct gb_hit_options *options, const char *command,
 
 /* ---- measuring ----------------------------------------------------------------------------- */
 
-static int run_cache(const struct gb_hit_run *run, enum cache which, struct gb_hit_row *row,
-                     struct goblin_error *error)
+static int run_cache(const struct gb_hit_run *run, enum hit_cache_kind which,
+                     struct gb_hit_row *row, struct goblin_error *error)
 {
     const bool is_packed = which == PACKED || run->options->index == 1;
     switch (which) {
@@ -244,7 +255,7 @@ static int run_cache(const struct gb_hit_run *run, enum cache which, struct gb_h
     }
 }
 
-static int run_with_kill(struct gb_hit_run run, enum cache which, struct gb_hit_row *row,
+static int run_with_kill(struct gb_hit_run run, enum hit_cache_kind which, struct gb_hit_row *row,
                          struct goblin_error *error)
 {
     run.part = GB_HIT_BEFORE_KILL;
@@ -262,7 +273,7 @@ static int run_with_kill(struct gb_hit_run run, enum cache which, struct gb_hit_
     return rc;
 }
 
-static int measure_row(struct gb_hit_run run, enum cache which, struct gb_hit_row *row,
+static int measure_row(struct gb_hit_run run, enum hit_cache_kind which, struct gb_hit_row *row,
                        struct goblin_error *error)
 {
     if (which >= FIFO && which <= S3_FIFO) {
@@ -286,7 +297,7 @@ static int measure_row(struct gb_hit_run run, enum cache which, struct gb_hit_ro
 }
 
 static int measure_trace(const struct gb_hit_options *options, const struct gb_hit_trace *trace,
-                         struct table *table, struct goblin_error *error)
+                         struct hit_table *table, struct goblin_error *error)
 {
     const struct gb_corpus *corpus = &trace->objects.corpus;
     struct gb_payload payload;
@@ -319,7 +330,7 @@ free_payload:
 
 /* Measures the user's trace if there is one, and otherwise `workload`. */
 static int measure_workload(const struct gb_hit_options *options, enum gb_hit_workload workload,
-                            struct table *table, struct goblin_error *error)
+                            struct hit_table *table, struct goblin_error *error)
 {
     struct gb_hit_trace trace = {0};
     double percent = options->percent;
@@ -344,7 +355,7 @@ static int measure_workload(const struct gb_hit_options *options, enum gb_hit_wo
 static int measure_all(const struct gb_hit_options *options, const char *command,
                        struct goblin_error *error)
 {
-    struct table tables[GB_HIT_WORKLOADS] = {{0}};
+    struct hit_table tables[GB_HIT_WORKLOADS] = {{0}};
     const int first = options->workload == 0 ? 0 : options->workload - 1;
     const int count = options->workload == 0 && options->trace == NULL ? GB_HIT_SMALL : 1;
     uint64_t free_bytes = 0;
@@ -429,7 +440,7 @@ int gb_cmd_hit_ratio(int argc, char **argv)
     } else if (rc == 0 && is_small(&options) && (options.index != 0 || options.percent > 0)) {
         gb_explain_set(&error, "--index and --percent do not apply to --workload small: omit them");
     } else if (rc == 0) {
-        const struct comparison *defaults = comparison_of(&options);
+        const struct hit_comparison *defaults = comparison_of(&options);
         options.size_bytes = options.size_bytes ? options.size_bytes : defaults->size_bytes;
         options.memory_bytes = options.memory_bytes ? options.memory_bytes : defaults->memory_bytes;
         rc = measure_all(&options, command, &error);

@@ -20,7 +20,7 @@
 enum { SAMPLES_PER_FILL = 256 };
 enum { POLL_US = 10000 };
 
-struct cache {
+struct hit_goblin_cache {
     const struct gb_hit_run *run;
     struct goblin_error *error;
     struct goblin *store;
@@ -34,7 +34,7 @@ struct cache {
 
 static int get(void *arg, const struct gb_hit_object *object)
 {
-    struct cache *cache = arg;
+    struct hit_goblin_cache *cache = arg;
     const struct goblin_slice key = {object->key, object->key_len};
     const uint64_t len = object->size_bytes;
     int rc = goblin_load(cache->reader, key, &cache->value, NULL, NULL);
@@ -46,7 +46,7 @@ static int get(void *arg, const struct gb_hit_object *object)
     return rc;
 }
 
-static void sample(struct cache *cache, struct goblin_stats *stats)
+static void sample(struct hit_goblin_cache *cache, struct goblin_stats *stats)
 {
     goblin_stats(cache->store, stats);
     cache->unsampled_bytes = 0;
@@ -59,7 +59,7 @@ static void sample(struct cache *cache, struct goblin_stats *stats)
 
 static int put(void *arg, const struct gb_hit_object *object)
 {
-    struct cache *cache = arg;
+    struct hit_goblin_cache *cache = arg;
     const uint64_t store_bytes = cache->run->options->size_bytes;
     const uint64_t len = object->size_bytes;
     const void *value = gb_payload_window_prepare(cache->run->values, object->number, len, 0, len);
@@ -82,7 +82,7 @@ static int put(void *arg, const struct gb_hit_object *object)
 
 static int count(void *arg, struct gb_hit_counters *counters)
 {
-    struct cache *cache = arg;
+    struct hit_goblin_cache *cache = arg;
     struct goblin_stats stats;
     int rc = goblin_sync(cache->store); /* so that buffered bytes count as written */
     goblin_stats(cache->store, &stats);
@@ -94,7 +94,7 @@ static int count(void *arg, struct gb_hit_counters *counters)
     return rc;
 }
 
-static void complete_row(struct cache *cache, struct gb_hit_row *row)
+static void complete_row(struct hit_goblin_cache *cache, struct gb_hit_row *row)
 {
     struct goblin_stats stats;
     sample(cache, &stats);
@@ -120,7 +120,7 @@ static int measure(const struct gb_hit_run *run, enum goblin_index index, struct
         options.memory_bytes -= options.memory_bytes / 8;
     }
     options.index = index;
-    struct cache cache = {.run = run, .error = error};
+    struct hit_goblin_cache cache = {.run = run, .error = error};
     int rc = goblin_open(&cache.store, &options, error);
     if (rc < 0) {
         return rc;
@@ -137,7 +137,7 @@ static int measure(const struct gb_hit_run *run, enum goblin_index index, struct
 }
 
 /* Shared with the child, which alone uses it until it has ended. */
-struct outcome {
+struct hit_child_outcome {
     int result;
     struct gb_hit_row row;
     struct goblin_error error;
@@ -145,7 +145,7 @@ struct outcome {
 
 /* Measures in a child process, which then kills itself. */
 static int measure_in_child(const struct gb_hit_run *run, enum goblin_index index,
-                            struct outcome *outcome)
+                            struct hit_child_outcome *outcome)
 {
     outcome->result = -ECHILD;
     const pid_t child = fork();
@@ -175,7 +175,7 @@ int gb_hit_goblin_run(const struct gb_hit_run *run, enum goblin_index index, str
         return measure(run, index, row, error);
     }
     /* The part after the kill gets a child too, so that this process has no threads at a fork. */
-    struct outcome *outcome =
+    struct hit_child_outcome *outcome =
         mmap(NULL, sizeof(*outcome), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (outcome == MAP_FAILED) {
         return -ENOMEM;

@@ -17,7 +17,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-enum queue { NONE, GHOST, SMALL, MAIN, QUEUES };
+enum ideal_queue { NONE, GHOST, SMALL, MAIN, QUEUES };
 enum { PROMOTION_READS = 2, READS_MAX = 3 };
 
 /* A member of a circular list. Node q is the sentinel of queue q, so its `next` is the oldest
@@ -25,7 +25,7 @@ enum { PROMOTION_READS = 2, READS_MAX = 3 };
 struct node {
     uint32_t previous;
     uint32_t next;
-    enum queue queue;
+    enum ideal_queue queue;
     unsigned reads; /* counted only by S3-FIFO */
 };
 
@@ -38,7 +38,7 @@ struct ideal {
 };
 
 /* Removes a node from its queue, and makes it the newest member of `queue` unless that is NONE. */
-static void move_node(struct ideal *cache, uint32_t at, enum queue queue)
+static void move_node(struct ideal *cache, uint32_t at, enum ideal_queue queue)
 {
     GB_ASSERT(at >= QUEUES);
     struct node *nodes = cache->nodes;
@@ -106,7 +106,7 @@ static int put(void *arg, const struct gb_hit_object *object)
         return 0;
     }
     const uint32_t at = QUEUES + object->number;
-    const enum queue before = cache->nodes[at].queue;
+    const enum ideal_queue before = cache->nodes[at].queue;
     const uint64_t main_bytes = cache->capacity_bytes - cache->capacity_bytes / 10;
     move_node(cache, at, NONE);
     while (cache->bytes[SMALL] + cache->bytes[MAIN] + object->size_bytes > cache->capacity_bytes) {

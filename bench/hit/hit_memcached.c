@@ -24,7 +24,7 @@ enum {
     PAUSES_PER_MIB = 8,
 };
 
-struct cache {
+struct memcached_cache {
     struct gb_hit_client client;
     uint64_t pause_ms; /* for each MiB put */
     uint64_t unpaused_bytes;
@@ -113,7 +113,7 @@ static bool check_response(struct gb_hit_client *client, const char *expected)
 
 static int get(void *arg, const struct gb_hit_object *object)
 {
-    struct gb_hit_client *client = &((struct cache *)arg)->client;
+    struct gb_hit_client *client = &((struct memcached_cache *)arg)->client;
     char command[GB_HIT_KEY_MAX_BYTES + 16];
     snprintf(command, sizeof(command), "get %s\r\n", object->key);
     bool ok = gb_hit_client_request(client, command, NULL);
@@ -127,7 +127,7 @@ static int get(void *arg, const struct gb_hit_object *object)
 
 static int put(void *arg, const struct gb_hit_object *object)
 {
-    struct cache *cache = arg;
+    struct memcached_cache *cache = arg;
     struct gb_hit_client *client = &cache->client;
     char command[GB_HIT_KEY_MAX_BYTES + 64];
     snprintf(command, sizeof(command), "set %s 0 %" PRIu32 " %" PRIu64 "\r\n", object->key,
@@ -145,7 +145,7 @@ static int put(void *arg, const struct gb_hit_object *object)
 
 static int count(void *arg, struct gb_hit_counters *counters)
 {
-    struct cache *cache = arg;
+    struct memcached_cache *cache = arg;
     struct gb_hit_client *client = &cache->client;
     bool ok = gb_hit_client_request(client, "stats\r\n", NULL);
     for (; ok && gb_has_prefix(client->line, "STAT "); ok = gb_hit_client_receive_line(client)) {
@@ -163,7 +163,7 @@ static int count(void *arg, struct gb_hit_counters *counters)
 int gb_hit_memcached_run(const struct gb_hit_run *run, enum gb_hit_extstore extstore,
                          struct gb_hit_row *row)
 {
-    struct cache cache = {
+    struct memcached_cache cache = {
         .client = {.run = run, .server.name = "memcached"},
         .pause_ms = extstore == GB_HIT_EXTSTORE_OFF ? 0 : run->options->memcached_pause_ms,
         .version = "?",

@@ -217,7 +217,7 @@ int gb_hit_trace_load(struct gb_hit_trace *trace, const char *path, struct gobli
     if (strcmp(path, "-") == 0) {
         return gb_hit_trace_read(trace, stdin, "standard input", error);
     }
-    struct gb_source source;
+    struct gb_workload_source source;
     int rc = gb_source_open(&source, path, error);
     if (rc < 0) {
         return rc;

@@ -5,7 +5,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-struct cache {
+struct valkey_cache {
     struct gb_hit_client client;
     char version[32];
 };
@@ -38,7 +38,7 @@ static int start_server(struct gb_hit_client *client)
 
 static int get(void *arg, const struct gb_hit_object *object)
 {
-    struct gb_hit_client *client = &((struct cache *)arg)->client;
+    struct gb_hit_client *client = &((struct valkey_cache *)arg)->client;
     char command[GB_HIT_KEY_MAX_BYTES + 16];
     snprintf(command, sizeof(command), "GET %s\r\n", object->key);
     const bool ok = gb_hit_client_request(client, command, NULL) && client->line[0] == '$';
@@ -51,7 +51,7 @@ static int get(void *arg, const struct gb_hit_object *object)
 
 static int put(void *arg, const struct gb_hit_object *object)
 {
-    struct gb_hit_client *client = &((struct cache *)arg)->client;
+    struct gb_hit_client *client = &((struct valkey_cache *)arg)->client;
     char ttl[16];
     char command[GB_HIT_KEY_MAX_BYTES + 128];
     snprintf(ttl, sizeof(ttl), "%" PRIu32, object->ttl_s);
@@ -68,7 +68,7 @@ static int put(void *arg, const struct gb_hit_object *object)
 
 static int count(void *arg, struct gb_hit_counters *counters)
 {
-    struct cache *cache = arg;
+    struct valkey_cache *cache = arg;
     struct gb_hit_client *client = &cache->client;
     /* The reply to PING marks the end of the lines of INFO. */
     bool ok = gb_hit_client_request(client, "INFO\r\nPING\r\n", NULL);
@@ -83,7 +83,7 @@ static int count(void *arg, struct gb_hit_counters *counters)
 
 int gb_hit_valkey_run(const struct gb_hit_run *run, struct gb_hit_row *row)
 {
-    struct cache cache = {.client = {.run = run, .server.name = "Valkey"}, .version = "?"};
+    struct valkey_cache cache = {.client = {.run = run, .server.name = "Valkey"}, .version = "?"};
     int rc = start_server(&cache.client);
     rc =
         rc < 0 ? rc : gb_hit_replay_part(run, &(struct gb_hit_cache){get, put, count, &cache}, row);

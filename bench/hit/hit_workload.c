@@ -9,7 +9,7 @@
 #include <stdlib.h>
 
 /* Gets of the recurring keys, in rounds. Each round ends with keys that never recur. */
-static const struct shape {
+static const struct workload_shape {
     double keys;
     double gets;
     double zipf_exponent;
@@ -42,8 +42,8 @@ static uint32_t *draw_keys(struct gb_rng *rng, uint32_t keys, uint64_t gets, dou
     return order;
 }
 
-static int add_request(struct gb_hit_trace *trace, const struct shape *shape, struct gb_rng *rng,
-                       uint32_t number, bool is_upload)
+static int add_request(struct gb_hit_trace *trace, const struct workload_shape *shape,
+                       struct gb_rng *rng, uint32_t number, bool is_upload)
 {
     char key[16];
     snprintf(key, sizeof(key), "%" PRIu32, number);
@@ -84,7 +84,7 @@ int gb_hit_workload_generate(struct gb_hit_trace *trace, enum gb_hit_workload wo
     if (workload == GB_HIT_SMALL) {
         return generate_small(trace, scale, seed);
     }
-    const struct shape *shape = &shapes[workload];
+    const struct workload_shape *shape = &shapes[workload];
     const uint64_t round_gets = (uint64_t)(shape->gets * scale / shape->rounds);
     const uint64_t new_keys = (uint64_t)(shape->new_keys * scale);
     uint32_t keys = (uint32_t)(shape->keys * scale);

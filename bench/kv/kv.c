@@ -31,7 +31,7 @@ enum {
 static const double page_cache_factor = 1.6;
 
 /* One engine under test, or one build of it: a column of the comparison. */
-struct column {
+struct kv_column {
     const struct gb_kv_ops *ops;
     const struct gb_kv_library *library; /* NULL: the default library */
     struct gb_kv_shared *shared;
@@ -42,7 +42,7 @@ struct column {
 struct kv {
     struct gb_kv_options options;
     struct gb_kv_values values;
-    struct column columns[GB_KV_COLUMNS_MAX];
+    struct kv_column columns[GB_KV_COLUMNS_MAX];
     size_t column_count;
     struct gb_kv_row *rows;
     size_t row_count;
@@ -64,8 +64,8 @@ static int add_column(struct kv *kv, const struct gb_kv_ops *ops,
         gb_explain_set(error, "more than %d engines and builds", GB_KV_COLUMNS_MAX);
         return -EINVAL;
     }
-    struct column *column = &kv->columns[kv->column_count];
-    *column = (struct column){.ops = ops, .library = library};
+    struct kv_column *column = &kv->columns[kv->column_count];
+    *column = (struct kv_column){.ops = ops, .library = library};
     if ((size_t)snprintf(column->dir, sizeof(column->dir), "%s/%zu-%s", kv->scratch,
                          kv->column_count, ops->name) >= sizeof(column->dir)) {
         gb_explain_set(error, "--dir: the path is too long");
@@ -143,7 +143,7 @@ static int prepare(struct kv *kv, struct goblin_error *error)
 /* ---- one step of one engine ---------------------------------------------------------------- */
 
 /* Returns the engine's configuration for one step. In byrx Goblin uses direct I/O, as in iodir. */
-static struct gb_kv_config make_config(const struct kv *kv, const struct column *column,
+static struct gb_kv_config make_config(const struct kv *kv, const struct kv_column *column,
                                        enum gb_kv_workload workload, const struct gb_kv_step *step)
 {
     const struct gb_kv_options *options = &kv->options;
@@ -212,7 +212,7 @@ static int wait_child(pid_t pid, struct goblin_error *error)
 
 /* Runs the task in a child process and returns its result code. Forking gives the engine fresh
  * memory, fresh caches and its own instance of the library. */
-static int run_task(const struct column *column, const struct gb_kv_task *task,
+static int run_task(const struct kv_column *column, const struct gb_kv_task *task,
                     struct goblin_error *error)
 {
     struct gb_kv_step_result *result = &column->shared->result;
@@ -240,7 +240,7 @@ static int run_task(const struct column *column, const struct gb_kv_task *task,
 
 /* Runs one step on one engine, and leaves the result in column->shared. A fill starts with an empty
  * directory. */
-static int run_step(struct kv *kv, struct column *column, enum gb_kv_workload workload,
+static int run_step(struct kv *kv, struct kv_column *column, enum gb_kv_workload workload,
                     const struct gb_kv_step *step, struct goblin_error *error)
 {
     const struct gb_kv_options *options = &kv->options;
@@ -296,7 +296,7 @@ static void name_step(struct gb_kv_row *row, const struct gb_kv_options *options
     }
 }
 
-static const char *label_of(const struct column *column)
+static const char *label_of(const struct kv_column *column)
 {
     return column->library ? column->library->label : "";
 }
@@ -304,12 +304,12 @@ static const char *label_of(const struct column *column)
 /* Sets row->version to the engine's version and label. Appends a number if an earlier column has
  * the same engine, version and label, so that reports do not mistake the two builds for
  * repetitions. */
-static void name_build(struct gb_kv_row *row, const struct kv *kv, const struct column *column)
+static void name_build(struct gb_kv_row *row, const struct kv *kv, const struct kv_column *column)
 {
     const char *version = column->shared->result.peer.version;
     const char *label = label_of(column);
     int nth = 1;
-    for (const struct column *other = kv->columns; other < column; other++) {
+    for (const struct kv_column *other = kv->columns; other < column; other++) {
         if (other->ops == column->ops && strcmp(label_of(other), label) == 0 &&
             strcmp(other->shared->result.peer.version, version) == 0) {
             nth++;
@@ -323,7 +323,7 @@ static void name_build(struct gb_kv_row *row, const struct kv *kv, const struct 
 }
 
 /* Appends the column's latest result as a row, and prints a progress line. */
-static void add_row(struct kv *kv, const struct column *column, enum gb_kv_workload workload,
+static void add_row(struct kv *kv, const struct kv_column *column, enum gb_kv_workload workload,
                     size_t step)
 {
     const struct gb_kv_step_result *result = &column->shared->result;
@@ -358,7 +358,7 @@ static void add_row(struct kv *kv, const struct column *column, enum gb_kv_workl
  * this process may not create cgroups, prints a warning and sets no limit. */
 static void limit_page_cache(struct kv *kv, size_t i, enum gb_kv_workload workload)
 {
-    struct column *column = &kv->columns[i];
+    struct kv_column *column = &kv->columns[i];
     double memory = (double)gb_kv_options_memory(&kv->options, workload);
     uint64_t bytes =
         (uint64_t)(memory * page_cache_factor) + SPARE_CACHE_BYTES + column->shared->mapped_bytes;
@@ -377,7 +377,7 @@ static void limit_page_cache(struct kv *kv, size_t i, enum gb_kv_workload worklo
 }
 
 /* Returns whether the engine can run the workload: iodir needs direct I/O. */
-static bool supports_workload(const struct column *column, enum gb_kv_workload workload)
+static bool supports_workload(const struct kv_column *column, enum gb_kv_workload workload)
 {
     return workload != GB_KV_IODIR || column->ops->direct;
 }
@@ -391,7 +391,7 @@ static int run_steps(struct kv *kv, enum gb_kv_workload workload, struct goblin_
     int rc = 0;
     for (size_t step = 0; step < options->step_count; step++) {
         for (size_t offset = 0; offset < kv->column_count && rc == 0; offset++) {
-            struct column *column = &kv->columns[(offset + step) % kv->column_count];
+            struct kv_column *column = &kv->columns[(offset + step) % kv->column_count];
             if (supports_workload(column, workload)) {
                 rc = run_step(kv, column, workload, options->steps[step], error);
             }
@@ -402,7 +402,7 @@ static int run_steps(struct kv *kv, enum gb_kv_workload workload, struct goblin_
     }
     /* Verify every entry of every engine. This check adds no row. */
     for (size_t i = 0; i < kv->column_count && rc == 0; i++) {
-        struct column *column = &kv->columns[i];
+        struct kv_column *column = &kv->columns[i];
         if (supports_workload(column, workload)) {
             rc = run_step(kv, column, workload, &gb_kv_step_check, error);
         }

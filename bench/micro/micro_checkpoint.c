@@ -24,7 +24,7 @@ enum {
     FIXED_BYTES = 32 << 20, /* added to both the disk size and the memory size */
 };
 
-struct settings {
+struct checkpoint_bench_settings {
     const char *dir;
     uint64_t objects;
     uint64_t rounds;
@@ -32,7 +32,7 @@ struct settings {
 
 /* The state of the benchmark, owned by the main thread. The checkpoint thread only sets `result`
  * and then `written`. */
-struct run {
+struct checkpoint_bench_run {
     struct gb_micro_store store;
     struct gb_rng rng;
     int result;
@@ -41,7 +41,7 @@ struct run {
 
 static void *write_checkpoint(void *arg)
 {
-    struct run *run = arg;
+    struct checkpoint_bench_run *run = arg;
     run->result = goblin_checkpoint(run->store.goblin);
     atomic_store(&run->written, true);
     return NULL;
@@ -49,7 +49,7 @@ static void *write_checkpoint(void *arg)
 
 /* Overwrites random keys for at least *len_ns, and until no checkpoint is being written. Prints a
  * row with the longest put, and stores the elapsed time in *len_ns. */
-static int measure_puts(struct run *run, const char *name, uint64_t *len_ns)
+static int measure_puts(struct checkpoint_bench_run *run, const char *name, uint64_t *len_ns)
 {
     unsigned char value[VALUE_BYTES] = {0};
     struct goblin_stats before;
@@ -77,7 +77,7 @@ static int measure_puts(struct run *run, const char *name, uint64_t *len_ns)
 }
 
 /* Measures puts during one checkpoint, and then for the same time without a checkpoint. */
-static int run_round(struct run *run)
+static int run_round(struct checkpoint_bench_run *run)
 {
     pthread_t thread;
     uint64_t len_ns = 0;
@@ -130,9 +130,9 @@ static int close_and_open(struct gb_micro_store *store, struct goblin_error *err
     return rc;
 }
 
-static int measure(const struct settings *settings, struct goblin_error *error)
+static int measure(const struct checkpoint_bench_settings *settings, struct goblin_error *error)
 {
-    struct run run = {
+    struct checkpoint_bench_run run = {
         .store = {.objects = settings->objects,
                   .value_bytes = VALUE_BYTES,
                   .size_bytes = settings->objects * DISK_PER_OBJECT_BYTES + FIXED_BYTES,
@@ -156,17 +156,18 @@ static int measure(const struct settings *settings, struct goblin_error *error)
 }
 
 static const struct gb_option flags[] = {
-    GB_OPTION_ROW(NAME, "dir", settings, dir, "SCRATCH", "scratch location for a temporary cache"),
+    GB_OPTION_ROW(NAME, "dir", checkpoint_bench_settings, dir, "SCRATCH",
+                  "scratch location for a temporary cache"),
     {.name = "objects",
      .kind = GB_OPTION_COUNT,
-     .offset = offsetof(struct settings, objects),
+     .offset = offsetof(struct checkpoint_bench_settings, objects),
      .least = 1000,
      .most = 1000000000,
      .value = "N",
      .help = "number of keys; each needs 420 bytes of disk and 160 of RAM (default: 2000000)"},
     {.name = "rounds",
      .kind = GB_OPTION_COUNT,
-     .offset = offsetof(struct settings, rounds),
+     .offset = offsetof(struct checkpoint_bench_settings, rounds),
      .least = 1,
      .most = 1000,
      .value = "N",
@@ -176,7 +177,7 @@ static const struct gb_option flags[] = {
 
 int gb_cmd_checkpoint(int argc, char **argv)
 {
-    struct settings settings = {.objects = 2000000, .rounds = 5};
+    struct checkpoint_bench_settings settings = {.objects = 2000000, .rounds = 5};
     struct goblin_error error = {{0}};
     int rc = gb_flags_parse(flags, &settings, argc, argv, &error);
     if (rc == 1) {

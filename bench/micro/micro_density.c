@@ -39,13 +39,13 @@ enum {
     FIXED_BYTES = 32 << 20, /* added to the memory and disk that the objects need */
 };
 
-enum part { PART_ALL, PART_CAPACITY, PART_SPEED, PART_SCALE };
+enum density_part { PART_ALL, PART_CAPACITY, PART_SPEED, PART_SCALE };
 enum keys { KEYS_ALL, KEYS_STUDY, KEYS_PATHS, KEYS_URLS };
 
-struct settings {
+struct density_settings {
     struct gb_micro_options micro;
     const char *paths_dir;
-    int part; /* enum part */
+    int part; /* enum density_part */
     int keys; /* enum keys */
     uint64_t memory_bytes;
     uint64_t objects;
@@ -56,7 +56,7 @@ static const char *const index_names[] = {
     [GOBLIN_INDEX_HASHED] = "hashed", [GOBLIN_INDEX_PACKED] = "packed"};
 
 /* Creates a store in store mode and loads `objects` values into it. */
-static int open_loaded(struct gb_micro_store *store, const struct settings *settings,
+static int open_loaded(struct gb_micro_store *store, const struct density_settings *settings,
                        struct goblin_error *error)
 {
     store->mode = GOBLIN_MODE_STORE;
@@ -179,7 +179,7 @@ static int fill_to_capacity(struct gb_micro_store *store, const struct key_set *
     return 0;
 }
 
-static int measure_capacity(const struct settings *settings, struct goblin_error *error)
+static int measure_capacity(const struct density_settings *settings, struct goblin_error *error)
 {
     struct key_set set = {.count = settings->memory_bytes / OBJECT_MIN_BYTES};
     struct gb_rng rng;
@@ -224,7 +224,7 @@ static int measure_capacity(const struct settings *settings, struct goblin_error
 /* ---- speed --------------------------------------------------------------------------------- */
 
 /* Work for a second thread, which owns `result` and `error` until it is joined. */
-struct job {
+struct density_job {
     struct gb_micro_store *store;
     int result;
     struct goblin_error error;
@@ -234,7 +234,7 @@ struct job {
 /* The count also seeds the keys, so it differs from that of the main thread. */
 static void *overwrite_in_thread(void *arg)
 {
-    struct job *job = arg;
+    struct density_job *job = arg;
     double seconds;
     job->result =
         gb_micro_store_overwrite(job->store, job->store->objects / 2 + 1, &seconds, &job->error);
@@ -242,7 +242,7 @@ static void *overwrite_in_thread(void *arg)
 }
 
 /* Measures one round on a new store that holds every value in RAM. */
-static int measure_rates(const struct settings *settings, enum goblin_index index,
+static int measure_rates(const struct density_settings *settings, enum goblin_index index,
                          double *gets_per_s, double *puts_per_s, struct goblin_error *error)
 {
     struct gb_micro_store store = {.objects = settings->objects,
@@ -250,7 +250,7 @@ static int measure_rates(const struct settings *settings, enum goblin_index inde
                                    .size_bytes = settings->objects * 1400 + FIXED_BYTES,
                                    .index = index};
     const struct gb_micro_gets gets = {.count = 2 * store.objects, .threads = 1, .batch = 1};
-    struct job job = {.store = &store};
+    struct density_job job = {.store = &store};
     struct goblin_stats stats;
     pthread_t thread;
     double seconds = 0;
@@ -277,7 +277,7 @@ static int measure_rates(const struct settings *settings, enum goblin_index inde
     return rc < 0 ? rc : 0;
 }
 
-static int measure_speed(const struct settings *settings, struct goblin_error *error)
+static int measure_speed(const struct density_settings *settings, struct goblin_error *error)
 {
     static const char *const works[] = {"gets, one thread", "puts, two threads"};
     static const char *const rows[] = {"packed / hashed", "hashed, per s", "packed, per s"};
@@ -314,7 +314,7 @@ static int measure_speed(const struct settings *settings, struct goblin_error *e
 
 static void *write_checkpoint(void *arg)
 {
-    struct job *job = arg;
+    struct density_job *job = arg;
     job->result = goblin_checkpoint(job->store->goblin);
     atomic_store(&job->done, true);
     return NULL;
@@ -330,7 +330,7 @@ static int discard(void *arg, const void *data, size_t len)
 
 static void *write_backup(void *arg)
 {
-    struct job *job = arg;
+    struct density_job *job = arg;
     const struct goblin_backup_options options = {.write = discard};
     job->result = goblin_backup(job->store->goblin, &options, NULL, &job->error);
     atomic_store(&job->done, true);
@@ -352,7 +352,7 @@ static int measure_walk(struct gb_micro_store *store, const char *name, void *(*
 {
     unsigned char value[SCALE_VALUE_BYTES] = {0};
     char key[GB_MICRO_KEY_BYTES + 1];
-    struct job job = {.store = store};
+    struct density_job job = {.store = store};
     struct goblin_reader *reader = NULL;
     struct goblin_buffer buffer = {0};
     struct gb_rng rng;
@@ -409,7 +409,7 @@ static int measure_open(struct gb_micro_store *store, struct goblin_error *error
     return rc < 0 ? rc : 0;
 }
 
-static int measure_scale(const struct settings *settings, struct goblin_error *error)
+static int measure_scale(const struct density_settings *settings, struct goblin_error *error)
 {
     const uint64_t memory_bytes = settings->objects * 100 + FIXED_BYTES;
     printf("\nScale: %" PRIu64 " objects of 100 bytes, with scans and %" PRIu64 " MiB of memory.\n"
@@ -438,20 +438,21 @@ static int measure_scale(const struct settings *settings, struct goblin_error *e
 
 #define LIMITED(kind_, name_, field_, least_, most_, value_, help_)                                \
     {                                                                                              \
-        .name = (name_), .kind = GB_OPTION_##kind_, .offset = offsetof(struct settings, field_),   \
-        .least = (least_), .most = (most_), .value = (value_), .help = (help_)                     \
+        .name = (name_), .kind = GB_OPTION_##kind_,                                                \
+        .offset = offsetof(struct density_settings, field_), .least = (least_), .most = (most_),   \
+        .value = (value_), .help = (help_)                                                         \
     }
 
 static const struct gb_option flags[] = {
-    GB_OPTION_ROW(NAME, "dir", settings, micro.dir, "SCRATCH",
+    GB_OPTION_ROW(NAME, "dir", density_settings, micro.dir, "SCRATCH",
                   "scratch location for temporary stores"),
-    GB_OPTION_ROW(CHOICE, "case", settings, part, "all|capacity|speed|scale",
+    GB_OPTION_ROW(CHOICE, "case", density_settings, part, "all|capacity|speed|scale",
                   "what to measure (default: all)"),
     LIMITED(SIZE, "memory", memory_bytes, 8 * GB_MIB, 16 * GB_GIB, "SIZE",
             "capacity: the memory limit (default: 32M)"),
-    GB_OPTION_ROW(CHOICE, "keys", settings, keys, "all|study|paths|urls",
+    GB_OPTION_ROW(CHOICE, "keys", density_settings, keys, "all|study|paths|urls",
                   "capacity: the kind of keys (default: all)"),
-    GB_OPTION_ROW(NAME, "paths", settings, paths_dir, "DIR",
+    GB_OPTION_ROW(NAME, "paths", density_settings, paths_dir, "DIR",
                   "capacity: its file names serve as keys (default: /usr)"),
     LIMITED(COUNT, "objects", objects, 1000, 1000000000, "N",
             "speed and scale: number of objects (default: 1000000)"),
@@ -461,11 +462,11 @@ static const struct gb_option flags[] = {
 
 int gb_cmd_density(int argc, char **argv)
 {
-    static int (*const parts[])(const struct settings *,
+    static int (*const parts[])(const struct density_settings *,
                                 struct goblin_error *) = {[PART_CAPACITY] = measure_capacity,
                                                           [PART_SPEED] = measure_speed,
                                                           [PART_SCALE] = measure_scale};
-    struct settings settings = {
+    struct density_settings settings = {
         .paths_dir = "/usr", .memory_bytes = 32 * GB_MIB, .objects = 1000000, .rounds = 5};
     struct goblin_error error = {{0}};
     int rc = gb_flags_parse(flags, &settings, argc, argv, &error);

@@ -65,14 +65,14 @@ static int start_origin_and_proxies(struct gb_net_fixture *fixture, struct gb_ne
 enum { KIB_1, KIB_16, KIB_128, MIB_1 };
 static const uint64_t proxy_sizes[] = {GB_KIB, 16 * GB_KIB, 128 * GB_KIB, GB_MIB};
 
-enum client { BUILT_IN, WRK };
+enum proxy_case_client { BUILT_IN, WRK };
 
 /* The workloads, each of which requests one object. Stored misses are last, because they may evict
  * the objects that the others hit. */
 static const struct {
     const char *name;
     uint32_t object;
-    enum client client;
+    enum proxy_case_client client;
     struct gb_net_http http;
 } proxy_workloads[] = {
     {"hit, 1 KiB", KIB_1, BUILT_IN, {0}},

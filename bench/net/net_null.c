@@ -92,11 +92,11 @@ int gb_net_null_init(struct gb_net_null *null, const struct gb_net_set *set,
 /* ---- serving ------------------------------------------------------------------------------- */
 
 /* The server's state. `entries` lists the objects sorted by key, for binary search. */
-struct table {
+struct null_table {
     const struct gb_net_null *null;
     struct gb_payload_window window;
     struct gb_net_engine engine;
-    struct entry {
+    struct null_entry {
         char key[24];
         uint32_t object;
     } * entries;
@@ -104,10 +104,10 @@ struct table {
 
 static int compare_entries(const void *a, const void *b)
 {
-    return strcmp(((const struct entry *)a)->key, ((const struct entry *)b)->key);
+    return strcmp(((const struct null_entry *)a)->key, ((const struct null_entry *)b)->key);
 }
 
-static int make_table(struct table *table, const struct gb_net_null *null)
+static int make_table(struct null_table *table, const struct gb_net_null *null)
 {
     const struct gb_corpus *corpus = &null->set->corpus;
     table->null = null;
@@ -125,7 +125,7 @@ static int make_table(struct table *table, const struct gb_net_null *null)
     return gb_payload_window_open(&table->window, &null->set->payload);
 }
 
-static bool send_from_ram(struct table *table, int fd, uint64_t object, uint64_t size)
+static bool send_from_ram(struct null_table *table, int fd, uint64_t object, uint64_t size)
 {
     bool ok = true;
     for (uint64_t done = 0; done < size && ok; done += gb_min(size - done, PIECE_BYTES)) {
@@ -138,7 +138,7 @@ static bool send_from_ram(struct table *table, int fd, uint64_t object, uint64_t
 }
 
 /* The progress of sending a value from the engine; the argument of send_chunk. */
-struct transfer {
+struct null_transfer {
     int fd;
     uint64_t left;
     bool ok;
@@ -146,7 +146,7 @@ struct transfer {
 
 static void send_chunk(void *arg, const void *data, size_t len)
 {
-    struct transfer *transfer = arg;
+    struct null_transfer *transfer = arg;
     if (len > transfer->left) {
         transfer->ok = false;
     }
@@ -157,14 +157,14 @@ static void send_chunk(void *arg, const void *data, size_t len)
     transfer->left -= gb_min(len, transfer->left);
 }
 
-static bool send_from_engine(struct table *table, int fd, uint64_t object, uint64_t size)
+static bool send_from_engine(struct null_table *table, int fd, uint64_t object, uint64_t size)
 {
-    struct transfer transfer = {.fd = fd, .left = size, .ok = true};
+    struct null_transfer transfer = {.fd = fd, .left = size, .ok = true};
     int rc = gb_net_engine_get(&table->engine, table->null->set, object, send_chunk, &transfer);
     return rc == 0 && transfer.ok && transfer.left == 0;
 }
 
-static bool send_object(struct table *table, int fd, uint64_t object)
+static bool send_object(struct null_table *table, int fd, uint64_t object)
 {
     const struct gb_net_null *null = table->null;
     uint64_t size = null->set->corpus.sizes[object];
@@ -184,15 +184,15 @@ static bool send_object(struct table *table, int fd, uint64_t object)
  * closed. */
 static bool handle_request(void *arg, int fd, const char *request)
 {
-    struct table *table = arg;
+    struct null_table *table = arg;
     static const char missing[] = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n";
-    struct entry wanted = {.object = 0};
+    struct null_entry wanted = {.object = 0};
     if (gb_has_prefix(request, "GET /")) {
         size_t len = strcspn(request + 5, " ");
         snprintf(wanted.key, sizeof(wanted.key), "%.*s", (int)len, request + 5);
     }
-    const struct entry *found = bsearch(&wanted, table->entries, table->null->set->corpus.count,
-                                        sizeof(wanted), compare_entries);
+    const struct null_entry *found = bsearch(
+        &wanted, table->entries, table->null->set->corpus.count, sizeof(wanted), compare_entries);
     if (found) {
         return send_object(table, fd, found->object);
     }
@@ -200,7 +200,7 @@ static bool handle_request(void *arg, int fd, const char *request)
 }
 
 /* Opens the engine and stores all objects in it. This happens before the server listens. */
-static int fill_engine(struct table *table, const struct gb_net_server *server)
+static int fill_engine(struct null_table *table, const struct gb_net_server *server)
 {
     const struct gb_net_null *null = table->null;
     struct goblin_error error = {.text = ""};
@@ -213,7 +213,7 @@ static int fill_engine(struct table *table, const struct gb_net_server *server)
 
 int gb_net_null_serve(const struct gb_net_server *server, const void *arg)
 {
-    struct table table = {.entries = NULL};
+    struct null_table table = {.entries = NULL};
     int rc = make_table(&table, arg);
     rc = rc < 0 || !table.null->engine ? rc : fill_engine(&table, server);
     int listener = rc < 0 ? rc : gb_net_socket_open(server, true);

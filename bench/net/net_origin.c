@@ -28,13 +28,13 @@ enum { PIECE_BYTES = 256 << 10, HEAD_BYTES = 512, SLOW_NS = 30 * 1000 * 1000 };
 enum { RATE_BYTES_PER_S = 32 << 20 };
 
 /* One client connection, owned by the thread that serves it. */
-struct connection {
+struct net_origin_connection {
     const struct gb_net_origin *origin;
     struct gb_payload_window window;
     int fd;
 };
 
-struct response {
+struct net_origin_response {
     uint64_t object;
     uint64_t size;
     struct gb_http_range range;
@@ -60,7 +60,8 @@ static bool skip_prefix(const char **at, const char *word)
     return found;
 }
 
-static bool find_object(const struct gb_corpus *corpus, const char *path, struct response *response)
+static bool find_object(const struct gb_corpus *corpus, const char *path,
+                        struct net_origin_response *response)
 {
     size_t len = strcspn(path, "? ");
     for (uint64_t i = 0; i < corpus->count; i++) {
@@ -81,7 +82,7 @@ static bool send_error(int fd, const char *status)
     return gb_net_socket_send(fd, head, (size_t)len, 0);
 }
 
-static bool send_head(int fd, const struct response *response, int flags)
+static bool send_head(int fd, const struct net_origin_response *response, int flags)
 {
     const struct gb_http_range *range = &response->range;
     char head[HEAD_BYTES];
@@ -100,7 +101,8 @@ static bool send_head(int fd, const struct response *response, int flags)
     return gb_net_socket_send(fd, head, (size_t)len, flags);
 }
 
-static bool send_body(struct connection *connection, const struct response *response)
+static bool send_body(struct net_origin_connection *connection,
+                      const struct net_origin_response *response)
 {
     uint64_t end = response->range.first + response->range.len;
     struct gb_bench_pace pace = {.started_ns = (uint64_t)gb_now_ns(),
@@ -124,7 +126,7 @@ static bool send_body(struct connection *connection, const struct response *resp
  * sending fails. */
 static bool handle_request(void *arg, int fd, const char *request)
 {
-    struct connection *connection = arg;
+    struct net_origin_connection *connection = arg;
     const char *path = request;
     bool is_head = skip_prefix(&path, "HEAD /");
     if (!is_head && !skip_prefix(&path, "GET /")) {
@@ -133,7 +135,7 @@ static bool handle_request(void *arg, int fd, const char *request)
     if (skip_prefix(&path, GB_NET_ORIGIN_SLOW)) {
         nanosleep(&(struct timespec){.tv_nsec = SLOW_NS}, NULL);
     }
-    struct response response = {.is_cacheable = !skip_prefix(&path, GB_NET_ORIGIN_PASS)};
+    struct net_origin_response response = {.is_cacheable = !skip_prefix(&path, GB_NET_ORIGIN_PASS)};
     response.bytes_per_s = skip_prefix(&path, GB_NET_ORIGIN_RATE) ? RATE_BYTES_PER_S : 0;
     if (!find_object(&connection->origin->set->corpus, path, &response)) {
         return send_error(fd, "404 Not Found");
@@ -158,7 +160,7 @@ static bool handle_request(void *arg, int fd, const char *request)
 
 static void *serve_connection(void *arg)
 {
-    struct connection *connection = arg;
+    struct net_origin_connection *connection = arg;
     if (gb_payload_window_open(&connection->window, &connection->origin->set->payload) == 0) {
         gb_net_socket_serve(connection->fd, handle_request, connection);
         gb_payload_window_close(&connection->window);
@@ -170,12 +172,13 @@ static void *serve_connection(void *arg)
 
 static int accept_connection(const struct gb_net_origin *origin, int listener)
 {
-    struct connection *connection = malloc(sizeof(*connection));
+    struct net_origin_connection *connection = malloc(sizeof(*connection));
     pthread_t thread;
     if (!connection) {
         return -ENOMEM;
     }
-    *connection = (struct connection){.origin = origin, .fd = gb_net_socket_accept(listener)};
+    *connection =
+        (struct net_origin_connection){.origin = origin, .fd = gb_net_socket_accept(listener)};
     int rc = connection->fd;
     rc = rc < 0 ? rc : -pthread_create(&thread, NULL, serve_connection, connection);
     if (rc < 0) {

@@ -17,12 +17,12 @@
 enum { NAMES_MAX = GB_GNUPLOT_SERIES_MAX, COMMANDS_MAX = 16384, HEADING_MAX = 4 * GB_GNUPLOT_TEXT };
 
 /* A list of distinct workload or peer names, in order of first appearance. */
-struct names {
+struct net_plot_names {
     const char *items[NAMES_MAX];
     size_t count;
 };
 
-static void names_add(struct names *names, const char *name)
+static void names_add(struct net_plot_names *names, const char *name)
 {
     for (size_t i = 0; i < names->count; i++) {
         if (strcmp(names->items[i], name) == 0) {
@@ -35,14 +35,14 @@ static void names_add(struct names *names, const char *name)
 }
 
 /* The rows of one case that are plotted. */
-struct plot {
+struct net_plot {
     const struct gb_net *net;
     const char *case_name;
-    struct names workloads;
-    struct names peers;
+    struct net_plot_names workloads;
+    struct net_plot_names peers;
 };
 
-static void collect_names(struct plot *plot)
+static void collect_names(struct net_plot *plot)
 {
     for (int include_setup = 0; include_setup < 2 && plot->workloads.count == 0; include_setup++) {
         for (size_t i = 0; i < plot->net->row_count; i++) {
@@ -56,7 +56,7 @@ static void collect_names(struct plot *plot)
 }
 
 /* Returns whether the peer shows what is possible, or is another build of Goblin. */
-static bool is_limit(const struct plot *plot, const char *peer)
+static bool is_limit(const struct net_plot *plot, const char *peer)
 {
     bool found = strcmp(peer, "null") == 0 || strcmp(peer, "fio") == 0 ||
                  strcmp(peer, "limit") == 0 || strcmp(peer, "baseline") == 0;
@@ -69,7 +69,7 @@ static bool is_limit(const struct plot *plot, const char *peer)
 }
 
 /* Returns the peers with their throughput in one workload, or with their p99. */
-static struct gb_gnuplot_legend make_legend(const struct plot *plot, const char *workload,
+static struct gb_gnuplot_legend make_legend(const struct net_plot *plot, const char *workload,
                                             bool is_latency)
 {
     struct gb_gnuplot_legend legend = {.subject = workload,
@@ -92,7 +92,8 @@ static struct gb_gnuplot_legend make_legend(const struct plot *plot, const char 
 
 /* Returns `text`, with the colours and a title. That has a line for the workload with Goblin's
  * highest ratio, and one for the lowest. */
-static const char *format_heading(char text[HEADING_MAX], const struct plot *plot, bool is_latency)
+static const char *format_heading(char text[HEADING_MAX], const struct net_plot *plot,
+                                  bool is_latency)
 {
     char colours[GB_GNUPLOT_TEXT];
     char titles[2][GB_GNUPLOT_TEXT];
@@ -118,8 +119,8 @@ static const char *format_heading(char text[HEADING_MAX], const struct plot *plo
 
 /* Writes the data of the bar chart: one line per workload, and one column of MiB/s per peer. */
 static int write_bars_data(const struct gb_net *net, const char *case_name,
-                           const struct names *workloads, const struct names *peers,
-                           struct goblin_error *error)
+                           const struct net_plot_names *workloads,
+                           const struct net_plot_names *peers, struct goblin_error *error)
 {
     char name[64];
     snprintf(name, sizeof(name), "net_%s.dat", case_name);
@@ -192,7 +193,7 @@ static int write_ccdf_data(const struct gb_net *net, const char *case_name,
     return gb_report_finish(net->options.out, file, name, error);
 }
 
-static int draw_bars(const struct plot *plot, struct goblin_error *error)
+static int draw_bars(const struct net_plot *plot, struct goblin_error *error)
 {
     char name[64];
     char heading[HEADING_MAX];
@@ -206,7 +207,7 @@ static int draw_bars(const struct plot *plot, struct goblin_error *error)
         format_heading(heading, plot, false), plot->peers.count + 1, name);
 }
 
-static size_t index_of(const struct names *names, const char *name)
+static size_t index_of(const struct net_plot_names *names, const char *name)
 {
     size_t at = 0;
     while (at < names->count && strcmp(names->items[at], name) != 0) {
@@ -216,13 +217,13 @@ static size_t index_of(const struct names *names, const char *name)
 }
 
 /* Draws the latency plot, with one colour per peer and one dash type per workload. */
-static int draw_ccdf(const struct plot *plot, struct goblin_error *error)
+static int draw_ccdf(const struct net_plot *plot, struct goblin_error *error)
 {
     const struct gb_net *net = plot->net;
     const char *case_name = plot->case_name;
     char heading[HEADING_MAX];
     const struct gb_net_row *rows[GB_NET_ROWS_MAX];
-    struct names workloads = {.count = 0};
+    struct net_plot_names workloads = {.count = 0};
     char commands[COMMANDS_MAX];
     char name[64];
     size_t count = choose_rows(net, case_name, rows);
@@ -251,7 +252,7 @@ static int draw_ccdf(const struct plot *plot, struct goblin_error *error)
 
 static int plot_case(const struct gb_net *net, const char *case_name, struct goblin_error *error)
 {
-    struct plot plot = {.net = net, .case_name = case_name};
+    struct net_plot plot = {.net = net, .case_name = case_name};
     collect_names(&plot);
     if (plot.workloads.count == 0) {
         return 0;

@@ -43,7 +43,7 @@ void gb_net_reply_init(struct gb_net_reply *reply, enum gb_net_protocol protocol
 
 /* ---- lines --------------------------------------------------------------------------------- */
 
-struct line {
+struct net_reply_line {
     const char *text; /* without the line end; not NUL-terminated */
     size_t len;
 };
@@ -52,7 +52,7 @@ struct line {
  * points into `data`, or into reply->line if it arrived in pieces. Returns false if more input is
  * needed, or with *bad set if the line exceeds GB_NET_LINE_MAX. */
 static bool collect_line(struct gb_net_reply *reply, const unsigned char *data, size_t len,
-                         size_t *used, struct line *line, bool *bad)
+                         size_t *used, struct net_reply_line *line, bool *bad)
 {
     const unsigned char *end = len > 0 ? memchr(data, '\n', len) : NULL;
     size_t piece = end ? (size_t)(end - data) + 1 : len;
@@ -83,7 +83,7 @@ static bool collect_line(struct gb_net_reply *reply, const unsigned char *data, 
     return true;
 }
 
-static bool begins_with(const struct line *line, const char *word)
+static bool begins_with(const struct net_reply_line *line, const char *word)
 {
     size_t len = strlen(word);
     return line->len >= len && memcmp(line->text, word, len) == 0;
@@ -110,7 +110,7 @@ static bool parse_number(const char *text, size_t len, unsigned base, uint64_t *
 /* ---- memcached ----------------------------------------------------------------------------- */
 
 /* Parses "VALUE <key> <flags> <bytes>[ <cas>]". */
-static void parse_value_line(struct gb_net_reply *reply, const struct line *line,
+static void parse_value_line(struct gb_net_reply *reply, const struct net_reply_line *line,
                              struct gb_net_event *event)
 {
     enum { WORD = 6 };
@@ -133,7 +133,7 @@ static void parse_value_line(struct gb_net_reply *reply, const struct line *line
     reply->state = bytes > 0 ? AT_BODY : AT_VALUE_END;
 }
 
-static void parse_memcache_line(struct gb_net_reply *reply, const struct line *line,
+static void parse_memcache_line(struct gb_net_reply *reply, const struct net_reply_line *line,
                                 struct gb_net_event *event)
 {
     if (begins_with(line, "VALUE ")) {
@@ -225,7 +225,7 @@ static bool has_body(const struct gb_net_reply *reply)
     return reply->code >= 200 && reply->code != 204 && reply->code != 304;
 }
 
-static void parse_status_line(struct gb_net_reply *reply, const struct line *line,
+static void parse_status_line(struct gb_net_reply *reply, const struct net_reply_line *line,
                               struct gb_net_event *event)
 {
     enum { CODE_AT = 9, CODE_LEN = 3 };
@@ -243,7 +243,8 @@ static void parse_status_line(struct gb_net_reply *reply, const struct line *lin
 }
 
 /* Returns true if the line is the header field `name`, and sets `value` to its value. */
-static bool match_header(const struct line *line, const char *name, struct line *value)
+static bool match_header(const struct net_reply_line *line, const char *name,
+                         struct net_reply_line *value)
 {
     size_t len = strlen(name);
     if (line->len <= len || line->text[len] != ':' || strncasecmp(line->text, name, len) != 0) {
@@ -287,10 +288,10 @@ static void end_headers(struct gb_net_reply *reply, struct gb_net_event *event)
     }
 }
 
-static void parse_header_line(struct gb_net_reply *reply, const struct line *line,
+static void parse_header_line(struct gb_net_reply *reply, const struct net_reply_line *line,
                               struct gb_net_event *event)
 {
-    struct line value;
+    struct net_reply_line value;
     event->kind = GB_NET_MORE;
     if (line->len == 0) {
         end_headers(reply, event);
@@ -305,7 +306,7 @@ static void parse_header_line(struct gb_net_reply *reply, const struct line *lin
     }
 }
 
-static void parse_chunk_size(struct gb_net_reply *reply, const struct line *line,
+static void parse_chunk_size(struct gb_net_reply *reply, const struct net_reply_line *line,
                              struct gb_net_event *event)
 {
     event->kind = parse_number(line->text, line->len, 16, &reply->left) ? GB_NET_MORE : GB_NET_BAD;
@@ -354,7 +355,7 @@ static size_t consume_body(struct gb_net_reply *reply, const unsigned char *data
     return piece;
 }
 
-static void parse_redis_line(struct gb_net_reply *reply, const struct line *line,
+static void parse_redis_line(struct gb_net_reply *reply, const struct net_reply_line *line,
                              struct gb_net_event *event)
 {
     *event = (struct gb_net_event){.kind = GB_NET_REPLY, .status = GB_NET_DONE};
@@ -376,7 +377,7 @@ static void parse_redis_line(struct gb_net_reply *reply, const struct line *line
 }
 
 /* Parses a complete line according to the current state. */
-static void parse_line(struct gb_net_reply *reply, const struct line *line,
+static void parse_line(struct gb_net_reply *reply, const struct net_reply_line *line,
                        struct gb_net_event *event)
 {
     switch (reply->state) {
@@ -425,7 +426,7 @@ size_t gb_net_reply_next(struct gb_net_reply *reply, const unsigned char *data, 
             total += parse_binary_header(reply, data + total, len - total, event);
             continue;
         }
-        struct line line;
+        struct net_reply_line line;
         bool bad = false;
         size_t used = 0;
         bool whole = collect_line(reply, data + total, len - total, &used, &line, &bad);

@@ -15,7 +15,7 @@
 
 #define MARK "figures:"
 
-enum figure { DURATION_US, REQUESTS, BYTES, BAD_STATUS, SOCKET_ERRORS, P99_US, FIGURES };
+enum wrk_figure { DURATION_US, REQUESTS, BYTES, BAD_STATUS, SOCKET_ERRORS, P99_US, FIGURES };
 
 /* Prints the figures, which wrk's own report rounds. A script that defines only `done` does not
  * change how wrk sends or reads. */

@@ -22,7 +22,7 @@ static const double us_per_s = 1e6;
 
 /* The parser's state. The settings come from the file's name and from earlier lines, and apply to
  * the results that follow. */
-struct parser {
+struct dbbench_parser {
     struct gb_relative_rows *rows;
     unsigned source;
     bool reverse; /* range scans ran backwards */
@@ -108,7 +108,7 @@ static bool parse_number_before(const char *line, const char *unit, double *numb
 }
 
 /* Appends a row for the test `name`, with the current engine, version and thread count. */
-static int add_row(struct parser *parser, const char *name, size_t len, double qps,
+static int add_row(struct dbbench_parser *parser, const char *name, size_t len, double qps,
                    struct goblin_error *error)
 {
     struct gb_relative_row row = {
@@ -123,7 +123,7 @@ static int add_row(struct parser *parser, const char *name, size_t len, double q
 
 /* ---- version and result lines --------------------------------------------------------------- */
 
-static void parse_version(struct parser *parser, const char *line)
+static void parse_version(struct dbbench_parser *parser, const char *line)
 {
     static const struct {
         const char *label;
@@ -143,7 +143,7 @@ static void parse_version(struct parser *parser, const char *line)
 
 /* Adds a row if the line is a result ("name : ..."), and ignores other lines. Without a rate in
  * ops/sec, the rate is computed from micros/op. */
-static int parse_result(struct parser *parser, const char *line, struct goblin_error *error)
+static int parse_result(struct dbbench_parser *parser, const char *line, struct goblin_error *error)
 {
     size_t len = strcspn(line, " :");
     const char *colon = line + len + strspn(line + len, " ");
@@ -163,7 +163,7 @@ static int parse_result(struct parser *parser, const char *line, struct goblin_e
 
 /* Sets the thread count to the last positive number that directly follows `label` in `text`, if
  * there is one. */
-static void parse_threads(struct parser *parser, const char *text, const char *label)
+static void parse_threads(struct dbbench_parser *parser, const char *text, const char *label)
 {
     while ((text = strstr(text, label)) != NULL) {
         text += strlen(label);
@@ -171,7 +171,7 @@ static void parse_threads(struct parser *parser, const char *text, const char *l
     }
 }
 
-static int parse_line(struct parser *parser, const char *line, struct goblin_error *error)
+static int parse_line(struct dbbench_parser *parser, const char *line, struct goblin_error *error)
 {
     /* Skip progress output, which is overwritten after each CR. */
     const char *last = strrchr(line, '\r');
@@ -186,7 +186,8 @@ static int parse_line(struct parser *parser, const char *line, struct goblin_err
 int gb_relative_dbbench(const char *text, size_t len, const char *name, unsigned source,
                         struct gb_relative_rows *rows, struct goblin_error *error)
 {
-    struct parser parser = {.rows = rows, .source = source, .engine = "rocksdb", .threads = 1};
+    struct dbbench_parser parser = {
+        .rows = rows, .source = source, .engine = "rocksdb", .threads = 1};
     const char *end = text + len;
     size_t before = rows->count;
     int rc = 0;

@@ -15,7 +15,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-struct report {
+struct tsv_report {
     struct gb_csv csv;
     struct gb_relative_rows *rows;
     unsigned source;
@@ -33,7 +33,7 @@ struct report {
 
 /* Handles a line before the first header. If it is a path "DIR/BUILD/report.tsv", records BUILD as
  * the name of the next build. A repeated name is replaced by the build's number. */
-static int parse_build_path(struct report *report, struct goblin_error *error)
+static int parse_build_path(struct tsv_report *report, struct goblin_error *error)
 {
     static const char ending[] = "/report.tsv";
     const char *path = report->csv.fields[report->csv.used - 1];
@@ -61,7 +61,7 @@ static int parse_build_path(struct report *report, struct goblin_error *error)
 
 /* Ends the group of rows under a header. In a summary only a row's position identifies its build,
  * so this fails unless the group has one row for each build. */
-static int end_group(struct report *report, struct goblin_error *error)
+static int end_group(struct tsv_report *report, struct goblin_error *error)
 {
     size_t rows = report->position;
     report->position = 0;
@@ -74,7 +74,7 @@ static int end_group(struct report *report, struct goblin_error *error)
     return 0;
 }
 
-static int parse_header(struct report *report, struct goblin_error *error)
+static int parse_header(struct tsv_report *report, struct goblin_error *error)
 {
     struct gb_csv *csv = &report->csv;
     int rc = end_group(report, error);
@@ -93,7 +93,7 @@ static int parse_header(struct report *report, struct goblin_error *error)
 
 /* Parses the ops_sec field. Exactly three decimals are rejected, because "12.345" may mean twelve
  * thousand. */
-static int read_rate(const struct report *report, double *rate, struct goblin_error *error)
+static int read_rate(const struct tsv_report *report, double *rate, struct goblin_error *error)
 {
     const char *text = report->csv.fields[report->ops];
     const char *point = strchr(text, '.');
@@ -109,7 +109,7 @@ static int read_rate(const struct report *report, double *rate, struct goblin_er
 
 /* Adds the current row as a measurement. A failed test is skipped with a warning, but still
  * occupies its position in the group. */
-static int parse_result_row(struct report *report, struct goblin_error *error)
+static int parse_result_row(struct tsv_report *report, struct goblin_error *error)
 {
     const struct gb_csv *csv = &report->csv;
     struct gb_relative_row row = {
@@ -144,7 +144,7 @@ static int parse_result_row(struct report *report, struct goblin_error *error)
 }
 
 /* Handles the current line as a comment, a header, the path of a build or a result. */
-static int parse_line(struct report *report, struct goblin_error *error)
+static int parse_line(struct tsv_report *report, struct goblin_error *error)
 {
     const struct gb_csv *csv = &report->csv;
     if (csv->is_comment) {
@@ -163,9 +163,9 @@ int gb_relative_tsv(const char *text, size_t len, const char *path, unsigned sou
                     struct gb_relative_rows *rows, struct goblin_error *error)
 {
     const char *slash = strrchr(path, '/');
-    struct report report = {.rows = rows,
-                            .source = source,
-                            .is_summary = strcasestr(slash ? slash : path, "summary") != NULL};
+    struct tsv_report report = {.rows = rows,
+                                .source = source,
+                                .is_summary = strcasestr(slash ? slash : path, "summary") != NULL};
     size_t before = rows->count;
     FILE *file = fmemopen((void *)(uintptr_t)text, len, "r");
     if (!file) {

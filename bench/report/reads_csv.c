@@ -146,7 +146,7 @@ int gb_reads_writer_close(struct gb_reads_writer *writer)
     return result;
 }
 
-enum column {
+enum reads_column {
     ENGINE,
     INDEX,
     BYTES,
@@ -161,7 +161,7 @@ enum column {
 };
 
 /* The file formats: that of goblin-bench, and that of the original study. */
-enum layout { OWN, ORIGINAL, LAYOUTS };
+enum reads_layout { OWN, ORIGINAL, LAYOUTS };
 
 /* Column names in each layout; NULL if the layout has no such column. */
 static const char *const column_names[LAYOUTS][COLUMNS] = {
@@ -175,7 +175,7 @@ struct gb_reads_reader {
     FILE *file;
     char *path;
     struct gb_csv csv;
-    enum layout layout;
+    enum reads_layout layout;
     /* Number of columns in the header. */
     int width;
     int positions[COLUMNS]; /* position of each column in a row, or GB_CSV_ABSENT */
@@ -188,7 +188,7 @@ struct gb_reads_reader {
  * its column positions. */
 static bool parse_header(struct gb_reads_reader *reader)
 {
-    for (enum layout layout = OWN; layout < LAYOUTS; layout++) {
+    for (enum reads_layout layout = OWN; layout < LAYOUTS; layout++) {
         int positions[COLUMNS];
         bool has_all_columns = true;
         for (int i = 0; i < COLUMNS && has_all_columns; i++) {
@@ -384,7 +384,7 @@ static int assume_chunks(struct gb_reads_reader *reader, struct gb_read *out,
     return result;
 }
 
-static const char *field(const struct gb_reads_reader *reader, enum column column)
+static const char *field(const struct gb_reads_reader *reader, enum reads_column column)
 {
     return reader->csv.fields[reader->positions[column]];
 }

@@ -38,7 +38,7 @@ bool gb_report_is_baseline(const char *engine)
     return strcmp(engine, "null") == 0 || strcmp(engine, "control") == 0;
 }
 
-void gb_report_versus(const struct gb_report *report, struct gb_versus *versus)
+void gb_report_versus(const struct gb_bench_report *report, struct gb_versus *versus)
 {
     memset(versus, 0, sizeof(*versus));
     for (size_t i = 0; i < report->engine_count; i++) {
@@ -132,7 +132,7 @@ static void write_engine(struct gb_json *json, const struct gb_engine_result *en
     gb_json_end(json);
 }
 
-int gb_report_write_summary(const struct gb_report *report, struct goblin_error *error)
+int gb_report_write_summary(const struct gb_bench_report *report, struct goblin_error *error)
 {
     FILE *file = gb_report_create(report->directory, "summary.json", error);
     if (file == NULL) {
@@ -192,7 +192,7 @@ void gb_report_machine(struct gb_json *json, const char *directory)
     gb_json_end(json);
 }
 
-static void write_run(struct gb_json *json, const struct gb_report *report)
+static void write_run(struct gb_json *json, const struct gb_bench_report *report)
 {
     char when[32] = "";
     time_t now = time(NULL);
@@ -223,7 +223,7 @@ void gb_report_versions(struct gb_json *json, const char *const *versions)
 
 /* Writes the measurements that are not among the fixed fields of summary.json, then the baselines
  * and the notes. */
-static void write_extras(struct gb_json *json, const struct gb_report *report)
+static void write_extras(struct gb_json *json, const struct gb_bench_report *report)
 {
     gb_json_array(json, "engines");
     for (size_t i = 0; i < report->engine_count; i++) {
@@ -270,7 +270,7 @@ static void write_extras(struct gb_json *json, const struct gb_report *report)
     gb_json_end(json);
 }
 
-int gb_report_write_metadata(const struct gb_report *report, const char *const *versions,
+int gb_report_write_metadata(const struct gb_bench_report *report, const char *const *versions,
                              struct goblin_error *error)
 {
     FILE *file = gb_report_create(report->directory, "metadata.json", error);
@@ -292,7 +292,7 @@ int gb_report_write_metadata(const struct gb_report *report, const char *const *
     return gb_report_finish(report->directory, file, "metadata.json", error);
 }
 
-int gb_report_write(const struct gb_report *report, const char *const *versions,
+int gb_report_write(const struct gb_bench_report *report, const char *const *versions,
                     struct goblin_error *error)
 {
     int result = gb_report_write_summary(report, error);

@@ -88,7 +88,7 @@ struct gb_baselines {
     uint64_t bound_whole_objects;
 };
 
-struct gb_report {
+struct gb_bench_report {
     const char *directory;  /* an existing directory for the output files */
     const char *reads_path; /* path of reads.csv; NULL: omit the plots made from it */
     const char *command;    /* the command line that reproduces the run */
@@ -109,29 +109,29 @@ struct gb_report {
 void gb_report_latency(const struct gb_histogram *histogram_ns, struct gb_latency *out);
 
 /* Writes <directory>/summary.json: {"engines": [...]}. */
-int gb_report_write_summary(const struct gb_report *report, struct goblin_error *error);
+int gb_report_write_summary(const struct gb_bench_report *report, struct goblin_error *error);
 
 /* Writes <directory>/metadata.json: machine, kernel, file system, compiler, command and corpus.
  * `versions` is a NULL-terminated array of alternating names and values, such as library
  * versions. */
-int gb_report_write_metadata(const struct gb_report *report, const char *const *versions,
+int gb_report_write_metadata(const struct gb_bench_report *report, const char *const *versions,
                              struct goblin_error *error);
 
 /* Prints, as Markdown, the comparison of Goblin with the best RocksDB configuration, and the peers'
  * handicaps. */
-void gb_report_print_headlines(const struct gb_report *report, FILE *file);
+void gb_report_print_headlines(const struct gb_bench_report *report, FILE *file);
 
 /* Writes <directory>/report.md, with links to the plots that exist. */
-int gb_report_write_markdown(const struct gb_report *report, struct goblin_error *error);
+int gb_report_write_markdown(const struct gb_bench_report *report, struct goblin_error *error);
 
 /* Writes <directory>/{latency_cdf,first_last,throughput,rss,link}.{dat,svg}. Returns 1 if the plots
  * were drawn, 0 if gnuplot is missing (only the data files are written) or there is no data, or a
  * negative error. */
-int gb_report_write_plots(const struct gb_report *report, struct goblin_error *error);
+int gb_report_write_plots(const struct gb_bench_report *report, struct goblin_error *error);
 
 /* Writes the summary, the metadata, the plots and report.md, in that order. Stops at the first
  * error and returns it. */
-int gb_report_write(const struct gb_report *report, const char *const *versions,
+int gb_report_write(const struct gb_bench_report *report, const char *const *versions,
                     struct goblin_error *error);
 
 #endif

@@ -15,7 +15,7 @@ static double mib(uint64_t bytes)
     return (double)bytes / (double)GB_MIB;
 }
 
-static void write_run(FILE *file, const struct gb_report *report)
+static void write_run(FILE *file, const struct gb_bench_report *report)
 {
     (void)fprintf(file, "# Object-cache study\n\n");
     if (report->corpus != NULL) {
@@ -27,7 +27,7 @@ static void write_run(FILE *file, const struct gb_report *report)
     }
 }
 
-void gb_report_print_headlines(const struct gb_report *report, FILE *file)
+void gb_report_print_headlines(const struct gb_bench_report *report, FILE *file)
 {
     struct gb_versus versus;
     gb_report_versus(report, &versus);
@@ -40,7 +40,7 @@ void gb_report_print_headlines(const struct gb_report *report, FILE *file)
 
 /* Returns the engine to which replay rates are compared: the RocksDB configuration that replays
  * fastest, or else the first engine that wrote to the device, or else the first engine. */
-static const struct gb_engine_result *find_reference_engine(const struct gb_report *report)
+static const struct gb_engine_result *find_reference_engine(const struct gb_bench_report *report)
 {
     struct gb_versus versus;
     gb_report_versus(report, &versus);
@@ -58,7 +58,7 @@ static const struct gb_engine_result *find_reference_engine(const struct gb_repo
     return base != NULL ? base : &report->engines[0];
 }
 
-static void write_throughput(FILE *file, const struct gb_report *report)
+static void write_throughput(FILE *file, const struct gb_bench_report *report)
 {
     const struct gb_engine_result *reference = find_reference_engine(report);
     gb_markdown_header(file,
@@ -78,7 +78,7 @@ static void write_throughput(FILE *file, const struct gb_report *report)
     }
 }
 
-static void write_latencies(FILE *file, const struct gb_report *report)
+static void write_latencies(FILE *file, const struct gb_bench_report *report)
 {
     gb_markdown_header(file,
                        "\n## Time to first and to last byte, µs\n\n"
@@ -99,7 +99,7 @@ static void write_latencies(FILE *file, const struct gb_report *report)
     }
 }
 
-static void write_resources(FILE *file, const struct gb_report *report)
+static void write_resources(FILE *file, const struct gb_bench_report *report)
 {
     gb_markdown_header(file,
                        "\n## Memory and device\n\n"
@@ -120,7 +120,7 @@ static void write_resources(FILE *file, const struct gb_report *report)
     }
 }
 
-static void write_link(FILE *file, const struct gb_report *report)
+static void write_link(FILE *file, const struct gb_bench_report *report)
 {
     char rate[GB_UNITS_TEXT];
     const struct gb_link_model *first = &report->engines[0].link;
@@ -170,7 +170,7 @@ static void write_baselines(FILE *file, const struct gb_baselines *baselines)
     }
 }
 
-static void write_plots(FILE *file, const struct gb_report *report)
+static void write_plots(FILE *file, const struct gb_bench_report *report)
 {
     static const char *const plots[][2] = {
         {"latency_cdf", "Latency distributions"}, {"first_last", "First byte against last byte"},
@@ -187,7 +187,7 @@ static void write_plots(FILE *file, const struct gb_report *report)
     }
 }
 
-int gb_report_write_markdown(const struct gb_report *report, struct goblin_error *error)
+int gb_report_write_markdown(const struct gb_bench_report *report, struct goblin_error *error)
 {
     FILE *file = gb_report_create(report->directory, "report.md", error);
     if (file == NULL) {

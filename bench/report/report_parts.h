@@ -30,7 +30,7 @@ void gb_report_machine(struct gb_json *json, const char *directory);
 void gb_report_versions(struct gb_json *json, const char *const *versions);
 
 /* Fills `versus` with the headline figures of every engine. */
-void gb_report_versus(const struct gb_report *report, struct gb_versus *versus);
+void gb_report_versus(const struct gb_bench_report *report, struct gb_versus *versus);
 
 double gb_report_mib_s(uint64_t bytes, double seconds); /* 0 if `seconds` is 0 */
 
@@ -38,8 +38,8 @@ double gb_report_mib_s(uint64_t bytes, double seconds); /* 0 if `seconds` is 0 *
  * to first against time to last byte (first_last.dat) and throughput (throughput.dat). Only the
  * engines in `legend`, at least one, are written, in its order. Returns 1, 0 if they have no hits,
  * or a negative error. */
-int gb_report_reads_data(const struct gb_report *report, const struct gb_gnuplot_legend *legend,
-                         struct goblin_error *error);
+int gb_report_reads_data(const struct gb_bench_report *report,
+                         const struct gb_gnuplot_legend *legend, struct goblin_error *error);
 
 /* Returns whether the engine is one of the baselines, `null` and `control`. */
 bool gb_report_is_baseline(const char *engine);

@@ -18,7 +18,7 @@
 enum { SETTINGS_MAX = 512 };
 
 /* A plot of <name>.dat, whose title compares the engines by `figure`. */
-struct plot {
+struct report_plot {
     const char *name;
     const char *subject;
     const char *unit;
@@ -37,7 +37,8 @@ static bool is_plotted(const struct gb_engine_result *engine)
     return strcmp(engine->name, "null") != 0;
 }
 
-static struct gb_gnuplot_legend make_legend(const struct gb_report *report, const struct plot *plot)
+static struct gb_gnuplot_legend make_legend(const struct gb_bench_report *report,
+                                            const struct report_plot *plot)
 {
     struct gb_gnuplot_legend legend = {
         .subject = plot->subject, .unit = plot->unit, .is_cost = plot->is_cost};
@@ -51,7 +52,8 @@ static struct gb_gnuplot_legend make_legend(const struct gb_report *report, cons
     return legend;
 }
 
-static int draw(const struct gb_report *report, const struct plot *plot, struct goblin_error *error)
+static int draw(const struct gb_bench_report *report, const struct report_plot *plot,
+                struct goblin_error *error)
 {
     char colours[GB_GNUPLOT_TEXT];
     char title[GB_GNUPLOT_TEXT];
@@ -83,7 +85,7 @@ static double peak_mib(const struct gb_engine_result *engine)
 }
 
 /* In latency_cdf.dat an engine has two data blocks, for the first byte and for the last. */
-static const struct plot reads_plots[] = {
+static const struct report_plot reads_plots[] = {
     {"latency_cdf", "Mean time to the last byte", "µs", true, last_byte_us,
      "set logscale x\nset xlabel 'microseconds to the first byte (dashed) and to the last'\n"
      "set ylabel 'share of requests'\nset yrange [0:1]\n",
@@ -101,7 +103,7 @@ static const struct plot reads_plots[] = {
 
 /* Writes rss.dat, with one block of samples per engine, and draws it with the memory budget as a
  * dashed line. Returns 0 without drawing if there are no samples. */
-static int plot_rss(const struct gb_report *report, struct goblin_error *error)
+static int plot_rss(const struct gb_bench_report *report, struct goblin_error *error)
 {
     FILE *file = gb_report_create(report->directory, "rss.dat", error);
     if (file == NULL) {
@@ -134,13 +136,13 @@ static int plot_rss(const struct gb_report *report, struct goblin_error *error)
                    "set yrange [0:*]\n"
                    "set arrow from graph 0, first %.3f to graph 1, first %.3f nohead dashtype 2\n",
                    budget_mib, budget_mib, budget_mib);
-    const struct plot plot = {
+    const struct report_plot plot = {
         "rss", "Peak RSS", "MiB", true, peak_mib, settings, EACH_ENGINE("lines linewidth 2")};
     return draw(report, &plot, error);
 }
 
 /* Simulates the ideal link over reads.csv, and plots throughput against the link's rate. */
-static int plot_link(const struct gb_report *report, struct goblin_error *error)
+static int plot_link(const struct gb_bench_report *report, struct goblin_error *error)
 {
     struct gb_simulation *simulation = calloc(1, sizeof(*simulation));
     if (simulation == NULL) {
@@ -159,7 +161,7 @@ static int plot_link(const struct gb_report *report, struct goblin_error *error)
     return result;
 }
 
-int gb_report_write_plots(const struct gb_report *report, struct goblin_error *error)
+int gb_report_write_plots(const struct gb_bench_report *report, struct goblin_error *error)
 {
     const struct gb_gnuplot_legend legend = make_legend(report, &reads_plots[0]);
     int drawn = plot_rss(report, error);

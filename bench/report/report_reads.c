@@ -20,7 +20,7 @@ enum {
 
 #define FIRST_SPAN_NS UINT64_C(1000000)
 
-struct sample {
+struct read_sample {
     uint64_t first_ns;
     uint64_t last_ns;
 };
@@ -32,7 +32,7 @@ struct digest {
     struct gb_histogram first;
     struct gb_histogram last;
     /* Reservoir sample: every row is equally likely to be in it. */
-    struct sample samples[SAMPLES_MAX];
+    struct read_sample samples[SAMPLES_MAX];
     uint64_t rows;
     uint64_t elapsed_ns;       /* total of the request times; requests run one at a time */
     uint64_t span_ns;          /* length of a span; doubles when all spans are used */
@@ -82,7 +82,7 @@ static void add_read(struct digests *digests, struct digest *digest, const struc
     gb_histogram_add(&digest->first, read->first_ns);
     gb_histogram_add(&digest->last, read->last_ns);
     if (sample_index < SAMPLES_MAX) {
-        digest->samples[sample_index] = (struct sample){read->first_ns, read->last_ns};
+        digest->samples[sample_index] = (struct read_sample){read->first_ns, read->last_ns};
     }
 }
 
@@ -153,7 +153,7 @@ static void write_spans(FILE *file, const struct digest *digest)
 }
 
 /* Writes the three data files, with blocks for each engine. */
-static int write_data(const struct gb_report *report, const struct digests *digests,
+static int write_data(const struct gb_bench_report *report, const struct digests *digests,
                       struct goblin_error *error)
 {
     static const struct {
@@ -182,8 +182,8 @@ static int write_data(const struct gb_report *report, const struct digests *dige
     return 0;
 }
 
-int gb_report_reads_data(const struct gb_report *report, const struct gb_gnuplot_legend *legend,
-                         struct goblin_error *error)
+int gb_report_reads_data(const struct gb_bench_report *report,
+                         const struct gb_gnuplot_legend *legend, struct goblin_error *error)
 {
     struct digests digests = {.count = legend->count,
                               .items = calloc(legend->count, sizeof(*digests.items))};

@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-struct comparison {
+struct versus_comparison {
     const char *measure;
     const char *engine;
     double value;
@@ -89,7 +89,8 @@ const char *gb_versus_best(const struct gb_versus *versus, const char *measure)
 
 /* Fills `out` with the next comparison of a Goblin engine with the best RocksDB configuration, or
  * returns false at the end. *cursor starts at 0 and runs over all pairs of measure and engine. */
-static bool next_comparison(const struct gb_versus *versus, size_t *cursor, struct comparison *out)
+static bool next_comparison(const struct gb_versus *versus, size_t *cursor,
+                            struct versus_comparison *out)
 {
     while (*cursor < versus->measure_count * versus->engine_count) {
         const struct gb_versus_measure *measure = &versus->measures[*cursor / versus->engine_count];
@@ -97,7 +98,7 @@ static bool next_comparison(const struct gb_versus *versus, size_t *cursor, stru
         size_t rocksdb = find_best_rocksdb(versus, measure);
         if (rocksdb < versus->engine_count &&
             is_measured_in_family(versus, measure, engine, "goblin")) {
-            *out = (struct comparison){
+            *out = (struct versus_comparison){
                 .measure = measure->name,
                 .engine = versus->engines[engine],
                 .value = measure->values[engine],
@@ -113,7 +114,7 @@ static bool next_comparison(const struct gb_versus *versus, size_t *cursor, stru
 
 void gb_versus_print(const struct gb_versus *versus, FILE *out)
 {
-    struct comparison row;
+    struct versus_comparison row;
     for (size_t cursor = 0, rows = 0; next_comparison(versus, &cursor, &row); rows++) {
         if (rows == 0) {
             gb_markdown_header(out,
@@ -128,7 +129,7 @@ void gb_versus_print(const struct gb_versus *versus, FILE *out)
 
 void gb_versus_json(const struct gb_versus *versus, struct gb_json *json)
 {
-    struct comparison row;
+    struct versus_comparison row;
     gb_json_array(json, "against_best_rocksdb");
     for (size_t cursor = 0; next_comparison(versus, &cursor, &row);) {
         gb_json_object(json, NULL);

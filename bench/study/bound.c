@@ -31,15 +31,15 @@ double gb_bound_cost_us(const struct gb_cost_curve *curve, uint64_t bytes)
     return low->us + slope * (double)(bytes - low->bytes);
 }
 
-struct candidate {
+struct bound_candidate {
     uint32_t object;
     double worth; /* device microseconds saved per byte of RAM */
 };
 
 static int compare_worth(const void *a, const void *b)
 {
-    const struct candidate *left = a;
-    const struct candidate *right = b;
+    const struct bound_candidate *left = a;
+    const struct bound_candidate *right = b;
     if (left->worth != right->worth) {
         return left->worth > right->worth ? -1 : 1;
     }
@@ -95,7 +95,7 @@ static int choose_resident_objects(struct gb_bound *bound, const struct gb_bound
 {
     const struct gb_corpus *corpus = options->corpus;
     uint32_t *requests = calloc(corpus->count + 1, sizeof(*requests));
-    struct candidate *candidates = calloc(corpus->count + 1, sizeof(*candidates));
+    struct bound_candidate *candidates = calloc(corpus->count + 1, sizeof(*candidates));
     if (requests == NULL || candidates == NULL) {
         free(requests);
         free(candidates);
@@ -111,7 +111,7 @@ static int choose_resident_objects(struct gb_bound *bound, const struct gb_bound
             uint64_t tail = corpus->sizes[i] - bound->floor_bytes;
             double saved = requests[i] * gb_bound_cost_us(options->curve, tail);
             candidates[count++] =
-                (struct candidate){.object = (uint32_t)i, .worth = saved / (double)tail};
+                (struct bound_candidate){.object = (uint32_t)i, .worth = saved / (double)tail};
         }
     }
     qsort(candidates, count, sizeof(*candidates), compare_worth);

@@ -240,7 +240,7 @@ static int write_reports(const struct gb_study *study, const struct gb_engine_re
     }
     const char *const versions[] = {"rocksdb", library, "fio",
                                     study->fio.version[0] ? study->fio.version : "none", NULL};
-    const struct gb_report report = {
+    const struct gb_bench_report report = {
         .directory = study->options.out,
         .reads_path = reads,
         .command = study->options.command,

@@ -16,7 +16,7 @@
 #include <unistd.h>
 
 /* A control file of a cgroup, and the value to write to it. */
-struct setting {
+struct cgroup_setting {
     const char *file;
     char value[96];
 };
@@ -69,7 +69,7 @@ static int find_current_group(const char *controller, char *path, size_t path_le
 /* Creates a group below `parent`, applies `settings`, moves this process into it and records it in
  * `group`. On failure, removes the new group. */
 static int create_and_enter(struct gb_cgroup *group, const char *parent,
-                            const struct setting *settings, size_t count,
+                            const struct cgroup_setting *settings, size_t count,
                             struct goblin_error *error)
 {
     char *path = group->groups[group->count].path;
@@ -131,9 +131,9 @@ static int find_parent_dir(const char *root, const char *controller, char *paren
 static int cgroup_enter_v1(struct gb_cgroup *group, const char *root,
                            const struct gb_cgroup_limits *limits, struct goblin_error *error)
 {
-    struct setting blkio[2] = {{.file = "blkio.throttle.read_iops_device"},
-                               {.file = "blkio.throttle.write_iops_device"}};
-    struct setting memory[1] = {{.file = "memory.limit_in_bytes"}};
+    struct cgroup_setting blkio[2] = {{.file = "blkio.throttle.read_iops_device"},
+                                      {.file = "blkio.throttle.write_iops_device"}};
+    struct cgroup_setting memory[1] = {{.file = "memory.limit_in_bytes"}};
     snprintf(blkio[0].value, sizeof(blkio[0].value), "%u:%u %llu", limits->device_major,
              limits->device_minor, (unsigned long long)limits->read_iops);
     snprintf(blkio[1].value, sizeof(blkio[1].value), "%u:%u %llu", limits->device_major,
@@ -158,7 +158,7 @@ static int cgroup_enter_v1(struct gb_cgroup *group, const char *root,
 static int cgroup_enter_v2(struct gb_cgroup *group, const char *root,
                            const struct gb_cgroup_limits *limits, struct goblin_error *error)
 {
-    struct setting settings[2] = {{.file = "io.max"}, {.file = "memory.max"}};
+    struct cgroup_setting settings[2] = {{.file = "io.max"}, {.file = "memory.max"}};
     snprintf(settings[0].value, sizeof(settings[0].value), "%u:%u riops=%llu wiops=%llu",
              limits->device_major, limits->device_minor, (unsigned long long)limits->read_iops,
              (unsigned long long)limits->write_iops);

@@ -163,13 +163,13 @@ static size_t skip_blanks(const struct gb_csv *csv, size_t at)
 
 /* The progress of splitting a row: `from` indexes `raw`, and `to` indexes `text`. These are offsets
  * because the buffers move when they grow. */
-struct cursor {
+struct csv_cursor {
     size_t from;
     size_t to;
 };
 
 /* Copies an unquoted field to `text`, without its trailing blanks. */
-static void copy_plain_field(struct gb_csv *csv, struct cursor *at)
+static void copy_plain_field(struct gb_csv *csv, struct csv_cursor *at)
 {
     size_t start = at->to;
     while (csv->raw[at->from] != '\0' && csv->raw[at->from] != csv->separator) {
@@ -183,10 +183,11 @@ static void copy_plain_field(struct gb_csv *csv, struct cursor *at)
 /* Copies the quoted field at `cursor` to `text` and returns 1. If the quotes are misplaced in a
  * comment or a possible title row, returns 0 and leaves `cursor` unchanged, so that the caller can
  * copy the field as plain text. In a table row, misplaced quotes are an error. */
-static int copy_quoted_field(struct gb_csv *csv, struct cursor *cursor, struct goblin_error *error)
+static int copy_quoted_field(struct gb_csv *csv, struct csv_cursor *cursor,
+                             struct goblin_error *error)
 {
     bool is_strict = csv->in_table && !csv->is_comment;
-    struct cursor at = {cursor->from + 1, cursor->to};
+    struct csv_cursor at = {cursor->from + 1, cursor->to};
     /* Copy up to the closing quote. A doubled quote stands for one quote. */
     while (csv->raw[at.from] != '"' || csv->raw[at.from + 1] == '"') {
         if (csv->raw[at.from] == '\0') {
@@ -218,7 +219,7 @@ static int copy_quoted_field(struct gb_csv *csv, struct cursor *cursor, struct g
 static int split_row(struct gb_csv *csv, size_t from, struct goblin_error *error)
 {
     size_t starts[GB_CSV_COLUMNS_MAX];
-    struct cursor at = {from, 0};
+    struct csv_cursor at = {from, 0};
     int count = 0;
     do {
         if (count == GB_CSV_COLUMNS_MAX) {

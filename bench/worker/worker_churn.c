@@ -184,7 +184,7 @@ int gb_worker_age(struct gb_worker_state *state, const struct gb_worker_order *o
 /* ---- reading ------------------------------------------------------------------------------- */
 
 /* The state of one timed get. */
-struct reading {
+struct churn_get {
     struct gb_samples samples;
     /* Time of the latest chunk's callback; 0: no chunk yet. */
     uint64_t last_ns;
@@ -192,14 +192,14 @@ struct reading {
 
 static void reading_on_chunk(void *arg, const void *data, size_t len)
 {
-    struct reading *reading = arg;
+    struct churn_get *reading = arg;
     reading->last_ns = gb_clock_ns();
     gb_samples_add(&reading->samples, data, len);
 }
 
 /* The value that a get's bytes claim to be. Every generated value begins with a stamp that contains
  * its number; `value` is the number found there. */
-struct claim {
+struct stamped_value {
     const struct gb_payload *payload;
     uint64_t value;
     uint64_t size;
@@ -208,7 +208,7 @@ struct claim {
 /* Returns true if `data` equals the claimed value's bytes at `offset`. */
 static bool matches_claim(void *arg, uint64_t offset, const void *data, size_t len)
 {
-    const struct claim *claim = arg;
+    const struct stamped_value *claim = arg;
     return gb_payload_verify(claim->payload, claim->value, claim->size, offset, data, len);
 }
 
@@ -216,7 +216,7 @@ static bool matches_claim(void *arg, uint64_t offset, const void *data, size_t l
  * value belongs to another object. Otherwise counts it as stale if its version is older than
  * `oldest` or newer than the last overwrite that has begun. */
 static void check_read(struct gb_churn_store *store, uint64_t object, uint32_t oldest,
-                       const struct claim *claim, bool bytes_match)
+                       const struct stamped_value *claim, bool bytes_match)
 {
     uint32_t version = gb_churn_value_version(claim->value);
     uint32_t newest = atomic_load_explicit(&store->versions[object].begun, memory_order_acquire);
@@ -229,7 +229,7 @@ static void check_read(struct gb_churn_store *store, uint64_t object, uint32_t o
 
 /* Gets one object, verifies the samples and the version, and fills all of `operation` but took_ns.
  * Returns an enum gb_engine_get_result or a negative error. */
-static int read_one(struct gb_worker_state *state, uint64_t object, struct reading *reading,
+static int read_one(struct gb_worker_state *state, uint64_t object, struct churn_get *reading,
                     struct gb_churn_operation *operation)
 {
     const struct gb_worker *worker = state->worker;
@@ -250,7 +250,8 @@ static int read_one(struct gb_worker_state *state, uint64_t object, struct readi
     operation->is_disk = result == GB_ENGINE_DISK;
     operation->is_miss = result == GB_ENGINE_MISS;
     if (result != GB_ENGINE_MISS) {
-        struct claim claim = {&worker->content->payload, 0, worker->content->corpus->sizes[object]};
+        struct stamped_value claim = {&worker->content->payload, 0,
+                                      worker->content->corpus->sizes[object]};
         /* Take the value's number from the stamp in the first chunk, then compare all samples with
          * that value. */
         uint64_t compared = 0;
@@ -271,7 +272,7 @@ static int read_until(struct gb_worker_state *state, struct gb_churn_counters *c
 {
     struct gb_churn_store *store = state->worker->churn;
     struct gb_bench_pace pace = {.started_ns = gb_clock_ns(), .per_s = store->read_rate};
-    struct reading reading;
+    struct churn_get reading;
     int rc = gb_samples_init(&reading.samples);
     while (rc >= 0) {
         /* A late read is timed from when it was due, so its latency includes the backlog. */
@@ -380,7 +381,7 @@ int gb_worker_settle(struct gb_worker_state *state, struct gb_worker_reply *repl
 
 /* The state of a get that verifies every byte. */
 struct inspection {
-    struct claim claim;
+    struct stamped_value claim;
     uint64_t bytes;
     bool bytes_match;
 };

@@ -19,7 +19,7 @@
 #include <stdbool.h>
 
 /* The state of one timed get. `chunks` points into the memory shared with the parent. */
-struct request {
+struct replay_get {
     uint64_t started_ns;
     struct gb_chunk *chunks;
     uint32_t chunk_count;
@@ -30,7 +30,7 @@ struct request {
 static void request_on_chunk(void *arg, const void *data, size_t len)
 {
     uint64_t now_ns = gb_clock_ns();
-    struct request *request = arg;
+    struct replay_get *request = arg;
     uint64_t ready_ns = now_ns - request->started_ns;
     if (request->chunk_count < request->chunk_capacity) {
         request->chunks[request->chunk_count++] = (struct gb_chunk){len, ready_ns};
@@ -57,7 +57,7 @@ static bool object_matches(void *arg, uint64_t offset, const void *data, size_t 
 
 /* Returns true if the request delivered the wrong number of bytes or, for generated values, a wrong
  * sample. Adds the bytes compared to reply->verified_bytes. */
-static bool request_is_bad(const struct request *request, struct gb_content_window *window,
+static bool request_is_bad(const struct replay_get *request, struct gb_content_window *window,
                            uint64_t object, struct gb_worker_reply *reply)
 {
     struct object_window at = {window, object};
@@ -70,7 +70,7 @@ static bool request_is_bad(const struct request *request, struct gb_content_wind
 
 /* ---- verifying a whole value ---------------------------------------------------------------- */
 
-struct check {
+struct replay_check {
     struct gb_content_window *window;
     uint64_t object;
     uint64_t bytes;
@@ -80,7 +80,7 @@ struct check {
 
 static void check_on_chunk(void *arg, const void *data, size_t len)
 {
-    struct check *check = arg;
+    struct replay_check *check = arg;
     if (data && len > 0) {
         bool same = gb_content_window_verify(check->window, check->object, check->bytes, data, len);
         check->is_bad = check->is_bad || !same;
@@ -95,7 +95,7 @@ int gb_worker_verify_object(struct gb_worker_state *state, uint64_t object,
     const struct gb_corpus *corpus = state->worker->content->corpus;
     char text[GB_CORPUS_KEY_MAX];
     struct gb_engine_key key = {text, gb_corpus_key(corpus, object, text), object};
-    struct check check = {.window = &state->windows[0], .object = object};
+    struct replay_check check = {.window = &state->windows[0], .object = object};
     const struct gb_engine_get get = {
         .key = &key, .chunk = check_on_chunk, .arg = &check, .quiet = true};
     int result = state->worker->ops->get(state->engine, &get);
@@ -129,7 +129,7 @@ static int verify_during_replay(struct gb_worker_state *state, uint64_t object,
 
 /* Times one get and fills `record`, except for is_bad. Returns an enum gb_engine_get_result or a
  * negative error. */
-static int replay_one(struct gb_worker_state *state, uint64_t object, struct request *request,
+static int replay_one(struct gb_worker_state *state, uint64_t object, struct replay_get *request,
                       struct gb_worker_record *record)
 {
     char text[GB_CORPUS_KEY_MAX];
@@ -158,7 +158,7 @@ static int replay_one(struct gb_worker_state *state, uint64_t object, struct req
 /* Replays the order's slice of the schedule into shared->records and shared->chunks. Returns 0, or
  * the error of the first get that fails. */
 static int replay_requests(struct gb_worker_state *state, const struct gb_worker_order *order,
-                           struct request *request, struct gb_worker_reply *reply)
+                           struct replay_get *request, struct gb_worker_reply *reply)
 {
     const struct gb_worker *worker = state->worker;
     struct gb_worker_shared *shared = worker->shared;
@@ -198,7 +198,7 @@ static int replay_requests(struct gb_worker_state *state, const struct gb_worker
 int gb_worker_replay(struct gb_worker_state *state, const struct gb_worker_order *order,
                      struct gb_worker_reply *reply)
 {
-    struct request request = {0};
+    struct replay_get request = {0};
     struct gb_engine_stats gained;
     if (order->count > state->worker->shared->record_capacity) {
         return -E2BIG;

@@ -86,7 +86,7 @@ static int parse_line(struct gb_corpus_build *build, struct paragraph *paragraph
 
 static int read_index(struct gb_corpus_build *build, const char *path, struct goblin_error *error)
 {
-    struct gb_source source;
+    struct gb_workload_source source;
     int result = gb_source_open(&source, path, error);
     if (result < 0) {
         return result;

@@ -65,7 +65,7 @@ static const double smallest_bytes = 64;
 static const double exponent_limit = 60;
 
 /* One size class at the requested scale: its targets, and the objects generated to meet them. */
-struct plan {
+struct size_class_plan {
     /* The range of sizes, in bytes. */
     double low;
     double high;
@@ -90,7 +90,7 @@ static double pareto_quantile(double low, double high, double exponent, double u
 
 /* Returns the `u`-quantile of the class's sizes. A split class has a separate truncated
  * distribution on each side of the cut. */
-static double class_quantile(const struct plan *plan, double exponent, double u)
+static double class_quantile(const struct size_class_plan *plan, double exponent, double u)
 {
     if (plan->cut <= 0) {
         return pareto_quantile(plan->low, plan->high, exponent, u);
@@ -105,7 +105,7 @@ static double class_quantile(const struct plan *plan, double exponent, double u)
 /* Fills plan->sizes for an exponent, and returns their total with each size rounded up to 16 bytes.
  * The sizes are evenly spaced quantiles. The last is the quantile 1, so that the largest object has
  * the published size. */
-static double fill_sizes(struct plan *plan, double exponent)
+static double fill_sizes(struct size_class_plan *plan, double exponent)
 {
     uint64_t sum = 0;
     uint64_t min_size = (uint64_t)plan->low + 1;
@@ -121,7 +121,7 @@ static double fill_sizes(struct plan *plan, double exponent)
 
 /* Finds, by bisection, the exponent for which the sizes add up to plan->bytes, and fills the sizes.
  * A larger exponent makes smaller objects. */
-static void fit_sizes(struct plan *plan)
+static void fit_sizes(struct size_class_plan *plan)
 {
     double low = -exponent_limit;
     double high = exponent_limit;
@@ -137,7 +137,7 @@ static void fit_sizes(struct plan *plan)
 }
 
 /* Computes the targets of class `index` for the given scale and total number of requests. */
-static void plan_class(struct plan *plan, size_t index, double scale, uint64_t requests)
+static void plan_class(struct size_class_plan *plan, size_t index, double scale, uint64_t requests)
 {
     const struct size_class *class = &classes[index];
     const struct size_class *previous = index == 0 ? NULL : &classes[index - 1];
@@ -165,7 +165,7 @@ static void plan_class(struct plan *plan, size_t index, double scale, uint64_t r
 }
 
 /* Returns the total bytes that the requests of this class return. */
-static double returned_bytes(const struct plan *plan)
+static double returned_bytes(const struct size_class_plan *plan)
 {
     double sum = 0;
     for (uint64_t i = 0; i < plan->objects; i++) {
@@ -197,8 +197,8 @@ static int compare_size(const void *a, const void *b)
  * position in `ascending` with noise that depends only on `seed`, and rank r gets the size with the
  * r-th lowest score. A `bias` of 0 pairs at random, 1 makes the smallest object the most popular,
  * and -1 the largest. `scored` is scratch space. */
-static void pair_sizes(struct plan *plan, const uint64_t *ascending, struct scored *scored,
-                       double bias, uint64_t seed)
+static void pair_sizes(struct size_class_plan *plan, const uint64_t *ascending,
+                       struct scored *scored, double bias, uint64_t seed)
 {
     struct gb_rng rng;
     gb_rng_init(&rng, seed);
@@ -217,7 +217,7 @@ static void pair_sizes(struct plan *plan, const uint64_t *ascending, struct scor
 /* Swaps the sizes of two random objects whenever that brings the returned bytes closer to `target`.
  * This removes the error that pair_sizes leaves: its result changes in jumps, as a popular rank
  * moves from one object to another. */
-static void refine_by_swaps(struct plan *plan, double target, uint64_t seed)
+static void refine_by_swaps(struct size_class_plan *plan, double target, uint64_t seed)
 {
     struct gb_rng rng;
     gb_rng_init(&rng, seed);
@@ -238,7 +238,7 @@ static void refine_by_swaps(struct plan *plan, double target, uint64_t seed)
 
 /* Pairs sizes with ranks so that the class's requests return as close to `target` bytes as
  * possible: bisects the bias, then refines by swaps. Errors: -ENOMEM. */
-static int fit_pairing(struct plan *plan, double target, uint64_t seed)
+static int fit_pairing(struct size_class_plan *plan, double target, uint64_t seed)
 {
     uint64_t *ascending = malloc((plan->objects + 1) * sizeof(*ascending));
     struct scored *scored = malloc((plan->objects + 1) * sizeof(*scored));
@@ -270,7 +270,7 @@ static int fit_pairing(struct plan *plan, double target, uint64_t seed)
 
 /* Generates the sizes and request counts of a class, and pairs them at random. The caller frees
  * both arrays, also after -ENOMEM. */
-static int fill_class(struct plan *plan, double zipf_exponent, struct gb_rng *rng)
+static int fill_class(struct size_class_plan *plan, double zipf_exponent, struct gb_rng *rng)
 {
     plan->sizes = malloc((plan->objects + 1) * sizeof(*plan->sizes));
     plan->counts = malloc((plan->objects + 1) * sizeof(*plan->counts));
@@ -293,14 +293,14 @@ static int fill_class(struct plan *plan, double zipf_exponent, struct gb_rng *rn
 
 /* Adjusts the pairing of one class after another, from the largest objects down, until all requests
  * together return `target` bytes. */
-static int fit_returned_bytes(struct plan *plans, double target, uint64_t seed)
+static int fit_returned_bytes(struct size_class_plan *plans, double target, uint64_t seed)
 {
     double returned = 0;
     for (size_t i = 0; i < CLASSES; i++) {
         returned += returned_bytes(&plans[i]);
     }
     for (size_t i = CLASSES; i > 0 && fabs(returned - target) > target * TOLERANCE; i--) {
-        struct plan *plan = &plans[i - 1];
+        struct size_class_plan *plan = &plans[i - 1];
         double others = returned - returned_bytes(plan);
         int result = fit_pairing(plan, target - others, seed + i);
         if (result < 0) {
@@ -312,8 +312,8 @@ static int fit_returned_bytes(struct plan *plans, double target, uint64_t seed)
 }
 
 /* Merges the objects of all classes into `corpus` and *counts, in random order. */
-static int merge_classes(const struct plan *plans, uint64_t seed, struct gb_corpus *corpus,
-                         uint32_t **counts)
+static int merge_classes(const struct size_class_plan *plans, uint64_t seed,
+                         struct gb_corpus *corpus, uint32_t **counts)
 {
     uint64_t total = 0;
     for (size_t i = 0; i < CLASSES; i++) {
@@ -351,7 +351,7 @@ static int merge_classes(const struct plan *plans, uint64_t seed, struct gb_corp
 int gb_corpus_study_list(struct gb_corpus_build *build, const struct gb_corpus_options *options,
                          uint64_t requests, uint32_t **counts)
 {
-    struct plan plans[CLASSES] = {{0}};
+    struct size_class_plan plans[CLASSES] = {{0}};
     struct gb_rng rng;
     gb_rng_init(&rng, options->seed);
     int result = 0;

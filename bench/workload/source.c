@@ -53,16 +53,16 @@ static int start_tool(const char *tool, int input, pid_t *pid, int *out_fd)
 
 /* Waits for the decompressor, if there is one, and returns false if it failed. The caller has
  * already closed the pipe from it. */
-static bool wait_for_tool(struct gb_source *source)
+static bool wait_for_tool(struct gb_workload_source *source)
 {
     pid_t pid = source->tool_pid;
     source->tool_pid = 0;
     return pid == 0 || gb_process_wait(pid) == 0;
 }
 
-int gb_source_open(struct gb_source *source, const char *path, struct goblin_error *error)
+int gb_source_open(struct gb_workload_source *source, const char *path, struct goblin_error *error)
 {
-    *source = (struct gb_source){.tool_name = find_decompressor(path)};
+    *source = (struct gb_workload_source){.tool_name = find_decompressor(path)};
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
         int err = errno;
@@ -89,7 +89,7 @@ int gb_source_open(struct gb_source *source, const char *path, struct goblin_err
     return 0;
 }
 
-int gb_source_close(struct gb_source *source, const char *path, int is_at_end,
+int gb_source_close(struct gb_workload_source *source, const char *path, int is_at_end,
                     struct goblin_error *error)
 {
     (void)fclose(source->file);

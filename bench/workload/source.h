@@ -12,7 +12,7 @@
 
 #include "goblin/error.h"
 
-struct gb_source {
+struct gb_workload_source {
     FILE *file;
     pid_t tool_pid; /* the decompressor; 0 if the file is read directly */
     const char *tool_name;
@@ -20,12 +20,13 @@ struct gb_source {
 
 /* Opens `path` for reading through source->file. Errors, with a message: the errno of open; -ENOENT
  * if the decompressor is not installed. */
-__attribute__((warn_unused_result)) int gb_source_open(struct gb_source *source, const char *path,
+__attribute__((warn_unused_result)) int gb_source_open(struct gb_workload_source *source,
+                                                       const char *path,
                                                        struct goblin_error *error);
 /* Closes the stream and waits for the decompressor. Returns -EIO with a message if the decompressor
  * failed, which indicates a damaged file. A caller that stopped reading early passes 0 for
  * `is_at_end`, and the failure that this causes is ignored. */
-int gb_source_close(struct gb_source *source, const char *path, int is_at_end,
+int gb_source_close(struct gb_workload_source *source, const char *path, int is_at_end,
                     struct goblin_error *error);
 
 #endif

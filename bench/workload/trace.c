@@ -198,7 +198,7 @@ int gb_trace_read_stream(struct gb_corpus_build *build, const struct gb_corpus_o
 int gb_trace_read(struct gb_corpus_build *build, const struct gb_corpus_options *options,
                   struct gb_schedule *schedule, struct goblin_error *error)
 {
-    struct gb_source source;
+    struct gb_workload_source source;
     *schedule = (struct gb_schedule){0};
     int result = gb_source_open(&source, options->path, error);
     if (result < 0) {

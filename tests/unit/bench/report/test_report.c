@@ -96,7 +96,7 @@ static const struct gb_rss_sample samples[] = {{0, 1 << 20}, {1, 500 << 20}, {2,
 static struct gb_engine_result results[2];
 static const char *const notes[] = {"a note"};
 
-static void make_report(struct gb_report *report)
+static void make_report(struct gb_bench_report *report)
 {
     for (int i = 0; i < 2; i++) {
         results[i] = (struct gb_engine_result){.name = i == 0 ? "goblin" : "rocksdb",
@@ -116,22 +116,22 @@ static void make_report(struct gb_report *report)
                                                .rss = samples,
                                                .rss_count = 3};
     }
-    *report = (struct gb_report){.directory = directory,
-                                 .reads_path = reads_path,
-                                 .command = "goblin-bench study --scale 0.125",
-                                 .corpus = "study: 100 objects",
-                                 .scale = 0.125,
-                                 .engines = results,
-                                 .engine_count = 2,
-                                 .yardsticks = {.fio_write_mib_s = 2000},
-                                 .notes = notes,
-                                 .note_count = 1};
+    *report = (struct gb_bench_report){.directory = directory,
+                                       .reads_path = reads_path,
+                                       .command = "goblin-bench study --scale 0.125",
+                                       .corpus = "study: 100 objects",
+                                       .scale = 0.125,
+                                       .engines = results,
+                                       .engine_count = 2,
+                                       .yardsticks = {.fio_write_mib_s = 2000},
+                                       .notes = notes,
+                                       .note_count = 1};
 }
 
 static void report__writes_all_its_files(void **state)
 {
     (void)state;
-    struct gb_report report;
+    struct gb_bench_report report;
     struct goblin_error error = {{0}};
     static const char *const versions[] = {"rocksdb", "7.8.3", NULL};
     make_report(&report);
@@ -168,7 +168,7 @@ static void plots__leave_out_the_null_engine(void **state)
 {
     (void)state;
     char path[128];
-    struct gb_report report;
+    struct gb_bench_report report;
     struct gb_reads_writer *writer;
     struct goblin_error error = {{0}};
     make_report(&report);
@@ -199,7 +199,7 @@ static void plots__leave_out_the_null_engine(void **state)
 static void summary__has_exactly_the_documented_fields(void **state)
 {
     (void)state;
-    struct gb_report report;
+    struct gb_bench_report report;
     struct goblin_error error;
     make_report(&report);
     report.engine_count = 1;
@@ -231,7 +231,7 @@ static void summary__has_exactly_the_documented_fields(void **state)
 static void report__explains_a_directory_that_is_not_there(void **state)
 {
     (void)state;
-    struct gb_report report;
+    struct gb_bench_report report;
     struct goblin_error error = {{0}};
     make_report(&report);
     report.directory = "/nonexistent";
