@@ -14,17 +14,25 @@ static bool match_set(const unsigned char **at, const unsigned char *end, unsign
     const unsigned char *p = *at;
     bool is_negated = p < end && *p == '^';
     bool found = false;
-    for (p += is_negated; p < end && *p != ']'; p++) {
+    if (is_negated) {
+        p++;
+    }
+    for (; p < end && *p != ']'; p++) {
         if (*p == '\\' && end - p >= 2) {
-            found |= *++p == byte;
+            p++;
+            if (*p == byte) {
+                found = true;
+            }
         } else if (end - p >= 3 && p[1] == '-') {
-            found |= byte >= gb_min(p[0], p[2]) && byte <= gb_max(p[0], p[2]);
+            if (byte >= gb_min(p[0], p[2]) && byte <= gb_max(p[0], p[2])) {
+                found = true;
+            }
             p += 2;
-        } else {
-            found |= *p == byte;
+        } else if (*p == byte) {
+            found = true;
         }
     }
-    *at = p + (p < end);
+    *at = p < end ? p + 1 : p;
     return found != is_negated;
 }
 

@@ -130,8 +130,12 @@ uint32_t gb_level_encode_head(unsigned char to[GB_LEVELS_ENTRY_HEAD_MAX], enum g
     gb_store_le64(to, entry->key);
     uint32_t at = write_number(to, key_bytes(order),
                                (uint32_t)entry->name.len << 2 | (uint32_t)(entry->effect + 1));
-    at = write_number(to, at, (uint32_t)entry->value.len << 1 | (entry->serial != 0));
-    return entry->serial != 0 ? write_number(to, at, entry->serial) : at;
+    const uint32_t value_word = (uint32_t)entry->value.len << 1;
+    if (entry->serial == 0) {
+        return write_number(to, at, value_word);
+    }
+    at = write_number(to, at, value_word | 1); /* the low bit says that a serial follows */
+    return write_number(to, at, entry->serial);
 }
 
 uint32_t gb_level_decode_head(struct gb_level_entry *out, enum gb_order order,

@@ -46,7 +46,10 @@ size_t gb_pairs_count(struct goblin_slice encoded, size_t value_len)
 
 static size_t size_with_length(size_t len)
 {
-    return len + 1 + (len >= 1u << 7) + (len >= 1u << 14);
+    if (len < 1u << 7) {
+        return len + 1;
+    }
+    return len < 1u << 14 ? len + 2 : len + 3;
 }
 
 size_t gb_pairs_size(const struct gb_pair *pair)

@@ -50,7 +50,9 @@ static struct byte_class read_class(struct trial *trial, const unsigned char *te
     if (text[0] == '[') {
         const int64_t first = text[1] == '^' ? 2 : 1;
         for (last = first; text[last] != '\0' && (text[last] != ']' || last == first); last++) {
-            last += text[last] == '%' && text[last + 1] != '\0';
+            if (text[last] == '%' && text[last + 1] != '\0') {
+                last++;
+            }
         }
     }
     trial->steps_left -= last;
@@ -114,7 +116,7 @@ static int64_t try_capture(struct trial *trial, const unsigned char *pattern, in
         bool is_position = pattern[1] == ')';
         trial->captures[trial->capture_count++] =
             (struct capture){at, is_position ? POSITION : STILL_OPEN};
-        int64_t result = try_rest(trial, pattern + 1 + is_position, at);
+        int64_t result = try_rest(trial, is_position ? pattern + 2 : pattern + 1, at);
         trial->capture_count--;
         return result;
     }
@@ -216,7 +218,9 @@ int64_t gb_pattern_cost_try(const struct gb_pattern_search *search)
         if (result == EXCESSIVE) {
             return -1;
         }
-        matches += result >= 0;
+        if (result >= 0) {
+            matches++;
+        }
         if (result == INVALID || search->is_anchored) {
             break;
         }

@@ -75,8 +75,10 @@ static enum gb_resp_status scan_inline(struct gb_resp_scanner *scanner, struct g
 {
     const char *end = memchr(input.data, '\n', gb_min(input.len, GB_RESP_INLINE_MAX));
     if (end == NULL) {
-        return input.len < GB_RESP_INLINE_MAX ? GB_RESP_MORE
-                                              : refuse(scan, "too big inline request");
+        if (input.len < GB_RESP_INLINE_MAX) {
+            return GB_RESP_MORE;
+        }
+        return refuse(scan, "too big inline request");
     }
     struct goblin_slice line = {input.data, (size_t)(end - (const char *)input.data)};
     scan->used = line.len + 1;
@@ -85,7 +87,10 @@ static enum gb_resp_status scan_inline(struct gb_resp_scanner *scanner, struct g
     while ((status = gb_resp_next_word(&line, NULL, &len)) == GB_RESP_MORE) {
         scanner->count++;
     }
-    return status == GB_RESP_BAD ? refuse(scan, "unbalanced quotes in request") : status;
+    if (status == GB_RESP_BAD) {
+        return refuse(scan, "unbalanced quotes in request");
+    }
+    return status;
 }
 
 /* ---- arrays --------------------------------------------------------------------------------- */
@@ -208,12 +213,17 @@ enum gb_resp_status gb_resp_scan(struct gb_resp_scanner *scanner, struct goblin_
     if (scanner->count == 0 && input.len > 0 && text[0] != '*') {
         return scan_inline(scanner, input, scan);
     }
-    enum gb_resp_status status =
-        scanner->count == 0 ? scan_count(scanner, input, scan) : GB_RESP_DONE;
+    enum gb_resp_status status = GB_RESP_DONE;
+    if (scanner->count == 0) {
+        status = scan_count(scanner, input, scan);
+    }
     while (status == GB_RESP_DONE && (scanner->begun < scanner->count || scanner->bulk_left > 0)) {
         const struct goblin_slice rest = {text + scan->used, input.len - scan->used};
-        status = scanner->bulk_left > 0 ? scan_bulk(scanner, rest, scan)
-                                        : scan_length(scanner, rest, scan);
+        if (scanner->bulk_left > 0) {
+            status = scan_bulk(scanner, rest, scan);
+        } else {
+            status = scan_length(scanner, rest, scan);
+        }
     }
     return status;
 }

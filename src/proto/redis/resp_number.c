@@ -140,6 +140,11 @@ size_t gb_resp_format_decimal(char to[GB_RESP_DECIMAL_MAX], long double number)
     while (to[len - 1] == '0') {
         len--;
     }
-    len -= to[len - 1] == '.';
-    return len == 2 && memcmp(to, "-0", 2) == 0 ? gb_resp_format_integer(to, 0) : len;
+    if (to[len - 1] == '.') {
+        len--;
+    }
+    if (len == 2 && memcmp(to, "-0", 2) == 0) {
+        return gb_resp_format_integer(to, 0);
+    }
+    return len;
 }

@@ -97,10 +97,11 @@ static int parse_generation(struct gb_slot_map *map, char **rest, struct goblin_
         return gb_explain_option(error, "the file has a generation already");
     }
     const char *end = word != NULL ? parse_number(word, INT64_MAX, &map->generation) : NULL;
-    return end != NULL && *end == '\0' && map->generation != 0 &&
-                   strtok_r(NULL, BLANKS, rest) == NULL
-               ? GOBLIN_OK
-               : gb_explain_option(error, "expected 'generation NUMBER', from 1 on");
+    if (end != NULL && *end == '\0' && map->generation != 0 &&
+        strtok_r(NULL, BLANKS, rest) == NULL) {
+        return GOBLIN_OK;
+    }
+    return gb_explain_option(error, "expected 'generation NUMBER', from 1 on");
 }
 
 /* Gives the slots of one word to the last server. */
@@ -179,9 +180,15 @@ int gb_slots_load(struct gb_slot_map *map, const char *path, struct goblin_error
     for (char *line = NULL; rc >= 0 && (line = gb_textfile_next(&file)) != NULL;) {
         rc = gb_slots_parse_line(map, line, error);
     }
-    rc = rc < 0 ? rc : gb_slots_check(map, error);
-    file.line += file.line == 0;
-    rc = rc < 0 ? gb_textfile_fail_at_line(&file, rc, error) : rc;
+    if (rc >= 0) {
+        rc = gb_slots_check(map, error);
+    }
+    if (file.line == 0) {
+        file.line = 1;
+    }
+    if (rc < 0) {
+        rc = gb_textfile_fail_at_line(&file, rc, error);
+    }
     gb_textfile_close(&file);
     return rc;
 }

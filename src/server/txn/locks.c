@@ -176,7 +176,9 @@ static void release(struct gb_locks *locks, struct gb_lock_request *request,
         const uint32_t held = request->held.words[i];
         const uint64_t before = atomic_fetch_sub(&locks->words[i].bits, held);
         GB_DEV_ASSERT((before & held) == held);
-        is_awaited |= (before & as_awaited(held)) != 0;
+        if ((before & as_awaited(held)) != 0) {
+            is_awaited = true;
+        }
         request->held.words[i] = 0;
     }
     request->held.used = 0;

@@ -73,7 +73,10 @@ static int examine(void *arg, struct goblin_slice key, const struct goblin_info 
     if (!gb_parts_is_part(key, info->marks, info->flags)) {
         bool is_broken = may_remove_owner(sweep, info) &&
                          gb_txn_parts_bytes(store, key, info->marks, info->flags) < 0;
-        return is_broken ? add_suspect(&sweep->suspects, key, 0) : 0;
+        if (is_broken) {
+            return add_suspect(&sweep->suspects, key, 0);
+        }
+        return 0;
     }
     unsigned char buffer[GB_PARTS_KEY_BYTES];
     const struct goblin_slice name = gb_parts_owner(key, buffer);
@@ -81,7 +84,10 @@ static int examine(void *arg, struct goblin_slice key, const struct goblin_info 
     struct goblin_info owner;
     bool is_listed = goblin_stat(store, name, &owner) == GOBLIN_OK &&
                      (gb_parts_slots(owner.marks, owner.flags) & slots) != 0;
-    return is_listed || name.len == 0 ? 0 : add_suspect(&sweep->suspects, name, slots);
+    if (is_listed || name.len == 0) {
+        return 0;
+    }
+    return add_suspect(&sweep->suspects, name, slots);
 }
 
 /* Returns whether a new walk could find anything that the last one did not. */
@@ -174,7 +180,9 @@ static void on_timer(struct gb_deadline *timer)
     /* The loss of the last part still needs a walk, for its owner. */
     bool is_needed = sweep->cursor != 0 || sweep->seen.parts > 0 ||
                      goblin_group_count_parts(sweep->txn.loop->store) > 0;
-    is_needed &= gb_txn_may_write(&sweep->txn);
+    if (!gb_txn_may_write(&sweep->txn)) {
+        is_needed = false;
+    }
     if (!is_needed || gb_txn_start(&sweep->txn)) {
         end_step(&sweep->txn);
     }

@@ -95,8 +95,13 @@ void gb_txn_expect_single_read(struct gb_txn *txn)
 bool gb_txn_lock_all(struct gb_txn *txn)
 {
     gb_locks_want_all(&txn->locks);
-    return gb_txn_is_running(txn) &&
-           (gb_locks_try(&txn->txns->locks, &txn->locks) || gb_txn_stop(txn, GB_TXN_NEEDS_LOCKS));
+    if (!gb_txn_is_running(txn)) {
+        return false;
+    }
+    if (!gb_locks_try(&txn->txns->locks, &txn->locks)) {
+        return gb_txn_stop(txn, GB_TXN_NEEDS_LOCKS);
+    }
+    return true;
 }
 
 bool gb_txn_resume(struct gb_txn *txn)
@@ -164,6 +169,19 @@ static bool has_timed_out(struct gb_txn *txn)
 static bool attempt(struct gb_txn *txn);
 static void on_memory_returned(struct gb_retry *retry);
 
+/* Waits until a node's store is current, and then repeats the attempt. Returns whether the
+ * transaction has ended. */
+static bool attempt_after_fence(struct gb_txn *txn)
+{
+    if (gb_txn_ops_of(txn)->await_fence(txn)) {
+        return false;
+    }
+    if (txn->status == GB_TXN_FAILED) {
+        return true;
+    }
+    return attempt(txn);
+}
+
 /* Acts on the status of an attempt. Returns whether the transaction has ended. */
 static bool conclude(struct gb_txn *txn)
 {
@@ -208,8 +226,7 @@ static bool conclude(struct gb_txn *txn)
         gb_loop_arm(loop, &txn->retry_timer, loop->now_ms + GB_TXN_RETRY_MS);
         return false;
     case GB_TXN_NEEDS_FENCE:
-        return !gb_txn_ops_of(txn)->await_fence(txn) &&
-               (txn->status == GB_TXN_FAILED || attempt(txn));
+        return attempt_after_fence(txn);
     case GB_TXN_FAILED:
         gb_locks_release(&txn->txns->locks, &txn->locks);
         return true;

@@ -222,7 +222,9 @@ static void free_value(struct gb_txn *txn, const struct gb_bytes *value)
 void gb_txn_set_write(struct gb_txn *txn, struct gb_txn_key *key, enum gb_txn_write write)
 {
     GB_ASSERT(write == GB_TXN_NO_WRITE || txn->mode != GB_TXN_SINGLE_READ);
-    txn->is_writer |= write != GB_TXN_NO_WRITE;
+    if (write != GB_TXN_NO_WRITE) {
+        txn->is_writer = true;
+    }
     if (write != GB_TXN_NO_WRITE && txn->place < gb_txn_ops_of(txn)->write_place) {
         gb_txn_expect_writes(txn);
     }
@@ -233,8 +235,12 @@ void gb_txn_set_write(struct gb_txn *txn, struct gb_txn_key *key, enum gb_txn_wr
         txn->attempt.value_bytes -= key->value.kind == GB_BYTES_OWNED ? key->value.len : 0;
         free_value(txn, &key->value);
     }
-    txn->attempt.write_count -= key->write != GB_TXN_NO_WRITE;
-    txn->attempt.write_count += write != GB_TXN_NO_WRITE;
+    if (key->write != GB_TXN_NO_WRITE) {
+        txn->attempt.write_count--;
+    }
+    if (write != GB_TXN_NO_WRITE) {
+        txn->attempt.write_count++;
+    }
     key->write = write;
     GB_DEV_ASSERT(txn->attempt.write_count <= txn->attempt.key_count);
 }

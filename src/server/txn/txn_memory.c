@@ -78,8 +78,11 @@ static bool take_from_pool(struct gb_txn *txn, uint64_t bytes)
     txn->memory_wait.bytes = txn->attempt.charged_bytes + bytes;
     const bool may_restart = txn->mode != GB_TXN_IN_PIECES;
     if (may_restart && !is_within_share(txn)) {
-        return ++txn->refused_loans < LOAN_TRIES ? gb_txn_stop(txn, GB_TXN_NEEDS_MEMORY)
-                                                 : gb_txn_fail(txn, GB_TXN_ETOOLARGE);
+        txn->refused_loans++;
+        if (txn->refused_loans < LOAN_TRIES) {
+            return gb_txn_stop(txn, GB_TXN_NEEDS_MEMORY);
+        }
+        return gb_txn_fail(txn, GB_TXN_ETOOLARGE);
     }
     if (gb_txn_ops_of(txn)->prepare_memory_wait != NULL &&
         !gb_txn_ops_of(txn)->prepare_memory_wait(txn)) {
@@ -90,8 +93,10 @@ static bool take_from_pool(struct gb_txn *txn, uint64_t bytes)
         may_restart) {
         return gb_txn_stop(txn, GB_TXN_NEEDS_MEMORY);
     }
-    return gb_retry_block(txn->loop, take_privileged, txn, GB_TXN_TIMEOUT_MS) ||
-           gb_txn_fail(txn, GB_TXN_EBUSY);
+    if (!gb_retry_block(txn->loop, take_privileged, txn, GB_TXN_TIMEOUT_MS)) {
+        return gb_txn_fail(txn, GB_TXN_EBUSY);
+    }
+    return true;
 }
 
 bool gb_txn_charge(struct gb_txn *txn, uint64_t bytes)
@@ -260,5 +265,8 @@ bool gb_txn_copy(struct gb_txn *txn, const struct gb_bytes *bytes, uint64_t offs
                gb_txn_require(txn, GB_TXN_ON_WORKER)) {
         rc = gb_spoolbuf_read(bytes->buffer, offset, to, len);
     }
-    return rc < 0 ? gb_txn_fail(txn, rc) : gb_txn_is_running(txn);
+    if (rc < 0) {
+        return gb_txn_fail(txn, rc);
+    }
+    return gb_txn_is_running(txn);
 }

@@ -146,11 +146,11 @@ int gb_txn_write_part(struct gb_txn *txn, struct gb_txn_key *owner,
     if (out->slot >= GB_PARTS_SLOTS) {
         return GOBLIN_ECORRUPT;
     }
-    int rc = new_part->effect == GB_TXN_PART_REPLACES
-                 ? delete_own_parts(txn, owner, owner->new_slots & unused)
-                 : GOBLIN_OK;
-    if (rc < 0) {
-        return rc;
+    if (new_part->effect == GB_TXN_PART_REPLACES) {
+        const int rc = delete_own_parts(txn, owner, owner->new_slots & unused);
+        if (rc < 0) {
+            return rc;
+        }
     }
     return gb_txn_ops_of(txn)->write_part(txn, owner, new_part, out);
 }

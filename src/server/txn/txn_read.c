@@ -123,9 +123,10 @@ static int read_anywhere(struct gb_txn *txn, struct source source, struct gb_txn
 {
     int rc = goblin_peek(txn->loop->store, source.name, source.info->version, range.offset,
                          (struct iovec){to, range.len}, range.flags);
-    return rc == -EAGAIN && gb_txn_require(txn, GB_TXN_ON_WORKER)
-               ? read_on_loop(txn, source, range, to)
-               : rc;
+    if (rc == -EAGAIN && gb_txn_require(txn, GB_TXN_ON_WORKER)) {
+        return read_on_loop(txn, source, range, to);
+    }
+    return rc;
 }
 
 /* A reader counts gets more cheaply than goblin_peek does. */
@@ -133,8 +134,10 @@ static int read_key(struct gb_txn *txn, const struct gb_txn_key *key, struct gb_
                     void *to)
 {
     const struct source source = {gb_txn_name(key), &key->info};
-    return txn->place == GB_TXN_ON_LOOP ? read_on_loop(txn, source, range, to)
-                                        : read_anywhere(txn, source, range, to);
+    if (txn->place == GB_TXN_ON_LOOP) {
+        return read_on_loop(txn, source, range, to);
+    }
+    return read_anywhere(txn, source, range, to);
 }
 
 /* Ends the attempt after a read that has not delivered its range. */
@@ -149,7 +152,10 @@ static bool stop_after(struct gb_txn *txn, struct gb_txn_key *key, int result)
         return gb_txn_stop(txn, GB_TXN_CONFLICT);
     }
     /* A cache reports an unreadable value as a miss. */
-    return gb_txn_require(txn, GB_TXN_ON_WORKER) && gb_txn_fail(txn, result < 0 ? result : -EIO);
+    if (!gb_txn_require(txn, GB_TXN_ON_WORKER)) {
+        return false;
+    }
+    return gb_txn_fail(txn, result < 0 ? result : -EIO);
 }
 
 bool gb_txn_read(struct gb_txn *txn, struct gb_txn_key *key, struct gb_txn_range range, void *to)
@@ -164,7 +170,10 @@ bool gb_txn_read(struct gb_txn *txn, struct gb_txn_key *key, struct gb_txn_range
         return false;
     }
     int rc = read_key(txn, key, range, to);
-    return rc == GOBLIN_OK || stop_after(txn, key, rc);
+    if (rc != GOBLIN_OK) {
+        return stop_after(txn, key, rc);
+    }
+    return true;
 }
 
 bool gb_txn_read_part(struct gb_txn *txn, struct gb_txn_key *owner, const struct gb_txn_part *part,
@@ -189,7 +198,10 @@ bool gb_txn_read_part(struct gb_txn *txn, struct gb_txn_key *owner, const struct
     struct goblin_info now;
     bool is_unchanged = goblin_stat(txn->loop->store, source.name, &now) == GOBLIN_OK &&
                         is_same_value(&now, &part->info);
-    return is_unchanged ? gb_txn_fail(txn, rc < 0 ? rc : -EIO) : gb_txn_stop(txn, GB_TXN_CONFLICT);
+    if (!is_unchanged) {
+        return gb_txn_stop(txn, GB_TXN_CONFLICT);
+    }
+    return gb_txn_fail(txn, rc < 0 ? rc : -EIO);
 }
 
 void gb_txn_warm_part(struct gb_txn *txn, const struct gb_txn_key *owner, struct gb_txn_part *part)
@@ -247,7 +259,9 @@ struct goblin_pin *gb_txn_pin(struct gb_txn *txn, struct gb_txn_key *key)
     if (gb_txn_is_running(txn)) {
         int rc = goblin_pin_version(txn->loop->store, gb_txn_name(key), key->info.version,
                                     key->info.size, &pin);
-        key->short_pins += key->info.size <= COPY_MAX_BYTES;
+        if (key->info.size <= COPY_MAX_BYTES) {
+            key->short_pins++;
+        }
         if (rc != GOBLIN_OK) {
             stop_after(txn, key, rc);
         }

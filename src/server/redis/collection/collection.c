@@ -46,7 +46,10 @@ static bool open_large(struct gb_collection *out, unsigned char *bytes, size_t l
     } else if (rc == GOBLIN_MISS) {
         gb_collection_close(out);
     }
-    return rc >= 0 ? gb_txn_is_running(out->call->txn) : refuse_invalid(out);
+    if (rc < 0) {
+        return refuse_invalid(out);
+    }
+    return gb_txn_is_running(out->call->txn);
 }
 
 /* Reads the key's own value at once if it has at most `whole_max` bytes, or if that saves reads. */
@@ -77,7 +80,10 @@ static bool open_key(struct gb_collection *out, struct gb_redis_call *call, size
                     : NULL;
     }
     out->count = bytes != NULL ? gb_compact_load(&out->compact, type, bytes, object->size) : 0;
-    return out->count > 0 || refuse_invalid(out);
+    if (out->count == 0) {
+        return refuse_invalid(out);
+    }
+    return true;
 }
 
 bool gb_collection_open(struct gb_collection *out, struct gb_redis_call *call, size_t i,
@@ -117,7 +123,10 @@ bool gb_collection_convert(struct gb_collection *collection, enum gb_large_use u
          i < collection->compact.positions && large->refusal == 0 && gb_txn_is_running(txn); i++) {
         struct gb_member member = gb_collection_at(collection, i);
         if (member.name.data != NULL) {
-            member.position = is_ordered ? ++large->totals.last_serial : 0;
+            member.position = 0;
+            if (is_ordered) {
+                member.position = ++large->totals.last_serial;
+            }
             gb_large_change(large, &(struct gb_member){.score = 0}, &member);
         }
     }
@@ -132,7 +141,7 @@ static int compare_arguments(const void *left, const void *right, void *call)
     const int order = a >> 32 == b >> 32 ? gb_level_compare_names(gb_redis_arg(call, (uint32_t)a),
                                                                   gb_redis_arg(call, (uint32_t)b))
                                          : 0;
-    return order != 0 ? order : (a > b) - (a < b);
+    return order != 0 ? order : gb_order_u64(a, b);
 }
 
 /* Lookups in the order of the hashes pass each run once, and meet equal names together. */
@@ -324,7 +333,9 @@ void gb_collection_set(struct gb_collection *collection, const struct gb_member 
     if (type_of(collection) != GB_REDIS_HASH) {
         gb_txn_set_order(collection->key.handle, GB_TXN_EARLY);
     }
-    collection->count += is_new;
+    if (is_new) {
+        collection->count++;
+    }
     collection->is_changed = true;
 }
 
@@ -405,9 +416,11 @@ static bool check_growth(struct gb_collection *collection, uint64_t old_size, ui
 {
     struct gb_redis_call *call = collection->call;
     const size_t limit = gb_min(GB_COLLECTION_MAX_BYTES, call->redis->options.value_max_bytes);
-    return size <= gb_max(limit, old_size) ||
-           gb_reply_error(call, "ERR the %s would exceed the limit of %zu bytes",
-                          gb_redis_type_name(type_of(collection)), limit);
+    if (size > gb_max(limit, old_size)) {
+        return gb_reply_error(call, "ERR the %s would exceed the limit of %zu bytes",
+                              gb_redis_type_name(type_of(collection)), limit);
+    }
+    return true;
 }
 
 bool gb_collection_check_size(struct gb_collection *collection)

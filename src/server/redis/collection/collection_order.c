@@ -76,7 +76,7 @@ static bool is_before(struct gb_member member, const struct gb_collection_bound 
 {
     int order = 0;
     if (bound->kind != GB_BOUND_NAME) {
-        order = (member.score > bound->score) - (member.score < bound->score);
+        order = gb_order_double(member.score, bound->score);
     }
     if (bound->kind != GB_BOUND_SCORE && order == 0) {
         order = gb_level_compare_names(member.name, bound->name);
@@ -112,7 +112,7 @@ static int compare_hashes(const void *left, const void *right)
 {
     const uint32_t a = *(const uint32_t *)left;
     const uint32_t b = *(const uint32_t *)right;
-    return (a > b) - (a < b);
+    return gb_order_u64(a, b);
 }
 
 /* Returns the hash before which the scan of a compact collection has its count. */
@@ -123,7 +123,9 @@ static uint64_t find_end(struct gb_collection *collection, const struct gb_colle
     size_t found = 0;
     for (size_t i = 0; hashes != NULL && i < collection->count; i++) {
         hashes[found] = gb_levels_hash(gb_compact_at(&collection->compact, i).name);
-        found += hashes[found] >= scan->from;
+        if (hashes[found] >= scan->from) {
+            found++;
+        }
     }
     uint64_t end = scan->to;
     if (found > scan->count) {

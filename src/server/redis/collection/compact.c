@@ -186,8 +186,7 @@ static int compare_scores(const void *left, const void *right, void *collection)
 {
     const struct gb_pair a = pair_at(collection, *(const uint32_t *)left);
     const struct gb_pair b = pair_at(collection, *(const uint32_t *)right);
-    int order = (gb_compact_score_of(a) > gb_compact_score_of(b)) -
-                (gb_compact_score_of(a) < gb_compact_score_of(b));
+    int order = gb_order_double(gb_compact_score_of(a), gb_compact_score_of(b));
     return order != 0 ? order : gb_level_compare_names(a.name, b.name);
 }
 
@@ -197,7 +196,7 @@ static int compare_integers(const void *left, const void *right, void *collectio
     int64_t b = 0;
     (void)gb_resp_parse_integer(pair_at(collection, *(const uint32_t *)left).name, &a);
     (void)gb_resp_parse_integer(pair_at(collection, *(const uint32_t *)right).name, &b);
-    return (a > b) - (a < b);
+    return gb_order_i64(a, b);
 }
 
 /* Takes linear time for each member that is out of place. */

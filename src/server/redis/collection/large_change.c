@@ -105,8 +105,12 @@ void gb_large_change(struct gb_large *large, const struct gb_member *old,
     if (large->key->object.marks == GB_REDIS_ZSET) {
         change_section(large, GB_BY_SCORE, old, member);
     }
-    large->totals.count += member->name.data != NULL;
-    large->totals.count -= old->name.data != NULL;
+    if (member->name.data != NULL) {
+        large->totals.count++;
+    }
+    if (old->name.data != NULL) {
+        large->totals.count--;
+    }
     if (large->changes[GB_BY_NAME].count == CHANGES_MAX || large->copied_bytes > COPIED_MAX_BYTES) {
         gb_large_flush(large);
     }
@@ -344,7 +348,10 @@ static int merge_into_reserve(struct gb_large *large, int error, enum flush flus
      * any change does, because its transaction's earlier tables hold the reserve. */
     bool may_postpone = postponing != freeing && (large->totals.count < large->opened.count ||
                                                   gb_txn_holds_reserve(large->call->txn));
-    return rc == -ENOSPC && may_postpone ? merge(large, postponing, GB_TXN_PART_REPLACES) : rc;
+    if (rc == -ENOSPC && may_postpone) {
+        return merge(large, postponing, GB_TXN_PART_REPLACES);
+    }
+    return rc;
 }
 
 /* After the store has refused a table with `error`, makes a change that adds no data anyway. */
@@ -395,7 +402,9 @@ static void flush_changes(struct gb_large *large, enum flush flush)
     } else {
         rc = merge(large, choose_first(large), GB_TXN_PART_ADDS);
     }
-    rc = rc == -ENOSPC || rc == -ENOMEM ? merge_in_full_store(large, rc, flush) : rc;
+    if (rc == -ENOSPC || rc == -ENOMEM) {
+        rc = merge_in_full_store(large, rc, flush);
+    }
     if (rc < 0) {
         gb_txn_fail(large->call->txn, rc);
     }

@@ -17,7 +17,7 @@
 int gb_level_compare_names(struct goblin_slice a, struct goblin_slice b)
 {
     int order = a.len > 0 && b.len > 0 ? memcmp(a.data, b.data, gb_min(a.len, b.len)) : 0;
-    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
+    return order != 0 ? order : gb_order_u64(a.len, b.len);
 }
 
 static bool is_resident(const struct gb_level *run)

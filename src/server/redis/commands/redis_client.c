@@ -62,7 +62,7 @@ static void run_read_mode(struct gb_redis_call *call)
 
 /* ---- names ---------------------------------------------------------------------------------- */
 
-static bool is_name(struct gb_redis_call *call, size_t i, struct goblin_slice what)
+static bool require_valid_name(struct gb_redis_call *call, size_t i, struct goblin_slice what)
 {
     const unsigned char *bytes = call->argv[i].data;
     for (size_t at = 0; at < call->argv[i].len; at++) {
@@ -85,7 +85,7 @@ static void set_name(char *to, size_t size, struct goblin_slice name)
 
 static void run_setname(struct gb_redis_call *call)
 {
-    if (is_name(call, 2, GOBLIN_LITERAL("Client names"))) {
+    if (require_valid_name(call, 2, GOBLIN_LITERAL("Client names"))) {
         set_name(call->client->name, sizeof(call->client->name), gb_redis_arg(call, 2));
         gb_reply_ok(call);
     }
@@ -106,7 +106,7 @@ static void run_setinfo(struct gb_redis_call *call)
     bool is_version = gb_redis_arg_is(call, 2, "lib-ver");
     if (!is_version && !gb_redis_arg_is(call, 2, "lib-name")) {
         gb_reply_error(call, "ERR Unrecognized option '%.*s'", GB_REDIS_QUOTE(call, 2));
-    } else if (is_name(call, 3, gb_redis_arg(call, 2))) {
+    } else if (require_valid_name(call, 3, gb_redis_arg(call, 2))) {
         set_name(is_version ? client->library_version : client->library,
                  is_version ? sizeof(client->library_version) : sizeof(client->library),
                  gb_redis_arg(call, 3));
@@ -194,8 +194,12 @@ static bool apply_hello(struct gb_redis_call *call)
         } else if (!gb_redis_arg_is(call, i, "setname") || i + 1 == call->argc) {
             return gb_reply_error(call, "ERR Syntax error in HELLO option '%.*s'",
                                   GB_REDIS_QUOTE(call, i));
-        } else if (!is_name(call, name_at = ++i, GOBLIN_LITERAL("Client names"))) {
-            return false;
+        } else {
+            i++;
+            name_at = i;
+            if (!require_valid_name(call, name_at, GOBLIN_LITERAL("Client names"))) {
+                return false;
+            }
         }
     }
     if (password_at != 0 &&

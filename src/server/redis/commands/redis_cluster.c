@@ -44,7 +44,9 @@ static void copy_map(struct layout *layout)
             layout->servers[layout->count] = gb_redis_server_at(map->servers[layout->count]);
         }
         layout->servers[count] = gb_redis_own_server(layout->call);
-        layout->own = layout->own != 0 ? layout->own : ++layout->count;
+        if (layout->own == 0) {
+            layout->own = ++layout->count;
+        }
         layout->shards = layout->count;
         layout->epoch = map->generation;
     }
@@ -56,14 +58,25 @@ static void copy_map(struct layout *layout)
 static void name_substitute(const struct gb_redis_call *call, struct gb_redis_members *members)
 {
     const bool is_own = members->elsewhere.port == 0;
-    const unsigned former = is_own && members->own != 0 ? members->own - 1 : members->count++;
+    struct gb_redis_server substitute = members->elsewhere;
+    unsigned former = members->count; /* the position that the substitute leaves */
+    if (is_own && members->own != 0) {
+        former = members->own - 1;
+        substitute = members->list[former];
+    } else {
+        members->count++;
+        if (is_own) {
+            substitute = gb_redis_own_server(call);
+        }
+    }
     GB_ASSERT(former < GB_KV_MEMBERS_MAX);
-    const struct gb_redis_server substitute = !is_own             ? members->elsewhere
-                                              : members->own != 0 ? members->list[former]
-                                                                  : gb_redis_own_server(call);
     memmove(members->list + 1, members->list, former * sizeof(substitute));
     members->list[0] = substitute;
-    members->own = is_own ? 1 : members->own + (members->own != 0);
+    if (is_own) {
+        members->own = 1;
+    } else if (members->own != 0) {
+        members->own++;
+    }
 }
 
 static bool find_layout(struct layout *layout, struct gb_redis_call *call)
@@ -278,8 +291,12 @@ static void run_myid(struct gb_redis_call *call)
 {
     struct layout layout;
     char id[GB_REDIS_ID_BYTES];
-    if (find_layout(&layout, call) &&
-        (layout.own != 0 || gb_reply_error(call, GB_REDIS_CLUSTER_DOWN))) {
+    if (!find_layout(&layout, call)) {
+        return;
+    }
+    if (layout.own == 0) {
+        gb_reply_error(call, GB_REDIS_CLUSTER_DOWN);
+    } else {
         gb_reply_text(call, gb_redis_server_id(&layout.servers[layout.own - 1], id));
     }
 }

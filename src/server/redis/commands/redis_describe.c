@@ -14,7 +14,9 @@ static size_t count_children(const struct gb_redis *redis, const struct gb_redis
 {
     size_t count = 0;
     for (size_t i = 0; i < redis->command_count; i++) {
-        count += is_child(&redis->commands[i], parent);
+        if (is_child(&redis->commands[i], parent)) {
+            count++;
+        }
     }
     return count;
 }

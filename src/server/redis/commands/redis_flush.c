@@ -48,8 +48,12 @@ static void run_flush(struct gb_redis_call *call)
         return;
     }
     struct gb_local *local = gb_local_of(call->txn->loop->backend);
-    int rc = covers_store(call) ? gb_local_clear(local, 0)
-                                : gb_local_clear_group(local, call->client->database);
+    int rc = 0;
+    if (covers_store(call)) {
+        rc = gb_local_clear(local, 0);
+    } else {
+        rc = gb_local_clear_group(local, call->client->database);
+    }
     if (rc < 0) {
         gb_txn_fail(call->txn, rc);
     }

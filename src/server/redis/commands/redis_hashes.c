@@ -82,7 +82,11 @@ static void run_list(struct gb_redis_call *call)
     if (!gb_collection_open_all(&hash, call, 1, GB_REDIS_HASH)) {
         return;
     }
-    (parts == (NAMES | VALUES) ? gb_reply_map : gb_reply_array)(call, hash.count);
+    if (parts == (NAMES | VALUES)) {
+        gb_reply_map(call, hash.count);
+    } else {
+        gb_reply_array(call, hash.count);
+    }
     uint16_t order[GB_LARGE_ORDERED_FIELDS] = {0};
     const struct gb_member *ordered = order_fields(&hash, order);
     for (size_t i = 0; i < hash.count && gb_txn_is_running(call->txn); i++) {

@@ -161,10 +161,11 @@ static void print_replication(struct report *report)
               members.has_leader ? members.list[0].port : 0,
               members.has_leader && members.own != 0 ? "up" : "down");
     }
-    const unsigned replicas = is_master ? members.count - members.has_leader : 0;
+    const unsigned first_replica = members.has_leader ? 1 : 0;
+    const unsigned replicas = is_master ? members.count - first_replica : 0;
     print_number(report, "connected_slaves", replicas);
     for (unsigned i = 0; i < replicas; i++) {
-        const struct gb_redis_server *replica = &members.list[members.has_leader + i];
+        const struct gb_redis_server *replica = &members.list[first_replica + i];
         print(report, "slave%u:ip=%s,port=%u,state=online,offset=0,lag=0\r\n", i, replica->host,
               replica->port);
     }
@@ -325,7 +326,9 @@ static void run_config_get(struct gb_redis_call *call)
     };
     size_t count = 0;
     for (size_t i = 0; i < GB_ARRAY_LEN(settings); i++) {
-        count += is_requested(call, settings[i].name);
+        if (is_requested(call, settings[i].name)) {
+            count++;
+        }
     }
     gb_reply_map(call, count);
     for (size_t i = 0; i < GB_ARRAY_LEN(settings); i++) {

@@ -11,7 +11,9 @@ static void run_visit(struct gb_redis_call *call)
     int64_t count = 0;
     for (size_t i = 1; i < call->argc && gb_txn_trim(call->txn); i++) {
         struct gb_redis_key key = gb_redis_find(call, i);
-        count += key.object.exists;
+        if (key.object.exists) {
+            count++;
+        }
         if (call->command->variant == DELETE) {
             if ((key.object.marks & GB_REDIS_SET) != 0) {
                 gb_txn_set_order(key.handle, GB_TXN_LATE);
@@ -74,8 +76,10 @@ static bool parse_conditions(struct gb_redis_call *call, unsigned *out)
         return gb_reply_error(
             call, "ERR NX and XX, GT or LT options at the same time are not compatible");
     }
-    return (*out & (GT | LT)) != (GT | LT) ||
-           gb_reply_error(call, "ERR GT and LT options at the same time are not compatible");
+    if ((*out & (GT | LT)) == (GT | LT)) {
+        return gb_reply_error(call, "ERR GT and LT options at the same time are not compatible");
+    }
+    return true;
 }
 
 static void run_expire(struct gb_redis_call *call)
@@ -89,8 +93,14 @@ static void run_expire(struct gb_redis_call *call)
     }
     struct gb_redis_key key = gb_redis_find(call, 1);
     int64_t old_ms = key.object.expires_ms;
-    unsigned met =
-        old_ms == 0 ? NX | LT : (unsigned)(XX | (at_ms > old_ms) * GT | (at_ms < old_ms) * LT);
+    unsigned met = XX;
+    if (old_ms == 0) {
+        met = NX | LT;
+    } else if (at_ms > old_ms) {
+        met = XX | GT;
+    } else if (at_ms < old_ms) {
+        met = XX | LT;
+    }
     bool applies = key.object.exists && (conditions & ~met) == 0;
     if (applies) {
         gb_redis_expire(call, key.handle, at_ms);
@@ -115,8 +125,11 @@ static void run_ttl(struct gb_redis_call *call)
     ms = ms > 0 ? ms : 0;
     if (object.expires_ms == 0) {
         gb_reply_integer(call, object.exists ? -1 : -2);
+    } else if ((unit & GB_REDIS_IN_MS) != 0) {
+        gb_reply_integer(call, ms);
     } else {
-        gb_reply_integer(call, (unit & GB_REDIS_IN_MS) != 0 ? ms : ms / 1000 + (ms % 1000 >= 500));
+        const int64_t seconds = ms / 1000;
+        gb_reply_integer(call, ms % 1000 >= 500 ? seconds + 1 : seconds);
     }
 }
 
@@ -165,10 +178,14 @@ static void run_copy(struct gb_redis_call *call)
     for (size_t i = 3; i < call->argc; i++) {
         if (gb_redis_arg_is(call, i, "replace")) {
             replaces = true;
-        } else if (!gb_redis_arg_is(call, i, "db") || ++i == call->argc) {
+            continue;
+        }
+        if (!gb_redis_arg_is(call, i, "db") || i + 1 == call->argc) {
             gb_reply_error(call, GB_REDIS_SYNTAX);
             return;
-        } else if (!gb_redis_arg_database(call, i, &database)) {
+        }
+        i++;
+        if (!gb_redis_arg_database(call, i, &database)) {
             return;
         }
     }

@@ -24,7 +24,9 @@ static void run_remove(struct gb_redis_call *call)
     }
     for (size_t i = 0; (i = gb_collection_next_argument(&collection)) != 0;) {
         const struct gb_member member = gb_collection_find(&collection, gb_redis_arg(call, i));
-        removed += gb_collection_remove(&collection, &member);
+        if (gb_collection_remove(&collection, &member)) {
+            removed++;
+        }
     }
     if (gb_collection_save(&collection)) {
         gb_reply_integer(call, removed);

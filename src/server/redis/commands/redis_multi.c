@@ -93,10 +93,12 @@ static void run_unwatch(struct gb_redis_call *call)
 
 static void run_multi(struct gb_redis_call *call)
 {
-    if (call->client->multi.state == GB_REDIS_MULTI_NONE || refuse_in_multi(call)) {
-        call->client->multi.state = GB_REDIS_MULTI_OPEN;
-        gb_reply_ok(call);
+    if (call->client->multi.state != GB_REDIS_MULTI_NONE) {
+        refuse_in_multi(call);
+        return;
     }
+    call->client->multi.state = GB_REDIS_MULTI_OPEN;
+    gb_reply_ok(call);
 }
 
 static void run_discard(struct gb_redis_call *call)
@@ -212,7 +214,10 @@ static bool route(struct gb_redis_call *call, bool is_queued)
     }
     const bool may_write =
         needs.access != GB_REDIS_ONLY_READS && (is_exec || call->command->keys.first > 0);
-    return !may_write || gb_txn_prepare_writes(call->txn);
+    if (!may_write) {
+        return true;
+    }
+    return gb_txn_prepare_writes(call->txn);
 }
 
 void gb_redis_multi_submit(struct gb_redis_call *call)

@@ -33,23 +33,30 @@ static bool parse_options(struct gb_redis_call *call, struct range *range)
             range->kind |= 1 << found;
         } else if (gb_redis_arg_is(call, i, "withscores")) {
             range->with_scores = true;
-        } else if (!gb_redis_arg_is(call, i, "limit") || (i += 2) >= call->argc) {
+        } else if (!gb_redis_arg_is(call, i, "limit") || i + 2 >= call->argc) {
             return gb_reply_error(call, GB_REDIS_SYNTAX);
-        } else if (!gb_redis_arg_integer(call, i - 1, &range->skip) ||
-                   !gb_redis_arg_integer(call, i, &range->limit)) {
-            return false;
+        } else {
+            i += 2;
+            if (!gb_redis_arg_integer(call, i - 1, &range->skip) ||
+                !gb_redis_arg_integer(call, i, &range->limit)) {
+                return false;
+            }
         }
     }
     if ((range->kind & (BY_SCORE | BY_NAME)) == 0) {
         range->skip = 0;
-        return range->limit == -1 ||
-               gb_reply_error(
-                   call, GB_REDIS_SYNTAX
-                   ", LIMIT is only supported in combination with either BYSCORE or BYLEX");
+        if (range->limit != -1) {
+            return gb_reply_error(
+                call, GB_REDIS_SYNTAX
+                ", LIMIT is only supported in combination with either BYSCORE or BYLEX");
+        }
+        return true;
     }
-    return !range->with_scores || (range->kind & BY_NAME) == 0 ||
-           gb_reply_error(call,
-                          GB_REDIS_SYNTAX ", WITHSCORES not supported in combination with BYLEX");
+    if (range->with_scores && (range->kind & BY_NAME) != 0) {
+        return gb_reply_error(call, GB_REDIS_SYNTAX
+                              ", WITHSCORES not supported in combination with BYLEX");
+    }
+    return true;
 }
 
 static bool parse_bound(struct gb_redis_call *call, size_t i, int kind, struct bound *out)
@@ -61,13 +68,18 @@ static bool parse_bound(struct gb_redis_call *call, size_t i, int kind, struct b
         out->name = (struct goblin_slice){(const char *)text.data + 1, text.len - 1};
     }
     if ((kind & BY_SCORE) != 0) {
-        return gb_resp_parse_bound(out->prefix == '(' ? out->name : text, &out->score) ||
-               gb_reply_error(call, "ERR min or max is not a float");
+        if (!gb_resp_parse_bound(out->prefix == '(' ? out->name : text, &out->score)) {
+            return gb_reply_error(call, "ERR min or max is not a float");
+        }
+        return true;
     }
     if ((kind & BY_NAME) != 0) {
-        return out->prefix == '(' || out->prefix == '[' ||
-               (text.len == 1 && (out->prefix == '-' || out->prefix == '+')) ||
-               gb_reply_error(call, "ERR min or max not valid string range item");
+        const bool is_valid = out->prefix == '(' || out->prefix == '[' ||
+                              (text.len == 1 && (out->prefix == '-' || out->prefix == '+'));
+        if (!is_valid) {
+            return gb_reply_error(call, "ERR min or max not valid string range item");
+        }
+        return true;
     }
     return gb_redis_arg_integer(call, i, &out->rank);
 }

@@ -41,9 +41,11 @@ static bool parse_pattern(struct listing *listing, size_t i)
 {
     listing->pattern = gb_redis_arg(listing->walk.call, i);
     listing->steps = MATCH_STEPS;
-    return listing->pattern.len <= PATTERN_MAX ||
-           gb_reply_error(listing->walk.call, "ERR pattern is too long: the limit is %zu bytes",
-                          PATTERN_MAX);
+    if (listing->pattern.len > PATTERN_MAX) {
+        return gb_reply_error(listing->walk.call, "ERR pattern is too long: the limit is %zu bytes",
+                              PATTERN_MAX);
+    }
+    return true;
 }
 
 static bool parse_cursor(struct listing *listing, struct gb_redis_call *call, size_t i)
@@ -58,8 +60,10 @@ static bool parse_cursor(struct listing *listing, struct gb_redis_call *call, si
     listing->walk.cursor = strtoull(text, &end, 10);
     bool is_negative =
         text[0] == '-' && gb_resp_parse_integer(gb_redis_arg(call, i), &(int64_t){0});
-    return (len > 0 && (size_t)(end - text) == len && errno == 0 && !is_negative) ||
-           gb_reply_error(call, "ERR invalid cursor");
+    if (len == 0 || (size_t)(end - text) != len || errno != 0 || is_negative) {
+        return gb_reply_error(call, "ERR invalid cursor");
+    }
+    return true;
 }
 
 static bool parse_value(struct listing *listing, size_t i)
@@ -72,14 +76,19 @@ static bool parse_value(struct listing *listing, size_t i)
     }
     if (gb_redis_arg_is(call, i - 1, "type") && call->command->variant == GB_REDIS_STRING) {
         listing->type_at = i;
-        return gb_redis_arg_among(call, i, types) >= 0 ||
-               gb_reply_error(call, "ERR unknown type name '%.*s'", GB_REDIS_QUOTE(call, i));
+        if (gb_redis_arg_among(call, i, types) < 0) {
+            return gb_reply_error(call, "ERR unknown type name '%.*s'", GB_REDIS_QUOTE(call, i));
+        }
+        return true;
     }
     if (gb_redis_arg_is(call, i - 1, "count") && !gb_redis_arg_integer(call, i, &count)) {
         return false;
     }
     listing->walk.count = (uint64_t)count;
-    return count > 0 || gb_reply_error(call, GB_REDIS_SYNTAX);
+    if (count <= 0) {
+        return gb_reply_error(call, GB_REDIS_SYNTAX);
+    }
+    return true;
 }
 
 static bool parse_options(struct listing *listing, size_t first)
@@ -89,15 +98,20 @@ static bool parse_options(struct listing *listing, size_t first)
     for (size_t i = first; is_valid && i < call->argc; i++) {
         if (gb_redis_arg_is(call, i, "novalues")) {
             listing->omits_values = true;
-            is_valid = call->command->variant == GB_REDIS_HASH ||
-                       gb_reply_error(call, "ERR NOVALUES option can only be used in HSCAN");
+            if (call->command->variant != GB_REDIS_HASH) {
+                return gb_reply_error(call, "ERR NOVALUES option can only be used in HSCAN");
+            }
         } else if (gb_redis_arg_is(call, i, "noscores")) {
             listing->omits_values = true;
-            is_valid = call->command->variant == GB_REDIS_ZSET ||
-                       gb_reply_error(call, "ERR NOSCORES option can only be used in ZSCAN");
+            if (call->command->variant != GB_REDIS_ZSET) {
+                return gb_reply_error(call, "ERR NOSCORES option can only be used in ZSCAN");
+            }
         } else {
-            is_valid =
-                ++i < call->argc ? parse_value(listing, i) : gb_reply_error(call, GB_REDIS_SYNTAX);
+            i++;
+            if (i >= call->argc) {
+                return gb_reply_error(call, GB_REDIS_SYNTAX);
+            }
+            is_valid = parse_value(listing, i);
         }
     }
     return is_valid;
@@ -107,7 +121,10 @@ static bool matches(struct listing *listing, struct goblin_slice name)
 {
     listing->steps += BYTE_STEPS * (int64_t)name.len;
     bool is_match = gb_glob_match(listing->pattern, name, &listing->steps);
-    return listing->steps >= 0 ? is_match : gb_txn_fail(listing->walk.call->txn, GB_REDIS_EPATTERN);
+    if (listing->steps < 0) {
+        return gb_txn_fail(listing->walk.call->txn, GB_REDIS_EPATTERN);
+    }
+    return is_match;
 }
 
 static void list_key(struct gb_redis_walk *walk, struct goblin_slice key,
@@ -247,9 +264,17 @@ static void run_randomkey(struct gb_redis_call *call)
                                  .count = RANDOM_STEP_MAX,
                                  .visit = draw_key}};
     gb_rng_init(&draw.rng, gb_clock_ns());
-    for (unsigned ends = draw.walk.cursor == 0; draw.seen == 0 && ends < 2 && begin_walk(call);) {
-        draw.walk.cursor = gb_redis_walk(&draw.walk) ? draw.walk.cursor : 0;
-        ends += draw.walk.cursor == 0;
+    unsigned ends = 0; /* how often the walk has been at the end of the store, which is its start */
+    if (draw.walk.cursor == 0) {
+        ends++;
+    }
+    while (draw.seen == 0 && ends < 2 && begin_walk(call)) {
+        if (!gb_redis_walk(&draw.walk)) {
+            draw.walk.cursor = 0;
+        }
+        if (draw.walk.cursor == 0) {
+            ends++;
+        }
         atomic_store(shared, draw.walk.cursor);
     }
     if (draw.seen > 0) {

@@ -172,8 +172,9 @@ static void run_role(struct gb_redis_call *call)
     gb_reply_array(call, 3);
     gb_reply_text(call, "master");
     gb_reply_integer(call, (int64_t)members.applied_index);
-    gb_reply_array(call, members.count - members.has_leader);
-    for (unsigned i = members.has_leader; i < members.count; i++) {
+    const unsigned first_replica = members.has_leader ? 1 : 0;
+    gb_reply_array(call, members.count - first_replica);
+    for (unsigned i = first_replica; i < members.count; i++) {
         gb_reply_array(call, 3);
         gb_reply_text(call, members.list[i].host);
         gb_reply_digits(call, members.list[i].port);

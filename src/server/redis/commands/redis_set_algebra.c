@@ -52,8 +52,10 @@ static bool add_new(void *arg, const struct gb_member *member)
 static bool add_any(void *arg, const struct gb_member *member)
 {
     struct slices *slices = arg;
-    return gb_compact_find(&slices->result, member->name) != GB_COMPACT_NONE ||
-           add_new(slices, member);
+    if (gb_compact_find(&slices->result, member->name) != GB_COMPACT_NONE) {
+        return true;
+    }
+    return add_new(slices, member);
 }
 
 static bool remove_any(void *arg, const struct gb_member *member)

@@ -25,7 +25,9 @@ static void run_sadd(struct gb_redis_call *call)
         return;
     }
     for (size_t i = 0; (i = gb_collection_next_argument(&set)) != 0;) {
-        added += add_member(&set, gb_redis_arg(call, i));
+        if (add_member(&set, gb_redis_arg(call, i))) {
+            added++;
+        }
     }
     if (gb_collection_save(&set)) {
         gb_reply_integer(call, added);
@@ -102,7 +104,11 @@ static void run_spop(struct gb_redis_call *call)
     }
     struct gb_rng rng;
     gb_rng_init(&rng, gb_clock_ns());
-    (left <= FEW_MEMBERS ? pop_few : pop_many)(&set, left, &rng);
+    if (left <= FEW_MEMBERS) {
+        pop_few(&set, left, &rng);
+    } else {
+        pop_many(&set, left, &rng);
+    }
     gb_collection_save(&set);
 }
 

@@ -19,8 +19,11 @@ static bool parse_options(struct gb_redis_call *call, size_t first, unsigned all
     *out = (struct options){.expiry = NOT_GIVEN, .condition = NOT_GIVEN};
     for (size_t i = first; i < call->argc; i++) {
         int found = gb_redis_arg_among(call, i, words);
-        if (found < 0 || (allowed & 1u << found) == 0 || (found <= PXAT && ++i == call->argc)) {
+        if (found < 0 || (allowed & 1u << found) == 0 || (found <= PXAT && i + 1 == call->argc)) {
             return gb_reply_error(call, GB_REDIS_SYNTAX);
+        }
+        if (found <= PXAT) {
+            i++; /* to the option's time */
         }
         enum option *group = found < NX ? &out->expiry : &out->condition;
         if (found == GET) {
@@ -67,7 +70,11 @@ static void set_string(struct gb_redis_call *call, const struct options *options
         gb_txn_put(call->txn, key.handle, call->argv[1 + call->command->keys.value], &like);
     }
     if (!options->gets) {
-        (stores ? gb_reply_ok : gb_reply_null)(call);
+        if (stores) {
+            gb_reply_ok(call);
+        } else {
+            gb_reply_null(call);
+        }
     }
 }
 
@@ -228,9 +235,14 @@ static void run_setrange(struct gb_redis_call *call)
 {
     struct gb_redis_key key = {0};
     int64_t offset = 0;
-    if (!gb_redis_arg_integer(call, 2, &offset) ||
-        (offset < 0 && !gb_reply_error(call, "ERR offset is out of range")) ||
-        !gb_redis_find_typed(call, 1, GB_REDIS_STRING, &key)) {
+    if (!gb_redis_arg_integer(call, 2, &offset)) {
+        return;
+    }
+    if (offset < 0) {
+        gb_reply_error(call, "ERR offset is out of range");
+        return;
+    }
+    if (!gb_redis_find_typed(call, 1, GB_REDIS_STRING, &key)) {
         return;
     }
     if (call->argv[3].len == 0) {

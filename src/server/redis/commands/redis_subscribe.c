@@ -143,7 +143,9 @@ static void run_subscribe(struct gb_redis_call *call)
         }
         all.list[at] = (struct subscription){.kind = kind, .len = name.len};
         memcpy(all.list[at].name, name.data, name.len);
-        all.count += at == all.count;
+        if (at == all.count) {
+            all.count++;
+        }
     }
     struct gb_redis_subscriptions *own = call->peer->subscriptions;
     memcpy(own->list, all.list, sizeof(all.list));

@@ -147,8 +147,12 @@ static void run_wait(struct gb_redis_call *call)
     if (!parse_arguments(call, &wanted, &timeout_ms)) {
         return;
     }
-    const bool is_counted = call->redis->options.is_node ? count_on_node(call, &copies)
-                                                         : count_alone(call, wanted, &copies);
+    bool is_counted = false;
+    if (call->redis->options.is_node) {
+        is_counted = count_on_node(call, &copies);
+    } else {
+        is_counted = count_alone(call, wanted, &copies);
+    }
     if (!is_counted) {
         return;
     }

@@ -10,8 +10,11 @@ enum { NX = 1, XX = 2, GT = 4, LT = 8, CH = 16, INCR = 32 };
 static bool parse_zadd(struct gb_redis_call *call, unsigned *options, size_t *first)
 {
     static const char *const words[] = {"nx", "xx", "gt", "lt", "ch", "incr", NULL};
-    for (int found = 0;
-         *first < call->argc && (found = gb_redis_arg_among(call, *first, words)) >= 0; ++*first) {
+    for (; *first < call->argc; ++*first) {
+        const int found = gb_redis_arg_among(call, *first, words);
+        if (found < 0) {
+            break;
+        }
         *options |= 1u << found;
     }
     size_t left = call->argc - *first;
@@ -74,7 +77,9 @@ static void run_zadd(struct gb_redis_call *call)
     for (size_t i = 0; (i = gb_collection_next_argument(&zset)) != 0;) {
         (void)gb_resp_parse_score(gb_redis_arg(call, i - 1), &score);
         outcome = set_score(&zset, options, gb_redis_arg(call, i), &score);
-        count += outcome == ADDED || (outcome == UPDATED && (options & CH) != 0);
+        if (outcome == ADDED || (outcome == UPDATED && (options & CH) != 0)) {
+            count++;
+        }
     }
     if (!gb_collection_save(&zset)) {
         return;
@@ -113,8 +118,10 @@ static void run_zrank(struct gb_redis_call *call)
     const size_t position = member.name.data != NULL ? gb_collection_rank(&zset, bound) : 0;
     int64_t rank =
         (int64_t)(call->command->variant == ASCENDING ? position : zset.count - 1 - position);
-    if (member.name.data == NULL) {
-        (with_score ? gb_reply_null_array : gb_reply_null)(call);
+    if (member.name.data == NULL && with_score) {
+        gb_reply_null_array(call);
+    } else if (member.name.data == NULL) {
+        gb_reply_null(call);
     } else if (with_score) {
         gb_reply_array(call, 2);
         gb_reply_integer(call, rank);

@@ -59,8 +59,11 @@ static unsigned find_slot_locked(struct gb_redis_cursors *cursors, size_t len)
     for (unsigned candidates = 0, lowest = 0;;) {
         unsigned slot = cursors->hand++ % SLOTS;
         const struct saved *saved = cursors->slots[slot];
-        if (saved != NULL && (candidates++ == 0 || saved->rank < cursors->slots[lowest]->rank)) {
-            lowest = slot;
+        if (saved != NULL) {
+            if (candidates == 0 || saved->rank < cursors->slots[lowest]->rank) {
+                lowest = slot;
+            }
+            candidates++;
         }
         if (candidates == CANDIDATES) {
             cursors->key_bytes -= cursors->slots[lowest]->len;

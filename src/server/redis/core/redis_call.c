@@ -22,8 +22,10 @@ int gb_redis_arg_among(const struct gb_redis_call *call, size_t i, const char *c
 
 bool gb_redis_arg_integer(struct gb_redis_call *call, size_t i, int64_t *out)
 {
-    return gb_resp_parse_integer(gb_redis_arg(call, i), out) ||
-           gb_reply_error(call, GB_REDIS_NOT_INTEGER);
+    if (!gb_resp_parse_integer(gb_redis_arg(call, i), out)) {
+        return gb_reply_error(call, GB_REDIS_NOT_INTEGER);
+    }
+    return true;
 }
 
 bool gb_redis_arg_database(struct gb_redis_call *call, size_t i, uint8_t *out)
@@ -171,6 +173,9 @@ uint64_t gb_redis_count_keys(const struct gb_loop *loop, unsigned database, uint
             *expiring -= gb_min(*expiring, status.stored_answers);
         }
     }
-    return count - (database == 0 && count > 0 &&
-                    goblin_stat(store, GOBLIN_LITERAL(GB_CLEAR_NOTE_KEY), NULL) == GOBLIN_OK);
+    if (database == 0 && count > 0 &&
+        goblin_stat(store, GOBLIN_LITERAL(GB_CLEAR_NOTE_KEY), NULL) == GOBLIN_OK) {
+        count--;
+    }
+    return count;
 }

@@ -143,7 +143,9 @@ void gb_redis_list_members(const struct gb_loop *loop, struct gb_redis_members *
                                      .applied_index = status.applied_index,
                                      .is_majority_recent = status.is_majority_recent};
     for (unsigned i = 0; i < status.members.count; i++) {
-        out->voters += status.members.list[i].voter;
+        if (status.members.list[i].voter) {
+            out->voters++;
+        }
         if (status.members.list[i].id == status.leader) {
             add_member(out, &status, i);
         }
@@ -315,8 +317,13 @@ bool gb_redis_route_admit(struct gb_redis_call *call, struct gb_redis_needs need
         return gb_reply_error(call, "CROSSSLOT Keys in request don't hash to the same slot");
     }
     call->peer->slot = slot;
-    if (call->redis->options.is_node ? may_run_on_node(call, needs)
-                                     : slot == GB_SLOTS || owns_slot(call, slot)) {
+    bool belongs_here = true;
+    if (call->redis->options.is_node) {
+        belongs_here = may_run_on_node(call, needs);
+    } else if (slot != GB_SLOTS) {
+        belongs_here = owns_slot(call, slot);
+    }
+    if (belongs_here) {
         return gb_txn_is_running(call->txn);
     }
     call->peer->is_misdirected = true;
@@ -336,6 +343,8 @@ bool gb_redis_route_admit_inner(struct gb_redis_call *call)
         return gb_reply_error(call,
                               "ERR Script attempted to access a non local key in a cluster node");
     }
-    return needs.access == GB_REDIS_WILL_WRITE ? gb_txn_expect_writes(call->txn)
-                                               : gb_txn_is_running(call->txn);
+    if (needs.access == GB_REDIS_WILL_WRITE) {
+        return gb_txn_expect_writes(call->txn);
+    }
+    return gb_txn_is_running(call->txn);
 }

@@ -103,7 +103,11 @@ size_t gb_redis_table_keys_end(const struct gb_redis_call *call)
                      (uint64_t)count <= call->argc - first;
         return valid ? first + (size_t)count : 0;
     }
-    return command->keys.last < 0 ? call->argc : (size_t)command->keys.last + (first > 0);
+    if (command->keys.last < 0) {
+        return call->argc;
+    }
+    const size_t last = (size_t)command->keys.last;
+    return first > 0 ? last + 1 : last;
 }
 
 /* Checks the lengths of the keys and values that a command may store, and announces its keys. */

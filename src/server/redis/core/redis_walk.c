@@ -107,11 +107,18 @@ static bool walk_store(struct gb_redis_walk *walk)
         walk->cursor = 0;
         return true;
     }
-    if (call->redis->is_packed && walk->cursor != 0 &&
-        (after.len = gb_cursors_load(call->redis->cursors, walk->cursor, key)) == 0) {
-        return false;
+    if (call->redis->is_packed && walk->cursor != 0) {
+        after.len = gb_cursors_load(call->redis->cursors, walk->cursor, key);
+        if (after.len == 0) {
+            return false;
+        }
     }
-    int rc = call->redis->is_packed ? step_packed(&step, after) : step_hashed(&step);
+    int rc = 0;
+    if (call->redis->is_packed) {
+        rc = step_packed(&step, after);
+    } else {
+        rc = step_hashed(&step);
+    }
     if (rc < 0) {
         gb_txn_fail(call->txn, rc);
     }

@@ -55,8 +55,9 @@ static struct gb_slot_record describe_map(const struct gb_slot_manager *manager)
 {
     struct gb_slot_record record = {manager->map->generation, gb_slots_hash(manager->map), {0}};
     for (unsigned slot = 0; slot < GB_SLOTS; slot++) {
-        record.kept[slot / 64] |= (uint64_t)(manager->map->owners[slot] == manager->own)
-                                  << slot % 64;
+        if (manager->map->owners[slot] == manager->own) {
+            record.kept[slot / 64] |= UINT64_C(1) << slot % 64;
+        }
     }
     return record;
 }
@@ -105,10 +106,15 @@ static int remove_keys(struct gb_slot_manager *manager)
     if (rc >= 0 && cleaning->cursor != 0) {
         return GB_PENDING;
     }
-    rc = rc < 0 ? rc : goblin_sync(store);
+    if (rc >= 0) {
+        rc = goblin_sync(store);
+    }
     /* The walk misses evicted keys, and a recovery from an older checkpoint could find them. */
     const bool gains = count_slots(&cleaning->after) > count_slots(&cleaning->before);
-    return rc >= 0 && gains ? goblin_checkpoint(store) : rc;
+    if (rc >= 0 && gains) {
+        return goblin_checkpoint(store);
+    }
+    return rc;
 }
 
 static void run_cleaning(struct gb_job *job)
@@ -116,10 +122,17 @@ static void run_cleaning(struct gb_job *job)
     struct gb_slot_manager *manager = GB_CONTAINER_OF(job, struct gb_slot_manager, cleaning.job);
     struct cleaning *cleaning = &manager->cleaning;
     const struct gb_context *context = manager->loop->context;
-    int rc = cleaning->cursor == 0 ? gb_slot_record_write(context, &cleaning->before) : 0;
-    rc = rc < 0 ? rc : remove_keys(manager);
-    cleaning->result =
-        rc < 0 || rc == GB_PENDING ? rc : gb_slot_record_write(context, &cleaning->after);
+    int rc = 0;
+    if (cleaning->cursor == 0) {
+        rc = gb_slot_record_write(context, &cleaning->before);
+    }
+    if (rc >= 0) {
+        rc = remove_keys(manager);
+    }
+    if (rc >= 0 && rc != GB_PENDING) {
+        rc = gb_slot_record_write(context, &cleaning->after);
+    }
+    cleaning->result = rc;
 }
 
 static void end_cleaning(struct gb_job *job);
@@ -219,12 +232,13 @@ static int check_listed(const struct gb_slot_manager *manager, const struct gb_s
     const bool had_slots = last->generation == 0 ? has_objects
                                                  : last->generation == manager->map->generation &&
                                                        count_slots(last) > 0;
-    return manager->own != 0 || !had_slots
-               ? GOBLIN_OK
-               : gb_explain_option(error,
-                                   "%s has no line for %s, so the cache would lose all its keys; "
-                                   "check --redis-announce",
-                                   manager->path, manager->addresses[0]);
+    if (manager->own != 0 || !had_slots) {
+        return GOBLIN_OK;
+    }
+    return gb_explain_option(error,
+                             "%s has no line for %s, so the cache would lose all its keys; "
+                             "check --redis-announce",
+                             manager->path, manager->addresses[0]);
 }
 
 int gb_slot_manager_check(struct gb_slot_manager *manager, const struct gb_context *context,
@@ -274,7 +288,9 @@ void gb_slot_manager_reload(struct gb_slot_manager *manager)
     struct gb_slot_map *map = NULL;
     const struct gb_slot_record last = describe_served(manager);
     int rc = load_map(&map, manager->path, &error);
-    rc = rc < 0 ? rc : check_order(manager, map, &last, &error);
+    if (rc >= 0) {
+        rc = check_order(manager, map, &last, &error);
+    }
     if (rc < 0) {
         const struct gb_log_field fields[] = {GB_LOG_TEXT("error", error.text)};
         gb_log_event(manager->loop->log, GOBLIN_LOG_ERROR, "slot_map_refused", fields, 1);

@@ -24,7 +24,9 @@ struct gb_slot_record gb_slot_record_read(const struct gb_context *context, bool
     for (size_t i = 0; i < context->dir_count; i++) {
         unsigned char bytes[FILE_BYTES];
         const int rc = gb_record_file_read(context->dirs[i], NAME, bytes, sizeof(bytes));
-        *is_found |= rc != -ENOENT;
+        if (rc != -ENOENT) {
+            *is_found = true;
+        }
         if (rc < 0 || gb_load_le64(bytes) != MAGIC ||
             gb_load_le64(bytes + BODY_BYTES) != checksum_of(bytes) ||
             gb_load_le64(bytes + 8) <= record.generation) {

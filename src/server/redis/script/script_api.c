@@ -91,7 +91,10 @@ static bool run_command(lua_State *lua)
 
 static int api_call(lua_State *lua)
 {
-    return run_command(lua) ? 1 : lua_error(lua);
+    if (!run_command(lua)) {
+        return lua_error(lua);
+    }
+    return 1;
 }
 
 static int api_pcall(lua_State *lua)
@@ -131,7 +134,9 @@ static int api_error_reply(lua_State *lua)
         return api_status_reply(lua);
     }
     const char *text = lua_tostring(lua, 1);
-    text += text[0] == '-';
+    if (text[0] == '-') {
+        text++;
+    }
     size_t len = strlen(text);
     while (len > 0 && (text[len - 1] == '\r' || text[len - 1] == '\n')) {
         len--;

@@ -91,12 +91,15 @@ bool gb_script_cache_add(struct gb_redis_scripts *cache, const char *sha,
 {
     (void)pthread_mutex_lock(&cache->lock);
     struct cached *cached = use_locked(cache, sha);
-    if (cached == NULL && (cached = malloc(sizeof(*cached) + source.len)) != NULL) {
-        shrink_locked(cache, CACHE_BYTES - source.len);
-        *cached = (struct cached){.next = cache->first, .len = source.len};
-        memcpy(cached->sha, sha, sizeof(cached->sha));
-        memcpy(cached->source, source.data, source.len);
-        cache->first = cached;
+    if (cached == NULL) {
+        cached = malloc(sizeof(*cached) + source.len);
+        if (cached != NULL) {
+            shrink_locked(cache, CACHE_BYTES - source.len);
+            *cached = (struct cached){.next = cache->first, .len = source.len};
+            memcpy(cached->sha, sha, sizeof(cached->sha));
+            memcpy(cached->source, source.data, source.len);
+            cache->first = cached;
+        }
     }
     (void)pthread_mutex_unlock(&cache->lock);
     return cached != NULL;

@@ -15,8 +15,10 @@ static bool begin_eval(struct gb_redis_call *call)
     if (call->redis->options.no_scripts) {
         return gb_reply_error(call, "ERR scripts are disabled by --no-redis-scripts");
     }
-    return call->txn->place == GB_TXN_ON_LOOP ? gb_txn_is_running(call->txn)
-                                              : gb_txn_require(call->txn, GB_TXN_ON_LONG_WORKER);
+    if (call->txn->place == GB_TXN_ON_LOOP) {
+        return gb_txn_is_running(call->txn);
+    }
+    return gb_txn_require(call->txn, GB_TXN_ON_LONG_WORKER);
 }
 
 /* A discarded attempt cannot undo a change of the cache, so none is made on the loop. */
@@ -82,8 +84,10 @@ static bool parse_shebang(struct gb_script *script)
             return false;
         }
     }
-    return status == GB_RESP_DONE ||
-           gb_reply_error(script->call, "ERR Invalid engine in script shebang");
+    if (status != GB_RESP_DONE) {
+        return gb_reply_error(script->call, "ERR Invalid engine in script shebang");
+    }
+    return true;
 }
 
 /* Runs the script in argument `i`, and caches it if it compiles. */

@@ -59,7 +59,9 @@ static int search_within_limits(lua_State *lua, bool may_anchor, lua_Integer sta
     search.subject.data = luaL_checklstring(lua, 1, &search.subject.len);
     search.pattern = luaL_checkstring(lua, 2);
     search.is_anchored = may_anchor && search.pattern[0] == '^';
-    search.pattern += search.is_anchored;
+    if (search.is_anchored) {
+        search.pattern++;
+    }
     start += start < 0 ? (lua_Integer)search.subject.len : -1;
     search.start = start < 0 ? 0 : gb_min((uint64_t)start, search.subject.len);
     int64_t matches = gb_pattern_cost_try(&search);
@@ -239,9 +241,10 @@ static int guard_unpack(lua_State *lua)
 {
     luaL_checktype(lua, 1, LUA_TTABLE);
     int64_t last = luaL_optint(lua, 3, (int)lua_objlen(lua, 1));
-    return last - luaL_optint(lua, 2, 1) < INDEX_MAX
-               ? call_original(lua)
-               : luaL_error(lua, "too many results to unpack");
+    if (last - luaL_optint(lua, 2, 1) < INDEX_MAX) {
+        return call_original(lua);
+    }
+    return luaL_error(lua, "too many results to unpack");
 }
 
 /* The lowest integer as a width crashes it, and no result has more than eight digits. */
@@ -315,7 +318,9 @@ static int guard_decode(lua_State *lua)
         if (text[i] == '"') {
             bytes += 64;
             for (i++; i < len && text[i] != '"'; i++) {
-                i += text[i] == '\\';
+                if (text[i] == '\\') {
+                    i++;
+                }
             }
         }
     }

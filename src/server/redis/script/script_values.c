@@ -122,7 +122,11 @@ static void write_entries(lua_State *lua, struct gb_redis_call *call, bool with_
     for (lua_pushnil(lua); lua_next(lua, -2) != 0; lua_pop(lua, 1)) {
         count++;
     }
-    (with_values ? gb_reply_map : gb_reply_set)(call, count);
+    if (with_values) {
+        gb_reply_map(call, count);
+    } else {
+        gb_reply_set(call, count);
+    }
     for (lua_pushnil(lua); lua_next(lua, -2) != 0;) {
         lua_pushvalue(lua, -2);
         gb_script_write_reply(lua, depth + 1);

@@ -46,10 +46,16 @@ static size_t count_commands(const struct gb_redis *redis, struct goblin_slice i
             return 0;
         }
         const bool has_keys = command->keys.first > 0 && !(command->flags & GB_REDIS_NOT_QUEUED);
-        if (count == 1 ? has_keys : strcmp(command->name, "exec") == 0) {
+        if (count == 1) {
+            if (has_keys) {
+                return count;
+            }
+            if (strcmp(command->name, "multi") != 0) {
+                return 0;
+            }
+        } else if (strcmp(command->name, "exec") == 0) {
             return count;
-        }
-        if (count == 1 ? strcmp(command->name, "multi") != 0 : !has_keys) {
+        } else if (!has_keys) {
             return 0;
         }
         input = skip(input, len);

@@ -69,14 +69,18 @@ static int stream_part(const struct gb_txn *txn, struct goblin_slice name,
 {
     struct goblin_writer *writer = NULL;
     int rc = goblin_writer_begin_copy(&writer, txn->loop->store, name, part->size);
-    rc = rc < 0 ? rc : goblin_writer_amend(writer, 0, 0, gb_parts_flags(part->id), GB_PARTS_MARKS);
+    if (rc >= 0) {
+        rc = goblin_writer_amend(writer, 0, 0, gb_parts_flags(part->id), GB_PARTS_MARKS);
+    }
     if (rc >= 0) {
         rc = goblin_writer_set_condition(writer, condition_of_parts(txn), 0);
     }
     if (rc >= 0 && part->effect == GB_TXN_PART_REPLACES) {
         rc = goblin_writer_use_reserve(writer);
     }
-    rc = rc < 0 ? rc : part->fill(part->arg, &(struct gb_txn_sink){write_to_store, writer});
+    if (rc >= 0) {
+        rc = part->fill(part->arg, &(struct gb_txn_sink){write_to_store, writer});
+    }
     if (rc < 0) {
         goblin_writer_abort(writer);
         return rc;
@@ -152,8 +156,10 @@ int gb_local_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
     rc = stream_part(txn, gb_parts_key(gb_txn_name(owner), out->slot, buffer), part);
     gb_txn_leave_writers(txn);
     /* A small cache may have evicted it already. */
-    return rc < 0 || gb_txn_stat_part(store, gb_txn_name(owner), out, GOBLIN_GET_QUIET) ? rc
-                                                                                        : -ENOSPC;
+    if (rc >= 0 && !gb_txn_stat_part(store, gb_txn_name(owner), out, GOBLIN_GET_QUIET)) {
+        return -ENOSPC;
+    }
+    return rc;
 }
 
 int gb_local_parts_delete(struct gb_txn *txn, struct goblin_slice name)
@@ -205,9 +211,18 @@ bool gb_txn_prepare_parts(struct gb_txn *txn)
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
         dropped |= key->write != GB_TXN_NO_WRITE ? gb_txn_dropped_slots(key) : 0;
     }
-    int rc = txn->attempt.new_parts > 0 ? separate_own_writes(txn) : 0;
+    int rc = 0;
+    if (txn->attempt.new_parts > 0) {
+        rc = separate_own_writes(txn);
+    }
     txn->attempt.new_parts = 0;
-    return rc < 0 ? gb_txn_fail(txn, rc) : dropped == 0 || gb_txn_require(txn, GB_TXN_ON_WORKER);
+    if (rc < 0) {
+        return gb_txn_fail(txn, rc);
+    }
+    if (dropped != 0) {
+        return gb_txn_require(txn, GB_TXN_ON_WORKER);
+    }
+    return true;
 }
 
 /* Deletes the parts that the keys have dropped. After an error, the sweep finds the rest. */

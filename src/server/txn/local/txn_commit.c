@@ -57,7 +57,9 @@ static void finish_step(struct gb_txn *txn, struct plan *plan, size_t count, int
         gb_txn_note_write(txn);
         txn->joined.total_max = 0;
         for (size_t i = 0; i < count; i++) {
-            plan->unsynced_puts += plan->keys[i]->write == GB_TXN_PUT;
+            if (plan->keys[i]->write == GB_TXN_PUT) {
+                plan->unsynced_puts++;
+            }
             gb_txn_use_changed(txn, plan->keys[i]);
             gb_txn_set_write(txn, plan->keys[i], GB_TXN_NO_WRITE);
         }
@@ -145,7 +147,9 @@ static void commit_on_worker(struct gb_txn *txn, struct plan *plan, struct gobli
 {
     bool has_put = false;
     for (size_t i = 0; i < count; i++) {
-        has_put |= plan->keys[i]->write == GB_TXN_PUT;
+        if (plan->keys[i]->write == GB_TXN_PUT) {
+            has_put = true;
+        }
     }
     size_t which = SIZE_MAX;
     const enum goblin_durability durability =
@@ -335,7 +339,10 @@ bool gb_txn_commit(struct gb_txn *txn)
         atomic_load(&txn->txns->pieces_begun) != txn->attempt.pieces_ended) {
         return gb_txn_stop(txn, GB_TXN_CONFLICT);
     }
-    return gb_txn_is_running(txn) && (txn->attempt.write_count == 0 || write_all(txn));
+    if (!gb_txn_is_running(txn) || txn->attempt.write_count == 0) {
+        return gb_txn_is_running(txn);
+    }
+    return write_all(txn);
 }
 
 /* The rest of the body may replace any value that it has pinned, and cannot be repeated then. */
@@ -379,5 +386,11 @@ bool gb_local_txn_trim(struct gb_txn *txn)
     bool ends_rename =
         attempt->renames != GB_TXN_NO_RENAME &&
         (txn->mode == GB_TXN_IN_PIECES || txn->grouping == GB_TXN_COMMITS_EACH_RENAME);
-    return gb_txn_check(txn) && ((!is_large && !ends_rename) || gb_local_txn_publish(txn));
+    if (!gb_txn_check(txn)) {
+        return false;
+    }
+    if (is_large || ends_rename) {
+        return gb_local_txn_publish(txn);
+    }
+    return true;
 }

@@ -21,7 +21,12 @@ int gb_local_txn_flush(struct gb_txns *txns, const struct gb_loop *loop)
 {
     const uint64_t stamp = atomic_load(&txns->stamps.last);
     const bool syncs = gb_local_of(loop->backend)->durability == GOBLIN_DURABILITY_SYNCED;
-    const int rc = syncs ? goblin_sync(loop->store) : goblin_flush(loop->store);
+    int rc = 0;
+    if (syncs) {
+        rc = goblin_sync(loop->store);
+    } else {
+        rc = goblin_flush(loop->store);
+    }
     /* Also after an error: the values stay readable, and each writer awaits a flush of its own. */
     uint64_t covered = atomic_load(&txns->stamps.covered);
     while (covered < stamp &&
@@ -73,12 +78,18 @@ static bool flush_now(struct gb_txn *txn)
 {
     GB_ASSERT(txn->place != GB_TXN_ON_LOOP);
     const int rc = gb_local_txn_flush(txn->txns, txn->loop);
-    return rc >= 0 || gb_txn_fail(txn, rc);
+    if (rc < 0) {
+        return gb_txn_fail(txn, rc);
+    }
+    return true;
 }
 
 bool gb_txn_flush_sources(struct gb_txn *txn)
 {
-    return !is_enabled(txn) || has_one_key(txn) || !holds_uncovered_stamp(txn) || flush_now(txn);
+    if (is_enabled(txn) && !has_one_key(txn) && holds_uncovered_stamp(txn)) {
+        return flush_now(txn);
+    }
+    return true;
 }
 
 void gb_txn_note_write(struct gb_txn *txn)

@@ -51,7 +51,10 @@ bool gb_txn_save_sources(struct gb_txn *txn)
          lock = gb_locks_next_held(&txn->locks, lock + 1)) {
         if (!gb_save_mark_has_passed(txn->txns->unsaved[lock])) {
             const int rc = goblin_list_changes(txn->loop->store, false);
-            return rc >= 0 || gb_txn_fail(txn, rc);
+            if (rc < 0) {
+                return gb_txn_fail(txn, rc);
+            }
+            return true;
         }
     }
     return true;

@@ -92,13 +92,17 @@ static int stream_value(struct gb_txn *txn, const struct gb_txn_key *key,
     if (options->durability == GOBLIN_DURABILITY_NONE) {
         rc = goblin_writer_begin(&writer, store, gb_txn_name(key), key->value.len,
                                  &(struct goblin_put_options){.durability = options->durability});
-        rc = rc < 0 ? rc : fill_writer(txn, key, options, writer, window, &version);
+        if (rc >= 0) {
+            rc = fill_writer(txn, key, options, writer, window, &version);
+        }
     }
     /* Uploads that wait for this transaction's locks may hold all ordinary write blocks, and only a
      * copy may use the reserve of a full store. */
     if ((rc == -ENOMEM || rc == -ENOSPC) && version == 0) {
         rc = goblin_writer_begin_copy(&writer, store, gb_txn_name(key), key->value.len);
-        rc = rc < 0 ? rc : fill_writer(txn, key, options, writer, window, &version);
+        if (rc >= 0) {
+            rc = fill_writer(txn, key, options, writer, window, &version);
+        }
     }
     return rc;
 }
@@ -168,9 +172,10 @@ static int put_value(struct gb_txn *txn, const struct gb_txn_key *key,
     if (options->nowait) {
         return -EAGAIN;
     }
-    return value->kind == GB_BYTES_UPLOADED && value->stream->writer != NULL
-               ? commit_upload(value->stream, options)
-               : put_spooled(txn, key, options);
+    if (value->kind == GB_BYTES_UPLOADED && value->stream->writer != NULL) {
+        return commit_upload(value->stream, options);
+    }
+    return put_spooled(txn, key, options);
 }
 
 int gb_txn_write_key(struct gb_txn *txn, struct gb_txn_key *key)
@@ -187,8 +192,11 @@ int gb_txn_write_key(struct gb_txn *txn, struct gb_txn_key *key)
                                                .if_version = options.if_version,
                                                .durability = options.durability,
                                                .nowait = options.nowait};
-    int rc = key->write == GB_TXN_DELETE
-                 ? goblin_delete(txn->loop->store, gb_txn_name(key), &options)
-                 : goblin_amend(txn->loop->store, gb_txn_name(key), &amendment, NULL);
+    int rc = 0;
+    if (key->write == GB_TXN_DELETE) {
+        rc = goblin_delete(txn->loop->store, gb_txn_name(key), &options);
+    } else {
+        rc = goblin_amend(txn->loop->store, gb_txn_name(key), &amendment, NULL);
+    }
     return rc == GOBLIN_MISS && condition != GOBLIN_IF_VERSION ? GOBLIN_OK : rc;
 }

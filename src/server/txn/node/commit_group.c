@@ -38,7 +38,9 @@ void gb_commit_group_inherit(struct gb_txn *txn, struct gb_txn_key *key)
     key->new_slots = earlier->new_slots;
     key->object = earlier->object;
     key->write = earlier->write;
-    txn->attempt.write_count += key->write != GB_TXN_NO_WRITE;
+    if (key->write != GB_TXN_NO_WRITE) {
+        txn->attempt.write_count++;
+    }
     if (key->write == GB_TXN_PUT) {
         GB_ASSERT(earlier->value.kind < GB_BYTES_SPOOLED);
         key->value = earlier->value;
@@ -165,7 +167,9 @@ static void add_keys(struct gb_commit_group *group, struct gb_txn *txn)
 {
     struct gb_txn_attempt *attempt = &txn->attempt;
     for (const struct gb_txn_key *key = attempt->keys; key != NULL; key = key->next) {
-        group->has_parts |= gb_parts_slot_of(gb_txn_name(key)) >= 0;
+        if (gb_parts_slot_of(gb_txn_name(key)) >= 0) {
+            group->has_parts = true;
+        }
     }
     if (gb_commit_group_is_empty(group) && attempt->bucket_count > group->bucket_count) {
         group->buckets = attempt->buckets;
@@ -201,9 +205,13 @@ static bool prepare_member(struct gb_commit_group *group, struct gb_txn *txn,
         return false;
     }
     load_values(group, txn);
-    return gb_txn_charge(txn,
-                         gb_commit_group_request_bytes(group, *size, txn->attempt.key_count)) &&
-           (!is_near_quota || gb_commit_group_check_quota(group, txn));
+    if (!gb_txn_charge(txn, gb_commit_group_request_bytes(group, *size, txn->attempt.key_count))) {
+        return false;
+    }
+    if (is_near_quota) {
+        return gb_commit_group_check_quota(group, txn);
+    }
+    return true;
 }
 
 bool gb_commit_group_add(struct gb_commit_group *group, struct gb_txn *txn)
@@ -224,8 +232,12 @@ bool gb_commit_group_add(struct gb_commit_group *group, struct gb_txn *txn)
     add_keys(group, txn);
     group->size = size;
     group->members++;
-    group->has_writes |= txn->attempt.write_count > 0;
-    group->has_wall_time |= txn->attempt.has_wall_time;
+    if (txn->attempt.write_count > 0) {
+        group->has_writes = true;
+    }
+    if (txn->attempt.has_wall_time) {
+        group->has_wall_time = true;
+    }
     /* The other half is left for the next member, whose size is unknown. */
     return gb_txn_keep_in_commit_group(txn) && size.keys <= GB_KV_ITEMS_MAX / 2 &&
            size.bytes <= GB_KV_BYTES_MAX / 2;

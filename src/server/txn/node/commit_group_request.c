@@ -221,7 +221,10 @@ static int send_request(struct gb_commit_group *group, struct gb_txn *txn,
     gb_commit_group_await_moment(group, txn);
     const struct gb_replica replica = gb_txn_replica(txn);
     if (!is_clock_valid(group, txn, &replica)) {
-        return last != NULL ? cancel_upload(group, txn, last, last_bytes) : GOBLIN_CHANGED;
+        if (last != NULL) {
+            return cancel_upload(group, txn, last, last_bytes);
+        }
+        return GOBLIN_CHANGED;
     }
     struct fragments fragments = {.group = group,
                                   .now_ms = gb_commit_group_time_ms(group, replica.steady_ms),
@@ -297,7 +300,10 @@ int gb_commit_group_submit(struct gb_commit_group *group, struct gb_txn *txn)
         return send_request(group, txn, NULL, NULL);
     }
     unsigned char *window = malloc(GB_COMMIT_GROUP_PART_BYTES);
-    const int rc = window != NULL ? upload(group, txn, window) : -ENOMEM;
+    if (window == NULL) {
+        return -ENOMEM;
+    }
+    const int rc = upload(group, txn, window);
     free(window);
     return rc;
 }

@@ -218,7 +218,10 @@ static bool run_member(struct gb_commit_group *group, struct gb_txn *txn)
     if (txn->status == GB_TXN_CONFLICT) {
         note_conflict(txn);
     }
-    const bool has_space = !gb_txn_is_running(txn) || gb_commit_group_add(group, txn);
+    bool has_space = true;
+    if (gb_txn_is_running(txn)) {
+        has_space = gb_commit_group_add(group, txn);
+    }
     if (txn->status == GB_TXN_FAILED) {
         gb_node_parts_abandon(txn);
         if (txn->error == GB_TXN_ETOOLARGE) {
@@ -297,10 +300,18 @@ static void run_group(struct runner *runner, struct gb_txn *txn)
         max = (unsigned)gb_min(max, limit_of(txn));
         TAILQ_INSERT_TAIL(&members, txn, node.link);
         const bool has_space = run_member(group, txn);
-        committer = gb_txn_is_running(txn) ? txn : committer;
-        txn = has_space && count < max ? take_next(runner, count) : NULL;
+        if (gb_txn_is_running(txn)) {
+            committer = txn;
+        }
+        if (!has_space || count >= max) {
+            break;
+        }
+        txn = take_next(runner, count);
     }
-    const int status = committer != NULL ? gb_commit_group_submit(group, committer) : GOBLIN_OK;
+    int status = GOBLIN_OK;
+    if (committer != NULL) {
+        status = gb_commit_group_submit(group, committer);
+    }
     if (!gb_key_filter_is_empty(&contended)) {
         set_held(runner, backend, (struct gb_key_filter){{0}});
     }

@@ -104,7 +104,10 @@ static void abort_stream(struct gb_post *post)
 
 static int flush_window(struct upload *upload)
 {
-    const int rc = upload->len > 0 ? run_call(&upload->call, write_window) : 0;
+    int rc = 0;
+    if (upload->len > 0) {
+        rc = run_call(&upload->call, write_window);
+    }
     upload->len = 0;
     return rc;
 }
@@ -117,7 +120,10 @@ static int take_bytes(void *arg, const void *data, size_t len)
         step = gb_min(len - at, upload->window_bytes - upload->len);
         memcpy(upload->window + upload->len, (const char *)data + at, step);
         upload->len += step;
-        rc = upload->len == upload->window_bytes ? flush_window(upload) : 0;
+        rc = 0;
+        if (upload->len == upload->window_bytes) {
+            rc = flush_window(upload);
+        }
     }
     return rc;
 }
@@ -134,12 +140,20 @@ int gb_node_put(struct gb_txn *txn, struct gb_node_put *put)
                                        .arg = &upload.call},
                             .window_bytes = gb_min(put->size + 1, GB_TXN_WINDOW_BYTES)};
     upload.window = gb_txn_alloc(txn, NULL, upload.window_bytes);
-    int rc = upload.window != NULL ? run_call(&upload.call, begin_stream) : -ECANCELED;
+    int rc = -ECANCELED;
+    if (upload.window != NULL) {
+        rc = run_call(&upload.call, begin_stream);
+    }
     if (rc >= 0) {
         rc = put->fill(put->arg, &(struct gb_txn_sink){take_bytes, &upload});
-        rc = rc < 0 ? rc : flush_window(&upload);
-        const int ended = run_call(&upload.call, rc < 0 ? abort_stream : commit_stream);
-        rc = rc < 0 ? rc : ended;
+        if (rc >= 0) {
+            rc = flush_window(&upload);
+        }
+        if (rc >= 0) {
+            rc = run_call(&upload.call, commit_stream);
+        } else {
+            (void)run_call(&upload.call, abort_stream);
+        }
     }
     put->version = upload.stream.version;
     gb_txn_free(txn, upload.window);

@@ -49,8 +49,12 @@ static int empty_slot(struct gb_txn *txn, struct goblin_slice name)
                                               .key = owner,
                                               .number = info.version};
     const struct gb_kv_op removal = {.kind = GB_KV_DELETE, .key = name};
-    if (rc < 0 || (gb_parts_slots(info.marks, info.flags) >> gb_parts_slot_of(name) & 1) != 0) {
-        return rc < 0 ? rc : GOBLIN_CHANGED;
+    if (rc < 0) {
+        return rc;
+    }
+    const unsigned listed_slots = gb_parts_slots(info.marks, info.flags);
+    if ((listed_slots >> gb_parts_slot_of(name) & 1) != 0) {
+        return GOBLIN_CHANGED;
     }
     return gb_node_transact(txn->loop, &(struct gb_kv_request){.conditions = &unchanged,
                                                                .condition_count = 1,
@@ -99,10 +103,14 @@ static int upload(struct gb_txn *txn, struct gb_txn_key *key, const struct gb_tx
         return -ECANCELED;
     }
     int rc = empty_slot(txn, put.key);
-    rc = rc != GOBLIN_OK ? rc : gb_node_put(txn, &put);
+    if (rc == GOBLIN_OK) {
+        rc = gb_node_put(txn, &put);
+    }
     if (rc == GOBLIN_OK) {
         rc = depend_on(txn, key, put.options.flags);
-        rc = key->info.version == put.version ? rc : GOBLIN_CHANGED;
+        if (key->info.version != put.version) {
+            rc = GOBLIN_CHANGED;
+        }
         out->info = key->info;
     }
     return repeat_if_transient(txn, rc);
@@ -119,10 +127,11 @@ static int keep_pending(struct gb_txn *txn, struct gb_txn_key *key,
                         const struct gb_txn_new_part *part, struct gb_txn_part *out)
 {
     unsigned char *bytes = gb_txn_alloc(txn, NULL, part->size);
+    if (bytes == NULL) {
+        return -ECANCELED;
+    }
     unsigned char *end = bytes;
-    const int rc = bytes != NULL
-                       ? part->fill(part->arg, &(struct gb_txn_sink){write_to_memory, &end})
-                       : -ECANCELED;
+    const int rc = part->fill(part->arg, &(struct gb_txn_sink){write_to_memory, &end});
     if (rc < 0) {
         gb_txn_free(txn, bytes);
         return rc;
@@ -150,11 +159,19 @@ int gb_node_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
     }
     GB_ASSERT(owner->seen != GB_TXN_UNSEEN || owner->write != GB_TXN_NO_WRITE);
     if (!gb_commit_group_admits_part(txn, key, part)) {
-        return part->effect == GB_TXN_PART_REPLACES ? repeat_if_transient(txn, -ENOSPC) : -ENOSPC;
+        if (part->effect == GB_TXN_PART_REPLACES) {
+            return repeat_if_transient(txn, -ENOSPC);
+        }
+        return -ENOSPC;
     }
     const bool may_wait =
         part->size <= GB_TXN_BATCH_BYTES && gb_txn_try_reserve(txn, part->size + part->fill_bytes);
-    const int rc = may_wait ? keep_pending(txn, key, part, out) : upload(txn, key, part, out);
+    int rc = GOBLIN_OK;
+    if (may_wait) {
+        rc = keep_pending(txn, key, part, out);
+    } else {
+        rc = upload(txn, key, part, out);
+    }
     if (rc == GOBLIN_OK && part->effect == GB_TXN_PART_REPLACES) {
         txn->attempt.reserve_parts++;
     }
@@ -226,7 +243,9 @@ static int store_some(struct gb_txn *txn, struct gb_txn_key **next, struct gb_kv
                                                                  .ends_with_term = true});
     }
     for (; rc == GOBLIN_OK && key != *next; key = key->next) {
-        rc = gb_txn_is_pending_part(key) ? depend_on(txn, key, key->object.flags) : GOBLIN_OK;
+        if (gb_txn_is_pending_part(key)) {
+            rc = depend_on(txn, key, key->object.flags);
+        }
     }
     return rc;
 }
@@ -235,11 +254,14 @@ bool gb_node_parts_store(struct gb_txn *txn)
 {
     size_t count = 0;
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
-        count += gb_txn_is_pending_part(key);
+        if (gb_txn_is_pending_part(key)) {
+            count++;
+        }
     }
-    struct gb_kv_op *ops =
-        count > 0 ? gb_txn_alloc(txn, NULL, count * (sizeof(*ops) + sizeof(struct gb_kv_condition)))
-                  : NULL;
+    struct gb_kv_op *ops = NULL; /* the conditions follow them in the same allocation */
+    if (count > 0) {
+        ops = gb_txn_alloc(txn, NULL, count * (sizeof(*ops) + sizeof(struct gb_kv_condition)));
+    }
     int rc = GOBLIN_OK;
     for (struct gb_txn_key *next = txn->attempt.keys;
          ops != NULL && rc == GOBLIN_OK && next != NULL;) {
@@ -247,7 +269,10 @@ bool gb_node_parts_store(struct gb_txn *txn)
     }
     gb_txn_free(txn, ops);
     rc = repeat_if_transient(txn, rc);
-    return rc == GOBLIN_OK || gb_txn_fail(txn, rc);
+    if (rc != GOBLIN_OK) {
+        return gb_txn_fail(txn, rc);
+    }
+    return true;
 }
 
 void gb_node_parts_abandon(struct gb_txn *txn)

@@ -19,7 +19,10 @@ static bool call_node(struct gb_txn *txn, struct gb_kv_request request)
     if (rc == -EBUSY) {
         return gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);
     }
-    return rc == GOBLIN_OK ? gb_txn_is_running(txn) : gb_txn_fail(txn, rc);
+    if (rc != GOBLIN_OK) {
+        return gb_txn_fail(txn, rc);
+    }
+    return gb_txn_is_running(txn);
 }
 
 bool gb_node_reads_await_store(struct gb_txn *txn)
@@ -55,7 +58,10 @@ bool gb_node_reads_begin(struct gb_txn *txn)
     const struct gb_replica replica = gb_txn_replica(txn);
     txn->attempt.epoch = replica.epoch;
     txn->attempt.reads.index = replica.is_applying ? 0 : replica.index;
-    return replica.epoch != 0 || gb_txn_fail(txn, GB_KV_EUNAVAILABLE);
+    if (replica.epoch == 0) {
+        return gb_txn_fail(txn, GB_KV_EUNAVAILABLE);
+    }
+    return true;
 }
 
 /* Ends the attempt unless the store is still as it was at the first read. */
@@ -80,9 +86,10 @@ bool gb_txn_check_epoch(struct gb_txn *txn)
     const struct gb_replica replica = gb_txn_replica(txn);
     /* If it has seen the start of an entry, the pipeline's next read must wait for the rest. */
     txn->node.fenced = replica.is_applying ? 0 : txn->node.fenced;
-    return txn->attempt.epoch == 0 || txn->attempt.epoch == replica.epoch
-               ? gb_txn_is_running(txn)
-               : gb_txn_fail(txn, GB_KV_EUNAVAILABLE);
+    if (txn->attempt.epoch != 0 && txn->attempt.epoch != replica.epoch) {
+        return gb_txn_fail(txn, GB_KV_EUNAVAILABLE);
+    }
+    return gb_txn_is_running(txn);
 }
 
 /* ---- fences --------------------------------------------------------------------------------- */

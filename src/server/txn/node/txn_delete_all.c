@@ -28,7 +28,9 @@ static void add_delete(struct deletes *deletes, struct goblin_slice key)
     key.data = memcpy(deletes->names + deletes->names_len, key.data, key.len);
     deletes->names_len += key.len;
     deletes->ops[deletes->count] = (struct gb_kv_op){.kind = GB_KV_DELETE, .key = key};
-    deletes->count += key.len > 0;
+    if (key.len > 0) {
+        deletes->count++;
+    }
 }
 
 static int collect(void *arg, struct goblin_slice key, const struct goblin_info *info)
@@ -76,5 +78,8 @@ bool gb_node_delete_all(struct gb_txn *txn, bool (*selects)(void *arg, struct go
         }
         rc = rc >= 0 && has_more ? STOP : rc;
     } while (rc == STOP);
-    return rc >= 0 || gb_txn_fail(txn, rc);
+    if (rc < 0) {
+        return gb_txn_fail(txn, rc);
+    }
+    return true;
 }

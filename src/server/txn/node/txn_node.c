@@ -13,8 +13,10 @@ static bool expect_writes(struct gb_txn *txn)
     if (txn->node.group != NULL) {
         return gb_txn_is_running(txn);
     }
-    return gb_txn_replica(txn).leads ? gb_txn_require(txn, GB_TXN_IN_COMMIT_GROUP)
-                                     : gb_txn_fail(txn, GB_KV_ENOTLEADER);
+    if (!gb_txn_replica(txn).leads) {
+        return gb_txn_fail(txn, GB_KV_ENOTLEADER);
+    }
+    return gb_txn_require(txn, GB_TXN_IN_COMMIT_GROUP);
 }
 
 static bool may_write(const struct gb_txn *txn)
@@ -46,12 +48,18 @@ static bool publish(struct gb_txn *txn)
         return gb_txn_is_running(txn);
     }
     txn->attempt.reads.needs_index = true;
-    return txn->node.group == NULL || prepare_walk_in_commit_group(txn);
+    if (txn->node.group == NULL) {
+        return true;
+    }
+    return prepare_walk_in_commit_group(txn);
 }
 
 static bool write_through(struct gb_txn *txn)
 {
-    return gb_txn_require(txn, GB_TXN_ON_WORKER) && gb_txn_fail(txn, GB_TXN_ECLEAR);
+    if (!gb_txn_require(txn, GB_TXN_ON_WORKER)) {
+        return false;
+    }
+    return gb_txn_fail(txn, GB_TXN_ECLEAR);
 }
 
 static bool expect_value(struct gb_txn *txn, uint64_t size)
