@@ -209,7 +209,10 @@ static enum gb_exit check_operands(const struct gb_verb *verb, int count, char *
 static enum gb_exit check_and_run(const struct gb_verb *verb, const struct gb_verb_call *call)
 {
     enum gb_exit code = check_operands(verb, call->operand_count, call->operands);
-    return code == GB_EXIT_OK ? verb->run(call) : code;
+    if (code == GB_EXIT_OK) {
+        return verb->run(call);
+    }
+    return code;
 }
 
 static void print_warning(const char *text)
@@ -227,6 +230,20 @@ static int set_presets(const struct gb_verb *verb, const struct gb_option_group 
         result = gb_options_set(group, 1, at[0], at[1], GB_SOURCE_DEFAULT, error);
     }
     return result;
+}
+
+/* Loads the verb's and the store's options, which are groups[1] and groups[2], from the
+ * configuration file and the environment. Then parses the command line again, because it takes
+ * precedence. Returns the index of the first operand, or an error. */
+static int apply_config(struct gb_config *config, const struct gb_option_group *groups,
+                        size_t count, int argc, char **argv, struct goblin_error *error)
+{
+    const int result = gb_config_load(config, &groups[1], 2, error);
+    if (result < 0) {
+        return result;
+    }
+    const struct gb_option_syntax syntax = {.warn = print_warning};
+    return gb_options_parse_with(groups, count, argc, argv, &syntax, error);
 }
 
 /* Parses the options of `verb` and runs it. argv[0] is the verb's name. `store` holds the store
@@ -255,15 +272,11 @@ static enum gb_exit run_verb(const struct gb_verb *verb, struct gb_session_setti
     const size_t count = GB_ARRAY_LEN(groups);
     struct goblin_error error;
     int first = set_presets(verb, &groups[1], &error);
-    first = first < 0 ? first : gb_options_parse(groups, count, argc, argv, false, &error);
+    if (first >= 0) {
+        first = gb_options_parse(groups, count, argc, argv, false, &error);
+    }
     if (first >= 0 && verb->configurable && !common.help && !common.version) {
-        /* Load the verb's and the store's options from the configuration file and the environment.
-         * Then parse the command line again, because it takes precedence. */
-        first = gb_config_load(&config, &groups[1], 2, &error);
-        if (first >= 0) {
-            const struct gb_option_syntax syntax = {.warn = print_warning};
-            first = gb_options_parse_with(groups, count, argc, argv, &syntax, &error);
-        }
+        first = apply_config(&config, groups, count, argc, argv, &error);
     }
     enum gb_exit code = GB_EXIT_OK;
     if (first < 0) {
@@ -315,7 +328,10 @@ static enum gb_exit run_group(const struct gb_verb *group, struct gb_session_set
         return GB_EXIT_USAGE;
     }
     const struct gb_verb *verb = find_subcommand(group, argv[1]);
-    return verb == NULL ? GB_EXIT_USAGE : run_verb(verb, store, argc - 1, argv + 1, NULL);
+    if (verb == NULL) {
+        return GB_EXIT_USAGE;
+    }
+    return run_verb(verb, store, argc - 1, argv + 1, NULL);
 }
 
 /* Parses the options that precede the verb, then runs the verb. The commands help, version and
@@ -351,17 +367,20 @@ static enum gb_exit dispatch(int argc, char **argv)
         return version();
     }
     if (strcmp(name, "memcached") == 0) {
-        return first == 1 ? (enum gb_exit)gb_memcached_run(argc - first, argv + first)
-                          : gb_print_error(GB_EXIT_USAGE, "%s: options go after the command", name);
+        if (first == 1) {
+            return (enum gb_exit)gb_memcached_run(argc - first, argv + first);
+        }
+        return gb_print_error(GB_EXIT_USAGE, "%s: options go after the command", name);
     }
     const struct gb_verb *verb = find_verb(name);
     if (verb == NULL) {
         return gb_print_error(GB_EXIT_USAGE, "%s: no such command; goblin help lists them", name);
     }
     if (verb->subcommands != NULL) {
-        return first == 1
-                   ? run_group(verb, &store, argc - first, argv + first)
-                   : gb_print_error(GB_EXIT_USAGE, "%s: options go after the subcommand", name);
+        if (first == 1) {
+            return run_group(verb, &store, argc - first, argv + first);
+        }
+        return gb_print_error(GB_EXIT_USAGE, "%s: options go after the subcommand", name);
     }
     return run_verb(verb, &store, argc - first, argv + first, NULL);
 }

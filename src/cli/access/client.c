@@ -55,7 +55,12 @@ static int parse_token(struct gb_client *client, char *line, struct goblin_error
     if (line == NULL) {
         return gb_explain_fail(error, -ENODATA, "the file has no token");
     }
-    const char *token = line[0] == '\0' ? line : gb_words_cut_token(line, error);
+    const char *token;
+    if (line[0] == '\0') {
+        token = line;
+    } else {
+        token = gb_words_cut_token(line, error);
+    }
     if (token == NULL) {
         return -EINVAL;
     }
@@ -73,7 +78,9 @@ static int read_token(struct gb_client *client, const char *path, struct goblin_
     int result = gb_textfile_open(&file, path, error);
     if (result == 0) {
         result = parse_token(client, find_token_line(&file), error);
-        result = result < 0 ? gb_textfile_fail_at_line(&file, result, error) : result;
+        if (result < 0) {
+            result = gb_textfile_fail_at_line(&file, result, error);
+        }
         gb_textfile_close(&file);
     }
     if (result < 0) {
@@ -114,7 +121,10 @@ static int set_host(struct gb_client *client, struct goblin_error *error)
     (void)snprintf(host, sizeof(host), is_ipv6 ? "[%.*s]" : "%.*s", parts.host_len, parts.host);
     char number[8];
     const char *port = parts.port;
-    const struct servent *service = port[0] > '9' ? getservbyname(port, "tcp") : NULL;
+    const struct servent *service = NULL;
+    if (port[0] > '9') {
+        service = getservbyname(port, "tcp");
+    }
     if (service != NULL) {
         (void)snprintf(number, sizeof(number), "%u", ntohs((uint16_t)service->s_port));
         port = number;
@@ -123,8 +133,10 @@ static int set_host(struct gb_client *client, struct goblin_error *error)
     if (code == CURLUE_OK) {
         code = curl_url_set(client->url, CURLUPART_PORT, port, 0);
     }
-    return code == CURLUE_OK ? GOBLIN_OK
-                             : gb_explain_option(error, "%.200s: %s", host_port, url_problem(code));
+    if (code == CURLUE_OK) {
+        return GOBLIN_OK;
+    }
+    return gb_explain_option(error, "%.200s: %s", host_port, url_problem(code));
 }
 
 static int configure_tls(struct gb_client *client, struct goblin_error *error)
@@ -142,8 +154,11 @@ static int configure_tls(struct gb_client *client, struct goblin_error *error)
         if (curl_easy_setopt(client->curl, CURLOPT_CAINFO, ca_file) != CURLE_OK) {
             return explain_error(error, -ENOMEM, ca_file);
         }
-    } else if ((ca_file = gb_system_trust_file(client->curl)) != NULL) {
-        (void)curl_easy_setopt(client->curl, CURLOPT_CAINFO, ca_file);
+    } else {
+        ca_file = gb_system_trust_file(client->curl);
+        if (ca_file != NULL) {
+            (void)curl_easy_setopt(client->curl, CURLOPT_CAINFO, ca_file);
+        }
     }
     return GOBLIN_OK;
 }
@@ -168,7 +183,10 @@ static int set_address(struct gb_client *client, struct goblin_error *error)
             return explain_error(error, -ENAMETOOLONG, path);
         }
         CURLcode code = curl_easy_setopt(client->curl, CURLOPT_UNIX_SOCKET_PATH, path);
-        return code == CURLE_OK ? GOBLIN_OK : explain_error(error, -ENOMEM, path);
+        if (code == CURLE_OK) {
+            return GOBLIN_OK;
+        }
+        return explain_error(error, -ENOMEM, path);
     }
     const char *host_port = address;
     if (after_https != NULL) {
@@ -179,7 +197,10 @@ static int set_address(struct gb_client *client, struct goblin_error *error)
     (void)snprintf(client->host, sizeof(client->host), "%.*s", (int)strcspn(host_port, "/"),
                    host_port);
     int result = set_host(client, error);
-    return result < 0 || after_https == NULL ? result : configure_tls(client, error);
+    if (result < 0 || after_https == NULL) {
+        return result;
+    }
+    return configure_tls(client, error);
 }
 
 int gb_client_init(struct gb_client *client, const struct gb_client_server *server,
@@ -247,8 +268,10 @@ static bool keep_header(struct gb_client *client, const char *line, size_t len)
         len--;
     }
     char *text = strndup(line, len);
-    struct curl_slist *longer =
-        text == NULL ? NULL : curl_slist_append(client->response_headers, text);
+    struct curl_slist *longer = NULL;
+    if (text != NULL) {
+        longer = curl_slist_append(client->response_headers, text);
+    }
     free(text);
     client->response_headers = longer != NULL ? longer : client->response_headers;
     return longer != NULL;
@@ -293,8 +316,11 @@ static size_t on_write(char *data, size_t size, size_t count, void *arg)
     if (!wants_body(transfer)) {
         return 0;
     }
-    transfer->canceled = (has_wanted_status(transfer) ? request->write : request->write_other)(
-                             transfer->request->arg, data, size * count) < 0;
+    if (has_wanted_status(transfer)) {
+        transfer->canceled = request->write(request->arg, data, size * count) < 0;
+    } else {
+        transfer->canceled = request->write_other(request->arg, data, size * count) < 0;
+    }
     transfer->active_ns = gb_clock_ns();
     return transfer->canceled ? 0 : size * count;
 }
@@ -341,8 +367,13 @@ static bool make_headers(struct curl_slist **list, const char *token, const char
     if (ok && token[0] != '\0') {
         ok = add_header(list, "Authorization: Bearer ", token, strlen(token));
     }
-    for (const char *end = NULL; ok && (end = strstr(lines, "\r\n")) != NULL; lines = end + 2) {
+    while (ok) {
+        const char *end = strstr(lines, "\r\n");
+        if (end == NULL) {
+            break;
+        }
         ok = add_header(list, "", lines, (size_t)(end - lines));
+        lines = end + 2;
     }
     return ok;
 }
@@ -438,10 +469,10 @@ int gb_client_perform(struct gb_client *client, const struct gb_client_request *
 {
     struct transfer transfer = {.client = client, .request = request, .active_ns = gb_clock_ns()};
     struct curl_slist *headers = NULL;
-    CURLcode code =
-        make_headers(&headers, client->token, request->headers != NULL ? request->headers : "")
-            ? run_transfer(&transfer, headers)
-            : CURLE_OUT_OF_MEMORY;
+    CURLcode code = CURLE_OUT_OF_MEMORY;
+    if (make_headers(&headers, client->token, request->headers != NULL ? request->headers : "")) {
+        code = run_transfer(&transfer, headers);
+    }
     curl_slist_free_all(headers);
     if (transfer.canceled) {
         return explain_error(error, -ECANCELED, client->host);
@@ -500,9 +531,11 @@ static int fetch_into(struct text *text, struct gb_client *client, const char *t
     case -EPROTONOSUPPORT:
         return GOBLIN_EOPTION;
     default:
-        return result < 0 ? result
-                          : gb_explain_option(error, "%s: %s: the server returned %d", client->host,
-                                              target, result);
+        if (result < 0) {
+            return result;
+        }
+        return gb_explain_option(error, "%s: %s: the server returned %d", client->host, target,
+                                 result);
     }
 }
 

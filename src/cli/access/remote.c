@@ -132,9 +132,10 @@ static enum gb_exit report_status(const struct exchange *exchange, int status)
     (void)gb_text_format_key(text, exchange->key, false);
     const char *error = status == 500 ? gb_client_header(&exchange->client, "Goblin-Error") : NULL;
     if (error != NULL) {
-        return strcmp(error, "damaged") == 0
-                   ? gb_print_error(GB_EXIT_DAMAGED, "'%s': the value is damaged", text)
-                   : gb_print_error(GB_EXIT_ERROR, "'%s': the value could not be read", text);
+        if (strcmp(error, "damaged") == 0) {
+            return gb_print_error(GB_EXIT_DAMAGED, "'%s': the value is damaged", text);
+        }
+        return gb_print_error(GB_EXIT_ERROR, "'%s': the value could not be read", text);
     }
     switch (status) {
     case 404:
@@ -158,7 +159,11 @@ static int send_request(struct exchange *exchange, struct gb_client_request requ
     request.target = exchange->target;
     int result = gb_client_perform(&exchange->client, &request, &error);
     if (result < 0) {
-        *code = result == -ECANCELED ? GB_EXIT_ERROR : report_error(&error, result);
+        if (result == -ECANCELED) {
+            *code = GB_EXIT_ERROR;
+        } else {
+            *code = report_error(&error, result);
+        }
         return -1;
     }
     return result;
@@ -233,7 +238,10 @@ static enum gb_exit explain_broken_download(struct exchange *exchange, enum gb_e
     const struct gb_client_request retry = {.method = "GET", .target = exchange->target};
     struct goblin_error ignored;
     int status = gb_client_perform(&exchange->client, &retry, &ignored);
-    return status == 500 ? report_status(exchange, status) : code;
+    if (status == 500) {
+        return report_status(exchange, status);
+    }
+    return code;
 }
 
 enum gb_exit gb_remote_get(const struct gb_client_server *remote, struct goblin_slice key,
@@ -320,9 +328,11 @@ static int send_file(struct exchange *exchange, const struct gb_remote_put *put,
         .arg = &upload,
     };
     int result = gb_client_perform(&exchange->client, &request, error);
-    return upload.io_error == 0 ? result
-                                : gb_explain_fail(error, -ECANCELED, "%s: %s", put->path,
-                                                  goblin_strerror(upload.io_error));
+    if (upload.io_error == 0) {
+        return result;
+    }
+    return gb_explain_fail(error, -ECANCELED, "%s: %s", put->path,
+                           goblin_strerror(upload.io_error));
 }
 
 enum gb_exit gb_remote_put(const struct gb_client_server *remote, struct goblin_slice key,
@@ -377,9 +387,11 @@ int gb_remote_store(const struct gb_client_server *remote, struct goblin_slice k
     case GOBLIN_EOPTION:
         return -ENOTCONN;
     default:
-        return result < 0 ? result
-                          : gb_explain_fail(error, -EIO, "the server returned %d%s", result,
-                                            status_hint(result));
+        if (result < 0) {
+            return result;
+        }
+        return gb_explain_fail(error, -EIO, "the server returned %d%s", result,
+                               status_hint(result));
     }
 }
 
@@ -428,8 +440,10 @@ enum gb_exit gb_remote_stats(const struct gb_client_server *remote, struct gobli
         return report_error(&error, GOBLIN_OK);
     }
     bool is_goblin = gb_remote_parse_metrics(*text, stats);
-    return is_goblin ? GB_EXIT_OK
-                     : gb_print_error(GB_EXIT_ERROR, "%s: not a Goblin server", remote->address);
+    if (is_goblin) {
+        return GB_EXIT_OK;
+    }
+    return gb_print_error(GB_EXIT_ERROR, "%s: not a Goblin server", remote->address);
 }
 
 /* ---- rm, stat ------------------------------------------------------------------------------ */
@@ -585,9 +599,11 @@ static enum gb_exit fetch_page(struct gb_remote_list *list, int *more)
     }
     *more = gb_remote_parse_page(list, page);
     free(page);
-    return *more < 0 ? gb_print_error(GB_EXIT_ERROR, "%s: the response is not a list of keys",
-                                      list->remote->address)
-                     : GB_EXIT_OK;
+    if (*more < 0) {
+        return gb_print_error(GB_EXIT_ERROR, "%s: the response is not a list of keys",
+                              list->remote->address);
+    }
+    return GB_EXIT_OK;
 }
 
 enum gb_exit gb_remote_ls(const struct gb_client_server *remote, struct goblin_slice prefix,

@@ -49,7 +49,10 @@ static int send_request(const struct gb_client_server *server,
     if (transfer->local_error < 0) {
         return transfer->local_error;
     }
-    return result < 0 ? gb_explain_fail(transfer->error, result, "%s", error.text) : result;
+    if (result < 0) {
+        return gb_explain_fail(transfer->error, result, "%s", error.text);
+    }
+    return result;
 }
 
 /* Saves the start of the response body, for the error message. */
@@ -87,8 +90,11 @@ static int on_backup_data(void *arg, const void *data, size_t len)
     gb_rate_wait(&transfer->rate, len);
     int rc =
         gb_backup_parser_feed(&transfer->parser, (struct goblin_slice){data, len}, transfer->error);
-    if (rc == 0 && (rc = options->write(options->arg, data, len)) < 0) {
-        gb_explain_set(transfer->error, "writing the backup: %s", goblin_strerror(rc));
+    if (rc == 0) {
+        rc = options->write(options->arg, data, len);
+        if (rc < 0) {
+            gb_explain_set(transfer->error, "writing the backup: %s", goblin_strerror(rc));
+        }
     }
     options->on_progress(options->arg, transfer->parser.bytes,
                          transfer->parser.page.state.totals.bytes);
@@ -128,9 +134,12 @@ static int fetch_from_node(const struct gb_client_server *server, struct transfe
     }
     for (bool more = result >= 0; more;) {
         result = fetch_page(server, transfer->parser.page.next, &reply, transfer->error);
-        result = result < 0 ? result : on_backup_data(transfer, reply.text, reply.len);
+        if (result >= 0) {
+            result = on_backup_data(transfer, reply.text, reply.len);
+        }
         /* Each response must hold exactly one page. The last page has no next token. */
-        more = result >= 0 && transfer->parser.pages == ++pages && transfer->parser.page.next != 0;
+        pages++;
+        more = result >= 0 && transfer->parser.pages == pages && transfer->parser.page.next != 0;
     }
     free(reply.text);
     return result;
@@ -151,7 +160,9 @@ int gb_remote_backup_save(const struct gb_client_server *server,
     if (rc >= 0 && rc != 200) {
         rc = fetch_from_node(server, &transfer, rc);
     }
-    rc = rc < 0 ? rc : gb_backup_parser_finish(&transfer.parser, result, error);
+    if (rc >= 0) {
+        rc = gb_backup_parser_finish(&transfer.parser, result, error);
+    }
     gb_backup_parser_fini(&transfer.parser);
     return rc;
 }
@@ -197,8 +208,11 @@ int gb_remote_backup_restore(const struct gb_client_server *server,
         gb_explain_set(error, "%.*s", (int)strcspn(transfer.response, "\r\n"), transfer.response);
     }
     if (rc >= 0) {
-        rc = rc == 200 || rc == 204 ? gb_backup_parser_finish(&transfer.parser, result, error)
-                                    : explain_status(&transfer, rc);
+        if (rc == 200 || rc == 204) {
+            rc = gb_backup_parser_finish(&transfer.parser, result, error);
+        } else {
+            rc = explain_status(&transfer, rc);
+        }
     }
     gb_backup_parser_fini(&transfer.parser);
     return rc;

@@ -189,7 +189,10 @@ static int apply_delayed_flush(struct gb_session *session, bool read_only,
               due ? "a delayed flush_all is due, so the store is emptied first"
                   : "a delayed flush_all is pending; unless the store is cleared, it will also "
                     "remove what is written now");
-    int result = due ? goblin_clear(session->store) : GOBLIN_OK;
+    int result = GOBLIN_OK;
+    if (due) {
+        result = goblin_clear(session->store);
+    }
     if (result < 0) {
         gb_explain_set(error, "a delayed flush_all: %s", goblin_strerror(result));
         (void)goblin_close(session->store);
@@ -209,7 +212,9 @@ int gb_session_try_open(struct gb_session *session, const char *name,
     }
     if (result == -EINPROGRESS) {
         result = gb_session_recover_resize(&merged, error);
-        result = result < 0 ? result : goblin_open(&session->store, &merged, error);
+        if (result >= 0) {
+            result = goblin_open(&session->store, &merged, error);
+        }
     }
     if (result == GOBLIN_OK) {
         result = apply_delayed_flush(session, merged.read_only, error);
@@ -283,7 +288,10 @@ enum gb_exit gb_session_open(struct gb_session *session, const char *name,
 {
     struct goblin_error error = {{0}};
     int result = gb_session_try_open(session, name, settings, options, &error);
-    return result == GOBLIN_OK ? GB_EXIT_OK : gb_session_print_open_error(result, &error);
+    if (result == GOBLIN_OK) {
+        return GB_EXIT_OK;
+    }
+    return gb_session_print_open_error(result, &error);
 }
 
 enum gb_exit gb_session_close(struct gb_session *session, enum gb_exit code)

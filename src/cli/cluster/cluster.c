@@ -170,8 +170,12 @@ static enum gb_exit run_init(const struct gb_verb_call *call)
         return gb_print_error(GB_EXIT_USAGE, "cluster init: --id is required");
     }
     uint64_t cluster_id = 0;
-    int result = settings->join != NULL ? parse_join(&options.join, settings, &error)
-                                        : parse_members(&options.members, settings, &error);
+    int result;
+    if (settings->join != NULL) {
+        result = parse_join(&options.join, settings, &error);
+    } else {
+        result = parse_members(&options.members, settings, &error);
+    }
     if (result >= 0) {
         result = gb_cluster_create(&options, &cluster_id, &error);
     }

@@ -173,7 +173,10 @@ static enum gb_exit run_status(const struct gb_verb_call *call)
     struct goblin_error error = {{0}};
     struct gb_cluster_reply body = {0};
     int result = gb_remote_cluster_request(&settings->server, "GET", "/_cluster", &body, &error);
-    json_t *status = result < 0 ? NULL : json_loads(body.text, 0, NULL);
+    json_t *status = NULL;
+    if (result >= 0) {
+        status = json_loads(body.text, 0, NULL);
+    }
     if (status != NULL && settings->json) {
         (void)fputs(body.text, stdout);
     } else if (status != NULL) {
@@ -220,7 +223,10 @@ static enum gb_exit send_change(const struct gb_verb_call *call, const char *act
         result = gb_remote_cluster_request(&settings->server, "PUT", target, &body, &error);
     }
     free(body.text);
-    return result < 0 ? gb_cluster_print_error(action, result, &error) : GB_EXIT_OK;
+    if (result < 0) {
+        return gb_cluster_print_error(action, result, &error);
+    }
+    return GB_EXIT_OK;
 }
 
 /* Runs a change whose operand is a member with its addresses. */

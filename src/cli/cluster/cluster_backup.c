@@ -29,7 +29,9 @@ static enum gb_exit run_backup(const struct gb_verb_call *call)
     /* First check that the server is a cluster node. */
     int result = gb_remote_cluster_request(call->settings, "GET", "/_cluster", &reply, &error);
     free(reply.text);
-    result = result < 0 ? result : gb_backup_save(NULL, call->settings, path, 0, &saved, &error);
+    if (result >= 0) {
+        result = gb_backup_save(NULL, call->settings, path, 0, &saved, &error);
+    }
     if (result < 0) {
         return gb_cluster_print_error("backup", result, &error);
     }
@@ -78,7 +80,9 @@ static enum gb_exit run_restore(const struct gb_verb_call *call)
     uint64_t cluster_id = 0;
     int result = gb_cluster_parse_member(&options.members.list[0], call->operands[2], &error);
     options.id = options.members.list[0].id;
-    result = result < 0 ? result : gb_cluster_create(&options, &cluster_id, &error);
+    if (result >= 0) {
+        result = gb_cluster_create(&options, &cluster_id, &error);
+    }
     if (result < 0) {
         return gb_cluster_print_error("restore", result, &error);
     }

@@ -90,7 +90,10 @@ static int start_node(struct dev *dev, unsigned id, struct goblin_error *error)
     if (pid == 0) {
         exec_node(dev, gb_cluster_layout_path(path, &dev->layout, id, ".ini"), log_fd, parent);
     }
-    int result = pid > 0 ? GOBLIN_OK : gb_explain_fail(error, -errno, "fork: %s", strerror(errno));
+    int result = GOBLIN_OK;
+    if (pid <= 0) {
+        result = gb_explain_fail(error, -errno, "fork: %s", strerror(errno));
+    }
     (void)close(log_fd);
     if (pid > 0) {
         dev->pids[id - 1] = pid;
@@ -228,7 +231,10 @@ static int write_port_file(const struct dev *dev, const char *path, struct gobli
         print_ports(out.file, dev);
         rc = gb_publish_close(&out);
     }
-    return rc < 0 ? gb_explain_fail(error, rc, "%s: %s", path, strerror(-rc)) : GOBLIN_OK;
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "%s: %s", path, strerror(-rc));
+    }
+    return GOBLIN_OK;
 }
 
 /* ---- the subcommand ------------------------------------------------------------------------ */

@@ -64,7 +64,10 @@ int gb_cluster_hosts_parse(struct gb_kv_members *members, const char *text, cons
         members->count++;
         text += len;
     }
-    return members->count > 0 ? GOBLIN_OK : gb_explain_option(error, "--hosts lists no host");
+    if (members->count > 0) {
+        return GOBLIN_OK;
+    }
+    return gb_explain_option(error, "--hosts lists no host");
 }
 
 int gb_cluster_hosts_position(const char *host_name)
@@ -96,8 +99,14 @@ static enum likeness compare_names(const char *a, const char *b)
             return likeness;
         }
         likeness = is_numeric ? UNLIKE : SAME_FIRST_LABEL;
-        a += len + (a[len] == '.');
-        b += len + (b[len] == '.');
+        a += len;
+        b += len;
+        if (*a == '.') {
+            a++;
+        }
+        if (*b == '.') {
+            b++;
+        }
     }
     if (*a == *b) {
         return SAME_NAME;
@@ -127,19 +136,20 @@ int gb_cluster_hosts_find(const struct gb_kv_members *members, const char *host_
     for (unsigned i = 0; i < members->count; i++) {
         gb_cluster_hosts_name(host, &members->list[i]);
         enum likeness likeness = compare_names(host, host_name);
-        ties += likeness == best;
-        if (likeness > best) {
+        if (likeness == best) {
+            ties++;
+        } else if (likeness > best) {
             best = likeness;
             position = (int)i;
             ties = 0;
         }
     }
     if (best != UNLIKE) {
-        return ties == 0 ? position
-                         : gb_explain_option(
-                               error,
-                               "the host name %.200s matches several entries of --hosts: give --id",
-                               host_name);
+        if (ties == 0) {
+            return position;
+        }
+        return gb_explain_option(
+            error, "the host name %.200s matches several entries of --hosts: give --id", host_name);
     }
     if (position < 0 || position >= (int)members->count) {
         return gb_explain_option(error,

@@ -44,11 +44,12 @@ char *gb_cluster_layout_path(char out[GB_CLUSTER_LAYOUT_PATH],
 
 static bool has_port(const struct gb_cluster_layout *layout, unsigned port)
 {
-    bool found = false;
     for (unsigned i = 0; i < layout->nodes * GB_PORT_COUNT; i++) {
-        found |= layout->ports[i / GB_PORT_COUNT][i % GB_PORT_COUNT] == port;
+        if (layout->ports[i / GB_PORT_COUNT][i % GB_PORT_COUNT] == port) {
+            return true;
+        }
     }
-    return found;
+    return false;
 }
 
 /* Reserves the ports that are 0. The search starts at a position derived from the clock, so that a
@@ -60,7 +61,10 @@ static int choose_ports(struct gb_cluster_layout *layout, struct goblin_error *e
         unsigned *chosen = &layout->ports[i / GB_PORT_COUNT][i % GB_PORT_COUNT];
         for (; *chosen == 0 && tried < PORT_COUNT; tried++) {
             unsigned port = PORT_FIRST + (start + tried) % PORT_COUNT;
-            int result = has_port(layout, port) ? -EADDRINUSE : gb_port_reserve((uint16_t)port);
+            int result = -EADDRINUSE;
+            if (!has_port(layout, port)) {
+                result = gb_port_reserve((uint16_t)port);
+            }
             if (result < 0 && result != -EADDRINUSE) {
                 return gb_explain_fail(error, result, "cannot use port %u of 127.0.0.1: %s", port,
                                        strerror(-result));
@@ -120,7 +124,10 @@ static int save_layout(const struct gb_cluster_layout *layout, const char *path,
             (void)fprintf(file, "%u%c", layout->ports[i][j], i + 1 < layout->nodes ? ' ' : '\n');
         }
     }
-    return fclose(file) == 0 ? GOBLIN_OK : fail_with_errno(error, path);
+    if (fclose(file) == 0) {
+        return GOBLIN_OK;
+    }
+    return fail_with_errno(error, path);
 }
 
 static int create_cluster(struct gb_cluster_layout *layout,
@@ -135,7 +142,10 @@ static int create_cluster(struct gb_cluster_layout *layout,
     if (result >= 0) {
         result = create_nodes(layout, error);
     }
-    return result < 0 ? result : save_layout(layout, path, error);
+    if (result < 0) {
+        return result;
+    }
+    return save_layout(layout, path, error);
 }
 
 /* ---- an existing cluster ------------------------------------------------------------------- */
@@ -181,8 +191,10 @@ static int load_or_create(struct gb_cluster_layout *layout,
     (void)snprintf(path, sizeof(path), "%s/layout", layout->dir);
     FILE *file = fopen(path, "re");
     if (file == NULL) {
-        return errno == ENOENT ? create_cluster(layout, options, path, error)
-                               : fail_with_errno(error, path);
+        if (errno == ENOENT) {
+            return create_cluster(layout, options, path, error);
+        }
+        return fail_with_errno(error, path);
     }
     bool good = load_layout(layout, file);
     (void)fclose(file);
@@ -199,7 +211,9 @@ static int load_or_create(struct gb_cluster_layout *layout,
     int result = GOBLIN_OK;
     if (has_port(layout, 0)) {
         result = choose_ports(layout, error);
-        result = result < 0 ? result : save_layout(layout, path, error);
+        if (result >= 0) {
+            result = save_layout(layout, path, error);
+        }
     }
     if (options->memory_bytes != 0) {
         layout->memory_bytes = options->memory_bytes;
@@ -238,7 +252,10 @@ static int write_config(const struct gb_cluster_layout *layout,
     if (options->election_ms != 0) {
         (void)fprintf(file, "election-timeout = %" PRId64 "ms\n", options->election_ms);
     }
-    return fclose(file) == 0 ? GOBLIN_OK : fail_with_errno(error, path);
+    if (fclose(file) == 0) {
+        return GOBLIN_OK;
+    }
+    return fail_with_errno(error, path);
 }
 
 int gb_cluster_layout_open(struct gb_cluster_layout *layout,
@@ -254,10 +271,13 @@ int gb_cluster_layout_open(struct gb_cluster_layout *layout,
         return fail_with_errno(error, options->dir);
     }
     layout->has_sentinels = !options->redis_cluster;
-    int result = flock(layout->lock_fd, LOCK_EX | LOCK_NB) == 0
-                     ? load_or_create(layout, options, error)
-                     : gb_explain_fail(error, -EBUSY, "%s: in use by another goblin cluster dev",
-                                       options->dir);
+    int result;
+    if (flock(layout->lock_fd, LOCK_EX | LOCK_NB) == 0) {
+        result = load_or_create(layout, options, error);
+    } else {
+        result = gb_explain_fail(error, -EBUSY, "%s: in use by another goblin cluster dev",
+                                 options->dir);
+    }
     for (unsigned id = 1; result >= 0 && id <= layout->nodes; id++) {
         result = write_config(layout, options, id, error);
     }

@@ -68,7 +68,9 @@ struct gb_loopback gb_cluster_loopback_detect(const struct gb_kv_members *member
     bool is_intended = strcmp(own.to, DEBIAN_OWN_ADDRESS) != 0;
     for (unsigned i = 0; i < members->count && found.outward[0] == '\0'; i++) {
         const struct route route = find_route(&members->list[i]);
-        is_intended &= is_loopback(route.to);
+        if (!is_loopback(route.to)) {
+            is_intended = false;
+        }
         /* Equal ends mean that the address is this machine's, and that member listens there. */
         if (!is_loopback(route.from) && strcmp(route.from, route.to) != 0) {
             memcpy(found.outward, route.from, sizeof(found.outward));

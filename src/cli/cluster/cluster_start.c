@@ -92,9 +92,10 @@ static int check_port(const char *option, const char *text, struct goblin_error 
         return GOBLIN_OK;
     }
     bool has_digit = text[0] == ':' && text[1] >= '1' && text[1] <= '9';
-    return has_digit && strtoul(text + 1, &end, 10) <= UINT16_MAX && *end == '\0'
-               ? GOBLIN_OK
-               : gb_explain_option(error, "--%s %s: expected :PORT", option, text);
+    if (has_digit && strtoul(text + 1, &end, 10) <= UINT16_MAX && *end == '\0') {
+        return GOBLIN_OK;
+    }
+    return gb_explain_option(error, "--%s %s: expected :PORT", option, text);
 }
 
 /* Selects this node among the members: by `id`, or if that is 0, by the host name. */
@@ -115,8 +116,10 @@ static int find_self(struct start *start, uint64_t id, struct goblin_error *erro
             return GOBLIN_OK;
         }
     }
-    return id != 0 ? gb_explain_option(error, "--hosts has no entry with the id %" PRIu64, id)
-                   : position;
+    if (id != 0) {
+        return gb_explain_option(error, "--hosts has no entry with the id %" PRIu64, id);
+    }
+    return position;
 }
 
 /* Validates the options and fills *start from them. */
@@ -133,10 +136,18 @@ static int describe_node(struct start *start, const struct gb_verb_call *call,
         return gb_explain_option(error, "--hosts, --size and --memory are required");
     }
     int result = check_port("peer", settings->peer_port, error);
-    result = result < 0 ? result : check_port("grpc", settings->grpc_port, error);
-    result = result < 0 ? result : check_port("http", settings->http_port, error);
-    result = result < 0 ? result : check_port("redis", settings->redis_port, error);
-    result = result < 0 ? result : check_port("redis-tls", settings->redis_tls_port, error);
+    if (result >= 0) {
+        result = check_port("grpc", settings->grpc_port, error);
+    }
+    if (result >= 0) {
+        result = check_port("http", settings->http_port, error);
+    }
+    if (result >= 0) {
+        result = check_port("redis", settings->redis_port, error);
+    }
+    if (result >= 0) {
+        result = check_port("redis-tls", settings->redis_tls_port, error);
+    }
     if (result >= 0) {
         result = check_port("redis-sentinel", settings->sentinel_port, error);
     }
@@ -147,7 +158,10 @@ static int describe_node(struct start *start, const struct gb_verb_call *call,
         result = gb_cluster_hosts_parse(&start->init.members, settings->hosts, settings->peer_port,
                                         settings->grpc_port, error);
     }
-    return result < 0 ? result : find_self(start, settings->id, error);
+    if (result < 0) {
+        return result;
+    }
+    return find_self(start, settings->id, error);
 }
 
 /* ---- the node's directory ------------------------------------------------------------------- */
@@ -181,7 +195,9 @@ static int prepare_directory(struct start *start, const struct gb_cluster_option
     struct gb_cluster_init_options *init = &start->init;
     uint64_t cluster_id = 0;
     int result = gb_cluster_discover(init, node, print_line, error);
-    result = result < 0 ? result : gb_cluster_init(init, &cluster_id, error);
+    if (result >= 0) {
+        result = gb_cluster_init(init, &cluster_id, error);
+    }
     if (result == GOBLIN_OK) {
         print_created(start, cluster_id);
     } else if (result == GOBLIN_EXISTS) {
@@ -250,7 +266,10 @@ static enum gb_exit prepare_and_serve(const struct gb_verb_call *call)
             return GB_EXIT_OK; /* a server also exits with 0 on a stop signal */
         }
     }
-    return result < 0 ? gb_cluster_print_error("start", result, &error) : gb_verbs_serve.run(call);
+    if (result < 0) {
+        return gb_cluster_print_error("start", result, &error);
+    }
+    return gb_verbs_serve.run(call);
 }
 
 /* ---- the verb ------------------------------------------------------------------------------ */
@@ -324,7 +343,9 @@ static enum gb_exit run_start(const struct gb_verb_call *call)
     struct goblin_error error = {{0}};
     struct start start = {.self = {.id = 0}};
     int result = describe_node(&start, call, &error);
-    result = result < 0 ? result : gb_mounts_check_service(call->operands[0], &error);
+    if (result >= 0) {
+        result = gb_mounts_check_service(call->operands[0], &error);
+    }
     if (result < 0) {
         return gb_cluster_print_error("start", result, &error);
     }

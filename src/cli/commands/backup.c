@@ -34,8 +34,15 @@ struct output {
 static int write_bytes(void *arg, const void *data, size_t len)
 {
     struct output *output = arg;
-    int result = output->sink.fd < 0 ? gb_sink_open(&output->sink) : 0;
-    output->sink_error = result < 0 ? result : gb_sink_write(&output->sink, data, len);
+    int result = 0;
+    if (output->sink.fd < 0) {
+        result = gb_sink_open(&output->sink);
+    }
+    if (result < 0) {
+        output->sink_error = result;
+    } else {
+        output->sink_error = gb_sink_write(&output->sink, data, len);
+    }
     return output->sink_error;
 }
 
@@ -58,15 +65,25 @@ int gb_backup_save(struct goblin *store, const struct gb_client_server *server, 
     gb_sink_init(&output.sink, path);
     output.sink.durable = true;
     gb_progress_init(&output.progress, "backup", 0);
-    int rc = store != NULL ? goblin_backup(store, &options, result, error)
-                           : gb_remote_backup_save(server, &options, result, error);
+    int rc;
+    if (store != NULL) {
+        rc = goblin_backup(store, &options, result, error);
+    } else {
+        rc = gb_remote_backup_save(server, &options, result, error);
+    }
     gb_progress_clear(&output.progress);
-    int close_rc = rc >= 0 && result->unreadable > 0 ? gb_sink_close_incomplete(&output.sink)
-                                                     : gb_sink_close(&output.sink, rc >= 0);
+    int close_rc;
+    if (rc >= 0 && result->unreadable > 0) {
+        close_rc = gb_sink_close_incomplete(&output.sink);
+    } else {
+        close_rc = gb_sink_close(&output.sink, rc >= 0);
+    }
     int sink_error = output.sink_error < 0 ? output.sink_error : close_rc;
-    return sink_error < 0 ? gb_explain_fail(error, sink_error, "%s: %s", gb_sink_name(&output.sink),
-                                            strerror(-sink_error))
-                          : rc;
+    if (sink_error < 0) {
+        return gb_explain_fail(error, sink_error, "%s: %s", gb_sink_name(&output.sink),
+                               strerror(-sink_error));
+    }
+    return rc;
 }
 
 enum gb_exit gb_backup_report(FILE *out, const char *action,
@@ -77,12 +94,13 @@ enum gb_exit gb_backup_report(FILE *out, const char *action,
         (void)fprintf(out, "%s %" PRIu64 " objects, %s\n", action, result->objects,
                       gb_units_format_size(bytes, sizeof(bytes), result->bytes));
     }
-    return result->unreadable == 0
-               ? GB_EXIT_OK
-               : gb_print_error(GB_EXIT_MISS,
-                                "the backup lacks %" PRIu64
-                                " objects, or more, that its store had lost or could not read",
-                                result->unreadable);
+    if (result->unreadable == 0) {
+        return GB_EXIT_OK;
+    }
+    return gb_print_error(GB_EXIT_MISS,
+                          "the backup lacks %" PRIu64
+                          " objects, or more, that its store had lost or could not read",
+                          result->unreadable);
 }
 
 static enum gb_exit run_backup(const struct gb_verb_call *call)
@@ -94,10 +112,11 @@ static enum gb_exit run_backup(const struct gb_verb_call *call)
         return gb_print_error(GB_EXIT_USAGE, "backup: standard output is a terminal; name a file");
     }
     struct gb_session session = {.store = NULL};
-    enum gb_exit code = call->remote->address != NULL
-                            ? GB_EXIT_OK
-                            : gb_session_open(&session, call->operands[0], call->store,
-                                              &(struct goblin_options){.read_only = true});
+    enum gb_exit code = GB_EXIT_OK;
+    if (call->remote->address == NULL) {
+        code = gb_session_open(&session, call->operands[0], call->store,
+                               &(struct goblin_options){.read_only = true});
+    }
     if (code != GB_EXIT_OK) {
         return code;
     }

@@ -204,9 +204,11 @@ static void finish_text(const struct check *check, const struct goblin_check_res
     if (result->damaged + result->harmless > result->bad_objects) {
         (void)printf("%" PRIu64 " damaged, %" PRIu64 " harmless findings; ",
                      result->damaged - result->bad_objects, result->harmless);
-        (void)(check->settings->repair
-                   ? printf("%" PRIu64 " repaired in total\n", result->repaired)
-                   : printf("run again with --repair to fix what can be fixed\n"));
+        if (check->settings->repair) {
+            (void)printf("%" PRIu64 " repaired in total\n", result->repaired);
+        } else {
+            (void)printf("run again with --repair to fix what can be fixed\n");
+        }
     }
 }
 

@@ -17,7 +17,9 @@ int gb_crew_start(struct gb_crew *crew, unsigned workers, void *(*work)(void *),
     int err = 0;
     while (crew->thread_count < workers && err == 0) {
         err = pthread_create(&crew->threads[crew->thread_count], NULL, work, arg);
-        crew->thread_count += err == 0;
+        if (err == 0) {
+            crew->thread_count++;
+        }
     }
     if (crew->thread_count > 0) {
         return 0;

@@ -92,9 +92,10 @@ static int open_parent_dirs(struct export_run *run, char *path)
     run->dir_fd = fcntl(run->out_fd, F_DUPFD_CLOEXEC, 0);
     int rc = run->dir_fd < 0 ? -errno : 0;
     for (run->name = strsep(&path, "/"); rc == 0 && path != NULL; run->name = strsep(&path, "/")) {
-        int fd = mkdirat(run->dir_fd, run->name, 0777) == 0 || errno == EEXIST
-                     ? openat(run->dir_fd, run->name, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
-                     : -1;
+        int fd = -1;
+        if (mkdirat(run->dir_fd, run->name, 0777) == 0 || errno == EEXIST) {
+            fd = openat(run->dir_fd, run->name, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+        }
         if (fd < 0) {
             rc = -errno;
         } else if (is_store_dir(&run->session, fd)) {
@@ -109,9 +110,14 @@ static int open_parent_dirs(struct export_run *run, char *path)
 static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct export_run *run = arg;
-    run->file_error = run->sink.fd < 0 ? gb_sink_open_in(&run->sink, run->dir_fd) : 0;
-    run->file_error =
-        run->file_error < 0 ? run->file_error : gb_sink_write(&run->sink, chunk->data, chunk->len);
+    if (run->sink.fd < 0) {
+        run->file_error = gb_sink_open_in(&run->sink, run->dir_fd);
+    } else {
+        run->file_error = 0;
+    }
+    if (run->file_error >= 0) {
+        run->file_error = gb_sink_write(&run->sink, chunk->data, chunk->len);
+    }
     gb_progress_add(&run->progress, chunk->len);
     return run->file_error < 0 ? GOBLIN_CHUNK_STOP : GOBLIN_CHUNK_DONE;
 }
@@ -124,10 +130,13 @@ static int read_joined(struct export_run *run, struct goblin_slice key,
     struct goblin_request request = {
         .key = key, .flags = GOBLIN_GET_QUIET, .on_chunk = on_chunk, .arg = run};
     struct gb_joined joined = {.count = 0};
-    int result = gb_parts_slots(info->marks, info->flags) != 0
-                     ? gb_joined_open(&joined, run->session.store, run->reader, key)
-                     : 0;
-    result = result < 0 ? result : goblin_get(run->reader, &request);
+    int result = 0;
+    if (gb_parts_slots(info->marks, info->flags) != 0) {
+        result = gb_joined_open(&joined, run->session.store, run->reader, key);
+    }
+    if (result >= 0) {
+        result = goblin_get(run->reader, &request);
+    }
     for (unsigned i = 1; result == GOBLIN_OK && i < joined.count; i++) {
         request.key = gb_parts_key(key, joined.objects[i].slot, buffer);
         result = goblin_get(run->reader, &request);
@@ -144,7 +153,12 @@ static int write_file(struct export_run *run, struct goblin_slice key,
     run->file_error = open_parent_dirs(run, path);
     gb_sink_init(&run->sink, NULL);
     run->sink.path = run->name; /* set directly: here "-" does not mean standard output */
-    int result = run->file_error < 0 ? run->file_error : read_joined(run, key, info);
+    int result;
+    if (run->file_error < 0) {
+        result = run->file_error;
+    } else {
+        result = read_joined(run, key, info);
+    }
     result = run->file_error < 0 ? run->file_error : result;
     int close_rc = gb_sink_close(&run->sink, result == GOBLIN_OK);
     result = close_rc < 0 ? close_rc : result;
@@ -195,7 +209,10 @@ static int export_object(void *arg, struct goblin_slice key, const struct goblin
     memcpy(path, (const char *)key.data + prefix_len, key.len - prefix_len);
     path[key.len - prefix_len] = '\0';
     bool is_plain = is_plain_path(path, key.len - prefix_len);
-    int result = is_plain ? write_file(run, key, info, path) : GOBLIN_EKEY;
+    int result = GOBLIN_EKEY;
+    if (is_plain) {
+        result = write_file(run, key, info, path);
+    }
     if (result == GOBLIN_OK) {
         run->objects++;
         run->bytes += info->size;
@@ -203,7 +220,9 @@ static int export_object(void *arg, struct goblin_slice key, const struct goblin
         /* Anything else is a failure, except for a miss on an object that has expired meanwhile. */
         char text[GB_TEXT_KEY];
         run->failed++;
-        run->damaged += result == GOBLIN_ECORRUPT;
+        if (result == GOBLIN_ECORRUPT) {
+            run->damaged++;
+        }
         gb_progress_clear(&run->progress);
         (void)gb_print_error(GB_EXIT_ERROR, "'%s': not exported: %s",
                              gb_text_format_key(text, key, false),
@@ -223,8 +242,9 @@ static enum gb_exit export_all(struct export_run *run, const char *out)
     goblin_stats(run->session.store, &stats);
     gb_progress_init(&run->progress, "export", run->prefix[0] == '\0' ? stats.live_user_bytes : 0);
     int result = goblin_reader_create(&run->reader, run->session.store, NULL);
-    result =
-        result < 0 ? result : goblin_iterate(run->session.store, &cursor, 0, export_object, run);
+    if (result >= 0) {
+        result = goblin_iterate(run->session.store, &cursor, 0, export_object, run);
+    }
     goblin_reader_destroy(run->reader);
     gb_progress_clear(&run->progress);
     if (result < 0) {
@@ -253,8 +273,11 @@ static enum gb_exit run_export(const struct gb_verb_call *call)
     if (code != GB_EXIT_OK) {
         return code;
     }
-    run.out_fd =
-        mkdir(out, 0777) == 0 || errno == EEXIST ? open(out, O_PATH | O_DIRECTORY | O_CLOEXEC) : -1;
+    if (mkdir(out, 0777) == 0 || errno == EEXIST) {
+        run.out_fd = open(out, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    } else {
+        run.out_fd = -1;
+    }
     if (run.out_fd < 0) {
         code = gb_print_error(GB_EXIT_ERROR, "%s: %s", out, strerror(errno));
     } else {

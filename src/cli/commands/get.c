@@ -179,10 +179,11 @@ static enum gb_exit run_get(const struct gb_verb_call *call)
         return gb_print_error(GB_EXIT_USAGE, "get: %s", error.text);
     }
     if (call->remote->address != NULL) {
-        return settings->meta
-                   ? gb_remote_reject_option("get", "meta")
-                   : gb_remote_get(call->remote, request.key,
-                                   settings->range != NULL ? &range : NULL, settings->output);
+        if (settings->meta) {
+            return gb_remote_reject_option("get", "meta");
+        }
+        return gb_remote_get(call->remote, request.key, settings->range != NULL ? &range : NULL,
+                             settings->output);
     }
     struct gb_session session;
     enum gb_exit code = gb_session_open(&session, call->operands[0], call->store,

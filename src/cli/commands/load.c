@@ -190,9 +190,11 @@ static void count_file(struct load *load, const struct file *file, int result)
         atomic_fetch_add(&load->failed, 1);
         if (!atomic_exchange(&load->stopped, true)) {
             gb_progress_clear(&load->progress);
-            (void)(is_remote(load)
-                       ? gb_print_error(GB_EXIT_ERROR, "%s", file->error.text)
-                       : gb_session_print_error(&load->session, "put", &file->key, result));
+            if (is_remote(load)) {
+                (void)gb_print_error(GB_EXIT_ERROR, "%s", file->error.text);
+            } else {
+                (void)gb_session_print_error(&load->session, "put", &file->key, result);
+            }
         }
     }
 }
@@ -321,8 +323,12 @@ static void find_missing(struct load *load)
         bool present = gb_codec_get(&in, 1) != 0;
         uint64_t size = gb_codec_get(&in, 8);
         const struct goblin_slice key = gb_codec_get_sized(&in);
-        int result = is_remote(load) ? gb_remote_find(load->call->remote, key)
-                                     : goblin_stat(load->session.store, key, &info);
+        int result;
+        if (is_remote(load)) {
+            result = gb_remote_find(load->call->remote, key);
+        } else {
+            result = goblin_stat(load->session.store, key, &info);
+        }
         if (result != GOBLIN_OK) {
             load->failed++;
             load->bytes -= size;
@@ -344,8 +350,13 @@ static enum gb_exit sync_and_verify(struct load *load)
     enum gb_exit code = GB_EXIT_OK;
     if (!is_remote(load)) {
         struct goblin_stats stats;
-        int synced = load->stopped ? GOBLIN_OK : goblin_sync(load->session.store);
-        code = synced < 0 ? gb_session_print_error(&load->session, "sync", NULL, synced) : code;
+        int synced = GOBLIN_OK;
+        if (!load->stopped) {
+            synced = goblin_sync(load->session.store);
+        }
+        if (synced < 0) {
+            code = gb_session_print_error(&load->session, "sync", NULL, synced);
+        }
         goblin_stats(load->session.store, &stats);
         if (stats.ram_only_objects + stats.left_disk + stats.left_ram > 0) {
             code = gb_session_close(&load->session, code);
@@ -414,10 +425,13 @@ static enum gb_exit run_load(const struct gb_verb_call *call)
         .upload_lock = PTHREAD_RWLOCK_WRITER_NONRECURSIVE_INITIALIZER_NP,
         .lock = PTHREAD_MUTEX_INITIALIZER,
     };
-    enum gb_exit code = is_remote(&load)
-                            ? load_into_server(&load)
-                            : gb_session_open(&load.session, call->operands[0], call->store,
-                                              &(struct goblin_options){0});
+    enum gb_exit code;
+    if (is_remote(&load)) {
+        code = load_into_server(&load);
+    } else {
+        code = gb_session_open(&load.session, call->operands[0], call->store,
+                               &(struct goblin_options){0});
+    }
     if (load.session.store != NULL) {
         code = gb_session_close(&load.session, load_all(&load));
     }

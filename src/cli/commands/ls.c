@@ -6,6 +6,7 @@
 
 #include <goblin/scan.h>
 
+#include "base/bits.h"
 #include "base/json.h"
 #include "base/parts.h"
 #include "cli/access/verbs.h"
@@ -137,15 +138,17 @@ static enum gb_exit list_server(const struct gb_verb_call *call, struct listing 
 {
     const struct ls_settings *settings = listing->settings;
     const char *local = find_local_only_option(settings);
-    return local != NULL ? gb_remote_reject_option("ls", local)
-                         : gb_remote_ls(call->remote, listing->range.prefix,
-                                        settings->details || settings->json, print_object, listing);
+    if (local != NULL) {
+        return gb_remote_reject_option("ls", local);
+    }
+    return gb_remote_ls(call->remote, listing->range.prefix, settings->details || settings->json,
+                        print_object, listing);
 }
 
 static int compare_keys(struct goblin_slice a, struct goblin_slice b)
 {
     int order = memcmp(a.data, b.data, a.len < b.len ? a.len : b.len);
-    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
+    return order != 0 ? order : gb_order_u64(a.len, b.len);
 }
 
 /* Prints the object if it is within the range. --unsorted needs this filter because goblin_iterate,
@@ -158,7 +161,10 @@ static int print_if_in_range(void *arg, struct goblin_slice key, const struct go
         (range->prefix.len == 0 || memcmp(key.data, range->prefix.data, range->prefix.len) == 0);
     bool wanted = has_prefix && (range->from.len == 0 || compare_keys(key, range->from) >= 0) &&
                   (range->to.len == 0 || compare_keys(key, range->to) < 0);
-    return wanted ? print_object(arg, key, info) : 0;
+    if (wanted) {
+        return print_object(arg, key, info);
+    }
+    return 0;
 }
 
 static int parse_range(struct listing *listing, struct goblin_error *error)
@@ -188,7 +194,10 @@ static enum gb_exit list_store(struct gb_session *session, struct listing *listi
     } else {
         result = goblin_scan(session->store, &listing->range, print_object, listing);
     }
-    return result < 0 ? gb_session_print_error(session, "list", NULL, result) : GB_EXIT_OK;
+    if (result < 0) {
+        return gb_session_print_error(session, "list", NULL, result);
+    }
+    return GB_EXIT_OK;
 }
 
 static enum gb_exit run_ls(const struct gb_verb_call *call)

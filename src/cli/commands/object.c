@@ -112,8 +112,10 @@ static enum gb_exit run_rm(const struct gb_verb_call *call)
 {
     const struct rm_settings *rm = call->settings;
     if (call->remote->address != NULL) {
-        return rm->durability != 0 ? gb_remote_reject_option("rm", "durability")
-                                   : for_each_remote_key(call, "rm", rm->hex, gb_remote_rm);
+        if (rm->durability != 0) {
+            return gb_remote_reject_option("rm", "durability");
+        }
+        return for_each_remote_key(call, "rm", rm->hex, gb_remote_rm);
     }
     return for_each_key(call, "rm", rm->hex, false, rm_key);
 }
@@ -244,8 +246,10 @@ static enum gb_exit run_stat(const struct gb_verb_call *call)
 {
     const struct stat_settings *stat = call->settings;
     if (call->remote->address != NULL) {
-        return stat->json ? gb_remote_reject_option("stat", "json")
-                          : for_each_remote_key(call, "stat", stat->hex, gb_remote_stat);
+        if (stat->json) {
+            return gb_remote_reject_option("stat", "json");
+        }
+        return for_each_remote_key(call, "stat", stat->hex, gb_remote_stat);
     }
     return for_each_key(call, "stat", stat->hex, true, stat_key);
 }

@@ -76,8 +76,9 @@ static const struct gb_option put_options[] = {
 
 static enum gb_exit check_settings(const struct put_settings *settings)
 {
-    int conditions = settings->if_absent + settings->if_present + (settings->if_version != 0);
-    if (conditions > 1) {
+    const bool has_presence_condition = settings->if_absent || settings->if_present;
+    if ((settings->if_absent && settings->if_present) ||
+        (has_presence_condition && settings->if_version != 0)) {
         return gb_print_error(GB_EXIT_USAGE,
                               "put: use only one of --if-absent, --if-present and --if-version");
     }
@@ -170,16 +171,18 @@ static enum gb_exit put_to_server(const struct gb_verb_call *call, struct goblin
 {
     const struct put_settings *settings = call->settings;
     const char *local = find_local_only_option(settings);
-    return local != NULL ? gb_remote_reject_option("put", local)
-                         : gb_remote_put(call->remote, key,
-                                         &(struct gb_remote_put){
-                                             .fd = fd,
-                                             .path = path,
-                                             .ttl_ms = settings->ttl_ms,
-                                             .if_absent = settings->if_absent,
-                                             .if_present = settings->if_present,
-                                             .durability = settings->durability,
-                                         });
+    if (local != NULL) {
+        return gb_remote_reject_option("put", local);
+    }
+    return gb_remote_put(call->remote, key,
+                         &(struct gb_remote_put){
+                             .fd = fd,
+                             .path = path,
+                             .ttl_ms = settings->ttl_ms,
+                             .if_absent = settings->if_absent,
+                             .if_present = settings->if_present,
+                             .durability = settings->durability,
+                         });
 }
 
 /* Returns whether the admission policy kept the new object off the disk. Such an object is lost

@@ -80,9 +80,10 @@ static int choose_drives(struct goblin_options *store, const char **dirs,
     }
     store->dirs = dirs;
     store->dir_count = count;
-    return count == 0 || count > GB_SESSION_DIRS_MAX
-               ? gb_explain_option(error, "a store needs 1 to %u drives", GB_SESSION_DIRS_MAX)
-               : GOBLIN_OK;
+    if (count == 0 || count > GB_SESSION_DIRS_MAX) {
+        return gb_explain_option(error, "a store needs 1 to %u drives", GB_SESSION_DIRS_MAX);
+    }
+    return GOBLIN_OK;
 }
 
 static void on_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
@@ -109,9 +110,11 @@ static enum gb_exit report_losses(const struct goblin_resize_result *losses)
             GB_EXIT_ERROR, "resize: dropped %llu objects, %llu of them unreadable",
             (unsigned long long)losses->dropped, (unsigned long long)losses->damaged);
     }
-    return losses->dropped > 0 ? gb_print_error(GB_EXIT_OK, "resize: dropped %llu objects",
-                                                (unsigned long long)losses->dropped)
-                               : GB_EXIT_OK;
+    if (losses->dropped > 0) {
+        return gb_print_error(GB_EXIT_OK, "resize: dropped %llu objects",
+                              (unsigned long long)losses->dropped);
+    }
+    return GB_EXIT_OK;
 }
 
 static enum gb_exit run_resize(const struct gb_verb_call *call)
@@ -138,14 +141,21 @@ static enum gb_exit run_resize(const struct gb_verb_call *call)
         .result = &losses,
     };
     gb_progress_init(&progress, "resize", 0);
-    result = result < 0 ? result : choose_drives(&store, dirs, settings, &error);
-    result = result < 0 ? result : goblin_resize(&options, &error);
+    if (result >= 0) {
+        result = choose_drives(&store, dirs, settings, &error);
+    }
+    if (result >= 0) {
+        result = goblin_resize(&options, &error);
+    }
     gb_progress_clear(&progress);
     if (result >= 0) {
         print_drives(&store, result);
     }
     gb_session_release(&session);
-    return result < 0 ? gb_session_print_open_error(result, &error) : report_losses(&losses);
+    if (result < 0) {
+        return gb_session_print_open_error(result, &error);
+    }
+    return report_losses(&losses);
 }
 
 const struct gb_verb gb_verbs_resize = {

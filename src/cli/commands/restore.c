@@ -139,9 +139,10 @@ static int verify_file(struct restoring *restoring)
         return 0;
     }
     int rc = read_backup(restoring, NULL);
-    return rc >= 0 && lseek(restoring->fd, at, SEEK_SET) < 0
-               ? gb_explain_fail(&restoring->error, -errno, "%s", strerror(errno))
-               : rc;
+    if (rc >= 0 && lseek(restoring->fd, at, SEEK_SET) < 0) {
+        return gb_explain_fail(&restoring->error, -errno, "%s", strerror(errno));
+    }
+    return rc;
 }
 
 /* Reads ahead until the first page of the backup is complete. That page holds the totals of keys
@@ -246,7 +247,10 @@ static enum gb_exit adapt_memory(const struct restoring *restoring, struct gb_se
     }
     store.memory_bytes = bytes;
     enum gb_exit code = gb_session_close(session, GB_EXIT_OK);
-    return code != GB_EXIT_OK ? code : gb_session_open(session, name, &store, options);
+    if (code != GB_EXIT_OK) {
+        return code;
+    }
+    return gb_session_open(session, name, &store, options);
 }
 
 /* Opens the store `name`. If there is none, creates one that is large enough for the backup. */
@@ -261,9 +265,16 @@ static enum gb_exit open_store(struct restoring *restoring, struct gb_session *s
     struct goblin_options options = {.keep_expired = true, .size_bytes = settings->size_bytes};
     int rc = gb_session_try_open(session, name, &store, &options, &error);
     if (rc != -ENOENT) {
-        enum gb_exit code =
-            rc < 0 ? gb_session_print_open_error(rc, &error) : check_mode(session, settings);
-        return code != GB_EXIT_OK ? code : adapt_memory(restoring, session, &options);
+        enum gb_exit code;
+        if (rc < 0) {
+            code = gb_session_print_open_error(rc, &error);
+        } else {
+            code = check_mode(session, settings);
+        }
+        if (code != GB_EXIT_OK) {
+            return code;
+        }
+        return adapt_memory(restoring, session, &options);
     }
     if (store.memory_bytes == 0) {
         store.memory_bytes = fit_memory(
@@ -366,10 +377,18 @@ static enum gb_exit verify_or_restore(struct restoring *restoring)
     bool remote = call->remote->address != NULL;
     if (restoring->settings->verify) {
         int rc = read_backup(restoring, NULL);
-        return rc < 0 ? report_failure(restoring, rc, "") : GB_EXIT_OK;
+        if (rc < 0) {
+            return report_failure(restoring, rc, "");
+        }
+        return GB_EXIT_OK;
     }
-    int rc = remote || restoring->settings->overwrite ? verify_file(restoring) : 0;
-    rc = rc < 0 ? rc : read_totals(restoring);
+    int rc = 0;
+    if (remote || restoring->settings->overwrite) {
+        rc = verify_file(restoring);
+    }
+    if (rc >= 0) {
+        rc = read_totals(restoring);
+    }
     if (rc < 0) {
         return report_failure(restoring, rc, "; nothing was restored");
     }
@@ -381,12 +400,18 @@ static enum gb_exit verify_or_restore(struct restoring *restoring)
         if (rc >= 0 && restoring->error.text[0] != '\0') {
             (void)gb_print_error(GB_EXIT_OK, "warning: %s", restoring->error.text);
         }
-        return rc < 0 ? report_failure(restoring, rc, "; the restore is not complete") : GB_EXIT_OK;
+        if (rc < 0) {
+            return report_failure(restoring, rc, "; the restore is not complete");
+        }
+        return GB_EXIT_OK;
     }
     const char *dir = call->operands[1];
     struct stat st;
     bool is_new = dir[0] != '\0' && strchr(dir, ',') == NULL && lstat(dir, &st) != 0;
-    return is_new ? fill_new_directory(restoring, dir) : fill_store(restoring, dir);
+    if (is_new) {
+        return fill_new_directory(restoring, dir);
+    }
+    return fill_store(restoring, dir);
 }
 
 static enum gb_exit run_restore(const struct gb_verb_call *call)

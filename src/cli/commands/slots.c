@@ -62,9 +62,14 @@ static void carry_over(struct plan *plan)
     for (unsigned server = 1; server <= count; server++) {
         unsigned rank = 0;
         for (unsigned other = 1; other <= count; other++) {
-            rank += held[other] > held[server] || (held[other] == held[server] && other < server);
+            if (held[other] > held[server] || (held[other] == held[server] && other < server)) {
+                rank++;
+            }
         }
-        plan->shares[server] = GB_SLOTS / count + (rank < GB_SLOTS % count);
+        plan->shares[server] = GB_SLOTS / count;
+        if (rank < GB_SLOTS % count) {
+            plan->shares[server]++;
+        }
     }
 }
 
@@ -73,9 +78,11 @@ static void balance(struct plan *plan)
     uint16_t *owners = plan->new.owners;
     carry_over(plan);
     for (unsigned slot = 0; slot < GB_SLOTS; slot++) {
-        const bool stays = plan->shares[owners[slot]] > 0;
-        plan->shares[owners[slot]] -= stays;
-        owners[slot] = stays ? owners[slot] : 0;
+        if (plan->shares[owners[slot]] > 0) {
+            plan->shares[owners[slot]]--;
+        } else {
+            owners[slot] = 0;
+        }
     }
     for (unsigned slot = 0, server = 1; slot < GB_SLOTS; slot++) {
         if (owners[slot] == 0) {
@@ -88,7 +95,10 @@ static void balance(struct plan *plan)
             plan->moved++;
         }
     }
-    plan->new.generation = plan->old.generation + (plan->moved > 0);
+    plan->new.generation = plan->old.generation;
+    if (plan->moved > 0) {
+        plan->new.generation++;
+    }
 }
 
 static int write_map(const struct gb_slot_map *map, const char *path, struct goblin_error *error)
@@ -113,7 +123,10 @@ static int write_map(const struct gb_slot_map *map, const char *path, struct gob
     }
     (void)fputc('\n', out.file);
     rc = gb_publish_close(&out);
-    return rc < 0 ? gb_explain_fail(error, rc, "%s: %s", path, strerror(-rc)) : GOBLIN_OK;
+    if (rc < 0) {
+        return gb_explain_fail(error, rc, "%s: %s", path, strerror(-rc));
+    }
+    return GOBLIN_OK;
 }
 
 static int update_file(struct plan *plan, const struct gb_verb_call *call,
@@ -125,7 +138,9 @@ static int update_file(struct plan *plan, const struct gb_verb_call *call,
         return gb_explain_option(error, "%s: the first operand is the file's name", path);
     }
     int rc = list_servers(&plan->new, call->operands + 1, call->operand_count - 1, error);
-    rc = rc < 0 ? rc : gb_slots_load(&plan->old, path, error);
+    if (rc >= 0) {
+        rc = gb_slots_load(&plan->old, path, error);
+    }
     if (rc < 0 && rc != -ENOENT) {
         return rc;
     }
@@ -134,9 +149,10 @@ static int update_file(struct plan *plan, const struct gb_verb_call *call,
     }
     balance(plan);
     /* A symbolic link stays. */
-    return plan->moved > 0
-               ? write_map(&plan->new, realpath(path, target) != NULL ? target : path, error)
-               : GOBLIN_OK;
+    if (plan->moved > 0) {
+        return write_map(&plan->new, realpath(path, target) != NULL ? target : path, error);
+    }
+    return GOBLIN_OK;
 }
 
 static enum gb_exit run_slots(const struct gb_verb_call *call)
@@ -153,9 +169,11 @@ static enum gb_exit run_slots(const struct gb_verb_call *call)
                      plan->old.generation != 0 ? plan->moved : 0, GB_SLOTS);
     }
     free(plan);
-    return rc < 0 ? gb_print_error(rc == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_ERROR,
-                                   "slots: %s", error.text)
-                  : GB_EXIT_OK;
+    if (rc < 0) {
+        return gb_print_error(rc == GOBLIN_EOPTION ? GB_EXIT_USAGE : GB_EXIT_ERROR, "slots: %s",
+                              error.text);
+    }
+    return GB_EXIT_OK;
 }
 
 static const struct gb_option slots_options[] = {{0}};

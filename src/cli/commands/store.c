@@ -174,10 +174,13 @@ static enum gb_exit run_stats(const struct gb_verb_call *call)
     struct gb_session session = {.store = NULL};
     struct goblin_stats stats;
     char *metrics = NULL;
-    enum gb_exit code = call->remote->address != NULL
-                            ? gb_remote_stats(call->remote, &stats, &metrics)
-                            : gb_session_open(&session, call->operands[0], call->store,
-                                              &(struct goblin_options){.read_only = true});
+    enum gb_exit code;
+    if (call->remote->address != NULL) {
+        code = gb_remote_stats(call->remote, &stats, &metrics);
+    } else {
+        code = gb_session_open(&session, call->operands[0], call->store,
+                               &(struct goblin_options){.read_only = true});
+    }
     if (code != GB_EXIT_OK) {
         free(metrics);
         return code;

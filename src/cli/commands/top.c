@@ -137,7 +137,10 @@ static void draw_text(const char *text)
         size_t len = strcspn(text, "\n");
         (void)printf("%s%.*s" SCREEN_END_OF_LINE, row == 0 ? "" : "\n", (int)gb_min(len, columns),
                      text);
-        text += len + (text[len] == '\n');
+        text += len;
+        if (*text == '\n') {
+            text++;
+        }
     }
     (void)fputs(SCREEN_END, stdout);
     (void)fflush(stdout);
@@ -247,8 +250,11 @@ static enum gb_exit run_top(const struct gb_verb_call *call)
             result = refresh_until_quit(&screen, &settings);
             close_screen(&screen);
         }
-        code = result < 0 ? gb_print_error(GB_EXIT_ERROR, "top: %s", goblin_strerror(result))
-                          : GB_EXIT_OK;
+        if (result < 0) {
+            code = gb_print_error(GB_EXIT_ERROR, "top: %s", goblin_strerror(result));
+        } else {
+            code = GB_EXIT_OK;
+        }
     }
     free(screen.samples[0]);
     free(screen.samples[1]);

@@ -223,7 +223,10 @@ static void print_advice(const struct view *view)
         (void)fprintf(view->out, "%-12s", title);
         gb_text_print_bytes(view->out, (struct goblin_slice){text, len});
         (void)fputc('\n', view->out);
-        text += len + (stop != NULL);
+        text += len;
+        if (stop != NULL) {
+            text++; /* the space between two sentences */
+        }
     }
 }
 

@@ -98,8 +98,12 @@ int gb_walk_run(const char *root, const char *const *avoid, size_t avoid_count, 
         goto free_root;
     }
     *skipped = 0;
-    FTSENT *entry;
-    while (result == 0 && (errno = 0, entry = fts_read(fts)) != NULL) {
+    while (result == 0) {
+        errno = 0;
+        FTSENT *entry = fts_read(fts);
+        if (entry == NULL) {
+            break;
+        }
         result = handle_entry(&walk, fts, entry);
     }
     if (result == 0 && errno != 0) {

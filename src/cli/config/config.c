@@ -72,9 +72,10 @@ static int set_option(void *arg, const struct gb_option *row, const char *text, 
     struct loader *loader = arg;
     struct gb_config *config = loader->config;
     struct gb_config_entry entry = {.row = row, .text = strdup(text), .line = line};
-    struct gb_config_entry *entries =
-        entry.text == NULL ? NULL
-                           : realloc(config->entries, (config->entry_count + 1) * sizeof(*entries));
+    struct gb_config_entry *entries = NULL;
+    if (entry.text != NULL) {
+        entries = realloc(config->entries, (config->entry_count + 1) * sizeof(*entries));
+    }
     if (entries == NULL) {
         free(entry.text);
         return -ENOMEM;
@@ -109,13 +110,19 @@ static int set_from_variable(struct loader *loader, const struct gb_option *row,
 {
     struct gb_config_items items = {0};
     char *copy = strdup(text);
-    int result = copy == NULL ? -ENOMEM : gb_config_value_from_variable(&items, row, copy, error);
+    int result = -ENOMEM;
+    if (copy != NULL) {
+        result = gb_config_value_from_variable(&items, row, copy, error);
+    }
     for (size_t i = 0; result >= 0 && i < items.count; i++) {
         result = set_option(loader, row, items.texts[i], 0, error);
     }
     gb_config_value_free(&items);
     free(copy);
-    return result == -ENOMEM ? gb_explain_fail(error, result, "%s", strerror(ENOMEM)) : result;
+    if (result == -ENOMEM) {
+        return gb_explain_fail(error, result, "%s", strerror(ENOMEM));
+    }
+    return result;
 }
 
 /* Warns if `setting`, a "NAME=VALUE" string from the environment, looks like a misspelt option.
@@ -178,8 +185,14 @@ int gb_config_load(struct gb_config *config, const struct gb_option_group *group
     struct loader loader = {.config = config, .groups = groups, .group_count = group_count};
     const struct gb_config_ini ini = {groups, group_count, set_option, &loader, config->warn};
     config->path = config->file != NULL ? config->file : gb_config_variable(PREFIX "CONFIG");
-    int result = config->path == NULL ? GOBLIN_OK : gb_config_ini_read(&ini, config->path, error);
-    return result < 0 ? result : load_environment(&loader, error);
+    int result = GOBLIN_OK;
+    if (config->path != NULL) {
+        result = gb_config_ini_read(&ini, config->path, error);
+    }
+    if (result < 0) {
+        return result;
+    }
+    return load_environment(&loader, error);
 }
 
 /* Returns the rest of `message` if it starts with "--NAME TEXT" and a colon, a space or its end

@@ -78,14 +78,18 @@ static int reject_unknown_option(const struct reader *reader, const char *name, 
     const struct gb_config_ini *ini = reader->ini;
     char full[2 * NAME_BYTES];
     (void)snprintf(full, sizeof(full), "%s-%s", reader->section, name);
-    const char *similar =
-        reader->section[0] == '\0' ? NULL : gb_options_suggest(ini->groups, ini->group_count, full);
-    similar = similar != NULL ? similar : gb_options_suggest(ini->groups, ini->group_count, name);
-    return similar != NULL
-               ? gb_explain_option(reader->error, "%.100s: no such option; did you mean %s?", typed,
-                                   similar)
-               : gb_explain_option(reader->error, "%.100s: no such option; --help lists them",
-                                   typed);
+    const char *similar = NULL;
+    if (reader->section[0] != '\0') {
+        similar = gb_options_suggest(ini->groups, ini->group_count, full);
+    }
+    if (similar == NULL) {
+        similar = gb_options_suggest(ini->groups, ini->group_count, name);
+    }
+    if (similar != NULL) {
+        return gb_explain_option(reader->error, "%.100s: no such option; did you mean %s?", typed,
+                                 similar);
+    }
+    return gb_explain_option(reader->error, "%.100s: no such option; --help lists them", typed);
 }
 
 /* ---- options ------------------------------------------------------------------------------- */
@@ -147,7 +151,11 @@ static int finish_option(struct reader *reader)
                                    row->name, row->value != NULL ? row->value : "yes or no");
     } else if (row->kind != GB_OPTION_LIST) {
         char *text = gb_config_value_join(&reader->items, row);
-        result = text == NULL ? -ENOMEM : emit_value(reader, text, reader->line);
+        if (text == NULL) {
+            result = -ENOMEM;
+        } else {
+            result = emit_value(reader, text, reader->line);
+        }
         free(text);
     }
     /* Report the error at the option's first line, not at the line that ended the option. */
@@ -237,16 +245,18 @@ static int parse_option(struct reader *reader, struct line *line)
     char *separator = line->text + line->name_len;
     if (*separator != '=' && *separator != ':') {
         bool is_flag = line->row != NULL && line->row->kind == GB_OPTION_FLAG;
-        return is_flag ? gb_explain_option(reader->error, "write %s = yes", line->row->name)
-                       : gb_explain_option(reader->error,
-                                           "expected [section] or NAME = VALUE, not '%.60s'",
-                                           line->text);
+        if (is_flag) {
+            return gb_explain_option(reader->error, "write %s = yes", line->row->name);
+        }
+        return gb_explain_option(reader->error, "expected [section] or NAME = VALUE, not '%.60s'",
+                                 line->text);
     }
     if (line->row == NULL) {
         *separator = '\0';
-        return line->name[0] == '\0'
-                   ? gb_explain_option(reader->error, "the option's name is missing")
-                   : reject_unknown_option(reader, line->name, gb_words_trim(line->text));
+        if (line->name[0] == '\0') {
+            return gb_explain_option(reader->error, "the option's name is missing");
+        }
+        return reject_unknown_option(reader, line->name, gb_words_trim(line->text));
     }
     reader->row = line->row;
     reader->line = reader->file.line;
@@ -265,18 +275,22 @@ static int parse_line(struct reader *reader, char *text)
     normalize(line.name, line.text, line.name_len);
     line.row = line.text[0] == '[' ? NULL : find_row(reader, line.name);
     if (is_continuation(reader, &line)) {
-        return gb_config_value_can_continue(&reader->items, reader->row)
-                   ? add_value(reader, line.text)
-                   : gb_explain_option(reader->error,
-                                       "expected NAME = VALUE, not '%.60s': %s on line %u takes "
-                                       "one line only",
-                                       line.text, reader->row->name, reader->line);
+        if (gb_config_value_can_continue(&reader->items, reader->row)) {
+            return add_value(reader, line.text);
+        }
+        return gb_explain_option(reader->error,
+                                 "expected NAME = VALUE, not '%.60s': %s on line %u takes "
+                                 "one line only",
+                                 line.text, reader->row->name, reader->line);
     }
     int result = finish_option(reader);
     if (result < 0) {
         return result;
     }
-    return line.text[0] == '[' ? parse_section(reader, line.text) : parse_option(reader, &line);
+    if (line.text[0] == '[') {
+        return parse_section(reader, line.text);
+    }
+    return parse_option(reader, &line);
 }
 
 int gb_config_ini_read(const struct gb_config_ini *ini, const char *path,
@@ -287,14 +301,23 @@ int gb_config_ini_read(const struct gb_config_ini *ini, const char *path,
         return GOBLIN_EOPTION;
     }
     int result = GOBLIN_OK;
-    for (char *line = NULL; result >= 0 && (line = gb_textfile_next(&reader.file)) != NULL;) {
+    while (result >= 0) {
+        char *line = gb_textfile_next(&reader.file);
+        if (line == NULL) {
+            break;
+        }
         result = parse_line(&reader, line);
     }
-    result = result < 0 ? result : finish_option(&reader);
+    if (result >= 0) {
+        result = finish_option(&reader);
+    }
     if (result == -ENOMEM) {
         gb_explain_set(error, "%s", strerror(ENOMEM));
     }
     gb_config_value_free(&reader.items);
     gb_textfile_close(&reader.file);
-    return result < 0 ? gb_textfile_fail_at_line(&reader.file, result, error) : GOBLIN_OK;
+    if (result < 0) {
+        return gb_textfile_fail_at_line(&reader.file, result, error);
+    }
+    return GOBLIN_OK;
 }

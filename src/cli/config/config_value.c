@@ -92,7 +92,12 @@ static int write_part(FILE *out, const struct shape *shape, const char *path,
         (void)snprintf(user, sizeof(user), "%.*s", (int)len - 1, path + 1);
         home = len == 1 ? getenv("HOME") : NULL;
         if (home == NULL || home[0] == '\0') {
-            const struct passwd *entry = len == 1 ? getpwuid(geteuid()) : getpwnam(user);
+            const struct passwd *entry;
+            if (len == 1) {
+                entry = getpwuid(geteuid());
+            } else {
+                entry = getpwnam(user);
+            }
             home = entry != NULL ? entry->pw_dir : NULL;
         }
         if (home == NULL && (len == 1 || path[len] == '/')) {
@@ -136,7 +141,10 @@ static int write_item(FILE *out, const struct shape *shape, char *text, bool quo
  * allocation; the result is then -ENOMEM. */
 static int append(struct gb_config_items *items, char *text)
 {
-    char **texts = text == NULL ? NULL : realloc(items->texts, (items->count + 1) * sizeof(*texts));
+    char **texts = NULL;
+    if (text != NULL) {
+        texts = realloc(items->texts, (items->count + 1) * sizeof(*texts));
+    }
     if (texts == NULL) {
         free(text);
         return -ENOMEM;
@@ -333,7 +341,11 @@ static int add_items(struct gb_config_items *items, const struct gb_option *row,
             break;
         } else {
             char *item = cut_unquoted(&shape, &rest);
-            result = *item == '\0' ? GOBLIN_OK : add_item(items, &shape, item, false, error);
+            if (*item == '\0') {
+                result = GOBLIN_OK;
+            } else {
+                result = add_item(items, &shape, item, false, error);
+            }
         }
         text = rest;
     }
@@ -390,7 +402,11 @@ int gb_config_value_from_variable(struct gb_config_items *items, const struct gb
     int result = GOBLIN_OK;
     while (result >= 0 && rest != NULL) {
         char *item = gb_words_trim(strsep(&rest, row->kind == GB_OPTION_LIST ? "," : ""));
-        result = *item == '\0' ? GOBLIN_OK : add_item(items, shape_of(row), item, false, error);
+        if (*item == '\0') {
+            result = GOBLIN_OK;
+        } else {
+            result = add_item(items, shape_of(row), item, false, error);
+        }
     }
     return result;
 }

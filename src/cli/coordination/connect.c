@@ -155,7 +155,10 @@ static int create_client(struct goblin_client **out, const struct gb_connect_set
     if (settings->tls != GB_CONNECT_TLS_NO) {
         set_tls(&options, settings);
     }
-    return result < 0 ? result : goblin_client_open(out, &options, error);
+    if (result < 0) {
+        return result;
+    }
+    return goblin_client_open(out, &options, error);
 }
 
 /* Validates the settings and creates a client. With --server, first fetches the gRPC addresses into
@@ -169,7 +172,10 @@ static int open_client(struct goblin_client **out, struct gb_connect_settings se
         result = find_servers(listing, &settings.server, error);
         settings.grpc = listing->servers;
     }
-    return result < 0 ? result : create_client(out, &settings, options, error);
+    if (result < 0) {
+        return result;
+    }
+    return create_client(out, &settings, options, error);
 }
 
 enum gb_exit gb_connect_print_error(const struct goblin_client *client, const char *verb,
@@ -267,7 +273,10 @@ static bool is_listed(const char *list, const char *address)
         if (len == strlen(address) && strncmp(list, address, len) == 0) {
             return true;
         }
-        list += len + (list[len] != '\0');
+        list += len;
+        if (*list != '\0') {
+            list++;
+        }
     }
     return false;
 }
@@ -294,7 +303,10 @@ static bool reaches_members(const struct goblin_client *client,
     /* These three reads are linearizable, so their versions cannot decrease if the same cluster
      * serves them all. */
     uint64_t before = read_version(*settings, servers, count * PROBE_MS);
-    uint64_t given = before != 0 ? read_version(*settings, settings->grpc, OUTAGE_MS) : 0;
+    uint64_t given = 0;
+    if (before != 0) {
+        given = read_version(*settings, settings->grpc, OUTAGE_MS);
+    }
     return before != 0 && before <= given && given <= read_version(*settings, servers, OUTAGE_MS);
 }
 
@@ -304,7 +316,10 @@ static bool reaches_other_cluster(const struct gb_connect_settings *settings,
                                   const struct listing *listing)
 {
     uint64_t own = listing->version;
-    uint64_t found = own != 0 ? read_version(*settings, listing->servers, OUTAGE_MS) : 0;
+    uint64_t found = 0;
+    if (own != 0) {
+        found = read_version(*settings, listing->servers, OUTAGE_MS);
+    }
     return found != 0 && (found < own ? own - found : found - own) > LAG_VERSIONS_MAX;
 }
 

@@ -201,12 +201,18 @@ static int run_guard(int updates_fd, char *const *command, int64_t ttl_ms)
                                 .held_until_ms = first.held_until_ms,
                                 .kill_at_ms = INT64_MAX};
     pid_t self = getpid();
-    state.command = state.children_fd < 0 ? -1 : fork();
+    if (state.children_fd < 0) {
+        state.command = -1;
+    } else {
+        state.command = fork();
+    }
     if (state.command < 0) {
         return (int)gb_print_error(GB_EXIT_ERROR, "lock: %s: %s", command[0], strerror(errno));
     }
-    return state.command == 0 ? exec_command(command, first.token, self, &before)
-                              : supervise(&state);
+    if (state.command == 0) {
+        return exec_command(command, first.token, self, &before);
+    }
+    return supervise(&state);
 }
 
 int gb_guard_start(struct gb_guard *guard, char *const *command, int64_t ttl_ms)

@@ -111,7 +111,11 @@ static enum gb_exit acquire_lock(struct goblin_client_lock **lock, struct goblin
          * response, an existing key may be this client's own lock. */
         int state = await_change(client, key, result, until_ms);
         if (state != result) {
-            result = state < 0 ? state : goblin_client_lock(lock, client, key, ttl_s, 0);
+            if (state < 0) {
+                result = state;
+            } else {
+                result = goblin_client_lock(lock, client, key, ttl_s, 0);
+            }
         }
     }
     if (result == GOBLIN_EXISTS) {
@@ -119,7 +123,10 @@ static enum gb_exit acquire_lock(struct goblin_client_lock **lock, struct goblin
         return gb_print_error(GB_EXIT_MISS, "lock: '%s' is taken, and --wait has run out",
                               gb_text_format_key(text, key, false));
     }
-    return result < 0 ? gb_connect_print_error(client, "lock", result) : GB_EXIT_OK;
+    if (result < 0) {
+        return gb_connect_print_error(client, "lock", result);
+    }
+    return GB_EXIT_OK;
 }
 
 /* ---- holding ------------------------------------------------------------------------------- */
@@ -309,7 +316,9 @@ static enum gb_exit run_lock(const struct gb_verb_call *call)
     int64_t start_ms = gb_guard_now_ms();
     enum gb_exit code =
         gb_connect_open(&client, "lock", &settings->connect, attempt_ms, settings->wait_ms);
-    code = code == GB_EXIT_OK ? acquire_lock(&lock, client, key, settings, start_ms) : code;
+    if (code == GB_EXIT_OK) {
+        code = acquire_lock(&lock, client, key, settings, start_ms);
+    }
     /* The lock has its own connection, and outlives the client. */
     goblin_client_close(client);
     if (code != GB_EXIT_OK) {

@@ -115,7 +115,12 @@ static void print_event(struct watcher *watcher, const struct goblin_client_even
         return;
     }
     errno = 0;
-    int result = watcher->settings->json ? write_json(event) : write_text(event);
+    int result;
+    if (watcher->settings->json) {
+        result = write_json(event);
+    } else {
+        result = write_text(event);
+    }
     if (result >= 0) {
         return;
     }
@@ -172,10 +177,12 @@ static enum gb_exit follow_events(struct watcher *watcher)
 {
     struct goblin_client_watch *watch = NULL;
     const struct goblin_client_prefix prefix = {.prefix = watcher->key};
-    int result =
-        watcher->settings->prefix
-            ? goblin_client_watch_prefix(&watch, watcher->client, &prefix, on_event, watcher)
-            : goblin_client_watch(&watch, watcher->client, &watcher->key, 1, on_event, watcher);
+    int result;
+    if (watcher->settings->prefix) {
+        result = goblin_client_watch_prefix(&watch, watcher->client, &prefix, on_event, watcher);
+    } else {
+        result = goblin_client_watch(&watch, watcher->client, &watcher->key, 1, on_event, watcher);
+    }
     if (result < 0) {
         return gb_connect_print_error(watcher->client, "watch", result);
     }
@@ -200,7 +207,9 @@ static enum gb_exit run_watch(const struct gb_verb_call *call)
     }
     gb_process_one_prepare();
     enum gb_exit code = gb_connect_open(&watcher.client, "watch", &settings->connect, 0, 0);
-    code = code == GB_EXIT_OK ? follow_events(&watcher) : code;
+    if (code == GB_EXIT_OK) {
+        code = follow_events(&watcher);
+    }
     goblin_client_close(watcher.client);
     return code;
 }

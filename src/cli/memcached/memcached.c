@@ -190,7 +190,10 @@ static int apply_item_size(const struct option_arg *arg)
 {
     uint64_t bytes = gb_memcached_parse_size(arg->settings, arg->label, arg->text);
     arg->settings->item_bytes = bytes;
-    return bytes < GB_KIB || bytes > GB_GIB ? reject_value(arg, EX_USAGE) : GOBLIN_OK;
+    if (bytes < GB_KIB || bytes > GB_GIB) {
+        return reject_value(arg, EX_USAGE);
+    }
+    return GOBLIN_OK;
 }
 
 /* Applies -m, whose value is in megabytes. A value out of range is clamped, and a negative one is
@@ -228,8 +231,13 @@ static int apply_count(const struct option_arg *arg)
 {
     int number = parse_number(arg, 10);
     store_field(arg, &(unsigned){(unsigned)number}, sizeof(unsigned));
-    arg->settings->connections_given |= arg->row->offset == AT(connections);
-    return number > 0 ? GOBLIN_OK : reject_value(arg, EXIT_FAILURE);
+    if (arg->row->offset == AT(connections)) {
+        arg->settings->connections_given = true;
+    }
+    if (number > 0) {
+        return GOBLIN_OK;
+    }
+    return reject_value(arg, EXIT_FAILURE);
 }
 
 /* Applies -b or -R. memcached accepts numbers below 1 for these, which are useless, so *out keeps
@@ -252,7 +260,10 @@ static int apply_port(const struct option_arg *arg)
 {
     int port = parse_number(arg, 10);
     arg->settings->port = port;
-    return port < -1 || port > 65535 ? reject_value(arg, EX_USAGE) : GOBLIN_OK;
+    if (port < -1 || port > 65535) {
+        return reject_value(arg, EX_USAGE);
+    }
+    return GOBLIN_OK;
 }
 
 static int apply_protocol(const struct option_arg *arg)
@@ -365,9 +376,11 @@ static int parse_words(struct gb_memcached_settings *settings, int argc, struct 
     opterr = 0;
     optind = 0;
     int result = GOBLIN_OK;
-    int letter = 0;
-    while (result >= 0 &&
-           (letter = getopt_long(argc, words, grammar.letters, grammar.longs, NULL)) != -1) {
+    while (result >= 0) {
+        const int letter = getopt_long(argc, words, grammar.letters, grammar.longs, NULL);
+        if (letter == -1) {
+            break;
+        }
         char none[] = "";
         const struct option_arg arg = {
             .settings = settings,
@@ -475,7 +488,10 @@ int gb_memcached_parse(struct gb_memcached_settings *settings, int argc, char *c
     }
     int result = parse_words(settings, argc, error);
     bool only_prints = settings->help || settings->version || settings->license;
-    return result < 0 || only_prints ? result : finish_settings(settings, error);
+    if (result < 0 || only_prints) {
+        return result;
+    }
+    return finish_settings(settings, error);
 }
 
 void gb_memcached_free(struct gb_memcached_settings *settings)

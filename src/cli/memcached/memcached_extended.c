@@ -30,7 +30,10 @@ static int find_word(const char *words, const char *word)
         if (len == strlen(word) && strncmp(words, word, len) == 0) {
             return index;
         }
-        words += len + (words[len] == ' ');
+        words += len;
+        if (*words == ' ') {
+            words++;
+        }
     }
     return -1;
 }
@@ -127,7 +130,10 @@ static int apply_max_downtime(const struct item *item)
 static int apply_admin(const struct item *item)
 {
     item->settings->admin = item->value;
-    return item->value != NULL ? GOBLIN_OK : reject_value(item, "admin=PORT or admin=HOST:PORT");
+    if (item->value != NULL) {
+        return GOBLIN_OK;
+    }
+    return reject_value(item, "admin=PORT or admin=HOST:PORT");
 }
 
 static int apply_idle_timeout(const struct item *item)
@@ -159,8 +165,10 @@ static int reject_proxy(const struct item *item)
 static int set_file(const struct item *item, const char **out)
 {
     *out = item->value;
-    return item->value != NULL ? GOBLIN_OK
-                               : gb_explain_option(item->error, "-o %s: needs a file", item->name);
+    if (item->value != NULL) {
+        return GOBLIN_OK;
+    }
+    return gb_explain_option(item->error, "-o %s: needs a file", item->name);
 }
 
 static int apply_chain_cert(const struct item *item)
@@ -184,7 +192,10 @@ static int parse_choice(const struct item *item)
     char *end = NULL;
     long number = item->value == NULL ? -1 : strtol(item->value, &end, 10);
     bool good = number >= 0 && number <= 3 && end != item->value && *end == '\0';
-    return good ? (int)number : reject_value(item, "a number from 0 to 3");
+    if (good) {
+        return (int)number;
+    }
+    return reject_value(item, "a number from 0 to 3");
 }
 
 static int apply_verify_mode(const struct item *item)
@@ -215,9 +226,10 @@ static int apply_min_version(const struct item *item)
  * file. */
 static int check_key_format(const struct item *item)
 {
-    return find_word("PEM DER ENGINE", item->value) >= 0 || parse_choice(item) >= 0
-               ? GOBLIN_OK
-               : reject_value(item, "1 (PEM) or 2 (DER)");
+    if (find_word("PEM DER ENGINE", item->value) >= 0 || parse_choice(item) >= 0) {
+        return GOBLIN_OK;
+    }
+    return reject_value(item, "1 (PEM) or 2 (DER)");
 }
 
 /* ---- the list ------------------------------------------------------------------------------ */
@@ -294,10 +306,13 @@ int gb_memcached_extended_parse(struct gb_memcached_settings *settings, char *te
                                 struct goblin_error *error)
 {
     int result = GOBLIN_OK;
-    for (char *rest = text, *value = NULL; result >= 0 && (value = strsep(&rest, ",")) != NULL;) {
+    for (char *rest = text; result >= 0 && rest != NULL;) {
+        char *value = strsep(&rest, ",");
         struct item item = {.settings = settings, .error = error};
         item.name = gb_memcached_trim(strsep(&value, "="));
-        item.value = value == NULL ? NULL : gb_memcached_trim(value);
+        if (value != NULL) {
+            item.value = gb_memcached_trim(value);
+        }
         if (item.name[0] != '\0') {
             result = apply_suboption(&item);
         }

@@ -141,9 +141,10 @@ static int finish_unix(struct gb_memcached_settings *settings, struct goblin_err
     *listen = (struct gb_memcached_listen){.text = settings->unix_path};
     settings->listen_count = 1;
     int len = snprintf(listen->address, sizeof(listen->address), "unix:%s", listen->text);
-    return len < (int)sizeof(listen->address)
-               ? GOBLIN_OK
-               : gb_explain_option(error, "-s %.100s: too long", listen->text);
+    if (len < (int)sizeof(listen->address)) {
+        return GOBLIN_OK;
+    }
+    return gb_explain_option(error, "-s %.100s: too long", listen->text);
 }
 
 /* Chooses the one protocol setting that all addresses share. If their proto[...] prefixes disagree,
@@ -156,7 +157,9 @@ static void merge_bindings(struct gb_memcached_settings *settings)
     for (unsigned i = 0; i < settings->listen_count; i++) {
         const struct gb_memcached_listen *listen = &settings->listen[i];
         enum gb_memcache_binding wanted = listen->binding_given ? listen->binding : default_binding;
-        differs |= (i > 0 || settings->sasl) && wanted != settings->binding;
+        if ((i > 0 || settings->sasl) && wanted != settings->binding) {
+            differs = true;
+        }
         if (!settings->sasl) {
             settings->binding = differs ? GB_MEMCACHE_AUTO : wanted;
         }
@@ -241,5 +244,8 @@ int gb_memcached_listen_finish(struct gb_memcached_settings *settings, struct go
                                        settings->listen[i].text);
         }
     }
-    return result < 0 || !settings->tls ? result : finish_tls(settings, error);
+    if (result < 0 || !settings->tls) {
+        return result;
+    }
+    return finish_tls(settings, error);
 }

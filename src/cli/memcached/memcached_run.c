@@ -72,7 +72,9 @@ static void write_port_file(struct gb_server *server)
                           strrchr(listener->address, ':') + 1);
         }
     }
-    rc = rc < 0 ? rc : gb_publish_close(&out);
+    if (rc >= 0) {
+        rc = gb_publish_close(&out);
+    }
     if (rc < 0) {
         (void)gb_print_error(GB_EXIT_OK, "memcached: %s: %s", name, strerror(-rc));
     }
@@ -82,7 +84,10 @@ static void write_port_file(struct gb_server *server)
 static void write_pid(struct program *program)
 {
     const char *name = program->settings.pid_file;
-    FILE *file = name == NULL ? NULL : fopen(name, "we");
+    FILE *file = NULL;
+    if (name != NULL) {
+        file = fopen(name, "we");
+    }
     bool good = file != NULL && fprintf(file, "%ld\n", (long)getpid()) > 0;
     good = file != NULL && fclose(file) == 0 && good;
     if (name != NULL && !good) {
@@ -258,7 +263,10 @@ static void fill_server(struct program *program)
 static int set_up_process(struct program *program)
 {
     const struct gb_memcached_settings *settings = &program->settings;
-    int code = settings->core_dumps ? gb_daemon_allow_core() : GB_DAEMON_CONTINUE;
+    int code = GB_DAEMON_CONTINUE;
+    if (settings->core_dumps) {
+        code = gb_daemon_allow_core();
+    }
     if (code == GB_DAEMON_CONTINUE) {
         code = gb_daemon_raise_file_limit(settings->connections + EXTRA_FILES,
                                           settings->connections_given ? settings->connections : 0);
@@ -350,7 +358,11 @@ static int run_server(struct program *program)
             result = gb_server_run(&program->server, &error);
         }
         restate_error(program, result, &error);
-        code = result < 0 ? report_error(EX_OSERR, &error) : 0;
+        if (result < 0) {
+            code = report_error(EX_OSERR, &error);
+        } else {
+            code = 0;
+        }
     }
     gb_memcache_destroy(program->memcache);
     if (program->wrote_pid && unlink(settings->pid_file) != 0) {

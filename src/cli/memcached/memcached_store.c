@@ -173,7 +173,11 @@ static uint64_t try_scratch(struct gb_scratch *scratch, const char *parent, uint
         bytes = gb_min(bytes, gb_align_down(free_bytes / 4 * 3, GB_MIB));
     }
     if (result == 0) {
-        result = bytes < GB_MEMCACHED_STORE_MIN_BYTES ? -ENOSPC : gb_scratch_open(scratch, parent);
+        if (bytes < GB_MEMCACHED_STORE_MIN_BYTES) {
+            result = -ENOSPC;
+        } else {
+            result = gb_scratch_open(scratch, parent);
+        }
     }
     if (result < 0) {
         (void)gb_print_error(GB_EXIT_OK, "memcached: no temporary store in %s: %s", parent,

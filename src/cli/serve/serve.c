@@ -97,7 +97,10 @@ static int make_protocols(struct protocols *out, struct gb_server_options *serve
     if (result >= 0) {
         result = gb_serve_redis_create(&out->redis, settings, &out->http.options, error);
     }
-    return result < 0 ? result : make_memcache(out, settings, error);
+    if (result < 0) {
+        return result;
+    }
+    return make_memcache(out, settings, error);
 }
 
 static void destroy_protocols(struct protocols *protocols)
@@ -184,8 +187,10 @@ static int add_services(struct gb_server_options *out, const struct gb_serve_set
     }
     out->find_access = gb_serve_access_find;
     out->find_access_arg = settings;
-    return result < 0 ? result
-                      : gb_serve_access_find(settings, out->listen, out->listen_count, error);
+    if (result < 0) {
+        return result;
+    }
+    return gb_serve_access_find(settings, out->listen, out->listen_count, error);
 }
 
 static int parse_mode(unsigned *out, const char *text, struct goblin_error *error)
@@ -237,8 +242,13 @@ static int fill_server(struct gb_server_options *out, const struct gb_session_se
     }
     int result =
         gb_serve_origin_fill(&out->origin, &settings->origin, &settings->http_settings, error);
-    result = result < 0 ? result : parse_mode(&out->unix_mode, settings->unix_mode, error);
-    return result < 0 ? result : add_services(out, settings, protocols, error);
+    if (result >= 0) {
+        result = parse_mode(&out->unix_mode, settings->unix_mode, error);
+    }
+    if (result < 0) {
+        return result;
+    }
+    return add_services(out, settings, protocols, error);
 }
 
 /* Prints `error` with the responsible option and its source. Returns the exit code. */
@@ -270,7 +280,10 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
     struct gb_session session;
     struct goblin_error error = {{0}};
     char dir[PATH_MAX] = "";
-    int result = settings->store != NULL ? GOBLIN_OK : gb_serve_dir_choose(dir, &error);
+    int result = GOBLIN_OK;
+    if (settings->store == NULL) {
+        result = gb_serve_dir_choose(dir, &error);
+    }
     if (result >= 0) {
         result = gb_session_prepare(&session, settings->store != NULL ? settings->store : dir,
                                     call->store, &options.store, &error);
@@ -282,7 +295,9 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
     gb_serve_store_fill(&options, &session, &settings->storage);
     struct protocols protocols = {0};
     result = gb_serve_store_check_drives(&options.store, &error);
-    result = result < 0 ? result : make_protocols(&protocols, &options, settings, &error);
+    if (result >= 0) {
+        result = make_protocols(&protocols, &options, settings, &error);
+    }
     if (result >= 0) {
         result = fill_server(&options, call->store, settings, &protocols, &error);
     }
@@ -294,8 +309,12 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
     }
     if (result >= 0 && call->config->check) {
         result = gb_server_check_files(&options, &error);
-        result = result < 0 ? result : gb_server_check_addresses(&options, NULL, &error);
-        result = result < 0 ? result : gb_server_check_protocols(&options, &error);
+        if (result >= 0) {
+            result = gb_server_check_addresses(&options, NULL, &error);
+        }
+        if (result >= 0) {
+            result = gb_server_check_protocols(&options, &error);
+        }
     }
     if (result >= 0 && !call->config->check && settings->store == NULL && options.store.create) {
         result = gb_serve_dir_create(dir, &error);
@@ -308,7 +327,10 @@ static enum gb_exit run_standalone(const struct gb_verb_call *call)
     }
     destroy_protocols(&protocols);
     gb_session_release(&session);
-    return result < 0 ? report_error(call, result, &error) : GB_EXIT_OK;
+    if (result < 0) {
+        return report_error(call, result, &error);
+    }
+    return GB_EXIT_OK;
 }
 
 /* ---- a cluster node ------------------------------------------------------------------------- */
@@ -399,7 +421,10 @@ static enum gb_exit run_node(const struct gb_verb_call *call)
         gb_cluster_destroy(cluster);
     }
     destroy_protocols(&protocols);
-    return result < 0 ? report_error(call, result, &error) : GB_EXIT_OK;
+    if (result < 0) {
+        return report_error(call, result, &error);
+    }
+    return GB_EXIT_OK;
 }
 
 static enum gb_exit run_serve(const struct gb_verb_call *call)
@@ -423,8 +448,10 @@ static enum gb_exit run_serve(const struct gb_verb_call *call)
     struct gb_verb_call with_defaults = *call;
     gb_serve_defaults_apply(&completed);
     with_defaults.settings = &completed;
-    return settings->cluster.node.dir != NULL ? run_node(&with_defaults)
-                                              : run_standalone(&with_defaults);
+    if (settings->cluster.node.dir != NULL) {
+        return run_node(&with_defaults);
+    }
+    return run_standalone(&with_defaults);
 }
 
 static const char *const common_options[] = {"memory", "store",     "store-size", "store-mode",

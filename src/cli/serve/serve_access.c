@@ -105,11 +105,12 @@ int gb_serve_access_find(const void *settings, struct gb_server_listen *listen, 
 
 static bool serves(const struct gb_server_options *server, const char *protocol)
 {
-    bool found = false;
     for (size_t i = 0; i < server->listen_count; i++) {
-        found |= strcmp(server->listen[i].protocol->name, protocol) == 0;
+        if (strcmp(server->listen[i].protocol->name, protocol) == 0) {
+            return true;
+        }
     }
-    return found;
+    return false;
 }
 
 /* A pipe is empty too, because the file is read more than once. */

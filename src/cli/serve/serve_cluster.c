@@ -106,11 +106,18 @@ int gb_serve_cluster_run(struct gb_cluster *cluster, const struct gb_server_opti
     if (only_check) {
         int result = gb_server_check_files(server, error);
         char peer[GB_KV_ADDRESS_MAX] = "";
-        result = result < 0 ? result : gb_cluster_check(cluster, peer, sizeof(peer), error);
-        return result < 0 ? result
-                          : gb_server_check_addresses(server, peer[0] != '\0' ? peer : NULL, error);
+        if (result >= 0) {
+            result = gb_cluster_check(cluster, peer, sizeof(peer), error);
+        }
+        if (result < 0) {
+            return result;
+        }
+        return gb_server_check_addresses(server, peer[0] != '\0' ? peer : NULL, error);
     }
     gb_mapping_restrict_process();
     int result = gb_cluster_prepare(cluster, error);
-    return result < 0 ? result : gb_server_run(server, error);
+    if (result < 0) {
+        return result;
+    }
+    return gb_server_run(server, error);
 }

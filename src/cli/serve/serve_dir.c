@@ -44,9 +44,10 @@ int gb_serve_dir_choose(char out[PATH_MAX], struct goblin_error *error)
     } else {
         return gb_explain_option(error, "HOME is not set: choose a directory with --store DIR");
     }
-    return n < (int)PATH_MAX
-               ? GOBLIN_OK
-               : gb_explain_option(error, "HOME is too long: choose a directory with --store DIR");
+    if (n < (int)PATH_MAX) {
+        return GOBLIN_OK;
+    }
+    return gb_explain_option(error, "HOME is too long: choose a directory with --store DIR");
 }
 
 int gb_serve_dir_create(const char *dir, struct goblin_error *error)

@@ -43,7 +43,11 @@ static int add_rule(struct gb_serve_http *http, const char *text, struct goblin_
         return gb_explain_option(error, "--http-map %s: expected [HOST]/PATH=KEY", text);
     }
     struct gb_http_rule *rule = &http->rules[http->options.rule_count++];
-    rule->host = slash == text ? NULL : copy_text(http, text, (size_t)(slash - text));
+    if (slash == text) {
+        rule->host = NULL;
+    } else {
+        rule->host = copy_text(http, text, (size_t)(slash - text));
+    }
     rule->path = copy_text(http, slash, (size_t)(equals - slash));
     rule->key = equals + 1;
     return rule->path == NULL || (slash != text && rule->host == NULL) ? -ENOMEM : GOBLIN_OK;
@@ -100,7 +104,10 @@ int gb_serve_http_fill(struct gb_serve_http *out, const struct gb_serve_http_set
     if (result == -ENOMEM) {
         gb_explain_set(error, "no memory");
     }
-    return result < 0 ? result : gb_http_check(&out->options, error);
+    if (result < 0) {
+        return result;
+    }
+    return gb_http_check(&out->options, error);
 }
 
 void gb_serve_http_free(struct gb_serve_http *http)

@@ -124,5 +124,8 @@ int gb_serve_origin_fill(struct gb_origin_options *out,
     if (rc >= 0) {
         rc = fill_spools(out, settings, error);
     }
-    return rc >= 0 && out->proxy ? check_proxy(settings, http, error) : rc;
+    if (rc >= 0 && out->proxy) {
+        return check_proxy(settings, http, error);
+    }
+    return rc;
 }

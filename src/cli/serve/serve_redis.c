@@ -150,9 +150,10 @@ int gb_serve_redis_create(struct gb_redis **out, const struct gb_serve_settings 
         return result;
     }
     if (settings->redis.count + settings->redis_tls.count == 0) {
-        return options.speaks_cluster || options.announce != NULL || options.name != NULL
-                   ? gb_explain_option(error, "the Redis options need a --redis ADDRESS")
-                   : GOBLIN_OK;
+        if (options.speaks_cluster || options.announce != NULL || options.name != NULL) {
+            return gb_explain_option(error, "the Redis options need a --redis ADDRESS");
+        }
+        return GOBLIN_OK;
     }
     if (settings->origin.s3 != NULL) {
         return gb_explain_option(error, "--redis and --redis-tls cannot be used with --s3: "
@@ -170,5 +171,8 @@ int gb_serve_redis_create(struct gb_redis **out, const struct gb_serve_settings 
     if (result >= 0 && options.slots_file != NULL) {
         result = check_slots(settings, &options, error);
     }
-    return result < 0 ? result : gb_redis_create(out, &options, error);
+    if (result < 0) {
+        return result;
+    }
+    return gb_redis_create(out, &options, error);
 }

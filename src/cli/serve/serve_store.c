@@ -14,7 +14,9 @@ void gb_serve_store_fill(struct gb_server_options *out, const struct gb_session 
     struct goblin_options *store = &out->store;
     bool is_new = true;
     for (size_t i = 0; i < session->dir_count; i++) {
-        is_new &= gb_mounts_is_unused(session->dirs[i]);
+        if (!gb_mounts_is_unused(session->dirs[i])) {
+            is_new = false;
+        }
     }
     /* In a directory that already has files, a store is created only if --store-size is given. */
     store->create = !settings->no_create && (is_new || settings->store_bytes != 0);
@@ -61,8 +63,10 @@ int gb_serve_store_check_drives(struct goblin_options *store, struct goblin_erro
         }
         store->create = store->create && result >= 0;
     }
-    const int result =
-        store->heads_dir != NULL ? gb_mounts_check_service(store->heads_dir, error) : GOBLIN_OK;
+    int result = GOBLIN_OK;
+    if (store->heads_dir != NULL) {
+        result = gb_mounts_check_service(store->heads_dir, error);
+    }
     if (result < 0 && store->degraded) {
         store->heads_dir = NULL;
         return GOBLIN_OK;

@@ -163,7 +163,10 @@ int gb_daemon_start(int *ready_fd)
 
 void gb_daemon_ready(int ready_fd, bool silent)
 {
-    int null = silent ? open("/dev/null", O_RDWR | O_CLOEXEC) : -1;
+    int null = -1;
+    if (silent) {
+        null = open("/dev/null", O_RDWR | O_CLOEXEC);
+    }
     if (null >= 0) {
         (void)dup2(null, STDIN_FILENO);
         (void)dup2(null, STDOUT_FILENO);

@@ -90,7 +90,10 @@ static bool copy_attributes(int fd, int old_fd)
 {
     struct attribute_buffers *buffers = malloc(sizeof(*buffers));
     bool copied = buffers != NULL && remove_inherited(fd, old_fd, buffers);
-    ssize_t len = copied ? list_attributes(old_fd, buffers) : -1;
+    ssize_t len = -1;
+    if (copied) {
+        len = list_attributes(old_fd, buffers);
+    }
     for (ssize_t at = 0; copied && at < len; at += (ssize_t)strlen(buffers->names + at) + 1) {
         copied = copy_attribute(fd, old_fd, buffers->names + at, buffers);
     }
@@ -156,7 +159,9 @@ int gb_draft_copy(const struct gb_draft *draft, int fd, bool *modified)
     int rc = 0;
     for (size_t got = 1; rc == 0 && got > 0;) {
         rc = gb_read_all(draft->fd, buffer, GB_STREAM_BUFFER, &got);
-        rc = rc < 0 ? rc : gb_write_all(fd, buffer, got);
+        if (rc >= 0) {
+            rc = gb_write_all(fd, buffer, got);
+        }
     }
     free(buffer);
     return rc == 0 && ftruncate(fd, st.st_size) != 0 ? -errno : rc;

@@ -21,7 +21,11 @@ bool gb_mounts_is_unused(const char *name)
         return errno == ENOENT;
     }
     bool empty = true;
-    for (const struct dirent *entry = NULL; empty && (entry = readdir(dir)) != NULL;) {
+    while (empty) {
+        const struct dirent *entry = readdir(dir);
+        if (entry == NULL) {
+            break;
+        }
         empty = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 ||
                 strcmp(entry->d_name, "lost+found") == 0;
     }
@@ -57,12 +61,19 @@ static bool covers_a_directory(const char *dir, const struct stat *status)
     char parent[2 * PATH_MAX];
     struct stat above;
     (void)snprintf(parent, sizeof(parent), "%s/..", dir);
-    DIR *listing = realpath(dir, real) != NULL ? opendir(parent) : NULL;
+    DIR *listing = NULL;
+    if (realpath(dir, real) != NULL) {
+        listing = opendir(parent);
+    }
     if (listing == NULL) {
         return true;
     }
     bool covers = fstat(dirfd(listing), &above) != 0 || above.st_dev != status->st_dev;
-    for (const struct dirent *entry = NULL; !covers && (entry = readdir(listing)) != NULL;) {
+    while (!covers) {
+        const struct dirent *entry = readdir(listing);
+        if (entry == NULL) {
+            break;
+        }
         covers =
             strcmp(entry->d_name, strrchr(real, '/') + 1) == 0 && entry->d_ino != status->st_ino;
     }
@@ -99,7 +110,11 @@ int gb_mounts_check(const char *dir, const char *fstab, struct goblin_error *err
     char point[2 * PATH_MAX];
     int result = GOBLIN_OK;
     resolve(path, dir);
-    for (const struct mntent *entry = NULL; result >= 0 && (entry = getmntent(file)) != NULL;) {
+    while (result >= 0) {
+        const struct mntent *entry = getmntent(file);
+        if (entry == NULL) {
+            break;
+        }
         resolve(point, entry->mnt_dir); /* empty for the root */
         const size_t len = strlen(point);
         if (entry->mnt_dir[0] == '/' && len > 0 && strncmp(path, point, len) == 0 &&
@@ -116,7 +131,8 @@ int gb_mounts_check(const char *dir, const char *fstab, struct goblin_error *err
 int gb_mounts_check_service(const char *dir, struct goblin_error *error)
 {
     /* Only under systemd: a chroot may have the fstab of another system. */
-    return getenv("INVOCATION_ID") != NULL && gb_mounts_is_unused(dir)
-               ? gb_mounts_check(dir, "/etc/fstab", error)
-               : GOBLIN_OK;
+    if (getenv("INVOCATION_ID") != NULL && gb_mounts_is_unused(dir)) {
+        return gb_mounts_check(dir, "/etc/fstab", error);
+    }
+    return GOBLIN_OK;
 }

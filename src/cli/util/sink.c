@@ -48,7 +48,10 @@ static char *follow_links(const char *path)
         char text[PATH_MAX] = "";
         bool can_follow = i < LINKS_MAX && st.st_dev != proc.st_dev &&
                           readlink(current, text, sizeof(text) - 1) > 0;
-        char *next = can_follow ? sibling_path(current, text) : NULL;
+        char *next = NULL;
+        if (can_follow) {
+            next = sibling_path(current, text);
+        }
         free(current);
         current = next;
     }
@@ -64,9 +67,15 @@ static const char *temporary_dir(void)
 /* Starts a draft in the directory of the target, which is relative to `at_fd`. */
 static int open_draft_near_target(struct gb_sink *sink, int at_fd)
 {
-    char *dir = sink->target != NULL ? sibling_path(sink->target, ".") : NULL;
+    char *dir = NULL;
+    if (sink->target != NULL) {
+        dir = sibling_path(sink->target, ".");
+    }
     mode_t mode = sink->durable || sink->old_fd >= 0 ? 0600 : 0666;
-    int rc = dir != NULL ? gb_draft_open(&sink->draft, at_fd, dir, mode) : -ENOENT;
+    int rc = -ENOENT;
+    if (dir != NULL) {
+        rc = gb_draft_open(&sink->draft, at_fd, dir, mode);
+    }
     free(dir);
     return rc;
 }
@@ -89,7 +98,9 @@ static int open_regular(struct gb_sink *sink, int at_fd, const struct stat *old)
     } else {
         sink->method = GB_SINK_OVERWRITE;
         /* If the file's directory cannot hold the draft, use the temporary directory. */
-        rc = rc == 0 ? 0 : gb_draft_open(&sink->draft, AT_FDCWD, temporary_dir(), 0600);
+        if (rc != 0) {
+            rc = gb_draft_open(&sink->draft, AT_FDCWD, temporary_dir(), 0600);
+        }
         if (rc < 0) {
             (void)gb_print_error(
                 GB_EXIT_ERROR,
@@ -110,9 +121,14 @@ static bool belongs_to_store(const char *path)
     const char *slash = strrchr(path, '/');
     bool matches = false;
     for (size_t i = 0; i < GB_ARRAY_LEN(patterns); i++) {
-        matches |= fnmatch(patterns[i], slash != NULL ? slash + 1 : path, 0) == 0;
+        if (fnmatch(patterns[i], slash != NULL ? slash + 1 : path, 0) == 0) {
+            matches = true;
+        }
     }
-    char *superblock = matches ? sibling_path(path, "GOBLIN") : NULL;
+    char *superblock = NULL;
+    if (matches) {
+        superblock = sibling_path(path, "GOBLIN");
+    }
     bool found = superblock != NULL && access(superblock, F_OK) == 0;
     free(superblock);
     return found;
@@ -199,7 +215,9 @@ static int overwrite_from_draft(struct gb_sink *sink)
         sync_directory(sink->draft.dir_fd);
     }
     int rc = gb_draft_copy(&sink->draft, sink->old_fd, &modified);
-    rc = rc < 0 ? rc : flush_file(sink, sink->old_fd);
+    if (rc >= 0) {
+        rc = flush_file(sink, sink->old_fd);
+    }
     if (rc < 0 && modified) {
         (void)gb_print_error(GB_EXIT_ERROR,
                              "%s is partly overwritten; its new contents are in %s, beside "
@@ -231,7 +249,10 @@ static int commit_file(struct gb_sink *sink)
         }
         rc = 0;
     }
-    return rc < 0 ? rc : overwrite_from_draft(sink);
+    if (rc < 0) {
+        return rc;
+    }
+    return overwrite_from_draft(sink);
 }
 
 int gb_sink_close_incomplete(struct gb_sink *sink)
@@ -246,8 +267,12 @@ int gb_sink_close_incomplete(struct gb_sink *sink)
     const char *slash = strrchr(path, '/');
     (void)snprintf(name, sizeof(name), "%.240s.incomplete", slash != NULL ? slash + 1 : path);
     int rc = flush_file(sink, sink->fd);
-    rc = rc < 0 ? rc : gb_draft_link(&sink->draft);
-    rc = rc < 0 ? rc : gb_draft_rename(&sink->draft, name);
+    if (rc >= 0) {
+        rc = gb_draft_link(&sink->draft);
+    }
+    if (rc >= 0) {
+        rc = gb_draft_rename(&sink->draft, name);
+    }
     if (rc == 0) {
         sync_directory(sink->draft.dir_fd);
         (void)gb_print_error(GB_EXIT_OK, "%s is unchanged; the new contents are in %s, beside it%s",
@@ -260,7 +285,10 @@ int gb_sink_close_incomplete(struct gb_sink *sink)
 
 int gb_sink_close(struct gb_sink *sink, bool keep)
 {
-    int rc = keep && sink->fd >= 0 ? commit_file(sink) : 0;
+    int rc = 0;
+    if (keep && sink->fd >= 0) {
+        rc = commit_file(sink);
+    }
     if (sink->method == GB_SINK_DIRECT && sink->path != NULL && sink->fd >= 0) {
         (void)close(sink->fd);
     }

@@ -100,9 +100,15 @@ static void add_restrictions(struct gb_cache_control *control, struct gb_http_te
         const char *stop = memchr(at, ';', (size_t)(end - at));
         const struct gb_http_text name = gb_http_text_trim(
             (struct gb_http_text){at, (size_t)((stop != NULL ? stop : end) - at)});
-        control->is_private |= gb_http_text_same_name(name, GB_HTTP_TEXT("private"));
-        control->no_store |= gb_http_text_same_name(name, GB_HTTP_TEXT("no-store"));
-        control->no_cache |= gb_http_text_same_name(name, GB_HTTP_TEXT("no-cache"));
+        if (gb_http_text_same_name(name, GB_HTTP_TEXT("private"))) {
+            control->is_private = true;
+        }
+        if (gb_http_text_same_name(name, GB_HTTP_TEXT("no-store"))) {
+            control->no_store = true;
+        }
+        if (gb_http_text_same_name(name, GB_HTTP_TEXT("no-cache"))) {
+            control->no_cache = true;
+        }
         at = stop != NULL ? stop + 1 : end;
     }
 }

@@ -160,7 +160,11 @@ bool gb_cache_control_add_targeted(struct gb_cache_control *control, struct gb_h
         struct gb_http_text member = rest;
         enum type type = TYPE_BAD;
         if (parse_key(&rest)) {
-            type = accept_char(&rest, "=") ? parse_value(&rest) : TYPE_OTHER;
+            if (accept_char(&rest, "=")) {
+                type = parse_value(&rest);
+            } else {
+                type = TYPE_OTHER;
+            }
         }
         /* `member` is the key and value just consumed, without parameters. */
         member.len -= rest.len;

@@ -48,7 +48,11 @@ static int collect_names(struct gb_http_text vary, struct gb_http_text *names)
         }
         int place = count;
         int order = 1;
-        while (place > 0 && (order = compare_names(names[place - 1], name)) > 0) {
+        while (place > 0) {
+            order = compare_names(names[place - 1], name);
+            if (order <= 0) {
+                break;
+            }
             place--;
         }
         if (order == 0) {
@@ -78,7 +82,8 @@ static void put_field(struct writer *writer, struct gb_http_text name, gb_cache_
          line = field(arg, name, ++number)) {
         struct gb_http_text element;
         while (gb_http_text_next(&line, &element)) {
-            put_char(writer, elements++ == 0 ? ':' : ',');
+            put_char(writer, elements == 0 ? ':' : ',');
+            elements++;
             for (size_t i = 0; i < element.len; i++) {
                 put_char(writer, element.at[i]);
             }

@@ -106,13 +106,17 @@ void gb_origin_chain_add(struct gb_origin_chain *chain, const struct gb_origin_h
 {
     const struct gb_cache_control *own = &redirect->cache.control;
     struct gb_cache_control *control = &chain->control;
-    control->no_store |= own->no_store;
-    control->no_cache |= own->no_cache;
-    control->must_revalidate |= own->must_revalidate;
-    control->proxy_revalidate |= own->proxy_revalidate;
-    control->is_private |= own->is_private || redirect->sets_cookie;
+    control->no_store = control->no_store || own->no_store;
+    control->no_cache = control->no_cache || own->no_cache;
+    control->must_revalidate = control->must_revalidate || own->must_revalidate;
+    control->proxy_revalidate = control->proxy_revalidate || own->proxy_revalidate;
+    if (own->is_private || redirect->sets_cookie) {
+        control->is_private = true;
+    }
     if (states_lifetime(&redirect->cache) || own->no_cache) {
-        control->is_private |= is_for_authorized_only(&redirect->cache);
+        if (is_for_authorized_only(&redirect->cache)) {
+            control->is_private = true;
+        }
     }
     if (states_lifetime(&redirect->cache)) {
         add_limits(&chain->until, redirect);
@@ -171,15 +175,23 @@ static struct gb_cache_control merge(const struct gb_origin_chain *chain,
                                      const struct gb_origin_head *last)
 {
     struct gb_cache_control merged = last->cache.control;
-    merged.no_store |= chain->control.no_store;
-    merged.no_cache |= chain->control.no_cache;
-    merged.must_revalidate |= chain->control.must_revalidate;
-    merged.proxy_revalidate |= chain->control.proxy_revalidate;
+    merged.no_store = merged.no_store || chain->control.no_store;
+    merged.no_cache = merged.no_cache || chain->control.no_cache;
+    merged.must_revalidate = merged.must_revalidate || chain->control.must_revalidate;
+    merged.proxy_revalidate = merged.proxy_revalidate || chain->control.proxy_revalidate;
     /* A redirect's must-revalidate or s-maxage is no permission to share the final response. */
-    merged.is_private |= chain->control.is_private || is_for_authorized_only(&last->cache);
-    merged.is_public &= !merged.is_private && !chain->control.no_store;
-    merged.must_understand &= !chain->control.no_store;
-    merged.immutable &= !merged.no_store && !merged.no_cache;
+    if (chain->control.is_private || is_for_authorized_only(&last->cache)) {
+        merged.is_private = true;
+    }
+    if (merged.is_private || chain->control.no_store) {
+        merged.is_public = false;
+    }
+    if (chain->control.no_store) {
+        merged.must_understand = false;
+    }
+    if (merged.no_store || merged.no_cache) {
+        merged.immutable = false;
+    }
     if (chain->until.shared_s != NO_LIMIT) {
         merge_limits(chain, last, &merged);
     }

@@ -134,7 +134,10 @@ int64_t gb_origin_head_join(struct gb_http_text lines, struct gb_http_text name,
             append(out, size, &len, value);
         }
     }
-    return len <= size ? (int64_t)len : -ENAMETOOLONG;
+    if (len > size) {
+        return -ENAMETOOLONG;
+    }
+    return (int64_t)len;
 }
 
 static void read_vary(struct gb_origin_head *head, struct gb_http_text list)
@@ -142,7 +145,9 @@ static void read_vary(struct gb_origin_head *head, struct gb_http_text list)
     struct gb_http_text element;
     while (gb_http_text_next(&list, &element)) {
         head->varies = true;
-        head->cache.vary_all |= equals_nocase(element, "*") || !gb_http_text_is_token(element);
+        if (equals_nocase(element, "*") || !gb_http_text_is_token(element)) {
+            head->cache.vary_all = true;
+        }
     }
 }
 
@@ -191,7 +196,11 @@ static void read_field(struct gb_origin_head *head, struct gb_http_text name,
     } else if (equals_nocase(name, "Expires")) {
         /* A repeated or invalid Expires means that the response has already expired. */
         bool repeated = cache->expires_s != GB_CACHE_CONTROL_ABSENT;
-        cache->expires_s = repeated ? 0 : read_date(value, now_s, 0);
+        if (repeated) {
+            cache->expires_s = 0;
+        } else {
+            cache->expires_s = read_date(value, now_s, 0);
+        }
     } else if (equals_nocase(name, "Last-Modified")) {
         cache->modified_s = read_date(value, now_s, GB_CACHE_CONTROL_ABSENT);
     } else if (equals_nocase(name, "Content-Length")) {

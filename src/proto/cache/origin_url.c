@@ -52,13 +52,20 @@ static int64_t min_depth_change(struct gb_http_text segment)
                 break;
             }
             ignored = ignored || c == ';' || c == '\0';
-            dots += !ignored && c == '.';
+            if (!ignored && c == '.') {
+                dots++;
+            }
             has_other_char = has_other_char || (!ignored && c != '.' && c != ' ');
         }
-        parents += !has_other_char && dots == 2;
+        if (!has_other_char && dots == 2) {
+            parents++;
+        }
         has_name = has_name || has_other_char || dots > 2;
     }
-    return parents > 0 ? -parents : has_name;
+    if (parents > 0) {
+        return -parents;
+    }
+    return has_name ? 1 : 0;
 }
 
 /* Returns whether the directory depth falls below zero along the path. If `count_names` is false,
@@ -70,7 +77,10 @@ static bool escapes_root(struct gb_http_text path, bool count_names)
         size_t len = length_before(path, "/");
         int64_t change = min_depth_change((struct gb_http_text){path.at, len});
         depth += change < 0 || count_names ? change : 0;
-        path = skip_bytes(path, len + (len < path.len));
+        if (len < path.len) {
+            len++; /* the slash */
+        }
+        path = skip_bytes(path, len);
     }
     return depth < 0;
 }

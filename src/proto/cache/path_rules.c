@@ -96,10 +96,15 @@ static void end_segment(struct normal_path *path)
 {
     size_t dots = 0;
     while (path->bytes[path->len - 1] == '.' || path->bytes[path->len - 1] == ' ') {
-        dots += path->bytes[--path->len] == '.';
+        path->len--;
+        if (path->bytes[path->len] == '.') {
+            dots++;
+        }
     }
     if (path->bytes[path->len - 1] == '/') {
-        path->has_parent |= dots >= 2;
+        if (dots >= 2) {
+            path->has_parent = true;
+        }
     } else {
         path->bytes[path->len++] = '/';
     }

@@ -23,9 +23,12 @@ struct gb_http_text gb_http_auth_secret(struct gb_http_text authorization,
         return strip_scheme(authorization, GB_HTTP_TEXT("Bearer "));
     }
     /* Basic credentials are "user:password" in base64. The user name is ignored. */
-    ssize_t len = basic.len / 4 * 3 > GB_HTTP_AUTH_BYTES
-                      ? -1
-                      : gb_base64_decode(scratch, basic.at, basic.len);
+    ssize_t len;
+    if (basic.len / 4 * 3 > GB_HTTP_AUTH_BYTES) {
+        len = -1;
+    } else {
+        len = gb_base64_decode(scratch, basic.at, basic.len);
+    }
     const char *colon = len > 0 ? memchr(scratch, ':', (size_t)len) : NULL;
     if (colon == NULL) {
         return (struct gb_http_text){NULL, 0};

@@ -30,7 +30,7 @@ struct date {
  */
 static int64_t days_from_date(int year, int month, int day)
 {
-    int64_t y = year - (month <= 2);
+    int64_t y = month <= 2 ? year - 1 : year;
     int64_t era = (y >= 0 ? y : y - 399) / 400;
     int64_t year_of_era = y - era * 400;
     int64_t day_of_year = (153 * (month + (month > 2 ? -3 : 9)) + 2) / 5 + day - 1;
@@ -50,14 +50,17 @@ static void date_from_days(int64_t days, struct date *date)
     int64_t month = (5 * day_of_year + 2) / 153;
     date->day = (int)(day_of_year - (153 * month + 2) / 5 + 1);
     date->month = (int)(month < 10 ? month + 3 : month - 9);
-    date->year = (int)(year + era * 400 + (date->month <= 2));
+    date->year = (int)(year + era * 400);
+    if (date->month <= 2) {
+        date->year++;
+    }
 }
 
 static int days_in_month(int year, int month)
 {
     static const char days[] = {31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};
     bool leap = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    return days[month - 1] + (month == 2 && leap ? 1 : 0);
+    return month == 2 && leap ? 29 : days[month - 1];
 }
 
 /* A position in the text being parsed. The first mismatch sets `failed`, after which nothing more

@@ -31,10 +31,11 @@ static void parse_element(struct gb_http_text element, enum preference preferenc
     const char *semicolon = memchr(element.at, ';', element.len);
     const size_t len = semicolon != NULL ? (size_t)(semicolon - element.at) : element.len;
     const struct gb_http_text name = gb_http_text_trim((struct gb_http_text){element.at, len});
-    const enum preference preference =
-        semicolon == NULL ? ACCEPTED
-                          : parse_weight(gb_http_text_trim(
-                                (struct gb_http_text){semicolon + 1, element.len - len - 1}));
+    enum preference preference = ACCEPTED;
+    if (semicolon != NULL) {
+        preference = parse_weight(
+            gb_http_text_trim((struct gb_http_text){semicolon + 1, element.len - len - 1}));
+    }
     for (unsigned i = 0; i < CODINGS; i++) {
         if (preference > preferences[i] &&
             gb_http_text_same_name(name, gb_http_text_of(names[i]))) {

@@ -108,7 +108,8 @@ enum gb_http_range_answer gb_http_range_resolve(struct gb_http_text field, uint6
     while (gb_http_text_next(&rest, &spec)) {
         struct gb_http_range range;
         enum spec kind = parse_spec(spec, size, &range);
-        if (kind == SPEC_BAD || ++specs > GB_HTTP_RANGES_MAX) {
+        specs++;
+        if (kind == SPEC_BAD || specs > GB_HTTP_RANGES_MAX) {
             out->count = 0;
             return GB_HTTP_RANGE_WHOLE;
         }

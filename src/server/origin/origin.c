@@ -123,18 +123,27 @@ static int check_s3(const struct gb_origin_options *options, struct goblin_error
     struct gb_s3_keys *keys = NULL;
     int rc = gb_s3_keys_load(&keys, error);
     gb_s3_keys_unref(keys);
-    return rc < 0 ? GOBLIN_EOPTION : check_url("--s3", options->url, error);
+    if (rc < 0) {
+        return GOBLIN_EOPTION;
+    }
+    return check_url("--s3", options->url, error);
 }
 
 int gb_origin_check(const struct gb_origin_options *options, struct goblin_error *error)
 {
     int rc = check_proxy(options, error);
-    rc = rc < 0 ? rc : check_trusted(options, error);
-    rc = rc < 0 ? rc : gb_origin_path_rules_check(options, error);
+    if (rc >= 0) {
+        rc = check_trusted(options, error);
+    }
+    if (rc >= 0) {
+        rc = gb_origin_path_rules_check(options, error);
+    }
     if (rc >= 0 && options->moved_from != NULL) {
-        rc = options->url == NULL
-                 ? gb_explain_option(error, "--origin-moved-from needs --proxy or --origin")
-                 : check_url("--origin-moved-from", options->moved_from, error);
+        if (options->url == NULL) {
+            rc = gb_explain_option(error, "--origin-moved-from needs --proxy or --origin");
+        } else {
+            rc = check_url("--origin-moved-from", options->moved_from, error);
+        }
     }
     if (rc < 0 || options->url == NULL) {
         return rc;
@@ -215,7 +224,11 @@ int gb_origin_create(struct gb_origin **out, const struct gb_origin_options *opt
     atomic_init(&origin->stamp, 1);
     origin->loop_count = loops;
     origin->loops = calloc(loops, sizeof(struct gb_origin_loop *));
-    rc = origin->loops == NULL ? -ENOMEM : apply_options(origin, options);
+    if (origin->loops == NULL) {
+        rc = -ENOMEM;
+    } else {
+        rc = apply_options(origin, options);
+    }
     if (rc < 0) {
         gb_origin_destroy(origin);
         return rc;
@@ -414,7 +427,8 @@ bool gb_origin_invalidate_fills(struct gb_origin *origin, struct goblin_slice ke
  * separately, because they may get other responses than those without. */
 static uint64_t unshared_hash(struct goblin_slice key, bool with_cookie)
 {
-    return gb_origin_hash(key) ^ with_cookie;
+    const uint64_t hash = gb_origin_hash(key);
+    return with_cookie ? hash ^ 1 : hash;
 }
 
 void gb_origin_note_sharing(struct gb_origin_fill *fill, bool shared)
@@ -554,7 +568,11 @@ static int find_or_create(struct gb_origin_loop *home, const struct gb_origin_fe
             insert_locked(fill, !args->unshared && args->role != GB_ORIGIN_ROLE_PAGES);
         }
     }
-    *follower = rc >= 0 ? gb_origin_follower_create(fill, home->loop) : NULL;
+    if (rc >= 0) {
+        *follower = gb_origin_follower_create(fill, home->loop);
+    } else {
+        *follower = NULL;
+    }
     if (*follower != NULL) {
         gb_origin_ref(fill);
     }
@@ -573,16 +591,23 @@ int gb_origin_follow(struct gb_origin *origin, struct gb_loop *loop,
         return GOBLIN_ECLOSED;
     }
     struct gb_origin_follower *follower = NULL;
-    int rc = args->queue_entry != NULL
-                 ? gb_origin_queue_admit_client(&home->queue, args->queue_entry)
-                 : GOBLIN_OK;
-    rc = rc < 0 ? rc : find_or_create(home, args, &fill, &follower, &is_new);
+    int rc = GOBLIN_OK;
+    if (args->queue_entry != NULL) {
+        rc = gb_origin_queue_admit_client(&home->queue, args->queue_entry);
+    }
+    if (rc >= 0) {
+        rc = find_or_create(home, args, &fill, &follower, &is_new);
+    }
     if (rc < 0) {
         return rc;
     }
     /* If a new fill cannot start, its follower sees GB_ORIGIN_FAILED. */
     if (is_new) {
-        rc = follower != NULL ? gb_origin_fill_start(fill, args) : -ENOMEM;
+        if (follower != NULL) {
+            rc = gb_origin_fill_start(fill, args);
+        } else {
+            rc = -ENOMEM;
+        }
         if (rc < 0) {
             gb_origin_fill_abort(fill, rc);
         }

@@ -43,7 +43,11 @@ static void offload(struct gb_offloading_buffer_limit *buffer_limit, uint64_t le
 static struct gb_origin_buffers_entry *find_or_add(struct gb_origin_buffers *buffers, int fd)
 {
     struct gb_origin_buffers_entry *entry = find(buffers, fd);
-    if (entry == NULL && fd >= 0 && (entry = calloc(1, sizeof(*entry))) != NULL) {
+    if (entry != NULL || fd < 0) {
+        return entry;
+    }
+    entry = calloc(1, sizeof(*entry));
+    if (entry != NULL) {
         entry->buffers = buffers;
         entry->buffer_limit.socket =
             (struct gb_buffer_limit){.loop = buffers->loop,

@@ -100,7 +100,10 @@ struct gb_origin_follower *gb_origin_follow_writer(struct gb_origin *origin, str
 {
     (void)pthread_mutex_lock(&origin->lock);
     struct gb_origin_fill *fill = find_writer_locked(origin, base, key);
-    struct gb_origin_follower *follower = fill != NULL ? join_locked(fill, loop) : NULL;
+    struct gb_origin_follower *follower = NULL;
+    if (fill != NULL) {
+        follower = join_locked(fill, loop);
+    }
     (void)pthread_mutex_unlock(&origin->lock);
     return follower;
 }

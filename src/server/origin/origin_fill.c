@@ -118,7 +118,10 @@ int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *ho
     fill->storing = args->unstored ? GB_ORIGIN_STORING_FORBIDDEN : GB_ORIGIN_STORING_ALLOWED;
     fill->invalidation = args->unsafe ? GB_ORIGIN_INVALIDATION_DUE : GB_ORIGIN_INVALIDATION_NONE;
     atomic_init(&fill->refs, 1);
-    int rc = gb_origin_fill_reserve_head(fill, 0) ? copy_request(&fill->request, args) : -ENOMEM;
+    int rc = -ENOMEM;
+    if (gb_origin_fill_reserve_head(fill, 0)) {
+        rc = copy_request(&fill->request, args);
+    }
     if (rc < 0) {
         gb_origin_fill_free(fill, home->loop);
         return rc;
@@ -333,7 +336,11 @@ static void on_home_wake(struct gb_post *post)
 void gb_origin_fill_offload(struct gb_origin_fill *fill, uint64_t len)
 {
     GB_DEV_ASSERT(fill->window.flow == GB_ORIGIN_FLOW_PAUSED && len > 0);
-    if (fill->window.mode == GB_ORIGIN_MODE_PAGES || gb_origin_store_begin_relay(fill)) {
+    bool may_offload = true;
+    if (fill->window.mode != GB_ORIGIN_MODE_PAGES) {
+        may_offload = gb_origin_store_begin_relay(fill);
+    }
+    if (may_offload) {
         fill->transfer.offload_end =
             gb_max(fill->transfer.offload_end, fill->window.received + len);
         (void)pthread_mutex_lock(&fill->lock);

@@ -47,8 +47,11 @@ static void wake_one_locked(struct gb_origin_follower *follower)
         follower->wants_wake = false;
         follower->wake_posted = true;
         follower->post.run = on_wake;
-        (follower->loop == follower->fill->loop ? gb_loop_defer : gb_loop_post)(follower->loop,
-                                                                                &follower->post);
+        if (follower->loop == follower->fill->loop) {
+            gb_loop_defer(follower->loop, &follower->post);
+        } else {
+            gb_loop_post(follower->loop, &follower->post);
+        }
     }
 }
 

@@ -22,8 +22,12 @@ bool gb_origin_select_variant(struct gb_http_text vary, struct gb_http_text line
                               struct gb_origin_variant *out)
 {
     char text[GB_ORIGIN_HEAD_MAX + GB_ORIGIN_VARY_MAX];
-    int64_t len = old ? gb_origin_head_variant(vary, lines, out->bytes, sizeof(out->bytes))
-                      : gb_origin_head_variant(vary, lines, text, sizeof(text));
+    int64_t len;
+    if (old) {
+        len = gb_origin_head_variant(vary, lines, out->bytes, sizeof(out->bytes));
+    } else {
+        len = gb_origin_head_variant(vary, lines, text, sizeof(text));
+    }
     bool selected =
         len > 0 && (old || gnutls_hash_fast(GNUTLS_DIG_SHA256, text, (size_t)len, out->bytes) == 0);
     if (!selected) {

@@ -61,9 +61,14 @@ static void handle_finished_transfers(struct gb_origin_loop *home)
     for (CURLMsg *message = NULL; (message = curl_multi_info_read(home->multi, &left)) != NULL;) {
         struct gb_origin_handle *handle = gb_origin_loop_handle(message->easy_handle);
         const CURLcode code = message->data.result;
-        if (message->msg != CURLMSG_DONE ||
-            (handle->connection == GB_ORIGIN_CONNECTION_DEAD && restart_transfer(home, handle))) {
+        if (message->msg != CURLMSG_DONE) {
             continue;
+        }
+        if (handle->connection == GB_ORIGIN_CONNECTION_DEAD) {
+            const bool is_restarted = restart_transfer(home, handle);
+            if (is_restarted) {
+                continue;
+            }
         }
         GB_DEV_ASSERT(handle->fill->transfer.easy == handle->easy);
         memcpy(handle->fill->transfer.attempt.error, handle->error, sizeof(handle->error));
@@ -188,8 +193,10 @@ static struct gb_origin_socket *open_socket(struct gb_origin_loop *home, curl_so
                                             int poll_fd)
 {
     GB_DEV_ASSERT(find_socket(home, fd) == NULL);
-    struct gb_origin_socket *socket =
-        reserve_slot(&home->sockets, fd) ? calloc(1, sizeof(*socket)) : NULL;
+    struct gb_origin_socket *socket = NULL;
+    if (reserve_slot(&home->sockets, fd)) {
+        socket = calloc(1, sizeof(*socket));
+    }
     if (socket == NULL || uv_poll_init_socket(&home->loop->uv, &socket->poll, poll_fd) != 0) {
         free(socket);
         return NULL;
@@ -205,7 +212,10 @@ static struct gb_origin_socket *open_socket(struct gb_origin_loop *home, curl_so
 static struct gb_origin_socket *open_duplicate(struct gb_origin_loop *home, curl_socket_t fd)
 {
     const int duplicate = fcntl(fd, F_DUPFD_CLOEXEC, 0);
-    struct gb_origin_socket *socket = duplicate >= 0 ? open_socket(home, fd, duplicate) : NULL;
+    struct gb_origin_socket *socket = NULL;
+    if (duplicate >= 0) {
+        socket = open_socket(home, fd, duplicate);
+    }
     if (socket == NULL && duplicate >= 0) {
         (void)close(duplicate);
     }
@@ -322,7 +332,10 @@ static curl_socket_t create_socket(void *arg, curlsocktype purpose, struct curl_
         return CURL_SOCKET_BAD;
     }
     const int fd = socket(address->family, address->socktype | SOCK_CLOEXEC, address->protocol);
-    const int duplicate = fd >= 0 ? fcntl(fd, F_DUPFD_CLOEXEC, 0) : -1;
+    int duplicate = -1;
+    if (fd >= 0) {
+        duplicate = fcntl(fd, F_DUPFD_CLOEXEC, 0);
+    }
     if (duplicate < 0) {
         fill->transfer.attempt.local_error = errno;
         if (fd >= 0) {
@@ -378,7 +391,10 @@ static int close_connection(void *arg, curl_socket_t fd)
 struct gb_origin_handle *gb_origin_loop_create_handle(struct gb_origin_loop *home)
 {
     struct gb_origin_handle *handle = calloc(1, sizeof(*handle));
-    CURL *easy = handle != NULL ? curl_easy_init() : NULL;
+    CURL *easy = NULL;
+    if (handle != NULL) {
+        easy = curl_easy_init();
+    }
     if (easy == NULL) {
         free(handle);
         return NULL;

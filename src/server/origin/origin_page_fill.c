@@ -197,8 +197,10 @@ struct gb_origin_follower *gb_page_fill_follow_earlier(const struct gb_origin_fo
             earliest = fill;
         }
     }
-    struct gb_origin_follower *earlier =
-        earliest != NULL ? gb_origin_follower_create(earliest, reader->loop) : NULL;
+    struct gb_origin_follower *earlier = NULL;
+    if (earliest != NULL) {
+        earlier = gb_origin_follower_create(earliest, reader->loop);
+    }
     if (earlier != NULL) {
         gb_origin_ref(earliest);
         gb_origin_set_wake(earlier, reader->wake, reader->arg);
@@ -530,7 +532,10 @@ static bool begin_page(struct gb_origin_fill *fill)
     run->page =
         (struct gb_origin_span){at, gb_min(at - at % page_bytes + page_bytes, run->body.end)};
     (void)pthread_mutex_unlock(&fill->lock);
-    enum gb_origin_plan plan = at < run->body.end ? choose_plan(fill) : GB_ORIGIN_PLAN_STOP;
+    enum gb_origin_plan plan = GB_ORIGIN_PLAN_STOP;
+    if (at < run->body.end) {
+        plan = choose_plan(fill);
+    }
     const struct demand demand = stop_if_unwanted(fill, plan);
     if (run->plan == GB_ORIGIN_PLAN_STOP) {
         return false;
@@ -587,9 +592,14 @@ static size_t make_space(struct gb_origin_fill *fill, size_t min_bytes)
     (void)pthread_mutex_lock(&fill->lock);
     window->flow = GB_ORIGIN_FLOW_PAUSED;
     (void)pthread_mutex_unlock(&fill->lock);
-    if (run->plan == GB_ORIGIN_PLAN_STOP ||
-        (run->plan == GB_ORIGIN_PLAN_NONE && !begin_page(fill))) {
+    if (run->plan == GB_ORIGIN_PLAN_STOP) {
         return 0;
+    }
+    if (run->plan == GB_ORIGIN_PLAN_NONE) {
+        const bool has_begun = begin_page(fill);
+        if (!has_begun) {
+            return 0;
+        }
     }
     const uint64_t rest = run->page.end - window->received;
     (void)pthread_mutex_lock(&fill->lock);

@@ -39,7 +39,9 @@ static struct goblin_slice key_of_step(struct purge_state *state)
         const char *id = state->ids + (size_t)(state->step / 2 - 1) * GB_ORIGIN_KEPT_ID_BYTES;
         len = gb_origin_variant_key(state->key, len, id);
     }
-    len = state->step % 2 == 1 ? gb_origin_head_key(state->key, len) : len;
+    if (state->step % 2 == 1) {
+        len = gb_origin_head_key(state->key, len);
+    }
     return (struct goblin_slice){state->key, len};
 }
 
@@ -140,7 +142,10 @@ static bool begin_purge(struct purge_state *state)
         gb_work_submit(loop->work, loop, &state->job);
         return false;
     }
-    return gb_backend_edit(loop, &state->edit) != GB_PENDING && run_deletes(state);
+    if (gb_backend_edit(loop, &state->edit) == GB_PENDING) {
+        return false;
+    }
+    return run_deletes(state);
 }
 
 static void on_pause_done(struct gb_job *job)

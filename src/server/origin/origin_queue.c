@@ -141,7 +141,11 @@ void gb_origin_share_give(struct gb_origin_share *share, struct gb_loop *loop,
     (void)pthread_mutex_lock(&share->lock);
     uncount_locked(share, loop, kind, bytes);
     (void)pthread_mutex_unlock(&share->lock);
-    (kind == GB_ORIGIN_MEMORY_BUFFERS ? gb_loop_give_bytes : gb_loop_give_fixed)(loop, bytes);
+    if (kind == GB_ORIGIN_MEMORY_BUFFERS) {
+        gb_loop_give_bytes(loop, bytes);
+    } else {
+        gb_loop_give_fixed(loop, bytes);
+    }
 }
 
 /* ---- transfers and their connections -------------------------------------------------------- */
@@ -295,10 +299,14 @@ static enum gb_origin_shortage pay(struct gb_origin_queue *queue,
     if (shortage == GB_ORIGIN_SHORT_OF_NOTHING && queue_entry != NULL) {
         gb_origin_routes_begin(&share->routes, &queue_entry->route);
     }
-    share->connections += connects && shortage == GB_ORIGIN_SHORT_OF_NOTHING;
+    if (connects && shortage == GB_ORIGIN_SHORT_OF_NOTHING) {
+        share->connections++;
+    }
     (void)pthread_mutex_unlock(&share->lock);
     if (shortage == GB_ORIGIN_SHORT_OF_NOTHING) {
-        queue->connections += connects;
+        if (connects) {
+            queue->connections++;
+        }
         queue->running++;
         publish_counts(queue);
     }

@@ -60,7 +60,10 @@ int gb_origin_redirects_on_head(struct gb_origin_fill *fill, int status)
         return add_redirect(fill, status);
     }
     /* The directives of a 304 are complete only together with the stored ones. */
-    return fill->response.redirects == NULL || status == 304 ? 0 : restrict_response(fill, status);
+    if (fill->response.redirects == NULL || status == 304) {
+        return 0;
+    }
+    return restrict_response(fill, status);
 }
 
 int64_t gb_origin_redirects_restrict(const struct gb_origin_fill *fill, int status,

@@ -88,7 +88,10 @@ void gb_origin_report(struct gb_origin_fill *fill, CURLcode code)
     }
     char text[64];
     (void)snprintf(text, sizeof(text), "the origin responded with status %d", status);
-    const char *error = reason == GB_ORIGIN_REASON_STATUS ? text : describe_failure(fill, code);
+    const char *error = text;
+    if (reason != GB_ORIGIN_REASON_STATUS) {
+        error = describe_failure(fill, code);
+    }
     const struct gb_log_field fields[] = {
         GB_LOG_TEXT("reason", reason_names[reason]),
         GB_LOG_TEXT("error", error),

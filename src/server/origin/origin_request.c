@@ -84,12 +84,18 @@ static int add_validators(struct gb_origin_fill *fill)
 static int add_fields(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args)
 {
     int rc = add_lines(fill, args->lines);
-    rc = rc < 0 ? rc : add_lines(fill, args->extra);
-    rc = rc < 0 ? rc : add_lines(fill, args->range);
     if (rc >= 0) {
-        rc = fill->request.conditions == GB_ORIGIN_CONDITIONS_STORED
-                 ? add_validators(fill)
-                 : add_lines(fill, args->conditions);
+        rc = add_lines(fill, args->extra);
+    }
+    if (rc >= 0) {
+        rc = add_lines(fill, args->range);
+    }
+    if (rc >= 0) {
+        if (fill->request.conditions == GB_ORIGIN_CONDITIONS_STORED) {
+            rc = add_validators(fill);
+        } else {
+            rc = add_lines(fill, args->conditions);
+        }
     }
     /* Suppress the Accept and Expect headers that libcurl would add by itself. */
     if (rc >= 0 && fill->origin->options.proxy &&
@@ -98,7 +104,10 @@ static int add_fields(struct gb_origin_fill *fill, const struct gb_origin_fetch_
     }
     bool expects = gb_origin_head_find(args->lines, GB_HTTP_TEXT("Expect")).at != NULL;
     fill->transfer.body.expects = expects && args->has_body;
-    return rc < 0 || expects ? rc : add_text(fill, "Expect:");
+    if (rc < 0 || expects) {
+        return rc;
+    }
+    return add_text(fill, "Expect:");
 }
 
 /* ---- the body ------------------------------------------------------------------------------ */
@@ -422,10 +431,12 @@ static CURL *acquire_handle(struct gb_origin_fill *fill)
     struct gb_origin_handle *handle = NULL;
     if (home->spare.count > 0) {
         handle = home->spare.handles[--home->spare.count];
-    } else if ((handle = gb_origin_loop_create_handle(home)) != NULL) {
-        set_options(&home->origin->options, handle);
     } else {
-        return NULL;
+        handle = gb_origin_loop_create_handle(home);
+        if (handle == NULL) {
+            return NULL;
+        }
+        set_options(&home->origin->options, handle);
     }
     GB_DEV_ASSERT(handle->fill == NULL);
     handle->fill = fill;
@@ -467,8 +478,13 @@ static int choose_connection(struct gb_origin_fill *fill, const struct gb_origin
 int gb_origin_request_prepare(struct gb_origin_fill *fill, const struct gb_origin_fetch_args *args)
 {
     fill->transfer.easy = acquire_handle(fill);
-    int rc = fill->transfer.easy == NULL ? -ENOMEM : add_fields(fill, args);
-    rc = rc < 0 ? rc : set_target(fill, args->path);
+    int rc = -ENOMEM;
+    if (fill->transfer.easy != NULL) {
+        rc = add_fields(fill, args);
+    }
+    if (rc >= 0) {
+        rc = set_target(fill, args->path);
+    }
     if (rc >= 0 && args->has_body) {
         rc = prepare_body(fill, args->body_bytes);
     }

@@ -118,10 +118,11 @@ bool gb_origin_fill_select_variant(struct gb_origin_fill *fill, const struct gb_
         return gb_origin_grant_copy_id(&object, &fill->response.variant);
     }
     fill->response.vary = malloc(GB_ORIGIN_VARY_MAX);
-    int64_t len = fill->response.vary == NULL
-                      ? -ENOMEM
-                      : gb_origin_head_join(head->lines, GB_HTTP_TEXT("Vary"), fill->response.vary,
-                                            GB_ORIGIN_VARY_MAX);
+    int64_t len = -ENOMEM;
+    if (fill->response.vary != NULL) {
+        len = gb_origin_head_join(head->lines, GB_HTTP_TEXT("Vary"), fill->response.vary,
+                                  GB_ORIGIN_VARY_MAX);
+    }
     fill->response.vary_len = len < 0 ? 0 : (size_t)len;
     return len >= 0 && (!head->varies ||
                         gb_origin_select_variant(
@@ -201,7 +202,9 @@ static bool admit_event_stream(struct gb_origin_fill *fill)
  * Returns false if the transfer should be aborted. */
 static bool on_head(struct gb_origin_fill *fill, int status)
 {
-    gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_failures, status >= 500);
+    if (status >= 500) {
+        gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_failures, 1);
+    }
     struct gb_origin_head *head = &fill->head;
     gb_origin_fill_parse_head(fill, head, status,
                               (struct gb_http_text){fill->response.bytes, fill->response.len});
@@ -266,8 +269,9 @@ size_t gb_origin_response_on_header(char *bytes, size_t size, size_t count, void
         while ((bytes[0] == ' ' || bytes[0] == '\t') && fill->response.len > 0 &&
                is_blank(fill->response.bytes + fill->response.len - 1, 1)) {
             fill->response.len--; /* unfold: remove the line end before a continuation line */
-            fill->response.len -=
-                fill->response.len > 0 && fill->response.bytes[fill->response.len - 1] == '\r';
+            if (fill->response.len > 0 && fill->response.bytes[fill->response.len - 1] == '\r') {
+                fill->response.len--;
+            }
         }
         gb_origin_head_add(fill->response.bytes + fill->response.len, bytes, len);
         fill->response.len += len;
@@ -289,7 +293,8 @@ size_t gb_origin_response_on_header(char *bytes, size_t size, size_t count, void
         return followed > 0 ? len : 0;
     }
     gb_origin_ref(fill);
-    bool continues = on_head(fill, (int)status) && !gb_origin_is_expectation_refused(fill);
+    const bool is_accepted = on_head(fill, (int)status);
+    const bool continues = is_accepted && !gb_origin_is_expectation_refused(fill);
     gb_origin_unref(fill, fill->loop);
     return continues ? len : 0;
 }

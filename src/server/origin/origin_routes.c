@@ -73,7 +73,8 @@ struct gb_origin_route gb_origin_routes_name(const char *target)
 {
     struct gb_origin_route route = {.number = 0};
     const char *query = strchrnul(target, '?');
-    const char *section_end = strchrnul(target + (target[0] == '/'), '/');
+    const char *section = target[0] == '/' ? target + 1 : target;
+    const char *section_end = strchrnul(section, '/');
     const char *last_value = strrchr(query, '=');
     uint32_t exact = FNV_BASIS;
     uint32_t hash = FNV_BASIS;
@@ -140,13 +141,17 @@ static void note_response(struct gb_origin_cell *cell, uint32_t name, uint64_t n
                           float duration)
 {
     if (cell->name != name) {
-        cell->responses -= cell->responses > 0;
+        if (cell->responses > 0) {
+            cell->responses--;
+        }
         if (cell->responses > 0) {
             return;
         }
         cell->name = name;
     }
-    cell->responses += cell->responses < RESPONSES_MAX;
+    if (cell->responses < RESPONSES_MAX) {
+        cell->responses++;
+    }
     cell->last_number = (uint32_t)number;
     cell->duration +=
         (duration - cell->duration) / (float)gb_min(cell->responses, AVERAGED_RESPONSES);

@@ -41,7 +41,9 @@ void gb_origin_s3_limit(const struct gb_origin_options *options, struct gb_cache
 {
     if (gb_cache_control_lifetime(cache) > options->s3_ttl_ms / 1000) {
         cache->control.max_age_s = options->s3_ttl_ms / 1000;
-        cache->control.no_cache |= cache->control.max_age_s == 0;
+        if (cache->control.max_age_s == 0) {
+            cache->control.no_cache = true;
+        }
     }
 }
 
@@ -310,8 +312,10 @@ static bool purge_keys_in_body(struct gb_origin_fill *fill)
     char key[GB_S3_OBJECT_KEY_MAX];
     int64_t type_len =
         gb_origin_head_join(fill->request.lines, GB_HTTP_TEXT("Content-Type"), type, sizeof(type));
-    size_t len =
-        type_len > 0 ? gb_s3_form_key((struct gb_http_text){type, (size_t)type_len}, body, key) : 0;
+    size_t len = 0;
+    if (type_len > 0) {
+        len = gb_s3_form_key((struct gb_http_text){type, (size_t)type_len}, body, key);
+    }
     if (len > 0) {
         purge_key(fill, (struct gb_http_text){key, len});
     }
@@ -387,7 +391,11 @@ void gb_origin_s3_invalidate(struct gb_origin_fill *fill)
         purge_after_refusal(fill);
     } else if (write->scope == GB_ORIGIN_S3_OBJECT) {
         purge_target(fill);
-    } else if (!is_cut_short(fill) && !purge_keys_in_body(fill) && !is_throttled_early(fill)) {
+    } else if (!is_cut_short(fill)) {
+        const bool is_purged = purge_keys_in_body(fill);
+        if (is_purged || is_throttled_early(fill)) {
+            return;
+        }
         /* The write may have changed any key of the bucket. */
         char prefix[GOBLIN_KEY_MAX];
         unsettle_if_unknown(fill, prefix, write_prefix(fill, prefix));

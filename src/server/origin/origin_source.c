@@ -83,7 +83,10 @@ static void update_record(const char *dir, const struct record *record, struct g
     bool same = existing.url == record->url && existing.source.number == record->source.number;
     unsigned char bytes[FILE_BYTES];
     encode(record, bytes);
-    int rc = same ? GOBLIN_OK : gb_record_file_write(dir, NAME, bytes, sizeof(bytes));
+    int rc = GOBLIN_OK;
+    if (!same) {
+        rc = gb_record_file_write(dir, NAME, bytes, sizeof(bytes));
+    }
     if (rc < 0) {
         const struct gb_log_field fields[] = {GB_LOG_TEXT("directory", dir),
                                               GB_LOG_TEXT("error", goblin_strerror(rc))};

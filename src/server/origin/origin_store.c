@@ -99,7 +99,11 @@ static void on_store_result(struct gb_origin_fill *fill, int result, uint64_t ve
     /* If bytes have left the window, slow followers need the stored object. Pin it for them;
      * without a pin they can read it by key only if it has not been replaced. */
     bool outgrown = fill->window.received > fill->window.size;
-    fill->object.pin = outgrown ? gb_origin_pin(fill) : NULL;
+    if (outgrown) {
+        fill->object.pin = gb_origin_pin(fill);
+    } else {
+        fill->object.pin = NULL;
+    }
     bool readable = !outgrown || fill->object.pin != NULL || stored_version(fill) == version;
     (void)pthread_mutex_lock(&fill->lock);
     fill->window.result = readable ? GB_ORIGIN_STORE_DONE : GB_ORIGIN_STORE_NEVER;
@@ -487,7 +491,11 @@ void gb_origin_store_pump(struct gb_origin_fill *fill)
         }
         break;
     case GB_ORIGIN_MODE_STREAM:
-        (fill->stream.use == GB_ORIGIN_STREAM_TO_STORE ? pump_stream : relay)(fill);
+        if (fill->stream.use == GB_ORIGIN_STREAM_TO_STORE) {
+            pump_stream(fill);
+        } else {
+            relay(fill);
+        }
         break;
     case GB_ORIGIN_MODE_PAGES:
         gb_page_fill_advance(fill);
@@ -531,10 +539,12 @@ static bool choose_key(struct gb_origin_fill *fill)
         return false;
     }
     memcpy(fill->object.key, fill->request.base.data, fill->request.base.len);
-    fill->object.key_len = fill->response.variant.len == 0
-                               ? fill->request.base.len
-                               : gb_origin_variant_key(fill->object.key, fill->request.base.len,
-                                                       fill->response.variant.bytes);
+    if (fill->response.variant.len == 0) {
+        fill->object.key_len = fill->request.base.len;
+    } else {
+        fill->object.key_len = gb_origin_variant_key(fill->object.key, fill->request.base.len,
+                                                     fill->response.variant.bytes);
+    }
     return fill->object.key_len <= GOBLIN_KEY_MAX;
 }
 

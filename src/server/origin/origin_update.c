@@ -155,7 +155,8 @@ static void purge_from_header(struct gb_origin_fill *fill, const char *name)
     const size_t site = site_len(fill);
     const struct gb_http_text rest = path_below_origin(fill, named);
     if (rest.at != NULL) {
-        purge_target(fill, site + (rest.len == 0 || rest.at[0] != '/'), rest);
+        const bool begins_with_slash = rest.len > 0 && rest.at[0] == '/';
+        purge_target(fill, begins_with_slash ? site : site + 1, rest);
     } else if (named.at[0] != '/' && memchr(named.at, ':', named.len) == NULL) {
         /* A reference that is neither absolute nor begins with a slash replaces the target's last
          * path segment, or only its query if it begins with '?'. */
@@ -317,12 +318,21 @@ static bool begin_step(struct gb_origin_fill *fill)
     bool revalidated = fill->head.cache.status == 304;
     switch (fill->object.step) {
     case GB_ORIGIN_WRITE_HEAD:
-        return (fill->object.full_meta_len > GOBLIN_META_MAX || revalidated) && put_head(fill);
+        if (fill->object.full_meta_len > GOBLIN_META_MAX || revalidated) {
+            return put_head(fill);
+        }
+        return false;
     case GB_ORIGIN_WRITE_POINTER:
-        return revalidated && fill->object.change.result == GOBLIN_OK && point_to_head(fill);
+        if (revalidated && fill->object.change.result == GOBLIN_OK) {
+            return point_to_head(fill);
+        }
+        return false;
     default:
         /* The marker of an S3 object is written with its grant. */
-        return fill->response.variant.len > 0 && !fill->origin->options.s3 && edit_marker(fill);
+        if (fill->response.variant.len > 0 && !fill->origin->options.s3) {
+            return edit_marker(fill);
+        }
+        return false;
     }
 }
 

@@ -254,14 +254,17 @@ struct gb_s3_error gb_s3_auth_verify(struct gb_s3_client *client, const struct g
     *client = (struct gb_s3_client){0};
     for (size_t i = 0; i < GB_S3_PRESIGNED_COUNT; i++) {
         claim.parts[i] = request->target->presigned[i];
-        claim.presigned |= claim.parts[i].at != NULL;
+        if (claim.parts[i].at != NULL) {
+            claim.presigned = true;
+        }
     }
     /* A browser's CORS preflight repeats the URL of the real request, including a signature for
      * another method. Treat it as unsigned. */
-    claim.presigned &=
-        strcmp(request->method, "OPTIONS") != 0 || authorization.at != NULL ||
-        gb_origin_head_find(request->lines, GB_HTTP_TEXT("Access-Control-Request-Method")).at ==
-            NULL;
+    if (strcmp(request->method, "OPTIONS") == 0 && authorization.at == NULL &&
+        gb_origin_head_find(request->lines, GB_HTTP_TEXT("Access-Control-Request-Method")).at !=
+            NULL) {
+        claim.presigned = false;
+    }
     /* The request is signed in neither place, or in both. */
     if (claim.presigned == (authorization.at != NULL)) {
         return !claim.presigned ? GB_S3_OK
@@ -273,15 +276,23 @@ struct gb_s3_error gb_s3_auth_verify(struct gb_s3_client *client, const struct g
         read_headers(&claim, authorization, request->lines);
     }
     struct gb_s3_error error = check_form(&claim, client, request->lines);
-    error = error.status != 0 ? error : check_time(&claim, request->now_s);
-    error = error.status != 0 ? error : check_coverage(&claim, request->lines);
+    if (error.status == 0) {
+        error = check_time(&claim, request->now_s);
+    }
+    if (error.status == 0) {
+        error = check_coverage(&claim, request->lines);
+    }
     if (error.status != 0) {
         return error;
     }
     /* Several keys may have the same id, so try each. */
     error = (struct gb_s3_error){403, "InvalidAccessKeyId", "the cache does not have this key"};
-    for (const struct gb_s3_key *key = NULL;
-         error.status != 0 && (key = gb_s3_keys_find(keys, claim.id, key)) != NULL;) {
+    const struct gb_s3_key *key = NULL;
+    while (error.status != 0) {
+        key = gb_s3_keys_find(keys, claim.id, key);
+        if (key == NULL) {
+            break;
+        }
         error = check_key(client, key, &claim, request);
     }
     return error;
@@ -298,7 +309,7 @@ bool gb_s3_auth_replaces(struct gb_http_text name)
 static int compare_names(struct gb_http_text a, struct gb_http_text b)
 {
     int order = strncasecmp(a.at, b.at, gb_min(a.len, b.len));
-    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
+    return order != 0 ? order : gb_order_u64(a.len, b.len);
 }
 
 /* Returns the first header name after `last`, in alphabetical order, that S3 requires to be signed.
@@ -323,9 +334,12 @@ static struct gb_http_text next_to_sign(struct gb_http_text lines, struct gb_htt
 static char *list_names(struct gb_http_text lines)
 {
     char *names = calloc(lines.len + 1, 1);
+    if (names == NULL) {
+        return NULL;
+    }
     size_t len = 0;
-    for (struct gb_http_text name = GB_HTTP_TEXT("");
-         names != NULL && (name = next_to_sign(lines, name)).at != NULL;) {
+    for (struct gb_http_text name = next_to_sign(lines, GB_HTTP_TEXT("")); name.at != NULL;
+         name = next_to_sign(lines, name)) {
         if (len > 0) {
             names[len++] = ';';
         }

@@ -28,7 +28,10 @@ static void on_start(void *arg, const XML_Char *name, const XML_Char **attribute
     struct batch *batch = arg;
     const char *colon = strchr(name, ':');
     (void)attributes;
-    if (batch->in_key || ++batch->depth > DEPTH_MAX) {
+    if (!batch->in_key) {
+        batch->depth++;
+    }
+    if (batch->in_key || batch->depth > DEPTH_MAX) {
         stop_parser(batch);
     }
     batch->in_key = strcmp(colon != NULL ? colon + 1 : name, "Key") == 0;
@@ -50,10 +53,13 @@ static void on_end(void *arg, const XML_Char *name)
 {
     struct batch *batch = arg;
     (void)name;
-    if (batch->in_key && ++batch->count > GB_S3_BATCH_KEYS_MAX) {
-        stop_parser(batch);
-    } else if (batch->in_key) {
-        batch->visit(batch->arg, (struct gb_http_text){batch->key, batch->len});
+    if (batch->in_key) {
+        batch->count++;
+        if (batch->count > GB_S3_BATCH_KEYS_MAX) {
+            stop_parser(batch);
+        } else {
+            batch->visit(batch->arg, (struct gb_http_text){batch->key, batch->len});
+        }
     }
     batch->in_key = false;
     batch->depth--;
@@ -74,7 +80,11 @@ bool gb_s3_batch_parse(struct gb_http_text body, void (*visit)(void *arg, struct
                        void *arg)
 {
     struct batch batch = {.visit = visit, .arg = arg};
-    batch.parser = body.len > 0 && body.len <= GB_S3_BATCH_BODY_MAX ? XML_ParserCreate(NULL) : NULL;
+    if (body.len > 0 && body.len <= GB_S3_BATCH_BODY_MAX) {
+        batch.parser = XML_ParserCreate(NULL);
+    } else {
+        batch.parser = NULL;
+    }
     if (batch.parser == NULL) {
         return false;
     }

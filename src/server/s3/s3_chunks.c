@@ -46,7 +46,9 @@ static struct gb_s3_error process_trailer(struct gb_s3_chunks *chunks, char *byt
     char *signature = NULL;
     for (struct gb_http_text rest = {bytes, len}; rest.len > 0;) {
         struct gb_http_text line = gb_s3_sign_split(&rest, '\n');
-        line.len -= line.len > 0 && line.at[line.len - 1] == '\r';
+        if (line.len > 0 && line.at[line.len - 1] == '\r') {
+            line.len--;
+        }
         if (line.len == 0) {
             continue;
         }
@@ -106,7 +108,8 @@ struct gb_s3_error gb_s3_chunks_process(struct gb_s3_chunks *chunks, char *bytes
     *wanted = len;
     struct gb_s3_error error = sign_again(chunks, (struct gb_http_text){bytes + line_len, size},
                                           bytes + count + strlen(EXTENSION), gb_s3_sign_chunk);
-    return error.status != 0 || size > 0
-               ? error
-               : process_trailer(chunks, bytes + line_len, len - line_len);
+    if (error.status != 0 || size > 0) {
+        return error;
+    }
+    return process_trailer(chunks, bytes + line_len, len - line_len);
 }

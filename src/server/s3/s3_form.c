@@ -63,7 +63,10 @@ static struct gb_http_text find_parameter(struct gb_http_text list, const char *
     while (list.len > 0) {
         const struct gb_http_text name = gb_s3_sign_split(&list, '=');
         const struct gb_http_text quote = GB_HTTP_TEXT("\"");
-        const struct gb_http_text quoted = skip(&list, quote) ? take_until(&list, quote) : absent;
+        struct gb_http_text quoted = absent;
+        if (skip(&list, quote)) {
+            quoted = take_until(&list, quote);
+        }
         const struct gb_http_text bare = gb_http_text_trim(gb_s3_sign_split(&list, ';'));
         if (has_any(name, "*;,\"") || has_any(quoted, "\\") || has_any(bare, ",\"\\") ||
             (quoted.at != NULL && bare.len > 0) || (is_word(name, wanted) && found.at != NULL)) {
@@ -90,8 +93,9 @@ static bool read_part(struct gb_http_text *body, struct part *part)
             return false;
         }
         if (is_word(name, "Content-Transfer-Encoding")) {
-            part->encoded |=
-                !is_word(value, "8bit") && !is_word(value, "7bit") && !is_word(value, "binary");
+            if (!is_word(value, "8bit") && !is_word(value, "7bit") && !is_word(value, "binary")) {
+                part->encoded = true;
+            }
         } else if (is_word(name, "Content-Disposition")) {
             if (part->name.at != NULL || !is_word(gb_s3_sign_split(&value, ';'), "form-data")) {
                 return false;
@@ -152,7 +156,10 @@ size_t gb_s3_form_key(struct gb_http_text type, struct gb_http_text body,
     }
     while (skip(&body, GB_HTTP_TEXT("\r\n")) && read_part(&body, &part)) {
         if (is_word(part.name, "file")) { /* origins ignore the parts after the file */
-            return pattern.len > 0 ? expand(pattern, part.filename, key) : 0;
+            if (pattern.len > 0) {
+                return expand(pattern, part.filename, key);
+            }
+            return 0;
         }
         const struct gb_http_text value = take_until(&body, delimiter);
         /* A lenient parser could find another part in a value that contains the boundary. */

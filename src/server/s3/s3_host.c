@@ -5,7 +5,9 @@
 
 static struct gb_http_text without_final_dot(struct gb_http_text name)
 {
-    name.len -= name.len > 0 && name.at[name.len - 1] == '.';
+    if (name.len > 0 && name.at[name.len - 1] == '.') {
+        name.len--;
+    }
     return name;
 }
 

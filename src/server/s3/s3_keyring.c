@@ -162,7 +162,10 @@ static bool refresh_keys(struct gb_s3_keyring *ring)
     ring->read_wall_ms = ring->loop->wall_ms;
     struct goblin_error error = {.text = "the credentials file is missing or has no usable key"};
     struct gb_s3_keys *keys = NULL;
-    int rc = stamp.changed_ns != 0 ? gb_s3_keys_load(&keys, &error) : -ENOENT;
+    int rc = -ENOENT;
+    if (stamp.changed_ns != 0) {
+        rc = gb_s3_keys_load(&keys, &error);
+    }
     ring->failed = rc == -EMFILE || rc == -ENFILE || rc == -ENOMEM || rc == -EIO;
     if (rc >= 0 && changed) {
         report_skipped(ring, keys);

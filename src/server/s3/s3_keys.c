@@ -247,14 +247,21 @@ static int read_file(struct gb_s3_keys *keys, const char *path, struct goblin_er
     /* An unnamed profile receives the settings before any heading, and yields a key that is only in
      * [DEFAULT]. */
     rc = begin_profile(&reader, "", 1, error);
-    for (char *line = NULL; rc >= 0 && (line = gb_textfile_next(&keys->file)) != NULL;) {
+    while (rc >= 0) {
+        char *line = gb_textfile_next(&keys->file);
+        if (line == NULL) {
+            break;
+        }
         rc = read_line(&reader, line, keys->file.line, error);
     }
     for (size_t i = 0; rc >= 0 && i < reader.count; i++) {
         rc = add_profile(keys, &reader.profiles[i], &reader.defaults, error);
     }
     free(reader.profiles);
-    return rc < 0 ? gb_textfile_fail_at_line(&keys->file, rc, error) : GOBLIN_OK;
+    if (rc < 0) {
+        return gb_textfile_fail_at_line(&keys->file, rc, error);
+    }
+    return GOBLIN_OK;
 }
 
 /* ---- the set ------------------------------------------------------------------------------- */
@@ -273,8 +280,10 @@ static int read_environment(struct gb_s3_keys *keys, struct goblin_error *error)
         return GOBLIN_OK;
     }
     const char *problem = find_problem(&key);
-    return problem != NULL ? gb_explain_fail(error, -EINVAL, "the environment %s", problem)
-                           : add_key(keys, &key, error);
+    if (problem != NULL) {
+        return gb_explain_fail(error, -EINVAL, "the environment %s", problem);
+    }
+    return add_key(keys, &key, error);
 }
 
 void gb_s3_keys_path(char path[PATH_MAX])
@@ -282,7 +291,12 @@ void gb_s3_keys_path(char path[PATH_MAX])
     const char *named = variable("AWS_SHARED_CREDENTIALS_FILE");
     const char *file = named[0] != '\0' ? named : "~/.aws/credentials";
     bool at_home = gb_has_prefix(file, "~/");
-    (void)snprintf(path, PATH_MAX, "%s%s", at_home ? variable("HOME") : "", file + at_home);
+    const char *home = "";
+    if (at_home) {
+        home = variable("HOME");
+        file++; /* the tilde */
+    }
+    (void)snprintf(path, PATH_MAX, "%s%s", home, file);
 }
 
 int gb_s3_keys_load(struct gb_s3_keys **out, struct goblin_error *error)
@@ -324,7 +338,11 @@ struct gb_s3_keys *gb_s3_keys_ref(struct gb_s3_keys *keys)
 void gb_s3_keys_unref(struct gb_s3_keys *keys)
 {
     GB_DEV_ASSERT(keys == NULL || keys->refs > 0);
-    if (keys == NULL || --keys->refs > 0) {
+    if (keys == NULL) {
+        return;
+    }
+    keys->refs--;
+    if (keys->refs > 0) {
         return;
     }
     if (keys->file.text != NULL) {

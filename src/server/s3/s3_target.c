@@ -33,8 +33,12 @@ static enum gb_s3_presigned kind_of(struct gb_http_text name)
 static struct gb_http_text decode(char **end, struct gb_http_text text, bool in_query)
 {
     char *start = *end;
-    int64_t len =
-        (in_query ? gb_http_path_decode_query : gb_http_path_decode)(text, start, text.len);
+    int64_t len;
+    if (in_query) {
+        len = gb_http_path_decode_query(text, start, text.len);
+    } else {
+        len = gb_http_path_decode(text, start, text.len);
+    }
     *end += len < 0 ? 0 : len;
     return (struct gb_http_text){len < 0 ? NULL : start, (size_t)(*end - start)};
 }
@@ -73,7 +77,7 @@ static struct gb_http_text join(char **end, const struct parameter *list, size_t
 static int compare_texts(struct gb_http_text a, struct gb_http_text b)
 {
     int order = memcmp(a.at, b.at, gb_min(a.len, b.len));
-    return order != 0 ? order : (a.len > b.len) - (a.len < b.len);
+    return order != 0 ? order : gb_order_u64(a.len, b.len);
 }
 
 static int compare(const void *left, const void *right)
@@ -145,9 +149,15 @@ int gb_s3_target_parse(struct gb_s3_target *target, const char *bucket, struct g
         return -ENOMEM;
     }
     char *start = memory + path.len;
-    char *own = bucket[0] != '\0' ? stpcpy(stpcpy(start, "/"), bucket) : start;
+    char *own = start;
+    if (bucket[0] != '\0') {
+        own = stpcpy(stpcpy(start, "/"), bucket);
+    }
     char *end = own;
-    int rc = write_path(&end, path, memory) ? parse_query(target, query, end) : -EINVAL;
+    int rc = -EINVAL;
+    if (write_path(&end, path, memory)) {
+        rc = parse_query(target, query, end);
+    }
     if (rc < 0) {
         free(memory);
         return rc;

@@ -76,7 +76,10 @@ static int read_chain(struct certificate *certificate, const char *file, struct 
     for (unsigned i = rc >= 0 ? 1 : 0; i < count; i++) {
         gnutls_x509_crt_deinit(chain[i]);
     }
-    return rc < 0 ? gb_explain_fail(error, -EINVAL, "%s: %s", file, gnutls_strerror(rc)) : 0;
+    if (rc < 0) {
+        return gb_explain_fail(error, -EINVAL, "%s: %s", file, gnutls_strerror(rc));
+    }
+    return 0;
 }
 
 /* Loads a private key, trying PEM and then DER, and wipes the file's contents from memory. */
@@ -103,7 +106,10 @@ static int read_key(struct certificate *certificate, const char *file, struct go
         return gb_explain_fail(error, -EINVAL, "%s: holds no private key; name the key's file",
                                file);
     }
-    return rc < 0 ? gb_explain_fail(error, -EINVAL, "%s: %s", file, gnutls_strerror(rc)) : 0;
+    if (rc < 0) {
+        return gb_explain_fail(error, -EINVAL, "%s: %s", file, gnutls_strerror(rc));
+    }
+    return 0;
 }
 
 /* Checks that the private key belongs to the leaf certificate, by comparing their key ids. Without

@@ -143,7 +143,11 @@ int gb_tls_load(struct gb_tls **out, const struct gb_tls_options *options,
 
 void gb_tls_unref(struct gb_tls *tls)
 {
-    if (tls == NULL || --tls->refs > 0) {
+    if (tls == NULL) {
+        return;
+    }
+    tls->refs--;
+    if (tls->refs > 0) {
         return;
     }
     gb_certs_destroy(tls->certs);

@@ -28,7 +28,10 @@ static void expect_all(bool (*holds)(const struct gb_path_rules *, struct gb_htt
         if (holds(&rules, key) != expected) {
             fail_msg("%.*s", (int)key.len, key.at);
         }
-        keys += key.len + (keys[key.len] == ' ');
+        keys += key.len;
+        if (*keys == ' ') {
+            keys++;
+        }
     }
 }
 

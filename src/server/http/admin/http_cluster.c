@@ -361,11 +361,16 @@ enum gb_http_outcome gb_http_cluster_route(struct gb_http_conn *conn, struct gb_
     (void)input;
     if (gb_http_text_equal(request->parts.path, GB_HTTP_TEXT(ROUTE))) {
         bool reading = request->method == GB_HTTP_GET || request->method == GB_HTTP_HEAD;
-        return reading ? respond_status(conn) : gb_http_respond_text(conn, 405, "use GET");
+        if (reading) {
+            return respond_status(conn);
+        }
+        return gb_http_respond_text(conn, 405, "use GET");
     }
     if (!find_action(request->parts.path, &kind)) {
         return gb_http_respond_text(conn, 404, "no such cluster operation");
     }
-    return request->method == GB_HTTP_PUT ? run_action(conn, kind)
-                                          : gb_http_respond_text(conn, 405, "use PUT");
+    if (request->method == GB_HTTP_PUT) {
+        return run_action(conn, kind);
+    }
+    return gb_http_respond_text(conn, 405, "use PUT");
 }

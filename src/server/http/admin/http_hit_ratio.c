@@ -128,7 +128,9 @@ void gb_http_hit_ratio_write_metrics(FILE *out, const struct gb_loop *loop,
     /* To the store a stale response is a hit, so many of them would make its curve false. */
     uint64_t expired = snapshot->counters[GB_METRICS_origin_expired];
     report.misses_expired += expired;
-    report.has_curve &= expired <= snapshot->counters[GB_METRICS_requests] / STALE_SHARE;
+    if (expired > snapshot->counters[GB_METRICS_requests] / STALE_SHARE) {
+        report.has_curve = false;
+    }
     write_limit(out, &report, loop->context);
     write_causes(out, &report);
     if (report.has_eviction_age) {

@@ -47,8 +47,10 @@ enum gb_http_outcome gb_http_readiness(struct gb_http_conn *conn, struct gb_http
     if (outage != NULL) {
         return gb_http_respond_text(conn, 503, outage);
     }
-    return ready ? gb_http_respond_text(conn, 200, "ready")
-                 : gb_http_respond_text(conn, 503, "not ready");
+    if (ready) {
+        return gb_http_respond_text(conn, 200, "ready");
+    }
+    return gb_http_respond_text(conn, 503, "not ready");
 }
 
 /* ---- metrics, in Prometheus' text format, version 0.0.4 -------------------------------------- */
@@ -187,7 +189,10 @@ static int write_metrics(const struct gb_http *http, char **text, size_t *len)
 {
     const struct gb_loop *loop = http->loop;
     struct gb_metrics_snapshot *snapshot = calloc(1, sizeof(*snapshot));
-    FILE *out = snapshot != NULL ? open_memstream(text, len) : NULL;
+    FILE *out = NULL;
+    if (snapshot != NULL) {
+        out = open_memstream(text, len);
+    }
     if (out == NULL) {
         free(snapshot);
         return -1;
@@ -212,7 +217,10 @@ static int write_metrics(const struct gb_http *http, char **text, size_t *len)
 static int write_history(const struct gb_http *http, char **text, size_t *len)
 {
     struct gb_history *history = http->loop->context->history;
-    FILE *out = history != NULL ? open_memstream(text, len) : NULL;
+    FILE *out = NULL;
+    if (history != NULL) {
+        out = open_memstream(text, len);
+    }
     if (out == NULL) {
         return -1;
     }

@@ -64,7 +64,9 @@ static struct gb_http_text next_line(struct gb_http_text *rest)
 {
     struct gb_http_text line = {rest->at, index_of(*rest, '\n')};
     *rest = skip_bytes(*rest, line.len + 1);
-    line.len -= line.len > 0 && line.at[line.len - 1] == '\r';
+    if (line.len > 0 && line.at[line.len - 1] == '\r') {
+        line.len--;
+    }
     return line;
 }
 
@@ -200,7 +202,11 @@ int gb_http_parse_head(struct gb_http_head **out, struct gb_http_text text)
     int status = split_request_line(head, copy, first.len);
     if (status == 0) {
         head->lines = (struct gb_http_text){copy + first.len, copy_lines(copy + first.len, text)};
-        status = head->lines.len > 0 ? parse_lines(head, head->lines, count) : 400;
+        if (head->lines.len > 0) {
+            status = parse_lines(head, head->lines, count);
+        } else {
+            status = 400;
+        }
     }
     if (status != 0) {
         free(head);
@@ -289,9 +295,11 @@ ssize_t gb_http_parse_chunks_skip(struct gb_http_chunks *chunks, struct gb_http_
 {
     size_t at = 0;
     for (; at < text.len && chunks->left == 0 && !chunks->ended; at++) {
-        if ((chunks->previous == '\r') != (text.at[at] == '\n') ||
-            ++chunks->framing_bytes > GB_HTTP_HEAD_MAX ||
-            !parse_framing_byte(chunks, text.at[at])) {
+        if ((chunks->previous == '\r') != (text.at[at] == '\n')) {
+            return -EINVAL;
+        }
+        chunks->framing_bytes++;
+        if (chunks->framing_bytes > GB_HTTP_HEAD_MAX || !parse_framing_byte(chunks, text.at[at])) {
             return -EINVAL;
         }
         chunks->previous = text.at[at];

@@ -161,8 +161,12 @@ void gb_http_add_line(struct gb_http_response *response, struct gb_http_text nam
         response->overflow = true;
         return;
     }
-    response->has_date |= gb_http_text_same_name(name, GB_HTTP_TEXT("Date"));
-    response->has_cors |= gb_http_text_same_name(name, GB_HTTP_TEXT("Access-Control-Allow-Origin"));
+    if (gb_http_text_same_name(name, GB_HTTP_TEXT("Date"))) {
+        response->has_date = true;
+    }
+    if (gb_http_text_same_name(name, GB_HTTP_TEXT("Access-Control-Allow-Origin"))) {
+        response->has_cors = true;
+    }
     append_field(response, name, value);
 }
 
@@ -329,7 +333,10 @@ static void write_to_socket(struct gb_http_conn *conn, const void *data, size_t 
     /* Try to write a long part without copying it. Then append a copy of everything not yet
      * written, which is all of a short part unless memory is short. */
     bool is_direct = len > GB_HTTP_COPY_BYTES || gb_conn_is_short_of_memory(conn->socket);
-    size_t written = is_direct ? gb_conn_write(conn->socket, parts, 3) : 0;
+    size_t written = 0;
+    if (is_direct) {
+        written = gb_conn_write(conn->socket, parts, 3);
+    }
     for (size_t i = 0; i < 3; i++) {
         size_t skip = gb_min(written, parts[i].iov_len);
         written -= skip;

@@ -106,8 +106,15 @@ static void make_page(struct gb_job *job)
     struct goblin *store = backup->conn->http->loop->store;
     struct goblin_slice bytes = {NULL, 0};
     struct gb_backup_page page = {.next = 1};
-    int rc = backup->dump != NULL ? 0 : gb_dump_create(&backup->dump, store, backup->page_bytes);
-    backup->result = rc < 0 ? rc : gb_dump_next(backup->dump, &bytes, &page);
+    int rc = 0;
+    if (backup->dump == NULL) {
+        rc = gb_dump_create(&backup->dump, store, backup->page_bytes);
+    }
+    if (rc < 0) {
+        backup->result = rc;
+    } else {
+        backup->result = gb_dump_next(backup->dump, &bytes, &page);
+    }
     backup->unsent = gb_codec_reader(bytes);
     backup->ended = page.next == 0;
 }
@@ -181,8 +188,11 @@ static void apply_received(struct gb_job *job)
     int rc = gb_backup_parser_feed(&backup->restore.parser, gb_codec_slice(&backup->received),
                                    &backup->error);
     backup->received.len = 0;
-    backup->result =
-        rc == 0 && backup->ended ? gb_restore_finish(&backup->restore, NULL, &backup->error) : rc;
+    if (rc == 0 && backup->ended) {
+        backup->result = gb_restore_finish(&backup->restore, NULL, &backup->error);
+    } else {
+        backup->result = rc;
+    }
 }
 
 /* Returns the HTTP status for a failed restore. 422 means that the backup itself is invalid. */
@@ -277,5 +287,8 @@ enum gb_http_outcome gb_http_backup_route(struct gb_http_conn *conn, struct gb_h
         gb_http_suspend(conn);
         return GB_HTTP_PENDING;
     }
-    return conn->request.method == GB_HTTP_PUT ? step_restore(backup, input) : step_backup(backup);
+    if (conn->request.method == GB_HTTP_PUT) {
+        return step_restore(backup, input);
+    }
+    return step_backup(backup);
 }

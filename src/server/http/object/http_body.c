@@ -134,8 +134,12 @@ static void free_chunk(struct gb_http_conn *conn, struct gb_http_chunk *chunk)
 
 static void set_residence(struct gb_http_conn *conn, enum gb_http_residence residence)
 {
-    conn->http->kept_bodies -= conn->request.body.residence == GB_HTTP_WHOLE_KEPT;
-    conn->http->kept_bodies += residence == GB_HTTP_WHOLE_KEPT;
+    if (conn->request.body.residence == GB_HTTP_WHOLE_KEPT) {
+        conn->http->kept_bodies--;
+    }
+    if (residence == GB_HTTP_WHOLE_KEPT) {
+        conn->http->kept_bodies++;
+    }
     conn->request.body.residence = residence;
 }
 
@@ -249,7 +253,11 @@ int gb_http_body_chunk(void *arg, const struct goblin_chunk *chunk)
         chunk->last && !body->multipart && (body->locate == NULL || chunk_end == range_end(body));
     bool is_whole = ends_body && chunk->resident && body->pin == NULL && body->count == 0;
     bool is_kept = is_whole && conn->http->kept_bodies < KEPT_BODIES_MAX;
-    set_residence(conn, is_kept ? GB_HTTP_WHOLE_KEPT : is_whole ? GB_HTTP_WHOLE : GB_HTTP_IN_PARTS);
+    if (is_kept) {
+        set_residence(conn, GB_HTTP_WHOLE_KEPT);
+    } else {
+        set_residence(conn, is_whole ? GB_HTTP_WHOLE : GB_HTTP_IN_PARTS);
+    }
     bool never_reread = is_kept || (ends_body && chunk->len <= GB_HTTP_COPY_BYTES &&
                                     !gb_conn_is_short_of_memory(conn->socket));
     if (body->pin == NULL && !never_reread &&
@@ -553,9 +561,12 @@ static bool send_range(struct gb_http_conn *conn)
             return false;
         }
         if (body->count == 0 && body->active == NULL && !body->waiting && body->error == 0 &&
-            conn->request.output.queue == NULL &&
-            gb_download_await_space(conn->socket, range_end(body) - body->send_offset)) {
-            return false;
+            conn->request.output.queue == NULL) {
+            const bool must_wait =
+                gb_download_await_space(conn->socket, range_end(body) - body->send_offset);
+            if (must_wait) {
+                return false;
+            }
         }
         gb_http_body_read(conn);
         if (body->count == 0) {
@@ -588,7 +599,10 @@ bool gb_http_body_send(struct gb_http_conn *conn)
         return send_hot_copy(conn);
     }
     while (body->range < body->range_count) {
-        if (!send_framing(conn) || !send_range(conn)) {
+        if (!send_framing(conn)) {
+            return false;
+        }
+        if (!send_range(conn)) {
             return false;
         }
         if (++body->range < body->range_count) {
@@ -604,11 +618,17 @@ bool gb_http_body_produce(struct gb_http_conn *conn)
 {
     const struct gb_http_body *body = &conn->request.body;
     bool complete = gb_http_body_send(conn);
-    if (!complete && body->count == 0 && body->error != 0 &&
-        (conn->request.origin == NULL || !conn->http->hooks->fetch_remainder(conn))) {
+    if (complete || body->count != 0 || body->error == 0) {
+        return complete;
+    }
+    bool is_fetching = false;
+    if (conn->request.origin != NULL) {
+        is_fetching = conn->http->hooks->fetch_remainder(conn);
+    }
+    if (!is_fetching) {
         gb_http_abort(conn, body->error == -ESTALE ? GB_CONN_END_changed : GB_CONN_END_broken);
     }
-    return complete;
+    return false;
 }
 
 void gb_http_body_reset(struct gb_http_conn *conn)

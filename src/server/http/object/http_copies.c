@@ -16,7 +16,10 @@
 static void use_huge_pages(int fd, size_t bytes)
 {
     size_t huge = gb_huge_page_bytes();
-    void *start = bytes % huge == 0 ? gb_mapping_create(bytes, huge, PROT_NONE, 0) : NULL;
+    void *start = NULL;
+    if (bytes % huge == 0) {
+        start = gb_mapping_create(bytes, huge, PROT_NONE, 0);
+    }
     if (start == NULL) {
         return;
     }
@@ -58,7 +61,10 @@ static struct gb_http_copy_file *open_file(struct gb_loop *loop, size_t bytes)
         return NULL;
     }
     struct gb_http_copy_file *file = malloc(sizeof(*file));
-    int fd = file != NULL ? memfd_create("goblin-hot", MFD_CLOEXEC) : -1;
+    int fd = -1;
+    if (file != NULL) {
+        fd = memfd_create("goblin-hot", MFD_CLOEXEC);
+    }
     if (fd < 0) {
         free(file);
         release_resources(loop, bytes);
@@ -79,7 +85,9 @@ struct gb_http_copy gb_http_copies_add(struct gb_http_copies *copies, struct gb_
     struct gb_http_copy_file *file = copies->open;
     if (file == NULL || space_in(file) < value.len) {
         file = open_file(loop, gb_align_up(value.len, gb_buffer_page_bytes()));
-        file = file != NULL ? file : open_file(loop, gb_whole_pages(value.len));
+        if (file == NULL) {
+            file = open_file(loop, gb_whole_pages(value.len));
+        }
     }
     if (file == NULL) {
         return (struct gb_http_copy){.file = NULL};
@@ -103,7 +111,11 @@ void gb_http_copies_drop(struct gb_http_copies *copies, struct gb_loop *loop,
 {
     struct gb_http_copy_file *file = copy->file;
     copy->file = NULL;
-    if (file != NULL && --file->copies == 0) {
+    if (file == NULL) {
+        return;
+    }
+    file->copies--;
+    if (file->copies == 0) {
         copies->open = copies->open == file ? NULL : copies->open;
         (void)close(file->fd);
         release_resources(loop, file->bytes);

@@ -72,10 +72,13 @@ static enum gb_http_outcome respond_properties(struct gb_http_conn *conn,
                 out);
     bool failed = ferror(out) != 0;
     failed = fclose(out) != 0 || failed || text == NULL;
-    enum gb_http_outcome result =
-        failed ? gb_http_respond_error(conn, -ENOMEM)
-               : gb_http_respond_copy(conn, 207, "application/xml; charset=utf-8",
+    enum gb_http_outcome result;
+    if (failed) {
+        result = gb_http_respond_error(conn, -ENOMEM);
+    } else {
+        result = gb_http_respond_copy(conn, 207, "application/xml; charset=utf-8",
                                       (struct gb_http_text){text, len});
+    }
     free(text);
     return result;
 }
@@ -92,10 +95,11 @@ enum gb_http_outcome gb_http_dav_propfind(struct gb_http_conn *conn, struct gb_h
         return GB_HTTP_PENDING;
     }
     if (is_collection(request)) {
-        return gb_http_text_equal(gb_http_parse_find(request->head, GB_HTTP_TEXT("Depth")),
-                                  GB_HTTP_TEXT("0"))
-                   ? respond_properties(conn, NULL)
-                   : gb_http_respond_text(conn, 403, "PROPFIND of a collection needs Depth: 0");
+        if (gb_http_text_equal(gb_http_parse_find(request->head, GB_HTTP_TEXT("Depth")),
+                               GB_HTTP_TEXT("0"))) {
+            return respond_properties(conn, NULL);
+        }
+        return gb_http_respond_text(conn, 403, "PROPFIND of a collection needs Depth: 0");
     }
     if (!gb_http_lookup(conn, false)) {
         gb_http_suspend(conn);
@@ -104,9 +108,10 @@ enum gb_http_outcome gb_http_dav_propfind(struct gb_http_conn *conn, struct gb_h
     if (request->lookup.result != GOBLIN_OK) {
         return gb_http_respond_read_error(conn, request->lookup.result);
     }
-    return request->lookup.object.kept.cache.status == 200
-               ? respond_properties(conn, &request->lookup.object)
-               : gb_http_respond_error(conn, GOBLIN_MISS);
+    if (request->lookup.object.kept.cache.status == 200) {
+        return respond_properties(conn, &request->lookup.object);
+    }
+    return gb_http_respond_error(conn, GOBLIN_MISS);
 }
 
 static enum gb_http_outcome make_collection(struct gb_http_conn *conn, struct gb_http_input *input)

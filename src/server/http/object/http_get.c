@@ -93,7 +93,8 @@ enum gb_http_outcome gb_http_get_select(struct gb_http_conn *conn, struct gb_htt
     enum gb_http_outcome outcome = GB_HTTP_PENDING;
     ranges->count = 0;
     request->tier = request->lookup.from_disk ? GB_METRICS_TIER_disk : GB_METRICS_TIER_ram;
-    if (respond_to_conditions(conn, &outcome)) {
+    const bool has_responded = respond_to_conditions(conn, &outcome);
+    if (has_responded) {
         return outcome;
     }
     if (request->method == GB_HTTP_HEAD) {
@@ -183,8 +184,11 @@ enum gb_http_outcome gb_http_get_respond(struct gb_http_conn *conn)
 static bool reset_for_restart(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
-    if (request->body.error != -ESTALE || ++request->body.restarts >= ATTEMPTS_MAX ||
-        request->lookup.reading) {
+    if (request->body.error != -ESTALE) {
+        return false;
+    }
+    request->body.restarts++;
+    if (request->body.restarts >= ATTEMPTS_MAX || request->lookup.reading) {
         return false;
     }
     struct gb_loop *loop = conn->http->loop;
@@ -234,10 +238,15 @@ static enum gb_http_outcome advance_get(struct gb_http_conn *conn)
     }
     if (body->error != 0) {
         if (!reset_for_restart(conn)) {
-            return body->error == -ESTALE ? gb_http_respond_error(conn, body->error)
-                                          : gb_http_respond_read_error(conn, body->error);
+            if (body->error == -ESTALE) {
+                return gb_http_respond_error(conn, body->error);
+            }
+            return gb_http_respond_read_error(conn, body->error);
         }
-        return request->origin != NULL ? conn->http->hooks->repeat_lookup(conn) : advance_get(conn);
+        if (request->origin != NULL) {
+            return conn->http->hooks->repeat_lookup(conn);
+        }
+        return advance_get(conn);
     }
     gb_http_suspend(conn);
     return GB_HTTP_PENDING;

@@ -137,8 +137,10 @@ static struct gb_http_hot_slot *count_hit(struct gb_http_hot *hot,
 struct gb_http_hot_slot *gb_http_hot_acquire(struct gb_http_hot *hot,
                                              const struct gb_http_hot_value *value)
 {
-    struct gb_http_hot_slot *slot =
-        value->size <= GB_HTTP_HOT_MAX_BYTES ? count_hit(hot, value) : NULL;
+    struct gb_http_hot_slot *slot = NULL;
+    if (value->size <= GB_HTTP_HOT_MAX_BYTES) {
+        slot = count_hit(hot, value);
+    }
     if (slot == NULL || (slot->key == NULL && slot->hits < GB_HTTP_HOT_HITS)) {
         return NULL;
     }

@@ -25,7 +25,7 @@ static int compare_shares(const void *a, const void *b)
 {
     double first = ((const struct goblin_hot_key *)a)->share;
     double second = ((const struct goblin_hot_key *)b)->share;
-    return (first < second) - (first > second);
+    return gb_order_double(second, first);
 }
 
 /* Credits the gets of variants, headers and grants to their URL (origin_keys.h). The entries that

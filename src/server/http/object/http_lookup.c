@@ -59,7 +59,11 @@ void gb_http_object_fill(struct gb_http_object *object, const struct goblin_info
     gb_http_object_clear(object);
     object->info = *info;
     object->info.meta_len = 0;
-    object->meta = meta.len > 0 ? malloc(meta.len) : NULL;
+    if (meta.len > 0) {
+        object->meta = malloc(meta.len);
+    } else {
+        object->meta = NULL;
+    }
     if (object->meta != NULL) {
         memcpy(object->meta, meta.data, meta.len);
         object->info.meta_len = (uint16_t)meta.len;
@@ -197,7 +201,9 @@ static void submit_lookup(struct gb_http_conn *conn)
     gb_http_ref(conn);
     int rc = gb_backend_read(loop, &lookup->request);
     if (rc == GOBLIN_OK) {
-        conn->request.counted |= counting == 0;
+        if (counting == 0) {
+            conn->request.counted = true;
+        }
         if (lookup->reading && lookup->with_body) {
             gb_download_submitted(conn->socket, &lookup->request, 0);
         }

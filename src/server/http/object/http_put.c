@@ -40,7 +40,10 @@ static bool parse_ttl(struct gb_http_text field, uint64_t *ttl_ms)
     if (gb_units_parse_duration(text, &number) != 0) {
         return false;
     }
-    *ttl_ms = number / 1000000 + (number % 1000000 != 0);
+    *ttl_ms = number / 1000000;
+    if (number % 1000000 != 0) {
+        *ttl_ms += 1;
+    }
     return true;
 }
 
@@ -150,14 +153,20 @@ static const char *refusal_text(int status)
 static int parse_put_headers(struct gb_http_conn *conn)
 {
     struct goblin_put_options *options = &conn->request.upload.options;
-    int status = conn->request.fields.content_range.at != NULL ? 400 : read_length(conn);
+    int status = 400;
+    if (conn->request.fields.content_range.at == NULL) {
+        status = read_length(conn);
+    }
     if (status == 0) {
         status = read_ttl(conn, &options->expires_ms);
     }
     if (status == 0) {
         status = read_durability(conn, &options->durability);
     }
-    return status == 0 ? encode_metadata(conn) : status;
+    if (status == 0) {
+        return encode_metadata(conn);
+    }
+    return status;
 }
 
 /* ---- preconditions -------------------------------------------------------------------------- */
@@ -267,8 +276,10 @@ enum gb_http_outcome gb_http_put(struct gb_http_conn *conn, struct gb_http_input
     if (upload->ready) {
         if (input->len > 0) {
             gb_http_upload_consume(conn, input);
-            return gb_http_upload_should_respond_early(conn) ? respond_to_put(conn)
-                                                             : GB_HTTP_PENDING;
+            if (gb_http_upload_should_respond_early(conn)) {
+                return respond_to_put(conn);
+            }
+            return GB_HTTP_PENDING;
         }
         if (gb_http_upload_finish(conn)) {
             return respond_to_put(conn);

@@ -229,9 +229,12 @@ void gb_http_upload_consume(struct gb_http_conn *conn, struct gb_http_input *inp
         if (!upload->has_result && input->len > gb_http_max_value_bytes(conn) - upload->received) {
             set_result(upload, -EMSGSIZE, 0);
         }
-        if (!upload->has_result && !flush_if_due(conn)) {
-            gb_http_suspend(conn);
-            return;
+        if (!upload->has_result) {
+            const bool may_continue = flush_if_due(conn);
+            if (!may_continue) {
+                gb_http_suspend(conn);
+                return;
+            }
         }
         if (upload->has_result) {
             upload->discarded += input->len;

@@ -87,8 +87,10 @@ bool gb_http_collect_send(struct gb_http_conn *conn)
             return false;
         }
         const struct goblin_slice bytes = gb_spool_queue_peek(queue, BUFFER_MAX_BYTES);
-        const size_t taken =
-            bytes.len > 0 ? gb_origin_send(origin->follower, bytes.data, bytes.len) : 0;
+        size_t taken = 0;
+        if (bytes.len > 0) {
+            taken = gb_origin_send(origin->follower, bytes.data, bytes.len);
+        }
         if (taken == 0) {
             gb_spool_queue_run(queue, GB_SPOOL_QUEUE_WRITE_NOTHING);
             gb_http_suspend(conn);

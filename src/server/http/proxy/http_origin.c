@@ -68,25 +68,6 @@ enum gb_http_outcome gb_http_origin_begin(struct gb_http_conn *conn)
 
 /* ---- starting a fetch ----------------------------------------------------------------------- */
 
-bool gb_http_origin_discard_lookup(struct gb_http_conn *conn)
-{
-    struct gb_http_lookup *look = &conn->request.lookup;
-    struct gb_http_body *body = &conn->request.body;
-    if (look->reading) {
-        goblin_cancel(conn->http->loop->reader, &look->request);
-    }
-    gb_http_body_clean(conn); /* a read of a page may have begun */
-    if (look->reading || body->active != NULL) {
-        gb_http_suspend(conn);
-        return false;
-    }
-    gb_http_origin_drop_head(conn->request.origin);
-    gb_http_body_reset(conn);
-    gb_http_object_clear(&look->object);
-    look->begun = look->done = false;
-    return true;
-}
-
 /* Runs the state machine again after a change of state. */
 static enum gb_http_outcome run_step(struct gb_http_conn *conn)
 {
@@ -96,8 +77,11 @@ static enum gb_http_outcome run_step(struct gb_http_conn *conn)
 /* Starts or joins a fill for a response that is missing or stale. */
 static enum gb_http_outcome begin_fetch(struct gb_http_conn *conn)
 {
-    if (conn->request.lookup.done && !gb_http_origin_discard_lookup(conn)) {
-        return GB_HTTP_PENDING;
+    if (conn->request.lookup.done) {
+        const bool is_discarded = gb_http_origin_discard_lookup(conn);
+        if (!is_discarded) {
+            return GB_HTTP_PENDING;
+        }
     }
     struct gb_http_origin *origin = conn->request.origin;
     /* A proxy forwards a HEAD unchanged, unless a GET can revalidate a whole response for it. */
@@ -124,7 +108,10 @@ static enum gb_http_outcome begin_fetch(struct gb_http_conn *conn)
     } else if (rc == -EAGAIN || origin->phase == GB_HTTP_ORIGIN_OWN) {
         origin->phase = rc == -EAGAIN ? GB_HTTP_ORIGIN_OWN : GB_HTTP_ORIGIN_RESOLVE;
     }
-    return rc < 0 ? gb_http_origin_handle_error(conn, rc) : run_step(conn);
+    if (rc < 0) {
+        return gb_http_origin_handle_error(conn, rc);
+    }
+    return run_step(conn);
 }
 
 /* Fetches the response when the store has none that the request could use or revalidate. */
@@ -173,8 +160,10 @@ static int save_stale_meta(struct gb_http_conn *conn)
 enum gb_http_outcome gb_http_origin_serve(struct gb_http_conn *conn)
 {
     conn->request.origin->phase = GB_HTTP_ORIGIN_SERVE;
-    return conn->request.lookup.object.kept.record.id != 0 ? gb_http_pages_serve(conn)
-                                                           : gb_http_get(conn, NULL);
+    if (conn->request.lookup.object.kept.record.id != 0) {
+        return gb_http_pages_serve(conn);
+    }
+    return gb_http_get(conn, NULL);
 }
 
 enum gb_http_outcome gb_http_origin_serve_without_body(struct gb_http_conn *conn)
@@ -223,9 +212,13 @@ static enum gb_http_outcome choose_variant(struct gb_http_conn *conn, struct gb_
         gb_http_origin_restrict(origin, GB_HTTP_CACHE_UNSHARED);
         return handle_miss(conn);
     }
-    request->key_len =
-        old ? gb_origin_old_variant_key(request->key, origin->base_len, &origin->variant)
-            : gb_origin_variant_key(request->key, origin->base_len, origin->variant.bytes);
+    if (old) {
+        request->key_len =
+            gb_origin_old_variant_key(request->key, origin->base_len, &origin->variant);
+    } else {
+        request->key_len =
+            gb_origin_variant_key(request->key, origin->base_len, origin->variant.bytes);
+    }
     origin->stored.version = 0;
     /* A variant is valid only while the marker lists it. Markers of release 0.1 have no list. */
     bool listed = old || (marker != NULL && gb_origin_kept_lists(marker, origin->variant.bytes));
@@ -269,7 +262,10 @@ static enum gb_http_outcome check_freshness(struct gb_http_conn *conn,
         /* A HEAD revalidates nothing, and many origins refuse it. */
         origin->stored.state = use == GB_CACHE_FRESH || is_head ? GB_HTTP_STORED_PARTIAL
                                                                 : GB_HTTP_STORED_PARTIAL_STALE;
-        return is_head ? gb_http_origin_request_own(conn) : serve_object(conn);
+        if (is_head) {
+            return gb_http_origin_request_own(conn);
+        }
+        return serve_object(conn);
     }
     origin->stored.state = GB_HTTP_STORED_NONE;
     switch (use) {
@@ -310,7 +306,10 @@ static enum gb_http_outcome serve_validated(struct gb_http_conn *conn)
     info.expires_ms = (origin->stored.kept.birth_s + origin->stored.kept.kept_s) * 1000;
     gb_http_object_fill(object, &info,
                         (struct goblin_slice){origin->stored.meta, origin->stored.meta_len});
-    return object->meta != NULL ? serve_object(conn) : gb_http_respond_error(conn, -ENOMEM);
+    if (object->meta != NULL) {
+        return serve_object(conn);
+    }
+    return gb_http_respond_error(conn, -ENOMEM);
 }
 
 /* Returns whether a 304 has confirmed this version of the object. A run may have renewed a record
@@ -359,7 +358,10 @@ static enum gb_http_outcome handle_lookup(struct gb_http_conn *conn)
     if (!kept.is_object) {
         bool was_put =
             !kept.is_vary && origin->variant.len == 0 && !gb_origin_is_proxy(conn->http->origin);
-        return was_put ? serve_object(conn) : handle_miss(conn);
+        if (was_put) {
+            return serve_object(conn);
+        }
+        return handle_miss(conn);
     }
     /* The response belongs to another variant, has lost its separate headers, or does not apply. */
     if (!is_variant(origin, kept.variant) || (!kept.is_old && kept.lines.at == NULL) ||
@@ -473,10 +475,10 @@ static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
           gb_http_pages_accepts_encoding(conn, gb_origin_head(origin->follower)->lines))) {
         return start_over(conn);
     }
-    request->key_len =
-        facts->variant.len == 0
-            ? origin->base_len
-            : gb_origin_variant_key(request->key, origin->base_len, facts->variant.at);
+    request->key_len = origin->base_len;
+    if (facts->variant.len > 0) {
+        request->key_len = gb_origin_variant_key(request->key, origin->base_len, facts->variant.at);
+    }
     const struct goblin_info info = {.expires_ms = facts->expires_ms, .version = facts->version};
     gb_http_object_fill(&request->lookup.object, &info, facts->meta);
     request->fetched = true;
@@ -484,8 +486,10 @@ static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
     origin->status.forward_status = gb_page_fill_status(origin->follower);
     origin->status.stored = facts->version != 0;
     origin->status.collapsed = !facts->first;
-    return request->lookup.object.kept.record.id != 0 ? serve_object(conn)
-                                                      : gb_http_respond_error(conn, -ENOMEM);
+    if (request->lookup.object.kept.record.id != 0) {
+        return serve_object(conn);
+    }
+    return gb_http_respond_error(conn, -ENOMEM);
 }
 
 /* Handles another client's response that this client may use only after validation. Sends a
@@ -500,8 +504,10 @@ static enum gb_http_outcome validate_shared(struct gb_http_conn *conn,
     if (facts->storing && facts->complete) {
         return await_stored(conn);
     }
-    if (!gb_http_reuse_may_confirm(conn, facts) ||
-        gb_http_origin_refetch(conn, gb_origin_head(origin->follower)->etag) < 0) {
+    if (!gb_http_reuse_may_confirm(conn, facts)) {
+        return fetch_unshared(conn);
+    }
+    if (gb_http_origin_refetch(conn, gb_origin_head(origin->follower)->etag) < 0) {
         return fetch_unshared(conn);
     }
     origin->confirmation = GB_HTTP_CONFIRMING;
@@ -529,9 +535,15 @@ static struct gb_origin_follower *find_confirmed(struct gb_http_conn *conn,
     struct gb_http_origin *origin = conn->request.origin;
     /* If this response is not stored because another fill stores the key, follow that fill. */
     if (origin->confirmation != GB_HTTP_CONFIRMING) {
-        return facts->yielded && origin->restarts++ < RESTARTS_MAX
-                   ? gb_origin_follow_duplicate(origin->follower)
-                   : NULL;
+        if (!facts->yielded) {
+            return NULL;
+        }
+        const bool may_restart = origin->restarts < RESTARTS_MAX;
+        origin->restarts++;
+        if (!may_restart) {
+            return NULL;
+        }
+        return gb_origin_follow_duplicate(origin->follower);
     }
     /* The conditional request confirms the parked fill by a 304 or by an identical 200. */
     const struct gb_origin_head *own = gb_origin_head(origin->follower);

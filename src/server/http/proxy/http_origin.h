@@ -108,14 +108,15 @@ void gb_http_origin_clean(struct gb_http_conn *conn);
  * suspended for a moment, and the caller must call again. */
 bool gb_http_origin_purge(struct gb_http_conn *conn);
 
-/* ---- http_origin.c -------------------------------------------------------------------------- */
-
-/* Sets the step of a GET or HEAD whose key is complete, or responds with an error. */
-enum gb_http_outcome gb_http_origin_begin(struct gb_http_conn *conn);
 /* Discards the result of the previous lookup, before a fetch or another lookup. Returns false if a
  * read from the store must end first. The request is then suspended until it has, and the caller
  * must call again. */
 bool gb_http_origin_discard_lookup(struct gb_http_conn *conn);
+
+/* ---- http_origin.c -------------------------------------------------------------------------- */
+
+/* Sets the step of a GET or HEAD whose key is complete, or responds with an error. */
+enum gb_http_outcome gb_http_origin_begin(struct gb_http_conn *conn);
 /* Responds with the request's object, which is either a whole response or the record of a paged
  * one. A step calls this function until it has responded or restarted the request. */
 enum gb_http_outcome gb_http_origin_serve(struct gb_http_conn *conn);

@@ -54,7 +54,10 @@ static bool add_location(struct gb_http_conn *conn, struct gb_http_response *res
     if (begins_with(path, "/") && path.at != NULL) {
         path = (struct gb_http_text){path.at + 1, path.len - 1};
     }
-    const char *prefix = path.at != NULL ? map_path_to_cache(conn, &path) : NULL;
+    const char *prefix = NULL;
+    if (path.at != NULL) {
+        prefix = map_path_to_cache(conn, &path);
+    }
     if (prefix == NULL) {
         return false;
     }

@@ -195,8 +195,9 @@ static void sort_fields(struct gb_http_conn *conn, struct block *blocks)
         if (target != ALL && (proxy || value.len > 0)) {
             add_line(&blocks[target], name, value);
         }
-        origin->headers.has_loop |=
-            is_name(name, "Via") && gb_origin_head_names(value, gb_http_text_of(own));
+        if (is_name(name, "Via") && gb_origin_head_names(value, gb_http_text_of(own))) {
+            origin->headers.has_loop = true;
+        }
     }
     char via[64];
     (void)snprintf(via, sizeof(via), "1.1 %s", own);

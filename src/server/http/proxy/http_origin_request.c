@@ -39,8 +39,9 @@ static void inspect_header(const struct gb_http_conn *conn, struct gb_http_text 
     if (gb_http_text_same_name(name, GB_HTTP_TEXT("Cookie"))) {
         client->has_cookie = true;
         for (unsigned i = 0; i < options->bypass_cookie_count; i++) {
-            client->bypasses |=
-                gb_origin_client_has_cookie(value, gb_http_text_of(options->bypass_cookies[i]));
+            if (gb_origin_client_has_cookie(value, gb_http_text_of(options->bypass_cookies[i]))) {
+                client->bypasses = true;
+            }
         }
     }
 }
@@ -163,7 +164,10 @@ int gb_http_origin_create(struct gb_http_conn *conn)
     } else if (origin->client.authorized) {
         origin->use = GB_HTTP_CACHE_UNSHARED;
     }
-    return request->s3 == NULL ? apply_login(conn) : GOBLIN_OK;
+    if (request->s3 == NULL) {
+        return apply_login(conn);
+    }
+    return GOBLIN_OK;
 }
 
 /* Returns the path and query to request from the origin, for the caller to free, or NULL without
@@ -274,7 +278,9 @@ int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args 
     GB_DEV_ASSERT(*out == NULL);
     struct gb_http_origin *origin = conn->request.origin;
     int rc = gb_http_origin_build_headers(conn);
-    origin->path = origin->path != NULL ? origin->path : make_path(conn);
+    if (origin->path == NULL) {
+        origin->path = make_path(conn);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -295,8 +301,14 @@ int gb_http_origin_fetch(struct gb_http_conn *conn, struct gb_origin_fetch_args 
         args->login = conn->login;
         args->unshared = args->unstored = true;
     }
-    rc = conn->request.s3 != NULL ? gb_http_s3_sign(conn, args) : GOBLIN_OK;
-    rc = rc < 0 ? rc : gb_origin_follow(conn->http->origin, conn->http->loop, args, out);
+    if (conn->request.s3 != NULL) {
+        rc = gb_http_s3_sign(conn, args);
+    } else {
+        rc = GOBLIN_OK;
+    }
+    if (rc >= 0) {
+        rc = gb_origin_follow(conn->http->origin, conn->http->loop, args, out);
+    }
     if (rc >= 0) {
         gb_origin_set_wake(*out, wake, conn);
         gb_origin_set_interim(*out,
@@ -421,9 +433,12 @@ void gb_http_origin_prefetch_whole(struct gb_http_conn *conn, const struct gb_or
         return;
     }
     memcpy(key, request->key, request->key_len);
-    size_t len = facts->variant.len == 0
-                     ? request->key_len
-                     : gb_origin_variant_key(key, origin->base_len, facts->variant.at);
+    size_t len;
+    if (facts->variant.len == 0) {
+        len = request->key_len;
+    } else {
+        len = gb_origin_variant_key(key, origin->base_len, facts->variant.at);
+    }
     const enum gb_http_stored_state stored = origin->stored.state;
     /* Several ranges do not show the size. Their fetch makes a record if the object is too large,
      * and is not repeated then. */
@@ -476,7 +491,10 @@ bool gb_http_origin_end_orphans(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     if (conn->request.s3 != NULL || origin->paging != GB_HTTP_PAGING_ON ||
-        !gb_origin_may_be_limited(origin->follower) || !gb_origin_end_orphans(origin->follower)) {
+        !gb_origin_may_be_limited(origin->follower)) {
+        return false;
+    }
+    if (!gb_origin_end_orphans(origin->follower)) {
         return false;
     }
     origin->paging = GB_HTTP_PAGING_RESTARTED;
@@ -491,6 +509,25 @@ void gb_http_origin_keep_cookies(struct gb_http_origin *origin)
         free(origin->stored.cookies);
         origin->stored.cookies = strndup(head->lines.at, head->lines.len);
     }
+}
+
+bool gb_http_origin_discard_lookup(struct gb_http_conn *conn)
+{
+    struct gb_http_lookup *look = &conn->request.lookup;
+    struct gb_http_body *body = &conn->request.body;
+    if (look->reading) {
+        goblin_cancel(conn->http->loop->reader, &look->request);
+    }
+    gb_http_body_clean(conn); /* a read of a page may have begun */
+    if (look->reading || body->active != NULL) {
+        gb_http_suspend(conn);
+        return false;
+    }
+    gb_http_origin_drop_head(conn->request.origin);
+    gb_http_body_reset(conn);
+    gb_http_object_clear(&look->object);
+    look->begun = look->done = false;
+    return true;
 }
 
 void gb_http_origin_leave(struct gb_http_origin *origin)

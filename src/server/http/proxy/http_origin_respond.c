@@ -79,7 +79,10 @@ ssize_t gb_http_origin_relay(struct gb_http_conn *conn, struct gb_origin_followe
     }
     while (*at < end) {
         size_t max_len = gb_http_response_space(conn, gb_min(sizeof(block), end - *at));
-        ssize_t len = max_len > 0 ? gb_origin_read(follower, *at, block, max_len) : GB_ORIGIN_WAIT;
+        ssize_t len = GB_ORIGIN_WAIT;
+        if (max_len > 0) {
+            len = gb_origin_read(follower, *at, block, max_len);
+        }
         if (len <= 0) {
             return len == GB_ORIGIN_END && end != UINT64_MAX ? -EPIPE : len;
         }
@@ -110,11 +113,16 @@ static bool produce_body(struct gb_http_conn *conn)
     case GB_ORIGIN_WAIT:
         return false;
     case GB_ORIGIN_STORED:
-        return switch_to_store(conn) < 0 ? abort_response(conn) : gb_http_body_produce(conn);
+        if (switch_to_store(conn) < 0) {
+            return abort_response(conn);
+        }
+        return gb_http_body_produce(conn);
     default:
         /* Only a response that could be stored is known to be harmless to request again. */
-        if (rc == -ETIMEDOUT || !gb_origin_facts(origin->follower).storing ||
-            !gb_http_repair_begin(conn)) {
+        if (rc == -ETIMEDOUT || !gb_origin_facts(origin->follower).storing) {
+            return abort_response(conn);
+        }
+        if (!gb_http_repair_begin(conn)) {
             return abort_response(conn);
         }
         return false;

@@ -202,7 +202,11 @@ static void split(struct gb_http_conn *conn, struct gb_http_streams *streams,
     const uint64_t bytes = gb_origin_reserve_store(origin, conn->http->loop, rest.end - first);
     const uint64_t count =
         gb_min(gb_origin_options(origin)->streams, bytes / gb_max(PART_MIN_BYTES, page_bytes));
-    streams->parts = count > 1 ? calloc(count - 1, sizeof(*streams->parts)) : NULL;
+    if (count > 1) {
+        streams->parts = calloc(count - 1, sizeof(*streams->parts));
+    } else {
+        streams->parts = NULL;
+    }
     if (streams->parts == NULL) {
         gb_origin_release_store(origin, bytes);
         return;

@@ -325,7 +325,10 @@ static bool send_stored(struct gb_http_pages *pages)
 {
     const bool complete = gb_http_body_send(pages->conn);
     pages->rest.first = pages->conn->request.body.send_offset;
-    return complete || end_reading(pages);
+    if (complete) {
+        return true;
+    }
+    return end_reading(pages);
 }
 
 /* Sends bytes from a run's window. Returns false if the client accepts no more. */
@@ -382,8 +385,10 @@ static bool produce_body(struct gb_http_conn *conn)
     const bool has_runs = conn->request.origin->follower != NULL || pages->streams.count > 0;
     gb_download_set_source(conn->socket,
                            has_runs ? GB_BUFFER_LIMIT_FROM_ORIGIN : GB_BUFFER_LIMIT_FROM_SERVER);
-    while (pages->rest.first < pages->rest.end && !gb_conn_is_closed(conn->socket) &&
-           send_next(pages)) {
+    while (pages->rest.first < pages->rest.end && !gb_conn_is_closed(conn->socket)) {
+        if (!send_next(pages)) {
+            break;
+        }
     }
     GB_DEV_ASSERT(pages->rest.first <= pages->rest.end && pages->rest.end == pages->range.end);
     if (pages->state == STATE_SENDING_STORED || gb_http_response_is_blocked(conn)) {
@@ -406,8 +411,10 @@ static enum gb_http_outcome suspend(struct gb_http_conn *conn)
 static enum gb_http_outcome fall_back(struct gb_http_conn *conn)
 {
     gb_http_pages_clean(conn);
-    return conn->request.s3 != NULL ? gb_http_origin_forward(conn)
-                                    : gb_http_origin_request_own(conn);
+    if (conn->request.s3 != NULL) {
+        return gb_http_origin_forward(conn);
+    }
+    return gb_http_origin_request_own(conn);
 }
 
 /* Handles a request for pages that has not become a run for this client. */
@@ -484,9 +491,12 @@ static bool accept_run(struct gb_http_pages *pages, enum gb_http_outcome *outcom
     }
     pages->state = STATE_SEARCHING;
     report_run(origin);
-    if (is_own && conn->request.s3 == NULL && !adopt_headers(conn)) {
-        *outcome = gb_http_respond_error(conn, -ENOMEM);
-        return false;
+    if (is_own && conn->request.s3 == NULL) {
+        const bool is_adopted = adopt_headers(conn);
+        if (!is_adopted) {
+            *outcome = gb_http_respond_error(conn, -ENOMEM);
+            return false;
+        }
     }
     return true;
 }
@@ -550,12 +560,20 @@ static bool secure_bytes(struct gb_http_pages *pages, enum gb_http_outcome *outc
 {
     struct gb_http_conn *conn = pages->conn;
     struct gb_http_origin *origin = conn->request.origin;
-    if (origin->follower != NULL && !await_run(pages, outcome)) {
-        return false;
+    if (origin->follower != NULL) {
+        const bool has_matched = await_run(pages, outcome);
+        if (!has_matched) {
+            return false;
+        }
     }
     GB_DEV_ASSERT(pages->state == STATE_SEARCHING);
     const bool is_own = origin->follower != NULL && gb_origin_is_first(origin->follower);
-    const struct gb_origin_span missing = is_own ? prefer_earlier_run(pages) : find_missing(pages);
+    struct gb_origin_span missing;
+    if (is_own) {
+        missing = prefer_earlier_run(pages);
+    } else {
+        missing = find_missing(pages);
+    }
     if (origin->follower != NULL &&
         (missing.first == missing.end || gb_page_fill_delivers(origin->follower, missing))) {
         pages->fetched = pages->fetched.end > 0 ? pages->fetched : missing;
@@ -581,8 +599,11 @@ static bool secure_bytes(struct gb_http_pages *pages, enum gb_http_outcome *outc
         if (rc >= 0) {
             pages->state = STATE_AWAITING_RUN;
         }
-        *outcome =
-            rc >= 0 || rc == -EEXIST ? GB_HTTP_PENDING : gb_http_origin_handle_error(conn, rc);
+        if (rc >= 0 || rc == -EEXIST) {
+            *outcome = GB_HTTP_PENDING;
+        } else {
+            *outcome = gb_http_origin_handle_error(conn, rc);
+        }
     }
     return false;
 }
@@ -595,7 +616,10 @@ static enum gb_http_outcome serve_ranges(struct gb_http_conn *conn)
     if (body->count > 0) {
         return gb_http_get_respond(conn);
     }
-    return body->error != 0 ? fall_back(conn) : suspend(conn);
+    if (body->error != 0) {
+        return fall_back(conn);
+    }
+    return suspend(conn);
 }
 
 /* Prepares the body for several ranges. Their own request follows if a page is missing. */
@@ -650,7 +674,10 @@ static enum gb_http_outcome begin_paging(struct gb_http_conn *conn)
         }
     }
     pages->rest = pages->range;
-    return ranges.count > 1 ? begin_ranges(conn, &ranges) : GB_HTTP_PENDING;
+    if (ranges.count > 1) {
+        return begin_ranges(conn, &ranges);
+    }
+    return GB_HTTP_PENDING;
 }
 
 /* Returns whether the response's first bytes are available, or a run will deliver them. Waits for a
@@ -661,14 +688,21 @@ static bool await_first_bytes(struct gb_http_pages *pages, enum gb_http_outcome 
     struct gb_http_origin *origin = conn->request.origin;
     enum gb_origin_place place;
     (void)gb_http_streams_want(conn, &pages->streams, pages->rest, &place);
-    if (pages->state == STATE_SEARCHING &&
-        (place == GB_ORIGIN_PLACE_WINDOW || !begin_reading(pages))) {
+    bool needs_origin = pages->state == STATE_SEARCHING;
+    if (needs_origin && place != GB_ORIGIN_PLACE_WINDOW) {
+        needs_origin = !begin_reading(pages);
+    }
+    if (needs_origin) {
         if (place <= GB_ORIGIN_PLACE_COMING) {
             return true;
         }
         /* The page has gone since the search, or the run has broken: search again. */
         pages->repeated_searches++;
-        *outcome = count_setbacks(pages) > SETBACKS_MAX ? fall_back(conn) : GB_HTTP_PENDING;
+        if (count_setbacks(pages) > SETBACKS_MAX) {
+            *outcome = fall_back(conn);
+        } else {
+            *outcome = GB_HTTP_PENDING;
+        }
         if (origin->pages != NULL) {
             gb_http_origin_leave(origin);
         }
@@ -678,7 +712,11 @@ static bool await_first_bytes(struct gb_http_pages *pages, enum gb_http_outcome 
     if (conn->request.body.count > 0) {
         return true;
     }
-    *outcome = end_reading(pages) ? GB_HTTP_PENDING : suspend(conn);
+    if (end_reading(pages)) {
+        *outcome = GB_HTTP_PENDING;
+    } else {
+        *outcome = suspend(conn);
+    }
     return false;
 }
 
@@ -707,7 +745,10 @@ enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn)
     struct gb_http_pages *pages = conn->request.origin->pages;
     enum gb_http_outcome outcome = GB_HTTP_PENDING;
     if (pages == NULL) {
-        return is_beyond_encoded_size(conn) ? gb_http_origin_forward(conn) : begin_paging(conn);
+        if (is_beyond_encoded_size(conn)) {
+            return gb_http_origin_forward(conn);
+        }
+        return begin_paging(conn);
     }
     GB_DEV_ASSERT(pages->state != STATE_SENDING && pages->state != STATE_SENDING_STORED);
     if (pages->state == STATE_RANGES) {
@@ -716,7 +757,10 @@ enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn)
     if (pages->state != STATE_FIRST_READ && !secure_bytes(pages, &outcome)) {
         return outcome;
     }
-    return await_first_bytes(pages, &outcome) ? begin_response(pages) : outcome;
+    if (await_first_bytes(pages, &outcome)) {
+        return begin_response(pages);
+    }
+    return outcome;
 }
 
 void gb_http_pages_clean(struct gb_http_conn *conn)

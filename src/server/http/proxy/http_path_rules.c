@@ -27,7 +27,9 @@ void gb_http_path_rules_apply(struct gb_http_conn *conn)
     /* A signature may cover the query and the cookies, so both stay. A response stored under such a
      * key would be out of reach of purges, which cannot see that a header was signed. */
     if (client->signed_parts != GB_ORIGIN_SIGNED_NOTHING) {
-        client->bypasses |= gb_path_rules_has_dropped_query(rules, key);
+        if (gb_path_rules_has_dropped_query(rules, key)) {
+            client->bypasses = true;
+        }
         return;
     }
     if (client->has_cookie && gb_path_rules_drop_cookies(rules, key)) {

@@ -28,7 +28,10 @@ bool gb_http_is_proxied(const struct gb_http_conn *conn)
 static enum gb_http_outcome forward_step(struct gb_http_conn *conn, struct gb_http_input *input)
 {
     /* The request has collected its body, or has waited for admission. */
-    int rc = conn->request.origin->follower == NULL ? gb_http_origin_start_fetch(conn) : GOBLIN_OK;
+    int rc = GOBLIN_OK;
+    if (conn->request.origin->follower == NULL) {
+        rc = gb_http_origin_start_fetch(conn);
+    }
     if (rc < 0) {
         return gb_http_origin_handle_error(conn, rc);
     }
@@ -39,8 +42,11 @@ static enum gb_http_outcome forward_step(struct gb_http_conn *conn, struct gb_ht
     const bool ended = input->len == 0 ||
                        (conn->request.fields.expect.at != NULL && gb_origin_refuses_body(follower));
     /* Signed chunks are verified and signed again on the way. That consumes all of the input. */
-    if (gb_http_s3_has_chunks(conn->request.s3) && !gb_http_s3_send(conn, input)) {
-        return conn->request.responded ? GB_HTTP_RESPONDED : GB_HTTP_PENDING;
+    if (gb_http_s3_has_chunks(conn->request.s3)) {
+        const bool is_sent = gb_http_s3_send(conn, input);
+        if (!is_sent) {
+            return conn->request.responded ? GB_HTTP_RESPONDED : GB_HTTP_PENDING;
+        }
     }
     if (!ended) {
         for (size_t taken = 1; taken > 0 && input->len > 0;) {
@@ -90,7 +96,10 @@ static enum gb_http_outcome begin_forwarding(struct gb_http_conn *conn)
         return GB_HTTP_PENDING;
     }
     rc = gb_http_origin_start_fetch(conn);
-    return rc < 0 ? gb_http_origin_handle_error(conn, rc) : GB_HTTP_PENDING;
+    if (rc < 0) {
+        return gb_http_origin_handle_error(conn, rc);
+    }
+    return GB_HTTP_PENDING;
 }
 
 /* Returns whether the path is free of blanks, control characters and '#'. */
@@ -117,10 +126,10 @@ static int make_key(struct gb_http_conn *conn)
         return -EINVAL;
     }
     char site[GB_ORIGIN_SITE_MAX];
-    int64_t site_len =
-        gb_origin_options(conn->http->origin)->preserve_host
-            ? gb_origin_site_write(gb_http_origin_is_secure(conn), request->fields.host, site)
-            : 0;
+    int64_t site_len = 0;
+    if (gb_origin_options(conn->http->origin)->preserve_host) {
+        site_len = gb_origin_site_write(gb_http_origin_is_secure(conn), request->fields.host, site);
+    }
     if (site_len < 0) {
         return -EINVAL;
     }
@@ -146,19 +155,30 @@ enum gb_http_outcome gb_http_proxy_begin(struct gb_http_conn *conn)
     if (conn->http->options->read_only && !reading && request->method != GB_HTTP_OPTIONS) {
         return gb_http_respond_text(conn, 405, "method not allowed; see the Allow header");
     }
-    if (gb_http_is_s3(conn) && gb_http_s3_begin(conn) == GB_HTTP_RESPONDED) {
-        return GB_HTTP_RESPONDED;
+    if (gb_http_is_s3(conn)) {
+        const enum gb_http_outcome outcome = gb_http_s3_begin(conn);
+        if (outcome == GB_HTTP_RESPONDED) {
+            return GB_HTTP_RESPONDED;
+        }
     }
     /* gb_http_s3_begin has already set the key of an S3 request. */
-    int rc = request->s3 != NULL ? GOBLIN_OK : make_key(conn);
+    int rc = GOBLIN_OK;
+    if (request->s3 == NULL) {
+        rc = make_key(conn);
+    }
     if (rc < 0) {
-        return rc == -ENOMEM ? gb_http_respond_error(conn, rc)
-                             : gb_http_respond_text(conn, 400, "malformed request target or host");
+        if (rc == -ENOMEM) {
+            return gb_http_respond_error(conn, rc);
+        }
+        return gb_http_respond_text(conn, 400, "malformed request target or host");
     }
     if (request->method == GB_HTTP_HEAD && gb_http_has_body(conn)) {
         return gb_http_respond_text(conn, 400, "HEAD may not have a body");
     }
     bool cacheable = request->s3 != NULL ? gb_http_s3_is_cacheable(request->s3)
                                          : reading && !gb_http_has_body(conn);
-    return cacheable ? gb_http_origin_begin(conn) : begin_forwarding(conn);
+    if (cacheable) {
+        return gb_http_origin_begin(conn);
+    }
+    return begin_forwarding(conn);
 }

@@ -145,7 +145,9 @@ static void on_collected(struct gb_job *job)
 static void record_result(struct gb_http_purge *purge, struct goblin_slice key, int result)
 {
     bool is_internal = purge->conn->http->origin != NULL && gb_origin_is_internal_key(key);
-    purge->removed += result == GOBLIN_OK && !is_internal;
+    if (result == GOBLIN_OK && !is_internal) {
+        purge->removed++;
+    }
     purge->result = result;
 }
 
@@ -214,11 +216,14 @@ static void start_purge(struct gb_http_purge *purge)
         purge->more = false; /* no object can have such a key */
     } else if (purge->scope.by_prefix || purge->scope.sites == SITES_ALL) {
         /* Stop running fills from storing these keys. If one is already writing, retry later. */
-        if (http->origin != NULL &&
-            !gb_origin_purge_fills(http->origin, prefix_of(purge), false, &purge->cutoff)) {
-            purge->job = (struct gb_job){.run = gb_origin_purge_pause, .done = on_pause_done};
-            gb_work_submit(http->loop->work, http->loop, &purge->job);
-            return;
+        if (http->origin != NULL) {
+            const bool are_stopped =
+                gb_origin_purge_fills(http->origin, prefix_of(purge), false, &purge->cutoff);
+            if (!are_stopped) {
+                purge->job = (struct gb_job){.run = gb_origin_purge_pause, .done = on_pause_done};
+                gb_work_submit(http->loop->work, http->loop, &purge->job);
+                return;
+            }
         }
         purge->more = true;
     } else if (http->origin == NULL) {
@@ -260,7 +265,10 @@ static int append_site(struct gb_http_request *request, struct gb_http_text url,
     }
     bool secure = gb_http_text_lower(url.at[strlen("http")]) == 's';
     int64_t len = gb_origin_site_write(secure, host, site);
-    return len < 0 ? -EINVAL : append_to_key(request, (struct gb_http_text){site, (size_t)len});
+    if (len < 0) {
+        return -EINVAL;
+    }
+    return append_to_key(request, (struct gb_http_text){site, (size_t)len});
 }
 
 /* Sets the request's key to the canonical S3 path of the URL. Errors: -ENXIO for a host that names
@@ -312,14 +320,18 @@ static int make_key(struct gb_http_conn *conn, struct gb_http_text url, struct s
     if (conn->http->s3_keys != NULL) {
         return make_s3_key(conn, &target);
     }
-    int rc = origin != NULL && gb_origin_options(origin)->preserve_host
-                 ? append_site(&conn->request, url, target.authority, scope)
-                 : GOBLIN_OK;
+    int rc = GOBLIN_OK;
+    if (origin != NULL && gb_origin_options(origin)->preserve_host) {
+        rc = append_site(&conn->request, url, target.authority, scope);
+    }
     if (rc < 0) {
         return rc;
     }
-    rc = gb_origin_is_proxy(origin) ? append_to_key(&conn->request, target.path)
-                                    : (int)gb_http_route_key(conn, target.authority, target.path);
+    if (gb_origin_is_proxy(origin)) {
+        rc = append_to_key(&conn->request, target.path);
+    } else {
+        rc = (int)gb_http_route_key(conn, target.authority, target.path);
+    }
     if (rc < 0 || target.query.at == NULL) {
         return rc;
     }
@@ -328,7 +340,9 @@ static int make_key(struct gb_http_conn *conn, struct gb_http_text url, struct s
         return scope->by_prefix ? -EINVAL : GOBLIN_OK;
     }
     rc = append_to_key(&conn->request, GB_HTTP_TEXT("?"));
-    rc = rc < 0 ? rc : append_to_key(&conn->request, target.query);
+    if (rc >= 0) {
+        rc = append_to_key(&conn->request, target.query);
+    }
     if (rc >= 0) {
         drop_query(conn, scope);
     }
@@ -353,7 +367,10 @@ static int read_parameter(struct gb_http_conn *conn, struct scope *scope)
         return -ENOMEM;
     }
     int64_t len = gb_http_path_decode(value, url, value.len);
-    int rc = len < 0 ? -EINVAL : make_key(conn, (struct gb_http_text){url, (size_t)len}, scope);
+    int rc = -EINVAL;
+    if (len >= 0) {
+        rc = make_key(conn, (struct gb_http_text){url, (size_t)len}, scope);
+    }
     free(url);
     return rc;
 }
@@ -382,7 +399,11 @@ enum gb_http_outcome gb_http_purge(struct gb_http_conn *conn, struct gb_http_inp
     if (purge == NULL) {
         struct scope scope = {.sites = SITES_ONE};
         int rc = read_parameter(conn, &scope);
-        purge = rc < 0 ? NULL : calloc(1, sizeof(*purge));
+        if (rc < 0) {
+            purge = NULL;
+        } else {
+            purge = calloc(1, sizeof(*purge));
+        }
         if (purge == NULL || !gb_loop_take_fixed(conn->http->loop, sizeof(*purge))) {
             free(purge);
             return refuse_request(conn, rc < 0 ? rc : -ENOMEM);

@@ -91,7 +91,9 @@ static void request_rest(struct gb_http_conn *conn)
         !gb_http_repair_omits_range(&origin->repair)) {
         args.range = gb_http_page_fills_range(range, (struct gb_origin_span){part.first, part.end});
     }
-    origin->repair.tries += gb_http_origin_fetch(conn, &args, &origin->follower) != -EAGAIN;
+    if (gb_http_origin_fetch(conn, &args, &origin->follower) != -EAGAIN) {
+        origin->repair.tries++;
+    }
 }
 
 /* Returns whether the current try has delivered headers that match. */
@@ -123,8 +125,8 @@ static bool produce_body(struct gb_http_conn *conn)
         if (origin->follower != NULL && check_response(conn)) {
             const uint64_t offset = origin->repair.offset;
             uint64_t position = relay->at - offset;
-            const ssize_t rc = gb_http_origin_relay(
-                conn, origin->follower, &position, relay->end - (relay->end < UINT64_MAX) * offset);
+            const uint64_t end = relay->end < UINT64_MAX ? relay->end - offset : UINT64_MAX;
+            const ssize_t rc = gb_http_origin_relay(conn, origin->follower, &position, end);
             relay->at = offset + position;
             if (rc == GB_ORIGIN_END || rc == GB_ORIGIN_WAIT) {
                 return rc == GB_ORIGIN_END;
@@ -168,5 +170,8 @@ bool gb_http_repair_take_over(struct gb_http_conn *conn)
     const struct gb_http_body *body = &conn->request.body;
     origin->relay.at = body->send_offset;
     origin->relay.end = body->ranges[0].first + body->ranges[0].len;
-    return !body->multipart && gb_http_repair_begin(conn);
+    if (body->multipart) {
+        return false;
+    }
+    return gb_http_repair_begin(conn);
 }

@@ -178,9 +178,10 @@ enum gb_http_outcome gb_http_s3_begin(struct gb_http_conn *conn)
         error = GB_S3_MISMATCH;
     }
     free(target.memory);
-    return error.status == 0
-               ? GB_HTTP_PENDING
-               : gb_http_s3_respond_error(conn, error.status, error.code, error.message);
+    if (error.status == 0) {
+        return GB_HTTP_PENDING;
+    }
+    return gb_http_s3_respond_error(conn, error.status, error.code, error.message);
 }
 
 bool gb_http_s3_map_location(const struct gb_http_s3 *s3, struct gb_http_text *path)
@@ -299,9 +300,10 @@ bool gb_http_s3_send(struct gb_http_conn *conn, struct gb_http_input *input)
     GB_DEV_ASSERT(upload->sent <= upload->len && upload->len <= upload->capacity);
     const bool ended = input->len == 0;
     for (;;) {
-        struct gb_s3_error error = upload->state == UPLOAD_GATHERING
-                                       ? gather_chunk(conn->http->loop, upload, input, ended)
-                                       : GB_S3_OK;
+        struct gb_s3_error error = GB_S3_OK;
+        if (upload->state == UPLOAD_GATHERING) {
+            error = gather_chunk(conn->http->loop, upload, input, ended);
+        }
         if (error.status != 0) {
             /* Abort the upload: the origin never gets the last chunk. */
             gb_http_origin_leave(conn->request.origin);

@@ -40,4 +40,9 @@ bool gb_http_s3_copy_lacks_pages(const struct gb_http_conn *conn);
 bool gb_http_s3_copy_apply_grant(struct gb_http_conn *conn, const struct gb_origin_grant *grant,
                                  struct goblin_info info, const struct gb_origin_record *record);
 
+/* Returns whether the request's range or conditions expect another size or version than the grant
+ * has. The client may have learnt of a newer version from a listing. */
+bool gb_http_s3_copy_contradicts_grant(struct gb_http_conn *conn,
+                                       const struct gb_origin_grant *grant);
+
 #endif

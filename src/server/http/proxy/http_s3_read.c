@@ -125,7 +125,10 @@ static enum gb_http_outcome request_grant(struct gb_http_s3_read *read, enum pha
     gb_http_origin_leave(origin);
     int rc = gb_http_origin_fetch(conn, &args, &origin->follower);
     read->phase = phase;
-    return rc < 0 ? gb_http_origin_handle_error(conn, rc) : GB_HTTP_PENDING;
+    if (rc < 0) {
+        return gb_http_origin_handle_error(conn, rc);
+    }
+    return GB_HTTP_PENDING;
 }
 
 static void on_stored(void *arg)
@@ -203,7 +206,10 @@ static enum gb_http_outcome handle_head_response(struct gb_http_s3_read *read)
     const struct gb_origin_head *head = gb_origin_head(conn->request.origin->follower);
     const bool is_get = conn->request.method == GB_HTTP_GET;
     if (!has_version(conn->request.origin->follower)) {
-        return is_get ? request_grant(read, PHASE_FIRST_BYTE) : gb_http_origin_respond(conn);
+        if (is_get) {
+            return request_grant(read, PHASE_FIRST_BYTE);
+        }
+        return gb_http_origin_respond(conn);
     }
     const bool suffices = gb_http_s3_rules_head_suffices(head->lines);
     if (!set_grant(read, GB_ORIGIN_GRANT_CHECKSUMS | (suffices ? GB_ORIGIN_GRANT_READ : 0))) {
@@ -225,8 +231,10 @@ static enum gb_http_outcome handle_first_byte(struct gb_http_s3_read *read)
     const int status = gb_origin_head(follower)->cache.status;
     /* An error also applies to the client's request. A success or a 416 concerns only one byte. */
     if (!has_version(follower)) {
-        return status < 300 || status == 416 ? gb_http_origin_forward(conn)
-                                             : gb_http_origin_respond(conn);
+        if (status < 300 || status == 416) {
+            return gb_http_origin_forward(conn);
+        }
+        return gb_http_origin_respond(conn);
     }
     if (!gb_http_text_equal(read->grant.kept.variant, gb_origin_facts(follower).variant) &&
         !set_grant(read, 0)) {
@@ -248,7 +256,10 @@ static enum gb_http_outcome await_grant(struct gb_http_s3_read *read)
         return suspend(read->conn);
     case GB_ORIGIN_RESPONDED:
         origin->status.forward_status = gb_origin_head(origin->follower)->cache.status;
-        return read->phase == PHASE_HEAD ? handle_head_response(read) : handle_first_byte(read);
+        if (read->phase == PHASE_HEAD) {
+            return handle_head_response(read);
+        }
+        return handle_first_byte(read);
     default:
         return gb_http_origin_respond_failure(read->conn);
     }
@@ -386,26 +397,13 @@ static enum gb_http_outcome respond_without_copy(struct gb_http_s3_read *read)
                                      (struct goblin_info){.size = read->grant.size}, NULL)) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
-    if (gb_http_origin_serve_without_body(conn) == GB_HTTP_RESPONDED) {
+    const enum gb_http_outcome outcome = gb_http_origin_serve_without_body(conn);
+    if (outcome == GB_HTTP_RESPONDED) {
         conn->request.fetched = read->source != GRANT_STORED;
         track_download(read);
         return GB_HTTP_RESPONDED;
     }
     return GB_HTTP_PENDING;
-}
-
-/* Returns whether the request's range or conditions expect another size or version than the grant
- * has. The client may have learnt of a newer version from a listing. */
-static bool contradicts_grant(struct gb_http_s3_read *read)
-{
-    struct gb_http_conn *conn = read->conn;
-    struct gb_http_ranges ranges;
-    return gb_http_range_resolve(conn->request.fields.range, read->grant.size, &ranges) ==
-               GB_HTTP_RANGE_NONE ||
-           (gb_http_has_conditions(conn) &&
-            gb_http_s3_copy_apply_grant(conn, &read->grant, (struct goblin_info){0}, NULL) &&
-            gb_http_evaluate_conditions(conn, &conn->request.lookup.object, true) ==
-                GB_HTTP_PRECONDITION_FAILED);
 }
 
 /* Evaluates the request against its grant. Responds if no bytes are needed, and otherwise continues
@@ -415,7 +413,7 @@ static enum gb_http_outcome use_grant(struct gb_http_s3_read *read)
     struct gb_http_conn *conn = read->conn;
     const bool is_head = conn->request.method == GB_HTTP_HEAD;
     GB_ASSERT(read->source != GRANT_NONE && (is_head || read->grant.scope & GB_ORIGIN_GRANT_READ));
-    if (read->source == GRANT_STORED && contradicts_grant(read)) {
+    if (read->source == GRANT_STORED && gb_http_s3_copy_contradicts_grant(conn, &read->grant)) {
         return request_grant(read, PHASE_HEAD);
     }
     if (read->grant.size == 0 && conn->request.fields.range.at != NULL) {
@@ -428,12 +426,17 @@ static enum gb_http_outcome use_grant(struct gb_http_s3_read *read)
     /* A HEAD of a large object may begin a download in ranges: see respond_head_if_complete. */
     bool may_start_download =
         is_head && read->source == GRANT_STORED && read->grant.size > MULTIPART_MIN_BYTES;
-    if (!may_start_download && respond_without_copy(read) == GB_HTTP_RESPONDED) {
-        return GB_HTTP_RESPONDED;
+    if (!may_start_download) {
+        const enum gb_http_outcome outcome = respond_without_copy(read);
+        if (outcome == GB_HTTP_RESPONDED) {
+            return GB_HTTP_RESPONDED;
+        }
     }
     read->copies_tried = 0;
-    return read->grant.kept.cache.control.no_store ? gb_http_origin_forward(conn)
-                                                   : enter_phase(read, PHASE_COPY);
+    if (read->grant.kept.cache.control.no_store) {
+        return gb_http_origin_forward(conn);
+    }
+    return enter_phase(read, PHASE_COPY);
 }
 
 /* Responds to a HEAD from a stored grant only if the copy is complete, and otherwise requests a new
@@ -445,7 +448,10 @@ static enum gb_http_outcome respond_head_if_complete(struct gb_http_s3_read *rea
     if (found && !gb_http_s3_copy_lacks_pages(conn)) {
         return respond_without_copy(read);
     }
-    return gb_http_origin_discard_lookup(conn) ? request_grant(read, PHASE_HEAD) : GB_HTTP_PENDING;
+    if (gb_http_origin_discard_lookup(conn)) {
+        return request_grant(read, PHASE_HEAD);
+    }
+    return GB_HTTP_PENDING;
 }
 
 /* Looks up the copy of the grant's version, and continues by serving it or by fetching it. */
@@ -465,16 +471,19 @@ static enum gb_http_outcome find_copy(struct gb_http_s3_read *read)
     }
     if (!found) {
         gb_http_count_lookup(conn);
-        return gb_http_origin_discard_lookup(conn) ? enter_phase(read, PHASE_FETCH)
-                                                   : GB_HTTP_PENDING;
+        if (gb_http_origin_discard_lookup(conn)) {
+            return enter_phase(read, PHASE_FETCH);
+        }
+        return GB_HTTP_PENDING;
     }
     const struct gb_origin_record record = object->kept.record;
     if (read->source == GRANT_ORIGIN) {
         gb_metrics_add(conn->http->loop->metrics, GB_METRICS_origin_revalidated, 1);
     }
-    return gb_http_s3_copy_apply_grant(conn, &read->grant, object->info, &record)
-               ? enter_phase(read, PHASE_SERVE)
-               : gb_http_respond_error(conn, -ENOMEM);
+    if (gb_http_s3_copy_apply_grant(conn, &read->grant, object->info, &record)) {
+        return enter_phase(read, PHASE_SERVE);
+    }
+    return gb_http_respond_error(conn, -ENOMEM);
 }
 
 /* Responds with the request's object: the bytes of the copy and the headers of the grant. */
@@ -508,9 +517,11 @@ static int begin_fetch(struct gb_http_s3_read *read)
                                         .stamp = request->origin->stamp,
                                         .unshared = read->fetches + 1 == FETCHES_MAX};
     /* Fills are found by key, so a read of a versionId adds a hash of the query to its key. */
-    request->key_len = names_version(conn)
-                           ? gb_origin_variant_key(request->key, args.base.len, &query_hash)
-                           : args.base.len;
+    if (names_version(conn)) {
+        request->key_len = gb_origin_variant_key(request->key, args.base.len, &query_hash);
+    } else {
+        request->key_len = args.base.len;
+    }
     args.key = (struct goblin_slice){request->key, request->key_len};
     args.role = page_bytes > 0 ? GB_ORIGIN_ROLE_GET : GB_ORIGIN_ROLE_UNPAGED;
     gb_cache_control_init(&args.control);
@@ -570,8 +581,10 @@ static enum gb_http_outcome handle_own_fetch(struct gb_http_s3_read *read)
         return gb_http_respond_error(conn, -ENOMEM);
     }
     /* If another fill is already storing the same bytes, read them from that fill. */
-    struct gb_origin_follower *duplicate =
-        facts.yielded ? gb_origin_follow_duplicate(origin->follower) : NULL;
+    struct gb_origin_follower *duplicate = NULL;
+    if (facts.yielded) {
+        duplicate = gb_origin_follow_duplicate(origin->follower);
+    }
     if (duplicate != NULL) {
         gb_http_origin_leave(origin);
         origin->follower = duplicate;
@@ -626,19 +639,28 @@ static enum gb_http_outcome fetch_bytes(struct gb_http_s3_read *read)
             read->fetches++;
         }
     }
-    int rc = origin->follower != NULL ? GOBLIN_OK : begin_fetch(read);
+    int rc = GOBLIN_OK;
+    if (origin->follower == NULL) {
+        rc = begin_fetch(read);
+    }
     /* The copy may have been stored meanwhile, or will have been when the request is admitted. */
     if (rc == -EAGAIN || rc == -EEXIST) {
         read->phase = read->source == GRANT_NONE ? PHASE_START : PHASE_COPY;
         origin->stamp = gb_origin_stamp(conn->http->origin);
-        return rc == -EAGAIN ? suspend(conn) : GB_HTTP_PENDING;
+        if (rc == -EAGAIN) {
+            return suspend(conn);
+        }
+        return GB_HTTP_PENDING;
     }
     if (rc < 0) {
         return gb_http_origin_handle_error(conn, rc);
     }
     /* Another reader's fill grants this reader nothing. */
     bool needs_grant = !gb_origin_is_first(origin->follower) && read->source == GRANT_NONE;
-    return needs_grant ? request_grant(read, PHASE_HEAD) : GB_HTTP_PENDING;
+    if (needs_grant) {
+        return request_grant(read, PHASE_HEAD);
+    }
+    return GB_HTTP_PENDING;
 }
 
 /* Returns the length of the client's range if it is far (see NEAR_BYTES), and otherwise 0. */
@@ -686,7 +708,10 @@ static enum gb_http_outcome use_fetch(struct gb_http_s3_read *read)
                                      is_record ? &facts.record : NULL)) {
         return gb_http_respond_error(conn, -ENOMEM);
     }
-    return is_record ? enter_phase(read, PHASE_SERVE) : gb_http_origin_respond_object(conn);
+    if (is_record) {
+        return enter_phase(read, PHASE_SERVE);
+    }
+    return gb_http_origin_respond_object(conn);
 }
 
 /* ---- the request --------------------------------------------------------------------------- */
@@ -726,7 +751,10 @@ enum gb_http_outcome gb_http_s3_read_begin(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
     struct gb_http_s3_read *read = origin->s3_read = calloc(1, sizeof(*read));
-    int rc = read == NULL ? -ENOMEM : gb_http_origin_build_headers(conn);
+    int rc = -ENOMEM;
+    if (read != NULL) {
+        rc = gb_http_origin_build_headers(conn);
+    }
     if (rc < 0) {
         return gb_http_respond_error(conn, rc);
     }

@@ -155,11 +155,13 @@ bool gb_http_s3_versions_observe(struct gb_http_conn *conn)
         !(has_version || status == 404 || status == 412)) {
         return true;
     }
-    if (origin->s3_ending == NULL &&
-        end_grants(conn, has_version ? version.at : NULL) == GB_PENDING) {
-        conn->request.step = await_ending;
-        gb_http_suspend(conn);
-        return false;
+    if (origin->s3_ending == NULL) {
+        const int rc = end_grants(conn, has_version ? version.at : NULL);
+        if (rc == GB_PENDING) {
+            conn->request.step = await_ending;
+            gb_http_suspend(conn);
+            return false;
+        }
     }
     if (has_version && gb_http_s3_versions_would_mix(conn, version)) {
         (void)gb_http_s3_versions_refuse(conn);

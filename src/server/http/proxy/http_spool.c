@@ -157,8 +157,11 @@ static void watch_client(struct gb_http_conn *conn)
 static void send_queued(struct gb_http_conn *conn)
 {
     struct gb_spool_queue *queue = conn->request.output.queue;
-    while (gb_spool_queue_len(queue) > 0 && !gb_spool_queue_is_busy(queue) &&
-           !gb_download_await_space(conn->socket, gb_spool_queue_len(queue))) {
+    while (gb_spool_queue_len(queue) > 0 && !gb_spool_queue_is_busy(queue)) {
+        const bool must_wait = gb_download_await_space(conn->socket, gb_spool_queue_len(queue));
+        if (must_wait) {
+            break;
+        }
         const uint64_t space = gb_download_space(conn->socket, READ_MAX_BYTES);
         const struct goblin_slice bytes =
             gb_spool_queue_peek(queue, gb_min(gb_max(space, READ_MIN_BYTES), READ_MAX_BYTES));
@@ -222,18 +225,24 @@ static bool serve_from_queue(struct gb_http_conn *conn)
 bool gb_http_spool_produce(struct gb_http_conn *conn)
 {
     struct gb_http_output *output = &conn->request.output;
-    if (output->queue != NULL && !serve_from_queue(conn)) {
-        return false;
+    if (output->queue != NULL) {
+        const bool is_drained = serve_from_queue(conn);
+        if (!is_drained) {
+            return false;
+        }
     }
     if (output->is_cut) {
         gb_http_abort(conn, output->cut_reason);
         return false;
     }
-    if (conn->request.origin->spool.is_complete || output->produce(conn)) {
+    if (conn->request.origin->spool.is_complete) {
         return true;
     }
-    watch_client(conn);
-    return false;
+    const bool is_complete = output->produce(conn);
+    if (!is_complete) {
+        watch_client(conn);
+    }
+    return is_complete;
 }
 
 void gb_http_spool_clean(struct gb_http_conn *conn)

@@ -63,7 +63,10 @@ static int load_tls(struct gb_tls **out, const struct gb_http_options *options,
         .alpn_optional = true,
         .ticket_key = ticket_key,
     };
-    return tls.certificate_count > 0 ? gb_tls_load(out, &tls, error) : GOBLIN_OK;
+    if (tls.certificate_count > 0) {
+        return gb_tls_load(out, &tls, error);
+    }
+    return GOBLIN_OK;
 }
 
 /* Stops HTTP on a loop. Closes its connections first, so that their requests leave their fills

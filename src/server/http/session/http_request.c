@@ -125,7 +125,9 @@ static void record_field(struct gb_http_conn *conn, struct gb_http_text name,
         if (known[i].repetition == LIST) {
             append_to_list(fields, field, value);
         } else if (field->at != NULL) {
-            fields->malformed |= known[i].repetition == ONCE || !gb_http_is_proxied(conn);
+            if (known[i].repetition == ONCE || !gb_http_is_proxied(conn)) {
+                fields->malformed = true;
+            }
         } else {
             *field = value;
         }
@@ -267,7 +269,9 @@ void gb_http_begin(struct gb_http_conn *conn, struct gb_http_text head, int refu
     request->begun_ns = gb_clock_ns();
     request->op = GB_METRICS_OP_other;
     request->tier = GB_METRICS_TIER_none;
-    refusal = refusal != 0 ? refusal : gb_http_parse_head(&request->head, head);
+    if (refusal == 0) {
+        refusal = gb_http_parse_head(&request->head, head);
+    }
     uint64_t bytes = refusal == 0 ? request->head->allocated_bytes : 0;
     if (refusal == 0 && !gb_http_reservation_take_head(conn, bytes, bytes)) {
         free(request->head);
@@ -294,8 +298,12 @@ void gb_http_begin(struct gb_http_conn *conn, struct gb_http_text head, int refu
 
 void gb_http_start(struct gb_http_conn *conn)
 {
-    enum gb_http_outcome outcome =
-        gb_http_is_proxied(conn) ? gb_http_proxy_begin(conn) : gb_http_route(conn);
+    enum gb_http_outcome outcome;
+    if (gb_http_is_proxied(conn)) {
+        outcome = gb_http_proxy_begin(conn);
+    } else {
+        outcome = gb_http_route(conn);
+    }
     if (outcome == GB_HTTP_PENDING && gb_backend_is_replicated(conn->http->loop->backend)) {
         (void)gb_http_fence_prepare(conn, reads_store(conn));
     }

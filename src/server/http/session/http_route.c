@@ -39,8 +39,10 @@ static enum gb_http_outcome refuse_method(struct gb_http_conn *conn)
     for (size_t i = 0; i < GB_ARRAY_LEN(known); i++) {
         is_known = is_known || strcmp(conn->request.method_name, known[i]) == 0;
     }
-    return is_known ? gb_http_respond_text(conn, 405, "method not allowed; see the Allow header")
-                    : gb_http_respond_text(conn, 501, "method not implemented");
+    if (is_known) {
+        return gb_http_respond_text(conn, 405, "method not allowed; see the Allow header");
+    }
+    return gb_http_respond_text(conn, 501, "method not implemented");
 }
 
 /* ---- the server's own paths ---------------------------------------------------------------- */
@@ -134,8 +136,10 @@ static enum gb_http_outcome check_permissions(struct gb_http_conn *conn)
     if (result == GB_HTTP_RESPONDED) {
         return result;
     }
-    return is_writing(request) && conn->http->options->read_only ? refuse_method(conn)
-                                                                 : GB_HTTP_PENDING;
+    if (is_writing(request) && conn->http->options->read_only) {
+        return refuse_method(conn);
+    }
+    return GB_HTTP_PENDING;
 }
 
 /* ---- routes -------------------------------------------------------------------------------- */
@@ -156,12 +160,18 @@ static enum gb_http_outcome route_key(struct gb_http_conn *conn, bool is_root)
         if (is_aws_signed(request)) {
             return refuse_s3(conn);
         }
-        return is_reading(request) ? GB_HTTP_PENDING : refuse_method(conn);
+        if (is_reading(request)) {
+            return GB_HTTP_PENDING;
+        }
+        return refuse_method(conn);
     }
     if (is_reading(request)) {
         request->step = gb_http_get;
         request->op = GB_METRICS_OP_get;
-        return conn->http->origin != NULL ? gb_http_origin_begin(conn) : GB_HTTP_PENDING;
+        if (conn->http->origin != NULL) {
+            return gb_http_origin_begin(conn);
+        }
+        return GB_HTTP_PENDING;
     }
     request->step = request->method == GB_HTTP_PUT ? gb_http_put : gb_http_delete;
     request->op = request->method == GB_HTTP_PUT ? GB_METRICS_OP_put : GB_METRICS_OP_delete;
@@ -176,7 +186,10 @@ static enum gb_http_outcome route_store(struct gb_http_conn *conn)
     const struct endpoint *endpoint = find_endpoint(request);
     if (endpoint != NULL) {
         request->step = endpoint->step;
-        return is_reading(request) ? GB_HTTP_PENDING : refuse_method(conn);
+        if (is_reading(request)) {
+            return GB_HTTP_PENDING;
+        }
+        return refuse_method(conn);
     }
     if (gb_http_cluster_is_route(conn) || gb_http_backup_is_route(request)) {
         request->step =
@@ -193,10 +206,15 @@ static enum gb_http_outcome route_store(struct gb_http_conn *conn)
     if (len < 0) {
         return gb_http_respond_text(conn, 400, "malformed path");
     }
-    int rc = len > 0 && conn->http->origin != NULL ? gb_http_origin_append_query(conn) : GOBLIN_OK;
+    int rc = GOBLIN_OK;
+    if (len > 0 && conn->http->origin != NULL) {
+        rc = gb_http_origin_append_query(conn);
+    }
     if (rc < 0) {
-        return rc == -ENOMEM ? gb_http_respond_error(conn, rc)
-                             : gb_http_respond_text(conn, 400, "malformed query string");
+        if (rc == -ENOMEM) {
+            return gb_http_respond_error(conn, rc);
+        }
+        return gb_http_respond_text(conn, 400, "malformed query string");
     }
     return route_key(conn, len == 0);
 }
@@ -246,7 +264,10 @@ static enum gb_http_outcome route_admin(struct gb_http_conn *conn)
     } else {
         return gb_http_respond_text(conn, 404, "the admin listener serves nothing at this path");
     }
-    return is_reading(request) ? require_role(conn, role) : refuse_method(conn);
+    if (is_reading(request)) {
+        return require_role(conn, role);
+    }
+    return refuse_method(conn);
 }
 
 enum gb_http_outcome gb_http_route(struct gb_http_conn *conn)
@@ -276,5 +297,8 @@ enum gb_http_outcome gb_http_route(struct gb_http_conn *conn)
         return route_admin(conn);
     }
     enum gb_http_outcome result = check_permissions(conn);
-    return result == GB_HTTP_RESPONDED ? result : route_store(conn);
+    if (result == GB_HTTP_RESPONDED) {
+        return result;
+    }
+    return route_store(conn);
 }

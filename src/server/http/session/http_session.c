@@ -95,7 +95,10 @@ static size_t consume_head(struct gb_http_conn *conn, struct gb_http_text text)
      * that has arrived whole without buffering it. */
     if (buffered == 0) {
         size_t blank = count_line_ends(text);
-        size_t len = blank > 0 ? 0 : gb_http_parse_head_len(text, 0);
+        size_t len = 0;
+        if (blank == 0) {
+            len = gb_http_parse_head_len(text, 0);
+        }
         partial->blank_bytes += blank;
         if (blank > 0 && partial->blank_bytes > GB_HTTP_HEAD_MAX) {
             begin_request(conn, text, 400);
@@ -345,8 +348,12 @@ static ptrdiff_t on_bytes(struct gb_conn *socket, const unsigned char *data, siz
     struct gb_http_conn *conn = gb_conn_state(socket);
     const struct gb_http_text text = {(const char *)data, len};
     conn->session.running = true;
-    size_t consumed = conn->session.phase == GB_HTTP_PHASE_HEAD ? consume_head(conn, text)
-                                                                : consume_body(conn, text);
+    size_t consumed;
+    if (conn->session.phase == GB_HTTP_PHASE_HEAD) {
+        consumed = consume_head(conn, text);
+    } else {
+        consumed = consume_body(conn, text);
+    }
     run_session(socket);
     return (ptrdiff_t)consumed;
 }
