@@ -38,7 +38,7 @@ struct waiter {
 };
 
 /* A pending request, followed by its encoded message. Freed when the call finishes. */
-struct request {
+struct client_pending_request {
     struct gb_client_call call;
     enum method method;
     size_t op_count;
@@ -50,7 +50,7 @@ struct request {
 /* ---- encoding ------------------------------------------------------------------------------ */
 
 /* The protobuf message of one operation, with storage for its submessage. */
-struct entry {
+struct client_op_message {
     Goblin__Proto__ReadWrite__Entry entry;
     union {
         Goblin__Proto__Read__Entry get;
@@ -69,7 +69,7 @@ struct condition {
     };
 };
 
-static int to_entry(struct entry *out, const struct goblin_client_op *op,
+static int to_entry(struct client_op_message *out, const struct goblin_client_op *op,
                     struct gb_rpc_arena *arena)
 {
     int rc = GOBLIN_OK;
@@ -163,7 +163,7 @@ static int to_transaction(Goblin__Proto__Transaction__Request *out,
     if (request->op_count > ITEMS_MAX || request->condition_count > ITEMS_MAX) {
         return -EINVAL;
     }
-    struct entry *entries = gb_rpc_alloc(arena, request->op_count, sizeof(*entries));
+    struct client_op_message *entries = gb_rpc_alloc(arena, request->op_count, sizeof(*entries));
     struct condition *conditions =
         gb_rpc_alloc(arena, request->condition_count, sizeof(*conditions));
     out->entries = gb_rpc_alloc(arena, request->op_count, sizeof(void *));
@@ -190,17 +190,18 @@ static int to_transaction(Goblin__Proto__Transaction__Request *out,
 }
 
 /* Allocates a request that holds the encoded `message`. Errors: -EMSGSIZE, -ENOMEM. */
-static int create_request(struct request **out, enum method method, const ProtobufCMessage *message)
+static int create_request(struct client_pending_request **out, enum method method,
+                          const ProtobufCMessage *message)
 {
     size_t size = gb_rpc_encoded_bytes(message);
     if (size > GB_RPC_PREFIX_BYTES + GB_RPC_REQUEST_MAX) {
         return -EMSGSIZE;
     }
-    struct request *request = *out = malloc(sizeof(*request) + size);
+    struct client_pending_request *request = *out = malloc(sizeof(*request) + size);
     if (request == NULL) {
         return -ENOMEM;
     }
-    *request = (struct request){
+    *request = (struct client_pending_request){
         .call.attempt = {.path = methods[method].path, .request = {request->body, size}},
         .call.response_type = methods[method].response,
         .method = method,
@@ -211,7 +212,8 @@ static int create_request(struct request **out, enum method method, const Protob
 
 /* Creates the request for a transaction, as Put, Delete or Get if it has one operation and no
  * condition. */
-static int encode_request(struct request **out, const Goblin__Proto__Transaction__Request *message)
+static int encode_request(struct client_pending_request **out,
+                          const Goblin__Proto__Transaction__Request *message)
 {
     if (message->n_entries != 1 || message->n_preconds != 0) {
         return create_request(out, TRANSACTION, &message->base);
@@ -307,7 +309,8 @@ static bool from_message(struct goblin_client_result *out, enum method method,
 
 /* Converts all results into `response->answer`. If that fails for a write, returns
  * GOBLIN_CLIENT_EUNKNOWN, because any other error would promise that nothing was written. */
-static int decode_results(const struct request *request, struct gb_client_response *response)
+static int decode_results(const struct client_pending_request *request,
+                          struct gb_client_response *response)
 {
     size_t count = request->op_count;
     struct goblin_client_result *results = gb_rpc_alloc(&response->arena, count, sizeof(*results));
@@ -341,7 +344,7 @@ void goblin_client_answer_free(struct goblin_client_answer *answer)
  * waiter takes over the response. */
 static void on_done(struct gb_client_call *call, int status, struct gb_client_response *response)
 {
-    struct request *request = (struct request *)call;
+    struct client_pending_request *request = (struct client_pending_request *)call;
     if (response != NULL) {
         status = decode_results(request, response);
         if (status < 0) {
@@ -371,7 +374,7 @@ static int submit_request(struct goblin_client *client, const struct goblin_clie
     Goblin__Proto__Transaction__Request message = GOBLIN__PROTO__TRANSACTION__REQUEST__INIT;
     Goblin__Proto__RequestHeader header = GOBLIN__PROTO__REQUEST_HEADER__INIT;
     struct goblin_client_request ours;
-    struct request *request = NULL;
+    struct client_pending_request *request = NULL;
     struct gb_rpc_arena arena;
     bool writes = false;
     gb_rpc_arena_init(&arena, GB_RPC_REQUEST_MAX);

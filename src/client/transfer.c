@@ -7,7 +7,7 @@
 #include "client/client.h"
 #include "generated/goblin_kv.pb-c.h"
 
-struct transfer {
+struct client_transfer {
     struct gb_client_call call; /* first member, so that on_done can cast it */
     bool done;
     int status;
@@ -15,7 +15,7 @@ struct transfer {
 
 static void on_done(struct gb_client_call *call, int status, struct gb_client_response *response)
 {
-    struct transfer *transfer = (struct transfer *)call;
+    struct client_transfer *transfer = (struct client_transfer *)call;
     transfer->done = true;
     transfer->status = status;
     goblin_client_answer_free(response != NULL ? &response->answer : NULL);
@@ -62,7 +62,7 @@ int goblin_client_transfer(struct goblin_client *client, struct goblin_slice fro
     command.fromaccount = gb_rpc_bytes(from);
     command.toaccount = gb_rpc_bytes(to);
     command.balance = amount;
-    struct transfer transfer = {
+    struct client_transfer transfer = {
         .call.attempt.path = "/goblin.proto.KVStore/GenerateKV",
         .call.response_type = &goblin__proto__generate_kv__response__descriptor,
         .call.writes = true,

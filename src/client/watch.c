@@ -37,7 +37,7 @@ enum key_state {
     KEY_READ, /* read by a Get; the stream may still deliver older changes */
 };
 
-struct key {
+struct client_watched_key {
     ProtobufCBinaryData key;
     struct gb_reported reported;
     enum key_state state;
@@ -57,7 +57,7 @@ enum watch_state {
 struct key_read {
     struct gb_client_call call;
     struct goblin_client_watch *watch;
-    struct key *key; /* the key being read; NULL: no call is pending */
+    struct client_watched_key *key; /* the key being read; NULL: no call is pending */
     unsigned char request[GET_BYTES];
 };
 
@@ -69,9 +69,9 @@ struct goblin_client_watch {
     void *arg;
     bool active; /* `call` is pending */
     enum watch_state state;
-    struct key_read *key_read; /* NULL until the state is WATCH_KEY_BY_KEY */
-    size_t next_unread;        /* no key before this index is KEY_UNREAD */
-    struct key *keys;          /* sorted by compare_keys, without duplicates */
+    struct key_read *key_read;       /* NULL until the state is WATCH_KEY_BY_KEY */
+    size_t next_unread;              /* no key before this index is KEY_UNREAD */
+    struct client_watched_key *keys; /* sorted by compare_keys, without duplicates */
     size_t key_count;
     struct gb_prefix prefix;   /* used only in WATCH_PREFIX */
     struct gb_rpc_arena arena; /* holds the keys and the request */
@@ -80,8 +80,8 @@ struct goblin_client_watch {
 /* Orders keys by length, then by bytes. */
 static int compare_keys(const void *left, const void *right)
 {
-    ProtobufCBinaryData a = ((const struct key *)left)->key;
-    ProtobufCBinaryData b = ((const struct key *)right)->key;
+    ProtobufCBinaryData a = ((const struct client_watched_key *)left)->key;
+    ProtobufCBinaryData b = ((const struct client_watched_key *)right)->key;
     if (a.len != b.len) {
         return a.len < b.len ? -1 : 1;
     }
@@ -110,7 +110,7 @@ static void fail_watch(struct goblin_client_watch *watch, int status)
 static void read_next_key(struct goblin_client_watch *watch);
 
 /* Reports the result of a Get, unless that state has been reported already. */
-static void report_read(struct goblin_client_watch *watch, struct key *key,
+static void report_read(struct goblin_client_watch *watch, struct client_watched_key *key,
                         const Goblin__Proto__Read__Result *result, uint64_t latest_version)
 {
     bool exists = result->code == GOBLIN__PROTO__RESPONSE_CODE__OK;
@@ -134,7 +134,7 @@ static void on_read_done(struct gb_client_call *call, int status,
 {
     struct key_read *key_read = (struct key_read *)call;
     struct goblin_client_watch *watch = key_read->watch;
-    struct key *key = key_read->key;
+    struct client_watched_key *key = key_read->key;
     const Goblin__Proto__Get__Response *message = response != NULL ? response->message : NULL;
     key_read->key = NULL;
     /* The result is outdated if a change or a new stream has altered the key's state meanwhile. */
@@ -164,7 +164,7 @@ static void read_next_key(struct goblin_client_watch *watch)
         }
         watch->next_unread++;
     }
-    struct key *key = &watch->keys[watch->next_unread];
+    struct client_watched_key *key = &watch->keys[watch->next_unread];
     Goblin__Proto__Read__Entry entry = GOBLIN__PROTO__READ__ENTRY__INIT;
     Goblin__Proto__Get__Request message = GOBLIN__PROTO__GET__REQUEST__INIT;
     entry.key = key->key;
@@ -199,7 +199,8 @@ static void read_all_keys(struct goblin_client_watch *watch)
 /* Returns whether a read has already reported this change or a later version. A delete carries the
  * version that it removed, so it is newer than a read of that same version. A read that found the
  * key absent is left to may_predate_absence. */
-static bool is_outdated_change(const struct key *key, const Goblin__Proto__Watch__Change *change)
+static bool is_outdated_change(const struct client_watched_key *key,
+                               const Goblin__Proto__Watch__Change *change)
 {
     bool deletes = change->eventtype == GOBLIN__PROTO__WATCH__EVENT_TYPE__DELETED;
     uint64_t read_version = key->reported.version;
@@ -209,13 +210,14 @@ static bool is_outdated_change(const struct key *key, const Goblin__Proto__Watch
 
 /* Returns whether the change may be older than a read that found the key absent. Only another read
  * can tell: a node takes the latest version for its response after it has read the key. */
-static bool may_predate_absence(const struct key *key, const Goblin__Proto__Watch__Change *change)
+static bool may_predate_absence(const struct client_watched_key *key,
+                                const Goblin__Proto__Watch__Change *change)
 {
     return key->absent_version != 0 && change->version <= key->absent_version;
 }
 
 /* Reads the key once more. The result of a pending read of it is dropped. */
-static void read_key_again(struct goblin_client_watch *watch, struct key *key)
+static void read_key_again(struct goblin_client_watch *watch, struct client_watched_key *key)
 {
     key->state = KEY_UNREAD;
     watch->next_unread = 0;
@@ -245,8 +247,9 @@ static void on_response(struct gb_client_call *call, const void *arg)
             .size = change->value.len,
         };
         bool is_change = change->eventtype == GOBLIN__PROTO__WATCH__EVENT_TYPE__OVERWRITTEN;
-        struct key *key = bsearch(&(struct key){.key = change->key}, watch->keys, watch->key_count,
-                                  sizeof(*key), compare_keys); /* a heartbeat has no key */
+        struct client_watched_key *key =
+            bsearch(&(struct client_watched_key){.key = change->key}, watch->keys, watch->key_count,
+                    sizeof(*key), compare_keys); /* a heartbeat has no key */
         if (key == NULL || is_outdated_change(key, change)) {
             continue;
         }
@@ -311,10 +314,11 @@ static int copy_keys(struct goblin_client_watch *watch, const struct goblin_slic
         if (watch->arena.exhausted) {
             return -ENOMEM;
         }
-        watch->keys[i] = (struct key){{keys[i].len, memcpy(bytes, keys[i].data, keys[i].len)},
-                                      {UNREPORTED, 0},
-                                      KEY_STREAMED,
-                                      0};
+        watch->keys[i] =
+            (struct client_watched_key){{keys[i].len, memcpy(bytes, keys[i].data, keys[i].len)},
+                                        {UNREPORTED, 0},
+                                        KEY_STREAMED,
+                                        0};
     }
     qsort(watch->keys, count, sizeof(*watch->keys), compare_keys);
     for (size_t i = 0; i < count; i++) {

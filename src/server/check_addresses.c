@@ -27,7 +27,7 @@ union address {
     struct sockaddr_in6 v6;
 };
 
-struct check {
+struct address_check {
     const struct gb_server_options *options;
     union address taken[GB_LOOP_LISTENERS_MAX + GB_LISTEN_PLACES_MAX]; /* by earlier options */
     unsigned count;
@@ -104,7 +104,7 @@ static enum holder find_unix_holder(const char *path)
     return is_stale ? HOLDER_NONE : classify(peer.pid);
 }
 
-static bool is_replaced(const struct check *check, enum holder holder)
+static bool is_replaced(const struct address_check *check, enum holder holder)
 {
     return holder == HOLDER_GOBLIN ||
            (holder != HOLDER_OTHER && gb_server_store_is_open(&check->options->store));
@@ -129,7 +129,7 @@ static bool overlap(const union address *a, const union address *b)
 }
 
 /* Returns 0 or a negative errno, which is -EEXIST if an earlier option has the address. */
-static int take_tcp(struct check *check, const union address *address)
+static int take_tcp(struct address_check *check, const union address *address)
 {
     for (unsigned i = 0; i < check->count; i++) {
         if (overlap(&check->taken[i], address)) {
@@ -149,7 +149,7 @@ static int take_tcp(struct check *check, const union address *address)
 }
 
 /* The same for the unix socket of listener `number`. */
-static int take_unix(struct check *check, const char *path, size_t number)
+static int take_unix(struct address_check *check, const char *path, size_t number)
 {
     for (size_t i = 0; i < number; i++) {
         const char *other = gb_listen_unix_path(check->options->listen[i].address);
@@ -181,7 +181,7 @@ static int explain_address(const char *address, int rc, struct goblin_error *err
 }
 
 /* Checks at most `limit` of the name's addresses. As at the start, the host may lack some. */
-static int check_tcp(struct check *check, const char *address, int limit,
+static int check_tcp(struct address_check *check, const char *address, int limit,
                      struct goblin_error *error)
 {
     struct sockaddr_storage resolved[GB_LISTEN_PLACES_MAX];
@@ -203,7 +203,7 @@ static int check_tcp(struct check *check, const char *address, int limit,
 int gb_server_check_addresses(const struct gb_server_options *options, const char *peer,
                               struct goblin_error *error)
 {
-    struct check check = {.options = options};
+    struct address_check check = {.options = options};
     int rc = GOBLIN_OK;
     for (size_t i = 0; rc >= 0 && i < options->listen_count; i++) {
         const char *address = options->listen[i].address;

@@ -24,7 +24,7 @@
 /* A call takes at most this much besides its value. */
 #define CALL_BYTES         (32 * GB_KIB)
 
-struct upload {
+struct cluster_upload {
     struct gb_loop *loop;
     struct gb_change *change;
     struct gb_spool_file *file;
@@ -40,7 +40,7 @@ struct upload {
 
 static void on_response(struct gb_local_call *local_call);
 
-static void finish_upload(struct upload *upload, int result)
+static void finish_upload(struct cluster_upload *upload, int result)
 {
     struct gb_change *change = upload->change;
     change->result = result;
@@ -49,7 +49,7 @@ static void finish_upload(struct upload *upload, int result)
 }
 
 /* Creates the call for the whole value or the current part, without its bytes. */
-static int create_call(struct upload *upload)
+static int create_call(struct cluster_upload *upload)
 {
     upload->change->value = GOBLIN_LITERAL("");
     const struct gb_kv_op op = gb_backend_op_of(upload->loop, upload->change);
@@ -77,14 +77,14 @@ static int create_call(struct upload *upload)
 
 static void on_retry(struct gb_retry *retry);
 
-static void end_wait(struct upload *upload)
+static void end_wait(struct cluster_upload *upload)
 {
     gb_retry_leave(upload->loop, &upload->retry);
     gb_turn_end(upload->loop, &upload->turn);
 }
 
 /* Queues another try to read the current part. Returns GB_PENDING or an error. */
-static int wait_for_budget(struct upload *upload)
+static int wait_for_budget(struct cluster_upload *upload)
 {
     if (upload->loop->now_ms >= upload->wait_until_ms || upload->loop->draining) {
         end_wait(upload);
@@ -96,7 +96,7 @@ static int wait_for_budget(struct upload *upload)
 
 static void on_bytes_read(void *arg, int result, struct gb_outbuf *bytes)
 {
-    struct upload *upload = arg;
+    struct cluster_upload *upload = arg;
     if (result >= 0) {
         upload->local_call->call.request = *bytes;
         *bytes = (struct gb_outbuf){.data = NULL};
@@ -115,7 +115,7 @@ static void on_bytes_read(void *arg, int result, struct gb_outbuf *bytes)
 }
 
 /* Starts reading the current part, or waits. Returns GB_PENDING or an error. */
-static int read_or_wait(struct upload *upload)
+static int read_or_wait(struct cluster_upload *upload)
 {
     struct gb_cluster *cluster = gb_node_host_cluster_of(upload->loop->backend);
     const uint64_t bytes = upload->awaited_bytes;
@@ -139,7 +139,7 @@ static int read_or_wait(struct upload *upload)
 
 static void on_retry(struct gb_retry *retry)
 {
-    struct upload *upload = GB_CONTAINER_OF(retry, struct upload, retry);
+    struct cluster_upload *upload = GB_CONTAINER_OF(retry, struct cluster_upload, retry);
     int rc = read_or_wait(upload);
     if (rc != GB_PENDING) {
         finish_upload(upload, rc);
@@ -147,7 +147,7 @@ static void on_retry(struct gb_retry *retry)
 }
 
 /* Starts to send the next `len` bytes of the file. Returns GB_PENDING or an error. */
-static int read_next_part(struct upload *upload, size_t len)
+static int read_next_part(struct cluster_upload *upload, size_t len)
 {
     GB_DEV_ASSERT(upload->part.offset + len <= upload->part.size);
     upload->len = len;
@@ -159,7 +159,7 @@ static int read_next_part(struct upload *upload, size_t len)
 
 /* Starts or restarts an upload in parts: draws a new id and sends the empty first part. Returns
  * GB_PENDING or an error. */
-static int begin_parts(struct upload *upload)
+static int begin_parts(struct cluster_upload *upload)
 {
     uint64_t id = 0;
     if (gb_stall_is_active(&gb_node_host_cluster_of(upload->loop->backend)->stall)) {
@@ -175,7 +175,7 @@ static int begin_parts(struct upload *upload)
 
 /* Takes the next step after the response to a part. Returns GB_PENDING if the upload continues, and
  * otherwise the result of the change. */
-static int advance_upload(struct upload *upload, const struct gb_kv_response *response)
+static int advance_upload(struct cluster_upload *upload, const struct gb_kv_response *response)
 {
     struct gb_kv_part *part = &upload->part;
     part->offset += upload->len;
@@ -195,7 +195,7 @@ static int advance_upload(struct upload *upload, const struct gb_kv_response *re
 
 static void on_response(struct gb_local_call *local_call)
 {
-    struct upload *upload = local_call->owner;
+    struct cluster_upload *upload = local_call->owner;
     struct gb_call_scratch scratch = {.items = {.data = NULL}};
     struct gb_kv_response response;
     if (gb_call_decode_response(&response, gb_codec_slice(&local_call->call.response), &scratch) <
@@ -213,15 +213,15 @@ static void on_response(struct gb_local_call *local_call)
 int gb_backend_upload(struct gb_loop *loop, struct gb_change *change, struct gb_spool_file *file,
                       uint64_t size)
 {
-    struct upload *upload = malloc(sizeof(*upload));
+    struct cluster_upload *upload = malloc(sizeof(*upload));
     if (upload == NULL) {
         return -ENOMEM;
     }
-    *upload = (struct upload){.loop = loop,
-                              .change = change,
-                              .file = file,
-                              .part = {.size = size},
-                              .deadline_ms = gb_node_host_now_ms() + RESTART_TIMEOUT_MS};
+    *upload = (struct cluster_upload){.loop = loop,
+                                      .change = change,
+                                      .file = file,
+                                      .part = {.size = size},
+                                      .deadline_ms = gb_node_host_now_ms() + RESTART_TIMEOUT_MS};
     int rc;
     if (size <= gb_backend_single_put_max(change->key, change->options.meta)) {
         rc = read_next_part(upload, size);

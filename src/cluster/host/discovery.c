@@ -50,7 +50,7 @@ struct discovery {
     struct host hosts[GB_KV_MEMBERS_MAX];
 };
 
-enum choice { CHOICE_WAIT, CHOICE_FOUND, CHOICE_JOIN };
+enum discovery_choice { CHOICE_WAIT, CHOICE_FOUND, CHOICE_JOIN };
 
 /* ---- choosing between founding and joining -------------------------------------------------- */
 
@@ -132,8 +132,8 @@ static bool find_running_cluster(const struct discovery *discovery, uint64_t *ru
 /* Chooses from the greetings received so far. For CHOICE_JOIN, *running is the cluster to join. For
  * CHOICE_WAIT, `why` receives the reason, unless the first attempt to reach some host is still in
  * progress. */
-static enum choice choose_action(const struct discovery *discovery, uint64_t *running,
-                                 struct goblin_error *why)
+static enum discovery_choice choose_action(const struct discovery *discovery, uint64_t *running,
+                                           struct goblin_error *why)
 {
     const struct host *end = discovery->hosts + discovery->count;
     for (const struct host *host = discovery->hosts; host < end; host++) {
@@ -242,7 +242,7 @@ static int poll_until_decided(struct discovery *discovery, struct gb_peers *peer
         gb_peers_read(peers, fds, now_ms);
         gb_peers_deliver(peers);
         (void)gb_peers_flush(peers);
-        enum choice choice = choose_action(discovery, &running, &why);
+        enum discovery_choice choice = choose_action(discovery, &running, &why);
         if (choice == CHOICE_JOIN || (choice == CHOICE_FOUND && now_ms >= found_at_ms)) {
             GB_DEV_ASSERT((choice == CHOICE_JOIN) == (running != 0));
             options->join = running;

@@ -24,15 +24,15 @@
 /* ---- socket addresses ---------------------------------------------------------------------- */
 
 /* An IPv4 or IPv6 socket address, in a form that can be compared field by field. */
-struct endpoint {
+struct placement_endpoint {
     int family;
     in_port_t port;
     struct in6_addr host; /* an IPv4 address fills the first four bytes */
 };
 
-static struct endpoint endpoint_of(const void *address)
+static struct placement_endpoint endpoint_of(const void *address)
 {
-    struct endpoint endpoint = {.family = ((const struct sockaddr *)address)->sa_family};
+    struct placement_endpoint endpoint = {.family = ((const struct sockaddr *)address)->sa_family};
     if (endpoint.family == AF_INET) {
         const struct sockaddr_in *v4 = address;
         endpoint.port = v4->sin_port;
@@ -69,9 +69,9 @@ static bool is_local(const struct addrinfo *address)
  * that address, or to the wildcard address and the address is local. */
 static bool listens_at(const struct sockaddr_storage *listener, const struct addrinfo *addresses)
 {
-    const struct endpoint bound = endpoint_of(listener);
+    const struct placement_endpoint bound = endpoint_of(listener);
     for (const struct addrinfo *each = addresses; each != NULL; each = each->ai_next) {
-        const struct endpoint wanted = endpoint_of(each->ai_addr);
+        const struct placement_endpoint wanted = endpoint_of(each->ai_addr);
         if (bound.family == wanted.family && bound.port == wanted.port &&
             (memcmp(&bound.host, &wanted.host, sizeof(bound.host)) == 0 ||
              (IN6_IS_ADDR_UNSPECIFIED(&bound.host) && is_local(each)))) {
@@ -92,7 +92,7 @@ static bool is_ip_address(const char *host)
 static bool means_own_host(const struct gb_lookup_result *lookup)
 {
     const struct sockaddr *address = lookup->addresses->ai_addr;
-    const struct endpoint endpoint = endpoint_of(address);
+    const struct placement_endpoint endpoint = endpoint_of(address);
     return IN6_IS_ADDR_UNSPECIFIED(&endpoint.host) ||
            (is_ip_address(lookup->host) && gb_lookup_is_loopback(address));
 }

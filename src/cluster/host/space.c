@@ -54,7 +54,7 @@ static int visit_segments(const char *store_dir, int open_flags,
 /* ---- measuring ----------------------------------------------------------------------------- */
 
 /* The space that a store needs, and the space that its file system offers. */
-struct demand {
+struct disk_space_demand {
     dev_t device;
     uint64_t device_bytes;
     uint64_t free_bytes;
@@ -72,8 +72,8 @@ static int add_blocks(int fd, const struct stat *status, void *arg)
 
 /* Fills in `demand` for one store. If the store was deleted, measures the file system of the node's
  * directory `dir`, where the store will be created. */
-static int measure_store(struct demand *demand, const struct goblin_options *store, const char *dir,
-                         struct goblin_error *error)
+static int measure_store(struct disk_space_demand *demand, const struct goblin_options *store,
+                         const char *dir, struct goblin_error *error)
 {
     const char *path = access(store->dirs[0], F_OK) == 0 ? store->dirs[0] : dir;
     struct stat status;
@@ -81,10 +81,10 @@ static int measure_store(struct demand *demand, const struct goblin_options *sto
     if (stat(path, &status) != 0 || statvfs(path, &space) != 0) {
         return gb_explain_fail(error, -errno, "%s: %s", path, strerror(errno));
     }
-    *demand = (struct demand){.device = status.st_dev,
-                              .device_bytes = (uint64_t)space.f_blocks * space.f_frsize,
-                              .free_bytes = (uint64_t)space.f_bavail * space.f_frsize,
-                              .wanted_bytes = store->size_bytes};
+    *demand = (struct disk_space_demand){.device = status.st_dev,
+                                         .device_bytes = (uint64_t)space.f_blocks * space.f_frsize,
+                                         .free_bytes = (uint64_t)space.f_bavail * space.f_frsize,
+                                         .wanted_bytes = store->size_bytes};
     int rc = visit_segments(store->dirs[0], O_RDONLY, add_blocks, &demand->held_bytes);
     if (rc < 0) {
         return gb_explain_fail(error, rc, "%s: %s", path, strerror(-rc));
@@ -92,7 +92,8 @@ static int measure_store(struct demand *demand, const struct goblin_options *sto
     return GOBLIN_OK;
 }
 
-static int check_demand(const struct demand *demand, const char *dir, struct goblin_error *error)
+static int check_demand(const struct disk_space_demand *demand, const char *dir,
+                        struct goblin_error *error)
 {
     char needed[GB_UNITS_TEXT];
     char available[GB_UNITS_TEXT];
@@ -110,8 +111,8 @@ static int check_demand(const struct demand *demand, const char *dir, struct gob
 
 int gb_space_check(const struct gb_layout_plan *plan, const char *dir, struct goblin_error *error)
 {
-    struct demand journal = {.device = 0};
-    struct demand data = {.device = 0};
+    struct disk_space_demand journal = {.device = 0};
+    struct disk_space_demand data = {.device = 0};
     int rc = measure_store(&journal, &plan->journal, dir, error);
     rc = rc < 0 ? rc : measure_store(&data, &plan->data, dir, error);
     /* Two stores on one file system share its free space. */

@@ -35,9 +35,9 @@ struct gb_watcher {
     bool lost; /* it has missed a change. The watch lock guards this field and the next two. */
     /* The number of its latest change, to skip duplicates if it watches a key twice. */
     uint64_t last_number;
-    struct batch *batch; /* the events that have not been posted yet, or NULL */
+    struct watcher_batch *batch; /* the events that have not been posted yet, or NULL */
     /* The batch that was posted last, while later events may join it. Also under the watch lock. */
-    struct batch *posted;
+    struct watcher_batch *posted;
     struct gb_watcher *next_notified; /* the link in the list of struct gb_watch_entry */
     struct gb_prefix_watch prefix;    /* `prefix.owner` is NULL in a watch of keys */
     size_t count;
@@ -45,30 +45,31 @@ struct gb_watcher {
 };
 
 /* A copy of one change, shared by all watchers of its key. `bytes` holds the key and the value. */
-struct change {
+struct watched_change {
     _Atomic unsigned references;
     size_t size;
-    struct change *next[CHAINS]; /* in the runs that continue after this change; each is set once */
+    struct watched_change
+        *next[CHAINS]; /* in the runs that continue after this change; each is set once */
     struct gb_watch_event event;
     unsigned char bytes[];
 };
 
 /* Consecutive changes of a batch, linked by `next`. Watchers of the same keys have the same runs,
  * so their memory does not grow with changes times watchers. */
-struct run {
-    struct change *first;
+struct change_sequence {
+    struct watched_change *first;
     uint32_t count;
     uint32_t chain; /* the index into `next`, once `count` exceeds 1 */
 };
 
 /* The events of whole log entries for one watcher. It holds a reference to each change. */
-struct batch {
+struct watcher_batch {
     struct gb_post post; /* must be first */
     struct gb_watcher *watcher;
     size_t count;
     size_t capacity;
-    struct change *last;
-    struct run runs[];
+    struct watched_change *last;
+    struct change_sequence runs[];
 };
 
 static void release_watcher(struct gb_watcher *watcher)
@@ -191,7 +192,7 @@ static void deliver_loss(struct gb_post *post)
     release_watcher(watcher);
 }
 
-static void release_change(struct gb_cluster *cluster, struct change *change)
+static void release_change(struct gb_cluster *cluster, struct watched_change *change)
 {
     if (change == NULL) {
         return;
@@ -203,9 +204,9 @@ static void release_change(struct gb_cluster *cluster, struct change *change)
     }
 }
 
-static struct change *change_of(const struct gb_watch_event *event)
+static struct watched_change *change_of(const struct gb_watch_event *event)
 {
-    return (struct change *)((uintptr_t)event - offsetof(struct change, event));
+    return (struct watched_change *)((uintptr_t)event - offsetof(struct watched_change, event));
 }
 
 void gb_watch_hold_event(const struct gb_watch_event *event)
@@ -240,12 +241,13 @@ static uint64_t spare_event_bytes(const struct gb_cluster *cluster, uint64_t cha
 
 /* Copies an effect into a change with one reference. The value is omitted if it was put in parts.
  * Returns NULL if memory or the budget is exhausted. */
-static struct change *create_change(struct gb_cluster *cluster, const struct gb_effect *effect)
+static struct watched_change *create_change(struct gb_cluster *cluster,
+                                            const struct gb_effect *effect)
 {
     bool deleted = effect->kind == GB_EFFECT_DELETE;
     size_t value_len = deleted || gb_effect_is_partial(effect) ? 0 : effect->value.len;
-    size_t size = sizeof(struct change) + effect->key.len + value_len;
-    struct change *change = malloc(size);
+    size_t size = sizeof(struct watched_change) + effect->key.len + value_len;
+    struct watched_change *change = malloc(size);
     if (change == NULL || !reserve_event_bytes(cluster, size)) {
         free(change);
         return NULL;
@@ -269,20 +271,20 @@ static struct change *create_change(struct gb_cluster *cluster, const struct gb_
 
 static size_t batch_bytes(size_t capacity)
 {
-    return sizeof(struct batch) + capacity * sizeof(struct run);
+    return sizeof(struct watcher_batch) + capacity * sizeof(struct change_sequence);
 }
 
 /* Passes a batch's events to the watch and frees the batch. Runs on the watcher's loop. */
 static void deliver_batch(struct gb_post *post)
 {
-    struct batch *batch = (void *)post;
+    struct watcher_batch *batch = (void *)post;
     struct gb_watcher *watcher = batch->watcher;
     (void)pthread_mutex_lock(&watcher->cluster->watch_lock);
     watcher->posted = watcher->posted != batch ? watcher->posted : NULL;
     (void)pthread_mutex_unlock(&watcher->cluster->watch_lock);
     for (size_t i = 0; i < batch->count; i++) {
-        for (struct run *run = &batch->runs[i]; run->count > 0; run->count--) {
-            struct change *change = run->first;
+        for (struct change_sequence *run = &batch->runs[i]; run->count > 0; run->count--) {
+            struct watched_change *change = run->first;
             run->first = run->count > 1 ? change->next[run->chain] : NULL;
             deliver_event(watcher, &change->event);
             release_change(watcher->cluster, change);
@@ -296,11 +298,12 @@ static void deliver_batch(struct gb_post *post)
 
 /* Appends a run to the last one of a batch, which may be NULL. Returns false if it does not
  * follow. */
-static bool extend_run(struct batch *batch, struct run run, struct change *last)
+static bool extend_run(struct watcher_batch *batch, struct change_sequence run,
+                       struct watched_change *last)
 {
     for (uint32_t chain = 0; batch != NULL && chain < CHAINS; chain++) {
-        struct run *tail = &batch->runs[batch->count - 1];
-        struct change **next = &batch->last->next[chain];
+        struct change_sequence *tail = &batch->runs[batch->count - 1];
+        struct watched_change **next = &batch->last->next[chain];
         if ((tail->count > 1 && tail->chain != chain) || (run.count > 1 && run.chain != chain)) {
             continue;
         }
@@ -308,7 +311,7 @@ static bool extend_run(struct batch *batch, struct run run, struct change *last)
             *next = run.first;
         }
         if (*next == run.first) {
-            *tail = (struct run){tail->first, tail->count + run.count, chain};
+            *tail = (struct change_sequence){tail->first, tail->count + run.count, chain};
             batch->last = last;
             return true;
         }
@@ -321,7 +324,7 @@ static bool extend_run(struct batch *batch, struct run run, struct change *last)
 static void post_batch(struct gb_watcher *watcher)
 {
     GB_ASSERT_LOCKED(&watcher->cluster->watch_lock);
-    struct batch *batch = watcher->batch;
+    struct watcher_batch *batch = watcher->batch;
     watcher->batch = NULL;
     if (batch != NULL && batch->count == 1 &&
         extend_run(watcher->posted, batch->runs[0], batch->last)) {
@@ -339,7 +342,7 @@ static void post_batch(struct gb_watcher *watcher)
 static bool grow_batch(struct gb_watcher *watcher)
 {
     struct gb_cluster *cluster = watcher->cluster;
-    struct batch *batch = watcher->batch;
+    struct watcher_batch *batch = watcher->batch;
     if (batch != NULL && batch->count < batch->capacity) {
         return true;
     }
@@ -348,13 +351,13 @@ static bool grow_batch(struct gb_watcher *watcher)
     if (!reserve_event_bytes(cluster, more)) {
         return false;
     }
-    struct batch *grown = realloc(batch, batch_bytes(capacity));
+    struct watcher_batch *grown = realloc(batch, batch_bytes(capacity));
     if (grown == NULL) {
         cluster->event_bytes -= more;
         return false;
     }
     if (watcher->batch == NULL) {
-        *grown = (struct batch){.post.run = deliver_batch, .watcher = watcher};
+        *grown = (struct watcher_batch){.post.run = deliver_batch, .watcher = watcher};
         watcher->references++;
         watcher->next_notified = cluster->watch_entry.notified;
         cluster->watch_entry.notified = watcher;
@@ -364,9 +367,9 @@ static bool grow_batch(struct gb_watcher *watcher)
     return true;
 }
 
-static bool add_to_batch(struct gb_watcher *watcher, struct change *change)
+static bool add_to_batch(struct gb_watcher *watcher, struct watched_change *change)
 {
-    const struct run run = {.first = change, .count = 1};
+    const struct change_sequence run = {.first = change, .count = 1};
     if (!extend_run(watcher->batch, run, change)) {
         if (!grow_batch(watcher)) {
             return false;
@@ -381,7 +384,7 @@ static bool add_to_batch(struct gb_watcher *watcher, struct change *change)
 
 /* Adds a change to the watcher's batch. If `change` is NULL or exceeds a limit, posts the events so
  * far followed by the loss, and marks the watcher as lost. */
-static void queue_change(struct gb_watcher *watcher, struct change *change)
+static void queue_change(struct gb_watcher *watcher, struct watched_change *change)
 {
     GB_ASSERT_LOCKED(&watcher->cluster->watch_lock);
     if (watcher->lost) {
@@ -408,7 +411,7 @@ struct notifier {
     const struct gb_effect *applied;
     /* The number of `change`; 0 before the first change. */
     uint64_t number;
-    struct change *change;
+    struct watched_change *change;
 };
 
 /* Queues an effect for one watcher, at most once. A NULL effect means that the watcher has missed

@@ -110,7 +110,7 @@ static void follow_entry_time(struct gb_node *node, const struct gb_message_entr
 }
 
 /* Writes the entries that libraft wants stored to the journal, without syncing them. */
-static void write_entries(struct gb_node *node, const struct gb_step *step,
+static void write_entries(struct gb_node *node, const struct gb_consensus_event *step,
                           const struct raft_update *update)
 {
     struct gb_journal *journal = &node->journal;
@@ -158,7 +158,7 @@ static void send_offer(struct gb_node *node, uint64_t to, uint64_t term)
 }
 
 static struct gb_message make_append_response(const struct gb_node *node,
-                                              const struct gb_step *step,
+                                              const struct gb_consensus_event *step,
                                               const struct raft_append_entries_result *result)
 {
     struct gb_message message = {.type = GB_MESSAGE_APPENDED, .term = result->term};
@@ -194,7 +194,7 @@ static uint64_t version_for_vote(struct gb_node *node)
 }
 
 /* Translates a message from libraft and sends it. An AppendEntries is only scheduled. */
-static void send_message(struct gb_node *node, const struct gb_step *step,
+static void send_message(struct gb_node *node, const struct gb_consensus_event *step,
                          const struct raft_message *out)
 {
     const struct raft_append_entries *append = &out->append_entries;
@@ -275,8 +275,9 @@ static void save_vote(struct gb_node *node)
 static void install_snapshot(struct gb_node *node, const struct gb_snapshot *snapshot,
                              const struct raft_snapshot_metadata *metadata)
 {
-    struct gb_step step = {.event = {.type = RAFT_PERSISTED_SNAPSHOT,
-                                     .persisted_snapshot = {.metadata = *metadata, .last = true}}};
+    struct gb_consensus_event step = {
+        .event = {.type = RAFT_PERSISTED_SNAPSHOT,
+                  .persisted_snapshot = {.metadata = *metadata, .last = true}}};
     node->journal_sync_to = 0;
     if (gb_node_check(node, gb_journal_install_snapshot(&node->journal, snapshot),
                       "installing a floor")) {
@@ -286,7 +287,7 @@ static void install_snapshot(struct gb_node *node, const struct gb_snapshot *sna
     gb_consensus_step(node, &step);
 }
 
-void gb_consensus_step(struct gb_node *node, struct gb_step *step)
+void gb_consensus_step(struct gb_node *node, struct gb_consensus_event *step)
 {
     struct raft *raft = &node->consensus->raft;
     struct raft_update update = {.flags = 0};
@@ -331,7 +332,7 @@ void gb_consensus_step(struct gb_node *node, struct gb_step *step)
 void gb_consensus_commit_members(struct gb_node *node)
 {
     GB_DEV_ASSERT(gb_consensus_is_changing(node));
-    struct gb_step step = {.event = {.type = RAFT_CONFIGURATION}};
+    struct gb_consensus_event step = {.event = {.type = RAFT_CONFIGURATION}};
     step.event.configuration.index = node->consensus->raft.configuration_uncommitted_index;
     if (gb_consensus_convert_members(node, &step.event.configuration.conf, &node->members)) {
         gb_consensus_step(node, &step);
@@ -357,7 +358,7 @@ static void start_from_journal(struct gb_node *node, struct raft_entry *entries)
         }
     }
     struct raft_snapshot_metadata metadata = describe_snapshot(node);
-    struct gb_step step = {.event = {.type = RAFT_START}};
+    struct gb_consensus_event step = {.event = {.type = RAFT_START}};
     step.event.start.term = journal->head.term;
     step.event.start.voted_for = journal->head.vote;
     step.event.start.metadata = metadata.index > 0 ? &metadata : NULL;
@@ -459,7 +460,7 @@ static bool may_campaign(const struct gb_node *node)
 
 void gb_consensus_tick(struct gb_node *node)
 {
-    struct gb_step step = {.event = {.type = RAFT_TIMEOUT}};
+    struct gb_consensus_event step = {.event = {.type = RAFT_TIMEOUT}};
     raft_set_heartbeat_timeout(&node->consensus->raft, (unsigned)gb_node_heartbeat_ms(node));
     if (!node->failed && (raft_time)node->now_ms >= raft_timeout(&node->consensus->raft) &&
         (gb_node_leads(node) || may_campaign(node))) {
@@ -470,13 +471,14 @@ void gb_consensus_tick(struct gb_node *node)
 void gb_consensus_persisted(struct gb_node *node, uint64_t index)
 {
     GB_DEV_ASSERT(index <= node->journal.synced && index <= node->journal.last);
-    struct gb_step step = {.event = {.type = RAFT_PERSISTED_ENTRIES, .persisted_entries = {index}}};
+    struct gb_consensus_event step = {
+        .event = {.type = RAFT_PERSISTED_ENTRIES, .persisted_entries = {index}}};
     gb_consensus_step(node, &step);
 }
 
 void gb_consensus_on_snapshot(struct gb_node *node)
 {
-    struct gb_step step = {.event = {.type = RAFT_SNAPSHOT}};
+    struct gb_consensus_event step = {.event = {.type = RAFT_SNAPSHOT}};
     struct raft_trail *trail = &node->consensus->raft.trail;
     /* The journal may be trimmed again under the same snapshot. libraft drops entries only at a
      * snapshot event, and asserts that the snapshot is new. So lower its snapshot index first,
@@ -499,9 +501,9 @@ void gb_consensus_submit(struct gb_node *node, enum gb_entry_type type, struct g
     const struct gb_message_entry full = {type, node->leading.term, payload};
     struct raft_entry entry;
     GB_ASSERT(gb_node_leads(node));
-    struct gb_step step = {.event = {.type = RAFT_SUBMIT, .submit = {&entry, 1}},
-                           .entries = &entry,
-                           .full_entries = &full};
+    struct gb_consensus_event step = {.event = {.type = RAFT_SUBMIT, .submit = {&entry, 1}},
+                                      .entries = &entry,
+                                      .full_entries = &full};
     gb_consensus_convert_entry(node, &entry, &full);
     entry.batch = &entry; /* libraft requires a batch pointer, but does not free it here */
     if (!node->failed) {
@@ -513,7 +515,7 @@ void gb_consensus_submit(struct gb_node *node, enum gb_entry_type type, struct g
 void gb_consensus_transfer(struct gb_node *node, uint64_t to)
 {
     GB_DEV_ASSERT(gb_node_leads(node) && to != node->id);
-    struct gb_step step = {.event = {.type = RAFT_TRANSFER, .transfer = {to}}};
+    struct gb_consensus_event step = {.event = {.type = RAFT_TRANSFER, .transfer = {to}}};
     gb_consensus_step(node, &step);
 }
 

@@ -20,7 +20,7 @@ struct gb_consensus {
 };
 
 /* An event for libraft, with the context that libraft does not keep. */
-struct gb_step {
+struct gb_consensus_event {
     struct raft_event event;
     const struct raft_entry *entries;            /* the event's entries, in libraft's form */
     const struct gb_message_entry *full_entries; /* the same entries with their payloads */
@@ -37,7 +37,7 @@ static inline bool gb_consensus_has_guard(const struct gb_node *node, enum gb_no
 }
 
 /* Passes one event to libraft and executes the resulting actions. An error fails the node. */
-void gb_consensus_step(struct gb_node *node, struct gb_step *step);
+void gb_consensus_step(struct gb_node *node, struct gb_consensus_event *step);
 /* Notifies libraft that its uncommitted configuration is committed. */
 void gb_consensus_commit_members(struct gb_node *node);
 

@@ -13,7 +13,7 @@
 #define FOLLOWER_FULL_PERCENT 150u
 #define RESULT_VERSION        2u
 
-static void deliver(struct gb_node *node, struct gb_step *step, uint64_t from,
+static void deliver(struct gb_node *node, struct gb_consensus_event *step, uint64_t from,
                     struct raft_message *message)
 {
     message->server_id = from;
@@ -58,7 +58,7 @@ static void commit_earlier_change(struct gb_node *node, const struct gb_message 
 /* Delivers an append. libraft requires its entries to point to a batch of memory, and frees that
  * batch unless it wants some of them stored. The node keeps the payloads, so the batch is a
  * placeholder of one byte. */
-static void deliver_entries(struct gb_node *node, struct gb_step *step, uint64_t from,
+static void deliver_entries(struct gb_node *node, struct gb_consensus_event *step, uint64_t from,
                             struct raft_message *message)
 {
     const struct raft_append_entries *append = &message->append_entries;
@@ -98,9 +98,9 @@ static void append_run(struct gb_node *node, uint64_t from, struct gb_message *a
                            .entries = entries,
                            .n_entries = count},
     };
-    struct gb_step step = {.entries = entries,
-                           .full_entries = full_entries,
-                           .stale = at->term < node->journal.head.term};
+    struct gb_consensus_event step = {.entries = entries,
+                                      .full_entries = full_entries,
+                                      .stale = at->term < node->journal.head.term};
     if (!node->failed) {
         deliver_entries(node, &step, from, &message);
     }
@@ -155,7 +155,8 @@ static void receive_offer(struct gb_node *node, uint64_t from, const struct gb_m
     struct gb_snapshot snapshot;
     struct gb_inbuf in = gb_codec_reader(offer->body);
     gb_effect_decode_snapshot(&in, &snapshot);
-    struct gb_step step = {.offer = &snapshot, .stale = offer->term < node->journal.head.term};
+    struct gb_consensus_event step = {.offer = &snapshot,
+                                      .stale = offer->term < node->journal.head.term};
     bool reached = snapshot.index <= node->journal.head.snapshot.index ||
                    gb_journal_term(&node->journal, snapshot.index) == snapshot.term;
     /* If the log does not reach the snapshot, libraft would install it. Allow that only once the
@@ -245,7 +246,7 @@ static void receive_vote(struct gb_node *node, uint64_t from, const struct gb_me
                          .disrupt_leader = is_transfer,
                          .pre_vote = (vote->flags & GB_MESSAGE_PRE_VOTE) != 0},
     };
-    struct gb_step step = {.stale = false};
+    struct gb_consensus_event step = {.stale = false};
     if (self != NULL) {
         self->role = RAFT_VOTER;
     }
@@ -321,7 +322,7 @@ static void receive_bodyless(struct gb_node *node, uint64_t from, const struct g
      * election would break that promise. */
     bool promised = in->type == GB_MESSAGE_VOTED && node->now_ms < node->reads.promised_until_ms &&
                     node->journal.head.term == node->reads.promised_term;
-    struct gb_step step = {.stale = false};
+    struct gb_consensus_event step = {.stale = false};
     if (!promised && !is_late_vote(node, in)) {
         deliver(node, &step, from, &message);
     }

@@ -46,7 +46,7 @@ struct gb_timeouts {
 
 /* The latest report from each other member (reports.c). */
 struct gb_reports {
-    struct gb_report {
+    struct gb_member_report {
         uint64_t id; /* 0: unused */
         int64_t heard_ms;
         uint64_t heard_space; /* the node's applied_space at that time */

@@ -326,7 +326,7 @@ static void check_origin(struct gb_node *node)
     bool was_ready = node->view->epoch > 0;
     if (node->options.data_origin == GB_DATA_RECREATED && !was_ready && !node->damaged &&
         node->counts.copies == 0 && gb_route_reaches_leader(node)) {
-        const struct gb_report *leader = gb_reports_current(node, node->leader);
+        const struct gb_member_report *leader = gb_reports_current(node, node->leader);
         if (leader != NULL && leader->ready) {
             gb_apply_mark_damaged(node, "the data was deleted");
         }

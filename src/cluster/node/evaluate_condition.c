@@ -56,10 +56,10 @@ static bool find_item(const struct gb_kv_condition *condition, struct goblin_sli
     return false;
 }
 
-enum verdict { VERDICT_FAILS, VERDICT_HOLDS, VERDICT_NOTHING_STORED };
+enum condition_verdict { VERDICT_FAILS, VERDICT_HOLDS, VERDICT_NOTHING_STORED };
 
 /* Compares the item in the condition's metadata with the same item of the stored object. Returns an
- * enum verdict, -EINVAL if either side lacks the item, or the error of the read. */
+ * enum condition_verdict, -EINVAL if either side lacks the item, or the error of the read. */
 static int compare_meta(struct gb_evaluation *eval, const struct gb_kv_condition *condition)
 {
     struct gb_kv_meta_item given;

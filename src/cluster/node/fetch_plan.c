@@ -4,7 +4,7 @@
 
 #include "cluster/node/fetch.h"
 
-struct plan {
+struct fetch_plan {
     struct gb_node *node;
     struct gb_fetch *fetch;
     size_t max_count;
@@ -26,8 +26,8 @@ static bool make_space(struct gb_fetch *fetch)
     return true;
 }
 
-static void add_object(struct plan *plan, struct goblin_slice key, const struct goblin_info *info,
-                       bool with_value)
+static void add_object(struct fetch_plan *plan, struct goblin_slice key,
+                       const struct goblin_info *info, bool with_value)
 {
     struct gb_fetch *fetch = plan->fetch;
     if (gb_fetch_is_resident(info, with_value)) {
@@ -47,13 +47,13 @@ static void add_object(struct plan *plan, struct goblin_slice key, const struct 
 
 static bool add_listed(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
-    struct plan *plan = arg;
+    struct fetch_plan *plan = arg;
     add_object(plan, key, info, true);
     return plan->is_complete;
 }
 
 /* No call reads a value that is longer than a response. */
-static void add_key(struct plan *plan, struct goblin_slice key, bool with_value)
+static void add_key(struct fetch_plan *plan, struct goblin_slice key, bool with_value)
 {
     struct goblin_info info;
     if (plan->is_complete && goblin_stat(plan->node->data.store, key, &info) == GOBLIN_OK) {
@@ -62,7 +62,7 @@ static void add_key(struct plan *plan, struct goblin_slice key, bool with_value)
 }
 
 /* Adds all that evaluate_*.c may read for the request, whichever of its conditions hold. */
-static void add_request(struct plan *plan, const struct gb_kv_request *request)
+static void add_request(struct fetch_plan *plan, const struct gb_kv_request *request)
 {
     for (size_t i = 0; i < request->condition_count; i++) {
         if (gb_kv_compares_meta(&request->conditions[i])) {
@@ -95,7 +95,7 @@ struct gb_call *gb_fetch_release(struct gb_node *node, struct gb_fetch *fetch)
 bool gb_fetch_plan(struct gb_node *node, struct gb_fetch *fetch, size_t max_count,
                    uint64_t max_bytes)
 {
-    struct plan plan = {node, fetch, max_count, max_bytes, .is_complete = true};
+    struct fetch_plan plan = {node, fetch, max_count, max_bytes, .is_complete = true};
     struct gb_call *call = gb_fetch_release(node, fetch);
     struct gb_kv_request request;
     fetch->call = call;

@@ -457,7 +457,7 @@ static void describe_members(const struct gb_node *node, struct gb_kv_status *st
                 status->member_ready[i] = true;
             }
         }
-        const struct gb_report *report = gb_reports_current(node, id);
+        const struct gb_member_report *report = gb_reports_current(node, id);
         if (report != NULL && !report->ready) {
             status->member_ready[i] = false;
         }

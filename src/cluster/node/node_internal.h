@@ -190,9 +190,9 @@ void gb_reports_on_greeting(struct gb_node *node, uint64_t id);
 void gb_reports_receive(struct gb_node *node, uint64_t from, const struct gb_message *message);
 void gb_reports_tick(struct gb_node *node);
 /* Returns a member's last report, however old, or NULL. */
-const struct gb_report *gb_reports_latest(const struct gb_node *node, uint64_t id);
+const struct gb_member_report *gb_reports_latest(const struct gb_node *node, uint64_t id);
 /* Returns a member's report, or NULL unless the member is connected and has reported recently. */
-const struct gb_report *gb_reports_current(const struct gb_node *node, uint64_t id);
+const struct gb_member_report *gb_reports_current(const struct gb_node *node, uint64_t id);
 /* Fills in the health, lag and capacity of each member, in a status that is otherwise complete. */
 void gb_reports_describe(const struct gb_node *node, struct gb_kv_status *status);
 

@@ -25,7 +25,7 @@ static struct gb_quota smallest_offer(const struct gb_node *node)
         if (id == node->id) {
             continue;
         }
-        const struct gb_report *report = gb_reports_current(node, id);
+        const struct gb_member_report *report = gb_reports_current(node, id);
         if (report == NULL || !report->ready) {
             return (struct gb_quota){0, 0};
         }

@@ -13,7 +13,7 @@
 
 #define STOP_SCAN (GOBLIN_OK + 1) /* returned by the callback to end the scan */
 
-struct listing {
+struct range_listing {
     struct gb_node *node;
     struct gb_call *call;
     /* If set, it gets the objects with values, and the call gets no response. */
@@ -32,7 +32,7 @@ struct listing {
  * set. */
 static int add_key(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
-    struct listing *listing = arg;
+    struct range_listing *listing = arg;
     struct gb_node *node = listing->node;
     if (gb_effect_is_expired(info, node->applied.state.time_ms)) {
         listing->error = ++listing->expired > node->options.range_expired_max ? -EAGAIN : 0;
@@ -90,7 +90,7 @@ static int add_key(void *arg, struct goblin_slice key, const struct goblin_info 
 }
 
 /* Scans the range into the response. Returns 0 or an error. */
-static int scan_range(struct listing *listing)
+static int scan_range(struct range_listing *listing)
 {
     const struct gb_kv_keys *requested = &listing->range.keys;
     const struct goblin_range keys = {
@@ -110,7 +110,7 @@ static int scan_range(struct listing *listing)
 void gb_range_read(struct gb_node *node, struct gb_call *call)
 {
     GB_DEV_ASSERT(node->ready);
-    struct listing listing = {.node = node, .call = call};
+    struct range_listing listing = {.node = node, .call = call};
     gb_call_set_status(call, GOBLIN_OK);
     int rc = gb_call_decode_range(&listing.range, gb_codec_slice(&call->request));
     rc = rc < 0 ? rc : scan_range(&listing);
@@ -122,7 +122,7 @@ void gb_range_read(struct gb_node *node, struct gb_call *call)
 void gb_range_list_values(struct gb_node *node, struct gb_call *call, gb_range_visit_fn visit,
                           void *arg)
 {
-    struct listing listing = {.node = node, .call = call, .visit = visit, .arg = arg};
+    struct range_listing listing = {.node = node, .call = call, .visit = visit, .arg = arg};
     if (gb_call_decode_range(&listing.range, gb_codec_slice(&call->request)) == 0) {
         (void)scan_range(&listing); /* gb_range_read will meet the same error */
     }

@@ -70,7 +70,7 @@ void gb_reports_receive(struct gb_node *node, uint64_t from, const struct gb_mes
         GB_DEV_ASSERT(i < (int)GB_KV_MEMBERS_MAX);
         at = gb_effect_find_member(&node->members, node->reports.list[i].id) == NULL ? i : -1;
     }
-    node->reports.list[at] = (struct gb_report){
+    node->reports.list[at] = (struct gb_member_report){
         .id = from,
         .heard_ms = node->now_ms,
         .heard_space = node->applied_space,
@@ -162,20 +162,20 @@ void gb_reports_tick(struct gb_node *node)
     }
 }
 
-const struct gb_report *gb_reports_latest(const struct gb_node *node, uint64_t id)
+const struct gb_member_report *gb_reports_latest(const struct gb_node *node, uint64_t id)
 {
     int at = find_report(node, id);
     return at >= 0 ? &node->reports.list[at] : NULL;
 }
 
-const struct gb_report *gb_reports_current(const struct gb_node *node, uint64_t id)
+const struct gb_member_report *gb_reports_current(const struct gb_node *node, uint64_t id)
 {
     int at = find_report(node, id);
     if (at < 0 || !is_connected(node, id)) {
         return NULL;
     }
     /* A member with a longer election timeout than this node's reports less often. */
-    const struct gb_report *report = &node->reports.list[at];
+    const struct gb_member_report *report = &node->reports.list[at];
     int64_t election_ms = (int64_t)gb_max(node->options.election_ms, report->reach.election_ms);
     return node->now_ms - report->heard_ms < CURRENT_ELECTIONS * election_ms ? report : NULL;
 }
@@ -187,7 +187,7 @@ static enum gb_kv_health peer_health(const struct gb_node *node, const struct gb
                                      unsigned i)
 {
     uint64_t id = status->members.list[i].id;
-    const struct gb_report *report = gb_reports_current(node, id);
+    const struct gb_member_report *report = gb_reports_current(node, id);
     bool leads = status->role == GB_KV_LEADER;
     if (gb_contacts_is_excluded(node, id)) {
         return GB_KV_HEALTH_WITHDRAWN;
@@ -221,7 +221,7 @@ static struct gb_kv_member_status describe_peer(const struct gb_node *node,
     struct gb_kv_member_status description = {.health = peer_health(node, status, i)};
     int at = find_report(node, status->members.list[i].id);
     if (at >= 0) {
-        const struct gb_report *report = &node->reports.list[at];
+        const struct gb_member_report *report = &node->reports.list[at];
         bool current = gb_reports_current(node, report->id) != NULL;
         description.has_lag = true;
         description.lag = current ? report->lag : lag_behind(node, report->last_index);
@@ -248,7 +248,7 @@ static enum gb_kv_health own_health(const struct gb_kv_status *status)
 /* Returns whether a member has reported a live leader after this node's own had fallen silent. */
 static bool has_later_leader(const struct gb_node *node, uint64_t id)
 {
-    const struct gb_report *report = gb_reports_current(node, id);
+    const struct gb_member_report *report = gb_reports_current(node, id);
     return report != NULL && report->ready &&
            report->heard_ms > node->leader_heard_ms + (int64_t)node->options.election_ms;
 }
@@ -263,7 +263,7 @@ static bool is_majority_recent(const struct gb_node *node, const struct gb_kv_st
         }
         voters++;
         const uint64_t id = status->members.list[i].id;
-        const struct gb_report *report = gb_reports_current(node, id);
+        const struct gb_member_report *report = gb_reports_current(node, id);
         if (id == node->id || (report != NULL && node->now_ms - report->heard_ms <
                                                      (int64_t)node->options.election_ms)) {
             recent++;

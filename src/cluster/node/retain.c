@@ -37,7 +37,7 @@ void gb_retain_init(struct gb_node *node)
 }
 
 /* What the other members need of the log. */
-struct demand {
+struct retention_demand {
     uint64_t first; /* the first entry that one of them needs; UINT64_MAX: none */
     bool is_at_risk;
 };
@@ -50,9 +50,9 @@ static bool is_far_behind(const struct gb_node *node, uint64_t lag, uint64_t hea
            node->applied_space - heard_space > node->options.journal_bytes / SILENT_SHARE;
 }
 
-static void add_member(const struct gb_node *node, uint64_t id, struct demand *demand)
+static void add_member(const struct gb_node *node, uint64_t id, struct retention_demand *demand)
 {
-    const struct gb_report *report = gb_reports_latest(node, id);
+    const struct gb_member_report *report = gb_reports_latest(node, id);
     uint64_t oldest = gb_journal_oldest(&node->journal);
     uint64_t resume = 0;
     uint64_t last = gb_consensus_match(node, id);
@@ -88,10 +88,10 @@ static uint64_t first_for_exports(const struct gb_node *node)
                   backup_needs_log(node) ? node->backup_export.index + 1 : UINT64_MAX);
 }
 
-static struct demand find_demand(const struct gb_node *node)
+static struct retention_demand find_demand(const struct gb_node *node)
 {
     const uint64_t applied = node->applied.index;
-    struct demand demand = {
+    struct retention_demand demand = {
         .first = first_for_exports(node),
         .is_at_risk = backup_needs_log(node) &&
                       is_far_behind(node, applied - gb_min(node->backup_export.index, applied),
@@ -106,7 +106,7 @@ static struct demand find_demand(const struct gb_node *node)
 
 uint64_t gb_retain_first_needed(const struct gb_node *node)
 {
-    const struct demand demand = find_demand(node);
+    const struct retention_demand demand = find_demand(node);
     return demand.is_at_risk && node->options.retained_bytes > 0 ? demand.first
                                                                  : first_for_exports(node);
 }
@@ -133,7 +133,7 @@ static bool extend_archive(struct gb_node *node, uint64_t first)
 bool gb_retain_tick(struct gb_node *node)
 {
     struct gb_archive *archive = &node->journal.archive;
-    const struct demand demand = find_demand(node);
+    const struct retention_demand demand = find_demand(node);
     bool extends = demand.is_at_risk && node->options.retained_bytes > 0 && !node->failed;
     bool more = extends && extend_archive(node, demand.first);
     /* As much stays as the journal would keep without an archive. */

@@ -26,7 +26,7 @@ enum origin {
     ORIGIN_OUTDATED, /* dialled at the member's former address; used until the new address works */
 };
 
-struct connection {
+struct peer_connection {
     struct gb_link link; /* `link.fd` is -1 in an unused slot */
     uint64_t id; /* the peer's id; 0 for an incoming connection until its greeting is accepted */
     enum origin origin;
@@ -63,7 +63,7 @@ struct gb_peers {
     struct target targets[GB_KV_MEMBERS_MAX];
     /* Rate limits for the warnings about connections that belong to no target. */
     struct gb_warning other_warnings[GB_WARNING_TABLE_SIZE];
-    struct connection connections[GB_PEERS_LINKS];
+    struct peer_connection connections[GB_PEERS_LINKS];
 };
 
 static int64_t timeout_ms(const struct gb_peers *peers)
@@ -118,7 +118,7 @@ static void report_reached(struct gb_peers *peers, struct target *target)
 
 /* Reports why a connection is being closed. An established connection that simply ends is not
  * reported; if the next attempt fails, that attempt gives the reason. */
-static void report_broken(struct gb_peers *peers, const struct connection *connection)
+static void report_broken(struct gb_peers *peers, const struct peer_connection *connection)
 {
     const struct gb_link *link = &connection->link;
     struct target *target =
@@ -273,11 +273,11 @@ static int open_listener(struct gb_peers *peers, struct goblin_error *error)
 
 /* Returns a free connection slot, or NULL. If all are in use, closes the oldest incoming connection
  * that has not identified itself, so that unknown clients cannot keep members out. */
-static struct connection *claim_slot(struct gb_peers *peers)
+static struct peer_connection *claim_slot(struct gb_peers *peers)
 {
-    struct connection *oldest = NULL;
+    struct peer_connection *oldest = NULL;
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
-        struct connection *connection = &peers->connections[i];
+        struct peer_connection *connection = &peers->connections[i];
         if (connection->link.fd < 0) {
             return connection;
         }
@@ -310,7 +310,7 @@ static void send_greeting(struct gb_peers *peers, struct gb_link *link)
  * dialled, or 0 for an incoming connection. Closes `fd` if no slot is available. */
 static void add_connection(struct gb_peers *peers, int fd, uint64_t id, const char *host)
 {
-    struct connection *connection = claim_slot(peers);
+    struct peer_connection *connection = claim_slot(peers);
     if (connection == NULL) {
         (void)close(fd);
         return;
@@ -321,7 +321,7 @@ static void add_connection(struct gb_peers *peers, int fd, uint64_t id, const ch
     set_option(fd, SOL_SOCKET, SO_KEEPALIVE, 1);
     set_option(fd, IPPROTO_TCP, TCP_KEEPIDLE, 2);
     set_option(fd, IPPROTO_TCP, TCP_KEEPINTVL, 1);
-    *connection = (struct connection){
+    *connection = (struct peer_connection){
         .id = id, .origin = id != 0 ? ORIGIN_DIALLED : ORIGIN_ACCEPTED, .since_ms = peers->now_ms};
     (void)snprintf(connection->host, sizeof(connection->host), "%s", host);
     gb_link_open(&connection->link, &peers->group, fd, peers->identity,
@@ -330,7 +330,8 @@ static void add_connection(struct gb_peers *peers, int fd, uint64_t id, const ch
 }
 
 /* Returns why the peer's greeting must be refused, or NULL if it is acceptable. */
-static const char *check_greeting(const struct gb_peers *peers, const struct connection *connection)
+static const char *check_greeting(const struct gb_peers *peers,
+                                  const struct peer_connection *connection)
 {
     const struct gb_cluster_options *settings = peers->options.settings;
     const struct gb_greeting *greeting = &connection->greeting;
@@ -357,7 +358,7 @@ static const char *check_greeting(const struct gb_peers *peers, const struct con
 
 /* Returns whether a new connection replaces an older one to the same node: both are incoming and
  * from the same incarnation, or the new one was dialled and the older one is outdated. */
-static bool supersedes(const struct connection *newer, const struct connection *older)
+static bool supersedes(const struct peer_connection *newer, const struct peer_connection *older)
 {
     if (newer->origin == ORIGIN_ACCEPTED) {
         return older->origin == ORIGIN_ACCEPTED &&
@@ -368,7 +369,7 @@ static bool supersedes(const struct connection *newer, const struct connection *
 
 /* Handles a connection's first frame. An acceptable greeting establishes the connection and ends
  * those that it supersedes. Returns NULL, or the reason for refusing the peer. */
-static const char *handle_greeting(struct gb_peers *peers, struct connection *connection,
+static const char *handle_greeting(struct gb_peers *peers, struct peer_connection *connection,
                                    struct goblin_slice frame)
 {
     GB_DEV_ASSERT(!connection->greeted);
@@ -386,7 +387,7 @@ static const char *handle_greeting(struct gb_peers *peers, struct connection *co
     }
     uint64_t id = greeting.sender.id;
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
-        struct connection *older = &peers->connections[i];
+        struct peer_connection *older = &peers->connections[i];
         if (older->link.fd >= 0 && older->id == id && supersedes(connection, older)) {
             older->link.broken = true;
         }
@@ -475,7 +476,7 @@ static void connect_resolved(struct gb_peers *peers, struct target *target,
 static bool is_dialled(const struct gb_peers *peers, uint64_t id)
 {
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
-        const struct connection *connection = &peers->connections[i];
+        const struct peer_connection *connection = &peers->connections[i];
         if (connection->link.fd >= 0 && connection->origin == ORIGIN_DIALLED &&
             connection->id == id) {
             return true;
@@ -591,7 +592,7 @@ struct gb_link_expiry gb_peers_expiry(const struct gb_peers *peers)
 static void outdate_connections(struct gb_peers *peers, uint64_t id)
 {
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
-        struct connection *connection = &peers->connections[i];
+        struct peer_connection *connection = &peers->connections[i];
         if (connection->link.fd >= 0 && connection->origin == ORIGIN_DIALLED &&
             connection->id == id) {
             connection->origin = ORIGIN_OUTDATED;
@@ -638,7 +639,7 @@ void gb_peers_read(struct gb_peers *peers, const struct pollfd fds[GB_PEERS_FDS]
 {
     peers->now_ms = now_ms;
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
-        struct connection *connection = &peers->connections[i];
+        struct peer_connection *connection = &peers->connections[i];
         if ((fds[i].revents & ~POLLOUT) != 0) {
             gb_link_read(&connection->link);
         } else if (connection->link.fd >= 0 && !connection->greeted &&
@@ -658,7 +659,7 @@ void gb_peers_read(struct gb_peers *peers, const struct pollfd fds[GB_PEERS_FDS]
 void gb_peers_deliver(struct gb_peers *peers)
 {
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
-        struct connection *connection = &peers->connections[i];
+        struct peer_connection *connection = &peers->connections[i];
         struct gb_link *link = &connection->link;
         struct goblin_slice frame;
         while (link->why == NULL && gb_link_next_frame(link,
@@ -703,7 +704,7 @@ bool gb_peers_flush(struct gb_peers *peers)
     return has_space_again;
 }
 
-static bool is_open(const struct connection *connection)
+static bool is_open(const struct peer_connection *connection)
 {
     return connection->link.fd >= 0 && connection->greeted && !connection->link.broken;
 }
@@ -717,7 +718,7 @@ static struct gb_link *find_link(struct gb_peers *peers, uint64_t to)
     struct gb_link *found = NULL;
     unsigned best = 0;
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
-        struct connection *connection = &peers->connections[i];
+        struct peer_connection *connection = &peers->connections[i];
         bool preferred = (connection->origin != ORIGIN_ACCEPTED) == (peers->options.id < to);
         bool waits = !preferred && peers->now_ms - connection->since_ms < redial_ms(peers) * 3 / 2;
         unsigned rank = connection->trusted ? 3 : 1;
@@ -740,7 +741,7 @@ bool gb_peers_is_connected(struct gb_peers *peers, uint64_t id)
 bool gb_peers_reaches(const struct gb_peers *peers, uint64_t id)
 {
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
-        const struct connection *connection = &peers->connections[i];
+        const struct peer_connection *connection = &peers->connections[i];
         if (is_open(connection) && connection->origin == ORIGIN_DIALLED && connection->id == id) {
             return true;
         }
@@ -761,7 +762,7 @@ bool gb_peers_any_remote(const struct gb_peers *peers)
 bool gb_peers_is_dialled_by_any(const struct gb_peers *peers)
 {
     for (unsigned i = 0; i < GB_PEERS_LINKS; i++) {
-        const struct connection *connection = &peers->connections[i];
+        const struct peer_connection *connection = &peers->connections[i];
         if (is_open(connection) && connection->origin == ORIGIN_ACCEPTED) {
             return true;
         }

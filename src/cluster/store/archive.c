@@ -85,7 +85,7 @@ const struct gb_archive_bundle *gb_archive_find(const struct gb_archive *archive
 
 /* ---- opening ------------------------------------------------------------------------------- */
 
-struct search {
+struct archive_search {
     uint64_t limit;
     uint64_t found;
 };
@@ -93,7 +93,7 @@ struct search {
 static int find_latest(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     (void)info;
-    struct search *search = arg;
+    struct archive_search *search = arg;
     uint64_t last = parse_key(key);
     search->found = last <= search->limit ? gb_max(search->found, last) : search->found;
     return 0;
@@ -115,7 +115,7 @@ static int delete_unlisted(void *arg, struct goblin_slice key, const struct gobl
 
 int gb_archive_load(struct gb_archive *archive, uint64_t last)
 {
-    struct search search = {.limit = last};
+    struct archive_search search = {.limit = last};
     unsigned char key[KEY_BYTES];
     struct goblin_info info;
     uint64_t cursor = 0;

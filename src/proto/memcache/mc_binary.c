@@ -10,7 +10,7 @@
 enum { RESPONSE_MAGIC = 0x81 };
 
 /* Bits that describe an opcode: the parts that its packet has, and how it modifies its verb. */
-enum shape {
+enum mc_opcode_shape {
     KNOWN = 1u << 0,
     KEY = 1u << 1, /* the packet must have a key */
     /* The packet may have a key, which is an argument and not an object's key. */
@@ -23,7 +23,7 @@ enum shape {
 
 struct opcode {
     enum gb_mc_verb verb;
-    /* The required length of the extras, and the bits of enum shape. */
+    /* The required length of the extras, and the bits of enum mc_opcode_shape. */
     unsigned char extras;
     unsigned char shape;
 };

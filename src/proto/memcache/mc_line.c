@@ -11,7 +11,7 @@
 
 typedef void parse_fn(const struct gb_mc_line *line, struct gb_mc_event *event);
 
-struct command {
+struct mc_line_command {
     const char *word;
     unsigned char len;
     unsigned char min_words;
@@ -19,7 +19,7 @@ struct command {
 };
 
 /* Indexed by enum gb_mc_verb. */
-static const struct command commands[] = {
+static const struct mc_line_command commands[] = {
 #define GB_X(name, word, min_words, max_words) {word, sizeof(word) - 1, min_words, max_words},
     GB_MC_VERBS(GB_X)
 #undef GB_X
@@ -210,10 +210,10 @@ static parse_fn *find_parser(enum gb_mc_verb verb)
 }
 
 /* Returns the command for a verb, or NULL. "bget" is an alias of "get". */
-static const struct command *find_command(struct gb_mc_text word)
+static const struct mc_line_command *find_command(struct gb_mc_text word)
 {
     for (size_t i = 0; i < COMMANDS; i++) {
-        const struct command *command = &commands[i];
+        const struct mc_line_command *command = &commands[i];
         if (command->len == word.len && memcmp(command->word, word.data, word.len) == 0) {
             return command;
         }
@@ -235,7 +235,7 @@ static bool is_http(const struct gb_mc_line *line)
 
 void gb_mc_line_parse(const struct gb_mc_line *line, struct gb_mc_event *event)
 {
-    const struct command *command = line->count > 0 ? find_command(line->words[0]) : NULL;
+    const struct mc_line_command *command = line->count > 0 ? find_command(line->words[0]) : NULL;
     if (command == NULL && line->count > 0 && is_http(line)) {
         event->kind = GB_MC_CLOSE;
         return;

@@ -15,7 +15,7 @@
 #define BAD_TOKEN "CLIENT_ERROR bad token in command line format"
 
 /* The state while the flags of one line are parsed. */
-struct state {
+struct mc_meta_parser {
     const struct gb_mc_line *line;
     struct gb_mc_event *event;
     struct gb_mc_request *request; /* &event->request */
@@ -24,19 +24,19 @@ struct state {
 };
 
 /* Records an error. If several flags are invalid, the client gets the last error recorded. */
-static void set_error(struct state *state, struct gb_mc_text text)
+static void set_error(struct mc_meta_parser *state, struct gb_mc_text text)
 {
     state->error = text;
 }
 
-static void parse_seconds(struct state *state, struct gb_mc_text token, int64_t *out)
+static void parse_seconds(struct mc_meta_parser *state, struct gb_mc_text token, int64_t *out)
 {
     if (gb_mc_read_signed32(token, out) < 0) {
         set_error(state, GB_MC_LITERAL(BAD_TOKEN));
     }
 }
 
-static void parse_number(struct state *state, struct gb_mc_text token, uint64_t *out,
+static void parse_number(struct mc_meta_parser *state, struct gb_mc_text token, uint64_t *out,
                          struct gb_mc_text error_text)
 {
     if (gb_mc_read_unsigned(token, UINT64_MAX, out) < 0) {
@@ -45,7 +45,7 @@ static void parse_number(struct state *state, struct gb_mc_text token, uint64_t 
 }
 
 /* Handles the flag b: decodes the key from base64 into the event's buffer. */
-static void decode_key(struct state *state)
+static void decode_key(struct mc_meta_parser *state)
 {
     struct gb_mc_text *key = &state->request->key;
     char *decoded = state->event->decoded;
@@ -59,14 +59,14 @@ static void decode_key(struct state *state)
 }
 
 /* Handles the flag F. Unlike the other flags, it does not replace an earlier error. */
-static void parse_client_flags(struct state *state, struct gb_mc_text token)
+static void parse_client_flags(struct mc_meta_parser *state, struct gb_mc_text token)
 {
     if (gb_mc_read_unsigned32(token, &state->request->client_flags) < 0 && state->error.len == 0) {
         set_error(state, GB_MC_LITERAL(GB_MC_BAD_LINE));
     }
 }
 
-static void parse_mode(struct state *state, struct gb_mc_text token)
+static void parse_mode(struct mc_meta_parser *state, struct gb_mc_text token)
 {
     if (token.len != 1) {
         set_error(state, GB_MC_LITERAL("CLIENT_ERROR incorrect length for M token"));
@@ -76,7 +76,7 @@ static void parse_mode(struct state *state, struct gb_mc_text token)
 }
 
 /* Stores one flag's token in the request. */
-static void parse_flag(struct state *state, struct gb_mc_text word)
+static void parse_flag(struct mc_meta_parser *state, struct gb_mc_text word)
 {
     struct gb_mc_request *request = state->request;
     struct gb_mc_text token = {word.data + 1, word.len - 1};
@@ -130,7 +130,7 @@ static void parse_flag(struct state *state, struct gb_mc_text word)
 }
 
 /* Parses the words from index `first` on as flags, and records their letters and order. */
-static void parse_flags(struct state *state, unsigned first)
+static void parse_flags(struct mc_meta_parser *state, unsigned first)
 {
     struct gb_mc_request *request = state->request;
     for (unsigned i = first; i < state->line->count && !state->done; i++) {
@@ -154,7 +154,7 @@ static void parse_flags(struct state *state, unsigned first)
 
 /* Validates the mode of ms or ma and applies the default: S (set) for ms, I (increment) for ma. For
  * ma, + and - are aliases of I and D. Other verbs get mode 0. */
-static void resolve_mode(struct state *state)
+static void resolve_mode(struct mc_meta_parser *state)
 {
     struct gb_mc_request *request = state->request;
     bool is_ms = request->verb == GB_MC_MS;
@@ -178,7 +178,7 @@ static void resolve_mode(struct state *state)
 /* Parses `me key [b]`, which has no other flags. */
 static void parse_me(const struct gb_mc_line *line, struct gb_mc_event *event)
 {
-    struct state state = {.line = line, .event = event, .request = &event->request};
+    struct mc_meta_parser state = {.line = line, .event = event, .request = &event->request};
     if (line->count > 2 && gb_mc_is(line->words[2], "b")) {
         decode_key(&state);
     }
@@ -199,7 +199,7 @@ static struct gb_mc_text flag_error_text(enum gb_mc_verb verb, struct gb_mc_text
 static void parse_options(const struct gb_mc_line *line, struct gb_mc_event *event)
 {
     struct gb_mc_request *request = &event->request;
-    struct state state = {.line = line, .event = event, .request = request};
+    struct mc_meta_parser state = {.line = line, .event = event, .request = request};
     request->delta = 1;
     parse_flags(&state, request->verb == GB_MC_MS ? 3 : 2);
     if (state.error.len > 0) {

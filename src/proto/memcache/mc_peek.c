@@ -8,14 +8,14 @@
 #include "proto/memcache/mc_parse.h"
 
 /* The input that has not been scanned yet. */
-struct cursor {
+struct mc_peek_cursor {
     const char *at;
     const char *end;
 };
 
 /* Returns the next word of the current line. The word is empty at the end of the line or of the
  * input. */
-static struct gb_mc_text next_word(struct cursor *cursor)
+static struct gb_mc_text next_word(struct mc_peek_cursor *cursor)
 {
     while (cursor->at < cursor->end && *cursor->at == ' ') {
         cursor->at++;
@@ -29,7 +29,7 @@ static struct gb_mc_text next_word(struct cursor *cursor)
 }
 
 /* Stores up to `max_keys` further words of the current line as keys, and returns their number. */
-static size_t collect_keys(struct cursor *cursor, struct gb_mc_text *keys, size_t max_keys)
+static size_t collect_keys(struct mc_peek_cursor *cursor, struct gb_mc_text *keys, size_t max_keys)
 {
     size_t count = 0;
     while (count < max_keys) {
@@ -43,7 +43,7 @@ static size_t collect_keys(struct cursor *cursor, struct gb_mc_text *keys, size_
 }
 
 /* Advances past the next newline. Returns false if there is none. */
-static bool skip_line(struct cursor *cursor)
+static bool skip_line(struct mc_peek_cursor *cursor)
 {
     const char *newline = memchr(cursor->at, '\n', (size_t)(cursor->end - cursor->at));
     cursor->at = newline != NULL ? newline + 1 : cursor->end;
@@ -64,7 +64,7 @@ static bool has_value(struct gb_mc_text verb)
 
 /* Skips from the key of a storage command to the end of its value. Returns false if the length is
  * invalid or the value has not arrived completely. */
-static bool skip_value(struct cursor *cursor, bool is_meta)
+static bool skip_value(struct mc_peek_cursor *cursor, bool is_meta)
 {
     uint64_t size;
     for (unsigned i = 0; !is_meta && i < 2; i++) {
@@ -84,7 +84,7 @@ size_t gb_mc_parser_peek(const struct gb_mc_parser *parser, const char *data, si
     if (parser->binary && gb_mc_parser_idle(parser)) {
         return gb_mc_binary_peek(data, len, keys, max_keys, covered);
     }
-    struct cursor cursor = {data, data + len};
+    struct mc_peek_cursor cursor = {data, data + len};
     size_t count = 0;
     bool more = true;
     if (gb_mc_parser_in_keys(parser)) {

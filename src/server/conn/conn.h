@@ -159,7 +159,7 @@ enum gb_limits_kind gb_conn_why_refused(const struct gb_conn *conn);
 bool gb_conn_admit(struct gb_conn *conn, uint64_t bytes);
 /* Keeps only `bytes` for the request from now on. */
 void gb_conn_lower_reservation(struct gb_conn *conn, uint64_t bytes);
-struct gb_account *gb_conn_account(struct gb_conn *conn);
+struct gb_network_account *gb_conn_account(struct gb_conn *conn);
 /* Returns the reservations that the connection and its requests have paid. */
 uint64_t gb_conn_paid_bytes(const struct gb_conn *conn);
 uint64_t gb_conn_idle_bytes(const struct gb_conn *conn); /* the reservation without requests */

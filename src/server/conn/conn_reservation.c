@@ -60,8 +60,8 @@ uint64_t gb_conn_reservation(const struct gb_loop *loop, const struct gb_listene
 void gb_conn_reservation_init(struct gb_conn *conn)
 {
     conn->charge = gb_conn_reservation(conn->loop, conn->listener);
-    conn->account =
-        (struct gb_account){.loop = conn->loop, .unspent_bytes = standing_bytes(conn->listener)};
+    conn->account = (struct gb_network_account){.loop = conn->loop,
+                                                .unspent_bytes = standing_bytes(conn->listener)};
     atomic_fetch_add_explicit(&conn->loop->limits->connection_bytes, conn->charge,
                               memory_order_relaxed);
 }
@@ -179,7 +179,7 @@ void gb_conn_end_watching(struct gb_conn *conn)
     }
 }
 
-struct gb_account *gb_conn_account(struct gb_conn *conn)
+struct gb_network_account *gb_conn_account(struct gb_conn *conn)
 {
     return &conn->account;
 }

@@ -8,7 +8,7 @@
 #include "generated/goblin_kv.pb-c.h"
 
 /* The arguments of the respond_ functions, which build the response to a successful transaction. */
-struct response {
+struct grpc_kv_response {
     struct gb_grpc_call *call;
     const struct gb_kv_response *kv_response;
     Goblin__Proto__ResponseHeader header;
@@ -16,10 +16,10 @@ struct response {
 };
 
 /* The method of a call, kept in call->tag to select the respond_ function. */
-enum kind { CONNECT, PUT, GET, DELETE, TRANSFER, BATCH, TRANSACTION };
+enum grpc_kv_method { CONNECT, PUT, GET, DELETE, TRANSFER, BATCH, TRANSACTION };
 
 /* Sends the message, unless it is incomplete because the arena is exhausted. */
-static void reply(struct response *response, const ProtobufCMessage *message)
+static void reply(struct grpc_kv_response *response, const ProtobufCMessage *message)
 {
     if (response->arena.exhausted) {
         gb_grpc_finish_no_memory(response->call);
@@ -30,14 +30,14 @@ static void reply(struct response *response, const ProtobufCMessage *message)
 
 /* ---- responses ----------------------------------------------------------------------------- */
 
-static void respond_connect(struct response *response)
+static void respond_connect(struct grpc_kv_response *response)
 {
     Goblin__Proto__Connect__Response message = GOBLIN__PROTO__CONNECT__RESPONSE__INIT;
     message.header = &response->header;
     reply(response, &message.base);
 }
 
-static void respond_put(struct response *response)
+static void respond_put(struct grpc_kv_response *response)
 {
     Goblin__Proto__Put__Response message = GOBLIN__PROTO__PUT__RESPONSE__INIT;
     Goblin__Proto__Write__Result result;
@@ -47,7 +47,7 @@ static void respond_put(struct response *response)
     reply(response, &message.base);
 }
 
-static void respond_get(struct response *response)
+static void respond_get(struct grpc_kv_response *response)
 {
     Goblin__Proto__Get__Response message = GOBLIN__PROTO__GET__RESPONSE__INIT;
     Goblin__Proto__Read__Result result;
@@ -60,7 +60,7 @@ static void respond_get(struct response *response)
     reply(response, &message.base);
 }
 
-static void respond_delete(struct response *response)
+static void respond_delete(struct grpc_kv_response *response)
 {
     Goblin__Proto__Delete__Response message = GOBLIN__PROTO__DELETE__RESPONSE__INIT;
     Goblin__Proto__Remove__Result result;
@@ -70,7 +70,7 @@ static void respond_delete(struct response *response)
     reply(response, &message.base);
 }
 
-static void respond_transfer(struct response *response)
+static void respond_transfer(struct grpc_kv_response *response)
 {
     Goblin__Proto__GenerateKV__Response message = GOBLIN__PROTO__GENERATE_KV__RESPONSE__INIT;
     Goblin__Proto__Generate__Result result = GOBLIN__PROTO__GENERATE__RESULT__INIT;
@@ -126,7 +126,8 @@ static void add_ignored(Goblin__Proto__Transaction__Response *message, ProtobufC
 /* Responds to a batch or transaction with a result for each of its entries, and lists the keys
  * whose puts a metadata condition has skipped. One message type serves both, because
  * ExeBatch.Response is Transaction.Response without the last field. */
-static void respond_entries(struct response *response, Goblin__Proto__ReadWrite__Entry **entries)
+static void respond_entries(struct grpc_kv_response *response,
+                            Goblin__Proto__ReadWrite__Entry **entries)
 {
     size_t count = response->kv_response->result_count;
     struct gb_rpc_arena *arena = &response->arena;
@@ -149,7 +150,7 @@ static void respond_entries(struct response *response, Goblin__Proto__ReadWrite_
 
 /* Responds to a batch or transaction, which requires the entries of the request. The call has kept
  * the encoded request, because it is smaller than the decoded form, so decode it again. */
-static void respond_many(struct response *response)
+static void respond_many(struct grpc_kv_response *response)
 {
     const struct gb_grpc_call *call = response->call;
     const struct gb_grpc_buffer *kept = call->state;
@@ -168,13 +169,13 @@ static void respond_many(struct response *response)
 static void on_transaction_done(struct gb_transaction *transaction,
                                 const struct gb_kv_response *kv_response)
 {
-    static void (*const respond[])(struct response *) = {
+    static void (*const respond[])(struct grpc_kv_response *) = {
         [CONNECT] = respond_connect,  [PUT] = respond_put,           [GET] = respond_get,
         [DELETE] = respond_delete,    [TRANSFER] = respond_transfer, [BATCH] = respond_many,
         [TRANSACTION] = respond_many,
     };
     struct gb_grpc_call *call = transaction->arg;
-    struct response response;
+    struct grpc_kv_response response;
     char leader[GB_GRPC_ID_TEXT];
     response.call = call;
     response.kv_response = kv_response;
@@ -206,7 +207,7 @@ static void on_transaction_done(struct gb_transaction *transaction,
 
 /* Submits the request, or responds BAD_REQUEST if `error_text` is not NULL. A batch or transaction
  * keeps its encoded request in call->state, for respond_many. */
-static void submit_request(struct gb_grpc_call *call, enum kind kind,
+static void submit_request(struct gb_grpc_call *call, enum grpc_kv_method kind,
                            const Goblin__Proto__RequestHeader *header,
                            const struct gb_kv_request *request, const char *error_text)
 {
@@ -277,7 +278,7 @@ static void handle_delete(struct gb_grpc_call *call, const void *arg, struct gb_
 
 /* Translates and submits the preconditions and entries of a transaction, or of a batch in the same
  * form. Only the deletes of a transaction return the old value. */
-static void submit_many(struct gb_grpc_call *call, enum kind kind,
+static void submit_many(struct gb_grpc_call *call, enum grpc_kv_method kind,
                         const Goblin__Proto__Transaction__Request *message,
                         struct gb_rpc_arena *arena)
 {

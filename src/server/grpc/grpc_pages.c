@@ -22,7 +22,7 @@
 
 /* How many times the watches' present output must stay free beside a page. So slow clients leave
  * memory for more watches, and do not hold up the watch of a small prefix. */
-enum margin { FIRST_MARGIN, SHORT_MARGIN, FULL_MARGIN };
+enum grpc_page_margin { FIRST_MARGIN, SHORT_MARGIN, FULL_MARGIN };
 
 static struct gb_grpc_pages *pages_of(const struct gb_grpc_call *call)
 {
@@ -52,13 +52,13 @@ void gb_grpc_pages_cancel(struct gb_grpc_page *page)
 
 /* ---- memory -------------------------------------------------------------------------------- */
 
-static uint64_t spare_bytes(const struct gb_limits *limits, enum margin margin)
+static uint64_t spare_bytes(const struct gb_limits *limits, enum grpc_page_margin margin)
 {
     return gb_limits_share(limits, GB_SHARE_EVENTS) +
            margin * limits->watch_bytes[GB_LIMITS_WATCH_OUTPUT];
 }
 
-static bool reserve(struct gb_grpc_page *page, size_t bytes, enum margin margin)
+static bool reserve(struct gb_grpc_page *page, size_t bytes, enum grpc_page_margin margin)
 {
     struct gb_loop *loop = page->call->loop;
     uint64_t spare = spare_bytes(loop->limits, margin);

@@ -34,16 +34,16 @@
 
 /* STARTING: the backend's watch is not active yet. LISTING: more pages follow. SYNCED: the last
  * page has arrived. */
-enum phase { STARTING, LISTING, SYNCED };
+enum grpc_prefix_phase { STARTING, LISTING, SYNCED };
 
 /* What the request for the next page waits for. Memory includes the client. */
 enum awaited { AWAITS_CLIENT, AWAITS_MEMORY };
 
 /* The state of a call. It is stored in the buffer call->state, which is charged to the network
  * budget. */
-struct watch {
+struct grpc_prefix_watch {
     struct gb_watch watch;
-    enum phase phase;
+    enum grpc_prefix_phase phase;
     bool keys_only;
     uint64_t latest_version;
     struct gb_grpc_page page;
@@ -56,10 +56,10 @@ struct watch {
     unsigned char prefix[];
 };
 
-static struct watch *watch_of(const struct gb_grpc_call *call)
+static struct grpc_prefix_watch *watch_of(const struct gb_grpc_call *call)
 {
     struct gb_grpc_buffer *buffer = call->state;
-    return (struct watch *)(void *)buffer->bytes;
+    return (struct grpc_prefix_watch *)(void *)buffer->bytes;
 }
 
 /* Sends a response with these events. Restarts the heartbeat timer. Returns false if it has no
@@ -67,7 +67,7 @@ static struct watch *watch_of(const struct gb_grpc_call *call)
 static bool send_events(struct gb_grpc_call *call, Goblin__V1__Event **events, size_t count,
                         const struct gb_watch_event *change)
 {
-    struct watch *watch = watch_of(call);
+    struct grpc_prefix_watch *watch = watch_of(call);
     Goblin__Proto__ResponseHeader header = GOBLIN__PROTO__RESPONSE_HEADER__INIT;
     Goblin__V1__WatchPrefixResponse message = GOBLIN__V1__WATCH_PREFIX_RESPONSE__INIT;
     header.code = GOBLIN__PROTO__RESPONSE_CODE__OK;
@@ -97,7 +97,7 @@ static void send_heartbeat(struct gb_grpc_call *call)
 /* ---- changes ------------------------------------------------------------------------------- */
 
 /* Returns whether the pages sent so far cover this key. */
-static bool is_listed(const struct watch *watch, struct goblin_slice key)
+static bool is_listed(const struct grpc_prefix_watch *watch, struct goblin_slice key)
 {
     if (watch->last_key == NULL) {
         return watch->phase == SYNCED;
@@ -111,7 +111,7 @@ static bool is_listed(const struct watch *watch, struct goblin_slice key)
 static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event *change)
 {
     struct gb_grpc_call *call = backend_watch->arg;
-    struct watch *watch = watch_of(call);
+    struct grpc_prefix_watch *watch = watch_of(call);
     if (change == NULL) {
         gb_grpc_report_watch_shortage(call);
         gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "this node cannot continue the watch");
@@ -187,7 +187,7 @@ static void continue_listing(struct gb_grpc_call *call);
 /* Output that has been sent returns memory, so this also runs when the client has read. */
 static void on_retry(struct gb_retry *retry)
 {
-    struct watch *watch = GB_CONTAINER_OF(retry, struct watch, retry);
+    struct grpc_prefix_watch *watch = GB_CONTAINER_OF(retry, struct grpc_prefix_watch, retry);
     struct gb_grpc_call *call = watch->page.call;
     if (call->finished) {
         gb_retry_leave(call->loop, retry);
@@ -206,7 +206,7 @@ static void wait_for(struct gb_grpc_call *call, enum awaited awaited)
 /* Runs until the last page. Requests the next page once the client has taken all output. */
 static void continue_listing(struct gb_grpc_call *call)
 {
-    struct watch *watch = watch_of(call);
+    struct grpc_prefix_watch *watch = watch_of(call);
     bool is_idle = watch->page.state == GB_GRPC_PAGE_IDLE;
     gb_grpc_tick_in(call, WAIT_MS);
     if (call->output != NULL) {
@@ -240,7 +240,7 @@ static size_t measure_page(const struct gb_kv_response *page)
  * this was the last. */
 static void process_page(struct gb_grpc_call *call, const struct gb_kv_response *page)
 {
-    struct watch *watch = watch_of(call);
+    struct grpc_prefix_watch *watch = watch_of(call);
     const struct goblin_slice last = gb_kv_range_continuation(page);
     bool keeps_up = call->output == NULL;
     struct gb_grpc_buffer *key = last.len > 0 ? gb_grpc_buffer_create(call->loop, last.len) : NULL;
@@ -280,7 +280,7 @@ static void on_page_read(struct gb_transaction *transaction,
                          const struct gb_kv_response *kv_response)
 {
     struct gb_grpc_call *call = transaction->arg;
-    struct watch *watch = watch_of(call);
+    struct grpc_prefix_watch *watch = watch_of(call);
     Goblin__Proto__ResponseHeader header;
     char leader[GB_GRPC_ID_TEXT];
     if (watch->phase == STARTING && kv_response->status == GOBLIN_OK) {
@@ -301,7 +301,7 @@ static void on_page_read(struct gb_transaction *transaction,
  * reads, because they only have to follow the first on this node. */
 static bool read_page(struct gb_grpc_call *call, size_t bytes)
 {
-    struct watch *watch = watch_of(call);
+    struct grpc_prefix_watch *watch = watch_of(call);
     struct gb_kv_range range = {
         .keys = {.prefix = {watch->prefix, watch->prefix_len}, .limit = PAGE_KEYS},
         .max_bytes = (uint32_t)bytes,
@@ -333,7 +333,7 @@ static bool read_page(struct gb_grpc_call *call, size_t bytes)
 
 static void on_free(struct gb_grpc_call *call)
 {
-    struct watch *watch = watch_of(call);
+    struct grpc_prefix_watch *watch = watch_of(call);
     gb_retry_leave(call->loop, &watch->retry);
     gb_grpc_pages_cancel(&watch->page);
     if (watch->phase != STARTING) {
@@ -351,11 +351,12 @@ static void handle_watch(struct gb_grpc_call *call, const void *arg, struct gb_r
         gb_grpc_refuse(call, "a prefix has at most 4,096 bytes");
         return;
     }
-    if (!gb_grpc_watch_alloc_state(call, sizeof(struct watch) + message->prefix.len, 1)) {
+    if (!gb_grpc_watch_alloc_state(call, sizeof(struct grpc_prefix_watch) + message->prefix.len,
+                                   1)) {
         return;
     }
-    struct watch *watch = watch_of(call);
-    *watch = (struct watch){
+    struct grpc_prefix_watch *watch = watch_of(call);
+    *watch = (struct grpc_prefix_watch){
         .watch = {.on_event = on_event, .arg = call},
         .keys_only = message->keys_only,
         .page = {.call = call, .prefix = {watch->prefix, message->prefix.len}, .read = read_page},

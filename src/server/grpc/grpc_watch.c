@@ -22,14 +22,14 @@
 #define RETRY_MS          400u
 #define RETRIES_MAX       150u
 
-struct key {
+struct grpc_watched_key {
     struct goblin_slice key;
     uint64_t version; /* the version that the client already has; 0: none */
 };
 
 /* The state of a call, followed by the bytes of the keys. It is stored in the buffer call->state,
  * which is charged to the network budget. */
-struct watch {
+struct grpc_key_watch {
     struct gb_watch watch;
     /* The backend's watch has started, and must be ended with `unwatch`. */
     bool active;
@@ -41,13 +41,13 @@ struct watch {
     uint64_t latest_version;
     char id[48];
     size_t key_count;
-    struct key keys[];
+    struct grpc_watched_key keys[];
 };
 
-static struct watch *watch_of(const struct gb_grpc_call *call)
+static struct grpc_key_watch *watch_of(const struct gb_grpc_call *call)
 {
     struct gb_grpc_buffer *buffer = call->state;
-    return (struct watch *)(void *)buffer->bytes;
+    return (struct grpc_key_watch *)(void *)buffer->bytes;
 }
 
 /* Sends a response with these changes, and restarts the heartbeat timer. Returns false if it has no
@@ -55,7 +55,7 @@ static struct watch *watch_of(const struct gb_grpc_call *call)
 static bool send_changes(struct gb_grpc_call *call, Goblin__Proto__Watch__Change **changes,
                          size_t count, const struct gb_watch_event *event)
 {
-    const struct watch *watch = watch_of(call);
+    const struct grpc_key_watch *watch = watch_of(call);
     Goblin__Proto__ResponseHeader header = GOBLIN__PROTO__RESPONSE_HEADER__INIT;
     Goblin__Proto__Watch__Response message = GOBLIN__PROTO__WATCH__RESPONSE__INIT;
     header.code = GOBLIN__PROTO__RESPONSE_CODE__OK;
@@ -83,7 +83,8 @@ static void send_heartbeat(struct gb_grpc_call *call)
 /* Returns whether the client already has this change, according to the versions in its request. A
  * delete never counts as known: it carries the removed version, which does not show when the delete
  * happened. */
-static bool client_has_change(const struct watch *watch, const struct gb_watch_event *event)
+static bool client_has_change(const struct grpc_key_watch *watch,
+                              const struct gb_watch_event *event)
 {
     if (event->deleted || event->version > watch->newest_known) {
         return false;
@@ -102,7 +103,7 @@ static bool client_has_change(const struct watch *watch, const struct gb_watch_e
 static void on_event(struct gb_watch *backend_watch, const struct gb_watch_event *event)
 {
     struct gb_grpc_call *call = backend_watch->arg;
-    struct watch *watch = watch_of(call);
+    struct grpc_key_watch *watch = watch_of(call);
     if (event == NULL) {
         gb_grpc_report_watch_shortage(call);
         gb_grpc_finish(call, GB_RPC_UNAVAILABLE, "this node cannot continue the watch");
@@ -128,7 +129,7 @@ static void retry_later(struct gb_grpc_call *call);
  * otherwise of the keys for which the client gave a version that is now outdated. */
 static void send_state(struct gb_grpc_call *call, const struct gb_kv_result *results)
 {
-    const struct watch *watch = watch_of(call);
+    const struct grpc_key_watch *watch = watch_of(call);
     struct gb_rpc_arena arena;
     gb_rpc_arena_init(&arena, 0);
     Goblin__Proto__Watch__Change *changes =
@@ -137,7 +138,7 @@ static void send_state(struct gb_grpc_call *call, const struct gb_kv_result *res
         gb_rpc_alloc(&arena, watch->key_count, sizeof(void *));
     size_t count = 0;
     for (size_t i = 0; i < watch->key_count && !arena.exhausted; i++) {
-        const struct key *key = &watch->keys[i];
+        const struct grpc_watched_key *key = &watch->keys[i];
         bool exists = results[i].result == GOBLIN_OK;
         bool outdated = key->version != 0 && (!exists || results[i].info.version > key->version);
         if (!watch->sends_all_keys && !outdated) {
@@ -165,7 +166,7 @@ static void send_state(struct gb_grpc_call *call, const struct gb_kv_result *res
 
 static void retry_later(struct gb_grpc_call *call)
 {
-    struct watch *watch = watch_of(call);
+    struct grpc_key_watch *watch = watch_of(call);
     if (watch->active) {
         gb_grpc_backend(call)->unwatch(call->loop, &watch->watch);
         watch->watch.internal = NULL;
@@ -202,7 +203,7 @@ static void on_watch_started(struct gb_transaction *transaction,
                              const struct gb_kv_response *kv_response)
 {
     struct gb_grpc_call *call = transaction->arg;
-    struct watch *watch = watch_of(call);
+    struct grpc_key_watch *watch = watch_of(call);
     Goblin__Proto__ResponseHeader header;
     char leader[GB_GRPC_ID_TEXT];
     watch->active = kv_response->status == GOBLIN_OK;
@@ -217,7 +218,7 @@ static void on_watch_started(struct gb_transaction *transaction,
 
 static void on_free(struct gb_grpc_call *call)
 {
-    struct watch *watch = watch_of(call);
+    struct grpc_key_watch *watch = watch_of(call);
     if (watch->active) {
         gb_grpc_backend(call)->unwatch(call->loop, &watch->watch);
     }
@@ -244,18 +245,19 @@ bool gb_grpc_watch_alloc_state(struct gb_grpc_call *call, size_t size, size_t ke
 
 /* Allocates the call's state and copies the keys into it. Returns NULL if it has finished the call
  * for lack of memory. */
-static struct watch *create_watch(struct gb_grpc_call *call,
-                                  const Goblin__Proto__Watch__CreateRequest *request)
+static struct grpc_key_watch *create_watch(struct gb_grpc_call *call,
+                                           const Goblin__Proto__Watch__CreateRequest *request)
 {
-    size_t size = sizeof(struct watch) + request->n_entries * sizeof(struct key);
+    size_t size =
+        sizeof(struct grpc_key_watch) + request->n_entries * sizeof(struct grpc_watched_key);
     for (size_t i = 0; i < request->n_entries; i++) {
         size += request->entries[i]->key.len;
     }
     if (!gb_grpc_watch_alloc_state(call, size, request->n_entries)) {
         return NULL;
     }
-    struct watch *watch = watch_of(call);
-    *watch = (struct watch){
+    struct grpc_key_watch *watch = watch_of(call);
+    *watch = (struct grpc_key_watch){
         .watch = {.on_event = on_event, .arg = call},
         .sends_all_keys = request->retrieveonconnected,
         .key_count = request->n_entries,
@@ -268,7 +270,7 @@ static struct watch *create_watch(struct gb_grpc_call *call,
         if (entry->key.len > 0) {
             memcpy(bytes, entry->key.data, entry->key.len);
         }
-        watch->keys[i] = (struct key){{bytes, entry->key.len}, entry->version};
+        watch->keys[i] = (struct grpc_watched_key){{bytes, entry->key.len}, entry->version};
         watch->newest_known = gb_max(watch->newest_known, entry->version);
         bytes += entry->key.len;
     }
@@ -278,7 +280,7 @@ static struct watch *create_watch(struct gb_grpc_call *call,
 
 static void start_watch(struct gb_grpc_call *call)
 {
-    struct watch *watch = watch_of(call);
+    struct grpc_key_watch *watch = watch_of(call);
     struct gb_kv_op *ops = calloc(watch->key_count, sizeof(*ops));
     if (ops == NULL) {
         gb_grpc_finish_no_memory(call);
@@ -320,7 +322,7 @@ static void handle_watch(struct gb_grpc_call *call, const void *arg, struct gb_r
         gb_grpc_refuse(call, "a watch starts with a createReq of 1 to 4,096 entries");
         return;
     }
-    struct watch *watch = create_watch(call, message->createreq);
+    struct grpc_key_watch *watch = create_watch(call, message->createreq);
     if (watch != NULL) {
         watch->route_version = message->header != NULL ? message->header->routeversion : 0;
         call->on_tick = start_watch;

@@ -12,7 +12,8 @@
 
 #define RELEASED_MAX_BYTES (32 * GB_KIB)
 
-bool gb_account_raise(struct gb_account *account, uint64_t bytes, enum gb_limits_level level)
+bool gb_account_raise(struct gb_network_account *account, uint64_t bytes,
+                      enum gb_limits_level level)
 {
     if (account->unspent_bytes >= bytes) {
         return true;
@@ -28,7 +29,7 @@ bool gb_account_raise(struct gb_account *account, uint64_t bytes, enum gb_limits
     return true;
 }
 
-void gb_account_lower(struct gb_account *account, uint64_t bytes)
+void gb_account_lower(struct gb_network_account *account, uint64_t bytes)
 {
     if (account->unspent_bytes <= bytes) {
         return;
@@ -41,7 +42,8 @@ void gb_account_lower(struct gb_account *account, uint64_t bytes)
     }
 }
 
-bool gb_account_spend_more(struct gb_account *account, uint64_t bytes, enum gb_limits_level level)
+bool gb_account_spend_more(struct gb_network_account *account, uint64_t bytes,
+                           enum gb_limits_level level)
 {
     return gb_account_raise(account, account->unspent_bytes + bytes, level) &&
            gb_account_spend(account, bytes);

@@ -16,7 +16,7 @@
 #include "server/loop/loop.h"
 
 /* Embedded in its owner, which sets `loop` and zeroes the rest. */
-struct gb_account {
+struct gb_network_account {
     struct gb_loop *loop;
     uint64_t unspent_bytes;
     uint64_t spent_bytes;
@@ -24,13 +24,14 @@ struct gb_account {
 
 /* Raises the unspent bytes to at least `bytes`, and grows the pool if necessary. Returns false, and
  * changes nothing, if the pool would be filled beyond `level`. */
-bool gb_account_raise(struct gb_account *account, uint64_t bytes, enum gb_limits_level level);
+bool gb_account_raise(struct gb_network_account *account, uint64_t bytes,
+                      enum gb_limits_level level);
 /* Returns the unspent bytes beyond `bytes` to the pool. */
-void gb_account_lower(struct gb_account *account, uint64_t bytes);
+void gb_account_lower(struct gb_network_account *account, uint64_t bytes);
 
 /* Spends bytes. Any excess over the reservation, such as a rare long reply, comes from the pool's
  * last eighth. Returns false if that is used up too. */
-static inline bool gb_account_spend(struct gb_account *account, uint64_t bytes)
+static inline bool gb_account_spend(struct gb_network_account *account, uint64_t bytes)
 {
     if (account->unspent_bytes < bytes &&
         !gb_account_raise(account, bytes, GB_LIMITS_LEVEL_RUNNING)) {
@@ -43,9 +44,10 @@ static inline bool gb_account_spend(struct gb_account *account, uint64_t bytes)
 
 /* Raises the account by `bytes` and spends them, so that its unspent bytes remain. Returns false if
  * the pool would be filled beyond `level`. */
-bool gb_account_spend_more(struct gb_account *account, uint64_t bytes, enum gb_limits_level level);
+bool gb_account_spend_more(struct gb_network_account *account, uint64_t bytes,
+                           enum gb_limits_level level);
 /* Makes spent bytes available to the account again. */
-static inline void gb_account_refund(struct gb_account *account, uint64_t bytes)
+static inline void gb_account_refund(struct gb_network_account *account, uint64_t bytes)
 {
     GB_ASSERT(account->spent_bytes >= bytes);
     account->spent_bytes -= bytes;

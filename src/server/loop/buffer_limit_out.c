@@ -152,14 +152,14 @@ static void set_low_water(struct gb_buffer_limit *socket, uint32_t bytes)
 }
 
 /* A send queue, as a check has found it. */
-struct queue {
+struct send_queue_state {
     uint64_t bytes;
     uint64_t unsent_bytes;
     uint64_t packet_bytes;
 };
 
 /* Sizes the buffer limit for `len` more bytes, and as many again, which then need no check. */
-static struct queue check(struct gb_buffer_limit *socket, uint64_t len)
+static struct send_queue_state check(struct gb_buffer_limit *socket, uint64_t len)
 {
     struct gb_buffer_limit_out *out = &socket->out;
     struct gb_tcp_state tcp;
@@ -192,7 +192,7 @@ static struct queue check(struct gb_buffer_limit *socket, uint64_t len)
     if (gb_socket_allocation_bytes(out->allocation) > 0) {
         plan_review(socket, tcp.round_trip_us);
     }
-    return (struct queue){queued, tcp.unsent_bytes, tcp.own_packet_bytes};
+    return (struct send_queue_state){queued, tcp.unsent_bytes, tcp.own_packet_bytes};
 }
 
 size_t gb_buffer_limit_space(struct gb_buffer_limit *socket, size_t len)
@@ -204,7 +204,7 @@ size_t gb_buffer_limit_space(struct gb_buffer_limit *socket, size_t len)
         (int64_t)buffer_limit_of(socket)) {
         return len;
     }
-    const struct queue queue = check(socket, len);
+    const struct send_queue_state queue = check(socket, len);
     const uint64_t space = buffer_limit_of(socket) - queue.bytes;
     const uint64_t packet = buffer_limit_of(socket) / GB_BUFFER_LIMIT_PACKETS;
     /* Output that must wait for acknowledgements does not leave as a lone packet. */
@@ -263,7 +263,7 @@ static uint64_t space_in_buffer(struct gb_buffer_limit *socket)
 
 uint64_t gb_buffer_limit_raise_capacity(struct gb_buffer_limit *socket, uint64_t len)
 {
-    const struct queue queue = check(socket, len);
+    const struct send_queue_state queue = check(socket, len);
     uint64_t space = gb_min(buffer_limit_of(socket) - queue.bytes, space_in_buffer(socket));
     if (space >= gb_min(len, gb_max(queue.unsent_bytes / 2, queue.bytes / 4))) {
         space -= space / 32; /* for TLS records and the bookkeeping of packets */

@@ -41,7 +41,7 @@ struct gb_log {
     pthread_mutex_t reopen_lock;
 };
 
-struct line {
+struct log_line_buffer {
     char bytes[LINE_BYTES];
     size_t len;
     bool json;
@@ -54,7 +54,7 @@ static _Thread_local bool never_waits;
 /* ---- lines --------------------------------------------------------------------------------- */
 
 /* Appends text to the line, truncating it so that space for the line's terminator remains. */
-static void put(struct line *line, const char *text, size_t len)
+static void put(struct log_line_buffer *line, const char *text, size_t len)
 {
     GB_DEV_ASSERT(line->len <= sizeof(line->bytes) - 16);
     size_t space = sizeof(line->bytes) - 16 - line->len;
@@ -63,14 +63,14 @@ static void put(struct line *line, const char *text, size_t len)
     line->len += len;
 }
 
-static void put_text(struct line *line, const char *text)
+static void put_text(struct log_line_buffer *line, const char *text)
 {
     put(line, text, strlen(text));
 }
 
 /* Appends a quoted value. Backslash, quote and bytes that are not printable ASCII become \xNN, or
  * \u00NN in JSON, so that a request is one line whatever its key contains. */
-static void put_quoted(struct line *line, const char *text, size_t len)
+static void put_quoted(struct log_line_buffer *line, const char *text, size_t len)
 {
     put_text(line, "\"");
     size_t limit = line->len + VALUE_BYTES;
@@ -98,14 +98,14 @@ static bool is_plain(const char *text, size_t len)
     return len > 0;
 }
 
-static void put_name(struct line *line, const char *name)
+static void put_name(struct log_line_buffer *line, const char *name)
 {
     put_text(line, line->json ? ",\"" : " ");
     put_text(line, name);
     put_text(line, line->json ? "\":" : "=");
 }
 
-static void put_field(struct line *line, const struct gb_log_field *field)
+static void put_field(struct log_line_buffer *line, const struct gb_log_field *field)
 {
     put_name(line, field->name);
     if (field->text == NULL) {
@@ -120,7 +120,8 @@ static void put_field(struct line *line, const struct gb_log_field *field)
 }
 
 /* Starts a line with the time, the level and the event's name. */
-static void begin_line(struct line *line, bool json, const char *level, const char *event)
+static void begin_line(struct log_line_buffer *line, bool json, const char *level,
+                       const char *event)
 {
     struct timespec now;
     struct tm parts;
@@ -143,7 +144,7 @@ static void begin_line(struct line *line, bool json, const char *level, const ch
     }
 }
 
-static void end_line(struct line *line)
+static void end_line(struct log_line_buffer *line)
 {
     const char *text = line->json ? "}\n" : "\n";
     memcpy(line->bytes + line->len, text, strlen(text));
@@ -325,7 +326,7 @@ void gb_log_event(struct gb_log *log, enum goblin_log_level level, const char *e
 void gb_log_always(struct gb_log *log, enum goblin_log_level level, const char *event,
                    const struct gb_log_field *fields, size_t count)
 {
-    struct line line;
+    struct log_line_buffer line;
     begin_line(&line, log->options.format == GB_LOG_FORMAT_JSON, level_names[level], event);
     for (size_t i = 0; i < count; i++) {
         put_field(&line, &fields[i]);
@@ -358,7 +359,7 @@ bool gb_log_wants_access(const struct gb_log *log, uint64_t duration_ns)
     return log->access.fd >= 0 || is_slow(log, duration_ns);
 }
 
-static void format_access(struct line *line, bool json, const char *event,
+static void format_access(struct log_line_buffer *line, bool json, const char *event,
                           const struct gb_log_access *access)
 {
     const struct gb_log_field fields[ACCESS_FIELDS] = {
@@ -402,7 +403,7 @@ void gb_log_access(struct gb_loop *loop, const struct gb_log_access *access)
 {
     struct gb_log *log = loop->log;
     bool json = log->options.format == GB_LOG_FORMAT_JSON;
-    struct line line;
+    struct log_line_buffer line;
     if (is_slow(log, access->duration_ns)) {
         gb_metrics_add(loop->metrics, GB_METRICS_slow_requests, 1);
         format_access(&line, json, "slow", access);

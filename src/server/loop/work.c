@@ -12,7 +12,7 @@
 
 #define WALK_SHARE 4u /* walks may take a quarter of the workers */
 
-struct queue {
+struct work_job_queue {
     struct gb_post *first;
     struct gb_post **last;
     unsigned count;
@@ -21,9 +21,9 @@ struct queue {
 struct gb_work {
     pthread_mutex_t lock; /* guards the fields below; a leaf lock */
     pthread_cond_t job_ready;
-    struct queue ready;
-    struct queue held; /* walks beyond their share */
-    unsigned walks;    /* that are ready or running */
+    struct work_job_queue ready;
+    struct work_job_queue held; /* walks beyond their share */
+    unsigned walks;             /* that are ready or running */
     unsigned idle;
     unsigned threads;
     unsigned max_threads;
@@ -45,7 +45,7 @@ static void on_job_done(struct gb_post *post)
     job->done(job);
 }
 
-static void push(struct queue *queue, struct gb_job *job)
+static void push(struct work_job_queue *queue, struct gb_job *job)
 {
     job->post.next = NULL;
     *queue->last = &job->post;
@@ -53,7 +53,7 @@ static void push(struct queue *queue, struct gb_job *job)
     queue->count++;
 }
 
-static struct gb_job *pop(struct queue *queue)
+static struct gb_job *pop(struct work_job_queue *queue)
 {
     GB_DEV_ASSERT(queue->count > 0);
     struct gb_post *post = queue->first;

@@ -52,7 +52,7 @@ struct draft {
 };
 
 /* A write, with copies of its results. */
-struct entry {
+struct mc_batch_entry {
     struct write write;
     struct gb_kv_result results[GB_REPLICATED_EDIT_OPS];
     char old_number[GB_MC_COUNTER_BYTES];
@@ -65,10 +65,11 @@ struct gb_mc_batch {
     uint64_t begun_ns;
     int64_t sent_ms;
     int status;
-    const struct entry *current; /* of the current command, until that has taken its result */
+    const struct mc_batch_entry
+        *current; /* of the current command, until that has taken its result */
     size_t next;
     size_t count;
-    struct entry entries[];
+    struct mc_batch_entry entries[];
 };
 
 /* ---- drafting ------------------------------------------------------------------------------- */
@@ -240,7 +241,7 @@ void gb_mc_batch_free(struct gb_mc_session *session)
 static void keep_results(struct gb_mc_batch *batch, const struct gb_kv_response *response)
 {
     for (size_t i = 0; i < batch->count; i++) {
-        struct entry *entry = &batch->entries[i];
+        struct mc_batch_entry *entry = &batch->entries[i];
         if ((size_t)entry->write.first_op + entry->write.op_count > response->result_count) {
             batch->count = i;
             return;
@@ -282,7 +283,7 @@ static void on_batch_done(struct gb_transaction *transaction, const struct gb_kv
 static bool send_batch(struct gb_mc_session *session, const struct draft *draft)
 {
     struct gb_loop *loop = session->mc_loop->loop;
-    size_t bytes = sizeof(struct gb_mc_batch) + draft->write_count * sizeof(struct entry);
+    size_t bytes = sizeof(struct gb_mc_batch) + draft->write_count * sizeof(struct mc_batch_entry);
     struct gb_mc_batch *batch = calloc(1, bytes);
     if (batch == NULL || !gb_limits_take_spare(loop->limits, bytes, GB_LIMITS_FOR_COPY)) {
         free(batch);

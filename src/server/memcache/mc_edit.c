@@ -4,8 +4,9 @@
  *
  * Each is a backend edit (backend.h): the backend reads the object, calls an evaluate_* function
  * here, and stores the result if the version is unchanged; otherwise it tries again. The evaluation
- * leaves an enum outcome in the session, from which the response is made. In a cluster the edit is
- * also described as data, a gb_edit_rule, so that the leader can execute the usual cases itself.
+ * leaves an enum mc_edit_outcome in the session, from which the response is made. In a cluster the
+ * edit is also described as data, a gb_edit_rule, so that the leader can execute the usual cases
+ * itself.
  */
 #include "server/memcache/mc_command.h"
 
@@ -20,7 +21,7 @@
  * NUMBER_ITEM_BYTES as not a number. */
 #define NUMBER_ITEM_BYTES (512 * GB_KIB)
 
-enum outcome {
+enum mc_edit_outcome {
     OUTCOME_STORED,
     OUTCOME_REWRITTEN,   /* the number fits the old value; memcached counts no new item */
     OUTCOME_CREATED,     /* the key was absent, and the object was created */

@@ -62,27 +62,27 @@ static void fill_options(const struct gb_mc_session *session, struct goblin_put_
 }
 
 /* The outcome of a put, as the text, meta and binary protocols express it. */
-struct outcome {
+struct mc_put_outcome {
     const char *text;
     char code[3];
     enum gb_mc_status status;
 };
 
 /* Translates a put's result, which is not an error, into its outcome. */
-static struct outcome outcome_of(const struct gb_mc_request *request, int result)
+static struct mc_put_outcome outcome_of(const struct gb_mc_request *request, int result)
 {
     switch (result) {
     case GOBLIN_OK:
-        return (struct outcome){"STORED", "HD", GB_MC_STATUS_OK};
+        return (struct mc_put_outcome){"STORED", "HD", GB_MC_STATUS_OK};
     case GOBLIN_CHANGED:
-        return (struct outcome){"EXISTS", "EX", GB_MC_STATUS_EXISTS};
+        return (struct mc_put_outcome){"EXISTS", "EX", GB_MC_STATUS_EXISTS};
     case GOBLIN_MISS:
         if (compares_cas(request)) {
-            return (struct outcome){"NOT_FOUND", "NF", GB_MC_STATUS_NOT_FOUND};
+            return (struct mc_put_outcome){"NOT_FOUND", "NF", GB_MC_STATUS_NOT_FOUND};
         }
-        return (struct outcome){"NOT_STORED", "NS", GB_MC_STATUS_NOT_FOUND};
+        return (struct mc_put_outcome){"NOT_STORED", "NS", GB_MC_STATUS_NOT_FOUND};
     default:
-        return (struct outcome){"NOT_STORED", "NS", GB_MC_STATUS_EXISTS};
+        return (struct mc_put_outcome){"NOT_STORED", "NS", GB_MC_STATUS_EXISTS};
     }
 }
 
@@ -104,7 +104,7 @@ static void count_cas(struct gb_mc_session *session, int result)
 static void reply_put(struct gb_mc_session *session, int result, uint64_t version)
 {
     const struct gb_mc_request *request = &session->event.request;
-    struct outcome outcome = outcome_of(request, result);
+    struct mc_put_outcome outcome = outcome_of(request, result);
     gb_mc_session_count(session, GB_MC_COUNT_cmd_set);
     count_cas(session, result);
     uint64_t cas = result == GOBLIN_OK ? version : 0;

@@ -66,12 +66,12 @@ static void add_time(struct gb_mc_session *session, const char *name, struct tim
     add_stat(session, name, text);
 }
 
-struct row {
+struct mc_stats_row {
     const char *name;
     uint64_t number;
 };
 
-static void add_rows(struct gb_mc_session *session, const struct row *rows, size_t count)
+static void add_rows(struct gb_mc_session *session, const struct mc_stats_row *rows, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         add_number(session, rows[i].name, rows[i].number);
@@ -166,7 +166,7 @@ static void add_process(struct gb_mc_session *session)
 
 static void add_network(struct gb_mc_session *session, const struct snapshot *snapshot)
 {
-    const struct row rows[] = {
+    const struct mc_stats_row rows[] = {
         {"max_connections", snapshot->gauges.connections_limit},
         {"curr_connections", snapshot->gauges.connections},
         {"connection_structures", snapshot->gauges.connections},
@@ -179,7 +179,7 @@ static void add_network(struct gb_mc_session *session, const struct snapshot *sn
 static void add_objects(struct gb_mc_session *session, const struct snapshot *snapshot)
 {
     const struct goblin_stats *store = &snapshot->store;
-    const struct row rows[] = {
+    const struct mc_stats_row rows[] = {
         {"limit_maxbytes", store->disk_bytes},
         {"hash_bytes", store->memory_index_bytes},
         {"hash_is_expanding", 0},
@@ -202,7 +202,7 @@ static void add_objects(struct gb_mc_session *session, const struct snapshot *sn
 static void add_extstore(struct gb_mc_session *session, const struct snapshot *snapshot)
 {
     const struct goblin_stats *store = &snapshot->store;
-    const struct row rows[] = {
+    const struct mc_stats_row rows[] = {
         {"miss_from_extstore", snapshot->counts[GB_MC_COUNT_get_failed]},
         {"extstore_page_reclaims", store->segments_reclaimed},
         {"extstore_pages_free", store->segments_free},
@@ -249,7 +249,7 @@ static void add_general(struct gb_mc_session *session, const struct snapshot *sn
 static void add_items(struct gb_mc_session *session, const struct snapshot *snapshot)
 {
     const struct goblin_stats *store = &snapshot->store;
-    const struct row rows[] = {
+    const struct mc_stats_row rows[] = {
         {"items:1:number", store->objects},
         {"items:1:mem_requested", store->resident_bytes},
         {"items:1:evicted", snapshot->counts[GB_MC_TOTAL_evictions]},
@@ -275,7 +275,7 @@ static void add_slabs(struct gb_mc_session *session, const struct snapshot *snap
     const uint64_t *counts = snapshot->counts;
     uint64_t pages = store->segments - store->segments_free;
     uint64_t page_bytes = store->segments > 0 ? store->disk_bytes / store->segments : 0;
-    const struct row rows[] = {
+    const struct mc_stats_row rows[] = {
         {"1:chunk_size", 1},
         {"1:chunks_per_page", page_bytes},
         {"1:total_pages", pages},
@@ -348,7 +348,7 @@ static void add_settings(struct gb_mc_session *session, const struct snapshot *s
 /* The state of `stats conns`. Only a loop's own thread may inspect its connections, so the walk is
  * posted to each loop in order, collects their lines, and then returns to the session's loop. The
  * session is paused meanwhile. */
-struct walk {
+struct mc_stats_walk {
     struct gb_post post;
     struct gb_mc_session *session;
     unsigned next; /* the index of the next loop to visit */
@@ -358,7 +358,7 @@ struct walk {
     int result; /* -ENOMEM: the pool cannot spare the memory for the list */
 };
 
-static void add_conn(struct walk *walk, const struct gb_conn *conn)
+static void add_conn(struct mc_stats_walk *walk, const struct gb_conn *conn)
 {
     const struct gb_listener *listener = gb_conn_listener(conn);
     char lines[1024];
@@ -391,7 +391,7 @@ static void add_conn(struct walk *walk, const struct gb_conn *conn)
 /* Sends the collected lines and frees the walk, on the session's loop. */
 static void finish_walk(struct gb_post *post)
 {
-    struct walk *walk = (struct walk *)post; /* `post` is the first member */
+    struct mc_stats_walk *walk = (struct mc_stats_walk *)post; /* `post` is the first member */
     struct gb_conn *conn = walk->session->conn;
     struct gb_loop *loop = gb_conn_loop(conn);
     gb_loop_give_bytes(loop, walk->capacity);
@@ -410,7 +410,7 @@ static void finish_walk(struct gb_post *post)
 /* Adds the current loop's connections, except those of HTTP, and posts the walk onward. */
 static void visit_loop(struct gb_post *post)
 {
-    struct walk *walk = (struct walk *)post;
+    struct mc_stats_walk *walk = (struct mc_stats_walk *)post;
     struct gb_loop *session_loop = walk->session->mc_loop->loop;
     const struct gb_loop *here = session_loop->context->loops[walk->next];
     for (struct gb_conn *conn = gb_conn_next(here, NULL); conn != NULL && walk->result == 0;
@@ -430,7 +430,7 @@ static void visit_loop(struct gb_post *post)
 
 static void list_conns(struct gb_mc_session *session)
 {
-    struct walk *walk = calloc(1, sizeof(*walk));
+    struct mc_stats_walk *walk = calloc(1, sizeof(*walk));
     if (walk == NULL) {
         reply_no_memory(session);
         return;

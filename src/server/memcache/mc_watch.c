@@ -238,15 +238,15 @@ static void publish_line(struct gb_memcache *memcache, unsigned topic, const cha
 
 /* ---- formatting lines ----------------------------------------------------------------------- */
 
-struct line {
+struct mc_watch_line {
     size_t len;
     char text[LINE_BYTES];
 };
 
 /* Appends formatted text to the line, truncated if it does not fit. LINE_BYTES has space for the
  * longest encoded key. */
-__attribute__((format(printf, 2, 3))) static void add_format(struct line *line, const char *format,
-                                                             ...)
+__attribute__((format(printf, 2, 3))) static void add_format(struct mc_watch_line *line,
+                                                             const char *format, ...)
 {
     va_list arguments;
     va_start(arguments, format);
@@ -258,7 +258,7 @@ __attribute__((format(printf, 2, 3))) static void add_format(struct line *line, 
     }
 }
 
-static void begin_line(struct line *line, struct gb_memcache *memcache, const char *type)
+static void begin_line(struct mc_watch_line *line, struct gb_memcache *memcache, const char *type)
 {
     struct timespec now;
     (void)clock_gettime(CLOCK_REALTIME, &now);
@@ -269,14 +269,14 @@ static void begin_line(struct line *line, struct gb_memcache *memcache, const ch
                number, type);
 }
 
-static void add_key(struct line *line, struct gb_mc_text key)
+static void add_key(struct mc_watch_line *line, struct gb_mc_text key)
 {
     char text[3 * GB_MC_KEY_MAX];
     const char *end = gb_mc_write_key_encoded(text, key);
     add_format(line, " key=%.*s", (int)(end - text), text);
 }
 
-static void end_line(struct line *line, struct gb_memcache *memcache, unsigned topic)
+static void end_line(struct mc_watch_line *line, struct gb_memcache *memcache, unsigned topic)
 {
     add_format(line, "\n");
     publish_line(memcache, topic, line->text, line->len);
@@ -285,7 +285,7 @@ static void end_line(struct line *line, struct gb_memcache *memcache, unsigned t
 void gb_mc_watch_fetch_line(struct gb_mc_session *session, const struct gb_mc_request *request,
                             const struct goblin_info *info)
 {
-    struct line line;
+    struct mc_watch_line line;
     begin_line(&line, session->mc_loop->memcache, "item_get");
     add_key(&line, request->key);
     add_format(&line, " status=%s clsid=%d cfd=%d size=%llu", info != NULL ? "found" : "not_found",
@@ -314,7 +314,7 @@ static void publish_store(struct gb_mc_session *session, const char *status)
 {
     const struct gb_mc_request *request = &session->event.request;
     int64_t expires_ms = gb_mc_session_expiry(session, request->exptime_s);
-    struct line line;
+    struct mc_watch_line line;
     begin_line(&line, session->mc_loop->memcache, "item_store");
     add_key(&line, request->key);
     add_format(&line, " status=%s cmd=%s ttl=%lld clsid=1 cfd=%d size=%llu", status_of(status),
@@ -331,7 +331,7 @@ void gb_mc_watch_mutation_line(struct gb_mc_session *session, const char *status
     enum gb_mc_verb verb = session->event.request.verb;
     bool deletes = verb == GB_MC_DELETE || verb == GB_MC_MD;
     if (deletes && (strcmp(status, "DELETED") == 0 || strcmp(status, "HD") == 0)) {
-        struct line line;
+        struct mc_watch_line line;
         begin_line(&line, session->mc_loop->memcache, "deleted");
         add_key(&line, session->event.request.key);
         add_format(&line, " cmd=%s cfd=%d", verb == GB_MC_MD ? "md" : "delete",
@@ -345,7 +345,7 @@ void gb_mc_watch_mutation_line(struct gb_mc_session *session, const char *status
 
 /* Appends the peer in memcached's format: address and port as separate fields, with port 0 for a
  * Unix socket. */
-static void add_peer(struct line *line, const struct gb_mc_session *session)
+static void add_peer(struct mc_watch_line *line, const struct gb_mc_session *session)
 {
     const char *peer = gb_conn_peer(session->conn);
     const char *port = strrchr(peer, ':');
@@ -362,7 +362,7 @@ static void add_peer(struct line *line, const struct gb_mc_session *session)
 
 void gb_mc_watch_opened_line(struct gb_mc_session *session)
 {
-    struct line line;
+    struct mc_watch_line line;
     begin_line(&line, session->mc_loop->memcache, "conn_new");
     add_peer(&line, session);
     add_format(&line, " cfd=%d", gb_conn_fd(session->conn));
@@ -387,7 +387,7 @@ static const char *close_reason(const struct gb_conn *conn)
 
 void gb_mc_watch_closed_line(struct gb_mc_session *session)
 {
-    struct line line;
+    struct mc_watch_line line;
     begin_line(&line, session->mc_loop->memcache, "conn_close");
     add_peer(&line, session);
     add_format(&line, " reason=%s cfd=%d", close_reason(session->conn), gb_conn_fd(session->conn));
@@ -404,7 +404,7 @@ static void on_eviction(void *arg, const struct goblin_eviction *eviction)
         gb_parts_is_part(eviction->key, info->marks, info->flags)) {
         return;
     }
-    struct line line;
+    struct mc_watch_line line;
     begin_line(&line, memcache, "eviction");
     add_key(&line, (struct gb_mc_text){eviction->key.data, eviction->key.len});
     add_format(&line, " fetch=%s ttl=%lld la=0 clsid=1 size=%llu",
