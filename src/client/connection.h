@@ -56,12 +56,12 @@ const char *gb_connection_start(struct gb_connection *connection, struct gb_chan
                                 const char *const *metadata);
 void gb_connection_cancel(struct gb_channel_call *call); /* the call must be active */
 
-/* One round of I/O calls the next four functions in order, with poll() before the last. After an
- * error the caller closes the connection. */
+/* One iteration of I/O calls the next four functions in order, with poll() before the last. After
+ * an error the caller closes the connection. */
 const char *gb_connection_send(struct gb_connection *connection, int64_t now_ms);
 struct pollfd gb_connection_events(const struct gb_connection *connection);
-/* Returns when the next round is due even without socket events, to send a ping or to time it out.
- * INT64_MAX means never. */
+/* Returns when the next iteration is due even without socket events, to send a ping or to time it
+ * out. INT64_MAX means never. */
 int64_t gb_connection_wake_ms(const struct gb_connection *connection);
 const char *gb_connection_receive(struct gb_connection *connection, short events, int64_t now_ms);
 

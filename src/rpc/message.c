@@ -6,7 +6,7 @@
 #include "base/bits.h"
 
 #define BLOCK_BYTES     (64 * GB_KIB)
-/* The allowance for decoded structs: enough for 4,096 operations and as many conditions. */
+/* The memory limit for decoded structs: enough for 4,096 operations and as many conditions. */
 #define STRUCTURE_BYTES (6 * GB_MIB)
 
 struct gb_rpc_block {

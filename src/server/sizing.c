@@ -21,7 +21,7 @@
 /* The anonymous memory on top of --memory: that part of the floor, stacks, the libraries' data and
  * the allocator's free lists. */
 #define PROCESS_BYTES       (8 * GB_MIB)
-/* It covers the stacks and state of FREE_LOOPS loops. Each further one is paid from the floor. */
+/* It covers the stacks and state of FREE_LOOPS loops. Each further one is taken from the floor. */
 #define FREE_LOOPS          4u
 #define LOOP_BYTES          (192 * GB_KIB + GB_SEND_RING_BYTES)
 /* libcurl parses the system's CA certificates once for each loop. PROCESS_BYTES covers two. */
@@ -264,7 +264,7 @@ static uint64_t socket_budget(const struct gb_sizing *sizing,
                   SOCKETS_MIN_BYTES);
 }
 
-/* Divides `bytes` among as many connections to an origin as the largest pool can pay for. */
+/* Divides `bytes` among as many connections to an origin as the largest pool can hold. */
 static void plan_origin_sockets(struct gb_limits_options *limits, uint64_t bytes)
 {
     const uint64_t count = (limits->network_bytes + limits->loan_bytes) / ORIGIN_POOL_BYTES + 1;

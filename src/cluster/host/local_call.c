@@ -114,8 +114,8 @@ int gb_local_call_init(struct gb_local_call *local_call, const struct gb_kv_requ
     for (size_t i = 0; i < request->op_count; i++) {
         bytes += request->ops[i].value.len;
     }
-    local_call->is_paid = request->is_paid;
-    if (request->is_paid || bytes < LONG_BYTES ||
+    local_call->is_charged = request->is_charged;
+    if (request->is_charged || bytes < LONG_BYTES ||
         cluster->call_bytes + bytes <= gb_node_host_call_limit(cluster, bytes)) {
         if (request->part != NULL) {
             return gb_call_init_part(&local_call->call, request->part, request);
@@ -134,7 +134,7 @@ int gb_local_call_send(struct gb_local_call *local_call)
     struct gb_cluster *cluster = local_call->cluster;
     int64_t due_ms = local_call->loop->now_ms + local_call->call.timeout_ms + GRACE_MS;
     uint64_t bytes = sizeof(*local_call) + CALL_SLACK_BYTES;
-    if (local_call->is_paid) {
+    if (local_call->is_charged) {
         gb_margin_notice(&cluster->margin, local_call->call.request.len);
     } else {
         bytes += local_call->call.request.len;

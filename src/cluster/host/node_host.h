@@ -51,7 +51,7 @@ struct gb_local_call {
     struct gb_loop *loop;
     /* The bytes that this call has added to the cluster's `call_bytes`. */
     uint64_t counted_bytes;
-    bool is_paid; /* as in struct gb_kv_request */
+    bool is_charged; /* as in struct gb_kv_request */
     /* Called on the loop, with the call that was sent or, after a timeout, with a substitute. It
      * must destroy the call that it receives. */
     void (*done)(struct gb_local_call *local_call);

@@ -23,7 +23,7 @@
  * An entry's events are queued without a pause, so more would delay heartbeats. */
 #define ENTRY_EVENTS_MAX 10000000u
 #define RESERVE_BYTES    (3u << 20)
-#define CHAINS           4u /* overlapping sets of keys whose changes can form runs */
+#define CHAINS           4u /* overlapping sets of keys whose changes can form sequences */
 
 struct gb_watcher {
     struct gb_post loss; /* the post that reports a loss; must be first */
@@ -48,14 +48,13 @@ struct gb_watcher {
 struct watched_change {
     _Atomic unsigned references;
     size_t size;
-    struct watched_change
-        *next[CHAINS]; /* in the runs that continue after this change; each is set once */
+    struct watched_change *next[CHAINS]; /* its successor in each chain; each is set once */
     struct gb_watch_event event;
     unsigned char bytes[];
 };
 
-/* Consecutive changes of a batch, linked by `next`. Watchers of the same keys have the same runs,
- * so their memory does not grow with changes times watchers. */
+/* Consecutive changes of a batch, linked by `next`. Watchers of the same keys have the same
+ * sequences, so their memory does not grow with changes times watchers. */
 struct change_sequence {
     struct watched_change *first;
     uint32_t count;
@@ -69,7 +68,7 @@ struct watcher_batch {
     size_t count;
     size_t capacity;
     struct watched_change *last;
-    struct change_sequence runs[];
+    struct change_sequence sequences[];
 };
 
 static void release_watcher(struct gb_watcher *watcher)
@@ -283,9 +282,10 @@ static void deliver_batch(struct gb_post *post)
     watcher->posted = watcher->posted != batch ? watcher->posted : NULL;
     (void)pthread_mutex_unlock(&watcher->cluster->watch_lock);
     for (size_t i = 0; i < batch->count; i++) {
-        for (struct change_sequence *run = &batch->runs[i]; run->count > 0; run->count--) {
-            struct watched_change *change = run->first;
-            run->first = run->count > 1 ? change->next[run->chain] : NULL;
+        for (struct change_sequence *sequence = &batch->sequences[i]; sequence->count > 0;
+             sequence->count--) {
+            struct watched_change *change = sequence->first;
+            sequence->first = sequence->count > 1 ? change->next[sequence->chain] : NULL;
             deliver_event(watcher, &change->event);
             release_change(watcher->cluster, change);
         }
@@ -296,22 +296,23 @@ static void deliver_batch(struct gb_post *post)
     release_watcher(watcher);
 }
 
-/* Appends a run to the last one of a batch, which may be NULL. Returns false if it does not
+/* Appends a sequence to the last one of a batch, which may be NULL. Returns false if it does not
  * follow. */
-static bool extend_run(struct watcher_batch *batch, struct change_sequence run,
-                       struct watched_change *last)
+static bool extend_sequence(struct watcher_batch *batch, struct change_sequence sequence,
+                            struct watched_change *last)
 {
     for (uint32_t chain = 0; batch != NULL && chain < CHAINS; chain++) {
-        struct change_sequence *tail = &batch->runs[batch->count - 1];
+        struct change_sequence *tail = &batch->sequences[batch->count - 1];
         struct watched_change **next = &batch->last->next[chain];
-        if ((tail->count > 1 && tail->chain != chain) || (run.count > 1 && run.chain != chain)) {
+        if ((tail->count > 1 && tail->chain != chain) ||
+            (sequence.count > 1 && sequence.chain != chain)) {
             continue;
         }
         if (*next == NULL) {
-            *next = run.first;
+            *next = sequence.first;
         }
-        if (*next == run.first) {
-            *tail = (struct change_sequence){tail->first, tail->count + run.count, chain};
+        if (*next == sequence.first) {
+            *tail = (struct change_sequence){tail->first, tail->count + sequence.count, chain};
             batch->last = last;
             return true;
         }
@@ -327,7 +328,7 @@ static void post_batch(struct gb_watcher *watcher)
     struct watcher_batch *batch = watcher->batch;
     watcher->batch = NULL;
     if (batch != NULL && batch->count == 1 &&
-        extend_run(watcher->posted, batch->runs[0], batch->last)) {
+        extend_sequence(watcher->posted, batch->sequences[0], batch->last)) {
         watcher->cluster->event_bytes -= batch_bytes(batch->capacity);
         free(batch);
     } else if (batch != NULL) {
@@ -337,8 +338,9 @@ static void post_batch(struct gb_watcher *watcher)
     }
 }
 
-/* Makes space for one more run in the watcher's batch. Creating the batch also adds the watcher
- * to the list that gb_watch_flush posts. Returns false if memory or the budget is exhausted. */
+/* Makes space for one more sequence in the watcher's batch. Creating the batch also adds the
+ * watcher to the list that gb_watch_flush posts. Returns false if memory or the budget is
+ * exhausted. */
 static bool grow_batch(struct gb_watcher *watcher)
 {
     struct gb_cluster *cluster = watcher->cluster;
@@ -369,12 +371,12 @@ static bool grow_batch(struct gb_watcher *watcher)
 
 static bool add_to_batch(struct gb_watcher *watcher, struct watched_change *change)
 {
-    const struct change_sequence run = {.first = change, .count = 1};
-    if (!extend_run(watcher->batch, run, change)) {
+    const struct change_sequence sequence = {.first = change, .count = 1};
+    if (!extend_sequence(watcher->batch, sequence, change)) {
         if (!grow_batch(watcher)) {
             return false;
         }
-        watcher->batch->runs[watcher->batch->count++] = run;
+        watcher->batch->sequences[watcher->batch->count++] = sequence;
         watcher->batch->last = change;
     }
     change->references++;

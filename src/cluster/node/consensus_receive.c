@@ -24,9 +24,9 @@ static void deliver(struct gb_node *node, struct gb_consensus_event *step, uint6
 
 /* ---- appends ------------------------------------------------------------------------------- */
 
-/* Decodes the next run of entries from an append, and returns their number. Guard: libraft gives a
- * membership change the index of the first new entry in its message. So a run ends before each
- * change, and the change starts the next run. */
+/* Decodes the next sequence of entries from an append, and returns their number. Guard: libraft
+ * gives a membership change the index of the first new entry in its message. So a sequence ends
+ * before each change, and the change starts the next sequence. */
 static unsigned decode_run(const struct gb_node *node, struct gb_inbuf *in,
                            struct gb_message_entry *full_entries)
 {
@@ -75,8 +75,9 @@ static void deliver_entries(struct gb_node *node, struct gb_consensus_event *ste
     }
 }
 
-/* Delivers the next run of entries, which may be empty, and advances `at` past them. `at` holds the
- * index and term of the preceding entry, for the consistency check (Raft paper, section 5.3). */
+/* Delivers the next sequence of entries, which may be empty, and advances `at` past them. `at`
+ * holds the index and term of the preceding entry, for the consistency check (Raft paper, section
+ * 5.3). */
 static void append_run(struct gb_node *node, uint64_t from, struct gb_message *at,
                        struct gb_inbuf *in)
 {

@@ -7,7 +7,7 @@
  *
  * Method: The last response for each client id and slot is an object under an internal key. It is
  * written in the same entry as the request's effects, and expires after KEPT_MS. Stored responses
- * have an *buffer limit*: a tenth of the quota on top of it, plus half of the quota that is unused.
+ * have a *space limit*: a tenth of the quota on top of it, plus half of the quota that is unused.
  * When that is too little, long responses are replaced by a marker that the request was evaluated,
  * and then old responses are deleted.
  *
@@ -49,7 +49,7 @@ static void fill_measures(const struct gb_node *node, const struct gb_quota_usag
 }
 
 /* Returns how much of this measure the stored responses may take. */
-static uint64_t buffer_limit_of(const struct measure *at)
+static uint64_t space_limit_of(const struct measure *at)
 {
     uint64_t free = at->quota - gb_min(at->all - at->answers, at->quota);
     return at->quota * GB_KV_QUOTA_EXTRA_PERCENT / 100 + free / 2;
@@ -73,7 +73,7 @@ static struct gb_quota_use use_of_users(const struct gb_quota_usage *usage)
 }
 
 /* Only growth is refused: of the users' objects beyond the quota, of the responses beyond their
- * buffer limit, or of both together beyond the quota and its extra. */
+ * space limit, or of both together beyond the quota and its extra. */
 int gb_evaluate_check_quota(const struct gb_evaluation *eval, const struct gb_quota_usage *earlier)
 {
     const struct gb_node *node = eval->node;
@@ -99,7 +99,7 @@ int gb_evaluate_check_quota(const struct gb_evaluation *eval, const struct gb_qu
     }
     for (unsigned i = 0; i < MEASURES; i++) {
         const struct measure *at = &after[i];
-        if ((at->answers > before[i].answers && at->answers > buffer_limit_of(at)) ||
+        if ((at->answers > before[i].answers && at->answers > space_limit_of(at)) ||
             (at->all > before[i].all &&
              at->all * 100 > at->quota * (100 + GB_KV_QUOTA_EXTRA_PERCENT))) {
             return -EBUSY;
@@ -108,7 +108,7 @@ int gb_evaluate_check_quota(const struct gb_evaluation *eval, const struct gb_qu
     return 0;
 }
 
-/* Returns the percentage of their buffer limit that stored responses take, in the fullest
+/* Returns the percentage of their space limit that stored responses take, in the fullest
  * measure. */
 static uint64_t percent_taken(const struct gb_node *node)
 {
@@ -117,18 +117,18 @@ static uint64_t percent_taken(const struct gb_node *node)
     uint64_t highest = 0;
     fill_measures(node, &usage, at);
     for (unsigned i = 0; i < MEASURES; i++) {
-        highest = gb_max(highest, at[i].answers * 100 / gb_max(buffer_limit_of(&at[i]), 1));
+        highest = gb_max(highest, at[i].answers * 100 / gb_max(space_limit_of(&at[i]), 1));
     }
     return highest;
 }
 
-/* Returns the percentage of their byte buffer limit that stored responses would take with `more`
+/* Returns the percentage of their space limit in bytes that stored responses would take with `more`
  * additional bytes. */
 static uint64_t percent_of_bytes(const struct gb_node *node, uint64_t more)
 {
     const struct gb_quota_usage usage = gb_evaluate_usage(node);
     const struct measure at = {usage.all.bytes, usage.responses.bytes, node->applied.quota.bytes};
-    return (at.answers + more) * 100 / gb_max(buffer_limit_of(&at), 1);
+    return (at.answers + more) * 100 / gb_max(space_limit_of(&at), 1);
 }
 
 bool gb_evaluate_needs_trim(const struct gb_node *node)
@@ -228,8 +228,8 @@ int gb_evaluate_trim_response(struct gb_evaluation *eval, struct goblin_slice ke
         return 0;
     }
     struct gb_effect effect = {.kind = GB_EFFECT_DELETE, .key = key, .info = object.info};
-    /* A long response becomes a marker once responses take a quarter of their byte buffer limit.
-     * Any other response is deleted if the buffer limit is mostly used. */
+    /* A long response becomes a marker once responses take a quarter of their space limit in bytes.
+     * Any other response is deleted if the space limit is mostly used. */
     if (object.info.size <= LONG_BYTES || percent_of_bytes(eval->node, 0) < 25) {
         if (gb_evaluate_needs_trim(eval->node)) {
             return gb_evaluate_emit(eval, &effect, &object);

@@ -38,7 +38,8 @@ void gb_route_receive(struct gb_node *node, uint64_t from, const struct gb_messa
 /* Evaluates the queued calls at a leader, or forwards them at a follower. Returns true if more work
  * can be done at once. */
 bool gb_route_tick(struct gb_node *node);
-/* Returns whether a write must wait for a round of Redis transactions (txn/node/committer.h). */
+/* Returns whether a write must wait for a commit group of Redis transactions
+ * (txn/node/committer.h). */
 bool gb_route_is_held(struct gb_node *node, const struct gb_call *call);
 /* Responds to the writes whose entries have been applied, and requeues those whose entries another
  * leader has replaced. */

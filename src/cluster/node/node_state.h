@@ -39,7 +39,7 @@ struct gb_reads {
 struct gb_lag {
     enum { GB_PROBE_NONE, GB_PROBE_ASKING, GB_PROBE_APPLYING, GB_PROBE_DONE } probe;
     uint64_t read_id;
-    uint64_t index; /* the read id's read index, once it has arrived */
+    uint64_t index; /* the read index for `read_id`, once it has arrived */
     int64_t began_ms;
     int64_t current_until_ms;
 };

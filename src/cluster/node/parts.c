@@ -196,7 +196,7 @@ void gb_parts_call(struct gb_node *node, struct gb_call *call)
         /* The upload was aborted, or began under another leader. The sender starts again. */
         gb_route_respond_status(node, call, -EAGAIN);
     } else if (is_held && part.offset + request.ops[0].value.len == part.size) {
-        end_upload(node); /* the round that holds its key may need an upload itself */
+        end_upload(node); /* the commit group that holds its key may need an upload itself */
         gb_route_respond_status(node, call, -EAGAIN);
     } else {
         log_part(node, call, &part, request.ops);

@@ -7,8 +7,8 @@
  * Method: A read waits for a *read index*, which is the commit index of a leader that a majority
  * has confirmed after the read arrived. It is served once the node has applied that index (Raft
  * thesis, section 6.4). A leader sends a *round* for its peers to confirm; a follower sends a
- * *query* to its leader. Both are numbered by *read ids*, and a read takes the read id that is sent
- * next. The read index for one read id also serves all earlier read ids, so lost messages need no
+ * *query* to its leader. Both are numbered by *read ids*, and a read takes the id that is sent
+ * next. The read index for one id also serves all earlier ids, so lost messages need no
  * bookkeeping.
  *
  * With lease reads (Raft thesis, section 6.4.1), a node that confirms a round promises not to vote
@@ -16,7 +16,7 @@
  * leader needs no further round. Rounds also carry cluster time (clock.c), and their responses
  * report each peer's readiness.
  *
- * Invariants: Without a lease, a read's read id is sent after the read has arrived. A leader gives
+ * Invariants: Without a lease, a read's id is sent after the read has arrived. A leader gives
  * out no read index before an entry of its own term is committed.
  */
 #include "base/assert.h"

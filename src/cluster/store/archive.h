@@ -1,5 +1,5 @@
 /*
- * The archive holds a run of committed entries in the journal's store, many to an object, for
+ * The archive holds a range of committed entries in the journal's store, many to an object, for
  * members that lag (ADR 55). In the journal itself, even an entry of one byte takes a block of the
  * disk, a key in memory and a read of its own. docs/internals/cluster-format.md defines the bytes.
  *

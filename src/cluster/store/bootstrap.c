@@ -24,8 +24,8 @@ int gb_bootstrap_journal(struct goblin *store, const struct gb_journal_head *hea
 }
 
 /* Normally the version is derived from the wall clock. The old version can be ahead of that if it
- * came from a wrong clock or from a standalone store. It is then raised by a fixed amount, plus an
- * buffer limit for the time since the state was logged. */
+ * came from a wrong clock or from a standalone store. It is then raised by a fixed amount, plus a
+ * margin for the time since the state was logged. */
 uint64_t gb_bootstrap_version(const struct gb_state *state, int64_t wall_ms)
 {
     uint64_t now_ms = wall_ms > 0 ? (uint64_t)wall_ms : 0;

@@ -56,7 +56,7 @@ struct gb_call {
     int64_t refuse_at_ms;
     uint64_t from;    /* the node that forwarded the call; 0: it is a local call */
     uint64_t to;      /* the node to which the call was forwarded */
-    uint64_t read_id; /* a read's read id, or a forwarded call's id */
+    uint64_t read_id; /* a read's id (node/read.c), or a forwarded call's id */
     uint64_t index;   /* the entry that must be applied before the call completes */
     uint64_t term;    /* the term in which the call was evaluated or forwarded */
     struct gb_call_probe probe;

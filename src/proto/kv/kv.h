@@ -166,7 +166,7 @@ struct gb_kv_request {
      */
     void (*next_fragment)(struct gb_kv_request *fragment);
     void *fragments; /* for that function */
-    bool is_paid; /* the caller has charged the memory of the encoded request to its own budget */
+    bool is_charged; /* the caller has charged the encoded request's memory to its own budget */
 
     bool allow_stale; /* accept possibly outdated data; ignored if the request writes */
     bool leader_only; /* a follower responds GB_KV_ENOTLEADER instead of serving or forwarding */

@@ -21,8 +21,8 @@ static size_t take_memory(struct gb_feed *feed, size_t wanted)
         }
     }
     size_t bytes = (size_t)gb_min(wanted, GB_LIMITS_BUFFER_MIN_BYTES);
-    if (!gb_account_raise(feed->account, bytes + GB_FEED_PAID_BYTES, GB_LIMITS_LEVEL_REQUEST)) {
-        bytes = (size_t)gb_min(bytes, GB_FEED_PAID_BYTES);
+    if (!gb_account_raise(feed->account, bytes + GB_FEED_RESERVED_BYTES, GB_LIMITS_LEVEL_REQUEST)) {
+        bytes = (size_t)gb_min(bytes, GB_FEED_RESERVED_BYTES);
     }
     return bytes > feed->filled && gb_account_spend(feed->account, bytes) ? bytes : 0;
 }

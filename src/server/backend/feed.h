@@ -18,12 +18,12 @@
 
 /* The size of each buffer when the pool has nothing left. The owner's reservation must cover
  * two. */
-#define GB_FEED_PAID_BYTES 512u
+#define GB_FEED_RESERVED_BYTES 512u
 
 /* Embedded in its owner, which sets the first four members and zeroes the others. */
 struct gb_feed {
     struct gb_loop *loop;
-    struct gb_network_account *account;   /* pays for buffers up to GB_LIMITS_BUFFER_MIN_BYTES */
+    struct gb_network_account *account;   /* covers buffers up to GB_LIMITS_BUFFER_MIN_BYTES */
     size_t wanted;                        /* preferred size of the next buffer */
     void (*on_due)(struct gb_feed *feed); /* called when a stall has made gb_feed_is_due true */
 

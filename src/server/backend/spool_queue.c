@@ -33,8 +33,8 @@
 /* The bytes from `start` to `end` are in use. */
 struct buffer {
     unsigned char *bytes;
-    size_t capacity; /* what it has taken from the spare memory, unless `is_paid` */
-    bool is_paid;
+    size_t capacity; /* what it has taken from the spare memory, unless `is_reserved` */
+    bool is_reserved;
     size_t start;
     size_t end;
 };
@@ -44,8 +44,8 @@ struct gb_spool_queue {
     void (*wake)(void *arg); /* NULL: the owner has destroyed the queue */
     void *arg;
     uint64_t max_bytes;
-    bool is_paid;      /* by the owner, and not from spare memory */
-    size_t paid_bytes; /* that the owner has paid for a buffer, and none uses now */
+    bool is_reserved;      /* this struct is in the owner's reservation, not spare memory */
+    size_t reserved_bytes; /* reserved by the owner, and not used by a buffer now */
     uint64_t len;
     struct gb_spooled spooled;
     uint64_t head; /* the offset in `spooled` of the first byte that has not been taken */
@@ -100,24 +100,24 @@ static bool allocate(struct gb_spool_queue *queue, struct buffer *buffer, size_t
     if (capacity > SMALL_BYTES && try_allocate(loop, buffer, capacity, GB_LIMITS_FOR_SPEED)) {
         return true;
     }
-    if (queue->paid_bytes == 0) {
+    if (queue->reserved_bytes == 0) {
         return try_allocate(loop, buffer, gb_min(capacity, SMALL_BYTES), GB_LIMITS_FOR_COPY);
     }
-    capacity = gb_min(capacity, queue->paid_bytes);
+    capacity = gb_min(capacity, queue->reserved_bytes);
     unsigned char *bytes = malloc(capacity);
     if (bytes == NULL) {
         return false;
     }
-    *buffer = (struct buffer){.bytes = bytes, .capacity = capacity, .is_paid = true};
-    queue->paid_bytes -= capacity;
+    *buffer = (struct buffer){.bytes = bytes, .capacity = capacity, .is_reserved = true};
+    queue->reserved_bytes -= capacity;
     return true;
 }
 
 static void free_buffer(struct gb_spool_queue *queue, struct buffer *buffer)
 {
-    if (buffer->is_paid) {
+    if (buffer->is_reserved) {
         free(buffer->bytes);
-        queue->paid_bytes += buffer->capacity;
+        queue->reserved_bytes += buffer->capacity;
     } else if (buffer->capacity > 0) {
         free(buffer->bytes);
         gb_loop_give_bytes(queue->loop, buffer->capacity);
@@ -128,12 +128,13 @@ static void free_buffer(struct gb_spool_queue *queue, struct buffer *buffer)
 /* ---- creation ------------------------------------------------------------------------------- */
 
 struct gb_spool_queue *gb_spool_queue_create(struct gb_loop *loop, uint64_t max_bytes,
-                                             size_t paid_bytes, void (*wake)(void *arg), void *arg)
+                                             size_t reserved_bytes, void (*wake)(void *arg),
+                                             void *arg)
 {
     const size_t size = sizeof(struct gb_spool_queue);
-    const bool is_paid = paid_bytes > size;
+    const bool is_reserved = reserved_bytes > size;
     struct buffer memory = {0};
-    if (is_paid) {
+    if (is_reserved) {
         memory.bytes = malloc(size);
     } else {
         (void)try_allocate(loop, &memory, size, GB_LIMITS_FOR_COPY);
@@ -146,8 +147,8 @@ struct gb_spool_queue *gb_spool_queue_create(struct gb_loop *loop, uint64_t max_
                                      .wake = wake,
                                      .arg = arg,
                                      .max_bytes = max_bytes,
-                                     .is_paid = is_paid,
-                                     .paid_bytes = is_paid ? paid_bytes - size : 0};
+                                     .is_reserved = is_reserved,
+                                     .reserved_bytes = is_reserved ? reserved_bytes - size : 0};
     return queue;
 }
 
@@ -165,7 +166,7 @@ static void run_disposal(struct gb_job *job)
 static void end_disposal(struct gb_job *job)
 {
     struct gb_spool_queue *queue = queue_of(job);
-    if (!queue->is_paid) {
+    if (!queue->is_reserved) {
         gb_loop_give_bytes(queue->loop, sizeof(*queue));
     }
     free(queue);

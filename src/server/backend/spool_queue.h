@@ -17,10 +17,11 @@
 
 struct gb_spool_queue;
 
-/* Creates a queue that holds up to `max_bytes`. It may use `paid_bytes` of memory that the owner
- * has paid for, and takes the rest from spare memory. Returns NULL if memory is short. */
+/* Creates a queue that holds up to `max_bytes`. It may use `reserved_bytes` of memory that the
+ * owner has paid for, and takes the rest from spare memory. Returns NULL if memory is short. */
 struct gb_spool_queue *gb_spool_queue_create(struct gb_loop *loop, uint64_t max_bytes,
-                                             size_t paid_bytes, void (*wake)(void *arg), void *arg);
+                                             size_t reserved_bytes, void (*wake)(void *arg),
+                                             void *arg);
 /* Discards the queue, which may be NULL, and its bytes. `wake` is not called again. */
 void gb_spool_queue_destroy(struct gb_spool_queue *queue);
 

@@ -16,7 +16,7 @@ static struct gb_spool *spool_of(const struct gb_loop *loop)
 
 static size_t charge_of(size_t bytes)
 {
-    return bytes > GB_SPOOLBUF_PAID_BYTES ? bytes : 0;
+    return bytes > GB_SPOOLBUF_RESERVED_BYTES ? bytes : 0;
 }
 
 /* Takes the memory by which a buffer grows from `from` bytes to `to`. */
@@ -33,7 +33,7 @@ unsigned char *gb_spoolbuf_reserve(struct gb_spoolbuf *buffer, size_t len)
     if (needed <= buffer->capacity && buffer->tail != NULL) {
         return buffer->tail + buffer->tail_len;
     }
-    size_t capacity = gb_max(gb_max(needed, 2 * buffer->capacity), GB_SPOOLBUF_PAID_BYTES);
+    size_t capacity = gb_max(gb_max(needed, 2 * buffer->capacity), GB_SPOOLBUF_RESERVED_BYTES);
     capacity = gb_min(capacity, buffer->loop->limits->set.whole_bytes);
     if (needed > capacity || !take_memory(buffer->loop, buffer->capacity, capacity)) {
         return NULL;

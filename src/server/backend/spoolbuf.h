@@ -13,8 +13,8 @@
 #include "server/loop/work.h"
 
 /* The RAM that a buffer or a reader always gets. The reservation of its owner covers that. */
-#define GB_SPOOLBUF_PAID_BYTES 512u
-#define GB_SPOOLBUF_EFULL      (-ENOBUFS) /* the spool is full, or cannot be written */
+#define GB_SPOOLBUF_RESERVED_BYTES 512u
+#define GB_SPOOLBUF_EFULL          (-ENOBUFS) /* the spool is full, or cannot be written */
 
 /* Embedded in its owner, which sets `loop` and zeroes the rest. */
 struct gb_spoolbuf {

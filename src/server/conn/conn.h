@@ -15,11 +15,11 @@
  * arrive, and stall_ms to blocked output. The last two restart only after GB_LIMITS_PROGRESS_BYTES
  * of progress.
  *
- * Memory. A connection pays for its state when it is accepted, and for its requests before it reads
- * them; without that reservation it waits in turn, for up to request_ms. The reservation stays in
- * its account (loop/account.h) until the connection is idle again. A session that uses stages
- * admits each request itself, with gb_conn_admit, and the connection can always read a little and
- * send a short refusal for it.
+ * Memory. A connection reserves memory for its state when it is accepted, and for its requests
+ * before it reads them. If the pool lacks that reservation, the connection waits in a queue, for up
+ * to request_ms. The reservation stays in its account (loop/account.h) until the connection is idle
+ * again. A session that uses stages admits each request itself, with gb_conn_admit, and the
+ * connection can always read a little and send a short refusal for it.
  *
  * A TLS connection (tls.h) behaves in the same way after its handshake.
  *
@@ -69,9 +69,9 @@ enum gb_conn_end {
 #define GB_CONN_CLOSE (-1)
 #define GB_CONN_AGAIN (-2) /* part of a response was produced; pass the same bytes again */
 
-/* Every request has paid for this much unsent output. */
+/* The reservation of every request covers this much unsent output. */
 #define GB_CONN_REPLY_BYTES         512u
-/* Every command has paid for this much state of an upload, without spending it. */
+/* Every command reserves this much for the state of an upload, without spending it. */
 #define GB_CONN_COMMAND_STATE_BYTES 768u
 
 /* The progress of a session that consumes one request in many calls and keeps no pointers into the
@@ -138,7 +138,7 @@ struct gb_conn_ops {
 
 /* ---- lifecycle ------------------------------------------------------------------------------ */
 
-/* Creates a connection for an accepted socket that has its slot and has paid its reservation. Uses
+/* Creates a connection for an accepted socket that has its slot and its reservation. Uses
  * TLS unless `tls` is NULL.
  * Owns: takes fd, also on failure. The connection frees itself.
  * Errors: -ENOMEM. */
@@ -160,8 +160,8 @@ bool gb_conn_admit(struct gb_conn *conn, uint64_t bytes);
 /* Keeps only `bytes` for the request from now on. */
 void gb_conn_lower_reservation(struct gb_conn *conn, uint64_t bytes);
 struct gb_network_account *gb_conn_account(struct gb_conn *conn);
-/* Returns the reservations that the connection and its requests have paid. */
-uint64_t gb_conn_paid_bytes(const struct gb_conn *conn);
+/* Returns the reservations that the connection and its requests hold. */
+uint64_t gb_conn_reserved_bytes(const struct gb_conn *conn);
 uint64_t gb_conn_idle_bytes(const struct gb_conn *conn); /* the reservation without requests */
 /* See gb_limits_begin_watching. Ending does nothing once the connection has released its slot. */
 bool gb_conn_begin_watching(struct gb_conn *conn);
@@ -279,7 +279,7 @@ void gb_conn_flush_soon(struct gb_conn *conn);
  * (docs/adr/0031). Call after a change and before appending its response. Commands are still
  * processed, so the changes of a pipeline share one wait. */
 void gb_conn_await_save(struct gb_conn *conn);
-/* The same for a wait that the session ends, and which must make a listing unnecessary. */
+/* The same for a wait that the session ends, and which must make saving unnecessary. */
 size_t gb_conn_hold_output(struct gb_conn *conn);
 /* Drops the output after the length that the hold has returned. Returns false if that was SIZE_MAX,
  * or is impossible now: the length of output is unknown during a send. */

@@ -13,9 +13,9 @@
 #include "server/loop/loop.h"
 
 enum gb_piece_kind {
-    GB_PIECE_OWNED, /* a block or a copy: the data is in `bytes`, charged to the budget */
-    GB_PIECE_PAID,  /* the same, but charged to the connection's account */
-    GB_PIECE_HELD,  /* a chunk of the first send, which may be dropped and read again */
+    GB_PIECE_OWNED,     /* a block or a copy: the data is in `bytes`, charged to the budget */
+    GB_PIECE_ACCOUNTED, /* the same, but charged to the connection's account */
+    GB_PIECE_HELD,      /* a chunk of the first send, which may be dropped and read again */
 };
 
 /* A piece: one contiguous run of output bytes. */

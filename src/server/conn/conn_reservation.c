@@ -1,10 +1,11 @@
 /*
- * The reservations that connections and their requests pay to the pool (docs/adr/0024).
+ * Takes and releases *reservations*: the memory that a connection or request sets aside in the
+ * network pool when it is admitted, and with which it can always finish (docs/adr/0024).
  *
  * A connection's reservation is its state, its TLS session and its *standing* bytes: the part of
  * its account that it keeps while idle. A session that admits its requests itself needs those to
- * read a head and to refuse it. Any other connection pays for its commands before it reads them,
- * and more for each further object that a pipeline has in progress.
+ * read a head and to refuse it. Any other connection reserves memory for its commands before it
+ * reads them, and more for each further object that a pipeline has in progress.
  */
 #include "base/bits.h"
 #include "server/backend/feed.h"
@@ -16,7 +17,7 @@
 /* A command needs a short read, and then either the state and buffers of an upload, or a send with
  * its text and the session's state for it. */
 #define COMMAND_BYTES                                                                              \
-    (GB_CONN_SHORT_READ_BYTES + GB_CONN_COMMAND_STATE_BYTES + 2 * GB_FEED_PAID_BYTES)
+    (GB_CONN_SHORT_READ_BYTES + GB_CONN_COMMAND_STATE_BYTES + 2 * GB_FEED_RESERVED_BYTES)
 
 static bool admits_itself(const struct gb_conn_ops *ops)
 {
@@ -110,8 +111,9 @@ bool gb_conn_reservation_is_available(const struct gb_conn *conn)
 }
 
 /* Returns whether no request of the connection can need more memory. A reply that only waits for
- * the outbox or for its change to be saved is complete, and has paid for its pieces. So the next
- * connection can reuse the reservation without the counters that all loops share (account.c). */
+ * the outbox or for its change to be saved is complete, and its pieces are already charged. So the
+ * next connection can reuse the reservation without the counters that all loops share
+ * (account.c). */
 static bool is_reservation_unneeded(const struct gb_conn *conn)
 {
     if (conn->lingering) {
@@ -150,7 +152,7 @@ void gb_conn_lower_reservation(struct gb_conn *conn, uint64_t bytes)
     conn->request_bytes = gb_min(conn->request_bytes, bytes);
 }
 
-uint64_t gb_conn_paid_bytes(const struct gb_conn *conn)
+uint64_t gb_conn_reserved_bytes(const struct gb_conn *conn)
 {
     return state_bytes(conn->loop, conn->listener) + conn->account.spent_bytes +
            conn->account.unspent_bytes;

@@ -24,7 +24,7 @@ int gb_conn_tls_open(struct gb_conn *conn, struct gb_tls *tls)
 }
 
 /* Charges the account for the encrypted bytes that the socket has not yet accepted. Returns false
- * if it cannot pay for them. */
+ * if it cannot reserve memory for them. */
 static bool update_charge(struct gb_conn *conn)
 {
     size_t bytes = gb_tls_unsent_bytes(conn->tls);

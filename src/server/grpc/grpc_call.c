@@ -255,8 +255,8 @@ bool gb_grpc_admit_watch(struct gb_grpc_call *call, size_t state_bytes)
     if (!gb_loop_begin_watch(loop, counted, GB_LIMITS_WATCH_STATE)) {
         return refuse_watch(call, GB_LIMITS_MEMORY);
     }
-    bool is_paid = gb_loop_take_reservation(loop, state_bytes, GB_LIMITS_LEVEL_INPUT);
-    if (!is_paid) { /* requests hold the pool, which will pass */
+    bool is_reserved = gb_loop_take_reservation(loop, state_bytes, GB_LIMITS_LEVEL_INPUT);
+    if (!is_reserved) { /* requests hold the pool, which will pass */
         gb_limits_end_watch(loop->limits, counted, GB_LIMITS_WATCH_STATE);
         gb_grpc_finish_no_memory(call);
         gb_grpc_session_dismiss(session);
@@ -345,7 +345,7 @@ struct gb_grpc_call *gb_grpc_call_create(struct gb_grpc_session *session, int32_
     }
     session->calls = call;
     session->call_count++;
-    session->heap.paid_bytes += GB_GRPC_STREAM_BYTES;
+    session->heap.reserved_bytes += GB_GRPC_STREAM_BYTES;
     gb_conn_ref(session->conn);
     gb_grpc_call_set_stall_timeout(call, loop->limits->set.request_ms);
     return call;
@@ -369,7 +369,7 @@ void gb_grpc_release(struct gb_grpc_call *call)
     gb_grpc_reserve_release(call);
     end_watch(call);
     gb_loop_give_fixed(call->loop, GB_GRPC_CALL_BYTES);
-    session->heap.paid_bytes -= GB_GRPC_STREAM_BYTES;
+    session->heap.reserved_bytes -= GB_GRPC_STREAM_BYTES;
     free(call);
     session->call_count--;
     gb_grpc_count_growth(session);

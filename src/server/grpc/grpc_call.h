@@ -201,9 +201,9 @@ void gb_grpc_report_watch_shortage(struct gb_grpc_call *call);
 /* Sends the call's only response, and finishes it with status OK. */
 void gb_grpc_reply(struct gb_grpc_call *call, const ProtobufCMessage *message);
 
-/* Admits a call that lasts until its client ends it, and pays for its state until it is freed. The
- * call and its connection then count in the share of watches. Returns false if it has finished the
- * call with RESOURCE_EXHAUSTED. Use it before the first response. */
+/* Admits a call that lasts until its client ends it, and reserves memory for its state until it is
+ * freed. The call and its connection then count in the share of watches. Returns false if it has
+ * finished the call with RESOURCE_EXHAUSTED. Use it before the first response. */
 bool gb_grpc_admit_watch(struct gb_grpc_call *call, size_t state_bytes);
 
 /* These take and release a reference, which keeps the call in memory while the backend works on it.

@@ -20,7 +20,7 @@
 
 static size_t needed_extra(const struct gb_grpc_heap *heap, size_t used_bytes)
 {
-    return gb_align_up(used_bytes - gb_min(used_bytes, heap->paid_bytes), STEP_BYTES);
+    return gb_align_up(used_bytes - gb_min(used_bytes, heap->reserved_bytes), STEP_BYTES);
 }
 
 static bool charge(struct gb_grpc_heap *heap, size_t bytes)
@@ -130,6 +130,6 @@ static void *reallocate(void *old, size_t bytes, void *arg)
 
 nghttp2_mem gb_grpc_heap_init(struct gb_grpc_heap *heap, struct gb_loop *loop)
 {
-    *heap = (struct gb_grpc_heap){.loop = loop, .paid_bytes = GB_GRPC_HEAP_BYTES};
+    *heap = (struct gb_grpc_heap){.loop = loop, .reserved_bytes = GB_GRPC_HEAP_BYTES};
     return (nghttp2_mem){heap, allocate, release, allocate_zeroed, reallocate};
 }

@@ -20,9 +20,9 @@
 struct gb_grpc_heap {
     struct gb_loop *loop;
     size_t used_bytes;
-    size_t paid_bytes;  /* GB_GRPC_HEAP_BYTES, and the part of each open call's reservation */
-    size_t extra_bytes; /* taken from the pool */
-    void *frame_buffer; /* a mapping of frame_bytes, or NULL */
+    size_t reserved_bytes; /* GB_GRPC_HEAP_BYTES, and the part of each open call's reservation */
+    size_t extra_bytes;    /* taken from the pool */
+    void *frame_buffer;    /* a mapping of frame_bytes, or NULL */
     size_t frame_bytes;
 };
 

@@ -31,7 +31,7 @@ struct gb_grpc_response {
     size_t value_at;
     size_t len; /* of `bytes` */
     size_t sent_bytes;
-    size_t charge; /* taken from the pool; 0: its call's reservation or reservation covers it */
+    size_t charge; /* taken from the pool; 0: memory that its call has reserved covers it */
     unsigned char bytes[];
 };
 

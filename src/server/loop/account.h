@@ -1,5 +1,5 @@
 /*
- * An account holds the reservation that a connection's requests have paid to the pool
+ * An account holds the memory that a connection's requests have reserved in the network pool
  * (util/limits.h).
  *
  * Admission raises the account, and may be refused. The request then *spends* from the account on

@@ -211,7 +211,8 @@ void gb_listen_limit_buffers(int fd, uint32_t receive_bytes)
     /* A peer crawls if its packets exceed the window, and those of loopback have 64 KiB. */
     const int packet_bytes = receive_bytes < 3 * PACKET_BYTES ? PACKET_BYTES : 0;
     (void)setsockopt(fd, IPPROTO_TCP, TCP_MAXSEG, &packet_bytes, sizeof(packet_bytes));
-    /* The buffer limit limits unsent output. The system's mark would cut its writes short. */
+    /* The socket's buffer limit already bounds unsent output. The system's mark would cut its
+     * writes short. */
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(int){INT32_MAX}, sizeof(int));
     /* A listener whose buffer stays set would limit the window of its connections permanently. So
      * the buffer is set only if the kernel can unlock it. */

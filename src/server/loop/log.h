@@ -43,7 +43,7 @@ struct gb_log_options {
     int64_t slow_ms;         /* threshold for a slow request; 0: log none */
     enum gb_log_format format;
     enum goblin_log_level level; /* least severe event to log; slow requests are warnings */
-    struct gb_limits *limits;    /* the pool that pays for long queues of lines; NULL: none */
+    struct gb_limits *limits;    /* the pool that is charged for long queues of lines; NULL: none */
 };
 
 struct gb_log_field {

@@ -26,8 +26,8 @@
 
 #define TICK_MAX_MS      500
 #define TICK_TEST_MS     20 /* for a test's clock, which can jump at any time */
-/* Maximum rounds of polling the reader and flushing output in one iteration. */
-#define FLUSH_ROUNDS_MAX 4
+/* Maximum passes of polling the reader and flushing output in one iteration. */
+#define FLUSH_PASSES_MAX 4
 #define REREADS_MIN      4u
 
 int64_t gb_loop_read_wall_ms(const struct gb_loop *loop)
@@ -345,7 +345,7 @@ static void finish_iteration(struct gb_loop *loop)
     /* Writing output frees reader buffers, and polling the reader produces output, so alternate. */
     uint64_t sent_before = gb_metrics_get(loop->metrics, GB_METRICS_bytes_out);
     bool more = internal->options.conns->run_dirty(loop);
-    for (int i = 0; i < FLUSH_ROUNDS_MAX && (internal->poll_due || more); i++) {
+    for (int i = 0; i < FLUSH_PASSES_MAX && (internal->poll_due || more); i++) {
         if (internal->poll_due) {
             poll_reader(loop);
         }
@@ -414,7 +414,7 @@ static void before_sleep(uv_prepare_t *prepare)
         close_handles(loop);
         return;
     }
-    /* A due listing needs the iteration to end (gb_loop_run), unless one is already in progress. */
+    /* A due save needs the iteration to end (gb_loop_run), unless one is already in progress. */
     bool may_sleep = internal->options.conns->is_idle(loop) && !internal->poll_due &&
                      internal->deferred == NULL && !atomic_load(&internal->wake_bytes) &&
                      !internal->retries.is_due &&

@@ -7,7 +7,7 @@
  * gets its protocol's refusal. If the protocol has none, the acceptor waits in the queue of
  * retry.h, and the client waits in the kernel's backlog. Both outcomes are logged.
  *
- * A connection pays its reservation here, so a socket in transit to another loop is already
+ * A connection takes its reservation here, so a socket in transit to another loop is already
  * charged. It is counted only after accept() has returned it: a slot reserved for an accept() that
  * finds no client would stop another loop below the limit. Two loops may therefore accept for the
  * last slot. The loser keeps its socket unread, as the backlog would have, and retries.

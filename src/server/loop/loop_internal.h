@@ -56,13 +56,13 @@ struct gb_trim {
 /* The thread that may run the loop. */
 enum gb_runner {
     GB_RUNNER_LOOP_THREAD,
-    GB_RUNNER_NONE, /* none: the loop's thread is listing changes */
+    GB_RUNNER_NONE, /* none: the loop's thread is saving changes */
     GB_RUNNER_FALLBACK,
     GB_RUNNER_HANDING_BACK, /* still the fallback thread, until its iteration ends */
 };
 
-/* The state of the fallback thread: not started, checking periodically for a blocked listing,
- * asleep until the next listing, or exiting. */
+/* The state of the fallback thread: not started, checking periodically for a blocked save, asleep
+ * until the next save, or exiting. */
 enum gb_fallback_state {
     GB_FALLBACK_NONE,
     GB_FALLBACK_WATCHING,
@@ -76,7 +76,7 @@ struct gb_fallback {
     pthread_t thread;
     enum gb_fallback_state state;
     enum gb_runner runner;
-    uint64_t save_count; /* listings that the loop's thread has begun */
+    uint64_t save_count; /* saves that the loop's thread has begun */
 };
 
 struct gb_loop_internal {

@@ -1,8 +1,8 @@
 /*
  * Runs a loop's iterations, and between them writes its changes to the store's change list, which
- * is called "listing" them (docs/adr/0031).
+ * is called *saving* them (docs/adr/0031).
  *
- * Problem: A buffered change may be acknowledged only after it has been listed. goblin_list_changes
+ * Problem: A buffered change may be acknowledged only after it has been saved. goblin_list_changes
  * is normally far cheaper than a handoff to another thread, but it blocks while the file system is
  * frozen, and a loop must not block.
  *
@@ -48,7 +48,7 @@ static void take_over_locked(struct gb_loop *loop)
     (void)pthread_cond_broadcast(&fallback->changed);
 }
 
-/* Runs the fallback thread. If no listing begins during a whole period, then either one listing
+/* Runs the fallback thread. If no save begins during a whole period, then either one save
  * has been blocked all that time, and the thread takes over, or there was none, and the thread
  * sleeps. */
 static void *run_fallback(void *arg)
@@ -80,8 +80,8 @@ static void *run_fallback(void *arg)
     return NULL;
 }
 
-/* Gives up the loop before a listing, and wakes or starts the fallback thread. If that thread
- * cannot be started, the next listing tries again. */
+/* Gives up the loop before a save, and wakes or starts the fallback thread. If that thread
+ * cannot be started, the next save tries again. */
 static void release_loop(struct gb_loop *loop)
 {
     struct gb_fallback *fallback = &loop->internal->fallback;
@@ -99,7 +99,7 @@ static void release_loop(struct gb_loop *loop)
     (void)pthread_mutex_unlock(&fallback->lock);
 }
 
-/* Takes the loop back after a listing. If the fallback thread is running it, interrupts that
+/* Takes the loop back after a save. If the fallback thread is running it, interrupts that
  * thread's poll and waits for its iteration to end. */
 static void reclaim_loop(struct gb_loop *loop)
 {
@@ -129,12 +129,12 @@ static void stop_fallback(struct gb_fallback *fallback)
     }
 }
 
-/* ---- listing ------------------------------------------------------------------------------- */
+/* ---- saving -------------------------------------------------------------------------------- */
 
 bool gb_loop_await_save(struct gb_loop *loop, struct gb_waiter *waiter)
 {
     struct gb_saving *saving = &loop->internal->saving;
-    /* With no unlisted changes, only a waiter that is already queued has to keep waiting. After an
+    /* With no unsaved changes, only a waiter that is already queued has to keep waiting. After an
      * error, the loop has made none. */
     if (!saving->due && (saving->error < 0 || goblin_list_changes(loop->store, true) != -EAGAIN)) {
         return waiter->next != NULL;

@@ -5,7 +5,7 @@
  * that new requests need.
  *
  * Method: Each use may raise used_bytes only to a threshold of its own, so the less important uses
- * fail first. *Fixed* bytes are the reservations that connections and requests pay when they are
+ * fail first. *Fixed* bytes are the reservations that connections and requests take when they are
  * admitted, and that cover all they need to finish. Each kind of reservation has its level (enum
  * gb_limits_level). The *headroom* is the space between the fixed bytes and seven eighths of the
  * budget; larger buffers may use one, two or three thirds of it (enum gb_limits_need). The last

@@ -78,7 +78,7 @@ struct gb_limits_options {
     int64_t drain_ms;   /* time for pending requests to finish after SIGTERM (30 s) */
 
     /* Behave like memcached: `connections` are guaranteed. Their own state is memory on top of the
-     * pool, and listeners have no reserves. Their requests pay the usual reservation. */
+     * pool, and listeners have no reserves. Their requests take the usual reservation. */
     bool connections_guaranteed;
     /* Clients that are not admitted wait in the kernel's accept queue instead of being refused.
      * Does not apply to HTTP. */

@@ -282,7 +282,7 @@ const struct gb_conn_ops gb_redis_session_ops = {
     .state_bytes = sizeof(struct gb_redis_session),
     /* Its input, its watches, a reply with its reader, and the backlog with its reader. The records
      * of joined commands are freed before the reply's reader is used. */
-    .library_bytes = 6 * (size_t)GB_SPOOLBUF_PAID_BYTES,
+    .library_bytes = 6 * (size_t)GB_SPOOLBUF_RESERVED_BYTES,
     .lingers = true,
     .has_backlog = true,
     .on_open = on_open,

@@ -195,7 +195,7 @@ static int send_part(struct gb_txn *txn, const struct gb_kv_part *part, const st
     const int rc = gb_node_transact(txn->loop, &(struct gb_kv_request){.ops = put,
                                                                        .op_count = 1,
                                                                        .part = part,
-                                                                       .is_paid = true,
+                                                                       .is_charged = true,
                                                                        .leader_only = true,
                                                                        .ends_with_term = true});
     return rc == GB_KV_EUNKNOWN ? -EAGAIN : rc;
@@ -242,7 +242,7 @@ static int send_request(struct gb_commit_group *group, struct gb_txn *txn,
 
     struct gb_kv_request request = {.part = last,
                                     .fragments = &fragments,
-                                    .is_paid = gb_commit_group_is_large(group->size),
+                                    .is_charged = gb_commit_group_is_large(group->size),
                                     .leader_only = group->has_writes,
                                     .ends_with_term = true,
                                     .ttl_start_ms = replica.steady_ms};
