@@ -25,7 +25,7 @@
 #define ORDERED_PERCENT    150u /* the ordered set */
 
 /* The memory of each object, and the other inputs of the search. */
-struct model {
+struct capacity_model {
     const struct goblin *store;
     struct gb_memory_plan plan;
     uint64_t read_bytes;     /* of all readers */
@@ -55,13 +55,14 @@ static bool has_mapped_shadows(struct goblin *store)
     return mapped;
 }
 
-static struct model make_model(struct goblin *store, const struct goblin_workload *workload)
+static struct capacity_model make_model(struct goblin *store,
+                                        const struct goblin_workload *workload)
 {
     const struct goblin_reader_options reader = {.buffers = workload->reader_buffers,
                                                  .requests = workload->reader_requests};
     struct gb_shape shape = {
         .size = workload->value_bytes, .key_len = workload->key_bytes, .plain = !workload->expires};
-    struct model model = {
+    struct capacity_model model = {
         .store = store,
         .plan = store->budget.plan,
         .read_bytes = gb_reader_planned_bytes(store, &reader, workload->readers),
@@ -84,14 +85,14 @@ static struct model make_model(struct goblin *store, const struct goblin_workloa
     return model;
 }
 
-static bool fits_in_cache(const struct model *model, const struct gb_key_memory *keys,
+static bool fits_in_cache(const struct capacity_model *model, const struct gb_key_memory *keys,
                           uint64_t key_bytes, uint64_t other_bytes)
 {
     uint64_t limit = gb_memory_plan_key_limit(&model->plan, keys, model->read_bytes);
     return key_bytes <= gb_memory_share(GB_MEMORY_CACHE_KEYS, limit - gb_min(limit, other_bytes));
 }
 
-static bool fits_hashed(const struct model *model, uint64_t count)
+static bool fits_hashed(const struct capacity_model *model, uint64_t count)
 {
     const struct gb_key_memory keys = {.table_bytes = count * GB_SLOT_BYTES,
                                        .item_bytes = count * model->bare_bytes,
@@ -105,7 +106,7 @@ static bool fits_hashed(const struct model *model, uint64_t count)
     return fits_in_cache(model, &keys, keys.item_bytes + keys.table_bytes, ordered);
 }
 
-static bool fits_packed(const struct model *model, uint64_t count)
+static bool fits_packed(const struct capacity_model *model, uint64_t count)
 {
     const struct gb_memory_plan *plan = &model->plan;
     uint64_t entries = count * model->entry_bytes;
@@ -137,8 +138,9 @@ int gb_native_capacity(struct goblin *store, const struct goblin_workload *workl
     if (workload->shared_key_bytes >= workload->key_bytes) {
         return -EINVAL;
     }
-    const struct model model = make_model(store, workload);
-    bool (*fits)(const struct model *, uint64_t) = model.plan.packed ? fits_packed : fits_hashed;
+    const struct capacity_model model = make_model(store, workload);
+    bool (*fits)(const struct capacity_model *, uint64_t) =
+        model.plan.packed ? fits_packed : fits_hashed;
     uint64_t enough = 0;
     uint64_t too_many = model.plan.total_bytes;
     GB_ASSERT(!fits(&model, too_many));

@@ -48,7 +48,7 @@ struct recent {
     struct gb_sample_counts sampled;
 };
 
-struct contents {
+struct hit_report_contents {
     double bytes; /* of keys and payloads */
     double keys;
 };
@@ -60,10 +60,10 @@ struct gb_hit_history {
     struct gb_sample_result sample;
     struct recent recent;
     int64_t halved_ms;
-    double evictions[LIMITS]; /* recent ones */
-    double turnovers;         /* evictions per object; the curve needs 1 */
-    struct contents last;     /* at the last update */
-    struct contents full;     /* at the last eviction */
+    double evictions[LIMITS];        /* recent ones */
+    double turnovers;                /* evictions per object; the curve needs 1 */
+    struct hit_report_contents last; /* at the last update */
+    struct hit_report_contents full; /* at the last eviction */
     uint64_t misses[GB_ABSENCES];
     double owed[GB_ABSENCES]; /* estimated misses that are not in `misses` yet */
 };
@@ -96,20 +96,21 @@ static struct totals read_totals(struct goblin *store)
 
 /* ---- the limiting resource ------------------------------------------------------------------- */
 
-static struct contents read_contents(const struct goblin *store)
+static struct hit_report_contents read_contents(const struct goblin *store)
 {
-    return (struct contents){.bytes = (double)atomic_load(&store->segments.live_user_bytes),
-                             .keys = (double)gb_catalog_count(store)};
+    return (struct hit_report_contents){.bytes =
+                                            (double)atomic_load(&store->segments.live_user_bytes),
+                                        .keys = (double)gb_catalog_count(store)};
 }
 
-static bool is_far_less(struct contents a, struct contents b, double share)
+static bool is_far_less(struct hit_report_contents a, struct hit_report_contents b, double share)
 {
     return a.bytes <= b.bytes * share && a.keys < b.keys * share;
 }
 
 /* Adds the evictions since the last update. Returns whether there were any. */
 static bool count_evictions(struct gb_hit_history *history, const struct totals *totals,
-                            struct contents now)
+                            struct hit_report_contents now)
 {
     double added[LIMITS];
     double sum = 0;
@@ -188,16 +189,16 @@ static double record_space_bytes(struct goblin *store)
 
 /* Returns what the cache can hold: of its limiting resource, that is what it held when it last
  * evicted. The rest is extrapolated from its present objects. */
-static struct contents find_capacity(struct goblin *store, enum goblin_limit limit,
-                                     struct contents now)
+static struct hit_report_contents find_capacity(struct goblin *store, enum goblin_limit limit,
+                                                struct hit_report_contents now)
 {
-    const struct contents *full = &store->evictions.history->full;
+    const struct hit_report_contents *full = &store->evictions.history->full;
     struct gb_segments *segments = &store->segments;
     double disk = record_space_bytes(store);
     double fill = now.keys > 0 ? lesser(gb_key_limit_fill(store), 1) : 0;
     double user_share = (now.bytes + 1) / ((double)gb_segments_live_bytes(segments) + 1);
     double estimated_keys = fill > 0 ? now.keys / fill : (double)FLT_MAX;
-    return (struct contents){
+    return (struct hit_report_contents){
         .bytes = limit == GOBLIN_LIMIT_DISK ? full->bytes : disk * lesser(user_share, 1),
         .keys = limit == GOBLIN_LIMIT_MEMORY ? full->keys : estimated_keys,
     };
@@ -211,13 +212,13 @@ static double scale_memory(const struct goblin *store, double factor)
 }
 
 /* Scales the limiting resource, or both while neither limits. */
-static struct gb_zone_limits size_zones(struct goblin *store, struct contents now)
+static struct gb_zone_limits size_zones(struct goblin *store, struct hit_report_contents now)
 {
     static const double factors[GB_ZONE_BEYOND] = {0.125, 0.5, 1, 2, 4};
     enum goblin_limit limit = find_limit(store->evictions.history);
-    const struct contents capacity = store->options.mode != GOBLIN_MODE_STORE
-                                         ? find_capacity(store, limit, now)
-                                         : (struct contents){FLT_MAX, FLT_MAX};
+    const struct hit_report_contents capacity =
+        store->options.mode != GOBLIN_MODE_STORE ? find_capacity(store, limit, now)
+                                                 : (struct hit_report_contents){FLT_MAX, FLT_MAX};
     struct gb_zone_limits limits = {.objects = (uint64_t)now.keys};
     for (unsigned i = 0; i < GB_ZONE_BEYOND; i++) {
         limits.bytes[i] = capacity.bytes * (limit == GOBLIN_LIMIT_MEMORY ? 1 : factors[i]);
@@ -280,7 +281,7 @@ static void update_locked(struct goblin *store)
     struct gb_hit_history *history = store->evictions.history;
     /* A miss reaches the sample before the counters. In this order, none lacks its cause. */
     const struct totals totals = read_totals(store);
-    const struct contents now = read_contents(store);
+    const struct hit_report_contents now = read_contents(store);
     bool was_learning = history->turnovers < 0;
     bool evicted = count_evictions(history, &totals, now);
     if (was_learning && history->turnovers >= 0) {

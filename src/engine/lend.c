@@ -10,12 +10,12 @@
 /* The borrower frees this much itself. An event loop cannot wait for more. */
 #define PROMPT_BYTES (8 * GB_MIB)
 
-enum margin { KEEPS_MARGIN, LENDS_MARGIN };
+enum lend_margin { KEEPS_MARGIN, LENDS_MARGIN };
 
 /* Returns whether the arena can give up `bytes`. A loan must not cause evictions, so it leaves
  * twice the memory of the headers and keys. The arena also keeps at least a quarter of
  * the budget. */
-static bool can_spare(struct goblin *store, uint64_t bytes, enum margin margin)
+static bool can_spare(struct goblin *store, uint64_t bytes, enum lend_margin margin)
 {
     uint64_t headers = gb_catalog_fixed_arena_bytes(store);
     uint64_t capacity = (uint64_t)atomic_load(&store->arena.allowed) * store->arena.block_bytes;
@@ -30,7 +30,7 @@ static bool can_spare(struct goblin *store, uint64_t bytes, enum margin margin)
     return capacity > needed && capacity - needed >= bytes;
 }
 
-static int lend(struct goblin *store, uint64_t bytes, enum margin margin)
+static int lend(struct goblin *store, uint64_t bytes, enum lend_margin margin)
 {
     if (gb_store_is_inherited(store)) {
         return GOBLIN_EFORKED;

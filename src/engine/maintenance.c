@@ -1,4 +1,4 @@
-/* The main loops of the background threads, and the work that they do in each round. */
+/* The main loops of the background threads, and the work that they do in each tick. */
 #include "engine/maintenance.h"
 
 #include <errno.h>
@@ -34,21 +34,21 @@
 #include "engine/volumes.h"
 #include "engine/write/admission.h"
 
-#define ROUND_NS        50000000
-#define ROUND_MIN_NS    1000000
-#define SEAL_NS         200000000
-#define TURNOVER_NS     100000000 /* between two looks at how far the log has turned over */
-#define RECOVERY_ROUNDS 4u /* one each for a probe, a rescue, a rewrite and garbage collection */
+#define TICK_NS        50000000
+#define TICK_MIN_NS    1000000
+#define SEAL_NS        200000000
+#define TURNOVER_NS    100000000 /* between two looks at how far the log has turned over */
+#define RECOVERY_TICKS 4u /* one each for a probe, a rescue, a rewrite and garbage collection */
 /* Pins may keep 1/4 of the segments from being reused. */
-#define HELD_SHARE      4u
-#define SMALL_SEGMENT   (16 * GB_MIB)
-#define PREFAULT_BYTES  (32u << 20)         /* RAM to prefault ahead of the blocks in use */
-#define IDLE_NS         INT64_C(2000000000) /* buffers unused for this long are freed */
+#define HELD_SHARE     4u
+#define SMALL_SEGMENT  (16 * GB_MIB)
+#define PREFAULT_BYTES (32u << 20)         /* RAM to prefault ahead of the blocks in use */
+#define IDLE_NS        INT64_C(2000000000) /* buffers unused for this long are freed */
 
 /* Flushes write blocks that have waited long enough, and frees idle ones. */
 static void maintain_lanes(struct goblin *store)
 {
-    /* Flush at half the promised delay, because a block may wait one more round. */
+    /* Flush at half the promised delay, because a block may wait one more tick. */
     int64_t age_ns = (int64_t)store->options.flush_ms * 1000000 / 2;
     for (unsigned i = 0; i < store->lane_count; i++) {
         (void)gb_lane_flush(&store->lanes[i], age_ns);
@@ -56,7 +56,8 @@ static void maintain_lanes(struct goblin *store)
     }
 }
 
-/* Brings the arena within its limit, and frees blocks for future puts and for the claim. */
+/* Brings the arena within its limit, and frees blocks for future puts and for a promotion
+ * request. */
 static void maintain_memory(struct goblin *store)
 {
     gb_catalog_maintain(store);
@@ -121,7 +122,7 @@ static int seal_and_reclaim(struct goblin *store)
     bool all = store->options.mode != GOBLIN_MODE_CACHE || has_garbage(store);
     (void)gb_footers_settle(store, all && may_wait_for_lanes(store));
     /* Emptied segments may be waiting for the rewrite of a failing segment that was sealed after
-     * this round's rewrites. */
+     * this tick's rewrites. */
     if (atomic_load(&store->segments.failing_count) > 0) {
         gb_rewrite_tick(store);
     }
@@ -195,7 +196,7 @@ static bool needs_segments(struct goblin *store)
     return gb_segments_free_soon_count(segments) < target;
 }
 
-/* Records a round that could free nothing. Waiting writers give up after a few such rounds. */
+/* Records a tick that could free nothing. Waiting writers give up after a few such ticks. */
 static void report_no_space(struct goblin *store)
 {
     atomic_fetch_add(&store->cleaning.failures, 1);
@@ -296,7 +297,7 @@ static void prepare_segments(struct goblin *store)
 }
 
 /* Does the cleaner's small writes: shortened expiries, unsaved clears, removal of expired objects,
- * settled batches and the file list. Backs off after an error, or each round would retry them. */
+ * settled batches and the file list. Backs off after an error, or each tick would retry them. */
 static void write_housekeeping(struct goblin *store)
 {
     struct gb_backoff *backoff = &store->cleaning.records;
@@ -331,7 +332,7 @@ static void seal_damaged(struct goblin *store)
     (void)gb_footers_settle(store, true);
 }
 
-/* Runs one round of the cleaner. */
+/* Runs one tick of the cleaner. */
 static void maintain_disk(struct goblin *store)
 {
     gb_health_probe_tick(store);
@@ -378,8 +379,8 @@ void gb_maintenance_tick(struct goblin *store)
 /* Sleeps until one of the `wanted` wake bits is set, the store stops, or `ns` have passed. Clears
  * and returns the wanted bits that were set. The timeout uses the monotonic clock, because the wall
  * clock may be set back. */
-static uint32_t wait_round(struct goblin *store, struct gb_store_thread *worker, uint32_t wanted,
-                           int64_t ns)
+static uint32_t wait_for_tick(struct goblin *store, struct gb_store_thread *worker, uint32_t wanted,
+                              int64_t ns)
 {
     int64_t until_ns = gb_now_ns() + ns;
     const struct timespec until = {.tv_sec = until_ns / 1000000000,
@@ -410,13 +411,13 @@ static void *run_maintenance(void *arg)
     struct goblin *store = await_start(arg);
     int64_t trimmed = gb_now_ns();
     int64_t flushed = 0;
-    /* A block is due at half of flush_ms, and a round finds it well before the other half ends. */
+    /* A block is due at half of flush_ms, and a tick finds it well before the other half ends. */
     int64_t flush_ns = (int64_t)store->options.flush_ms * 1000000;
-    int64_t round_ns = (int64_t)gb_max(ROUND_MIN_NS, gb_min(ROUND_NS, (uint64_t)flush_ns / 4));
+    int64_t tick_ns = (int64_t)gb_max(TICK_MIN_NS, gb_min(TICK_NS, (uint64_t)flush_ns / 4));
     while (!atomic_load(&store->stopping)) {
-        (void)wait_round(store, &store->maintenance, GB_MAINTENANCE, round_ns);
+        (void)wait_for_tick(store, &store->maintenance, GB_MAINTENANCE, tick_ns);
         int64_t now = gb_now_ns();
-        if (now - flushed >= round_ns / 2) {
+        if (now - flushed >= tick_ns / 2) {
             maintain_lanes(store);
             gb_hit_report_update(store);
             flushed = now;
@@ -432,7 +433,7 @@ static void *run_maintenance(void *arg)
 
 /* The sealer thread, which is woken when enough segments are full. If enough of them still lack a
  * footer afterwards, because their last writes or streams are unfinished, it retries soon and then
- * at growing intervals. Between these rounds it syncs the drives. */
+ * at growing intervals. Between these ticks it syncs the drives. */
 static void *run_sealer(void *arg)
 {
     struct goblin *store = await_start(arg);
@@ -441,7 +442,7 @@ static void *run_sealer(void *arg)
     while (!atomic_load(&store->stopping)) {
         int64_t left_ns = until_ns - gb_now_ns();
         uint32_t woken_by =
-            wait_round(store, &store->sealer, GB_SEALER | GB_FLUSHER, left_ns > 0 ? left_ns : 0);
+            wait_for_tick(store, &store->sealer, GB_SEALER | GB_FLUSHER, left_ns > 0 ? left_ns : 0);
         gb_drive_caches_tick(store);
         gb_run_state_record_time(store);
         /* Footers are not due if the thread was woken only to sync the drives. */
@@ -453,7 +454,7 @@ static void *run_sealer(void *arg)
             gb_store_wake(store, GB_CLEANER); /* the sealed segments can now be collected */
         }
         bool due = gb_footers_due(store);
-        pause_ns = due && sealed > 0 ? ROUND_MIN_NS : 2 * pause_ns;
+        pause_ns = due && sealed > 0 ? TICK_MIN_NS : 2 * pause_ns;
         pause_ns = due && pause_ns < SEAL_NS ? pause_ns : SEAL_NS;
         until_ns = gb_now_ns() + pause_ns;
     }
@@ -464,7 +465,7 @@ static void *run_cleaner(void *arg)
 {
     struct goblin *store = await_start(arg);
     while (!atomic_load(&store->stopping)) {
-        (void)wait_round(store, &store->cleaner, GB_CLEANER, ROUND_NS);
+        (void)wait_for_tick(store, &store->cleaner, GB_CLEANER, TICK_NS);
         maintain_disk(store);
     }
     return NULL;
@@ -491,8 +492,8 @@ static void *run_checkpointer(void *arg)
     uint64_t sequence = store->epoch_start_sequence;
     int64_t due_ns = gb_now_ns() + period_ns;
     for (;;) {
-        (void)wait_round(store, &store->checkpointer, 0,
-                         follows_turnover ? TURNOVER_NS : period_ns);
+        (void)wait_for_tick(store, &store->checkpointer, 0,
+                            follows_turnover ? TURNOVER_NS : period_ns);
         if (atomic_load(&store->stopping)) {
             return NULL;
         }
@@ -548,7 +549,7 @@ int gb_maintenance_start(struct goblin *store)
         rc = start_worker(&store->warmer, store, run_warmer, "goblin-warmer");
     }
     (void)pthread_mutex_unlock(&store->wake_lock);
-    /* Start a first round at once, to have memory and segment files ready: other programs may fill
+    /* Start a first tick at once, to have memory and segment files ready: other programs may fill
      * the file system at any time. */
     gb_store_wake(store, GB_MAINTENANCE | GB_CLEANER);
     return rc;
@@ -586,9 +587,9 @@ static bool has_write_errors(struct goblin *store)
 void gb_maintenance_recover(struct goblin *store)
 {
     GB_DEV_ASSERT(!store->maintenance.running && !store->cleaner.running);
-    /* The rounds run on this thread, and would end early with the stop flag set. */
+    /* The ticks run on this thread, and would end early with the stop flag set. */
     atomic_store(&store->stopping, false);
-    for (unsigned i = 0; i < RECOVERY_ROUNDS && has_write_errors(store); i++) {
+    for (unsigned i = 0; i < RECOVERY_TICKS && has_write_errors(store); i++) {
         store->cleaning.skipped_ms += GB_BACKOFF_MAX_MS;
         gb_maintenance_tick(store);
     }

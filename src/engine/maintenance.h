@@ -1,5 +1,5 @@
 /*
- * The background threads of a store. "Keeper" in these names stands for all of them.
+ * The background threads of a store. "Maintenance" in the function names stands for all of them.
  * - The maintenance thread flushes write blocks that have waited long enough, and keeps arena
  *   blocks free for puts. It does nothing slow, because the guarantee of `flush_ms` depends on it.
  * - The sealer syncs full segments and writes their footers.
@@ -8,8 +8,8 @@
  * - The checkpointer writes checkpoints.
  * - The warmer reads heads back into RAM after an open, and then exits.
  *
- * A *round* is the work that a thread does each time it wakes. A store without threads, as in the
- * simulator, runs the rounds when its owner calls gb_maintenance_tick or it runs out of segments.
+ * A *tick* is the work that a thread does each time it wakes. A store without threads, as in the
+ * simulator, runs the ticks when its owner calls gb_maintenance_tick or it runs out of segments.
  */
 #ifndef GB_ENGINE_MAINTENANCE_H
 #define GB_ENGINE_MAINTENANCE_H
@@ -28,7 +28,7 @@ void gb_maintenance_finish(struct goblin *store);
  * after gb_maintenance_stop. Blocks. */
 void gb_maintenance_recover(struct goblin *store);
 
-/* Runs one round of the maintenance thread and the cleaner, and writes pending footers. Writes no
+/* Runs one tick of the maintenance thread and the cleaner, and writes pending footers. Writes no
  * checkpoint. Blocks. */
 void gb_maintenance_tick(struct goblin *store);
 

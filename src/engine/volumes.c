@@ -269,7 +269,7 @@ void gb_volumes_watch(struct goblin *store)
     atomic_store(&headroom->usual_bytes, SMALL_FILES_BYTES);
 }
 
-/* ---- the cleaner's rounds ------------------------------------------------------------------- */
+/* ---- the cleaner's ticks -------------------------------------------------------------------- */
 
 static bool awaits_wipe(void *arg, struct gb_segment *segment)
 {

@@ -2,7 +2,7 @@
  * Fits a store to the file systems that it is on (*volumes*). They may have less space than the
  * store's size, share it with others, or copy on write. volumes.c describes the method.
  *
- * Threads: the caller of the open. The cleaner runs the rounds.
+ * Threads: the caller of the open. The cleaner runs the ticks.
  */
 #ifndef GB_ENGINE_VOLUMES_H
 #define GB_ENGINE_VOLUMES_H
@@ -18,7 +18,7 @@ int gb_volumes_fit_options(struct goblin_options *options, struct gb_io *io,
  * the open's first write, which may need their space. */
 void gb_volumes_drop_copied_files(struct goblin *store);
 
-/* Warns of volumes that are too small or copy on write, and turns on the following rounds. */
+/* Warns of volumes that are too small or copy on write, and turns on the following ticks. */
 void gb_volumes_watch(struct goblin *store);
 
 /* Updates the space that new segment files must leave, and makes some if a write has found none. */

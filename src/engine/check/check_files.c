@@ -46,7 +46,7 @@ static void path_in(char *path, size_t len, const char *dir, const char *name)
 
 /* ---- directories --------------------------------------------------------------------------- */
 
-struct listing {
+struct check_listing {
     struct gb_check *check;
     const struct gb_drive *drive;
 };
@@ -57,7 +57,7 @@ static int visit_name(void *arg, const char *name)
     static const char *const own[] = {
         "GOBLIN",        GB_CHECKPOINT_NAME, GB_BATCHES_NAME, GB_CLEARS_NAME, GB_STATE_NAME,
         GB_PENDING_NAME, GB_BLOCKS_NAME,     "HEADS",         "ORIGIN",       "lost+found"};
-    const struct listing *listing = arg;
+    const struct check_listing *listing = arg;
     struct gb_finding finding = {.problem = GB_PROBLEM_FOREIGN_FILE};
     for (size_t i = 0; i < GB_ARRAY_LEN(own); i++) {
         if (strcmp(name, own[i]) == 0) {
@@ -389,7 +389,7 @@ void gb_check_files(struct gb_check *check)
     }
     bool has_checkpoint = false;
     for (unsigned i = 0; i < store->drive_count && check->error == 0; i++) {
-        struct listing listing = {.check = check, .drive = &store->drives[i]};
+        struct check_listing listing = {.check = check, .drive = &store->drives[i]};
         if (store->drives[i].missing) {
             check_missing(check, &store->drives[i]);
             continue;

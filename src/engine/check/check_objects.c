@@ -18,7 +18,7 @@
 /* The state of reading one object. */
 struct object_read {
     struct goblin_request request;
-    struct pass *pass;
+    struct check_pass *pass;
     struct goblin_info info; /* from the index */
     uint64_t next;           /* the offset at which the next chunk must start */
     bool out_of_order;
@@ -28,7 +28,7 @@ struct object_read {
 };
 
 /* The state of reading all objects, with `count` slots for concurrent reads. */
-struct pass {
+struct check_pass {
     struct gb_check *check;
     struct goblin_reader *reader;
     struct object_read *reads;
@@ -122,7 +122,7 @@ static void on_read_done(void *arg, int result, const struct goblin_info *info)
 }
 
 /* Returns a free slot, waiting for a read to finish if necessary. Returns NULL after an error. */
-static struct object_read *wait_for_slot(struct pass *pass)
+static struct object_read *wait_for_slot(struct check_pass *pass)
 {
     while (pass->check->error == 0) {
         for (unsigned i = 0; i < pass->count; i++) {
@@ -139,7 +139,7 @@ static struct object_read *wait_for_slot(struct pass *pass)
 /* Iteration callback: starts reading one object. Returns nonzero to end the iteration. */
 static int start_read(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
-    struct pass *pass = arg;
+    struct check_pass *pass = arg;
     struct object_read *object = wait_for_slot(pass);
     if (object == NULL) {
         return 1;
@@ -177,7 +177,7 @@ static int add_size(void *arg, struct goblin_slice key, const struct goblin_info
     return 0;
 }
 
-static int read_all(struct pass *pass)
+static int read_all(struct check_pass *pass)
 {
     struct gb_check *check = pass->check;
     uint64_t cursor = 0;
@@ -200,7 +200,7 @@ static int read_all(struct pass *pass)
 void gb_check_objects(struct gb_check *check)
 {
     GB_DEV_ASSERT(check->store->options.read_only);
-    struct pass pass = {.check = check, .count = check->options->reads};
+    struct check_pass pass = {.check = check, .count = check->options->reads};
     pass.count = (unsigned)gb_min(pass.count != 0 ? pass.count : READS_DEFAULT, READS_MAX);
     pass.reads = calloc(pass.count, sizeof(*pass.reads));
     const struct goblin_reader_options options = {.requests = pass.count};

@@ -6,7 +6,7 @@
 #include "engine/index/item_make.h"
 #include "engine/write/put.h"
 
-#define ROUND_STEPS 20000u /* per round; a step passes a few objects or updates one object */
+#define TICK_STEPS 20000u /* per tick; a step passes a few objects or updates one object */
 
 static void make_even(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
@@ -78,7 +78,7 @@ void gb_catch_up_tick(struct goblin *store)
 {
     if (store->options.steady_expiry) {
         (void)gb_store_now_ms(store); /* reading the time detects a correction of the clock */
-        shorten_old_expiries(store, ROUND_STEPS, true);
+        shorten_old_expiries(store, TICK_STEPS, true);
     }
 }
 

@@ -11,7 +11,7 @@
 
 /* A segment to collect. The generation shows whether its slot has been freed and reused since it
  * was listed. */
-struct stale {
+struct stale_segment {
     struct gb_segment *segment;
     uint64_t generation;
     unsigned lane;
@@ -52,15 +52,15 @@ static bool is_stale(struct goblin *store, struct gb_segment *segment)
  * fewest tombstones. */
 static int compare_lane_and_age(const void *a, const void *b)
 {
-    const struct stale *x = a;
-    const struct stale *y = b;
+    const struct stale_segment *x = a;
+    const struct stale_segment *y = b;
     if (x->lane != y->lane) {
         return x->lane < y->lane ? -1 : 1;
     }
     return gb_order_u64(x->generation, y->generation);
 }
 
-static int collect_segments(struct goblin *store, const struct stale *list, uint32_t count,
+static int collect_segments(struct goblin *store, const struct stale_segment *list, uint32_t count,
                             gb_dropped_progress_fn on_progress, void *arg)
 {
     uint64_t segment_bytes = store->segments.segment_bytes;
@@ -85,7 +85,7 @@ int gb_dropped_keys_collect(struct goblin *store, uint64_t max_sequence,
 {
     GB_DEV_ASSERT(!store->cleaner.running);
     struct gb_segments *segments = &store->segments;
-    struct stale *list = calloc(segments->count, sizeof(*list));
+    struct stale_segment *list = calloc(segments->count, sizeof(*list));
     uint32_t count = 0;
     int rc = list != NULL ? 0 : -ENOMEM;
     /* Recovery may have reopened unfinished segments. Seal them, so that they can be collected. */
@@ -97,7 +97,7 @@ int gb_dropped_keys_collect(struct goblin *store, uint64_t max_sequence,
         struct gb_segment *segment = &segments->table[i];
         if (segment->status == GB_SEGMENT_SEALED && segment->generation <= max_sequence &&
             (scope == GB_DROPPED_MOVE_ALL || is_stale(store, segment))) {
-            list[count++] = (struct stale){segment, segment->generation, segment->lane};
+            list[count++] = (struct stale_segment){segment, segment->generation, segment->lane};
         }
     }
     if (rc >= 0) {

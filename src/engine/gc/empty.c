@@ -60,7 +60,7 @@ struct emptying {
 /* ---- one object ---------------------------------------------------------------------------- */
 
 /* What happens to the object of a PUT or EXTENT record in the victim. */
-enum fate {
+enum emptying_fate {
     FATE_REPLACED, /* the record is dead, and its key has a newer object */
     FATE_ABSENT,   /* the key is not in the index */
     FATE_MOVE,
@@ -69,7 +69,7 @@ enum fate {
 };
 
 /* Decides the fate of the entry's object. Drops the object from the index if it has expired. */
-static enum fate decide_fate(struct emptying *emptying, const struct gb_entry *entry)
+static enum emptying_fate decide_fate(struct emptying *emptying, const struct gb_entry *entry)
 {
     struct goblin *store = emptying->store;
     const struct gb_record *record = &entry->record;
@@ -78,7 +78,7 @@ static enum fate decide_fate(struct emptying *emptying, const struct gb_entry *e
         &emptying->mover, (struct goblin_slice){entry->key, record->key_len});
     struct gb_lookup lookup;
     const struct gb_item *item = gb_catalog_lock(store, entry->key, record->key_len, &lookup);
-    enum fate fate = item == NULL ? FATE_ABSENT : FATE_REPLACED;
+    enum emptying_fate fate = item == NULL ? FATE_ABSENT : FATE_REPLACED;
     bool extents = item != NULL && gb_item_form(item) == GB_FORM_EXTENTS;
     /* A PUT is live if the item has its sequence or its payload, an EXTENT if the item has any
      * extent here. */
@@ -352,7 +352,7 @@ static int on_remaining_record(void *arg, const struct gb_entry *entry)
 
 #define UNLISTED_BYTES (32 * GB_KIB) /* keys are moved once this many bytes of them have gathered */
 
-struct unlisted {
+struct emptying_unlisted {
     const struct emptying *emptying;
     unsigned char *bytes; /* each key as a uint32_t length followed by its bytes */
     size_t len;
@@ -364,7 +364,7 @@ struct unlisted {
 static void collect_unlisted_key(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
-    struct unlisted *unlisted = arg;
+    struct emptying_unlisted *unlisted = arg;
     uint32_t slot = unlisted->emptying->victim.segment->slot;
     uint32_t key_len = gb_item_key_len(item);
     if (!gb_relocate_is_in(item, slot)) {
@@ -385,7 +385,7 @@ static void collect_unlisted_key(void *arg, struct gb_locked *locked, struct gb_
     unlisted->len = len;
 }
 
-static int move_unlisted_keys(struct emptying *emptying, const struct unlisted *unlisted,
+static int move_unlisted_keys(struct emptying *emptying, const struct emptying_unlisted *unlisted,
                               uint64_t *count)
 {
     int rc = 0;
@@ -404,7 +404,7 @@ static int move_unlisted_keys(struct emptying *emptying, const struct unlisted *
 static int move_unlisted_objects(struct emptying *emptying)
 {
     struct goblin *store = emptying->store;
-    struct unlisted unlisted = {.emptying = emptying};
+    struct emptying_unlisted unlisted = {.emptying = emptying};
     struct gb_catalog_cursor cursor = {0};
     bool more = true;
     uint64_t count = 0;

@@ -38,9 +38,9 @@
 #define STEP_MOVED_BYTES (4 * GB_MIB)
 #define STEP_RECORDS     65536u
 
-enum fate { FATE_DEAD, FATE_REINSERTED, FATE_EVICTED };
+enum key_eviction_fate { FATE_DEAD, FATE_REINSERTED, FATE_EVICTED };
 
-struct step {
+struct key_eviction_step {
     struct goblin *store;
     enum gb_counter reason; /* of its evictions */
     struct gb_mover mover;
@@ -59,14 +59,14 @@ struct step {
 
 /* ---- choosing the stretch ------------------------------------------------------------------- */
 
-struct search {
+struct key_eviction_search {
     const struct gb_lane_end *ends;
     struct gb_segment *first[GB_LANES_MAX]; /* with live records after the lane's end */
 };
 
 static bool note_if_first(void *arg, struct gb_segment *segment)
 {
-    struct search *search = arg;
+    struct key_eviction_search *search = arg;
     if (!gb_segment_is_log(segment) || atomic_load(&segment->live_bytes) == 0) {
         return false;
     }
@@ -83,7 +83,7 @@ static bool note_if_first(void *arg, struct gb_segment *segment)
  * that must wait for a back-off or for the rescue of a failing segment. */
 static struct gb_segment *choose_segment(struct goblin *store, uint32_t tried)
 {
-    struct search search = {.ends = store->cleaning.ends};
+    struct key_eviction_search search = {.ends = store->cleaning.ends};
     (void)gb_segments_visit(&store->segments, 0, note_if_first, &search);
     struct gb_segment *best = NULL;
     uint64_t oldest = UINT64_MAX;
@@ -101,7 +101,8 @@ static struct gb_segment *choose_segment(struct goblin *store, uint32_t tried)
 
 /* ---- the walk ------------------------------------------------------------------------------- */
 
-static enum fate find_fate(struct step *step, const struct gb_entry *entry)
+static enum key_eviction_fate find_fate(struct key_eviction_step *step,
+                                        const struct gb_entry *entry)
 {
     const unsigned reinsertions_of_owner = gb_reinsertion_count_of_owner(
         &step->mover, (struct goblin_slice){entry->key, entry->record.key_len});
@@ -119,14 +120,14 @@ static enum fate find_fate(struct step *step, const struct gb_entry *entry)
     return reinserted ? FATE_REINSERTED : FATE_EVICTED;
 }
 
-static void list_victim(struct step *step, const struct gb_entry *entry)
+static void list_victim(struct key_eviction_step *step, const struct gb_entry *entry)
 {
     GB_ASSERT(step->victims_len + GB_ENTRY_MAX <= STEP_KEY_BYTES);
     step->victims_len += gb_entry_encode(entry, step->victims + step->victims_len);
 }
 
 /* An object that cannot be moved is evicted, unless the drive has an outage. */
-static int move_object(struct step *step, const struct gb_entry *entry)
+static int move_object(struct key_eviction_step *step, const struct gb_entry *entry)
 {
     struct gb_mover *mover = &step->mover;
     bool is_member = gb_batches_needs_member(step->store, &entry->record);
@@ -155,9 +156,9 @@ static int move_object(struct step *step, const struct gb_entry *entry)
     return rc == GOBLIN_ECORRUPT || rc == GOBLIN_ETOOBIG ? 0 : rc;
 }
 
-static int spare_record(void *arg, const struct gb_entry *entry)
+static int reinsert_or_list_record(void *arg, const struct gb_entry *entry)
 {
-    struct step *step = arg;
+    struct key_eviction_step *step = arg;
     bool is_over = step->live >= step->max_live;
     if (!is_over) {
         step->records++;
@@ -170,7 +171,8 @@ static int spare_record(void *arg, const struct gb_entry *entry)
         return 1;
     }
     step->sequence = gb_max(step->sequence, entry->record.sequence);
-    enum fate fate = entry->record.type == GB_RECORD_PUT ? find_fate(step, entry) : FATE_DEAD;
+    enum key_eviction_fate fate =
+        entry->record.type == GB_RECORD_PUT ? find_fate(step, entry) : FATE_DEAD;
     if (fate != FATE_DEAD) {
         step->live++;
     }
@@ -183,7 +185,7 @@ static int spare_record(void *arg, const struct gb_entry *entry)
     return 0;
 }
 
-static void evict_victims(struct step *step)
+static void evict_victims(struct key_eviction_step *step)
 {
     struct gb_entry group[GB_INDEX_PREFETCH_MAX];
     for (size_t at = 0; at < step->victims_len;) {
@@ -205,7 +207,7 @@ int gb_evict_keys_sync_replacements(struct goblin *store, struct gb_lane *lane)
     return rc < 0 ? rc : gb_batches_make_durable(store, GOBLIN_DURABILITY_SYNCED);
 }
 
-static int reinsert_and_evict(struct step *step)
+static int reinsert_and_evict(struct key_eviction_step *step)
 {
     struct goblin *store = step->store;
     struct gb_mover *mover = &step->mover;
@@ -213,7 +215,7 @@ static int reinsert_and_evict(struct step *step)
     /* The moves free no segment, so they must leave most of one to garbage collection. */
     step->limits =
         gb_reinsertion_begin(mover, gb_min(STEP_MOVED_BYTES, store->segments.segment_bytes / 4));
-    int rc = gb_stretch_visit(&step->walk, store, spare_record, step);
+    int rc = gb_stretch_visit(&step->walk, store, reinsert_or_list_record, step);
     /* Each key frees as much memory as any other, whatever the size of its value. */
     gb_reinsertion_end(&step->limits, mover,
                        step->moved > 0 ? mover->cost_bytes / step->moved * step->live
@@ -246,11 +248,11 @@ int gb_evict_keys_advance_end(struct goblin *store, struct gb_segment *segment,
                               enum gb_counter reason)
 {
     struct gb_lane_end *end = &store->cleaning.ends[segment->lane];
-    struct step step = {.store = store,
-                        .reason = reason,
-                        .mover = {.store = store, .segment = segment},
-                        .max_live = objects_per_step(store),
-                        .sequence = end->sequence};
+    struct key_eviction_step step = {.store = store,
+                                     .reason = reason,
+                                     .mover = {.store = store, .segment = segment},
+                                     .max_live = objects_per_step(store),
+                                     .sequence = end->sequence};
     int rc = gb_stretch_begin(&step.walk, store, segment,
                               end->generation == segment->generation ? end->offset : 0);
     uint64_t last = step.walk.stretch.to;

@@ -37,7 +37,7 @@
 #define STEP_MOVED_BYTES (4 * GB_MIB)
 #define STEP_RECORDS     65536u
 
-struct step {
+struct volatile_step {
     struct goblin *store;
     enum goblin_eviction_cause cause;
     struct gb_mover mover;
@@ -75,7 +75,7 @@ static bool is_to_delete(const struct goblin *store, const struct gb_item *item,
            !gb_batches_may_undo(&store->batches, sequence);
 }
 
-static void remove_item(const struct step *step, struct goblin_slice key, bool is_part)
+static void remove_item(const struct volatile_step *step, struct goblin_slice key, bool is_part)
 {
     struct goblin *store = step->store;
     struct gb_lookup lookup;
@@ -91,7 +91,7 @@ static void remove_item(const struct step *step, struct goblin_slice key, bool i
 
 /* Deletes the key's object if is_to_delete agrees, and describes it in *deleted. The lane's lock
  * keeps the key from changing meanwhile. Returns 1 if it did, 0 if not, or an error. */
-static int delete_object(struct step *step, struct goblin_slice key, uint64_t sequence,
+static int delete_object(struct volatile_step *step, struct goblin_slice key, uint64_t sequence,
                          const struct goblin_info *owner, struct goblin_info *deleted)
 {
     struct goblin *store = step->store;
@@ -127,7 +127,8 @@ static int delete_object(struct step *step, struct goblin_slice key, uint64_t se
 
 /* Parts have no expiry of their own, and leave with their owner. Its tombstone is synced first, so
  * that no crash leaves an owner that lacks a part. */
-static int delete_parts(struct step *step, struct goblin_slice key, const struct goblin_info *owner)
+static int delete_parts(struct volatile_step *step, struct goblin_slice key,
+                        const struct goblin_info *owner)
 {
     struct gb_lane *lane = gb_store_lane(step->store, key.data, key.len);
     unsigned slots = gb_parts_slots(owner->marks, owner->flags);
@@ -143,7 +144,7 @@ static int delete_parts(struct step *step, struct goblin_slice key, const struct
     return rc < 0 ? rc : 0;
 }
 
-static int evict_object(struct step *step, const struct gb_entry *entry)
+static int evict_object(struct volatile_step *step, const struct gb_entry *entry)
 {
     const struct goblin_slice key = {entry->key, entry->record.key_len};
     struct goblin_info deleted = {0};
@@ -156,7 +157,7 @@ static int evict_object(struct step *step, const struct gb_entry *entry)
 }
 
 /* An object that cannot be moved is evicted, unless a read has failed. */
-static int move_object(struct step *step, const struct gb_entry *entry)
+static int move_object(struct volatile_step *step, const struct gb_entry *entry)
 {
     struct gb_mover *mover = &step->mover;
     mover->sequence = entry->record.sequence;
@@ -181,18 +182,18 @@ static int move_object(struct step *step, const struct gb_entry *entry)
 
 /* ---- one step -------------------------------------------------------------------------------- */
 
-enum fate { FATE_STAYS, FATE_REINSERTED, FATE_EVICTED };
+enum volatile_fate { FATE_STAYS, FATE_REINSERTED, FATE_EVICTED };
 
 /* Also chooses how the object would move. Extents always stay where they are. So does any long
  * payload if the step is for memory, or in the lane's last segment. Garbage collection moves those
  * once it needs their segments. */
-static enum fate find_fate(struct step *step, const struct gb_entry *entry)
+static enum volatile_fate find_fate(struct volatile_step *step, const struct gb_entry *entry)
 {
     struct goblin *store = step->store;
     const uint64_t sequence = entry->record.sequence;
     struct gb_lookup lookup;
     const struct gb_item *item = gb_catalog_lock(store, entry->key, entry->record.key_len, &lookup);
-    enum fate fate = FATE_STAYS;
+    enum volatile_fate fate = FATE_STAYS;
     if (is_to_delete(store, item, sequence, NULL)) {
         const bool moves_payload = step->cause == GOBLIN_EVICTION_DISK && step->walk.is_final &&
                                    gb_item_form(item) != GB_FORM_EXTENTS;
@@ -214,7 +215,7 @@ static bool has_space_for_move(struct goblin *store)
 
 static int visit_record(void *arg, const struct gb_entry *entry)
 {
-    struct step *step = arg;
+    struct volatile_step *step = arg;
     const bool is_over =
         step->objects >= step->max_objects || step->records >= step->max_records ||
         (step->cause == GOBLIN_EVICTION_RAM && step->mover.cost_bytes >= step->limits.victim_bytes);
@@ -225,7 +226,7 @@ static int visit_record(void *arg, const struct gb_entry *entry)
     }
     step->records++;
     step->sequence = gb_max(step->sequence, entry->record.sequence);
-    const enum fate fate =
+    const enum volatile_fate fate =
         entry->record.type == GB_RECORD_PUT ? find_fate(step, entry) : FATE_STAYS;
     if (fate == FATE_REINSERTED && has_space_for_move(step->store)) {
         return move_object(step, entry);
@@ -237,7 +238,7 @@ static int visit_record(void *arg, const struct gb_entry *entry)
 }
 
 /* Walks the segment from the record at offset `from`. `step->mover` is ready. */
-static int walk_from(struct step *step, uint64_t from, uint64_t max_moved_bytes)
+static int walk_from(struct volatile_step *step, uint64_t from, uint64_t max_moved_bytes)
 {
     struct goblin *store = step->store;
     struct gb_mover *mover = &step->mover;
@@ -273,7 +274,7 @@ static void note_walk_in_vain(struct gb_segment *segment, uint32_t objects_befor
 
 /* ---- choosing the segment -------------------------------------------------------------------- */
 
-struct search {
+struct volatile_search {
     struct goblin *store;
     int64_t now_ms;
     uint64_t min_bytes;
@@ -284,7 +285,7 @@ struct search {
 
 static bool note_if_oldest(void *arg, struct gb_segment *segment)
 {
-    struct search *search = arg;
+    struct volatile_search *search = arg;
     const uint32_t objects = gb_segment_evictable_objects(segment);
     const bool has_status = segment->status == GB_SEGMENT_SEALED ||
                             (segment->status == GB_SEGMENT_OPEN && search->takes_open);
@@ -309,7 +310,7 @@ static bool note_if_oldest(void *arg, struct gb_segment *segment)
 
 /* Returns the oldest segment that the search accepts, or NULL. With `resumes`, a lane first
  * finishes the segment that it has begun, and counts as old as its end. */
-static struct gb_segment *choose_segment(struct search search, bool resumes)
+static struct gb_segment *choose_segment(struct volatile_search search, bool resumes)
 {
     struct goblin *store = search.store;
     search.now_ms = gb_device_now_ms(store);
@@ -342,10 +343,10 @@ static void back_off(struct goblin *store, const struct gb_segment *segment)
 static int evict_segment(struct goblin *store, struct gb_segment *segment)
 {
     const uint32_t objects = gb_segment_evictable_objects(segment);
-    struct step step = {.store = store,
-                        .cause = GOBLIN_EVICTION_DISK,
-                        .max_objects = UINT64_MAX,
-                        .max_records = UINT64_MAX};
+    struct volatile_step step = {.store = store,
+                                 .cause = GOBLIN_EVICTION_DISK,
+                                 .max_objects = UINT64_MAX,
+                                 .max_records = UINT64_MAX};
     int rc = gb_mover_init(&step.mover, store, segment);
     if (rc < 0) {
         return rc;
@@ -373,7 +374,8 @@ int gb_evict_volatile_for_disk(struct goblin *store, uint32_t unwritable)
     int result = 0;
     for (size_t i = 0; i < GB_ARRAY_LEN(min_bytes) && !gb_victim_awaits_errors(store); i++) {
         struct gb_segment *segment = choose_segment(
-            (struct search){.store = store, .min_bytes = min_bytes[i], .takes_open = is_urgent},
+            (struct volatile_search){
+                .store = store, .min_bytes = min_bytes[i], .takes_open = is_urgent},
             false);
         if (segment == NULL) {
             break;
@@ -407,7 +409,7 @@ static int step_for_memory(struct goblin *store, struct gb_segment *segment, uin
     }
     /* It does without the cleaner's buffers, whose memory an overfull store may lack. */
     unsigned char buffer[GB_PACKED_MAX];
-    struct step step = {
+    struct volatile_step step = {
         .store = store,
         .cause = GOBLIN_EVICTION_RAM,
         .mover = {.store = store, .segment = segment, .purpose = GB_MOVE_PAST_WATERMARK},
@@ -442,7 +444,7 @@ bool gb_evict_volatile_for_memory(struct goblin *store, uint64_t max_objects)
 {
     for (unsigned tries = 0; tries < store->lane_count && gb_device_can_write(store); tries++) {
         struct gb_segment *segment =
-            choose_segment((struct search){.store = store, .takes_open = true}, true);
+            choose_segment((struct volatile_search){.store = store, .takes_open = true}, true);
         if (segment == NULL) {
             break;
         }

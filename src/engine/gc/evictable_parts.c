@@ -8,7 +8,7 @@
 #define STEP_OBJECTS 10000u
 #define PAUSE_MS     100
 
-struct weighing {
+struct evictable_part_walk {
     struct goblin *store;
     struct gb_part_sums *sums;
 };
@@ -21,7 +21,7 @@ static bool is_needed(const struct goblin *store)
 /* A part without an owner is about to be deleted, so it does not last either. */
 static int add_if_evictable(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
-    const struct weighing *weighing = arg;
+    const struct evictable_part_walk *weighing = arg;
     if (!gb_parts_is_part(key, info->marks, info->flags) || info->expires_ms != 0) {
         return 0;
     }
@@ -42,7 +42,7 @@ void gb_evictable_parts_tick(struct goblin *store)
         return;
     }
     walk->due_ms = gb_device_now_ms(store) + PAUSE_MS;
-    struct weighing weighing = {store, &walk->sums};
+    struct evictable_part_walk weighing = {store, &walk->sums};
     if (!is_needed(store)) {
         walk->cursor = 0;
         walk->sums = (struct gb_part_sums){0};
@@ -64,7 +64,7 @@ struct gb_part_sums gb_evictable_parts_get(struct goblin *store)
         return sums;
     }
     if (store->options.read_only) {
-        struct weighing weighing = {store, &sums};
+        struct evictable_part_walk weighing = {store, &sums};
         uint64_t cursor = 0;
         const int rc = goblin_iterate(store, &cursor, 0, add_if_evictable, &weighing);
         return rc < 0 ? (struct gb_part_sums){0} : sums;

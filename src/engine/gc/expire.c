@@ -5,10 +5,11 @@
  * needs their memory, but cannot wait for a walk of all keys.
  *
  * Method: The catalog knows the earliest expiry in each small region (index/earliest.h). A *search*
- * takes due regions until none is left or its allowance is used up. Each visit thus answers an
- * expiry that has passed, although its object may have been renewed, removed or moved since. A
- * visit copies the expired keys out and then removes them one by one: a tombstone needs the lane's
- * lock, which comes before the index's. The cleaner searches, and so does a write that lacks RAM.
+ * takes due regions until none is left or its quota of work is used up. Each visit is thus caused
+ * by an expiry that has passed, although its object may have been renewed, removed or moved since.
+ * A visit copies the expired keys out and then removes them one by one: a tombstone needs the
+ * lane's lock, which comes before the index's. The cleaner searches, and so does a write that lacks
+ * RAM.
  *
  * Invariants: A region in which a visit leaves an expired object is due again.
  */
@@ -30,13 +31,13 @@
 #define NEIGHBOUR_KEYS  32u  /* for one step of remove_neighbours */
 /* A write stops once it has removed these bytes of keys: each removal may merge two leaves. */
 #define WRITE_KEY_BYTES (32 * GB_KIB)
-/* The limits of one round of the cleaner. */
+/* The limits of one tick of the cleaner. */
 #define SEARCHES_MAX    16u
 #define REMOVALS_MAX    24000
 #define FOUND_BYTES     (2 * (size_t)GOBLIN_KEY_MAX)
 
 /* What one search may still do. It ends when either is used up. */
-struct allowance {
+struct expiry_quota {
     uint64_t keys;
     uint64_t key_bytes; /* of expired keys */
 };
@@ -210,13 +211,13 @@ static int remove_collected(struct goblin *store, struct expired_keys *found, in
     return 0;
 }
 
-static void spend(struct allowance *left, uint32_t keys, const struct expired_keys *found)
+static void spend(struct expiry_quota *left, uint32_t keys, const struct expired_keys *found)
 {
     left->keys -= gb_min(left->keys, gb_max(keys, VISIT_KEYS_MIN));
     left->key_bytes -= gb_min(left->key_bytes, found->len);
 }
 
-static bool is_used_up(const struct allowance *left)
+static bool is_used_up(const struct expiry_quota *left)
 {
     return left->keys == 0 || left->key_bytes == 0;
 }
@@ -231,7 +232,7 @@ static void collect_item(void *arg, struct gb_locked *locked, struct gb_item *it
  * region. This continues in key order from the first key in `found`, while it finds expired ones.
  * It clears no region's time. Counts and returns as remove_collected does. */
 static int remove_neighbours(struct goblin *store, struct expired_keys *found, int64_t now_ms,
-                             struct allowance *left, int *removed)
+                             struct expiry_quota *left, int *removed)
 {
     uint32_t key_len = 0;
     memcpy(&key_len, found->bytes, sizeof(key_len));
@@ -249,8 +250,8 @@ static int remove_neighbours(struct goblin *store, struct expired_keys *found, i
     return rc;
 }
 
-/* Visits due regions within the allowance. Counts and returns as remove_collected does. */
-static int search(struct goblin *store, int64_t now_ms, struct allowance left, int *removed)
+/* Visits due regions within the quota. Counts and returns as remove_collected does. */
+static int search(struct goblin *store, int64_t now_ms, struct expiry_quota left, int *removed)
 {
     struct gb_earliest *earliest = &store->expiry.earliest;
     struct expired_keys found;
@@ -274,11 +275,11 @@ static int search(struct goblin *store, int64_t now_ms, struct allowance left, i
 
 /* Searches, and releases the expiry lock, which the caller has taken. Adds the removed objects to
  * *removed. Returns 1 if regions are still due, 0 if not, or an error. */
-static int search_and_unlock(struct goblin *store, struct allowance allowance, int *removed)
+static int search_and_unlock(struct goblin *store, struct expiry_quota quota, int *removed)
 {
     struct gb_expiry_scan *expiry = &store->expiry;
     int64_t now_ms = gb_store_expiry_now_ms(store);
-    int rc = search(store, now_ms, allowance, removed);
+    int rc = search(store, now_ms, quota, removed);
     bool due = gb_earliest_is_due(&expiry->earliest, now_ms);
     if (!due) {
         atomic_store(&expiry->hurried, false);
@@ -324,7 +325,7 @@ void gb_expire_count_at_open(struct goblin *store)
 int gb_expire_some(struct goblin *store)
 {
     struct gb_expiry_scan *expiry = &store->expiry;
-    const struct allowance allowance = {CLEANER_KEYS, UINT64_MAX};
+    const struct expiry_quota quota = {CLEANER_KEYS, UINT64_MAX};
     int rc = 0;
     int removed = 0;
     bool more = true;
@@ -332,14 +333,14 @@ int gb_expire_some(struct goblin *store)
         /* A writer that holds the lock may be waiting for the cleaner. */
         rc = 0;
         if (pthread_mutex_trylock(&expiry->lock) == 0) {
-            rc = search_and_unlock(store, allowance, &removed);
+            rc = search_and_unlock(store, quota, &removed);
         }
         /* Writers that wait for a segment or for memory come first. */
         more = rc > 0 && atomic_load(&store->cleaning.waiting) == 0 &&
                atomic_load(&store->evictions.key_limit.waiting) == 0;
     }
     if (more && atomic_load(&expiry->hurried)) {
-        gb_store_wake(store, GB_CLEANER); /* start the next round without a pause */
+        gb_store_wake(store, GB_CLEANER); /* start the next tick without a pause */
     }
     return rc < 0 ? rc : 0;
 }
@@ -349,9 +350,9 @@ bool gb_expire_for_write(struct goblin *store, bool again)
     struct gb_expiry_scan *expiry = &store->expiry;
     uint64_t before = gb_catalog_count(store);
     (void)pthread_mutex_lock(&expiry->lock);
-    const struct allowance allowance = {again ? RETRY_KEYS : WRITE_KEYS, WRITE_KEY_BYTES};
+    const struct expiry_quota quota = {again ? RETRY_KEYS : WRITE_KEYS, WRITE_KEY_BYTES};
     int removed = 0;
-    bool due = search_and_unlock(store, allowance, &removed) > 0;
+    bool due = search_and_unlock(store, quota, &removed) > 0;
     if (due) {
         atomic_store(&expiry->hurried, true);
         gb_store_wake(store, GB_CLEANER);

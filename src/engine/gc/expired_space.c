@@ -129,7 +129,7 @@ static void measure(struct goblin *store, struct gb_segment *segment, int64_t no
     schedule(&expiry->remaining, &measurement, gb_victim_min_gain(store));
 }
 
-struct search {
+struct expired_space_search {
     const struct goblin *store;
     int64_t now_ms;
     struct gb_segment *best;
@@ -143,7 +143,7 @@ static uint64_t due_bytes(const struct gb_expiring *expiring, int64_t now_ms)
 
 static bool keep_if_most_due(void *arg, struct gb_segment *segment)
 {
-    struct search *search = arg;
+    struct expired_space_search *search = arg;
     if (segment->status != GB_SEGMENT_SEALED || atomic_load(&segment->pending) > 0 ||
         gb_outage_error(&gb_store_drive(search->store, segment)->read_outage) < 0) {
         return false;
@@ -163,9 +163,9 @@ bool gb_expired_space_measure(struct goblin *store)
     if (!atomic_load_explicit(&store->expiring, memory_order_relaxed)) {
         return false;
     }
-    struct search search = {.store = store,
-                            .now_ms = gb_store_expiry_now_ms(store),
-                            .best_bytes = gb_victim_min_gain(store) - 1};
+    struct expired_space_search search = {.store = store,
+                                          .now_ms = gb_store_expiry_now_ms(store),
+                                          .best_bytes = gb_victim_min_gain(store) - 1};
     (void)gb_segments_visit(&store->segments, 0, keep_if_most_due, &search);
     if (search.best != NULL) {
         measure(store, search.best, search.now_ms);

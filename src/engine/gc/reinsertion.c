@@ -1,36 +1,37 @@
 /*
- * The eviction policy of a cache, *rounds* (ADR 52).
+ * The eviction policy of a cache (ADR 52): popular objects are *reinserted*, that is, moved from
+ * the oldest end of the log to its newest end.
  *
  * Problem: The log is evicted in the order in which it was written. An object that is being read
  * stays only if it is copied, which wears the drive and frees nothing for the writers.
  *
  * Method: An object is reinserted if its stored access count is above 0, and the move halves that
- * count. So one read earns one more round through the log, and fifteen earn four. A value in
+ * count. So one read earns one reinsertion, and fifteen earn four. A value in
  * extents is halved with its last extent, and the limits below apply at its first. A new value can
  * begin in an old segment, if its lane was idle. That beginning is moved as if it had been read.
- * The parts of a value (base/parts.h) have at least the rounds of their owner.
+ * The parts of a value (base/parts.h) have at least as many reinsertions left as their owner.
  *
  * Each byte that is put earns two bytes of *credit* for moves, up to half of the store. While
  * writers wait, the victims must also free an eighth of their size, after a first stretch that lets
- * a run of popular segments pass. An object may overdraw both limits by more the more rounds it has
- * left, so the least popular are dropped first. The same holds while unfinished streams keep most
- * segments from being freed, because moves spread their extents over yet more.
+ * a sequence of popular segments pass. An object may overdraw both limits by more the more
+ * reinsertions it has left, so the least popular are dropped first. The same holds while unfinished
+ * streams keep most segments from being freed, because moves spread their extents over yet more.
  *
  * Three limits apply, and a move must fit all of them:
  *
  *     limit    protects         is restored by                          overdraft
  *     budget   the drive        time (write_budget.h)                   the same for all objects
- *     credit   the drive        puts                                    by rounds left
- *     arrears  waiting writers  victims that free more than an eighth,  by rounds left
+ *     credit   the drive        puts                                    by reinsertions left
+ *     arrears  waiting writers  victims that free more than an eighth,  by reinsertions left
  *                               or an eviction without waiting writers
  *
- * For example, a store of 8 GiB opens with 4 GiB of credit. If 5 GiB are moved and then 512 MiB
- * are put, it has 4 - 5 + 1 = 0, so objects with one round left are evicted. Those with two, three
- * and four rounds are moved until the credit is -1, -2 and -4 GiB.
+ * For example, a store of 8 GiB opens with 4 GiB of credit. If 5 GiB are moved and then 512 MiB are
+ * put, it has 4 - 5 + 1 = 0, so objects with one reinsertion left are evicted. Those with two,
+ * three and four are moved until the credit is -1, -2 and -4 GiB.
  *
  * With segments of 16 MiB and waiting writers, each victim may move 14 MiB. One that moves all 16
- * adds 2 MiB to the *arrears*. At 4 MiB, in the third such victim, objects with one round left are
- * evicted, and at 32 MiB those with four.
+ * adds 2 MiB to the *arrears*. At 4 MiB, in the third such victim, objects with one reinsertion
+ * left are evicted, and at 32 MiB those with four.
  *
  * Invariants: Evictions move at most twice the bytes that are put, plus the store's size. A waiting
  * writer's delay depends on the sizes of a segment and of one value, but not of the store.
@@ -52,10 +53,10 @@
 #define RESERVE_MIN_SEGMENTS 24u          /* a smaller cache cannot afford a reserve */
 
 /*
- * By the rounds that an object has left: how far it may exceed max_arrears, in quarters of that.
- * With segments of 16 MiB:
+ * By the number of reinsertions that an object has left: how far it may exceed max_arrears, in
+ * quarters of that. With segments of 16 MiB:
  *
- *     access count  rounds  overdraft  evicted at arrears of  whole victims moved in a row
+ *     access count  left    overdraft  evicted at arrears of  whole victims moved in a row
  *     0             0       unused     always                 0
  *     1             1       0          4 MiB                  2
  *     2 to 3        2       1          5 MiB                  2
@@ -150,7 +151,7 @@ static bool count_if_streaming(void *arg, struct gb_segment *segment)
     return false;
 }
 
-static unsigned find_min_rounds(struct gb_segments *segments, uint32_t usable)
+static unsigned find_min_reinsertions(struct gb_segments *segments, uint32_t usable)
 {
     uint32_t streaming = 0;
     (void)gb_segments_visit(segments, 0, count_if_streaming, &streaming);
@@ -174,18 +175,19 @@ struct gb_reinsertion_limits gb_reinsertion_begin(const struct gb_mover *mover,
         reinsertion->arrears_bytes = 0;
     }
     uint32_t usable = gb_segments_usable_count(segments);
-    /* If memory is the limit, a round is only as long as the live records. With more credit, one
-     * burst of moves could pass them all and evict what has just been put. */
-    uint64_t round_bytes = mover->purpose == GB_MOVE_PAST_WATERMARK
-                               ? gb_segments_live_bytes(segments)
-                               : usable * segments->segment_bytes;
-    uint64_t max_credit = round_bytes / CREDIT_SHARE;
+    /* If memory is the limit, an object passes through a log that is only as long as the live
+     * records. With more credit, one burst of moves could pass them all and evict what has just
+     * been put. */
+    uint64_t log_bytes = mover->purpose == GB_MOVE_PAST_WATERMARK
+                             ? gb_segments_live_bytes(segments)
+                             : usable * segments->segment_bytes;
+    uint64_t max_credit = log_bytes / CREDIT_SHARE;
     int64_t credit = (int64_t)max_credit - (int64_t)reinsertion->spent_bytes;
     return (struct gb_reinsertion_limits){
         .budget_bytes = gb_write_budget_begin_moves(store),
         .credit_bytes = credit,
         .overdraft_bytes = (int64_t)(max_credit / GB_REINSERTIONS_MAX),
-        .min_rounds = find_min_rounds(segments, usable),
+        .min_reinsertions = find_min_reinsertions(segments, usable),
         .victim_bytes = victim_bytes,
         .wait_bytes = usual_share(victim_bytes) + max_arrears(victim_bytes) -
                       (int64_t)reinsertion->arrears_bytes,
@@ -216,7 +218,7 @@ void gb_reinsertion_end(const struct gb_reinsertion_limits *limits, const struct
 bool gb_reinsertion_is_ample(const struct gb_reinsertion_limits *limits,
                              const struct gb_mover *mover, uint64_t bytes)
 {
-    return limits->min_rounds == 1 &&
+    return limits->min_reinsertions == 1 &&
            (int64_t)(mover->cost_bytes + bytes) <= limits->budget_bytes &&
            (int64_t)(mover->moved_bytes + bytes) <= limits->credit_bytes &&
            (int64_t)(mover->cost_bytes + bytes) <= limits->wait_bytes;
@@ -289,45 +291,45 @@ unsigned gb_reinsertion_count_of_owner(const struct gb_mover *mover, struct gobl
     struct gb_lookup lookup;
     const struct gb_item *owner = gb_catalog_lock(store, name.data, name.len, &lookup);
     struct goblin_info info = {0};
-    unsigned rounds = 0;
+    unsigned reinsertions = 0;
     uint64_t generation = 0;
     if (owner != NULL && !gb_item_ram_only(owner)) {
         gb_item_describe(owner, &info);
-        rounds = gb_heat_reinsertions(atomic_load(&owner->accesses));
+        reinsertions = gb_heat_reinsertions(atomic_load(&owner->accesses));
         generation = gb_segment_at(&store->segments, atomic_load(&owner->place))->generation;
     }
     gb_catalog_unlock(&lookup);
     if ((gb_parts_slots(info.marks, info.flags) >> slot & 1) == 0) {
         return 0;
     }
-    return rounds == 0 && is_far_ahead(mover, generation) ? 1 : rounds;
+    return reinsertions == 0 && is_far_ahead(mover, generation) ? 1 : reinsertions;
 }
 
 bool gb_reinsertion_keeps(const struct gb_reinsertion_limits *limits, const struct gb_mover *mover,
                           const struct gb_item *item, unsigned reinsertions_of_owner)
 {
-    unsigned rounds =
+    unsigned reinsertions =
         gb_heat_reinsertions(atomic_load_explicit(&item->accesses, memory_order_relaxed));
-    rounds = (unsigned)gb_max(rounds, reinsertions_of_owner);
-    if (rounds == 0 && has_only_old_beginning(mover, item)) {
-        rounds = 1;
+    reinsertions = (unsigned)gb_max(reinsertions, reinsertions_of_owner);
+    if (reinsertions == 0 && has_only_old_beginning(mover, item)) {
+        reinsertions = 1;
     }
-    if (rounds < limits->min_rounds) {
+    if (reinsertions < limits->min_reinsertions) {
         return false;
     }
     int64_t credit = limits->credit_bytes - (int64_t)mover->moved_bytes;
     if (has_begun_to_move(mover, item)) { /* others have spent credit since */
-        return credit + rounds * limits->overdraft_bytes >= 0;
+        return credit + reinsertions * limits->overdraft_bytes >= 0;
     }
     bool only_list = gb_mover_leaves_payload(mover, gb_item_form(item), gb_item_size(item));
     int64_t bytes = (int64_t)gb_span(gb_item_key_len(item),
                                      only_list ? gb_item_side_len(item) : gb_item_size(item));
     int64_t cost = (int64_t)mover->cost_bytes;
-    unsigned overdrafts = rounds < GB_REINSERTIONS_MAX ? rounds - 1 : rounds;
+    unsigned overdrafts = reinsertions < GB_REINSERTIONS_MAX ? reinsertions - 1 : reinsertions;
     return cost + bytes <= limits->budget_bytes &&
            bytes <= credit + overdrafts * limits->overdraft_bytes &&
-           cost <
-               limits->wait_bytes + max_arrears(limits->victim_bytes) / 4 * wait_overdrafts[rounds];
+           cost < limits->wait_bytes +
+                      max_arrears(limits->victim_bytes) / 4 * wait_overdrafts[reinsertions];
 }
 
 static int compare_generations(const void *a, const void *b)

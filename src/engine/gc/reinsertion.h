@@ -13,16 +13,16 @@
 struct gb_reinsertion_limits {
     int64_t budget_bytes; /* by the write budget */
     int64_t credit_bytes;
-    int64_t overdraft_bytes; /* of the credit, for each further round that an object has left */
-    int64_t wait_bytes;      /* by the writers that wait */
-    uint64_t victim_bytes;   /* as passed to gb_reinsertion_begin */
-    unsigned min_rounds;     /* that an object must have left; at least 1 */
+    int64_t overdraft_bytes;   /* of the credit, for each further reinsertion that is left */
+    int64_t wait_bytes;        /* by the writers that wait */
+    uint64_t victim_bytes;     /* as passed to gb_reinsertion_begin */
+    unsigned min_reinsertions; /* that an object must have left; at least 1 */
 };
 
-/* Spares nothing more. */
+/* Lets this eviction reinsert no more objects. */
 static inline void gb_reinsertion_exhaust(struct gb_reinsertion_limits *limits)
 {
-    limits->min_rounds = UINT32_MAX;
+    limits->min_reinsertions = UINT32_MAX;
 }
 
 /* The copy of a whole segment is a little larger than one, so it can take this many free ones. */
@@ -49,8 +49,8 @@ void gb_reinsertion_end(const struct gb_reinsertion_limits *limits, const struct
 bool gb_reinsertion_is_ample(const struct gb_reinsertion_limits *limits,
                              const struct gb_mover *mover, uint64_t bytes);
 
-/* For the key of a part, returns the rounds that it needs to last as long as its owner. Returns 0
- * for any other key. No bucket may be locked. */
+/* For the key of a part, returns the number of reinsertions that it needs to last as long as its
+ * owner. Returns 0 for any other key. No bucket may be locked. */
 unsigned gb_reinsertion_count_of_owner(const struct gb_mover *mover, struct goblin_slice key);
 
 /* Returns whether a live object with a part in the mover's victim is reinserted. Its bucket must be
@@ -58,8 +58,8 @@ unsigned gb_reinsertion_count_of_owner(const struct gb_mover *mover, struct gobl
 bool gb_reinsertion_keeps(const struct gb_reinsertion_limits *limits, const struct gb_mover *mover,
                           const struct gb_item *item, unsigned reinsertions_of_owner);
 
-/* Returns whether a value with these extents finishes its round by leaving the mover's victim. Uses
- * the list as scratch space. */
+/* Returns whether a value with these extents completes a reinsertion by leaving the mover's victim.
+ * Uses the list as scratch space. */
 bool gb_reinsertion_is_last_extent(const struct gb_mover *mover, struct gb_extent *extents,
                                    uint32_t count);
 

@@ -100,7 +100,7 @@ void gb_mover_trim(struct goblin *store, int64_t min_age_ns)
 /* ---- looking up the object ------------------------------------------------------------------ */
 
 /* A snapshot of the object to move, taken from its item. */
-struct source {
+struct move_source {
     struct goblin_slice key;
     uint64_t hash;
     uint64_t sequence;
@@ -141,7 +141,8 @@ bool gb_relocate_has_extent_in(const struct gb_item *item, uint32_t slot)
 }
 
 /* Fills source->extents from the item, whose bucket is locked. Returns 0 or -ENOMEM. */
-static int copy_extents(struct goblin *store, const struct gb_item *item, struct source *source)
+static int copy_extents(struct goblin *store, const struct gb_item *item,
+                        struct move_source *source)
 {
     bool direct = source->form == GB_FORM_DIRECT;
     const unsigned char *side = gb_item_side(item);
@@ -166,7 +167,7 @@ static int copy_extents(struct goblin *store, const struct gb_item *item, struct
     return 0;
 }
 
-static void describe_item(const struct gb_item *item, struct source *source)
+static void describe_item(const struct gb_item *item, struct move_source *source)
 {
     source->sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed);
     source->size = gb_item_size(item);
@@ -177,10 +178,11 @@ static void describe_item(const struct gb_item *item, struct source *source)
 
 /* Fills `source` from the key's item, and pins its resident bytes if possible. Returns 1 if the
  * object has a part in the victim, 0 if not, or -ENOMEM. Call release_source in every case. */
-static int find_source(struct gb_mover *mover, struct goblin_slice key, struct source *source)
+static int find_source(struct gb_mover *mover, struct goblin_slice key, struct move_source *source)
 {
     struct goblin *store = mover->store;
-    *source = (struct source){.key = key, .hash = gb_index_hash(store->index, key.data, key.len)};
+    *source =
+        (struct move_source){.key = key, .hash = gb_index_hash(store->index, key.data, key.len)};
     struct gb_lookup lookup;
     const struct gb_item *item = gb_catalog_lock(store, key.data, key.len, &lookup);
     int rc = item != NULL && gb_relocate_is_in(item, mover->segment->slot) &&
@@ -188,8 +190,7 @@ static int find_source(struct gb_mover *mover, struct goblin_slice key, struct s
               atomic_load(&item->sequence) == mover->sequence);
     if (rc == 1) {
         describe_item(item, source);
-        /* A store that was written with larger write blocks has records that exceed the current
-         * limit. Those move as extents. */
+        /* Records written with larger write blocks may exceed the limit, and move as extents. */
         bool whole = source->form == GB_FORM_DIRECT && source->size <= gb_lane_inline_max(store) &&
                      !gb_mover_leaves_payload(mover, source->form, source->size);
         int copied = whole ? 0 : copy_extents(store, item, source);
@@ -205,7 +206,7 @@ static int find_source(struct gb_mover *mover, struct goblin_slice key, struct s
     return rc;
 }
 
-static void release_source(struct gb_mover *mover, struct source *source)
+static void release_source(struct gb_mover *mover, struct move_source *source)
 {
     if (source->pinned != 0) {
         gb_arena_unpin(&mover->store->arena, NULL, source->pinned);
@@ -231,8 +232,8 @@ void gb_mover_count(struct gb_mover *mover, uint32_t key_len, uint64_t payload_l
     gb_counters_add_shared(&mover->store->counters, GB_COUNT_reinserted_bytes, record_bytes);
 }
 
-/* The object has finished a round through the log. Its bucket is locked. */
-static void end_round(const struct gb_mover *mover, struct gb_item *item)
+/* Halves the access count of an object that has been reinserted. Its bucket is locked. */
+static void halve_if_reinserted(const struct gb_mover *mover, struct gb_item *item)
 {
     if (mover->purpose != GB_MOVE_TO_COLLECT) {
         uint8_t heat = atomic_load_explicit(&item->accesses, memory_order_relaxed);
@@ -244,8 +245,8 @@ static void end_round(const struct gb_mover *mover, struct gb_item *item)
 
 /* Points the key's item at the record that is being appended, and gives both a new sequence number.
  * Nothing moves in RAM. Returns false if the object has changed since its lookup. */
-static bool repoint_item(struct gb_mover *mover, const struct source *source, struct gb_lane *lane,
-                         struct gb_append *append)
+static bool repoint_item(struct gb_mover *mover, const struct move_source *source,
+                         struct gb_lane *lane, struct gb_append *append)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     GB_DEV_ASSERT(lane->segment != mover->segment || mover->purpose == GB_MOVE_PAST_WATERMARK);
@@ -256,7 +257,7 @@ static bool repoint_item(struct gb_mover *mover, const struct source *source, st
                 atomic_load_explicit(&item->sequence, memory_order_relaxed) == source->sequence;
     if (same) {
         uint64_t place = gb_place(lane->segment->slot, append->layout.payload_offset);
-        end_round(mover, item);
+        halve_if_reinserted(mover, item);
         gb_store_move_locked(store, item, place, &append->record);
     }
     gb_catalog_unlock(&lookup);
@@ -265,7 +266,7 @@ static bool repoint_item(struct gb_mover *mover, const struct source *source, st
 
 /* Appends the object as one PUT record; the lane is locked. Returns 1 if it was moved, 0 if it has
  * changed since its lookup, or the error of the append. */
-static int append_object_locked(struct gb_mover *mover, const struct source *source,
+static int append_object_locked(struct gb_mover *mover, const struct move_source *source,
                                 struct gb_lane *lane, const unsigned char *payload)
 {
     GB_ASSERT_LOCKED(&lane->lock);
@@ -301,7 +302,7 @@ static int append_object_locked(struct gb_mover *mover, const struct source *sou
     return 1;
 }
 
-static int read_payload(struct gb_mover *mover, const struct source *source, unsigned char *to)
+static int read_payload(struct gb_mover *mover, const struct move_source *source, unsigned char *to)
 {
     return gb_segment_reader_payload(&mover->payloads, gb_place_offset(source->place), source->size,
                                      to);
@@ -310,7 +311,7 @@ static int read_payload(struct gb_mover *mover, const struct source *source, uns
 /* Reads `part`, which begins at byte `position` of the object's payload, into the cleaner's buffer.
  * In store mode its damaged units are added to `damaged`, numbered from `first_unit`; a cache gets
  * GOBLIN_ECORRUPT. A failed read also sets mover->read_error. */
-static int read_part(struct gb_mover *mover, const struct source *source,
+static int read_part(struct gb_mover *mover, const struct move_source *source,
                      const struct gb_part *part, uint64_t position,
                      struct gb_damaged_units *damaged, uint64_t first_unit)
 {
@@ -339,7 +340,7 @@ static int read_part(struct gb_mover *mover, const struct source *source,
 }
 
 /* Moves an object that fits in one record. A fully resident payload is not read from disk. */
-static int move_direct(struct gb_mover *mover, struct source *source)
+static int move_direct(struct gb_mover *mover, struct move_source *source)
 {
     unsigned char *buffer = mover->buffer;
     const struct gb_part whole = {
@@ -364,8 +365,8 @@ static int move_direct(struct gb_mover *mover, struct source *source)
 /* The small live objects among the summary entries that the segment reader passes to one call of
  * its `preview` callback. */
 struct small_group {
-    struct small {
-        struct source source; /* not pinned: the resident bytes are copied at once */
+    struct small_move {
+        struct move_source source; /* not pinned: the resident bytes are copied at once */
         unsigned char *payload;
         uint32_t bit;
     } objects[GB_SEGMENT_READER_PREVIEW];
@@ -394,8 +395,8 @@ static void classify_entry(struct goblin *store, const struct gb_entry *entry, u
     if (item == NULL) {
         return;
     }
-    struct small *small = &group->objects[group->count];
-    struct source *source = &small->source;
+    struct small_move *small = &group->objects[group->count];
+    struct move_source *source = &small->source;
     describe_item(item, source);
     uint64_t expiry = gb_item_expiry_meta(item);
     uint8_t heat = atomic_load_explicit(&item->accesses, memory_order_relaxed);
@@ -428,7 +429,7 @@ static void move_group(struct gb_mover *mover, struct small_group *group)
 {
     int rc = 0;
     for (unsigned i = 0; rc >= 0 && i < group->count; i++) {
-        const struct small *small = &group->objects[i];
+        const struct small_move *small = &group->objects[i];
         if (small->source.resident_len < small->source.size) {
             rc = read_payload(mover, &small->source, small->payload);
         }
@@ -436,7 +437,7 @@ static void move_group(struct gb_mover *mover, struct small_group *group)
     struct gb_lane *lane = &mover->store->lanes[mover->segment->lane];
     gb_lane_lock(lane);
     for (unsigned i = 0; rc >= 0 && i < group->count; i++) {
-        const struct small *small = &group->objects[i];
+        const struct small_move *small = &group->objects[i];
         rc = append_object_locked(mover, &small->source, lane, small->payload);
         group->done |= rc > 0 ? small->bit : 0;
     }
@@ -467,7 +468,7 @@ uint32_t gb_relocate_small_objects(struct gb_mover *mover, const struct gb_entry
     }
     /* The items are not pinned, so copy their bytes before leaving the read-side section. */
     for (unsigned i = 0; i < group.count; i++) {
-        const struct small *small = &group.objects[i];
+        const struct small_move *small = &group.objects[i];
         GB_DEV_ASSERT(small->source.resident_len <= small->source.size);
         memcpy(small->payload, small->source.resident, small->source.resident_len);
     }
@@ -507,9 +508,8 @@ static int add_extents(struct list *list, const unsigned char *extents, uint32_t
     return 0;
 }
 
-/* Copies one extent from the victim to `writer`. `start` is the extent's offset in the object's
- * payload. */
-static int copy_extent(struct gb_mover *mover, const struct source *source,
+/* Copies one extent from the victim to `writer`. It begins at offset `start` of the payload. */
+static int copy_extent(struct gb_mover *mover, const struct move_source *source,
                        const struct gb_extent *extent, uint64_t start, struct goblin_writer *writer)
 {
     int rc = 0;
@@ -530,7 +530,7 @@ static int copy_extent(struct gb_mover *mover, const struct source *source,
     return rc;
 }
 
-static void end_round_at_last_extent(const struct gb_mover *mover, const struct source *source)
+static void halve_at_last_extent(const struct gb_mover *mover, const struct move_source *source)
 {
     if (mover->purpose == GB_MOVE_PAST_WATERMARK ||
         gb_reinsertion_is_last_extent(mover, source->extents, source->extent_count)) {
@@ -538,7 +538,7 @@ static void end_round_at_last_extent(const struct gb_mover *mover, const struct 
         struct gb_item *item =
             gb_catalog_lock(mover->store, source->key.data, source->key.len, &lookup);
         if (item != NULL) {
-            end_round(mover, item);
+            halve_if_reinserted(mover, item);
         }
         gb_catalog_unlock(&lookup);
     }
@@ -547,7 +547,7 @@ static void end_round_at_last_extent(const struct gb_mover *mover, const struct 
 /* Appends a PUT record with the new list and replaces the item, unless the object has changed.
  * Returns 0 in both cases, GOBLIN_ETOOBIG if the list does not fit in a record, or another
  * error. */
-static int publish_extents(struct gb_mover *mover, const struct source *source,
+static int publish_extents(struct gb_mover *mover, const struct move_source *source,
                            const struct list *list)
 {
     static const struct goblin_put_options unconditional;
@@ -583,7 +583,7 @@ static int publish_extents(struct gb_mover *mover, const struct source *source,
     gb_lane_lock(publication.lane);
     int rc = gb_publish(mover->store, &publication);
     if (rc == GOBLIN_OK && mover->purpose != GB_MOVE_TO_COLLECT) {
-        end_round_at_last_extent(mover, source);
+        halve_at_last_extent(mover, source);
     }
     gb_lane_unlock(publication.lane);
     if (rc == GOBLIN_OK) {
@@ -597,8 +597,8 @@ static int publish_extents(struct gb_mover *mover, const struct source *source,
 
 /* Copies the consecutive extents from index *at on that are in the victim through one new writer,
  * and advances *at past them. The caller must abort *writer, also after an error. */
-static int move_run(struct gb_mover *mover, const struct source *source, uint32_t *at,
-                    struct goblin_writer **writer)
+static int move_extent_range(struct gb_mover *mover, const struct move_source *source, uint32_t *at,
+                             struct goblin_writer **writer)
 {
     uint32_t end = *at;
     uint64_t len = 0;
@@ -625,11 +625,11 @@ static int move_run(struct gb_mover *mover, const struct source *source, uint32_
 /* Copies the object's extents that are in the victim, and publishes a list of the copies and the
  * other extents. The writers stay open until then, which keeps the segments with the copies from
  * being collected. */
-static int move_extents(struct gb_mover *mover, const struct source *source)
+static int move_extents(struct gb_mover *mover, const struct move_source *source)
 {
     struct list list = {.bytes = NULL};
     struct goblin_writer **writers = calloc(source->extent_count, sizeof(struct goblin_writer *));
-    uint32_t runs = 0;
+    uint32_t writer_count = 0;
     int rc = writers != NULL ? 0 : -ENOMEM;
     for (uint32_t i = 0; rc == 0 && i < source->extent_count;) {
         if (gb_place_slot(source->extents[i].place) != mover->segment->slot ||
@@ -642,14 +642,14 @@ static int move_extents(struct gb_mover *mover, const struct source *source)
         }
         const unsigned char *extents = NULL;
         uint32_t count = 0;
-        rc = move_run(mover, source, &i, &writers[runs]);
-        rc = rc == 0 ? gb_writer_finish_move(writers[runs], &extents, &count) : rc;
+        rc = move_extent_range(mover, source, &i, &writers[writer_count]);
+        rc = rc == 0 ? gb_writer_finish_move(writers[writer_count], &extents, &count) : rc;
         rc = rc == 0 ? add_extents(&list, extents, count) : rc;
-        runs++;
+        writer_count++;
     }
     rc = rc == 0 ? publish_extents(mover, source, &list) : rc;
     /* Close the writers. After a successful publication, the new list keeps their extents live. */
-    for (uint32_t i = 0; i < runs; i++) {
+    for (uint32_t i = 0; i < writer_count; i++) {
         goblin_writer_abort(writers[i]);
     }
     free(writers);
@@ -666,7 +666,7 @@ int gb_relocate_object(struct gb_mover *mover, struct goblin_slice key)
 {
     mover->read_error = 0;
     for (unsigned attempts = 0;; attempts++) {
-        struct source source;
+        struct move_source source;
         int rc = find_source(mover, key, &source);
         bool extents = rc == 1 && source.extents != NULL;
         if (rc == 1 && attempts == MOVE_ATTEMPTS) {

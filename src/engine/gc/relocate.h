@@ -25,8 +25,8 @@ struct gb_mover {
     struct goblin *store;
     struct gb_segment *segment; /* the victim */
     enum gb_move_purpose purpose;
-    unsigned char
-        *buffer; /* for one payload; GB_MOVE_PAST_WATERMARK needs only GB_PACKED_MAX bytes */
+    /* For one payload; GB_MOVE_PAST_WATERMARK needs only GB_PACKED_MAX bytes. */
+    unsigned char *buffer;
     struct gb_segment_reader payloads;
     struct gb_readahead ahead; /* read-ahead for `payloads` */
     uint64_t moved_bytes;      /* size of the records written so far (gb_span) */

@@ -45,7 +45,7 @@ int gb_stretch_begin(struct gb_stretch_walk *walk, struct goblin *store, struct 
 }
 
 /* The caller's visitor, and the store whose index is prefetched for it. */
-struct visitor {
+struct stretch_visitor {
     struct goblin *store;
     gb_segment_reader_fn visit;
     void *arg;
@@ -53,13 +53,13 @@ struct visitor {
 
 static int visit_entry(void *arg, const struct gb_entry *entry)
 {
-    const struct visitor *visitor = arg;
+    const struct stretch_visitor *visitor = arg;
     return visitor->visit(visitor->arg, entry);
 }
 
 static uint32_t prefetch_entries(void *arg, const struct gb_entry *entries, size_t count)
 {
-    const struct visitor *visitor = arg;
+    const struct stretch_visitor *visitor = arg;
     gb_catalog_prefetch_entries(visitor->store, entries, count);
     return 0;
 }
@@ -80,7 +80,7 @@ int gb_stretch_visit(const struct gb_stretch_walk *walk, struct goblin *store,
                      gb_segment_reader_fn visit, void *arg)
 {
     static const struct gb_segment_reader_losses losses = {probe_drive, skip_bad_block};
-    struct visitor visitor = {store, visit, arg};
+    struct stretch_visitor visitor = {store, visit, arg};
     struct gb_segment_reader reader;
     int rc = gb_segment_reader_open_narrow(&reader, &store->segments, walk->segment);
     if (rc == 0) {

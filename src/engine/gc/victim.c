@@ -305,7 +305,7 @@ static bool holds_up_tombstones(const struct overview *overview, const struct gb
 }
 
 /* A volatile store moves what a cache would, and the lasting objects among enough garbage. It
- * evicts from any other segment first, or unread objects would stay for another round. */
+ * evicts from any other segment first, or unread objects would be reinserted too. */
 static bool is_better_than_evicting(const struct overview *overview,
                                     const struct gb_segment *segment, const struct yield *yield)
 {
@@ -369,7 +369,7 @@ static double score_segment(const struct goblin *store, const struct overview *o
     return (double)gain * (barely_fits ? 1 : age) / (double)(whole + move_bytes);
 }
 
-struct choice {
+struct victim_choice {
     const struct overview *overview;
     bool failing; /* only failing segments are candidates */
     struct gb_segment *best;
@@ -378,7 +378,7 @@ struct choice {
 
 static bool choose_best(void *arg, struct gb_segment *segment)
 {
-    struct choice *choice = arg;
+    struct victim_choice *choice = arg;
     bool candidate = is_available(choice->overview, segment, false) &&
                      segment->cleaning.wait != GB_WAIT_FOR_SPACE &&
                      (!choice->failing || atomic_load(&segment->health.failing));
@@ -391,7 +391,7 @@ static bool choose_best(void *arg, struct gb_segment *segment)
     return false;
 }
 
-/* Ranks a segment for eviction. Above all, reinsertion its objects must leave the cleaner a
+/* Ranks a segment for eviction. Above all, reinserting its objects must leave the cleaner a
  * segment. While the moves have drawn on their reserve, only the lane that took it is sure to have
  * space. And a segment that is not the oldest of its lane costs a tombstone for each object. */
 static unsigned eviction_rank(const struct overview *overview, const struct gb_segment *segment)
@@ -415,7 +415,7 @@ static unsigned eviction_rank(const struct overview *overview, const struct gb_s
 /* Segment visitor: finds the oldest segment of the highest rank that can be evicted. */
 static bool choose_oldest(void *arg, struct gb_segment *segment)
 {
-    struct choice *choice = arg;
+    struct victim_choice *choice = arg;
     const struct overview *overview = choice->overview;
     const struct gb_segment *best = choice->best;
     if (!is_available(overview, segment, true) || atomic_load(&segment->pending) > 0 ||
@@ -435,7 +435,7 @@ static bool choose_oldest(void *arg, struct gb_segment *segment)
  * but leaves the lane an open segment whose end can take deletes (ADR 16). */
 static bool choose_to_reopen(void *arg, struct gb_segment *segment)
 {
-    struct choice *choice = arg;
+    struct victim_choice *choice = arg;
     const struct overview *overview = choice->overview;
     if (overview->lanes[segment->lane].open || !is_available(overview, segment, false) ||
         segment->cleaning.wait == GB_WAIT_FOR_SPACE || !gains_space(overview->store, segment)) {
@@ -456,7 +456,7 @@ static bool choose_to_reopen(void *arg, struct gb_segment *segment)
  * objects can use up their space before any segment is worth collecting (ADR 16). */
 static bool choose_for_deletes(void *arg, struct gb_segment *segment)
 {
-    struct choice *choice = arg;
+    struct victim_choice *choice = arg;
     const struct overview *overview = choice->overview;
     if (!is_available(overview, segment, false) || segment->cleaning.wait == GB_WAIT_FOR_SPACE ||
         !gains_space(overview->store, segment)) {
@@ -479,7 +479,7 @@ static bool is_dead_end(void *arg, struct gb_segment *segment)
 /* Like choose_for_deletes, but only if the copy is sure to take no space from deletes. */
 static bool choose_for_shrinking(void *arg, struct gb_segment *segment)
 {
-    const struct overview *overview = ((const struct choice *)arg)->overview;
+    const struct overview *overview = ((const struct victim_choice *)arg)->overview;
     uint64_t loss =
         DELETE_GARBAGE_BYTES + (uint64_t)atomic_load(&segment->records) * ENTRY_GROWTH_BYTES;
     return is_available(overview, segment, false) &&
@@ -636,7 +636,7 @@ bool gb_victim_choose(struct goblin *store, enum gb_effort effort, struct gb_vic
                            effort == GB_EFFORT_MOVE && gb_evict_count_candidates(store) > 0;
     bool evict = false;
     bool cache = store->options.mode == GOBLIN_MODE_CACHE;
-    struct choice choice = {.overview = &overview, .failing = effort == GB_EFFORT_RESCUE};
+    struct victim_choice choice = {.overview = &overview, .failing = effort == GB_EFFORT_RESCUE};
     if (effort == GB_EFFORT_DEAD) {
         choice.best = gb_segments_visit(segments, 0, is_dead_end, &overview);
     } else {

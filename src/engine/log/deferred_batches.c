@@ -46,7 +46,7 @@ int gb_deferred_batches_protect(struct gb_lane *lane, uint64_t hash, bool nowait
     gb_lane_stall_end(lane);
     for (unsigned i = 0; i < store->lane_count; i++) {
         if (gb_write_through_has_unprotected(&store->lanes[i])) {
-            return GB_MUST_LIST;
+            return GB_MUST_SAVE;
         }
     }
     gb_deferred_batches_cover(store, last_serial);

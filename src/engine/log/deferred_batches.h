@@ -21,7 +21,7 @@
 #include "engine/core/store.h"
 
 /* An internal result: the write should call goblin_list_changes without locks, and try again. */
-#define GB_MUST_LIST (-ERESTART)
+#define GB_MUST_SAVE (-ERESTART)
 
 static inline uint64_t gb_deferred_batches_draw(struct goblin *store)
 {
@@ -39,7 +39,7 @@ void gb_deferred_batches_cover(struct goblin *store, uint64_t serial);
 
 /* Protects any deferred batch that may have changed the key. Call it before a change that depends
  * on the key's state, and keep the lane locked until that is committed. Returns 0; with `nowait`,
- * -EAGAIN if there is such a batch; or GB_MUST_LIST if a lane must first wait for its drive. */
+ * -EAGAIN if there is such a batch; or GB_MUST_SAVE if a lane must first wait for its drive. */
 int gb_deferred_batches_protect(struct gb_lane *lane, uint64_t hash, bool nowait);
 
 #endif

@@ -569,7 +569,7 @@ static uint64_t space_needed(const struct gb_append *append)
 /* ---- appending ----------------------------------------------------------------------------- */
 
 /* Returns whether this append should try to rescue failed blocks. The cleaner appends in every
- * round, so after a failed rescue it observes the back-off. */
+ * tick, so after a failed rescue it observes the back-off. */
 static bool may_rescue(const struct gb_lane *lane, enum gb_priority priority)
 {
     return priority != GB_PRIORITY_MOVE || atomic_load(&lane->rescue_error) == 0 ||

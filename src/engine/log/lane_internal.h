@@ -80,7 +80,7 @@ int gb_lane_open_segment(struct gb_lane *lane, enum gb_priority priority, bool n
  * Returns false if the lane has already opened a newer segment. */
 bool gb_lane_resume(struct gb_lane *lane, struct gb_segment *segment, uint64_t position);
 
-/* Returns whether an append with this claim may close the open segment and open another. */
+/* Returns whether an append with this priority may close the open segment and open another. */
 bool gb_lane_may_switch(struct gb_lane *lane, enum gb_priority priority);
 
 /* Switches to another segment if that needs no wait for the device, and returns whether it did.
@@ -99,26 +99,26 @@ uint64_t gb_lane_padded_span(uint32_t key_len, uint64_t payload_len);
 /* Returns the bytes needed for the summary entries that are not yet in the segment. The result
  * includes records that other threads appended while the lane was unlocked. */
 uint64_t gb_lane_summary_space(const struct gb_lane *lane);
-/* Returns the bytes at the end of each segment that this claim must leave for deletes. That is 0
+/* Returns the bytes at the end of each segment that this priority must leave for deletes. That is 0
  * unless the reserve is too small to hold a segment for each lane. A compaction may hold more for
  * its move (lane_reserve.h). */
 uint64_t gb_lane_delete_reserve(const struct gb_lane *lane, enum gb_priority priority);
-/* Returns whether an append with this claim may add `need` bytes to the open segment. */
+/* Returns whether an append with this priority may add `need` bytes to the open segment. */
 bool gb_lane_has_space(struct gb_lane *lane, uint64_t need, enum gb_priority priority);
 
 /* Ensures that an open segment has `need` bytes left, switching segments if necessary. A plain
- * claim unlocks the lane and waits for the cleaner if no segment is free. Returns 0, -ENOSPC or
+ * priority unlocks the lane and waits for the cleaner if no segment is free. Returns 0, -ENOSPC or
  * another error. */
 int gb_lane_ensure_space(struct gb_lane *lane, uint64_t need, enum gb_priority priority);
 
 /* Returns whether the append fits the open segment, or may take a free one. */
 bool gb_lane_can_get_space(struct gb_lane *lane, uint64_t need, enum gb_priority priority);
-/* Unlocks the lane, waits until the cleaner has freed a segment that this claim may use, and locks
- * the lane again. Returns 0, -ENOSPC if the cleaner found nothing to free, or an error of the
+/* Unlocks the lane, waits until the cleaner has freed a segment that this priority may use, and
+ * locks the lane again. Returns 0, -ENOSPC if the cleaner found nothing to free, or an error of the
  * drives. The cleaner itself must not call it. */
 int gb_lane_wait_for_space(struct gb_lane *lane, enum gb_priority priority);
 
-/* Returns the number of free segments that appends with this claim must leave. Needs no lock. */
+/* Returns the number of free segments that appends with this priority must leave. Needs no lock. */
 uint32_t gb_lane_reserved_segments(struct goblin *store, enum gb_priority priority);
 /* Returns whether the file system has left the store too few files to give each lane a segment. */
 bool gb_lane_lacks_files(struct goblin *store);

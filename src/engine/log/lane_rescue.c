@@ -35,8 +35,8 @@ void gb_lane_detach(struct gb_lane *lane, struct gb_write_block *block)
 {
     gb_shadows_release(lane, block);
     if (lane->store->options.kill_safe) {
-        gb_write_through_begin(
-            lane); /* which keeps the shadow block until its records are written elsewhere */
+        /* This keeps the shadow block until its records are written elsewhere. */
+        gb_write_through_begin(lane);
     }
     if (block == lane->current) {
         lane->position = block->offset + gb_align_up(block->fill, GB_BLOCK);
@@ -157,7 +157,7 @@ static bool is_deleted_by_batch(struct gb_lane *lane, const struct gb_record *re
 }
 
 /* The result of appending a record again. */
-enum outcome {
+enum rescue_outcome {
     APPENDED,
     OUTDATED,    /* not appended: its key has a newer record */
     NOT_INDEXED, /* not appended: its key is not in the index, or its value is in RAM only */
@@ -173,7 +173,7 @@ struct salvage {
 };
 
 /* Appends a copy of the record, and commits it only if the index shows that it is still needed.
- * Returns an enum outcome or an error. */
+ * Returns an enum rescue_outcome or an error. */
 static int append_if_current(struct gb_lane *lane, const struct gb_record *record,
                              const struct salvage *salvage)
 {
@@ -193,7 +193,7 @@ static int append_if_current(struct gb_lane *lane, const struct gb_record *recor
         return rc;
     }
     /* A CLEAR keeps its sequence, so that it clears nothing newer. */
-    enum outcome outcome = APPENDED;
+    enum rescue_outcome outcome = APPENDED;
     if (record->key_len > 0) {
         struct gb_lookup lookup;
         struct gb_item *item = gb_catalog_lock(lane->store, key, record->key_len, &lookup);

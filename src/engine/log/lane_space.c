@@ -3,7 +3,7 @@
  * free segments, and waits for the cleaner.
  *
  * The last free segments are a reserve for the cleaner and for deletes, which both need space in
- * order to free space (docs/adr/0016-room-for-deletes.md). An append's claim (enum gb_priority)
+ * order to free space (docs/adr/0016-room-for-deletes.md). An append's priority (enum gb_priority)
  * determines how much of the reserve it may use.
  */
 #include <errno.h>
@@ -14,7 +14,7 @@
 #include "engine/log/lane_reserve.h"
 #include "engine/util/error_kinds.h"
 
-#define TEMPORARY_ROUNDS_MAX 250u /* failed rounds of the cleaner, 20 ms or more each */
+#define TEMPORARY_TICKS_MAX  250u /* failed ticks of the cleaner, 20 ms or more each */
 /* Consecutive waits while no drive accepts writes, before the write error is returned. */
 #define FUTILE_WAITS_MAX     8u
 /* Consecutive failed header writes, after which more free segments would not help. */
@@ -61,7 +61,7 @@ static void seal_all_garbage(struct goblin *store)
 }
 
 /* Unlocks the lane, waits until more segments are free than `priority` must leave, and locks the
- * lane again. Returns 0, the error that stops the cleaner, or -ENOSPC once several rounds of the
+ * lane again. Returns 0, the error that stops the cleaner, or -ENOSPC once several ticks of the
  * cleaner have freed nothing. */
 static int wait_for_free_segment(struct gb_lane *lane, enum gb_priority priority)
 {
@@ -104,7 +104,7 @@ static int wait_for_free_segment(struct gb_lane *lane, enum gb_priority priority
          * segments. A cache with too few files for its lanes has nothing to evict. */
         bool temporary =
             store->cleaner.running && (draining || (cache && !gb_lane_lacks_files(store)));
-        if (failed > (temporary ? TEMPORARY_ROUNDS_MAX : 2)) {
+        if (failed > (temporary ? TEMPORARY_TICKS_MAX : 2)) {
             break;
         }
         if (gb_store_request_cleaning(store)) {
@@ -168,7 +168,7 @@ bool gb_lane_may_switch(struct gb_lane *lane, enum gb_priority priority)
         return false;
     }
     if (lane->segment == NULL || atomic_load(&lane->segment->health.failing)) {
-        return true; /* no append can continue in it, whatever its claim */
+        return true; /* no append can continue in it, whatever its priority */
     }
     if (priority < lane->reserved_for) {
         return false;
@@ -177,10 +177,10 @@ bool gb_lane_may_switch(struct gb_lane *lane, enum gb_priority priority)
            gb_segments_free_count(segments) > reserve;
 }
 
-/* Returns whether this claim may append to the open segment. A segment taken from the reserve is
- * restricted to the claim that took it, and opens to lower claims as the reserve refills. The
- * cleaner's moves fit into the last segment and deletes into those before it; if other appends
- * filled them, no space could ever be freed. */
+/* Returns whether an append with this priority may write to the open segment. A segment taken from
+ * the reserve is restricted to the priority that took it, and opens to lower priorities as the
+ * reserve refills. The cleaner's moves fit into the last segment and deletes into those before it;
+ * if other appends filled them, no space could ever be freed. */
 static bool may_fill(struct gb_lane *lane, enum gb_priority priority)
 {
     while (priority < lane->reserved_for &&

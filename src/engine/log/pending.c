@@ -65,7 +65,7 @@ static void write_deferred_locked(struct gb_lane *lane)
     }
 }
 
-/* Writes the entry at `index` of the file, or queues it if listing is deferred. In that case every
+/* Writes the entry at `index` of the file, or queues it if saving is deferred. In that case every
  * entry goes through the queue, so that the file receives them in order. */
 static void add_entry(struct gb_lane *lane, uint64_t index, uint64_t hash, uint64_t sequence)
 {

@@ -1,6 +1,6 @@
 /*
- * The change list: the file PENDING, in which a cache lists the changes that it has acknowledged
- * but may not have written (docs/adr/0031-pending-changes.md).
+ * The change list: the file PENDING, in which a cache saves a note of the changes that it has
+ * acknowledged but may not have written (docs/adr/0031-pending-changes.md).
  *
  * Problem: With durability `none`, a change is acknowledged while its record is still in a write
  * block. If the process is killed, the record is lost and recovery would serve the key's older
@@ -8,7 +8,7 @@
  *
  * Method: Before the acknowledgement, the key's hash and the change's sequence are stored in the
  * lane's ring in the file. The page cache keeps the file when the process dies, and the next open
- * drops the keys whose listed change is missing from the log (recovery/unwritten.h). A ring has an
+ * drops the keys whose saved change is missing from the log (recovery/unwritten.h). A ring has an
  * entry for every record that the lane's write blocks can hold. Writing to the file can block, so
  * with `defer_listing` an event loop queues its entries in memory and writes them later. With
  * `kill_safe`, the records themselves are saved instead (shadows.h). If the file cannot be written,
@@ -29,7 +29,7 @@ static inline bool gb_pending_is_enabled(const struct goblin *store)
     return store->options.mode == GOBLIN_MODE_CACHE || store->options.never_stale;
 }
 
-/* Returns whether the store has the file. A volatile store lists its evictions there in any
+/* Returns whether the store has the file. A volatile store saves its evictions there in any
  * case. */
 static inline bool gb_pending_needs_file(const struct goblin *store)
 {
@@ -41,7 +41,7 @@ static inline bool gb_pending_needs_file(const struct goblin *store)
 void gb_pending_open(struct goblin *store);
 void gb_pending_close(struct goblin *store);
 
-/* Returns whether a change that is acknowledged at this durability must be listed. */
+/* Returns whether a change that is acknowledged at this durability must be saved. */
 static inline bool gb_pending_is_required(const struct goblin *store,
                                           enum goblin_durability durability)
 {
@@ -59,7 +59,7 @@ bool gb_pending_has_deferred(const struct gb_lane *lane);
  * not need the lane's lock, so more entries may be queued meanwhile. */
 void gb_pending_write_deferred(struct gb_lane *lane);
 
-/* Lists a change. Call it after committing the record, with the lane still locked. With `nowait`
+/* Saves a change. Call it after committing the record, with the lane still locked. With `nowait`
  * and the option `defer_listing`, the entry stays in memory until goblin_list_changes. */
 void gb_pending_add(struct gb_lane *lane, const void *key, size_t key_len, uint64_t sequence,
                     bool nowait);

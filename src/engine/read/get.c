@@ -429,7 +429,7 @@ static int hold_item(struct gb_get *get, const struct gb_item *item,
 }
 
 /* The item that a request through a pin accepts from the index; see gb_pin_matches. */
-struct match {
+struct pin_match {
     const struct goblin_pin *pin;
     bool exactly;
 };
@@ -438,7 +438,7 @@ struct match {
  * through a pin. Returns 0, -ENOMEM, or GOBLIN_ECANCELED, which here means that no acceptable item
  * was found. */
 static int look_up(struct gb_get *get, const struct goblin_request *request, uint64_t hash,
-                   const struct match *match)
+                   const struct pin_match *match)
 {
     struct goblin *store = get->reader->store;
     const struct goblin_slice key = request->key;
@@ -704,9 +704,9 @@ void gb_get_start_pinned(struct goblin_reader *reader, struct goblin_request *re
 {
     struct gb_get *get = activate_get(reader, request, NULL, NULL);
     uint64_t hash = gb_index_hash(reader->store->index, request->key.data, request->key.len);
-    int rc = look_up(get, request, hash, &(struct match){pin, true});
+    int rc = look_up(get, request, hash, &(struct pin_match){pin, true});
     rc = rc == GOBLIN_ECANCELED ? hold_pinned_value(get, request, pin) : rc;
-    rc = rc == GOBLIN_ECANCELED ? look_up(get, request, hash, &(struct match){pin, false}) : rc;
+    rc = rc == GOBLIN_ECANCELED ? look_up(get, request, hash, &(struct pin_match){pin, false}) : rc;
     get->info = pin->info;
     serve_request(get, request, rc);
 }

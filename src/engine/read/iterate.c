@@ -6,7 +6,7 @@
 #include "engine/core/store.h"
 
 /* One copied object. Its key is at `key_offset` in the `keys` of struct step_copy. */
-struct entry {
+struct iterate_entry {
     struct goblin_info info;
     uint64_t position; /* see gb_catalog_position */
     size_t key_offset;
@@ -16,8 +16,8 @@ struct entry {
 /* The objects of one step of a walk, copied so that the callbacks can run without a lock. */
 struct step_copy {
     struct goblin *store;
-    uint64_t from;         /* objects before this position were visited earlier */
-    struct entry *entries; /* ordered by position */
+    uint64_t from;                 /* objects before this position were visited earlier */
+    struct iterate_entry *entries; /* ordered by position */
     size_t count;
     size_t entries_capacity_bytes;
     unsigned char *keys;
@@ -40,10 +40,10 @@ static void *grow_array(void *memory, size_t *capacity, size_t bytes)
 }
 
 /* Adds an entry and its key to the copy, keeping the entries sorted. Returns 0 or -ENOMEM. */
-static int add_entry(struct step_copy *copy, const struct entry *entry, const void *key)
+static int add_entry(struct step_copy *copy, const struct iterate_entry *entry, const void *key)
 {
-    struct entry *entries = grow_array(copy->entries, &copy->entries_capacity_bytes,
-                                       (copy->count + 1) * sizeof(*entry));
+    struct iterate_entry *entries = grow_array(copy->entries, &copy->entries_capacity_bytes,
+                                               (copy->count + 1) * sizeof(*entry));
     if (entries == NULL) {
         return -ENOMEM;
     }
@@ -69,7 +69,7 @@ static void copy_item(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
     struct step_copy *copy = arg;
-    struct entry entry = {.key_offset = copy->keys_len, .key_len = gb_item_key_len(item)};
+    struct iterate_entry entry = {.key_offset = copy->keys_len, .key_len = gb_item_key_len(item)};
     entry.position =
         gb_catalog_position(copy->store, (struct goblin_slice){gb_item_key(item), entry.key_len});
     gb_item_describe(item, &entry.info);

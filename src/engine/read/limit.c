@@ -30,9 +30,9 @@ void gb_limit_release_consumer(struct gb_get *get)
     const struct goblin_reader *reader = get->reader;
     const struct gb_promotion promotion = get->promotion;
     /* Waiting for one more round of reads is cheaper than reading those bytes twice. */
-    const uint64_t round_bytes = (uint64_t)reader->depth * reader->store->options.chunk_bytes;
+    const uint64_t in_flight_bytes = (uint64_t)reader->depth * reader->store->options.chunk_bytes;
     if (get->request == &no_consumer || get->result != NULL || !get->delivered ||
-        get->deliver_at < get->limit || promotion.resident - promotion.filled <= round_bytes) {
+        get->deliver_at < get->limit || promotion.resident - promotion.filled <= in_flight_bytes) {
         return;
     }
     get->promotion.place = 0;

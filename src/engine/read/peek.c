@@ -9,7 +9,7 @@
 #include "engine/read/usage.h"
 #include "engine/util/rcu.h"
 
-struct found {
+struct peeked_object {
     uint64_t hash;
     const struct gb_item *item; /* may have expired */
     struct goblin_pin state;    /* its description, location and sequence */
@@ -18,7 +18,7 @@ struct found {
 
 /* Returns GOBLIN_OK, GOBLIN_MISS or GOBLIN_CHANGED. Call it inside the read-side section. */
 static int find_version(struct goblin *store, struct goblin_slice key, uint64_t version,
-                        struct found *out)
+                        struct peeked_object *out)
 {
     struct gb_glimpse lookup;
     out->hash = gb_index_hash(store->index, key.data, key.len);
@@ -38,7 +38,7 @@ static int find_version(struct goblin *store, struct goblin_slice key, uint64_t 
     return out->state.info.version == version ? GOBLIN_OK : GOBLIN_CHANGED;
 }
 
-static int copy_range(const struct found *found, uint64_t offset, void *to, size_t len)
+static int copy_range(const struct peeked_object *found, uint64_t offset, void *to, size_t len)
 {
     const struct goblin_info *info = &found->state.info;
     if (offset > info->size || len > info->size - offset) {
@@ -75,7 +75,7 @@ int goblin_peek(struct goblin *store, struct goblin_slice key, uint64_t version,
     /* Without a reader's sampler, the hottest keys count every get, and no other access. */
     struct gb_hot_sampler sampler = {.skips_left = gb_usage_is_get(flags) ? 0 : INT32_MAX};
     const struct gb_usage usage = {store, &sampler, flags};
-    struct found found;
+    struct peeked_object found;
     gb_rcu_read_lock();
     rc = find_version(store, key, version, &found);
     rc = rc == GOBLIN_OK ? copy_range(&found, offset, to.iov_base, to.iov_len) : rc;
@@ -99,7 +99,7 @@ int goblin_pin_version(struct goblin *store, struct goblin_slice key, uint64_t v
     if (rc < 0) {
         return rc;
     }
-    struct found found;
+    struct peeked_object found;
     struct goblin_pin *state = &found.state;
     gb_rcu_read_lock();
     rc = find_version(store, key, version, &found);

@@ -575,7 +575,7 @@ int gb_buffer_reserve(struct goblin_buffer *buffer, uint64_t bytes)
 }
 
 /* The state of one goblin_load. */
-struct load {
+struct reader_load {
     struct goblin_buffer *buffer;
     struct goblin_buffer *meta;
     struct goblin_info info;
@@ -586,7 +586,7 @@ struct load {
  * supplies the metadata. */
 static int load_chunk(void *arg, const struct goblin_chunk *chunk)
 {
-    struct load *load = arg;
+    struct reader_load *load = arg;
     if (chunk->offset == 0) {
         load->info = *chunk->info;
         load->error = gb_buffer_reserve(load->buffer, chunk->info->size);
@@ -617,7 +617,7 @@ int gb_native_load(struct goblin_reader *reader, struct goblin_slice key,
     if (buffer == NULL) {
         return -EINVAL;
     }
-    struct load load = {.buffer = buffer, .meta = meta};
+    struct reader_load load = {.buffer = buffer, .meta = meta};
     struct goblin_request request = {
         .key = key,
         .flags = meta != NULL ? GOBLIN_GET_META : 0,

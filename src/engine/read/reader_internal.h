@@ -75,7 +75,7 @@ struct gb_piece {
 };
 
 /* Where a get's item comes from. */
-enum gb_source {
+enum gb_item_source {
     GB_SOURCE_ARENA, /* it is pinned there */
     GB_SOURCE_STUB,  /* it is a clone of an unpacked item (catalog.h) */
     GB_SOURCE_COPY,  /* it is a clone of an item that could not be pinned, or of a pin's item */
@@ -98,7 +98,7 @@ struct gb_get {
     const struct gb_item *item; /* the pinned item in the arena, or `clone` */
     uint64_t pinned;            /* arena place of the pinned item; 0: not pinned */
     struct gb_item *clone;      /* heap copy of the item, if it is not pinned */
-    enum gb_source source;
+    enum gb_item_source source;
     uint64_t place; /* on disk; read consistently with `sequence` */
     uint64_t sequence;
     uint64_t generation; /* of the segment at `place` */

@@ -35,7 +35,7 @@
 /* The longest tail that may use a shared read. */
 #define SHARED_TAIL_MAX  (GB_PACKED_MAX + GB_UNIT)
 
-struct entry {
+struct scan_value_entry {
     struct goblin_request request;
     struct gb_value_scan *scan;
     struct goblin_slice key;
@@ -49,9 +49,9 @@ struct entry {
 };
 
 /* A batch of keys with their entries. The four numbers are indexes of entries. */
-struct batch {
+struct scan_value_batch {
     struct gb_keybatch keys;
-    struct entry entries[GB_KEYBATCH_KEYS];
+    struct scan_value_entry entries[GB_KEYBATCH_KEYS];
     uint32_t next;       /* the next to deliver */
     uint32_t prefetched; /* the first not prefetched */
     uint32_t inspected;  /* the first not inspected for read-ahead */
@@ -69,12 +69,12 @@ struct gb_value_scan {
     uint32_t ahead;   /* how many entries the read-ahead may inspect */
     uint32_t active;  /* started requests that have not ended */
     bool running;
-    struct entry *current;      /* being delivered by a request; NULL: none */
-    struct entry *last_started; /* the last entry started ahead; NULL: none */
-    unsigned batch_index;       /* index of the batch being delivered */
+    struct scan_value_entry *current;      /* being delivered by a request; NULL: none */
+    struct scan_value_entry *last_started; /* the last entry started ahead; NULL: none */
+    unsigned batch_index;                  /* index of the batch being delivered */
     struct gb_scan scan;
     struct gb_shared_reads shared_reads;
-    struct batch batches[2];
+    struct scan_value_batch batches[2];
 };
 
 /* ---- memory -------------------------------------------------------------------------------- */
@@ -121,7 +121,7 @@ static int alloc_scan(struct goblin_reader *reader)
 
 static int on_entry_chunk(void *arg, const struct goblin_chunk *chunk)
 {
-    struct entry *entry = arg;
+    struct scan_value_entry *entry = arg;
     struct gb_value_scan *scan = entry->scan;
     entry->delivered = true;
     scan->visit_result = scan->visit(scan->arg, entry->key, chunk);
@@ -130,7 +130,7 @@ static int on_entry_chunk(void *arg, const struct goblin_chunk *chunk)
 
 static void on_entry_done(void *arg, int result, const struct goblin_info *info)
 {
-    struct entry *entry = arg;
+    struct scan_value_entry *entry = arg;
     (void)info;
     GB_DEV_ASSERT(!entry->ended && (!entry->started || entry->scan->active > 0));
     entry->result = result;
@@ -140,17 +140,17 @@ static void on_entry_done(void *arg, int result, const struct goblin_info *info)
     }
 }
 
-static uint32_t remaining(const struct batch *batch)
+static uint32_t remaining(const struct scan_value_batch *batch)
 {
     return batch->keys.count - batch->next;
 }
 
 /* Refills `batch` with the next keys, but no more than the limit needs in addition to those left in
  * the other batch. Returns their number, possibly 0, or a negative error. */
-static int refill_batch(struct gb_value_scan *scan, struct batch *batch)
+static int refill_batch(struct gb_value_scan *scan, struct scan_value_batch *batch)
 {
     GB_DEV_ASSERT(remaining(batch) == 0);
-    const struct batch *other = &scan->batches[batch == &scan->batches[0]];
+    const struct scan_value_batch *other = &scan->batches[batch == &scan->batches[0]];
     size_t max_keys = scan->left - gb_min(scan->left, remaining(other));
     int count = gb_scan_next(&scan->scan, &batch->keys, max_keys);
     if (scan->last_started >= batch->entries &&
@@ -162,8 +162,9 @@ static int refill_batch(struct gb_value_scan *scan, struct batch *batch)
     batch->inspected = 0;
     batch->next_start = 0;
     for (int i = 0; i < count; i++) {
-        struct entry *entry = &batch->entries[i];
-        *entry = (struct entry){.scan = scan, .key = gb_keybatch_key(&batch->keys, (uint32_t)i)};
+        struct scan_value_entry *entry = &batch->entries[i];
+        *entry = (struct scan_value_entry){.scan = scan,
+                                           .key = gb_keybatch_key(&batch->keys, (uint32_t)i)};
         entry->hash = gb_index_hash(scan->reader->store->index, entry->key.data, entry->key.len);
         entry->request = (struct goblin_request){
             .key = entry->key,
@@ -178,7 +179,8 @@ static int refill_batch(struct gb_value_scan *scan, struct batch *batch)
 
 /* Prefetches the buckets and items of entry `i` and the following entries, unless `i` has been
  * prefetched. */
-static void prefetch_entries(const struct gb_value_scan *scan, struct batch *batch, uint32_t i)
+static void prefetch_entries(const struct gb_value_scan *scan, struct scan_value_batch *batch,
+                             uint32_t i)
 {
     const struct gb_index *index = scan->reader->store->index;
     if (i < batch->prefetched) {
@@ -212,7 +214,7 @@ static struct gb_shared_read *plan_shared_read(struct goblin_reader *reader, uin
 
 /* Looks the entry up to predict whether it needs the device, and plans a shared read for a short,
  * contiguous tail. The prediction may become outdated: the request does its own lookup. */
-static void predict_read(struct gb_value_scan *scan, struct entry *entry)
+static void predict_read(struct gb_value_scan *scan, struct scan_value_entry *entry)
 {
     struct goblin *store = scan->reader->store;
     struct gb_glimpse lookup;
@@ -233,7 +235,7 @@ static void predict_read(struct gb_value_scan *scan, struct entry *entry)
     gb_rcu_read_unlock();
 }
 
-static void drop_plan(struct entry *entry)
+static void drop_plan(struct scan_value_entry *entry)
 {
     if (entry->shared_read != NULL) {
         gb_shared_read_unplan(entry->shared_read);
@@ -253,7 +255,7 @@ static bool can_start_request(const struct gb_value_scan *scan)
 
 /* Starts the entry's paused request, which replaces the entry's plan by an attached piece if it
  * can. */
-static void start_request(struct gb_value_scan *scan, struct entry *entry)
+static void start_request(struct gb_value_scan *scan, struct scan_value_entry *entry)
 {
     GB_DEV_ASSERT(!entry->started);
     entry->started = true;
@@ -270,7 +272,7 @@ static bool has_unplanned_reads(const struct gb_value_scan *scan)
 }
 
 /* Predicts the reads of the batch's entries before `end` that have not been inspected yet. */
-static void inspect_ahead(struct gb_value_scan *scan, struct batch *batch, uint32_t end)
+static void inspect_ahead(struct gb_value_scan *scan, struct scan_value_batch *batch, uint32_t end)
 {
     batch->inspected = (uint32_t)gb_max(batch->inspected, batch->next);
     for (; batch->inspected < gb_min(end, batch->keys.count); batch->inspected++) {
@@ -281,11 +283,11 @@ static void inspect_ahead(struct gb_value_scan *scan, struct batch *batch, uint3
 
 /* Starts requests, in order, for the inspected entries that need the device. Returns false if it
  * had to stop at an entry that cannot start yet. */
-static bool start_ahead(struct gb_value_scan *scan, struct batch *batch)
+static bool start_ahead(struct gb_value_scan *scan, struct scan_value_batch *batch)
 {
     batch->next_start = (uint32_t)gb_max(batch->next_start, batch->next);
     for (; batch->next_start < batch->inspected; batch->next_start++) {
-        struct entry *entry = &batch->entries[batch->next_start];
+        struct scan_value_entry *entry = &batch->entries[batch->next_start];
         /* The entry's shared read has not started. */
         bool late = entry->shared_read != NULL && entry->shared_read->data == NULL;
         if (entry->needs_read && (late || has_unplanned_reads(scan) || !can_start_request(scan))) {
@@ -304,8 +306,8 @@ static bool start_ahead(struct gb_value_scan *scan, struct batch *batch)
 static int read_ahead(struct gb_value_scan *scan)
 {
     struct goblin_reader *reader = scan->reader;
-    struct batch *batch = &scan->batches[scan->batch_index];
-    struct batch *other = &scan->batches[!scan->batch_index];
+    struct scan_value_batch *batch = &scan->batches[scan->batch_index];
+    struct scan_value_batch *other = &scan->batches[!scan->batch_index];
     /* Count the entries that have been inspected but not delivered. */
     uint32_t inspected = batch->inspected - (uint32_t)gb_min(batch->next, batch->inspected);
     inspected += remaining(other) > 0 ? other->inspected : 0;
@@ -339,9 +341,9 @@ static int read_ahead(struct gb_value_scan *scan)
 static void cancel_read_ahead(struct gb_value_scan *scan)
 {
     for (unsigned i = 0; i < 2; i++) {
-        struct batch *batch = &scan->batches[i];
+        struct scan_value_batch *batch = &scan->batches[i];
         for (uint32_t j = batch->next; j < batch->keys.count; j++) {
-            struct entry *entry = &batch->entries[j];
+            struct scan_value_entry *entry = &batch->entries[j];
             drop_plan(entry);
             if (entry != scan->current && entry->started && !entry->ended) {
                 goblin_cancel(scan->reader, &entry->request);
@@ -378,7 +380,7 @@ static int wait_for_get(struct gb_value_scan *scan)
 /* Delivers a value that is not small or not resident: reads ahead, starts the entry's request if
  * necessary, and polls until it ends. Returns 0 or an error that ends the scan; the request's own
  * result is in entry->result. */
-static int deliver_by_request(struct gb_value_scan *scan, struct entry *entry)
+static int deliver_by_request(struct gb_value_scan *scan, struct scan_value_entry *entry)
 {
     int rc = read_ahead(scan);
     if (rc == 0 && !entry->started) {
@@ -407,9 +409,9 @@ static int deliver_by_request(struct gb_value_scan *scan, struct entry *entry)
 
 /* Delivers the batch's next entry. Returns 0 to continue, or the result that ends the scan: an
  * error or the callback's nonzero result. A value that cannot be read only sets scan->error. */
-static int deliver_next(struct gb_value_scan *scan, struct batch *batch)
+static int deliver_next(struct gb_value_scan *scan, struct scan_value_batch *batch)
 {
-    struct entry *entry = &batch->entries[batch->next];
+    struct scan_value_entry *entry = &batch->entries[batch->next];
     prefetch_entries(scan, batch, batch->next);
     int rc = 0;
     if (entry->started || scan->reader->free_gets == NULL ||
@@ -443,7 +445,7 @@ static int deliver_next(struct gb_value_scan *scan, struct batch *batch)
 static int deliver_all(struct gb_value_scan *scan)
 {
     while (scan->left > 0) {
-        struct batch *batch = &scan->batches[scan->batch_index];
+        struct scan_value_batch *batch = &scan->batches[scan->batch_index];
         if (remaining(batch) > 0) {
             int rc = deliver_next(scan, batch);
             if (rc != 0) {

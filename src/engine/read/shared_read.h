@@ -1,5 +1,5 @@
 /*
- * Shared reads: device reads that serve several requests of a scan (ADR 18 calls them runs).
+ * Shared reads: device reads that serve several requests of a scan (ADR 18).
  *
  * Values of neighbouring keys are often adjacent on disk. A scan that reads ahead plans the segment
  * ranges that it will need, and nearby ranges are merged into one read. Each request then takes its

@@ -41,16 +41,16 @@ int gb_checkpoint_path(const struct gb_drive *drive, const char *suffix, char *p
 
 /* One copy of the checkpoint that is being written. A copy that fails is abandoned, and writing
  * continues as long as another copy is left. */
-struct copy {
+struct checkpoint_copy {
     const struct gb_drive *drive;
     struct gb_file *file;
     int error;
 };
 
 /* State of a checkpoint that is being written. All copies get the same bytes. */
-struct output {
+struct checkpoint_output {
     struct goblin *store;
-    struct copy copies[GB_CHECKPOINT_COPIES];
+    struct checkpoint_copy copies[GB_CHECKPOINT_COPIES];
     unsigned copy_count;
     uint64_t offset;
     uint64_t salt;
@@ -66,7 +66,7 @@ struct output {
 };
 
 /* Returns 0 if at least one copy has had no error, or else the error of the first copy. */
-static int check_copies(const struct output *output)
+static int check_copies(const struct checkpoint_output *output)
 {
     GB_DEV_ASSERT(output->copy_count > 0 && output->copy_count <= GB_CHECKPOINT_COPIES);
     for (unsigned i = 0; i < output->copy_count; i++) {
@@ -78,10 +78,10 @@ static int check_copies(const struct output *output)
 }
 
 /* Appends the bytes to every copy that has not failed. Returns an error once all have failed. */
-static int write_to_copies(struct output *output, const void *bytes, size_t len)
+static int write_to_copies(struct checkpoint_output *output, const void *bytes, size_t len)
 {
     for (unsigned i = 0; i < output->copy_count; i++) {
-        struct copy *copy = &output->copies[i];
+        struct checkpoint_copy *copy = &output->copies[i];
         if (copy->error < 0) {
             continue;
         }
@@ -99,7 +99,7 @@ static int write_to_copies(struct output *output, const void *bytes, size_t len)
 }
 
 /* Writes the current chunk and starts the next. Skips an empty chunk, except for the end chunk. */
-static void flush_chunk(struct output *output)
+static void flush_chunk(struct checkpoint_output *output)
 {
     if (output->error < 0 || (output->count == 0 && output->kind != GB_CHUNK_END)) {
         return;
@@ -120,7 +120,7 @@ static void flush_chunk(struct output *output)
     output->len = 0;
 }
 
-static void flush_chunk_if_full(struct output *output)
+static void flush_chunk_if_full(struct checkpoint_output *output)
 {
     if (output->len >= CHUNK_TARGET) {
         flush_chunk(output);
@@ -129,7 +129,7 @@ static void flush_chunk_if_full(struct output *output)
 
 /* Returns space for `need` more bytes at the end of the chunk, or NULL after an error. Does no I/O,
  * because the caller may hold a lock. */
-static unsigned char *reserve_in_chunk(struct output *output, size_t need)
+static unsigned char *reserve_in_chunk(struct checkpoint_output *output, size_t need)
 {
     if (GB_CHUNK_HEADER + output->len + need > output->capacity) {
         size_t capacity = GB_CHUNK_HEADER + gb_max(CHUNK_TARGET, output->len + need);
@@ -148,7 +148,7 @@ static unsigned char *reserve_in_chunk(struct output *output, size_t need)
  * an error. */
 static bool add_segment(void *arg, struct gb_segment *segment)
 {
-    struct output *output = arg;
+    struct checkpoint_output *output = arg;
     GB_ASSERT_LOCKED(&output->store->segments.lock);
     GB_DEV_ASSERT(output->kind == GB_CHUNK_SEGMENTS);
     /* List an emptied segment too: if its headers could not be wiped, recovery must know that none
@@ -176,7 +176,7 @@ static bool add_segment(void *arg, struct gb_segment *segment)
     return false;
 }
 
-static void write_segments(struct output *output)
+static void write_segments(struct checkpoint_output *output)
 {
     output->kind = GB_CHUNK_SEGMENTS;
     (void)gb_segments_visit(&output->store->segments, 0, add_segment, output);
@@ -223,7 +223,7 @@ size_t gb_checkpoint_entry_bytes(const struct gb_item *item)
 static void add_item(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
-    struct output *output = arg;
+    struct checkpoint_output *output = arg;
     GB_DEV_ASSERT(output->kind == GB_CHUNK_OBJECTS);
     uint32_t list_bytes = extent_list_bytes(item);
     unsigned char *to =
@@ -240,7 +240,7 @@ static void add_item(void *arg, struct gb_locked *locked, struct gb_item *item)
 }
 
 /* Writes the head block, the segment chunks, the object chunks and the end chunk. */
-static int write_file(struct output *output, bool clean, bool heads)
+static int write_file(struct checkpoint_output *output, bool clean, bool heads)
 {
     struct goblin *store = output->store;
     unsigned char block[GB_BLOCK];
@@ -278,7 +278,7 @@ static int write_file(struct output *output, bool clean, bool heads)
 
 /* Creates the temporary file of a copy. Removes the drive's old checkpoint first if both do not
  * fit. */
-static int open_copy(struct goblin *store, struct copy *copy)
+static int open_copy(struct goblin *store, struct checkpoint_copy *copy)
 {
     GB_ASSERT_LOCKED(&store->checkpoint_lock);
     char path[4096];
@@ -297,7 +297,7 @@ static int open_copy(struct goblin *store, struct copy *copy)
 
 /* Syncs and closes a copy, and durably renames it to its final name. A copy that has failed is only
  * closed. Returns 0 or the copy's error. */
-static int finish_copy(struct goblin *store, struct copy *copy)
+static int finish_copy(struct goblin *store, struct checkpoint_copy *copy)
 {
     char path[4096];
     char path_new[4096];
@@ -323,13 +323,13 @@ static int finish_copy(struct goblin *store, struct copy *copy)
 }
 
 /* Opens a copy on each of the first GB_CHECKPOINT_COPIES drives that are present. */
-static void begin_copies(struct output *output)
+static void begin_copies(struct checkpoint_output *output)
 {
     struct goblin *store = output->store;
     for (unsigned i = 0; i < store->drive_count && output->copy_count < GB_CHECKPOINT_COPIES; i++) {
         if (!store->drives[i].missing) {
-            struct copy *copy = &output->copies[output->copy_count++];
-            *copy = (struct copy){.drive = &store->drives[i]};
+            struct checkpoint_copy *copy = &output->copies[output->copy_count++];
+            *copy = (struct checkpoint_copy){.drive = &store->drives[i]};
             copy->error = open_copy(store, copy);
         }
     }
@@ -337,7 +337,7 @@ static void begin_copies(struct output *output)
 
 /* Removes older checkpoints from the drives that got no copy. A failure is harmless, because the
  * loader prefers the newer checkpoint. */
-static void remove_older_copies(const struct output *output)
+static void remove_older_copies(const struct checkpoint_output *output)
 {
     struct goblin *store = output->store;
     for (unsigned i = 0; i < store->drive_count; i++) {
@@ -356,12 +356,12 @@ static void remove_older_copies(const struct output *output)
 }
 
 /* Finishes every copy and logs the failures. Returns 0 if at least one copy is in place. */
-static int end_copies(struct output *output)
+static int end_copies(struct checkpoint_output *output)
 {
     /* Only a complete file may replace the last checkpoint. */
     GB_ASSERT(check_copies(output) < 0 || (output->kind == GB_CHUNK_END && output->error == 0));
     for (unsigned i = 0; i < output->copy_count; i++) {
-        struct copy *copy = &output->copies[i];
+        struct checkpoint_copy *copy = &output->copies[i];
         copy->error = finish_copy(output->store, copy);
         if (copy->error < 0 && gb_device_may_log(output->store, GB_LINES_WRITES)) {
             gb_store_log(output->store, GOBLIN_LOG_ERROR, "checkpoint in %s failed: %s",
@@ -381,7 +381,7 @@ static int write_locked(struct goblin *store, enum gb_checkpoint_kind kind)
     GB_ASSERT_LOCKED(&store->checkpoint_lock);
     GB_DEV_ASSERT(!store->options.read_only);
     /* An open writes its checkpoint just before it raises the replay start above every segment. */
-    struct output output = {
+    struct checkpoint_output output = {
         .store = store,
         .replay_start =
             kind == GB_CHECKPOINT_AT_OPEN ? UINT64_MAX : store->drives[0].identity.floor,

@@ -13,7 +13,7 @@
 #include "engine/util/error_kinds.h"
 
 /* The objects of a checkpoint, and the bytes of their entries. */
-struct contents {
+struct checkpoint_contents {
     uint64_t objects;
     uint64_t bytes;
 };
@@ -26,8 +26,8 @@ struct input {
     int fatal; /* an error that does not show the checkpoint to be unusable, as of an outage */
     uint64_t offset;
     struct gb_checkpoint_head head;
-    bool *covered;            /* see gb_checkpoint_load; NULL if the checkpoint is only verified */
-    struct contents contents; /* of the last file that was read to its end */
+    bool *covered; /* see gb_checkpoint_load; NULL if the checkpoint is only verified */
+    struct checkpoint_contents contents; /* of the last file that was read to its end */
     unsigned char *body;
     size_t capacity;
 };
@@ -222,7 +222,7 @@ static int load_objects(struct input *input, const struct gb_chunk_header *heade
 /* Reads and verifies all chunks up to the end chunk. With `load`, also loads their contents. */
 static int read_chunks(struct input *input, bool load)
 {
-    struct contents contents = {.objects = 0};
+    struct checkpoint_contents contents = {.objects = 0};
     input->offset = GB_BLOCK;
     for (uint64_t number = 0;; number++) {
         struct gb_chunk_header header;

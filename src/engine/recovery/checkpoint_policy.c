@@ -19,14 +19,14 @@
 #define CHEAP_DIVISOR       32u
 
 /* Weighted sums over the sampled objects. */
-struct sample {
+struct checkpoint_sample {
     double objects;
     double bytes;
 };
 
 static void sample_item(void *arg, const struct gb_item *item, double weight)
 {
-    struct sample *sample = arg;
+    struct checkpoint_sample *sample = arg;
     sample->objects += weight;
     sample->bytes += gb_item_ram_only(item) ? 0 : weight * (double)gb_checkpoint_entry_bytes(item);
 }
@@ -35,7 +35,7 @@ static void sample_item(void *arg, const struct gb_item *item, double weight)
  * sixteenth. */
 static uint64_t estimate_bytes(struct goblin *store)
 {
-    struct sample sample = {.objects = 0};
+    struct checkpoint_sample sample = {.objects = 0};
     gb_catalog_sample(store, sample_item, &sample);
     double mean_bytes = sample.objects > 0 ? sample.bytes / sample.objects : 0;
     uint64_t entries = (uint64_t)(mean_bytes * (double)gb_catalog_count(store));

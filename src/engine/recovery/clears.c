@@ -6,14 +6,14 @@
 #define STEPS_PER_OBJECT 128u /* of a walk, for which each added object pays */
 #define BUCKET_BYTES     64u
 
-struct walk {
+struct clear_walk {
     struct goblin *store;
     const struct gb_clears *clears;
 };
 
 static void remove_if_cleared(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
-    const struct walk *walk = arg;
+    const struct clear_walk *walk = arg;
     unsigned lane = gb_store_lane(walk->store, gb_item_key(item), gb_item_key_len(item))->number;
     if (atomic_load(&item->sequence) < walk->clears->lanes[lane].before) {
         gb_store_forget_locked(walk->store, locked, item);
@@ -39,7 +39,7 @@ bool gb_clears_apply(struct gb_clears *clears, struct goblin *store)
         }
     }
     if (any) {
-        gb_catalog_walk(store, remove_if_cleared, &(struct walk){store, &noted});
+        gb_catalog_walk(store, remove_if_cleared, &(struct clear_walk){store, &noted});
     }
     return any;
 }
@@ -77,7 +77,7 @@ static bool reaches(const struct gb_clears *clears, unsigned lane)
 
 static void remove_if_torn(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
-    const struct walk *walk = arg;
+    const struct clear_walk *walk = arg;
     unsigned lane = gb_store_lane(walk->store, gb_item_key(item), gb_item_key_len(item))->number;
     if (atomic_load(&item->sequence) < walk->clears->last && reaches(walk->clears, lane)) {
         gb_store_forget_locked(walk->store, locked, item);
@@ -97,7 +97,7 @@ void gb_clears_finish(struct gb_clears *clears, struct goblin *store)
     if (may_be_torn && gb_catalog_count(store) > 0) {
         store->cleared.torn.sequence = clears->last;
         store->cleared.torn.flags = clears->last_for_all == clears->last ? GB_CLEAR_ALL_LANES : 0;
-        gb_catalog_walk(store, remove_if_torn, &(struct walk){store, clears});
+        gb_catalog_walk(store, remove_if_torn, &(struct clear_walk){store, clears});
     }
 }
 

@@ -16,14 +16,15 @@ static const unsigned char empty_table[GB_BLOCK];
 /* ---- loading -------------------------------------------------------------------------------- */
 
 /* The file BLOCKS of one drive. */
-struct source {
+struct shadow_file {
     struct goblin *store;
     const struct gb_drive *drive;
     struct gb_file *file;
 };
 
 /* Returns the bytes that were read, 0 for a bad block, or an error. */
-static int64_t read_source(const struct source *source, void *to, size_t len, uint64_t position)
+static int64_t read_source(const struct shadow_file *source, void *to, size_t len,
+                           uint64_t position)
 {
     bool bad_block = false;
     int64_t n = gb_drive_read(source->drive, source->file, to, len, position, &bad_block);
@@ -40,7 +41,7 @@ static int64_t read_source(const struct source *source, void *to, size_t len, ui
 }
 
 /* Adds the shadow block to the overlay of its segment, without the segment's header. */
-static int load_shadow(const struct source *source, const struct gb_shadow_entry *entry)
+static int load_shadow(const struct shadow_file *source, const struct gb_shadow_entry *entry)
 {
     struct gb_segments *segments = &source->store->segments;
     struct gb_segment *segment =
@@ -70,7 +71,7 @@ static int load_shadow(const struct source *source, const struct gb_shadow_entry
 /* Returns 1 if the drive has a table that is not empty, 0 if not, or an error. */
 static int load_shadows(struct goblin *store, const struct gb_drive *drive)
 {
-    struct source source = {.store = store, .drive = drive};
+    struct shadow_file source = {.store = store, .drive = drive};
     int rc = gb_drive_open_named(drive, GB_BLOCKS_NAME, GB_OPEN_READ_ONLY, &source.file);
     if (rc < 0) {
         return rc == -ENOENT ? 0 : rc;

@@ -9,7 +9,7 @@
 #define TARGET_SHARE 8u  /* reading stops once 1/8 of the objects is gone */
 #define OBJECT_BYTES 64u /* the estimated memory of an object, without its key */
 
-struct pass {
+struct early_delete_pass {
     struct goblin *store;
     unsigned lane; /* of the segment that is being read */
     struct gb_clears clears;
@@ -18,7 +18,7 @@ struct pass {
 
 static int apply_if_delete(void *arg, const struct gb_entry *entry)
 {
-    struct pass *pass = arg;
+    struct early_delete_pass *pass = arg;
     struct goblin *store = pass->store;
     const struct gb_record *record = &entry->record;
     uint64_t before = gb_catalog_count(store);
@@ -50,7 +50,7 @@ int gb_remaining_log_read(struct goblin *store, const struct gb_segment *segment
     return rc;
 }
 
-static int read_segment(struct pass *pass, const struct gb_segment *segment)
+static int read_segment(struct early_delete_pass *pass, const struct gb_segment *segment)
 {
     struct goblin *store = pass->store;
     pass->lane = segment->lane;
@@ -79,7 +79,7 @@ static const struct gb_segment *find_oldest(const struct gb_segments *segments,
 
 int gb_early_deletes_apply(struct goblin *store, struct gb_remaining_log log)
 {
-    struct pass pass = {.store = store};
+    struct early_delete_pass pass = {.store = store};
     uint64_t count = gb_catalog_count(store);
     while (gb_catalog_count(store) >= count - count / TARGET_SHARE) {
         const struct gb_segment *segment = find_oldest(&store->segments, log);

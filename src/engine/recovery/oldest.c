@@ -1,4 +1,11 @@
-/* Evicts during an open. oldest.h describes the method. */
+/*
+ * Evicts objects while a cache or a volatile store is being opened, if their keys do not fit in its
+ * memory. Recovery calls gb_oldest_evict whenever the memory is full. That raises a *cutoff*, a
+ * limit on sequence numbers that is lower for objects that have been read more often; the objects
+ * that the cutoff *covers* are removed from the index, or not loaded at all. At the end of the
+ * open, the evictions are recorded on disk, so that the next open does not bring the objects back.
+ * oldest.h describes the method.
+ */
 #include "engine/recovery/oldest.h"
 
 #include "base/assert.h"
@@ -7,16 +14,21 @@
 #include "engine/gc/dropped_keys.h"
 #include "engine/recovery/renewals.h"
 
-#define EVICTED_SHARE 8u
+#define EVICTED_SHARE 8u /* each call evicts 1/8 of the loaded objects */
 
+/* A cache may evict any object. A volatile store may evict only an object with an expiry, and only
+ * if no later record may remove that expiry. */
 static bool may_evict(const struct goblin *store, uint64_t sequence, int64_t expires_ms)
 {
     return store->options.mode == GOBLIN_MODE_CACHE ||
            (expires_ms != 0 && !gb_renewals_may_persist(store, sequence));
 }
 
-/* A part (base/parts.h) must not go before its owner, which may not be loaded yet. */
-static unsigned rounds_of(struct goblin_slice key, uint8_t marks, uint32_t flags, uint8_t heat)
+/* Returns the number of reinsertions (gc/reinsertion.c) that the object's access count, `heat`, has
+ * earned. A part of a large value (base/parts.h) gets the most, because it must not be evicted
+ * before the object that owns it, which may not be loaded yet. */
+static unsigned count_reinsertions(struct goblin_slice key, uint8_t marks, uint32_t flags,
+                                   uint8_t heat)
 {
     return gb_parts_is_part(key, marks, flags) ? GB_REINSERTIONS_MAX : gb_heat_reinsertions(heat);
 }
@@ -27,8 +39,8 @@ static struct gb_cutoff_rank rank_of(const struct goblin *store, const struct gb
     gb_item_describe(item, &info);
     return (struct gb_cutoff_rank){
         .weight = may_evict(store, atomic_load(&item->sequence), info.expires_ms) ? 1 : 0,
-        .reinsertions = rounds_of(gb_item_key_slice(item), info.marks, info.flags,
-                                  atomic_load(&item->accesses)),
+        .reinsertions = count_reinsertions(gb_item_key_slice(item), info.marks, info.flags,
+                                           atomic_load(&item->accesses)),
     };
 }
 
@@ -42,7 +54,7 @@ bool gb_oldest_covers(const struct goblin *store, const struct gb_entry *entry)
     const struct goblin_slice key = {entry->key, record->key_len};
     return may_evict(store, record->sequence, record->expires_ms) &&
            gb_cutoff_covers(cutoff, record->sequence,
-                            rounds_of(key, record->marks, record->flags, entry->heat));
+                            count_reinsertions(key, record->marks, record->flags, entry->heat));
 }
 
 static void evict_if_covered(void *arg, struct gb_locked *locked, struct gb_item *item)
@@ -57,8 +69,8 @@ static void evict_if_covered(void *arg, struct gb_locked *locked, struct gb_item
 
 static void cover_all(struct gb_cutoff *cutoff, uint64_t sequence)
 {
-    for (unsigned rounds = 0; rounds <= GB_REINSERTIONS_MAX; rounds++) {
-        cutoff->sequences[rounds] = sequence;
+    for (unsigned reinsertions = 0; reinsertions <= GB_REINSERTIONS_MAX; reinsertions++) {
+        cutoff->sequences[reinsertions] = sequence;
     }
 }
 
@@ -74,7 +86,8 @@ bool gb_oldest_evict(struct goblin *store)
     if (candidates == 0) {
         return false;
     }
-    /* Otherwise each of the remaining records might need a walk of its own. */
+    /* Few objects are left to evict, so cover all that are still to come. Otherwise each of the
+     * remaining records might need a walk of the index of its own. */
     if (candidates < wanted && store->options.mode == GOBLIN_MODE_VOLATILE) {
         cover_all(cutoff, UINT64_MAX);
     }
@@ -86,7 +99,7 @@ bool gb_oldest_evict(struct goblin *store)
 
 /* ---- recording the evictions ----------------------------------------------------------------- */
 
-struct older {
+struct older_object_search {
     uint64_t sequence;
     bool exists;
 };
@@ -94,16 +107,18 @@ struct older {
 static void note_if_older(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
-    struct older *older = arg;
+    struct older_object_search *older = arg;
     if (atomic_load(&item->sequence) <= older->sequence) {
         older->exists = true;
     }
 }
 
-/* A cache that cannot move the older objects, as on a failing drive, evicts them too. */
+/* Raises the eviction watermark of each lane of the log to `sequence`, so that recovery drops all
+ * objects up to it. Older objects that have stayed are first moved, which gives them new sequence
+ * numbers. A cache that cannot move them, as on a failing drive, evicts them too. */
 static void record_in_cache(struct goblin *store, uint64_t sequence)
 {
-    struct older older = {sequence, false};
+    struct older_object_search older = {sequence, false};
     gb_catalog_walk(store, note_if_older, &older);
     if (older.exists) {
         (void)gb_dropped_keys_collect(store, sequence, GB_DROPPED_MOVE_ALL, NULL, NULL);
@@ -134,6 +149,8 @@ static int record_evictions(struct goblin *store)
     return rc < 0 ? rc : 0;
 }
 
+/* Returns whether the keys leave enough memory for the buffers, including those of the cleaner
+ * thread. */
 static bool leaves_buffers(const struct goblin *store)
 {
     return gb_budget_barely_fits(store, GB_BUFFERS_OF_CLEANER_TOO, 0);

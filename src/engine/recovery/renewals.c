@@ -19,22 +19,23 @@ struct gb_renewals {
 };
 
 /* A sequence sets three bits in one word. */
-struct probe {
+struct renewal_bits {
     uint64_t word;
     uint64_t bits;
 };
 
-static struct probe probe_of(const struct gb_renewals *renewals, uint64_t sequence)
+static struct renewal_bits probe_of(const struct gb_renewals *renewals, uint64_t sequence)
 {
     uint64_t hash = gb_rng_mix(sequence ^ renewals->seed);
     const uint64_t one = 1;
-    return (struct probe){(hash >> 18) % renewals->word_count,
-                          one << (hash & 63) | one << (hash >> 6 & 63) | one << (hash >> 12 & 63)};
+    return (struct renewal_bits){(hash >> 18) % renewals->word_count, one << (hash & 63) |
+                                                                          one << (hash >> 6 & 63) |
+                                                                          one << (hash >> 12 & 63)};
 }
 
 static bool is_noted(const struct gb_renewals *renewals, uint64_t sequence)
 {
-    const struct probe probe = probe_of(renewals, sequence);
+    const struct renewal_bits probe = probe_of(renewals, sequence);
     return (renewals->words[probe.word] & probe.bits) == probe.bits;
 }
 
@@ -51,21 +52,21 @@ bool gb_renewals_may_persist(const struct goblin *store, uint64_t sequence)
     return renewals != NULL && is_noted(renewals, sequence);
 }
 
-struct reading {
+struct renewal_reading {
     struct goblin *store;
     uint64_t from; /* earlier records of the segment have been replayed */
 };
 
 static int note_if_renewal(void *arg, const struct gb_entry *entry)
 {
-    const struct reading *reading = arg;
+    const struct renewal_reading *reading = arg;
     struct gb_renewals *renewals = reading->store->budget.overflow.renewals;
     const struct gb_record *record = &entry->record;
     if (record->type == GB_RECORD_META && entry->place >= reading->from &&
         !gb_expired(
             gb_run_state_adjust_expiry(reading->store, record->sequence, record->expires_ms),
             renewals->now_ms)) {
-        const struct probe probe = probe_of(renewals, record->link);
+        const struct renewal_bits probe = probe_of(renewals, record->link);
         renewals->words[probe.word] |= probe.bits;
     }
     return 0;
@@ -90,8 +91,8 @@ static int read_renewals(struct goblin *store, struct gb_remaining_log log)
         const struct gb_segment *segment = &segments->table[i];
         if (segment->status == GB_SEGMENT_SEALED &&
             segment->generation >= gb_max(first[segment->lane], log.generation)) {
-            struct reading reading = {store,
-                                      segment->generation == log.generation ? log.offset : 0};
+            struct renewal_reading reading = {
+                store, segment->generation == log.generation ? log.offset : 0};
             rc = gb_remaining_log_read(store, segment, note_if_renewal, &reading);
         }
     }

@@ -30,14 +30,14 @@ static bool is_stalled(const struct gb_segments *segments)
     return true;
 }
 
-struct search {
+struct resume_search {
     unsigned lane;
     struct gb_segment *newest;
 };
 
 static bool keep_if_newest(void *arg, struct gb_segment *segment)
 {
-    struct search *search = arg;
+    struct resume_search *search = arg;
     if (gb_segment_is_log(segment) && segment->lane == search->lane &&
         (search->newest == NULL || segment->generation > search->newest->generation)) {
         search->newest = segment;
@@ -48,7 +48,7 @@ static bool keep_if_newest(void *arg, struct gb_segment *segment)
 /* Returns the lane's segment with the highest generation, or NULL if it has none. */
 static struct gb_segment *find_newest(struct gb_segments *segments, unsigned lane)
 {
-    struct search search = {.lane = lane};
+    struct resume_search search = {.lane = lane};
     (void)gb_segments_visit(segments, 0, keep_if_newest, &search);
     return search.newest;
 }

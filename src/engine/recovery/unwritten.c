@@ -33,9 +33,9 @@
 #define FILE_MAX  (256 * GB_MIB) /* more than the list for the largest write blocks needs */
 #define READ_STEP 16384
 
-struct change {
+struct unwritten_change {
     uint64_t hash;
-    uint64_t sequence; /* of the key's newest listed change; 0: the slot is empty */
+    uint64_t sequence; /* of the key's newest saved change; 0: the slot is empty */
 };
 
 /* A growable byte array. */
@@ -46,7 +46,7 @@ struct bytes {
 };
 
 struct gb_unwritten {
-    struct change *table; /* open addressing, at most three quarters full */
+    struct unwritten_change *table; /* open addressing, at most three quarters full */
     size_t slots;
     size_t count;
     struct bytes sequences; /* of all entries, as sorted uint64_t; used to look up batches */
@@ -79,7 +79,8 @@ static int append_bytes(struct bytes *to, const void *data, size_t len)
 
 /* Returns the slot that holds `hash`, or the empty slot where it belongs. `slots` is a power of
  * two. */
-static struct change *find_slot(struct change *table, size_t slots, uint64_t hash)
+static struct unwritten_change *find_slot(struct unwritten_change *table, size_t slots,
+                                          uint64_t hash)
 {
     GB_DEV_ASSERT(slots > 0 && (slots & (slots - 1)) == 0);
     size_t at = hash & (slots - 1);
@@ -91,7 +92,7 @@ static struct change *find_slot(struct change *table, size_t slots, uint64_t has
 
 /* Every object is looked up, and the table exceeds the processor's caches. So it is followed by a
  * filter of one byte for each slot, in which each hash sets one bit. */
-static uint8_t *filter_byte(struct change *table, size_t slots, uint64_t hash)
+static uint8_t *filter_byte(struct unwritten_change *table, size_t slots, uint64_t hash)
 {
     return (uint8_t *)(table + slots) + (hash & (slots - 1));
 }
@@ -102,7 +103,8 @@ static uint8_t filter_bit(uint64_t hash)
 }
 
 /* Like find_slot, for a hash that the caller then stores. */
-static struct change *take_slot(struct change *table, size_t slots, uint64_t hash)
+static struct unwritten_change *take_slot(struct unwritten_change *table, size_t slots,
+                                          uint64_t hash)
 {
     *filter_byte(table, slots, hash) |= filter_bit(hash);
     return find_slot(table, slots, hash);
@@ -111,7 +113,7 @@ static struct change *take_slot(struct change *table, size_t slots, uint64_t has
 static int grow_table(struct gb_unwritten *list)
 {
     size_t slots = gb_max(2 * list->slots, 256);
-    struct change *table = calloc(slots, sizeof(*table) + 1);
+    struct unwritten_change *table = calloc(slots, sizeof(*table) + 1);
     if (table == NULL) {
         return -ENOMEM;
     }
@@ -132,17 +134,18 @@ static int add_change(struct gb_unwritten *list, uint64_t hash, uint64_t sequenc
     if (list->count >= list->slots / 4 * 3 && grow_table(list) < 0) {
         return -ENOMEM;
     }
-    struct change *slot = take_slot(list->table, list->slots, hash);
+    struct unwritten_change *slot = take_slot(list->table, list->slots, hash);
     if (slot->sequence == 0) {
         list->count++;
     }
-    *slot = (struct change){hash, gb_max(slot->sequence, sequence)};
+    *slot = (struct unwritten_change){hash, gb_max(slot->sequence, sequence)};
     GB_DEV_ASSERT(list->count <= list->slots / 4 * 3);
     return 0;
 }
 
-/* Returns the newest listed change of the key, or NULL if it has none. */
-static struct change *find_change(const struct goblin *store, const void *key, size_t key_len)
+/* Returns the newest saved change of the key, or NULL if it has none. */
+static struct unwritten_change *find_change(const struct goblin *store, const void *key,
+                                            size_t key_len)
 {
     const struct gb_unwritten *list = store->unwritten;
     if (list == NULL || list->count == 0) {
@@ -152,7 +155,7 @@ static struct change *find_change(const struct goblin *store, const void *key, s
     if ((*filter_byte(list->table, list->slots, hash) & filter_bit(hash)) == 0) {
         return NULL;
     }
-    struct change *slot = find_slot(list->table, list->slots, hash);
+    struct unwritten_change *slot = find_slot(list->table, list->slots, hash);
     return slot->sequence != 0 ? slot : NULL;
 }
 
@@ -317,18 +320,18 @@ bool gb_unwritten_may_be_evicted(struct goblin *store, const void *key, size_t k
     return sequence <= gb_max(list->watermarks[lane], store->pending.watermarks.of_replay[lane]);
 }
 
-/* An item keeps the sequence of its PUT, so it would look older than a listed metadata update that
- * did reach the log. Cancel the listed change instead. */
+/* An item keeps the sequence of its PUT, so it would look older than a saved metadata update that
+ * did reach the log. Cancel the saved change instead. */
 void gb_unwritten_on_amend(struct goblin *store, const struct gb_record *record, const void *key)
 {
     GB_DEV_ASSERT(record->type == GB_RECORD_META);
-    struct change *change = find_change(store, key, record->key_len);
+    struct unwritten_change *change = find_change(store, key, record->key_len);
     if (change != NULL && change->sequence <= record->sequence) {
         change->sequence = 1; /* not above any object's sequence; 0 would mark the slot as empty */
     }
 }
 
-/* Compares, for bsearch, the range of sequences of a member's batch with a listed sequence. */
+/* Compares, for bsearch, the range of sequences of a member's batch with a saved sequence. */
 static int compare_with_batch(const void *member, const void *entry)
 {
     const struct gb_record *record = member;
@@ -339,7 +342,7 @@ static int compare_with_batch(const void *member, const void *entry)
     return sequence - record->link < gb_record_membership(record).members ? 0 : -1;
 }
 
-/* Treats the member as a listed change if the list has any member of its batch. The entry of a
+/* Treats the member as a saved change if the list has any member of its batch. The entry of a
  * member that was written may have been overwritten by now, but not the entry of a missing member.
  * A batch without any entry was never acknowledged. */
 int gb_unwritten_on_void_member(struct goblin *store, const struct gb_record *record,
@@ -358,14 +361,14 @@ int gb_unwritten_on_void_member(struct goblin *store, const struct gb_record *re
 
 /* ---- dropping ------------------------------------------------------------------------------ */
 
-/* Removes the item if it has a later listed change, and saves its key for a tombstone. */
+/* Removes the item if it has a later saved change, and keeps its key for a tombstone. */
 static void drop_if_outdated(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     struct goblin *store = arg;
     struct gb_unwritten *list = store->unwritten;
     uint16_t len = (uint16_t)gb_item_key_len(item);
     if (!list->all) {
-        const struct change *change = find_change(store, gb_item_key(item), len);
+        const struct unwritten_change *change = find_change(store, gb_item_key(item), len);
         const bool is_listed = change != NULL && change->sequence > atomic_load(&item->sequence);
         if (!is_listed && !(list->expiring && gb_item_expiry(item) != 0)) {
             return;

@@ -38,7 +38,7 @@
 #define NEAR_COUNT_MIN  4u /* objects that a range needs to be read together */
 
 /* An object in the batch. */
-struct candidate {
+struct warm_candidate {
     uint64_t place;
     uint64_t sequence;
     uint32_t size;     /* payload size of a small object without extents; 0 for any other */
@@ -64,7 +64,7 @@ struct warming {
     unsigned accesses_max;
     /* The batch, one buffer of `capacity` bytes. Entries grow from its start, and their keys grow
      * from its end down to `keys_at`. */
-    struct candidate *batch;
+    struct warm_candidate *batch;
     unsigned count;
     uint32_t capacity;
     uint32_t keys_at;
@@ -96,12 +96,13 @@ static uint32_t resident_target(const struct goblin *store, const struct gb_item
 
 static size_t batch_space_left(const struct warming *warming)
 {
-    GB_DEV_ASSERT(warming->count * sizeof(struct candidate) <= warming->keys_at);
+    GB_DEV_ASSERT(warming->count * sizeof(struct warm_candidate) <= warming->keys_at);
     GB_DEV_ASSERT(warming->keys_at <= warming->capacity);
-    return warming->keys_at - warming->count * sizeof(struct candidate);
+    return warming->keys_at - warming->count * sizeof(struct warm_candidate);
 }
 
-static struct goblin_slice key_of(const struct warming *warming, const struct candidate *candidate)
+static struct goblin_slice key_of(const struct warming *warming,
+                                  const struct warm_candidate *candidate)
 {
     return (struct goblin_slice){(const unsigned char *)warming->batch + candidate->key_at,
                                  candidate->key_len};
@@ -123,11 +124,11 @@ static void collect_item(void *arg, struct gb_locked *locked, struct gb_item *it
         gb_heat_count(atomic_load_explicit(&item->accesses, memory_order_relaxed), epoch);
     if (gb_item_resident(item) >= target || count < warming->accesses_min ||
         count > warming->accesses_max || gb_item_ram_only(item) ||
-        batch_space_left(warming) < sizeof(struct candidate) + GOBLIN_KEY_MAX) {
+        batch_space_left(warming) < sizeof(struct warm_candidate) + GOBLIN_KEY_MAX) {
         return;
     }
-    struct candidate *candidate = &warming->batch[warming->count++];
-    *candidate = (struct candidate){
+    struct warm_candidate *candidate = &warming->batch[warming->count++];
+    *candidate = (struct warm_candidate){
         .place = atomic_load_explicit(&item->place, memory_order_relaxed),
         .sequence = atomic_load_explicit(&item->sequence, memory_order_relaxed),
         .size = is_small(item) ? (uint32_t)gb_item_size(item) : 0,
@@ -142,8 +143,8 @@ static void collect_item(void *arg, struct gb_locked *locked, struct gb_item *it
 
 static int compare_places(const void *a, const void *b)
 {
-    const struct candidate *x = a;
-    const struct candidate *y = b;
+    const struct warm_candidate *x = a;
+    const struct warm_candidate *y = b;
     return gb_order_u64(x->place, y->place);
 }
 
@@ -151,7 +152,7 @@ static int compare_places(const void *a, const void *b)
  * within NEAR_BYTES of the start of the first. */
 static unsigned count_near(const struct warming *warming, unsigned i)
 {
-    const struct candidate *candidate = &warming->batch[i];
+    const struct warm_candidate *candidate = &warming->batch[i];
     unsigned n = 0;
     while (i + n < warming->count && candidate[n].size > 0 &&
            candidate[n].place + candidate[n].size <= candidate->place + NEAR_BYTES) {
@@ -222,7 +223,7 @@ static void release_segment(struct warming *warming)
 
 /* Holds the object's segment against reuse and opens the segment reader on it. Returns false if
  * that fails, if the object has moved, or if the device does not have all of its payload yet. */
-static bool hold_segment(struct warming *warming, const struct candidate *candidate)
+static bool hold_segment(struct warming *warming, const struct warm_candidate *candidate)
 {
     struct goblin *store = warming->store;
     const struct goblin_slice key = key_of(warming, candidate);
@@ -260,7 +261,7 @@ static bool hold_segment(struct warming *warming, const struct candidate *candid
 
 /* Warms one small object through the segment reader. Returns 1 if the object is done, 0 if it needs
  * a get of its own, or -ENOMEM if memory is full. */
-static int warm_from_segment(struct warming *warming, const struct candidate *candidate)
+static int warm_from_segment(struct warming *warming, const struct warm_candidate *candidate)
 {
     GB_DEV_ASSERT(candidate->size > 0 && candidate->size <= NEAR_BYTES);
     struct goblin *store = warming->store;
@@ -284,7 +285,7 @@ static int warm_from_segment(struct warming *warming, const struct candidate *ca
 }
 
 /* Starts a get for one object's head. Returns 0, or an error that ends warming. */
-static int warm_with_get(struct warming *warming, const struct candidate *candidate)
+static int warm_with_get(struct warming *warming, const struct warm_candidate *candidate)
 {
     struct warm_get *get = NULL;
     int rc = wait_for_idle_get(warming, &get);
@@ -330,7 +331,7 @@ static int warm_batch(struct warming *warming)
     unsigned together = 0; /* objects from `i` on that are read through the segment reader */
     qsort(warming->batch, warming->count, sizeof(*warming->batch), compare_places);
     for (unsigned i = 0; rc >= 0 && i < warming->count; i++) {
-        const struct candidate *candidate = &warming->batch[i];
+        const struct warm_candidate *candidate = &warming->batch[i];
         if (gb_budget_warming_is_over(warming->store)) {
             rc = -ECANCELED;
             break;

@@ -29,7 +29,7 @@
 #include "engine/util/error_kinds.h"
 
 /* State of one resize. */
-struct job {
+struct resize_job {
     struct gb_plan plan;
     struct gb_copy_job copy;
     struct goblin_options target;
@@ -42,8 +42,8 @@ struct job {
 
 /* ---- the two stores ------------------------------------------------------------------------ */
 
-static int open_store(struct job *job, struct goblin **out, const struct goblin_options *options,
-                      const char *prefix)
+static int open_store(struct resize_job *job, struct goblin **out,
+                      const struct goblin_options *options, const char *prefix)
 {
     struct gb_io *view = gb_resize_view(job->plan.io, prefix);
     return view != NULL ? gb_store_load(out, options, view, job->error) : -ENOMEM;
@@ -68,7 +68,8 @@ struct goblin_options gb_resize_base_options(const struct goblin_options *option
     };
 }
 
-static struct goblin_options options_for_drives(const struct job *job, const char *dirs[], bool old)
+static struct goblin_options options_for_drives(const struct resize_job *job, const char *dirs[],
+                                                bool old)
 {
     struct goblin_options options = gb_resize_base_options(&job->target);
     options.dirs = dirs;
@@ -79,7 +80,7 @@ static struct goblin_options options_for_drives(const struct job *job, const cha
 
 /* Opens the old store. While it is being consumed, its removed segments look lost. That is
  * expected, so it is opened as `degraded` and without logging. */
-static int open_old(struct job *job, bool read_only)
+static int open_old(struct resize_job *job, bool read_only)
 {
     GB_DEV_ASSERT(job->copy.from == NULL);
     GB_DEV_ASSERT(read_only || job->plan.phase == GB_RESIZE_TENTATIVE);
@@ -94,7 +95,7 @@ static int open_old(struct job *job, bool read_only)
 }
 
 /* Opens the new store, which exists. */
-static int reopen_new(struct job *job)
+static int reopen_new(struct resize_job *job)
 {
     GB_DEV_ASSERT(job->copy.to == NULL && job->copy.from == NULL);
     const char *dirs[GB_DRIVES_MAX];
@@ -103,7 +104,7 @@ static int reopen_new(struct job *job)
 }
 
 /* Creates the new store, with the epochs and sequences of the old one, which must be open. */
-static int create_new(struct job *job)
+static int create_new(struct resize_job *job)
 {
     GB_DEV_ASSERT(job->copy.to == NULL && job->copy.from->options.read_only);
     const char *dirs[GB_DRIVES_MAX];
@@ -121,7 +122,7 @@ static int create_new(struct job *job)
 }
 
 /* Gives the new store the old one's run state, its share of the memory, and its threads. */
-static int start_new(struct job *job)
+static int start_new(struct resize_job *job)
 {
     gb_run_state_inherit(job->copy.to, job->copy.from);
     gb_resize_share_memory(&job->copy);
@@ -193,7 +194,7 @@ static uint64_t free_share(const struct gb_plan *plan, const uint64_t ids[], uns
 
 /* Returns the space that the new store can get in its directories, up to its size. With `consumes`,
  * includes the space of the old store's segment files there. */
-static uint64_t available_bytes(const struct job *job, bool consumes)
+static uint64_t available_bytes(const struct resize_job *job, bool consumes)
 {
     const struct gb_plan *plan = &job->plan;
     const struct gb_segments *old = &job->copy.from->segments;
@@ -217,7 +218,7 @@ static uint64_t available_bytes(const struct job *job, bool consumes)
 }
 
 /* Returns -ENOSPC, explained by `reason` and the size that would be needed. */
-static int fail_no_space(struct job *job, const char *reason, uint64_t bytes)
+static int fail_no_space(struct resize_job *job, const char *reason, uint64_t bytes)
 {
     GB_DEV_ASSERT(job->plan.phase == GB_RESIZE_TENTATIVE);
     job->refused = true;
@@ -234,7 +235,7 @@ static uint64_t spare_segment_bytes(const struct goblin_options *target)
 
 /* Returns the free space that consuming needs in advance. It frees space in steps, so that includes
  * one step and the largest object. */
-static uint64_t working_bytes(const struct job *job, uint64_t largest_bytes)
+static uint64_t working_bytes(const struct resize_job *job, uint64_t largest_bytes)
 {
     const struct gb_segments *old = &job->copy.from->segments;
     return spare_segment_bytes(&job->target) +
@@ -242,7 +243,7 @@ static uint64_t working_bytes(const struct job *job, uint64_t largest_bytes)
 }
 
 /* Sets the bytes of its oldest segments that a consumed cache gives up for its working space. */
-static void plan_skipping(struct job *job)
+static void plan_skipping(struct resize_job *job)
 {
     /* A resumed resize knows its target only from the new store. */
     const struct goblin *to = job->copy.to;
@@ -269,7 +270,7 @@ static bool removes_drive(const struct gb_plan *plan)
 /* Decides whether the old store stays intact or is consumed, and sets copy.consumes. Returns 0, or
  * -ENOSPC if neither is possible. Consuming cannot be undone, so it is chosen only if the objects
  * that must be kept certainly fit. */
-static int choose_method(struct job *job)
+static int choose_method(struct resize_job *job)
 {
     GB_DEV_ASSERT(job->plan.phase == GB_RESIZE_TENTATIVE);
     struct goblin *old = job->copy.from;
@@ -311,7 +312,7 @@ static int choose_method(struct job *job)
 /* Reopens the old store for writing and closes it, which writes a clean checkpoint, and then
  * reopens it read-only. Once segments are missing, only that checkpoint shows which objects are
  * current. */
-static int prepare_to_consume(struct job *job)
+static int prepare_to_consume(struct resize_job *job)
 {
     int rc = close_store(&job->copy.from, 0);
     rc = rc < 0 ? rc : open_old(job, false);
@@ -323,7 +324,7 @@ static int prepare_to_consume(struct job *job)
 
 /* Closes the new store. If the old one was consumed, the file system may have no space for a
  * checkpoint until its last files are removed. A synced log is enough then. */
-static int close_new(struct job *job, int rc)
+static int close_new(struct resize_job *job, int rc)
 {
     if (rc < 0 || !job->copy.consumes) {
         return close_store(&job->copy.to, rc);
@@ -335,7 +336,7 @@ static int close_new(struct job *job, int rc)
 
 /* Closes both stores, and reopens the new one, which has shed its keys. Its index is then complete,
  * so that it can write a checkpoint. */
-static int rebuild_index(struct job *job, bool resumes)
+static int rebuild_index(struct resize_job *job, bool resumes)
 {
     struct gb_copy_job *copy = &job->copy;
     int rc = close_store(&copy->from, close_new(job, gb_resize_shed(copy)));
@@ -364,7 +365,7 @@ static int rebuild_index(struct job *job, bool resumes)
 
 /* Opens both stores, copies the objects and closes the stores. Continues an interrupted copy if the
  * plan is already in the consuming phase. */
-static int copy_objects(struct job *job)
+static int copy_objects(struct resize_job *job)
 {
     GB_DEV_ASSERT(job->plan.phase <= GB_RESIZE_CONSUMING);
     bool resumes = job->plan.phase == GB_RESIZE_CONSUMING;
@@ -414,7 +415,7 @@ static int copy_objects(struct job *job)
 
 /* Frees the job and returns GOBLIN_OK or the error `rc`. Gives the error a text if it has none, and
  * adds whether the resize is unfinished. */
-static int finish_job(struct job *job, int rc)
+static int finish_job(struct resize_job *job, int rc)
 {
     GB_DEV_ASSERT(job->copy.from == NULL && job->copy.to == NULL);
     if (rc < 0 && job->error != NULL && job->error->text[0] == '\0') {
@@ -433,10 +434,10 @@ static int finish_job(struct job *job, int rc)
     return rc < 0 ? rc : GOBLIN_OK;
 }
 
-static struct job *create_job(struct gb_io *io, const struct goblin_resize_options *options,
-                              bool threads, struct goblin_error *error)
+static struct resize_job *create_job(struct gb_io *io, const struct goblin_resize_options *options,
+                                     bool threads, struct goblin_error *error)
 {
-    struct job *job = calloc(1, sizeof(*job));
+    struct resize_job *job = calloc(1, sizeof(*job));
     if (job != NULL) {
         job->plan.io = io;
         job->copy.options = options;
@@ -451,7 +452,7 @@ static struct job *create_job(struct gb_io *io, const struct goblin_resize_optio
 
 /* Undoes an interrupted resize that is still tentative, and finishes any other. Finishing needs all
  * directories, unless only the plan is left to remove. */
-static int continue_plan(struct job *job)
+static int continue_plan(struct resize_job *job)
 {
     struct gb_plan *plan = &job->plan;
     if (plan->phase == GB_RESIZE_TENTATIVE) {
@@ -473,7 +474,7 @@ int gb_resize_recover_on(struct gb_io *io, const struct goblin_resize_options *o
     const char *const *dirs =
         options->from_dirs != NULL ? options->from_dirs : options->store->dirs;
     size_t count = options->from_dirs != NULL ? options->from_dir_count : options->store->dir_count;
-    struct job *job = create_job(io, options, threads, error);
+    struct resize_job *job = create_job(io, options, threads, error);
     if (job == NULL) {
         return -ENOMEM;
     }
@@ -494,7 +495,7 @@ static struct attempt try_resize(struct gb_io *io, const struct gb_resize_inspec
                                  const struct goblin_resize_options *options, bool threads,
                                  struct goblin_error *error)
 {
-    struct job *job = create_job(io, options, threads, error);
+    struct resize_job *job = create_job(io, options, threads, error);
     if (job == NULL) {
         return (struct attempt){.rc = -ENOMEM};
     }

@@ -12,7 +12,7 @@
 
 #include "engine/core/store.h"
 
-#define GB_RESIZE_STEPS  128u /* rounds in which the old store's copied segments are removed */
+#define GB_RESIZE_STEPS  128u /* steps in which the old store's copied segments are removed */
 #define GB_RESIZE_NAME   "RESIZE"
 #define GB_RESIZE_PREFIX "new." /* of the new store's files, until they replace the old ones */
 

@@ -294,7 +294,7 @@ static int on_record(void *arg, const struct gb_entry *entry)
 }
 
 /* An object that an index scan has found in the segment at `slot`; `len` is 0 if there is none. */
-struct unlisted {
+struct resize_unlisted {
     uint32_t slot;
     size_t len;
     unsigned char key[GOBLIN_KEY_MAX];
@@ -303,7 +303,7 @@ struct unlisted {
 static void find_unlisted(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)locked;
-    struct unlisted *unlisted = arg;
+    struct resize_unlisted *unlisted = arg;
     if (gb_relocate_is_in(item, unlisted->slot)) {
         unlisted->len = gb_item_key_len(item);
         memcpy(unlisted->key, gb_item_key(item), unlisted->len);
@@ -315,7 +315,7 @@ static void find_unlisted(void *arg, struct gb_locked *locked, struct gb_item *i
  * is copied afterwards, and the same step is taken again. */
 static int copy_unlisted(struct copying *copying)
 {
-    struct unlisted unlisted = {.slot = copying->segment->slot};
+    struct resize_unlisted unlisted = {.slot = copying->segment->slot};
     struct gb_catalog_cursor cursor = {0};
     bool more = true;
     int rc = 0;

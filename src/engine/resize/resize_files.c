@@ -36,7 +36,7 @@ bool gb_resize_file_exists(struct gb_io *io, const char *dir, const char *name)
 
 /* ---- the view ------------------------------------------------------------------------------ */
 
-struct view {
+struct resize_view {
     struct gb_io base;
     /* The operations of `disk`, with those that take a path or the backend replaced. */
     struct gb_io_ops ops;
@@ -46,7 +46,7 @@ struct view {
 
 static struct gb_io *disk_of(struct gb_io *io)
 {
-    return ((struct view *)io)->disk;
+    return ((struct resize_view *)io)->disk;
 }
 
 /* Writes `path` to `out` with the prefix before its last component, and returns `out`. The buffer
@@ -56,7 +56,7 @@ static const char *add_prefix(struct gb_io *io, const char *path, char out[PATH_
     const char *slash = strrchr(path, '/');
     const char *name = slash != NULL ? slash + 1 : path;
     (void)snprintf(out, PATH_MAX + NAME_BYTES, "%.*s%s%s", (int)(name - path), path,
-                   ((struct view *)io)->prefix, name);
+                   ((struct resize_view *)io)->prefix, name);
     return out;
 }
 
@@ -84,7 +84,7 @@ static int view_unlink(struct gb_io *io, const char *path)
     return disk_of(io)->ops->unlink(disk_of(io), add_prefix(io, path, real));
 }
 
-struct listing {
+struct resize_listing {
     const char *prefix;
     gb_list_fn visit;
     void *arg;
@@ -93,14 +93,14 @@ struct listing {
 /* Passes on only the names that have the prefix, and removes it from them. */
 static int visit_if_prefixed(void *arg, const char *name)
 {
-    const struct listing *listing = arg;
+    const struct resize_listing *listing = arg;
     size_t len = strlen(listing->prefix);
     return strncmp(name, listing->prefix, len) == 0 ? listing->visit(listing->arg, name + len) : 0;
 }
 
 static int view_list(struct gb_io *io, const char *dir, gb_list_fn visit, void *arg)
 {
-    struct listing listing = {((struct view *)io)->prefix, visit, arg};
+    struct resize_listing listing = {((struct resize_view *)io)->prefix, visit, arg};
     return disk_of(io)->ops->list(disk_of(io), dir, visit_if_prefixed, &listing);
 }
 
@@ -126,11 +126,11 @@ static int view_queue_create(struct gb_io *io, unsigned depth, struct gb_queue *
 
 struct gb_io *gb_resize_view(struct gb_io *disk, const char *prefix)
 {
-    struct view *view = malloc(sizeof(*view));
+    struct resize_view *view = malloc(sizeof(*view));
     if (view == NULL) {
         return NULL;
     }
-    *view = (struct view){*disk, *disk->ops, disk, prefix};
+    *view = (struct resize_view){*disk, *disk->ops, disk, prefix};
     view->base.ops = &view->ops;
     view->ops.destroy = view_destroy;
     view->ops.file_open = view_open;
@@ -161,7 +161,7 @@ static bool is_store_file(const char *name)
     return known;
 }
 
-struct names {
+struct resize_names {
     const char *prefix;
     unsigned count;
     char list[NAMES_AT_ONCE][NAME_BYTES];
@@ -171,7 +171,7 @@ struct names {
  * full. */
 static int collect_name(void *arg, const char *name)
 {
-    struct names *names = arg;
+    struct resize_names *names = arg;
     GB_DEV_ASSERT(names->count < NAMES_AT_ONCE);
     size_t len = strlen(names->prefix);
     if (strncmp(name, names->prefix, len) == 0 && is_store_file(name + len)) {
@@ -185,7 +185,7 @@ static int collect_name(void *arg, const char *name)
 static int remove_or_rename(struct gb_io *io, const char *dir, const char *prefix, bool renames)
 {
     GB_DEV_ASSERT(!renames || prefix[0] != '\0');
-    struct names names = {.prefix = prefix};
+    struct resize_names names = {.prefix = prefix};
     int rc = 0;
     do {
         names.count = 0;

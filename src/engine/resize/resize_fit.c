@@ -93,7 +93,7 @@ static gb_cutoff_rank_fn rank_for(const struct goblin *to)
     return to->options.mode == GOBLIN_MODE_CACHE ? rank_in_cache : rank_in_volatile;
 }
 
-struct weighing {
+struct resize_part_walk {
     struct goblin *store;
     struct gb_cutoff_histogram *histogram;
     gb_cutoff_rank_fn rank;
@@ -101,7 +101,7 @@ struct weighing {
 
 static int add_part(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
-    const struct weighing *weighing = arg;
+    const struct resize_part_walk *weighing = arg;
     if (!gb_parts_is_part(key, info->marks, info->flags)) {
         return 0;
     }
@@ -125,7 +125,7 @@ static int add_part(void *arg, struct goblin_slice key, const struct goblin_info
 static void add_parts(struct gb_cutoff_histogram *histogram, struct goblin *store,
                       gb_cutoff_rank_fn rank)
 {
-    struct weighing weighing = {store, histogram, rank};
+    struct resize_part_walk weighing = {store, histogram, rank};
     uint64_t cursor = 0;
     if (goblin_iterate(store, &cursor, 0, add_part, &weighing) < 0) {
         gb_store_log(store, GOBLIN_LOG_WARN, "too little memory to weigh the large collections");

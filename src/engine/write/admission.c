@@ -165,7 +165,7 @@ void gb_admission_queue_write(struct goblin *store, struct gb_item *item)
 /* ---- writing RAM-only objects --------------------------------------------------------------- */
 
 /* A copy of a RAM-only object, to be written to the log. */
-struct copy {
+struct admission_copy {
     struct gb_record record;
     uint64_t sequence;
     unsigned char *payload;
@@ -173,7 +173,8 @@ struct copy {
 
 /* Copies the key's object. Returns 1, and the caller frees copy->payload; 0 if the object is
  * absent, expired or already on disk; or -ENOMEM. */
-static int copy_out(struct goblin *store, uint64_t hash, struct goblin_slice key, struct copy *copy)
+static int copy_out(struct goblin *store, uint64_t hash, struct goblin_slice key,
+                    struct admission_copy *copy)
 {
     int rc = 0;
     gb_rcu_read_lock();
@@ -211,7 +212,7 @@ static int write_object(struct goblin *store, struct goblin_slice key, enum gb_p
 {
     static const struct goblin_put_options unconditional;
     uint64_t hash = gb_index_hash(store->index, key.data, key.len);
-    struct copy copy;
+    struct admission_copy copy;
     int rc = copy_out(store, hash, key, &copy);
     if (rc <= 0) {
         return rc;

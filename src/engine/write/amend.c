@@ -24,7 +24,7 @@ static const struct goblin_put_options no_options;
 #define NEEDS_BLOCK INT_MIN
 
 /* One delete or metadata update. */
-struct change {
+struct amend_change {
     const struct goblin_put_options *options; /* condition, if_version, durability, nowait */
     const struct goblin_amendment *amendment; /* NULL: delete the object */
     int64_t shorten_ms;                       /* see gb_amend_shorten; 0: none */
@@ -39,7 +39,7 @@ struct change {
 /* Removes the item from the index, and turns the record that is being appended into its
  * tombstone. */
 static void delete_item(struct goblin *store, struct gb_locked *locked, const struct gb_item *item,
-                        struct change *change)
+                        struct amend_change *change)
 {
     struct gb_append *append = &change->append;
     append->record = (struct gb_record){
@@ -61,7 +61,7 @@ static bool differs(const struct gb_record *a, const struct gb_record *b)
 /* Applies the metadata update to the item, and stores the new metadata in the record that is being
  * appended. Returns GOBLIN_OK, NEEDS_BLOCK, or an error if the index has no memory. */
 static int apply_update(struct goblin *store, struct gb_locked *locked, struct gb_item *item,
-                        struct change *change)
+                        struct amend_change *change)
 {
     const struct goblin_amendment *amendment = change->amendment;
     struct gb_record *record = &change->append.record;
@@ -105,7 +105,8 @@ static int apply_update(struct goblin *store, struct gb_locked *locked, struct g
 /* Checks the condition and performs the change; the key's bucket is locked. An expired object is
  * removed and counts as a miss. Returns an enum goblin_answer, or another result of
  * apply_update. */
-static int change_locked(struct goblin *store, struct gb_locked *locked, struct change *change)
+static int change_locked(struct goblin *store, struct gb_locked *locked,
+                         struct amend_change *change)
 {
     const struct gb_append *append = &change->append;
     const struct goblin_slice key = {append->key, append->record.key_len};
@@ -178,7 +179,7 @@ static void count_access(struct goblin *store, struct gb_locked *locked,
 
 /* Locks the bucket and performs the change, with as many attempts as its copy of the item needs. */
 static int change_item(struct goblin *store, struct gb_lane *lane, uint64_t hash,
-                       struct change *change)
+                       struct amend_change *change)
 {
     bool nowait = change->append.nowait;
     change->cursor = &lane->cursor;
@@ -202,7 +203,7 @@ static int change_item(struct goblin *store, struct gb_lane *lane, uint64_t hash
 
 /* Removes the object from the index although an error has kept its tombstone from being written. A
  * miss is better than the value that the caller wants deleted. */
-static void forget_unrecorded(struct goblin *store, const struct change *change)
+static void forget_unrecorded(struct goblin *store, const struct amend_change *change)
 {
     struct gb_lookup lookup;
     const struct gb_item *item =
@@ -219,7 +220,7 @@ static void forget_unrecorded(struct goblin *store, const struct change *change)
 /* Begins the record, performs the change, and commits or cancels the record; the lane is locked.
  * Sets *serial to the write block to wait for. Returns an enum goblin_answer or an error. */
 static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t hash,
-                         struct change *change, uint64_t *serial)
+                         struct amend_change *change, uint64_t *serial)
 {
     GB_ASSERT_LOCKED(&lane->lock);
     bool erase = change->amendment == NULL;
@@ -272,7 +273,8 @@ static int append_change(struct goblin *store, struct gb_lane *lane, uint64_t ha
 
 /* Performs a delete or metadata update, and waits for the requested durability. Returns an enum
  * goblin_answer or an error. */
-static int execute_change(struct goblin *store, struct goblin_slice key, struct change *change)
+static int execute_change(struct goblin *store, struct goblin_slice key,
+                          struct amend_change *change)
 {
     uint64_t hash = gb_index_hash(store->index, key.data, key.len);
     struct gb_lane *lane = gb_store_lane(store, key.data, key.len);
@@ -299,7 +301,7 @@ static int execute_change(struct goblin *store, struct goblin_slice key, struct 
         result = append_change(store, lane, hash, change, &serial);
         gb_lane_unlock(lane);
     }
-    while (result == GB_MUST_LIST) {
+    while (result == GB_MUST_SAVE) {
         result = goblin_list_changes(store, false);
         if (result == GOBLIN_OK) {
             change->append = unused_append;
@@ -347,7 +349,7 @@ int gb_native_delete(struct goblin *store, struct goblin_slice key,
     if (rc < 0) {
         return rc == -EAGAIN ? gb_would_wait(store) : rc;
     }
-    struct change change = {
+    struct amend_change change = {
         .options = options,
         .append = {.record = {.type = GB_RECORD_DELETE}, .priority = GB_PRIORITY_DELETE},
     };
@@ -360,7 +362,7 @@ int gb_native_delete(struct goblin *store, struct goblin_slice key,
 
 /* A miss and a failed condition need no space. Returns that result, or else -ENOSPC. */
 static int result_without_space(struct goblin *store, struct goblin_slice key,
-                                const struct change *change)
+                                const struct amend_change *change)
 {
     struct gb_lookup lookup;
     struct goblin_info info = {0};
@@ -406,13 +408,13 @@ int gb_native_amend(struct goblin *store, struct goblin_slice key,
     if (rc < 0) {
         return rc;
     }
-    const struct change wanted = {
+    const struct amend_change wanted = {
         .options = &options,
         .amendment = amendment,
         .before = before,
         .append = {.record = {.type = GB_RECORD_META}},
     };
-    struct change change;
+    struct amend_change change;
     unsigned tries = 0;
     do {
         change = wanted;
@@ -427,7 +429,7 @@ int gb_amend_shorten(struct goblin *store, struct goblin_slice key, int64_t by_m
     static const struct goblin_amendment nothing;
     const struct goblin_put_options options = {.durability = GOBLIN_DURABILITY_NONE,
                                                .nowait = nowait};
-    struct change change = {
+    struct amend_change change = {
         .options = &options,
         .amendment = &nothing,
         .shorten_ms = by_ms,

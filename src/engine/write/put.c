@@ -391,7 +391,7 @@ static bool await_eviction_or_retry(struct goblin *store, unsigned *tries)
 
 bool gb_put_purge_for_retry(struct goblin *store, int *result, unsigned *tries)
 {
-    if (*result == GB_MUST_LIST) {
+    if (*result == GB_MUST_SAVE) {
         *result = goblin_list_changes(store, false);
         return *result == GOBLIN_OK;
     }
@@ -533,8 +533,8 @@ int gb_native_put(struct goblin *store, struct goblin_slice key, struct goblin_s
         rc = put_inline(store, &publication, version);
     } while (rc < 0 && !options->nowait && publication.serial == 0 &&
              gb_put_purge_for_retry(store, &rc, &tries));
-    /* The packed index gains from a removal only when a sweep passes it, which is too late once
-     * puts are refused. */
+    /* The packed index gains from a removal only when a compaction passes it, which is too late
+     * once puts are refused. */
     if (rc == GOBLIN_OK && tries == 0 && store->packed != NULL && !options->nowait &&
         atomic_load(&store->expiring) && gb_packed_is_overdrawn(store)) {
         (void)store->purge_expired(store, true);

@@ -70,7 +70,7 @@ static inline struct goblin_put_options gb_delete_options(struct goblin_put_opti
 
 /* Returns whether a write that has ended with *result is worth another try: it lacked RAM, and
  * this call has ended the warming, removed expired objects or waited for an eviction. Turns
- * GB_MUST_EVICT into -ENOMEM, and serves GB_MUST_LIST. *tries is 0 at a write's first call. Call
+ * GB_MUST_EVICT into -ENOMEM, and serves GB_MUST_SAVE. *tries is 0 at a write's first call. Call
  * with no lock held. */
 bool gb_put_purge_for_retry(struct goblin *store, int *result, unsigned *tries);
 

@@ -14,7 +14,7 @@
 #define STEP_BYTES (256 * GB_KIB) /* read at once; a multiple of the checksum unit */
 
 /* The payload bytes [at, until), available in memory at `bytes`. */
-struct range {
+struct writer_range {
     const unsigned char *bytes;
     uint64_t at;
     uint64_t until;
@@ -23,7 +23,7 @@ struct range {
 /* Reads and verifies `range` of a closed extent. The range is relative to the extent, and is cut
  * off at the extent's end. */
 static int read_closed(struct goblin_writer *writer, const struct gb_extent *extent,
-                       struct range *range, unsigned char *buffer)
+                       struct writer_range *range, unsigned char *buffer)
 {
     struct gb_segments *segments = &writer->store->segments;
     range->until = gb_min(range->until, extent->len);
@@ -41,7 +41,8 @@ static int read_closed(struct goblin_writer *writer, const struct gb_extent *ext
 
 /* Like read_closed, for the open extent. Bytes that a block still holds are not read; the range
  * then points into that block. */
-static int read_open(struct goblin_writer *writer, struct range *range, unsigned char *buffer)
+static int read_open(struct goblin_writer *writer, struct writer_range *range,
+                     unsigned char *buffer)
 {
     uint64_t until = 0;
     const unsigned char *bytes = gb_writer_find_bytes(writer, range->at, &until);
@@ -56,11 +57,12 @@ static int read_open(struct goblin_writer *writer, struct range *range, unsigned
 /* Sets *out to a range that contains the payload byte `at`, and as many of the bytes up to `end` as
  * one step yields. Bytes from the device go to `buffer`. Returns 0 or the error of a read. */
 static int fetch_range(struct goblin_writer *writer, uint64_t at, uint64_t end,
-                       unsigned char *buffer, struct range *out)
+                       unsigned char *buffer, struct writer_range *out)
 {
     uint64_t submitted = writer->payload_len - writer->fill;
     if (at >= submitted) {
-        *out = (struct range){writer->blocks[writer->filling].data, submitted, writer->payload_len};
+        *out = (struct writer_range){writer->blocks[writer->filling].data, submitted,
+                                     writer->payload_len};
         return 0;
     }
     /* Find the extent with that byte; `start` becomes its offset in the payload. */
@@ -75,8 +77,8 @@ static int fetch_range(struct goblin_writer *writer, uint64_t at, uint64_t end,
         }
     }
     uint64_t from = gb_align_down(at - start, GB_UNIT);
-    *out =
-        (struct range){buffer, from, gb_min(gb_align_up(end - start, GB_UNIT), from + STEP_BYTES)};
+    *out = (struct writer_range){buffer, from,
+                                 gb_min(gb_align_up(end - start, GB_UNIT), from + STEP_BYTES)};
     int rc;
     if (number < writer->extent_count) {
         rc = read_closed(writer, &extent, out, buffer);
@@ -104,7 +106,7 @@ int goblin_writer_read(struct goblin_writer *writer, uint64_t offset, void *data
     const uint64_t first = writer->options.meta.len + offset;
     int rc = 0;
     for (uint64_t at = first; rc == 0 && at < first + len;) {
-        struct range range;
+        struct writer_range range;
         rc = fetch_range(writer, at, first + len, buffer.data, &range);
         if (rc == 0) {
             GB_DEV_ASSERT(range.at <= at && at < range.until);
