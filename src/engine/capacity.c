@@ -1,13 +1,20 @@
 /*
- * Computes how many objects a store's memory can index.
+ * Implements goblin_capacity, which predicts how many objects of a given shape (struct
+ * goblin_workload) fit in a store's memory. It changes nothing in the store.
  *
- * Problem: The plan (memory_plan.h) gives the memory for keys in bytes. With the packed index, that
- * even depends on the number of objects, because their hash table takes a part.
+ * Problem: Every object needs memory in the index, even if its value is only on disk. The memory
+ * plan (memory_plan.h), which divides the memory limit among its uses, gives the memory for keys in
+ * bytes. With the packed index that amount even depends on the number of objects, because their
+ * hash table takes a part.
  *
- * Method: The memory of one object follows from the encodings of items and stubs. A binary search
- * then finds the largest number of objects that the plan's rules allow.
+ * Method: The memory of one object follows from how the index encodes it. The hashed index keeps an
+ * *item* for each object: a header, the key, and any *resident* bytes, which are the part of the
+ * value that is kept in RAM. The packed index keeps a tree of *front-coded* keys, each stored
+ * without the prefix that it shares with the previous key. Each key there has a *stub*, with the
+ * object's location and attributes. A binary search then finds the largest number of objects that
+ * the plan's rules allow.
  *
- * Invariants: If a number of objects fits, every smaller one does.
+ * Invariant: If a number of objects fits, every smaller number does.
  */
 #include "engine/capacity.h"
 
@@ -21,19 +28,19 @@
 #define ENTRY_HEADER_BYTES 2u /* the two lengths before a front-coded key (keylist.h) */
 /* The bytes of a tree for each 100 bytes of entries. */
 #define COMPACTED_PERCENT  109u /* the packed index at its limit, as measured */
-#define GROWING_PERCENT    120u /* the same before its first sweep */
-#define ORDERED_PERCENT    150u /* the ordered set */
+#define GROWING_PERCENT    120u /* the packed index before its first compaction */
+#define ORDERED_PERCENT    150u /* the ordered set: the sorted keys of the hashed index */
 
 /* The memory of each object, and the other inputs of the search. */
 struct capacity_model {
     const struct goblin *store;
     struct gb_memory_plan plan;
-    uint64_t read_bytes;     /* of all readers */
+    uint64_t read_bytes;     /* the memory of all readers */
     uint64_t bare_bytes;     /* an item without resident bytes */
-    uint64_t resident_bytes; /* an item with those of a new object */
+    uint64_t resident_bytes; /* an item with the resident bytes of a new object */
     uint64_t coded_bytes;    /* a front-coded key */
-    uint64_t entry_bytes;    /* the same with its stub */
-    uint64_t expiry_bytes;   /* the reserve for a first expiry */
+    uint64_t entry_bytes;    /* a front-coded key with its stub */
+    uint64_t expiry_bytes;   /* kept free so that the object can get an expiry later */
 };
 
 static uint64_t stub_bytes(const struct goblin *store, const struct goblin_workload *workload)
@@ -46,7 +53,7 @@ static uint64_t stub_bytes(const struct goblin *store, const struct goblin_workl
     return gb_stub_encode(&layout, &stub, encoded);
 }
 
-/* The shadow blocks take memory only where the system lets the store map them. */
+/* The shadow blocks (log/shadows.h) take memory only if the store could map their file. */
 static bool has_mapped_shadows(struct goblin *store)
 {
     (void)pthread_mutex_lock(&store->lanes[0].shadows.lock);
@@ -100,7 +107,7 @@ static bool fits_hashed(const struct capacity_model *model, uint64_t count)
     if (!model->plan.is_cache) {
         return gb_memory_plan_holds(&model->plan, &keys, model->read_bytes);
     }
-    /* Otherwise the ordered set gives way to keys. */
+    /* Unless the options demand the ordered set, a cache drops it to make space for keys. */
     bool keeps_order = model->store->options.ordered == GOBLIN_ORDERED_ALWAYS;
     uint64_t ordered = keeps_order ? count * model->coded_bytes * ORDERED_PERCENT / 100 : 0;
     return fits_in_cache(model, &keys, keys.item_bytes + keys.table_bytes, ordered);
@@ -114,8 +121,8 @@ static bool fits_packed(const struct capacity_model *model, uint64_t count)
         .tree_bytes = entries * COMPACTED_PERCENT / 100,
         .expiry_bytes = count * model->expiry_bytes * COMPACTED_PERCENT / 100,
     };
-    /* The table is largest when the first objects, which all have items, fill the memory. Each lane
-     * then has an arena block that holds none yet. */
+    /* The hash table is largest when the first objects, which all have items, fill the memory. Each
+     * lane (an append stream of the log) then also has a block of memory that holds no item yet. */
     uint64_t filled = gb_memory_plan_uncharged_bytes(plan, model->read_bytes);
     filled -= gb_min(filled, (uint64_t)model->store->lane_count * plan->arena_block_bytes);
     uint64_t each = model->resident_bytes + model->entry_bytes * GROWING_PERCENT / 100;

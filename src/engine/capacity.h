@@ -1,4 +1,8 @@
-/* The implementation of goblin_capacity, for the native layout of its struct (util/native.h). */
+/*
+ * Declares the implementation of goblin_capacity, which predicts how many objects fit in a store's
+ * memory. It expects struct goblin_workload as this build of the library lays it out. abi/sized.c
+ * calls it, after converting the struct of a program that was built for another release.
+ */
 #ifndef GB_ENGINE_CAPACITY_H
 #define GB_ENGINE_CAPACITY_H
 

@@ -1,4 +1,9 @@
-/* Saves the buffered changes of open stores at exit. See exit.h. */
+/*
+ * Writes the buffered changes of all open stores to disk when the process exits without closing
+ * them. The file keeps a list of the writable stores, and a destructor walks that list. For each
+ * lane (an append stream of a store's log), the destructor writes the buffers and turns on
+ * write-through, in which every later change waits for the drive. exit.h describes the guarantees.
+ */
 #include "engine/exit.h"
 
 #include <pthread.h>
@@ -11,9 +16,11 @@
  * store. So the wait for each lock is limited, and a lane that stays locked is not saved. */
 #define LOCK_WAIT_MS 3000
 
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards the list; precedes the lanes */
+/* Guards the list of stores. It is taken before any lane's lock. */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
 static struct goblin *stores;
 
+/* Runs in the child after a fork, which must not write to the stores of its parent. */
 static void forget_parents_stores(void)
 {
     (void)pthread_mutex_init(&lock, NULL);
@@ -60,8 +67,8 @@ void gb_exit_unregister(struct goblin *store)
     gb_exit_forget(store);
 }
 
-/* Returns whether it has got the mutex within LOCK_WAIT_MS. */
-static bool lock_soon(pthread_mutex_t *mutex)
+/* Tries to lock the mutex for up to LOCK_WAIT_MS, and returns whether that succeeded. */
+static bool lock_with_timeout(pthread_mutex_t *mutex)
 {
     const struct timespec pause = {.tv_nsec = 1000000};
     for (unsigned waited_ms = 0; waited_ms < LOCK_WAIT_MS; waited_ms++) {
@@ -75,12 +82,12 @@ static bool lock_soon(pthread_mutex_t *mutex)
 
 static int save_lane(struct gb_lane *lane)
 {
-    /* This also stops the other threads from keeping the lock busy. */
+    /* Write-through also stops the other threads from keeping the lock busy. */
     gb_write_through_begin(lane);
-    if (!lock_soon(&lane->lock)) {
+    if (!lock_with_timeout(&lane->lock)) {
         return -EDEADLK;
     }
-    gb_write_through_begin(lane); /* the last holder may have ended it */
+    gb_write_through_begin(lane); /* the lock's last holder may have ended write-through */
     gb_lane_unlock(lane);
     return gb_lane_written(lane, gb_lane_serial(lane));
 }
@@ -105,7 +112,7 @@ static void save_store(struct goblin *store)
 /* A destructor runs after the program's atexit handlers, which may still store something. */
 __attribute__((destructor)) static void save_stores(void)
 {
-    if (!lock_soon(&lock)) {
+    if (!lock_with_timeout(&lock)) {
         return;
     }
     for (struct goblin *store = stores; store != NULL; store = store->exit.next) {

@@ -1,10 +1,13 @@
 /*
  * Saves the buffered changes of open stores when the process ends normally, by exit() or a return
- * from main. Programs and scripts often end without goblin_close, and expect what stdio does.
+ * from main. Programs and scripts often end without goblin_close, and expect their writes to be
+ * flushed as stdio's are. open.c registers each writable store here, and unregisters it at the
+ * close.
  *
- * The store is not closed, because other threads may still be using it. Its buffers are written,
- * and from then on each change waits for the drive, so none that is acknowledged is lost. The next
- * open then finds the store as after a kill. A forked child leaves its parent's stores alone.
+ * The store is not closed at exit, because other threads may still be using it. Its buffers are
+ * written, and from then on each change waits for the drive, so no acknowledged change is lost. The
+ * next open recovers the store as if the process had been killed. A forked child leaves its
+ * parent's stores alone.
  *
  * Threads: any.
  */

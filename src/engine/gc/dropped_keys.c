@@ -1,4 +1,10 @@
-/* Finds and collects the segments with dropped keys: see dropped_keys.h. */
+/*
+ * Removes from the log the records of keys that were dropped from the index without a tombstone (a
+ * record of the deletion), so that the next open does not load them again. The log consists of
+ * segment files. This file reads the list of records of each segment, and calls a segment *stale*
+ * if one of its keys is no longer in the index. It then garbage-collects the stale segments, which
+ * copies their live records and frees the rest. dropped_keys.h says when that is needed.
+ */
 #include "engine/gc/dropped_keys.h"
 
 #include <stdlib.h>
@@ -9,8 +15,8 @@
 #include "engine/log/footers.h"
 #include "engine/log/lane.h"
 
-/* A segment to collect. The generation shows whether its slot has been freed and reused since it
- * was listed. */
+/* A segment to collect. A segment gets a new, higher generation each time its file is reused, so
+ * the generation shows whether that has happened since the list was made. */
 struct stale_segment {
     struct gb_segment *segment;
     uint64_t generation;
@@ -48,8 +54,8 @@ static bool is_stale(struct goblin *store, struct gb_segment *segment)
     return rc < 0;
 }
 
-/* Sorts by lane, so that few free segments are enough, and then oldest first, which needs the
- * fewest tombstones. */
+/* Sorts by lane (the append stream to which a segment belongs), so that few free segments are
+ * enough, and then oldest first, which needs the fewest tombstones. */
 static int compare_lane_and_age(const void *a, const void *b)
 {
     const struct stale_segment *x = a;
@@ -88,7 +94,8 @@ int gb_dropped_keys_collect(struct goblin *store, uint64_t max_sequence,
     struct stale_segment *list = calloc(segments->count, sizeof(*list));
     uint32_t count = 0;
     int rc = list != NULL ? 0 : -ENOMEM;
-    /* Recovery may have reopened unfinished segments. Seal them, so that they can be collected. */
+    /* Recovery may have reopened unfinished segments. Seal them, which ends appends to them, so
+     * that they can be collected. */
     for (unsigned i = 0; rc >= 0 && i < store->lane_count; i++) {
         rc = gb_lane_roll(&store->lanes[i]);
     }

@@ -1,18 +1,25 @@
 /*
- * Evicts for lack of memory, by the same policy as for lack of disk space (reinsertion.c).
+ * Evicts objects from a cache whose keys take too much memory. The policy is the same as for lack
+ * of disk space (reinsertion.c): the oldest objects go, except that popular ones are *reinserted*,
+ * that is, moved to the newest end of the log. The cleaner, the background thread that collects
+ * garbage, does this work.
  *
- * Problem: One segment can hold more keys than the whole memory, so evicting a segment could empty
- * the cache. Sealing segments early instead would waste the disk, and a slow stream can keep a
- * segment open for any time.
+ * Problem: The log is divided by key hash into lanes, and each lane is a series of segment files.
+ * Eviction for disk space empties a whole segment. But one segment can hold more keys than the
+ * whole memory, so evicting it could empty the cache. Sealing (closing) segments early instead
+ * would waste the disk, and a value that is streamed in slowly can keep a segment open for any
+ * time.
  *
- * Method: A watermark (drop.c) can stop at any record. So each lane has an *end*, a position that
- * moves through its segments, open or sealed. A *step* takes the lane with the oldest end, and
- * walks the next stretch of it. It moves the objects that are reinserted, and lists the other live
- * ones. After a sync, it raises the watermark over those and evicts them. A segment is freed once
- * the end has left it without live records.
+ * Method: Each lane has a *watermark* (drop.c), a sequence number up to which recovery drops the
+ * lane's objects as evicted. It can stop at any record. So each lane also has an *end*, a position
+ * that moves through its segments, open or sealed. A *step* takes the lane with the oldest end, and
+ * walks the records that follow that end. It moves the objects that are reinserted, and lists the
+ * other live objects as its *victims*. After a sync, it raises the watermark over the victims and
+ * removes them from the index. A segment is freed once the end has left it without live records.
  *
- * Invariants: No live PUT record that can be read is before its lane's end, so a kill drops no
- * object but the one that is being evicted. The work of a step does not grow with the store.
+ * Invariants: No live PUT record that can be read is before its lane's end, so a kill of the
+ * process drops no object but the one that is being evicted. The work of a step does not grow with
+ * the store.
  */
 #include "engine/gc/evict_keys.h"
 
@@ -33,17 +40,18 @@
 /* A step passes an eighth of one lane's keys or less, so that all lanes evict at a similar age. */
 #define STEPS_PER_LANE   8u
 #define STEPS_MIN        32u
-/* A step also ends at any of these, because writers may be waiting for it. */
+/* A step also ends at any of these limits, because writers may be waiting for it. */
 #define STEP_KEY_BYTES   (256 * GB_KIB)
 #define STEP_MOVED_BYTES (4 * GB_MIB)
 #define STEP_RECORDS     65536u
 
+/* What a step does with the object of a record. A dead record needs nothing. */
 enum key_eviction_fate { FATE_DEAD, FATE_REINSERTED, FATE_EVICTED };
 
 struct key_eviction_step {
     struct goblin *store;
-    enum gb_counter reason; /* of its evictions */
-    struct gb_mover mover;
+    enum gb_counter reason; /* the counter for its evictions */
+    struct gb_mover mover;  /* copies records out of the segment (relocate.h) */
     struct gb_reinsertion_limits limits;
     struct gb_stretch_walk walk; /* the step shortens its stretch if it ends early */
     uint64_t max_live;
@@ -61,7 +69,7 @@ struct key_eviction_step {
 
 struct key_eviction_search {
     const struct gb_lane_end *ends;
-    struct gb_segment *first[GB_LANES_MAX]; /* with live records after the lane's end */
+    struct gb_segment *first[GB_LANES_MAX]; /* the oldest with live records after the end */
 };
 
 static bool note_if_first(void *arg, struct gb_segment *segment)
@@ -80,7 +88,7 @@ static bool note_if_first(void *arg, struct gb_segment *segment)
 }
 
 /* Returns the segment at the oldest end, or NULL. Skips the lanes in the mask `tried`, and those
- * that must wait for a back-off or for the rescue of a failing segment. */
+ * that must pause after an error or wait until the records of a failing segment are rescued. */
 static struct gb_segment *choose_segment(struct goblin *store, uint32_t tried)
 {
     struct key_eviction_search search = {.ends = store->cleaning.ends};
@@ -133,7 +141,9 @@ static int move_object(struct key_eviction_step *step, const struct gb_entry *en
     bool is_member = gb_batches_needs_member(step->store, &entry->record);
     mover->member = is_member ? entry->record : (struct gb_record){.sequence = 0};
     mover->sequence = entry->record.sequence;
-    /* A payload that stays must be synced before a footer vouches for it, like that of a stream. */
+    /* The move of a long value may write only a new PUT record, and leave the payload where it is.
+     * That payload must be synced before the footer of a segment declares the record durable, like
+     * the payload of a streamed value. */
     if (gb_mover_leaves_payload(mover, GB_FORM_DIRECT, entry->record.size)) {
         atomic_store(&mover->segment->stream_dirty, true);
     }
@@ -156,6 +166,7 @@ static int move_object(struct key_eviction_step *step, const struct gb_entry *en
     return rc == GOBLIN_ECORRUPT || rc == GOBLIN_ETOOBIG ? 0 : rc;
 }
 
+/* Handles one record of the step. Returns 0 to continue, 1 to end the step, or an error. */
 static int reinsert_or_list_record(void *arg, const struct gb_entry *entry)
 {
     struct key_eviction_step *step = arg;
@@ -236,6 +247,7 @@ static int reinsert_and_evict(struct key_eviction_step *step)
 
 /* ---- steps ---------------------------------------------------------------------------------- */
 
+/* Returns how many live objects one step may move or evict. */
 static uint64_t objects_per_step(const struct goblin *store)
 {
     uint64_t steps = gb_max(STEPS_MIN, (uint64_t)STEPS_PER_LANE * store->lane_count);
@@ -256,7 +268,7 @@ int gb_evict_keys_advance_end(struct goblin *store, struct gb_segment *segment,
     int rc = gb_stretch_begin(&step.walk, store, segment,
                               end->generation == segment->generation ? end->offset : 0);
     uint64_t last = step.walk.stretch.to;
-    /* It does without the cleaner's buffers, whose memory an overfull cache may lack. */
+    /* The step does without the cleaner's buffers, whose memory an overfull cache may lack. */
     unsigned char buffer[GB_PACKED_MAX];
     step.mover.buffer = buffer;
     rc = rc < 0 ? rc
@@ -271,12 +283,12 @@ int gb_evict_keys_advance_end(struct goblin *store, struct gb_segment *segment,
     if (rc < 0) {
         return rc;
     }
-    bool leaves = step.walk.is_final && step.walk.stretch.to == last;
-    *end =
-        (struct gb_lane_end){.generation = leaves ? segment->generation + 1 : segment->generation,
-                             .offset = leaves ? 0 : step.walk.stretch.to,
-                             .sequence = step.sequence};
-    return leaves || step.records > 0;
+    bool leaves_segment = step.walk.is_final && step.walk.stretch.to == last;
+    *end = (struct gb_lane_end){.generation =
+                                    leaves_segment ? segment->generation + 1 : segment->generation,
+                                .offset = leaves_segment ? 0 : step.walk.stretch.to,
+                                .sequence = step.sequence};
+    return leaves_segment || step.records > 0;
 }
 
 /* Returns whether the end of some lane has moved. */
@@ -304,8 +316,8 @@ static bool take_step(struct goblin *store)
     return false;
 }
 
-/* Returns whether so many objects have expired since the last step that this one can be left out.
- * The cleaner's next round then looks for more of them. */
+/* Returns whether so many objects have expired since the last step that this step can be left out.
+ * The cleaner's next tick then looks for more expired objects. */
 static bool have_many_expired(struct goblin *store)
 {
     uint64_t before = store->cleaning.expired_at_step;
@@ -345,8 +357,9 @@ void gb_evict_keys_for_caller(struct goblin *store)
 {
     (void)gb_expire_for_write(store, false);
     gb_evict_keys(store);
-    /* The moves of many steps in a row would take the segment that garbage collection needs. A
- * whole round would evict for disk space, if it is only memory that its moves lack. */
+    /* The moves of many steps in a row would take the segment that garbage collection needs, so
+     * collect some garbage. Running a whole tick of the cleaner instead would evict for disk space,
+     * even if its moves lack only memory. */
     if (gb_segments_free_count(&store->segments) <=
         gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN)) {
         (void)gb_footers_settle(store, false);

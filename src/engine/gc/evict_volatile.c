@@ -1,23 +1,28 @@
 /*
- * Eviction in volatile mode (ADR 66).
+ * Evicts from a store in volatile mode (ADR 66), which may give up only the objects that have an
+ * expiry. The cleaner, the background thread that collects garbage, calls it when disk space or
+ * memory is short.
  *
- * Problem: Only objects with an expiry may be evicted. The others, the *lasting* ones, must keep
- * all guarantees of store mode, although they share their segments with evictable ones. A writer
- * must not wait for the copy of much lasting data.
+ * Problem: The objects without an expiry, the *lasting* ones, must keep all guarantees of store
+ * mode, although they share the log's segment files with evictable objects. A writer must not have
+ * to wait while much lasting data is copied.
  *
- * Method: An eviction is a delete that the cleaner makes, with an ordinary tombstone. Recovery and
- * garbage collection therefore work as in store mode, and need not know about it. Each segment
- * counts its evictable objects, so those without any are never read. A *step* walks a stretch of
- * the oldest segment that has some. It moves the ones that the cache's policy would keep
- * (reinsertion.c), deletes the other evictable ones, and leaves lasting ones where they are.
+ * Method: An eviction is a delete that the cleaner makes, with an ordinary tombstone (a DELETE
+ * record). Recovery and garbage collection therefore work as in store mode, and need not know about
+ * evictions. Each segment counts its evictable objects, so segments without any are never read. A
+ * *step* walks consecutive records of the oldest segment that has some. It reinserts the objects
+ * that a cache would keep (reinsertion.c), by moving them to the newest end of the log. It deletes
+ * the other evictable objects, and leaves lasting ones where they are.
  *
- * For memory, one step is taken at a time, and each lane remembers where its last one ended. For
- * disk space, a step covers a whole segment, which garbage collection then frees. If the oldest
- * segment has little to evict, the oldest one that has much is taken as well, so that the writers
- * gain space however much lasting data comes first.
+ * For memory, one short step is taken at a time. Each lane (an append stream of the log) remembers
+ * its *end*, the position at which its last step stopped. For disk space, a step covers a whole
+ * segment, which garbage collection then frees. If the oldest segment has little to evict, the
+ * oldest one that has much is taken as well, so that the writers gain space however much lasting
+ * data comes first.
  *
  * Invariants: The expiry is checked under the locks that remove the object. An evicted key never
- * returns after a kill, because its tombstone is saved or listed before the key leaves the index.
+ * returns after a kill of the process, because its tombstone is saved (log/pending.h) before the
+ * key leaves the index.
  */
 #include "engine/gc/evict_volatile.h"
 
@@ -33,14 +38,14 @@
 #include "engine/log/lane_internal.h"
 #include "engine/log/pending.h"
 
-/* A step for memory ends at either of these, because writers may be waiting for it. */
+/* A step for memory ends at either of these limits, because writers may be waiting for it. */
 #define STEP_MOVED_BYTES (4 * GB_MIB)
 #define STEP_RECORDS     65536u
 
 struct volatile_step {
     struct goblin *store;
     enum goblin_eviction_cause cause;
-    struct gb_mover mover;
+    struct gb_mover mover; /* copies records out of the segment (relocate.h) */
     struct gb_reinsertion_limits limits;
     struct gb_stretch_walk walk; /* the step shortens its stretch if it ends early */
     uint64_t max_objects;
@@ -55,8 +60,9 @@ struct volatile_step {
 
 /* ---- one object ------------------------------------------------------------------------------ */
 
-/* Returns whether the item is still the one to delete: the object of the record at `sequence`, or
- * with an `owner` a part of that value (base/parts.h). */
+/* Returns whether the item (the key's entry in the index) is still the one to delete. Without an
+ * `owner`, it must be the object of the record at `sequence`. With an `owner`, it must be one of
+ * the *parts*, the hidden objects that hold the rest of the owner's value (base/parts.h). */
 static bool is_to_delete(const struct goblin *store, const struct gb_item *item, uint64_t sequence,
                          const struct goblin_info *owner)
 {
@@ -125,8 +131,8 @@ static int delete_object(struct volatile_step *step, struct goblin_slice key, ui
     return rc;
 }
 
-/* Parts have no expiry of their own, and leave with their owner. Its tombstone is synced first, so
- * that no crash leaves an owner that lacks a part. */
+/* Parts have no expiry of their own, and are deleted with their owner. The owner's tombstone is
+ * synced first, so that no crash leaves an owner that lacks a part. */
 static int delete_parts(struct volatile_step *step, struct goblin_slice key,
                         const struct goblin_info *owner)
 {
@@ -161,7 +167,9 @@ static int move_object(struct volatile_step *step, const struct gb_entry *entry)
 {
     struct gb_mover *mover = &step->mover;
     mover->sequence = entry->record.sequence;
-    /* A payload that stays must be synced before a footer vouches for it, like that of a stream. */
+    /* The move of a long value may write only a new PUT record, and leave the payload where it is.
+     * That payload must be synced before the footer of a segment declares the record durable, like
+     * the payload of a streamed value. */
     if (gb_mover_leaves_payload(mover, GB_FORM_DIRECT, entry->record.size)) {
         atomic_store(&mover->segment->stream_dirty, true);
     }
@@ -184,9 +192,10 @@ static int move_object(struct volatile_step *step, const struct gb_entry *entry)
 
 enum volatile_fate { FATE_STAYS, FATE_REINSERTED, FATE_EVICTED };
 
-/* Also chooses how the object would move. Extents always stay where they are. So does any long
- * payload if the step is for memory, or in the lane's last segment. Garbage collection moves those
- * once it needs their segments. */
+/* Decides what happens to the object of a PUT record, and how it would move. Extents, the pieces of
+ * a streamed value, always stay where they are. So does any long payload if the step is for memory,
+ * or in the lane's last segment. Garbage collection moves such payloads once it needs their
+ * segments. */
 static enum volatile_fate find_fate(struct volatile_step *step, const struct gb_entry *entry)
 {
     struct goblin *store = step->store;
@@ -309,7 +318,7 @@ static bool note_if_oldest(void *arg, struct gb_segment *segment)
 }
 
 /* Returns the oldest segment that the search accepts, or NULL. With `resumes`, a lane first
- * finishes the segment that it has begun, and counts as old as its end. */
+ * finishes the segment that it has begun, and its age is that of the last record that it passed. */
 static struct gb_segment *choose_segment(struct volatile_search search, bool resumes)
 {
     struct goblin *store = search.store;
@@ -362,14 +371,15 @@ static int evict_segment(struct goblin *store, struct gb_segment *segment)
 
 int gb_evict_volatile_for_disk(struct goblin *store, uint32_t unwritable)
 {
-    /* An open segment cannot be collected yet, and a drive's outage may end soon. So neither costs
-     * objects before the writers are about to run out. */
+    /* An open segment cannot be collected yet, and a drive that refuses writes may work again soon.
+     * So neither is a reason to evict before the writers are about to run out of segments. */
     const uint32_t free_count = gb_segments_free_count(&store->segments);
     const bool is_urgent =
         free_count <= gb_max(unwritable + 1, gb_lane_reserved_segments(store, GB_PRIORITY_PLAIN));
     if (!is_urgent && gb_segments_free_soon_count(&store->segments) >= gb_reclaim_target(store)) {
         return 0;
     }
+    /* First take the oldest segment with anything to evict, and then the oldest with much. */
     const uint64_t min_bytes[] = {0, store->segments.segment_bytes / GB_VOLATILE_GAIN_SHARE};
     int result = 0;
     for (size_t i = 0; i < GB_ARRAY_LEN(min_bytes) && !gb_victim_awaits_errors(store); i++) {
@@ -384,7 +394,7 @@ int gb_evict_volatile_for_disk(struct goblin *store, uint32_t unwritable)
         if (rc == 0) {
             store->cleaning.ends[segment->lane].backoff = (struct gb_backoff){0};
             result = 1;
-        } else if (rc != -ENOSPC) { /* which the next collection may end */
+        } else if (rc != -ENOSPC) { /* the next collection may end a lack of space */
             back_off(store, segment);
         }
         (void)gb_footers_settle(store, false);
@@ -398,8 +408,9 @@ int gb_evict_volatile_for_disk(struct goblin *store, uint32_t unwritable)
 
 /* ---- for memory ------------------------------------------------------------------------------ */
 
-/* Takes a step from the lane's end, and moves that end. After the segment's last record it returns
- * to the start, because objects that it has passed may have got an expiry since. */
+/* Takes a step from the lane's end, and moves that end. After the segment's last record the end
+ * returns to the segment's start, because objects that it has passed may have got an expiry
+ * since. */
 static int step_for_memory(struct goblin *store, struct gb_segment *segment, uint64_t max_objects)
 {
     struct gb_lane_end *end = &store->cleaning.ends[segment->lane];
@@ -407,7 +418,7 @@ static int step_for_memory(struct goblin *store, struct gb_segment *segment, uin
         *end = (struct gb_lane_end){.generation = segment->generation, .backoff = end->backoff};
         end->objects_at_start = gb_segment_evictable_objects(segment);
     }
-    /* It does without the cleaner's buffers, whose memory an overfull store may lack. */
+    /* The step does without the cleaner's buffers, whose memory an overfull store may lack. */
     unsigned char buffer[GB_PACKED_MAX];
     struct volatile_step step = {
         .store = store,
@@ -453,7 +464,7 @@ bool gb_evict_volatile_for_memory(struct goblin *store, uint64_t max_objects)
             return true;
         }
         if (rc == -ENOSPC) {
-            return gb_reclaim_some(store, GB_EFFORT_ANY) > 0; /* for the tombstones */
+            return gb_reclaim_some(store, GB_EFFORT_ANY) > 0; /* makes space for tombstones */
         }
         back_off(store, segment);
     }

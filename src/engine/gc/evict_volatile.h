@@ -1,8 +1,9 @@
 /*
- * Evicts from a volatile store, which may give up only the objects that have an expiry.
- * evict_volatile.c describes the method.
+ * Evicts from a volatile store, which may give up only the objects that have an expiry. There is
+ * one function for a lack of disk space and one for a lack of memory. evict_volatile.c describes
+ * the method.
  *
- * Threads: the cleaner.
+ * Threads: the cleaner, which is the background thread that collects garbage.
  */
 #ifndef GB_ENGINE_EVICT_VOLATILE_H
 #define GB_ENGINE_EVICT_VOLATILE_H
@@ -14,8 +15,8 @@
  * writes. */
 int gb_evict_volatile_for_disk(struct goblin *store, uint32_t unwritable);
 
-/* Evicts or moves up to `max_objects` of the oldest objects that have an expiry. Returns whether it
- * has got any further. */
+/* Handles up to `max_objects` of the oldest objects that have an expiry: moves the popular ones to
+ * the newest end of the log, and evicts the others. Returns whether it has made progress. */
 bool gb_evict_volatile_for_memory(struct goblin *store, uint64_t max_objects);
 
 #endif

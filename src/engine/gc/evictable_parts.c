@@ -1,10 +1,16 @@
-/* Measures the parts that leave with an evictable owner: see evictable_parts.h. */
+/*
+ * Adds up the disk space and memory of the parts that a volatile store could evict, for its
+ * statistics. A *part* is a hidden object that holds a piece of a large value, and its *owner* is
+ * the object under the user's key (base/parts.h). A part can be evicted if its owner has an expiry.
+ * The cleaner thread walks the index a little at each tick, and publishes the totals at the end of
+ * each walk. evictable_parts.h explains why a walk is needed.
+ */
 #include "engine/gc/evictable_parts.h"
 
 #include "base/parts.h"
 #include "engine/util/native.h"
 
-/* Together these take about a hundredth of one CPU. */
+/* Steps of this size with this pause between them take about a hundredth of one CPU. */
 #define STEP_OBJECTS 10000u
 #define PAUSE_MS     100
 
@@ -18,7 +24,8 @@ static bool is_needed(const struct goblin *store)
     return store->options.mode == GOBLIN_MODE_VOLATILE && goblin_group_count_parts(store) > 0;
 }
 
-/* A part without an owner is about to be deleted, so it does not last either. */
+/* Adds the object to the totals if it is a part whose owner has an expiry. A part without an owner
+ * is about to be deleted, so it counts too. */
 static int add_if_evictable(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     const struct evictable_part_walk *weighing = arg;

@@ -1,15 +1,22 @@
 /*
- * Hides the segments that unfinished streams keep in a cache's log.
+ * Lets a cache treat a segment of its log as gone, although an unfinished stream keeps the segment
+ * from being freed. A *stream* is a large value that is written piece by piece, for as long as its
+ * sender takes. The cleaner thread calls this before it evicts for disk space.
  *
- * Problem: Such a segment cannot be freed, so it stays the oldest of its lane. Every later eviction
- * in the lane then needs a tombstone, and none can be dropped. With small values they fill the
- * disk.
+ * Problem: The log is divided by key hash into lanes, each a series of segment files. Evicting from
+ * a lane's oldest segment is cheap: the lane's *watermark* (drop.c), a sequence number, tells
+ * recovery to drop all objects up to it. An eviction from any other segment needs a tombstone (a
+ * DELETE record), which can be dropped only with the oldest segment. A segment that holds part of
+ * an unfinished stream stays the oldest of its lane. Every later eviction in the lane then needs a
+ * tombstone, and none can be dropped. With small values the tombstones fill the disk.
  *
- * Method: The lane's end (evict_keys.c) passes the whole segment, and the watermark rises to the
- * next one. Recovery then ignores the segment's objects, so the next segment counts as the oldest.
+ * Method: The segment is *hidden*. Its objects are evicted or moved step by step, as the lane's
+ * *end* (evict_keys.c) advances through it, and then the watermark rises to the start of the next
+ * segment. Recovery now ignores the segment's objects, so the next segment counts as the oldest. A
+ * segment's *generation* is the sequence number at which it was opened, and so gives its age.
  *
- * Invariants: The watermark is durable on the segment's own drive before a tombstone is dropped for
- * it.
+ * Invariant: The watermark is durable on the hidden segment's own drive before a tombstone is
+ * dropped because of it.
  */
 #include "engine/gc/hide.h"
 
@@ -21,7 +28,7 @@ struct visible_log {
     unsigned lane;
     uint64_t from_generation;
     struct gb_segment *oldest;
-    uint64_t generation; /* of that; 0: none */
+    uint64_t generation; /* of `oldest`; 0: there is none */
     uint64_t tombstone_bytes;
 };
 
@@ -52,20 +59,21 @@ static struct visible_log find_visible(struct goblin *store, unsigned lane,
 static void hide_segment(struct goblin *store, struct gb_segment *segment)
 {
     const struct gb_lane_end *end = &store->cleaning.ends[segment->lane];
-    uint64_t next = find_visible(store, segment->lane, segment->generation + 1).generation;
-    uint64_t max_moved = gb_counters_get(&store->counters, GB_COUNT_reinserted_bytes) +
-                         store->segments.segment_bytes / 8;
-    while (next != 0 && end->generation <= segment->generation) {
-        if (gb_counters_get(&store->counters, GB_COUNT_reinserted_bytes) > max_moved ||
+    uint64_t next_generation =
+        find_visible(store, segment->lane, segment->generation + 1).generation;
+    uint64_t max_reinserted_bytes = gb_counters_get(&store->counters, GB_COUNT_reinserted_bytes) +
+                                    store->segments.segment_bytes / 8;
+    while (next_generation != 0 && end->generation <= segment->generation) {
+        if (gb_counters_get(&store->counters, GB_COUNT_reinserted_bytes) > max_reinserted_bytes ||
             gb_evict_keys_advance_end(store, segment, GB_COUNT_left_disk) <= 0) {
             return;
         }
     }
-    if (next == 0) {
+    if (next_generation == 0) {
         return;
     }
     if (gb_evict_keys_sync_replacements(store, &store->lanes[segment->lane]) >= 0) {
-        gb_pending_file_raise(store, segment->lane, next);
+        gb_pending_file_raise(store, segment->lane, next_generation);
         if (gb_pending_file_persist_watermark(store, segment->drive, segment->lane) == 0) {
             atomic_store(&store->cleaning.hidden_below[segment->lane], segment->generation + 1);
         }

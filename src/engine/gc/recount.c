@@ -1,9 +1,17 @@
-/* Counts the records of a segment that recovery has not read. See recount.h. */
+/*
+ * Counts the records of a segment of the log before garbage collection copies it for a gain that
+ * may not exist. An open that loads a checkpoint (a saved index) does not read the segments, and so
+ * has only estimates of their garbage. reclaim.c passes each *victim*, the segment that it is about
+ * to collect, to this file. If the estimate is too uncertain, the file reads the segment's list of
+ * records and stores exact counts. recount.h has the reasons.
+ */
 #include "engine/gc/recount.h"
 
 #include "engine/disk/segment_reader.h"
 #include "engine/gc/expired_space.h"
 
+/* Returns whether collecting the victim may gain too little, if its uncertain bytes turn out not to
+ * be garbage. */
 static bool is_gain_uncertain(const struct goblin *store, const struct gb_victim *victim)
 {
     const struct gb_segment *segment = victim->segment;
@@ -32,6 +40,7 @@ bool gb_recount_if_uncertain(struct goblin *store, const struct gb_victim *victi
         gb_segment_reader_open_narrow(&reader, &store->segments, segment) < 0) {
         return false;
     }
+    /* Count into a scratch segment, so that a failed read leaves the estimates as they are. */
     struct gb_segment counts = {.slot = segment->slot};
     uint64_t used = 0;
     bool sealed = false;

@@ -1,14 +1,19 @@
 /*
- * Replaces the estimates that a checkpoint gives of a segment's contents by exact counts.
+ * Replaces the estimates of a segment's contents by exact counts. The estimates come from a
+ * checkpoint, the saved index from which an open starts instead of reading every segment of the
+ * log.
  *
- * Problem: A checkpoint does not say how much of a segment is summaries, padding and tombstones, so
- * those look like garbage. Finding out by a move would copy a full store after every start. The
- * copies also have longer summaries, which would take the reserve, and a crash leaves them twice.
+ * Problem: A checkpoint lists only live objects. It does not say how much of a segment is padding,
+ * tombstones (DELETE records) and summaries (the records that list the other records), so those
+ * bytes look like garbage. Finding out by collecting the segment would copy a full store after
+ * every start. The copies also have longer summaries, which would use up the reserve of free
+ * segments, and a crash would leave the records on disk twice.
  *
- * Method: If all of a victim's gain may be such bytes, the cleaner counts the records in its
- * summary, and chooses again.
+ * Method: The *victim* is the segment that garbage collection has chosen. If all of its expected
+ * gain may be such bytes, the cleaner thread counts the records in its summaries, and then chooses
+ * again.
  *
- * Invariants: A segment is recounted at most once.
+ * Invariant: A segment is recounted at most once.
  */
 #ifndef GB_ENGINE_RECOUNT_H
 #define GB_ENGINE_RECOUNT_H

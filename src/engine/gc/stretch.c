@@ -1,4 +1,10 @@
-/* Walks a stretch of a lane's records: see stretch.h. */
+/*
+ * Walks a *stretch*, a range of consecutive records in one segment file of the log. Evictions that
+ * do not empty a whole segment find their objects in this way (evict_keys.c, evict_volatile.c). The
+ * records are read from the segment's summaries, which the footer at the end of the file locates. A
+ * segment that is still open, or being sealed, has no footer on disk yet, so the walk copies the
+ * footer from the memory of the lane that appends to it. stretch.h describes the calls.
+ */
 #include "engine/gc/stretch.h"
 
 #include "engine/gc/health_probe.h"
@@ -69,7 +75,8 @@ static int probe_drive(void *arg, const struct gb_segment *segment)
     return gb_health_probe_reads(arg, segment->drive);
 }
 
-/* The objects in a bad block stay until they are read, or their segment is collected. */
+/* Lets the walk continue past a block that cannot be read. Its objects stay in the index until a
+ * get reads them, or their segment is collected. */
 static int skip_bad_block(void *arg, const struct gb_segment *segment, int error)
 {
     gb_device_read_failed(arg, gb_place(segment->slot, 0), error);

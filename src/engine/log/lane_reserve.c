@@ -1,13 +1,19 @@
-/* Keeps a part of the reserve for deletes. lane_reserve.h describes the method. */
+/*
+ * Decides how a nearly full store shares its last free segments, the *reserve*. A delete must
+ * append a record before it frees anything, so a part of the reserve is kept for deletes. Changes
+ * that add no live data, such as an overwrite with a shorter value, may use the rest. The lanes
+ * (the append streams of the log) ask here before such an append, and the cleaner thread asks when
+ * to *compact* a lane, that is, to copy its segments even for a small gain. lane_reserve.h
+ * describes the method.
+ */
 #include "engine/log/lane_reserve.h"
 
 #include "base/assert.h"
 #include "engine/core/memory/budget.h"
 #include "engine/log/lane_internal.h"
 
-#define GARBAGE_SHARE 16u /* twice what makes a segment worth collecting */
-#define GROWTH_SHARE                                                                               \
-    8u /* the copy of a segment is at most 1/8 longer, even with the smallest records */
+#define GARBAGE_SHARE 16u /* twice the garbage that makes a segment worth collecting */
+#define GROWTH_SHARE  8u /* a segment's copy is at most 1/8 longer, even with the smallest records */
 #define RESERVE_SHARE 8u /* each part of the reserve for the lanes is at most 1/8 of the segments */
 
 uint32_t gb_lane_reserve_for_deletes(const struct goblin *store)
@@ -16,14 +22,16 @@ uint32_t gb_lane_reserve_for_deletes(const struct goblin *store)
                             store->lane_count + 1);
 }
 
-/* Returns what a copy of the log may add to it: longer entries, and the padding of syncs. */
+/* Returns the bytes by which copying the whole log may lengthen it: the entries in the segments'
+ * summaries can grow, and syncs add padding. */
 static uint64_t copy_growth_bytes(struct goblin *store)
 {
     return gb_catalog_count(store) * GB_PACKING_FIELD_BYTES +
            (uint64_t)gb_segments_usable_count(&store->segments) * GB_BLOCK;
 }
 
-/* A copy's growth counts twice: compaction allows for it even after it has happened. */
+/* The growth of a copy counts twice, because a compaction allows for it even after it has
+ * happened. */
 uint32_t gb_lane_reserve_for_shrinking(struct goblin *store)
 {
     if (!gb_budget_has_shrink_reserve(store)) {
@@ -32,7 +40,8 @@ uint32_t gb_lane_reserve_for_shrinking(struct goblin *store)
     struct gb_segments *segments = &store->segments;
     uint64_t growth = 2 * copy_growth_bytes(store) +
                       gb_groups_count_without_expiry(&store->groups) * GB_PACKING_FIELD_BYTES;
-    /* A value with parts (base/parts.h) frees space only by being rewritten. */
+    /* A value that consists of several objects (base/parts.h) frees space only by being
+     * rewritten. */
     growth += gb_min(gb_groups_largest_part_bound(&store->groups),
                      gb_segments_usable_count(segments) / 2 * segments->segment_bytes);
     uint64_t open =
@@ -40,6 +49,8 @@ uint32_t gb_lane_reserve_for_shrinking(struct goblin *store)
     return (uint32_t)(open + (growth + segments->segment_bytes / 2) / segments->segment_bytes);
 }
 
+/* Returns whether the lane is still *supplied* after `bytes` more: half of its open segment is then
+ * unused, so its deletes need no free segment. */
 static bool is_supplied_after(const struct gb_lane *lane, uint64_t bytes)
 {
     return lane->segment != NULL &&
@@ -57,7 +68,8 @@ void gb_lane_reserve_update(struct gb_lane *lane)
     }
 }
 
-/* Returns whether deletes keep their part however full the lane's open segment becomes. */
+/* Returns whether deletes keep their part of the reserve, however full the lane's open segment
+ * becomes. */
 static bool has_spare_segment(const struct gb_lane *lane)
 {
     struct goblin *store = lane->store;

@@ -1,4 +1,11 @@
-/* Links ordered changes to their predecessors: see order.h. batches_recover.c checks the links. */
+/*
+ * Implements ordered changes (GOBLIN_IN_ORDER), of which a crash keeps one only together with all
+ * earlier ones. Puts, deletes and batches call this file while they append such a change. The
+ * change is stored as a batch, an atomic group of records, and its first record gives the distance
+ * to the previous ordered batch, its *predecessor*. That link is needed only until the predecessor
+ * is *settled*, which means known to be complete on disk. order.h describes the method, and
+ * batches_recover.c checks the links after a crash.
+ */
 #include "engine/log/order.h"
 
 #include <errno.h>
@@ -22,6 +29,7 @@ static uint64_t find_predecessor(const struct gb_batches *batches)
 int gb_order_prepare(struct goblin *store, bool nowait)
 {
     const uint64_t predecessor = find_predecessor(&store->batches);
+    /* A record can hold only a limited distance, so settle long before that is reached. */
     const bool is_too_old =
         predecessor != 0 && atomic_load(&store->sequence) - predecessor > GB_DISTANCE_MAX / 2;
     if (!is_too_old && !gb_batches_overdue(store)) {
@@ -116,6 +124,9 @@ void gb_order_settle_recovered(struct goblin *store)
 
 /* ---- streams -------------------------------------------------------------------------------- */
 
+/* A *stream* is a value whose PUT record only lists its pieces, the *extents*, which may be in
+ * other segments. A ring remembers the latest ordered streams; `last_unlisted` is the newest batch
+ * that has dropped out of the ring. */
 void gb_order_note_stream(struct goblin *store, const struct gb_record *record)
 {
     struct gb_batches *batches = &store->batches;
@@ -127,6 +138,8 @@ void gb_order_note_stream(struct goblin *store, const struct gb_record *record)
     atomic_store(&batches->last_stream, gb_max(atomic_load(&batches->last_stream), record->link));
 }
 
+/* Appends a STANDIN record, which takes the place of the stream's record when recovery checks that
+ * its batch is complete. */
 static int append_standin(struct gb_lane *lane, struct gb_ordered_stream stream)
 {
     struct gb_append append = {.record = {.type = GB_RECORD_STANDIN,
@@ -172,7 +185,7 @@ int gb_order_release_extents(struct gb_lane *lane)
     if (error == 0 || streams.last_unlisted > atomic_load(&store->batches.settled)) {
         return error;
     }
-    /* A STANDIN vouches for its stream, so it must not reach the drive first. */
+    /* A STANDIN declares its stream complete, so it must not reach the drive before the stream. */
     int rc = gb_batches_make_durable(store, GOBLIN_DURABILITY_SYNCED);
     for (unsigned i = 0; rc == 0 && i < GB_ORDERED_STREAMS; i++) {
         rc = append_standin(lane, streams.ring[i]);

@@ -1,4 +1,10 @@
-/* Keeps the range of saved ordered changes in the file BLOCKS. See saved_order.h. */
+/*
+ * Writes two numbers to the file BLOCKS: the first and the last batch number of the ordered changes
+ * (order.h) that are known to survive a kill of the process. Recovery uses this range to tell a
+ * damaged change from one that was never saved. goblin_list_changes extends the range, and it
+ * starts again at each open and whenever written data may have been lost. saved_order.h gives the
+ * reasons.
+ */
 #include "engine/log/saved_order.h"
 
 #include <endian.h>

@@ -1,4 +1,12 @@
-/* Copies the bytes of write blocks to their shadow blocks. shadows.h describes the method. */
+/*
+ * Copies buffered records to the file BLOCKS, so that they survive a kill of the process (the
+ * option `kill_safe`). Each lane, an append stream of the log, collects records in a few *write
+ * blocks* in memory, and each write block has a copy in the file, its *shadow block*. Two counters
+ * of each shadow block, which only rise, track the copying: a change advances `wanted` under the
+ * lane's lock, and any thread may then copy the new bytes and advance `saved`. The file begins with
+ * a table that has an entry for each shadow block, with its length and its place in the log.
+ * shadows.h describes the method.
+ */
 #include "engine/log/shadows.h"
 
 #include <endian.h>
@@ -45,7 +53,8 @@ static uint64_t number_in_file(const struct gb_lane *lane, unsigned block)
     return (uint64_t)lane->number * lane->block_count + block;
 }
 
-/* Charges the write budget for the pages that the kernel will write. */
+/* Charges the write budget, which limits the wear of the drive, for the pages that the kernel will
+ * write. A page that is dirtied repeatedly is written only once in each period. */
 static void charge_writeback(struct goblin *store, struct gb_shadow *shadow, uint64_t len)
 {
     int64_t period = gb_now_ns() / WRITEBACK_NS;
@@ -107,7 +116,7 @@ static void save_locked(struct gb_lane *lane)
             !write_shadow(lane, i, saved - shadow->start, wanted - shadow->start)) {
             gb_write_through_note_unprotected(lane);
         }
-        if (saved != wanted) { /* a store would take the cache line from every other loop */
+        if (saved != wanted) { /* a needless write would take the cache line from other threads */
             atomic_store_explicit(&shadow->saved, wanted, memory_order_release);
         }
     }
@@ -120,9 +129,9 @@ void gb_shadows_save(struct gb_lane *lane)
     (void)pthread_mutex_unlock(&lane->shadows.lock);
 }
 
-/* Many loops call this at once. If each waited for every lock in turn, they would follow one
+/* Many event loops call this at once. If each waited for every lock in turn, they would follow one
  * another through the lanes, asleep. So each first saves the lanes that no other thread is saving.
- * By then the others have usually been saved too. */
+ * By then the other lanes have usually been saved too. */
 void gb_shadows_save_all(struct goblin *store)
 {
     struct gb_lane *busy[GB_LANES_MAX];
@@ -147,6 +156,8 @@ void gb_shadows_save_all(struct goblin *store)
     }
 }
 
+/* Saves while the caller holds the lane's lock. The file system may block, so the lane is marked as
+ * stalled meanwhile (lane_stall.c). */
 static void save_in_stall(struct gb_lane *lane)
 {
     gb_lane_stall_begin(lane);
@@ -154,6 +165,8 @@ static void save_in_stall(struct gb_lane *lane)
     gb_lane_stall_end(lane);
 }
 
+/* Marks all bytes of the write block as wanted. If the block has been reused since the last call,
+ * its shadow block starts again, at the present value of `wanted`. */
 static void want_block(struct gb_lane *lane, unsigned number)
 {
     const struct gb_write_block *block = &lane->blocks[number];

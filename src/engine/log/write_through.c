@@ -1,4 +1,11 @@
-/* Ends write-through, and implements goblin_list_changes on top of the two kinds of protection. */
+/*
+ * Implements goblin_list_changes, which makes the buffered changes of all lanes (the append streams
+ * of the log) safe from a kill of the process. An event loop calls it before it acknowledges the
+ * changes that it has made with `nowait`. The usual protection is to save each change in a file:
+ * its record in a shadow block (shadows.h), or its key's hash in the change list (pending.h). If
+ * that has failed, the lane is in *write-through*, and the call waits until the drive has the
+ * records instead. This file also ends write-through; write_through.h describes the method.
+ */
 #include "engine/log/write_through.h"
 
 #include "engine/log/deferred_batches.h"

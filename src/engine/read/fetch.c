@@ -1,4 +1,9 @@
-/* Implements goblin_fetch with readers that the store keeps. See fetch.h. */
+/*
+ * Implements goblin_fetch, which loads a value for a thread that has no reader of its own. A
+ * *reader* (struct goblin_reader) holds the buffers and the I/O queue for reads, and serves one
+ * thread at a time. The store keeps a pool of readers, and each call borrows one for as long as its
+ * load takes. fetch.h gives the pool's limits.
+ */
 #include "engine/read/fetch.h"
 
 #include "base/bits.h"
@@ -6,7 +11,8 @@
 #include "engine/util/memory_shares.h"
 #include "engine/util/native.h"
 
-/* A failed request may keep its place until its reads have ended, so there is a second. */
+/* The requests that each reader can hold. A call makes one, but a failed request may keep its place
+ * until its device reads have ended, so the next call needs a second place. */
 #define REQUESTS 2u
 
 void gb_fetch_pool_init(struct gb_fetch_pool *pool)
@@ -41,7 +47,7 @@ static bool may_add_reader(struct goblin *store, unsigned count)
                               gb_memory_share(GB_MEMORY_FETCH_READERS, store->budget.total));
 }
 
-/* Creates a reader. The pool's first one may be the smallest possible. */
+/* Creates a reader. If memory is short, the pool's first reader gets only one buffer. */
 static int create_reader(struct goblin *store, bool is_first, struct goblin_reader **out)
 {
     struct goblin_reader_options options = {.requests = REQUESTS};

@@ -1,6 +1,7 @@
 /*
- * The readers behind goblin_fetch, which lets any number of threads get values without a reader of
- * their own.
+ * The pool of readers behind goblin_fetch, which lets any number of threads get values without a
+ * reader of their own. A *reader* (struct goblin_reader) holds the buffers and the I/O queue for
+ * reads, and serves one thread at a time.
  *
  * A call borrows an idle reader, or creates one. The readers together stay within a share of the
  * memory, and a call that finds them all busy waits for one. They last until the store is closed.

@@ -1,4 +1,11 @@
-/* Releases the chunks that a caller has held. */
+/*
+ * Releases held chunks, for goblin_release. A get delivers its value to a callback in chunks, and
+ * the callback may *hold* a chunk to keep its bytes valid after it has returned. The hold is a
+ * number that encodes the kind of memory and which piece of it (gb_hold_token):
+ * - GB_HOLD_BLOCK: a pinned block of the arena, the memory in which the store keeps values;
+ * - GB_HOLD_BUFFER: one of the reader's buffers for device reads;
+ * - GB_HOLD_SMALL: the copy of a small value inside a get, which is not reused while it is held.
+ */
 #include "engine/read/reader_internal.h"
 
 /* Returns false for a hold that has clearly been released already. */

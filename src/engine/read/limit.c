@@ -1,4 +1,10 @@
-/* Sets and raises the limits of gets: see limit.h. */
+/*
+ * Sets and raises the *limit* of a get with GOBLIN_GET_LIMITED: the position in the object up to
+ * which its *consumer*, the caller's request, wants data for now. get.c sets the first limit, and
+ * the caller raises it with goblin_read_until. A get may also be doing a *promotion*, which reads
+ * the object into RAM regardless of the limit. If the request has reached its limit by then, this
+ * file ends the request and lets the get finish the promotion alone. limit.h has the invariants.
+ */
 #include "engine/read/limit.h"
 
 #include "base/assert.h"
@@ -9,6 +15,7 @@ void gb_limit_begin(struct gb_get *get)
     if (gb_limit_starts_closed(get->request)) {
         get->ahead.is_running = true;
     }
+    /* The limit starts after the first chunk. That chunk needs no device read if it is in RAM. */
     if (get->start < get->resident || gb_limit_starts_closed(get->request)) {
         get->limit = get->start;
     } else if (get->end - get->start > chunk + chunk / 2) {
@@ -29,12 +36,14 @@ void gb_limit_release_consumer(struct gb_get *get)
 {
     const struct goblin_reader *reader = get->reader;
     const struct gb_promotion promotion = get->promotion;
-    /* Waiting for one more round of reads is cheaper than reading those bytes twice. */
+    /* If the promotion needs no more than the reader can read at once, the request waits for it.
+     * That is cheaper than reading those bytes twice. */
     const uint64_t in_flight_bytes = (uint64_t)reader->depth * reader->store->options.chunk_bytes;
     if (get->request == &no_consumer || get->result != NULL || !get->delivered ||
         get->deliver_at < get->limit || promotion.resident - promotion.filled <= in_flight_bytes) {
         return;
     }
+    /* End the request, but hide the promotion meanwhile, because gb_get_end would drop it. */
     get->promotion.place = 0;
     get->in_callback = true; /* keeps the get from being recycled */
     gb_get_end(get, GOBLIN_OK);

@@ -1,8 +1,12 @@
 /*
- * The limit of a get: the payload position from which its consumer wants no more tail chunks. It is
- * the end of the range, unless the request has GOBLIN_GET_LIMITED.
+ * The *limit* of a get is the position in the payload (the object's metadata and value) from which
+ * its *consumer*, the caller's request, wants no more chunks from the device. It is the end of the
+ * requested range, unless the request has GOBLIN_GET_LIMITED. Such a request raises its limit with
+ * goblin_read_until, so that no data is read long before it is needed.
  *
- * Invariants: The limit only rises. Pieces beyond it are read only for a promotion, and are not
+ * A get may also be doing a *promotion*, which brings the object into RAM.
+ *
+ * Invariants: The limit only rises. Bytes beyond it are read only for a promotion, and are not
  * delivered.
  */
 #ifndef GB_ENGINE_LIMIT_H
@@ -10,7 +14,7 @@
 
 #include "engine/read/reader_internal.h"
 
-/* Sets the first limit of a get with GOBLIN_GET_LIMITED that has found its item. */
+/* Sets the first limit of a get with GOBLIN_GET_LIMITED that has found its object. */
 void gb_limit_begin(struct gb_get *get);
 
 /* Ends the request if it has reached its limit and its promotion will take long. The get then

@@ -1,4 +1,12 @@
-/* Implements <goblin/peek.h>. Each call does all its work in one RCU read-side section. */
+/*
+ * Implements goblin_peek and goblin_pin_version (<goblin/peek.h>), for threads that have no reader
+ * and must not block. The first copies bytes of a value if they are in RAM. The second creates a
+ * *pin*, a handle that keeps one version of a value readable after its key has changed.
+ *
+ * Both look up the key's *item*, its entry in the index, without a lock, and repeat the lookup if a
+ * writer has interfered. Each call uses the item only within one RCU read-side section, which keeps
+ * its memory from being freed.
+ */
 #include <goblin/peek.h>
 
 #include <errno.h>
@@ -11,9 +19,9 @@
 
 struct peeked_object {
     uint64_t hash;
-    const struct gb_item *item; /* may have expired */
-    struct goblin_pin state;    /* its description, location and sequence */
-    struct gb_unpacked unpacked;
+    const struct gb_item *item;  /* may have expired */
+    struct goblin_pin state;     /* its description, location and sequence */
+    struct gb_unpacked unpacked; /* holds the item if the packed index had to build one */
 };
 
 /* Returns GOBLIN_OK, GOBLIN_MISS or GOBLIN_CHANGED. Call it inside the read-side section. */
@@ -72,7 +80,8 @@ int goblin_peek(struct goblin *store, struct goblin_slice key, uint64_t version,
     if (rc < 0) {
         return rc;
     }
-    /* Without a reader's sampler, the hottest keys count every get, and no other access. */
+    /* The statistics of the hottest keys normally sample accesses with the state of a reader.
+     * Without one, they count every get, and no other access. */
     struct gb_hot_sampler sampler = {.skips_left = gb_usage_is_get(flags) ? 0 : INT32_MAX};
     const struct gb_usage usage = {store, &sampler, flags};
     struct peeked_object found;

@@ -1,4 +1,10 @@
-/* Selects pages of keys in walks of the index. scan_page.h describes the method. */
+/*
+ * Finds the next keys of a scan in sorted order, when the store has no memory for a sorted copy of
+ * all keys. scan.c then takes its keys from a *page*, a sorted array of the first keys in the rest
+ * of the scan's range. To fill the page, this file walks the whole unordered index, keeps the best
+ * keys so far in a heap of limited size, and finally sorts the heap. When the page is used up,
+ * another walk selects the next. scan_page.h has the invariants.
+ */
 #include "engine/read/scan_page.h"
 
 #include <errno.h>
@@ -10,9 +16,9 @@
 #include "engine/read/scan_internal.h"
 #include "engine/util/memory_shares.h"
 
-#define FIRST_KEYS     16384u /* callbacks often end a scan that has no limit */
-#define GROWTH         8u
-#define PAGE_MIN_BYTES (64 * GB_KIB) /* taken even if keys leave nothing to grant */
+#define FIRST_KEYS     16384u        /* in the first page; callbacks often end a scan early */
+#define GROWTH         8u            /* each page may have this many times the keys of the last */
+#define PAGE_MIN_BYTES (64 * GB_KIB) /* taken even if the memory budget is used up */
 #define KEY_OVERHEAD   32u           /* the length, and the allocator's header and padding */
 
 struct gb_page_key {
@@ -59,7 +65,7 @@ static void push_key(struct gb_scan *scan, struct gb_page_key *key)
     }
 }
 
-/* Moves the root of the heap that ends with index `last` there, and makes a heap of the rest. */
+/* Moves the root of the heap keys[0..last] to index `last`, and makes a heap of the rest. */
 static void move_root_to(struct gb_scan *scan, size_t last)
 {
     struct gb_scan_page *page = &scan->page;
@@ -91,6 +97,8 @@ static void select_item(void *arg, struct gb_locked *locked, struct gb_item *ite
     struct gb_scan *scan = selection->scan;
     struct gb_scan_page *page = &scan->page;
     const struct goblin_slice key = gb_item_key_slice(item);
+    /* Once a key has been dropped, the page is not the last, and takes only keys before its
+     * root. */
     if ((!page->is_last && !precedes(scan, key, key_at(page, 0))) || !is_in_range(scan, key) ||
         gb_expired(gb_item_expiry(item), selection->now_ms)) {
         return;
@@ -113,7 +121,8 @@ static void select_item(void *arg, struct gb_locked *locked, struct gb_item *ite
     }
 }
 
-/* Charges up to `bytes` to the budget, and returns how many. */
+/* Charges memory for a page to the store's memory budget, and returns the amount. It halves `bytes`
+ * until the budget agrees, but always takes at least PAGE_MIN_BYTES. */
 static uint64_t take_memory(struct goblin *store, uint64_t bytes)
 {
     const struct gb_budget *budget = &store->budget;

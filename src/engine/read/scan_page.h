@@ -1,16 +1,19 @@
 /*
- * Selects the next keys of a scan when the ordered set (core/catalog/ordered.h) does not fit in
- * memory.
+ * Selects the next keys of a scan, which visits a range of keys in sorted order (scan.c). A scan
+ * normally uses the ordered set (core/catalog/ordered.h), a sorted copy of all keys. This module
+ * replaces that set when it does not fit in memory.
  *
- * Problem: The hash table has no order, and only a small part of its keys can be copied.
+ * Problem: The index is a hash table, which has no order, and only a small part of its keys can be
+ * copied.
  *
- * Method: One walk of the index collects a *page*: the keys of the range that come first. They are
- * kept in a heap whose root is the last of them. When the page is too large, the root is dropped,
- * and from then on only keys before the root are added. Each page of a scan may be larger than the
- * one before, up to a share of the memory, so the number of walks does not grow with the store.
+ * Method: One walk of the index collects a *page*: the keys that come first in the rest of the
+ * range. They are kept in a heap whose root is the last of them. When the page is too large, the
+ * root is dropped, and from then on only keys before the root are added. Each page of a scan may be
+ * larger than the one before, up to a share of the memory, so the number of walks does not grow
+ * with the store.
  *
- * Invariants: A page has every key of the range up to its own last one, if that key exists
- * throughout the walk. It is empty only if the range is.
+ * Invariants: A page has every key of the range up to the page's last key, if that key exists
+ * throughout the walk. A page is empty only if the range is.
  */
 #ifndef GB_ENGINE_SCAN_PAGE_H
 #define GB_ENGINE_SCAN_PAGE_H

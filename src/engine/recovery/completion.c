@@ -1,4 +1,11 @@
-/* Loads the shadow blocks, and writes their records to the segments. See completion.h. */
+/*
+ * Restores the records that were still buffered when the process was killed. With the option
+ * `kill_safe`, each write buffer has a copy in the file BLOCKS, its *shadow block*. During an open,
+ * this file reads each shadow block into a range of its segment's *overlay*: bytes in memory that
+ * reads see in place of those in the segment file. After recovery has succeeded, it writes the
+ * overlays to the segments, and then empties BLOCKS. completion.h explains the order of these three
+ * steps.
+ */
 #include "engine/recovery/completion.h"
 
 #include <stdlib.h>
@@ -46,6 +53,8 @@ static int load_shadow(const struct shadow_file *source, const struct gb_shadow_
     struct gb_segments *segments = &source->store->segments;
     struct gb_segment *segment =
         entry->slot < segments->count ? &segments->table[entry->slot] : NULL;
+    /* The salt is a random number in the segment's header that tells this use of the file from
+     * others. */
     if (segment == NULL || segment->status != GB_SEGMENT_SEALED || segment->salt != entry->salt) {
         return 0;
     }
@@ -68,7 +77,8 @@ static int load_shadow(const struct shadow_file *source, const struct gb_shadow_
     return 0;
 }
 
-/* Returns 1 if the drive has a table that is not empty, 0 if not, or an error. */
+/* Loads the shadow blocks that the table at the start of the drive's file BLOCKS describes. Returns
+ * 1 if that table is not empty, 0 if it is, or an error. */
 static int load_shadows(struct goblin *store, const struct gb_drive *drive)
 {
     struct shadow_file source = {.store = store, .drive = drive};
@@ -85,6 +95,8 @@ static int load_shadows(struct goblin *store, const struct gb_drive *drive)
             rc = load_shadow(&source, &entry);
         }
     }
+    /* The table also has the range of saved ordered changes (log/saved_order.h). It counts only if
+     * the system has not restarted since the range began. */
     const uint64_t first_saved = gb_load_le64(table + GB_SAVED_FIRST_AT);
     if (n == GB_BLOCK && first_saved != 0 && first_saved >= drive->boot.first_sequence &&
         store->pending.blocks.read_error == 0) {
@@ -119,7 +131,7 @@ static int verify_overlay(struct goblin *store, struct gb_segment *segment)
 {
     struct gb_segment_reader reader;
     int rc = gb_segment_reader_open_narrow(&reader, &store->segments, segment);
-    /* As in the replay, only bytes that are on the device count. */
+    /* Drop the cached pages. As in the replay of the log, only bytes on the device count. */
     (void)store->io->ops->file_advise_away(segment->file);
     rc = rc < 0 ? rc : gb_segment_reader_has_footer(&reader);
     if (rc > 0) {
@@ -165,7 +177,8 @@ static int merge_range(struct goblin *store, const struct gb_segment *segment,
     return n < 0 ? (int)n : 0;
 }
 
-/* Returns 0 if the segment needs no overlay any more. Otherwise gets must not read its file. */
+/* Writes the overlay to the segment's file, and frees it. Returns 0 or an error. After an error the
+ * overlay stays, and gets must not read those bytes from the file. */
 static int merge_overlay(struct goblin *store, struct gb_segment *segment)
 {
     int rc = 0;
@@ -188,7 +201,8 @@ static int merge_overlay(struct goblin *store, struct gb_segment *segment)
     return rc;
 }
 
-/* A reopened segment (resume.c) may get other records at the offsets of an old shadow block. */
+/* Empties the table of the drive's file BLOCKS. That is necessary because a reopened segment
+ * (resume.c) may get other records at the offsets of an old shadow block. */
 static int empty_file(struct goblin *store, const struct gb_drive *drive)
 {
     const struct gb_io_ops *ops = store->io->ops;
@@ -220,6 +234,7 @@ static int sync_file(struct goblin *store, const struct gb_drive *drive)
     return rc < 0 ? rc : store->io->ops->sync_dir(store->io, drive->dir);
 }
 
+/* Keeps the file BLOCKS unchanged for this run, because the next open needs its records again. */
 static void retain_file(struct goblin *store, int error)
 {
     store->pending.blocks.is_retained = true;
@@ -262,7 +277,7 @@ int gb_completion_load(struct goblin *store)
         }
     }
     if (store->options.read_only) {
-        (void)merge_overlays(store); /* which only frees those that the files already hold */
+        (void)merge_overlays(store); /* only frees the overlays that the files already hold */
     }
     return 0;
 }

@@ -1,4 +1,11 @@
-/* Finds the expired objects that no later record renews. renewals.h describes the method. */
+/*
+ * Lets recovery drop expired objects when the keys in a cache's log do not fit in memory. An
+ * expired object cannot simply be skipped, because a later META record (a metadata update) may
+ * *renew* it with a new expiry. So this file reads ahead through the rest of the log, and notes the
+ * sequence number of each renewed object in a Bloom filter. An expired object that is not in the
+ * filter has expired *finally*. renewals.h describes the method, and a second use of the filter in
+ * volatile mode.
+ */
 #include "engine/recovery/renewals.h"
 
 #include <stdlib.h>
@@ -11,6 +18,7 @@
 
 #define MIN_GAIN_SHARE 64u /* of the objects; less is not worth reading the log */
 
+/* The Bloom filter of the objects that a META record keeps alive beyond `now_ms`. */
 struct gb_renewals {
     int64_t now_ms;
     uint64_t seed;
@@ -18,13 +26,13 @@ struct gb_renewals {
     uint64_t words[];
 };
 
-/* A sequence sets three bits in one word. */
+/* The place of a sequence number in the filter: three bits in one word. */
 struct renewal_bits {
     uint64_t word;
     uint64_t bits;
 };
 
-static struct renewal_bits probe_of(const struct gb_renewals *renewals, uint64_t sequence)
+static struct renewal_bits bits_of(const struct gb_renewals *renewals, uint64_t sequence)
 {
     uint64_t hash = gb_rng_mix(sequence ^ renewals->seed);
     const uint64_t one = 1;
@@ -35,8 +43,8 @@ static struct renewal_bits probe_of(const struct gb_renewals *renewals, uint64_t
 
 static bool is_noted(const struct gb_renewals *renewals, uint64_t sequence)
 {
-    const struct renewal_bits probe = probe_of(renewals, sequence);
-    return (renewals->words[probe.word] & probe.bits) == probe.bits;
+    const struct renewal_bits place = bits_of(renewals, sequence);
+    return (renewals->words[place.word] & place.bits) == place.bits;
 }
 
 bool gb_renewals_is_final(const struct goblin *store, uint64_t sequence, int64_t expires_ms)
@@ -57,6 +65,7 @@ struct renewal_reading {
     uint64_t from; /* earlier records of the segment have been replayed */
 };
 
+/* The `link` of a META record is the sequence number of the PUT that it updates. */
 static int note_if_renewal(void *arg, const struct gb_entry *entry)
 {
     const struct renewal_reading *reading = arg;
@@ -66,13 +75,15 @@ static int note_if_renewal(void *arg, const struct gb_entry *entry)
         !gb_expired(
             gb_run_state_adjust_expiry(reading->store, record->sequence, record->expires_ms),
             renewals->now_ms)) {
-        const struct renewal_bits probe = probe_of(renewals, record->link);
-        renewals->words[probe.word] |= probe.bits;
+        const struct renewal_bits place = bits_of(renewals, record->link);
+        renewals->words[place.word] |= place.bits;
     }
     return 0;
 }
 
-/* Reads all that the replay has yet to visit: each lane from its first uncovered segment on. */
+/* Reads the records that the replay of the log has yet to visit. For each lane (an append stream of
+ * the log), those begin with its first segment that the checkpoint, the saved index, does not
+ * cover. */
 static int read_renewals(struct goblin *store, struct gb_remaining_log log)
 {
     const struct gb_segments *segments = &store->segments;
@@ -105,8 +116,8 @@ static int build_filter(struct goblin *store, struct gb_remaining_log log, int64
     const struct gb_renewals *old = store->budget.overflow.renewals;
     uint64_t seed = gb_rng_mix(old != NULL ? old->seed + 1 : 1);
     gb_renewals_free(store);
-    /* This is about 12 bits for each key that fits. The write blocks, which recovery does not use,
-     * take more. */
+    /* This is about 12 bits for each key that fits. The memory is available, because the write
+     * buffers take more, and recovery does not use them. */
     uint64_t word_count =
         gb_memory_share(GB_MEMORY_RENEWALS, store->budget.total) / sizeof(uint64_t);
     struct gb_renewals *renewals = calloc(1, sizeof(*renewals) + word_count * sizeof(uint64_t));
@@ -133,7 +144,8 @@ static void drop_if_final(void *arg, struct gb_locked *locked, struct gb_item *i
     }
 }
 
-/* Store mode writes a tombstone for each expired object, which early_deletes.h finds. */
+/* Only a cache needs this module: store mode writes a tombstone for each expired object, which
+ * early_deletes.h finds. */
 static bool may_have_expired(struct goblin *store)
 {
     return store->options.mode == GOBLIN_MODE_CACHE &&

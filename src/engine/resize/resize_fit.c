@@ -1,12 +1,24 @@
-/* Estimates the space that a copy of the objects needs, and chooses those that a smaller cache or
- * volatile store leaves out. */
+/*
+ * Decides what fits in the new store of a resize, which copies the objects of an old store into a
+ * new one (resize.c).
+ *
+ * The first half estimates the disk space that the copy needs. The second half chooses the objects
+ * to leave out if the new store is too small and may evict: a cache may evict any object, and a
+ * volatile store those with an expiry. The choice is a *cutoff* (core/residency/cutoff.h), an age
+ * limit that is more generous the more often an object has been read. To set it, each object gets a
+ * *rank*: the number of reinsertions that its reads have earned, and a weight, which is its size on
+ * disk. An object with weight 0 is never left out by itself.
+ *
+ * A large value may consist of an *owner*, the object under the user's key, and hidden objects that
+ * are its *parts* (base/parts.h). They are copied or left out together.
+ */
 #include "base/parts.h"
 #include "engine/resize/resize.h"
 
 #define ENTRY_BYTES 32u /* per entry in a summary or checkpoint, without the key */
 
 /* Returns an upper bound for an object's share of full segments and of the checkpoint. */
-static uint64_t bytes_at_most(size_t key_len, uint64_t payload)
+static uint64_t max_disk_bytes(size_t key_len, uint64_t payload)
 {
     return gb_span((uint32_t)key_len, payload) + (payload > GB_UNIT ? GB_BLOCK : 8) +
            2 * (key_len + ENTRY_BYTES);
@@ -43,7 +55,7 @@ static int add_to_estimate(void *arg, struct goblin_slice key, const struct gobl
     }
     uint64_t payload = info->size + info->meta_len;
     estimate->largest_bytes = gb_max(estimate->largest_bytes, payload);
-    const uint64_t bytes = bytes_at_most(key.len, payload);
+    const uint64_t bytes = max_disk_bytes(key.len, payload);
     const bool is_volatile = estimating->mode == GOBLIN_MODE_VOLATILE;
     estimate->all_bytes += bytes;
     if (is_volatile && owner_expires_ms != 0) {
@@ -78,7 +90,7 @@ static struct gb_cutoff_rank rank_in_cache(const struct goblin *store, const str
         return (struct gb_cutoff_rank){0}; /* see add_parts */
     }
     return (struct gb_cutoff_rank){
-        .weight = bytes_at_most(gb_item_key_len(item), gb_item_size(item)),
+        .weight = max_disk_bytes(gb_item_key_len(item), gb_item_size(item)),
         .reinsertions = gb_heat_reinsertions(atomic_load(&item->accesses))};
 }
 
@@ -114,14 +126,14 @@ static int add_part(void *arg, struct goblin_slice key, const struct goblin_info
         rank = weighing->rank(weighing->store, owner);
     }
     if (rank.weight > 0) {
-        rank.weight = bytes_at_most(key.len, info->size);
+        rank.weight = max_disk_bytes(key.len, info->size);
         gb_cutoff_add(weighing->histogram, atomic_load(&owner->sequence), rank);
     }
     gb_catalog_unlock(&lookup);
     return 0;
 }
 
-/* A part leaves with its owner, so its bytes count at the owner's age. */
+/* A part is evicted with its owner, so its bytes count at the owner's age. */
 static void add_parts(struct gb_cutoff_histogram *histogram, struct goblin *store,
                       gb_cutoff_rank_fn rank)
 {
@@ -133,11 +145,12 @@ static void add_parts(struct gb_cutoff_histogram *histogram, struct goblin *stor
 }
 
 /* Returns the estimated bytes that the new store takes without evicting. A cache needs no margin
- * for its open segments, because it can give up its oldest ones even while it sheds its keys. */
+ * for its open segments, because it can give up its oldest segments even while it *sheds* its keys,
+ * that is, keeps no index for lack of memory (resize_memory.c). */
 static uint64_t certain_capacity(struct goblin *to, uint64_t available_bytes)
 {
     uint64_t bytes = to->options.size_bytes;
-    /* What an interrupted copy has put there, and the new store cannot evict. */
+    /* The bytes that an interrupted copy has put in the new store, and that it cannot evict. */
     uint64_t held_bytes = atomic_load(&to->cleaning.shed.bytes);
     if (to->options.mode == GOBLIN_MODE_VOLATILE) {
         const uint64_t live_bytes = gb_segments_live_bytes(&to->segments);
@@ -149,9 +162,9 @@ static uint64_t certain_capacity(struct goblin *to, uint64_t available_bytes)
     return bytes - gb_min(bytes, held_bytes);
 }
 
-/* The new store evicts any excess by itself, and spares what has been read. It cannot do that while
- * it sheds its keys (resize_memory.c), and a volatile one cannot evict a part whose owner has not
- * been copied yet. Then it gets no more than certainly fits. */
+/* The new store normally evicts any excess by itself, and reinserts the objects that have been
+ * read. It cannot do that while it sheds its keys, and a volatile store cannot evict a part whose
+ * owner has not been copied yet. In those cases the store gets no more than certainly fits. */
 void gb_resize_choose_evictions(struct gb_copy_job *copy, uint64_t available_bytes)
 {
     struct goblin *to = copy->to;
@@ -165,7 +178,8 @@ void gb_resize_choose_evictions(struct gb_copy_job *copy, uint64_t available_byt
     const bool parts_may_overflow =
         estimate.part_bytes > 0 && estimate.bytes + estimate.part_bytes > capacity;
     if (!to->cleaning.shed.active && !parts_may_overflow) {
-        /* Scale the capacity as the estimate exceeds the records themselves. */
+        /* The estimate is an upper bound, so scale the capacity by the factor by which the estimate
+         * exceeds the records' true size. */
         uint64_t live = gb_max(1, gb_segments_live_bytes(&copy->from->segments));
         capacity = (uint64_t)((double)to->options.size_bytes * (double)bytes / (double)live);
     }
@@ -174,11 +188,12 @@ void gb_resize_choose_evictions(struct gb_copy_job *copy, uint64_t available_byt
     }
 }
 
-/* Where the parts of an owner are. Its copy may have been interrupted, and the cutoff have been
- * another one then. */
-enum whereabouts { PARTS_TO_COPY, PARTS_COPIED, PARTS_INCOMPLETE };
+/* Where the parts of an owner are. An earlier attempt at the copy may have been interrupted, and
+ * may have used another cutoff. So the parts may all be in the new store already, or one of them
+ * may be in neither store. */
+enum parts_location { PARTS_TO_COPY, PARTS_COPIED, PARTS_INCOMPLETE };
 
-static enum whereabouts find_parts(const struct gb_copy_job *copy, const struct gb_item *owner)
+static enum parts_location find_parts(const struct gb_copy_job *copy, const struct gb_item *owner)
 {
     struct goblin_info info;
     gb_item_describe(owner, &info);
@@ -187,7 +202,7 @@ static enum whereabouts find_parts(const struct gb_copy_job *copy, const struct 
         copy->to->cleaning.shed.active) {
         return PARTS_TO_COPY;
     }
-    enum whereabouts found = PARTS_COPIED;
+    enum parts_location found = PARTS_COPIED;
     for (; slots != 0; slots &= slots - 1) {
         unsigned char buffer[GB_PARTS_KEY_BYTES];
         const struct goblin_slice key =
@@ -209,15 +224,15 @@ static bool is_left_out(const struct gb_copy_job *copy, const struct gb_item *it
     if (rank.weight == 0) {
         return false;
     }
-    const enum whereabouts parts = find_parts(copy, item);
+    const enum parts_location parts = find_parts(copy, item);
     if (parts != PARTS_TO_COPY) {
         return parts == PARTS_INCOMPLETE;
     }
     return gb_cutoff_covers(&copy->cutoff, atomic_load(&item->sequence), rank.reinsertions);
 }
 
-/* A part (base/parts.h) shares the fate of its owner. An evicted owner that comes first in the log
- * takes its parts with it (resize_copy.c), so a part without an owner is kept. */
+/* A part is left out if its owner is. An evicted owner that comes first in the log takes its parts
+ * with it (resize_copy.c), so a part without an owner is kept. */
 bool gb_resize_evicts(const struct gb_copy_job *copy, const struct gb_item *item)
 {
     struct goblin_info info;

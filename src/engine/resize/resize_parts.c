@@ -1,14 +1,20 @@
 /*
- * Removes what a copy has left of incomplete values with parts (base/parts.h).
+ * Removes incomplete values from the new store at the end of a resize, which has copied an old
+ * store into it (resize.c). A large value may consist of an *owner*, the object under the user's
+ * key, and hidden objects that are its *parts* (base/parts.h).
  *
- * A cache or a volatile store may leave objects out. It means to leave an owner out together with
- * its parts, but a resumed copy may choose differently than the interrupted one did, and a store
- * that sheds its keys cannot look up what it has. So the finished store is checked as a whole.
+ * A copy into a cache or a volatile store may leave objects out. It tries to leave an owner out
+ * together with its parts, but that can fail. A resumed copy may choose differently than the
+ * interrupted one did, and a store that keeps no index during the copy (resize_memory.c) cannot
+ * look up what it has. So the finished store is checked as a whole: first the evictable owners that
+ * lack a part are deleted, and then the parts that lack an owner.
  */
 #include "base/assert.h"
 #include "base/parts.h"
 #include "engine/resize/resize.h"
 
+/* Returns whether all of the owner's parts exist. The owner's flags hold the slots of its parts and
+ * the sum of their ids, so the parts that are found must add up to the same flags. */
 static bool is_whole(struct goblin *store, struct goblin_slice key, const struct goblin_info *owner)
 {
     uint32_t flags = 0;

@@ -1,4 +1,9 @@
-/* Validates the arguments of a batch. */
+/*
+ * Validates the arguments of goblin_batch_commit, which applies several puts and deletes
+ * atomically. batch.c calls it before it changes anything. Each change must pass the checks of a
+ * single put or delete. In addition its condition must be one that batches support, and its value
+ * must fit in one record of the log.
+ */
 #include "engine/write/batch_check.h"
 
 #include <errno.h>
@@ -9,6 +14,7 @@ static int check_change(const struct goblin *store, const struct goblin_change *
 {
     struct goblin_put_options options =
         change->remove ? gb_delete_options(*gb_batch_options(change)) : *gb_batch_options(change);
+    /* These two options belong to the whole batch, so those of a change are ignored. */
     options.nowait = false;
     options.durability = GOBLIN_DURABILITY_DEFAULT;
     int rc = gb_check_put(store, change->key, change->remove ? 0 : change->value.len, &options);

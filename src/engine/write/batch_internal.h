@@ -1,4 +1,13 @@
-/* The state of a batch during its commit, which batch.c and batch_publish.c share. */
+/*
+ * The state of a *batch*, an atomic group of puts and deletes, during goblin_batch_commit. Only two
+ * files use it. batch.c locks the keys' *lanes* (the append streams of the log), checks the
+ * conditions and appends a record for each change; if it lacks space or memory, it waits and makes
+ * another *attempt*. batch_publish.c then *publishes* the batch, which makes the changes visible in
+ * the index.
+ *
+ * An *item* is an object's entry in the index: a header, the key, and the *resident* bytes of the
+ * value, which are those kept in RAM.
+ */
 #ifndef GB_ENGINE_BATCH_INTERNAL_H
 #define GB_ENGINE_BATCH_INTERNAL_H
 
@@ -42,7 +51,7 @@ struct gb_batch {
     bool buffered;   /* its changes go into the change list (log/pending.h) */
     /* In the order of the changes; only the last change of each key. */
     struct gb_batch_member *members;
-    struct gb_locked **locks;
+    struct gb_locked **locks; /* the members' `locked`, for gb_index_lock_many */
     uint16_t *table; /* hash table for finding duplicate keys: member index + 1; 0: empty */
     uint64_t table_mask;
     uint32_t count;

@@ -1,4 +1,12 @@
-/* Makes the changes of a batch visible, once its records are appended: see batch.c. */
+/*
+ * Makes the changes of a batch, an atomic group of puts and deletes, visible in the index. batch.c
+ * calls this after it has appended the batch's records to the log.
+ *
+ * Each change is a *member* of the batch, and a put usually brings its new *item*, the object's
+ * entry in the index. The hash table's buckets for all keys are locked together, so a reader sees
+ * all of the changes or none. Inserting a new key can fail, so the new keys go in first, and are
+ * removed again after an error. The replacements and deletes that follow cannot fail.
+ */
 #include "base/assert.h"
 #include "engine/core/catalog/catalog_inline.h"
 #include "engine/log/batch_deletes.h"
@@ -51,7 +59,8 @@ static void init_item(const struct gb_batch *batch, const struct gb_batch_member
     gb_store_note_expiry(batch->store, record->expires_ms);
 }
 
-/* With the packed index, a key that the hash table has lacked may still be in the tree. */
+/* Returns whether the key had no object. The packed index keeps most keys only in a tree, so a key
+ * that was not in the hash table may still exist. */
 static bool is_new_key(const struct gb_batch *batch, struct gb_batch_member *member)
 {
     struct goblin *store = batch->store;
@@ -71,11 +80,14 @@ static void publish_put(struct gb_batch *batch, struct gb_batch_member *member)
     struct gb_item *item = member->item;
     struct gb_counters *counters = &member->lane->counters;
     struct gb_unpacked unpacked;
+    /* A put without an item keeps nothing in RAM but its entry in the packed index. Build a
+     * temporary item, from which the index makes that entry. */
     if (item == NULL) {
         item = gb_stub_unpack(&(struct gb_stub){.size = member->record.size}, member->change->key,
                               &unpacked);
         init_item(batch, member, item);
     }
+    /* The eviction policy may give a new key an initial access count, its heat. */
     const uint8_t heat = gb_evict_heat_of_new_key(store, member->change->key, member->locked.hash);
     if (heat != 0 && is_new_key(batch, member)) {
         atomic_store_explicit(&item->accesses, heat, memory_order_relaxed);

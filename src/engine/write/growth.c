@@ -1,10 +1,18 @@
-/* Measures how changes alter the live data: see growth.h. */
+/*
+ * Decides whether a change may use the *reserve*, the last free segments of a full store's log. It
+ * may if it adds neither objects nor bytes, such as an overwrite with a shorter value. This file
+ * measures that by comparing the new record with the key's present object. It then raises the
+ * *priority* of the append, which determines how many of the free segments the append may use.
+ * growth.h states the rule.
+ */
 #include "engine/write/growth.h"
 
 #include <errno.h>
 
 #include "base/parts.h"
 
+/* Returns the total size of the *parts* in the mask `slots`: the hidden objects that hold the rest
+ * of the large value under the key `owner` (base/parts.h). */
 static uint64_t size_of_parts(struct goblin *store, struct goblin_slice owner, unsigned slots)
 {
     uint64_t bytes = 0;
@@ -29,9 +37,9 @@ void gb_growth_add(struct gb_growth *growth, struct goblin *store, struct goblin
         growth->bytes -= (int64_t)(key.len + gb_item_size(old));
     }
     gb_catalog_unlock(&lookup);
+    /* If a value without parts replaces one with parts, the caller then deletes the old parts. */
     if (record->type == GB_RECORD_PUT && gb_parts_slots(record->marks, record->flags) == 0) {
-        growth->bytes -= (int64_t)size_of_parts(
-            store, key, gb_parts_slots(info.marks, info.flags)); /* which the caller then deletes */
+        growth->bytes -= (int64_t)size_of_parts(store, key, gb_parts_slots(info.marks, info.flags));
     }
     if (record->type == GB_RECORD_PUT) {
         growth->objects++;
@@ -51,6 +59,7 @@ bool gb_growth_put_may_use_reserve(struct goblin *store, struct goblin_slice key
     return gb_growth_may_use_reserve(&growth, store);
 }
 
+/* Raises the priority of a plain append if it may use the reserve, and returns whether it did. */
 static bool raise_priority(struct goblin *store, struct gb_append *append)
 {
     struct gb_growth growth = {0};
