@@ -3,7 +3,7 @@
  * record of the deletion), so that the next open does not load them again. The log consists of
  * segment files. This file reads the list of records of each segment, and calls a segment *stale*
  * if one of its keys is no longer in the index. It then garbage-collects the stale segments, which
- * copies their live records and frees the rest. dropped_keys.h says when that is needed.
+ * copies their live records and frees the rest. dropped_keys.h explains when that is needed.
  */
 #include "engine/gc/dropped_keys.h"
 

@@ -1,7 +1,7 @@
 /*
- * Lets a cache go on evicting cheaply while an unfinished stream (a large value that is still being
- * written) keeps an old segment of its log from being freed. hide.c describes the problem and the
- * method.
+ * Lets a cache continue to evict cheaply while an unfinished stream (a large value that is still
+ * being written) keeps an old segment of its log from being freed. hide.c describes the problem and
+ * the method.
  *
  * Threads: the cleaner, which is the background thread that collects garbage.
  */

@@ -6,10 +6,10 @@
  * stays only if it is copied, which wears the drive and frees nothing for the writers.
  *
  * Method: An object is reinserted if its stored access count is above 0, and the move halves that
- * count. So one read earns one reinsertion, and fifteen earn four. A value in
- * extents is halved with its last extent, and the limits below apply at its first. A new value can
- * begin in an old segment, if its lane was idle. That beginning is moved as if it had been read.
- * The parts of a value (base/parts.h) have at least as many reinsertions left as their owner.
+ * count. So one read earns one reinsertion, and fifteen earn four. The count of a value in extents
+ * is halved with its last extent, and the limits below apply at its first. A new value can begin in
+ * an old segment, if its lane was idle. That beginning is moved as if it had been read. The parts
+ * of a value (base/parts.h) have at least as many reinsertions left as their owner.
  *
  * Each byte that is put earns two bytes of *credit* for moves, up to half of the store. While
  * writers wait, the victims must also free an eighth of their size, after a first stretch that lets

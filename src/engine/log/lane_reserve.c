@@ -13,7 +13,7 @@
 #include "engine/log/lane_internal.h"
 
 #define GARBAGE_SHARE 16u /* twice the garbage that makes a segment worth collecting */
-#define GROWTH_SHARE  8u /* a segment's copy is at most 1/8 longer, even with the smallest records */
+#define GROWTH_SHARE  8u  /* a copy is at most 1/8 longer, even with the smallest records */
 #define RESERVE_SHARE 8u /* each part of the reserve for the lanes is at most 1/8 of the segments */
 
 uint32_t gb_lane_reserve_for_deletes(const struct goblin *store)

@@ -262,7 +262,7 @@ static void keep_attributes(struct goblin *store, struct gb_publication *publica
     record->marks |= (keeps & GOBLIN_KEEP_MARKS) != 0 ? old.marks : 0;
 }
 
-/* Returns the error with which a full index would refuse the publication, or 0. This spares a
+/* Returns the error with which a full index would refuse the publication, or 0. This saves a
  * refusal the work of appending its record and making space for its item. */
 static int predict_refusal(struct goblin *store, struct gb_publication *publication)
 {
