@@ -244,7 +244,7 @@ static void collect_garbage(struct goblin *store)
     }
     /* Report failure if the loop gave up, or if segments are short and none was freed. */
     bool has_failed =
-        !found || steps > store->segments.count ||
+        !found || steps >= store->segments.count ||
         (freed == 0 && gb_segments_free_count(&store->segments) < gb_reclaim_target(store));
     if (has_failed && !is_sweeping) {
         report_no_space(store);
