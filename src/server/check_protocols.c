@@ -1,4 +1,8 @@
-/* Checks, for --check-config, that the protocols could start on the store and addresses. */
+/*
+ * The part of `--check-config` that asks each configured protocol whether it could start, without
+ * starting the server. A protocol's `check` function (loop/protocol.h) gets a description of the
+ * listeners that would be opened, and the store's directories and mode.
+ */
 #include <errno.h>
 
 #include "server/server_internal.h"
@@ -44,7 +48,8 @@ int gb_server_check_protocols(const struct gb_server_options *options, struct go
         if (listen->protocol->check != NULL) {
             rc = listen->protocol->check(listen->options, &context, true, error);
         }
-        /* Counting the objects takes an open of the store, so it comes last. */
+        /* The first check assumed that the store has objects. Finding out takes an open of the
+         * store, so do that only after a failure, and check again if the store is empty. */
         if (rc < 0 && gb_server_store_is_empty(&options->store)) {
             rc = listen->protocol->check(listen->options, &context, false, error);
         }

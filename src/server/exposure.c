@@ -1,4 +1,9 @@
-/* The rule for exposed listeners: see exposure.h. */
+/*
+ * Decides whether a listener is *exposed*: whether it lets clients without credentials do so much
+ * that the operator should be warned. The decision compares the listener's anonymous access and its
+ * *scope*, from where it can be reached, with those of the other listeners. An address that cannot
+ * be resolved counts as reachable from the network. exposure.h states the rule.
+ */
 #include "server/exposure.h"
 
 #include <netinet/in.h>

@@ -1,14 +1,16 @@
 /*
- * Finds the listeners that an operator should be warned about, by one rule for all protocols.
+ * Finds the listeners that give too much access to clients without credentials, so that the server
+ * can warn its operator. One rule serves all protocols.
  *
  * All listeners reach the same store, so a password on one protects nothing while another needs
- * none. A TCP listener is *exposed* if
+ * none. A TCP listener is *exposed* in either of two cases:
  *
- *   - anyone can write through it, and other hosts can reach it; or
- *   - anyone can read or write through it, and it can be reached from everywhere that a listener
- *     which needs credentials for that can.
+ * - Anyone can write through it, and other hosts can reach it.
+ * - Anyone can read or write through it, although another listener requires credentials for such
+ *   access and is reachable no more widely. For example, a memcached port without a password on
+ *   localhost undermines a Redis port with a password on localhost.
  *
- * A unix socket has its file's permissions, and is never exposed.
+ * A unix socket is protected by its file's permissions, and is never exposed.
  */
 #ifndef GB_SERVER_EXPOSURE_H
 #define GB_SERVER_EXPOSURE_H
@@ -30,13 +32,14 @@ enum gb_anonymous_level {
 
 struct gb_anonymous_access {
     enum gb_anonymous_level level;
-    const char *warning; /* the risk and its remedy; for READ and WRITE. No quotes */
+    const char *warning; /* for READ and WRITE: the risk and its remedy, without quotes */
 };
 
-/* From where an address can be reached, in ascending order. */
+/* The *scope* of an address: from where it can be reached, from the narrowest to the widest. FILE
+ * is a unix socket, and HOST a loopback address. */
 enum gb_scope { GB_SCOPE_UNKNOWN, GB_SCOPE_FILE, GB_SCOPE_HOST, GB_SCOPE_NETWORK };
 
-/* Blocks: while it resolves a host name. */
+/* Returns the scope of a listener's address. Blocks: while it resolves a host name. */
 enum gb_scope gb_exposure_find_scope(const char *address);
 
 /* Returns whether listen[number] is exposed. Blocks: while it finds a scope that is unknown. */

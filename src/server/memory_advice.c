@@ -1,4 +1,9 @@
-/* Converts the memory that the store needs into a value of --memory: see memory_advice.h. */
+/*
+ * Converts the memory that a store needs to open into the value of --memory that would give it as
+ * much. The store gets only a part of --memory, so the conversion reverses the server's division of
+ * the memory (sizing.h), and in a cluster the node's too. The result goes into the error message of
+ * a failed open; see memory_advice.h.
+ */
 #include "server/memory_advice.h"
 
 #include <errno.h>
@@ -35,7 +40,7 @@ static bool addresses_are_limited(void)
     return getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY;
 }
 
-/* Writes the value of --memory, or its default. */
+/* Formats the present value of --memory, or its default, and returns the text. */
 static const char *format_memory(char text[GB_UNITS_TEXT], const struct gb_server_options *options)
 {
     struct gb_host host;
@@ -46,8 +51,9 @@ static const char *format_memory(char text[GB_UNITS_TEXT], const struct gb_serve
                                       sizing.memory_bytes + options->node_memory_bytes);
 }
 
-/* The store asks for more memory with GOBLIN_EOPTION for its tables, and with -ENOMEM for its keys.
- * The latter message names no present limit, so it is right as it is. */
+/* The store asks for more memory with GOBLIN_EOPTION if its fixed tables do not fit, and with
+ * -ENOMEM if its keys do not. The message about keys already has the converted size and names no
+ * present limit, so it stays as it is. */
 void gb_memory_advice_explain(const struct gb_memory_advice *advice, int rc,
                               struct goblin_error *error)
 {

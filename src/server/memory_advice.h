@@ -1,7 +1,12 @@
 /*
- * Makes the store's errors about its memory name --memory, of which the store has only a part.
+ * Makes the errors of a store that lacks memory to open advise a value for the option --memory.
  *
- * Threads: the one that opens the store.
+ * The server gives the store only a part of --memory, and keeps the rest for itself and the
+ * network. The store knows only its part, so the size that it asks for would be too small as a
+ * value of --memory. Call gb_memory_advice_attach before the store is opened, and
+ * gb_memory_advice_explain if the open fails.
+ *
+ * Threads: the thread that opens the store.
  */
 #ifndef GB_SERVER_MEMORY_ADVICE_H
 #define GB_SERVER_MEMORY_ADVICE_H
@@ -13,7 +18,8 @@ struct gb_memory_advice {
     uint64_t needed_bytes; /* the --memory that suffices; 0 unless the store has asked for more */
 };
 
-/* Sets the store's option `total_memory`. `advice` must outlive the open. */
+/* Sets the store's callback `total_memory`, which converts the memory that the store needs into a
+ * value of --memory. `advice` must outlive the open. */
 void gb_memory_advice_attach(struct gb_memory_advice *advice, struct goblin_options *store);
 
 /* Restates the error `rc` of an open, if it is about the store's part of the memory. */

@@ -1,21 +1,29 @@
 /*
- * Determines whether a node is current enough to serve a read now.
+ * Determines whether a cluster node is current enough to serve a read now. The node reports itself
+ * as ready, to clients and to the other members, only while it is.
  *
- * Problem: A node whose data is intact may still be far behind, as after a pause or on a slow link.
- * Its own indexes do not show that, because the leader's commit index arrives behind the entries.
+ * Problem: A node whose data is intact may still be far behind the leader, as after a pause or on a
+ * slow link. Its own log indexes do not show that, because the leader's commit index arrives only
+ * after the entries that precede it on the link.
  *
- * Method: The node reads. A *probe* takes a read id like any read (read.c), and succeeds once the
- * node has applied its read index. The node is *current* for a limited time from the start of its
- * last successful probe, so a probe that took too long counts for nothing.
+ * Method: The node regularly goes through the steps of a read. Such a *probe* takes a *read id*,
+ * the number of the next request to confirm the leader's commit index (read.c). The response gives
+ * the *read index*: the entry up to which the node must apply the log before it may read. The probe
+ * succeeds once the node has applied that entry.
  *
- * Invariants: A current node has applied every write that was acknowledged before that time. At
- * most one probe is pending.
+ * The node is *current* for a limited time from the start of its last successful probe. So with a
+ * limit of 3 s, a probe that took 1 s leaves the node current for 2 s more, and a probe that took 4
+ * s counts for nothing.
+ *
+ * Invariants: A current node has applied every write that was acknowledged before its last
+ * successful probe began. At most one probe is pending.
  */
 #include "base/assert.h"
 #include "base/bits.h"
 #include "cluster/node/node_internal.h"
 
-/* The limit is that for a missing quorum (health.c), but well below the timeout of a request. */
+/* The limit is the time after which a node reports a missing quorum (health.c), in election
+ * timeouts, but it stays well below the timeout of a request. */
 #define LIMIT_ELECTIONS  3u
 #define LIMIT_MAX_MS     5000u
 #define PROBES_PER_LIMIT 6

@@ -1,6 +1,10 @@
 /*
- * The rule by which a cluster's quota refuses writes. The leader applies it to each request, and
- * Redis applies it beforehand to each transaction that will share one.
+ * The rule by which a cluster refuses writes that exceed its *quota*, the limit on its data. The
+ * quota has three *measures*: the number of keys, the bytes of the keys, and the total bytes.
+ *
+ * The leader applies the rule to each request. The Redis server commits several transactions as one
+ * request, so it applies the rule to each transaction beforehand. One transaction that is too large
+ * then does not fail the others.
  *
  * Threads: pure functions, any thread.
  */
@@ -10,7 +14,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* All objects, with the responses that are stored for retries, may exceed the quota by this. */
+/* The cluster also stores its responses, to recognize a repeated request. These and the users'
+ * objects together may exceed the quota by this percentage. */
 #define GB_KV_QUOTA_EXTRA_PERCENT 10u
 
 /* An amount in each measure of the quota. */
@@ -27,7 +32,8 @@ static inline struct gb_quota_use gb_kv_quota_subtract(struct gb_quota_use a, st
                                  .bytes = a.bytes - b.bytes};
 }
 
-/* Returns whether a write grows in a measure in which the total with it exceeds the limit. */
+/* Returns whether the quota refuses a write: whether it grows in a measure in which `total`, which
+ * includes the write, exceeds `limit`. So a write that only frees space always passes. */
 static inline bool gb_kv_quota_refuses(struct gb_quota_use growth, struct gb_quota_use total,
                                        struct gb_quota_use limit)
 {
@@ -36,8 +42,9 @@ static inline bool gb_kv_quota_refuses(struct gb_quota_use growth, struct gb_quo
            (growth.bytes > 0 && total.bytes > limit.bytes);
 }
 
-/* Returns how far a write with GB_KV_USE_RESERVE may exceed the quota. The longest value fits, so
- * any collection's table can be stored before the one that it replaces is deleted. */
+/* Returns how far a write with GB_KV_USE_RESERVE may exceed the quota, because a later request
+ * frees as much. The reserve holds the longest value, so a new table of a large Redis collection
+ * can always be stored before the table that it replaces is deleted. */
 static inline struct gb_quota_use gb_kv_quota_reserve(struct gb_quota_use quota,
                                                       uint64_t value_max_bytes)
 {

@@ -1,7 +1,14 @@
 /*
- * A stream stores a value as it arrives, through a goblin_writer. The number of writers is limited
- * by limits.streams and by the engine's write blocks. A stream without a writer is not refused: it
- * collects its bytes in the spool (spool.h) or waits in a queue.
+ * A *stream* stores a value piece by piece as it arrives, so that a long upload need not fit in
+ * memory. A protocol begins a stream, writes to it, and then commits or aborts it. Streams belong
+ * to the *backend*, the protocols' interface to either a local store or a replicated cluster.
+ *
+ * The local backend passes the bytes to a goblin_writer. The number of writers is limited by
+ * limits.streams and by the store's write buffers. A stream without a writer is not refused: it
+ * collects its bytes in the *spool*, the server's temporary file (spool.h), or waits in a queue.
+ *
+ * A caching proxy also reads a stream back, to serve clients while the value arrives. If the store
+ * refuses the value, the proxy *spills* the rest to the spool, only to be read.
  *
  * All calls on a stream are asynchronous. Except for an abort, make the next call only after `done`
  * has reported the previous one. backend.h states the rules for ownership and threads.
@@ -19,8 +26,8 @@ struct gb_stream {
     uint64_t size; /* total length, or GOBLIN_SIZE_UNKNOWN */
     struct goblin_put_options options;
     unsigned keeps; /* as in struct gb_change */
-    /* After a commit that does not return GOBLIN_OK, the stream ends, or stays as after a failed
-     * write. Only the local backend can keep it. */
+    /* What happens after a commit that does not return GOBLIN_OK: the stream ends, or it stays as
+     * after a failed write, so that it can still be read. Only the local backend can keep it. */
     enum { GB_STREAM_ENDS, GB_STREAM_STAYS } if_refused;
     /* Reports that a call has finished, with its result in stream->result. Never runs from within
      * that call. */
@@ -37,10 +44,10 @@ struct gb_stream {
     struct goblin_writer *writer; /* local backend; NULL while the stream has no writer */
     struct gb_spooled spooled;    /* local backend: the bytes in the spool */
     union {
-        uint64_t writer_bytes; /* local backend: the bytes in the writer, which precede those */
+        uint64_t writer_bytes; /* local backend: the bytes in the writer, which come first */
         void *spool;           /* replicated backend: its own spool state */
     };
-    uint64_t dropped_bytes; /* local backend: what spills have removed between the two */
+    uint64_t dropped_bytes; /* local backend: dropped by spills, between writer and spool */
     struct gb_job job;
     struct gb_stream *next;
     struct gb_stream *prev;
@@ -64,8 +71,8 @@ struct gb_stream {
 
 /* Begins a stream. Result: GOBLIN_OK, or an error, which ends the stream as a commit does. */
 void gb_backend_stream_begin(struct gb_loop *loop, struct gb_stream *stream);
-/* Appends `data`, which is borrowed until `done` runs. Result: GOBLIN_OK, or an error, after which
- * only an abort is valid, and with GB_STREAM_STAYS the next two calls. */
+/* Appends `data`, which is borrowed until `done` runs. Result: GOBLIN_OK or an error. After an
+ * error only an abort is valid, and with GB_STREAM_STAYS also a read or a spill. */
 void gb_backend_stream_write(struct gb_stream *stream, const void *data, size_t len);
 /* Reads back bytes that have been written. Local backend only. Result: as for a write. */
 void gb_backend_stream_read(struct gb_stream *stream, uint64_t offset, void *to, size_t len);
@@ -75,7 +82,8 @@ void gb_backend_stream_spill(struct gb_stream *stream, const void *data, size_t 
                              uint64_t needed_from);
 /* Begins a stream that takes only spills, the first of them at `offset`. It is ready at once. */
 void gb_backend_stream_begin_spill(struct gb_loop *loop, struct gb_stream *stream, uint64_t offset);
-/* Returns false once the rest of the space for spills is needed to keep their origins sending. */
+/* Returns whether the spool has ample space for spills. Once it returns false, the remaining space
+ * is needed for the spills that keep a proxy's origins from timing out. */
 bool gb_backend_stream_may_spill_freely(const struct gb_stream *stream);
 /* Stores the value and ends the stream. Result: that of goblin_writer_commit. */
 void gb_backend_stream_commit(struct gb_stream *stream);

@@ -1,4 +1,9 @@
-/* Finds the slots of the store's keys: see served_slots.h. */
+/*
+ * Finds the Redis Cluster hash slot of a key in the store. The slot is a hash of the key that the
+ * client knows, which can differ from the stored key. A hidden part of a large collection is first
+ * mapped to the collection's key, and the prefix that selects a Redis database is removed.
+ * served_slots.h says what slots are used for.
+ */
 #include "server/backend/served_slots.h"
 
 #include <string.h>

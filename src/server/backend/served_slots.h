@@ -1,7 +1,13 @@
 /*
- * The slots of a Redis Cluster whose keys a cache serves (server/redis/core/slot_manager.h).
+ * The set of Redis Cluster hash slots that this server serves.
  *
- * Threads: any may read them. All accesses are sequentially consistent.
+ * Redis Cluster divides all keys among GB_SLOTS *slots*, by a hash. Several caches can share the
+ * keys that way, according to a *slot map* that gives each slot to one server.
+ * server/redis/core/slot_manager.h keeps this set in line with the map. The code that stores or
+ * lists keys consults it, for every protocol, so that a cache keeps no key of another server's
+ * slot.
+ *
+ * Threads: any thread may read the set. All accesses are sequentially consistent.
  */
 #ifndef GB_SERVER_SERVED_SLOTS_H
 #define GB_SERVER_SERVED_SLOTS_H
@@ -11,8 +17,8 @@
 #include "proto/redis/slots.h"
 
 struct gb_served_slots {
-    _Atomic uint64_t generation; /* of the map */
-    _Atomic uint64_t words[GB_SLOTS_WORDS];
+    _Atomic uint64_t generation;            /* the version of the slot map */
+    _Atomic uint64_t words[GB_SLOTS_WORDS]; /* a bit for each slot */
 };
 
 static inline bool gb_served_slots_include(const struct gb_served_slots *slots, unsigned slot)
@@ -20,11 +26,13 @@ static inline bool gb_served_slots_include(const struct gb_served_slots *slots, 
     return (slots->words[slot / 64] >> slot % 64 & 1) != 0;
 }
 
-/* Returns the slot of a key of the store, which for a part is that of its owner. Returns GB_SLOTS
- * for a key that the server reserves. */
+/* Returns the slot of a key as the store has it. A *part*, a hidden object that holds a piece of a
+ * large collection (base/parts.h), has the slot of the collection's key. Returns GB_SLOTS for a key
+ * that the server reserves for itself. */
 unsigned gb_served_slots_find(struct goblin_slice key);
 
-/* Returns whether a key of the store may be stored and listed. `slots` may be NULL. */
+/* Returns whether this server may store and list the key. `slots` is NULL without a slot map; all
+ * keys are then allowed. */
 static inline bool gb_served_slots_has(const struct gb_served_slots *slots, struct goblin_slice key)
 {
     const unsigned slot = slots != NULL ? gb_served_slots_find(key) : GB_SLOTS;

@@ -1,14 +1,21 @@
 /*
- * A queue of bytes in the spool; see spool_queue.h.
+ * A first-in, first-out queue of bytes that keeps its contents in the *spool*, the server's
+ * temporary file. The caching proxy uses it for slow clients. spool_queue.h shows how its owner
+ * calls it.
  *
- * Problem: An event loop must not wait for a file, and thousands of queues may wait for slow
+ * Problem: An event loop must not wait for a file. And thousands of queues may wait for slow
  * clients at once, so a waiting queue should hold no memory.
  *
- * Method: The bytes are in up to three places, from the oldest to the newest: the spool, the buffer
- * `writing`, and the buffer `filling`. The owner appends to `filling` while a job writes `writing`.
- * The same job frees the spool's space before the first byte, and reads the next bytes into
- * `front`. Each buffer comes from spare memory or from what the owner has paid, and is freed as
- * soon as it is empty.
+ * Method: All file access happens in a *job* on a worker thread. The bytes are in up to three
+ * places, from the oldest to the newest:
+ *
+ *     the spool  <-  the buffer `writing`  <-  the buffer `filling`  <-  the owner appends
+ *
+ * The owner appends to `filling` while a job writes `writing` to the spool. The same job frees the
+ * spool's space of the bytes that have been taken, and reads the next bytes into a third buffer,
+ * `front`, from which the owner takes them. If the spool holds nothing, the owner takes from the
+ * other two buffers directly. Each buffer comes from the spare memory of the network pool or from
+ * memory that the owner has reserved, and is freed as soon as it is empty.
  *
  * Invariants: While a job runs, the loop touches only `filling` and `len`. `front` is a copy of the
  * spool's bytes from `head` on. Taking bytes never fails for lack of memory.
@@ -27,8 +34,8 @@
 #include "server/backend/backend.h"
 #include "server/loop/context.h"
 
-#define SMALL_BYTES   GB_LIMITS_BUFFER_MIN_BYTES
-#define RESERVE_BYTES 512u
+#define SMALL_BYTES    GB_LIMITS_BUFFER_MIN_BYTES
+#define FALLBACK_BYTES 512u
 
 /* The bytes from `start` to `end` are in use. */
 struct buffer {
@@ -61,7 +68,7 @@ struct gb_spool_queue {
     bool job_reads;
     bool job_writes;
     bool job_has_written;
-    unsigned char reserve[RESERVE_BYTES]; /* serves as `front` when no memory is spare */
+    unsigned char fallback_front[FALLBACK_BYTES]; /* serves as `front` when no memory is spare */
 };
 
 static struct gb_spool *spool_of(const struct gb_spool_queue *queue)
@@ -91,8 +98,8 @@ static bool try_allocate(struct gb_loop *loop, struct buffer *buffer, size_t cap
     return true;
 }
 
-/* Allocates `capacity` bytes, or a small buffer if memory is short. Returns false if there is
- * none. */
+/* Allocates a buffer of `capacity` bytes, or a smaller one if memory is short. Returns false if
+ * even that fails. */
 static bool allocate(struct gb_spool_queue *queue, struct buffer *buffer, size_t capacity)
 {
     struct gb_loop *loop = queue->loop;
@@ -213,8 +220,9 @@ int gb_spool_queue_error(const struct gb_spool_queue *queue)
 
 /* ---- appending ------------------------------------------------------------------------------ */
 
-/* A buffer that the spool refuses stays in RAM for as long as the client likes. So a queue gets a
- * second one only while its writes succeed, and none while the spool is at its limit. */
+/* Allocates `filling`. A buffer that the spool refuses stays in RAM for as long as the client
+ * likes. So a queue gets a second buffer only while its writes succeed, and no buffer while the
+ * spool is at its limit. */
 static bool add_buffer(struct gb_spool_queue *queue, size_t buffer_bytes)
 {
     if (queue->writing.bytes != NULL && !queue->has_written) {
@@ -311,7 +319,8 @@ static bool leaves_space_for_store(const struct gb_spool_queue *queue, size_t le
     return free_bytes >= unallocated / gb_max(context->dir_count, 1) + len;
 }
 
-/* Frees space before it writes, so that a full spool takes new bytes as fast as old ones leave. */
+/* The job. It frees space before it writes, so that a full spool takes new bytes as fast as old
+ * ones leave. */
 static void run_job(struct gb_job *job)
 {
     struct gb_spool_queue *queue = queue_of(job);
@@ -356,8 +365,8 @@ static void prepare_front(struct gb_spool_queue *queue)
     if (allocate(queue, &queue->front, len)) {
         queue->front.end = queue->front.capacity;
     } else {
-        queue->front =
-            (struct buffer){.bytes = queue->reserve, .end = gb_min(len, sizeof(queue->reserve))};
+        queue->front = (struct buffer){.bytes = queue->fallback_front,
+                                       .end = gb_min(len, sizeof(queue->fallback_front))};
     }
 }
 

@@ -1,9 +1,12 @@
 /*
- * A first-in, first-out queue of bytes that waits in the spool (spool.h), for an owner on an event
- * loop. The proxy keeps in one what a slow client has not taken yet, or has sent so far.
+ * A first-in, first-out queue of bytes that keeps its contents in the *spool*, the server's
+ * temporary file (spool.h). Its *owner* runs on an event loop. The caching proxy uses such a queue
+ * for the part of a response that a slow client has not taken yet, and for the part of a request's
+ * body that a slow client has sent so far.
  *
  * No call blocks. The owner appends and takes what it can, and then calls gb_spool_queue_run. That
- * may start a job on a worker, after which `wake` is called and the owner tries again.
+ * may start a *job* on a worker thread, which writes to or reads from the file. When the job has
+ * ended, the queue calls `wake`, and the owner tries again.
  *
  * A full spool loses nothing: the bytes that it refused stay in RAM, and the queue accepts no more
  * until they have been written or taken.
@@ -17,8 +20,9 @@
 
 struct gb_spool_queue;
 
-/* Creates a queue that holds up to `max_bytes`. It may use `reserved_bytes` of memory that the
- * owner has paid for, and takes the rest from spare memory. Returns NULL if memory is short. */
+/* Creates a queue that holds up to `max_bytes`. It may use `reserved_bytes` of RAM, which the owner
+ * has reserved, and takes any more from the spare memory of the network pool. Returns NULL if
+ * memory is short. */
 struct gb_spool_queue *gb_spool_queue_create(struct gb_loop *loop, uint64_t max_bytes,
                                              size_t reserved_bytes, void (*wake)(void *arg),
                                              void *arg);
@@ -36,12 +40,12 @@ int gb_spool_queue_error(const struct gb_spool_queue *queue);
 size_t gb_spool_queue_space(struct gb_spool_queue *queue, size_t buffer_bytes);
 void gb_spool_queue_append(struct gb_spool_queue *queue, const void *data, size_t len);
 
-/* Returns the first bytes, if they are in RAM. Otherwise it returns none, and the next job reads up
- * to `read_bytes`. */
+/* Returns the queue's first bytes, if they are in RAM and no job is running. If they are only in
+ * the spool, it returns none, and the next job reads up to `read_bytes` of them. */
 struct goblin_slice gb_spool_queue_peek(struct gb_spool_queue *queue, size_t read_bytes);
 /* Removes `len` of the bytes that gb_spool_queue_peek has returned. */
 void gb_spool_queue_take(struct gb_spool_queue *queue, size_t len);
-/* Frees the RAM of first bytes that can be read from the spool again. */
+/* Frees the buffer with the queue's first bytes, if they can be read from the spool again. */
 void gb_spool_queue_release(struct gb_spool_queue *queue);
 
 enum gb_spool_queue_writes {

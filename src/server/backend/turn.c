@@ -1,4 +1,8 @@
-/* The order of the waiters for a call budget. See turn.h. */
+/*
+ * Keeps one list, in order of arrival, of the requests of all event loops that wait for memory in a
+ * cluster node's budget for requests. A request has its turn when it fits in the budget and no
+ * older request in the list does. turn.h gives the reasons and an example.
+ */
 #include "server/backend/turn.h"
 
 #include "base/bits.h"

@@ -1,26 +1,30 @@
 /*
- * Orders the waiters for a replicated backend's call budget over all loops. Otherwise the loop that
- * returns memory would always give it to its own waiters.
+ * Makes the requests of all event loops take turns at a cluster node's *call budget*, the memory
+ * that the node allows for all requests in progress. Without a common order, the loop that returns
+ * memory would always give it to its own waiters.
  *
- * A waiter yields only to older ones that fit too. Those have been notified (retry.h), and notify
- * when they leave, so one that does not fit holds up no other.
+ * A request that does not fit waits in its loop's retry queue (loop/retry.h), and also gets a place
+ * in one list that all loops share. A waiter yields only to older waiters that would fit too. They
+ * have been notified as well, and notify the others when they leave the list. So a waiter that does
+ * not fit holds up no other: with 1 MiB free, a request for 100 KiB passes an older one for 2 MiB,
+ * but yields to an older one for 500 KiB.
  *
- * Threads: the waiter's loop.
+ * Threads: the thread of the waiter's loop.
  */
 #ifndef GB_SERVER_TURN_H
 #define GB_SERVER_TURN_H
 
 #include "server/loop/retry.h"
 
-/* Embed it beside a struct gb_retry, initially zeroed. Changes under the lock of
- * gb_limits_retries. */
+/* A waiter's place in the shared list. Embed it beside a struct gb_retry, initially zeroed. It
+ * changes under the lock of struct gb_limits_retries. */
 struct gb_turn {
     TAILQ_ENTRY(gb_turn) link;
-    uint64_t bytes; /* 0: it has no place */
+    uint64_t bytes; /* what the waiter needs; 0: it is not in the list */
 };
 
 /* Returns whether the caller may take `bytes` of the budget now; it must then call gb_turn_end.
- * Otherwise it gets or keeps a place. */
+ * Otherwise the caller gets a place in the list, or keeps the place that it has. */
 bool gb_turn_try(struct gb_loop *loop, struct gb_turn *turn, uint64_t bytes);
 /* Gives up the place, if there is one. */
 void gb_turn_end(struct gb_loop *loop, struct gb_turn *turn);

@@ -1,22 +1,33 @@
 /*
- * Reads stored values at the pace of a connection's socket.
+ * Paces a *download*, the sending of a stored value to a client, so that the value is read from the
+ * drive only as fast as the socket takes it. All protocols use it.
  *
- * Problem: A loop has a few read buffers for any number of downloads. One that keeps a buffer while
- * it waits for its link stops the others. One that drops what it has read multiplies the drive's
- * work.
+ * The caller submits a read *request* to its event loop's store reader, which delivers the value in
+ * *chunks*: from a read buffer, or straight from the store's RAM if the bytes are *resident*. A
+ * request reads only up to a limit, which this file sets.
  *
- * Method: A download reads only what its socket will accept: its *capacity* (loop/buffer_limit.h).
- * Each chunk raises the read's limit to that, so a client that keeps up is served by a single
- * request. Any other request reaches its limit and ends. The download then waits for the socket
- * with nothing but a pin, and resumes with a new request. The send queue hides the drive's latency.
+ * Problem: A loop has a few read buffers for any number of downloads. A download that keeps a
+ * buffer while it waits for its client stops the others. A download that drops what it has read
+ * multiplies the drive's work.
  *
- * If the drive is the bottleneck, the limit stops rising after a *turn*, and resumed reads start in
- * the order of their arrival.
+ * Method: A download reads only as much as its socket is known to accept, the socket's *capacity*
+ * (loop/buffer_limit.h). Each chunk raises the request's limit by the present capacity, so a client
+ * that keeps up is served by a single request. For a slower client, the request reaches its limit
+ * and ends. The download then waits for the socket, holding only a *pin* that keeps the value
+ * readable, and resumes with a new request. Meanwhile the socket's send queue hides the drive's
+ * latency.
  *
- * Chunks can remain unsent all the same: a resident one has any length, a read is at least one
- * checksum unit, and the space is an estimate. They leave a read buffer at once, as a copy if the
- * pool can spare one. They leave the store's RAM if nothing is written for limits.hold_ms, and the
- * pool if the peer has paused.
+ * If the drive is the bottleneck, so that reads wait for the reader, a request's limit stops rising
+ * after TURN_BYTES. Resumed reads start in the order of their arrival, so the downloads take turns.
+ *
+ * Chunks can remain unsent all the same: a resident chunk has any length, a read is at least
+ * UNIT_BYTES, and the capacity is an estimate. Unsent chunks *vacate* their memory, the scarcest
+ * first:
+ * - A read buffer is vacated at once. The bytes are copied if the network memory pool has space.
+ * - The store's RAM is vacated when nothing has been written for limits.hold_ms.
+ * - A copy in the pool is dropped when the peer has paused.
+ *
+ * Dropped bytes are read again later.
  *
  * Invariants: A blocked download holds no read buffer when its loop sleeps. Every request delivers
  * at least one byte, and a download waits for space at most once between two writes.
@@ -43,8 +54,9 @@ void gb_download_prepare(struct goblin_request *request, bool continues)
     request->flags |= continues ? (unsigned)GOBLIN_GET_CONTINUES : 0;
 }
 
-/* Returns the space after `pending`. Asks the kernel only if too little is known for the next of
- * the `left` bytes. */
+/* Returns the space that the socket has left after `pending` bytes, which are read but not yet
+ * written. Asks the kernel only if the known space is too little to read ahead in the `left` bytes
+ * that remain of the value. */
 static uint64_t find_space(struct gb_conn *conn, uint64_t pending, uint64_t left)
 {
     uint64_t space = gb_buffer_limit_capacity(&conn->socket);
@@ -54,6 +66,7 @@ static uint64_t find_space(struct gb_conn *conn, uint64_t pending, uint64_t left
     return space - gb_min(space, pending);
 }
 
+/* Lets the request read up to `offset`, but only for one turn if other reads are waiting. */
 static void read_until(const struct gb_conn *conn, struct goblin_request *request, uint64_t offset)
 {
     if (gb_loop_is_reader_crowded(conn->loop)) {
@@ -112,6 +125,7 @@ bool gb_download_await_space(struct gb_conn *conn, uint64_t left)
 
 /* ---- unsent chunks -------------------------------------------------------------------------- */
 
+/* Vacates unsent chunks if the connection has written nothing since the timer was armed. */
 static void on_timer(struct gb_deadline *timer)
 {
     struct gb_conn *conn = GB_CONTAINER_OF(timer, struct gb_conn, download.timer);
@@ -158,7 +172,9 @@ enum gb_download_action gb_download_choose(const struct gb_conn *conn,
     if (place > vacated) {
         return GB_DOWNLOAD_KEEP;
     }
-    /* Only a copy of a read buffer saves a read. But the shortest values have no pin. */
+    /* Copying a chunk saves a read from the drive only if the chunk is in a read buffer. But the
+     * shortest values have no pin with which to read them again, so they are always kept as
+     * copies. */
     const uint64_t max_bytes =
         place == GB_DOWNLOAD_BUFFER
             ? gb_max(gb_limits_spare(conn->loop->limits, GB_LIMITS_FOR_SPEED), SHORT_BYTES)

@@ -1,25 +1,30 @@
 /*
  * Sends the short replies of many connections in one system call (docs/adr/0068).
  *
- * Problem: A busy loop serves dozens of connections between two polls. With a system call for each
- * reply, it spends up to a fifth of its time on entering and leaving the kernel.
+ * Problem: A busy event loop serves dozens of connections between two polls. With a system call for
+ * each reply, it spends up to a fifth of its time on entering and leaving the kernel.
  *
- * Method: A connection whose whole output is one block of plain text joins the loop's outbox
- * instead of writing it. The loop empties the outbox when it has handled all events of a poll, and
- * after each other step that produces replies. The replies then go to the send ring together.
+ * Method: Each loop has an *outbox*, a list of connections with a reply to send. A connection joins
+ * it instead of writing if its whole output is one block of memory and it does not use TLS. The
+ * loop empties the outbox when it has handled all events of a poll, and after each other step that
+ * produces replies. It then submits the replies together to the *send ring*, an io_uring ring
+ * (send_ring.h).
+ *
  * Afterwards every connection is flushed as if it had never waited. That flush usually finds
- * nothing to do. Otherwise it handles whatever the ring has left: a full socket, an error, a lone
- * reply, or output that has changed since the connection joined.
+ * nothing to do. Otherwise it handles what the ring has left: a full socket, an error, a reply that
+ * was alone in the outbox, or output that has changed since the connection joined.
  *
- * Invariants: The outbox holds a reference to each connection, and no output. Whether a reply may
- * leave is decided again at the submit, so none leaves before its change is saved. The outbox is
- * empty when the loop sleeps or saves changes.
+ * Invariants: The outbox holds a reference to each connection; the output stays with the
+ * connection. A reply to a write must wait until the loop has *saved* the change, so that a kill is
+ * safe (loop/loop_save.c). Whether a reply may leave is therefore decided again at the submit. The
+ * outbox is empty when the loop sleeps or saves changes.
  */
 #include "base/assert.h"
 #include "server/conn/conn_internal.h"
 
-/* Returns whether the connection's output is one copied piece that may be written now. A session
- * that is producing a longer response needs the result of each write to pace itself. */
+/* Returns whether the connection's output is one block of copied bytes that may be written now. A
+ * session (the protocol's code for the connection) that is producing a longer response needs the
+ * result of each write to pace itself. */
 static bool has_short_reply(const struct gb_conn *conn)
 {
     const struct gb_piece_out *piece = conn->main.first;
@@ -54,8 +59,7 @@ bool gb_outbox_add(struct gb_conn *conn)
     return true;
 }
 
-/* Writes those replies through the ring that fit in their socket's buffer limit. Calls no
- * session. */
+/* Submits to the ring each reply for which its socket has space. Calls no session. */
 static void write_together(struct gb_outbox *outbox)
 {
     struct gb_send_ring_write writes[GB_SEND_RING_WRITES_MAX];

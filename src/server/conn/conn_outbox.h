@@ -1,5 +1,6 @@
 /*
- * A loop's outbox: the connections whose short replies leave in one system call. conn_outbox.c
+ * An event loop's *outbox*: a list of the connections that have a short reply ready. Instead of a
+ * system call for each reply, the loop sends them all in one, before it sleeps. conn_outbox.c
  * describes the method.
  *
  * Threads: the thread of the loop.
@@ -18,9 +19,10 @@ struct gb_outbox {
     unsigned count;
 };
 
-/* Puts the connection in the outbox if its output is a short reply. Returns false if the caller
- * must flush it and update its state instead. A full outbox is sent, which may close other
- * connections, so no session may be on the stack. */
+/* Puts the connection in the outbox if its output is a short reply. Otherwise returns false, and
+ * the caller must flush the connection and update its state. An outbox that becomes full is sent at
+ * once, which may close other connections, so do not call this from the code of a protocol's
+ * session. */
 bool gb_outbox_add(struct gb_conn *conn);
 
 /* Writes the replies, updates the state of their connections, and empties the outbox. */

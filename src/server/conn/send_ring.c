@@ -1,9 +1,14 @@
 /*
- * The ring of send_ring.h.
+ * Writes to many sockets in one system call: each write becomes a send on an io_uring ring, and all
+ * are submitted together. conn_outbox.c uses this for short replies; send_ring.h gives the
+ * contract.
  *
  * With MSG_DONTWAIT the kernel runs a send during the submit, and completes it with -EAGAIN instead
- * of waiting for a full socket. The ring does not use SINGLE_ISSUER or a registered descriptor of
- * its own, because a loop's fallback thread submits to it too.
+ * of waiting for a full socket. So all results are there when the submit returns.
+ *
+ * The ring does not use IORING_SETUP_SINGLE_ISSUER or a registered descriptor of its own, because
+ * both tie it to one thread. A second thread runs the event loop, and submits to the ring, while
+ * the loop's own thread is blocked on a file (loop/loop_save.c).
  */
 #include "server/conn/send_ring.h"
 
@@ -49,7 +54,7 @@ void gb_send_ring_close(struct gb_send_ring *ring)
     }
 }
 
-/* Stores the next result in its write. The result is already there, so this enters no kernel. */
+/* Stores the next completion in its write. It has already arrived, so this makes no system call. */
 static void reap_result(struct gb_send_ring *ring)
 {
     struct io_uring_cqe *cqe = NULL;

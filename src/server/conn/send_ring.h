@@ -1,5 +1,6 @@
 /*
- * Writes to many sockets in one system call, through an io_uring ring (docs/adr/0068).
+ * Writes to many sockets in one system call, through an io_uring ring (docs/adr/0068). Each event
+ * loop has one, for the short replies of its connections (conn_outbox.h).
  *
  * No write waits for its socket, and each has its result when the call returns. So the kernel keeps
  * no pointer to the data, and the ring is empty between calls.

@@ -1,8 +1,12 @@
 /*
- * Keeps the kernel's buffers of a socket within the socket budget (util/socket_budget.h).
+ * Keeps the kernel's buffers of one socket within the server's budget for them
+ * (util/socket_budget.h). The socket's *owner*, a client connection or a proxy's connection to its
+ * origin, embeds a struct gb_buffer_limit and calls these functions around its reads and writes.
  *
- * Each direction has an *buffer limit*: the minimum that the socket's slot pays for, plus its claim
- * on the budget. buffer_limit_out.c and buffer_limit_in.c size and enforce them.
+ * Each direction has a *buffer limit*: the most that the kernel may hold. It is the minimum that
+ * comes with the connection's slot, plus the socket's *allocation* from the budget. A *check* sizes
+ * the limit during a transfer, and a periodic *review* returns what is no longer needed.
+ * buffer_limit_out.c and buffer_limit_in.c describe how.
  *
  * Units: bytes. Threads: the thread of the socket's loop.
  */
@@ -11,13 +15,13 @@
 
 #include "server/loop/retry.h"
 
-#define GB_BUFFER_LIMIT_MAX_BYTES (UINT64_C(64) << 20)
-#define GB_BUFFER_LIMIT_PERIOD_MS 1000 /* between two checks whether a claim is still used */
+#define GB_BUFFER_LIMIT_MAX_BYTES         (UINT64_C(64) << 20)
+#define GB_BUFFER_LIMIT_PERIOD_MS         1000 /* between two reviews */
 /* A buffer limit should hold this many packets. A peer delays the acknowledgement of a lone one by
  * 40 ms, and waits 200 ms before it sends into a window that is smaller than one. */
-#define GB_BUFFER_LIMIT_PACKETS   3u
-#define GB_BUFFER_LIMIT_LINK_BYTES_PER_US                                                          \
-    1250u /* 10 Gbit/s, to tell near peers from distant ones */
+#define GB_BUFFER_LIMIT_PACKETS           3u
+/* A link of 10 Gbit/s. It bounds what a peer at a given distance can have in flight. */
+#define GB_BUFFER_LIMIT_LINK_BYTES_PER_US 1250u
 
 enum gb_buffer_limit_cause { GB_BUFFER_LIMIT_BY_PEER, GB_BUFFER_LIMIT_BY_BUDGET };
 /* Where output comes from. An origin is read only as fast as the output is written. */
@@ -36,8 +40,8 @@ struct gb_buffer_limit_out {
     uint32_t low_water_bytes;  /* TCP_NOTSENT_LOWAT, which is set only while the owner waits */
     uint8_t limited;           /* enum gb_buffer_limit_cause, at the last check */
     uint8_t source;            /* enum gb_buffer_limit_source; the owner may change it */
-    bool is_lost;              /* the claim counts in the budget's lost_bytes */
-    struct gb_deadline review; /* armed while there is a claim */
+    bool is_lost;              /* the allocation counts in the budget's lost_bytes */
+    struct gb_deadline review; /* armed while there is an allocation */
 };
 
 struct gb_buffer_limit_in {
@@ -45,17 +49,17 @@ struct gb_buffer_limit_in {
     struct gb_socket_allocation allocation;
     uint64_t seen_bytes;      /* that count at the last read */
     uint32_t unchecked_bytes; /* have arrived since the last check */
-    uint32_t min_bytes;       /* needs no claim */
+    uint32_t min_bytes;       /* the part of the limit that needs no allocation */
     int64_t round_since_ms;
     uint32_t round_bytes;    /* have arrived since then */
     uint16_t round_ms;       /* the length of a round: a round trip */
     uint8_t limited_ms;      /* the rounds since the last pause in which the buffer was too small */
     uint8_t former_bits : 6; /* the buffer has shrunk from at most 2 to this power; 0: never */
-    bool is_relayed : 1;     /* the claim counts in the budget's relayed_bytes */
+    bool is_relayed : 1;     /* the allocation counts in the budget's relayed_bytes */
     bool can_offload : 1;    /* set by the owner of a struct gb_offloading_buffer_limit */
     uint32_t peak_bytes;     /* the most that has arrived in one round since the last review */
     uint32_t buffer_bytes;   /* the size that the buffer was set to; 0: the kernel chooses it */
-    struct gb_deadline review; /* armed while there is a claim */
+    struct gb_deadline review; /* armed while there is an allocation */
 };
 
 /* Embedded in its owner, which sets the first three fields and both `total_bytes`, and zeroes the
@@ -63,20 +67,21 @@ struct gb_buffer_limit_in {
 struct gb_buffer_limit {
     struct gb_loop *loop;
     int fd;
-    uint32_t min_bytes; /* what the socket's slot has paid for, in each direction */
+    uint32_t min_bytes; /* what the socket's slot includes, in each direction */
     struct gb_buffer_limit_out out;
     struct gb_buffer_limit_in in;
 };
 
-/* That of an owner which can put input on disk. */
+/* The buffer limit of an owner that can *offload* input: move it from the socket to the disk. */
 struct gb_offloading_buffer_limit {
     struct gb_buffer_limit socket;
-    /* Asks it to read `len` bytes, although its own reader has paused. */
+    /* Asks the owner to read `len` bytes, although the consumer of its input has paused. */
     void (*offload)(struct gb_offloading_buffer_limit *buffer_limit, uint64_t len);
 };
 
-/* Returns the receive buffer with which new sockets whose slots pay for `min_bytes` should start.
- * The handshake announces it, so pass it to gb_listen_limit_buffers before that. */
+/* Returns the receive buffer with which new sockets should start if their slots include
+ * `min_bytes`. The TCP handshake announces it, so pass it to gb_listen_limit_buffers before the
+ * handshake. */
 uint32_t gb_buffer_limit_first_buffer(const struct gb_limits *limits, uint32_t min_bytes);
 /* Starts to limit the input of a connected TCP socket. A unix socket needs neither this function
  * nor the next, because its input is charged to the sender. */
@@ -101,7 +106,8 @@ uint64_t gb_buffer_limit_raise_capacity(struct gb_buffer_limit *socket, uint64_t
  * The kernel would otherwise keep it for minutes, outside the budget. */
 void gb_buffer_limit_discard(struct gb_buffer_limit *socket, uint64_t kept_bytes);
 
-/* For the two directions: gb_socket_budget_resize, which also wakes those who wait for a slot. */
+/* Used by both directions. Calls gb_socket_budget_resize, and wakes the waiters for a connection
+ * slot if that has returned the memory of one. */
 static inline void gb_buffer_limit_allocate(struct gb_buffer_limit *socket,
                                             enum gb_socket_direction direction,
                                             struct gb_socket_allocation wanted, uint64_t used_bytes)
@@ -117,7 +123,7 @@ static inline void gb_buffer_limit_allocate(struct gb_buffer_limit *socket,
     }
 }
 
-/* These return the claims to the budget. Call both when the socket is closed. */
+/* These return the allocations to the budget. Call both when the socket is closed. */
 void gb_buffer_limit_end_output(struct gb_buffer_limit *socket);
 void gb_buffer_limit_end_input(struct gb_buffer_limit *socket);
 

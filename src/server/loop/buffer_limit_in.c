@@ -1,31 +1,39 @@
 /*
- * Keeps a socket's receive buffer within its buffer limit.
+ * Sizes a socket's receive buffer, so that the kernel's memory for input stays within a budget.
  *
- * Problem: A distant upload needs a window of megabytes. The kernel's tuning would grant that to
- * every socket and never take it back, and one step of it can exceed a small budget.
+ * The socket's *buffer limit* is a small minimum plus its *allocation* from the budget
+ * (util/socket_budget.h). An allocation has *standing* bytes, which an idle peer may keep, and
+ * *moving* bytes, which a running transfer uses. The *owner*, the connection that reads the socket,
+ * reports each read here (buffer_limit.h).
  *
- * Method: The buffer is locked at its buffer limit. It starts large enough for a sender's first
- * packets, as *standing* bytes. Time passes in *rounds* of one round trip, and the buffer grows by
- * *moving* bytes to GROWTH times what has arrived in one. That follows a sender's slow start at any
- * distance, and stops when the link or the sender sets the pace. While memory is short, a *review*
- * in each period shrinks the buffer to what the best round of that period needed.
+ * Problem: An upload from a distant peer needs a TCP window of megabytes. The kernel's own tuning
+ * would grant such a window to every socket and never take it back, and one step of that tuning can
+ * exceed a small budget.
  *
- * Unread bytes keep their claim, and those of an origin stay unread for as long as a client pauses.
- * So after a period without a read, the review takes such a window back, and the owner *offloads*
- * what exceeds the buffer to the disk. Otherwise the socket would also drop packets, and the
- * sender's retransmission timer would double throughout the pause.
+ * Method: The buffer is locked at the buffer limit. It starts with enough standing bytes for a
+ * sender's first packets. Arrivals are measured in *rounds*, each one round trip long, and a
+ * *check* enlarges the buffer by moving bytes to GROWTH times what has arrived in a round. The
+ * buffer thus follows a sender's slow start at any distance, and stops growing when the link or the
+ * sender sets the pace. A *review* runs once a period (a second, or a round if that is longer).
+ * While memory is short, it shrinks the buffer to what the best round of the period needed.
  *
- * A near sender overruns a buffer that has shrunk before it can grow again, and then waits 200 ms.
- * So a small share of the growth is standing, and a transfer takes moving bytes only once its
- * buffer has cost it LIMITED_MAX_MS. For a distant one, that is its first round.
+ * Four cases need more:
  *
- * After such an overrun, Linux ignores the peer's window updates until the lost bytes have arrived.
- * An owner that reads no more before its output has left would then wait indefinitely, so a review
- * restores that socket's buffer.
- *
- * The kernel tunes a buffer only if the buffer limit exceeds all that it may choose, or before
- * Linux 5.14, which cannot unlock one again. The buffer limit then follows the buffer, which grows
- * only when it is read.
+ * - Unread bytes keep their allocation, and a proxy leaves the bytes from its origin unread for as
+ *   long as the client pauses. So after a period without a read, the review takes the window back,
+ *   and the owner *offloads* the bytes that exceed the buffer to the disk. Otherwise the socket
+ *   would also drop packets, and the sender's retransmission timer would keep doubling during the
+ *   pause.
+ * - A near sender overruns a buffer that has shrunk before it can grow again, and then waits 200
+ *   ms. So a small share of the growth is standing, and a transfer takes moving bytes only once a
+ *   small buffer has slowed it for LIMITED_MAX_MS. A distant transfer gets there in its first
+ *   round.
+ * - After such an overrun, Linux ignores the peer's window updates until the lost bytes have
+ *   arrived. An owner that reads no more until its output has left would then wait indefinitely, so
+ *   a review restores the buffer of such a socket.
+ * - The kernel tunes the buffer itself if the buffer limit exceeds every size that it may choose,
+ *   and before Linux 5.14, which cannot unlock a buffer again. The buffer limit then follows the
+ *   buffer, which grows only when it is read.
  *
  * Invariants: After each check, the buffer and the bytes in it fit in the buffer limit.
  */
@@ -43,10 +51,11 @@
 #include "server/loop/listen.h"
 #include "server/util/tcp_state.h"
 
-#define OLD_KERNEL_BYTES (192 * GB_KIB) /* outside the budget, as documented */
+#define OLD_KERNEL_BYTES (192 * GB_KIB) /* the minimum before Linux 5.14; not in the budget */
 #define LIMITED_MAX_MS   16u
 #define PACKET_FACTOR    2u /* packets take up to twice the memory of their contents */
-/* A sender doubles its flight in each round, and learns of a larger buffer one round late. */
+/* A sender doubles its bytes in flight in each round, and learns of a larger buffer a round
+ * late. */
 #define GROWTH           (UINT64_C(4) * PACKET_FACTOR)
 
 static uint64_t buffer_limit_of(const struct gb_buffer_limit *socket)
@@ -62,7 +71,8 @@ static uint64_t usable_bytes(const struct gb_buffer_limit *socket)
                                  : gb_max(in->buffer_bytes, in->min_bytes);
 }
 
-/* Returns the claim that a buffer limit of `bytes` needs besides `standing_bytes`. */
+/* Returns how many bytes a buffer limit of `bytes` needs beyond the minimum and
+ * `standing_bytes`. */
 static uint32_t excess(const struct gb_buffer_limit *socket, uint64_t bytes,
                        uint32_t standing_bytes)
 {
@@ -70,7 +80,7 @@ static uint32_t excess(const struct gb_buffer_limit *socket, uint64_t bytes,
     return (uint32_t)(bytes - gb_min(bytes, (uint64_t)socket->in.min_bytes + standing_bytes));
 }
 
-/* Returns the claim for a buffer limit of `bytes`, with no more standing bytes than now. */
+/* Returns the allocation for a buffer limit of `bytes`, with no more standing bytes than now. */
 static struct gb_socket_allocation allocation_for_size(const struct gb_buffer_limit *socket,
                                                        uint64_t bytes)
 {
@@ -91,7 +101,8 @@ static void set_buffer(struct gb_buffer_limit *socket, uint32_t bytes)
     socket->in.buffer_bytes = bytes;
     gb_listen_set_receive_buffer(socket->fd, bytes);
     (void)setsockopt(socket->fd, IPPROTO_TCP, TCP_WINDOW_CLAMP, &bytes, sizeof(bytes));
-    /* A buffer can be set to half of what the kernel may choose, or more. */
+    /* A buffer can be set to at least half of the largest size that the kernel may choose. So if
+     * the kernel has granted at most half of `bytes`, its own tuning stays within `bytes`. */
     if (gb_listen_buffer_bytes(socket->fd, SO_RCVBUF) <= bytes / 2 &&
         gb_listen_unlock_buffer(socket->fd, SO_RCVBUF)) {
         socket->in.buffer_bytes = 0;
@@ -120,7 +131,8 @@ static uint64_t relayed_part(const struct gb_buffer_limit *socket)
     return socket->in.is_relayed ? socket->in.allocation.moving_bytes : 0;
 }
 
-/* Updates the budget's count, of which the socket's part was `before`. */
+/* Updates the budget's sum of the moving bytes of *relays*, the inputs that are read only as fast
+ * as another peer takes them. This socket's part of the sum was `before`. */
 static void count_relayed(const struct gb_buffer_limit *socket, uint64_t before)
 {
     if (relayed_part(socket) != before) {
@@ -136,8 +148,8 @@ void gb_buffer_limit_set_relayed(struct gb_buffer_limit *socket, bool is_relayed
     count_relayed(socket, before);
 }
 
-/* Changes the claim, and fits the buffer to it. The buffer keeps `kept_bytes` of its present
- * `size`, and the claim also covers the unread bytes. */
+/* Changes the allocation, and fits the buffer to it. The buffer keeps `kept_bytes` of its present
+ * `size`, and the allocation also covers the unread bytes. */
 static void resize(struct gb_buffer_limit *socket, struct gb_socket_allocation wanted,
                    uint64_t size, uint64_t kept_bytes)
 {
@@ -155,6 +167,7 @@ static void resize(struct gb_buffer_limit *socket, struct gb_socket_allocation w
     if (in->buffer_bytes != 0 ? bytes != size : bytes < size) {
         set_buffer(socket, (uint32_t)bytes);
     }
+    /* Remember the size from which the buffer has shrunk, until it has regained that size. */
     while (bytes < size && UINT64_C(1) << in->former_bits < size) {
         in->former_bits++;
     }
@@ -171,7 +184,8 @@ static uint64_t buffer_size(const struct gb_buffer_limit *socket)
                                         : gb_listen_buffer_bytes(socket->fd, SO_RCVBUF);
 }
 
-/* Enlarges the buffer for the current round. A large one may also shrink here, to its share. */
+/* The check: enlarges the buffer for a round in which `round_bytes` have arrived so far. A large
+ * buffer may also shrink here, to its share of the budget. */
 static void check(struct gb_buffer_limit *socket, uint64_t round_bytes)
 {
     struct gb_buffer_limit_in *in = &socket->in;
@@ -183,7 +197,8 @@ static void check(struct gb_buffer_limit *socket, uint64_t round_bytes)
     in->unchecked_bytes = 0;
     uint64_t useful = in->min_bytes + small;
     if ((unsigned)in->limited_ms + in->round_ms >= LIMITED_MAX_MS) {
-        /* A round of a near peer is many round trips, as the clock counts milliseconds. */
+        /* Allow no more than a fast link can have in flight. `round_bytes` overstates what a near
+         * peer needs: the clock counts milliseconds, so one round is many of its round trips. */
         useful += (uint64_t)PACKET_FACTOR * tcp.round_trip_us * GB_BUFFER_LIMIT_LINK_BYTES_PER_US +
                   packets;
     }
@@ -193,9 +208,9 @@ static void check(struct gb_buffer_limit *socket, uint64_t round_bytes)
                                                                  in->allocation));
     }
     /* A sender that has seen a larger window waits 200 ms before each use of a small one. */
-    const uint64_t least = in->former_bits != 0 ? GB_SOCKET_FIRST_BYTES : 0;
+    const uint64_t floor_bytes = in->former_bits != 0 ? GB_SOCKET_FIRST_BYTES : 0;
     const uint64_t bytes =
-        in->buffer_bytes == 0 ? size : gb_max(gb_min(GROWTH * round_bytes, useful), least);
+        in->buffer_bytes == 0 ? size : gb_max(gb_min(GROWTH * round_bytes, useful), floor_bytes);
     const uint32_t standing =
         (uint32_t)gb_max(in->allocation.standing_bytes, gb_min(excess(socket, bytes, 0), small));
     if (bytes > gb_min(size, buffer_limit_of(socket))) {
@@ -207,11 +222,12 @@ static void check(struct gb_buffer_limit *socket, uint64_t round_bytes)
 void gb_buffer_limit_received(struct gb_buffer_limit *socket)
 {
     struct gb_buffer_limit_in *in = &socket->in;
-    const uint64_t step = usable_bytes(socket) / GROWTH;
+    /* The buffer is large enough for a round in which this much arrives. */
+    const uint64_t sufficient_bytes = usable_bytes(socket) / GROWTH;
     const int64_t elapsed_ms = socket->loop->now_ms - in->round_since_ms;
     if (elapsed_ms >= in->round_ms) {
         const uint64_t limited_ms =
-            (uint64_t)in->limited_ms + (in->round_bytes > step ? in->round_ms : 0);
+            (uint64_t)in->limited_ms + (in->round_bytes > sufficient_bytes ? in->round_ms : 0);
         in->limited_ms = elapsed_ms > GB_BUFFER_LIMIT_PERIOD_MS
                              ? 0
                              : (uint8_t)gb_min(limited_ms, LIMITED_MAX_MS);
@@ -229,7 +245,8 @@ void gb_buffer_limit_received(struct gb_buffer_limit *socket)
         plan_review(socket);
     }
     /* The second condition keeps a buffer that cannot grow from being checked at every read. */
-    if ((round_bytes > step || in->buffer_bytes == 0) && in->unchecked_bytes > step / 2) {
+    if ((round_bytes > sufficient_bytes || in->buffer_bytes == 0) &&
+        in->unchecked_bytes > sufficient_bytes / 2) {
         check(socket, round_bytes);
     }
 }
@@ -250,9 +267,10 @@ static uint32_t read_memory_info(const struct gb_buffer_limit *socket, unsigned 
     return memory[which];
 }
 
-/* A socket whose packets exceed its buffer drops further ones, even within its window. Once that is
- * closed, only their contents count: a full socket often has slightly more packets than buffer, and
- * each offload would let the origin fill it again. */
+/* Has the owner offload the part of the `waiting` bytes that does not fit the buffer, because a
+ * socket whose packets exceed its buffer drops further packets, even within its window. Once the
+ * window is closed, only the packets' contents count: a full socket often has slightly more packets
+ * than buffer, and each offload would let the origin fill it again. */
 static void offload_excess(struct gb_buffer_limit *socket, uint64_t waiting)
 {
     const uint64_t used = read_memory_info(socket, SK_MEMINFO_RMEM_ALLOC);
@@ -264,6 +282,7 @@ static void offload_excess(struct gb_buffer_limit *socket, uint64_t waiting)
     }
 }
 
+/* The review: returns the part of the allocation that the last period did not need. */
 static void on_review(struct gb_deadline *deadline)
 {
     struct gb_buffer_limit *socket = GB_CONTAINER_OF(deadline, struct gb_buffer_limit, in.review);
@@ -280,7 +299,8 @@ static void on_review(struct gb_deadline *deadline)
         wanted = (struct gb_socket_allocation){
             (uint32_t)gb_min(wanted.standing_bytes, excess(socket, GB_SOCKET_FIRST_BYTES, 0)), 0};
     } else if (in->is_relayed && wanted.moving_bytes > 0 && count_unread(socket) == 0) {
-        /* A quiet relay may have inherited its window from another response. */
+        /* A quiet relay may still have the large window of an earlier response on its
+         * connection. */
         wanted.moving_bytes = (uint32_t)gb_min(
             wanted.moving_bytes,
             gb_socket_budget_relay_share(&socket->loop->limits->sockets, in->allocation));
@@ -291,6 +311,7 @@ static void on_review(struct gb_deadline *deadline)
     const struct gb_tcp_state tcp = may_change ? get_state(socket) : (struct gb_tcp_state){0};
     const bool has_unread = may_change && count_unread(socket) > 0;
     if (has_unread && tcp.unsent_bytes > 0 && read_memory_info(socket, SK_MEMINFO_DROPS) > 0) {
+        /* The peer has overrun the buffer while output waits: restore the former size. */
         if (in->former_bits != 0) {
             wanted = (struct gb_socket_allocation){
                 standing, excess(socket, UINT64_C(1) << in->former_bits, standing)};

@@ -1,22 +1,29 @@
 /*
- * Keeps a socket's send queue within its buffer limit.
+ * Limits a socket's send queue, so that the kernel's memory for output stays within a budget.
  *
- * Problem: A distant download needs megabytes in the kernel, and a container is charged for them.
- * Its client may pause at any moment, and would then keep them.
+ * The socket's *buffer limit* is a small minimum plus its *allocation* from the budget
+ * (util/socket_budget.h). The *owner*, the connection that writes to the socket, asks here before
+ * each write how much it may write (buffer_limit.h).
  *
- * Method: Bytes within the window that the peer has announced leave the queue even if its
- * application never reads again. A socket claims those as *moving* bytes, up to twice what TCP may
- * have in flight, so the buffer limit grows as fast as TCP does. Only a few bytes wait beyond that
- * window, as *standing* bytes. The owner writes no more than the buffer limit leaves; a *check*
- * sizes it again when that is used up. A *review* returns what the queue no longer needs, first
- * when the output should have arrived and then once a period.
+ * Problem: A download to a distant client needs megabytes in the kernel, and a container is charged
+ * for them. The client may pause at any moment, and would then keep that memory.
  *
- * Moving bytes do stay if the peer has lost its link, and only a reset frees them. A review resets
- * such a connection while lost peers themselves crowd the budget; otherwise it may still come back.
+ * Method: Bytes within the TCP window that the peer has announced leave the queue even if the
+ * peer's application never reads again. The socket allocates these as *moving* bytes, up to twice
+ * what TCP may have in flight, so the buffer limit grows as fast as TCP speeds up. Only a few bytes
+ * may wait beyond the window, as *standing* bytes. The owner writes no more than fits in the buffer
+ * limit. When the limit is used up, a *check* measures the queue and sizes the limit again. A
+ * *review* returns the part of the allocation that the queue no longer needs: first when the output
+ * should have arrived, and then once a second.
  *
- * A socket that has used up its buffer limit must not poll as writable. If the peer limits it, it
- * has unsent bytes, and TCP_NOTSENT_LOWAT reports when half of those have left. If the budget
- * limits it, all may be in flight, so the send buffer is set to the buffer limit.
+ * Moving bytes do stay if the peer has lost its link, and only a reset of the connection frees
+ * them. A review resets such a connection only while lost peers hold much of the budget, because
+ * the peer may still come back.
+ *
+ * A socket that has used up its buffer limit must not poll as writable, or the event loop would
+ * spin. If the peer's pace is the cause, the socket has unsent bytes, and TCP_NOTSENT_LOWAT reports
+ * when half of them have left. If the budget is the cause, all bytes may be in flight, so the
+ * kernel's send buffer is set to the buffer limit instead.
  *
  * Invariants: The bytes written since `checked_bytes` fit in the buffer limit, and so does the
  * queue. No low-water mark is set during a write.
@@ -37,7 +44,7 @@
 #include "server/util/tcp_state.h"
 
 #define BATCH_BYTES   (128 * GB_KIB) /* unsent output that makes a wake-up and a read worthwhile */
-#define LOST_TIMEOUTS 4u /* they double from 200 ms or more, so these take at least 3 s */
+#define LOST_TIMEOUTS 4u /* retransmission timeouts; doubling from 200 ms, 4 take at least 3 s */
 
 static uint64_t buffer_limit_of(const struct gb_buffer_limit *socket)
 {
@@ -49,7 +56,7 @@ static uint64_t beyond(uint64_t bytes, uint64_t limit)
     return bytes - gb_min(bytes, limit);
 }
 
-/* Returns the length of the send queue. */
+/* Returns the length of the send queue, and records how much has been delivered. */
 static uint64_t measure_queue(struct gb_buffer_limit *socket)
 {
     int queued = 0;
@@ -80,7 +87,8 @@ static uint32_t delivered_since_review(const struct gb_buffer_limit_out *out)
                             GB_BUFFER_LIMIT_MAX_BYTES);
 }
 
-/* A peer that has only paused acknowledges all that fits in its window. */
+/* Returns whether the peer has stopped acknowledging. A peer that has only paused acknowledges all
+ * bytes that fit in its window. */
 static bool is_peer_lost(const struct gb_buffer_limit *socket)
 {
     struct gb_tcp_state tcp;
@@ -95,6 +103,7 @@ static bool reset_connection(const struct gb_buffer_limit *socket)
     return connect(socket->fd, &nobody, sizeof(nobody)) == 0;
 }
 
+/* The review: shrinks the allocation to what is still queued, and handles a lost peer. */
 static void on_review(struct gb_deadline *deadline)
 {
     struct gb_buffer_limit *socket = GB_CONTAINER_OF(deadline, struct gb_buffer_limit, out.review);
@@ -141,7 +150,7 @@ static void unlock_buffer(struct gb_buffer_limit *socket)
     }
 }
 
-/* 0 removes the mark, whatever the system's setting is. */
+/* Sets TCP_NOTSENT_LOWAT. 0 removes the mark, whatever the system's setting is. */
 static void set_low_water(struct gb_buffer_limit *socket, uint32_t bytes)
 {
     if (socket->out.low_water_bytes != bytes) {
@@ -158,7 +167,8 @@ struct send_queue_state {
     uint64_t packet_bytes;
 };
 
-/* Sizes the buffer limit for `len` more bytes, and as many again, which then need no check. */
+/* The check: sizes the buffer limit for twice the sum of the queue and `len` more bytes, so that
+ * the next writes need no check. */
 static struct send_queue_state check(struct gb_buffer_limit *socket, uint64_t len)
 {
     struct gb_buffer_limit_out *out = &socket->out;
@@ -170,14 +180,15 @@ static struct send_queue_state check(struct gb_buffer_limit *socket, uint64_t le
                                 : 0;
     const uint64_t flight = is_tcp ? beyond(queued, tcp.unsent_bytes) : 0;
     const uint64_t congestion = gb_max(tcp.congestion_bytes, flight);
-    /* A unix socket has neither: its queue is the peer's buffer. */
+    /* A unix socket has no window and no bytes in flight: its queue is the peer's buffer. */
     const uint64_t window =
         tcp.window_bytes == GB_TCP_STATE_UNKNOWN ? 2 * flight : gb_max(tcp.window_bytes, flight);
     const uint64_t needed =
         gb_min(beyond(2 * (queued + len), socket->min_bytes), GB_BUFFER_LIMIT_MAX_BYTES);
     const uint64_t moving = gb_min(needed, gb_min(window, 2 * congestion + BATCH_BYTES));
-    /* More than the peer has taken lately would hide its progress from the timeouts. An origin's
-     * timeout would expire even so, if the peer slows down: the origin sees only the writes. */
+    /* Queueing more than the peer has taken lately would hide its progress from the server's
+     * timeouts. Output from a proxy's origin gets no such addition: the origin sees only the
+     * writes, so its timeout would expire if the peer slowed down. */
     const uint64_t standing = gb_min(needed - moving, BATCH_BYTES + recent);
     resize_allocation(socket, (struct gb_socket_allocation){(uint32_t)standing, (uint32_t)moving},
                       queued);
@@ -244,8 +255,9 @@ uint64_t gb_buffer_limit_capacity(const struct gb_buffer_limit *socket)
     return beyond(socket->out.capacity_end, *socket->out.total_bytes);
 }
 
-/* Returns what the kernel's own limit lets the socket accept. On a slow link that is a few packets,
- * so it is raised to hold a batch, if the kernel can tune it again afterwards. */
+/* Returns how many bytes the kernel's own send buffer would accept. On a slow link that buffer
+ * holds a few packets, so it is enlarged to hold a batch, if the kernel can tune it again
+ * afterwards. */
 static uint64_t space_in_buffer(struct gb_buffer_limit *socket)
 {
     uint32_t memory[SK_MEMINFO_VARS] = {[SK_MEMINFO_SNDBUF] = UINT32_MAX};

@@ -1,4 +1,11 @@
-/* Keeps a ring of samples for the status page. See history.h. */
+/*
+ * Keeps the last five minutes of the metrics that the status page charts (history.h).
+ *
+ * A *sample* is one row of numbers, taken every PERIOD_MS and stored in a ring. Each column of the
+ * rows is a *series*: the uptime, the metrics in SERIES, the count of gets for each *tier* (the
+ * place from which a get was served), and a histogram of the latency of gets. To keep the rows
+ * short, the histogram has only one cumulative *bound* for each factor of two.
+ */
 #include "server/loop/history.h"
 
 #include <inttypes.h>
@@ -64,7 +71,7 @@ enum {
 struct gb_history {
     pthread_mutex_t lock;
     uint64_t count; /* of all samples so far */
-    int64_t due_ms; /* the uptime at which the next is taken */
+    int64_t due_ms; /* the uptime at which the next sample is taken */
     uint64_t ring[SAMPLES][COLUMNS];
 };
 
@@ -100,7 +107,7 @@ static void read_series(const struct gb_context *context, const struct gb_metric
 #undef GB_X
 }
 
-/* Returns the last bucket that a bound includes. */
+/* Returns the last bucket of the metrics' finer histogram that a bound includes. */
 static unsigned bucket_of_bound(unsigned bound)
 {
     return (unsigned)gb_min((uint64_t)bound * GB_METRICS_STEPS, GB_METRICS_BUCKETS - 1);

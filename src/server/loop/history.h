@@ -1,8 +1,9 @@
 /*
- * The last five minutes of the metrics that the status page charts, so that it opens with its
- * charts filled.
+ * The history of the metrics that the server's status page shows as charts. The server takes a
+ * sample every five seconds and keeps the last five minutes, so that the page opens with its charts
+ * filled.
  *
- * Threads: one takes the samples, and any may print them.
+ * Threads: one thread takes the samples, and any thread may print them.
  */
 #ifndef GB_SERVER_HISTORY_H
 #define GB_SERVER_HISTORY_H

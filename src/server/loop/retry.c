@@ -1,4 +1,9 @@
-/* Checks waiters again when memory returns. See retry.h. */
+/*
+ * Lets work that lacks memory or a connection slot try again when some is freed. A notification
+ * marks the queue of every event loop that has waiters as due, and wakes that loop, which then
+ * calls each waiter's check. Worker threads have no loop, and wait on a condition variable instead.
+ * retry.h gives the rules.
+ */
 #include "server/loop/retry.h"
 
 #include <time.h>
@@ -54,7 +59,7 @@ void gb_retry_run(struct gb_loop *loop)
     }
     queue->is_due = false;
     queue->next = TAILQ_FIRST(&queue->waiters);
-    /* The count ends the round even if waiters keep joining again. */
+    /* The count ends this pass even if waiters keep leaving and joining again. */
     for (unsigned left = queue->count; left > 0 && queue->next != NULL; left--) {
         struct gb_retry *retry = queue->next;
         queue->next = TAILQ_NEXT(retry, link);

@@ -1,4 +1,8 @@
-/* Reads and replaces small files: see record_file.h. */
+/*
+ * Reads and replaces the small files of a fixed length that a server keeps beside its store
+ * (record_file.h). A write goes to NAME.new, which is synced and renamed to NAME, and then the
+ * directory is synced. A crash therefore leaves either the old or the new contents.
+ */
 #include "server/util/record_file.h"
 
 #include <errno.h>

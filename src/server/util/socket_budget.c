@@ -1,42 +1,49 @@
 /*
- * Divides the memory for the kernel's socket buffers.
+ * Divides the memory for the kernel's socket buffers among the sockets of a server.
  *
- * Problem: A distant transfer needs megabytes, but most of a small budget is promised to connection
- * slots. Paused and idle peers keep what they were given, and nothing tells them from others in
- * advance.
+ * Each connection has a *slot*, which includes the memory for its smallest buffers. Memory that
+ * belongs to no slot is *spare*. What one direction of a socket has beyond its slot is its
+ * *allocation*. loop/buffer_limit.h asks for allocations and enforces them.
  *
- * Method: Claims differ by who decides when they end. *Standing* bytes stay with an idle peer, so
- * each socket gets few. Those of output cannot be taken back, and come only from the spare memory.
- * Windows can, at the reservation of a retransmission, and are when newcomers need them. *Moving*
- * bytes come back by themselves, so they borrow the memory of unused slots freely. A claim is
- * limited to a part of what the others leave, and is sized again as its transfer proceeds. With a
- * part of 1/2, n busy transfers converge on 1/(n + 1) each, and a newcomer starts with half of
- * that.
+ * Problem: A transfer to a distant peer needs megabytes, but most of a small budget is promised to
+ * slots. Peers that pause or stay idle keep what they were given, and the server cannot recognize
+ * them in advance.
  *
- * For example, 19 MiB with 810 slots have 3.2 MiB spare. One download may have 5 MiB in flight. Any
- * number of paused ones keep 1.6 MiB together, and no slot.
+ * Method: An allocation has two parts, which differ in who decides when they are freed.
+ * - *Standing* bytes stay with an idle peer, so each socket gets few. Standing output cannot be
+ *   taken back, so it comes only from the spare memory. A standing receive window can be taken
+ *   back, at the cost of a retransmission, and is when new connections need the memory.
+ * - *Moving* bytes are in flight and are freed by themselves, so they freely borrow the memory of
+ *   unused slots.
  *
- * Invariants: allocated_bytes is the sum of all claims. No claim grows beyond the bytes that the
- * kernel holds for it, unless all claims and the open slots fit in the budget. Standing output
- * never exceeds half of the spare memory.
+ * An allocation is limited to a fraction of what the other allocations leave, and is sized again as
+ * its transfer proceeds. With a fraction of 1/2, n busy transfers converge on 1/(n + 1) of the
+ * memory each, and a new transfer starts with half as much.
+ *
+ * For example, a budget of 19 MiB with 810 slots has 3.2 MiB spare. One download may have 5 MiB in
+ * flight. Any number of paused downloads keep 1.6 MiB together, and take no slot's memory.
+ *
+ * Invariants: allocated_bytes is the sum of all allocations. No allocation grows beyond the bytes
+ * that the kernel holds for it, unless all allocations and the open slots fit in the budget.
+ * Standing output never exceeds half of the spare memory.
  */
 #include "server/util/socket_budget.h"
 
 #include "base/assert.h"
 #include "base/bits.h"
 
-/* The parts of the free memory that one claim may have. */
+/* The fractions of the free memory that one allocation may have: a large one and a small one. */
 #define MOVING_DIVISOR 2u
 #define SMALL_DIVISOR  32u
 #define BURST_WINDOWS  16u /* connections that may arrive before a listener's window can change */
 
-/* Levels, in eighths of the limit on all claims. */
+/* Thresholds, in eighths of the limit on all allocations. */
 enum level {
-    LEVEL_GROWING = 2, /* up to which standing windows grow */
-    LEVEL_KEPT = 3,    /* of standing bytes, above which idle windows go back */
-    LEVEL_HALF = 4,    /* up to which first windows are announced, and unused moving bytes stay */
-    /* Of one direction. Moving bytes stay if a peer vanishes or input cannot be read yet, so beyond
-     * this a claim gets only a small part. */
+    LEVEL_GROWING = 2, /* standing receive windows grow up to this */
+    LEVEL_KEPT = 3,    /* with more standing bytes, idle windows are taken back */
+    LEVEL_HALF = 4,    /* new sockets get windows and keep unused moving bytes up to this */
+    /* The limit for the moving bytes of one direction. They stay in use if a peer vanishes or input
+     * cannot be read yet, so beyond this limit an allocation gets only the small fraction. */
     LEVEL_DIRECTION = 6,
 };
 
@@ -50,8 +57,8 @@ static uint64_t left_of(uint64_t whole, uint64_t part)
     return whole - gb_min(whole, part);
 }
 
-/* Returns the limit on all claims. A quarter of what the open slots leave stays free, for new
- * connections and for the bookkeeping of packets. */
+/* Returns the limit on all allocations. A quarter of what the open slots leave stays free, for new
+ * connections and for the kernel's bookkeeping of packets. */
 static uint64_t allocations_limit(const struct gb_socket_budget *budget)
 {
     const unsigned open = atomic_load_explicit(budget->open_slots, memory_order_relaxed);
@@ -69,8 +76,8 @@ static uint64_t count_standing(const struct gb_socket_budget *budget)
            load(&budget->standing_bytes[GB_SOCKET_OUT]);
 }
 
-/* Moving bytes have their levels within what the standing ones leave. Otherwise idle windows and
- * paused relays could fill a direction together. */
+/* Returns a threshold for moving bytes, as a part of what the standing bytes leave. Otherwise idle
+ * windows and paused relays could fill a direction together. */
 static uint64_t moving_level_of(const struct gb_socket_budget *budget, enum level level)
 {
     return left_of(allocations_limit(budget), count_standing(budget)) / 8 * level;
@@ -81,8 +88,9 @@ static uint64_t standing_output_limit(const struct gb_socket_budget *budget)
     return budget->spare_bytes / 2;
 }
 
-/* Returns the memory for the first windows of a burst. Its connections may fill those before they
- * are accepted, so they must not need a slot. A small budget therefore has smaller windows. */
+/* Returns the memory for the first receive windows of a burst of new connections. Their peers may
+ * fill these windows before the connections are accepted, and so before they have slots. The memory
+ * is therefore spare memory, and a small budget has smaller first windows. */
 static uint64_t burst_bytes(const struct gb_socket_budget *budget)
 {
     return gb_min((uint64_t)BURST_WINDOWS * GB_SOCKET_FIRST_BYTES,
@@ -104,20 +112,25 @@ void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_dir
     const bool is_input = direction == GB_SOCKET_IN;
     const uint64_t other_input =
         budget->input_bytes - (is_input ? gb_socket_allocation_bytes(*allocation) : 0);
-    /* A standing window has been announced, so it is granted whole. */
+    /* A standing receive window has already been announced to the peer, so it is granted whole. */
     const uint64_t windows_limit = level_of(budget, LEVEL_HALF) + burst_bytes(budget);
-    uint64_t standing =
-        is_input
-            ? gb_max(gb_min(left_of(windows_limit, others_standing), free),
-                     allocation->standing_bytes)
-            : gb_min(left_of(standing_output_limit(budget), others_standing), free) / SMALL_DIVISOR;
+    uint64_t standing;
+    if (is_input) {
+        standing = gb_max(gb_min(left_of(windows_limit, others_standing), free),
+                          allocation->standing_bytes);
+    } else {
+        standing =
+            gb_min(left_of(standing_output_limit(budget), others_standing), free) / SMALL_DIVISOR;
+    }
     standing = gb_min(standing, wanted.standing_bytes);
     free = left_of(free, standing);
-    const uint64_t own_free =
+    /* What the other sockets leave of the moving bytes for this direction. */
+    const uint64_t direction_free =
         left_of(moving_level_of(budget, LEVEL_DIRECTION),
                 (is_input ? other_input : others - other_input) - others_standing);
-    uint64_t moving = gb_max(gb_min(free, own_free) / MOVING_DIVISOR, free / SMALL_DIVISOR);
+    uint64_t moving = gb_max(gb_min(free, direction_free) / MOVING_DIVISOR, free / SMALL_DIVISOR);
     moving = gb_min(moving, wanted.moving_bytes);
+    /* Whatever the shares are, cover the bytes that the kernel holds already. */
     standing = gb_max(standing, gb_min(left_of(used_bytes, moving), allocation->standing_bytes));
     moving = gb_max(moving, left_of(used_bytes, standing));
     GB_ASSERT(is_input || others_standing + standing <= standing_output_limit(budget));
@@ -135,7 +148,9 @@ uint64_t gb_socket_budget_small_share(const struct gb_socket_budget *budget)
            BURST_WINDOWS;
 }
 
-/* The usual two parts, below lower levels, so that other input always has its large part. */
+/* A relay's input stays unread whenever the peer that it feeds pauses. So relays get the same two
+ * fractions as any allocation, but of lower thresholds, and other input always has its large
+ * fraction. */
 uint64_t gb_socket_budget_relay_share(const struct gb_socket_budget *budget,
                                       struct gb_socket_allocation allocation)
 {

@@ -1,4 +1,8 @@
-/* Notifications to systemd: see supervisor.h. No other file depends on libsystemd. */
+/*
+ * Sends the server's notifications to systemd, through libsystemd. No other file depends on that
+ * library, and a build without it gets the stubs at the end of this file. supervisor.h describes
+ * the functions.
+ */
 #include "server/util/supervisor.h"
 
 #include <stdarg.h>

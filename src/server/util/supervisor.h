@@ -1,5 +1,7 @@
 /*
- * Notifications to systemd. They do nothing without it, or in a build without libsystemd.
+ * Notifications to the *supervisor*, the service manager (systemd) that has started the server. The
+ * server uses them to report its state, to ask for more time, and to feed the watchdog. They do
+ * nothing without a supervisor, or in a build without libsystemd.
  *
  * Threads: any.
  */
@@ -11,9 +13,10 @@
 
 /* Returns false in a build without libsystemd. */
 bool gb_supervisor_is_supported(void);
-/* Returns whether the process was started by one that expects notifications. */
+/* Returns whether the process was started by a supervisor that expects notifications. */
 bool gb_supervisor_is_waiting(void);
-/* Sends the lines of sd_notify(3). */
+/* Sends a notification in the format of sd_notify(3), such as "READY=1". It is cut off at 127
+ * bytes. */
 void gb_supervisor_notify(const char *format, ...) __attribute__((format(printf, 1, 2)));
 /* Returns the watchdog's timeout, or 0 if there is no watchdog. */
 uint64_t gb_supervisor_watchdog_us(void);

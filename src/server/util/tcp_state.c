@@ -1,5 +1,11 @@
-/* See tcp_state.h. The C library's struct tcp_info lacks the newer fields, and its header conflicts
- * with the kernel's, so this file includes nothing of libuv. */
+/*
+ * Reads the state of a TCP connection with the socket option TCP_INFO; tcp_state.h describes the
+ * fields. An older kernel fills in only the start of the struct, so the newest fields are preset to
+ * "unknown".
+ *
+ * The C library's struct tcp_info lacks the newer fields, and its header conflicts with the
+ * kernel's. This file therefore includes the kernel's header, and nothing of libuv.
+ */
 #include "server/util/tcp_state.h"
 
 #include <linux/tcp.h>

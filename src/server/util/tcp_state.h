@@ -1,4 +1,9 @@
-/* The state of a TCP connection in the kernel. Threads: any. */
+/*
+ * Reads the kernel's state of a TCP connection (TCP_INFO): its windows, packet sizes and round-trip
+ * time. The server sizes socket buffers by these values (loop/buffer_limit.h).
+ *
+ * Threads: any.
+ */
 #ifndef GB_SERVER_TCP_STATE_H
 #define GB_SERVER_TCP_STATE_H
 
@@ -14,13 +19,14 @@ struct gb_tcp_state {
     uint32_t window_bytes;
     uint32_t own_window_bytes; /* announced to the peer; GB_TCP_STATE_UNKNOWN before Linux 6.2 */
     uint32_t unsent_bytes;     /* output that has not been transmitted even once */
-    uint32_t packet_bytes;     /* of the peer's full packets */
+    uint32_t packet_bytes;     /* the size of the peer's full packets */
     uint32_t own_packet_bytes;
     uint32_t round_trip_us;
-    uint32_t timeouts; /* of the oldest unacknowledged packet */
+    uint32_t timeouts; /* how often the oldest unacknowledged packet has timed out */
 };
 
-/* Returns false for any other socket. Its windows are then unknown, and the other fields are 0. */
+/* Fills in `state`. Returns false if `fd` is not a TCP socket; the windows are then unknown, and
+ * the other fields are 0. */
 bool gb_tcp_state_read(struct gb_tcp_state *state, int fd);
 
 #endif
