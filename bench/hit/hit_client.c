@@ -1,4 +1,9 @@
-/* Runs another cache's server, and exchanges lines and values with it: see hit_client.h. */
+/*
+ * Starts a memcached or Valkey server for `goblin-bench hit-ratio`, and exchanges lines and values
+ * with it over one blocking socket. Values are generated from their object's number, so every value
+ * that comes back can be verified. A send or receive that stalls for TIMEOUT_S fails. hit_client.h
+ * describes the order of the calls.
+ */
 #include "bench/hit/hit_client.h"
 
 #include "base/bits.h"

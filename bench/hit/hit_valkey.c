@@ -1,4 +1,11 @@
-/* Replays a trace through Valkey, as a cache that evicts by LFU and saves nothing. */
+/*
+ * The Valkey driver of `goblin-bench hit-ratio`, which replays one trace of requests through
+ * several caches (hit.h).
+ *
+ * It starts a Valkey server with the benchmark's memory limit, as a cache that evicts the least
+ * frequently used keys and saves nothing to disk. The replay calls `get`, `put` and `count` below,
+ * which send GET, SETEX and INFO.
+ */
 #include "base/macros.h"
 #include "bench/hit/hit_client.h"
 

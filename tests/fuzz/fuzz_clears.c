@@ -1,4 +1,9 @@
-/* A block of the file CLEARS: as given, and again with a good sum. */
+/*
+ * Fuzzes the decoder for a block of the file CLEARS, in which a store records the last clear of
+ * each group of keys. A block that is accepted must encode to the same bytes again. Each input is
+ * tried as given, and again with a correct checksum, so that the fuzzer gets past the checksum
+ * test.
+ */
 #include "engine/format/format_clears.h"
 #include "fuzz/fuzz.h"
 

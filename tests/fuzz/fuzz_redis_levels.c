@@ -1,11 +1,17 @@
-/* Fuzz: the joined form of large collections. Searches and walks stay within any bytes, and what
- * is accepted is encoded again to the same bytes. */
+/*
+ * Fuzzes the readers of a large Redis hash, set or sorted set.
+ *
+ * Such a collection is stored as a stack of sorted *levels* (proto/redis/levels.h). The newest
+ * level is part of the *root*, the object under the user's key; the older ones, the *tables*, are
+ * objects of their own. The input is a root followed by its tables. Whatever its bytes are, walks
+ * and searches must stay within them, and what is accepted must encode to the same bytes again.
+ */
 #include <stdlib.h>
 
 #include "fuzz/fuzz.h"
 #include "server/redis/collection/large.h"
 
-static void walk_run(struct gb_level_cursor *cursor)
+static void walk_level(struct gb_level_cursor *cursor)
 {
     for (gb_level_rewind(cursor, 0); cursor->entry.name.data != NULL; gb_level_next(cursor)) {
         unsigned char head[GB_LEVELS_ENTRY_HEAD_MAX];
@@ -54,7 +60,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         for (enum gb_order order = 0; order < GB_ORDERS; order++) {
             large.cursors[order][i] =
                 (struct gb_level_cursor){.run = &large.runs[i], .order = order};
-            walk_run(&large.cursors[order][i]);
+            walk_level(&large.cursors[order][i]);
         }
     }
     search(&large);

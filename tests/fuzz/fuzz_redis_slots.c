@@ -1,4 +1,8 @@
-/* Fuzz: a slot map. One that is accepted gives each slot to a server with a valid address. */
+/*
+ * Fuzzes the parser of a slot map, the text file that assigns the hash slots of a Redis Cluster to
+ * servers (proto/redis/slots.h). A map that is accepted must give every slot to a server with a
+ * valid address. The input also serves as a key, whose slot must be in range.
+ */
 #include <stdlib.h>
 
 #include "fuzz/fuzz.h"

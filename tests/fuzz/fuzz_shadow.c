@@ -1,5 +1,9 @@
-/* An entry of the file BLOCKS. One that is accepted must describe bytes between a segment's
- * ends. */
+/*
+ * Fuzzes the decoder for an entry of the file BLOCKS. Such an entry describes a shadow block: a
+ * copy of buffered log records that survives a kill, and their place in a segment file of the log.
+ * An entry that is accepted must encode to the same bytes again, and must describe bytes within the
+ * segment.
+ */
 #include "engine/format/format_shadow.h"
 #include "fuzz/fuzz.h"
 

@@ -1,4 +1,9 @@
-/* Fills stores with keys: see filling.h. */
+/*
+ * Puts random keys into a store until its memory is full, and compares their number with the
+ * *capacity* that goblin_capacity has predicted. It then checks the *advice*, the memory limit that
+ * an open with too little memory recommends. Each store prints one line of figures, so that a
+ * failure shows how far off the prediction was. filling.h has the interface.
+ */
 #include "lib/filling.h"
 
 #include <errno.h>
@@ -62,7 +67,9 @@ static uint64_t note_advice(void *arg, uint64_t store_bytes)
     return store_bytes;
 }
 
-/* The smallest memory is refused, or gets a warning, unless it holds the keys. */
+/* Reopens the filled store with the smallest memory. Unless the keys fit in that, the open fails or
+ * warns, and advises a limit. That limit must not be far above the original one, and must leave
+ * space for a new key. */
 static void check_advice(struct filling *filling)
 {
     struct gb_fixture *fixture = filling->fixture;
@@ -87,7 +94,8 @@ static void check_advice(struct filling *filling)
     gb_fixture_close(fixture);
 }
 
-/* Returns whether the store that the fixture's options describe holds its capacity. */
+/* Fills the store that the fixture's options describe. Returns whether its predicted capacity was
+ * right within 5 %. */
 static bool check_store(struct gb_fixture *fixture, const struct goblin_workload *workload)
 {
     struct filling filling = {.fixture = fixture, .workload = *workload};

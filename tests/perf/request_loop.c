@@ -1,11 +1,13 @@
 /*
- * A closed-loop client for any protocol whose replies are lines, so that protocols can be compared
- * under one load:
+ * A load generator for any protocol whose replies are lines, so that protocols can be compared
+ * under the same load. tests/perf/redis_hosts.py runs it.
  *
  *     request_loop PORT CLIENTS MILLISECONDS REQUEST LINES
  *
- * Each '#' of REQUEST becomes a random digit, and its reply has LINES lines. Prints the requests
- * per second. A reply that starts like an error of Redis or memcached ends the run.
+ * It opens CLIENTS connections to PORT on 127.0.0.1. Each sends REQUEST, waits for a reply of LINES
+ * lines, and sends again. Each '#' in REQUEST becomes a random digit, which varies the keys. After
+ * MILLISECONDS, the program prints the requests per second. A reply that looks like an error of
+ * Redis or memcached ends it early.
  */
 #include <arpa/inet.h>
 #include <err.h>

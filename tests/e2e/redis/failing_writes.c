@@ -1,10 +1,18 @@
-/* Preloaded into a server, fails or delays pwrite and fdatasync. The folder FAILING_WRITES has the
- * switches: the files fail-pwrite, hold-fdatasync and so on.
+/*
+ * A library that end-to-end tests preload into a server (LD_PRELOAD), to fail or delay its calls of
+ * pwrite and fdatasync.
  *
- * It can also prepare a power cut. If that folder has the file `undo`, each pwrite appends a line
- * "W path offset length" and the bytes that it replaces. Each fdatasync appends "S path start 0",
- * where start is the length of `undo` when it began. While the file `cut` exists, each call
- * lengthens it by a byte, and the process kills itself at CUT_BYTES. */
+ * The environment variable FAILING_WRITES names a folder, in which the test creates files as
+ * switches. While fail-pwrite exists, pwrite fails with EIO. While hold-pwrite exists, pwrite
+ * waits. The files fail-fdatasync and hold-fdatasync do the same for fdatasync.
+ *
+ * The library can also prepare a simulated power cut. If the folder has the file `undo`, the
+ * library logs there what the test needs to take back writes that were never synced. Each pwrite
+ * appends a line "W path offset length", and the bytes that it overwrites. Each successful
+ * fdatasync appends "S path start 0", where start is the length that `undo` had when the sync
+ * began. While the file `cut` exists, each call of either function lengthens it by a byte, and the
+ * process kills itself once it has CUT_BYTES.
+ */
 #include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
@@ -26,6 +34,7 @@ static const char *path_of(char path[PATH_BYTES], const char *action, const char
     return path;
 }
 
+/* Waits while `call` is held, and then returns whether it must fail. Sets errno in either case. */
 static bool fails(const char *call)
 {
     char path[PATH_BYTES];
@@ -37,7 +46,7 @@ static bool fails(const char *call)
     return is_failing;
 }
 
-/* Returns the file's new length, or -1 if it does not exist. */
+/* Appends to the file `name` in the folder. Returns its new length, or -1 if it does not exist. */
 static off_t append(const char *name, const struct iovec *parts, int count)
 {
     char path[PATH_BYTES];
@@ -50,7 +59,7 @@ static off_t append(const char *name, const struct iovec *parts, int count)
     return len;
 }
 
-/* Returns the length of `undo`, or -1. */
+/* Counts one call towards the power cut. Returns the length of `undo`, or -1 if it is absent. */
 static off_t begin_call(void)
 {
     char path[PATH_BYTES];
@@ -62,7 +71,8 @@ static off_t begin_call(void)
     return stat(path_of(path, "", "undo"), &undo) == 0 ? undo.st_size : -1;
 }
 
-static void note(char kind, int fd, off_t offset, size_t len)
+/* Appends a line to `undo`, followed by the `len` bytes that the file `fd` now has at `offset`. */
+static void log_for_undo(char kind, int fd, off_t offset, size_t len)
 {
     char path[64];
     char target[PATH_BYTES] = "";
@@ -84,7 +94,7 @@ static void note(char kind, int fd, off_t offset, size_t len)
 ssize_t pwrite(int fd, const void *buf, size_t n, off_t offset)
 {
     if (begin_call() >= 0) {
-        note('W', fd, offset, n);
+        log_for_undo('W', fd, offset, n);
     }
     return fails("pwrite") ? -1 : syscall(SYS_pwrite64, fd, buf, n, offset);
 }
@@ -94,7 +104,7 @@ int fdatasync(int fildes)
     const off_t start = begin_call();
     const int rc = fails("fdatasync") ? -1 : (int)syscall(SYS_fdatasync, fildes);
     if (rc == 0 && start >= 0) {
-        note('S', fildes, start, 0);
+        log_for_undo('S', fildes, start, 0);
     }
     return rc;
 }

@@ -1,4 +1,13 @@
-/* Batches that are committed without a wait and saved later, and the changes that build on them. */
+/*
+ * Tests goblin_batch_try_commit, which commits several changes atomically without blocking.
+ *
+ * With the option `kill_safe`, a store *saves* each buffered change: it makes a copy that survives
+ * a kill of the process. With `defer_listing` as well, a batch from goblin_batch_try_commit is
+ * visible at once, but is saved only later, for example by goblin_list_changes. Until then a kill
+ * can undo the batch, so a change that depends on it must not survive alone. For example, an add
+ * that succeeds only because the batch has deleted its key must either return -EAGAIN or save the
+ * batch first.
+ */
 #include <errno.h>
 #include <string.h>
 
@@ -13,7 +22,9 @@ static struct goblin_change put_of(struct gb_key *key, uint64_t number, const ch
     return (struct goblin_change){.key = gb_key_at(key, number), .value = {value, strlen(value)}};
 }
 
-/* Gives every lane a segment and its write blocks, and every key a value, without any batch. */
+/* Gives every key a value, without using a batch. Also gives every lane (one of the store's
+ * parallel logs) a segment file and its write buffers, so that later changes need not wait for
+ * them. */
 static void warm_up(struct gb_simstore *sim)
 {
     for (uint64_t i = 0; i < 40; i++) {
@@ -27,8 +38,8 @@ static void warm_up(struct gb_simstore *sim)
     }
 }
 
-/* Deletes key 0, and gives the others the text. */
-static int try_all(struct gb_simstore *sim, const char *text)
+/* Commits one batch, without blocking, that deletes key 0 and sets all other keys to `text`. */
+static int try_batch_of_all_keys(struct gb_simstore *sim, const char *text)
 {
     struct gb_key keys[KEYS];
     struct goblin_change changes[KEYS] = {{.key = gb_key_at(&keys[0], 0), .remove = true}};
@@ -40,7 +51,8 @@ static int try_all(struct gb_simstore *sim, const char *text)
 
 enum builder { BY_REPLACE, BY_ADD, BY_AMEND, BY_DELETE, BY_BATCH, BUILDERS };
 
-/* Makes a change that depends on what try_all has done. Key 0 is then absent, and key 1 present. */
+/* Makes a change that depends on the result of try_batch_of_all_keys, after which key 0 is absent
+ * and key 1 is present. */
 static int build_on_batch(struct goblin *store, enum builder builder, bool nowait)
 {
     struct gb_key key;
@@ -75,7 +87,7 @@ static void nowait_change__builds_on_a_deferred_batch_only_once_that_is_saved(vo
     gb_simstore_open(sim);
     warm_up(sim);
     for (enum builder builder = 0; builder < BUILDERS; builder++) {
-        assert_int_equal(try_all(sim, "after"), GOBLIN_OK);
+        assert_int_equal(try_batch_of_all_keys(sim, "after"), GOBLIN_OK);
         assert_int_equal(build_on_batch(sim->store, builder, true), -EAGAIN);
         struct gb_key key;
         const struct goblin_change plain = put_of(&key, 2, "after");
@@ -97,7 +109,7 @@ static bool holds(struct gb_simstore *sim, uint64_t number, const char *text)
     return is_same;
 }
 
-/* Kills the process at each write of the change in turn. */
+/* Kills the process at the first disk operation of the change, then at the second, and so on. */
 static void blocking_change__survives_a_kill_only_with_the_batch_behind_it(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -114,7 +126,7 @@ static void blocking_change__survives_a_kill_only_with_the_batch_behind_it(void 
         while (rc != GOBLIN_OK) {
             assert_true(++n < 100);
             warm_up(sim);
-            assert_int_equal(try_all(sim, "after"), GOBLIN_OK);
+            assert_int_equal(try_batch_of_all_keys(sim, "after"), GOBLIN_OK);
             simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, n);
             rc = build_on_batch(sim->store, builders[i], false);
             simdisk_cut_at_nth(sim->disk, SIMDISK_ANY, 0);
@@ -132,7 +144,7 @@ static void try_commit__needs_no_blocking_batch_before_it(void **state)
     struct gb_simstore *sim = *state;
     gb_simstore_open(sim);
     warm_up(sim);
-    assert_int_equal(try_all(sim, "after"), GOBLIN_OK);
+    assert_int_equal(try_batch_of_all_keys(sim, "after"), GOBLIN_OK);
     assert_true(holds(sim, 1, "after"));
 }
 

@@ -1,4 +1,8 @@
-/* Reads and pins without a reader. */
+/*
+ * Tests the two calls that access a value without a goblin_reader. goblin_peek copies bytes of a
+ * given version of the value, but only if they are resident, that is, in RAM. goblin_pin_version
+ * returns a pin: a handle that keeps that version readable after its key has been overwritten.
+ */
 #include <errno.h>
 
 #include <goblin/peek.h>
@@ -8,6 +12,7 @@
 
 #define SIZE 300000u
 
+/* Opens the store, and puts a value of which only the first bytes stay in RAM. */
 static struct goblin_info put_value(struct gb_simstore *sim, struct goblin_slice key)
 {
     struct goblin_info info;

@@ -1,4 +1,11 @@
-/* Requests that read only as far as their consumer allows: GOBLIN_GET_LIMITED. */
+/*
+ * Tests gets with GOBLIN_GET_LIMITED, which read a value only as far as their consumer allows.
+ *
+ * The consumer sets the limit with goblin_read_until, and may raise it as chunks arrive. A request
+ * ends when it reaches the limit, and a new request can continue from there. Such reads must not
+ * fetch bytes from the drive twice, and must still lead to the *promotion* of a popular object,
+ * which keeps its whole value in RAM.
+ */
 #include "base/rng.h"
 #include "lib/fixture.h"
 #include "lib/pattern.h"
@@ -10,9 +17,9 @@ struct consumer {
     struct goblin_request request;
     struct gb_key key;
     struct goblin_reader *reader;
-    uint64_t next;
-    uint64_t step;              /* each chunk allows this much after itself */
-    struct gb_fixture *fixture; /* for the next field; may be NULL */
+    uint64_t next;              /* the offset that the next chunk must have */
+    uint64_t step;              /* each chunk sets the limit this far past its own end */
+    struct gb_fixture *fixture; /* if not NULL, on_done sets read_bytes_at_end */
     uint64_t read_bytes_at_end;
     bool saw_last;
     bool done;
@@ -40,7 +47,7 @@ static void on_done(void *arg, int result, const struct goblin_info *info)
     }
 }
 
-/* Reads on from consumer->next, with a limit of `until`. */
+/* Submits one request from the offset consumer->next with the limit `until`, and awaits its end. */
 static void read_part(struct consumer *consumer, unsigned flags, uint64_t until)
 {
     consumer->done = false;
@@ -57,7 +64,8 @@ static void read_part(struct consumer *consumer, unsigned flags, uint64_t until)
     }
 }
 
-/* Stores a value with metadata, so that its offsets are not those of the checksum units. */
+/* Opens the store, puts a value, and returns a reader. The value has metadata before it, so its
+ * offsets are not aligned with the units of 16 KiB that each checksum covers. */
 static struct goblin_reader *open_with_value(struct gb_fixture *fixture, size_t size)
 {
     struct goblin_reader *reader = NULL;

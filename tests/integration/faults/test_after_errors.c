@@ -1,4 +1,10 @@
-/* Calls that follow an error of the disk must not mistake what that error has left. */
+/*
+ * Tests calls that follow an error of the simulated disk.
+ *
+ * A failed write or sync leaves a change that is visible in memory but not durable. A later close,
+ * sync or delete must not mistake that change for a durable one, and a later read must not mistake
+ * a block that was never written for damaged data.
+ */
 #include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -14,8 +20,8 @@
 #include "lib/fixture.h"
 #include "lib/simstore.h"
 
-/* A close can do without the checkpoint for which a full file system has no space, but not without
- * the sync of the log. */
+/* On a full file system, a close may skip its checkpoint (the saved copy of the index). But it must
+ * report that the sync of the log has failed. */
 static void close__reports_a_sync_that_fails_for_lack_of_space(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -35,7 +41,8 @@ static void close__reports_a_sync_that_fails_for_lack_of_space(void **state)
 
 #define GROUP_KEY GOBLIN_LITERAL(GOBLIN_GROUP_PREFIX "\001key")
 
-/* Leaves an object that a clear of its group has hidden, but not durably. */
+/* Puts an object in group 1, and lets the clear of that group fail on disk. The object is then
+ * hidden, but a crash could bring it back. */
 static void fail_to_clear_group(struct gb_simstore *sim)
 {
     sim->options.mode = GOBLIN_MODE_STORE;

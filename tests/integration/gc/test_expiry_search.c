@@ -1,7 +1,10 @@
 /*
- * The search for expired objects among many others, with both indexes: it finds all of them, and
- * its work is in proportion to their number. The stores have no background threads, so this thread
- * counts all steps. GOBLIN_SEED replays the choices.
+ * Tests the search for expired objects among many live ones, with the hashed and the packed index.
+ *
+ * The search must find every expired object, and its work must be in proportion to their number,
+ * not to the size of the store. Work is counted in *steps*, such as locking a bucket or visiting an
+ * entry (engine/util/steps.h). The stores have no background threads, so all steps are counted on
+ * the test's thread. The environment variable GOBLIN_SEED repeats the random choices.
  */
 #include <errno.h>
 
@@ -13,8 +16,8 @@
 #include "lib/simstore.h"
 
 #define KEY_WORDS        8u
-#define SPREAD_MS        100000u /* longer than there are keys, so few expire at once */
-#define STEPS_PER_EXPIRY 200u    /* a few regions */
+#define SPREAD_MS        100000u /* more milliseconds than keys, so few expire at once */
+#define STEPS_PER_EXPIRY 200u    /* enough to search a few regions of the index */
 #define CHANGED_KEYS     20000u
 
 struct run {
@@ -55,6 +58,7 @@ static int put(struct run *run, uint64_t number, int64_t expires_ms)
     return goblin_put(run->sim->store, key_at(run, number), GOBLIN_LITERAL("v"), &options, NULL);
 }
 
+/* Asserts that another search takes no step at all. */
 static void expect_rest(struct run *run)
 {
     const struct gb_steps start = gb_steps_get();
@@ -103,7 +107,8 @@ static void change_key(struct run *run, int64_t expiries[CHANGED_KEYS], bool del
     expiries[number] = expires_ms;
 }
 
-/* The index grows and shrinks meanwhile, so keys move between buckets and between leaves. */
+/* The index grows and shrinks during the test, so keys move between the buckets of the hashed index
+ * and between the leaves of the packed one. */
 static void cleaner__leaves_no_expired_key_and_then_rests(void **state)
 {
     for (unsigned kind = 0; kind < 4; kind++) {

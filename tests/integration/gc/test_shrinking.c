@@ -1,6 +1,12 @@
 /*
- * A store that is full, on disk or of keys, takes the changes that add no live data, many times
- * over, and still takes deletes afterwards. GOBLIN_SEED replays the choices.
+ * Tests that a full store still accepts the changes that add no live data: a shorter value, a new
+ * expiry (a *touch*), or a rename by a batch.
+ *
+ * A store is an append-only log, so even these changes need space until garbage collection (the
+ * *cleaner*) has freed the old records. The option `shrink_reserve` makes puts of new data leave a
+ * reserve of disk space and memory for them. Most tests fill the disk or the memory, repeat such
+ * changes many times, and check that deletes still work afterwards. The environment variable
+ * GOBLIN_SEED repeats the random choices.
  */
 #include <errno.h>
 
@@ -75,7 +81,8 @@ static struct run open_store(void **state)
     return run;
 }
 
-/* Puts values of `size` until `error`, and then empty ones until every lane refuses those too. */
+/* Puts values of `size` bytes until one is refused. Then puts empty values until 64 in a row fail
+ * with `error`, so that every lane (one of the store's parallel logs) is full. */
 static void fill(struct run *run, size_t size, int error)
 {
     while (put(run, run->count, size) == GOBLIN_OK) {
@@ -126,6 +133,7 @@ static void full_disk__takes_shorter_values_but_no_longer_ones(void **state)
     expect_deletes_to_make_space(&run);
 }
 
+/* Asserts that garbage collection stops copying after two ticks of the background work. */
 static void expect_cleaner_to_rest(const struct run *run)
 {
     gb_maintenance_tick(run->sim->store);
@@ -167,6 +175,7 @@ static void full_disk__takes_touches_of_one_key_among_large_values(void **state)
     expect_deletes_to_make_space(&run);
 }
 
+/* Fills a store without `shrink_reserve`, and restarts it with that option. */
 static struct run fill_without_reserve(void **state, size_t size, int error)
 {
     struct gb_simstore *sim = *state;
@@ -248,7 +257,8 @@ static void full_disk__is_not_copied_after_a_clean_restart(void **state)
     assert_int_equal(put(&run, 0, 199), GOBLIN_OK);
 }
 
-/* Their garbage can be spread so thinly that a copy would gain nothing. */
+/* The garbage from small values can be spread so thinly that copying any one segment of the log
+ * would gain nothing. */
 static void full_disk__shortens_small_values_all_over_the_log(void **state)
 {
     struct run run = open_store(state);

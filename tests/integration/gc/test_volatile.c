@@ -1,4 +1,12 @@
-/* Volatile mode: objects with an expiry are evicted, and the others stay whatever runs short. */
+/*
+ * Tests volatile mode, in which a store that is short of disk space or memory evicts objects with
+ * an expiry, and never the others.
+ *
+ * Objects without an expiry are called *lasting*. The tests call the objects with an expiry
+ * *pages*, like the cached pages of a web site, and tell the two apart by their key's number. The
+ * stores run on the simulated disk, and the tests run the background work themselves, with
+ * gb_maintenance_tick.
+ */
 #include <errno.h>
 #include <string.h>
 
@@ -115,7 +123,8 @@ static void disk__refuses_only_once_lasting_objects_fill_it(void **state)
     assert_int_equal(count_present(sim, count / 2, count / 2, 20), count / 2);
 }
 
-/* The lasting objects are at the end of the log, with a few evictable ones among them. */
+/* The lasting objects are the oldest in the log, where garbage collection begins, and a few
+ * evictable ones are among them. */
 static void writer__does_not_wait_for_a_copy_of_the_lasting_data(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -162,7 +171,8 @@ static void packed_memory__is_freed_from_keys_with_an_expiry_alone(void **state)
     check_memory(*state, GOBLIN_INDEX_PACKED);
 }
 
-/* The first pages lose their expiry only at the end of the log. */
+/* Reopens a store with too little memory for its keys. The first 500 pages must stay: they have
+ * lost their expiry, although only the newest records of the log say so. */
 static void check_less_memory(struct gb_simstore *sim, bool is_killed)
 {
     sim->options.memory_bytes = 48 * GB_MIB;
@@ -202,7 +212,8 @@ static void less_memory_after_a_kill__keeps_what_lost_its_expiry_later(void **st
     check_less_memory(*state, true);
 }
 
-/* Stores a value of one owner and three parts, which have no expiry of their own. */
+/* Stores a value that consists of four objects: an *owner* under the user's key, and three *parts*.
+ * The parts have no expiry of their own, and must be evicted with their owner. */
 static void put_with_parts(struct gb_simstore *sim, uint64_t number)
 {
     struct goblin_put_options options = {.marks = GB_PARTS_MARKS};

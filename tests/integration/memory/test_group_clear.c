@@ -1,6 +1,12 @@
 /*
- * The clear of a group takes effect in one step, also across a crash, and spares other groups.
- * The stores have no background threads. GOBLIN_SEED replays the model.
+ * Tests goblin_group_clear, which removes all objects of one group. A key's group is the byte after
+ * GOBLIN_GROUP_PREFIX, or 0 for a key without that prefix.
+ *
+ * A clear must take effect at once and atomically, also across a crash, and must leave the other
+ * groups alone. It only hides the objects; a later *sweep* of the index frees their memory. The
+ * clear itself is recorded in the file CLEARS, of which each drive has two copies. The stores have
+ * no background threads. The environment variable GOBLIN_SEED repeats the random choices of the
+ * model test.
  */
 #include <errno.h>
 #include <string.h>
@@ -128,14 +134,16 @@ static void sweep__frees_everything_and_counts_it_once(void **state)
 
 /* ---- the model ------------------------------------------------------------------------------- */
 
-/* The objects take so little of the disk that a cache evicts none. */
+/* The expected size of each key's value. The objects take so little of the disk that a cache evicts
+ * none. */
 struct model {
     struct gb_simstore *sim;
     struct gb_rng rng;
     size_t sizes[GROUPS][KEYS]; /* 0: absent */
 };
 
-/* Removes no leftover, unlike expect_objects. Returns the number of objects. */
+/* Compares every key with the model, and returns the number of objects. Unlike expect_objects, this
+ * does not make the store remove cleared objects that are still in the index. */
 static uint64_t check_model(const struct model *model)
 {
     uint64_t total = 0;

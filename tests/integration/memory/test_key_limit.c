@@ -1,4 +1,15 @@
-/* A cache whose keys fill its memory evicts from the end of the log, and recovers what it held. */
+/*
+ * Tests a cache whose keys fill its memory long before its values fill the disk.
+ *
+ * Such a cache evicts in the order of its log, oldest first. Objects that have been read are
+ * *reinserted* instead: appended to the log again. The log consists of parallel *lanes*, and each
+ * lane records an eviction *watermark*, the sequence number up to which recovery drops its objects.
+ * After a kill, the cache must therefore recover just the objects that it held.
+ * engine/gc/evict_keys.c describes the method.
+ *
+ * The tests use long keys, so that few fill the memory. The first HOT keys are read regularly, and
+ * must never be evicted.
+ */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -19,7 +30,7 @@
 #include "sim/store/simshell.h"
 
 #define KEY_WORDS 50u
-#define CAPACITY  UINT64_C(8000) /* roughly, in 8 MiB */
+#define CAPACITY  UINT64_C(8000) /* about this many keys fit in 8 MiB */
 #define HOT       200u
 
 static uint64_t words[KEY_WORDS];
@@ -49,7 +60,7 @@ static void kill_and_open(struct gb_simstore *sim)
     assert_int_equal(gb_simstore_stats(sim).left_ram, 0);
 }
 
-/* One segment holds several times the keys that fit. */
+/* One segment file of the log holds several times as many keys as fit in the memory. */
 static int setup_hashed(void **state)
 {
     int rc = gb_simstore_setup(state);
@@ -152,7 +163,8 @@ static void overwritten_keys__outlast_the_keys_put_before(void **state)
     assert_int_equal(gb_simstore_stats(sim).reinserted_bytes, 0);
 }
 
-/* The packed index keeps these keys in far less memory than a step needs to list them. */
+/* The packed index stores a common prefix only once. So these keys take far less memory there than
+ * in the list of keys that one step of eviction builds. */
 static void similar_keys__are_evicted_in_order_and_stay_so(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -193,7 +205,7 @@ static void unfinished_streams__do_not_stop_evictions(void **state)
     pass_keys(sim, 0, 3 * CAPACITY);
     assert_int_equal(goblin_writer_write(writer, zeros, sizeof(zeros)), GOBLIN_OK);
     assert_int_equal(goblin_writer_commit(writer, NULL), GOBLIN_OK);
-    /* Reinsertion the value copies none of its extents. */
+    /* Reinserting the value copies none of its extents, the pieces in which it was streamed. */
     for (unsigned i = 0; i < HOT; i++) {
         assert_int_equal(goblin_delete(sim->store, key_at(i), NULL), GOBLIN_OK);
     }
@@ -275,7 +287,9 @@ static void hidden_segment__has_its_watermark_on_its_own_drive(void **state)
     assert_false(get(sim, deleted));
 }
 
-/* A footer vouches for the extents that its records list, after a sync of the streams. */
+/* A large value that is reinserted stays in place, and its new record points to it as to the
+ * extents of a streamed value. A segment's footer vouches for the extents that its records list,
+ * after a sync of the streams. So that sync must cover this value too. */
 static void payload_that_stays__is_synced_like_a_stream(void **state)
 {
     struct gb_simstore *sim = *state;

@@ -1,6 +1,10 @@
 /*
- * Stores with the most lanes, as large hosts have them by default, in little memory. The arena
- * blocks and the segments that the lanes need must not be the reason for a refusal.
+ * Tests stores that have little memory and the most lanes, as a large host has by default.
+ *
+ * A lane is one of a store's parallel logs. Each lane needs an open segment file, and blocks of the
+ * *arena*, the memory that holds keys and resident values. With 16 lanes in 28 MiB, these needs are
+ * a large part of the store. They must never be the reason why a put, a batch or a resize is
+ * refused.
  */
 #include <errno.h>
 #include <stdio.h>
@@ -37,7 +41,7 @@ static int put(struct gb_fixture *fixture, uint64_t number)
                       (struct goblin_slice){value, sizeof(value)}, NULL, NULL);
 }
 
-/* Without the maintenance thread, as on a host that gives it no CPU time. */
+/* Creates the store and stops its maintenance thread, as if the host gave that no CPU time. */
 static void create(struct gb_fixture *fixture, enum goblin_index index)
 {
     (void)snprintf(fixture->drive[0], sizeof(fixture->drive[0]), "%s/s%d", fixture->root, index);
@@ -81,7 +85,8 @@ static void put__is_refused_only_at_the_limit_on_keys(void **state)
     }
 }
 
-/* A loan takes all but `blocks` of the arena's blocks, before or after the lanes have theirs. */
+/* Overwrites keys while a loan of memory to another user leaves the arena only `blocks` blocks.
+ * With `earlier_puts`, the lanes have taken their blocks before the loan begins. */
 static void put_beside_a_loan(struct gb_fixture *fixture, uint32_t blocks, uint64_t earlier_puts)
 {
     struct goblin *store = fixture->store;

@@ -1,5 +1,11 @@
-/* The memory plan against real stores, with little memory. test_memory_plan_grid.c has
- * more layouts and workloads. */
+/*
+ * Checks the predictions of the memory plan against real stores with little memory.
+ *
+ * The memory plan (engine/core/memory/memory_plan.h) computes how a store divides its memory. From
+ * it come the *capacity*, which is the number of objects that goblin_capacity predicts, and the
+ * *advice*, which is the memory limit that an open with too little memory recommends.
+ * test_memory_plan_grid.c covers more memory sizes, lane counts and workloads.
+ */
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
@@ -13,6 +19,7 @@ static void stores__fill_to_their_capacity_and_open_as_advised(void **state)
     gb_filling_check_grid(*state, &layout, 1, &gb_filling_usual);
 }
 
+/* Each bit of `bits` switches one option that affects the size of the store's fixed tables. */
 static void open__charges_the_tables_of_the_plan(void **state)
 {
     struct gb_fixture *fixture = *state;
@@ -35,6 +42,8 @@ static void open__charges_the_tables_of_the_plan(void **state)
     }
 }
 
+/* A `total_memory` callback, as of a program that needs 1 GiB besides the store. It notes the
+ * store's own advice in *arg. */
 static uint64_t add_a_gigabyte(void *arg, uint64_t store_bytes)
 {
     *(uint64_t *)arg = store_bytes;

@@ -1,4 +1,12 @@
-/* The memory plan against real stores of several sizes, lane counts and workloads. */
+/*
+ * Checks the predictions of the memory plan against real stores, for a grid of memory sizes,
+ * numbers of lanes (parallel logs) and workloads.
+ *
+ * The memory plan (engine/core/memory/memory_plan.h) computes how a store divides its memory. From
+ * it come the *capacity*, which is the number of objects that goblin_capacity predicts, and the
+ * *advice*, which is the memory limit that an open with too little memory recommends. lib/filling.h
+ * fills the stores and checks both figures.
+ */
 #include "base/macros.h"
 #include "lib/filling.h"
 

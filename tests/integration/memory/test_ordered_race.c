@@ -1,5 +1,12 @@
-/* A put must not fail for memory that the ordered set held only during the put's first attempt. The
- * test replaces gb_residency_acquire, to do at that moment what other threads could do. */
+/*
+ * Tests a race between a put and the *ordered set*, the sorted set of keys that a store builds for
+ * scans and frees when memory is short.
+ *
+ * A put's first attempt to get memory can fail because the set holds that memory. If another thread
+ * then frees the set, the put finds nothing left to free, but must try again instead of failing. To
+ * force this order on one thread, the linker (--wrap) replaces gb_residency_acquire with
+ * fake_acquire, which builds the set, frees it, and reports that there was no memory.
+ */
 #include "engine/log/lane.h"
 #include "lib/simstore.h"
 

@@ -1,4 +1,10 @@
-/* Scans of a store or cache whose keys leave no memory for the ordered set. */
+/*
+ * Tests scans of a store or cache whose keys fill its memory.
+ *
+ * A scan usually reads the *ordered set*, a sorted set of all keys that is built on demand. Here
+ * there is no memory for that set. Scans must still return every key in order, with bounded work,
+ * and must neither evict objects nor keep memory afterwards.
+ */
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -11,7 +17,7 @@
 #include "engine/util/steps.h"
 #include "lib/simstore.h"
 
-#define DIGITS 16u /* keys differ in their first so many bytes */
+#define DIGITS 16u /* any two keys differ within this many leading bytes */
 
 struct listing {
     struct goblin_range range;

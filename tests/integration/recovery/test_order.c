@@ -1,4 +1,14 @@
-/* GOBLIN_IN_ORDER: a power loss keeps a prefix of the ordered changes, which need no sync. */
+/*
+ * Tests changes with the condition GOBLIN_IN_ORDER, which keep their order through a power loss
+ * without waiting for a sync.
+ *
+ * After a power loss, the store must have a prefix of the ordered changes: if A, B and C were made
+ * in that order, it may have A alone, or A and B, but never A and C. This is not trivial, because
+ * the changes go to different *lanes*, parallel logs that are synced separately. After a mere kill,
+ * a store with `kill_safe` must keep all of them. The main test makes random changes, records the
+ * expected state after each, cuts the power of the simulated disk, and looks for the recovered
+ * state in that history.
+ */
 #include <errno.h>
 #include <string.h>
 
@@ -17,9 +27,10 @@
 #define KEYS          12u
 #define STEPS_MAX     40u
 #define STREAMED_SIZE (300 * GB_KIB)
-#define FILLERS       1000u /* the first number of their keys */
+#define FILLERS       1000u /* unordered filler objects have keys from this number on */
 
-/* The flags of each key's object after so many steps; 0: it is absent. */
+/* flags[n][key] has the flags of the key's object after n changes, or 0 if the key is absent. Every
+ * put has new flags, so they identify the value. */
 struct history {
     uint32_t flags[STEPS_MAX + 1][KEYS];
     unsigned steps;
@@ -236,8 +247,9 @@ static struct location locate(struct gb_simstore *sim, unsigned number)
     return location;
 }
 
-/* Puts every key in order, and then damages the first one's value, or the header before it. The
- * fillers take the place of its shadow block. */
+/* Puts every key in order, and then damages the first key's value on disk, or the record header
+ * before it. Filler objects first overwrite its shadow block, the copy from which recovery could
+ * repair it. */
 static void put_all_and_damage_first(struct gb_simstore *sim, uint32_t flags, size_t size,
                                      bool hits_header)
 {
@@ -280,7 +292,8 @@ static void damage_and_a_kill__lose_no_later_change(void **state)
     }
 }
 
-/* The record may then be missing because the device has dropped it. */
+/* After a failed sync or a power loss, a damaged record may be one that the device has dropped. So
+ * recovery must drop the later ordered changes too. */
 static void failed_sync_or_power_loss__make_a_missing_change_end_the_prefix(void **state)
 {
     struct gb_simstore *sim = *state;
@@ -328,6 +341,8 @@ static void metadata_update__refuses_the_bit(void **state)
     assert_int_equal(goblin_amend(sim->store, gb_key_at(&key, 0), &amendment, NULL), -EINVAL);
 }
 
+/* An ordered change names its predecessor by a distance, the difference of their batch numbers. The
+ * record stores that distance together with its membership in a batch. */
 static void membership__is_a_valid_record_for_any_distance(void **state)
 {
     (void)state;

@@ -1,6 +1,14 @@
 /*
- * A rescue may copy a batch's record behind the record that has replaced it (lane_rescue.c). That
- * copy must never become current, whatever happens to the replacement.
+ * Tests that a replaced value does not return after a failed write.
+ *
+ * When the write of a block of log records fails, a *rescue* appends the records again, to another
+ * segment file (lane_rescue.c). The copy of a batch's record can then come later in the log than
+ * the record that has replaced it. That copy must never become current, whatever happens to the
+ * replacement.
+ *
+ * Each test stores "old" and then "new" under one key, and fails the write of one of the two. It
+ * lets "new" expire, has garbage collection free their segment, and crashes. The key must then be
+ * absent.
  */
 #include <goblin/batch.h>
 
@@ -24,8 +32,8 @@ static void commit_pair(struct gb_simstore *sim, struct goblin_slice value, int6
                      GOBLIN_OK);
 }
 
-/* Stores two values of the key in two blocks, of which the `nth` to be written fails. Returns the
- * slot of their segment. */
+/* Stores two values of the key in two write blocks, and fails the `nth` of the two writes. Returns
+ * the slot (the index in the segment table) of their segment. */
 static uint32_t fail_one_of_two_blocks(struct gb_simstore *sim, unsigned nth)
 {
     assert_int_equal(gb_simstore_try_put(sim, 1, 100, 1, GOBLIN_DURABILITY_SYNCED), GOBLIN_OK);

@@ -1,4 +1,16 @@
-/* With `kill_safe`, buffered changes survive a kill, also for read-only opens and after errors. */
+/*
+ * Tests the option `kill_safe`, with which buffered changes survive a kill of the process.
+ *
+ * Each *lane*, one of a store's parallel logs, collects records in a write block in memory. With
+ * `kill_safe`, the store also *saves* them: it copies them to a *shadow block* in the file BLOCKS.
+ * The next writable open *completes* the log from the shadow blocks, and a read-only open reads
+ * them in place. With `defer_listing`, a change with `nowait` is saved only later, by
+ * goblin_list_changes. A store without `kill_safe` can instead note the changed keys in the file
+ * PENDING, so that recovery drops their old values.
+ *
+ * The tests kill stores on the simulated disk, also after failed writes, damage, and the loss of a
+ * drive.
+ */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -175,7 +187,7 @@ static void damaged_shadow__does_not_replace_synced_records(void **state)
     }
 }
 
-static void deferred_change__is_saved_when_it_is_listed(void **state)
+static void deferred_change__survives_a_kill_only_once_it_is_saved(void **state)
 {
     struct gb_simstore *sim = create(state);
     const struct goblin_put_options nowait = {.nowait = true};
@@ -230,7 +242,8 @@ static struct gb_lane *lane_of(struct gb_simstore *sim, uint64_t number)
     return gb_store_lane(sim->store, key.data, key.len);
 }
 
-/* One member has a shadow block, and the other is in a lane that cannot write it through. */
+/* The batch deletes two keys. One delete is saved in a shadow block. The other is in a lane that
+ * writes directly to the log instead, and that write fails. */
 static void delete_that_misses__fails_if_a_kill_would_undo_the_batch_before_it(void **state)
 {
     struct gb_simstore *sim = create(state);
@@ -296,7 +309,7 @@ static void change__that_is_neither_saved_nor_written_is_an_error(void **state)
     }
 }
 
-static void flush__keeps_changes_that_were_never_listed(void **state)
+static void flush__keeps_changes_that_were_never_saved(void **state)
 {
     struct gb_simstore *sim = create(state);
     const struct goblin_put_options nowait = {.nowait = true};
@@ -311,7 +324,8 @@ static void flush__keeps_changes_that_were_never_listed(void **state)
     assert_true(gb_simstore_has(sim, 1));
 }
 
-/* The file is created with zeros, so its other pages are those that a kernel would find dirty. */
+/* Returns the size of the pages of BLOCKS that have been used. The file is created with zeros, so
+ * the pages with other bytes are those that a kernel would find dirty. */
 static uint64_t count_used_bytes_of_file(struct gb_simstore *sim)
 {
     static const unsigned char zeros[GB_BLOCK];
@@ -348,7 +362,8 @@ static void shadows__of_16_lanes_use_few_pages_for_values_of_any_size(void **sta
             gb_simstore_put(sim, count++, sizes[i]);
         }
         assert_in_range(count_used_bytes_of_file(sim), 1, 9 * GB_MIB);
-        /* Neither a cut nor the wait for the drive adds much padding, or splits a record. */
+        /* Blocks are written early, so that their shadow blocks stay small. Neither that nor the
+         * wait for the drive adds much padding, or splits a record. */
         const struct goblin_stats after = gb_simstore_stats(sim);
         if (sizes[i] >= 102400 && sizes[i] <= 140000) {
             assert_in_range(after.device_write_bytes - before.device_write_bytes, 1,
@@ -422,12 +437,12 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(failed_completion__serves_and_keeps_the_changes),
         GB_ON_A_SIMULATED_DISK(failed_completion__and_a_clean_close_survive_a_power_cut),
         GB_ON_A_SIMULATED_DISK(damaged_shadow__does_not_replace_synced_records),
-        GB_ON_A_SIMULATED_DISK(deferred_change__is_saved_when_it_is_listed),
+        GB_ON_A_SIMULATED_DISK(deferred_change__survives_a_kill_only_once_it_is_saved),
         GB_ON_A_SIMULATED_DISK(change_that_finds_its_work_done__saves_the_deferred_one),
         GB_ON_A_SIMULATED_DISK(put_in_ram_only__saves_the_deferred_delete_of_the_old_value),
         GB_ON_A_SIMULATED_DISK(delete_that_misses__fails_if_a_kill_would_undo_the_batch_before_it),
         GB_ON_A_SIMULATED_DISK(change__that_is_neither_saved_nor_written_is_an_error),
-        GB_ON_A_SIMULATED_DISK(flush__keeps_changes_that_were_never_listed),
+        GB_ON_A_SIMULATED_DISK(flush__keeps_changes_that_were_never_saved),
         GB_ON_A_SIMULATED_DISK(shadows__of_16_lanes_use_few_pages_for_values_of_any_size),
         GB_ON_A_SIMULATED_DISK(cache__serves_nothing_stale_without_its_first_drive),
         GB_ON_A_SIMULATED_DISK(cache__serves_nothing_stale_if_its_changes_cannot_be_read),

@@ -1,4 +1,11 @@
-/* Threads that save changes at the same time divide the lanes among them. */
+/*
+ * Tests that threads which save changes at the same time divide the work among them.
+ *
+ * goblin_list_changes *saves* the buffered changes of every lane (one of the store's parallel
+ * logs), by copying them to a file that survives a kill. A thread that finds a lane locked must
+ * save the other lanes first, and then wait for the locked one. The test holds one lane's lock
+ * itself, in the role of a second thread.
+ */
 #include <pthread.h>
 
 #include "engine/core/store.h"

@@ -1,8 +1,15 @@
 /*
- * The replies of one poll leave in one submit, whole, once, and only after their changes are saved.
+ * Tests the *outbox*, in which a server's event loop collects the short replies of many connections
+ * (server/conn/conn_outbox.c).
  *
- * To make several requests arrive in one poll, a test holds the loop in another connection's
- * command while it sends them.
+ * The replies to the requests of one poll are sent with one io_uring submit. Each must arrive whole
+ * and exactly once. An acknowledgement of a change may leave only after the change is *saved*, that
+ * is, protected from a kill by goblin_list_changes.
+ *
+ * The server speaks a test protocol of one-byte commands (on_bytes). To make several requests
+ * arrive in one poll, a test blocks the loop in another connection's command while it sends them.
+ * The linker (--wrap) redirects four functions to the fake_* functions below, which count calls and
+ * inject faults.
  */
 #include <errno.h>
 #include <liburing.h>
@@ -30,7 +37,8 @@ static struct {
     _Atomic unsigned submits;
     _Atomic unsigned writes;
     _Atomic unsigned short_writes;
-    _Atomic unsigned reservations_taken; /* from the counters that all loops share */
+    _Atomic unsigned
+        reservations_taken; /* memory reservations from the pool that all loops share */
     _Atomic unsigned early_acknowledgements;
 } seen;
 
@@ -110,7 +118,7 @@ static int put(struct goblin *store, bool nowait)
     return goblin_put(store, text, text, &(struct goblin_put_options){.nowait = nowait}, NULL);
 }
 
-/* Makes a change that is not saved yet, and acknowledges it to `conn`. */
+/* Makes a change that is not saved yet, and queues its acknowledgement, "S", for `conn`. */
 static void change(struct gb_conn *conn)
 {
     while (put(gb_conn_loop(conn)->store, true) == -EAGAIN) {
@@ -131,23 +139,23 @@ static ptrdiff_t on_bytes(struct gb_conn *conn, const unsigned char *data, size_
         (void)sem_post(&seen.held);
         (void)sem_wait(&seen.released);
         return 1;
-    case 's':
+    case 's': /* makes a change */
         change(conn);
         return 1;
     case 'l': /* a reply that does not fit in the socket */
         (void)setsockopt(gb_conn_fd(conn), SOL_SOCKET, SO_SNDBUF, &smallest, sizeof(smallest));
         gb_conn_append(conn, long_reply, LONG_BYTES);
         return 1;
-    case 'q':
+    case 'q': /* closes this connection after the reply */
         gb_conn_finish(conn);
         break;
-    case 'r':
+    case 'r': /* remembers this connection */
         seen.remembered = conn;
         break;
-    case 'k':
+    case 'k': /* aborts the remembered connection */
         gb_conn_abort(seen.remembered, GB_CONN_END_session);
         break;
-    case 'o':
+    case 'o': /* makes a change on behalf of the remembered connection */
         change(seen.remembered);
         break;
     default:
@@ -347,7 +355,7 @@ static void a_frozen_file_system__stops_only_acknowledgements(void **state)
     seen.is_frozen = true;
     gb_client_say(clients[CLIENTS - 1], "s");
     gb_await(seen.is_saving_blocked);
-    echo_together("01234567"); /* on the fallback thread */
+    echo_together("01234567"); /* a fallback thread runs the loop while its own is blocked */
     assert_int_equal(seen.writes, 8);
     assert_int_equal(recv(clients[CLIENTS - 1], &byte, 1, MSG_DONTWAIT), -1);
     seen.is_frozen = false;

@@ -1,9 +1,13 @@
 /*
- * Shared mappings of the simulated disk's files.
+ * Gives the simulated disk (simdisk.h), an in-memory file system with injected faults, its
+ * equivalent of a shared mmap.
  *
- * A mapping is a buffer of its own. Stores into it are no operations: they never fail, are not
- * counted, and no crash falls between them. The pages that differ become pending writes whenever
- * the file is used in another way, and before a crash. Stores of a dead process are lost.
+ * A mapping is a separate buffer with a copy of the file's bytes. Writing to that buffer is not a
+ * disk operation: it never fails, is not counted, and no crash falls between two such writes.
+ * Before the file is used in another way, and before a crash, sim_maps_store_locked compares the
+ * buffer with the file. The pages that differ become ordinary writes that are not yet synced.
+ * sim_maps_load_locked copies in the other direction. Whatever a process writes to a mapping after
+ * its simulated death is lost.
  */
 #include <errno.h>
 #include <stdlib.h>

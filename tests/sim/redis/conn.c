@@ -1,7 +1,11 @@
 /*
- * Defines the functions of server/conn/conn.h that a Redis session calls, so that the linker takes
- * them instead of the real ones. A connection is then two buffers. Its input arrives in parts of
- * random length, and its output reaches the client only once the session no longer holds it back.
+ * The connections of the Redis simulator (sim.h), which need no sockets.
+ *
+ * A *session* is the server's Redis code for one client. This file defines the functions of
+ * server/conn/conn.h that a session calls, so that the linker takes them instead of the real ones.
+ * A connection is then two buffers. Its input arrives in parts of random length, and its output
+ * reaches the client only once the session no longer holds it back. host.c calls sim_conn_step to
+ * advance a connection by one action.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -52,6 +56,7 @@ static void on_written(struct gb_stream *stream)
     }
 }
 
+/* An upload passes a long value from the input to the store in parts, without the session. */
 static void continue_upload(struct gb_conn *conn)
 {
     const size_t len = gb_min(conn->upload.left_bytes, ARRIVAL_MAX_BYTES);
@@ -87,6 +92,8 @@ static bool may_deliver(const struct gb_conn *conn)
     return !conn->is_closed && !conn->is_held && conn->delivered < conn->output.len;
 }
 
+/* Takes one step towards the client: first protects the changes from a kill if the replies wait for
+ * that, and then hands over all output. A dead server delivers nothing. */
 static void deliver(struct gb_conn *conn)
 {
     if (conn->awaits_save) {
@@ -361,7 +368,7 @@ int gb_conn_open(struct gb_loop *loop, const struct gb_listener *listener, int f
     abort();
 }
 
-/* This affects only the timing of commands, which the simulator does not judge. */
+/* This affects only the timing of commands, which the simulator does not check. */
 bool gb_conn_is_pipelined(const struct gb_conn *conn)
 {
     (void)conn;

@@ -1,11 +1,15 @@
 /*
- * Builds a standalone Redis server on the simulated disk, and runs it in seeded steps.
+ * Builds a standalone Redis server on the simulated disk for the Redis simulator (sim.h), and runs
+ * it on one thread, in steps that the seed chooses.
  *
- * A step is an iteration of the real event loop, the next action of one connection, a round of the
- * store's background work, or a worker's job. The linker redirects the calls that would start or
- * block a thread to this file. A job can take further steps from within: while it waits for the
- * loop, between two commands, and after each write of its commit. Other clients and jobs thus run
- * in the middle of its transaction, although there is only one stack.
+ * A *step* is an iteration of the real event loop, the next action of one connection, a tick of the
+ * store's background work, or a *job*: work that the real server hands to a worker thread, such as
+ * a transaction that may block. The linker (--wrap) redirects the calls that would start or block a
+ * thread to this file.
+ *
+ * A job can take further steps from within: while it waits for the loop, between two commands, and
+ * after each write of its commit. Other clients and jobs thus run in the middle of its transaction,
+ * although there is only one stack.
  */
 #include <semaphore.h>
 #include <sys/mman.h>
@@ -50,8 +54,9 @@ static void end_job(struct gb_post *post)
     job->done(job);
 }
 
-/* An interrupted job continues only after the new one has ended. So that must not have to wait for
- * the write blocks that the other uses. */
+/* An interrupted job continues only after the new job has ended, because they share a stack. So no
+ * job may begin while an interrupted one holds the lock `copying`: it could wait forever for the
+ * write blocks that the interrupted job uses. */
 static bool may_begin_job(void)
 {
     pthread_rwlock_t *copying = &gb_local_of(sim.loop->backend)->copying;
@@ -85,7 +90,8 @@ static void return_taken_memory(void)
     sim.taken_bytes = 0;
 }
 
-/* The clients' keys are read all the time, so a volatile store would seldom choose them. */
+/* Forces evictions in volatile mode, which evicts only keys with an expiry. The clients' keys are
+ * read all the time, so the store would seldom choose them by itself. */
 static void evict_now(void)
 {
     sim_trace("the store evicts");
@@ -95,7 +101,8 @@ static void evict_now(void)
     }
 }
 
-static void count_down(bool is_in_job)
+/* Counts one step, and kills the process or lets keys expire if that is due now. */
+static void count_down_to_faults(bool is_in_job)
 {
     if (sim.counts_only_in_jobs && !is_in_job) {
         return;
@@ -116,7 +123,7 @@ static void count_down(bool is_in_job)
     sim.steps_to_expiry -= gb_min(sim.steps_to_expiry, 1);
 }
 
-/* Returns false if the part of the server that it has chosen had nothing to do. */
+/* Runs a random part of the server. Returns true only if a connection or a job has done work. */
 static bool step(void)
 {
     const unsigned roll = sim_below(100);
@@ -142,7 +149,7 @@ static void interrupt_job(void)
         return;
     }
     sim.is_on_worker = false;
-    count_down(true);
+    count_down_to_faults(true);
     for (unsigned steps = sim_below(8); steps > 0; steps--) {
         step();
     }
@@ -168,7 +175,7 @@ void sim_host_serve(int64_t ms)
         idle_steps++;
         if (step()) {
             idle_steps = 0;
-            count_down(false);
+            count_down_to_faults(false);
         } else if (idle_steps == 50) {
             idle_steps = 0;
             sim.monotonic_ns += IDLE_STEP_MS * INT64_C(1000000);
@@ -293,7 +300,8 @@ static void create_loop(void)
                                                        .durability = sim.options.durability,
                                                    });
     GB_ASSERT(rc == GOBLIN_OK);
-    /* The spool does not outlive its process, so it need not be on the simulated disk. */
+    /* The spool, a temporary file for long commands and replies, does not outlive its process. So
+     * it need not be on the simulated disk. */
     options.backend->spool.fd = memfd_create("spool", MFD_CLOEXEC);
     options.backend->spool.max_bytes = 64 * GB_MIB;
     rc = gb_loop_create(&sim.loop, &options, &error);

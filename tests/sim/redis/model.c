@@ -1,4 +1,17 @@
-/* Searches for an order and outcomes of a trial's transactions that explain it: see model.h. */
+/*
+ * Checks one *trial* of the Redis simulator: a few concurrent transactions, after which all keys
+ * were read back. model.h describes the model.
+ *
+ * `explain` searches depth-first through the orders of the transactions, and through the *fates* of
+ * each: it took effect wholly, not at all, or in part. The search succeeds if some path agrees with
+ * every reply and with the keys that were read back.
+ *
+ * A transaction can take effect in part only if the server writes it in *pieces*, as it does when
+ * one atomic batch cannot hold it (docs/adr/0060). A crash or an error can then *tear* it. Some
+ * pieces have a promised order, for the sake of *tags*: sets in which a web framework lists its
+ * cached items. A tag that gains members is written before the other keys, and a tag that only
+ * loses members after them. So a kill leaves no item that its tag does not list.
+ */
 #include <string.h>
 
 #include "base/assert.h"
@@ -22,17 +35,19 @@ struct state {
     struct choices keys[MODEL_KEYS];
 };
 
-/* What became of a transaction. The last three stop among the writes of that rank. */
+/* What became of a transaction. Its writes have three ranks: the key that must be written first,
+ * the usual keys, and the key that must be written last. A torn transaction stopped among the
+ * writes of the rank in its name. */
 enum fate { WHOLE, NOTHING, TORN_EARLY, TORN_USUAL, TORN_LATE, FATES };
 
 struct search {
     struct model *model;
     const struct model_trial *trial;
-    struct state states[MODEL_TXNS_MAX + 1]; /* after so many transactions */
+    struct state states[MODEL_TXNS_MAX + 1]; /* [n]: after the first n transactions */
     struct state passed; /* each value that a key has had during the last transaction */
     struct state history[MODEL_TXNS_MAX + 1]; /* with `has_lost_writes`: each value so far */
     struct choices scratch;
-    unsigned kept_count; /* the crash has undone the transactions after so many */
+    unsigned kept_count; /* a crash has undone all but this many transactions */
 };
 
 static const struct model_value absent;
@@ -120,7 +135,8 @@ static bool apply_to_key(struct search *search, struct state *state, const struc
     return choices->count > 0;
 }
 
-/* In pieces, a key gets a later expiry before its other changes. */
+/* A transaction in pieces extends a key's expiry before it makes the key's other changes. So each
+ * value that the key has had may also appear with the new expiry. */
 static void pass_expiry(struct choices *passed, const struct model_op *op)
 {
     for (unsigned i = 0; i < passed->count; i++) {
@@ -201,8 +217,8 @@ static bool may_have_pieces(const struct search *search, const struct model_txn 
            (trial->is_full && (trial->is_cache || !model_txn_adds_data(txn)));
 }
 
-/* Returns whether the transaction's pieces have the promised order. That of a tag holds only for
- * kills, and only if it gains a member or is a set that loses some. */
+/* Returns whether the order of the transaction's pieces is promised. For a tag, the promise holds
+ * only for kills, and only if the tag gains a member or is a set that loses some. */
 static bool is_ordered(const struct search *search, const struct model_txn *txn,
                        const struct state *before, const struct state *after)
 {
@@ -227,8 +243,8 @@ static bool is_ordered(const struct search *search, const struct model_txn *txn,
     return false;
 }
 
-/* Returns whether the transaction deletes a key that is a set. That is a tag too, and there is no
- * order among tags. */
+/* Returns whether the transaction deletes `key`, and the key is a set. Such a set counts as a tag
+ * too, and there is no order among tags. */
 static bool deletes_set(const struct model_txn *txn, const struct state *before, unsigned key)
 {
     bool is_deleted = false;
@@ -246,7 +262,8 @@ static bool deletes_set(const struct model_txn *txn, const struct state *before,
     return is_deleted && is_set;
 }
 
-/* Turns the state after a whole transaction into that after some of its pieces. */
+/* Turns `state`, which follows the whole transaction, into the state after only some of its pieces.
+ * Returns false if the transaction cannot have had this fate. */
 static bool tear(struct search *search, const struct model_txn *txn, struct state *state,
                  enum fate fate)
 {
@@ -337,7 +354,8 @@ static void extend_history(struct search *search, unsigned depth, enum fate fate
     }
 }
 
-/* `placed` has a bit for each transaction that is in the order already. */
+/* Returns whether some order of the remaining transactions explains the trial. `placed` has a bit
+ * for each transaction that is in the order already. */
 static bool explain(struct search *search, unsigned placed)
 {
     const struct model_trial *trial = search->trial;

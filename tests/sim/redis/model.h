@@ -1,16 +1,20 @@
 /*
- * The model says what Redis transactions may reply and leave behind.
+ * The model of the Redis simulator (sim.h) decides whether the server's replies, and the data that
+ * it keeps, are right.
  *
  * Problem: Several clients run at once, and a crash or an error can hide whether a transaction took
- * effect. Expiry and eviction remove keys at moments that no client sees.
+ * effect. Expiry and eviction remove keys at moments that no client sees. So many results are
+ * right.
  *
- * Method: The clients' transactions form a *trial*, after which all keys are read back. The model
- * searches for an order of the transactions, and an outcome for each one without a reply, that
- * explains every reply. It keeps a list of the values that each key may have. A command is applied
- * to each of them, and those that contradict its reply are dropped. An empty list rules out the
- * order.
+ * Method: A few transactions of the clients form a *trial*, after which all keys are read back. The
+ * model searches for an order of the transactions, and an outcome for each transaction without a
+ * reply, that explains every reply. It keeps a list of the values that each key may have. A command
+ * is applied to each of these values, and the values that contradict its reply are dropped. An
+ * empty list rules out the order. For example, a key that may have expired has the list {"a",
+ * absent}, and a GET that returns "a" leaves {"a"}.
  *
- * Values and replies are compared by their digests.
+ * Values and replies are compared by their *digests*, which are 64-bit hashes. Keys and the members
+ * of collections are small numbers.
  */
 #ifndef GB_SIM_REDIS_MODEL_H
 #define GB_SIM_REDIS_MODEL_H
@@ -37,7 +41,7 @@ struct model_value {
     uint64_t type; /* enum model_type; this width leaves no padding, so memcmp compares values */
     int64_t expires_ms;
     struct model_text text;
-    uint8_t members[MODEL_MEMBERS]; /* the version of each one's value or score; 0: absent */
+    uint8_t members[MODEL_MEMBERS]; /* the version of each member's value or score; 0: absent */
 };
 
 /* The kinds from MODEL_SET_STRING on write, and those from MODEL_DEL on add no data. */
@@ -59,6 +63,7 @@ enum model_kind {
     MODEL_FLUSH,
 };
 
+/* One command, with the reply that it got. */
 struct model_op {
     enum model_kind kind;
     enum model_type type; /* of the collection that the command is for */
@@ -81,7 +86,8 @@ struct model_txn {
         MODEL_ENDED,
         MODEL_PARTLY_MADE, /* its error says that some of its writes were made */
     } outcome;
-    /* Keys that the manual promises to write before and after all others, or MODEL_NO_KEY. */
+    /* A transaction that is too large for one atomic batch is written in pieces. These are the keys
+     * that the manual then promises to write before and after all others, or MODEL_NO_KEY. */
     unsigned early_key;
     unsigned late_key;
     unsigned op_count;
@@ -114,7 +120,8 @@ uint64_t model_digest(char type, uint64_t content);
 uint64_t model_digest_text(char type, const char *text);
 /* Returns the value of a hash's field, or the score in a sorted set. */
 unsigned model_member_value(unsigned member, uint8_t version);
-/* Returns whether a collection has too many members to be one object, unless it is small. */
+/* Returns whether a collection has so many members that the server stores them in further objects,
+ * its *tables*. The server may still keep a collection of few bytes in one object. */
 bool model_has_tables(const struct model_value *value);
 bool model_txn_adds_data(const struct model_txn *txn);
 

@@ -1,4 +1,12 @@
-/* Computes what each Redis command does to one value of the model, and what it replies. */
+/*
+ * The Redis commands as the simulator's model (model.h) executes them.
+ *
+ * The search in model.c calls model_apply for each value that a key may have. That function changes
+ * the value as the command would, and returns the *digest* of the expected reply: a hash that
+ * wire.c computes in the same way from the real reply. The model keeps no bytes. A string is its
+ * length and a polynomial hash, so that APPEND can be computed from two hashes. A collection is a
+ * version number for each possible member.
+ */
 #include <stdio.h>
 #include <string.h>
 
@@ -8,7 +16,7 @@
 
 #define FACTOR UINT64_C(0x100000001b3) /* a text's hash is a polynomial in this */
 
-#define ROOT_MEMBERS_MAX 512u
+#define ROOT_MEMBERS_MAX 512u /* a larger collection may be split into several objects */
 
 struct model_text model_text_of(const void *data, size_t len)
 {

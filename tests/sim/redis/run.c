@@ -1,7 +1,15 @@
 /*
- * Plays one seed: it draws a store, and runs a series of trials on it. In a trial the clients send
- * a few transactions, while at most one kind of fault strikes. The server is restarted if it has
- * died, all keys are read back, and the model checks the replies.
+ * Plays one seed of the Redis simulator (sim.h), for sim_main.c.
+ *
+ * sim_run draws the options of a store, starts a server on it, and runs a series of *trials*. In a
+ * trial the clients send a few transactions, while at most one kind of fault strikes: a kill, a
+ * power loss, errors of the disk, or a lack of memory. The server is restarted if it has died, all
+ * keys are read back, and the model (model.h) checks the replies. About half of the seeds fill the
+ * store before one of the trials.
+ *
+ * A large collection keeps its members in further objects, its *tables*. A crash can separate these
+ * from the collection, and the server's background *sweep* must then remove what is left.
+ * check_leaks verifies that.
  */
 #include <inttypes.h>
 #include <stdarg.h>
@@ -113,7 +121,9 @@ static void draw_store(void)
     options->index = sim_chance(50) ? GOBLIN_INDEX_HASHED : GOBLIN_INDEX_PACKED;
     options->residency = sim_chance(50) ? GOBLIN_RESIDENCY_FIXED : GOBLIN_RESIDENCY_ADAPTIVE;
     options->durability = (enum goblin_durability)(GOBLIN_DURABILITY_NONE + sim_below(3));
-    /* Without a mapping, a kill can come between the shadow blocks of two lanes. */
+    /* Each lane (one of the store's parallel logs) copies its buffered changes to a shadow block,
+     * which survives a kill. Unless that file is memory-mapped, a kill can come between the copies
+     * of two lanes. */
     if (options->durability == GOBLIN_DURABILITY_NONE) {
         simdisk_set_mappable(sim.disk, sim_chance(30));
     }
@@ -182,7 +192,8 @@ static int check_object(void *arg, struct goblin_slice key, const struct goblin_
     return 0;
 }
 
-/* Gives the sweep its time. Each table must then belong to a whole collection. */
+/* Runs the server long enough for a sweep. Every table must then belong to a collection, and every
+ * collection must have all its tables. */
 static void check_leaks(void)
 {
     uint64_t evictions = 0;
@@ -200,8 +211,8 @@ static void check_leaks(void)
 
 /* ---- faults --------------------------------------------------------------------------------- */
 
-/* Without `synced`, a power loss may undo the trial, but nothing that was synced before it. The cut
- * comes at the end of the trial, or within it. */
+/* Arranges a power loss within the trial or at its end. Unless the durability is `synced`, that may
+ * undo the trial's writes, but nothing that was synced before the trial. */
 static void prepare_loss_of_writes(void)
 {
     sim.trial.has_lost_writes = true;
@@ -219,7 +230,7 @@ static void draw_fault(void)
     sim.counts_only_in_jobs = sim_chance(70);
     const unsigned steps = sim.counts_only_in_jobs ? 16 : 60;
     if (roll < 25) {
-        /* Only this store promises to keep everything through a power loss. */
+        /* Only a store with these options keeps everything through a power loss. */
         const bool may_lose_power =
             !sim.trial.is_cache && sim.options.durability == GOBLIN_DURABILITY_SYNCED;
         simdisk_set_cuts_only_kill(sim.disk, !may_lose_power || sim_chance(30));
@@ -317,7 +328,8 @@ static void exchange(struct model_txn *txns, unsigned count)
     }
 }
 
-/* `evictions` is the store's count as of the last check that no key could have missed. */
+/* *evictions is the store's count of evictions just before the keys were last read back. If the
+ * count has changed since, the model must allow for evicted keys. */
 static void run_trial(uint64_t *evictions)
 {
     struct model_trial *trial = &sim.trial;

@@ -1,9 +1,17 @@
 /*
- * The Redis simulator runs the server's real sessions, commands, scripts and transactions on the
- * simulated disk, in one thread. docs/internals/testing.md says what it covers.
+ * The Redis simulator tests Goblin's Redis server against a model, under crashes and other faults.
+ *
+ * It runs the server's real sessions, commands, scripts and transactions on a simulated disk, in
+ * one thread. One seed decides every choice, so a failure can be repeated. A seed plays a series of
+ * *trials*: a few clients send transactions while a fault may strike, then all keys are read back,
+ * and the model checks that some order of the transactions explains every reply. The server
+ * advances in *steps*, each of which is one action of a connection, of the event loop or of a
+ * worker. docs/internals/testing.md says what the simulator covers.
+ *
+ * This header has the state and the functions that its files share:
  *
  *   run.c        plays one seed: it chooses the faults of each trial, and checks the result
- *   workload.c   draws transactions
+ *   workload.c   draws random transactions
  *   wire.c       encodes them, and decodes their replies
  *   conn.c       takes the place of the server's connections
  *   host.c       opens the server, and takes the place of its threads
@@ -30,15 +38,15 @@ struct sim_bytes {
 /* A client and the server's end of its connection. */
 struct gb_conn {
     void *session;
-    struct sim_bytes input;
-    size_t arrived;
-    size_t consumed;
-    size_t wanted; /* the session runs again once so many bytes are unconsumed */
+    struct sim_bytes input; /* everything that the client sends */
+    size_t arrived;         /* the server has received this much of the input */
+    size_t consumed;        /* the session has used this much of it */
+    size_t wanted;          /* the session runs again once so many bytes are unconsumed */
     struct sim_bytes output;
     size_t delivered; /* the client has received this much of the output */
     unsigned pauses;
-    bool is_held;
-    bool awaits_save;
+    bool is_held;     /* the session holds the output back, and may still retract it */
+    bool awaits_save; /* changes must be protected from a kill before the output leaves */
     bool is_closed;
     struct {
         struct gb_stream *stream;
@@ -50,9 +58,9 @@ struct gb_conn {
 /* What the seeds have done, for the summary. */
 struct sim_totals {
     uint64_t txns;
-    uint64_t pieces;
-    uint64_t loop_batches;
-    uint64_t tables;
+    uint64_t pieces;       /* transactions that were too large for one atomic batch */
+    uint64_t loop_batches; /* batches that the event loop committed without a worker */
+    uint64_t tables;       /* parts of large collections that were checked for leaks */
     uint64_t uploads;
     uint64_t refusals;
     uint64_t disk_errors;
@@ -64,13 +72,13 @@ struct sim {
     bool is_traced;
     char failure[256]; /* empty while all is well */
     struct sim_totals *totals;
-    uint64_t entropy;
+    uint64_t entropy; /* the generator behind getrandom */
     int64_t monotonic_ns;
-    int64_t reading_ns; /* by which each reading advances that clock */
+    int64_t reading_ns; /* each reading of the monotonic clock advances it by this */
     int64_t wall_ms;
 
     struct gb_io *disk;
-    uint64_t crashes; /* of the disk, when the server started */
+    uint64_t crashes; /* the disk's count of crashes when the server started */
     struct goblin_options options;
     struct goblin *store;
     struct gb_limits limits;
@@ -80,13 +88,14 @@ struct sim {
     struct gb_redis *redis;
     struct gb_conn conns[SIM_CLIENTS];
 
-    struct gb_job *jobs[SIM_JOBS_MAX]; /* that no worker has begun */
+    struct gb_job *jobs[SIM_JOBS_MAX]; /* submitted, and not yet begun by a worker */
     unsigned job_count;
-    unsigned workers;     /* that are in the middle of a job */
+    unsigned workers;     /* the number of jobs that have begun and not ended */
     bool is_on_worker;    /* the code that is running now belongs to a job */
     uint64_t taken_bytes; /* of the network pool, by imaginary other clients */
-    /* A kill and an advance of the wall clock happen after so many more steps; 0: never. If only
-     * those within jobs count, they happen in the middle of a transaction. */
+    /* The process is killed, and the wall clock advances, after this many more steps; 0 means
+     * never. With `counts_only_in_jobs`, only the interruptions of a worker's job count, so that
+     * both events happen in the middle of a transaction. */
     bool counts_only_in_jobs;
     uint64_t steps_to_kill;
     uint64_t steps_to_expiry;
@@ -95,13 +104,15 @@ struct sim {
     struct model_trial trial;
 };
 
-/* The functions that replace those of the server and the C library have no argument for it. */
+/* The state is global, because the functions that replace those of the server and the C library
+ * have no argument for it. */
 extern struct sim sim;
 
 /* ---- run.c ---------------------------------------------------------------------------------- */
 
 /* Returns false after a failure, which sim.failure describes. */
 bool sim_run(uint64_t seed, bool is_traced, struct sim_totals *totals);
+/* These draw from the seed's generator: a number below `bound`, and true with a given chance. */
 unsigned sim_below(uint64_t bound);
 bool sim_chance(unsigned percent);
 __attribute__((format(printf, 1, 2))) void sim_trace(const char *format, ...);
@@ -121,8 +132,9 @@ void sim_bytes_append(struct sim_bytes *bytes, const void *data, size_t len);
 void sim_wire_name_members(void);
 /* Appends a transaction to its client's input, and draws the bytes of its strings. */
 void sim_wire_send(struct model_txn *txn);
-/* Notes the replies that have reached the client from *offset on, and advances that. Returns the
- * text of an error that no command gives by itself, or NULL. */
+/* Records in `txn` the replies that its client has received from *offset on, and advances *offset.
+ * Returns NULL, or the text of an error that the commands alone cannot explain, such as a lack of
+ * memory or a missing reply. */
 const char *sim_wire_receive(struct model_txn *txn, size_t *offset);
 
 /* ---- conn.c --------------------------------------------------------------------------------- */
@@ -137,7 +149,7 @@ bool sim_conn_is_finished(const struct gb_conn *conn);
 
 /* Opens the store and starts the server, or fails the run. */
 bool sim_host_start(void);
-/* Frees both without writing anything. */
+/* Frees the server and the store without writing anything. */
 void sim_host_stop(void);
 /* Returns whether the process has been killed, or the power has failed. The server then runs on
  * until it can be freed, but it reaches neither the disk nor a client. */

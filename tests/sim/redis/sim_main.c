@@ -1,9 +1,11 @@
 /*
- * The program of the Redis simulator, which sim.h describes.
+ * The main program of the Redis simulator, which tests the Redis server against a model under
+ * random faults (sim.h). A seed decides everything that happens, so a seed that fails can be run
+ * again with a trace.
  *
- *   goblin-redis-sim              runs a few seeds that GOBLIN_SEED selects, as a test
- *   goblin-redis-sim SEED         traces one seed
- *   goblin-redis-sim SEED COUNT   runs so many seeds from that one on
+ *   goblin-redis-sim              runs a few seeds as a test; the variable GOBLIN_SEED selects them
+ *   goblin-redis-sim SEED         runs one seed, and prints its trace
+ *   goblin-redis-sim SEED COUNT   runs COUNT seeds, starting with SEED
  */
 #include <inttypes.h>
 #include <signal.h>
@@ -17,7 +19,8 @@
 #include "lib/seed.h"
 #include "sim/redis/sim.h"
 
-/* A store with the packed index, full of keys, refused a first TTL after it had lent memory. */
+/* The test always includes this seed. In it, a store with the packed index is full of keys and has
+ * lent memory, and must still let a key get its first TTL. */
 #define FIRST_TTL_SEED 1739289u
 
 #define TEST_SEEDS 40u

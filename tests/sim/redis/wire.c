@@ -1,5 +1,11 @@
-/* Turns the model's transactions into the bytes that a Redis client sends, and the server's replies
- * into the digests that the model compares. */
+/*
+ * Speaks the Redis protocol (RESP) for the clients of the Redis simulator (sim.h).
+ *
+ * sim_wire_send encodes a transaction of the model (model.h) into its connection's input: as plain
+ * commands, between MULTI and EXEC, or as a Lua script. sim_wire_receive parses the server's
+ * output, and reduces each reply to a *digest*, the hash that the model compares with its own
+ * prediction.
+ */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,7 +19,8 @@
 
 #define MEMBER_MAX_BYTES 200u
 
-/* Each command follows the number of its words. */
+/* Runs the commands in its arguments, and returns their replies. Each command is preceded by the
+ * number of its words. */
 static const char script[] = "local replies, i = {}, 1 "
                              "while i <= #ARGV do "
                              "  local last = i + ARGV[i] "
@@ -295,6 +302,7 @@ static uint64_t read_reply(struct reader *reader)
     return model_digest('*', sum);
 }
 
+/* Returns whether a reply is an error other than the two that the model predicts. */
 static bool is_failure(const char *line)
 {
     return line[0] == '-' && !gb_has_prefix(line, "-WRONGTYPE") &&

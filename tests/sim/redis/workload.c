@@ -1,6 +1,14 @@
 /*
- * Draws the transactions of a trial. Most are random commands on a few keys. The others are what
- * frameworks send: a save or a clean of tagged items, and the renewal of a tag.
+ * Draws the random transactions for one trial of the Redis simulator (sim.h).
+ *
+ * Most are random commands on a few keys. The others imitate web frameworks, which list their
+ * cached *items* in *tags*: sets or sorted sets through which all items with one label can be
+ * deleted. A *save* writes items and adds members to a tag. A *clean* removes members, or the whole
+ * tag. A *renewal* adds members and changes the tag's expiry.
+ *
+ * Sizes are chosen to reach the server's rarer paths. Long values make a transaction too large for
+ * one atomic batch, so that it is written in *pieces*. A collection with many members is split into
+ * further objects, its *tables*.
  */
 #include "base/bits.h"
 #include "base/macros.h"
@@ -122,6 +130,8 @@ static void add_items(struct model_txn *txn, unsigned tag)
     }
 }
 
+/* Draws a save or a clean. The server promises to write the tag first in a save, and last in a
+ * clean. */
 static void draw_tagged(struct model_txn *txn)
 {
     const unsigned tag = draw_tag();
@@ -204,7 +214,8 @@ static void draw_txn(struct model_txn *txn, unsigned client)
     }
 }
 
-/* Draws a batch of short strings, which the loop can commit, or an APPEND that builds on one. */
+/* Draws a batch of short strings, which the event loop can commit without a worker, or an APPEND
+ * that depends on such a batch. */
 static void draw_short_txn(struct model_txn *txn, unsigned client)
 {
     *txn = (struct model_txn){.client = client,

@@ -1,11 +1,16 @@
 /*
- * Chains of troubles for one key.
+ * A step of the store simulator (simrun.h) that subjects one key to a *chain* of rare events.
  *
- * Old values return when several rare things happen to one key in a row: a durable value, two
- * changes that are still buffered, a failed write, an expiry, a collection of the segment between
- * them, and a crash. Steps that are drawn one by one for any key almost never do all that. A chain
- * goes through these stages in order, and skips each by chance. Its changes are the usual steps,
- * with the usual checks.
+ * Problem: An old value can wrongly return when several things happen to one key in a row: a
+ * durable value, two changes that are still buffered, a failed write, an expiry, garbage collection
+ * of the log segment between the changes, and a crash. The simulator's other steps each draw their
+ * own key, so they almost never produce that sequence.
+ *
+ * Method: A chain goes through these stages in order, and skips each by chance. Its changes are the
+ * simulator's usual steps, with the usual checks against the model.
+ *
+ * The functions that return a bool return false if a check has failed. simrun_dark tells that the
+ * simulated process has been killed or has lost power; the remaining stages are then skipped.
  */
 #include "engine/log/footers.h"
 #include "engine/log/lane_internal.h"
@@ -35,7 +40,8 @@ static bool change(struct simrun *run, unsigned key, unsigned batch_percent)
     return simwork_change(run, key) && simrun_check_step(run);
 }
 
-/* Returns the segment that the key's lane was filling, which is sealed now, or NULL. */
+/* Seals (closes) the segment that the key's lane is filling, and returns it. A lane is one of the
+ * store's parallel logs. Returns NULL if garbage collection may not run now. */
 static struct gb_segment *seal_segment_of(struct simrun *run, unsigned key)
 {
     if (!simcollect_is_allowed(run)) {
@@ -50,7 +56,7 @@ static struct gb_segment *seal_segment_of(struct simrun *run, unsigned key)
     return segment;
 }
 
-/* Lets the expiries of new values pass, and the background work notice that. */
+/* Advances the clock until the new values have expired, and runs the background work. */
 static bool pass_time(struct simrun *run)
 {
     run->now_ms += SIMRUN_EXPIRY_MS_MAX;
@@ -116,7 +122,8 @@ static bool fail_under_changes(struct simrun *run, unsigned key)
     return true;
 }
 
-/* Fails the write that holds a stream's EXTENT record. The stream itself goes on. */
+/* Is called in the middle of a streamed put. Fails the write of the EXTENT record, which describes
+ * one piece of the value. The stream itself continues. */
 static void fail_write_of_lanes(struct simrun *run)
 {
     if (simrun_dark(run)) {
@@ -124,7 +131,7 @@ static void fail_write_of_lanes(struct simrun *run)
     }
     simrun_trace(run, "the next write fails, and the lanes are flushed");
     simdisk_fail_nth(run->disk, SIMDISK_WRITE, 1);
-    (void)simwhole_flush(run); /* a broken promise is noted in `run` */
+    (void)simwhole_flush(run); /* a failed check is recorded in `run` */
 }
 
 static bool fail_under_stream(struct simrun *run, unsigned key)
@@ -136,7 +143,7 @@ static bool fail_under_stream(struct simrun *run, unsigned key)
     return simwork_stream(run, key, fail_write_of_lanes) && simrun_check_step(run);
 }
 
-static bool make_trouble(struct simrun *run, unsigned key, bool streams)
+static bool change_with_faults(struct simrun *run, unsigned key, bool streams)
 {
     if (streams) {
         return fail_under_stream(run, key);
@@ -162,7 +169,7 @@ static bool run_stages(struct simrun *run, unsigned key)
     run->is_in_chain = true;
     run->forced_durability =
         simrun_chance(run, 80) ? GOBLIN_DURABILITY_NONE : GOBLIN_DURABILITY_DEFAULT;
-    if (!make_trouble(run, key, streams)) {
+    if (!change_with_faults(run, key, streams)) {
         return false;
     }
     if (!simrun_dark(run) && simrun_chance(run, 60) && !simwhole_sync(run)) {

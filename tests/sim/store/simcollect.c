@@ -1,16 +1,20 @@
 /*
- * Garbage collection at the worst moments.
+ * A step of the store simulator (simrun.h) that forces garbage collection at the worst moments.
  *
- * The cleaner chooses its victims by their gain, so it seldom moves a record that is still at risk,
- * and a crash seldom follows at once. This step collects segments that the cleaner may choose,
- * whatever they gain. It may be killed while it frees one, and the life may end right after it.
+ * Garbage collection frees a *sealed* (closed) segment file of the log by moving its live
+ * records. The store's own *cleaner* chooses the segments that gain the most space. So it seldom
+ * moves a record that a crash could still affect, and a crash seldom follows at once. This step
+ * collects any segment that the cleaner would be allowed to choose, whatever it gains. The
+ * simulated process may be killed while it frees a segment, and may end right after the step.
+ * simchain.c uses the same functions for one key's segment.
  */
 #include "engine/gc/reclaim.h"
 #include "engine/log/footers.h"
 #include "engine/log/lane.h"
 #include "sim/store/simrun_internal.h"
 
-/* Returns the oldest sealed segment of at least this generation, or NULL. */
+/* Returns the oldest sealed segment of at least this generation, or NULL. A generation is the
+ * store's sequence number at the time when the segment was opened. */
 static struct gb_segment *find_sealed(struct goblin *store, uint64_t generation)
 {
     struct gb_segment *oldest = NULL;
@@ -50,7 +54,8 @@ bool simcollect_step(struct simrun *run)
     if (simrun_chance(run, 25)) {
         simdisk_cut_at_nth(run->disk, SIMDISK_SYNC, 1 + simrun_below(run, 6));
     }
-    /* In the order of age no tombstone is kept. One that skips segments must be moved. */
+    /* A tombstone, the record of a delete, is dropped only with the oldest segment. Collecting in
+     * order of age therefore keeps none, while skipping segments forces tombstones to be moved. */
     const unsigned skip_percent = simrun_chance(run, 50) ? 0 : 50;
     const uint64_t end = atomic_load(&store->sequence);
     struct gb_segment *segment = find_sealed(store, 0);

@@ -1,10 +1,16 @@
 /*
- * Pins and held chunks, with which a server keeps a value for a slow client.
+ * The steps of the store simulator (simrun.h) that test the two ways in which a server keeps a
+ * value for a slow client.
  *
- * A pin lasts for many operations, during which its key may be replaced, deleted or evicted, and
- * its segments collected. It must never give other bytes than those that were pinned, and may miss
- * only for the reasons that <goblin/reader.h> gives. A held chunk must stay unchanged while other
- * operations run.
+ * A *pin* is a handle that keeps one value readable. It lasts for many operations, during which its
+ * key may be replaced, deleted or evicted, and its log segments freed by garbage collection. It
+ * must never give other bytes than those that were pinned, and may miss only for the reasons that
+ * <goblin/reader.h> gives.
+ *
+ * A *held chunk* is a piece of a value that a read has delivered, and that the caller keeps with
+ * GOBLIN_CHUNK_HOLD. It must stay unchanged while other operations run.
+ *
+ * The bytes of each value follow from its key and its flags, so any chunk can be checked by itself.
  */
 #include <errno.h>
 
@@ -222,8 +228,8 @@ void simholds_allow_losses(struct simrun *run)
 
 /* ---- held chunks --------------------------------------------------------------------------- */
 
-/* The request is cancelled at once, as when a client hangs up. Its head stays held while its key
- * and another one are overwritten. */
+/* Holds the head of the key's value, which is the part in RAM. The request is cancelled at once, as
+ * when a client hangs up. The head stays held while its key and another key are overwritten. */
 bool simholds_step_chunk(struct simrun *run, unsigned key)
 {
     struct reading reading;

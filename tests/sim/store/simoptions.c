@@ -1,16 +1,18 @@
 /*
- * Draws the options that decide how a store protects changes and serves reads.
+ * Draws, for one seed of the store simulator (simrun.h), the options that decide how the store
+ * protects changes and serves reads.
  *
  * Half of the seeds get the options of a standalone server, from the function that the server
- * itself calls. The others draw each of them independently. scripts/check-simulator fails if the
- * engine has an option that the simulator never sets.
+ * itself calls. The other half draw each of these options independently, as a program that embeds
+ * the library might set them. scripts/check-simulator fails if the engine has an option that the
+ * simulator never sets.
  *
- * The draws come from a generator of their own, so they do not change the operations of a seed.
+ * The draws come from a separate random generator, so they do not change the operations of a seed.
  */
 #include "server/store_options.h"
 #include "sim/store/simrun_internal.h"
 
-#define MARK UINT64_C(0x6f7074696f6e7300)
+#define SEED_SALT UINT64_C(0x6f7074696f6e7300) /* separates this generator from the main one */
 
 static bool chance(struct gb_rng *rng, unsigned percent)
 {
@@ -19,7 +21,7 @@ static bool chance(struct gb_rng *rng, unsigned percent)
 
 static void take_servers_options(struct goblin_options *options, struct gb_rng *rng)
 {
-    /* A server has no clock of its own unless it is under test. */
+    /* A custom clock would make the server choose its options for tests, so hide the clock. */
     const goblin_clock_fn clock = options->clock;
     options->clock = NULL;
     gb_store_options_complete(options, chance(rng, 50) ? 32 * GB_KIB : 0);
@@ -38,7 +40,7 @@ static void draw_servers_options(struct goblin_options *options, struct gb_rng *
     options->admitted_marks = options->catch_sigbus ? GOBLIN_MARKS : 0;
 }
 
-/* These are the ones that a server takes from its user. */
+/* Draws the options that a server takes from its user. */
 static void draw_users_options(struct goblin_options *options, struct gb_rng *rng)
 {
     if (chance(rng, 25)) {
@@ -58,9 +60,9 @@ void simoptions_draw(struct simrun *run)
 {
     struct goblin_options *options = &run->options;
     struct gb_rng rng;
-    gb_rng_init(&rng, run->seed ^ MARK);
+    gb_rng_init(&rng, run->seed ^ SEED_SALT);
     const bool is_server = chance(&rng, 50);
-    if (options->mode == GOBLIN_MODE_STORE && gb_rng_mix(run->seed + MARK) % 100 < 45) {
+    if (options->mode == GOBLIN_MODE_STORE && gb_rng_mix(run->seed + SEED_SALT) % 100 < 45) {
         options->mode = GOBLIN_MODE_VOLATILE;
     }
     if (is_server) {
@@ -83,7 +85,7 @@ void simoptions_draw(struct simrun *run)
 
 void simoptions_shrink_cut(struct simrun *run)
 {
-    if (!run->options.kill_safe || gb_rng_mix(run->seed ^ MARK) % 2 == 0) {
+    if (!run->options.kill_safe || gb_rng_mix(run->seed ^ SEED_SALT) % 2 == 0) {
         return;
     }
     for (unsigned i = 0; i < run->store->lane_count; i++) {

@@ -1,5 +1,12 @@
-/* The calls that concern many keys at once: flushes, syncs, the saving of deferred changes, clears
- * and checkpoints. */
+/*
+ * The steps of the store simulator (simrun.h) that concern many keys at once: flushes, syncs,
+ * checkpoints, clears, and goblin_list_changes, which *saves* deferred changes so that they survive
+ * a kill.
+ *
+ * Each step makes its call, checks that an injected fault explains any error, and updates the model
+ * of every affected key. It returns false if a check has failed. simrun_dark tells that the
+ * simulated process has been killed or has lost power, after which any result is acceptable.
+ */
 #include <errno.h>
 
 #include <goblin/groups.h>
@@ -74,7 +81,8 @@ bool simwhole_checkpoint(struct simrun *run)
 
 /* ---- clears -------------------------------------------------------------------------------- */
 
-/* Gives the keys of the group the state `absent`, as far as the result `rc` promises that. */
+/* Records a clear with the result `rc` in the model of the group's keys. After a success they are
+ * durably absent. After an error or a crash they may be absent or not. */
 static bool note_clear(struct simrun *run, unsigned group, const struct simstate *absent, int rc)
 {
     bool good = true;

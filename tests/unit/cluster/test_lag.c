@@ -1,11 +1,21 @@
-/* Slow and distant members, and a backup's slow reader. */
+/*
+ * Tests a cluster with slow or distant members, and a backup whose reader pauses.
+ *
+ * Each test runs a *scene* of the cluster simulator: a cluster with a `leader` and two named
+ * followers, `follower` and `other`. It slows the links between them, and checks who reports itself
+ * ready and who makes progress.
+ *
+ * A member whose data is damaged gets a *copy* of all data from the leader, which sends one copy at
+ * a time. A *standby* is a member without a vote. The *archive* holds older log entries, which a
+ * node keeps for members and backups that lag.
+ */
 #include <stdio.h>
 
 #include "backup/backup.h"
 #include "cluster/node/consensus.h"
 #include "clustersim/scene.h"
 
-/* Five voters, of which the leader needs two, with archives. */
+/* Sets up five voters that keep archives. The leader needs only two followers to commit. */
 static int with_archives(void **state)
 {
     (void)of_five(state);
@@ -94,7 +104,8 @@ static void distant_member__stays_ready(void **state)
     }
 }
 
-/* A new leader whose disk fails gives out no read index, so its followers cannot serve. */
+/* A follower serves a read only after the leader has told it the commit index (the read index). A
+ * new leader whose disk fails sends none, so its followers cannot serve. */
 static void leader__hands_over_to_a_follower_that_it_has_kept_from_reading(void **state)
 {
     struct scene *scene = *state;

@@ -1,5 +1,12 @@
-/* The margins of routes, against a model of a admission queue whose slow requests take all that
- * they may. */
+/*
+ * Tests that slow URLs cannot take all of a proxy's transfers from its origin server
+ * (server/origin/origin_routes.c).
+ *
+ * A *route* is a family of similar URLs. Its *margin* is the number of transfers that a request on
+ * it must leave free for other routes. The tests model the proxy's admission queue with PLACES
+ * transfers. Slow requests take every place that their margin allows, and keep it for long. A quick
+ * request, which ends at once, arrives now and then, and must always find a place.
+ */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -41,13 +48,14 @@ static bool try_begin(struct gb_origin_route *route, const char *form)
     return true;
 }
 
-static void ask(const char *form)
+static void expect_quick_request(const char *form)
 {
     struct gb_origin_route route;
     assert_true(try_begin(&route, form));
     (void)gb_origin_routes_end(&routes, &route);
 }
 
+/* Runs slow requests of the form `slow`, and a quick request in every `period` steps. */
 static void simulate(const char *slow, const char *quick, unsigned period)
 {
     struct gb_origin_route places[PLACES] = {0};
@@ -55,7 +63,7 @@ static void simulate(const char *slow, const char *quick, unsigned period)
     memset(&routes, 0, sizeof(routes));
     seed = 1;
     for (unsigned i = 0; i < 20; i++) {
-        ask(quick);
+        expect_quick_request(quick);
     }
     for (unsigned step = 1; step < 1000; step++) {
         for (unsigned i = 0; i < PLACES; i++) {
@@ -67,7 +75,7 @@ static void simulate(const char *slow, const char *quick, unsigned period)
             }
         }
         if (step % period == 0) {
-            ask(quick);
+            expect_quick_request(quick);
         }
     }
 }

@@ -1,4 +1,14 @@
-/* The shares of the network pool add up, at every size of the memory and of the pool. */
+/*
+ * Tests that the shares of the *network pool*, the memory for a server's connections and requests,
+ * add up.
+ *
+ * A *share* is the most that one kind of use may take (server/util/shares.h). A *level* is the fill
+ * of the pool up to which one kind of work is admitted; new connections are refused first, and
+ * running requests last. The tests take the largest amounts that are allowed, and check that the
+ * work with the next priority still fits. They do so for memory limits from 16 MiB to 1 TiB, for a
+ * plain server, a proxy and a cluster node, and for each size to which a loan from the store can
+ * grow the pool.
+ */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,4 +1,13 @@
-/* The division of the socket budget among slots and claims. */
+/*
+ * Tests how a server divides its budget for the kernel's socket buffers
+ * (server/util/socket_budget.c).
+ *
+ * Each possible connection has a *slot* with a small fixed part of the budget, and the rest is
+ * spare. A socket can get an *allocation* beyond its slot, for each direction. *Standing* bytes of
+ * an allocation stay with an idle peer. *Moving* bytes belong to a transfer and come back by
+ * themselves, so they may borrow the memory of unused slots. The allocations and the open slots
+ * must always fit in the budget.
+ */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -34,8 +43,9 @@ static int set_up(void **state)
     return 0;
 }
 
-static uint64_t allocation(unsigned slot, enum gb_socket_direction direction,
-                           uint32_t standing_bytes, uint32_t moving_bytes)
+/* Asks for a new allocation, checks the budget, and returns the bytes that were granted. */
+static uint64_t allocate(unsigned slot, enum gb_socket_direction direction, uint32_t standing_bytes,
+                         uint32_t moving_bytes)
 {
     gb_socket_budget_resize(&limits.sockets, direction, &allocations[slot][direction],
                             (struct gb_socket_allocation){standing_bytes, moving_bytes}, 0);
@@ -44,11 +54,11 @@ static uint64_t allocation(unsigned slot, enum gb_socket_direction direction,
     return gb_socket_allocation_bytes(allocations[slot][direction]);
 }
 
-static void review(unsigned slot)
+static void shrink_idle_input(unsigned slot)
 {
     const struct gb_socket_allocation kept =
         gb_socket_budget_idle_input(&limits.sockets, allocations[slot][GB_SOCKET_IN]);
-    (void)allocation(slot, GB_SOCKET_IN, kept.standing_bytes, kept.moving_bytes);
+    (void)allocate(slot, GB_SOCKET_IN, kept.standing_bytes, kept.moving_bytes);
 }
 
 static void paused_and_idle_peers__take_no_slot_and_leave_a_transfer_its_memory(void **state)
@@ -56,15 +66,15 @@ static void paused_and_idle_peers__take_no_slot_and_leave_a_transfer_its_memory(
     (void)state;
     for (unsigned i = 0; i < SLOTS; i++) {
         assert_true(gb_limits_begin_connection(&limits, 0));
-        assert_true(i > SLOTS / 4 || allocation(i, GB_SOCKET_OUT, 0, ANY_BYTES) > 5 * GB_MIB / 2);
-        (void)allocation(i, GB_SOCKET_OUT, ANY_BYTES, 0);
+        assert_true(i > SLOTS / 4 || allocate(i, GB_SOCKET_OUT, 0, ANY_BYTES) > 5 * GB_MIB / 2);
+        (void)allocate(i, GB_SOCKET_OUT, ANY_BYTES, 0);
         if (gb_socket_budget_first_window(&limits.sockets) == GB_SOCKET_FIRST_BYTES) {
-            (void)allocation(i, GB_SOCKET_IN, GB_SOCKET_FIRST_BYTES, 0);
+            (void)allocate(i, GB_SOCKET_IN, GB_SOCKET_FIRST_BYTES, 0);
         } else {
             assert_true(i > SLOTS / 4 * 3); /* the slots themselves have taken the memory */
         }
         for (unsigned k = 0; k <= i; k++) {
-            review(k);
+            shrink_idle_input(k);
         }
     }
 }
@@ -76,7 +86,7 @@ static void busy_transfers__converge_on_equal_shares(void **state)
     const uint64_t equal = BUDGET_BYTES / 4 * 3 / (COUNT + 1);
     for (unsigned i = 0; i < 200 * COUNT; i++) {
         const uint64_t bytes =
-            allocation(i % COUNT, i % 2 ? GB_SOCKET_IN : GB_SOCKET_OUT, 0, ANY_BYTES);
+            allocate(i % COUNT, i % 2 ? GB_SOCKET_IN : GB_SOCKET_OUT, 0, ANY_BYTES);
         assert_true(i < 100 * COUNT || (bytes > equal / 10 * 9 && bytes < equal / 10 * 11));
     }
 }
@@ -86,9 +96,9 @@ static void allocations_that_never_come_back__leave_both_directions_a_part(void 
     for (unsigned stuck = 0; stuck < GB_SOCKET_DIRECTIONS; stuck++) {
         (void)set_up(state);
         for (unsigned i = 0; i < 20; i++) {
-            assert_true(allocation(i, stuck, 0, ANY_BYTES) > 64 * GB_KIB);
+            assert_true(allocate(i, stuck, 0, ANY_BYTES) > 64 * GB_KIB);
         }
-        assert_true(allocation(0, !stuck, 0, ANY_BYTES) > GB_MIB);
+        assert_true(allocate(0, !stuck, 0, ANY_BYTES) > GB_MIB);
     }
 }
 
@@ -98,9 +108,9 @@ static void paused_relays__leave_other_input_a_large_part(void **state)
     for (unsigned i = 1; i < SLOTS; i++) {
         const uint64_t share =
             gb_socket_budget_relay_share(&limits.sockets, allocations[i][GB_SOCKET_IN]);
-        limits.sockets.relayed_bytes += allocation(i, GB_SOCKET_IN, 0, (uint32_t)share);
+        limits.sockets.relayed_bytes += allocate(i, GB_SOCKET_IN, 0, (uint32_t)share);
     }
-    assert_true(allocation(0, GB_SOCKET_IN, 0, ANY_BYTES) > BUDGET_BYTES / 8);
+    assert_true(allocate(0, GB_SOCKET_IN, 0, ANY_BYTES) > BUDGET_BYTES / 8);
 }
 
 static void allocations_and_open_slots__always_fit_the_budget(void **state)
@@ -110,15 +120,15 @@ static void allocations_and_open_slots__always_fit_the_budget(void **state)
     unsigned refusals = 0;
     for (unsigned i = 0; i < 100000; i++) {
         const uint64_t roll = gb_rng_split(&seed);
-        review(i % SLOTS);
+        shrink_idle_input(i % SLOTS);
         if (limits.connections < SLOTS) {
             if (!gb_limits_begin_connection(&limits, 0)) {
                 refusals++;
             }
         }
-        (void)allocation((unsigned)(roll % limits.connections),
-                         roll >> 63 ? GB_SOCKET_IN : GB_SOCKET_OUT, (uint32_t)(roll >> 16) % 100000,
-                         (uint32_t)(roll >> 32) % ANY_BYTES);
+        (void)allocate((unsigned)(roll % limits.connections),
+                       roll >> 63 ? GB_SOCKET_IN : GB_SOCKET_OUT, (uint32_t)(roll >> 16) % 100000,
+                       (uint32_t)(roll >> 32) % ANY_BYTES);
     }
     assert_true(refusals > 0);
     assert_int_equal(limits.connections, SLOTS); /* every loan has come back */

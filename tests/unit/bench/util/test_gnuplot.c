@@ -1,4 +1,7 @@
-/* The colours and titles that all plots share. */
+/*
+ * Tests the colours and titles that all plots of goblin-bench share. Goblin's curve is always the
+ * same green, and a title compares Goblin's figure with that of the best other engine.
+ */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
