@@ -9,12 +9,12 @@
 #include "base/explain.h"
 #include "bench/cluster/cluster.h"
 
-#define LOW_READERS    1u
-#define SWEEP_CLIENTS  256u
-/* Attempts at a run if the leader changes; also retries of a sweep of puts. */
-#define TRIES          3
-/* Retries of a sweep of stale reads, while a follower catches up. */
-#define CATCH_UP_TRIES 100
+#define LOW_READERS      1u
+#define ALL_KEYS_CLIENTS 256u
+/* Attempts at a run if the leader changes; also retries of a pass that puts all keys. */
+#define TRIES            3
+/* Retries of a pass of stale reads over all keys, while a follower catches up. */
+#define CATCH_UP_TRIES   100
 
 enum { WRITERS, READERS };
 
@@ -44,7 +44,7 @@ int gb_cbench_send_to_all_keys(const struct gb_cbench_nodes *nodes, enum gb_cben
         nodes, verb == GB_CBENCH_PUT ? nodes->leader : nodes->near_id, error);
     for (int i = 0; connection != NULL; i++) {
         groups[0] = (struct gb_cbench_group){
-            .verb = verb, .clients = SWEEP_CLIENTS, .in_order = true, .keys = keys};
+            .verb = verb, .clients = ALL_KEYS_CLIENTS, .in_order = true, .keys = keys};
         groups[1].clients = 0;
         gb_histogram_init(&groups[0].latency_ns);
         if (gb_cbench_load(nodes->system, &connection, groups, GB_CBENCH_UNLIMITED_S, error) < 0) {

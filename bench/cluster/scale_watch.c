@@ -20,7 +20,7 @@
 struct scale_watcher {
     struct gb_scale_watch watch;
     const struct gb_scale_driver *driver;
-    pthread_rwlock_t *gate; /* write-locked until all threads exist */
+    pthread_rwlock_t *start_lock; /* write-locked until all threads exist */
     pthread_t thread;
 };
 
@@ -46,8 +46,8 @@ void gb_scale_digest_add(struct gb_scale_digest *digest, struct goblin_slice key
 static void *run_watcher(void *arg)
 {
     struct scale_watcher *watcher = arg;
-    (void)pthread_rwlock_rdlock(watcher->gate);
-    (void)pthread_rwlock_unlock(watcher->gate);
+    (void)pthread_rwlock_rdlock(watcher->start_lock);
+    (void)pthread_rwlock_unlock(watcher->start_lock);
     watcher->driver->sync(&watcher->watch);
     if (watcher->watch.synced_ns == 0 && watcher->watch.error.text[0] == '\0') {
         gb_explain_set(&watcher->watch.error, "not synced within --timeout");
@@ -60,13 +60,14 @@ static int64_t run_watchers(struct gb_scale_run *run, struct round round,
                             struct scale_watcher *watchers)
 {
     const struct gb_cbench_nodes *nodes = run->nodes;
-    pthread_rwlock_t gate = PTHREAD_RWLOCK_INITIALIZER;
+    pthread_rwlock_t start_lock = PTHREAD_RWLOCK_INITIALIZER;
     unsigned started = 0;
-    (void)pthread_rwlock_wrlock(&gate);
+    (void)pthread_rwlock_wrlock(&start_lock);
     for (; started < WATCHERS; started++) {
         struct scale_watcher *watcher = &watchers[started];
         struct gb_scale_watch *watch = &watcher->watch;
-        *watcher = (struct scale_watcher){.driver = nodes->system->scale, .gate = &gate};
+        *watcher =
+            (struct scale_watcher){.driver = nodes->system->scale, .start_lock = &start_lock};
         (void)snprintf(watch->prefix, sizeof(watch->prefix), "%02x",
                        (round.first + started % round.prefixes) % PREFIXES);
         watch->until_ns = gb_scale_deadline(run);
@@ -79,7 +80,7 @@ static int64_t run_watchers(struct gb_scale_run *run, struct round round,
         }
     }
     int64_t start_ns = gb_now_ns();
-    (void)pthread_rwlock_unlock(&gate);
+    (void)pthread_rwlock_unlock(&start_lock);
     for (unsigned i = 0; i < started; i++) {
         (void)pthread_join(watchers[i].thread, NULL);
     }

@@ -5,7 +5,7 @@
  *
  * Method: FIFO and LRU use the main queue alone. S3-FIFO (Yang et al., SOSP 2023) admits to a small
  * queue of a tenth of the capacity. An object that is read twice there moves to the main queue,
- * where each read, up to three, earns another round. Any other object is evicted and remembered in
+ * where each read, up to three, earns a reinsertion. Any other object is evicted and remembered in
  * the ghost queue, from which a put takes it straight to the main queue.
  *
  * Invariants: an object is in at most one queue. The small and the main queue together fit the

@@ -197,30 +197,30 @@ static void reading_on_chunk(void *arg, const void *data, size_t len)
     gb_samples_add(&reading->samples, data, len);
 }
 
-/* The value that a get's bytes claim to be. Every generated value begins with a stamp that contains
- * its number; `value` is the number found there. */
+/* The value that a get's bytes should belong to, going by their stamp. Every generated value begins
+ * with a stamp that contains its number; `value` is the number found there. */
 struct stamped_value {
     const struct gb_payload *payload;
     uint64_t value;
     uint64_t size;
 };
 
-/* Returns true if `data` equals the claimed value's bytes at `offset`. */
-static bool matches_claim(void *arg, uint64_t offset, const void *data, size_t len)
+/* Returns true if `data` equals the stamped value's bytes at `offset`. */
+static bool matches_stamped_value(void *arg, uint64_t offset, const void *data, size_t len)
 {
-    const struct stamped_value *claim = arg;
-    return gb_payload_verify(claim->payload, claim->value, claim->size, offset, data, len);
+    const struct stamped_value *stamped = arg;
+    return gb_payload_verify(stamped->payload, stamped->value, stamped->size, offset, data, len);
 }
 
-/* Counts a get as wrong if its bytes differ from the claimed value (`bytes_match` is false) or that
+/* Counts a get as wrong if its bytes differ from the stamped value (`bytes_match` is false) or that
  * value belongs to another object. Otherwise counts it as stale if its version is older than
  * `oldest` or newer than the last overwrite that has begun. */
 static void check_read(struct gb_churn_store *store, uint64_t object, uint32_t oldest,
-                       const struct stamped_value *claim, bool bytes_match)
+                       const struct stamped_value *stamped, bool bytes_match)
 {
-    uint32_t version = gb_churn_value_version(claim->value);
+    uint32_t version = gb_churn_value_version(stamped->value);
     uint32_t newest = atomic_load_explicit(&store->versions[object].begun, memory_order_acquire);
-    if (!bytes_match || claim->value != gb_churn_value(object, version)) {
+    if (!bytes_match || stamped->value != gb_churn_value(object, version)) {
         store->wrong++;
     } else if (version < oldest || version > newest) {
         store->stale++;
@@ -250,17 +250,18 @@ static int read_one(struct gb_worker_state *state, uint64_t object, struct churn
     operation->is_disk = result == GB_ENGINE_DISK;
     operation->is_miss = result == GB_ENGINE_MISS;
     if (result != GB_ENGINE_MISS) {
-        struct stamped_value claim = {&worker->content->payload, 0,
-                                      worker->content->corpus->sizes[object]};
+        struct stamped_value stamped = {&worker->content->payload, 0,
+                                        worker->content->corpus->sizes[object]};
         /* Take the value's number from the stamp in the first chunk, then compare all samples with
          * that value. */
         uint64_t compared = 0;
-        bool bytes_match = reading->samples.bytes == claim.size && reading->samples.count > 0 &&
+        bool bytes_match = reading->samples.bytes == stamped.size && reading->samples.count > 0 &&
                            reading->samples.items[0].len >= GB_PAYLOAD_STAMP_BYTES;
-        claim.value = bytes_match ? gb_payload_stamped_object(reading->samples.items[0].first) : 0;
-        bytes_match =
-            bytes_match && gb_samples_match(&reading->samples, matches_claim, &claim, &compared);
-        check_read(store, object, oldest, &claim, bytes_match);
+        stamped.value =
+            bytes_match ? gb_payload_stamped_object(reading->samples.items[0].first) : 0;
+        bytes_match = bytes_match && gb_samples_match(&reading->samples, matches_stamped_value,
+                                                      &stamped, &compared);
+        check_read(store, object, oldest, &stamped, bytes_match);
     }
     return result;
 }
@@ -381,7 +382,7 @@ int gb_worker_settle(struct gb_worker_state *state, struct gb_worker_reply *repl
 
 /* The state of a get that verifies every byte. */
 struct inspection {
-    struct stamped_value claim;
+    struct stamped_value stamped;
     uint64_t bytes;
     bool bytes_match;
 };
@@ -391,10 +392,11 @@ static void inspection_on_chunk(void *arg, const void *data, size_t len)
     struct inspection *inspection = arg;
     if (inspection->bytes == 0) {
         inspection->bytes_match = len >= GB_PAYLOAD_STAMP_BYTES;
-        inspection->claim.value = inspection->bytes_match ? gb_payload_stamped_object(data) : 0;
+        inspection->stamped.value = inspection->bytes_match ? gb_payload_stamped_object(data) : 0;
     }
     inspection->bytes_match =
-        inspection->bytes_match && matches_claim(&inspection->claim, inspection->bytes, data, len);
+        inspection->bytes_match &&
+        matches_stamped_value(&inspection->stamped, inspection->bytes, data, len);
     inspection->bytes += len;
 }
 
@@ -405,7 +407,7 @@ int gb_worker_inspect(struct gb_worker_state *state, struct gb_worker_reply *rep
     struct gb_churn_store *store = worker->churn;
     for (uint64_t object = 0; object < corpus->count; object++) {
         struct inspection inspection = {
-            .claim = {&worker->content->payload, 0, corpus->sizes[object]}};
+            .stamped = {&worker->content->payload, 0, corpus->sizes[object]}};
         char text[GB_CORPUS_KEY_MAX];
         struct gb_engine_key key = {text, gb_corpus_key(corpus, object, text), object};
         const struct gb_engine_get get = {
@@ -420,7 +422,7 @@ int gb_worker_inspect(struct gb_worker_state *state, struct gb_worker_reply *rep
         }
         if (result != GB_ENGINE_MISS) {
             uint32_t oldest = atomic_load(&store->versions[object].ended);
-            check_read(store, object, oldest, &inspection.claim,
+            check_read(store, object, oldest, &inspection.stamped,
                        inspection.bytes_match && inspection.bytes == corpus->sizes[object]);
         }
         atomic_fetch_add_explicit(&worker->shared->done_bytes, corpus->sizes[object],

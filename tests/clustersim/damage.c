@@ -82,7 +82,7 @@ void damage_draw(struct world *world)
     bool hit = false;
     for (unsigned i = 0; i < WORLD_MACHINES; i++) {
         struct machine *machine = &world->machines[i];
-        if ((machines >> i & 1) != 0 && machine->node != NULL && !machine->doomed &&
+        if ((machines >> i & 1) != 0 && machine->node != NULL && !machine->disk_will_fail &&
             !machine->ended && machine->outage.kinds == 0 && !machine->outage.hit_writes) {
             if (damage_value(machine, key_of(text, key))) {
                 hit = true;

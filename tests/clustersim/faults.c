@@ -37,7 +37,7 @@ void faults_draw_world(struct world *world)
 static void crash(struct world *world, struct machine *machine)
 {
     bool copying = machine->node != NULL && machine->node->journal.head.data_is_empty &&
-                   !machine->doomed && !machine->ended && machine->outage.kinds == 0;
+                   !machine->disk_will_fail && !machine->ended && machine->outage.kinds == 0;
     if (machine->node != NULL) {
         world->result->crashes++;
     }
@@ -105,9 +105,9 @@ static void wipe(struct world *world, struct machine *machine)
     world->mistakes++;
 }
 
-static void doom(struct world *world, struct machine *machine)
+static void schedule_disk_failure(struct world *world, struct machine *machine)
 {
-    machine->doomed = true;
+    machine->disk_will_fail = true;
     if (world_one_in(world, 3)) {
         simdisk_fail_nth(machine->disk, SIMDISK_SYNC, 1 + world_below(world, 10));
     } else {
@@ -124,8 +124,8 @@ static void draw_fault(struct world *world, struct machine *machine)
     }
     if (roll < 3) {
         crash(world, machine);
-    } else if (roll < 5 && !machine->doomed) {
-        doom(world, machine);
+    } else if (roll < 5 && !machine->disk_will_fail) {
+        schedule_disk_failure(world, machine);
     } else if (roll < 8) {
         machine->up_at_ms =
             world->now_ms + (int64_t)world_below(world, UINT64_C(3) * WORLD_ELECTION_MS);
@@ -186,7 +186,7 @@ void faults_step(struct world *world)
     outages_step(world);
     for (unsigned i = 0; i < WORLD_MACHINES; i++) {
         struct machine *machine = &world->machines[i];
-        if (machine->ended || blackout || (machine->doomed && !world->rough)) {
+        if (machine->ended || blackout || (machine->disk_will_fail && !world->rough)) {
             crash(world, machine);
         } else if (world->rough) {
             draw_fault(world, machine);
@@ -194,7 +194,7 @@ void faults_step(struct world *world)
         if (machine->node == NULL && machine->up_at_ms <= world->now_ms &&
             world_wants(world, machine)) {
             if (world->rough && world_one_in(world, 10)) {
-                doom(world, machine);
+                schedule_disk_failure(world, machine);
             }
             if (machine->format == 1 && world_one_in(world, 2)) {
                 machine->format = GB_MESSAGE_FORMAT;

@@ -221,8 +221,9 @@ static void log_line(void *arg, enum goblin_log_level level, const char *text, b
     }
     /* A node may exit on a write error, and fail to start on any. Only the loss of a key explains
      * another error. */
-    bool cannot_start = machine->node == NULL && (machine->doomed || machine->outage.kinds != 0);
-    bool writes_fail = machine->doomed || machine->outage.hit_writes;
+    bool cannot_start =
+        machine->node == NULL && (machine->disk_will_fail || machine->outage.kinds != 0);
+    bool writes_fail = machine->disk_will_fail || machine->outage.hit_writes;
     bool has_cause =
         fatal ? cannot_start || (writes_fail && strncmp(text, "reading", 7) != 0) : machine->hurt;
     if (level == GOBLIN_LOG_ERROR && !has_cause) {
@@ -274,7 +275,7 @@ void machine_start(struct machine *machine)
     rc = rc < 0 ? rc : gb_node_create(&machine->node, &options, &error);
     world_trace(world, "node %llu starts: %d", (unsigned long long)machine->id, rc);
     machine->checked = machine->repairs = 0;
-    if (rc < 0 && !machine->doomed &&
+    if (rc < 0 && !machine->disk_will_fail &&
         (machine->outage.kinds == 0 || strstr(error.text, "new id") != NULL)) {
         world_fail(world, "node %llu: %s", (unsigned long long)machine->id, error.text);
     }
@@ -314,7 +315,7 @@ void machine_crash(struct machine *machine, bool power)
         simdisk_cut_at_nth(machine->disk, (enum simdisk_kind)kind, 0);
         simdisk_fail_nth(machine->disk, (enum simdisk_kind)kind, 0);
     }
-    machine->ended = machine->doomed = false;
+    machine->ended = machine->disk_will_fail = false;
     outages_forget_writes(machine);
 }
 

@@ -37,16 +37,16 @@ struct machine {
     struct goblin *stores[2]; /* by enum gb_node_store */
     struct gb_node *node;     /* NULL: down */
     struct gb_view view;
-    bool ended;        /* by itself */
-    bool doomed;       /* its disk is to fail */
-    bool hurt;         /* its data has lost a key, and it has not had a copy since */
-    bool copy_is_hurt; /* so was a source of its latest copy */
-    bool member;       /* at some time */
-    bool barred;       /* it was wiped or rolled back, and must not serve again */
-    bool scripted;     /* a test speaks for it, so it counts as connected */
-    bool empty;        /* when it last ran, it was in the middle of a copy */
-    bool unordered;    /* a test has dropped its ordered keys */
-    bool backlogged;   /* a test claims that of all its links */
+    bool ended;          /* by itself */
+    bool disk_will_fail; /* a power cut or a failed sync is scheduled */
+    bool hurt;           /* its data has lost a key, and it has not had a copy since */
+    bool copy_is_hurt;   /* so was a source of its latest copy */
+    bool member;         /* at some time */
+    bool barred;         /* it was wiped or rolled back, and must not serve again */
+    bool scripted;       /* a test speaks for it, so it counts as connected */
+    bool empty;          /* when it last ran, it was in the middle of a copy */
+    bool unordered;      /* a test has dropped its ordered keys */
+    bool backlogged;     /* a test makes all its links report a backlog */
     bool has_events;
     int64_t heard_ms; /* its last message */
     int64_t up_at_ms; /* of one that is down or paused */

@@ -21,7 +21,7 @@
 #define WRITES          (1u << 24)
 #define STEPS_MAX       16384u /* of one operation, other than a walk */
 /* A cache evicts for the buffers of a reader or a stream: 1.7 MB are about 4,000 keys of ballast,
- * and a sweep visits 16 keys for each that it evicts. */
+ * and the search for victims visits 16 keys for each that it evicts. */
 #define GRANT_STEPS_MAX 65536u
 
 struct entry {

@@ -90,7 +90,7 @@ static void store_and_expire(struct gb_simstore *sim, uint64_t count, uint64_t e
     sim->now_ms++;
 }
 
-static void many_expired_keys__are_removed_in_few_rounds(void **state)
+static void many_expired_keys__are_removed_in_few_ticks(void **state)
 {
     struct gb_simstore *sim = *state;
     store_and_expire(sim, 60000, 60000);
@@ -126,7 +126,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         GB_ON_A_SIMULATED_DISK(expiry__is_clamped_at_both_ends),
         GB_ON_A_SIMULATED_DISK(expired_keys__make_room_for_new_ones),
-        GB_ON_A_SIMULATED_DISK(many_expired_keys__are_removed_in_few_rounds),
+        GB_ON_A_SIMULATED_DISK(many_expired_keys__are_removed_in_few_ticks),
         GB_ON_A_SIMULATED_DISK(seek_over_expired_keys__has_them_removed_for_the_next),
     };
     return cmocka_run_group_tests_name("expiry", tests, NULL, NULL);

@@ -77,7 +77,7 @@ static void turn_over(struct gb_simstore *sim)
     } while (gb_simstore_has(sim, first));
 }
 
-static void two_reads__keep_a_value_of_any_size_for_two_rounds(void **state)
+static void two_reads__earn_a_value_of_any_size_two_reinsertions(void **state)
 {
     struct gb_simstore *sim = *state;
     open_cache(sim);
@@ -89,7 +89,7 @@ static void two_reads__keep_a_value_of_any_size_for_two_rounds(void **state)
     }
 }
 
-static void upload__earns_a_round_only_by_its_second_read(void **state)
+static void upload__earns_a_reinsertion_only_by_its_second_read(void **state)
 {
     struct gb_simstore *sim = *state;
     open_cache(sim);
@@ -124,7 +124,7 @@ static void working_set__stays_whole_although_it_fills_segments(void **state)
     assert_true(gb_simstore_stats(sim).left_disk > 0);
 }
 
-static void skip_round(struct goblin *store)
+static void skip_tick(struct goblin *store)
 {
     atomic_fetch_add(&store->cleaning.failures, 1);
 }
@@ -144,7 +144,7 @@ static void working_set__stays_whole_in_several_lanes(void **state)
     }
     /* Writers that outrun the cleaner leave no space in any lane. */
     void (*run_tick)(struct goblin *) = sim->store->run_tick;
-    sim->store->run_tick = skip_round;
+    sim->store->run_tick = skip_tick;
     for (unsigned i = 0; i < 1500; i++) {
         int rc = gb_simstore_try_put(sim, next_filler++, FILLER, 1, GOBLIN_DURABILITY_NONE);
         assert_true(rc == GOBLIN_OK || rc == -ENOSPC);
@@ -387,8 +387,8 @@ static int setup_packed(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        WITH_BOTH_INDEXES(two_reads__keep_a_value_of_any_size_for_two_rounds),
-        WITH_BOTH_INDEXES(upload__earns_a_round_only_by_its_second_read),
+        WITH_BOTH_INDEXES(two_reads__earn_a_value_of_any_size_two_reinsertions),
+        WITH_BOTH_INDEXES(upload__earns_a_reinsertion_only_by_its_second_read),
         WITH_BOTH_INDEXES(working_set__stays_whole_although_it_fills_segments),
         GB_ON_A_SIMULATED_DISK(working_set__stays_whole_in_several_lanes),
         WITH_BOTH_INDEXES(popularity__survives_other_gets_a_restart_and_a_kill),

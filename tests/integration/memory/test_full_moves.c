@@ -191,8 +191,8 @@ static void resize__keeps_what_fits_of_a_cache_within_its_memory(void **state)
         create(fixture, GOBLIN_MODE_CACHE, indexes[i]);
         uint64_t count = fill(fixture);
         gb_fixture_reopen(fixture);
-        gb_maintenance_stop(
-            fixture->store); /* or a sweep may evict between the count and the close */
+        /* The maintenance thread could evict between the count and the close. */
+        gb_maintenance_stop(fixture->store);
         uint64_t objects = gb_fixture_stats(fixture).objects;
         gb_fixture_close(fixture);
         uint64_t dropped = resize(fixture, 2 * SIZE, GOBLIN_MODE_CACHE);

@@ -1,5 +1,5 @@
-/* Which objects become whole in RAM. The store runs over the simulated disk with the keeper's
- * rounds made by hand, so every run is the same. */
+/* Which objects become whole in RAM. The store runs over the simulated disk and the test runs the
+ * maintenance ticks itself, so every run is the same. */
 #include <stdlib.h>
 
 #include "base/rng.h"

@@ -458,7 +458,8 @@ static void full_cache__takes_puts_when_the_hash_table_dwarfs_the_arena(void **s
     assert_in_range(gb_simstore_stats(sim).memory_used_bytes, 0, sim->options.memory_bytes);
 }
 
-/* A third of the objects is read twice while the cache turns over once, which is many sweeps. */
+/* A third of the objects is read twice while the cache turns over once, which takes many
+ * compactions of the index. */
 static void full_cache__keeps_objects_that_are_read_now_and_then(void **state)
 {
     struct gb_simstore *sim = *state;

@@ -30,7 +30,7 @@ static void give_up_files(struct gb_fixture *fixture, enum goblin_mode mode)
     gb_fixture_reopen(fixture);
     struct goblin *store = fixture->store;
     gb_maintenance_stop(store);
-    atomic_store(&store->stopping, false); /* the rounds now run on this thread */
+    atomic_store(&store->stopping, false); /* the ticks now run on this thread */
     assert_int_equal(goblin_clear(store), GOBLIN_OK);
     for (unsigned i = 0; i < JOBS; i++) {
         char key[256];

@@ -445,7 +445,7 @@ static void writes__stay_behind_one_that_waits_for_the_backend(void **state)
     expect_memory_returned(serve, fd);
 }
 
-static void request_timeout__spares_a_complete_request_that_waits(void **state)
+static void request_timeout__exempts_a_complete_request_that_waits(void **state)
 {
     struct gb_serve *serve = *state;
     serve->options.limits.request_ms = 1000;
@@ -564,7 +564,7 @@ int main(void)
         TEST(session__closes_if_it_has_no_memory_to_report_an_error),
         TEST(drain__ends_watches_and_answers_calls_that_have_begun),
         TEST(crowd__evicts_no_new_connection_from_another_reserve),
-        TEST(request_timeout__spares_a_complete_request_that_waits),
+        TEST(request_timeout__exempts_a_complete_request_that_waits),
         TEST(committed_write__gets_a_response_that_is_longer_than_reserved),
         TEST(writes__stay_behind_one_that_waits_for_the_backend),
         TEST(requests__may_fill_the_pool_only_while_they_wait_for_the_backend),

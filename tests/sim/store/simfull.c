@@ -12,7 +12,7 @@
 #include "sim/store/simrun_internal.h"
 
 #define MEAN_VALUE_BYTES (72 * GB_KIB) /* of a store that is full of bytes */
-#define PUTS_PER_ROUND   16u
+#define PUTS_PER_TICK    16u
 #define SHORT_LIVED      (3 * SIMRUN_KEYS_MAX) /* about five times as many as the memory holds */
 
 void simfull_init(struct simrun *run)
@@ -95,7 +95,7 @@ bool simfull_fill(struct simrun *run)
                          !full->reached && !simrun_dark(run);
          i++) {
         good = simwork_put(run, full->next_key++ % run->key_count);
-        if (good && i % PUTS_PER_ROUND == PUTS_PER_ROUND - 1) {
+        if (good && i % PUTS_PER_TICK == PUTS_PER_TICK - 1) {
             simspace_step(run);
             gb_maintenance_tick(run->store);
             good = simrun_check_step(run);
@@ -138,7 +138,7 @@ bool simfull_pass_short_lived(struct simrun *run)
         } else if (rc < 0) {
             good = simrun_fail(run, "a short-lived key: %d", rc);
         }
-        if (good && full->short_lived % PUTS_PER_ROUND == 0) {
+        if (good && full->short_lived % PUTS_PER_TICK == 0) {
             run->now_ms++;
             gb_maintenance_tick(run->store);
             good = simrun_check_step(run);

@@ -50,8 +50,8 @@ struct simloss {
 /* See simlimits.c. */
 struct simlimits {
     struct gb_steps start; /* of the call that is being measured */
-    uint64_t rounds;       /* of background work that calls have done */
-    uint64_t rounds_at_start;
+    uint64_t ticks;        /* of background work that calls have done */
+    uint64_t ticks_at_start;
     uint64_t leftovers_at_start; /* of cleared groups */
 };
 

@@ -23,8 +23,8 @@ void simlimits_begin_call(struct simrun *run)
 {
     run->limits = (struct simlimits){
         .start = gb_steps_get(),
-        .rounds = run->limits.rounds,
-        .rounds_at_start = run->limits.rounds,
+        .ticks = run->limits.ticks,
+        .ticks_at_start = run->limits.ticks,
         .leftovers_at_start = atomic_load(&run->store->group_clears.leftovers),
     };
 }
@@ -33,7 +33,7 @@ bool simlimits_end_call(struct simrun *run, const char *what, uint64_t value_byt
 {
     const struct simlimits *limits = &run->limits;
     const struct gb_steps work = gb_steps_since(limits->start);
-    if (run->full.kind != SIMFULL_OF_KEYS || limits->rounds != limits->rounds_at_start ||
+    if (run->full.kind != SIMFULL_OF_KEYS || limits->ticks != limits->ticks_at_start ||
         simrun_dark(run)) {
         return true;
     }
@@ -46,10 +46,10 @@ bool simlimits_end_call(struct simrun *run, const char *what, uint64_t value_byt
                        (unsigned long long)work.steps, (unsigned long long)work.moved_bytes);
 }
 
-static void count_round(struct goblin *store)
+static void count_tick(struct goblin *store)
 {
     struct simrun *run = store->options.log_arg;
-    run->limits.rounds++;
+    run->limits.ticks++;
     gb_maintenance_tick(store);
 }
 
@@ -66,7 +66,7 @@ static void count_eviction(struct goblin *store)
 
 void simlimits_watch(struct simrun *run)
 {
-    run->store->run_tick = count_round;
+    run->store->run_tick = count_tick;
     run->store->evictions.key_limit.take_step = count_eviction;
 }
 

@@ -147,8 +147,8 @@ static bool lists_change(const struct simrun *run, enum goblin_durability durabi
            !run->options.kill_safe;
 }
 
-/* Appends a state that the store protects from a kill: at once, or with the next listing. A dead
- * process may or may not have done so. */
+/* Appends a state that the store protects from a kill: at once, or when changes are next saved. A
+ * dead process may or may not have done so. */
 static void append_protected(struct simrun *run, struct simkey *model, const struct simstate *state,
                              bool nowait)
 {

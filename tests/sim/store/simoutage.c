@@ -15,9 +15,9 @@
 #include "engine/maintenance.h"
 #include "sim/store/simrun_internal.h"
 
-#define MARK        UINT64_C(0x6f75746167650000)
-#define RECOVERY_S  30u
-#define IDLE_ROUNDS 50u /* at one instant, after which nothing may be retried without a pause */
+#define MARK       UINT64_C(0x6f75746167650000)
+#define RECOVERY_S 30u
+#define IDLE_TICKS 50u /* at one instant, after which nothing may be retried without a pause */
 
 #define READS  (1u << SIMDISK_READ)
 #define WRITES (1u << SIMDISK_WRITE)
@@ -202,10 +202,10 @@ void simoutage_end(struct simrun *run, enum simcrash crash)
 
 /* ---- how the store copes ------------------------------------------------------------------- */
 
-static bool run_background(struct simrun *run, unsigned rounds, int64_t step_ms)
+static bool run_background(struct simrun *run, unsigned ticks, int64_t step_ms)
 {
     bool good = true;
-    for (unsigned i = 0; good && i < rounds && !simrun_dark(run); i++) {
+    for (unsigned i = 0; good && i < ticks && !simrun_dark(run); i++) {
         run->now_ms += step_ms;
         simdisk_pass_time(run->disk, (uint64_t)step_ms * 1000);
         simspace_step(run);
@@ -228,7 +228,7 @@ static bool expect_report(struct simrun *run)
     simoutage_note_clears(run);
     bool unwritable = (kinds & (WRITES | SYNCS)) != 0 && goblin_sync(run->store) < 0 &&
                       !((kinds & READS) != 0 && run->outage.has_unsaved_clear);
-    if (!run_background(run, RECOVERY_S / 5, 1000) || !run_background(run, IDLE_ROUNDS, 0)) {
+    if (!run_background(run, RECOVERY_S / 5, 1000) || !run_background(run, IDLE_TICKS, 0)) {
         return false;
     }
     uint64_t failed = counts_of(run).failed;

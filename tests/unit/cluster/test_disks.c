@@ -64,7 +64,7 @@ static void last_entry__is_missed_once_the_node_has_been_idle(void **state)
     (void)expect_ok(scene, begin_delete(scene, scene->leader, version));
     pass_time(scene, WORLD_ELECTION_MS / 2);
     lose_entries(machine, 1);
-    machine->doomed = true;
+    machine->disk_will_fail = true;
     machine_start(machine);
     assert_null(machine->node);
     assert_int_equal(recover(machine, false), GB_BOOTSTRAP_EFORGOTTEN);

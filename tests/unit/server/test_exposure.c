@@ -14,7 +14,7 @@ static bool is_exposed(const char *address)
     return gb_exposure_applies(&listen, 1, 0);
 }
 
-static void exposure__spares_only_loopback_and_unix_sockets(void **state)
+static void exposure__exempts_only_loopback_and_unix_sockets(void **state)
 {
     (void)state;
     assert_false(is_exposed("127.0.0.2:80"));
@@ -31,7 +31,7 @@ static void exposure__spares_only_loopback_and_unix_sockets(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(exposure__spares_only_loopback_and_unix_sockets),
+        cmocka_unit_test(exposure__exempts_only_loopback_and_unix_sockets),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

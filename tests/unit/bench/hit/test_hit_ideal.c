@@ -51,7 +51,7 @@ static void hit_ideal__s3_fifo_remembers_nine_tenths_of_the_capacity(void **stat
     assert_int_equal(replay(GB_HIT_S3_FIFO, 10, "abcdefghij klmnopqrst a ABCDEFGHIJ a").hits, 0);
 }
 
-static void hit_ideal__s3_fifo_gives_a_read_object_another_round(void **state)
+static void hit_ideal__s3_fifo_reinserts_a_read_object(void **state)
 {
     (void)state;
     /* The 5 promotes 2 and 3, and evicts 4. The 6 then evicts 5, and one of 2 and 3. */
@@ -79,7 +79,7 @@ int main(void)
         cmocka_unit_test(hit_ideal__shows_beladys_anomaly_for_fifo_but_not_lru),
         cmocka_unit_test(hit_ideal__s3_fifo_keeps_an_object_with_two_hits_through_a_scan),
         cmocka_unit_test(hit_ideal__s3_fifo_remembers_nine_tenths_of_the_capacity),
-        cmocka_unit_test(hit_ideal__s3_fifo_gives_a_read_object_another_round),
+        cmocka_unit_test(hit_ideal__s3_fifo_reinserts_a_read_object),
         cmocka_unit_test(hit_ideal__counts_bytes_but_not_uploads),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
