@@ -223,9 +223,11 @@ static int create_marker_and_dirs(int dir_fd)
     copy_owner(dir_fd, ".", fd);
     (void)close(fd);
     (void)unlinkat(dir_fd, GB_LAYOUT_AWAIT_ALL, 0); /* an earlier node may have left it */
-    int rc = -errno;
+    int rc;
     if (fsync(dir_fd) == 0) {
         rc = make_directory(dir_fd, GB_LAYOUT_DATA);
+    } else {
+        rc = -errno;
     }
     return rc < 0 ? rc : make_directory(dir_fd, GB_LAYOUT_JOURNAL);
 }
