@@ -285,7 +285,9 @@ static void set_plan(struct gb_origin_fill *fill, enum gb_origin_plan plan)
 /* Ends the storing of the page. After an error, its bytes in the window pass to the readers. */
 static void end_storing(struct gb_origin_fill *fill, int result)
 {
-    gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_unstored, result != GOBLIN_OK);
+    if (result != GOBLIN_OK) {
+        gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_unstored, 1);
+    }
     set_plan(fill, result == GOBLIN_OK ? GB_ORIGIN_PLAN_SKIP : GB_ORIGIN_PLAN_PASS);
 }
 

@@ -306,7 +306,9 @@ static enum gb_origin_paging_verdict begin_run(struct gb_origin_fill *fill,
     /* Readers take their headers from this metadata, even if it is not stored. */
     (void)gb_origin_build_meta(fill, &fill->head);
     fill->storing = is_stored ? GB_ORIGIN_STORING_CHOSEN : GB_ORIGIN_STORING_FORBIDDEN;
-    gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_unstored, !is_stored);
+    if (!is_stored) {
+        gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_unstored, 1);
+    }
     if (!is_stored) {
         gb_origin_unshare(fill);
     }

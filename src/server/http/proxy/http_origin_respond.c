@@ -272,9 +272,10 @@ enum gb_http_outcome gb_http_origin_respond(struct gb_http_conn *conn)
     origin->status.collapsed = !facts.first;
     origin->status.forward_status = gb_origin_head(origin->follower)->cache.status;
     fill_object(conn);
-    gb_metrics_add(conn->http->loop->metrics, GB_METRICS_origin_expired,
-                   !conn->request.fetched && origin->status.forward != NULL &&
-                       strcmp(origin->status.forward, "stale") == 0);
+    if (!conn->request.fetched && origin->status.forward != NULL &&
+        strcmp(origin->status.forward, "stale") == 0) {
+        gb_metrics_add(conn->http->loop->metrics, GB_METRICS_origin_expired, 1);
+    }
     conn->request.fetched = true;
     switch (evaluate_conditions(conn)) {
     case GB_HTTP_NOT_MODIFIED: {

@@ -366,7 +366,9 @@ static void log_request(struct gb_http_conn *conn)
     if (request->origin != NULL) {
         gb_metrics_add(loop->metrics, GB_METRICS_served_bytes, request->bytes_out);
     }
-    gb_metrics_add(loop->metrics, GB_METRICS_bad_requests, is_bad_request(request));
+    if (is_bad_request(request)) {
+        gb_metrics_add(loop->metrics, GB_METRICS_bad_requests, 1);
+    }
     gb_metrics_time(loop->metrics, request->op, final_tier(request), duration_ns);
     if (!gb_log_wants_access(loop->log, duration_ns)) {
         return;
