@@ -246,7 +246,7 @@ void gb_client_fini(struct gb_client *client)
 
 /* ---- running a request ---------------------------------------------------------------------- */
 
-struct transfer {
+struct client_transfer {
     struct gb_client *client;
     const struct gb_client_request *request;
     int status;         /* of the final response, once all its headers have arrived; else 0 */
@@ -282,7 +282,7 @@ static bool keep_header(struct gb_client *client, const char *line, size_t len)
 /* NOLINTNEXTLINE(readability-non-const-parameter): the signature is libcurl's */
 static size_t on_header(char *line, size_t size, size_t count, void *arg)
 {
-    struct transfer *transfer = arg;
+    struct client_transfer *transfer = arg;
     long status = 0;
     if (transfer->status == 0 && !keep_header(transfer->client, line, size * count)) {
         return 0;
@@ -295,13 +295,13 @@ static size_t on_header(char *line, size_t size, size_t count, void *arg)
     return size * count;
 }
 
-static bool has_wanted_status(const struct transfer *transfer)
+static bool has_wanted_status(const struct client_transfer *transfer)
 {
     int wanted = transfer->request->wanted_status;
     return transfer->status == wanted || wanted == GB_CLIENT_ANY_STATUS;
 }
 
-static bool wants_body(const struct transfer *transfer)
+static bool wants_body(const struct client_transfer *transfer)
 {
     const struct gb_client_request *request = transfer->request;
     return (has_wanted_status(transfer) ? request->write : request->write_other) != NULL;
@@ -311,7 +311,7 @@ static bool wants_body(const struct transfer *transfer)
  * body is not read. */
 static size_t on_write(char *data, size_t size, size_t count, void *arg)
 {
-    struct transfer *transfer = arg;
+    struct client_transfer *transfer = arg;
     const struct gb_client_request *request = transfer->request;
     if (!wants_body(transfer)) {
         return 0;
@@ -327,7 +327,7 @@ static size_t on_write(char *data, size_t size, size_t count, void *arg)
 
 static size_t on_read(char *buffer, size_t size, size_t count, void *arg)
 {
-    struct transfer *transfer = arg;
+    struct client_transfer *transfer = arg;
     size_t got = 0;
     transfer->canceled =
         transfer->request->read(transfer->request->arg, buffer, size * count, &got) < 0;
@@ -340,7 +340,7 @@ static size_t on_read(char *buffer, size_t size, size_t count, void *arg)
 static int on_progress(void *arg, curl_off_t down_total, curl_off_t down, curl_off_t up_total,
                        curl_off_t up)
 {
-    struct transfer *transfer = arg;
+    struct client_transfer *transfer = arg;
     (void)down_total;
     (void)up_total;
     if (down + up != transfer->moved_bytes) {
@@ -378,7 +378,7 @@ static bool make_headers(struct curl_slist **list, const char *token, const char
     return ok;
 }
 
-static CURLcode run_transfer(struct transfer *transfer, struct curl_slist *headers)
+static CURLcode run_transfer(struct client_transfer *transfer, struct curl_slist *headers)
 {
     CURL *curl = transfer->client->curl;
     const struct gb_client_request *request = transfer->request;
@@ -467,7 +467,8 @@ static int explain_failure(const struct gb_client *client, CURLcode code,
 int gb_client_perform(struct gb_client *client, const struct gb_client_request *request,
                       struct goblin_error *error)
 {
-    struct transfer transfer = {.client = client, .request = request, .active_ns = gb_clock_ns()};
+    struct client_transfer transfer = {
+        .client = client, .request = request, .active_ns = gb_clock_ns()};
     struct curl_slist *headers = NULL;
     CURLcode code = CURLE_OUT_OF_MEMORY;
     if (make_headers(&headers, client->token, request->headers != NULL ? request->headers : "")) {
@@ -499,7 +500,7 @@ const char *gb_client_header(const struct gb_client *client, const char *name)
 
 /* ---- fetching a whole body ------------------------------------------------------------------ */
 
-struct text {
+struct fetched_text {
     char *bytes;
     size_t len;
     size_t max_bytes;
@@ -507,7 +508,7 @@ struct text {
 
 static int append_body(void *arg, const void *data, size_t len)
 {
-    struct text *text = arg;
+    struct fetched_text *text = arg;
     if (len >= text->max_bytes - text->len) {
         return -EMSGSIZE;
     }
@@ -516,7 +517,7 @@ static int append_body(void *arg, const void *data, size_t len)
     return 0;
 }
 
-static int fetch_into(struct text *text, struct gb_client *client, const char *target,
+static int fetch_into(struct fetched_text *text, struct gb_client *client, const char *target,
                       struct goblin_error *error)
 {
     const struct gb_client_request request = {
@@ -543,7 +544,7 @@ int gb_client_fetch(char **text, const struct gb_client_server *server, const ch
                     size_t max_bytes, struct goblin_error *error)
 {
     struct gb_client client;
-    struct text body = {.bytes = malloc(max_bytes + 1), .max_bytes = max_bytes};
+    struct fetched_text body = {.bytes = malloc(max_bytes + 1), .max_bytes = max_bytes};
     *text = NULL;
     if (body.bytes == NULL) {
         return explain_error(error, -ENOMEM, server->address);

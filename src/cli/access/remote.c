@@ -289,7 +289,7 @@ static void format_put_headers(char out[HEADERS_BYTES], const struct gb_remote_p
                    put->if_present ? "If-Match: *\r\n" : "");
 }
 
-struct upload {
+struct remote_upload {
     int fd;
     uint64_t left_bytes; /* bytes still to send, or GB_CLIENT_CHUNKED */
     int io_error;
@@ -297,7 +297,7 @@ struct upload {
 
 static int read_upload(void *arg, void *buffer, size_t len, size_t *got)
 {
-    struct upload *upload = arg;
+    struct remote_upload *upload = arg;
     len = upload->left_bytes < len ? (size_t)upload->left_bytes : len;
     upload->io_error = gb_read_all(upload->fd, buffer, len, got);
     if (upload->io_error == 0 && upload->left_bytes != GB_CLIENT_CHUNKED) {
@@ -314,7 +314,7 @@ static int send_file(struct exchange *exchange, const struct gb_remote_put *put,
 {
     char headers[HEADERS_BYTES];
     const uint64_t size = gb_stream_size(put->fd);
-    struct upload upload = {
+    struct remote_upload upload = {
         .fd = put->fd,
         .left_bytes = size == GOBLIN_SIZE_UNKNOWN ? GB_CLIENT_CHUNKED : size,
     };

@@ -20,7 +20,7 @@
 #define RETRY_DELAY_US 200000u
 
 /* The state of one backup or restore. Either `backup` or `restore` is set. */
-struct transfer {
+struct backup_transfer {
     const struct goblin_backup_options *backup;
     const struct goblin_restore_options *restore;
     struct gb_backup_parser parser;
@@ -35,7 +35,7 @@ struct transfer {
 static int send_request(const struct gb_client_server *server,
                         const struct gb_client_request *request)
 {
-    struct transfer *transfer = request->arg;
+    struct backup_transfer *transfer = request->arg;
     struct goblin_error error = {{0}};
     struct gb_client client;
     int result = gb_client_init(&client, server, &error);
@@ -58,14 +58,14 @@ static int send_request(const struct gb_client_server *server,
 /* Saves the start of the response body, for the error message. */
 static int on_response_body(void *arg, const void *data, size_t len)
 {
-    struct transfer *transfer = arg;
+    struct backup_transfer *transfer = arg;
     size_t at = strlen(transfer->response);
     memcpy(transfer->response + at, data, gb_min(len, sizeof(transfer->response) - 1 - at));
     return 0;
 }
 
 /* Turns an unsuccessful HTTP status into an explained error. */
-static int explain_status(const struct transfer *transfer, int status)
+static int explain_status(const struct backup_transfer *transfer, int status)
 {
     const char *reason = transfer->response;
     if (status == 401 || status == 403) {
@@ -85,7 +85,7 @@ static int explain_status(const struct transfer *transfer, int status)
  * rate. */
 static int on_backup_data(void *arg, const void *data, size_t len)
 {
-    struct transfer *transfer = arg;
+    struct backup_transfer *transfer = arg;
     const struct goblin_backup_options *options = transfer->backup;
     gb_rate_wait(&transfer->rate, len);
     int rc =
@@ -121,7 +121,7 @@ static int fetch_page(const struct gb_client_server *server, uint64_t token,
 
 /* Downloads the backup page by page if the server is a cluster node. `status` is the server's
  * response to the request for a standalone backup, and is reported if the server is not a node. */
-static int fetch_from_node(const struct gb_client_server *server, struct transfer *transfer,
+static int fetch_from_node(const struct gb_client_server *server, struct backup_transfer *transfer,
                            int status)
 {
     struct gb_cluster_reply reply = {.text = NULL};
@@ -149,7 +149,7 @@ int gb_remote_backup_save(const struct gb_client_server *server,
                           const struct goblin_backup_options *options,
                           struct goblin_backup_result *result, struct goblin_error *error)
 {
-    struct transfer transfer = {
+    struct backup_transfer transfer = {
         .backup = options, .rate.bytes_s = options->rate_bytes_s, .error = error};
     int rc = send_request(server, &(struct gb_client_request){.method = "GET",
                                                               .target = "/?backup",
@@ -172,7 +172,7 @@ int gb_remote_backup_save(const struct gb_client_server *server,
 /* Reads backup bytes from the caller for the upload and verifies them, at the allowed rate. */
 static int on_restore_read(void *arg, void *buffer, size_t len, size_t *got)
 {
-    struct transfer *transfer = arg;
+    struct backup_transfer *transfer = arg;
     const struct goblin_restore_options *options = transfer->restore;
     int rc = options->read(options->arg, buffer, len, got);
     if (rc < 0) {
@@ -192,7 +192,7 @@ int gb_remote_backup_restore(const struct gb_client_server *server,
                              const struct goblin_restore_options *options,
                              struct goblin_backup_result *result, struct goblin_error *error)
 {
-    struct transfer transfer = {
+    struct backup_transfer transfer = {
         .restore = options, .rate.bytes_s = options->rate_bytes_s, .error = error};
     int rc =
         send_request(server, &(struct gb_client_request){

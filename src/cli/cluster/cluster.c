@@ -96,7 +96,7 @@ int gb_cluster_create(struct gb_cluster_init_options *options, uint64_t *cluster
     return result;
 }
 
-struct init_settings {
+struct cluster_init_settings {
     uint64_t id;
     struct gb_option_list members;
     const char *name;
@@ -107,21 +107,21 @@ struct init_settings {
 };
 
 static const struct gb_option init_options[] = {
-    GB_OPTION_LIMITED(COUNT, "id", init_settings, id, 1, INT32_MAX, "ID", "this node's id"),
-    GB_OPTION_ROW(LIST, "member", init_settings, members, GB_CLUSTER_MEMBER_SYNTAX,
+    GB_OPTION_LIMITED(COUNT, "id", cluster_init_settings, id, 1, INT32_MAX, "ID", "this node's id"),
+    GB_OPTION_ROW(LIST, "member", cluster_init_settings, members, GB_CLUSTER_MEMBER_SYNTAX,
                   "a member of a new cluster; once for each, this node too"),
-    GB_OPTION_ROW(NAME, "name", init_settings, name, "NAME",
+    GB_OPTION_ROW(NAME, "name", cluster_init_settings, name, "NAME",
                   "the new cluster's name (default: goblin)"),
-    GB_OPTION_ROW(NAME, "join", init_settings, join, "CLUSTER_ID",
+    GB_OPTION_ROW(NAME, "join", cluster_init_settings, join, "CLUSTER_ID",
                   "prepare a node to be added to that running cluster instead"),
-    GB_OPTION_ROW(FLAG, "if-absent", init_settings, if_absent, NULL,
+    GB_OPTION_ROW(FLAG, "if-absent", cluster_init_settings, if_absent, NULL,
                   "succeed, and change nothing, if DIR holds this node"),
-    GB_CLUSTER_SIZE_OPTIONS(init_settings),
+    GB_CLUSTER_SIZE_OPTIONS(cluster_init_settings),
     {0},
 };
 
 /* Parses the cluster id of --join, and rejects the options that are only for a new cluster. */
-static int parse_join(uint64_t *out, const struct init_settings *settings,
+static int parse_join(uint64_t *out, const struct cluster_init_settings *settings,
                       struct goblin_error *error)
 {
     size_t len = strlen(settings->join);
@@ -137,7 +137,7 @@ static int parse_join(uint64_t *out, const struct init_settings *settings,
     return GOBLIN_OK;
 }
 
-static int parse_members(struct gb_kv_members *out, const struct init_settings *settings,
+static int parse_members(struct gb_kv_members *out, const struct cluster_init_settings *settings,
                          struct goblin_error *error)
 {
     if (settings->members.count == 0) {
@@ -156,7 +156,7 @@ static int parse_members(struct gb_kv_members *out, const struct init_settings *
 
 static enum gb_exit run_init(const struct gb_verb_call *call)
 {
-    const struct init_settings *settings = call->settings;
+    const struct cluster_init_settings *settings = call->settings;
     struct goblin_error error = {{0}};
     struct gb_cluster_init_options options = {
         .dir = call->operands[0],
@@ -195,7 +195,7 @@ static const struct gb_verb init_verb = {
                "PEER is the HOST:PORT at which other nodes reach a member, GRPC the one at which\n"
                "clients do. Run the node with goblin serve --cluster DIR.",
     .options = init_options,
-    .settings_bytes = sizeof(struct init_settings),
+    .settings_bytes = sizeof(struct cluster_init_settings),
     .operands_min = 1,
     .operands_max = 1,
     .run = run_init,
@@ -203,15 +203,15 @@ static const struct gb_verb init_verb = {
 
 /* ---- resize -------------------------------------------------------------------------------- */
 
-struct resize_settings {
+struct cluster_resize_settings {
     uint64_t size_bytes;
     uint64_t memory_bytes;
 };
 
 static const struct gb_option resize_options[] = {
-    GB_OPTION_LIMITED(SIZE, "size", resize_settings, size_bytes, 1, 0, "SIZE",
+    GB_OPTION_LIMITED(SIZE, "size", cluster_resize_settings, size_bytes, 1, 0, "SIZE",
                       "disk for the journal and the data"),
-    GB_OPTION_LIMITED(SIZE, "memory", resize_settings, memory_bytes, 64 * GB_MIB, 0, "SIZE",
+    GB_OPTION_LIMITED(SIZE, "memory", cluster_resize_settings, memory_bytes, 64 * GB_MIB, 0, "SIZE",
                       "RAM that the node will be run with (default: unchanged)"),
     {0},
 };
@@ -234,7 +234,7 @@ void gb_cluster_warn_of_resize(const struct gb_cluster_resizing *resizing)
 
 static enum gb_exit run_resize(const struct gb_verb_call *call)
 {
-    const struct resize_settings *settings = call->settings;
+    const struct cluster_resize_settings *settings = call->settings;
     struct goblin_error error = {{0}};
     struct gb_cluster_resizing resizing = {.dir = call->operands[0],
                                            .size_bytes = settings->size_bytes,
@@ -266,7 +266,7 @@ static const struct gb_verb resize_verb = {
     .details = "The cluster's quota rises by itself once every member can hold more. It never\n"
                "falls, so sizes below it are refused. If this is interrupted, run it again.",
     .options = resize_options,
-    .settings_bytes = sizeof(struct resize_settings),
+    .settings_bytes = sizeof(struct cluster_resize_settings),
     .operands_min = 1,
     .operands_max = 1,
     .run = run_resize,

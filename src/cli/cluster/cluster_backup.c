@@ -56,19 +56,19 @@ const struct gb_verb gb_cluster_backup_verb = {
 
 /* ---- restore ------------------------------------------------------------------------------- */
 
-struct restore_settings {
+struct cluster_restore_settings {
     uint64_t size_bytes;
     uint64_t memory_bytes;
 };
 
 static const struct gb_option restore_options[] = {
-    GB_CLUSTER_SIZE_OPTIONS(restore_settings),
+    GB_CLUSTER_SIZE_OPTIONS(cluster_restore_settings),
     {0},
 };
 
 static enum gb_exit run_restore(const struct gb_verb_call *call)
 {
-    const struct restore_settings *settings = call->settings;
+    const struct cluster_restore_settings *settings = call->settings;
     struct goblin_error error = {{0}};
     struct goblin_backup_result restored = {0};
     struct gb_cluster_init_options options = {.dir = call->operands[1],
@@ -98,7 +98,7 @@ const struct gb_verb gb_cluster_backup_restore_verb = {
     .details = "The whole file is checked before DIR is created. --size and --memory set the new\n"
                "cluster's quota. Start the node, then add the others.",
     .options = restore_options,
-    .settings_bytes = sizeof(struct restore_settings),
+    .settings_bytes = sizeof(struct cluster_restore_settings),
     .operands_min = 3,
     .operands_max = 3,
     .run = run_restore,

@@ -78,7 +78,7 @@ static void set_defaults(void *arg)
 
 /* ---- the node that the options describe ---------------------------------------------------- */
 
-struct start {
+struct node_start {
     struct gb_cluster_init_options init;
     struct gb_kv_member self; /* this host's entry in init.members */
     struct gb_loopback loopback;
@@ -99,7 +99,7 @@ static int check_port(const char *option, const char *text, struct goblin_error 
 }
 
 /* Selects this node among the members: by `id`, or if that is 0, by the host name. */
-static int find_self(struct start *start, uint64_t id, struct goblin_error *error)
+static int find_self(struct node_start *start, uint64_t id, struct goblin_error *error)
 {
     const struct gb_kv_members *members = &start->init.members;
     char own_name[HOST_NAME_MAX + 1] = "";
@@ -123,7 +123,7 @@ static int find_self(struct start *start, uint64_t id, struct goblin_error *erro
 }
 
 /* Validates the options and fills *start from them. */
-static int describe_node(struct start *start, const struct gb_verb_call *call,
+static int describe_node(struct node_start *start, const struct gb_verb_call *call,
                          struct goblin_error *error)
 {
     const struct start_settings *settings = call->settings;
@@ -171,7 +171,7 @@ static void print_line(const char *text)
     (void)gb_print_error(GB_EXIT_OK, "cluster start: %s", text);
 }
 
-static void print_created(const struct start *start, uint64_t cluster_id)
+static void print_created(const struct node_start *start, uint64_t cluster_id)
 {
     char member[GB_KV_MEMBER_TEXT];
     gb_kv_member_format(member, &start->self);
@@ -189,7 +189,7 @@ static void print_created(const struct start *start, uint64_t cluster_id)
 /* Prepares the node's directory. If the directory is vacant, first contacts the other hosts to
  * decide whether to found a cluster or join one (ADR 48), then creates the node. If the node
  * already exists, resizes it to the given sizes. */
-static int prepare_directory(struct start *start, const struct gb_cluster_options *node,
+static int prepare_directory(struct node_start *start, const struct gb_cluster_options *node,
                              struct goblin_error *error)
 {
     struct gb_cluster_init_options *init = &start->init;
@@ -211,7 +211,7 @@ static int prepare_directory(struct start *start, const struct gb_cluster_option
     return result;
 }
 
-static void warn_of_loopback(const struct start *start)
+static void warn_of_loopback(const struct node_start *start)
 {
     const struct gb_loopback *loopback = &start->loopback;
     char host[GB_KV_ADDRESS_MAX];
@@ -247,7 +247,7 @@ static enum gb_exit prepare_and_serve(const struct gb_verb_call *call)
 {
     const struct gb_serve_cluster_settings *serving = gb_serve_cluster_settings_of(call->settings);
     const struct gb_cluster_options node = gb_serve_cluster_node_options(serving);
-    struct start *start = call->context;
+    struct node_start *start = call->context;
     struct goblin_error error = {{0}};
     int result = gb_serve_cluster_check(serving, &error);
     if (result >= 0 && strcmp(node.dir, start->init.dir) != 0) {
@@ -277,7 +277,7 @@ static enum gb_exit prepare_and_serve(const struct gb_verb_call *call)
 /* Runs `serve` with the node's directory and memory, followed by the operator's options. Those, a
  * configuration file and the environment override the `listeners`, as gb_verb.presets. */
 static enum gb_exit run_serve(const struct gb_verb_call *call, const char *const *listeners,
-                              struct start *start)
+                              struct node_start *start)
 {
     char memory[24];
     (void)snprintf(memory, sizeof(memory), "%" PRIu64, start->init.memory_bytes);
@@ -341,7 +341,7 @@ static enum gb_exit run_start(const struct gb_verb_call *call)
 {
     const struct start_settings *settings = call->settings;
     struct goblin_error error = {{0}};
-    struct start start = {.self = {.id = 0}};
+    struct node_start start = {.self = {.id = 0}};
     int result = describe_node(&start, call, &error);
     if (result >= 0) {
         result = gb_mounts_check_service(call->operands[0], &error);

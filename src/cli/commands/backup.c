@@ -25,7 +25,7 @@ static const struct gb_option backup_options[] = {
     {0},
 };
 
-struct output {
+struct backup_output {
     struct gb_sink sink; /* opened when the first bytes arrive */
     struct gb_progress progress;
     int sink_error;
@@ -33,7 +33,7 @@ struct output {
 
 static int write_bytes(void *arg, const void *data, size_t len)
 {
-    struct output *output = arg;
+    struct backup_output *output = arg;
     int result = 0;
     if (output->sink.fd < 0) {
         result = gb_sink_open(&output->sink);
@@ -48,7 +48,7 @@ static int write_bytes(void *arg, const void *data, size_t len)
 
 static void show_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
 {
-    struct output *output = arg;
+    struct backup_output *output = arg;
     output->progress.total_bytes = total_bytes;
     gb_progress_show(&output->progress, done_bytes);
 }
@@ -57,7 +57,7 @@ int gb_backup_save(struct goblin *store, const struct gb_client_server *server, 
                    uint64_t rate_bytes_s, struct goblin_backup_result *result,
                    struct goblin_error *error)
 {
-    struct output output = {.sink_error = 0};
+    struct backup_output output = {.sink_error = 0};
     const struct goblin_backup_options options = {.write = write_bytes,
                                                   .on_progress = show_progress,
                                                   .arg = &output,

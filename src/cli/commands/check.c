@@ -44,7 +44,7 @@ static const struct gb_option check_options[] = {
     {0},
 };
 
-struct check {
+struct check_command {
     const struct check_settings *settings;
     struct gb_progress progress;
     uint64_t shown_bytes; /* bytes already added to `progress` */
@@ -59,7 +59,7 @@ static const char *const states[] = {"found", "repaired", "unrepaired"};
 
 /* Opens the JSON document if necessary. With `repairs`, also moves on from the "findings" array to
  * the "repairs" array. */
-static void begin_json(struct check *check, bool repairs)
+static void begin_json(struct check_command *check, bool repairs)
 {
     if (!check->json_started) {
         gb_json_init(&check->json, stdout);
@@ -74,7 +74,7 @@ static void begin_json(struct check *check, bool repairs)
     }
 }
 
-static void print_json(struct check *check, const struct goblin_finding *finding)
+static void print_json(struct check_command *check, const struct goblin_finding *finding)
 {
     begin_json(check, finding->state != GOBLIN_FINDING_FOUND);
     struct gb_json *json = &check->json;
@@ -100,7 +100,7 @@ static void print_json(struct check *check, const struct goblin_finding *finding
 }
 
 /* Prints the start of a finding: "bad: key" or "damaged: segment header: store/00000003.seg". */
-static void print_finding_prefix(struct check *check, const struct goblin_finding *finding,
+static void print_finding_prefix(struct check_command *check, const struct goblin_finding *finding,
                                  const char *word)
 {
     if (finding->part == GOBLIN_PART_OBJECT) {
@@ -118,7 +118,7 @@ static const char *finding_label(const struct goblin_finding *finding)
     return finding->harmless ? "harmless" : "damaged";
 }
 
-static void print_text(struct check *check, const struct goblin_finding *finding)
+static void print_text(struct check_command *check, const struct goblin_finding *finding)
 {
     if (finding->state == GOBLIN_FINDING_FOUND) {
         print_finding_prefix(check, finding, finding_label(finding));
@@ -139,7 +139,7 @@ static void print_text(struct check *check, const struct goblin_finding *finding
 
 static void on_finding(void *arg, const struct goblin_finding *finding)
 {
-    struct check *check = arg;
+    struct check_command *check = arg;
     gb_progress_clear(&check->progress);
     if (check->settings->json) {
         print_json(check, finding);
@@ -150,7 +150,7 @@ static void on_finding(void *arg, const struct goblin_finding *finding)
 
 static void on_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
 {
-    struct check *check = arg;
+    struct check_command *check = arg;
     check->progress.total_bytes = total_bytes;
     gb_progress_add(&check->progress, done_bytes - check->shown_bytes);
     check->shown_bytes = done_bytes;
@@ -158,7 +158,7 @@ static void on_progress(void *arg, uint64_t done_bytes, uint64_t total_bytes)
 
 /* ---- the summary ---------------------------------------------------------------------------- */
 
-static void finish_json(struct check *check, const struct goblin_check_result *result,
+static void finish_json(struct check_command *check, const struct goblin_check_result *result,
                         double seconds)
 {
     begin_json(check, true);
@@ -183,7 +183,7 @@ static void finish_json(struct check *check, const struct goblin_check_result *r
     (void)gb_json_finish(json); /* a write error stays set on stdout, which gb_command_run checks */
 }
 
-static void finish_text(const struct check *check, const struct goblin_check_result *result,
+static void finish_text(const struct check_command *check, const struct goblin_check_result *result,
                         uint64_t elapsed_ns)
 {
     double seconds = (double)elapsed_ns / 1e9;
@@ -212,7 +212,7 @@ static void finish_text(const struct check *check, const struct goblin_check_res
     }
 }
 
-static enum gb_exit check_store(struct check *check, const struct gb_verb_call *call)
+static enum gb_exit check_store(struct check_command *check, const struct gb_verb_call *call)
 {
     struct gb_session session;
     struct goblin_error error = {{0}};
@@ -251,7 +251,7 @@ static enum gb_exit run_check(const struct gb_verb_call *call)
     if (settings->yes && !settings->repair) {
         return gb_print_error(GB_EXIT_USAGE, "check: --yes requires --repair");
     }
-    struct check *check = calloc(1, sizeof(*check));
+    struct check_command *check = calloc(1, sizeof(*check));
     if (check == NULL) {
         return gb_print_error(GB_EXIT_ERROR, "check: %s", strerror(ENOMEM));
     }

@@ -40,7 +40,7 @@ static const struct gb_option get_options[] = {
     {0},
 };
 
-struct transfer {
+struct get_transfer {
     const struct get_settings *settings;
     uint64_t first; /* offset of the first requested byte */
     struct gb_sink sink;
@@ -53,7 +53,7 @@ struct transfer {
 
 /* Checks the range against the object's size and opens the sink. This waits for the first chunk so
  * that a miss leaves the output untouched. */
-static int start_output(struct transfer *transfer, const struct goblin_chunk *chunk)
+static int start_output(struct get_transfer *transfer, const struct goblin_chunk *chunk)
 {
     transfer->started = true;
     transfer->value_bytes = chunk->info->size;
@@ -70,7 +70,7 @@ static int start_output(struct transfer *transfer, const struct goblin_chunk *ch
 
 static int on_chunk(void *arg, const struct goblin_chunk *chunk)
 {
-    struct transfer *transfer = arg;
+    struct get_transfer *transfer = arg;
     bool meta = transfer->settings->meta;
     if (!transfer->started && start_output(transfer, chunk) != GOBLIN_CHUNK_DONE) {
         return GOBLIN_CHUNK_STOP;
@@ -110,7 +110,7 @@ static int set_request_range(struct gb_session *session, const struct get_settin
 }
 
 static int transfer_object(struct gb_session *session, struct goblin_request *request,
-                           struct transfer *transfer)
+                           struct get_transfer *transfer)
 {
     struct goblin_reader *reader;
     int result = goblin_reader_create(&reader, session->store, NULL);
@@ -126,7 +126,7 @@ static int transfer_object(struct gb_session *session, struct goblin_request *re
 
 /* Closes the sink, keeping the output only after a complete read. Prints any error and returns the
  * exit code. `result` is the result of the read. */
-static enum gb_exit finish_transfer(const struct gb_session *session, struct transfer *transfer,
+static enum gb_exit finish_transfer(const struct gb_session *session, struct get_transfer *transfer,
                                     const struct goblin_request *request, int result)
 {
     char text[GB_TEXT_KEY];
@@ -191,7 +191,7 @@ static enum gb_exit run_get(const struct gb_verb_call *call)
     if (code != GB_EXIT_OK) {
         return code;
     }
-    struct transfer transfer = {.settings = settings};
+    struct get_transfer transfer = {.settings = settings};
     gb_sink_init(&transfer.sink, settings->output);
     int result = set_request_range(&session, settings, &range, &request);
     if (result == GOBLIN_OK) {

@@ -66,7 +66,7 @@ static const struct gb_option load_options[] = {
     {0},
 };
 
-struct load {
+struct load_command {
     const struct gb_verb_call *call;
     const struct load_settings *settings;
     const char *source;
@@ -92,26 +92,26 @@ struct load {
     _Atomic bool stopped;
 };
 
-static void report_file_error(struct load *load, const char *path, const char *reason)
+static void report_file_error(struct load_command *load, const char *path, const char *reason)
 {
     atomic_fetch_add(&load->failed, 1);
     gb_progress_clear(&load->progress);
     (void)gb_print_error(GB_EXIT_ERROR, "%s: %s", path, reason);
 }
 
-static bool is_remote(const struct load *load)
+static bool is_remote(const struct load_command *load)
 {
     return load->call->remote->address != NULL;
 }
 
-static const char *prefix_of(const struct load *load)
+static const char *prefix_of(const struct load_command *load)
 {
     return load->settings->prefix != NULL ? load->settings->prefix : "";
 }
 
 /* Returns whether the error `rc` concerns only one file. After any other error, the store accepts
  * no more writes. */
-static bool is_file_error(const struct load *load, int rc)
+static bool is_file_error(const struct load_command *load, int rc)
 {
     if (is_remote(load)) {
         return rc != -EACCES && rc != -ENOTCONN;
@@ -128,7 +128,7 @@ struct file {
 
 /* Makes one attempt to store a file, reading it from its start. Returns the result of the put, with
  * any message in file->error. */
-static int put_file(struct load *load, struct file *file)
+static int put_file(struct load_command *load, struct file *file)
 {
     struct gb_stream_source *source = &file->source;
     (void)lseek(source->fd, 0, SEEK_SET);
@@ -154,7 +154,7 @@ static int put_file(struct load *load, struct file *file)
 /* Stores a file, concurrently with the other workers. Unfinished uploads share limited space and
  * memory, so a file that is refused for lack of either is retried once while no other file is being
  * stored. */
-static int put_with_retry(struct load *load, struct file *file)
+static int put_with_retry(struct load_command *load, struct file *file)
 {
     struct goblin_info info;
     if (load->settings->if_absent && !is_remote(load) &&
@@ -173,7 +173,7 @@ static int put_with_retry(struct load *load, struct file *file)
 }
 
 /* Records the result of storing a file. The first error of the store itself stops the load. */
-static void count_file(struct load *load, const struct file *file, int result)
+static void count_file(struct load_command *load, const struct file *file, int result)
 {
     if (result >= 0) {
         bool present = result == GOBLIN_EXISTS;
@@ -199,7 +199,7 @@ static void count_file(struct load *load, const struct file *file, int result)
     }
 }
 
-static void load_file(struct load *load, const char *relative, unsigned char *buffer)
+static void load_file(struct load_command *load, const char *relative, unsigned char *buffer)
 {
     char *path = NULL;
     char *key_text = NULL;
@@ -234,7 +234,7 @@ free_texts:
 /* The main function of a worker thread. Each job is the relative path of a file. */
 static void *run_worker(void *arg)
 {
-    struct load *load = arg;
+    struct load_command *load = arg;
     unsigned char *buffer = malloc(GB_STREAM_BUFFER);
     struct gb_crew_job job;
     while (gb_crew_take(&load->crew, &job)) {
@@ -251,7 +251,7 @@ static void *run_worker(void *arg)
 
 static int queue_file(void *arg, const struct gb_walk_file *file)
 {
-    struct load *load = arg;
+    struct load_command *load = arg;
     if (file->fault != 0) {
         report_file_error(load, file->path, strerror(file->fault));
         return 0;
@@ -267,7 +267,7 @@ static int add_size(void *arg, const struct gb_walk_file *file)
 
 /* Returns the total size of the files, for the progress bar. Returns 0 without the extra walk if no
  * progress bar is shown. */
-static uint64_t total_size(struct load *load)
+static uint64_t total_size(struct load_command *load)
 {
     uint64_t total = 0;
     uint64_t skipped;
@@ -278,7 +278,7 @@ static uint64_t total_size(struct load *load)
     return total;
 }
 
-static void print_summary(const struct load *load, uint64_t elapsed_ns)
+static void print_summary(const struct load_command *load, uint64_t elapsed_ns)
 {
     double seconds = (double)elapsed_ns / 1e9;
     double rate = seconds > 0 ? (double)load->bytes / seconds : 0;
@@ -314,7 +314,7 @@ static void print_summary(const struct load *load, uint64_t elapsed_ns)
 /* ---- verifying the result ------------------------------------------------------------------- */
 
 /* Looks up every key in load->stored, and reports and counts the missing ones as failed. */
-static void find_missing(struct load *load)
+static void find_missing(struct load_command *load)
 {
     struct gb_inbuf in = gb_codec_reader(gb_codec_slice(&load->stored));
     size_t prefix_len = strlen(prefix_of(load));
@@ -345,7 +345,7 @@ static void find_missing(struct load *load)
 /* Syncs a local store and checks that the loaded objects are present. A cache loses its RAM-only
  * objects when it closes. So if it has any, or has evicted objects, it is closed and reopened
  * before the check. */
-static enum gb_exit sync_and_verify(struct load *load)
+static enum gb_exit sync_and_verify(struct load_command *load)
 {
     enum gb_exit code = GB_EXIT_OK;
     if (!is_remote(load)) {
@@ -376,7 +376,7 @@ static enum gb_exit sync_and_verify(struct load *load)
 
 /* Queues every file, waits for the workers, syncs and verifies the result, and prints the
  * summary. */
-static enum gb_exit load_all(struct load *load)
+static enum gb_exit load_all(struct load_command *load)
 {
     const struct load_settings *settings = load->settings;
     unsigned workers = settings->workers != 0 ? (unsigned)settings->workers : WORKERS_DEFAULT;
@@ -399,7 +399,7 @@ static enum gb_exit load_all(struct load *load)
 
 /* Loads into a server. The client here sends no request: it validates the address once, and keeps
  * libcurl initialized while the workers create their own clients. */
-static enum gb_exit load_into_server(struct load *load)
+static enum gb_exit load_into_server(struct load_command *load)
 {
     struct gb_client client;
     struct goblin_error error;
@@ -416,7 +416,7 @@ static enum gb_exit load_into_server(struct load *load)
 static enum gb_exit run_load(const struct gb_verb_call *call)
 {
     const struct load_settings *settings = call->settings;
-    struct load load = {
+    struct load_command load = {
         .call = call,
         .settings = settings,
         .source = call->operands[1],

@@ -72,7 +72,7 @@ static const struct gb_option ls_options[] = {
     {0},
 };
 
-struct listing {
+struct ls_listing {
     const struct ls_settings *settings;
     struct goblin_range range;
     unsigned char bytes[3][GOBLIN_KEY_MAX]; /* storage for prefix, from and to when given in hex */
@@ -91,7 +91,7 @@ static void print_json(struct goblin_slice key, const struct goblin_info *info)
 }
 
 /* Counts a printed object. Returns STOP once the limit is reached or standard output has failed. */
-static int count_object(struct listing *listing)
+static int count_object(struct ls_listing *listing)
 {
     listing->count++;
     bool at_limit = listing->settings->limit != 0 && listing->count >= listing->settings->limit;
@@ -100,7 +100,7 @@ static int count_object(struct listing *listing)
 
 static int print_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
-    struct listing *listing = arg;
+    struct ls_listing *listing = arg;
     char text[GB_TEXT_KEY];
     if (gb_parts_is_part(key, info->marks, info->flags)) {
         return 0;
@@ -134,7 +134,7 @@ static const char *find_local_only_option(const struct ls_settings *settings)
     return settings->to != NULL ? "to" : NULL;
 }
 
-static enum gb_exit list_server(const struct gb_verb_call *call, struct listing *listing)
+static enum gb_exit list_server(const struct gb_verb_call *call, struct ls_listing *listing)
 {
     const struct ls_settings *settings = listing->settings;
     const char *local = find_local_only_option(settings);
@@ -155,7 +155,7 @@ static int compare_keys(struct goblin_slice a, struct goblin_slice b)
  * unlike goblin_scan, visits every key. */
 static int print_if_in_range(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
-    const struct goblin_range *range = &((const struct listing *)arg)->range;
+    const struct goblin_range *range = &((const struct ls_listing *)arg)->range;
     bool has_prefix =
         key.len >= range->prefix.len &&
         (range->prefix.len == 0 || memcmp(key.data, range->prefix.data, range->prefix.len) == 0);
@@ -167,7 +167,7 @@ static int print_if_in_range(void *arg, struct goblin_slice key, const struct go
     return 0;
 }
 
-static int parse_range(struct listing *listing, struct goblin_error *error)
+static int parse_range(struct ls_listing *listing, struct goblin_error *error)
 {
     const struct ls_settings *settings = listing->settings;
     struct goblin_range *range = &listing->range;
@@ -185,7 +185,7 @@ static int parse_range(struct listing *listing, struct goblin_error *error)
     return result;
 }
 
-static enum gb_exit list_store(struct gb_session *session, struct listing *listing)
+static enum gb_exit list_store(struct gb_session *session, struct ls_listing *listing)
 {
     int result;
     if (listing->settings->unsorted) {
@@ -202,7 +202,7 @@ static enum gb_exit list_store(struct gb_session *session, struct listing *listi
 
 static enum gb_exit run_ls(const struct gb_verb_call *call)
 {
-    struct listing listing = {.settings = call->settings};
+    struct ls_listing listing = {.settings = call->settings};
     struct goblin_error error = {{0}};
     if (listing.settings->unsorted && listing.settings->reverse) {
         return gb_print_error(GB_EXIT_USAGE, "ls: --reverse cannot be used with --unsorted");

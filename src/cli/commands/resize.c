@@ -14,7 +14,7 @@
 #include "base/progress.h"
 #include "cli/access/verbs.h"
 
-struct resize_settings {
+struct store_resize_settings {
     uint64_t size_bytes;
     struct gb_option_list added;
     struct gb_option_list removed;
@@ -24,24 +24,24 @@ struct resize_settings {
 };
 
 static const struct gb_option resize_options[] = {
-    GB_OPTION_LIMITED(SIZE, "size", resize_settings, size_bytes, 1, 0, "SIZE",
+    GB_OPTION_LIMITED(SIZE, "size", store_resize_settings, size_bytes, 1, 0, "SIZE",
                       "total disk space over all drives (default: as it is)"),
-    GB_OPTION_ROW(LIST, "add", resize_settings, added, "DIR",
+    GB_OPTION_ROW(LIST, "add", store_resize_settings, added, "DIR",
                   "add this empty directory as the last drive; may be repeated"),
-    GB_OPTION_ROW(LIST, "remove", resize_settings, removed, "DIR",
+    GB_OPTION_ROW(LIST, "remove", store_resize_settings, removed, "DIR",
                   "move this drive's objects to the others; may be repeated"),
-    GB_OPTION_LIMITED(SIZE, "segment", resize_settings, segment_bytes, GB_MIB, GB_GIB, "SIZE",
+    GB_OPTION_LIMITED(SIZE, "segment", store_resize_settings, segment_bytes, GB_MIB, GB_GIB, "SIZE",
                       "segment size, a power of two (default: chosen from the size)"),
-    GB_OPTION_LIMITED(COUNT, "lanes", resize_settings, lanes, 1, 16, "N",
+    GB_OPTION_LIMITED(COUNT, "lanes", store_resize_settings, lanes, 1, 16, "N",
                       "independent append streams (default: as for a new store)"),
-    GB_OPTION_ROW(CHOICE, "mode", resize_settings, mode, GB_MODES_CHOICES,
+    GB_OPTION_ROW(CHOICE, "mode", store_resize_settings, mode, GB_MODES_CHOICES,
                   "when full, evict any object, none, or those with an expiry (default: as it is)"),
     {0},
 };
 
 static void set_defaults(void *arg)
 {
-    struct resize_settings *settings = arg;
+    struct store_resize_settings *settings = arg;
     settings->mode = -1;
 }
 
@@ -56,7 +56,7 @@ static bool is_same_dir(const char *a, const char *b)
 /* Applies --remove and --add to the directories of `store`. The new list is built in `dirs`, to
  * which store->dirs then points. */
 static int choose_drives(struct goblin_options *store, const char **dirs,
-                         const struct resize_settings *settings, struct goblin_error *error)
+                         const struct store_resize_settings *settings, struct goblin_error *error)
 {
     size_t count = store->dir_count;
     memcpy(dirs, store->dirs, count * sizeof(*dirs));
@@ -119,7 +119,7 @@ static enum gb_exit report_losses(const struct goblin_resize_result *losses)
 
 static enum gb_exit run_resize(const struct gb_verb_call *call)
 {
-    const struct resize_settings *settings = call->settings;
+    const struct store_resize_settings *settings = call->settings;
     const char *dirs[GB_SESSION_DIRS_MAX + GB_OPTION_LIST_MAX];
     struct goblin_error error = {{0}};
     struct gb_session session;
@@ -168,7 +168,7 @@ const struct gb_verb gb_verbs_resize = {
         "to lose any. --mode alone needs no copy. After a kill, the next command on the\n"
         "store finishes the change or undoes it.",
     .options = resize_options,
-    .settings_bytes = sizeof(struct resize_settings),
+    .settings_bytes = sizeof(struct store_resize_settings),
     .set_defaults = set_defaults,
     .operands_min = 1,
     .operands_max = 1,

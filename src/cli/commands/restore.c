@@ -32,7 +32,7 @@
 #define DEFAULT_MEMORY_BYTES (256 * GB_MIB)
 #define PROGRAM_BYTES        (16 * GB_MIB) /* on top of the store's memory */
 
-struct restore_settings {
+struct store_restore_settings {
     uint64_t size_bytes;
     uint64_t rate_bytes_s;
     int mode; /* enum goblin_mode; negative: not given */
@@ -43,26 +43,26 @@ struct restore_settings {
 static const struct gb_option restore_options[] = {
     {.name = "verify",
      .kind = GB_OPTION_FLAG,
-     .offset = offsetof(struct restore_settings, verify),
+     .offset = offsetof(struct store_restore_settings, verify),
      .help = "only check the backup; DIR is not needed"},
     {.name = "overwrite",
      .kind = GB_OPTION_FLAG,
-     .offset = offsetof(struct restore_settings, overwrite),
+     .offset = offsetof(struct store_restore_settings, overwrite),
      .help = "accept a store that has objects; the backup's keys replace theirs"},
     {.name = "size",
      .kind = GB_OPTION_SIZE,
-     .offset = offsetof(struct restore_settings, size_bytes),
+     .offset = offsetof(struct store_restore_settings, size_bytes),
      .value = "SIZE",
      .least = 1,
      .help = "size of a new store (default: a little over twice the backup's)"},
     {.name = "mode",
      .kind = GB_OPTION_CHOICE,
-     .offset = offsetof(struct restore_settings, mode),
+     .offset = offsetof(struct store_restore_settings, mode),
      .value = GB_MODES_CHOICES,
      .help = "mode of a new store (default: store)"},
     {.name = "rate",
      .kind = GB_OPTION_SIZE,
-     .offset = offsetof(struct restore_settings, rate_bytes_s),
+     .offset = offsetof(struct store_restore_settings, rate_bytes_s),
      .value = "SIZE",
      .help = GB_BACKUP_RATE_HELP},
     {0},
@@ -70,14 +70,14 @@ static const struct gb_option restore_options[] = {
 
 static void set_defaults(void *arg)
 {
-    struct restore_settings *settings = arg;
+    struct store_restore_settings *settings = arg;
     settings->mode = -1;
 }
 
 /* The state of one restore. `fd` is the backup, and `name` is its name in messages. */
 struct restoring {
     const struct gb_verb_call *call;
-    const struct restore_settings *settings;
+    const struct store_restore_settings *settings;
     const char *name;
     int fd;
     struct gb_outbuf read_ahead; /* the first bytes of the backup, read ahead by read_totals */
@@ -174,7 +174,7 @@ static int read_totals(struct restoring *restoring)
 
 /* ---- filling the store ---------------------------------------------------------------------- */
 
-static enum goblin_mode mode_of(const struct restore_settings *settings)
+static enum goblin_mode mode_of(const struct store_restore_settings *settings)
 {
     return settings->mode < 0 ? GOBLIN_MODE_STORE : (enum goblin_mode)settings->mode;
 }
@@ -182,7 +182,8 @@ static enum goblin_mode mode_of(const struct restore_settings *settings)
 /* Checks that an existing store has the mode given by --mode; otherwise prints an error and closes
  * the session. The options of goblin_open cannot require a cache, so this uses a check-only resize,
  * which compares the superblocks. GOBLIN_OK from that call means that the mode differs. */
-static enum gb_exit check_mode(struct gb_session *session, const struct restore_settings *settings)
+static enum gb_exit check_mode(struct gb_session *session,
+                               const struct store_restore_settings *settings)
 {
     const enum goblin_mode mode = mode_of(settings);
     const struct goblin_options store = {.dirs = session->dirs, .dir_count = session->dir_count};
@@ -257,7 +258,7 @@ static enum gb_exit adapt_memory(const struct restoring *restoring, struct gb_se
 static enum gb_exit open_store(struct restoring *restoring, struct gb_session *session,
                                const char *name)
 {
-    const struct restore_settings *settings = restoring->settings;
+    const struct store_restore_settings *settings = restoring->settings;
     const struct gb_totals *totals = &restoring->totals;
     struct gb_session_settings store = *restoring->call->store;
     struct goblin_error error = {{0}};
@@ -416,7 +417,7 @@ static enum gb_exit verify_or_restore(struct restoring *restoring)
 
 static enum gb_exit run_restore(const struct gb_verb_call *call)
 {
-    const struct restore_settings *settings = call->settings;
+    const struct store_restore_settings *settings = call->settings;
     bool remote = call->remote->address != NULL;
     if (call->operand_count < 2 && (remote || !settings->verify)) {
         return gb_print_error(GB_EXIT_USAGE,
@@ -465,7 +466,7 @@ const struct gb_verb gb_verbs_restore = {
     .details = "A store is created if DIR has none. The backup may be a cluster's. With --verify,\n"
                "exit code 1 means that the backup is truncated or damaged.",
     .options = restore_options,
-    .settings_bytes = sizeof(struct restore_settings),
+    .settings_bytes = sizeof(struct store_restore_settings),
     .set_defaults = set_defaults,
     .operands_min = 1,
     .operands_max = 2,

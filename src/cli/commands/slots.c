@@ -21,7 +21,7 @@
 #include "cli/access/verbs.h"
 #include "proto/redis/slots.h"
 
-struct plan {
+struct slot_plan {
     struct gb_slot_map old;
     struct gb_slot_map new;
     unsigned shares[GB_SLOTS_SERVERS_MAX + 1]; /* by the numbers of `new` */
@@ -47,7 +47,7 @@ static int list_servers(struct gb_slot_map *map, char **addresses, int count,
 }
 
 /* Gives each remaining server all its old slots, and computes the shares. */
-static void carry_over(struct plan *plan)
+static void carry_over(struct slot_plan *plan)
 {
     const unsigned count = plan->new.server_count;
     unsigned numbers[GB_SLOTS_SERVERS_MAX + 1] = {0};
@@ -73,7 +73,7 @@ static void carry_over(struct plan *plan)
     }
 }
 
-static void balance(struct plan *plan)
+static void balance(struct slot_plan *plan)
 {
     uint16_t *owners = plan->new.owners;
     carry_over(plan);
@@ -129,7 +129,7 @@ static int write_map(const struct gb_slot_map *map, const char *path, struct gob
     return GOBLIN_OK;
 }
 
-static int update_file(struct plan *plan, const struct gb_verb_call *call,
+static int update_file(struct slot_plan *plan, const struct gb_verb_call *call,
                        struct goblin_error *error)
 {
     char target[PATH_MAX];
@@ -158,7 +158,7 @@ static int update_file(struct plan *plan, const struct gb_verb_call *call,
 static enum gb_exit run_slots(const struct gb_verb_call *call)
 {
     struct goblin_error error = {{0}};
-    struct plan *plan = calloc(1, sizeof(*plan));
+    struct slot_plan *plan = calloc(1, sizeof(*plan));
     if (plan == NULL) {
         return gb_print_error(GB_EXIT_ERROR, "slots: %s", strerror(ENOMEM));
     }

@@ -14,7 +14,7 @@
 
 /* ---- init ---------------------------------------------------------------------------------- */
 
-struct init_settings {
+struct store_init_settings {
     uint64_t size_bytes;
     uint64_t segment_bytes;
     uint64_t lanes;
@@ -24,27 +24,27 @@ struct init_settings {
 static const struct gb_option init_options[] = {
     {.name = "size",
      .kind = GB_OPTION_SIZE,
-     .offset = offsetof(struct init_settings, size_bytes),
+     .offset = offsetof(struct store_init_settings, size_bytes),
      .value = "SIZE",
      .least = 1,
      .help = "total disk space over all drives (required)"},
     {.name = "segment",
      .kind = GB_OPTION_SIZE,
-     .offset = offsetof(struct init_settings, segment_bytes),
+     .offset = offsetof(struct store_init_settings, segment_bytes),
      .value = "SIZE",
      .least = GB_MIB,
      .most = GB_GIB,
      .help = "segment size, a power of two (default: chosen from the store's size)"},
     {.name = "lanes",
      .kind = GB_OPTION_COUNT,
-     .offset = offsetof(struct init_settings, lanes),
+     .offset = offsetof(struct store_init_settings, lanes),
      .value = "N",
      .least = 1,
      .most = 16,
      .help = "independent append streams (default: chosen from CPUs, drives and memory)"},
     {.name = "mode",
      .kind = GB_OPTION_CHOICE,
-     .offset = offsetof(struct init_settings, mode),
+     .offset = offsetof(struct store_init_settings, mode),
      .value = GB_MODES_CHOICES,
      .help = "when full, evict any object, none, or those with an expiry (default: cache)"},
     {0},
@@ -52,7 +52,7 @@ static const struct gb_option init_options[] = {
 
 static enum gb_exit run_init(const struct gb_verb_call *call)
 {
-    const struct init_settings *init = call->settings;
+    const struct store_init_settings *init = call->settings;
     const char *name = call->operands[0];
     if (init->size_bytes == 0) {
         return gb_print_error(GB_EXIT_USAGE, "init: --size is required, for example --size 100G");
@@ -92,7 +92,7 @@ const struct gb_verb gb_verbs_init = {
         "Use one directory per drive. A directory that holds other files is refused and left\n"
         "unchanged.",
     .options = init_options,
-    .settings_bytes = sizeof(struct init_settings),
+    .settings_bytes = sizeof(struct store_init_settings),
     .operands_min = 1,
     .operands_max = 1,
     .opens_store = true,

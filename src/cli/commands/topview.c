@@ -18,7 +18,7 @@
 
 #define GETS_FROM(tier) "goblin_request_seconds_count{op=\"get\",tier=\"" tier "\"}"
 
-struct view {
+struct top_view {
     FILE *out;
     const char *now;
     const char *before; /* the older sample; NULL: counters are measured from zero */
@@ -46,14 +46,14 @@ double gb_topview_value(const char *text, const char *series)
 }
 
 /* Returns the increase of a counter since the older sample. */
-static double increase(const struct view *view, const char *series)
+static double increase(const struct top_view *view, const char *series)
 {
     double before = view->before == NULL ? 0 : gb_topview_value(view->before, series);
     double now = gb_topview_value(view->now, series);
     return now > before ? now - before : 0; /* a restarted server counts from zero */
 }
 
-static double rate(const struct view *view, const char *series)
+static double rate(const struct top_view *view, const char *series)
 {
     return view->seconds > 0 ? increase(view, series) / view->seconds : 0;
 }
@@ -84,7 +84,7 @@ static double fraction_used(double used, double capacity)
 }
 
 /* Prints a usage bar: "memory  [######      ] 3 MiB of 12 MiB". */
-static void print_bar(const struct view *view, const char *name, double used, double capacity)
+static void print_bar(const struct top_view *view, const char *name, double used, double capacity)
 {
     char cells[BAR_CELLS + 1];
     char texts[2][GB_UNITS_TEXT];
@@ -99,7 +99,7 @@ static void print_bar(const struct view *view, const char *name, double used, do
 
 /* ---- sections of the view ------------------------------------------------------------------- */
 
-static void print_title(const struct view *view, const char *address)
+static void print_title(const struct top_view *view, const char *address)
 {
     char texts[3][GB_UNITS_TEXT];
     const char *now = view->now;
@@ -110,7 +110,7 @@ static void print_title(const struct view *view, const char *address)
                   format_count(texts[2], gb_topview_value(now, "goblin_server_connections")));
 }
 
-static void print_usage(const struct view *view)
+static void print_usage(const struct top_view *view)
 {
     static const char *const components[] = {"arena", "index", "ordered", "write", "read", "other"};
     const char *now = view->now;
@@ -131,7 +131,7 @@ static void print_usage(const struct view *view)
     (void)fputs("\n\n", view->out);
 }
 
-static void print_rates(const struct view *view)
+static void print_rates(const struct top_view *view)
 {
     char texts[4][GB_UNITS_TEXT];
     /* These count the clients' requests, each of which may read the store several times. */
@@ -156,7 +156,7 @@ static void print_rates(const struct view *view)
     }
 }
 
-static void print_causes(const struct view *view)
+static void print_causes(const struct top_view *view)
 {
     static const struct {
         const char *label;
@@ -190,7 +190,7 @@ static void print_causes(const struct view *view)
     (void)fputs(total > 0 ? "\n" : "", view->out);
 }
 
-static void print_curve(const struct view *view)
+static void print_curve(const struct top_view *view)
 {
     static const double factors[] = {0.5, 1, 2, 4};
     double bytes = gb_topview_value(view->now, "goblin_cache_limit_bytes");
@@ -210,7 +210,7 @@ static void print_curve(const struct view *view)
 }
 
 /* Prints the server's advice, one sentence on each line. */
-static void print_advice(const struct view *view)
+static void print_advice(const struct top_view *view)
 {
     static const char label[] = ",advice=\"";
     const char *text = strstr(view->now, label);
@@ -231,7 +231,7 @@ static void print_advice(const struct view *view)
 }
 
 /* Prints why gets miss and what would help. A figure that the server does not have gets no line. */
-static void print_misses(const struct view *view)
+static void print_misses(const struct top_view *view)
 {
     char text[GB_UNITS_TEXT];
     double age_s = find_value(view->now, "goblin_cache_eviction_age_seconds");
@@ -245,13 +245,13 @@ static void print_misses(const struct view *view)
 
 void gb_topview_write_misses(FILE *out, const char *now)
 {
-    print_misses(&(struct view){.out = out, .now = now});
+    print_misses(&(struct top_view){.out = out, .now = now});
 }
 
 /* Estimates a latency quantile of the `total` requests with `labels` since the older sample. The
  * histogram's buckets are cumulative, so this returns the upper bound of the first bucket that
  * holds the fraction `share` of those requests. */
-static double quantile(const struct view *view, const char *labels, double share, double total)
+static double quantile(const struct top_view *view, const char *labels, double share, double total)
 {
     char start[SERIES_BYTES];
     int len = snprintf(start, sizeof(start), "goblin_request_seconds_bucket{%s,le=\"", labels);
@@ -290,7 +290,7 @@ static bool find_labels(const char *line, char labels[SERIES_BYTES])
 
 /* Prints the rate, mean, median and 99th percentile of one latency histogram, unless it has no new
  * requests. */
-static void print_latency(const struct view *view, const char *labels)
+static void print_latency(const struct top_view *view, const char *labels)
 {
     char op[24] = "";
     char tier[24] = "";
@@ -313,7 +313,7 @@ static void print_latency(const struct view *view, const char *labels)
 void gb_topview_write(FILE *out, const char *address, const char *now, const char *before,
                       double seconds)
 {
-    const struct view view = {
+    const struct top_view view = {
         .out = out,
         .now = now,
         .before = before,

@@ -11,7 +11,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-struct walk {
+struct directory_walk {
     const char *const *avoid;
     size_t avoid_count;
     size_t root_len;
@@ -25,7 +25,7 @@ static int compare_names(const FTSENT **a, const FTSENT **b)
     return strcmp((*a)->fts_name, (*b)->fts_name);
 }
 
-static bool is_avoided(const struct walk *walk, const FTSENT *entry)
+static bool is_avoided(const struct directory_walk *walk, const FTSENT *entry)
 {
     for (size_t i = 0; i < walk->avoid_count; i++) {
         struct stat st;
@@ -37,7 +37,7 @@ static bool is_avoided(const struct walk *walk, const FTSENT *entry)
     return false;
 }
 
-static int visit_file(const struct walk *walk, const FTSENT *entry, int err)
+static int visit_file(const struct directory_walk *walk, const FTSENT *entry, int err)
 {
     const char *relative = entry->fts_path + walk->root_len;
     while (*relative == '/') {
@@ -52,7 +52,7 @@ static int visit_file(const struct walk *walk, const FTSENT *entry, int err)
     return walk->visit(walk->arg, &file);
 }
 
-static int handle_entry(const struct walk *walk, FTS *fts, FTSENT *entry)
+static int handle_entry(const struct directory_walk *walk, FTS *fts, FTSENT *entry)
 {
     switch (entry->fts_info) {
     case FTS_D:
@@ -90,7 +90,7 @@ int gb_walk_run(const char *root, const char *const *avoid, size_t avoid_count, 
     if (roots[0] == NULL) {
         return -ENOMEM;
     }
-    const struct walk walk = {avoid, avoid_count, strlen(root), visit, arg, skipped};
+    const struct directory_walk walk = {avoid, avoid_count, strlen(root), visit, arg, skipped};
     int result = 0;
     FTS *fts = fts_open(roots, FTS_PHYSICAL | FTS_COMFOLLOW | FTS_NOCHDIR, compare_names);
     if (fts == NULL) {

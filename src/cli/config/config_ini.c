@@ -24,7 +24,7 @@
 
 enum { NAME_BYTES = 96 };
 
-struct reader {
+struct ini_reader {
     const struct gb_config_ini *ini;
     struct gb_textfile file;
     struct goblin_error *error;
@@ -62,7 +62,7 @@ static void normalize(char out[NAME_BYTES], const char *text, size_t text_len)
 }
 
 /* Returns the option "SECTION-NAME" if it exists, otherwise the option `name`, otherwise NULL. */
-static const struct gb_option *find_row(const struct reader *reader, const char *name)
+static const struct gb_option *find_row(const struct ini_reader *reader, const char *name)
 {
     const struct gb_config_ini *ini = reader->ini;
     char full[2 * NAME_BYTES];
@@ -73,7 +73,8 @@ static const struct gb_option *find_row(const struct reader *reader, const char 
 
 /* Returns the error for an unknown option, and suggests a similar name if there is one. `name` is
  * the normalized form of `typed`. */
-static int reject_unknown_option(const struct reader *reader, const char *name, const char *typed)
+static int reject_unknown_option(const struct ini_reader *reader, const char *name,
+                                 const char *typed)
 {
     const struct gb_config_ini *ini = reader->ini;
     char full[2 * NAME_BYTES];
@@ -94,13 +95,13 @@ static int reject_unknown_option(const struct reader *reader, const char *name, 
 
 /* ---- options ------------------------------------------------------------------------------- */
 
-static int emit_value(const struct reader *reader, const char *text, unsigned line)
+static int emit_value(const struct ini_reader *reader, const char *text, unsigned line)
 {
     return reader->ini->on_value(reader->ini->arg, reader->row, text, line, reader->error);
 }
 
 /* In "bypass-cookie = a ; b", b is a comment, but was probably meant as a second item. */
-static void warn_of_doubtful_comment(const struct reader *reader, const char *text)
+static void warn_of_doubtful_comment(const struct ini_reader *reader, const char *text)
 {
     const char *mark = strchr(text, ';');
     if (reader->ini->warn == NULL || reader->row->kind != GB_OPTION_LIST || mark == NULL ||
@@ -122,7 +123,7 @@ static void warn_of_doubtful_comment(const struct reader *reader, const char *te
 
 /* Parses `text` and adds its items to the current option. The items of a list go to the callback at
  * once, so that an error names their line. */
-static int add_value(struct reader *reader, char *text)
+static int add_value(struct ini_reader *reader, char *text)
 {
     size_t first = reader->items.count;
     warn_of_doubtful_comment(reader, text);
@@ -139,7 +140,7 @@ static int add_value(struct reader *reader, char *text)
 
 /* Ends the current option, if there is one: checks that it has a value and, unless it is a list,
  * passes that value to the callback. */
-static int finish_option(struct reader *reader)
+static int finish_option(struct ini_reader *reader)
 {
     const struct gb_option *row = reader->row;
     int result = GOBLIN_OK;
@@ -169,7 +170,7 @@ static int finish_option(struct reader *reader)
 
 /* ---- lines --------------------------------------------------------------------------------- */
 
-struct line {
+struct ini_line {
     char *text; /* the line without its indentation */
     size_t indent;
     size_t name_len;             /* the length up to the first = or :, or up to a comment */
@@ -204,7 +205,7 @@ static bool is_section(const char *text)
 /* Returns whether `line` continues the value of the current option. Addresses contain colons and
  * --http-map rules contain equals signs, so the decision depends on the text before the
  * separator. */
-static bool is_continuation(const struct reader *reader, const struct line *line)
+static bool is_continuation(const struct ini_reader *reader, const struct ini_line *line)
 {
     const char *separator = line->text + line->name_len;
     if (reader->row == NULL || line->indent == 0 || is_section(line->text)) {
@@ -230,7 +231,7 @@ static bool is_continuation(const struct reader *reader, const struct line *line
     return reader->items.count == 0 && is_deeper;
 }
 
-static int parse_section(struct reader *reader, const char *text)
+static int parse_section(struct ini_reader *reader, const char *text)
 {
     if (!is_section(text)) {
         return gb_explain_option(reader->error, "expected [section] on a line of its own");
@@ -240,7 +241,7 @@ static int parse_section(struct reader *reader, const char *text)
 }
 
 /* Makes the option on `line` the current option, and parses the value on that line. */
-static int parse_option(struct reader *reader, struct line *line)
+static int parse_option(struct ini_reader *reader, struct ini_line *line)
 {
     char *separator = line->text + line->name_len;
     if (*separator != '=' && *separator != ':') {
@@ -264,12 +265,12 @@ static int parse_option(struct reader *reader, struct line *line)
     return add_value(reader, separator + 1);
 }
 
-static int parse_line(struct reader *reader, char *text)
+static int parse_line(struct ini_reader *reader, char *text)
 {
     if (gb_words_at_end(text)) {
         return GOBLIN_OK;
     }
-    struct line line = {.indent = gb_words_blanks_len(text)};
+    struct ini_line line = {.indent = gb_words_blanks_len(text)};
     line.text = text + line.indent;
     line.name_len = name_len_of(line.text);
     normalize(line.name, line.text, line.name_len);
@@ -296,7 +297,7 @@ static int parse_line(struct reader *reader, char *text)
 int gb_config_ini_read(const struct gb_config_ini *ini, const char *path,
                        struct goblin_error *error)
 {
-    struct reader reader = {.ini = ini, .error = error};
+    struct ini_reader reader = {.ini = ini, .error = error};
     if (gb_textfile_open(&reader.file, path, error) < 0) {
         return GOBLIN_EOPTION;
     }

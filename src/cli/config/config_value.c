@@ -4,8 +4,8 @@
  * Problem: commas, blanks and # separate items and start comments, but paths and keys may contain
  * the same characters.
  *
- * Method: each kind of value has a `struct shape`, which defines where an unquoted item ends.
- * Quoted items are not split at blanks. A path that could contain a comment is rejected.
+ * Method: each kind of value has a `struct value_syntax`, which defines where an unquoted item
+ * ends. Quoted items are not split at blanks. A path that could contain a comment is rejected.
  *
  * Invariants: a path that exists exactly as written is used literally, before any other rule
  * applies.
@@ -39,7 +39,7 @@ enum split {
 };
 
 /* The syntax of one kind of value. */
-struct shape {
+struct value_syntax {
     const char *value; /* the placeholder in the help text, as in struct gb_option */
     enum split split;
     char delimiter; /* separates the halves of a pair; 0: items are not pairs */
@@ -47,9 +47,9 @@ struct shape {
     bool is_path;   /* may start with ~ */
 };
 
-static const struct shape *shape_of(const struct gb_option *row)
+static const struct value_syntax *shape_of(const struct gb_option *row)
 {
-    static const struct shape shapes[] = {
+    static const struct value_syntax shapes[] = {
         {"FILE", SPLIT_NEVER, .is_path = true},
         {"DIR", SPLIT_NEVER, .is_path = true},
         {"DIR[,DIR]", SPLIT_COMMAS, .joiner = ',', .is_path = true},
@@ -62,8 +62,8 @@ static const struct shape *shape_of(const struct gb_option *row)
         {"PARAMETER", .split = SPLIT_WORDS},
         {"ORIGINS", SPLIT_WORDS, .joiner = ' '},
     };
-    static const struct shape single = {.split = SPLIT_NEVER};
-    static const struct shape list = {.split = SPLIT_COMMAS};
+    static const struct value_syntax single = {.split = SPLIT_NEVER};
+    static const struct value_syntax list = {.split = SPLIT_COMMAS};
     for (size_t i = 0; row->value != NULL && i < GB_ARRAY_LEN(shapes); i++) {
         if (strcmp(shapes[i].value, row->value) == 0) {
             return &shapes[i];
@@ -82,7 +82,7 @@ static bool allows_many_items(const struct gb_option *row)
 /* Writes `path` to `out`. If the shape is a path, expands a leading ~ or ~USER to the home
  * directory. If the user is unknown, "~NAME" is kept as a file name, but "~NAME/..." is an
  * error. */
-static int write_part(FILE *out, const struct shape *shape, const char *path,
+static int write_part(FILE *out, const struct value_syntax *shape, const char *path,
                       struct goblin_error *error)
 {
     size_t len = strcspn(path, "/");
@@ -112,7 +112,7 @@ static int write_part(FILE *out, const struct shape *shape, const char *path,
 /* Writes one item to `out`. Splits it into parts (the halves of a pair, "unix:" and a path, or
  * several directories) and expands ~ in each part. Trims the parts, except in a quoted item whose
  * shape has no joiner. Modifies `text`. */
-static int write_item(FILE *out, const struct shape *shape, char *text, bool quoted,
+static int write_item(FILE *out, const struct value_syntax *shape, char *text, bool quoted,
                       struct goblin_error *error)
 {
     bool is_socket = shape->split == SPLIT_ADDRESSES && gb_has_prefix(text, "unix:");
@@ -155,7 +155,7 @@ static int append(struct gb_config_items *items, char *text)
 }
 
 /* Appends an expanded copy of `text` (see write_item). */
-static int add_item(struct gb_config_items *items, const struct shape *shape, char *text,
+static int add_item(struct gb_config_items *items, const struct value_syntax *shape, char *text,
                     bool quoted, struct goblin_error *error)
 {
     char *item = NULL;
@@ -219,7 +219,8 @@ static bool has_pem_suffix(const char *item, const char *end)
  *     CHAIN:KEY        a.pem, b.pem        a.pem | b.pem
  *     [HOST]/PATH=KEY  /p=key,             /p=key,
  */
-static bool ends_item(const struct shape *shape, const char *item, const char *at, const char *next)
+static bool ends_item(const struct value_syntax *shape, const char *item, const char *at,
+                      const char *next)
 {
     bool has_comma = memchr(at, ',', (size_t)(next - at)) != NULL;
     /* A comma is trailing if at most a comment follows it. A comment starts only after a blank, so
@@ -249,7 +250,7 @@ static bool ends_item(const struct shape *shape, const char *item, const char *a
 
 /* Returns the unquoted item at *rest, NUL-terminated in place, and advances *rest to the next
  * item. */
-static char *cut_unquoted(const struct shape *shape, char **rest)
+static char *cut_unquoted(const struct value_syntax *shape, char **rest)
 {
     char *item = *rest;
     char *at = item;
@@ -282,7 +283,7 @@ static char *find_comment(char *text, const char *markers)
 
 /* Removes the comment after unquoted text. In a path, "disk #2" could be a name, so a # without a
  * following blank is an error there. */
-static int drop_comment(const struct shape *shape, char *text, struct goblin_error *error)
+static int drop_comment(const struct value_syntax *shape, char *text, struct goblin_error *error)
 {
     char *end = find_comment(text, "#;");
     const char *comment = end + gb_words_blanks_len(end);
@@ -320,7 +321,7 @@ static int add_quoted(struct gb_config_items *items, const struct gb_option *row
 static int add_items(struct gb_config_items *items, const struct gb_option *row, char *text,
                      struct goblin_error *error)
 {
-    struct shape shape = *shape_of(row);
+    struct value_syntax shape = *shape_of(row);
     shape.split = allows_many_items(row) ? shape.split : SPLIT_NEVER;
     bool comment_dropped = false;
     int result = GOBLIN_OK;
@@ -357,7 +358,7 @@ static int add_items(struct gb_config_items *items, const struct gb_option *row,
  * differently would abandon an existing store. */
 static bool exists_as_written(const struct gb_option *row, const char *text)
 {
-    const struct shape *shape = shape_of(row);
+    const struct value_syntax *shape = shape_of(row);
     struct stat status;
     if (!shape->is_path || shape->split > SPLIT_COMMAS) {
         return false;

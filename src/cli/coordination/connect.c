@@ -25,7 +25,7 @@
 #define LAG_VERSIONS_MAX (UINT64_C(1) << 32)
 
 /* The cluster's status according to the node at --server. Stays zero with --grpc. */
-struct listing {
+struct cluster_status_listing {
     char servers[SERVERS_BYTES]; /* the members' gRPC addresses, separated by commas */
     uint64_t version;            /* the latest object version that the node knows */
 };
@@ -60,8 +60,8 @@ static int list_members(char servers[SERVERS_BYTES], const json_t *status, const
 }
 
 /* Fills `listing` from the HTTP status of the node at `server`. */
-static int find_servers(struct listing *listing, const struct gb_client_server *server,
-                        struct goblin_error *error)
+static int find_servers(struct cluster_status_listing *listing,
+                        const struct gb_client_server *server, struct goblin_error *error)
 {
     struct gb_cluster_reply reply = {0};
     int result = gb_remote_cluster_request(server, "GET", "/_cluster", &reply, error);
@@ -164,7 +164,7 @@ static int create_client(struct goblin_client **out, const struct gb_connect_set
 /* Validates the settings and creates a client. With --server, first fetches the gRPC addresses into
  * `listing`. */
 static int open_client(struct goblin_client **out, struct gb_connect_settings settings,
-                       struct listing *listing, struct goblin_client_options options,
+                       struct cluster_status_listing *listing, struct goblin_client_options options,
                        struct goblin_error *error)
 {
     int result = check_settings(&settings, error);
@@ -199,8 +199,8 @@ enum gb_exit gb_connect_print_error(const struct goblin_client *client, const ch
  * `retry_for_ms` have passed. Prints any error, and returns the exit code. */
 static enum gb_exit connect_with_retries(struct goblin_client **out, const char *verb,
                                          const struct gb_connect_settings *settings,
-                                         struct listing *listing, uint32_t attempt_ms,
-                                         int64_t retry_for_ms)
+                                         struct cluster_status_listing *listing,
+                                         uint32_t attempt_ms, int64_t retry_for_ms)
 {
     const struct goblin_client_options options = {.attempt_ms = attempt_ms};
     struct goblin_error error;
@@ -313,7 +313,7 @@ static bool reaches_members(const struct goblin_client *client,
 /* Returns whether the recorded addresses are known to reach a different cluster from --server. The
  * node at --server may lag, so only a very large difference in versions counts. */
 static bool reaches_other_cluster(const struct gb_connect_settings *settings,
-                                  const struct listing *listing)
+                                  const struct cluster_status_listing *listing)
 {
     uint64_t own = listing->version;
     uint64_t found = 0;
@@ -327,7 +327,7 @@ enum gb_exit gb_connect_open(struct goblin_client **out, const char *verb,
                              const struct gb_connect_settings *settings, uint32_t attempt_ms,
                              int64_t retry_for_ms)
 {
-    struct listing listing = {.version = 0};
+    struct cluster_status_listing listing = {.version = 0};
     enum gb_exit code =
         connect_with_retries(out, verb, settings, &listing, attempt_ms, retry_for_ms);
     if (code == GB_EXIT_OK && reaches_other_cluster(settings, &listing)) {

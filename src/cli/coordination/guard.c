@@ -38,7 +38,7 @@
 
 enum { EXIT_NOT_RUNNABLE = 126, EXIT_NOT_FOUND = 127, EXIT_SIGNALLED = 128 };
 
-enum phase {
+enum guard_phase {
     PHASE_RUNNING,
     PHASE_CLEANUP,  /* the command has ended; its remaining processes were sent SIGTERM */
     PHASE_ABORTING, /* the lock is about to expire; all processes were signalled */
@@ -53,7 +53,7 @@ struct guard_state {
     int64_t kill_at_ms; /* send SIGKILL at this time, even if the lock is held for longer */
     int64_t ended_ms;   /* when the command ended */
     pid_t command;      /* 0: the command has ended */
-    enum phase phase;
+    enum guard_phase phase;
     int code; /* the command's exit code, or 128 plus its signal */
 };
 

@@ -33,7 +33,7 @@ static const struct gb_option watch_options[] = {
 
 enum watch_phase { WATCH_STARTING, WATCH_FOLLOWING, WATCH_ENDED };
 
-struct watcher {
+struct watch_command {
     const struct watch_settings *settings;
     struct goblin_client *client;
     struct goblin_slice key;
@@ -109,7 +109,7 @@ static int write_text(const struct goblin_client_event *event)
 }
 
 /* Prints one event. If that fails, ends the watch. */
-static void print_event(struct watcher *watcher, const struct goblin_client_event *event)
+static void print_event(struct watch_command *watcher, const struct goblin_client_event *event)
 {
     if (watcher->phase == WATCH_ENDED) {
         return;
@@ -135,7 +135,7 @@ static void print_event(struct watcher *watcher, const struct goblin_client_even
 /* Prints an event of a single key in the same form as the events of a prefix. The watch of a single
  * key differs in three ways, which this function hides: it has no "synced" event, it starts with a
  * miss if the key is absent, and its deletes lack the version that they removed. */
-static void print_single(struct watcher *watcher, struct goblin_client_event event)
+static void print_single(struct watch_command *watcher, struct goblin_client_event event)
 {
     bool first = watcher->phase == WATCH_STARTING;
     uint64_t removed = watcher->version;
@@ -155,7 +155,7 @@ static void print_single(struct watcher *watcher, struct goblin_client_event eve
 
 static void on_event(void *arg, const struct goblin_client_event *reported)
 {
-    struct watcher *watcher = arg;
+    struct watch_command *watcher = arg;
     struct goblin_client_event event = *reported;
     if (watcher->phase == WATCH_ENDED) {
         return;
@@ -173,7 +173,7 @@ static void on_event(void *arg, const struct goblin_client_event *reported)
 
 /* Starts the watch, and prints events until an error occurs or standard output is closed. Returns
  * the exit code. */
-static enum gb_exit follow_events(struct watcher *watcher)
+static enum gb_exit follow_events(struct watch_command *watcher)
 {
     struct goblin_client_watch *watch = NULL;
     const struct goblin_client_prefix prefix = {.prefix = watcher->key};
@@ -198,7 +198,7 @@ static enum gb_exit follow_events(struct watcher *watcher)
 static enum gb_exit run_watch(const struct gb_verb_call *call)
 {
     const struct watch_settings *settings = call->settings;
-    struct watcher watcher = {.settings = settings, .key = {"", 0}};
+    struct watch_command watcher = {.settings = settings, .key = {"", 0}};
     unsigned char storage[GOBLIN_KEY_MAX];
     struct goblin_error error;
     if ((!settings->prefix || call->operands[0][0] != '\0') &&

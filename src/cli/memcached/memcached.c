@@ -45,7 +45,7 @@ enum effect {
 };
 
 /* One of memcached's options. */
-struct row {
+struct memcached_option_row {
     int letter;
     const char *name;
     const char *value; /* the value's name in the help; NULL: the option has no value */
@@ -56,7 +56,7 @@ struct row {
 
 #define AT(member) offsetof(struct gb_memcached_settings, member)
 
-static const struct row rows[] = {
+static const struct memcached_option_row rows[] = {
     {'p', "port", "num", EFFECT_PORT, 0, "TCP port to listen on (default: 11211, -1: any, 0: off)"},
     {'s', "unix-socket", "file", EFFECT_TEXT, AT(unix_path),
      "unix socket to listen on (disables network support)"},
@@ -137,7 +137,7 @@ enum { ROWS = GB_ARRAY_LEN(rows) };
 /* One option from the command line, with the context needed to apply it. */
 struct option_arg {
     struct gb_memcached_settings *settings;
-    const struct row *row;
+    const struct memcached_option_row *row;
     char label[3]; /* such as "-m", for messages */
     char *text;    /* the value; empty if there is none */
     struct goblin_error *error;
@@ -322,7 +322,7 @@ static int apply_option(const struct option_arg *arg)
 
 /* ---- the command line ---------------------------------------------------------------------- */
 
-static const struct row *find_row(int letter)
+static const struct memcached_option_row *find_row(int letter)
 {
     for (size_t i = 0; i < ROWS; i++) {
         if (rows[i].letter == letter) {
@@ -344,7 +344,7 @@ static void build_grammar(struct grammar *grammar)
     *grammar = (struct grammar){.letters = ":"};
     size_t len = 1;
     for (size_t i = 0; i < ROWS; i++) {
-        const struct row *row = &rows[i];
+        const struct memcached_option_row *row = &rows[i];
         int has_arg = no_argument;
         if (row->value != NULL) {
             has_arg = required_argument;
@@ -506,7 +506,7 @@ void gb_memcached_help(FILE *out)
                 "goblin memcached: runs Goblin with memcached's command line\n\n",
                 out);
     for (size_t i = 0; i < ROWS; i++) {
-        const struct row *row = &rows[i];
+        const struct memcached_option_row *row = &rows[i];
         if (row->effect >= EFFECT_IGNORED || row->help == NULL) {
             continue;
         }

@@ -33,7 +33,7 @@ static bool accept_char(struct gb_http_text *rest, const char *any_of)
 }
 
 /* Consumes characters while they are in `any_of`. Returns their number. */
-static size_t accept_run(struct gb_http_text *rest, const char *any_of)
+static size_t accept_sequence(struct gb_http_text *rest, const char *any_of)
 {
     size_t count = 0;
     while (accept_char(rest, any_of)) {
@@ -47,7 +47,7 @@ static bool parse_key(struct gb_http_text *rest)
     if (!accept_char(rest, LOWER "*")) {
         return false;
     }
-    (void)accept_run(rest, LOWER DIGITS "_-.*");
+    (void)accept_sequence(rest, LOWER DIGITS "_-.*");
     return true;
 }
 
@@ -81,29 +81,29 @@ static enum type parse_bare_item(struct gb_http_text *rest)
         return accept_char(rest, "0") ? TYPE_FALSE : TYPE_BAD;
     }
     if (accept_char(rest, ":")) {
-        (void)accept_run(rest, ALPHA DIGITS "+/=");
+        (void)accept_sequence(rest, ALPHA DIGITS "+/=");
         return accept_char(rest, ":") ? TYPE_OTHER : TYPE_BAD;
     }
     if (accept_char(rest, ALPHA "*")) {
-        (void)accept_run(rest, ALPHA DIGITS "!#$%&'*+-.^_`|~:/");
+        (void)accept_sequence(rest, ALPHA DIGITS "!#$%&'*+-.^_`|~:/");
         return TYPE_OTHER;
     }
     (void)accept_char(rest, "-");
-    size_t digits = accept_run(rest, DIGITS);
+    size_t digits = accept_sequence(rest, DIGITS);
     if (digits == 0 || digits > 15) {
         return TYPE_BAD;
     }
     if (!accept_char(rest, ".")) {
         return TYPE_INTEGER;
     }
-    return accept_run(rest, DIGITS) > 0 ? TYPE_OTHER : TYPE_BAD;
+    return accept_sequence(rest, DIGITS) > 0 ? TYPE_OTHER : TYPE_BAD;
 }
 
 /* Skips any ";key=value" parameters. Returns false after a syntax error. */
 static bool parse_parameters(struct gb_http_text *rest)
 {
     while (accept_char(rest, ";")) {
-        (void)accept_run(rest, " ");
+        (void)accept_sequence(rest, " ");
         if (!parse_key(rest) || (accept_char(rest, "=") && parse_bare_item(rest) == TYPE_BAD)) {
             return false;
         }
@@ -117,7 +117,8 @@ static enum type parse_value(struct gb_http_text *rest)
     if (!accept_char(rest, "(")) {
         return parse_bare_item(rest);
     }
-    for ((void)accept_run(rest, " "); !accept_char(rest, ")"); (void)accept_run(rest, " ")) {
+    for ((void)accept_sequence(rest, " "); !accept_char(rest, ")");
+         (void)accept_sequence(rest, " ")) {
         if (parse_bare_item(rest) == TYPE_BAD || !parse_parameters(rest)) {
             return TYPE_BAD;
         }
@@ -156,7 +157,7 @@ bool gb_cache_control_add_targeted(struct gb_cache_control *control, struct gb_h
 {
     struct gb_http_text rest = gb_http_text_trim(field);
     do {
-        (void)accept_run(&rest, " \t");
+        (void)accept_sequence(&rest, " \t");
         struct gb_http_text member = rest;
         enum type type = TYPE_BAD;
         if (parse_key(&rest)) {
@@ -172,7 +173,7 @@ bool gb_cache_control_add_targeted(struct gb_cache_control *control, struct gb_h
             !apply_directive(control, member, type)) {
             return false;
         }
-        (void)accept_run(&rest, " \t");
+        (void)accept_sequence(&rest, " \t");
     } while (accept_char(&rest, ","));
     return rest.len == 0;
 }

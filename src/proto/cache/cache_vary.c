@@ -8,14 +8,14 @@
 #include "proto/cache/cache_control.h"
 
 /* The output buffer for the key. `full` is set once a byte did not fit. */
-struct writer {
+struct vary_key_writer {
     char *out;
     size_t size;
     size_t len;
     bool full;
 };
 
-static void put_char(struct writer *writer, char c)
+static void put_char(struct vary_key_writer *writer, char c)
 {
     if (writer->len == writer->size) {
         writer->full = true;
@@ -70,8 +70,8 @@ static int collect_names(struct gb_http_text vary, struct gb_http_text *names)
 
 /* Writes the key's line for one request field. The field's lines form a single list (RFC 9110,
  * 5.3), and spaces around commas have no meaning in any list, so they are dropped. */
-static void put_field(struct writer *writer, struct gb_http_text name, gb_cache_field_fn field,
-                      void *arg)
+static void put_field(struct vary_key_writer *writer, struct gb_http_text name,
+                      gb_cache_field_fn field, void *arg)
 {
     for (size_t i = 0; i < name.len; i++) {
         put_char(writer, gb_http_text_lower(name.at[i]));
@@ -99,7 +99,7 @@ int64_t gb_cache_control_vary_key(struct gb_http_text vary, gb_cache_field_fn fi
                                   char *out, size_t size)
 {
     struct gb_http_text names[GB_CACHE_VARY_NAMES_MAX + 1];
-    struct writer writer = {.size = size};
+    struct vary_key_writer writer = {.size = size};
     writer.out = out;
     int count = collect_names(vary, names);
     for (int i = 0; i < count; i++) {

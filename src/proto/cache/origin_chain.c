@@ -201,13 +201,13 @@ static struct gb_cache_control merge(const struct gb_origin_chain *chain,
 /* ---- writing -------------------------------------------------------------------------------- */
 
 /* `len` grows even if the text does not fit. */
-struct writer {
+struct chain_header_writer {
     char *out;
     size_t size;
     size_t len;
 };
 
-static void put(struct writer *writer, struct gb_http_text text)
+static void put(struct chain_header_writer *writer, struct gb_http_text text)
 {
     if (text.len > 0 && writer->len <= writer->size && text.len <= writer->size - writer->len) {
         memcpy(writer->out + writer->len, text.at, text.len);
@@ -216,19 +216,19 @@ static void put(struct writer *writer, struct gb_http_text text)
 }
 
 /* Adds an element to the list field `name`, whose line starts at offset `start`. */
-static void put_element(struct writer *writer, size_t start, const char *name,
+static void put_element(struct chain_header_writer *writer, size_t start, const char *name,
                         struct gb_http_text element)
 {
     put(writer, gb_http_text_of(writer->len == start ? name : ", "));
     put(writer, element);
 }
 
-static void end_list(struct writer *writer, size_t start)
+static void end_list(struct chain_header_writer *writer, size_t start)
 {
     put(writer, writer->len > start ? GB_HTTP_TEXT("\n") : GB_HTTP_TEXT(""));
 }
 
-static void put_control(struct writer *writer, const struct gb_cache_control *control)
+static void put_control(struct chain_header_writer *writer, const struct gb_cache_control *control)
 {
     const struct {
         const char *name;
@@ -282,7 +282,7 @@ static bool varies_by(struct gb_http_text lines, struct gb_http_text wanted)
 }
 
 /* Adds the names that `lines` lack. */
-static void put_vary(struct writer *writer, const struct gb_origin_chain *chain,
+static void put_vary(struct chain_header_writer *writer, const struct gb_origin_chain *chain,
                      struct gb_http_text lines)
 {
     const size_t start = writer->len;
@@ -309,7 +309,7 @@ static bool is_replaced(struct gb_http_text name, const struct gb_cache_control 
 int64_t gb_origin_chain_write(const struct gb_origin_chain *chain,
                               const struct gb_origin_head *last, char *out, size_t size)
 {
-    struct writer writer = {.size = size};
+    struct chain_header_writer writer = {.size = size};
     const struct gb_cache_control merged = merge(chain, last);
     struct gb_http_text name;
     struct gb_http_text value;

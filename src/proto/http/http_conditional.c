@@ -62,13 +62,13 @@ static bool next_tag(struct gb_http_text *rest, struct gb_http_text *tag)
     return true;
 }
 
-enum match { MATCH_NO, MATCH_YES, MATCH_BAD };
+enum etag_match { MATCH_NO, MATCH_YES, MATCH_BAD };
 
 /* Searches a list of entity tags, or "*", for the object's tag. A `strong` comparison needs two
  * identical strong tags; a weak one ignores W/ (RFC 9110, 8.8.3.2). The whole list is parsed, so a
  * malformed list gives MATCH_BAD even if an earlier tag matches. */
-static enum match find_tag(struct gb_http_text list, const struct gb_http_validators *validators,
-                           bool strong)
+static enum etag_match find_tag(struct gb_http_text list,
+                                const struct gb_http_validators *validators, bool strong)
 {
     if (gb_http_text_equal(gb_http_text_trim(list), GB_HTTP_TEXT("*"))) {
         return validators->exists ? MATCH_YES : MATCH_NO;
@@ -110,7 +110,7 @@ enum gb_http_verdict gb_http_conditional_judge(const struct gb_http_conditions *
                                                bool reading, int64_t now_s)
 {
     if (conditions->if_match.at != NULL) {
-        enum match match = find_tag(conditions->if_match, validators, true);
+        enum etag_match match = find_tag(conditions->if_match, validators, true);
         if (match == MATCH_BAD && !reading) {
             return GB_HTTP_BAD_CONDITION;
         }
@@ -122,7 +122,7 @@ enum gb_http_verdict gb_http_conditional_judge(const struct gb_http_conditions *
         return GB_HTTP_PRECONDITION_FAILED;
     }
     if (conditions->if_none_match.at != NULL) {
-        enum match match = find_tag(conditions->if_none_match, validators, false);
+        enum etag_match match = find_tag(conditions->if_none_match, validators, false);
         if (match == MATCH_BAD && !reading) {
             return GB_HTTP_BAD_CONDITION;
         }

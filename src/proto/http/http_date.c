@@ -65,12 +65,12 @@ static int days_in_month(int year, int month)
 
 /* A position in the text being parsed. The first mismatch sets `failed`, after which nothing more
  * is consumed, so a parser needs to check for errors only once, at the end. */
-struct cursor {
+struct date_cursor {
     struct gb_http_text rest;
     bool failed;
 };
 
-static void expect(struct cursor *cursor, const char *literal)
+static void expect(struct date_cursor *cursor, const char *literal)
 {
     size_t len = strlen(literal);
     if (cursor->failed || cursor->rest.len < len || memcmp(cursor->rest.at, literal, len) != 0) {
@@ -82,7 +82,7 @@ static void expect(struct cursor *cursor, const char *literal)
 }
 
 /* Parses exactly `count` decimal digits. */
-static int parse_digits(struct cursor *cursor, size_t count)
+static int parse_digits(struct date_cursor *cursor, size_t count)
 {
     int value = 0;
     if (cursor->failed || cursor->rest.len < count) {
@@ -103,7 +103,7 @@ static int parse_digits(struct cursor *cursor, size_t count)
 }
 
 /* Parses one of `names`, a string of three-letter names, and returns its index from 0. */
-static int parse_name(struct cursor *cursor, const char *names)
+static int parse_name(struct date_cursor *cursor, const char *names)
 {
     for (int i = 0; !cursor->failed && cursor->rest.len >= 3 && names[(ptrdiff_t)3 * i] != '\0';
          i++) {
@@ -117,7 +117,7 @@ static int parse_name(struct cursor *cursor, const char *names)
     return 0;
 }
 
-static void parse_time_of_day(struct cursor *cursor, struct date *date)
+static void parse_time_of_day(struct date_cursor *cursor, struct date *date)
 {
     date->hour = parse_digits(cursor, 2);
     expect(cursor, ":");
@@ -127,7 +127,7 @@ static void parse_time_of_day(struct cursor *cursor, struct date *date)
 }
 
 /* Parses "06 Nov 1994 08:49:37 GMT", the part after "Sun, ". */
-static void parse_imf_fixdate(struct cursor *cursor, struct date *date)
+static void parse_imf_fixdate(struct date_cursor *cursor, struct date *date)
 {
     date->day = parse_digits(cursor, 2);
     expect(cursor, " ");
@@ -140,7 +140,7 @@ static void parse_imf_fixdate(struct cursor *cursor, struct date *date)
 }
 
 /* Parses "06-Nov-94 08:49:37 GMT", the part after "Sunday, ". */
-static void parse_rfc850_date(struct cursor *cursor, int64_t now_s, struct date *date)
+static void parse_rfc850_date(struct date_cursor *cursor, int64_t now_s, struct date *date)
 {
     date->day = parse_digits(cursor, 2);
     expect(cursor, "-");
@@ -160,7 +160,7 @@ static void parse_rfc850_date(struct cursor *cursor, int64_t now_s, struct date 
 }
 
 /* Parses "Nov  6 08:49:37 1994", the part after "Sun ". */
-static void parse_asctime_date(struct cursor *cursor, struct date *date)
+static void parse_asctime_date(struct date_cursor *cursor, struct date *date)
 {
     date->month = parse_name(cursor, month_names) + 1;
     expect(cursor, " ");
@@ -177,10 +177,10 @@ static void parse_asctime_date(struct cursor *cursor, struct date *date)
 }
 
 /* Consumes a prefix such as "Sunday, " and returns true, or leaves the cursor unchanged. */
-static bool skip_long_day_name(struct cursor *cursor)
+static bool skip_long_day_name(struct date_cursor *cursor)
 {
     for (size_t i = 0; i < GB_ARRAY_LEN(long_day_names); i++) {
-        struct cursor copy = *cursor;
+        struct date_cursor copy = *cursor;
         expect(&copy, long_day_names[i]);
         expect(&copy, ", ");
         if (!copy.failed) {
@@ -193,7 +193,7 @@ static bool skip_long_day_name(struct cursor *cursor)
 
 int gb_http_date_parse(struct gb_http_text text, int64_t now_s, int64_t *out_s)
 {
-    struct cursor cursor = {.rest = text};
+    struct date_cursor cursor = {.rest = text};
     struct date date = {0};
     /* The weekday and the character after it identify the form. */
     if (skip_long_day_name(&cursor)) {

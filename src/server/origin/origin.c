@@ -507,10 +507,11 @@ void gb_origin_unref(struct gb_origin_fill *fill, struct gb_loop *loop)
     }
 }
 
-/* Returns a run that will deliver the missing pages, or NULL. The caller holds the table's lock. */
-static struct gb_origin_fill *find_run_locked(struct gb_origin *origin,
-                                              const struct gb_origin_fetch_args *args,
-                                              uint64_t record_id)
+/* Returns a page fill that will deliver the missing pages, or NULL. The caller holds the table's
+ * lock. */
+static struct gb_origin_fill *find_page_fill_locked(struct gb_origin *origin,
+                                                    const struct gb_origin_fetch_args *args,
+                                                    uint64_t record_id)
 {
     struct gb_origin_fill *fill = *gb_origin_bucket(origin, args->base);
     while (fill != NULL && (gb_origin_is_invalidated(fill) ||
@@ -524,8 +525,8 @@ static struct gb_origin_fill *find_run_locked(struct gb_origin *origin,
  * Sets *out to a fill that the request can join, or to NULL. The caller holds the table's lock.
  * Errors: -EEXIST, as for gb_origin_follow.
  *
- * A fill leaves the table, and a run its page, only after the put. So bytes that were being fetched
- * during the caller's lookup are now either in a fill or in the store.
+ * A fill leaves the table, and a page fill its page, only after the put. So bytes that were being
+ * fetched during the caller's lookup are now either in a fill or in the store.
  */
 static int find_shared_locked(struct gb_origin_loop *home, const struct gb_origin_fetch_args *args,
                               struct gb_origin_fill **out)
@@ -540,7 +541,7 @@ static int find_shared_locked(struct gb_origin_loop *home, const struct gb_origi
     struct gb_origin_kept old;
     gb_origin_kept_read(&old, args->meta.data, args->meta.len, 0);
     const uint64_t page = args->pages.missing.first / old.record.page_bytes;
-    *out = find_run_locked(origin, args, old.record.id);
+    *out = find_page_fill_locked(origin, args, old.record.id);
     return *out == NULL && gb_origin_paging_find(home->loop, &old.record, page, NULL) ? -EEXIST
                                                                                       : GOBLIN_OK;
 }

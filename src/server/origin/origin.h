@@ -46,7 +46,7 @@ struct gb_origin_options {
     /* The most bytes of one response, and of one request, that wait in the spool (none). */
     uint64_t response_spool_bytes;
     uint64_t request_spool_bytes;
-    unsigned streams;       /* runs at once for one response (8) */
+    unsigned streams;       /* page fills at once for one response (8) */
     unsigned redirects;     /* how many redirects are followed (none) */
     const char *ca_file;    /* PEM certificates to trust (those of the system) */
     const char *moved_from; /* an earlier URL of the same origin (none) */
@@ -91,8 +91,8 @@ struct gb_http_text gb_origin_path(const struct gb_origin *origin);
 /* The numbers of transfers that are running, and of requests that wait for one. Threads: any. */
 void gb_origin_count(const struct gb_origin *origin, uint64_t *running, uint64_t *waiting);
 
-/* Reserves up to `bytes` of the store for pages that parallel runs fetch early, and returns how
- * many. All reservations together are at most a quarter of the store. */
+/* Reserves up to `bytes` of the store for pages that parallel page fills fetch early, and returns
+ * how many. All reservations together are at most a quarter of the store. */
 uint64_t gb_origin_reserve_store(struct gb_origin *origin, const struct gb_loop *loop,
                                  uint64_t bytes);
 void gb_origin_release_store(struct gb_origin *origin, uint64_t bytes);
@@ -100,9 +100,9 @@ void gb_origin_release_store(struct gb_origin *origin, uint64_t bytes);
 /* The part that a fill plays in paging (origin_paging.h). */
 enum gb_origin_role {
     GB_ORIGIN_ROLE_UNPAGED,
-    GB_ORIGIN_ROLE_GET,       /* a 206, or a 200 above object_bytes, may become a run */
-    GB_ORIGIN_ROLE_HEAD,      /* a HEAD, which never makes a record */
-    GB_ORIGIN_ROLE_PAGES,     /* requests pages of the record in `meta`; a match becomes a run */
+    GB_ORIGIN_ROLE_GET,   /* a 206, or a 200 above object_bytes, may become a page fill */
+    GB_ORIGIN_ROLE_HEAD,  /* a HEAD, which never makes a record */
+    GB_ORIGIN_ROLE_PAGES, /* requests pages of the record in `meta`; a match becomes a page fill */
     GB_ORIGIN_ROLE_PAGE_FILL, /* its response is being cut into pages (origin_page_fill.h) */
     GB_ORIGIN_ROLE_RECORD,    /* has no transfer, and stores the record of another fill */
 };
@@ -111,7 +111,7 @@ enum gb_origin_role {
 enum gb_origin_purpose {
     GB_ORIGIN_FOR_CLIENT, /* a response cannot begin without it */
     GB_ORIGIN_FOR_REPAIR, /* a response has lost its source; uses a new connection */
-    GB_ORIGIN_FOR_SPEED,  /* a parallel run */
+    GB_ORIGIN_FOR_SPEED,  /* a parallel page fill */
     GB_ORIGIN_FOR_STORE,  /* no client will read it */
 };
 
@@ -131,7 +131,7 @@ struct gb_origin_span {
 /* A request for pages. */
 struct gb_origin_pages {
     struct gb_origin_span requested; /* the range that is sent */
-    struct gb_origin_span missing;   /* a run that delivers these bytes is joined instead */
+    struct gb_origin_span missing;   /* a page fill that delivers these bytes is joined instead */
     uint64_t damaged;                /* 1 + a page that is stored, but unreadable; 0: none */
 };
 
@@ -235,8 +235,8 @@ struct gb_origin_facts {
     struct gb_origin_record record; /* for GB_ORIGIN_ROLE_PAGE_FILL */
     struct gb_http_text vary;       /* the names in Vary, as one list */
     struct gb_http_text variant;    /* see origin_keys.h */
-    /* After a 304, or for a run: the metadata, store version and expiry of the object or record.
-     * The version is 0 if the run has not stored its record. */
+    /* After a 304, or for a page fill: the metadata, store version and expiry of the object or
+     * record. The version is 0 if the page fill has not stored its record. */
     struct goblin_slice meta;
     uint64_t version;
     int64_t expires_ms;
@@ -267,7 +267,7 @@ int gb_origin_failure_status(const struct gb_origin_follower *follower);
 #define GB_ORIGIN_LOST   (-ENODATA) /* the bytes have left the window, and were not stored */
 
 /* Copies body bytes from `position`, which must not decrease between calls. The positions of a
- * run are offsets in the object. Returns their number,
+ * page fill are offsets in the object. Returns their number,
  * one of the values above, or the error that ended the transfer. */
 ssize_t gb_origin_read(struct gb_origin_follower *follower, uint64_t position, void *to,
                        size_t max_bytes);

@@ -499,8 +499,8 @@ void gb_origin_fill_abort(struct gb_origin_fill *fill, int error)
 void gb_origin_fill_transfer_done(struct gb_origin_fill *fill, CURLcode code)
 {
     GB_DEV_ASSERT(fill->phase == GB_ORIGIN_PHASE_TRANSFER);
-    const struct gb_page_fill *run = &fill->paging.run;
-    const bool is_run = fill->window.mode == GB_ORIGIN_MODE_PAGES;
+    const struct gb_page_fill *page_fill = &fill->paging.page_fill;
+    const bool is_page_fill = fill->window.mode == GB_ORIGIN_MODE_PAGES;
     const int local_error = -fill->transfer.attempt.local_error;
     if (code != CURLE_OK && is_local_error(local_error)) {
         if (local_error != -EBUSY) { /* which the admission queue has reported */
@@ -511,7 +511,7 @@ void gb_origin_fill_transfer_done(struct gb_origin_fill *fill, CURLcode code)
         return;
     }
     /* A chunked range may be shorter than its Content-Range. */
-    if (is_run && code == CURLE_OK && fill->window.received < run->body.end) {
+    if (is_page_fill && code == CURLE_OK && fill->window.received < page_fill->body.end) {
         code = CURLE_PARTIAL_FILE;
     }
     code = gb_origin_is_expectation_refused(fill) ? CURLE_OK : code;
@@ -522,7 +522,7 @@ void gb_origin_fill_transfer_done(struct gb_origin_fill *fill, CURLcode code)
      * request for pages did not match. Neither is logged as a failure of the origin. */
     bool unwanted =
         (fill->window.mode == GB_ORIGIN_MODE_PASS && fill->audience.followers == NULL) ||
-        (is_run && run->plan == GB_ORIGIN_PLAN_STOP) ||
+        (is_page_fill && page_fill->plan == GB_ORIGIN_PLAN_STOP) ||
         (fill->outcome == GB_ORIGIN_REQUESTING && fill->paging.match != GB_ORIGIN_MATCH_ERROR);
     if (complete && !revalidated) {
         fill->window.flow = GB_ORIGIN_FLOW_COMPLETE;

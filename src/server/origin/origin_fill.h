@@ -203,7 +203,7 @@ struct gb_origin_fill {
     struct gb_origin_fill *prev;
     enum gb_origin_phase phase;
     enum gb_origin_invalidation invalidation;
-    unsigned updates;             /* pending purges, and the write of a run's record */
+    unsigned updates;             /* pending purges, and the write of a page fill's record */
     enum gb_origin_state outcome; /* the state to publish once no update is pending */
     struct gb_origin_charge charge;
     struct gb_origin_transfer transfer;

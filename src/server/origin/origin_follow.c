@@ -466,7 +466,7 @@ struct goblin_slice gb_origin_peek(struct gb_origin_follower *follower, uint64_t
     (void)pthread_mutex_lock(&fill->lock);
     bool is_stable =
         follower->loop == fill->loop || fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED;
-    /* Only the readers of a run report their positions without calling gb_origin_read. */
+    /* Only the readers of a page fill report their positions without calling gb_origin_read. */
     bool is_direct = window->mode == GB_ORIGIN_MODE_PAGES ||
                      (fill->head.length <= window->size && !gb_origin_s3_is_pending(fill));
     if (is_stable && is_direct && position >= gb_origin_window_start(window) &&

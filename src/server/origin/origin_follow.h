@@ -17,11 +17,11 @@ struct gb_origin_backlog {
     unsigned char bytes[];
 };
 
-/* The bytes that the reader of a run wants, as offsets in the object (origin_page_fill.h). */
+/* The bytes that the reader of a page fill wants, as offsets in the object (origin_page_fill.h). */
 struct gb_origin_reading {
     uint64_t start;    /* its first position; UINT64_MAX: not known yet */
     uint64_t end;      /* UINT64_MAX: not known yet */
-    uint64_t reported; /* its position when it last woke the run */
+    uint64_t reported; /* its position when it last woke the page fill */
 };
 
 struct gb_origin_follower {

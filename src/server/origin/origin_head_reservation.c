@@ -7,8 +7,9 @@
  * Method: libcurl enlarges the line's buffer with our realloc, which notes the size. After each
  * read it calls the transfer's progress callback, which charges for that size.
  *
- * Invariants: Between two reads, the fill has paid for its complete lines or for the unfinished
- * one, whichever needs more. The unused window of its reservation covers a short unfinished line.
+ * Invariants: Between two reads, the fill has reserved memory for its complete lines or for the
+ * unfinished one, whichever needs more. The unused window of its reservation covers a short
+ * unfinished line.
  */
 #include "server/origin/origin_head_reservation.h"
 

@@ -15,11 +15,13 @@
 
 /* Initializes libcurl. Nothing in the process may have called curl_global_init before. */
 CURLcode gb_origin_head_reservation_init_curl(void);
-/* Makes a new handle pay for unfinished lines. Its transfer fails if the memory is missing. */
+/* Makes a new handle reserve memory for unfinished lines. Its transfer fails if the memory is
+ * missing. */
 void gb_origin_head_reservation_attach(struct gb_origin_handle *handle);
 /* Call before libcurl handles events. */
 void gb_origin_head_reservation_begin_step(void);
-/* Pays for a complete line. Returns false if the memory is missing, or the lines do not end. */
+/* Reserves memory for a complete line. Returns false if the memory is missing, or the lines do not
+ * end. */
 bool gb_origin_head_reservation_add_line(struct gb_origin_fill *fill, size_t len);
 
 #endif

@@ -1,32 +1,32 @@
 /*
  * The shared state and internal functions of the origin module.
  *
- *     origin.c            options, and the table of fills
- *     origin_loop.c       libcurl's sockets and timer on an event loop
- *     origin_login.c      the private connections of clients that use NTLM or Negotiate
- *     origin_fill.c       the life of a fill: start, body, end
- *     origin_response.c   the headers that are received, and who gets the response
- *     origin_request.c    the headers and body that are sent
- *     origin_head_reservation.c the memory of the headers that are received
- *     origin_store.c      storing the body, by one put or as a stream
- *     origin_stream.c     the calls that write a window to a stream
- *     origin_update.c     other writes: separate headers, markers, invalidation, 304s
- *     origin_keys.c       variants and their keys
- *     origin_purge.c      deleting a key with its variants and headers
- *     origin_follow.c     followers, which read a fill's response
- *     origin_orphan.c     fills that have lost all followers
- *     origin_pace.c       slow followers that delay others
- *     origin_window.c     the memory of a fill's window
- *     origin_paging.c     which responses are paged, and their records
- *     origin_page_fill.c        cutting a response into pages
- *     origin_match.c      whether a response may supply bytes of a record
- *     origin_queue.c       admission, and the requests that wait for it
- *     origin_s3.c         freshness and invalidation for S3
- *     origin_grant.c      the copies of S3 objects, and who may read them
- *     origin_downloads.c  S3 downloads that must not mix versions
- *     origin_claim.c      which of several fills of a key may store it
- *     origin_source.c     which origin the stored responses belong to
- *     origin_report.c     logging why the origin failed
+ *     origin.c                   options, and the table of fills
+ *     origin_loop.c              libcurl's sockets and timer on an event loop
+ *     origin_login.c             the private connections of clients that use NTLM or Negotiate
+ *     origin_fill.c              the life of a fill: start, body, end
+ *     origin_response.c          the headers that are received, and who gets the response
+ *     origin_request.c           the headers and body that are sent
+ *     origin_head_reservation.c  the memory of the headers that are received
+ *     origin_store.c             storing the body, by one put or as a stream
+ *     origin_stream.c            the calls that write a window to a stream
+ *     origin_update.c            other writes: separate headers, markers, invalidation, 304s
+ *     origin_keys.c              variants and their keys
+ *     origin_purge.c             deleting a key with its variants and headers
+ *     origin_follow.c            followers, which read a fill's response
+ *     origin_orphan.c            fills that have lost all followers
+ *     origin_pace.c              slow followers that delay others
+ *     origin_window.c            the memory of a fill's window
+ *     origin_paging.c            which responses are paged, and their records
+ *     origin_page_fill.c         cutting a response into pages
+ *     origin_match.c             whether a response may supply bytes of a record
+ *     origin_queue.c             admission, and the requests that wait for it
+ *     origin_s3.c                freshness and invalidation for S3
+ *     origin_grant.c             the copies of S3 objects, and who may read them
+ *     origin_downloads.c         S3 downloads that must not mix versions
+ *     origin_claim.c             which of several fills of a key may store it
+ *     origin_source.c            which origin the stored responses belong to
+ *     origin_report.c            logging why the origin failed
  *
  * Locks: first the table's lock, then a fill's lock or the share's, then that of a loop's posts.
  *
@@ -115,7 +115,7 @@ void gb_origin_ref(struct gb_origin_fill *fill);
 /* Creates a fill, with one reference for its home loop. It has no transfer. Errors: -ENOMEM. */
 int gb_origin_fill_create(struct gb_origin_fill **out, struct gb_origin_loop *home,
                           const struct gb_origin_fetch_args *args);
-/* Pays for a transfer at the admission queue, and then creates its fill.
+/* Takes the reservation of a transfer from the admission queue, and then creates its fill.
  * Errors: -ENOMEM, and those of gb_origin_queue_enter. */
 int gb_origin_fill_admit(struct gb_origin_fill **out, struct gb_origin_loop *home,
                          const struct gb_origin_fetch_args *args);
@@ -161,8 +161,8 @@ void gb_origin_fill_abort(struct gb_origin_fill *fill, int error);
 /* Resumes a paused transfer if the window has space again, or aborts a transfer that has become
  * useless. */
 void gb_origin_fill_resume(struct gb_origin_fill *fill);
-/* Makes a transfer whose clients have paused receive `len` more bytes: a run into the store, and
- * any other into the spool. They would otherwise keep their socket's memory. */
+/* Makes a transfer whose clients have paused receive `len` more bytes: a page fill into the store,
+ * and any other into the spool. They would otherwise keep their socket's memory. */
 void gb_origin_fill_offload(struct gb_origin_fill *fill, uint64_t len);
 /* Releases the fill from its home loop, once the transfer and all writes have ended. */
 void gb_origin_fill_finish(struct gb_origin_fill *fill);

@@ -344,7 +344,7 @@ static curl_socket_t create_socket(void *arg, curlsocktype purpose, struct curl_
         return CURL_SOCKET_BAD;
     }
     (void)close(duplicate);
-    /* Until a body makes it claim that (origin_buffers.h), input has the memory of both
+    /* Until a body makes it take that (origin_buffers.h), input has the memory of both
      * directions. */
     const uint64_t slot_bytes = 2 * (uint64_t)fill->loop->limits->set.origin_socket_bytes;
     gb_listen_limit_buffers(fd, (uint32_t)gb_min(slot_bytes, GB_LIMITS_SOCKET_BYTES));

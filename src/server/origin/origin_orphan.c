@@ -118,7 +118,8 @@ bool gb_origin_end_orphans(const struct gb_origin_follower *follower)
     bool found = false;
     (void)pthread_mutex_lock(&origin->lock);
     const struct goblin_slice base = refused->request.base;
-    /* A busy origin also ends the background runs of other objects, which are in any bucket. */
+    /* A busy origin also ends the background page fills of other objects, which are in any
+     * bucket. */
     const bool is_busy = status != 403;
     struct gb_origin_fill **buckets = is_busy ? origin->buckets : gb_origin_bucket(origin, base);
     for (size_t i = 0; i < (is_busy ? GB_ORIGIN_BUCKETS : 1); i++) {

@@ -1,15 +1,15 @@
 /*
  * Decides when to end an *orphan*: a fill whose followers have all left.
  *
- * A response of known length is fetched to its end, for the store, and a run to the end of its
- * page. But a long poll or an endless stream would hold its connection to the origin to no purpose.
- * So an orphan of unknown length must receive GB_LIMITS_PROGRESS_BYTES in every
+ * A response of known length is fetched to its end, for the store, and a page fill to the end of
+ * its page. But a long poll or an endless stream would hold its connection to the origin to no
+ * purpose. So an orphan of unknown length must receive GB_LIMITS_PROGRESS_BYTES in every
  * GB_ORIGIN_ORPHAN_MS. An orphan whose request has not been sent yet, or whose response is unlikely
  * to be stored, ends at once.
  *
  * An origin may limit the connections of a client, and orphans count towards that limit. So when
- * the origin refuses a request, the orphans of the same object and background runs are ended too
- * (gb_origin_end_orphans).
+ * the origin refuses a request, the orphans of the same object and background page fills are ended
+ * too (gb_origin_end_orphans).
  *
  * Threads: the fill's home loop.
  */

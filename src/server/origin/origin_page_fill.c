@@ -5,13 +5,13 @@
  * The cache must deliver all of it at each reader's pace and store its pages, in a window that may
  * be smaller than a page, and whether or not the store accepts them.
  *
- * Method: The run handles one page at a time. At the start of a page it stops if no reader wants
- * more, pauses if it is too far ahead of its fastest reader, and otherwise chooses a window and a
- * plan. The window is a ring, and new bytes overwrite the oldest that are not needed. Needed are
- * bytes that the store has yet to take, unstored bytes that a reader has yet to read, and, for up
- * to HURRY_MS, bytes that the fastest reader has yet to read: sending them from the window is
- * cheaper than reading them back. A run that pauses between pages frees its window. If
- * the pause lasts, it also stores the pages that wait in its socket (gb_origin_fill_offload).
+ * Method: The page fill handles one page at a time. At the start of a page it stops if no reader
+ * wants more, pauses if it is too far ahead of its fastest reader, and otherwise chooses a window
+ * and a plan. The window is a ring, and new bytes overwrite the oldest that are not needed. Needed
+ * are bytes that the store has yet to take, unstored bytes that a reader has yet to read, and, for
+ * up to HURRY_MS, bytes that the fastest reader has yet to read: sending them from the window is
+ * cheaper than reading them back. A page fill that pauses between pages frees its window. If the
+ * pause lasts, it also stores the pages that wait in its socket (gb_origin_fill_offload).
  *
  * Invariants: Each byte before window.stored is in the store, or was never going to be. The window
  * changes its size only between pages, and not while it holds unstored bytes for a reader. Only
@@ -29,11 +29,11 @@
 
 #define HURRY_MS 50
 
-/* Unread pages take this fraction of the store, so that runs do not evict each other's. */
+/* Unread pages take this fraction of the store, so that page fills do not evict each other's. */
 #define LEAD_DIVISOR    32u
 #define OFFLOAD_DIVISOR 8u /* the same with the pages that wait in their sockets */
 
-/* A reader wakes a paused run after this many bytes, or when it has caught up. */
+/* A reader wakes a paused page fill after this many bytes, or when it has caught up. */
 #define WAKE_BYTES (128 * GB_KIB)
 
 /* ---- readers -------------------------------------------------------------------------------- */
@@ -50,7 +50,7 @@ static enum gb_origin_place find_place_locked(const struct gb_origin_follower *r
                                               uint64_t offset)
 {
     const struct gb_origin_fill *fill = reader->fill;
-    const struct gb_page_fill *run = &fill->paging.run;
+    const struct gb_page_fill *page_fill = &fill->paging.page_fill;
     GB_ASSERT_LOCKED(&fill->lock);
     if (is_failed_locked(reader)) {
         return GB_ORIGIN_PLACE_NOWHERE;
@@ -58,7 +58,7 @@ static enum gb_origin_place find_place_locked(const struct gb_origin_follower *r
     if (fill->audience.state == GB_ORIGIN_REQUESTING) {
         return GB_ORIGIN_PLACE_COMING;
     }
-    if (offset < run->body.first || offset >= run->body.end) {
+    if (offset < page_fill->body.first || offset >= page_fill->body.end) {
         return GB_ORIGIN_PLACE_NOWHERE;
     }
     if (offset >= fill->window.received) {
@@ -67,7 +67,7 @@ static enum gb_origin_place find_place_locked(const struct gb_origin_follower *r
     if (offset >= gb_origin_window_start(&fill->window)) {
         return GB_ORIGIN_PLACE_WINDOW;
     }
-    if (offset < run->page.first || run->plan != GB_ORIGIN_PLAN_STREAM) {
+    if (offset < page_fill->page.first || page_fill->plan != GB_ORIGIN_PLAN_STREAM) {
         return GB_ORIGIN_PLACE_PASSED;
     }
     return GB_ORIGIN_PLACE_COMING;
@@ -111,7 +111,7 @@ struct gb_origin_span gb_page_fill_span(const struct gb_origin_follower *reader)
     (void)pthread_mutex_lock(&fill->lock);
     if (!is_failed_locked(reader) && fill->audience.state == GB_ORIGIN_RESPONDED &&
         fill->window.error == 0) {
-        span = fill->paging.run.body;
+        span = fill->paging.page_fill.body;
     }
     (void)pthread_mutex_unlock(&fill->lock);
     return span;
@@ -119,14 +119,16 @@ struct gb_origin_span gb_page_fill_span(const struct gb_origin_follower *reader)
 
 static bool delivers_locked(const struct gb_origin_fill *fill, struct gb_origin_span missing)
 {
-    const struct gb_page_fill *run = &fill->paging.run;
+    const struct gb_page_fill *page_fill = &fill->paging.page_fill;
     const struct gb_origin_window *window = &fill->window;
-    const uint64_t oldest =
-        run->plan == GB_ORIGIN_PLAN_STREAM ? run->page.first : gb_origin_window_start(window);
-    const uint64_t latest = gb_max(window->received, run->body.first);
+    const uint64_t oldest = page_fill->plan == GB_ORIGIN_PLAN_STREAM
+                                ? page_fill->page.first
+                                : gb_origin_window_start(window);
+    const uint64_t latest = gb_max(window->received, page_fill->body.first);
     GB_ASSERT_LOCKED(&fill->lock);
-    return window->error == 0 && run->plan != GB_ORIGIN_PLAN_STOP && missing.end <= run->body.end &&
-           missing.first >= gb_max(oldest, run->body.first) &&
+    return window->error == 0 && page_fill->plan != GB_ORIGIN_PLAN_STOP &&
+           missing.end <= page_fill->body.end &&
+           missing.first >= gb_max(oldest, page_fill->body.first) &&
            missing.first <= latest + GB_PAGE_FILL_AHEAD_PAGES * fill->paging.record.page_bytes;
 }
 
@@ -134,15 +136,15 @@ static bool delivers_locked(const struct gb_origin_fill *fill, struct gb_origin_
 bool gb_page_fill_delivers(const struct gb_origin_follower *reader, struct gb_origin_span missing)
 {
     struct gb_origin_fill *fill = reader->fill;
-    const struct gb_page_fill *run = &fill->paging.run;
+    const struct gb_page_fill *page_fill = &fill->paging.page_fill;
     (void)pthread_mutex_lock(&fill->lock);
-    const bool is_passed =
-        missing.first < gb_origin_window_start(&fill->window) && missing.first < run->unstored.end;
+    const bool is_passed = missing.first < gb_origin_window_start(&fill->window) &&
+                           missing.first < page_fill->unstored.end;
     const uint64_t latest = fill->window.received;
     const bool delivers =
-        missing.first >= run->body.first && missing.end <= run->body.end &&
+        missing.first >= page_fill->body.first && missing.end <= page_fill->body.end &&
         (reader->first ||
-         (!is_passed && fill->window.error == 0 && run->plan != GB_ORIGIN_PLAN_STOP &&
+         (!is_passed && fill->window.error == 0 && page_fill->plan != GB_ORIGIN_PLAN_STOP &&
           missing.first <= latest + GB_PAGE_FILL_AHEAD_PAGES * fill->paging.record.page_bytes));
     (void)pthread_mutex_unlock(&fill->lock);
     return delivers;
@@ -151,11 +153,11 @@ bool gb_page_fill_delivers(const struct gb_origin_follower *reader, struct gb_or
 bool gb_page_fill_is_spent(const struct gb_origin_follower *reader)
 {
     struct gb_origin_fill *fill = reader->fill;
-    const struct gb_page_fill *run = &fill->paging.run;
+    const struct gb_page_fill *page_fill = &fill->paging.page_fill;
     (void)pthread_mutex_lock(&fill->lock);
     /* After a break, the window has the beginning of a page that the store lacks. */
     const uint64_t unstored_end =
-        run->plan == GB_ORIGIN_PLAN_PUT ? fill->window.received : run->unstored.end;
+        page_fill->plan == GB_ORIGIN_PLAN_PUT ? fill->window.received : page_fill->unstored.end;
     const bool is_spent = fill->audience.mailbox == GB_ORIGIN_MAILBOX_CLOSED &&
                           fill->audience.state == GB_ORIGIN_RESPONDED &&
                           (fill->window.size == 0 || reader->position >= unstored_end);
@@ -165,7 +167,7 @@ bool gb_page_fill_is_spent(const struct gb_origin_follower *reader)
 
 int gb_page_fill_status(const struct gb_origin_follower *reader)
 {
-    return reader->fill->paging.run.status;
+    return reader->fill->paging.page_fill.status;
 }
 
 bool gb_page_fill_may_join(struct gb_origin_fill *fill, uint64_t record_id,
@@ -210,20 +212,20 @@ struct gb_origin_follower *gb_page_fill_follow_earlier(const struct gb_origin_fo
 }
 
 /* The demand of the readers, as offsets in the object. */
-struct demand {
+struct reader_demand {
     uint64_t end;     /* none wants a byte from here on */
-    uint64_t paced;   /* the run may be some pages ahead of this */
+    uint64_t paced;   /* the page fill may be some pages ahead of this */
     uint64_t fastest; /* the position of the fastest reader */
     uint64_t held;    /* the first unstored byte that a reader has yet to read, if any */
     bool has_readers;
 };
 
-/* A reader's pace also counts the bytes that it was sent before it reached the run, so that the
- * origin's connection is not idle meanwhile. */
-static struct demand find_demand_locked(const struct gb_origin_fill *fill)
+/* A reader's pace also counts the bytes that it was sent before it reached the page fill, so that
+ * the origin's connection is not idle meanwhile. */
+static struct reader_demand find_demand_locked(const struct gb_origin_fill *fill)
 {
-    const struct gb_page_fill *run = &fill->paging.run;
-    struct demand demand = {.held = UINT64_MAX};
+    const struct gb_page_fill *page_fill = &fill->paging.page_fill;
+    struct reader_demand demand = {.held = UINT64_MAX};
     GB_ASSERT_LOCKED(&fill->lock);
     if (fill->request.purpose == GB_ORIGIN_FOR_STORE && fill->paging.wanted_end > 0) {
         demand.end = demand.paced = fill->paging.wanted_end;
@@ -231,30 +233,31 @@ static struct demand find_demand_locked(const struct gb_origin_fill *fill)
     for (const struct gb_origin_follower *reader = fill->audience.followers; reader != NULL;
          reader = reader->next) {
         const struct gb_origin_reading *reading = &reader->reading;
-        const uint64_t at = gb_max(reader->position, run->body.first);
+        const uint64_t at = gb_max(reader->position, page_fill->body.first);
         const uint64_t sent = reader->position - gb_min(reading->start, reader->position);
         if (reader->excluded || at >= reading->end) {
             continue;
         }
         demand.has_readers = true;
         demand.end = gb_max(demand.end, reading->end);
-        demand.paced = gb_max(demand.paced, gb_max(at, run->body.first + sent));
+        demand.paced = gb_max(demand.paced, gb_max(at, page_fill->body.first + sent));
         demand.fastest = gb_max(demand.fastest, at);
-        if (!reader->dropped && at < run->unstored.end && reading->end > run->unstored.first) {
-            demand.held = gb_min(demand.held, gb_max(at, run->unstored.first));
+        if (!reader->dropped && at < page_fill->unstored.end &&
+            reading->end > page_fill->unstored.first) {
+            demand.held = gb_min(demand.held, gb_max(at, page_fill->unstored.first));
         }
     }
     return demand;
 }
 
 /* Returns how many more bytes the window can take now. */
-static size_t find_space_locked(const struct gb_origin_fill *fill, struct demand demand)
+static size_t find_space_locked(const struct gb_origin_fill *fill, struct reader_demand demand)
 {
     const struct gb_origin_window *window = &fill->window;
     const uint64_t start = gb_origin_window_start(window);
     uint64_t oldest = gb_min(window->stored, gb_max(demand.held, start));
     if (demand.has_readers && demand.fastest >= start &&
-        window->received >= fill->paging.run.hurried_until) {
+        window->received >= fill->paging.page_fill.hurried_until) {
         oldest = gb_min(oldest, demand.fastest);
     }
     GB_DEV_ASSERT(oldest <= window->received && window->received - oldest <= window->size);
@@ -266,14 +269,15 @@ static size_t find_space_locked(const struct gb_origin_fill *fill, struct demand
 /* Sets the plan, and wakes the readers, who may now find the page in the store. */
 static void set_plan(struct gb_origin_fill *fill, enum gb_origin_plan plan)
 {
-    struct gb_page_fill *run = &fill->paging.run;
+    struct gb_page_fill *page_fill = &fill->paging.page_fill;
     (void)pthread_mutex_lock(&fill->lock);
-    run->plan = plan;
+    page_fill->plan = plan;
     if (plan == GB_ORIGIN_PLAN_PASS) {
         const uint64_t start = gb_origin_window_start(&fill->window);
         /* Earlier unstored bytes that are still in the window stay held. */
-        run->unstored.first = run->unstored.end > start ? run->unstored.first : run->page.first;
-        run->unstored.end = run->page.end;
+        page_fill->unstored.first =
+            page_fill->unstored.end > start ? page_fill->unstored.first : page_fill->page.first;
+        page_fill->unstored.end = page_fill->page.end;
     }
     if (plan != GB_ORIGIN_PLAN_PUT && plan != GB_ORIGIN_PLAN_STREAM) {
         fill->window.stored = fill->window.received;
@@ -302,13 +306,13 @@ static void on_put_done(struct gb_change *change)
 static struct goblin_slice page_key(struct gb_origin_fill *fill)
 {
     const struct gb_origin_record *record = &fill->paging.record;
-    return gb_origin_page_key(fill->paging.run.key, record,
-                              fill->paging.run.page.first / record->page_bytes);
+    return gb_origin_page_key(fill->paging.page_fill.key, record,
+                              fill->paging.page_fill.page.first / record->page_bytes);
 }
 
 static void put_page(struct gb_origin_fill *fill)
 {
-    const struct gb_origin_span page = fill->paging.run.page;
+    const struct gb_origin_span page = fill->paging.page_fill.page;
     fill->object.change = (struct gb_change){
         .kind = GB_CHANGE_PUT,
         .key = page_key(fill),
@@ -323,7 +327,7 @@ static void put_page(struct gb_origin_fill *fill)
     }
 }
 
-/* May run within gb_backend_stream_abort, so the run continues in a later step. */
+/* May run within gb_backend_stream_abort, so the page fill continues in a later step. */
 static void on_stream_gone(struct gb_stream *stream)
 {
     struct gb_origin_fill *fill = stream->arg;
@@ -359,7 +363,7 @@ static void on_open_timeout(struct gb_deadline *deadline)
 
 static void begin_stream(struct gb_origin_fill *fill)
 {
-    const struct gb_origin_span page = fill->paging.run.page;
+    const struct gb_origin_span page = fill->paging.page_fill.page;
     fill->stream.backend = (struct gb_stream){
         .key = page_key(fill),
         .size = page.end - page.first,
@@ -387,22 +391,23 @@ static void pump_stream(struct gb_origin_fill *fill, bool is_complete)
  * left. */
 static void pump_page(struct gb_origin_fill *fill)
 {
-    struct gb_page_fill *run = &fill->paging.run;
-    const bool has_arrived = fill->window.received == run->page.end;
-    const bool is_complete = has_arrived && (run->page.end < run->body.end ||
+    struct gb_page_fill *page_fill = &fill->paging.page_fill;
+    const bool has_arrived = fill->window.received == page_fill->page.end;
+    const bool is_complete = has_arrived && (page_fill->page.end < page_fill->body.end ||
                                              fill->window.flow == GB_ORIGIN_FLOW_COMPLETE);
     const bool is_cut = !is_complete && fill->phase != GB_ORIGIN_PHASE_TRANSFER;
-    if (run->plan == GB_ORIGIN_PLAN_PUT && fill->object.step == GB_ORIGIN_WRITE_NONE &&
+    if (page_fill->plan == GB_ORIGIN_PLAN_PUT && fill->object.step == GB_ORIGIN_WRITE_NONE &&
         is_complete) {
         put_page(fill);
-    } else if (run->plan == GB_ORIGIN_PLAN_STREAM) {
+    } else if (page_fill->plan == GB_ORIGIN_PLAN_STREAM) {
         if (is_cut && fill->stream.state != GB_ORIGIN_STREAM_ABORTING) {
             abort_stream(fill);
         } else if (fill->stream.state == GB_ORIGIN_STREAM_IDLE) {
             pump_stream(fill, is_complete);
         }
     }
-    if (has_arrived && (run->plan == GB_ORIGIN_PLAN_SKIP || run->plan == GB_ORIGIN_PLAN_PASS)) {
+    if (has_arrived &&
+        (page_fill->plan == GB_ORIGIN_PLAN_SKIP || page_fill->plan == GB_ORIGIN_PLAN_PASS)) {
         set_plan(fill, GB_ORIGIN_PLAN_NONE);
     }
 }
@@ -413,26 +418,28 @@ static void pump_page(struct gb_origin_fill *fill)
 static enum gb_origin_plan choose_plan(struct gb_origin_fill *fill)
 {
     const struct gb_origin_record *record = &fill->paging.record;
-    const struct gb_page_fill *run = &fill->paging.run;
-    const uint64_t number = run->page.first / record->page_bytes;
+    const struct gb_page_fill *page_fill = &fill->paging.page_fill;
+    const uint64_t number = page_fill->page.first / record->page_bytes;
     const bool is_whole =
-        run->page.first == number * record->page_bytes &&
-        run->page.end == gb_min(run->page.first + record->page_bytes, record->size);
+        page_fill->page.first == number * record->page_bytes &&
+        page_fill->page.end == gb_min(page_fill->page.first + record->page_bytes, record->size);
     /* After a purge no new request can reach the pages, but slower readers still need them. */
     if (fill->storing != GB_ORIGIN_STORING_CHOSEN) {
         return GB_ORIGIN_PLAN_PASS;
     }
-    if (run->damaged != number + 1 && gb_origin_paging_find(fill->loop, record, number, NULL)) {
+    if (page_fill->damaged != number + 1 &&
+        gb_origin_paging_find(fill->loop, record, number, NULL)) {
         return GB_ORIGIN_PLAN_SKIP;
     }
     return is_whole ? GB_ORIGIN_PLAN_PUT : GB_ORIGIN_PLAN_PASS;
 }
 
-/* Gives the run a window for the page. It keeps the one that it has, unless a window for a whole
- * page has become available or other requests need the memory. Returns false if malloc fails. */
+/* Gives the page fill a window for the page. It keeps the one that it has, unless a window for a
+ * whole page has become available or other requests need the memory. Returns false if malloc
+ * fails. */
 static bool fit_window(struct gb_origin_fill *fill, enum gb_origin_plan plan, bool may_change)
 {
-    const struct gb_page_fill *run = &fill->paging.run;
+    const struct gb_page_fill *page_fill = &fill->paging.page_fill;
     const size_t page_bytes = fill->paging.record.page_bytes;
     if (may_change && fill->window.charge > 0 &&
         gb_origin_share_is_awaited(&fill->origin->share, fill->loop)) {
@@ -443,7 +450,8 @@ static bool fit_window(struct gb_origin_fill *fill, enum gb_origin_plan plan, bo
         return true;
     }
     return fill->window.size > 0 ||
-           gb_origin_window_create(fill, gb_min(run->body.end - run->page.first, page_bytes));
+           gb_origin_window_create(fill,
+                                   gb_min(page_fill->body.end - page_fill->page.first, page_bytes));
 }
 
 /* Stops waiting for the fastest reader until a window's worth of bytes has arrived. By then a slow
@@ -451,43 +459,44 @@ static bool fit_window(struct gb_origin_fill *fill, enum gb_origin_plan plan, bo
 static void on_hurry(struct gb_deadline *deadline)
 {
     struct gb_origin_fill *fill =
-        GB_CONTAINER_OF(deadline, struct gb_origin_fill, paging.run.hurry);
-    fill->paging.run.hurried_until = fill->window.received + fill->window.size;
+        GB_CONTAINER_OF(deadline, struct gb_origin_fill, paging.page_fill.hurry);
+    fill->paging.page_fill.hurried_until = fill->window.received + fill->window.size;
     gb_page_fill_advance(fill);
 }
 
-/* Returns whether the run may still wait for a reader only to save work, and limits that wait. */
+/* Returns whether the page fill may still wait for a reader only to save work, and limits that
+ * wait. */
 static bool may_linger(struct gb_origin_fill *fill)
 {
-    struct gb_page_fill *run = &fill->paging.run;
-    const bool may = fill->window.received >= run->hurried_until;
-    if (may && !gb_wheel_is_armed(&run->hurry)) {
-        run->hurry.fire = on_hurry;
-        gb_loop_arm(fill->loop, &run->hurry, fill->loop->now_ms + HURRY_MS);
+    struct gb_page_fill *page_fill = &fill->paging.page_fill;
+    const bool may = fill->window.received >= page_fill->hurried_until;
+    if (may && !gb_wheel_is_armed(&page_fill->hurry)) {
+        page_fill->hurry.fire = on_hurry;
+        gb_loop_arm(fill->loop, &page_fill->hurry, fill->loop->now_ms + HURRY_MS);
     }
     return may;
 }
 
 static void on_closed_by_queue(struct gb_origin_pause *pause)
 {
-    gb_origin_fill_abort(GB_CONTAINER_OF(pause, struct gb_origin_fill, paging.run.pause),
+    gb_origin_fill_abort(GB_CONTAINER_OF(pause, struct gb_origin_fill, paging.page_fill.pause),
                          -ECANCELED);
 }
 
-/* Lets the admission queue close the run. The pause restarts when a reader has advanced: its
+/* Lets the admission queue close the page fill. The pause restarts when a reader has advanced: its
  * download has been admitted, and the origin might refuse a repair. */
-static void wait_for_readers(struct gb_origin_fill *fill, struct demand demand)
+static void wait_for_readers(struct gb_origin_fill *fill, struct reader_demand demand)
 {
-    struct gb_page_fill *run = &fill->paging.run;
-    if (demand.paced >= run->paused_at + WAKE_BYTES) {
-        run->paused_at = demand.paced;
-        gb_origin_queue_end_pause(&fill->home->queue, &run->pause);
+    struct gb_page_fill *page_fill = &fill->paging.page_fill;
+    if (demand.paced >= page_fill->paused_at + WAKE_BYTES) {
+        page_fill->paused_at = demand.paced;
+        gb_origin_queue_end_pause(&fill->home->queue, &page_fill->pause);
     }
-    gb_origin_queue_begin_pause(&fill->home->queue, &run->pause, &fill->charge.route,
+    gb_origin_queue_begin_pause(&fill->home->queue, &page_fill->pause, &fill->charge.route,
                                 on_closed_by_queue);
 }
 
-/* Returns this run's part of 1/divisor of the store. */
+/* Returns this page fill's part of 1/divisor of the store. */
 static uint64_t share_of_store(const struct gb_origin_fill *fill, unsigned divisor)
 {
     uint64_t running;
@@ -496,55 +505,56 @@ static uint64_t share_of_store(const struct gb_origin_fill *fill, unsigned divis
     return fill->loop->context->disk_bytes / divisor / gb_max(running, 1);
 }
 
-/* Returns how far the run may be ahead of its readers' pace. */
-static uint64_t find_lead_bytes(const struct gb_origin_fill *fill, struct demand demand)
+/* Returns how far the page fill may be ahead of its readers' pace. */
+static uint64_t find_lead_bytes(const struct gb_origin_fill *fill, struct reader_demand demand)
 {
     const uint64_t page_bytes = fill->paging.record.page_bytes;
-    /* A parallel run is far ahead as it is, and all that it fetches may be wasted. */
+    /* A parallel page fill is far ahead as it is, and all that it fetches may be wasted. */
     if (fill->request.purpose == GB_ORIGIN_FOR_SPEED &&
-        demand.fastest == fill->paging.run.body.first) {
+        demand.fastest == fill->paging.page_fill.body.first) {
         return page_bytes;
     }
     const uint64_t share = share_of_store(fill, LEAD_DIVISOR);
     return gb_max(1, gb_min(share / page_bytes, GB_PAGE_FILL_AHEAD_PAGES)) * page_bytes;
 }
 
-/* Stops the run if its next bytes, which would have this plan, are of no use. Returns the demand.
- * One lock covers both, so a reader that joins either keeps the run or sees that it has stopped. */
-static struct demand stop_if_unwanted(struct gb_origin_fill *fill, enum gb_origin_plan plan)
+/* Stops the page fill if its next bytes, which would have this plan, are of no use. Returns the
+ * demand. One lock covers both, so a reader that joins either keeps the page fill or sees that it
+ * has stopped. */
+static struct reader_demand stop_if_unwanted(struct gb_origin_fill *fill, enum gb_origin_plan plan)
 {
     (void)pthread_mutex_lock(&fill->lock);
-    const struct demand demand = find_demand_locked(fill);
+    const struct reader_demand demand = find_demand_locked(fill);
     if (plan == GB_ORIGIN_PLAN_STOP || demand.end <= fill->window.received ||
         (plan == GB_ORIGIN_PLAN_PASS && !demand.has_readers)) {
-        fill->paging.run.plan = GB_ORIGIN_PLAN_STOP;
+        fill->paging.page_fill.plan = GB_ORIGIN_PLAN_STOP;
     }
     (void)pthread_mutex_unlock(&fill->lock);
     return demand;
 }
 
-/* Begins the next page. Returns false if the run has to pause, or if its plan is now
+/* Begins the next page. Returns false if the page fill has to pause, or if its plan is now
  * GB_ORIGIN_PLAN_STOP. */
 static bool begin_page(struct gb_origin_fill *fill)
 {
-    struct gb_page_fill *run = &fill->paging.run;
+    struct gb_page_fill *page_fill = &fill->paging.page_fill;
     const uint64_t page_bytes = fill->paging.record.page_bytes;
     const uint64_t at = fill->window.received;
     (void)pthread_mutex_lock(&fill->lock);
-    run->page =
-        (struct gb_origin_span){at, gb_min(at - at % page_bytes + page_bytes, run->body.end)};
+    page_fill->page =
+        (struct gb_origin_span){at, gb_min(at - at % page_bytes + page_bytes, page_fill->body.end)};
     (void)pthread_mutex_unlock(&fill->lock);
     enum gb_origin_plan plan = GB_ORIGIN_PLAN_STOP;
-    if (at < run->body.end) {
+    if (at < page_fill->body.end) {
         plan = choose_plan(fill);
     }
-    const struct demand demand = stop_if_unwanted(fill, plan);
-    if (run->plan == GB_ORIGIN_PLAN_STOP) {
+    const struct reader_demand demand = stop_if_unwanted(fill, plan);
+    if (page_fill->plan == GB_ORIGIN_PLAN_STOP) {
         return false;
     }
     const bool is_held = demand.held != UINT64_MAX;
     /* Bytes that only pass would occupy the window until a reader reaches them. */
-    const bool is_early = plan == GB_ORIGIN_PLAN_PASS && at > run->body.first &&
+    const bool is_early = plan == GB_ORIGIN_PLAN_PASS && at > page_fill->body.first &&
                           demand.fastest < gb_origin_window_start(&fill->window);
     const bool is_ahead = at >= demand.paced + find_lead_bytes(fill, demand);
     if (!is_ahead) {
@@ -570,11 +580,11 @@ static bool begin_page(struct gb_origin_fill *fill)
     }
     /* The lookup of the record has counted as the miss of the first page. */
     if (plan == GB_ORIGIN_PLAN_PUT && fill->request.purpose != GB_ORIGIN_FOR_STORE &&
-        (at > run->body.first || fill->paging.wanted_end > 0)) {
+        (at > page_fill->body.first || fill->paging.wanted_end > 0)) {
         gb_count_get(fill->loop, page_key(fill));
     }
     if (plan == GB_ORIGIN_PLAN_PUT &&
-        at % fill->window.size + (run->page.end - at) > fill->window.size) {
+        at % fill->window.size + (page_fill->page.end - at) > fill->window.size) {
         plan = GB_ORIGIN_PLAN_STREAM;
         begin_stream(fill);
     }
@@ -584,28 +594,28 @@ static bool begin_page(struct gb_origin_fill *fill)
 
 /* ---- the transfer --------------------------------------------------------------------------- */
 
-/* Returns how many bytes the run can take now, and begins a page if necessary. If there are fewer
- * than `min_bytes` and the page has more, returns 0 and marks the transfer as paused. */
+/* Returns how many bytes the page fill can take now, and begins a page if necessary. If there are
+ * fewer than `min_bytes` and the page has more, returns 0 and marks the transfer as paused. */
 static size_t make_space(struct gb_origin_fill *fill, size_t min_bytes)
 {
-    struct gb_page_fill *run = &fill->paging.run;
+    struct gb_page_fill *page_fill = &fill->paging.page_fill;
     struct gb_origin_window *window = &fill->window;
-    /* Set first, so that a reader that advances from now on wakes the run. */
+    /* Set first, so that a reader that advances from now on wakes the page fill. */
     (void)pthread_mutex_lock(&fill->lock);
     window->flow = GB_ORIGIN_FLOW_PAUSED;
     (void)pthread_mutex_unlock(&fill->lock);
-    if (run->plan == GB_ORIGIN_PLAN_STOP) {
+    if (page_fill->plan == GB_ORIGIN_PLAN_STOP) {
         return 0;
     }
-    if (run->plan == GB_ORIGIN_PLAN_NONE) {
+    if (page_fill->plan == GB_ORIGIN_PLAN_NONE) {
         const bool has_begun = begin_page(fill);
         if (!has_begun) {
             return 0;
         }
     }
-    const uint64_t rest = run->page.end - window->received;
+    const uint64_t rest = page_fill->page.end - window->received;
     (void)pthread_mutex_lock(&fill->lock);
-    const struct demand demand = find_demand_locked(fill);
+    const struct reader_demand demand = find_demand_locked(fill);
     size_t space = (size_t)gb_min(find_space_locked(fill, demand), rest);
     space = space < gb_min(min_bytes, rest) ? 0 : space;
     window->flow = space > 0 ? GB_ORIGIN_FLOW_RUNNING : GB_ORIGIN_FLOW_PAUSED;
@@ -613,7 +623,7 @@ static size_t make_space(struct gb_origin_fill *fill, size_t min_bytes)
     if (space == 0 && demand.held != UINT64_MAX) {
         wait_for_readers(fill, demand);
     } else {
-        gb_origin_queue_end_pause(&fill->home->queue, &run->pause);
+        gb_origin_queue_end_pause(&fill->home->queue, &page_fill->pause);
     }
     if (space == 0) {
         (void)may_linger(fill);
@@ -623,23 +633,24 @@ static size_t make_space(struct gb_origin_fill *fill, size_t min_bytes)
 
 size_t gb_page_fill_receive(struct gb_origin_fill *fill, const char *bytes, size_t len)
 {
-    struct gb_page_fill *run = &fill->paging.run;
-    size_t taken = gb_min(run->accepted, len);
-    run->accepted -= taken;
+    struct gb_page_fill *page_fill = &fill->paging.page_fill;
+    size_t taken = gb_min(page_fill->accepted, len);
+    page_fill->accepted -= taken;
     while (taken < len) {
         const size_t part = gb_min(make_space(fill, 1), len - taken);
-        if (run->plan == GB_ORIGIN_PLAN_STOP || fill->window.received == run->body.end) {
+        if (page_fill->plan == GB_ORIGIN_PLAN_STOP ||
+            fill->window.received == page_fill->body.end) {
             return len + 1;
         }
         if (part == 0) {
-            run->accepted = taken;
+            page_fill->accepted = taken;
             gb_wheel_drop(&fill->loop->wheel, &fill->transfer.deadline);
             gb_origin_pace_watch(fill);
             return CURL_WRITEFUNC_PAUSE;
         }
         (void)pthread_mutex_lock(&fill->lock);
         gb_origin_window_append_locked(fill, bytes + taken, part);
-        if (run->plan == GB_ORIGIN_PLAN_SKIP || run->plan == GB_ORIGIN_PLAN_PASS) {
+        if (page_fill->plan == GB_ORIGIN_PLAN_SKIP || page_fill->plan == GB_ORIGIN_PLAN_PASS) {
             fill->window.stored = fill->window.received;
         }
         (void)pthread_mutex_unlock(&fill->lock);
@@ -653,7 +664,7 @@ size_t gb_page_fill_receive(struct gb_origin_fill *fill, const char *bytes, size
 
 void gb_page_fill_advance(struct gb_origin_fill *fill)
 {
-    struct gb_page_fill *run = &fill->paging.run;
+    struct gb_page_fill *page_fill = &fill->paging.page_fill;
     struct gb_loop *loop = fill->loop;
     pump_page(fill);
     if (fill->phase != GB_ORIGIN_PHASE_TRANSFER) {
@@ -664,14 +675,14 @@ void gb_page_fill_advance(struct gb_origin_fill *fill)
     const bool resumes =
         fill->window.flow == GB_ORIGIN_FLOW_PAUSED && make_space(fill, fill->window.size / 4) > 0;
     /* A page that is being stored is finished, even without readers. */
-    if (run->plan != GB_ORIGIN_PLAN_PUT && run->plan != GB_ORIGIN_PLAN_STREAM &&
-        fill->window.received < run->body.end) {
-        (void)stop_if_unwanted(fill, run->plan);
+    if (page_fill->plan != GB_ORIGIN_PLAN_PUT && page_fill->plan != GB_ORIGIN_PLAN_STREAM &&
+        fill->window.received < page_fill->body.end) {
+        (void)stop_if_unwanted(fill, page_fill->plan);
     }
-    if (run->plan == GB_ORIGIN_PLAN_STOP) {
+    if (page_fill->plan == GB_ORIGIN_PLAN_STOP) {
         gb_origin_fill_abort(fill, -ECANCELED);
     } else if (resumes) {
-        gb_wheel_drop(&loop->wheel, &run->hurry);
+        gb_wheel_drop(&loop->wheel, &page_fill->hurry);
         gb_origin_ref(fill);
         gb_origin_request_unpause(fill);
         gb_origin_unref(fill, loop);
@@ -684,8 +695,8 @@ void gb_page_fill_begin(struct gb_origin_fill *fill, struct gb_origin_record rec
     (void)pthread_mutex_lock(&fill->lock);
     fill->paging.role = GB_ORIGIN_ROLE_PAGE_FILL;
     fill->paging.record = record;
-    fill->paging.run.body = body;
-    fill->paging.run.status = fill->head.cache.status;
+    fill->paging.page_fill.body = body;
+    fill->paging.page_fill.status = fill->head.cache.status;
     fill->window.mode = GB_ORIGIN_MODE_PAGES;
     fill->window.start = fill->window.received = fill->window.stored = body.first;
     (void)pthread_mutex_unlock(&fill->lock);
@@ -693,6 +704,6 @@ void gb_page_fill_begin(struct gb_origin_fill *fill, struct gb_origin_record rec
 
 void gb_page_fill_close(struct gb_origin_fill *fill)
 {
-    gb_wheel_drop(&fill->loop->wheel, &fill->paging.run.hurry);
-    gb_origin_queue_end_pause(&fill->home->queue, &fill->paging.run.pause);
+    gb_wheel_drop(&fill->loop->wheel, &fill->paging.page_fill.hurry);
+    gb_origin_queue_end_pause(&fill->home->queue, &fill->paging.page_fill.pause);
 }

@@ -1,9 +1,10 @@
 /*
- * A *run* is a fill whose response is cut into pages as it passes. origin_page_fill.c describes the
- * method, origin_paging.h the records, and docs/adr/0036-pages.md the reasons.
+ * A *page fill* is a fill whose response is cut into pages as it passes. origin_page_fill.c
+ * describes the method, origin_paging.h the records, and docs/adr/0036-pages.md the reasons.
  *
- * The followers of a run are its *readers*. Their positions, and those of the window, are offsets
- * in the object. A reader takes the latest bytes from the window, and earlier ones from the store.
+ * The followers of a page fill are its *readers*. Their positions, and those of the window, are
+ * offsets in the object. A reader takes the latest bytes from the window, and earlier ones from the
+ * store.
  *
  * Threads: the functions that take a follower run on its loop, the others on the fill's home loop.
  */
@@ -13,14 +14,15 @@
 #include "server/origin/origin.h"
 #include "server/origin/origin_keys.h"
 
-/* How many pages a run may be ahead of its fastest reader, or a new reader ahead of the run. */
+/* How many pages a page fill may be ahead of its fastest reader, or a new reader ahead of the page
+ * fill. */
 #define GB_PAGE_FILL_AHEAD_PAGES 8u
 
 struct gb_origin_fill;
 
 /* What happens to the bytes of the current page. */
 enum gb_origin_plan {
-    GB_ORIGIN_PLAN_NONE,   /* the run is between two pages */
+    GB_ORIGIN_PLAN_NONE,   /* the page fill is between two pages */
     GB_ORIGIN_PLAN_PUT,    /* they are collected in the window, and stored by one put */
     GB_ORIGIN_PLAN_STREAM, /* they are stored through a stream, because the window is small */
     GB_ORIGIN_PLAN_SKIP,   /* the store has the page already */
@@ -28,8 +30,8 @@ enum gb_origin_plan {
     GB_ORIGIN_PLAN_STOP,   /* no reader wants them, so the transfer is ending */
 };
 
-/* The state of a run. The home loop writes it; other threads may read the first four fields under
- * the fill's lock. */
+/* The state of a page fill. The home loop writes it; other threads may read the first four fields
+ * under the fill's lock. */
 struct gb_page_fill {
     struct gb_origin_span body; /* the bytes that were requested, and then those of the response */
     enum gb_origin_plan plan;
@@ -48,34 +50,35 @@ struct gb_page_fill {
 
 /* ---- for readers ---------------------------------------------------------------------------- */
 
-/* Where a run has a byte of the object. */
+/* Where a page fill has a byte of the object. */
 enum gb_origin_place {
     GB_ORIGIN_PLACE_WINDOW,  /* gb_origin_read returns it now */
     GB_ORIGIN_PLACE_COMING,  /* the headers, the byte or its page are pending; `wake` follows */
     GB_ORIGIN_PLACE_PASSED,  /* it has left the window, and is either in the store or lost */
-    GB_ORIGIN_PLACE_NOWHERE, /* the run does not cover it, or has ended before it */
+    GB_ORIGIN_PLACE_NOWHERE, /* the page fill does not cover it, or has ended before it */
 };
 
 /* Reports that the reader needs the bytes from `wanted.first` on, and none from `wanted.end` on.
- * That sets the run's pace. Returns the place of the first such byte. Accepts any follower of a
- * request for pages, in any state. */
+ * That sets the page fill's pace. Returns the place of the first such byte. Accepts any follower of
+ * a request for pages, in any state. */
 enum gb_origin_place gb_page_fill_want(struct gb_origin_follower *reader,
                                        struct gb_origin_span wanted);
 /* Returns whether the window holds the byte at `offset`. */
 bool gb_page_fill_holds(const struct gb_origin_follower *reader, uint64_t offset);
-/* Returns the bytes that the run has delivered or will deliver. Empty before its headers have
+/* Returns the bytes that the page fill has delivered or will deliver. Empty before its headers have
  * matched, and after it has failed. */
 struct gb_origin_span gb_page_fill_span(const struct gb_origin_follower *reader);
 
-/* Returns whether the run will deliver all of these bytes, in its window or through the store. */
+/* Returns whether the page fill will deliver all of these bytes, in its window or through the
+ * store. */
 bool gb_page_fill_delivers(const struct gb_origin_follower *reader, struct gb_origin_span missing);
-/* Follows an earlier run of the same record that has matched and will deliver these bytes, with the
- * reader's `wake`. Returns NULL if there is none. */
+/* Follows an earlier page fill of the same record that has matched and will deliver these bytes,
+ * with the reader's `wake`. Returns NULL if there is none. */
 struct gb_origin_follower *gb_page_fill_follow_earlier(const struct gb_origin_follower *reader,
                                                        struct gb_origin_span missing);
-/* Returns whether the run has ended, and has nothing for the reader that the store lacks. */
+/* Returns whether the page fill has ended, and has nothing for the reader that the store lacks. */
 bool gb_page_fill_is_spent(const struct gb_origin_follower *reader);
-/* Returns the status of the run's response. Its `head` describes the whole object instead. */
+/* Returns the status of the page fill's response. Its `head` describes the whole object instead. */
 int gb_page_fill_status(const struct gb_origin_follower *reader);
 
 /* ---- for the fill --------------------------------------------------------------------------- */
@@ -84,7 +87,7 @@ int gb_page_fill_status(const struct gb_origin_follower *reader);
  * lock. Threads: any. */
 bool gb_page_fill_may_join(struct gb_origin_fill *fill, uint64_t record_id,
                            struct gb_origin_span missing);
-/* Makes the fill a run for `body`, the bytes of its response. */
+/* Makes the fill a page fill for `body`, the bytes of its response. */
 void gb_page_fill_begin(struct gb_origin_fill *fill, struct gb_origin_record record,
                         struct gb_origin_span body);
 /* Takes body bytes from libcurl. Returns `len`, CURL_WRITEFUNC_PAUSE, or another number to end the
@@ -93,7 +96,7 @@ size_t gb_page_fill_receive(struct gb_origin_fill *fill, const char *bytes, size
 /* Continues after a reader, the store or the transfer has made progress. May resume or end the
  * transfer, so never call it from a callback of libcurl. The fill may be freed on return. */
 void gb_page_fill_advance(struct gb_origin_fill *fill);
-/* Stops the run's timers, when its transfer ends. */
+/* Stops the page fill's timers, when its transfer ends. */
 void gb_page_fill_close(struct gb_origin_fill *fill);
 
 #endif

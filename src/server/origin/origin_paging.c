@@ -1,15 +1,16 @@
 /*
- * Turns responses into records and runs. See origin_paging.h and docs/adr/0036-pages.md.
+ * Turns responses into records and page fills. See origin_paging.h and docs/adr/0036-pages.md.
  *
  * Problem: Fetching a whole object to serve a small range wastes the origin's bandwidth, and an
  * object above object_bytes cannot be stored whole. But parts that are fetched at different times
  * must not mix two versions.
  *
  * Method: The object's key holds a record with the headers, the size and an id. Each page is stored
- * under that id and its number. A response becomes a run (origin_page_fill.h) in two ways. The
- * response to a client's own request does if its object qualifies, and then makes the record. The
- * response to a request for pages does if it matches their record, and then renews it. In both
- * cases a second fill, without a transfer, stores the record, and the run is published afterwards.
+ * under that id and its number. A response becomes a page fill (origin_page_fill.h) in two ways.
+ * The response to a client's own request does if its object qualifies, and then makes the record.
+ * The response to a request for pages does if it matches their record, and then renews it. In both
+ * cases a second fill, without a transfer, stores the record, and the page fill is published
+ * afterwards.
  *
  * Invariants: A response supplies pages only if it made or matches their record (origin_match.h).
  * The id is a digest of the representation and of the key's purge epoch, so concurrent fills agree
@@ -56,8 +57,8 @@ void gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_f
     paging->role = args->role;
     if (args->role == GB_ORIGIN_ROLE_PAGES) {
         paging->record = fill->request.old.record;
-        paging->run.body = args->pages.requested;
-        paging->run.damaged = args->pages.damaged;
+        paging->page_fill.body = args->pages.requested;
+        paging->page_fill.damaged = args->pages.damaged;
         paging->wanted_end = args->pages.requested.end;
     }
 }
@@ -245,9 +246,10 @@ static struct gb_origin_fill *clone_fill(const struct gb_origin_fill *from)
     return fill;
 }
 
-/* Stores the record through a second fill. If `from` is a run, it is not published before that fill
- * has finished, so that the next request of its client finds the record. */
-static void store_record(struct gb_origin_fill *from, struct gb_origin_record record, bool is_run)
+/* Stores the record through a second fill. If `from` is a page fill, it is not published before
+ * that fill has finished, so that the next request of its client finds the record. */
+static void store_record(struct gb_origin_fill *from, struct gb_origin_record record,
+                         bool is_page_fill)
 {
     struct gb_origin_fill *fill = clone_fill(from);
     if (fill == NULL) {
@@ -258,8 +260,8 @@ static void store_record(struct gb_origin_fill *from, struct gb_origin_record re
         gb_origin_fill_abort(fill, -ECANCELED);
         return;
     }
-    if (is_run) {
-        fill->paging.waiting_run = from;
+    if (is_page_fill) {
+        fill->paging.waiting_page_fill = from;
         from->updates++;
         gb_origin_ref(from);
     }
@@ -274,12 +276,13 @@ static void store_record(struct gb_origin_fill *from, struct gb_origin_record re
 
 void gb_origin_paging_on_finish(struct gb_origin_fill *fill)
 {
-    struct gb_origin_fill *run = fill->paging.waiting_run;
-    if (run != NULL) {
-        run->object.version = fill->object.version;
-        /* From now on requests find the record, and join the run by the pages that they lack. */
-        gb_origin_unshare(run);
-        gb_origin_update_done(run, GOBLIN_OK);
+    struct gb_origin_fill *page_fill = fill->paging.waiting_page_fill;
+    if (page_fill != NULL) {
+        page_fill->object.version = fill->object.version;
+        /* From now on requests find the record, and join the page fill by the pages that they
+         * lack. */
+        gb_origin_unshare(page_fill);
+        gb_origin_update_done(page_fill, GOBLIN_OK);
     }
 }
 
@@ -288,12 +291,13 @@ bool gb_origin_created_record(const struct gb_origin_follower *follower)
     return follower->fill->paging.record.id != 0;
 }
 
-/* ---- runs ----------------------------------------------------------------------------------- */
+/* ---- page fills ----------------------------------------------------------------------------- */
 
-/* Makes the fill a run, and publishes it. With `writes_record` it stores or renews the record. */
-static enum gb_origin_paging_verdict begin_run(struct gb_origin_fill *fill,
-                                               struct gb_origin_record record,
-                                               struct gb_origin_span body, bool writes_record)
+/* Makes the fill a page fill, and publishes it. With `writes_record` it stores or renews the
+ * record. */
+static enum gb_origin_paging_verdict begin_page_fill(struct gb_origin_fill *fill,
+                                                     struct gb_origin_record record,
+                                                     struct gb_origin_span body, bool writes_record)
 {
     const bool is_stored = !gb_origin_is_unstored(fill) && may_store_whole(fill);
     gb_page_fill_begin(fill, record, body);
@@ -345,7 +349,7 @@ static enum gb_origin_paging_verdict on_pages_head(struct gb_origin_fill *fill)
     struct gb_origin_paging *paging = &fill->paging;
     const enum gb_origin_purpose purpose = fill->request.purpose;
     const int status = fill->head.cache.status;
-    struct gb_origin_span body = paging->run.body;
+    struct gb_origin_span body = paging->page_fill.body;
     paging->match = match_span(fill, gb_origin_match_kept(&fill->request.old, 0), body);
     if (paging->match == GB_ORIGIN_MATCH_WHOLE) {
         /* All earlier bytes would arrive first, which an optional request does not justify. */
@@ -359,7 +363,7 @@ static enum gb_origin_paging_verdict on_pages_head(struct gb_origin_fill *fill)
         const bool renews =
             purpose == GB_ORIGIN_FOR_CLIENT && !fill->origin->options.s3 &&
             gb_http_text_equal(fill->request.old.variant, representation_of(fill).variant);
-        return begin_run(fill, paging->record, body, renews);
+        return begin_page_fill(fill, paging->record, body, renews);
     }
     if (purpose == GB_ORIGIN_FOR_CLIENT && (status == 429 || status == 503)) {
         fill->storing = GB_ORIGIN_STORING_FORBIDDEN;
@@ -399,7 +403,7 @@ enum gb_origin_paging_verdict gb_origin_paging_on_head(struct gb_origin_fill *fi
         return GB_ORIGIN_PAGING_PLAIN;
     }
     if (!is_encoded(fill) || head->cache.status == 206) {
-        return begin_run(fill, record, body, true);
+        return begin_page_fill(fill, record, body, true);
     }
     /* An origin that compresses on the fly sends ranges that are not part of this body. So the
      * pages of an encoded record come only from responses to ranges. */

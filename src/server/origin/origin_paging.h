@@ -20,9 +20,9 @@ struct gb_origin_paging {
     struct gb_origin_record record;
     enum gb_origin_match_result match; /* how the response to a request for pages matched */
     uint64_t wanted_end;               /* the end of a request for pages; 0: it is none */
-    struct gb_page_fill run;
-    /* Of a fill that stores a record: the run that waits for it, with a reference; or NULL. */
-    struct gb_origin_fill *waiting_run;
+    struct gb_page_fill page_fill;
+    /* Of a fill that stores a record: the waiting page fill, with a reference; or NULL. */
+    struct gb_origin_fill *waiting_page_fill;
 };
 
 /* Returns whether the store has the page, with the length that the record implies. `info` may be
@@ -39,7 +39,7 @@ void gb_origin_paging_init(struct gb_origin_fill *fill, const struct gb_origin_f
 
 enum gb_origin_paging_verdict {
     GB_ORIGIN_PAGING_PLAIN, /* the caller handles the response like any other */
-    GB_ORIGIN_PAGING_FILL,  /* the fill has become a run, and publishes itself */
+    GB_ORIGIN_PAGING_FILL,  /* the fill has become a page fill, and publishes itself */
     GB_ORIGIN_PAGING_ABORT,
 };
 
@@ -47,7 +47,8 @@ enum gb_origin_paging_verdict {
  * The caller holds a reference to the fill. */
 enum gb_origin_paging_verdict gb_origin_paging_on_head(struct gb_origin_fill *fill);
 
-/* Publishes the run that waits for this fill's record, if any. Called when the fill finishes. */
+/* Publishes the page fill that waits for this fill's record, if any. Called when the fill
+ * finishes. */
 void gb_origin_paging_on_finish(struct gb_origin_fill *fill);
 
 /* Returns whether the response, which is not stored, shows that the record `request.old` must be

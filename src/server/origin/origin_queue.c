@@ -5,12 +5,12 @@
  * transfers and the requests that wait for one must not take the memory, descriptors or connections
  * that hits need, nor exceed --memory.
  *
- * Method: A request is counted as a *client* when it first needs the origin, and a transfer pays
- * for its smallest buffers and its connection before anything is allocated. Both succeed only if
- * the network pool is, or can grow, large enough for the shares of needed_pool. A transfer that
- * cannot pay waits in a lane that depends on its client and its route, and the lanes take turns.
- * Queue entries are called when a transfer ends or memory returns (retry.h). While any wait, a
- * timer closes the transfers that have been paused longest.
+ * Method: A request is counted as a *client* when it first needs the origin, and a transfer
+ * reserves memory for its smallest buffers and its connection before anything is allocated. Both
+ * succeed only if the network pool is, or can grow, large enough for the shares of needed_pool. A
+ * transfer that cannot take its reservation waits in a lane that depends on its client and its
+ * route, and the lanes take turns. Queue entries are called when a transfer ends or memory returns
+ * (retry.h). While any wait, a timer closes the transfers that have been paused longest.
  *
  * A transfer starts only if the resources would suffice for its *margin* of further ones
  * (origin_routes.h). The queue entry with the smallest margin is called first. So that it starves
@@ -150,8 +150,8 @@ void gb_origin_share_give(struct gb_origin_share *share, struct gb_loop *loop,
 
 /* ---- transfers and their connections -------------------------------------------------------- */
 
-/* Makes libcurl keep no more connections than are paid for. It applies the second limit when a
- * transfer ends, before the admission queue hears of that. */
+/* Makes libcurl keep no more connections than have a reservation. It applies the second limit when
+ * a transfer ends, before the admission queue hears of that. */
 static void publish_counts(struct gb_origin_queue *queue)
 {
     const unsigned idle =
@@ -271,11 +271,12 @@ static bool is_place_free(const struct gb_origin_queue *queue,
     return queue->running + queue->kept_places < queue->terms.running_max;
 }
 
-/* Pays for a transfer of `bytes`, and for a connection unless an idle one is paid for. Returns the
- * resource that is short, if any. Every loop may have one connection, whatever the limits. */
-static enum gb_origin_shortage pay(struct gb_origin_queue *queue,
-                                   struct gb_origin_queue_entry *queue_entry, unsigned margin,
-                                   uint64_t bytes)
+/* Takes the reservation for a transfer of `bytes`, and for a connection unless an idle one already
+ * has a reservation. Returns the resource that is short, if any. Every loop may have one
+ * connection, whatever the limits. */
+static enum gb_origin_shortage take_reservation(struct gb_origin_queue *queue,
+                                                struct gb_origin_queue_entry *queue_entry,
+                                                unsigned margin, uint64_t bytes)
 {
     struct gb_origin_share *share = queue->share;
     if (!is_place_free(queue, queue_entry)) {
@@ -313,8 +314,8 @@ static enum gb_origin_shortage pay(struct gb_origin_queue *queue,
     return shortage;
 }
 
-/* Returns `bytes`, and the reservation of the connections that libcurl no longer keeps. */
-static void refund(struct gb_origin_queue *queue, uint64_t bytes)
+/* Releases `bytes`, and the reservation of the connections that libcurl no longer keeps. */
+static void release_reservation(struct gb_origin_queue *queue, uint64_t bytes)
 {
     const unsigned kept = queue->running + queue->idle_max;
     const unsigned closed = queue->connections - (unsigned)gb_min(queue->connections, kept);
@@ -466,7 +467,7 @@ static struct gb_origin_candidates find_candidates(struct gb_origin_queue *queue
     return found;
 }
 
-/* Sets the reservation aside for waiting queue entries, for as long as it can be paid. With
+/* Sets the reservation aside for waiting queue entries, for as long as it can be taken. With
  * `by_turn`, the first place goes to the lane whose turn it is, unless it may be the last of the
  * reserve. */
 static void call_queue_entries(struct gb_origin_queue *queue, bool by_turn)
@@ -477,7 +478,7 @@ static void call_queue_entries(struct gb_origin_queue *queue, bool by_turn)
             by_turn && found.margin > 0 ? found.in_turn : found.best;
         publish_margin(queue, found.margin);
         const enum gb_origin_shortage shortage =
-            pay(queue, queue_entry, found.margin, queue_entry->reservation_bytes);
+            take_reservation(queue, queue_entry, found.margin, queue_entry->reservation_bytes);
         if (shortage != GB_ORIGIN_SHORT_OF_NOTHING) {
             queue->shortage = shortage;
             return;
@@ -505,7 +506,7 @@ void gb_origin_queue_leave(struct gb_origin_queue *queue, const struct gb_origin
     (void)pthread_mutex_unlock(&queue->share->lock);
     queue->running--;
     queue->candidates.best = NULL;
-    refund(queue, bytes);
+    release_reservation(queue, bytes);
     publish_counts(queue);
     gb_retry_notify(queue->loop);
     call_queue_entries(queue, !was_quick);
@@ -605,7 +606,7 @@ int gb_origin_queue_admit_client(struct gb_origin_queue *queue,
     if (share->clients >= clients_max(queue)) {
         shortage = GB_ORIGIN_SHORT_OF_CONNECTIONS;
     } else if (!take_locked(share, queue->loop, GB_ORIGIN_MEMORY_CLIENTS,
-                            queue_entry->paid_bytes + queue_entry->request_bytes,
+                            queue_entry->held_bytes + queue_entry->request_bytes,
                             queue_entry->request_bytes)) {
         shortage = GB_ORIGIN_SHORT_OF_MEMORY;
     } else {
@@ -689,7 +690,8 @@ int gb_origin_queue_enter(struct gb_origin_queue *queue, struct gb_origin_queue_
 {
     if (queue_entry == NULL) {
         return atomic_load_explicit(&queue->share->waiting, memory_order_relaxed) == 0 &&
-                       pay(queue, NULL, count_reserve(queue), *bytes) == GB_ORIGIN_SHORT_OF_NOTHING
+                       take_reservation(queue, NULL, count_reserve(queue), *bytes) ==
+                           GB_ORIGIN_SHORT_OF_NOTHING
                    ? GOBLIN_OK
                    : -EBUSY;
     }
@@ -706,7 +708,7 @@ int gb_origin_queue_enter(struct gb_origin_queue *queue, struct gb_origin_queue_
         enum gb_origin_shortage shortage = queue->shortage;
         const bool is_first = margin < waiting_margin(queue->share, queue->loop->number);
         if (is_first || queue_entry->has_place) {
-            shortage = pay(queue, queue_entry, margin, *bytes);
+            shortage = take_reservation(queue, queue_entry, margin, *bytes);
         }
         if (shortage != GB_ORIGIN_SHORT_OF_NOTHING) {
             queue->shortage = shortage;
@@ -747,7 +749,7 @@ void gb_origin_queue_entry_fini(struct gb_origin_queue_entry *queue_entry)
     (void)pthread_mutex_lock(&queue->share->lock);
     queue->share->clients--;
     uncount_locked(queue->share, queue->loop, GB_ORIGIN_MEMORY_CLIENTS,
-                   queue_entry->paid_bytes + queue_entry->request_bytes);
+                   queue_entry->held_bytes + queue_entry->request_bytes);
     (void)pthread_mutex_unlock(&queue->share->lock);
     gb_loop_give_fixed(queue->loop, queue_entry->request_bytes);
     queue_entry->queue = NULL;

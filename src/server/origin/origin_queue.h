@@ -1,12 +1,13 @@
 /*
- * Admits work for the origin at its whole reservation, and queues or refuses the rest.
- * origin_queue.c describes the method, and docs/adr/0054-one-admission-queue.md the reasons.
+ * The admission queue. It admits work for the origin once its whole *reservation*, the memory that
+ * it needs to finish, can be taken, and queues or refuses the rest. origin_queue.c describes the
+ * method, and docs/adr/0054-one-admission-queue.md the reasons.
  *
  * A *transfer* is one request to the origin. A request that needs a transfer and cannot have one
  * waits with only its *queue entry*. It is woken when the reservation has been set aside for it,
  * and then tries again: it may no longer need the transfer.
  *
- * Threads: a admission queue and its queue entries belong to one loop. Any thread may use the
+ * Threads: an admission queue and its queue entries belong to one loop. Any thread may use the
  * share.
  */
 #ifndef GB_SERVER_ORIGIN_QUEUE_H
@@ -77,7 +78,7 @@ struct gb_origin_queue_entry {
     struct gb_deadline deadline;
     int64_t until_ms;           /* the end of its wait; 0: it is not waiting for a transfer */
     uint64_t reservation_bytes; /* of the transfer that it waits for */
-    uint64_t paid_bytes;        /* what the request and its connection have taken already */
+    uint64_t held_bytes;        /* what the request and its connection have taken already */
     uint64_t request_bytes;     /* memory that the request needs in order to use the origin */
     struct gb_origin_route route;
     unsigned lane;           /* lanes take turns */
@@ -139,15 +140,16 @@ void gb_origin_queue_fini(struct gb_origin_queue *queue);
  * Errors: -EBUSY, with the reason in the queue entry. */
 int gb_origin_queue_admit_client(struct gb_origin_queue *queue,
                                  struct gb_origin_queue_entry *queue_entry);
-/* Admits a transfer that costs *bytes in addition to its connection, and sets *bytes to what was
- * paid. Without a queue entry the transfer is optional: it is admitted only if no request waits.
+/* Admits a transfer that needs *bytes in addition to its connection, and sets *bytes to the
+ * reservation that was taken. Without a queue entry the transfer is optional: it is admitted only
+ * if no request waits.
  * Errors: -EAGAIN if the queue entry waits and will be woken; -EBUSY, with the reason in the queue
  * entry. */
 int gb_origin_queue_enter(struct gb_origin_queue *queue, struct gb_origin_queue_entry *queue_entry,
                           uint64_t *bytes);
-/* Ends a transfer and returns `bytes` of its reservation. Return the rest with
- * gb_origin_share_give. `route` is a copy of the queue entry's from after gb_origin_queue_enter, or
- * zero without a queue entry. */
+/* Ends a transfer and releases `bytes` of its reservation. Release the rest with
+ * gb_origin_share_give. `route` is a copy of the queue entry's route from after
+ * gb_origin_queue_enter, or zero without a queue entry. */
 void gb_origin_queue_leave(struct gb_origin_queue *queue, const struct gb_origin_route *route,
                            uint64_t bytes);
 

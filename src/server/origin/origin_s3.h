@@ -53,7 +53,8 @@ struct gb_origin_s3_write {
 /* Limits a response's freshness to --s3-ttl, and forbids storing error responses. */
 void gb_origin_s3_adjust(const struct gb_origin_options *options, struct gb_origin_head *head);
 
-/* Applies --s3-ttl to a stored grant, to which an earlier run may have given a longer lifetime. */
+/* Applies --s3-ttl to a stored grant, to which an earlier run of the server may have given a longer
+ * lifetime. */
 void gb_origin_s3_limit(const struct gb_origin_options *options, struct gb_cache_response *cache);
 
 /* Returns whether a read of this canonical path may use the cache. That requires every write which

@@ -22,7 +22,7 @@ enum gb_origin_stream_state {
     GB_ORIGIN_STREAM_WRITING,
     GB_ORIGIN_STREAM_READING, /* reading back a backlog for a slow follower */
     GB_ORIGIN_STREAM_COMMITTING,
-    GB_ORIGIN_STREAM_ABORTING, /* only in a run */
+    GB_ORIGIN_STREAM_ABORTING, /* only in a page fill */
 };
 
 /* What a stream is kept for. */

@@ -25,7 +25,7 @@ enum gb_origin_mode {
     GB_ORIGIN_MODE_PASS,   /* not stored: the slowest follower frees space */
     GB_ORIGIN_MODE_BUFFER, /* no space is freed: a body that fits is stored by one put */
     GB_ORIGIN_MODE_STREAM, /* streamed: each write to the store frees space */
-    GB_ORIGIN_MODE_PAGES,  /* a run: see origin_page_fill.c */
+    GB_ORIGIN_MODE_PAGES,  /* a page fill: see origin_page_fill.c */
 };
 
 /* Whether followers that have fallen behind will find the body in the store. */

@@ -15,8 +15,8 @@
 #define EXPIRES_MAX_S 604800u
 #define UNSIGNED      "UNSIGNED-PAYLOAD"
 
-/* The signature that a request claims to have, from its headers or its query. Not yet verified. */
-struct claim {
+/* The signature that a request states in its headers or its query. Not yet verified. */
+struct unverified_signature {
     struct gb_http_text parts[GB_S3_PRESIGNED_COUNT];
     bool presigned;
     /* The two parts of the credential: the access key id, and "date/region/s3/aws4_request". */
@@ -35,21 +35,21 @@ static struct gb_s3_error denied(const char *message)
     return (struct gb_s3_error){403, "AccessDenied", message};
 }
 
-static struct gb_s3_error malformed(const struct claim *claim, const char *message)
+static struct gb_s3_error malformed(const struct unverified_signature *stated, const char *message)
 {
     return (struct gb_s3_error){400,
-                                claim->presigned ? "AuthorizationQueryParametersError"
-                                                 : "AuthorizationHeaderMalformed",
+                                stated->presigned ? "AuthorizationQueryParametersError"
+                                                  : "AuthorizationHeaderMalformed",
                                 message};
 }
 
-/* ---- reading the claim --------------------------------------------------------------------- */
+/* ---- reading the stated signature ---------------------------------------------------------- */
 
-/* Fills in claim->parts for a request that is signed in its Authorization header. */
-static void read_headers(struct claim *claim, struct gb_http_text authorization,
+/* Fills in stated->parts for a request that is signed in its Authorization header. */
+static void read_headers(struct unverified_signature *stated, struct gb_http_text authorization,
                          struct gb_http_text lines)
 {
-    struct gb_http_text *parts = claim->parts;
+    struct gb_http_text *parts = stated->parts;
     struct gb_http_text value;
     parts[GB_S3_ALGORITHM] = gb_s3_sign_split(&authorization, ' ');
     while (gb_http_text_next(&authorization, &value)) {
@@ -97,63 +97,64 @@ static bool parse_time(struct gb_http_text text, const char *format, int64_t *ti
     return true;
 }
 
-/* Parses the request's date into claim->time_s. Besides the form 20130524T000000Z, a header may
+/* Parses the request's date into stated->time_s. Besides the form 20130524T000000Z, a header may
  * have an HTTP date, or a date with a numeric zone as botocore writes it. */
-static bool read_time(struct claim *claim, int64_t now_s)
+static bool read_time(struct unverified_signature *stated, int64_t now_s)
 {
-    const struct gb_http_text text = claim->parts[GB_S3_DATE];
+    const struct gb_http_text text = stated->parts[GB_S3_DATE];
     if (text.len == GB_S3_DATE_LEN) {
-        return parse_time(text, "%Y%m%dT%H%M%SZ", &claim->time_s);
+        return parse_time(text, "%Y%m%dT%H%M%SZ", &stated->time_s);
     }
-    return !claim->presigned &&
-           (parse_time(text, "%a, %d %b %Y %H:%M:%S %z", &claim->time_s) ||
-            (text.len > 0 && gb_http_date_parse(text, now_s, &claim->time_s) == 0));
+    return !stated->presigned &&
+           (parse_time(text, "%a, %d %b %Y %H:%M:%S %z", &stated->time_s) ||
+            (text.len > 0 && gb_http_date_parse(text, now_s, &stated->time_s) == 0));
 }
 
 /* Checks that the request's time is close to `now_s`, or that its presigned URL is valid now. */
-static struct gb_s3_error check_time(struct claim *claim, int64_t now_s)
+static struct gb_s3_error check_time(struct unverified_signature *stated, int64_t now_s)
 {
     uint64_t expires_s = 0;
-    if (!read_time(claim, now_s)) {
+    if (!read_time(stated, now_s)) {
         return denied("a signed request needs a valid x-amz-date or Date");
     }
-    if (!claim->presigned) {
-        return llabs(claim->time_s - now_s) <= SKEW_S
+    if (!stated->presigned) {
+        return llabs(stated->time_s - now_s) <= SKEW_S
                    ? GB_S3_OK
                    : (struct gb_s3_error){
                          403, "RequestTimeTooSkewed",
                          "the request's time is more than 15 minutes off the cache's"};
     }
-    if (gb_http_text_number(claim->parts[GB_S3_EXPIRES], &expires_s) != 0 ||
+    if (gb_http_text_number(stated->parts[GB_S3_EXPIRES], &expires_s) != 0 ||
         expires_s > EXPIRES_MAX_S) {
-        return malformed(claim, "X-Amz-Expires must be at most 604800 seconds");
+        return malformed(stated, "X-Amz-Expires must be at most 604800 seconds");
     }
-    if (claim->time_s > now_s + SKEW_S) {
+    if (stated->time_s > now_s + SKEW_S) {
         return denied("Request is not valid yet");
     }
-    return now_s >= claim->time_s + (int64_t)expires_s ? denied("Request has expired") : GB_S3_OK;
+    return now_s >= stated->time_s + (int64_t)expires_s ? denied("Request has expired") : GB_S3_OK;
 }
 
-/* Checks the syntax of the claim. Sets its id and scope, and the client's region and payload. */
-static struct gb_s3_error check_form(struct claim *claim, struct gb_s3_client *client,
-                                     struct gb_http_text lines)
+/* Checks the syntax of the stated signature. Sets its id and scope, and the client's region and
+ * payload. */
+static struct gb_s3_error check_form(struct unverified_signature *stated,
+                                     struct gb_s3_client *client, struct gb_http_text lines)
 {
-    struct gb_http_text *parts = claim->parts;
+    struct gb_http_text *parts = stated->parts;
     if (!gb_http_text_equal(parts[GB_S3_ALGORITHM], GB_HTTP_TEXT(GB_S3_ALGORITHM_NAME))) {
         return (struct gb_s3_error){
             400, "InvalidRequest",
             "only Signature Version 4 is supported; use " GB_S3_ALGORITHM_NAME};
     }
-    claim->scope = parts[GB_S3_CREDENTIAL];
-    claim->id = gb_s3_sign_split(&claim->scope, '/');
-    struct gb_http_text rest = claim->scope;
+    stated->scope = parts[GB_S3_CREDENTIAL];
+    stated->id = gb_s3_sign_split(&stated->scope, '/');
+    struct gb_http_text rest = stated->scope;
     (void)gb_s3_sign_split(&rest, '/');
     if (!copy_token(client->region, sizeof(client->region), gb_s3_sign_split(&rest, '/')) ||
         !is_name(rest, "s3/aws4_request") || parts[GB_S3_SIGNED_HEADERS].len == 0 ||
         parts[GB_S3_SIGNATURE].len == 0) {
-        return malformed(claim, "expected a credential for s3, signed headers and a signature");
+        return malformed(stated, "expected a credential for s3, signed headers and a signature");
     }
-    if (claim->presigned && parts[GB_S3_PAYLOAD].at == NULL) {
+    if (stated->presigned && parts[GB_S3_PAYLOAD].at == NULL) {
         parts[GB_S3_PAYLOAD] = GB_HTTP_TEXT(UNSIGNED);
     }
     /* A presigned URL can also bind the body by signing this header. */
@@ -168,9 +169,9 @@ static struct gb_s3_error check_form(struct claim *claim, struct gb_s3_client *c
 
 /* ---- verifying ----------------------------------------------------------------------------- */
 
-static bool is_signed(const struct claim *claim, struct gb_http_text name)
+static bool is_signed(const struct unverified_signature *stated, struct gb_http_text name)
 {
-    for (struct gb_http_text rest = claim->parts[GB_S3_SIGNED_HEADERS]; rest.len > 0;) {
+    for (struct gb_http_text rest = stated->parts[GB_S3_SIGNED_HEADERS]; rest.len > 0;) {
         if (gb_http_text_same_name(gb_s3_sign_split(&rest, ';'), name)) {
             return true;
         }
@@ -181,25 +182,26 @@ static bool is_signed(const struct claim *claim, struct gb_http_text name)
 /* Checks that the signature covers Host and every x-amz header, and that Connection names no signed
  * header. The cache signs all x-amz headers and drops the headers that Connection names, so either
  * could otherwise change the request that the client's signature permits. */
-static struct gb_s3_error check_coverage(const struct claim *claim, struct gb_http_text lines)
+static struct gb_s3_error check_coverage(const struct unverified_signature *stated,
+                                         struct gb_http_text lines)
 {
     struct gb_http_text name;
     struct gb_http_text value;
     size_t count = 0;
-    for (struct gb_http_text rest = claim->parts[GB_S3_SIGNED_HEADERS]; rest.len > 0; count++) {
+    for (struct gb_http_text rest = stated->parts[GB_S3_SIGNED_HEADERS]; rest.len > 0; count++) {
         (void)gb_s3_sign_split(&rest, ';');
     }
-    if (count > GB_S3_SIGNED_NAMES_MAX || !is_signed(claim, GB_HTTP_TEXT("host"))) {
+    if (count > GB_S3_SIGNED_NAMES_MAX || !is_signed(stated, GB_HTTP_TEXT("host"))) {
         return denied("the signature must cover Host, and at most 256 headers");
     }
     while (gb_origin_head_next(&lines, &name, &value)) {
-        bool implied = !claim->presigned && is_name(name, "x-amz-content-sha256");
-        if (gb_s3_sign_is_amz(name) && !implied && !is_signed(claim, name)) {
+        bool implied = !stated->presigned && is_name(name, "x-amz-content-sha256");
+        if (gb_s3_sign_is_amz(name) && !implied && !is_signed(stated, name)) {
             return denied("the request has x-amz headers that are not signed");
         }
         for (struct gb_http_text option;
              is_name(name, "Connection") && gb_http_text_next(&value, &option);) {
-            if (is_signed(claim, option)) {
+            if (is_signed(stated, option)) {
                 return denied("Connection names a signed header");
             }
         }
@@ -209,35 +211,36 @@ static struct gb_s3_error check_coverage(const struct claim *claim, struct gb_ht
 
 /* Verifies the signature and the session token against one key. Sets client->key on success. */
 static struct gb_s3_error check_key(struct gb_s3_client *client, const struct gb_s3_key *key,
-                                    const struct claim *claim, const struct gb_s3_request *request)
+                                    const struct unverified_signature *stated,
+                                    const struct gb_s3_request *request)
 {
     struct gb_s3_message message = {
         .method = request->method,
         .path = request->target->signed_path,
         .query = request->target->signed_query,
         .lines = request->lines,
-        .names = claim->parts[GB_S3_SIGNED_HEADERS],
-        .payload = claim->parts[GB_S3_PAYLOAD],
+        .names = stated->parts[GB_S3_SIGNED_HEADERS],
+        .payload = stated->parts[GB_S3_PAYLOAD],
     };
-    if (!gb_s3_sign_init(&client->signer, key->secret, claim->time_s, client->region)) {
+    if (!gb_s3_sign_init(&client->signer, key->secret, stated->time_s, client->region)) {
         return GB_S3_BUSY;
     }
-    if (!gb_http_text_equal(claim->scope, gb_http_text_of(client->signer.scope))) {
-        return malformed(claim, "the credential's date is not the request's");
+    if (!gb_http_text_equal(stated->scope, gb_http_text_of(client->signer.scope))) {
+        return malformed(stated, "the credential's date is not the request's");
     }
     /* Clients differ in how they sign a raw `+` in the path, so try each reading. */
     for (;; message.plus++) {
         if (!gb_s3_sign_request(&client->signer, &message)) {
             return GB_S3_BUSY;
         }
-        if (gb_s3_sign_equal(client->signer.signature, claim->parts[GB_S3_SIGNATURE])) {
+        if (gb_s3_sign_equal(client->signer.signature, stated->parts[GB_S3_SIGNATURE])) {
             break;
         }
         if (message.plus + 1 == GB_S3_PLUS_COUNT || !gb_s3_target_has_plus(message.path)) {
             return GB_S3_MISMATCH;
         }
     }
-    if (!gb_s3_sign_equal(key->token, claim->parts[GB_S3_TOKEN])) {
+    if (!gb_s3_sign_equal(key->token, stated->parts[GB_S3_TOKEN])) {
         return (struct gb_s3_error){403, "InvalidToken", "the session token is not this key's"};
     }
     client->key = key;
@@ -250,12 +253,12 @@ struct gb_s3_error gb_s3_auth_verify(struct gb_s3_client *client, const struct g
 {
     const struct gb_http_text authorization =
         gb_origin_head_find(request->lines, GB_HTTP_TEXT("Authorization"));
-    struct claim claim = {0};
+    struct unverified_signature stated = {0};
     *client = (struct gb_s3_client){0};
     for (size_t i = 0; i < GB_S3_PRESIGNED_COUNT; i++) {
-        claim.parts[i] = request->target->presigned[i];
-        if (claim.parts[i].at != NULL) {
-            claim.presigned = true;
+        stated.parts[i] = request->target->presigned[i];
+        if (stated.parts[i].at != NULL) {
+            stated.presigned = true;
         }
     }
     /* A browser's CORS preflight repeats the URL of the real request, including a signature for
@@ -263,24 +266,24 @@ struct gb_s3_error gb_s3_auth_verify(struct gb_s3_client *client, const struct g
     if (strcmp(request->method, "OPTIONS") == 0 && authorization.at == NULL &&
         gb_origin_head_find(request->lines, GB_HTTP_TEXT("Access-Control-Request-Method")).at !=
             NULL) {
-        claim.presigned = false;
+        stated.presigned = false;
     }
     /* The request is signed in neither place, or in both. */
-    if (claim.presigned == (authorization.at != NULL)) {
-        return !claim.presigned ? GB_S3_OK
-                                : (struct gb_s3_error){
-                                      400, "InvalidArgument",
-                                      "the request is signed in both its headers and its query"};
+    if (stated.presigned == (authorization.at != NULL)) {
+        return !stated.presigned ? GB_S3_OK
+                                 : (struct gb_s3_error){
+                                       400, "InvalidArgument",
+                                       "the request is signed in both its headers and its query"};
     }
-    if (!claim.presigned) {
-        read_headers(&claim, authorization, request->lines);
+    if (!stated.presigned) {
+        read_headers(&stated, authorization, request->lines);
     }
-    struct gb_s3_error error = check_form(&claim, client, request->lines);
+    struct gb_s3_error error = check_form(&stated, client, request->lines);
     if (error.status == 0) {
-        error = check_time(&claim, request->now_s);
+        error = check_time(&stated, request->now_s);
     }
     if (error.status == 0) {
-        error = check_coverage(&claim, request->lines);
+        error = check_coverage(&stated, request->lines);
     }
     if (error.status != 0) {
         return error;
@@ -289,11 +292,11 @@ struct gb_s3_error gb_s3_auth_verify(struct gb_s3_client *client, const struct g
     error = (struct gb_s3_error){403, "InvalidAccessKeyId", "the cache does not have this key"};
     const struct gb_s3_key *key = NULL;
     while (error.status != 0) {
-        key = gb_s3_keys_find(keys, claim.id, key);
+        key = gb_s3_keys_find(keys, stated.id, key);
         if (key == NULL) {
             break;
         }
-        error = check_key(client, key, &claim, request);
+        error = check_key(client, key, &stated, request);
     }
     return error;
 }

@@ -5,7 +5,7 @@
 
 #define DEPTH_MAX 8u
 
-struct batch {
+struct s3_delete_batch {
     XML_Parser parser;
     void (*visit)(void *arg, struct gb_http_text key);
     void *arg;
@@ -17,7 +17,7 @@ struct batch {
     char key[GB_S3_OBJECT_KEY_MAX];
 };
 
-static void stop_parser(struct batch *batch)
+static void stop_parser(struct s3_delete_batch *batch)
 {
     (void)XML_StopParser(batch->parser, XML_FALSE);
 }
@@ -25,7 +25,7 @@ static void stop_parser(struct batch *batch)
 /* Recognizes a Key element with any namespace prefix, and rejects elements nested in one. */
 static void on_start(void *arg, const XML_Char *name, const XML_Char **attributes)
 {
-    struct batch *batch = arg;
+    struct s3_delete_batch *batch = arg;
     const char *colon = strchr(name, ':');
     (void)attributes;
     if (!batch->in_key) {
@@ -40,7 +40,7 @@ static void on_start(void *arg, const XML_Char *name, const XML_Char **attribute
 
 static void on_text(void *arg, const XML_Char *text, int len)
 {
-    struct batch *batch = arg;
+    struct s3_delete_batch *batch = arg;
     if (batch->in_key && (size_t)len > sizeof(batch->key) - batch->len) {
         stop_parser(batch);
     } else if (batch->in_key) {
@@ -51,7 +51,7 @@ static void on_text(void *arg, const XML_Char *text, int len)
 
 static void on_end(void *arg, const XML_Char *name)
 {
-    struct batch *batch = arg;
+    struct s3_delete_batch *batch = arg;
     (void)name;
     if (batch->in_key) {
         batch->count++;
@@ -79,7 +79,7 @@ static void on_doctype(void *arg, const XML_Char *name, const XML_Char *system_i
 bool gb_s3_batch_parse(struct gb_http_text body, void (*visit)(void *arg, struct gb_http_text key),
                        void *arg)
 {
-    struct batch batch = {.visit = visit, .arg = arg};
+    struct s3_delete_batch batch = {.visit = visit, .arg = arg};
     if (body.len > 0 && body.len <= GB_S3_BATCH_BODY_MAX) {
         batch.parser = XML_ParserCreate(NULL);
     } else {

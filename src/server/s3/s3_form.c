@@ -7,7 +7,7 @@
 #define BOUNDARY_MAX 70u
 
 /* The headers of one part of the form. `encoded` means that it has a transfer encoding. */
-struct part {
+struct form_part {
     struct gb_http_text name;
     struct gb_http_text filename;
     bool encoded;
@@ -80,9 +80,9 @@ static struct gb_http_text find_parameter(struct gb_http_text list, const char *
 }
 
 /* Reads a part's headers. Returns false if they are malformed or incomplete. */
-static bool read_part(struct gb_http_text *body, struct part *part)
+static bool read_part(struct gb_http_text *body, struct form_part *part)
 {
-    *part = (struct part){0};
+    *part = (struct form_part){0};
     for (;;) {
         struct gb_http_text value = take_until(body, GB_HTTP_TEXT("\r\n"));
         if (value.len == 0) {
@@ -149,7 +149,7 @@ size_t gb_s3_form_key(struct gb_http_text type, struct gb_http_text body,
     const struct gb_http_text delimiter = {text, 4 + boundary.len};
     const struct gb_http_text dashed = {text + 2, 2 + boundary.len};
     struct gb_http_text pattern = absent;
-    struct part part;
+    struct form_part part;
     (void)skip(&body, GB_HTTP_TEXT("\r\n"));
     if (!skip(&body, dashed)) {
         return 0;

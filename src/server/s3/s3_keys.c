@@ -22,7 +22,7 @@ struct gb_s3_keys {
     struct gb_s3_key *list;
 };
 
-enum setting { ID, SECRET, TOKEN, OLD_TOKEN, SETTINGS };
+enum profile_setting { ID, SECRET, TOKEN, OLD_TOKEN, SETTINGS };
 
 struct profile {
     unsigned line;
@@ -31,7 +31,7 @@ struct profile {
 };
 
 /* The state of parsing a credentials file. */
-struct reader {
+struct credentials_reader {
     struct profile defaults; /* [DEFAULT], whose settings all profiles inherit */
     struct profile *profiles;
     size_t count;
@@ -39,8 +39,8 @@ struct reader {
     struct profile *current;
     /* The previous setting of the current profile, which a more deeply indented line continues. */
     struct {
-        const char *value; /* NULL: the profile has had no setting yet */
-        enum setting name; /* SETTINGS: a setting that is not part of a key */
+        const char *value;         /* NULL: the profile has had no setting yet */
+        enum profile_setting name; /* SETTINGS: a setting that is not part of a key */
         size_t indent;
     } last;
 };
@@ -100,7 +100,7 @@ static int add_key(struct gb_s3_keys *keys, const struct gb_s3_key *key, struct 
 }
 
 static const char *value_of(const struct profile *profile, const struct profile *defaults,
-                            enum setting name)
+                            enum profile_setting name)
 {
     const char *value =
         profile->values[name] != NULL ? profile->values[name] : defaults->values[name];
@@ -167,7 +167,7 @@ static char *trim(char *text)
     return text;
 }
 
-static enum setting setting_of(const char *name)
+static enum profile_setting setting_of(const char *name)
 {
     static const char *const names[SETTINGS] = {"aws_access_key_id", "aws_secret_access_key",
                                                 "aws_session_token", "aws_security_token"};
@@ -175,10 +175,10 @@ static enum setting setting_of(const char *name)
     while (setting < SETTINGS && strcasecmp(name, names[setting]) != 0) {
         setting++;
     }
-    return (enum setting)setting;
+    return (enum profile_setting)setting;
 }
 
-static int begin_profile(struct reader *reader, const char *heading, unsigned line,
+static int begin_profile(struct credentials_reader *reader, const char *heading, unsigned line,
                          struct goblin_error *error)
 {
     reader->last.value = NULL;
@@ -200,7 +200,8 @@ static int begin_profile(struct reader *reader, const char *heading, unsigned li
 /* Parses one line of the file. A line that is indented more than the previous setting continues
  * that setting's value. If such a line sets part of a key, it is still accepted, unless it is
  * nested in a setting without a value. */
-static int read_line(struct reader *reader, char *raw, unsigned number, struct goblin_error *error)
+static int read_line(struct credentials_reader *reader, char *raw, unsigned number,
+                     struct goblin_error *error)
 {
     char *line = trim(raw);
     const size_t indent = (size_t)(line - raw);
@@ -215,7 +216,7 @@ static int read_line(struct reader *reader, char *raw, unsigned number, struct g
     if (sign != NULL) {
         *sign = '\0';
     }
-    const enum setting name = sign != NULL ? setting_of(trim(line)) : SETTINGS;
+    const enum profile_setting name = sign != NULL ? setting_of(trim(line)) : SETTINGS;
     if (deeper && (name == SETTINGS || reader->last.value[0] == '\0')) {
         if (reader->last.name < SETTINGS && sign == NULL) {
             reader->current->problem = "has a key or token of several lines";
@@ -243,7 +244,7 @@ static int read_file(struct gb_s3_keys *keys, const char *path, struct goblin_er
     if (rc < 0) {
         return rc;
     }
-    struct reader reader = {0};
+    struct credentials_reader reader = {0};
     /* An unnamed profile receives the settings before any heading, and yields a key that is only in
      * [DEFAULT]. */
     rc = begin_profile(&reader, "", 1, error);

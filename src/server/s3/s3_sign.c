@@ -115,8 +115,8 @@ static void feed(gnutls_hash_hd_t hash, const char *before, struct gb_http_text 
     (void)gnutls_hash(hash, text.at, text.len);
 }
 
-/* Hashes one canonical header. Its values are joined by commas, and each run of blanks becomes one
- * space. */
+/* Hashes one canonical header. Its values are joined by commas, and each sequence of blanks becomes
+ * one space. */
 static void feed_header(gnutls_hash_hd_t hash, struct gb_http_text name, struct gb_http_text lines)
 {
     struct gb_http_text other;

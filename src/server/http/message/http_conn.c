@@ -81,7 +81,7 @@ bool gb_http_is_s3(const struct gb_http_conn *conn)
     return conn->http->s3_keys != NULL && !conn->listener->admin;
 }
 
-size_t gb_http_paid_body_bytes(const struct gb_http_conn *conn)
+size_t gb_http_reserved_body_bytes(const struct gb_http_conn *conn)
 {
     return gb_min(conn->session.unread.bytes, GB_LIMITS_BUFFER_MIN_BYTES) +
            2 * (size_t)GB_FEED_RESERVED_BYTES;

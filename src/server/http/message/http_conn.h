@@ -32,10 +32,10 @@
 
 #define GB_HTTP_MEMORY_WAIT_MS 2000 /* before a request is refused */
 
-/* The phases of a request, in order: receive the head (the request line and the headers), pay the
- * request's reservation, prepare
- * for the body, receive the body, run the step until it responds, and send the response. The
- * connection then either cleans up for the next request or closes. */
+/* The phases of a request, in order: receive the head (the request line and the headers), take the
+ * request's reservation of memory, prepare for the body, receive the body, run the step until it
+ * responds, and send the response. The connection then either cleans up for the next request or
+ * closes. */
 enum gb_http_phase {
     GB_HTTP_PHASE_HEAD,
     GB_HTTP_PHASE_ADMIT,
@@ -47,7 +47,7 @@ enum gb_http_phase {
     GB_HTTP_PHASE_CLOSE,
 };
 
-/* Buffers a head that arrives in several pieces. The connection's account pays for it. */
+/* Buffers a head that arrives in several pieces. It is charged to the connection's account. */
 struct gb_http_partial_head {
     char *bytes;
     size_t len;
@@ -238,6 +238,6 @@ bool gb_http_is_s3(const struct gb_http_conn *conn);
 
 /* Returns the memory that a request's reservation includes for its body, while none of that is
  * read. */
-size_t gb_http_paid_body_bytes(const struct gb_http_conn *conn);
+size_t gb_http_reserved_body_bytes(const struct gb_http_conn *conn);
 
 #endif

@@ -18,7 +18,7 @@ static void wake(void *arg)
  * admitted, an upload is not collected, so that it is refused like the others. */
 static bool is_memory_available(struct gb_http_conn *conn)
 {
-    const uint64_t bytes = gb_http_paid_body_bytes(conn);
+    const uint64_t bytes = gb_http_reserved_body_bytes(conn);
     if (!gb_loop_take_reservation(conn->http->loop, bytes, GB_LIMITS_LEVEL_ORIGIN)) {
         return false;
     }
@@ -35,7 +35,7 @@ bool gb_http_collect_begin(struct gb_http_conn *conn)
         return false;
     }
     conn->request.origin->collected = gb_spool_queue_create(
-        conn->http->loop, max_bytes, gb_http_paid_body_bytes(conn), wake, conn);
+        conn->http->loop, max_bytes, gb_http_reserved_body_bytes(conn), wake, conn);
     return conn->request.origin->collected != NULL;
 }
 

@@ -312,8 +312,8 @@ static enum gb_http_outcome serve_validated(struct gb_http_conn *conn)
     return gb_http_respond_error(conn, -ENOMEM);
 }
 
-/* Returns whether a 304 has confirmed this version of the object. A run may have renewed a record
- * since then. */
+/* Returns whether a 304 has confirmed this version of the object. A page fill may have renewed a
+ * record since then. */
 static bool is_validated(const struct gb_http_origin *origin, const struct gb_http_object *object)
 {
     return origin->stored.state == GB_HTTP_STORED_VALIDATED &&
@@ -463,8 +463,8 @@ static enum gb_http_outcome await_stored(struct gb_http_conn *conn)
     return start_over(conn);
 }
 
-/* Serves a paged object from the run that has just made its record. The store may have refused the
- * record, so the request's object is built from the run. */
+/* Serves a paged object from the page fill that has just made its record. The store may have
+ * refused the record, so the request's object is built from the page fill. */
 static enum gb_http_outcome serve_record(struct gb_http_conn *conn,
                                          const struct gb_origin_facts *facts)
 {

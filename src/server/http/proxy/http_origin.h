@@ -11,7 +11,7 @@
  *     http_origin_fields.c   adds the origin's headers to a response
  *     http_origin_apart.c    reads headers that are stored in a separate object
  *     http_pages.c           serves objects that are cached in pages
- *     http_page_fills.c            requests the pages that a response lacks
+ *     http_page_fills.c      requests the pages that a response lacks
  *     http_repair.c          finishes a response that has lost its source
  *     http_s3.c              --s3: verifies and signs requests
  *     http_s3_rules.c        --s3: which requests are cacheable

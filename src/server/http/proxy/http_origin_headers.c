@@ -16,7 +16,7 @@
 #define BLOCK_BYTES GB_ORIGIN_HEAD_MAX
 
 /* A buffer of header lines. `full` means that some text did not fit. */
-struct block {
+struct header_block {
     char *text;
     size_t len;
     bool full;
@@ -26,7 +26,7 @@ struct block {
  * gb_http_origin_headers, and LIST is scratch space for one comma-separated value. */
 enum { ALL, LINES, EXTRA, RANGE, CONDITIONS, LIST, BLOCKS };
 
-static void add_text(struct block *block, struct gb_http_text text)
+static void add_text(struct header_block *block, struct gb_http_text text)
 {
     block->full = block->full || text.len > BLOCK_BYTES - block->len;
     if (!block->full && text.len > 0) {
@@ -35,7 +35,8 @@ static void add_text(struct block *block, struct gb_http_text text)
     }
 }
 
-static void add_line(struct block *block, struct gb_http_text name, struct gb_http_text value)
+static void add_line(struct header_block *block, struct gb_http_text name,
+                     struct gb_http_text value)
 {
     add_text(block, name);
     add_text(block, GB_HTTP_TEXT(":"));
@@ -43,7 +44,7 @@ static void add_line(struct block *block, struct gb_http_text name, struct gb_ht
     add_text(block, GB_HTTP_TEXT("\n"));
 }
 
-static struct gb_http_text text_of(const struct block *block)
+static struct gb_http_text text_of(const struct header_block *block)
 {
     return (struct gb_http_text){block->text, block->len};
 }
@@ -114,10 +115,10 @@ static unsigned choose_block(const struct gb_http_conn *conn, struct gb_http_tex
 }
 
 /* Adds one line to block `to`: the client's values for the header `name`, followed by `own`. */
-static void add_to_list(struct block *blocks, unsigned to, struct gb_http_text name,
+static void add_to_list(struct header_block *blocks, unsigned to, struct gb_http_text name,
                         struct gb_http_text own)
 {
-    struct block *list = &blocks[LIST];
+    struct header_block *list = &blocks[LIST];
     int64_t len = gb_origin_head_join(text_of(&blocks[ALL]), name, list->text, BLOCK_BYTES);
     list->len = len < 0 ? 0 : (size_t)len;
     list->full = list->full || len < 0;
@@ -155,7 +156,7 @@ bool gb_http_origin_is_secure(const struct gb_http_conn *conn)
 }
 
 /* Adds Host and X-Forwarded-Proto if the options call for them. */
-static void add_site(const struct gb_http_conn *conn, struct block *lines)
+static void add_site(const struct gb_http_conn *conn, struct header_block *lines)
 {
     if (gb_origin_options(conn->http->origin)->preserve_host && conn->request.fields.host.len > 0) {
         add_line(lines, GB_HTTP_TEXT("Host"), conn->request.fields.host);
@@ -167,7 +168,7 @@ static void add_site(const struct gb_http_conn *conn, struct block *lines)
 }
 
 /* Adds the reduced Accept-Encoding, if the client sent that header. */
-static void add_encodings(struct block *blocks)
+static void add_encodings(struct header_block *blocks)
 {
     const struct gb_http_text name = GB_HTTP_TEXT("Accept-Encoding");
     const struct gb_http_text all = text_of(&blocks[ALL]);
@@ -182,7 +183,7 @@ static void add_encodings(struct block *blocks)
 
 /* Distributes the headers in blocks[ALL] over the other blocks, and adds the cache's own. Also
  * detects a forwarding loop. */
-static void sort_fields(struct gb_http_conn *conn, struct block *blocks)
+static void sort_fields(struct gb_http_conn *conn, struct header_block *blocks)
 {
     struct gb_http_origin *origin = conn->request.origin;
     const char *own = gb_origin_name(conn->http->origin);
@@ -231,9 +232,9 @@ int gb_http_origin_build_headers(struct gb_http_conn *conn)
         return GOBLIN_OK;
     }
     char text[BLOCKS][BLOCK_BYTES];
-    struct block blocks[BLOCKS];
+    struct header_block blocks[BLOCKS];
     for (unsigned i = 0; i < BLOCKS; i++) {
-        blocks[i] = (struct block){.text = text[i]};
+        blocks[i] = (struct header_block){.text = text[i]};
     }
     const struct gb_http_head *head = conn->request.head;
     for (size_t i = 0; i < head->count; i++) {

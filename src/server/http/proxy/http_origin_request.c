@@ -267,7 +267,7 @@ static void prepare_queue_entry(struct gb_http_conn *conn, const struct gb_origi
     origin->queue_entry.request_bytes = STATE_BYTES + strlen(origin->path) +
                                         origin->headers.lines.len + origin->headers.extra.len +
                                         2 * args->meta.len;
-    origin->queue_entry.paid_bytes = gb_conn_reserved_bytes(conn->socket);
+    origin->queue_entry.held_bytes = gb_conn_reserved_bytes(conn->socket);
     origin->queue_entry.wake = wake;
     origin->queue_entry.arg = conn;
 }

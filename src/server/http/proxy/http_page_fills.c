@@ -1,4 +1,4 @@
-/* Requests the runs of a paged response. See http_page_fills.h. */
+/* Requests the page fills of a paged response. See http_page_fills.h. */
 #include "server/http/proxy/http_page_fills.h"
 
 #include <inttypes.h>
@@ -15,18 +15,18 @@
  * rest counts as stored, and a hole there needs a repair. */
 #define SCANNED_MAX 65536u
 
-#define DISTANT_MS 250 /* that a client waits for a run to reach its position */
+#define DISTANT_MS 250 /* that a client waits for a page fill to reach its position */
 
 #define PART_MIN_BYTES      (16 * GB_MIB)
-/* Parallel runs start once one has delivered less than this rate for SLOW_MS, while the loop had a
- * quarter of its time left. Otherwise the server's own work is the limit, and parts that go through
- * the store would only add to that. */
+/* Parallel page fills start once one has delivered less than this rate for SLOW_MS, while the loop
+ * had a quarter of its time left. Otherwise the server's own work is the limit, and parts that go
+ * through the store would only add to that. */
 #define SLOW_BYTES_PER_MS   (150 * GB_KIB)
 #define SLOW_MS             50
 /* The client must also have received this much, which a socket that is not read does not accept. */
 #define DELIVERED_MIN_BYTES GB_MIB
 
-/* ---- one run -------------------------------------------------------------------------------- */
+/* ---- one page fill --------------------------------------------------------------------------- */
 
 struct gb_http_text gb_http_page_fills_range(char text[GB_HTTP_PAGE_FILLS_RANGE_MAX],
                                              struct gb_origin_span span)
@@ -79,8 +79,8 @@ bool gb_http_page_fills_are_allowed(const struct gb_http_conn *conn)
 
 /* Returns a copy of the request's headers without Accept-Encoding, for the caller to free, if the
  * record is unencoded and does not vary by that header. nginx compresses without Vary by default.
- * Such a record then also serves clients that accept gzip, and their runs must not bring compressed
- * bytes. Otherwise returns NULL. */
+ * Such a record then also serves clients that accept gzip, and their page fills must not bring
+ * compressed bytes. Otherwise returns NULL. */
 static char *omit_accept_encoding(const struct gb_http_conn *conn, struct goblin_slice meta)
 {
     const struct gb_http_text lines = conn->request.origin->headers.lines;
@@ -144,22 +144,22 @@ int gb_http_page_fills_request(struct gb_http_conn *conn, struct gb_origin_fetch
     return rc;
 }
 
-/* Starts or joins an optional run. Returns NULL if that is impossible, or `span` is empty. */
+/* Starts or joins an optional page fill. Returns NULL if that is impossible, or `span` is empty. */
 static struct gb_origin_follower *request_optional(struct gb_http_conn *conn,
                                                    enum gb_origin_purpose purpose,
                                                    struct gb_origin_span span, bool may_join)
 {
     const struct gb_origin_record *record = &conn->request.lookup.object.kept.record;
-    struct gb_origin_follower *run = NULL;
+    struct gb_origin_follower *page_fill = NULL;
     if (span.first < span.end) {
         struct gb_origin_fetch_args args = {
             .purpose = purpose,
             .unshared = !may_join,
             .pages = {.requested = gb_http_page_fills_align(record, span), .missing = span},
         };
-        (void)gb_http_page_fills_request(conn, &args, &run);
+        (void)gb_http_page_fills_request(conn, &args, &page_fill);
     }
-    return run;
+    return page_fill;
 }
 
 void gb_http_page_fills_complete_edges(struct gb_http_conn *conn, struct gb_origin_span body)
@@ -185,17 +185,18 @@ void gb_http_page_fills_complete_edges(struct gb_http_conn *conn, struct gb_orig
     }
 }
 
-/* ---- parallel runs -------------------------------------------------------------------------- */
+/* ---- parallel page fills --------------------------------------------------------------------- */
 
-/* Divides `rest` into parts, and starts a run for each but the first, which the request's follower
- * delivers. If the store has no space for all of `rest`, the last part is longer than the others:
- * its run keeps the client's pace, and is divided again when the client gets there. */
+/* Divides `rest` into parts, and starts a page fill for each but the first, which the request's
+ * follower delivers. If the store has no space for all of `rest`, the last part is longer than the
+ * others: its page fill keeps the client's pace, and is divided again when the client gets
+ * there. */
 static void split(struct gb_http_conn *conn, struct gb_http_streams *streams,
                   struct gb_origin_span rest)
 {
     struct gb_origin *origin = conn->http->origin;
     const struct gb_origin_record *record = &conn->request.lookup.object.kept.record;
-    /* The runs of a larger object may evict its stored pages before the client gets there. */
+    /* The page fills of a larger object may evict its stored pages before the client gets there. */
     const bool fits = record->size <= conn->http->loop->context->disk_bytes / 2;
     const uint64_t page_bytes = record->page_bytes;
     const uint64_t first = rest.first - rest.first % page_bytes;
@@ -221,11 +222,11 @@ static void split(struct gb_http_conn *conn, struct gb_http_streams *streams,
             first + pages * i / count * page_bytes,
             i + 1 < count ? first + pages * (i + 1) / count * page_bytes : rest.end};
         part->span = fits ? gb_http_page_fills_find_missing(conn->http->loop, record, span) : span;
-        part->run = request_optional(conn, GB_ORIGIN_FOR_SPEED, part->span, fits);
+        part->page_fill = request_optional(conn, GB_ORIGIN_FOR_SPEED, part->span, fits);
     }
 }
 
-/* Starts a run for all of `rest`, which takes over if it matches. */
+/* Starts a page fill for all of `rest`, which takes over if it matches. */
 static void overtake(struct gb_http_conn *conn, struct gb_http_streams *streams,
                      struct gb_origin_span rest)
 {
@@ -238,7 +239,7 @@ static void overtake(struct gb_http_conn *conn, struct gb_http_streams *streams,
     }
 }
 
-/* Handles a client that is far ahead of its run. */
+/* Handles a client that is far ahead of its page fill. */
 static void await_distant(struct gb_http_conn *conn, struct gb_http_streams *streams,
                           struct gb_origin_span rest)
 {
@@ -274,14 +275,14 @@ void gb_http_streams_consider(struct gb_http_conn *conn, struct gb_http_streams 
     }
     const struct gb_origin_facts facts = gb_origin_facts(origin->follower);
     rest.end = gb_max(rest.first, gb_min(rest.end, gb_page_fill_span(origin->follower).end));
-    /* A client gets ahead of its own run by reading the stored pages between two holes. */
+    /* A client gets ahead of its own page fill by reading the stored pages between two holes. */
     const uint64_t far_bytes = gb_max(facts.first ? PART_MIN_BYTES : 0, facts.record.page_bytes);
     if (rest.first >= facts.received + far_bytes &&
         (!facts.first || gb_origin_options(conn->http->origin)->streams > 1)) {
         await_distant(conn, streams, rest);
         return;
     }
-    /* Only one reader of a run divides it. The others then find those parts in the store. */
+    /* Only one reader of a page fill divides it. The others then find those parts in the store. */
     if (rest.end - rest.first < 2 * PART_MIN_BYTES || !facts.storing || !facts.first) {
         return;
     }
@@ -298,48 +299,49 @@ void gb_http_streams_consider(struct gb_http_conn *conn, struct gb_http_streams 
     streams->since = now;
 }
 
-/* Returns whether the part is stored, or a run that has matched is storing it. */
+/* Returns whether the part is stored, or a page fill that has matched is storing it. */
 static bool is_covered(const struct gb_http_part *part)
 {
-    if (part->run == NULL) {
+    if (part->page_fill == NULL) {
         return part->span.first == part->span.end;
     }
-    return gb_page_fill_span(part->run).end >= part->span.end && gb_origin_facts(part->run).storing;
+    return gb_page_fill_span(part->page_fill).end >= part->span.end &&
+           gb_origin_facts(part->page_fill).storing;
 }
 
-/* Leaves all parallel runs if the origin has refused one, and the first run can still deliver
- * everything. They would keep the origin at its limit, at the expense of other clients. */
+/* Leaves all parallel page fills if the origin has refused one, and the first page fill can still
+ * deliver everything. They would keep the origin at its limit, at the expense of other clients. */
 static void yield_if_refused(struct gb_http_streams *streams,
                              const struct gb_origin_follower *first)
 {
     bool is_refused = false;
     for (unsigned i = 0; i < streams->count; i++) {
-        const struct gb_origin_follower *run = streams->parts[i].run;
-        is_refused = is_refused || (run != NULL && gb_origin_failure_status(run) != 0);
+        const struct gb_origin_follower *page_fill = streams->parts[i].page_fill;
+        is_refused = is_refused || (page_fill != NULL && gb_origin_failure_status(page_fill) != 0);
     }
     if (is_refused && first != NULL && gb_page_fill_span(first).end > 0) {
         for (unsigned i = 0; i < streams->count; i++) {
-            gb_origin_leave(streams->parts[i].run);
-            streams->parts[i].run = NULL;
+            gb_origin_leave(streams->parts[i].page_fill);
+            streams->parts[i].page_fill = NULL;
         }
     }
 }
 
-/* Reports `wanted` to a run, and leaves it if it has nothing more for the client. Makes it *best if
- * it is closer to the first byte than *place. */
-static void want(struct gb_http_conn *conn, struct gb_origin_follower **run,
+/* Reports `wanted` to a page fill, and leaves it if it has nothing more for the client. Makes it
+ * *best if it is closer to the first byte than *place. */
+static void want(struct gb_http_conn *conn, struct gb_origin_follower **page_fill,
                  struct gb_origin_span wanted, struct gb_origin_follower **best,
                  enum gb_origin_place *place)
 {
-    const enum gb_origin_place own = gb_page_fill_want(*run, wanted);
-    /* A client that is behind or slow must not keep the memory of a run that has ended. */
+    const enum gb_origin_place own = gb_page_fill_want(*page_fill, wanted);
+    /* A client that is behind or slow must not keep the memory of a page fill that has ended. */
     if (conn->request.responded &&
         (own != GB_ORIGIN_PLACE_WINDOW || gb_http_response_is_blocked(conn)) &&
-        gb_page_fill_is_spent(*run)) {
-        gb_origin_leave(*run);
-        *run = NULL;
+        gb_page_fill_is_spent(*page_fill)) {
+        gb_origin_leave(*page_fill);
+        *page_fill = NULL;
     } else if (own < *place) {
-        *best = *run;
+        *best = *page_fill;
         *place = own;
     }
 }
@@ -353,25 +355,25 @@ struct gb_origin_follower *gb_http_streams_want(struct gb_http_conn *conn,
     struct gb_origin_follower *best = NULL;
     *place = GB_ORIGIN_PLACE_NOWHERE;
     yield_if_refused(streams, origin->follower);
-    /* The run of the last part takes over when the client reaches it. */
+    /* The page fill of the last part takes over when the client reaches it. */
     struct gb_http_part *last = streams->count > 0 ? &streams->parts[streams->count - 1] : NULL;
-    if (streams->count > 0 && last->run != NULL && rest.first >= last->span.first &&
+    if (streams->count > 0 && last->page_fill != NULL && rest.first >= last->span.first &&
         is_covered(last)) {
         gb_http_origin_leave(origin);
-        origin->follower = last->run;
-        last->run = NULL;
+        origin->follower = last->page_fill;
+        last->page_fill = NULL;
         gb_http_streams_end(conn, streams);
     }
-    /* The first run continues to the end of the last part that no other run covers. */
+    /* The first page fill continues to the end of the last part that no other page fill covers. */
     uint64_t needed_end = streams->count > 0 ? streams->first : rest.end;
     for (unsigned i = 0; i < streams->count; i++) {
         struct gb_http_part *part = &streams->parts[i];
         const bool was_covered = is_covered(part);
-        if (part->run != NULL) {
-            want(conn, &part->run, (struct gb_origin_span){rest.first, part->span.end}, &best,
+        if (part->page_fill != NULL) {
+            want(conn, &part->page_fill, (struct gb_origin_span){rest.first, part->span.end}, &best,
                  place);
         }
-        if (was_covered && part->run == NULL) {
+        if (was_covered && part->page_fill == NULL) {
             part->span.first = part->span.end;
         }
         needed_end = was_covered ? needed_end : part->span.end;
@@ -386,7 +388,7 @@ struct gb_origin_follower *gb_http_streams_want(struct gb_http_conn *conn,
 void gb_http_streams_end(struct gb_http_conn *conn, struct gb_http_streams *streams)
 {
     for (unsigned i = 0; i < streams->count; i++) {
-        gb_origin_leave(streams->parts[i].run);
+        gb_origin_leave(streams->parts[i].page_fill);
     }
     free(streams->parts);
     gb_origin_release_store(conn->http->origin, streams->reserved_bytes);

@@ -5,29 +5,29 @@
  * authorise, count and version each request again, so the response must not depend on a request
  * that is sent after it has begun.
  *
- * Method: one run covers the response from its first missing page to its last, and the response
- * waits for that run's headers. If they do not match the record, the client's own request is sent
- * instead. Each byte is then sent from a run's window if it is there, and otherwise from the store.
- * Only a broken connection, an eviction or a read error makes a further request necessary
- * (http_repair.h).
+ * Method: one page fill covers the response from its first missing page to its last, and the
+ * response waits for that page fill's headers. If they do not match the record, the client's own
+ * request is sent instead. Each byte is then sent from a page fill's window if it is there, and
+ * otherwise from the store. Only a broken connection, an eviction or a read error makes a further
+ * request necessary (http_repair.h).
  *
- *     state           event                                          next state
- *     (none)          the client requests one range, or all bytes    SEARCHING
- *                     it requests several ranges, all stored         RANGES
- *     SEARCHING       pages are missing, and a run is requested      AWAITING_RUN
- *                     all are covered; the first page is stored      FIRST_READ
- *                     all are covered; a run brings the first byte   SENDING
- *     AWAITING_RUN    the run's headers match                        SEARCHING
- *                     another client's run fails                     SEARCHING
- *     FIRST_READ      the first bytes have been read                 SENDING_STORED
- *                     the read fails                                 SEARCHING
- *     SENDING         the next page is stored, and in no window      SENDING_STORED
- *     SENDING_STORED  a page is missing, or its read fails           SENDING
+ *     state           event                                                next state
+ *     (none)          the client requests one range, or all bytes          SEARCHING
+ *                     it requests several ranges, all stored               RANGES
+ *     SEARCHING       pages are missing, and a page fill is requested      AWAITING_FILL
+ *                     all are covered; the first page is stored            FIRST_READ
+ *                     all are covered; a page fill brings the first byte   SENDING
+ *     AWAITING_FILL   the page fill's headers match                        SEARCHING
+ *                     another client's page fill fails                     SEARCHING
+ *     FIRST_READ      the first bytes have been read                       SENDING_STORED
+ *                     the read fails                                       SEARCHING
+ *     SENDING         the next page is stored, and in no window            SENDING_STORED
+ *     SENDING_STORED  a page is missing, or its read fails                 SENDING
  *
  * The response begins with SENDING or SENDING_STORED. Until then the request can free this state
  * and fall back, start over or fail. In RANGES, http_get.c sends the response.
  *
- * Invariants: before a response begins, each of its bytes is stored or belongs to a run whose
+ * Invariants: before a response begins, each of its bytes is stored or belongs to a page fill whose
  * headers have matched. So it never mixes two versions.
  */
 #include "server/http/proxy/http_pages.h"
@@ -49,27 +49,27 @@
  * joins and repeated searches both count. */
 #define SETBACKS_MAX   2u
 
-enum state {
-    STATE_SEARCHING,      /* finding the pages that neither the store nor the request's run has */
-    STATE_AWAITING_RUN,   /* the follower is a requested run whose headers have yet to be checked */
+enum paged_response_state {
+    STATE_SEARCHING,      /* finding pages that are neither stored nor being fetched */
+    STATE_AWAITING_FILL,  /* the headers of the requested page fill have yet to be checked */
     STATE_FIRST_READ,     /* the request's body reads the first stored page */
     STATE_RANGES,         /* the request's body reads the first of several ranges */
-    STATE_SENDING,        /* sending from a run's window, waiting for a run, or repairing */
+    STATE_SENDING,        /* sending from or waiting for a page fill, or repairing */
     STATE_SENDING_STORED, /* the request's body sends stored pages, from `rest.first` on */
 };
 
 /* The state of a paged response. */
 struct gb_http_pages {
     struct gb_http_conn *conn;
-    enum state state;
+    enum paged_response_state state;
     struct gb_origin_record record;
     struct gb_origin_span range;   /* the response's bytes; with several ranges, the first */
     struct gb_origin_span rest;    /* those that have not been sent */
     struct gb_origin_span fetched; /* those that have counted as misses */
-    unsigned losses;  /* pages that the store could not read, or evicted right after their run */
-    uint64_t damaged; /* 1 + an unreadable page that has yet to be requested again; 0: none */
-    unsigned failed_joins;      /* runs of other clients that have failed this one */
-    unsigned repeated_searches; /* because neither the store nor the run had the first page */
+    unsigned losses;       /* pages that were unreadable, or evicted right after their fill */
+    uint64_t damaged;      /* 1 + an unreadable page that has yet to be requested again; 0: none */
+    unsigned failed_joins; /* page fills of other clients that have failed this one */
+    unsigned repeated_searches; /* because the first page was neither stored nor being fetched */
     struct gb_http_streams streams;
     char key[GB_ORIGIN_PAGE_KEY_MAX];
 };
@@ -175,7 +175,7 @@ void gb_http_pages_keep_next(struct gb_http_conn *conn, uint64_t bytes)
 
 /* ---- stored pages --------------------------------------------------------------------------- */
 
-/* A gb_http_locate_fn. A page that is still in the window of its run is sent from there. */
+/* A gb_http_locate_fn. A page that is still in the window of its page fill is sent from there. */
 static bool locate_page(struct gb_http_conn *conn, uint64_t offset, struct gb_http_source *source)
 {
     const struct gb_http_origin *origin = conn->request.origin;
@@ -234,9 +234,9 @@ static bool end_reading(struct gb_http_pages *pages)
     return true;
 }
 
-/* ---- runs ----------------------------------------------------------------------------------- */
+/* ---- page fills ----------------------------------------------------------------------------- */
 
-/* Returns the bytes of the rest that only a run can supply. */
+/* Returns the bytes of the rest that only a page fill can supply. */
 static struct gb_origin_span find_missing(struct gb_http_pages *pages)
 {
     if (pages->losses >= LOSSES_MAX) {
@@ -256,15 +256,15 @@ static unsigned count_setbacks(const struct gb_http_pages *pages)
     return pages->failed_joins + pages->repeated_searches;
 }
 
-/* Starts or joins a run for the missing bytes, and makes it the request's follower.
+/* Starts or joins a page fill for the missing bytes, and makes it the request's follower.
  * Errors: as gb_http_origin_fetch. */
-static int request_run(struct gb_http_pages *pages, struct gb_origin_span missing,
-                       enum gb_origin_purpose purpose)
+static int request_page_fill(struct gb_http_pages *pages, struct gb_origin_span missing,
+                             enum gb_origin_purpose purpose)
 {
     struct gb_http_conn *conn = pages->conn;
     struct gb_http_origin *origin = conn->request.origin;
     const bool bypasses = pages->losses >= LOSSES_MAX;
-    /* Another client's run can renew a stale record, unless that has been tried. */
+    /* Another client's page fill can renew a stale record, unless that has been tried. */
     const bool must_validate =
         origin->stored.state == GB_HTTP_STORED_PARTIAL_STALE &&
         (origin->restarts > 0 || conn->request.fields.cache_control.no_cache);
@@ -275,7 +275,7 @@ static int request_run(struct gb_http_pages *pages, struct gb_origin_span missin
                     origin->repair.tries > 0,
         .unstored = bypasses,
     };
-    /* So long a run could evict the stored pages of its own response. */
+    /* So long a page fill could evict the stored pages of its own response. */
     const uint64_t store_bytes = conn->http->loop->context->disk_bytes;
     if (missing.end - missing.first > store_bytes / 4 &&
         pages->rest.end - pages->rest.first > store_bytes / 2) {
@@ -310,7 +310,7 @@ static bool repair(struct gb_http_pages *pages)
     struct gb_origin_span missing = find_missing(pages);
     missing.end = missing.first < missing.end ? missing.end : pages->rest.first + 1;
     missing.first = pages->rest.first;
-    const int rc = request_run(pages, missing, GB_ORIGIN_FOR_REPAIR);
+    const int rc = request_page_fill(pages, missing, GB_ORIGIN_FOR_REPAIR);
     if (rc == -EAGAIN) {
         return false; /* it waits for admission, so this was no try */
     }
@@ -331,12 +331,12 @@ static bool send_stored(struct gb_http_pages *pages)
     return end_reading(pages);
 }
 
-/* Sends bytes from a run's window. Returns false if the client accepts no more. */
-static bool send_fetched(struct gb_http_pages *pages, struct gb_origin_follower *run)
+/* Sends bytes from a page fill's window. Returns false if the client accepts no more. */
+static bool send_fetched(struct gb_http_pages *pages, struct gb_origin_follower *page_fill)
 {
     struct gb_http_conn *conn = pages->conn;
-    const uint64_t end = gb_min(pages->rest.end, gb_origin_facts(run).received);
-    return gb_http_origin_relay(conn, run, &pages->rest.first, end) != GB_ORIGIN_WAIT;
+    const uint64_t end = gb_min(pages->rest.end, gb_origin_facts(page_fill).received);
+    return gb_http_origin_relay(conn, page_fill, &pages->rest.first, end) != GB_ORIGIN_WAIT;
 }
 
 /* Sends the next bytes from the best source. Returns false if the request has to wait. */
@@ -348,9 +348,9 @@ static bool send_next(struct gb_http_pages *pages)
         return send_stored(pages);
     }
     enum gb_origin_place place;
-    struct gb_origin_follower *run =
+    struct gb_origin_follower *page_fill =
         gb_http_streams_want(conn, &pages->streams, pages->rest, &place);
-    /* The run that was requested for the damaged page has brought it. */
+    /* The page fill that was requested for the damaged page has brought it. */
     if (pages->fetched.first == pages->rest.first &&
         (place == GB_ORIGIN_PLACE_WINDOW || place == GB_ORIGIN_PLACE_PASSED)) {
         pages->damaged = 0;
@@ -359,14 +359,14 @@ static bool send_next(struct gb_http_pages *pages)
         return false;
     }
     if (place == GB_ORIGIN_PLACE_WINDOW) {
-        return send_fetched(pages, run);
+        return send_fetched(pages, page_fill);
     }
     if (begin_reading(pages)) {
         return true;
     }
     if (place == GB_ORIGIN_PLACE_COMING) {
-        if (run == origin->follower && pages->losses < LOSSES_MAX &&
-            gb_page_fill_span(run).end > 0) {
+        if (page_fill == origin->follower && pages->losses < LOSSES_MAX &&
+            gb_page_fill_span(page_fill).end > 0) {
             gb_http_streams_consider(conn, &pages->streams, pages->rest);
         }
         return false;
@@ -382,9 +382,9 @@ static bool produce_body(struct gb_http_conn *conn)
 {
     struct gb_http_pages *pages = conn->request.origin->pages;
     GB_ASSERT(pages->state == STATE_SENDING || pages->state == STATE_SENDING_STORED);
-    const bool has_runs = conn->request.origin->follower != NULL || pages->streams.count > 0;
-    gb_download_set_source(conn->socket,
-                           has_runs ? GB_BUFFER_LIMIT_FROM_ORIGIN : GB_BUFFER_LIMIT_FROM_SERVER);
+    const bool has_page_fills = conn->request.origin->follower != NULL || pages->streams.count > 0;
+    gb_download_set_source(conn->socket, has_page_fills ? GB_BUFFER_LIMIT_FROM_ORIGIN
+                                                        : GB_BUFFER_LIMIT_FROM_SERVER);
     while (pages->rest.first < pages->rest.end && !gb_conn_is_closed(conn->socket)) {
         if (!send_next(pages)) {
             break;
@@ -417,9 +417,9 @@ static enum gb_http_outcome fall_back(struct gb_http_conn *conn)
     return gb_http_origin_request_own(conn);
 }
 
-/* Handles a request for pages that has not become a run for this client. */
-static enum gb_http_outcome handle_failed_run(struct gb_http_pages *pages,
-                                              enum gb_origin_state state)
+/* Handles a request for pages that has not become a page fill for this client. */
+static enum gb_http_outcome handle_failed_page_fill(struct gb_http_pages *pages,
+                                                    enum gb_origin_state state)
 {
     struct gb_http_conn *conn = pages->conn;
     struct gb_http_origin *origin = conn->request.origin;
@@ -450,8 +450,8 @@ static enum gb_http_outcome handle_failed_run(struct gb_http_pages *pages,
     return fall_back(conn);
 }
 
-/* Gives the response the headers of a run that has just renewed the record. Returns false if memory
- * is short. */
+/* Gives the response the headers of a page fill that has just renewed the record. Returns false if
+ * memory is short. */
 static bool adopt_headers(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;
@@ -467,8 +467,9 @@ static bool adopt_headers(struct gb_http_conn *conn)
     return object->meta != NULL && object->kept.record.id != 0;
 }
 
-/* Puts the request's run into Cache-Status, unless that already has a status from the origin. */
-static void report_run(struct gb_http_origin *origin)
+/* Puts the request's page fill into Cache-Status, unless that already has a status from the
+ * origin. */
+static void report_page_fill(struct gb_http_origin *origin)
 {
     if (origin->status.forward_status == 0) {
         origin->status.forward_status = gb_page_fill_status(origin->follower);
@@ -476,13 +477,13 @@ static void report_run(struct gb_http_origin *origin)
     }
 }
 
-/* Accepts the requested run, whose headers have matched. Returns false, and sets *outcome, if the
- * request cannot continue with it. */
-static bool accept_run(struct gb_http_pages *pages, enum gb_http_outcome *outcome)
+/* Accepts the requested page fill, whose headers have matched. Returns false, and sets *outcome, if
+ * the request cannot continue with it. */
+static bool accept_page_fill(struct gb_http_pages *pages, enum gb_http_outcome *outcome)
 {
     struct gb_http_conn *conn = pages->conn;
     struct gb_http_origin *origin = conn->request.origin;
-    /* Another client's run renews a stale record, which then has to be evaluated again. */
+    /* Another client's page fill renews a stale record, which then has to be evaluated again. */
     const bool is_own = gb_origin_is_first(origin->follower);
     if (!is_own && origin->stored.state == GB_HTTP_STORED_PARTIAL_STALE) {
         gb_http_pages_clean(conn);
@@ -490,7 +491,7 @@ static bool accept_run(struct gb_http_pages *pages, enum gb_http_outcome *outcom
         return false;
     }
     pages->state = STATE_SEARCHING;
-    report_run(origin);
+    report_page_fill(origin);
     if (is_own && conn->request.s3 == NULL) {
         const bool is_adopted = adopt_headers(conn);
         if (!is_adopted) {
@@ -501,9 +502,9 @@ static bool accept_run(struct gb_http_pages *pages, enum gb_http_outcome *outcom
     return true;
 }
 
-/* Waits for the headers of the request's run. Returns true if they have matched. Otherwise sets
- * *outcome. */
-static bool await_run(struct gb_http_pages *pages, enum gb_http_outcome *outcome)
+/* Waits for the headers of the request's page fill. Returns true if they have matched. Otherwise
+ * sets *outcome. */
+static bool await_page_fill(struct gb_http_pages *pages, enum gb_http_outcome *outcome)
 {
     struct gb_http_conn *conn = pages->conn;
     struct gb_http_origin *origin = conn->request.origin;
@@ -514,22 +515,22 @@ static bool await_run(struct gb_http_pages *pages, enum gb_http_outcome *outcome
     }
     if (state != GB_ORIGIN_RESPONDED ||
         gb_origin_facts(origin->follower).role != GB_ORIGIN_ROLE_PAGE_FILL) {
-        *outcome = handle_failed_run(pages, state);
+        *outcome = handle_failed_page_fill(pages, state);
         return false;
     }
-    if (pages->state == STATE_AWAITING_RUN) {
-        return accept_run(pages, outcome);
+    if (pages->state == STATE_AWAITING_FILL) {
+        return accept_page_fill(pages, outcome);
     }
-    /* The run has been accepted before, or has made the record. An S3 reader with a stored grant
-     * has not reported the latter yet. */
-    report_run(origin);
+    /* The page fill has been accepted before, or has made the record. An S3 reader with a stored
+     * grant has not reported the latter yet. */
+    report_page_fill(origin);
     return true;
 }
 
-/* Replaces the client's own run by an earlier one that delivers the same bytes. Clients that must
- * each be validated or authorized by the origin then still share one transfer. Returns what is
+/* Replaces the client's own page fill by an earlier one that delivers the same bytes. Clients that
+ * must each be validated or authorized by the origin then still share one transfer. Returns what is
  * missing by then. */
-static struct gb_origin_span prefer_earlier_run(struct gb_http_pages *pages)
+static struct gb_origin_span prefer_earlier_page_fill(struct gb_http_pages *pages)
 {
     struct gb_http_origin *origin = pages->conn->request.origin;
     struct gb_origin_span missing = find_missing(pages);
@@ -537,7 +538,8 @@ static struct gb_origin_span prefer_earlier_run(struct gb_http_pages *pages)
         !gb_origin_facts(origin->follower).storing) {
         return missing;
     }
-    /* A run on another loop may have stored and passed the first missing page since the search. */
+    /* A page fill on another loop may have stored and passed the first missing page since the
+     * search. */
     struct gb_origin_follower *earlier = NULL;
     uint64_t tried = 0;
     do {
@@ -554,14 +556,14 @@ static struct gb_origin_span prefer_earlier_run(struct gb_http_pages *pages)
     return missing;
 }
 
-/* Makes sure that a run whose headers have matched covers the missing bytes. Returns true if one
- * does, or none is missing. Otherwise sets *outcome. */
+/* Makes sure that a page fill whose headers have matched covers the missing bytes. Returns true if
+ * one does, or none is missing. Otherwise sets *outcome. */
 static bool secure_bytes(struct gb_http_pages *pages, enum gb_http_outcome *outcome)
 {
     struct gb_http_conn *conn = pages->conn;
     struct gb_http_origin *origin = conn->request.origin;
     if (origin->follower != NULL) {
-        const bool has_matched = await_run(pages, outcome);
+        const bool has_matched = await_page_fill(pages, outcome);
         if (!has_matched) {
             return false;
         }
@@ -570,7 +572,7 @@ static bool secure_bytes(struct gb_http_pages *pages, enum gb_http_outcome *outc
     const bool is_own = origin->follower != NULL && gb_origin_is_first(origin->follower);
     struct gb_origin_span missing;
     if (is_own) {
-        missing = prefer_earlier_run(pages);
+        missing = prefer_earlier_page_fill(pages);
     } else {
         missing = find_missing(pages);
     }
@@ -594,10 +596,10 @@ static bool secure_bytes(struct gb_http_pages *pages, enum gb_http_outcome *outc
                (origin->paging == GB_HTTP_PAGING_RESTARTED && conn->request.s3 == NULL)) {
         *outcome = fall_back(conn);
     } else {
-        origin->status.forward_status = 0; /* Cache-Status reports the new run */
-        const int rc = request_run(pages, missing, GB_ORIGIN_FOR_CLIENT);
+        origin->status.forward_status = 0; /* Cache-Status reports the new page fill */
+        const int rc = request_page_fill(pages, missing, GB_ORIGIN_FOR_CLIENT);
         if (rc >= 0) {
-            pages->state = STATE_AWAITING_RUN;
+            pages->state = STATE_AWAITING_FILL;
         }
         if (rc >= 0 || rc == -EEXIST) {
             *outcome = GB_HTTP_PENDING;
@@ -680,8 +682,8 @@ static enum gb_http_outcome begin_paging(struct gb_http_conn *conn)
     return GB_HTTP_PENDING;
 }
 
-/* Returns whether the response's first bytes are available, or a run will deliver them. Waits for a
- * read from the store, so that after a read error the request can still fall back. */
+/* Returns whether the response's first bytes are available, or a page fill will deliver them. Waits
+ * for a read from the store, so that after a read error the request can still fall back. */
 static bool await_first_bytes(struct gb_http_pages *pages, enum gb_http_outcome *outcome)
 {
     struct gb_http_conn *conn = pages->conn;
@@ -696,7 +698,7 @@ static bool await_first_bytes(struct gb_http_pages *pages, enum gb_http_outcome 
         if (place <= GB_ORIGIN_PLACE_COMING) {
             return true;
         }
-        /* The page has gone since the search, or the run has broken: search again. */
+        /* The page has gone since the search, or the page fill has broken: search again. */
         pages->repeated_searches++;
         if (count_setbacks(pages) > SETBACKS_MAX) {
             *outcome = fall_back(conn);
@@ -725,11 +727,12 @@ static enum gb_http_outcome begin_response(struct gb_http_pages *pages)
 {
     struct gb_http_conn *conn = pages->conn;
     struct gb_http_origin *origin = conn->request.origin;
-    /* No run is unchecked: a request for pages becomes a run only if its headers match. */
+    /* No page fill is unchecked: a request for pages becomes a page fill only if its headers
+     * match. */
     GB_ASSERT(pages->state == STATE_SEARCHING || pages->state == STATE_FIRST_READ);
     GB_DEV_ASSERT(origin->follower == NULL ||
                   gb_origin_facts(origin->follower).role == GB_ORIGIN_ROLE_PAGE_FILL);
-    /* The first byte is stored, or a run delivers it. */
+    /* The first byte is stored, or a page fill delivers it. */
     GB_DEV_ASSERT(pages->state == STATE_FIRST_READ || origin->follower != NULL);
     GB_ASSERT(pages->rest.first == pages->range.first);
     pages->state = pages->state == STATE_FIRST_READ ? STATE_SENDING_STORED : STATE_SENDING;

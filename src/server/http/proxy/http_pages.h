@@ -1,6 +1,6 @@
 /*
  * Serves an object that is cached in pages (origin_paging.h). Its bytes come from the store or from
- * a run (origin_page_fill.h). http_pages.c describes the method.
+ * a page fill (origin_page_fill.h). http_pages.c describes the method.
  *
  * Threads: the connection's event loop.
  */
@@ -32,7 +32,7 @@ bool gb_http_pages_accepts_encoding(const struct gb_http_conn *conn, struct gb_h
 bool gb_http_pages_are_missing(struct gb_http_conn *conn);
 
 /* Responds with the paged object whose record is the request's object, stored under the request's
- * key. The request's follower, if any, is the run that has made the record. A step calls this
+ * key. The request's follower, if any, is the page fill that has made the record. A step calls this
  * function until it has responded, restarted or forwarded the request. */
 enum gb_http_outcome gb_http_pages_serve(struct gb_http_conn *conn);
 

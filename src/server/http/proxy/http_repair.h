@@ -5,8 +5,8 @@
  * The rest is requested again, up to six times within 14 seconds and each time on a new connection,
  * because replicas behind one address may give the same file different ETags. Any progress restarts
  * the count. No byte is sent from a response that gb_origin_match has not accepted. A paged
- * response uses these tries for runs (http_pages.c), any other for a fetch that is neither shared
- * nor stored.
+ * response uses these tries for page fills (http_pages.c), any other for a fetch that is neither
+ * shared nor stored.
  *
  * Threads: the connection's event loop.
  */

@@ -24,7 +24,7 @@ enum upload_state {
 
 /* The buffer of a body with signed chunks. It holds one chunk at a time, because a chunk's
  * signature precedes the data that it covers. */
-struct upload {
+struct s3_chunked_upload {
     enum upload_state state;
     char *bytes;
     size_t capacity; /* charged to the network budget */
@@ -41,7 +41,7 @@ struct gb_http_s3 {
     /* Length of "/bucket" in `target` if the host name supplied it; otherwise 0. */
     size_t hosted_len;
     bool cacheable;
-    struct upload upload;
+    struct s3_chunked_upload upload;
 };
 
 /* Returns S3's usual error code for a status. */
@@ -252,7 +252,7 @@ bool gb_http_s3_has_chunks(const struct gb_http_s3 *s3)
 }
 
 /* Grows the chunk buffer to `capacity` bytes. Returns false if memory is short. */
-static bool grow_buffer(struct gb_loop *loop, struct upload *upload, size_t capacity)
+static bool grow_buffer(struct gb_loop *loop, struct s3_chunked_upload *upload, size_t capacity)
 {
     if (capacity <= upload->capacity) {
         return true;
@@ -268,7 +268,7 @@ static bool grow_buffer(struct gb_loop *loop, struct upload *upload, size_t capa
 
 /* Moves input into the buffer until the chunk is complete or the input is used up. A complete chunk
  * has been verified and signed again, and changes the upload's state to sending. */
-static struct gb_s3_error gather_chunk(struct gb_loop *loop, struct upload *upload,
+static struct gb_s3_error gather_chunk(struct gb_loop *loop, struct s3_chunked_upload *upload,
                                        struct gb_http_input *input, bool ended)
 {
     GB_DEV_ASSERT(upload->state == UPLOAD_GATHERING && upload->sent == 0);
@@ -295,7 +295,7 @@ static struct gb_s3_error gather_chunk(struct gb_loop *loop, struct upload *uplo
 
 bool gb_http_s3_send(struct gb_http_conn *conn, struct gb_http_input *input)
 {
-    struct upload *upload = &conn->request.s3->upload;
+    struct s3_chunked_upload *upload = &conn->request.s3->upload;
     GB_DEV_ASSERT(upload->state != UPLOAD_PLAIN);
     GB_DEV_ASSERT(upload->sent <= upload->len && upload->len <= upload->capacity);
     const bool ended = input->len == 0;

@@ -78,7 +78,7 @@ bool gb_http_s3_copy_lacks_pages(const struct gb_http_conn *conn)
 }
 
 /* Release 0.3 kept a copy for each reader. If the grant's own copy is missing and the marker is
- * from that release, all listed copies are tried in two rounds: first for a copy that has all the
+ * from that release, all listed copies are tried in two passes: first for a copy that has all the
  * wanted bytes, then for any copy of the version. */
 enum gb_http_s3_copy_result gb_http_s3_copy_find(struct gb_http_conn *conn,
                                                  const struct gb_origin_grant *grant,
@@ -88,7 +88,7 @@ enum gb_http_s3_copy_result gb_http_s3_copy_find(struct gb_http_conn *conn,
     struct gb_http_request *request = &conn->request;
     const size_t old_copies = marker->has_old_ids ? marker->count : 0;
     GB_DEV_ASSERT(*tried <= 2 * old_copies);
-    const bool is_first_round = *tried > 0 && *tried <= old_copies;
+    const bool is_first_pass = *tried > 0 && *tried <= old_copies;
     const char *id =
         *tried == 0 ? grant->kept.variant.at : marker->ids[(*tried - 1) % marker->count];
     request->key_len = gb_origin_variant_key(request->key, request->origin->base_len, id);
@@ -96,7 +96,7 @@ enum gb_http_s3_copy_result gb_http_s3_copy_find(struct gb_http_conn *conn,
         gb_http_suspend(conn);
         return GB_HTTP_S3_COPY_PENDING;
     }
-    if (matches_grant(conn, grant) && !(is_first_round && gb_http_s3_copy_lacks_pages(conn))) {
+    if (matches_grant(conn, grant) && !(is_first_pass && gb_http_s3_copy_lacks_pages(conn))) {
         return GB_HTTP_S3_COPY_FOUND;
     }
     if (*tried >= 2 * old_copies) {

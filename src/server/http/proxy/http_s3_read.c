@@ -28,7 +28,7 @@
 /* SDKs download smaller objects with one request. */
 #define MULTIPART_MIN_BYTES (5 * GB_MIB)
 
-enum phase {
+enum s3_read_phase {
     PHASE_START,
     PHASE_MARKER,       /* looking up the marker */
     PHASE_STORED_GRANT, /* looking up this reader's stored grant */
@@ -51,8 +51,8 @@ enum grant_source {
 /* The state of one read. If the request ends during PHASE_STORING, on_stored frees it. */
 struct gb_http_s3_read {
     struct gb_http_conn *conn; /* NULL: the request has ended */
-    enum phase phase;
-    enum phase after_storing;
+    enum s3_read_phase phase;
+    enum s3_read_phase after_storing;
     struct gb_origin_marker marker;
     uint64_t epoch; /* gb_origin_grant_epoch before the marker was read */
     struct gb_origin_grant grant;
@@ -67,7 +67,7 @@ struct gb_http_s3_read {
 };
 
 /* Changes the phase. The session calls the step again at once, unless the request is suspended. */
-static enum gb_http_outcome enter_phase(struct gb_http_s3_read *read, enum phase phase)
+static enum gb_http_outcome enter_phase(struct gb_http_s3_read *read, enum s3_read_phase phase)
 {
     read->phase = phase;
     return GB_HTTP_PENDING;
@@ -104,7 +104,7 @@ static struct goblin_slice meta_of(const struct gb_http_object *object)
 
 /* Sends an unshared request for a grant: a HEAD for PHASE_HEAD, which drops any previous grant, or
  * a GET of the first byte for PHASE_FIRST_BYTE. */
-static enum gb_http_outcome request_grant(struct gb_http_s3_read *read, enum phase phase)
+static enum gb_http_outcome request_grant(struct gb_http_s3_read *read, enum s3_read_phase phase)
 {
     struct gb_http_conn *conn = read->conn;
     struct gb_http_origin *origin = conn->request.origin;
@@ -146,7 +146,7 @@ static void on_stored(void *arg)
 /* Stores the new grant and lists its version in the marker, then continues with phase `next`.
  * The response waits for these writes, so that the client's next request cannot find an outdated
  * grant. */
-static enum gb_http_outcome store_grant(struct gb_http_s3_read *read, enum phase next)
+static enum gb_http_outcome store_grant(struct gb_http_s3_read *read, enum s3_read_phase next)
 {
     GB_DEV_ASSERT(read->grant.meta != NULL);
     struct gb_http_conn *conn = read->conn;
@@ -540,8 +540,8 @@ static int begin_fetch(struct gb_http_s3_read *read)
     return rc;
 }
 
-/* Returns whether a 206 that has not become a run holds the client's range, and sets the relay's
- * offset. */
+/* Returns whether a 206 that has not become a page fill holds the client's range, and sets the
+ * relay's offset. */
 static bool has_range(struct gb_http_conn *conn)
 {
     struct gb_http_origin *origin = conn->request.origin;

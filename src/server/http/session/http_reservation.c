@@ -58,10 +58,10 @@ static uint64_t state_bytes(const struct gb_http_conn *conn)
  * and for its body. */
 static uint64_t buffer_bytes(const struct gb_http_conn *conn)
 {
-    return gb_max(GOBLIN_META_MAX, gb_http_paid_body_bytes(conn));
+    return gb_max(GOBLIN_META_MAX, gb_http_reserved_body_bytes(conn));
 }
 
-static bool pay(struct gb_http_conn *conn)
+static bool take_reservation(struct gb_http_conn *conn)
 {
     uint64_t state = state_bytes(conn) + GOBLIN_META_MAX;
     uint64_t buffers = buffer_bytes(conn);
@@ -74,7 +74,7 @@ static bool pay(struct gb_http_conn *conn)
     return true;
 }
 
-static bool is_paid(const struct gb_http_request *request)
+static bool has_reservation(const struct gb_http_request *request)
 {
     return request->head != NULL && request->spent_bytes > request->head->allocated_bytes;
 }
@@ -82,7 +82,7 @@ static bool is_paid(const struct gb_http_request *request)
 static void on_memory_available(struct gb_waiter *waiter)
 {
     struct gb_http_conn *conn = GB_CONTAINER_OF(waiter, struct gb_http_conn, session.admission);
-    if (pay(conn)) {
+    if (take_reservation(conn)) {
         gb_http_resume(conn);
     } else {
         gb_loop_wait(&conn->http->loop->memory_queue, waiter);
@@ -96,7 +96,7 @@ bool gb_http_reservation_admit(struct gb_http_conn *conn)
     bool has_waited = waiter->next != NULL;
     gb_loop_leave(&loop->memory_queue, waiter);
     gb_wheel_drop(&loop->wheel, &conn->session.pause);
-    if (is_paid(&conn->request) || pay(conn)) {
+    if (has_reservation(&conn->request) || take_reservation(conn)) {
         return true;
     }
     if (has_waited) {
@@ -115,7 +115,7 @@ bool gb_http_reservation_admit(struct gb_http_conn *conn)
 void gb_http_reservation_lower(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
-    if (!is_paid(request) || gb_http_has_body(conn)) {
+    if (!has_reservation(request) || gb_http_has_body(conn)) {
         return;
     }
     /* The head of the response has been queued, and the metadata is known. With an origin there are

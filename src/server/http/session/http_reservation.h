@@ -12,7 +12,7 @@
 /* Spends `bytes` on a head that then takes `total_bytes`. Returns false if memory is short. */
 bool gb_http_reservation_take_head(struct gb_http_conn *conn, uint64_t bytes, uint64_t total_bytes);
 
-/* Pays the rest of the reservation of a request whose head is valid, and returns true. Otherwise
+/* Takes the rest of the reservation of a request whose head is valid, and returns true. Otherwise
  * suspends the request until it should try again or, if it has waited too long, responds with
  * 503. */
 bool gb_http_reservation_admit(struct gb_http_conn *conn);

@@ -58,7 +58,7 @@ static enum gb_http_outcome respond_options(struct gb_http_conn *conn, struct gb
     return gb_http_respond(conn, 204, gb_http_response_empty(conn));
 }
 
-static const struct endpoint {
+static const struct route_endpoint {
     const char *path;
     enum gb_http_outcome (*step)(struct gb_http_conn *conn, struct gb_http_input *input);
     bool is_public; /* needs no token */
@@ -69,7 +69,7 @@ static const struct endpoint {
     {"/status", gb_http_status, true},
 };
 
-static const struct endpoint *find_endpoint(const struct gb_http_request *request)
+static const struct route_endpoint *find_endpoint(const struct gb_http_request *request)
 {
     for (size_t i = 0; i < GB_ARRAY_LEN(endpoints); i++) {
         if (path_is(request, endpoints[i].path)) {
@@ -97,7 +97,7 @@ static bool is_writing(const struct gb_http_request *request)
 static enum gb_http_outcome require_role(struct gb_http_conn *conn, enum gb_role role)
 {
     const struct gb_tokens *tokens = conn->http->tokens;
-    const struct endpoint *endpoint = find_endpoint(&conn->request);
+    const struct route_endpoint *endpoint = find_endpoint(&conn->request);
     if (tokens == NULL || (endpoint != NULL && endpoint->is_public)) {
         return GB_HTTP_PENDING;
     }
@@ -183,7 +183,7 @@ static enum gb_http_outcome route_key(struct gb_http_conn *conn, bool is_root)
 static enum gb_http_outcome route_store(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
-    const struct endpoint *endpoint = find_endpoint(request);
+    const struct route_endpoint *endpoint = find_endpoint(request);
     if (endpoint != NULL) {
         request->step = endpoint->step;
         if (is_reading(request)) {
@@ -240,7 +240,7 @@ static enum gb_http_outcome route_purge(struct gb_http_conn *conn)
 static enum gb_http_outcome route_admin(struct gb_http_conn *conn)
 {
     struct gb_http_request *request = &conn->request;
-    const struct endpoint *endpoint = find_endpoint(request);
+    const struct route_endpoint *endpoint = find_endpoint(request);
     enum gb_role role = GB_ROLE_READ;
     if (endpoint == NULL && conn->http->options->monitoring_only) {
         return gb_http_respond_text(conn, 403, "this server restricts access to its keys");
