@@ -1,13 +1,19 @@
 /*
- * The verb `goblin slots`, which writes the file for `serve --redis-slots`.
+ * The command `goblin slots FILE HOST:PORT...`, which writes or updates the file for `serve
+ * --redis-slots`. Redis Cluster hashes each key to one of 16,384 *slots*, and the file assigns each
+ * slot to a server (proto/redis/slots.h). The file's *generation* number rises with each change.
  *
- * Problem: Every slot that moves starts cold, and all servers should have equally many.
+ * Problem: All servers should have equally many slots. But a slot that moves to another server
+ * starts there with an empty cache, so few slots should move when servers are added or removed.
  *
- * Method: Each server's share is the quotient, and those that have the most slots now get the
- * remainder. A server keeps its slots up to its share. The others go to the servers below theirs.
+ * Method: Each server's *share* is the number of slots divided by the number of servers. The slots
+ * that remain from this division go, one each, to the servers that have the most slots now. A
+ * server keeps its present slots up to its share. All other slots go to the servers that are below
+ * their share. For example, if a third server joins two that have 8,192 slots each, the shares are
+ * 5,462, 5,461 and 5,461, and only the new server's 5,461 slots move.
  *
- * Invariant: A slot moves only from a server above its share to one below, so no even map is
- * reached with fewer moves.
+ * Invariant: A slot moves only from a server that is above its share, or was removed, to a server
+ * below its share. So no even distribution can be reached with fewer moves.
  */
 #include <errno.h>
 #include <inttypes.h>
@@ -24,7 +30,8 @@
 struct slot_plan {
     struct gb_slot_map old;
     struct gb_slot_map new;
-    unsigned shares[GB_SLOTS_SERVERS_MAX + 1]; /* by the numbers of `new` */
+    /* The slots that each server has yet to get, by its number in `new`. Numbers start at 1. */
+    unsigned shares[GB_SLOTS_SERVERS_MAX + 1];
     unsigned moved;
 };
 
@@ -46,17 +53,18 @@ static int list_servers(struct gb_slot_map *map, char **addresses, int count,
     return GOBLIN_OK;
 }
 
-/* Gives each remaining server all its old slots, and computes the shares. */
+/* Gives each server that is in both maps all its old slots, and computes the shares. The slots of a
+ * removed server get the owner 0, which means none. */
 static void carry_over(struct slot_plan *plan)
 {
     const unsigned count = plan->new.server_count;
-    unsigned numbers[GB_SLOTS_SERVERS_MAX + 1] = {0};
+    unsigned new_numbers[GB_SLOTS_SERVERS_MAX + 1] = {0};
     unsigned held[GB_SLOTS_SERVERS_MAX + 1] = {0};
     for (unsigned i = 0; i < plan->old.server_count; i++) {
-        numbers[i + 1] = gb_slots_find_server(&plan->new, plan->old.servers[i]);
+        new_numbers[i + 1] = gb_slots_find_server(&plan->new, plan->old.servers[i]);
     }
     for (unsigned slot = 0; slot < GB_SLOTS; slot++) {
-        plan->new.owners[slot] = (uint16_t)numbers[plan->old.owners[slot]];
+        plan->new.owners[slot] = (uint16_t)new_numbers[plan->old.owners[slot]];
         held[plan->new.owners[slot]]++;
     }
     for (unsigned server = 1; server <= count; server++) {
@@ -73,6 +81,8 @@ static void carry_over(struct slot_plan *plan)
     }
 }
 
+/* Fills in the new map: takes away the slots that exceed a server's share, and then hands out all
+ * slots that have no owner. */
 static void balance(struct slot_plan *plan)
 {
     uint16_t *owners = plan->new.owners;
@@ -148,7 +158,7 @@ static int update_file(struct slot_plan *plan, const struct gb_verb_call *call,
         return gb_explain_option(error, "%s: the generation cannot rise any further", path);
     }
     balance(plan);
-    /* A symbolic link stays. */
+    /* If the path is a symbolic link, replace its target and keep the link. */
     if (plan->moved > 0) {
         return write_map(&plan->new, realpath(path, target) != NULL ? target : path, error);
     }

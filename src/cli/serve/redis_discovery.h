@@ -1,21 +1,26 @@
-/* The options by which Redis clients find a server. `serve`, `cluster start` and `cluster dev`
- * share them. */
+/*
+ * The command-line options that control how Redis clients discover the right server, through Redis
+ * Cluster or Sentinel. The macros expand to rows of an option table (base/options.h), so that the
+ * commands `serve`, `cluster start` and `cluster dev` can share them.
+ */
 #ifndef GB_CLI_REDIS_DISCOVERY_H
 #define GB_CLI_REDIS_DISCOVERY_H
 
 #include "base/options.h"
 
 struct gb_redis_discovery {
-    bool speaks_cluster;
-    const char *announce;
-    const char *name;
+    bool speaks_cluster;  /* --redis-cluster */
+    const char *announce; /* --redis-announce, or NULL */
+    const char *name;     /* --redis-name, or NULL */
 };
 
+/* The row for --redis-cluster alone. It sets the bool `field_` of struct `type_`. */
 #define GB_REDIS_CLUSTER_ROW(type_, field_)                                                        \
     GB_OPTION_ROW(FLAG, "redis-cluster", type_, field_, NULL,                                      \
                   "speak Redis Cluster; this server, or its cluster's leader, has all slots")
 
-/* For settings with a struct gb_redis_discovery named redis_discovery. */
+/* The rows for all three options. Struct `type_` must have a struct gb_redis_discovery named
+ * redis_discovery. */
 #define GB_REDIS_DISCOVERY_ROWS(type_)                                                             \
     GB_REDIS_CLUSTER_ROW(type_, redis_discovery.speaks_cluster),                                   \
         GB_OPTION_ROW(                                                                             \

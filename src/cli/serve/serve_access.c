@@ -1,4 +1,10 @@
-/* The anonymous access of each listener: see serve_access.h. */
+/*
+ * Works out what a client without credentials can do on each listener of `goblin serve`, so that
+ * the operator can be warned about open listeners. The result depends on the protocol: memcached
+ * and Redis use the passwords of --auth-file, HTTP and gRPC each use a file of tokens, and some TLS
+ * listeners can require client certificates. This file also warns about credential files that have
+ * no effect. serve_access.h describes the two entry points.
+ */
 #include "cli/serve/serve_access.h"
 
 #include <string.h>
@@ -8,7 +14,9 @@
 #include "server/conn/passwords.h"
 #include "server/util/tokens.h"
 
-struct access {
+/* The anonymous access for each kind of listener. `by_password` is for Redis, and for memcached
+ * without TLS. */
+struct access_by_listener {
     struct gb_anonymous_access memcache_tls;
     struct gb_anonymous_access by_password;
     struct gb_anonymous_access sentinel;
@@ -18,7 +26,8 @@ struct access {
     struct gb_anonymous_access admin;
 };
 
-/* Without a file, anyone can write. A line `read anonymous` is the operator's choice. */
+/* Sets *out to the access that the token file at `path` gives to a client without a token. Without
+ * a file, anyone can write. A line `read anonymous` shows that the operator wants public reads. */
 static int find_token_level(enum gb_anonymous_level *out, const char *path,
                             struct goblin_error *error)
 {
@@ -56,7 +65,7 @@ static struct gb_anonymous_access find_http_access(const struct gb_serve_setting
                        : "anyone can read, write and delete every object; use --http-tokens"};
 }
 
-static int find_all(struct access *out, const struct gb_serve_settings *settings,
+static int find_all(struct access_by_listener *out, const struct gb_serve_settings *settings,
                     struct goblin_error *error)
 {
     static const struct gb_anonymous_access refused = {.level = GB_ANONYMOUS_DENIED};
@@ -78,10 +87,15 @@ static int find_all(struct access *out, const struct gb_serve_settings *settings
     return http < 0 ? http : grpc;
 }
 
-static struct gb_anonymous_access access_of(const struct access *all, const char *option)
+/* `option` is the name of the option that created the listener, such as "https" or "grpc-tls". */
+static struct gb_anonymous_access access_of(const struct access_by_listener *all,
+                                            const char *option)
 {
-    if (gb_has_prefix(option, "http") || strcmp(option, "admin") == 0) {
-        return option[0] == 'h' ? all->http : all->admin;
+    if (gb_has_prefix(option, "http")) {
+        return all->http;
+    }
+    if (strcmp(option, "admin") == 0) {
+        return all->admin;
     }
     if (gb_has_prefix(option, "grpc")) {
         return strcmp(option, "grpc") == 0 ? all->grpc : all->grpc_tls;
@@ -95,7 +109,7 @@ static struct gb_anonymous_access access_of(const struct access *all, const char
 int gb_serve_access_find(const void *settings, struct gb_server_listen *listen, size_t count,
                          struct goblin_error *error)
 {
-    struct access all;
+    struct access_by_listener all;
     const int result = find_all(&all, settings, error);
     for (size_t i = 0; i < count; i++) {
         listen[i].access = access_of(&all, listen[i].option);
@@ -113,7 +127,8 @@ static bool serves(const struct gb_server_options *server, const char *protocol)
     return false;
 }
 
-/* A pipe is empty too, because the file is read more than once. */
+/* Warns if a token file protects no listener, or has no token. The file is read more than once, so
+ * a pipe appears empty too; that is why the warning asks for a regular file. */
 static void check_tokens(const char *option, const char *path, bool has_listener)
 {
     struct gb_tokens *tokens = NULL;

@@ -1,4 +1,9 @@
-/* The defaults of a container image: see serve_defaults.h. */
+/*
+ * Applies the defaults that a container image sets for `goblin serve` in GOBLIN_DEFAULT_ variables.
+ * Each is used only if the user has not set the option in any other way. The default HTTP listener
+ * does not use the passwords of --auth-file, so a user who has set only passwords gets a warning.
+ * serve_defaults.h lists the variables.
+ */
 #include "cli/serve/serve_defaults.h"
 
 #include <stdlib.h>
@@ -6,12 +11,14 @@
 #include "cli/config/config.h"
 #include "cli/util/diagnostics.h"
 
-/* An image's variable cannot be removed, so the option's own variable cancels it even if that is
- * empty. Returns whether the default was used. */
-static bool add_listener(struct gb_option_list *list, const char *variable, const char *fallback)
+/* Adds the address in the environment variable `default_variable` to an empty list of listeners,
+ * and returns whether it did. A user cannot remove an image's variable, so `option_variable`
+ * cancels the default even if it is empty: `GOBLIN_HTTP=` turns off GOBLIN_DEFAULT_HTTP. */
+static bool add_listener(struct gb_option_list *list, const char *option_variable,
+                         const char *default_variable)
 {
-    const char *address = gb_config_variable(fallback);
-    if (address == NULL || list->count > 0 || getenv(variable) != NULL) {
+    const char *address = gb_config_variable(default_variable);
+    if (address == NULL || list->count > 0 || getenv(option_variable) != NULL) {
         return false;
     }
     list->items[list->count++] = address;

@@ -1,4 +1,12 @@
-/* The Redis options of `serve`: see serve_redis.h. */
+/*
+ * Checks that the Redis options of `goblin serve` fit together, and creates the server's Redis
+ * protocol from them (serve_redis.h). Most checks concern the ways in which clients find the right
+ * server:
+ *
+ * - A *node*, a member of a replicated Goblin cluster (--cluster), can act as a Redis Sentinel.
+ * - Any server can speak Redis Cluster instead (--redis-cluster).
+ * - Independent caches can divide the hash slots of a Redis Cluster among them (--redis-slots).
+ */
 #include "cli/serve/serve_redis.h"
 
 #include <stdio.h>
@@ -12,7 +20,7 @@
 
 #define NAME_MAX_BYTES 127u
 
-/* Returns the first Redis address that is no unix socket, or NULL. */
+/* Returns the first Redis address that is not a unix socket, or NULL. */
 static const char *find_tcp_address(const struct gb_serve_settings *settings)
 {
     const struct gb_option_list *const lists[] = {&settings->redis, &settings->redis_tls};
@@ -26,7 +34,8 @@ static const char *find_tcp_address(const struct gb_serve_settings *settings)
     return NULL;
 }
 
-static bool is_name(const char *name)
+/* Returns whether --redis-name has an allowed length, and only printable ASCII without blanks. */
+static bool is_valid_master_name(const char *name)
 {
     size_t len = 0;
     while (name[len] > ' ' && name[len] <= '~') {
@@ -35,8 +44,9 @@ static bool is_name(const char *name)
     return len > 0 && len <= NAME_MAX_BYTES && name[len] == '\0';
 }
 
-/* On a node, more ports may follow: HOST:PORT[/TLS_PORT][+SENTINEL_PORT[/TLS_PORT]]. */
-static bool is_announcement(const char *text, bool is_node)
+/* Returns whether `text` is valid for --redis-announce. It is HOST:PORT, and on a node more ports
+ * may follow: HOST:PORT[/TLS_PORT][+SENTINEL_PORT[/TLS_PORT]]. */
+static bool is_valid_announce_address(const char *text, bool is_node)
 {
     if (!is_node || strlen(text) >= GB_SLOTS_ADDRESS_MAX) {
         return gb_slots_is_address(text);
@@ -44,6 +54,7 @@ static bool is_announcement(const char *text, bool is_node)
     char address[GB_SLOTS_ADDRESS_MAX];
     size_t len = strcspn(text, "/+");
     (void)snprintf(address, sizeof(address), "%.*s", (int)len, text);
+    /* Each further port is checked as an address with the dummy host "h". */
     for (char previous = '\0'; gb_slots_is_address(address);) {
         text += len;
         const char separator = *text++;
@@ -86,7 +97,8 @@ static int check_sentinel(const struct gb_serve_settings *settings,
 /* Checks the options through which clients find the right server. */
 static int check_discovery(const struct gb_redis_options *options, struct goblin_error *error)
 {
-    if (options->announce != NULL && !is_announcement(options->announce, options->is_node)) {
+    if (options->announce != NULL &&
+        !is_valid_announce_address(options->announce, options->is_node)) {
         return gb_explain_option(error,
                                  "--redis-announce %s: expected HOST:PORT or [IPV6]:PORT, and on a "
                                  "node an optional /TLS_PORT and +SENTINEL_PORT",
@@ -100,7 +112,7 @@ static int check_discovery(const struct gb_redis_options *options, struct goblin
         return gb_explain_option(error, "--redis-name is for Sentinel clients, so it needs "
                                         "--cluster, and cannot be used with --redis-cluster");
     }
-    if (options->name != NULL && !is_name(options->name)) {
+    if (options->name != NULL && !is_valid_master_name(options->name)) {
         return gb_explain_option(error, "--redis-name: expected 1 to %u characters, and no blanks",
                                  NAME_MAX_BYTES);
     }

@@ -1,4 +1,10 @@
-/* Finds directories whose drive is not mounted: see mounts.h. */
+/*
+ * Detects that a store's directory belongs on a drive that is not mounted, so that a service does
+ * not create an empty store in its place (mounts.h). For each mount point in fstab at or above the
+ * directory, this file uses stat to check whether something is mounted there. It cannot rely on the
+ * kernel's list of mounts, because systemd's sandbox makes a mount point of each path that the
+ * service may write.
+ */
 #include "cli/util/mounts.h"
 
 #include <dirent.h>
@@ -33,8 +39,9 @@ bool gb_mounts_is_unused(const char *name)
     return empty;
 }
 
-/* Resolves the links in the part of `path` that exists. */
-static void resolve(char out[2 * PATH_MAX], const char *path)
+/* Writes the absolute form of `path` to `out`, without a final slash. The path need not exist:
+ * symbolic links are resolved in its longest prefix that does, and the rest is appended. */
+static void resolve_path(char out[2 * PATH_MAX], const char *path)
 {
     char part[PATH_MAX];
     char real[PATH_MAX] = "";
@@ -54,7 +61,9 @@ static void resolve(char out[2 * PATH_MAX], const char *path)
     }
 }
 
-/* Returns whether another directory is mounted at `dir`. Its parent lists the covered inode. */
+/* Returns whether another directory is mounted on `dir`, whose stat result is `status`. Reading the
+ * parent directory yields the inode that a mount covers, while stat yields the mounted inode, so
+ * the two then differ. Also returns true if the parent cannot be read. */
 static bool covers_a_directory(const char *dir, const struct stat *status)
 {
     char real[PATH_MAX];
@@ -81,7 +90,10 @@ static bool covers_a_directory(const char *dir, const struct stat *status)
     return covers;
 }
 
-/* Compares devices, because a service's sandbox makes a mount point of each writable path. */
+/* Returns whether the fstab entry is mounted. The mount point of a drive must be on another device
+ * than its parent, and that of a bind mount must be the same inode as its source. Being a mount
+ * point is not enough, because a service's sandbox makes one of each writable path. A mount point
+ * that exists but cannot be examined counts as mounted. */
 static bool is_mounted(const struct mntent *entry)
 {
     char parent[PATH_MAX];
@@ -91,10 +103,11 @@ static bool is_mounted(const struct mntent *entry)
         return errno != ENOENT;
     }
     if (hasmntopt(entry, "bind") != NULL || hasmntopt(entry, "rbind") != NULL) {
-        /* The sandbox may hide the source. */
-        return stat(entry->mnt_fsname, &other) != 0
-                   ? covers_a_directory(entry->mnt_dir, &point)
-                   : point.st_dev == other.st_dev && point.st_ino == other.st_ino;
+        if (stat(entry->mnt_fsname, &other) != 0) {
+            /* The sandbox may hide the source of the bind mount. */
+            return covers_a_directory(entry->mnt_dir, &point);
+        }
+        return point.st_dev == other.st_dev && point.st_ino == other.st_ino;
     }
     (void)snprintf(parent, sizeof(parent), "%s/..", entry->mnt_dir);
     return stat(parent, &other) != 0 || point.st_dev != other.st_dev;
@@ -109,13 +122,13 @@ int gb_mounts_check(const char *dir, const char *fstab, struct goblin_error *err
     char path[2 * PATH_MAX];
     char point[2 * PATH_MAX];
     int result = GOBLIN_OK;
-    resolve(path, dir);
+    resolve_path(path, dir);
     while (result >= 0) {
         const struct mntent *entry = getmntent(file);
         if (entry == NULL) {
             break;
         }
-        resolve(point, entry->mnt_dir); /* empty for the root */
+        resolve_path(point, entry->mnt_dir); /* empty for the root */
         const size_t len = strlen(point);
         if (entry->mnt_dir[0] == '/' && len > 0 && strncmp(path, point, len) == 0 &&
             (path[len] == '/' || path[len] == '\0') && !is_mounted(entry)) {
@@ -130,7 +143,8 @@ int gb_mounts_check(const char *dir, const char *fstab, struct goblin_error *err
 
 int gb_mounts_check_service(const char *dir, struct goblin_error *error)
 {
-    /* Only under systemd: a chroot may have the fstab of another system. */
+    /* systemd sets INVOCATION_ID. Other processes are not checked, because a chroot may have the
+     * fstab of another system. */
     if (getenv("INVOCATION_ID") != NULL && gb_mounts_is_unused(dir)) {
         return gb_mounts_check(dir, "/etc/fstab", error);
     }

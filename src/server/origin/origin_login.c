@@ -1,4 +1,13 @@
-/* Keeps the origin connections of logged-in clients apart: see origin_login.h. */
+/*
+ * Keeps a separate connection to the origin server for each client that logs in with NTLM or
+ * Negotiate, because these schemes authenticate the connection. A *login* holds that connection in
+ * a private libcurl pool. origin_request.c reports the start and end of each of the client's
+ * *transfers*, its requests to the origin. Between transfers the login is *idle*, and waits in a
+ * list from which connections are closed when there are too many.
+ *
+ * A login is in a *handshake* while its last response was a 401. It may then have a *place*, a
+ * transfer that the admission queue keeps free for its next request. origin_login.h has the rules.
+ */
 #include "server/origin/origin_login.h"
 
 #include <errno.h>
@@ -9,19 +18,21 @@
 #include "base/macros.h"
 #include "server/origin/origin_loop.h"
 
-#define STALL_MS 5000 /* a client that continues its handshake does so without asking its user */
+/* A handshake counts as finished after this long without a request. A client that continues its
+ * handshake does so at once, without asking its user. */
+#define STALL_MS 5000
 
 struct gb_origin_login {
     TAILQ_ENTRY(gb_origin_login) link;
-    struct gb_origin_loop *home; /* valid while there is a pool */
+    struct gb_origin_loop *home; /* its event loop; valid while there is a pool */
     CURLSH *pool;                /* NULL: the login has no connection */
     long connects;               /* how many connections the pool has opened */
     unsigned transfers;          /* a client's request may begin before the previous one ends */
-    struct gb_deadline stall;    /* armed while it is idle in a handshake */
+    struct gb_deadline stall;    /* armed while the login is idle in a handshake */
     bool is_handshaking;
     bool has_place;
-    bool is_interrupted;
-    bool is_released;
+    bool is_interrupted; /* it was disconnected in a handshake, and its client has yet to hear */
+    bool is_released;    /* its client has gone, so the end of its last transfer frees it */
 };
 
 struct gb_origin_login *gb_origin_login_create(void)
@@ -55,7 +66,8 @@ static void leave_idle_list(struct gb_origin_login *login)
     gb_origin_queue_set_idle_logins(&home->queue, home->queue.idle_logins - 1);
 }
 
-/* The login must not be in the idle list. */
+/* Ends the handshake, and offers its place to requests that wait for a transfer. The login must not
+ * be in the idle list, because the count of kept places covers the logins in that list. */
 static void end_handshake(struct gb_origin_login *login)
 {
     login->is_handshaking = false;
@@ -74,7 +86,8 @@ static void on_stall(struct gb_deadline *stall)
     enter_idle_list(login);
 }
 
-/* Waits for the client's answer to a 401, with a place if one is free. */
+/* Marks the login as waiting for the client's next request after a 401, and gives it a place if one
+ * is free. */
 static void continue_handshake(struct gb_origin_login *login)
 {
     struct gb_origin_loop *home = login->home;
@@ -195,8 +208,9 @@ void gb_origin_login_end_transfer(struct gb_origin_login *login, CURL *easy)
     }
 }
 
-/* Returns the finished login that has been idle longest, or else the newest handshake. One with a
- * place is chosen last. */
+/* Chooses the idle login to disconnect. The first choice is the login that has been idle longest
+ * and is not in a handshake. The next is the newest handshake without a place, and the last is the
+ * handshake that has been idle longest. */
 static struct gb_origin_login *choose_victim(struct gb_origin_loop *home)
 {
     struct gb_origin_login *victim = TAILQ_FIRST(&home->idle_logins);

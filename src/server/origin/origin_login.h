@@ -1,26 +1,31 @@
 /*
- * Gives a client that logs in with NTLM or Negotiate a connection to the origin of its own.
+ * Gives each client of the proxy that logs in with NTLM or Negotiate its own connection to the
+ * origin server.
  *
- * Problem: These schemes authenticate a connection instead of a request. Their handshake must stay
- * on one connection, and the origin then takes every request on it for that user's. But libcurl
- * sends a request on any idle connection.
+ * Problem: These schemes authenticate a connection instead of a request. Their handshake of several
+ * requests must stay on one connection, and the origin then treats every request on that connection
+ * as coming from the same user. But libcurl sends a request on any idle connection.
  *
- * Method: A *login* belongs to one connection of a client, and has a private connection pool (a
- * libcurl share). All further requests of that client use this pool, and no other request does.
- * Between its transfers a login is *idle*. Its connection then counts among the loop's idle
- * connections, and against --origin-connections. If either limit is reached, an idle login is
- * disconnected. Its client then gets a 401 from the origin, and logs in again.
+ * Method: A *login* is created for a client's connection by its first request with such a scheme
+ * (http_origin_request.c). The login has a private connection pool (a libcurl share). All further
+ * requests of that client use this pool, and no other request does. A *transfer* is one request to
+ * the origin with its response, and between its transfers a login is *idle*. Its connection then
+ * counts among the event loop's idle connections, and against --origin-connections. If either limit
+ * is reached, an idle login is disconnected. Its client then gets a 401 from the origin, and logs
+ * in again.
  *
  * A login whose last response was a 401 is in a *handshake*, which cannot continue on another
- * connection. So finished logins are disconnected first, and the oldest handshakes have *places*
- * that no other request can take. A client whose handshake was interrupted gets a 503, because it
- * would take a 401 for a wrong password. A handshake that stalls counts as finished.
+ * connection. So logins that have finished their handshake are disconnected first. The oldest
+ * handshakes also get a *place*: the admission queue, which limits the number of transfers
+ * (origin_queue.h), keeps one transfer free for each of them. If a handshake is disconnected all
+ * the same, its client gets a 503, because it would take a 401 to mean a wrong password. A
+ * handshake whose client does not continue it in time counts as finished.
  *
  * Invariants: A connection that has carried a login's request never enters the loop's common pool.
- * A login is in the idle list exactly if it has a pool and no transfer. Handshakes have at most
- * half of the places that --origin-connections allows.
+ * A login is in the loop's list of idle logins exactly if it has a pool and no transfer. Handshakes
+ * have places for at most half of the transfers that --origin-connections allows.
  *
- * Threads: the loop of the client's connection.
+ * Threads: the event loop of the client's connection.
  */
 #ifndef GB_SERVER_ORIGIN_LOGIN_H
 #define GB_SERVER_ORIGIN_LOGIN_H
@@ -44,13 +49,16 @@ void gb_origin_login_release(struct gb_origin_login *login);
 /* Returns whether the admission queue is keeping a place for the login's next transfer. Accepts
  * NULL. */
 bool gb_origin_login_has_place(const struct gb_origin_login *login);
-/* Returns whether its handshake has lost its connection since the last call. Accepts NULL. */
+/* Returns whether the login was disconnected during a handshake since the last call. Accepts
+ * NULL. */
 bool gb_origin_login_take_interruption(struct gb_origin_login *login);
 
-/* Makes `easy` use the login's pool. Errors: -ENOMEM. */
+/* Makes the libcurl transfer `easy` use the login's pool. `home` is the state of the client's event
+ * loop. Errors: -ENOMEM. */
 int gb_origin_login_begin_transfer(struct gb_origin_login *login, struct gb_origin_loop *home,
                                    CURL *easy);
-/* Reverses that, after `easy` has been removed from libcurl's multi handle. */
+/* Detaches `easy` from the pool, and notes from its status whether the handshake continues. Call it
+ * after `easy` has been removed from libcurl's multi handle. */
 void gb_origin_login_end_transfer(struct gb_origin_login *login, CURL *easy);
 
 /* Disconnects logins until at most `count_max` are idle. */

@@ -1,11 +1,19 @@
 /*
- * Handles the headers of the origin's response to a fill.
+ * Handles the status and headers, together the *head*, of a response from the origin server.
  *
- * libcurl passes them line by line. Once they are complete, this file decides whether the response
- * is stored, cut into pages or only passed on, and which of the waiting clients may get it. It then
- * publishes the result to those clients. origin_fill.c has the rest of a fill's life.
+ * A *fill* is one request that the cache sends to the origin. Several clients that want the same
+ * key may wait for it; they are its *followers* (origin.h). libcurl passes the head to
+ * gb_origin_response_on_header line by line. Once the head is complete, on_head decides two things:
  *
- * Threads: the fill's home loop.
+ * - The body is stored whole, is cut into separately stored *pages* (origin_paging.h), or is only
+ *   passed on. In each case it moves through the fill's *window*, a ring buffer.
+ * - The response is *shared* with all followers, or goes only to the client whose request was sent.
+ *
+ * The fill then *publishes* the result: it changes the state that followers see, and wakes them.
+ * origin_fill.c has the rest of a fill's life, and origin_internal.h describes the exported
+ * functions.
+ *
+ * Threads: the event loop that runs the fill.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -32,9 +40,10 @@ void gb_origin_fill_predict_sharing(struct gb_origin_fill *fill, const struct gb
     gb_cache_control_init(&no_directives);
     enum gb_cache_use use =
         gb_cache_control_use(&head->cache, &no_directives, head->cache.received_s);
-    /* Waiting is futile only if the response needs validation although it replaces or confirms a
-     * stored one. A first response that arrives stale may still be made fresh by its first
-     * validation. */
+    /* Later requests for the key should wait for each other, unless each would have to validate the
+     * response with the origin anyway. That is predicted only if the response needs validation
+     * although it replaces or confirms a stored response. A first response that arrives stale may
+     * still be made fresh by its first validation. */
     gb_origin_note_sharing(fill, use != GB_CACHE_VALIDATE || !fill->request.old.is_object ||
                                      (head->cache.status >= 400 && !head->gateway));
 }
@@ -130,8 +139,8 @@ bool gb_origin_fill_select_variant(struct gb_origin_fill *fill, const struct gb_
                             fill->request.lines, false, &fill->response.variant));
 }
 
-/* Overwrites the first character of each such name with a blank, which makes the parser skip the
- * line. */
+/* Hides a header by overwriting the first character of its name with a blank, which makes the
+ * parser skip the line. */
 void gb_origin_fill_omit_lines(struct gb_origin_fill *fill, bool (*omits)(struct gb_http_text name))
 {
     GB_DEV_ASSERT(fill->outcome == GB_ORIGIN_REQUESTING);
@@ -150,8 +159,8 @@ static bool is_content_range(struct gb_http_text name)
     return gb_http_text_same_name(name, GB_HTTP_TEXT("Content-Range"));
 }
 
-/* A range that covers the whole object is stored like a 200. on_head does not do so after If-Range,
- * which allows the origin to omit headers (RFC 9110, 15.3.7). */
+/* A range that covers the whole object is stored like a 200. on_head does not call this function
+ * after a request with If-Range, which allows the origin to omit headers (RFC 9110, 15.3.7). */
 void gb_origin_fill_treat_as_whole(struct gb_origin_fill *fill)
 {
     gb_origin_fill_omit_lines(fill, is_content_range);
@@ -170,21 +179,23 @@ bool gb_origin_is_expectation_refused(const struct gb_origin_fill *fill)
     return fill->head.cache.status == 417 && fill->transfer.body.expects;
 }
 
-/* Returns whether a partial response holds the whole object, and can be stored as that. A proxy
- * cuts no range from an encoded body, so such a 206 stays what its client asked for. */
+/* Returns whether a partial response holds the whole object, and can be stored as a complete
+ * response. With --proxy, the cache serves no ranges from a body that has a Content-Encoding, so
+ * such a 206 remains the partial response that its client requested. */
 static bool holds_whole(const struct gb_origin_fill *fill)
 {
     const struct gb_origin_options *options = &fill->origin->options;
     const struct gb_origin_head *head = &fill->head;
-    const bool is_cut =
+    const bool can_serve_ranges =
         !options->proxy || options->s3 || gb_origin_match_encoding(head->lines).len == 0;
     return !gb_origin_is_unstored(fill) && gb_origin_head_spans_whole(head) &&
-           (head->partial ||
-            (head->cache.status == 206 && fill->request.range == GB_ORIGIN_RANGE_PLAIN && is_cut));
+           (head->partial || (head->cache.status == 206 &&
+                              fill->request.range == GB_ORIGIN_RANGE_PLAIN && can_serve_ranges));
 }
 
-/* Returns false if the response is an event stream for which the admission queue has no place. Its
- * client then gets 503. A request does not always show that it asks for such a stream, so only the
+/* If the response is a stream of server-sent events, which may never end, counts it as such in the
+ * admission queue (origin_queue.h). Returns false if the queue allows no more of them; the client
+ * then gets a 503. A request does not always show that it asks for such a stream, so only the
  * response can decide. */
 static bool admit_event_stream(struct gb_origin_fill *fill)
 {
@@ -209,7 +220,7 @@ static bool on_head(struct gb_origin_fill *fill, int status)
     gb_origin_fill_parse_head(fill, head, status,
                               (struct gb_http_text){fill->response.bytes, fill->response.len});
     head->length = gb_origin_is_expectation_refused(fill) ? 0 : head->length;
-    /* A 304 for the stale response is applied when the transfer ends. */
+    /* A 304 that confirms the cache's stale copy is applied when the transfer ends. */
     if (gb_origin_is_revalidated(fill)) {
         return true;
     }
@@ -288,6 +299,7 @@ size_t gb_origin_response_on_header(char *bytes, size_t size, size_t count, void
     if (status < 200) {
         return len;
     }
+    /* Positive for a redirect that is followed, and negative for an error. */
     const int followed = gb_origin_redirects_on_head(fill, (int)status);
     if (followed != 0) {
         return followed > 0 ? len : 0;

@@ -1,30 +1,40 @@
 /*
- * Keeps transfers free for quick routes. See origin_routes.h.
+ * Keeps some of the proxy's *transfers*, its simultaneous requests to the origin server, free for
+ * URLs that the origin serves quickly. The admission queue (origin_queue.c) reports each transfer,
+ * and asks for a request's *margin*: how many free transfers the request must leave to others.
  *
- * Problem: Slow requests collect until they have every transfer. Taking turns does not help while
- * none ends, and a proxy is not told which part of a URL selects the slow code.
+ * Problem: Requests for a slow *route*, a group of URLs that the origin handles with the same code,
+ * accumulate until they occupy every transfer. Letting routes take turns does not help while no
+ * transfer ends. And a proxy does not know which part of a URL selects the slow code.
  *
  * Method: The last free transfers are a *reserve*. The more a request resembles the running
- * transfers, the more of the reserve it must leave. It has several names, from coarse to fine, and
- * the one with the smallest margin counts. A name's margin grows with its running transfers. It
- * starts higher for a finer name, since a slow route can have any number of those, and for a name
- * that is not known to be *quick*: to end, on average, far below the age of the running transfers.
- * It falls to zero for a quick name that *overtakes*: its last response began after the average
- * running transfer. Ages and durations are counted in starts of transfers.
+ * transfers, the more of the reserve it must leave. A request has several *names*, which are parts
+ * of its URL from coarse to fine (origin_routes.h). Each name yields a margin, and the smallest
+ * counts.
  *
- * Every word of the target is a name too, but only while it is quick. Its margin falls with its
- * responses, because a word that selects code, such as .css, is more frequent than one that selects
- * an object, which a slow route may share.
+ * Time is measured in starts of transfers: a transfer's age is the number of transfers that have
+ * started after it. A name is *quick* if its transfers end, on average, far below the average age
+ * of the running transfers. A quick name *overtakes* if its last finished transfer began after the
+ * average running transfer.
  *
- * For example, beside 140 transfers for /api/find/WORD and with a reserve of 20:
+ * A name's margin is a starting value, plus an amount for each of its running transfers. The
+ * starting value is higher for a finer name, since a slow route can produce any number of fine
+ * names. It is also higher for a name that is not known to be quick. For a name that overtakes, it
+ * falls to zero as the name's responses accumulate.
+ *
+ * Every word of the URL is a name too, but only while it is quick. A word's margin falls with its
+ * number of responses, because a word that selects code, such as .css, is more frequent than a word
+ * that selects an object, which a slow route may share.
+ *
+ * For example, with 140 running transfers for /api/find/WORD and a reserve of 20, the margins are:
  *
  *     /api/find/owl   11    only its form is new
  *     /api/logo/owl    8    its directory is new
  *     /static/owl      4    its section is new; 7 for a second request at once
  *     /static/bat      0    once two such requests have ended
  *
- * Invariants: Only a quick name that overtakes and has no transfer gets the last one of a reserve.
- * No rule depends on a clock.
+ * Invariants: Only a quick name that overtakes and has no running transfer gets the last transfer
+ * of a reserve. No rule depends on a clock.
  */
 #include "server/origin/origin_routes.h"
 
@@ -37,10 +47,13 @@
 #define FNV_BASIS 2166136261u
 #define FNV_PRIME 16777619u
 
+/* A name's rank, from 1 to RANKS - 1, rises with its fineness and if it is not quick. The starting
+ * value of its margin is rank/RANKS of the reserve. */
 #define RANKS              (2u * GB_ORIGIN_NAMES + 1)
-/* A name that is no word and does not overtake leaves this many transfers for each that it has. */
+/* Each running transfer adds this much to the margin of a name that is not a word and does not
+ * overtake. It adds 1 for other names. */
 #define UNPROVEN_WEIGHT    3u
-#define QUICK_FACTOR       4.0f
+#define QUICK_FACTOR       4.0f /* a quick name needs less than 1/4 of the average age */
 #define AVERAGED_RESPONSES 8u
 #define RESPONSES_MAX      255u
 
@@ -54,7 +67,9 @@ static bool is_in_word(char byte)
     return isalnum((unsigned char)byte) || byte == '-' || byte == '%';
 }
 
-/* A word includes the character before it. */
+/* Adds the hashes of the target's words to the route's names. A word includes the character before
+ * it, so .css differs from /css. If there are too many words, the later ones overwrite each other
+ * in the second half of the slots. */
 static void add_words(struct gb_origin_route *route, const char *at)
 {
     const unsigned half = GB_ORIGIN_ROUTES_WORDS / 2;
@@ -69,6 +84,8 @@ static void add_words(struct gb_origin_route *route, const char *at)
     route->name_count = GB_ORIGIN_NAMES + (uint32_t)gb_min(count, GB_ORIGIN_ROUTES_WORDS);
 }
 
+/* Each name is the hash of a prefix of the target, so one pass computes them all. `exact` covers
+ * every byte so far, and `hash` omits the words that have a digit. */
 struct gb_origin_route gb_origin_routes_name(const char *target)
 {
     struct gb_origin_route route = {.number = 0};
@@ -137,6 +154,9 @@ void gb_origin_routes_begin(struct gb_origin_routes *routes, struct gb_origin_ro
     }
 }
 
+/* Records the duration of a finished transfer in the cell of `name`. Names that share a cell
+ * compete as in a majority vote: a response of another name lowers the count, and takes over the
+ * cell when the count reaches zero. */
 static void note_response(struct gb_origin_cell *cell, uint32_t name, uint64_t number,
                           float duration)
 {
@@ -169,7 +189,8 @@ bool gb_origin_routes_end(struct gb_origin_routes *routes, const struct gb_origi
         GB_ASSERT(cell->running > 0);
         cell->running--;
         if (route->is_answered) {
-            /* The limit keeps one long download from making its route slow. */
+            /* The duration is capped at the average age, so that one long download does not make
+             * its route slow. */
             note_response(cell, route->names[i], route->number, age < average ? age : average);
         }
     }
@@ -192,10 +213,11 @@ unsigned gb_origin_routes_margin(const struct gb_origin_routes *routes,
         }
         const unsigned rank = (is_word ? 0 : 2 * i) + (is_quick ? 1 : 2);
         const unsigned by_rank = (reserve * rank + RANKS - 1) / RANKS;
-        const unsigned doubt = (is_word ? 2 * reserve : by_rank) / (cell->responses + 1);
-        const unsigned start = overtakes ? doubt : (unsigned)gb_max(by_rank, doubt);
-        margin = (unsigned)gb_min(margin, start + (overtakes || is_word ? 1 : UNPROVEN_WEIGHT) *
-                                                      cell->running);
+        /* Little is known about a name with few responses. This part shrinks with each. */
+        const unsigned uncertainty = (is_word ? 2 * reserve : by_rank) / (cell->responses + 1);
+        const unsigned start = overtakes ? uncertainty : (unsigned)gb_max(by_rank, uncertainty);
+        const unsigned weight = overtakes || is_word ? 1 : UNPROVEN_WEIGHT;
+        margin = (unsigned)gb_min(margin, start + weight * cell->running);
     }
     return margin;
 }

@@ -1,6 +1,12 @@
 /*
- * Decides how many free transfers a request must leave to other routes: its *margin*.
- * origin_routes.c describes the method.
+ * Keeps the slow URLs of an origin server from using up all of the proxy's *transfers*, the
+ * requests that it can send to the origin at once.
+ *
+ * A *route* is a group of similar URLs, such as /api/find/WORD, which the origin probably handles
+ * with the same code. The admission queue (origin_queue.c) reports the start and end of each
+ * transfer. Before it starts another, it asks for the request's *margin*: the number of free
+ * transfers that the request must leave to other routes. A request that resembles many slow,
+ * running transfers gets a large margin. origin_routes.c describes the method.
  *
  * Threads: the caller serializes all calls on one struct gb_origin_routes.
  */
@@ -10,11 +16,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define GB_ORIGIN_ROUTES_CELLS 2048u
-#define GB_ORIGIN_ROUTES_WORDS 12u /* of a longer target, the first and the last words count */
+#define GB_ORIGIN_ROUTES_CELLS 2048u /* in each row of the hash table */
+#define GB_ORIGIN_ROUTES_WORDS 12u   /* a longer target keeps only its first and last words */
 
-/* The ways to name the route of a target, such as /api/v2/find?in=books&q=owl. All but the last
- * ignore words with digits, which usually name an object. */
+/* The proxy does not know which part of a *target*, a path with its query, selects the route. So it
+ * derives several *names* from each target, and counts transfers under all of them. The examples
+ * are for /api/v2/find?in=books&q=owl. All names but the last omit words with digits, which usually
+ * identify an object. */
 enum gb_origin_name {
     GB_ORIGIN_NAME_SECTION,   /* /api/ */
     GB_ORIGIN_NAME_DIRECTORY, /* /api// */
@@ -29,37 +37,40 @@ struct gb_origin_route {
     /* Hashes: the names above, and then the words of the target. */
     uint32_t names[GB_ORIGIN_NAMES + GB_ORIGIN_ROUTES_WORDS];
     uint32_t name_count;
-    uint64_t number;  /* of its transfer, in the order of their starts, from 1 */
+    uint64_t number;  /* its transfer's serial number, from 1, in order of starting */
     bool is_answered; /* the origin has responded to that transfer */
 };
 
-/* The transfers of the names that share a hash. */
+/* A cell of the hash table. `running` counts the transfers of all names that hash to the cell. The
+ * other fields describe the responses of just one of those names, the most frequent. */
 struct gb_origin_cell {
     uint32_t running;
-    uint32_t name; /* the one that responds most often; the rest is about its responses */
-    uint32_t responses;
-    uint32_t last_number; /* wraps */
-    float duration;       /* a moving average */
+    uint32_t name;        /* the hash of that name */
+    uint32_t responses;   /* its responses, less those of the other names; saturates */
+    uint32_t last_number; /* serial number of the transfer that ended last; wraps */
+    float duration;       /* a moving average, counted in starts of other transfers */
 };
 
-/* Zero is the initial state. */
+/* The statistics of all routes. Zero is the initial state. */
 struct gb_origin_routes {
-    uint64_t started;
+    uint64_t started; /* transfers so far, and so the latest serial number */
     uint64_t running;
-    uint64_t number_sum; /* of the running transfers */
-    struct gb_origin_cell cells[GB_ORIGIN_NAMES + 1]
-                               [GB_ORIGIN_ROUTES_CELLS]; /* words share a row */
+    uint64_t number_sum; /* the sum of the running transfers' serial numbers */
+    /* One row for each kind of name, and a last row for all words. */
+    struct gb_origin_cell cells[GB_ORIGIN_NAMES + 1][GB_ORIGIN_ROUTES_CELLS];
 };
 
-/* `target` is a path with its query. */
+/* Computes the names and words of `target`, which is a path with its query. */
 struct gb_origin_route gb_origin_routes_name(const char *target);
 
-/* Counts a transfer, and sets route->number. */
+/* Counts a transfer that starts, and sets route->number. */
 void gb_origin_routes_begin(struct gb_origin_routes *routes, struct gb_origin_route *route);
-/* Stops counting it. Returns whether it has overtaken the others. */
+/* Records the end of the transfer. Returns whether it began after the average of the transfers that
+ * are still running. */
 bool gb_origin_routes_end(struct gb_origin_routes *routes, const struct gb_origin_route *route);
 
-/* Returns the margin for another transfer of the route, from 0 to `reserve`. */
+/* Returns the margin for another transfer of the route. It ranges from 0 to `reserve`, the number
+ * of transfers that the caller holds back for quick routes. */
 unsigned gb_origin_routes_margin(const struct gb_origin_routes *routes,
                                  const struct gb_origin_route *route, unsigned reserve);
 

@@ -1,4 +1,10 @@
-/* The certificate authorities that libcurl trusts unless the user names others. */
+/*
+ * Finds the file of certificate authorities that libcurl should trust if the user names none. The
+ * proxy and the command line's HTTP client use it for HTTPS.
+ *
+ * libcurl has the path of such a file built in. If libcurl was built for another Linux
+ * distribution, that file may not exist on this host.
+ */
 #ifndef GB_SERVER_SYSTEM_TRUST_H
 #define GB_SERVER_SYSTEM_TRUST_H
 
@@ -6,8 +12,9 @@
 
 #include "base/ca_bundle.h"
 
-/* Returns libcurl's default file, or the host's if that is missing. Returns NULL if libcurl reports
- * no default file, and its settings are to be left alone. */
+/* Returns libcurl's built-in path. If that file is unreadable and the host has one of the usual
+ * files, returns the host's file instead. Returns NULL if libcurl reports no built-in path; the
+ * caller then leaves libcurl's settings alone. */
 static inline const char *gb_system_trust_file(CURL *easy)
 {
     char *built_in = NULL;
@@ -16,8 +23,10 @@ static inline const char *gb_system_trust_file(CURL *easy)
 #else
     (void)easy;
 #endif
-    const char *found =
-        built_in != NULL && access(built_in, R_OK) != 0 ? gb_ca_bundle_find() : NULL;
+    if (built_in == NULL || access(built_in, R_OK) == 0) {
+        return built_in;
+    }
+    const char *found = gb_ca_bundle_find();
     return found != NULL ? found : built_in;
 }
 

@@ -1,4 +1,8 @@
-/* The check that a store's drive is mounted. /proc stands for a drive that is. */
+/*
+ * Tests gb_mounts_check, which refuses a store's directory if fstab puts it on a drive that is not
+ * mounted. Each case writes its own fstab in a temporary directory. The plain directory `ssd`
+ * stands for a mount point without its drive, and /proc for a drive that is mounted.
+ */
 #include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -29,7 +33,8 @@ static int teardown(void **state)
     return unlink("fstab") != 0 || unlink("link") != 0 || rmdir("ssd") != 0 || rmdir(work) != 0;
 }
 
-/* Each @ in `lines` is the working directory. */
+/* Writes `lines` as the fstab, with each @ replaced by the working directory, and returns the
+ * result of checking `dir` against it. */
 static int check(const char *dir, const char *lines)
 {
     struct goblin_error error = {{0}};

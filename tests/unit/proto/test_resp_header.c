@@ -1,4 +1,8 @@
-/* The headers of the Redis protocol give the same results, whichever path reads them. */
+/*
+ * Tests gb_resp_read_header, which reads a line such as "$1024\r\n" that gives the length of a
+ * string or array in the Redis protocol. The function has a fast path for usual lines and a general
+ * path for all others. The cases cover both, because they must give the same results.
+ */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdint.h>

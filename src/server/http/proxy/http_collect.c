@@ -1,21 +1,32 @@
-/* Collects the body of a forwarded request. See http_collect.h. */
+/*
+ * Collects the body of a request before the proxy forwards it, so that the origin server does not
+ * wait for a slow client. The bytes wait in a queue that keeps them in RAM or in the *spool*, the
+ * server's temporary file (spool_queue.h). The queue reads and writes that file on a worker thread;
+ * the client's request is suspended meanwhile, and the queue resumes it.
+ *
+ * Later the bytes are sent through the request's *follower*, its handle on the exchange with the
+ * origin (origin.h). http_collect.h describes the order of the calls and the limits.
+ */
 #include "server/http/proxy/http_collect.h"
 
 #include "base/bits.h"
 #include "server/backend/spool_queue.h"
 #include "server/http/proxy/http_origin.h"
 
-/* The sizes of a buffer. A client that pauses keeps one, so it is only as large as its input. */
+/* The limits on the size of a buffer in the queue. A client that pauses keeps its buffer, so a
+ * buffer is only as large as the input that has arrived. */
 #define BUFFER_MIN_BYTES (32 * GB_KIB)
 #define BUFFER_MAX_BYTES (128 * GB_KIB)
 
-static void wake(void *arg)
+static void resume_request(void *arg)
 {
     gb_http_resume(arg);
 }
 
-/* Uploads must leave memory for hits. Beyond the level at which requests for the origin are
- * admitted, an upload is not collected, so that it is refused like the others. */
+/* Returns whether there is enough memory to collect a body. Uploads must leave memory for cache
+ * hits, so this tries to reserve the body's memory under the limit that applies to all requests for
+ * the origin, and releases it at once. If that fails, the upload is not collected, so that it is
+ * refused like those other requests. */
 static bool is_memory_available(struct gb_http_conn *conn)
 {
     const uint64_t bytes = gb_http_reserved_body_bytes(conn);
@@ -35,7 +46,7 @@ bool gb_http_collect_begin(struct gb_http_conn *conn)
         return false;
     }
     conn->request.origin->collected = gb_spool_queue_create(
-        conn->http->loop, max_bytes, gb_http_reserved_body_bytes(conn), wake, conn);
+        conn->http->loop, max_bytes, gb_http_reserved_body_bytes(conn), resume_request, conn);
     return conn->request.origin->collected != NULL;
 }
 
@@ -59,7 +70,7 @@ bool gb_http_collect_add(struct gb_http_conn *conn, struct gb_http_input *input)
             space = gb_spool_queue_space(queue, buffer_bytes);
         }
         if (space == 0 && !gb_spool_queue_is_busy(queue)) {
-            return true;
+            return true; /* the queue is full, and no pending write will make space */
         }
         if (space == 0) {
             gb_http_suspend(conn);

@@ -1,25 +1,32 @@
 /*
- * Moves the rest of a slow client's response to the spool (docs/adr/0069-slow-clients.md).
+ * Moves the rest of a slow client's response to the *spool*, the server's temporary file
+ * (docs/adr/0069-slow-clients.md). The proxy's session calls this file whenever a response can
+ * continue (http_spool.h).
  *
- * Problem: A response that moves at its client's pace keeps its source for as long as the client
- * likes. An origin's worker then serves nobody else, and may be killed for taking too long. A cache
- * may evict the object before the client has read it.
+ * Problem: A response's *producer*, the function that writes its body, reads from a *source*: a
+ * transfer from the origin server, or an object in the store. If the response moves at its client's
+ * pace, it needs that source for as long as the client likes. A worker of the origin then serves no
+ * other client, and may be killed for taking too long. A cache may evict the object before the
+ * client has read it.
  *
- * Method: When the client is slow and its source is at risk, the response's output is diverted to a
- * queue in the spool (http_response.h). Every producer then sees a client that is as fast as the
- * disk, and soon lets go of its source. The client is served from the queue. If it empties the
- * queue, the output goes to the socket again. A source is at risk in two cases:
+ * Method: While the client's socket is full, a timer measures the client's speed. When the client
+ * is slow and its source is at risk, the producer's output is diverted to a queue in the spool
+ * (http_response.h). The producer then sees a client that is as fast as the disk, so it soon
+ * finishes and releases its source. The client is served from the queue. If it empties the queue,
+ * the output goes to the socket again. A source is at risk in two cases:
  *
  * - The transfer from the origin has paused for this client.
- * - The source is the store, which has rewritten a sixteenth of its size since the client was found
- *   slow. A pin lasts until at least a quarter has been rewritten (docs/adr/0032-pins.md). Later
- *   pages of a hit have no pin, so they count as accessed when the client is found slow.
+ * - The source is the store, and the store has written a sixteenth of its size since the client was
+ *   found slow. The response holds a *pin*, which keeps a value readable until at least a quarter
+ *   of the store has been rewritten (docs/adr/0032-pins.md). A large object may be stored as many
+ *   *pages*, and the later pages of a hit have no pin. So those pages are marked as accessed when
+ *   the client is found slow.
  *
- * A queue that has reached its bound, or finds the spool full, accepts bytes as fast as the client
- * takes them. The producer is then paced by the client again.
+ * A queue that has reached --response-spool, or finds the spool full, accepts bytes only as fast as
+ * the client takes them. The producer is then paced by the client again.
  *
- * Invariants: A client that keeps up never has a queue. While there is one, no byte of the body
- * reaches the socket except through it.
+ * Invariants: A client that keeps up never has a queue. While a response has a queue, no byte of
+ * its body reaches the socket except through the queue.
  */
 #include "server/http/proxy/http_spool.h"
 
@@ -33,13 +40,17 @@
 /* A client keeps up if it takes this much in each millisecond, about 1 GiB in half a minute. */
 #define KEEPING_UP_BYTES (32 * GB_KIB)
 
-/* How long an origin waits for a client whose socket is full, at the first check and later. */
+/* The delay before the speed of a client with a full socket is checked: the first time, and later.
+ * The origin may be waiting meanwhile. */
 #define FIRST_CHECK_MS 1
 #define CHECK_MS       64
-#define RETRY_MS       500 /* of a queue that may have lacked memory or space */
+#define RETRY_MS       500 /* between attempts to fill a queue that lacked memory or space */
 
+/* The *turnover* is the number of bytes that the store has written to its drives. A stored source
+ * is at risk once the turnover has grown by 1/TURNOVER_SHARE of the store's size. */
 #define TURNOVER_SHARE     16u
-/* No store writes a sixteenth of its size sooner than in a millisecond for each of these. */
+/* Writing a sixteenth of a store takes at least a millisecond for each STORE_BYTES_PER_MS of the
+ * store's size. That sets how often the turnover must be checked. */
 #define STORE_BYTES_PER_MS (64 * GB_MIB)
 
 #define READ_MIN_BYTES (16 * GB_KIB)
@@ -52,8 +63,8 @@ static int64_t turnover_period_ms(const struct gb_loop *loop)
     return (int64_t)gb_max(CHECK_MS, loop->context->disk_bytes / STORE_BYTES_PER_MS);
 }
 
-/* Returns the bytes that the store has written. Counting them visits every segment, so the
- * connections of a loop share a recent count. */
+/* Returns the turnover. Computing it visits every segment of the store's log, so the connections of
+ * an event loop share a recent result. */
 static uint64_t read_turnover(struct gb_http *http)
 {
     if (http->loop->now_ms >= http->turnover.expires_ms) {
@@ -65,6 +76,8 @@ static uint64_t read_turnover(struct gb_http *http)
     return http->turnover.bytes;
 }
 
+/* Returns whether the store has written so much, since the first call for this response, that the
+ * object may soon be evicted. That first call also marks the next pages of a hit as accessed. */
 static bool may_lose_stored_source(struct gb_http_conn *conn)
 {
     struct gb_http_spool *spool = &conn->request.origin->spool;
@@ -83,8 +96,9 @@ static bool may_lose_stored_source(struct gb_http_conn *conn)
 static bool is_source_at_risk(struct gb_http_conn *conn)
 {
     struct gb_origin_follower *follower = conn->request.origin->follower;
-    /* A queue could not free the source of so many pages. It would only fetch some that a player,
-     * which asks for the rest of a huge file, may never read. */
+    /* If more bytes of pages remain than a queue may hold, a queue could not release the source. It
+     * would only fetch pages that may never be read, as when a video player requests the rest of a
+     * huge file. */
     if (gb_http_pages_unsent_bytes(conn) >
         gb_origin_options(conn->http->origin)->response_spool_bytes) {
         return false;
@@ -95,7 +109,7 @@ static bool is_source_at_risk(struct gb_http_conn *conn)
     return conn->request.body.range_count > 0 && may_lose_stored_source(conn);
 }
 
-static void wake(void *arg)
+static void resume_request(void *arg)
 {
     gb_http_resume(arg);
 }
@@ -113,6 +127,8 @@ static void arm_timer(struct gb_http_conn *conn, int64_t delay_ms)
     gb_loop_arm(loop, &spool->timer, loop->now_ms + delay_ms);
 }
 
+/* Checks the client's speed since the timer was armed, and creates the queue if it is needed. If
+ * the queue exists already, resumes the request so that it tries to fill the queue again. */
 static void on_timer(struct gb_deadline *timer)
 {
     struct gb_http_spool *spool = GB_CONTAINER_OF(timer, struct gb_http_spool, timer);
@@ -130,7 +146,7 @@ static void on_timer(struct gb_deadline *timer)
     const bool is_slow = conn->request.bytes_out - spool->bytes_out < elapsed_ms * KEEPING_UP_BYTES;
     if (is_slow && is_source_at_risk(conn)) {
         const uint64_t max_bytes = gb_origin_options(conn->http->origin)->response_spool_bytes;
-        output->queue = gb_spool_queue_create(loop, max_bytes, 0, wake, conn);
+        output->queue = gb_spool_queue_create(loop, max_bytes, 0, resume_request, conn);
     }
     if (output->queue != NULL) {
         gb_http_resume(conn);
@@ -140,7 +156,8 @@ static void on_timer(struct gb_deadline *timer)
     }
 }
 
-/* Begins to watch a client whose socket is full. A hot object is sent from a copy that stays. */
+/* Begins to measure the speed of a client whose socket is full. A hot object needs no queue,
+ * because it is sent from a copy in RAM that stays valid (http_hot.h). */
 static void watch_client(struct gb_http_conn *conn)
 {
     if (gb_conn_is_blocked(conn->socket) && !gb_conn_is_closed(conn->socket) &&
@@ -175,7 +192,7 @@ static void send_queued(struct gb_http_conn *conn)
     }
 }
 
-/* Lets go of the transfer and of the stored object, once the producer has ended. */
+/* Releases the transfer from the origin and the stored object, once the producer has ended. */
 static void release_source(struct gb_http_conn *conn)
 {
     gb_http_body_clean(conn);
@@ -185,7 +202,8 @@ static void release_source(struct gb_http_conn *conn)
     gb_download_set_source(conn->socket, GB_BUFFER_LIMIT_FROM_SERVER);
 }
 
-/* Runs the producer into the queue, unless it has ended. */
+/* Lets the producer append to the queue, unless it has finished or has aborted the response
+ * (`is_cut`). Then starts writing the appended bytes to the spool. */
 static void fill_queue(struct gb_http_conn *conn)
 {
     struct gb_http_spool *spool = &conn->request.origin->spool;
@@ -201,7 +219,8 @@ static void fill_queue(struct gb_http_conn *conn)
     gb_spool_queue_run(output->queue, GB_SPOOL_QUEUE_WRITE_ALL);
 }
 
-/* Returns true if the client has emptied the queue and is ready for more, which ends the queue. */
+/* Sends from the queue, and refills it. Returns true if the client has emptied the queue, and
+ * either is ready for more or needs no more. The queue is then destroyed. */
 static bool serve_from_queue(struct gb_http_conn *conn)
 {
     struct gb_http_output *output = &conn->request.output;

@@ -1,6 +1,10 @@
 /*
- * Keeps the part of a response that a slow client has not taken yet in the spool, so that the
- * origin does not wait for that client. http_spool.c describes the method.
+ * Keeps a slow client of the proxy from holding up the origin server. The part of a response that
+ * such a client has not taken yet is moved to the *spool*, the server's temporary file, and sent
+ * from there. http_spool.c describes when and how.
+ *
+ * A response's *producer* is the function that writes its body. For a request that involves the
+ * origin, http_session.c calls gb_http_spool_produce instead of the producer.
  *
  * Threads: the connection's event loop.
  */
@@ -9,23 +13,25 @@
 
 #include "server/http/message/http_conn.h"
 
-/* Part of a request's origin state. Initially zero. */
+/* The state for watching one client. It is part of struct gb_http_origin, and initially zero. */
 struct gb_http_spool {
     struct gb_http_conn *conn; /* set once the timer has been armed */
     struct gb_deadline timer;
     /* The time and request.bytes_out at which the timer was armed. They give the client's speed. */
     int64_t since_ms;
     uint64_t bytes_out;
-    /* 1 + the bytes that the store had written when the client was first found slow; 0: not yet. */
+    /* 1 + the bytes that the store had written to its drives when the client was first found slow;
+     * 0 until then. */
     uint64_t first_turnover;
     bool is_complete; /* the producer has written the whole body */
 };
 
-/* Calls the producer of a request that has an origin, and sends what waits in the spool. Returns
- * true when the whole body has been passed to the connection. */
+/* Calls the request's producer, and sends the bytes that wait in the spool. Returns true when the
+ * whole body has been passed to the connection. */
 bool gb_http_spool_produce(struct gb_http_conn *conn);
 
-/* Discards what waits in the spool, at the end of the request. */
+/* Stops watching the client, and discards the bytes that wait in the spool. Call it at the end of
+ * the request. */
 void gb_http_spool_clean(struct gb_http_conn *conn);
 
 #endif
