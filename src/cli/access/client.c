@@ -246,7 +246,7 @@ void gb_client_fini(struct gb_client *client)
 
 /* ---- running a request ---------------------------------------------------------------------- */
 
-struct client_transfer {
+struct cli_http_transfer {
     struct gb_client *client;
     const struct gb_client_request *request;
     int status;         /* of the final response, once all its headers have arrived; else 0 */
@@ -282,7 +282,7 @@ static bool keep_header(struct gb_client *client, const char *line, size_t len)
 /* NOLINTNEXTLINE(readability-non-const-parameter): the signature is libcurl's */
 static size_t on_header(char *line, size_t size, size_t count, void *arg)
 {
-    struct client_transfer *transfer = arg;
+    struct cli_http_transfer *transfer = arg;
     long status = 0;
     if (transfer->status == 0 && !keep_header(transfer->client, line, size * count)) {
         return 0;
@@ -295,13 +295,13 @@ static size_t on_header(char *line, size_t size, size_t count, void *arg)
     return size * count;
 }
 
-static bool has_wanted_status(const struct client_transfer *transfer)
+static bool has_wanted_status(const struct cli_http_transfer *transfer)
 {
     int wanted = transfer->request->wanted_status;
     return transfer->status == wanted || wanted == GB_CLIENT_ANY_STATUS;
 }
 
-static bool wants_body(const struct client_transfer *transfer)
+static bool wants_body(const struct cli_http_transfer *transfer)
 {
     const struct gb_client_request *request = transfer->request;
     return (has_wanted_status(transfer) ? request->write : request->write_other) != NULL;
@@ -311,7 +311,7 @@ static bool wants_body(const struct client_transfer *transfer)
  * body is not read. */
 static size_t on_write(char *data, size_t size, size_t count, void *arg)
 {
-    struct client_transfer *transfer = arg;
+    struct cli_http_transfer *transfer = arg;
     const struct gb_client_request *request = transfer->request;
     if (!wants_body(transfer)) {
         return 0;
@@ -327,7 +327,7 @@ static size_t on_write(char *data, size_t size, size_t count, void *arg)
 
 static size_t on_read(char *buffer, size_t size, size_t count, void *arg)
 {
-    struct client_transfer *transfer = arg;
+    struct cli_http_transfer *transfer = arg;
     size_t got = 0;
     transfer->canceled =
         transfer->request->read(transfer->request->arg, buffer, size * count, &got) < 0;
@@ -340,7 +340,7 @@ static size_t on_read(char *buffer, size_t size, size_t count, void *arg)
 static int on_progress(void *arg, curl_off_t down_total, curl_off_t down, curl_off_t up_total,
                        curl_off_t up)
 {
-    struct client_transfer *transfer = arg;
+    struct cli_http_transfer *transfer = arg;
     (void)down_total;
     (void)up_total;
     if (down + up != transfer->moved_bytes) {
@@ -378,7 +378,7 @@ static bool make_headers(struct curl_slist **list, const char *token, const char
     return ok;
 }
 
-static CURLcode run_transfer(struct client_transfer *transfer, struct curl_slist *headers)
+static CURLcode run_transfer(struct cli_http_transfer *transfer, struct curl_slist *headers)
 {
     CURL *curl = transfer->client->curl;
     const struct gb_client_request *request = transfer->request;
@@ -467,7 +467,7 @@ static int explain_failure(const struct gb_client *client, CURLcode code,
 int gb_client_perform(struct gb_client *client, const struct gb_client_request *request,
                       struct goblin_error *error)
 {
-    struct client_transfer transfer = {
+    struct cli_http_transfer transfer = {
         .client = client, .request = request, .active_ns = gb_clock_ns()};
     struct curl_slist *headers = NULL;
     CURLcode code = CURLE_OUT_OF_MEMORY;

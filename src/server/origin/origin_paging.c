@@ -312,8 +312,6 @@ static enum gb_origin_paging_verdict begin_page_fill(struct gb_origin_fill *fill
     fill->storing = is_stored ? GB_ORIGIN_STORING_CHOSEN : GB_ORIGIN_STORING_FORBIDDEN;
     if (!is_stored) {
         gb_metrics_add(fill->loop->metrics, GB_METRICS_origin_unstored, 1);
-    }
-    if (!is_stored) {
         gb_origin_unshare(fill);
     }
     (void)pthread_mutex_lock(&fill->lock);
