@@ -243,8 +243,8 @@ static bool is_ordered(const struct search *search, const struct model_txn *txn,
     return false;
 }
 
-/* Returns whether the transaction deletes `key`, and the key is a set. Such a set counts as a tag
- * too, and there is no order among tags. */
+/* Returns whether the transaction deletes `key`, and the key is a set or a sorted set. Such a set
+ * counts as a tag too, and there is no order among tags. */
 static bool deletes_set(const struct model_txn *txn, const struct state *before, unsigned key)
 {
     bool is_deleted = false;
@@ -255,7 +255,8 @@ static bool deletes_set(const struct model_txn *txn, const struct state *before,
         }
     }
     for (unsigned i = 0; i < before->keys[key].count; i++) {
-        if (before->keys[key].of[i].type == MODEL_SET) {
+        const struct model_value *old = &before->keys[key].of[i];
+        if (old->type == MODEL_SET || old->type == MODEL_ZSET) {
             is_set = true;
         }
     }
