@@ -1,5 +1,9 @@
 /*
- * How many objects a store's memory can index. Since 0.7.
+ * Estimates how many objects fit in a store's memory. Since 0.7.
+ *
+ * A store keeps every key in RAM, so with small values the memory is full long before the disk is.
+ * A program describes its objects in a struct goblin_workload, and goblin_capacity returns how many
+ * of them an open store can index.
  *
  * Threads: any.
  * Blocks:  never.
@@ -13,7 +17,7 @@
 extern "C" {
 #endif
 
-/* The objects that the program puts, and the readers that it keeps meanwhile. */
+/* Describes the objects that the program puts, and the readers that it keeps open meanwhile. */
 struct goblin_workload {
     uint64_t value_bytes; /* with the packed index, somewhat fewer objects fit if this is small */
     uint32_t key_bytes;
@@ -21,18 +25,18 @@ struct goblin_workload {
      * the ordered set do not store it. */
     uint32_t shared_key_bytes;
     unsigned readers;
-    unsigned reader_buffers; /* of each, as in struct goblin_reader_options */
+    unsigned reader_buffers; /* of each reader, as in struct goblin_reader_options */
     unsigned reader_requests;
     bool expires; /* every object has an expiry */
     uint8_t reserved[3];
 };
 
 /* Sets *objects to the number at which the memory is full: store mode then refuses new keys, and a
- * cache evicts. It depends neither on the present objects, nor on whether the disk holds so many.
- * The error is about 5 % at most, but fewer objects fit if their values are streamed. The packed
- * index also holds up to a fifth fewer if more than 50 bytes of a key are not shared.
+ * cache evicts. The number depends neither on the present objects, nor on whether the disk holds
+ * so many. It is off by about 5 % at most, but fewer objects fit if their values are streamed. The
+ * packed index also holds up to a fifth fewer if more than 50 bytes of a key are not shared.
  * Returns: GOBLIN_OK.
- * Errors:  GOBLIN_EKEY for an impossible key_bytes; -EINVAL unless shared_key_bytes is less. */
+ * Errors:  GOBLIN_EKEY for an impossible key_bytes; -EINVAL unless shared_key_bytes < key_bytes. */
 GOBLIN_SIZED GOBLIN_NODISCARD int goblin_capacity(struct goblin *store,
                                                   const struct goblin_workload *workload,
                                                   uint64_t *objects);

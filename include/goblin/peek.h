@@ -1,7 +1,12 @@
 /*
- * Reads from RAM, and pins, for threads that have no reader. Since 0.6.
+ * Access to values for threads that have no reader (<goblin/reader.h>). Since 0.6.
  *
- * A call names a value by the version that goblin_stat has returned, so several see the same one.
+ * Such a thread can copy the bytes of a value that are in RAM. It can also *pin* a value, which
+ * keeps the value readable after its key has changed, and hand the pin to a thread that has a
+ * reader.
+ *
+ * The caller names a value by its key and by the version that goblin_stat has returned. Several
+ * calls therefore see the same value, or learn that it has changed.
  *
  * Threads: any.
  * Blocks:  never.

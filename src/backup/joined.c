@@ -1,10 +1,17 @@
 /*
- * Problem: A writer may replace parts between the lookups of an owner and of its parts.
+ * Pins and reads a value that consists of an *owner*, the object under the user's key, and hidden
+ * *parts*. A backup uses this to store the value as one object; joined.h shows how. A pin keeps an
+ * object's bytes readable after its key has changed.
  *
- * Method: Pin all of them before any is read, and compare their ids with the owner's flags. If
- * those differ and the owner has changed, start again.
+ * Problem: The objects are looked up one at a time, so a writer may replace parts after the owner
+ * has been looked up. The backup must not mix two states of the value.
  *
- * Invariant: A writer deletes or replaces a part only after its owner has stopped listing it.
+ * Method: All objects are pinned before any is read. The owner's flags part_key its parts and hold
+ * the sum of their ids (base/parts.h), so those flags are computed again from the parts that were
+ * found. If they differ, or a part is missing, the owner is looked up again. If it has a new
+ * version, the attempt is repeated. If it has not, the value really lacks a part.
+ *
+ * Invariant: A writer deletes or replaces a part only after the owner has stopped naming it.
  */
 #include "backup/joined.h"
 
@@ -34,28 +41,30 @@ static int add_pin(struct gb_joined *joined, struct goblin *store, struct goblin
     return rc;
 }
 
-/* Returns GOBLIN_OK only if it has pinned the whole value. */
+/* Pins the owner that joined->info describes, and its parts. Returns GOBLIN_OK if all belong
+ * together, and then sets joined->info to the joined value. Otherwise returns GOBLIN_MISS or an
+ * error, and may leave some objects pinned. */
 static int pin_all(struct gb_joined *joined, struct goblin *store, struct goblin_slice key)
 {
     struct goblin_info whole = joined->info;
-    uint32_t flags = 0;
+    uint32_t expected_flags = 0;
     int rc = add_pin(joined, store, key, &whole);
     for (unsigned slots = gb_parts_slots(whole.marks, whole.flags); rc == GOBLIN_OK && slots != 0;
          slots &= slots - 1) {
         unsigned char buffer[GB_PARTS_KEY_BYTES];
         const unsigned slot = (unsigned)__builtin_ctz(slots);
-        const struct goblin_slice name = gb_parts_key(key, slot, buffer);
+        const struct goblin_slice part_key = gb_parts_key(key, slot, buffer);
         struct goblin_info part;
-        if (goblin_stat(store, name, &part) != GOBLIN_OK ||
-            !gb_parts_is_part(name, part.marks, part.flags)) {
+        if (goblin_stat(store, part_key, &part) != GOBLIN_OK ||
+            !gb_parts_is_part(part_key, part.marks, part.flags)) {
             return GOBLIN_MISS;
         }
         joined->objects[joined->count].slot = slot;
-        flags = gb_parts_add(flags, slot, part.flags);
+        expected_flags = gb_parts_add(expected_flags, slot, part.flags);
         whole.size += part.size;
-        rc = add_pin(joined, store, name, &part);
+        rc = add_pin(joined, store, part_key, &part);
     }
-    if (rc != GOBLIN_OK || flags != whole.flags) {
+    if (rc != GOBLIN_OK || expected_flags != whole.flags) {
         return rc < 0 ? rc : GOBLIN_MISS;
     }
     whole.flags = 0;

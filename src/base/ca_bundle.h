@@ -1,6 +1,9 @@
 /*
- * Finds the host's certificate authorities for a TLS library that was built for another
- * distribution, as those of `make dist` are.
+ * Finds the file with the certificate authorities that the host trusts.
+ *
+ * A TLS library has the path of that file built in, and the path differs between Linux
+ * distributions. The archive of `make dist` brings its own TLS library, whose path may not exist on
+ * the host. The client and the server then fall back on this search.
  */
 #ifndef GB_BASE_CA_BUNDLE_H
 #define GB_BASE_CA_BUNDLE_H

@@ -1,4 +1,11 @@
-/* A set of keys with false positives: each sets two bits, by its hash. A zeroed one is empty. */
+/*
+ * A Bloom filter of 512 bits, which remembers a small set of keys without storing them.
+ *
+ * Adding a key sets two bits that are chosen by the key's hash. A key that was added is always
+ * found, and another key may be found by mistake. Redis transactions (server/txn) use such filters
+ * to remember keys between attempts, for example those that other writers have changed. A zeroed
+ * struct is an empty filter.
+ */
 #ifndef GB_BASE_KEY_FILTER_H
 #define GB_BASE_KEY_FILTER_H
 
@@ -12,16 +19,19 @@ struct gb_key_filter {
     uint64_t words[GB_KEY_FILTER_WORDS];
 };
 
+/* Returns the `hash` that stands for the key in the functions below. */
 static inline uint64_t gb_key_filter_hash(struct goblin_slice key)
 {
     return gb_hash_bytes(key, 0);
 }
 
+/* Returns false only if the key has not been added. */
 static inline bool gb_key_filter_has(const struct gb_key_filter *filter, uint64_t hash)
 {
     const uint64_t other = hash >> 16;
-    return (filter->words[hash / 64 % GB_KEY_FILTER_WORDS] >> hash % 64 &
-            filter->words[other / 64 % GB_KEY_FILTER_WORDS] >> other % 64 & 1) != 0;
+    const uint64_t first_bit = filter->words[hash / 64 % GB_KEY_FILTER_WORDS] >> (hash % 64);
+    const uint64_t second_bit = filter->words[other / 64 % GB_KEY_FILTER_WORDS] >> (other % 64);
+    return (first_bit & second_bit & 1) != 0;
 }
 
 static inline void gb_key_filter_add(struct gb_key_filter *filter, uint64_t hash)

@@ -1,4 +1,8 @@
-/* The names of the store modes, as options and messages spell them. */
+/*
+ * The names of the store's modes (enum goblin_mode in <goblin/options.h>), as the command line and
+ * messages spell them. The mode decides what a full store does: a cache evicts objects, store mode
+ * refuses writes, and a volatile store evicts only objects that have an expiry.
+ */
 #ifndef GB_BASE_MODES_H
 #define GB_BASE_MODES_H
 

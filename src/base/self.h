@@ -1,12 +1,17 @@
-/* Finds the file that starts this program again. */
+/*
+ * Finds the executable file of the running program, so that the program can start further copies of
+ * itself, as `goblin cluster dev` does.
+ */
 #ifndef GB_BASE_SELF_H
 #define GB_BASE_SELF_H
 
 #include <errno.h>
 #include <sys/auxv.h>
 
-/* Returns a path for realpath(3). If the dynamic loader was executed as a program, as src/launcher
- * does, the kernel reports no loader, and /proc/self/exe is the loader's file. */
+/* Returns a path to pass to realpath(3), normally /proc/self/exe. But src/launcher executes the
+ * dynamic loader, with the program as an argument, and /proc/self/exe is then the loader's file.
+ * The kernel reports no loader (AT_BASE is 0) in that case, and the path is argv[0], which the
+ * launcher has set for this purpose. */
 static inline const char *gb_self_path(void)
 {
     return getauxval(AT_BASE) != 0 ? "/proc/self/exe" : program_invocation_name;

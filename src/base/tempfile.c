@@ -1,4 +1,9 @@
-/* Temporary files without a name: see tempfile.h. */
+/*
+ * Creates temporary files that have no name. It tries O_TMPFILE first. If the file system rejects
+ * that flag, it creates a file with a random name and unlinks it at once. FUSE and NFS then rename
+ * the open file to a hidden name, which gb_tempfile_remove_leftovers removes after a crash.
+ * tempfile.h describes the calls.
+ */
 #include "base/tempfile.h"
 
 #include <dirent.h>
@@ -15,7 +20,8 @@
 #include "base/low_fds.h"
 #include "base/macros.h"
 
-/* The pid would not be unique: it is the same in every run of a container. */
+/* The name is random because the pid would not be unique: it is the same in every run of a
+ * container. */
 int gb_tempfile_choose_name(char name[GB_TEMPFILE_NAME_BYTES])
 {
     uint64_t number = 0;
@@ -68,6 +74,7 @@ int gb_tempfile_open(const char *dir)
     return gb_tempfile_open_with(&plain, dir, 0);
 }
 
+/* Returns whether `name` is `prefix` followed by exactly `digits` hexadecimal digits. */
 static bool is_generated(const char *name, const char *prefix, size_t digits)
 {
     return gb_has_prefix(name, prefix) && strlen(name) == strlen(prefix) + digits &&

@@ -1,13 +1,18 @@
 /*
- * bin/goblin and bin/goblin-bench in the archive of `make dist`. A program names its dynamic loader
- * by an absolute path, so this static one starts it through the archive's own:
+ * A small static program that starts Goblin from the portable archive of `make dist`. It is
+ * installed there as bin/goblin and bin/goblin-bench.
  *
- *   bin/NAME         this program
- *   lib/goblin/      the libraries; NAME is a link to the loader there, and names the process
- *   libexec/NAME     the real program
+ * The archive brings its own libraries and its own dynamic loader. A program names its loader by an
+ * absolute path, which cannot point into an archive that may be unpacked anywhere. So the launcher
+ * finds its own location, and executes the archive's loader with the real program as an argument:
  *
- * It sets no variable, so the commands that `goblin lock` runs get the host's libraries. The path
- * that was executed becomes argv[0]: see base/self.h.
+ *     bin/NAME         this launcher
+ *     lib/goblin/      the libraries, and a link NAME to the loader, which names the process
+ *     libexec/NAME     the real program
+ *
+ * The library path is passed as an option and not in an environment variable, so the commands that
+ * `goblin lock` runs get the host's libraries. The path by which the launcher was executed becomes
+ * the program's argv[0], from which base/self.h finds the launcher again.
  */
 #include <errno.h>
 #include <limits.h>
@@ -17,6 +22,7 @@
 #include <sys/auxv.h>
 #include <unistd.h>
 
+/* Prints errno, and returns the exit status of a shell that cannot find a command. */
 static int report(const char *path)
 {
     (void)fprintf(stderr, "%s: %s\n", path, strerror(errno));
@@ -38,21 +44,21 @@ int main(int argc, char **argv)
     (void)snprintf(loader, sizeof(loader), "%.*s../lib/goblin/%s", bin_len, self, name);
     (void)snprintf(program, sizeof(program), "%.*s../libexec/%s", bin_len, self, name);
 
-    char *first[] = {loader,
-                     (char[]){"--library-path"},
-                     (char[]){"$ORIGIN/../lib/goblin"},
-                     (char[]){"--argv0"},
-                     invoked,
-                     program};
-    const size_t count = sizeof(first) / sizeof(first[0]);
-    char **words = calloc(count + (size_t)argc, sizeof(*words));
-    if (words == NULL) {
+    char *loader_args[] = {loader,
+                           (char[]){"--library-path"},
+                           (char[]){"$ORIGIN/../lib/goblin"},
+                           (char[]){"--argv0"},
+                           invoked,
+                           program};
+    const size_t loader_argc = sizeof(loader_args) / sizeof(loader_args[0]);
+    char **args = calloc(loader_argc + (size_t)argc, sizeof(*args));
+    if (args == NULL) {
         return report(invoked);
     }
-    memcpy(words, first, sizeof(first));
-    memcpy(words + count, argv + 1, (size_t)(argc - 1) * sizeof(*words));
-    (void)execv(loader, words);
+    memcpy(args, loader_args, sizeof(loader_args));
+    memcpy(args + loader_argc, argv + 1, (size_t)(argc - 1) * sizeof(*args));
+    (void)execv(loader, args);
     const int code = report(loader);
-    free(words);
+    free(args);
     return code;
 }

@@ -96,7 +96,7 @@ struct gb_cleaning {
     struct gb_backoff records; /* after recording expiries, batches or the file list failed */
     struct gb_backoff rescues; /* after retrying the lanes' rescues to avoid an eviction */
     int64_t skipped_ms;        /* added to the back-off clock by a close, to skip pauses */
-    _Atomic uint32_t failures; /* counts the rounds that found nothing to reclaim */
+    _Atomic uint32_t failures; /* counts the ticks that found nothing to reclaim */
     _Atomic uint32_t waiting;  /* writers that are waiting for a free segment */
     _Atomic uint32_t waiting_deletes; /* those of them that delete */
     /* Of the last segment that a writer took from the reserve; relaxed (log/lane_reserve.h). */

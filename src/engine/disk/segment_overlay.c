@@ -1,4 +1,8 @@
-/* Applies and frees the overlay of a segment. */
+/*
+ * Applies and frees the *overlay* of a segment, one of the files of the log. An overlay is a list
+ * of byte ranges that a killed process did not get to write, and that the next open has recovered
+ * into RAM. Reads of the segment see them in place of the file's bytes. See segment_overlay.h.
+ */
 #include "engine/disk/segment_overlay.h"
 
 #include <stdlib.h>

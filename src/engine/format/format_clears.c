@@ -1,4 +1,8 @@
-/* Encodes and decodes the block of the file CLEARS. */
+/*
+ * Encodes and decodes the block of the file CLEARS, which holds the sequence number at which each
+ * group of keys was last cleared (format_clears.h). format_seal.h writes and checks what all such
+ * blocks have in common: the magic, the format's version and the checksum.
+ */
 #include "engine/format/format_clears.h"
 
 #include <string.h>

@@ -1,9 +1,15 @@
 /*
- * The meaning of a record's fields `members` and `member` (docs/internals/format.md).
+ * Encodes and decodes the two fields of a log record that give its place in a *batch*, a set of
+ * records that survive a crash together or not at all (docs/internals/format.md).
  *
- * They usually hold the size of the batch and the record's index in it. The first record of an
- * ordered batch (log/order.h) uses values that no batch reaches. Its index is 0, and the other
- * records, if there are any, give the size:
+ * Usually `members` is the number of records in the batch, and `member` is the record's index in
+ * it.
+ *
+ * An *ordered* batch survives a crash only if the ordered batch before it, its *predecessor*, does
+ * too (log/order.h). Its first record must therefore name the predecessor, and does so by the
+ * *distance* between the numbers of the two batches. That record's index is known to be 0, and the
+ * other records, if there are any, give the size. So both fields are free to hold the distance. The
+ * top bit of `members`, which no batch's size reaches, marks this use:
  *
  *     members    1 (1 bit) | upper 15 bits of the distance
  *     member     lower 14 bits of the distance | the batch has other records (1 bit)
@@ -18,9 +24,9 @@
 #define GB_DISTANCE_MAX      ((GB_MEMBERS_ORDERED << GB_DISTANCE_LOW_BITS) - 1)
 
 struct gb_membership {
-    uint32_t members; /* decoded as GB_MEMBERS_MAX if only the other records know it */
-    uint32_t index;
-    bool is_ordered;   /* only for index 0 */
+    uint32_t members;  /* the batch's size; GB_MEMBERS_MAX if only the other records have it */
+    uint32_t index;    /* of the record in its batch */
+    bool is_ordered;   /* set only in the first record of an ordered batch */
     uint32_t distance; /* the batch's number less that of its predecessor; 0: it has none */
 };
 

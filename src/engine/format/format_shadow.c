@@ -1,4 +1,8 @@
-/* Encodes and decodes the entries of the file BLOCKS. */
+/*
+ * Encodes and decodes the entries in the table of the file BLOCKS. That file holds *shadow blocks*,
+ * copies of write buffers that survive a kill of the process. Each entry records where one copy is
+ * in the file, and where its bytes belong in the log. format_shadow.h draws the layout.
+ */
 #include "engine/format/format_shadow.h"
 
 #include "base/bits.h"

@@ -1,19 +1,25 @@
 /*
- * The format of the file BLOCKS (docs/internals/format.md). Its first GB_BLOCK bytes are a table of
- * entries, each of which describes the shadow block of one write block. The shadow blocks' bytes
- * follow.
+ * The format of the file BLOCKS (docs/internals/format.md), which lets buffered writes survive a
+ * kill of the process.
  *
- *      0  u64  salt of the segment
- *      8  u32  slot of the segment
+ * Records are collected in a buffer, a *write block*, before they are written to a *segment*, one
+ * of the files of the log. BLOCKS holds a copy of each write block, called its *shadow block*
+ * (log/shadows.h). The first GB_BLOCK bytes of the file are a table with one entry for each shadow
+ * block, which records where its bytes belong. The bytes themselves follow the table. An entry is:
+ *
+ *      0  u64  salt of the segment: a random number that identifies the file's present use
+ *      8  u32  slot of the segment: its number in the store
  *     12  u32  position of the shadow block in this file, in units of GB_BLOCK
- *     16  u32  offset of the block in the segment, in units of GB_BLOCK
- *     20  u32  offset of the first record with bytes in the block, in units of 8 bytes
+ *     16  u32  offset of the write block in the segment, in units of GB_BLOCK
+ *     20  u32  offset in the segment of the first record with bytes in the block, in units of 8
  *     24  u64  length of the shadow block; 0: the entry is unused
  *
- * An entry has no checksum, because only records that verify are taken from its shadow block.
+ * An entry has no checksum, because recovery takes only those records from a shadow block whose own
+ * checksums are right.
  *
- * The last entry is no shadow block's, and its length stays 0. Its first two u64 are the first and
- * the last batch of the saved ordered changes (log/saved_order.h).
+ * The last entry of the table describes no shadow block, and its length stays 0. Its first two u64
+ * are the batch numbers of the first and the last ordered change (GOBLIN_IN_ORDER) that a kill
+ * cannot have lost (log/saved_order.h).
  */
 #ifndef GB_ENGINE_FORMAT_SHADOW_H
 #define GB_ENGINE_FORMAT_SHADOW_H
@@ -28,7 +34,7 @@
 #define GB_SAVED_FIRST_AT   (GB_BLOCK - GB_SHADOW_ENTRY)
 #define GB_SAVED_LAST_AT    (GB_SAVED_FIRST_AT + 8)
 
-/* All offsets are in bytes. */
+/* A decoded entry. Unlike in the file, all positions and offsets are in bytes. */
 struct gb_shadow_entry {
     uint64_t salt;
     uint32_t slot;

@@ -1,4 +1,12 @@
-/* Pins in slots and shared pins: arena_pins.h describes the method. */
+/*
+ * Pins blocks of the arena, the memory that holds keys and cached bytes, so that they are not
+ * reused while a reader uses them.
+ *
+ * There are two kinds of pin. A pin in a *slot* is counted in a small table that belongs to one
+ * reader, so it causes no traffic between cores. A *shared* pin is counted atomically in the block,
+ * and is the fallback when no slot can be used. Both kinds count against one limit, a quarter of
+ * the arena's blocks. arena_pins.h has the full method and its invariants.
+ */
 #include "engine/index/arena_pins.h"
 
 #include "base/assert.h"
@@ -45,11 +53,13 @@ static uint32_t block_of(const struct gb_arena *arena, uint64_t place)
     return (uint32_t)(place >> arena->block_shift);
 }
 
+/* Returns the limit on the number of pinned blocks. */
 static uint32_t pinned_max(const struct gb_arena *arena)
 {
     return atomic_load_explicit(&arena->allowed, memory_order_relaxed) / 4 + 1;
 }
 
+/* Returns the index after the last reader that has slots. */
 static uint32_t readers_end(const struct gb_arena *arena)
 {
     return atomic_load_explicit(&arena->readers_end, memory_order_relaxed);
@@ -60,8 +70,8 @@ static uint32_t pins_in(const struct gb_pin_slots *slots, unsigned slot)
     return atomic_load_explicit(&slots->pins[slot], memory_order_relaxed);
 }
 
-/* Release: orders the slot's block, and the reader's last access to the bytes of an earlier one,
- * before the acquire loads in gb_arena_pins_scan_locked. */
+/* Release: orders the store of the slot's block number, and the reader's last access to the block
+ * that the slot pinned earlier, before the acquire loads in gb_arena_pins_scan_locked. */
 static void set_pins(struct gb_pin_slots *slots, unsigned slot, uint32_t pins)
 {
     atomic_store_explicit(&slots->pins[slot], pins, memory_order_release);
@@ -79,8 +89,8 @@ static unsigned find_slot(const struct gb_pin_slots *slots, uint32_t block)
     return NO_SLOT;
 }
 
-/* Returns how many slots each reader may fill now. Together they get up to half of the limit, and
- * none while the shared pins leave less than that. */
+/* Returns how many slots each reader may fill now. All readers together get up to half of the limit
+ * on pinned blocks. They get none while the shared pins leave less than those slots would need. */
 static unsigned usable_slots(const struct gb_arena *arena)
 {
     const uint32_t limit = pinned_max(arena);

@@ -1,14 +1,20 @@
 /*
- * The earliest expiry in each region of an index.
+ * Keeps the earliest expiry time of each *region*, a set of some dozens of keys in the index. The
+ * search for expired objects uses it to find the regions that are *due*, whose time has passed.
+ * earliest.h describes the calls.
  *
- * Problem: Every put with an expiry notes it, so that must take no lock. A due region must be found
- * without reading the times of all.
+ * Problem: Every put with an expiry *notes* it here, so that must take no lock. And a due region
+ * must be found without reading the times of all regions.
  *
- * Method: The regions are the leaves of a tree, stored in an array like a heap. Each inner node has
- * the earliest time of its children. A note lowers times from the leaf upwards. A time is raised by
- * clearing it first and reading the children afterwards. All accesses are sequentially consistent,
- * so a concurrent note either sees the cleared node or is seen in the child. The descent is random,
- * so that many regions whose objects were all renewed do not hide the others.
+ * Method: The regions are the leaves of a tree, which is stored in an array like a heap. Each inner
+ * node has the earliest time of its children. A note lowers the times from its leaf upwards. The
+ * search descends from the root through due nodes, clears the leaf's time, and recomputes the nodes
+ * above it. It chooses among due children at random, so that many regions whose objects have all
+ * got later expiries do not hide the others.
+ *
+ * To recompute a node, the search clears its time first and reads the children afterwards. All
+ * accesses are sequentially consistent, so a concurrent note either sees the cleared node and
+ * lowers it, or is seen in the child.
  *
  * Invariants: Between calls, no node has a later time than any of its children.
  */
@@ -67,7 +73,7 @@ static int64_t time_of(const struct gb_earliest *earliest, uint32_t node)
     return NEVER - atomic_load(&earliest->nodes[node]);
 }
 
-/* Returns false if the node's time was early enough already. */
+/* Lowers the node's time to `time_ms`. Returns false if it was early enough already. */
 static bool lower_time(struct gb_earliest *earliest, uint32_t node, int64_t time_ms)
 {
     int64_t old = atomic_load(&earliest->nodes[node]);
@@ -103,8 +109,9 @@ bool gb_earliest_is_due(const struct gb_earliest *earliest, int64_t now_ms)
     return time_of(earliest, 0) <= now_ms;
 }
 
-/* Descends through due nodes. Ends at an inner one if a slow note has lowered it after its region
- * was taken. */
+/* Descends through due nodes, and returns the last. That is normally a leaf. It is an inner node
+ * without a due child if a slow note has lowered the node's time after the note's region was
+ * taken. */
 static uint32_t descend(struct gb_earliest *earliest, int64_t now_ms)
 {
     uint32_t node = 0;

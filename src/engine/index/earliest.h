@@ -1,8 +1,14 @@
 /*
- * The earliest expiry in each *region* of an index, so that the search for expired objects
- * (gc/expire.h) visits only regions that can have any. The index defines its regions, which hold
- * some dozens of keys each. A region is *due* once its time has passed. That time may be too early,
- * because nothing is noted when an object is removed or renewed, but it is never too late.
+ * Tracks the earliest expiry in each *region* of an index, so that the search for expired objects
+ * (gc/expire.h) visits only the regions that can have any.
+ *
+ * The index decides how its keys are divided into regions, which hold some dozens of keys each.
+ * Writers *note* every expiry for the key's region, and a region is *due* once its earliest noted
+ * time has passed. The search takes a due region, removes its expired objects, and notes the
+ * expiries of the others again.
+ *
+ * A region's time may be too early, because nothing is noted when an object is removed or gets a
+ * later expiry. It is never too late.
  *
  * Threads: any, without locks, but only one at a time may call gb_earliest_take_due.
  */
@@ -22,13 +28,13 @@
 
 struct gb_earliest {
     _Atomic int64_t *nodes; /* a tree; see earliest.c */
-    uint32_t inner;         /* nodes before that of the first region */
+    uint32_t inner;         /* the number of inner nodes, which precede the regions */
     uint32_t regions;
     struct gb_rng rng; /* for gb_earliest_take_due */
 };
 
-/* The visit of one region, which passes the keys that have expired at `now_ms` to `found`. That
- * runs under the index's locks, so it should only copy. */
+/* A request to an index to visit one region, and to pass the keys that have expired at `now_ms` to
+ * `found`. That callback runs under the index's locks, so it should only copy. */
 struct gb_region_visit {
     uint32_t region;
     int64_t now_ms;
@@ -44,8 +50,9 @@ uint64_t gb_earliest_bytes(const struct gb_earliest *earliest);
 /* Returns what gb_earliest_bytes would, after gb_earliest_init with `memory_bytes`. */
 uint64_t gb_earliest_bytes_for(uint64_t memory_bytes);
 
-/* Notes an object's expiry, unless that is 0. Call it once a visit of the region can find the
- * object: the visit after gb_earliest_take_due then either finds it, or this call counts. */
+/* Notes an object's expiry; 0 means none, and is ignored. Call it only after the object is in the
+ * index. If gb_earliest_take_due clears the region's time concurrently, then either the visit that
+ * follows finds the object, or this note comes after the clearing and stays. */
 void gb_earliest_note(struct gb_earliest *earliest, uint32_t region, int64_t expires_ms);
 
 /* Returns whether any region may be due. Not reliable during gb_earliest_take_due. */

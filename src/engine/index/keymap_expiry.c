@@ -1,18 +1,25 @@
 /*
- * The regions (earliest.h) of a key map.
+ * Finds the expired keys of a key map (keymap.h), the B+tree in which the packed index keeps its
+ * keys. The search for expired objects keeps the earliest expiry of each *region* of an index, and
+ * visits only the regions whose time has passed (earliest.h). This file defines the regions of a
+ * key map, *notes* expiries for them, and visits them.
  *
- * Problem: Ranges of keys would need stored bounds, which must follow the keys as they change.
+ * Problem: If regions were ranges of keys, their bounds would have to be stored, and to follow the
+ * keys as they change.
  *
- * Method: A region consists of the leaves that begin in one range of addresses. The numbers wrap
- * around, because the map has more address space than memory. Entries that move to another leaf or
- * address are noted again there.
+ * Method: Regions are defined by address instead. The tree's address space is divided into *ranges*
+ * of 4 KiB, and a leaf belongs to the range in which it begins. The map has more address space than
+ * memory, and so more ranges than regions: with n regions, range r belongs to region r % n. When
+ * entries move to another leaf or address, their expiries are noted again for the new region.
  *
  * Invariants: An expiry is noted before its leaf or the map is unlocked. No leaf moves during a
- * visit, which shares the map's lock.
+ * visit, because the visit holds the map's lock in shared mode.
  */
 #include "engine/index/keymap_internal.h"
 #include "engine/util/steps.h"
 
+/* Nodes are allocated in *units* (keypages.h), and numbered by their first. A range has this
+ * many. */
 #define REGION_UNITS (GB_EARLIEST_REGION_BYTES / GB_KEYPAGES_UNIT)
 
 _Static_assert(GB_KEYPAGES_UNITS_MAX % REGION_UNITS == 0,
@@ -67,8 +74,9 @@ void gb_keymap_note_node(struct gb_keymap *map, uint32_t number)
     }
 }
 
-/* Visits the leaves that begin in the range from unit `first` on. No node crosses a word of the
- * allocator's bitmap, so their sizes lead from the start of the word to each of them. */
+/* Visits the leaves that begin in the range from unit `first` on. The allocator's bitmap shows
+ * which units are in use, but not where a node begins. No node crosses a word of that bitmap, so
+ * the loop starts at the word's first unit and steps from node to node by their sizes. */
 static void visit_range(struct gb_keymap *map, uint32_t first, struct gb_region_visit *visit)
 {
     uint64_t used = map->tree.pages.used[first / GB_KEYPAGES_UNITS_MAX];

@@ -1,4 +1,9 @@
-/* Examines a file's file system and the kernel: see map_hazards.h. */
+/*
+ * Decides whether a page fault in a shared, writable mapping of a file could kill or stall the
+ * process, by examining the file system and the kernel's version. Only tmpfs, and ext4 with
+ * suitable options, are known never to fail such a fault. Whatever cannot be determined counts as a
+ * hazard. map_hazards.h says when the engine asks.
+ */
 #include "engine/io/map_hazards.h"
 
 #include <fcntl.h>
@@ -20,6 +25,7 @@
  * hold the lock of the whole address space, for which every mmap and then every fault waits. */
 #define FIRST_ISOLATING_RELEASE "6.7"
 
+/* Returns whether the file is on a file system of this type. */
 static bool is_on(int fd, long type)
 {
     struct statfs system;
@@ -52,8 +58,9 @@ static bool read_ext4_options(int fd, char *text, size_t size)
     return len > 0;
 }
 
-/* Ext4 starts a transaction in the fault, which fails after any error of the file system, unless it
- * delays allocation and keeps the file's data in the page cache and out of the journal. */
+/* Returns whether ext4 handles a write fault without a journal transaction, which would fail after
+ * any error of the file system. That requires delayed allocation, and that the file's data goes
+ * through the page cache and not through the journal. */
 static bool ext4_needs_no_transaction(int fd)
 {
     char options[4096];

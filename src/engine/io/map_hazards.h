@@ -1,8 +1,10 @@
 /*
  * Finds out what can go wrong when a file is written through a shared mapping (ADR 61).
  *
- * The first write to a clean page is a page fault, in which the file system makes the page
- * writable. That can fail, or wait.
+ * The engine prefers a mapping for the small files that it updates with every change, because that
+ * saves a system call. But the first store into a clean page causes a page fault, in which the file
+ * system makes the page writable. That can fail, or wait. io_map.c asks here before it uses a
+ * mapping, and the engine writes with system calls if a hazard rules the mapping out.
  */
 #ifndef GB_ENGINE_MAP_HAZARDS_H
 #define GB_ENGINE_MAP_HAZARDS_H

@@ -1,4 +1,8 @@
-/* Temporary files: which leftovers a start removes. */
+/*
+ * Tests gb_tempfile_remove_leftovers. FUSE and NFS give a hidden name to a file that is removed
+ * while it is open, and a crash leaves that file behind. The function must remove exactly those
+ * names, and keep a user's files with similar ones.
+ */
 #include <fcntl.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -13,6 +17,7 @@
 
 #include "base/tempfile.h"
 
+/* Creates a file of this name in a new directory, and returns whether the function removes it. */
 static bool is_removed(const char *name)
 {
     char dir[] = "/tmp/goblin-tempfile-XXXXXX";

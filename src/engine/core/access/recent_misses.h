@@ -1,14 +1,19 @@
 /*
- * Tells a value that is stored after a miss from an upload (ADR 52).
+ * Remembers which keys have recently missed, so that a cache can distinguish a value that is stored
+ * after a miss from an upload (ADR 52). A miss adds its key, and the put of a new key checks for
+ * it.
  *
- * Problem: One read keeps an object for another round through the log. That is right for a value
- * that was stored after a miss, because the read is the second request for it. But an upload is
- * stored for its first read, and build artifacts or the results of jobs get no other.
+ * Problem: A cache evicts objects in the order in which they were written. An object that has been
+ * read is *reinserted* instead, which means that it is written to the log again. One read justifies
+ * that for a value that was stored after a miss, because the read is already the second request for
+ * it. But an upload is stored for its first read, and build artifacts or the results of jobs get no
+ * second one.
  *
- * Method: Each miss stores 16 bits of its key's hash in a fixed table, and nothing is ever removed.
- * A new key that the table lacks is *unasked*, and its first read earns no round (residency.h).
+ * Method: Each miss stores 16 bits of its key's hash in one slot of a fixed table. Entries are
+ * overwritten, but never removed. A new key that is not in the table is *unasked*, and its first
+ * read earns no reinsertion (core/residency/residency.h).
  *
- * Invariants: The table only advises. A lost or false entry moves one eviction by a round.
+ * Invariants: The table is only a hint. A lost or false entry costs or grants one reinsertion.
  *
  * Threads: any. All accesses are relaxed.
  */
@@ -32,7 +37,8 @@ static inline bool gb_recent_misses_has(const struct gb_recent_misses *misses, u
                (uint16_t)(hash >> 48);
 }
 
-/* A key that keeps missing does not take the cache line from other threads again. */
+/* Notes a miss. The slot is written only if it changes, so a key that keeps missing does not keep
+ * taking the cache line from other threads. */
 static inline void gb_recent_misses_add(struct gb_recent_misses *misses, uint64_t hash)
 {
     if (!gb_recent_misses_has(misses, hash)) {

@@ -1,11 +1,21 @@
-/* Publishes the clear of a group, and sweeps its leftovers. group_clears.h describes the method. */
+/*
+ * The part of clearing a group of keys (goblin_group_clear) that happens in RAM.
+ *
+ * A clear does not visit the group's objects. It *publishes* a sequence number, and from then on
+ * every object of the group that was written before that number is a *leftover*, which lookups
+ * treat as absent. The *sweep* later removes the leftovers from the index in short slices, in the
+ * background or for a write that lacks memory. group_clears.h has the full method and its
+ * invariants.
+ */
 #include "engine/core/catalog/group_clears.h"
 
 #include "base/assert.h"
 #include "engine/core/store.h"
 
+/* The steps of the walk over the catalog that one slice of the sweep takes at most. */
 #define SLICE_STEPS        512u
-/* A removal from the packed index may rewrite several leaves. */
+/* A write removes only this many leftovers, because each removal from the packed index may rewrite
+ * several leaves of its tree. */
 #define WRITE_REMOVALS_MAX 32u
 
 void gb_group_clears_init(struct gb_group_clears *clears)
@@ -20,18 +30,20 @@ void gb_group_clears_fini(struct gb_group_clears *clears)
     (void)pthread_mutex_destroy(&clears->sweep_lock);
 }
 
-/* Only the packed index keeps a group's keys together. Most of group 0 precedes the prefix. */
+/* Only the packed index is walked in key order, which keeps a group's keys together. Group 0 also
+ * has all keys without a group's prefix. Most of those sort before the prefix, so its sweep begins
+ * at the empty key. */
 void gb_group_clears_aim_sweep(struct goblin *store, unsigned group)
 {
     struct gb_group_clears *clears = &store->group_clears;
     if (store->packed == NULL || atomic_load(&clears->leftovers) > 0) {
         return;
     }
-    char first[] = GOBLIN_GROUP_PREFIX;
-    first[sizeof(first) - 1] = (char)group;
+    char first_key[] = GOBLIN_GROUP_PREFIX;
+    first_key[sizeof(first_key) - 1] = (char)group;
     (void)pthread_mutex_lock(&clears->sweep_lock);
     gb_catalog_seek(store, &clears->cursor,
-                    (struct goblin_slice){first, group != 0 ? sizeof(first) : 0});
+                    (struct goblin_slice){first_key, group != 0 ? sizeof(first_key) : 0});
     (void)pthread_mutex_unlock(&clears->sweep_lock);
 }
 
@@ -49,7 +61,8 @@ void gb_group_clears_publish(struct goblin *store, unsigned group, uint64_t sequ
     gb_counters_add_shared(&store->counters, GB_COUNT_left_cleared, objects);
 }
 
-/* The walk itself removes leftovers, and visits only the other objects. */
+/* The sweep's visitor has nothing to do: the walk itself removes the leftovers that it meets, and
+ * passes only the other objects to its visitor. */
 static void keep_object(void *arg, struct gb_locked *locked, struct gb_item *item)
 {
     (void)arg;

@@ -1,38 +1,46 @@
 /*
- * Empties one group of keys without a walk (ADR 59).
+ * Deletes all objects of one *group* of keys (<goblin/groups.h>) without visiting them (ADR 59).
+ * This implements goblin_group_clear, and so the FLUSHDB of Redis.
  *
- * Problem: Unlike a clear of the store (cleared.h), this cannot reset the accounts or replace the
- * tree, because other groups share them.
+ * Terms: The *catalog* is the store's index of objects in RAM (catalog.h). Every record that is
+ * written gets a rising *sequence* number. A *lane* is one of the logs to which writers append, and
+ * a change of a key holds the lock of that key's lane.
  *
- * Method: Under all lanes, the clear draws a sequence number, saves it in the file CLEARS, and then
- * publishes it. An object of the group with a lower sequence is a *leftover*. It stays in the index
- * and in every account except its group's counts. Lookups without a lock ignore it. Lookups with a
- * lock, walks and the clock hand remove it. The *sweep* is a walk that goes round the catalog until
- * no leftover remains. The file is kept for good, so a removal needs no tombstone, and recovery
- * loads no leftover.
+ * Problem: A clear of the whole store (cleared.h) resets all counts of objects, memory and space,
+ * and replaces the tree of keys. A clear of one group cannot, because the other groups share those.
+ *
+ * Method: With all lanes locked, the clear draws a sequence number, saves it in the file CLEARS,
+ * and then *publishes* it to lookups. An object of the group with a lower sequence is now a
+ * *leftover*. It stays in the index and in every count except those of its group. Lookups without a
+ * lock ignore it. Lookups with a lock, walks over the catalog, and the clock hand that frees memory
+ * (residency.h) remove it. The *sweep* is a walk that circles the catalog until no leftover
+ * remains. The file is kept permanently, so removing a leftover needs no delete record in the log,
+ * and recovery loads no leftover.
  *
  * Invariants: The catalog returns no leftover. An object gets a new sequence only after a lookup
- * under its lane's lock, so a leftover never gets one. `leftovers` is exact: it rises under all
- * lanes and the exclusive lock of cleared.h, and falls under a lane or the shared lock.
+ * under its lane's lock, so a leftover never gets one. The count `leftovers` is exact: it rises
+ * under the locks of all lanes and the exclusive lock of cleared.h, and falls under the lock of one
+ * lane or the shared lock of cleared.h.
  */
 #ifndef GB_ENGINE_GROUP_CLEARS_H
 #define GB_ENGINE_GROUP_CLEARS_H
 
 #include "engine/core/catalog/catalog.h"
 
+/* The state of the file CLEARS. */
 enum gb_clears_file {
     GB_CLEARS_FILE_UNUSED, /* no group has been cleared, and the file may not exist */
     GB_CLEARS_FILE_BEHIND, /* a published clear may not be durable */
-    GB_CLEARS_FILE_SAVED,
+    GB_CLEARS_FILE_SAVED,  /* every published clear is durable */
 };
 
 /* The published sequences are in struct gb_cleared, which every lookup reads anyway. */
 struct gb_group_clears {
-    pthread_mutex_t lock;             /* held throughout a clear; comes before the lanes */
+    pthread_mutex_t lock;             /* held throughout a clear; taken before lane locks */
     _Atomic enum gb_clears_file file; /* changes under `lock` */
-    _Atomic uint64_t leftovers;
-    pthread_mutex_t sweep_lock; /* guards `cursor`; between `lock` and the buckets */
-    struct gb_catalog_cursor cursor;
+    _Atomic uint64_t leftovers;       /* how many remain in the catalog */
+    pthread_mutex_t sweep_lock;       /* guards `cursor`; taken after `lock`, before bucket locks */
+    struct gb_catalog_cursor cursor;  /* where the sweep continues */
 };
 
 /* ---- group_clears.c -------------------------------------------------------------------------- */
@@ -40,15 +48,17 @@ struct gb_group_clears {
 void gb_group_clears_init(struct gb_group_clears *clears);
 void gb_group_clears_fini(struct gb_group_clears *clears);
 
-/* Lets the next sweep begin at the group's keys, unless one is under way. Hold no lane. */
+/* Lets the next sweep begin at the group's keys, unless a sweep is unfinished. The caller must hold
+ * no lane's lock. */
 void gb_group_clears_aim_sweep(struct goblin *store, unsigned group);
-/* Turns the group's objects into leftovers. The caller has held all lanes since it drew
- * `sequence`. */
+/* Turns the group's objects into leftovers. The caller has held the locks of all lanes since it
+ * drew `sequence`. */
 void gb_group_clears_publish(struct goblin *store, unsigned group, uint64_t sequence);
 /* Continues the sweep for some thousand keys. Returns false if there was no leftover.
- * Threads: any that holds no bucket. */
+ * Threads: any that holds no lock of an index bucket. */
 bool gb_group_clears_sweep(struct goblin *store);
-/* The same for a write that lacks memory, and then tries again: it removes only a few. */
+/* Like gb_group_clears_sweep, but removes only a few leftovers. It is for a write that lacks memory
+ * and will try again. */
 bool gb_group_clears_sweep_for_write(struct goblin *store);
 
 /* ---- group_clears_file.c --------------------------------------------------------------------- */
@@ -56,14 +66,14 @@ bool gb_group_clears_sweep_for_write(struct goblin *store);
 /* Publishes the clears that any drive has saved. The catalog must be empty. Returns 0, or an error
  * that is explained in `error`. */
 int gb_group_clears_load(struct goblin *store, struct goblin_error *error);
-/* Durably saves the published clears, and one of `group` at `sequence` unless that is 0. Returns 0
- * if any drive has them, or an error. The caller holds `lock`. */
+/* Durably saves the published clears. Unless `sequence` is 0, it also saves a new clear of `group`
+ * at that sequence. Returns 0 if any drive has saved them, or an error. The caller holds `lock`. */
 int gb_group_clears_save_locked(struct goblin *store, unsigned group, uint64_t sequence);
-/* Saves the published clears if the file is behind, unless a clear is under way. Returns 0 or an
- * error. */
+/* Saves the published clears if they may not be durable. Does nothing while another thread holds
+ * `lock`. Returns 0 or an error. */
 int gb_group_clears_persist(struct goblin *store);
-/* The same, but waits for such a clear. Call it before reporting anything as durable that may rest
- * on the absence of a cleared object. Hold no lane. */
+/* Like gb_group_clears_persist, but waits for `lock`. Call it before reporting anything as durable
+ * that may depend on the absence of a cleared object. The caller must hold no lane's lock. */
 int gb_group_clears_make_durable(struct goblin *store);
 
 #endif

@@ -1,8 +1,14 @@
 /*
- * Reads and writes the file CLEARS of each drive (see group_clears.h). It holds the same block
- * twice. The blocks are overwritten in place, so only a store's first clear needs free space.
+ * Reads and writes the file CLEARS, which makes the clear of a group of keys (goblin_group_clear)
+ * survive a restart. For each group, the file holds the sequence number of its last clear, and the
+ * group's objects with a lower number count as deleted (group_clears.h). Recovery loads the file,
+ * and every clear saves it.
  *
- * Invariants: While one block is written, the other is durable and at least as recent as the one
+ * Each drive has the file, and each file holds two *copies* of the same block. Loading takes the
+ * highest number for each group from all valid copies. Saving overwrites the copies in place, the
+ * older one first, and syncs after each. So only a store's first clear needs free space.
+ *
+ * Invariants: While one copy is written, the other is durable and at least as recent as the one
  * that is being replaced. A crash thus loses no earlier clear.
  */
 #include <string.h>
@@ -65,6 +71,7 @@ static int read_drive(struct goblin *store, const struct gb_drive *drive,
     return rc;
 }
 
+/* Raises each group's published sequence to that in the copy. */
 static void merge_copy(struct gb_cleared *cleared, const struct clears_copy *copy)
 {
     for (unsigned i = 0; i < GOBLIN_GROUPS; i++) {
@@ -128,7 +135,8 @@ static int sync_file(struct goblin *store, struct gb_file *file)
     return store->io->ops->file_sync(file);
 }
 
-/* Assumes nothing about the file, because an earlier save may have ended at any step. */
+/* Writes `block` over both copies on one drive. An earlier save may have ended at any step, so this
+ * first syncs the file, and reads it to find the older copy. */
 static int write_drive(struct goblin *store, const struct gb_drive *drive,
                        const unsigned char *block)
 {
@@ -182,7 +190,7 @@ int gb_group_clears_save_locked(struct goblin *store, unsigned group, uint64_t s
     return result < 0 ? result : 0;
 }
 
-/* Saves the clears if the file is behind, and releases the lock. */
+/* Saves the published clears if they may not be durable, and releases the lock. */
 static int persist_and_unlock(struct goblin *store)
 {
     struct gb_group_clears *clears = &store->group_clears;

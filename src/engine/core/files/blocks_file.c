@@ -1,4 +1,10 @@
-/* Opens, maps and writes the file BLOCKS. */
+/*
+ * Opens, maps and writes the file BLOCKS. With the option `kill_safe`, the store copies its write
+ * buffers into that file, where the page cache keeps them if the process is killed. The copies go
+ * through a shared mapping if that is safe and the memory budget allows it, and through system
+ * calls otherwise. A failure is logged once, and changes then wait for the drive instead.
+ * blocks_file.h describes the calls.
+ */
 #include "engine/core/files/blocks_file.h"
 
 #include "engine/core/memory/budget.h"
@@ -16,7 +22,9 @@ static void warn_once(struct goblin *store, int error)
     }
 }
 
-/* The mapping is charged like a loan, so that it is no part of any reserve. */
+/* Maps the file, unless the store's present keys need the memory. The mapping is charged to the
+ * account for memory that is lent to the program, so that it uses up none of the budget's reserves
+ * (memory/budget.c). */
 static void map_if_keys_fit(struct goblin *store, uint64_t len)
 {
     struct gb_blocks_file *blocks = &store->pending.blocks;
@@ -80,7 +88,8 @@ bool gb_blocks_file_append(struct goblin *store, uint64_t position, const void *
         return gb_blocks_file_write(store, position, data, len);
     }
     /* The kernel may have reclaimed the last page, and would read it from the drive unless it is
-     * written whole. A short write is copied whole too, which saves a call. */
+     * written whole. So that page is padded with zeros in a buffer. Short data goes into the buffer
+     * completely, which saves a system call. */
     unsigned char padded[PADDED_BYTES_MAX];
     const uint64_t from = len <= sizeof(padded) - GB_BLOCK ? position : last_page;
     memcpy(padded, (const unsigned char *)data + (from - position), end - from);

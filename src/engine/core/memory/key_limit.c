@@ -1,4 +1,11 @@
-/* Computes the limit on a cache's keys, and lets callers wait for evictions. See key_limit.h. */
+/*
+ * Computes how much memory the keys of a cache may take, and holds writers back when the keys
+ * exceed that limit.
+ *
+ * Writers do not evict. They wake the *cleaner*, a background thread that evicts many objects in
+ * one *step*, and if the keys are well above the limit they wait for its next step. The cleaner
+ * asks here whether a step is needed, and reports each outcome. key_limit.h has the full method.
+ */
 #include "engine/core/memory/key_limit.h"
 
 #include "base/assert.h"
@@ -17,23 +24,29 @@ void gb_key_limit_fini(struct gb_key_limit *limit)
     (void)pthread_mutex_destroy(&limit->lock);
 }
 
-/* Passing charges cost values instead of keys, as long as the clock hand keeps some slack. */
+/* Returns the limit in bytes. Short-lived buffers, such as those of scans, should displace values
+ * from RAM and not cause evictions, so their memory still counts as available to keys. That holds
+ * only up to a share, because the clock hand, which frees the memory of values, needs some
+ * slack. */
 static uint64_t compute_limit(const struct goblin *store)
 {
     uint64_t capacity = gb_catalog_key_capacity(store);
     capacity +=
         gb_min(gb_budget_passing_bytes(store), gb_memory_share(GB_MEMORY_CACHE_PASSING, capacity));
-    /* In a volatile store, the keys that can be evicted get that share of what the others leave. */
-    uint64_t lasting = 0;
+    /* A volatile store cannot evict keys without an expiry. Those keep their memory, and the
+     * cache's share applies only to the rest. */
+    uint64_t unevictable_bytes = 0;
     if (store->options.mode == GOBLIN_MODE_VOLATILE) {
-        lasting = gb_min(capacity, (uint64_t)((double)gb_catalog_key_bytes(store) *
-                                              gb_evict_lasting_share(store)));
+        unevictable_bytes = gb_min(capacity, (uint64_t)((double)gb_catalog_key_bytes(store) *
+                                                        gb_evict_lasting_share(store)));
     }
-    return gb_max(lasting + gb_memory_share(GB_MEMORY_CACHE_KEYS, capacity - lasting),
+    return gb_max(unevictable_bytes +
+                      gb_memory_share(GB_MEMORY_CACHE_KEYS, capacity - unevictable_bytes),
                   store->arena.block_bytes);
 }
 
-/* A restore may fill all memory, because its source may have. */
+/* While a backup is restored, keys may fill all memory, because they may have done so in the store
+ * that it came from. */
 void gb_key_limit_update(struct goblin *store)
 {
     uint64_t bytes = 0;
@@ -69,8 +82,9 @@ static void activate(struct gb_key_limit *limit)
     (void)pthread_mutex_unlock(&limit->lock);
 }
 
-/* Returns whether a step would lack the write budget to spare objects, while new values stay in RAM
- * only and so add no keys. Steps resume before puts get any budget. */
+/* Returns whether evictions should pause because the daily limit on the drive's writes is nearly
+ * used up. A step could then not reinsert the objects that are being read. New values stay in RAM
+ * only at such a time, and so add no keys. Steps resume before puts may write again. */
 static bool is_paused(const struct goblin *store)
 {
     const struct gb_admission *admission = &store->admission;

@@ -1,4 +1,12 @@
-/* Computes the memory plan, and applies its rules for keys. memory_plan.h describes the method. */
+/*
+ * Computes how a store divides its memory limit among tables, buffers and keys, and decides whether
+ * a given set of keys fits.
+ *
+ * Every function here is pure, so the same code serves an open store and predicts one that does not
+ * exist yet, as a resize and goblin_capacity must. The first section sizes each component, the
+ * second adds them up, and the third has the rules for keys. memory_plan.h defines the terms and
+ * describes the method.
+ */
 #include "engine/core/memory/memory_plan.h"
 
 #include "base/assert.h"
@@ -10,9 +18,9 @@
 #include "engine/format/format_pending.h"
 #include "engine/io/readahead.h"
 
-#define SHADOWS_PER_DRIVE                                                                          \
-    64u /* shadow blocks beyond two for each lane take at most 1/64 of a drive */
-#define SUMMARY_PIECES    512u /* a SUMMARY record takes this part of a segment */
+/* Shadow blocks beyond two for each lane take at most 1/64 of a drive. */
+#define SHADOWS_PER_DRIVE 64u
+#define SUMMARY_PIECES    512u /* a SUMMARY record takes 1/512 of a segment file */
 #define PIECE_MIN_BYTES   (64 * GB_KIB)
 #define SMALLEST_RECORD   (GB_RECORD_HEADER + 8u)
 #define DEFERRED_MAX      4096u
@@ -20,22 +28,25 @@
 #define ADMISSION_BYTES   (64 * GB_KIB)
 #define RECENT_MISSES_MAX (1u << 20) /* 20 s of 50,000 misses a second */
 #define CACHE_SAMPLE_KEYS 8192u
-#define STORE_SAMPLE_KEYS 512u /* store mode needs no curve, and all its memory for keys */
-/* Options can make a default reader huge. Its reserve is at most its share, or else this much. */
+#define STORE_SAMPLE_KEYS 512u /* store mode predicts no hit ratio, and needs its memory */
+/* Options can make a default reader huge, so its reserve is capped: at its share of the memory, or
+ * at this size if that is more. */
 #define READ_MIN_BYTES    (2 * GB_MIB)
 #define SMALLEST_LIMIT    (8 * GB_MIB)
 
-/* The arena blocks that are outside the arena's limit. */
+/* The arena blocks that do not count against the arena's limit. The clock hand, which frees memory
+ * by copying the items worth keeping out of a block (residency/residency.h), works with them. */
 #define OUTSIDE_BLOCKS (GB_RESIDENCY_HAND + GB_RESIDENCY_MARGIN)
 /* The hashed index also needs the clock hand's two open blocks, and a free one. */
 #define HASHED_BLOCKS  (OUTSIDE_BLOCKS + 3)
 /* The packed index needs four within the limit, and two each for the growth of the hash table
  * and of the tree. */
 #define PACKED_BLOCKS  (OUTSIDE_BLOCKS + 4 + 2 + 2)
-/* At full speed it needs two for each lane, and these: four for the cursors of the clock hand, the
- * reserve of residency.h, two for puts and two for the tree's growth. */
+/* At full speed the packed index needs two for each lane, and these: four for the cursors of the
+ * clock hand, the reserve of residency.h, two for puts and two for the tree's growth. */
 #define BUSY_BLOCKS    (OUTSIDE_BLOCKS + 4 + GB_RESIDENCY_RESERVE + 2 + 2)
 
+/* Returns a - b, or 0 if b is larger. */
 static uint64_t excess(uint64_t a, uint64_t b)
 {
     return a - gb_min(a, b);
@@ -46,8 +57,10 @@ static uint64_t clamp(uint64_t value, uint64_t min, uint64_t max)
     return gb_min(gb_max(value, min), max);
 }
 
-/* ---- the sizes of the parts ------------------------------------------------------------------ */
+/* ---- the sizes of the components ------------------------------------------------------------- */
 
+/* Sizes the write blocks, in which each lane (one of the logs to which writers append) collects
+ * records, and their shadow blocks in the file BLOCKS. */
 static void plan_lanes(struct gb_memory_plan *plan, const struct goblin_options *options,
                        unsigned drives)
 {
@@ -70,7 +83,8 @@ static void plan_lanes(struct gb_memory_plan *plan, const struct goblin_options 
     plan->shadows_bytes = options->kill_safe ? GB_BLOCK + bytes : 0;
 }
 
-/* The list has an entry for every record that a lane's write blocks can hold. */
+/* Sizes the change list, which names the keys of buffered writes for recovery (log/pending.h). It
+ * has an entry for every record that a lane's write blocks can hold. */
 static void plan_change_list(struct gb_memory_plan *plan, const struct goblin_options *options)
 {
     if (options->mode == GOBLIN_MODE_STORE && !options->never_stale) {
@@ -86,6 +100,7 @@ static void plan_change_list(struct gb_memory_plan *plan, const struct goblin_op
     }
 }
 
+/* Sizes the tables that observe accesses. A store that a maintenance tool has opened has none. */
 static void plan_samples(struct gb_memory_plan *plan, const struct goblin_options *options)
 {
     if (options->maintenance) {
@@ -105,6 +120,7 @@ static void plan_samples(struct gb_memory_plan *plan, const struct goblin_option
     }
 }
 
+/* Sizes the buffers of the cleaner, the thread that moves live records to free disk space. */
 static void plan_cleaner(struct gb_memory_plan *plan, const struct goblin_options *options)
 {
     uint64_t share = gb_memory_share(GB_MEMORY_READ_AHEAD, plan->total_bytes);
@@ -121,7 +137,7 @@ static void plan_cleaner(struct gb_memory_plan *plan, const struct goblin_option
 static uint64_t sum_tables(const struct gb_memory_plan *plan, const struct goblin_options *options,
                            uint32_t segments)
 {
-    /* The arena has an entry for each block, and as many for spans. */
+    /* The arena has an entry for each block, and as many for objects larger than a block. */
     uint64_t arena_entries = 2 * (plan->total_bytes / plan->arena_block_bytes + GB_RESIDENCY_EXTRA);
     uint64_t lane_bytes = plan->summary_piece_bytes + GB_ENTRY_MAX +
                           plan->deferred_entries * sizeof(struct gb_deferred_entry);
@@ -133,7 +149,7 @@ static uint64_t sum_tables(const struct gb_memory_plan *plan, const struct gobli
         bytes += sizeof(struct gb_packed);
     }
     if (options->maintenance) {
-        return bytes; /* it takes no samples, and does not map the change list */
+        return bytes; /* a maintenance tool takes no samples, and maps no change list */
     }
     if (plan->change_list_entries > 0) {
         bytes += gb_pending_bytes(options->lanes, plan->change_list_entries);
@@ -186,7 +202,9 @@ bool gb_memory_plan_allows_tables(const struct gb_memory_plan *plan, uint64_t ta
 
 /* ---- the rules for keys ---------------------------------------------------------------------- */
 
-/* The arena's memory for full speed may include the reserves, because values use them too. */
+/* The tree has two bounds. It must leave the arena its working blocks apart from the reserves. It
+ * must also leave the arena enough for full speed, but that amount may include the unused reserves,
+ * because values use them too. */
 uint64_t gb_memory_plan_tree_limit(const struct gb_memory_plan *plan,
                                    const struct gb_key_memory *keys, uint64_t uncharged_bytes,
                                    uint64_t remaining_bytes)

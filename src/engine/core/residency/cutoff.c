@@ -1,4 +1,14 @@
-/* Computes a cutoff from a histogram of the objects' ages: see cutoff.h. */
+/*
+ * Computes a *cutoff*: the limits on the sequence numbers of the objects that a store evicts when
+ * it is opened with less memory or resized to less space. An object that has been read has earned
+ * *reinsertions*, each of which makes it count as four times younger. cutoff.h gives the reasons.
+ *
+ * Sorting all objects would need memory for each, so this uses a histogram:
+ * - A sample of the objects' sequence numbers divides them into *classes* of age.
+ * - A walk over all objects adds up their *weights*, the gains from evicting them, by class and by
+ *   number of reinsertions.
+ * - The cells of that table are taken, oldest first, until their weight is enough.
+ */
 #include "engine/core/residency/cutoff.h"
 
 #include <stdlib.h>
@@ -13,7 +23,7 @@
 struct gb_cutoff_histogram {
     const struct goblin *store;
     gb_cutoff_rank_fn rank;
-    bool is_sampling; /* an extra weight only ends a class */
+    bool is_sampling; /* gb_cutoff_add only notes the end of a class, and counts no weight */
     unsigned count;
     uint64_t ends[CLASSES_MAX]; /* the highest sequence of each class */
     uint64_t weights[GB_REINSERTIONS_MAX + 1][CLASSES_MAX];
@@ -30,7 +40,8 @@ static void add_class(void *arg, const struct gb_item *item, double share)
     }
 }
 
-/* The last class takes all objects that are newer than the sample. */
+/* Finds the class by binary search. The last class takes all objects that are newer than the
+ * sample. */
 void gb_cutoff_add(struct gb_cutoff_histogram *histogram, uint64_t sequence,
                    struct gb_cutoff_rank rank)
 {
@@ -65,7 +76,9 @@ static void add_object(void *arg, struct gb_locked *locked, struct gb_item *item
     gb_cutoff_add(histogram, atomic_load(&item->sequence), histogram->rank(histogram->store, item));
 }
 
-/* Returns the age of a class for objects with these rounds. The unit keeps it a whole number. */
+/* Returns the age of a class for objects with this many reinsertions. Instead of dividing by four
+ * for each reinsertion, it multiplies by four for each that is missing, which keeps the age a whole
+ * number. */
 static uint64_t age_of(const struct gb_cutoff_histogram *histogram, unsigned reinsertions,
                        unsigned class)
 {
@@ -90,7 +103,7 @@ uint64_t gb_cutoff_raise(struct gb_cutoff *cutoff, struct goblin *store, gb_cuto
         add_extras(&histogram, store, rank);
     }
 
-    /* Merge the lists of classes, oldest first. */
+    /* Each number of reinsertions has its own list of classes. Merge those lists, oldest first. */
     unsigned next[GB_REINSERTIONS_MAX + 1] = {0};
     for (uint64_t taken = 0; taken < gb_min(wanted, histogram.total);) {
         unsigned oldest = 0;

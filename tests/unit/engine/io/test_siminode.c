@@ -1,4 +1,11 @@
-/* A simulated file keeps up with the many writes that an outage leaves pending. */
+/*
+ * Tests that a file of the simulated disk (sim/disk/siminode.h) syncs in linear time.
+ *
+ * During a simulated outage, failed syncs leave very many writes pending that may or may not have
+ * reached the disk. A later write to the same bytes supersedes them once it is synced. The test
+ * leaves half a million such writes, overwrites two of their three bytes, and checks that one sync
+ * updates them all.
+ */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,7 +15,8 @@
 
 #include "sim/disk/siminode.h"
 
-#define WRITES UINT64_C(500000) /* comparing them in pairs would take longer than a test may */
+/* So many that comparing the writes in pairs would exceed the test's time limit. */
+#define WRITES UINT64_C(500000)
 
 static void sync__supersedes_many_doomed_writes_in_linear_time(void **state)
 {
