@@ -50,16 +50,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
                              .tables = root.tables,
                              .merged_count = root.totals.count,
                              .walk_rank = UINT64_MAX};
-    for (size_t i = 0, next = root.size; i <= root.tables; next += root.runs[i++].size) {
+    for (size_t i = 0, next = root.size; i <= root.tables; next += root.levels[i++].size) {
         const size_t offset = i < root.tables ? next : gb_root_header_size(root.tables);
-        if (offset + root.runs[i].size > size) {
+        if (offset + root.levels[i].size > size) {
             return 0;
         }
-        large.runs[i] =
-            (struct gb_level){.call = &call, .header = root.runs[i], .bytes = data + offset};
+        large.levels[i] =
+            (struct gb_level){.call = &call, .header = root.levels[i], .bytes = data + offset};
         for (enum gb_order order = 0; order < GB_ORDERS; order++) {
             large.cursors[order][i] =
-                (struct gb_level_cursor){.run = &large.runs[i], .order = order};
+                (struct gb_level_cursor){.level = &large.levels[i], .order = order};
             walk_level(&large.cursors[order][i]);
         }
     }

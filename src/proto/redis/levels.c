@@ -7,18 +7,18 @@
 #include "base/hash.h"
 #include "base/parts.h"
 
-#define ROOT_WORDS 8u
-#define RUN_WORDS  9u
-#define SIGN       (UINT64_C(1) << 63)
+#define ROOT_WORDS  8u
+#define LEVEL_WORDS 9u
+#define SIGN        (UINT64_C(1) << 63)
 
 /* After its version, a root has the members of the struct in their order. */
 _Static_assert(sizeof(struct gb_root) ==
-                   sizeof(uint32_t) * (ROOT_WORDS + (GB_LEVELS_TABLES_MAX + 1) * RUN_WORDS),
+                   sizeof(uint32_t) * (ROOT_WORDS + (GB_LEVELS_TABLES_MAX + 1) * LEVEL_WORDS),
                "all members have 32 bits");
 
 uint32_t gb_root_header_size(uint32_t tables)
 {
-    return 1 + 4 * (ROOT_WORDS + (tables + 1) * RUN_WORDS);
+    return 1 + 4 * (ROOT_WORDS + (tables + 1) * LEVEL_WORDS);
 }
 
 void gb_root_encode(unsigned char *to, const struct gb_root *root)
@@ -31,17 +31,18 @@ void gb_root_encode(unsigned char *to, const struct gb_root *root)
     }
 }
 
-static bool is_valid_run(const struct gb_level_header *run)
+static bool is_valid_level(const struct gb_level_header *level)
 {
     uint64_t used = GB_LEVELS_ID_BYTES;
     for (unsigned i = 0; i < GB_ORDERS; i++) {
-        const struct gb_level_section *section = &run->sections[i];
+        const struct gb_level_section *section = &level->sections[i];
         if (section->marks > GB_LEVELS_MARKS_MAX || section->entries > section->bytes) {
             return false;
         }
         used += section->bytes + (uint64_t)section->marks * GB_LEVELS_MARK_BYTES;
     }
-    return used <= run->size && run->size <= GB_LEVELS_BYTES_MAX && run->slot < GB_PARTS_SLOTS;
+    return used <= level->size && level->size <= GB_LEVELS_BYTES_MAX &&
+           level->slot < GB_PARTS_SLOTS;
 }
 
 bool gb_root_decode(struct gb_root *out, struct goblin_slice encoded)
@@ -58,27 +59,28 @@ bool gb_root_decode(struct gb_root *out, struct goblin_slice encoded)
     }
     unsigned slots = 0;
     for (uint32_t i = 0; i <= out->tables; i++) {
-        if (!is_valid_run(&out->runs[i]) || (i < out->tables && slots >> out->runs[i].slot & 1)) {
+        if (!is_valid_level(&out->levels[i]) ||
+            (i < out->tables && slots >> out->levels[i].slot & 1)) {
             return false;
         }
-        slots |= 1u << out->runs[i].slot;
+        slots |= 1u << out->levels[i].slot;
     }
     const struct gb_level_totals *totals = &out->totals;
     return totals->count > 0 && totals->count <= totals->bytes[GB_BY_NAME] / 6 &&
            (uint64_t)totals->bytes[GB_BY_NAME] + totals->bytes[GB_BY_SCORE] <=
                GB_LEVELS_BYTES_MAX &&
-           gb_root_header_size(out->tables) + out->runs[out->tables].size <= out->size;
+           gb_root_header_size(out->tables) + out->levels[out->tables].size <= out->size;
 }
 
-uint32_t gb_level_entries_at(const struct gb_level_header *run, enum gb_order order)
+uint32_t gb_level_entries_at(const struct gb_level_header *level, enum gb_order order)
 {
-    return GB_LEVELS_ID_BYTES + (order == GB_BY_SCORE ? run->sections[GB_BY_NAME].bytes : 0);
+    return GB_LEVELS_ID_BYTES + (order == GB_BY_SCORE ? level->sections[GB_BY_NAME].bytes : 0);
 }
 
-uint32_t gb_level_marks_at(const struct gb_level_header *run, enum gb_order order)
+uint32_t gb_level_marks_at(const struct gb_level_header *level, enum gb_order order)
 {
-    return gb_level_entries_at(run, GB_BY_SCORE) + run->sections[GB_BY_SCORE].bytes +
-           (order == GB_BY_SCORE ? run->sections[GB_BY_NAME].marks * GB_LEVELS_MARK_BYTES : 0);
+    return gb_level_entries_at(level, GB_BY_SCORE) + level->sections[GB_BY_SCORE].bytes +
+           (order == GB_BY_SCORE ? level->sections[GB_BY_NAME].marks * GB_LEVELS_MARK_BYTES : 0);
 }
 
 void gb_level_encode_mark(unsigned char *to, struct gb_level_mark mark)

@@ -1,10 +1,10 @@
 /*
  * The stored form of a large hash, set or sorted set (docs/internals/server-format.md).
  *
- * Such a collection is a stack of *runs*. Each holds changes to those below it, in sorted order:
+ * Such a collection is a stack of *levels*. Each holds changes to those below it, in sorted order:
  *
- *     root    version (2)   totals   a header for each run   the newest run   padding
- *     run     id   entries by name   entries by score   their two indexes   padding
+ *     root    version (2)   totals   a header for each level   the newest level   padding
+ *     level     id   entries by name   entries by score   their two indexes   padding
  *
  * Only a sorted set has entries by score. An index has a *mark* for every few entries.
  */
@@ -17,17 +17,17 @@
 #include <goblin/goblin.h>
 
 #define GB_LEVELS_VERSION        2u
-#define GB_LEVELS_TABLES_MAX     4u /* the runs outside the root */
+#define GB_LEVELS_TABLES_MAX     4u /* the levels outside the root */
 #define GB_LEVELS_ID_BYTES       4u
 #define GB_LEVELS_MARK_BYTES     16u
 #define GB_LEVELS_MARKS_MAX      1024u
 #define GB_LEVELS_ENTRY_HEAD_MAX 23u
 #define GB_LEVELS_NAME_MAX       (1u << 20)
-#define GB_LEVELS_BYTES_MAX      (1u << 29) /* of one run, so that sums do not overflow */
+#define GB_LEVELS_BYTES_MAX      (1u << 29) /* of one level, so that sums do not overflow */
 
 enum gb_order { GB_BY_NAME, GB_BY_SCORE, GB_ORDERS };
 
-/* How an entry changes the number of members in the runs below it. */
+/* How an entry changes the number of members in the levels below it. */
 enum gb_entry_effect { GB_ENTRY_REMOVES = -1, GB_ENTRY_REPLACES = 0, GB_ENTRY_ADDS = 1 };
 
 /* Entries are ordered by key, and then by name. */
@@ -60,7 +60,7 @@ struct gb_level_header {
 
 struct gb_level_totals {
     uint32_t count;
-    uint32_t bytes[GB_ORDERS]; /* that the members' entries would take in a single run */
+    uint32_t bytes[GB_ORDERS]; /* that the members' entries would take in a single level */
     uint32_t last_serial;
     uint32_t last_id;
     uint32_t copied_bytes; /* that small changes have rewritten since the last large one */
@@ -70,18 +70,18 @@ struct gb_root {
     struct gb_level_totals totals;
     uint32_t size;
     uint32_t tables;
-    struct gb_level_header runs[GB_LEVELS_TABLES_MAX + 1]; /* oldest first */
+    struct gb_level_header levels[GB_LEVELS_TABLES_MAX + 1]; /* oldest first */
 };
 
-/* Returns the offset of the newest run in a root. */
+/* Returns the offset of the newest level in a root. */
 uint32_t gb_root_header_size(uint32_t tables);
 void gb_root_encode(unsigned char *to, const struct gb_root *root);
-/* Decodes the first bytes of a root. Returns false unless all sections lie within their runs. */
+/* Decodes the first bytes of a root. Returns false unless all sections lie within their levels. */
 bool gb_root_decode(struct gb_root *out, struct goblin_slice encoded);
 
-/* These return offsets in the run. */
-uint32_t gb_level_entries_at(const struct gb_level_header *run, enum gb_order order);
-uint32_t gb_level_marks_at(const struct gb_level_header *run, enum gb_order order);
+/* These return offsets in the level. */
+uint32_t gb_level_entries_at(const struct gb_level_header *level, enum gb_order order);
+uint32_t gb_level_marks_at(const struct gb_level_header *level, enum gb_order order);
 
 void gb_level_encode_mark(unsigned char *to, struct gb_level_mark mark);
 struct gb_level_mark gb_level_decode_mark(const unsigned char *from);

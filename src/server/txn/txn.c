@@ -306,7 +306,7 @@ static void on_retry_timer(struct gb_deadline *timer)
 bool gb_txn_start(struct gb_txn *txn)
 {
     txn->place = GB_TXN_ON_LOOP;
-    txn->lock_waits = txn->refused_loans = txn->node.members_max = txn->node.ahead_ms = 0;
+    txn->lock_waits = txn->refused_loans = txn->node.group_size_max = txn->node.ahead_ms = 0;
     txn->grouping = GB_TXN_JOINS_RENAMES;
     txn->copied = txn->node.contended = (struct gb_key_filter){{0}};
     txn->deadline_ms = 0;

@@ -49,7 +49,7 @@ struct gb_bytes {
     uint64_t len;
 };
 
-/* The version of an object that an earlier transaction of the round has written. */
+/* The version of an object that an earlier transaction of the commit group has written. */
 #define GB_TXN_PENDING_VERSION UINT64_MAX
 
 /* An object as the transaction sees it, after its own writes. */
@@ -113,7 +113,8 @@ bool gb_txn_require(struct gb_txn *txn, enum gb_txn_place place);
 int64_t gb_txn_now_ms(struct gb_txn *txn);
 
 /* Announces that the body compares that clock with a time that the client has taken from the wall
- * clock. A node then repeats the attempt if the wall clock has stepped since its round began. */
+ * clock. A node then repeats the attempt if the wall clock has stepped since its commit group
+ * began. */
 static inline void gb_txn_note_wall_time(struct gb_txn *txn)
 {
     txn->attempt.has_wall_time = true;

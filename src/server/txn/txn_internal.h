@@ -17,7 +17,7 @@ enum gb_txn_write { GB_TXN_NO_WRITE, GB_TXN_EXPIRY, GB_TXN_PUT, GB_TXN_DELETE };
 
 struct gb_txn_key {
     struct gb_txn_key *next;
-    struct gb_txn_key *next_in_bucket; /* of its attempt, and afterwards of its round */
+    struct gb_txn_key *next_in_bucket; /* of its attempt, and afterwards of its commit group */
     uint64_t hash;
     enum { GB_TXN_UNSEEN, GB_TXN_ABSENT, GB_TXN_PRESENT } seen;
     struct goblin_info info; /* with GB_TXN_PRESENT */
@@ -75,7 +75,7 @@ void gb_txn_free_attempt(struct gb_txn *txn);
 /* Charges an attempt on the loop to the pool, so that it can wait. Returns false if that is
  * short. */
 bool gb_txn_keep_attempt(struct gb_txn *txn);
-/* The same for one in a round, which then keeps its memory while others run. */
+/* The same for one in a commit group, which then keeps its memory while others run. */
 bool gb_txn_keep_in_commit_group(struct gb_txn *txn);
 /* Returns 1 if an attempt after GB_TXN_NEEDS_MEMORY would get further, 0 if not yet, or the error
  * that ends the wait. Threads: the loop's. */

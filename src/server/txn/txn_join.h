@@ -3,7 +3,7 @@
  *
  * Problem: With `written` or `synced`, a batch must be durable before anything builds on it
  * (txn_flush.c). Tagged saves all read and write their tag, so each would wait for the last. On a
- * cluster node, every write waits for its round.
+ * cluster node, every write waits for its commit group.
  *
  * Method: If an attempt is going to wait on its own, its body may *join* the client's next
  * transactions to it. They see its pending writes, and a crash keeps all of them or none. If they

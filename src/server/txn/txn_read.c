@@ -15,7 +15,7 @@
 #define COPY_MAX_BYTES GB_MIB
 
 /* One version of an object. */
-struct source {
+struct value_source {
     struct goblin_slice name;
     const struct goblin_info *info;
 };
@@ -88,7 +88,7 @@ static void on_posted(struct gb_post *post)
 }
 
 /* Reads through the loop's reader. Returns GOBLIN_OK only for the whole range. */
-static int read_on_loop(struct gb_txn *txn, struct source source, struct gb_txn_range range,
+static int read_on_loop(struct gb_txn *txn, struct value_source source, struct gb_txn_range range,
                         void *to)
 {
     struct read read = {.loop = txn->loop, .expected = source.info, .to = to, .result = GB_PENDING};
@@ -118,7 +118,7 @@ static int read_on_loop(struct gb_txn *txn, struct source source, struct gb_txn_
 }
 
 /* The same, but leaves the reader alone if the bytes are in RAM. */
-static int read_anywhere(struct gb_txn *txn, struct source source, struct gb_txn_range range,
+static int read_anywhere(struct gb_txn *txn, struct value_source source, struct gb_txn_range range,
                          void *to)
 {
     int rc = goblin_peek(txn->loop->store, source.name, source.info->version, range.offset,
@@ -133,7 +133,7 @@ static int read_anywhere(struct gb_txn *txn, struct source source, struct gb_txn
 static int read_key(struct gb_txn *txn, const struct gb_txn_key *key, struct gb_txn_range range,
                     void *to)
 {
-    const struct source source = {gb_txn_name(key), &key->info};
+    const struct value_source source = {gb_txn_name(key), &key->info};
     if (txn->place == GB_TXN_ON_LOOP) {
         return read_on_loop(txn, source, range, to);
     }
@@ -189,8 +189,8 @@ bool gb_txn_read_part(struct gb_txn *txn, struct gb_txn_key *owner, const struct
         return gb_txn_copy(txn, &pending->value, range.offset, to, range.len);
     }
     unsigned char buffer[GB_PARTS_KEY_BYTES];
-    const struct source source = {gb_parts_key(gb_txn_name(owner), part->slot, buffer),
-                                  &part->info};
+    const struct value_source source = {gb_parts_key(gb_txn_name(owner), part->slot, buffer),
+                                        &part->info};
     int rc = read_anywhere(txn, source, range, to);
     if (rc == GOBLIN_OK) {
         return true;
@@ -207,9 +207,9 @@ bool gb_txn_read_part(struct gb_txn *txn, struct gb_txn_key *owner, const struct
 void gb_txn_warm_part(struct gb_txn *txn, const struct gb_txn_key *owner, struct gb_txn_part *part)
 {
     unsigned char buffer[GB_PARTS_KEY_BYTES];
-    struct source source = {gb_txn_name(owner), &owner->info};
+    struct value_source source = {gb_txn_name(owner), &owner->info};
     if (part->slot != GB_TXN_OWNER) {
-        source = (struct source){gb_parts_key(source.name, part->slot, buffer), &part->info};
+        source = (struct value_source){gb_parts_key(source.name, part->slot, buffer), &part->info};
     }
     const struct gb_txn_range all = {0, source.info->size, GOBLIN_GET_AUXILIARY};
     struct goblin_info now;

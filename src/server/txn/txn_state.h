@@ -96,8 +96,8 @@ struct gb_txn_attempt {
     uint64_t pieces_ended; /* of gb_txns, when a single read began */
     uint64_t epoch;        /* of struct gb_replica, at the first read; 0 before */
     struct {
-        uint64_t
-            index; /* of the entry that was applied at the first read; 0: one was in progress */
+        /* The last applied log entry at the first read; 0: an entry was being applied. */
+        uint64_t index;
         bool needs_index;  /* its keys do not describe all that it has read */
         bool has_paused;   /* it keeps the node from applying entries */
     } reads;               /* on a node: see node/node_reads.h */
@@ -116,11 +116,11 @@ struct gb_txn_node {
     struct gb_fence fence;
     struct gb_transaction check;
     struct gb_commit_group *group;  /* while it runs in one */
-    unsigned members_max;           /* of its next round; 0: no limit */
-    uint32_t ahead_ms;              /* how far its next round runs ahead of the clock */
-    bool pauses_log;                /* its next attempt does, unless that runs in a round */
-    bool is_long;                   /* its rounds run on the thread for long transactions */
-    uint16_t awaited_group;         /* the long round that has one of its keys; 0: none */
+    unsigned group_size_max;        /* of its next commit group; 0: no limit */
+    uint32_t ahead_ms;              /* how far its next commit group runs ahead of the clock */
+    bool pauses_log;                /* its next attempt does, unless that runs in a commit group */
+    bool is_long;                   /* its commit groups run on the thread for long transactions */
+    uint16_t awaited_group;         /* the long commit group that has one of its keys; 0: none */
     struct gb_key_filter contended; /* the keys that may have caused its conflicts */
     TAILQ_ENTRY(gb_txn) link;
 };

@@ -8,7 +8,7 @@
 #define COMPACT_MAX_BYTES (16 * GB_KIB)
 #define HEAD_BYTES        4096u /* holds the header of a root, and usually all of it */
 #define MEASURED_RANKS    1024u
-#define HASH_BYTES        4u /* that an entry of a run has beyond a pair */
+#define HASH_BYTES        4u /* that an entry of a level has beyond a pair */
 
 static enum gb_redis_type type_of(const struct gb_collection *collection)
 {
@@ -144,7 +144,7 @@ static int compare_arguments(const void *left, const void *right, void *call)
     return order != 0 ? order : gb_order_u64(a, b);
 }
 
-/* Lookups in the order of the hashes pass each run once, and meet equal names together. */
+/* Lookups in the order of the hashes pass each level once, and meet equal names together. */
 static bool sort_arguments(struct gb_collection *collection)
 {
     struct gb_redis_call *call = collection->call;
@@ -386,7 +386,7 @@ static void omit_ranks(struct gb_collection *zset, size_t first, size_t last)
 }
 
 /* Returns whether the members of these ranks take at least half of a large sorted set's bytes. */
-static bool is_most(struct gb_collection *zset, size_t start, size_t end)
+static bool takes_half_of_bytes(struct gb_collection *zset, size_t start, size_t end)
 {
     const uint64_t half = zset->large->totals.bytes[GB_BY_SCORE] / 2;
     uint64_t bytes = 0;
@@ -401,7 +401,7 @@ void gb_collection_remove_ranks(struct gb_collection *zset, size_t start, size_t
 {
     /* A short range is not measured, because that walks it a second time. */
     if (zset->large != NULL && end - start >= gb_min(zset->count / 8, MEASURED_RANKS) &&
-        is_most(zset, start, end)) {
+        takes_half_of_bytes(zset, start, end)) {
         omit_ranks(zset, start, end - 1);
     }
     for (size_t i = start; i < end && gb_txn_is_running(zset->call->txn); i++) {

@@ -11,7 +11,7 @@ struct gb_member gb_collection_at(struct gb_collection *collection, size_t rank)
         return (struct gb_member){.score = 0};
     }
     if (large != NULL) {
-        /* The runs lack the members whose removal has been flushed. All had lower ranks. */
+        /* The levels lack the members whose removal has been flushed. All had lower ranks. */
         GB_ASSERT(large->merged_count <= large->opened.count);
         return gb_large_at(large, rank - (large->opened.count - large->merged_count));
     }
@@ -52,7 +52,7 @@ struct gb_member *gb_collection_take(struct gb_collection *collection, size_t ra
          taken++) {
         struct gb_member *member = &members[taken];
         *member = gb_collection_at(collection, rank + taken);
-        if (member->place.run == NULL || member->place.run->bytes != NULL) {
+        if (member->place.level == NULL || member->place.level->bytes != NULL) {
             continue;
         }
         /* Other values are read again when they are needed. */

@@ -3,14 +3,14 @@
  *
  * Problem: A command on one member must neither read nor write a million of them.
  *
- * Method: The collection is a stack of sorted runs (proto/redis/levels.h), of which the newest
+ * Method: The collection is a stack of sorted levels (proto/redis/levels.h), of which the newest
  * wins. The top one, the *journal*, is in the *root* under the user's key. The others, the
  * *tables*, are its parts (txn/txn_parts.h). A change rewrites the root, mostly of 4 KiB. A full
  * journal is merged with the tables up to its own *class* of size into a new table; each class is
  * 16 times the last.
  *
  * Each entry says whether it adds a member, replaces it or removes it. The number of members below
- * any point is thus a sum over the runs, which gives ranks without a walk. For example, a table
+ * any point is thus a sum over the levels, which gives ranks without a walk. For example, a table
  * {+a +b +c} under a journal {-a +d} has 2 - 1 members below c.
  *
  * Invariants: There are at most four tables. Older ones have higher classes, unless a full store
@@ -36,7 +36,7 @@ struct gb_member {
     size_t position; /* in a compact collection; otherwise gb_level_entry.serial */
 };
 
-/* Changes that are in no run yet. Each entry owns one allocation, which starts with its name. */
+/* Changes that are in no level yet. Each entry owns one allocation, which starts with its name. */
 struct gb_changes {
     struct gb_level_entry *entries;
     uint32_t count;
@@ -44,17 +44,17 @@ struct gb_changes {
     uint64_t bytes; /* when encoded */
 };
 
-/* Walks the runs from `first` up, and sorted changes above them, as if they were one run. */
+/* Walks the levels from `first` up, and sorted changes above them, as if they were one level. */
 struct gb_merge {
-    struct gb_level_cursor *cursors; /* of all runs */
+    struct gb_level_cursor *cursors; /* of all levels */
     uint32_t first;
     uint32_t last;
     const struct gb_level_entry *changes; /* those that remain */
     uint32_t change_count;
     struct gb_level_entry entry;          /* with the sum of the effects; a NULL name at the end */
     const struct gb_level_cursor *source; /* NULL: a change */
-    uint32_t
-        max_skips;  /* it stops, as at the end, after so many removed names in a row; 0: never */
+    /* The walk stops, as at the end, after this many removed names in a row; 0: never. */
+    uint32_t max_skips;
     unsigned equal; /* a bit for each cursor at that name */
 };
 
@@ -69,8 +69,8 @@ enum gb_large_use {
 
 /*
  * Selects the members that a command removes, if those are most of the collection. Entries that
- * record their removal would take more space than the rest, and a full store has space for only
- * one of the two. So the rest is written at once, by a merge of all runs that omits these members.
+ * record their removal would take more space than the rest, and a full store has space for only one
+ * of the two. So the rest is written at once, by a merge of all levels that omits these members.
  */
 struct gb_omission {
     bool (*selects)(void *arg, struct goblin_slice name, uint64_t score_key); /* NULL: none */
@@ -88,7 +88,7 @@ struct gb_large {
     uint64_t new_bytes; /* of the changes that set members */
 
     uint32_t tables; /* also the position of the journal */
-    struct gb_level runs[GB_LEVELS_TABLES_MAX + 1];
+    struct gb_level levels[GB_LEVELS_TABLES_MAX + 1];
     struct gb_level_cursor cursors[GB_ORDERS][GB_LEVELS_TABLES_MAX + 1];
     unsigned char *root;  /* has the journal's bytes, unless those are read as needed */
     uint32_t root_size;   /* 0 before the first flush */
@@ -99,7 +99,7 @@ struct gb_large {
 
     struct gb_merge walk;  /* of gb_large_at */
     uint64_t walk_rank;    /* of its entry; UINT64_MAX if the cursors have moved since */
-    uint32_t merged_count; /* of members in the runs */
+    uint32_t merged_count; /* of members in the levels */
 };
 
 /* ---- large_read.c --------------------------------------------------------------------------- */
@@ -111,7 +111,7 @@ void gb_large_destroy(struct gb_large *large);
  * if a table is missing, or GOBLIN_ECORRUPT. */
 int gb_large_load(struct gb_large *large, unsigned char *bytes, size_t len);
 
-/* These see only the runs, and not the changes. */
+/* These see only the levels, and not the changes. */
 struct gb_member gb_large_find(struct gb_large *large, struct goblin_slice name);
 /* Ranks follow the scores of a sorted set, and otherwise the hashes. The next rank is cheap. */
 struct gb_member gb_large_at(struct gb_large *large, uint64_t rank);
@@ -119,7 +119,7 @@ struct gb_member gb_large_at(struct gb_large *large, uint64_t rank);
  * number of members before it. */
 uint64_t gb_large_seek(struct gb_large *large, enum gb_order order,
                        const struct gb_level_entry *target);
-/* Moves them to the last mark of any run that has at most `rank` members below it, and returns
+/* Moves them to the last mark of any level that has at most `rank` members below it, and returns
  * their number. */
 uint64_t gb_large_seek_near(struct gb_large *large, enum gb_order order, uint64_t rank);
 struct gb_member gb_large_member_of(const struct gb_large *large,
@@ -134,24 +134,25 @@ bool gb_merge_next(struct gb_merge *merge);
  * command. Flush between two changes of one name. */
 void gb_large_change(struct gb_large *large, const struct gb_member *old,
                      const struct gb_member *member);
-/* Merges the changes into the runs. */
+/* Merges the changes into the levels. */
 void gb_large_flush(struct gb_large *large);
 /* Flushes, and puts the root. */
 void gb_large_save(struct gb_large *large);
 
 /* ---- large_write.c -------------------------------------------------------------------------- */
 
-/* Returns the header of a run that can hold the merge of the changes and the runs from `first`. */
+/* Returns the header of a level that can hold the merge of the changes and the levels from
+ * `first`. */
 struct gb_level_header gb_large_plan_level(const struct gb_large *large, uint32_t first);
 
 struct gb_new_level {
     struct gb_large *large;
     uint32_t first;
     struct gb_level_header header; /* as planned; the write corrects its sections */
-    unsigned char *bytes;          /* receives the run if there is no sink */
+    unsigned char *bytes;          /* receives the level if there is no sink */
 };
 
 /* Writes a struct gb_new_level. Returns 0 or an error. */
-int gb_large_write_level(void *new_run, const struct gb_txn_sink *sink);
+int gb_large_write_level(void *new_level, const struct gb_txn_sink *sink);
 
 #endif

@@ -1,4 +1,4 @@
-/* Collects the changes of a large collection, and decides which runs they are merged with. */
+/* Collects the changes of a large collection, and decides which levels they are merged with. */
 #include <stdlib.h>
 
 #include "base/assert.h"
@@ -133,14 +133,14 @@ static void drop_changes(struct gb_large *large)
     large->copied_bytes = 0;
 }
 
-/* ---- new runs ------------------------------------------------------------------------------- */
+/* ---- new levels ------------------------------------------------------------------------------ */
 
 /* Returns the flags of a root with the current tables; 0 if they are not the key's parts. */
 static uint32_t flags_of(const struct gb_large *large)
 {
     uint32_t flags = 0;
     for (uint32_t i = 0; i < large->tables; i++) {
-        const struct gb_level *table = &large->runs[i];
+        const struct gb_level *table = &large->levels[i];
         if (table->part.slot == GB_TXN_OWNER || table->owner != large->key->handle) {
             return 0;
         }
@@ -149,12 +149,12 @@ static uint32_t flags_of(const struct gb_large *large)
     return flags;
 }
 
-/* Replaces the runs from `first` up by a journal in a new root. */
+/* Replaces the levels from `first` up by a journal in a new root. */
 static void merge_into_root(struct gb_large *large, uint32_t first)
 {
     struct gb_txn *txn = large->call->txn;
-    struct gb_new_level run = {large, first, gb_large_plan_level(large, first), NULL};
-    const uint32_t used = gb_root_header_size(first) + run.header.size;
+    struct gb_new_level level = {large, first, gb_large_plan_level(large, first), NULL};
+    const uint32_t used = gb_root_header_size(first) + level.header.size;
     /* A removal lengthens the journal, and a full store refuses a longer value. A cache pads too,
      * because it can be turned into a store. */
     const uint32_t size =
@@ -164,8 +164,8 @@ static void merge_into_root(struct gb_large *large, uint32_t first)
         return;
     }
     memset(root + used, 0, size - used);
-    run.bytes = root + gb_root_header_size(first);
-    int rc = gb_large_write_level(&run, NULL);
+    level.bytes = root + gb_root_header_size(first);
+    int rc = gb_large_write_level(&level, NULL);
     if (rc < 0) {
         gb_txn_fail(txn, rc);
         return;
@@ -175,8 +175,8 @@ static void merge_into_root(struct gb_large *large, uint32_t first)
     large->root_size = size;
     large->tables = first;
     large->postponed = first > 0 ? large->postponed : 0;
-    large->runs[first] =
-        (struct gb_level){.call = large->call, .header = run.header, .bytes = run.bytes};
+    large->levels[first] =
+        (struct gb_level){.call = large->call, .header = level.header, .bytes = level.bytes};
 }
 
 static bool has_grown(const struct gb_large *large)
@@ -207,8 +207,8 @@ static uint32_t choose_padded_size(const struct gb_large *large, enum gb_txn_par
     return (uint32_t)gb_min(wanted, may_grow ? GB_LARGE_PADDED_MAX_BYTES : large->padded_size);
 }
 
-/* Replaces the runs from `first` up by a table and an empty journal. Returns an error if the store
- * refuses the table. */
+/* Replaces the levels from `first` up by a table and an empty journal. Returns an error if the
+ * store refuses the table. */
 static int merge_into_table(struct gb_large *large, uint32_t first, enum gb_txn_part_effect effect)
 {
     GB_ASSERT(first < GB_LEVELS_TABLES_MAX);
@@ -216,40 +216,40 @@ static int merge_into_table(struct gb_large *large, uint32_t first, enum gb_txn_
  * that no table of an abandoned attempt or an earlier collection matches. */
     const uint32_t random = (uint32_t)gb_rng_mix(gb_clock_ns());
     large->totals.last_id += large->totals.last_id != 0 ? random << 11 | 1 : random;
-    struct gb_new_level run = {large, first, gb_large_plan_level(large, first), NULL};
+    struct gb_new_level level = {large, first, gb_large_plan_level(large, first), NULL};
     const struct gb_txn_new_part part = {
-        .id = run.header.id,
-        .size = run.header.size,
+        .id = level.header.id,
+        .size = level.header.size,
         .busy_slots = gb_parts_slots(GB_PARTS_MARKS, flags_of(large)),
         .effect = effect,
         .fill = gb_large_write_level,
-        .arg = &run,
-        .fill_bytes = gb_min(run.header.size, (large->tables - first + 2) * GB_LEVEL_READ_BYTES)};
+        .arg = &level,
+        .fill_bytes = gb_min(level.header.size, (large->tables - first + 2) * GB_LEVEL_READ_BYTES)};
     struct gb_level table = {.call = large->call, .owner = large->key->handle};
     int rc = gb_txn_write_part(large->call->txn, table.owner, &part, &table.part);
     if (rc < 0) {
         return rc;
     }
-    table.header = run.header;
+    table.header = level.header;
     table.header.slot = table.part.slot;
     if (table.part.info.resident < table.header.size && table.header.size <= GB_LEVEL_READ_BYTES) {
         gb_txn_warm_part(large->call->txn, table.owner, &table.part); /* saves the next hand-over */
     }
     for (uint32_t i = first; i <= large->tables && large->use != GB_LARGE_COPIES; i++) {
-        gb_level_forget(&large->runs[i]);
+        gb_level_forget(&large->levels[i]);
     }
-    large->runs[first] = table;
+    large->levels[first] = table;
     large->tables = first + 1;
     large->postponed = first > 0 ? large->postponed : 0;
     large->totals.copied_bytes = 0;
     large->padded_size = choose_padded_size(large, effect);
-    large->runs[large->tables] = (struct gb_level){.call = large->call};
+    large->levels[large->tables] = (struct gb_level){.call = large->call};
     drop_changes(large);
     merge_into_root(large, large->tables);
     return GOBLIN_OK;
 }
 
-/* ---- the choice of runs --------------------------------------------------------------------- */
+/* ---- the choice of levels -------------------------------------------------------------------- */
 
 static unsigned class_of(uint64_t size)
 {
@@ -271,18 +271,18 @@ static bool is_mostly_garbage(const struct gb_large *large)
 {
     uint64_t stored = 0;
     for (uint32_t i = 0; i < large->tables; i++) {
-        stored += large->runs[i].header.size;
+        stored += large->levels[i].header.size;
     }
     return stored / 2 > gb_large_plan_level(large, 0).size;
 }
 
-/* Returns the oldest run that the changes must be merged with. */
-static uint32_t choose_first(const struct gb_large *large)
+/* Returns the oldest level that the changes must be merged with. */
+static uint32_t choose_oldest_level(const struct gb_large *large)
 {
     uint32_t first = flags_of(large) != 0 ? large->tables : 0;
     while (
         first > 0 && !fits_root(large, first) &&
-        (first == GB_LEVELS_TABLES_MAX || class_of(large->runs[first - 1].header.size) <=
+        (first == GB_LEVELS_TABLES_MAX || class_of(large->levels[first - 1].header.size) <=
                                               class_of(gb_large_plan_level(large, first).size))) {
         first--;
     }
@@ -333,10 +333,10 @@ static int merge_into_reserve(struct gb_large *large, int error, enum flush flus
     if (large->omission.selects != NULL) {
         return merge(large, 0, GB_TXN_PART_REPLACES);
     }
-    const uint32_t first = choose_first(large);
+    const uint32_t first = choose_oldest_level(large);
     const uint32_t postponing = flags_of(large) != 0 ? (uint32_t)gb_max(first, 1) : 0;
     if (error == -ENOSPC && flush == FLUSH_SOME && postponing > 0 &&
-        gb_large_plan_level(large, 0).size > large->runs[0].header.size / 2) {
+        gb_large_plan_level(large, 0).size > large->levels[0].header.size / 2) {
         large->postponed++;
         return merge(large, postponing, GB_TXN_PART_REPLACES);
     }
@@ -400,7 +400,7 @@ static void flush_changes(struct gb_large *large, enum flush flush)
     } else if (large->omission.selects != NULL || is_mostly_garbage(large)) {
         rc = merge(large, 0, GB_TXN_PART_ADDS);
     } else {
-        rc = merge(large, choose_first(large), GB_TXN_PART_ADDS);
+        rc = merge(large, choose_oldest_level(large), GB_TXN_PART_ADDS);
     }
     if (rc == -ENOSPC || rc == -ENOMEM) {
         rc = merge_in_full_store(large, rc, flush);
@@ -432,7 +432,7 @@ void gb_large_save(struct gb_large *large)
     struct gb_root root = {
         .totals = large->totals, .size = large->root_size, .tables = large->tables};
     for (uint32_t i = 0; i <= large->tables; i++) {
-        root.runs[i] = large->runs[i].header;
+        root.levels[i] = large->levels[i].header;
     }
     gb_root_encode(large->root, &root);
     large->key->object.flags = flags_of(large);

@@ -13,9 +13,9 @@ struct gb_large *gb_large_create(struct gb_redis_call *call, struct gb_redis_key
     *large = (struct gb_large){
         .call = call, .key = key, .padded_size = GB_TXN_OWNER_BYTES, .walk_rank = UINT64_MAX};
     for (unsigned i = 0; i <= GB_LEVELS_TABLES_MAX; i++) {
-        large->runs[i].call = call;
+        large->levels[i].call = call;
         for (enum gb_order order = 0; order < GB_ORDERS; order++) {
-            large->cursors[order][i].run = &large->runs[i];
+            large->cursors[order][i].level = &large->levels[i];
             large->cursors[order][i].order = order;
         }
     }
@@ -38,7 +38,7 @@ static int locate_joined(struct gb_level *table, const struct gb_root *root)
     unsigned char id[GB_LEVELS_ID_BYTES];
     table->offset = root->size;
     for (uint32_t i = 0; i < root->tables; i++) {
-        table->offset += root->runs[i].slot < table->header.slot ? root->runs[i].size : 0;
+        table->offset += root->levels[i].slot < table->header.slot ? root->levels[i].size : 0;
     }
     if (table->offset + table->header.size > table->part.info.size) {
         return GOBLIN_ECORRUPT;
@@ -75,18 +75,18 @@ int gb_large_load(struct gb_large *large, unsigned char *bytes, size_t len)
     const struct gb_txn_part own = gb_txn_own_part(large->key->handle);
     int rc = GOBLIN_OK;
     for (uint32_t i = 0; rc == GOBLIN_OK && i <= root.tables; i++) {
-        struct gb_level *run = &large->runs[i];
-        run->header = root.runs[i];
-        run->owner = large->key->handle;
-        run->part = own;
-        run->may_warm = true;
+        struct gb_level *level = &large->levels[i];
+        level->header = root.levels[i];
+        level->owner = large->key->handle;
+        level->part = own;
+        level->may_warm = true;
         if (i == root.tables) {
-            run->offset = gb_root_header_size(root.tables);
-            run->bytes = root.size <= len ? bytes + run->offset : NULL;
+            level->offset = gb_root_header_size(root.tables);
+            level->bytes = root.size <= len ? bytes + level->offset : NULL;
         } else if (gb_parts_slots(object->marks, object->flags) != 0) {
-            rc = locate_part(run);
+            rc = locate_part(level);
         } else {
-            rc = locate_joined(run, &root);
+            rc = locate_joined(level, &root);
         }
     }
     return rc;
@@ -136,7 +136,7 @@ bool gb_merge_next(struct gb_merge *merge)
             merge->changes++;
             merge->change_count--;
         }
-        /* A removal cancels an addition within these runs. */
+        /* A removal cancels an addition within these levels. */
         if (lowest->effect != GB_ENTRY_REMOVES || effects < 0) {
             merge->entry = *lowest;
             if (lowest->effect != GB_ENTRY_REMOVES) {
@@ -161,12 +161,13 @@ struct gb_member gb_large_member_of(const struct gb_large *large,
     return member;
 }
 
-/* ---- searches, from the newest run down ----------------------------------------------------- */
+/* ---- searches, from the newest level down ---------------------------------------------------- */
 
-static struct gb_level_cursor *use_cursor(struct gb_large *large, enum gb_order order, uint32_t run)
+static struct gb_level_cursor *use_cursor(struct gb_large *large, enum gb_order order,
+                                          uint32_t level)
 {
     large->walk_rank = UINT64_MAX;
-    return &large->cursors[order][run];
+    return &large->cursors[order][level];
 }
 
 struct gb_member gb_large_find(struct gb_large *large, struct goblin_slice name)
@@ -197,9 +198,9 @@ uint64_t gb_large_seek(struct gb_large *large, enum gb_order order,
     return below > 0 ? gb_min((uint64_t)below, large->merged_count) : 0;
 }
 
-/* The start of a block of one run. */
+/* The start of a block of one level. */
 struct point {
-    struct gb_level_cursor *cursor; /* NULL: the start or the end of all runs */
+    struct gb_level_cursor *cursor; /* NULL: the start or the end of all levels */
     uint32_t block;
 };
 
@@ -214,7 +215,7 @@ static const struct gb_level_entry *entry_at(struct point point)
                                                                          : &lowest;
 }
 
-/* Each run narrows the interval that the larger ones have left. */
+/* Each level narrows the interval that the larger ones have left. */
 uint64_t gb_large_seek_near(struct gb_large *large, enum gb_order order, uint64_t rank)
 {
     struct point from = {NULL, 0};
@@ -223,7 +224,7 @@ uint64_t gb_large_seek_near(struct gb_large *large, enum gb_order order, uint64_
         struct gb_level_cursor *cursor = use_cursor(large, order, i);
         uint32_t low = from.cursor != NULL ? gb_level_find_block(cursor, entry_at(from)) : 0;
         uint32_t high = to.cursor != NULL ? gb_level_find_block(cursor, entry_at(to))
-                                          : large->runs[i].header.sections[order].marks;
+                                          : large->levels[i].header.sections[order].marks;
         /* Most commands want one of the ends, so those are tried first. */
         uint32_t block = rank < large->merged_count / 2 ? low + 1 : high;
         for (; low < high; block = high - (high - low) / 2) {

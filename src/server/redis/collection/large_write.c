@@ -1,13 +1,14 @@
 /*
- * Merges runs into a new one, in a single pass.
+ * Merges levels into a new one, in a single pass.
  *
- * Problem: The engine needs a value's size before its first byte, and the run need not fit in RAM.
+ * Problem: The engine needs a value's size before its first byte, and the level need not fit in
+ * RAM.
  *
- * Method: The totals give the exact size of a merge of all runs. Any other is no larger than its
+ * Method: The totals give the exact size of a merge of all levels. Any other is no larger than its
  * inputs, and is padded. The indexes are collected in memory, and follow the entries.
  *
  * Invariant: The planned size grows only with the bytes and the number of the entries, so a removal
- * never enlarges a single run. A full store depends on that.
+ * never enlarges a single level. A full store depends on that.
  */
 #include "base/assert.h"
 #include "server/redis/collection/large.h"
@@ -26,8 +27,8 @@ struct gb_level_header gb_large_plan_level(const struct gb_large *large, uint32_
         uint64_t bytes = first > 0 ? large->changes[order].bytes : large->totals.bytes[order];
         uint64_t entries = first > 0 ? large->changes[order].count : large->totals.count;
         for (uint32_t i = first; first > 0 && i <= large->tables; i++) {
-            bytes += large->runs[i].header.sections[order].bytes;
-            entries += large->runs[i].header.sections[order].entries;
+            bytes += large->levels[i].header.sections[order].bytes;
+            entries += large->levels[i].header.sections[order].entries;
         }
         struct gb_level_section *section = &header.sections[order];
         section->bytes = (uint32_t)gb_min(bytes, GB_LEVELS_BYTES_MAX);
@@ -38,7 +39,7 @@ struct gb_level_header gb_large_plan_level(const struct gb_large *large, uint32_
     return header;
 }
 
-struct output {
+struct level_output {
     const struct gb_txn_sink *sink; /* NULL: `bytes` */
     unsigned char *bytes;
     size_t left;
@@ -49,7 +50,7 @@ struct output {
 
 static inline void emit(void *arg, struct goblin_slice bytes)
 {
-    struct output *output = arg;
+    struct level_output *output = arg;
     if (bytes.len == 0 || output->error < 0) {
         return;
     }
@@ -64,7 +65,8 @@ static inline void emit(void *arg, struct goblin_slice bytes)
     output->left -= gb_min(bytes.len, output->left);
 }
 
-static void emit_entry(struct output *output, enum gb_order order, const struct gb_merge *merge)
+static void emit_entry(struct level_output *output, enum gb_order order,
+                       const struct gb_merge *merge)
 {
     const struct gb_level_entry *entry = &merge->entry;
     const struct gb_level_cursor *source = merge->source;
@@ -96,18 +98,19 @@ static bool is_omitted(const struct gb_large *large, enum gb_order order,
     return large->omission.selects(large->omission.arg, entry->name, score_key);
 }
 
-static void write_section(struct output *output, struct gb_new_level *run, enum gb_order order)
+static void write_section(struct level_output *output, struct gb_new_level *level,
+                          enum gb_order order)
 {
-    struct gb_large *large = run->large;
-    const struct gb_level_section planned = run->header.sections[order];
+    struct gb_large *large = level->large;
+    const struct gb_level_section planned = level->header.sections[order];
     struct gb_level_section section = {0};
     struct gb_merge merge = {.cursors = large->cursors[order],
-                             .first = run->first,
+                             .first = level->first,
                              .last = large->tables,
                              .changes = large->changes[order].entries,
                              .change_count = large->changes[order].count};
     for (uint32_t i = merge.first; i <= merge.last; i++) {
-        large->runs[i].is_merging = true;
+        large->levels[i].is_merging = true;
         gb_level_rewind(&merge.cursors[i], 0);
     }
     const size_t left = output->left;
@@ -129,35 +132,35 @@ static void write_section(struct output *output, struct gb_new_level *run, enum 
         section.bytes = (uint32_t)(left - output->left);
     }
     for (uint32_t i = merge.first; i <= merge.last; i++) {
-        large->runs[i].is_merging = false;
+        large->levels[i].is_merging = false;
         gb_level_reset(&merge.cursors[i]);
     }
-    if (output->error == 0 && run->first == 0 && section.bytes != planned.bytes) {
+    if (output->error == 0 && level->first == 0 && section.bytes != planned.bytes) {
         output->error = GOBLIN_ECORRUPT;
     }
-    run->header.sections[order] = section;
+    level->header.sections[order] = section;
 }
 
-int gb_large_write_level(void *new_run, const struct gb_txn_sink *sink)
+int gb_large_write_level(void *new_level, const struct gb_txn_sink *sink)
 {
     static const unsigned char zeros[1024];
-    struct gb_new_level *run = new_run;
-    struct gb_txn *txn = run->large->call->txn;
-    const struct gb_level_section *sections = run->header.sections;
+    struct gb_new_level *level = new_level;
+    struct gb_txn *txn = level->large->call->txn;
+    const struct gb_level_section *sections = level->header.sections;
     const size_t marks = sections[GB_BY_NAME].marks + sections[GB_BY_SCORE].marks;
-    struct output output = {.sink = sink,
-                            .bytes = run->bytes,
-                            .left = run->header.size,
-                            .marks = gb_txn_alloc(txn, NULL, marks * GB_LEVELS_MARK_BYTES)};
+    struct level_output output = {.sink = sink,
+                                  .bytes = level->bytes,
+                                  .left = level->header.size,
+                                  .marks = gb_txn_alloc(txn, NULL, marks * GB_LEVELS_MARK_BYTES)};
     if (output.marks == NULL) {
         return -ECANCELED;
     }
-    GB_ASSERT((sink == NULL) != (run->bytes == NULL));
+    GB_ASSERT((sink == NULL) != (level->bytes == NULL));
     unsigned char id[GB_LEVELS_ID_BYTES];
-    gb_store_le32(id, run->header.id);
+    gb_store_le32(id, level->header.id);
     emit(&output, (struct goblin_slice){id, sizeof(id)});
-    write_section(&output, run, GB_BY_NAME);
-    write_section(&output, run, GB_BY_SCORE);
+    write_section(&output, level, GB_BY_NAME);
+    write_section(&output, level, GB_BY_SCORE);
     emit(&output, (struct goblin_slice){output.marks, output.marks_len});
     while (output.error == 0 && output.left > 0 && gb_txn_is_running(txn)) {
         emit(&output, (struct goblin_slice){zeros, gb_min(output.left, sizeof(zeros))});

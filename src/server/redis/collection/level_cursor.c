@@ -1,4 +1,4 @@
-/* Reads the entries of one run: see level_cursor.h. */
+/* Reads the entries of one level: see level_cursor.h. */
 #include "server/redis/collection/level_cursor.h"
 
 #include "base/assert.h"
@@ -20,112 +20,113 @@ int gb_level_compare_names(struct goblin_slice a, struct goblin_slice b)
     return order != 0 ? order : gb_order_u64(a.len, b.len);
 }
 
-static bool is_resident(const struct gb_level *run)
+static bool is_resident(const struct gb_level *level)
 {
-    return run->bytes != NULL || run->part.info.resident >= run->offset + run->header.size;
+    return level->bytes != NULL || level->part.info.resident >= level->offset + level->header.size;
 }
 
 /* A node's cache of blocks is small, so the engine keeps whole tables there, as far as it can. */
-static bool prefers_whole(const struct gb_level *run)
+static bool prefers_whole(const struct gb_level *level)
 {
-    return run->call->redis->options.is_node &&
-           run->part.info.size <= run->call->txn->loop->context->memory_bytes / RESIDENT_SHARE;
+    return level->call->redis->options.is_node &&
+           level->part.info.size <= level->call->txn->loop->context->memory_bytes / RESIDENT_SHARE;
 }
 
 /* The engine keeps only an object in RAM that is read whole. The chance of such a read is set so
  * that they cost the drive no more than the lookups do. */
-static void consider_warming(struct gb_level *run)
+static void consider_warming(struct gb_level *level)
 {
-    const struct goblin_info *info = &run->part.info;
+    const struct goblin_info *info = &level->part.info;
     if (info->size <= GB_LEVEL_READ_BYTES ||
-        (info->accesses >= POPULAR_ACCESSES && prefers_whole(run) &&
+        (info->accesses >= POPULAR_ACCESSES && prefers_whole(level) &&
          gb_rng_mix(gb_clock_ns()) % info->size < GB_LEVEL_READ_BYTES)) {
-        gb_txn_warm_part(run->call->txn, run->owner, &run->part);
+        gb_txn_warm_part(level->call->txn, level->owner, &level->part);
     }
 }
 
-static struct gb_block_source source_of(const struct gb_level *run)
+static struct gb_block_source source_of(const struct gb_level *level)
 {
-    const uint64_t seed = (uint64_t)run->part.slot << 32 | run->part.info.flags;
-    return (struct gb_block_source){gb_hash_bytes(gb_txn_name(run->owner), seed),
-                                    run->part.info.version};
+    const uint64_t seed = (uint64_t)level->part.slot << 32 | level->part.info.flags;
+    return (struct gb_block_source){gb_hash_bytes(gb_txn_name(level->owner), seed),
+                                    level->part.info.version};
 }
 
-void gb_level_forget(const struct gb_level *run)
+void gb_level_forget(const struct gb_level *level)
 {
-    if (run->owner != NULL && !is_resident(run)) {
-        gb_block_cache_forget(run->call->redis->blocks, source_of(run), run->part.info.size);
+    if (level->owner != NULL && !is_resident(level)) {
+        gb_block_cache_forget(level->call->redis->blocks, source_of(level), level->part.info.size);
     }
 }
 
-static bool is_in_ram(const struct gb_level *run, uint32_t offset, size_t len)
+static bool is_in_ram(const struct gb_level *level, uint32_t offset, size_t len)
 {
-    return is_resident(run) || gb_block_cache_read(run->call->redis->blocks, source_of(run),
-                                                   run->offset + offset, NULL, len);
+    return is_resident(level) || gb_block_cache_read(level->call->redis->blocks, source_of(level),
+                                                     level->offset + offset, NULL, len);
 }
 
 /* Reads the whole blocks around a range, and offers them to the cache. */
-static bool read_from_drive(struct gb_level *run, struct gb_txn_range range, void *to)
+static bool read_from_drive(struct gb_level *level, struct gb_txn_range range, void *to)
 {
-    struct gb_txn *txn = run->call->txn;
+    struct gb_txn *txn = level->call->txn;
     if (!gb_txn_require(txn, GB_TXN_ON_WORKER)) {
         return false;
     }
-    gb_reply_note_drive(run->call);
-    if (run->may_warm && !run->is_merging) {
-        run->may_warm = false;
-        consider_warming(run);
+    gb_reply_note_drive(level->call);
+    if (level->may_warm && !level->is_merging) {
+        level->may_warm = false;
+        consider_warming(level);
     }
     /* A small table is replaced often, and would otherwise need a worker for each of its blocks. */
-    const uint64_t unit =
-        run->part.info.size <= SMALL_TABLE_BYTES ? GB_LEVEL_READ_BYTES : GB_BLOCK_CACHE_BLOCK_BYTES;
+    const uint64_t unit = level->part.info.size <= SMALL_TABLE_BYTES ? GB_LEVEL_READ_BYTES
+                                                                     : GB_BLOCK_CACHE_BLOCK_BYTES;
     const uint64_t start = gb_align_down(range.offset, unit);
-    const uint64_t end = gb_min(gb_align_up(range.offset + range.len, unit), run->part.info.size);
-    if (run->is_merging || is_resident(run) || !gb_txn_try_reserve(txn, end - start + GB_KIB)) {
-        return gb_txn_read_part(txn, run->owner, &run->part, range, to);
+    const uint64_t end = gb_min(gb_align_up(range.offset + range.len, unit), level->part.info.size);
+    if (level->is_merging || is_resident(level) || !gb_txn_try_reserve(txn, end - start + GB_KIB)) {
+        return gb_txn_read_part(txn, level->owner, &level->part, range, to);
     }
     unsigned char *blocks = gb_txn_alloc(txn, NULL, end - start);
     const bool is_read =
-        blocks != NULL && gb_txn_read_part(txn, run->owner, &run->part,
+        blocks != NULL && gb_txn_read_part(txn, level->owner, &level->part,
                                            (struct gb_txn_range){start, end - start, 0}, blocks);
     if (is_read) {
         memcpy(to, blocks + (range.offset - start), range.len);
-        gb_block_cache_add(run->call->redis->blocks, source_of(run), start,
+        gb_block_cache_add(level->call->redis->blocks, source_of(level), start,
                            (struct goblin_slice){blocks, end - start});
     }
     gb_txn_free(txn, blocks);
     return is_read;
 }
 
-bool gb_level_read(struct gb_level *run, uint32_t offset, void *to, size_t len)
+bool gb_level_read(struct gb_level *level, uint32_t offset, void *to, size_t len)
 {
-    struct gb_txn *txn = run->call->txn;
-    const struct gb_txn_range range = {run->offset + offset, len, 0};
-    GB_ASSERT(run->bytes == NULL && offset + len <= run->header.size);
+    struct gb_txn *txn = level->call->txn;
+    const struct gb_txn_range range = {level->offset + offset, len, 0};
+    GB_ASSERT(level->bytes == NULL && offset + len <= level->header.size);
     /* The bytes count as memory on the loop, so that a long walk leaves it. */
     if (!gb_txn_check(txn) || (txn->place == GB_TXN_ON_LOOP && !gb_txn_charge(txn, len))) {
         return false;
     }
-    if (range.offset + len <= run->part.info.resident) {
-        return gb_txn_read_part(txn, run->owner, &run->part, range, to);
+    if (range.offset + len <= level->part.info.resident) {
+        return gb_txn_read_part(txn, level->owner, &level->part, range, to);
     }
-    return gb_block_cache_read(run->call->redis->blocks, source_of(run), range.offset, to, len) ||
-           read_from_drive(run, range, to);
+    return gb_block_cache_read(level->call->redis->blocks, source_of(level), range.offset, to,
+                               len) ||
+           read_from_drive(level, range, to);
 }
 
 void gb_level_copy(struct gb_level_value value, size_t len,
-                   void (*take)(void *arg, struct goblin_slice bytes), void *arg)
+                   void (*consume)(void *arg, struct goblin_slice bytes), void *arg)
 {
-    if (value.run->bytes != NULL) {
-        take(arg, (struct goblin_slice){value.run->bytes + value.offset, len});
+    if (value.level->bytes != NULL) {
+        consume(arg, (struct goblin_slice){value.level->bytes + value.offset, len});
         return;
     }
-    struct gb_txn *txn = value.run->call->txn;
+    struct gb_txn *txn = value.level->call->txn;
     void *window = gb_txn_alloc(txn, NULL, gb_min(len, GB_LEVEL_READ_BYTES));
     for (uint32_t at = 0; at < len; at += GB_LEVEL_READ_BYTES) {
         const struct goblin_slice bytes = {window, gb_min(len - at, GB_LEVEL_READ_BYTES)};
-        if (gb_level_read(value.run, value.offset + at, window, bytes.len)) {
-            take(arg, bytes);
+        if (gb_level_read(value.level, value.offset + at, window, bytes.len)) {
+            consume(arg, bytes);
         }
     }
     gb_txn_free(txn, window);
@@ -135,45 +136,46 @@ void gb_level_copy(struct gb_level_value value, size_t len,
 
 static const struct gb_level_section *section_of(const struct gb_level_cursor *cursor)
 {
-    return &cursor->run->header.sections[cursor->order];
+    return &cursor->level->header.sections[cursor->order];
 }
 
 /* Reads a table whole once a command's scattered reads have cost more than that. */
-static void count_jump(struct gb_level *run)
+static void count_jump(struct gb_level *level)
 {
-    run->jumps++;
-    if (run->jumps == 8 + 2 * run->part.info.size / GB_LEVEL_READ_BYTES && prefers_whole(run)) {
-        gb_txn_warm_part(run->call->txn, run->owner, &run->part);
+    level->jumps++;
+    if (level->jumps == 8 + 2 * level->part.info.size / GB_LEVEL_READ_BYTES &&
+        prefers_whole(level)) {
+        gb_txn_warm_part(level->call->txn, level->owner, &level->part);
     }
 }
 
 static const unsigned char *fill_window(struct gb_level_cursor *cursor, uint32_t offset,
                                         uint32_t len)
 {
-    struct gb_level *run = cursor->run;
+    struct gb_level *level = cursor->level;
     struct gb_level_window *window = &cursor->window;
     const struct gb_level_section *section = section_of(cursor);
-    const uint32_t start = gb_level_entries_at(&run->header, cursor->order) + offset;
+    const uint32_t start = gb_level_entries_at(&level->header, cursor->order) + offset;
     const uint64_t block_bytes = section->bytes / GB_LEVELS_MARKS_MAX + 256;
     const bool continues = offset >= window->offset && offset - window->offset < 2 * window->len;
     uint64_t wanted = gb_max(gb_min(block_bytes, RAM_START_BYTES), WINDOW_MIN_BYTES);
     if (continues) {
         wanted = gb_max(wanted, gb_min(2 * (uint64_t)window->len, GB_LEVEL_READ_BYTES));
     }
-    if (!is_in_ram(run, start, gb_min(wanted, section->bytes - offset))) {
+    if (!is_in_ram(level, start, gb_min(wanted, section->bytes - offset))) {
         wanted = gb_max(wanted, gb_max(block_bytes, DRIVE_MIN_BYTES));
         if (!continues) {
-            count_jump(run);
+            count_jump(level);
         }
     }
     wanted = gb_min(gb_max(wanted, len), section->bytes - offset);
     if (wanted > window->capacity) {
-        gb_txn_free(run->call->txn, window->bytes);
-        window->bytes = gb_txn_alloc(run->call->txn, &run->call->heap, wanted);
+        gb_txn_free(level->call->txn, window->bytes);
+        window->bytes = gb_txn_alloc(level->call->txn, &level->call->heap, wanted);
         window->capacity = window->bytes != NULL ? (uint32_t)wanted : 0;
     }
     window->offset = offset;
-    window->len = gb_level_read(run, start, window->bytes, wanted) ? (uint32_t)wanted : 0;
+    window->len = gb_level_read(level, start, window->bytes, wanted) ? (uint32_t)wanted : 0;
     return window->len > 0 ? window->bytes : NULL;
 }
 
@@ -182,10 +184,10 @@ static inline const unsigned char *view(struct gb_level_cursor *cursor, uint32_t
                                         uint32_t len)
 {
     const struct gb_level_window *window = &cursor->window;
-    const struct gb_level *run = cursor->run;
+    const struct gb_level *level = cursor->level;
     GB_DEV_ASSERT(len > 0 && offset + len <= section_of(cursor)->bytes);
-    if (run->bytes != NULL) {
-        return run->bytes + gb_level_entries_at(&run->header, cursor->order) + offset;
+    if (level->bytes != NULL) {
+        return level->bytes + gb_level_entries_at(&level->header, cursor->order) + offset;
     }
     bool is_inside = offset >= window->offset && offset + len <= window->offset + window->len;
     return is_inside ? window->bytes + (offset - window->offset) : fill_window(cursor, offset, len);
@@ -203,7 +205,7 @@ static void read_entry(struct gb_level_cursor *cursor, uint32_t offset)
     const struct goblin_slice encoded = {view(cursor, offset, head_max), head_max};
     uint32_t head = encoded.data != NULL ? gb_level_decode_head(entry, cursor->order, encoded) : 0;
     if (head == 0 || head + entry->name.len + entry->value.len > left) {
-        gb_txn_fail(cursor->run->call->txn, GOBLIN_ECORRUPT);
+        gb_txn_fail(cursor->level->call->txn, GOBLIN_ECORRUPT);
         return;
     }
     const bool is_short = entry->value.len <= GB_LEVEL_SHORT_VALUE_MAX;
@@ -228,9 +230,9 @@ void gb_level_next(struct gb_level_cursor *cursor)
 
 void gb_level_reset(struct gb_level_cursor *cursor)
 {
-    gb_txn_free(cursor->run->call->txn, cursor->marks);
-    gb_txn_free(cursor->run->call->txn, cursor->window.bytes);
-    *cursor = (struct gb_level_cursor){.run = cursor->run, .order = cursor->order};
+    gb_txn_free(cursor->level->call->txn, cursor->marks);
+    gb_txn_free(cursor->level->call->txn, cursor->window.bytes);
+    *cursor = (struct gb_level_cursor){.level = cursor->level, .order = cursor->order};
 }
 
 /* ---- the index ------------------------------------------------------------------------------ */
@@ -238,19 +240,19 @@ void gb_level_reset(struct gb_level_cursor *cursor)
 /* Returns the mark at the start of a block; after a failure, one beyond the end. */
 static struct gb_level_mark mark_of(struct gb_level_cursor *cursor, uint32_t block)
 {
-    struct gb_level *run = cursor->run;
+    struct gb_level *level = cursor->level;
     GB_ASSERT(block <= section_of(cursor)->marks);
     if (block == 0) {
         return (struct gb_level_mark){0};
     }
-    const uint32_t start = gb_level_marks_at(&run->header, cursor->order);
-    if (run->bytes == NULL && cursor->marks == NULL) {
+    const uint32_t start = gb_level_marks_at(&level->header, cursor->order);
+    if (level->bytes == NULL && cursor->marks == NULL) {
         const size_t len = (size_t)section_of(cursor)->marks * GB_LEVELS_MARK_BYTES;
-        cursor->marks = gb_txn_alloc(run->call->txn, &run->call->heap, len);
-        gb_level_read(run, start, cursor->marks, len);
+        cursor->marks = gb_txn_alloc(level->call->txn, &level->call->heap, len);
+        gb_level_read(level, start, cursor->marks, len);
     }
-    const unsigned char *marks = run->bytes != NULL ? run->bytes + start : cursor->marks;
-    return gb_txn_is_running(run->call->txn)
+    const unsigned char *marks = level->bytes != NULL ? level->bytes + start : cursor->marks;
+    return gb_txn_is_running(level->call->txn)
                ? gb_level_decode_mark(marks + (size_t)(block - 1) * GB_LEVELS_MARK_BYTES)
                : (struct gb_level_mark){.offset = UINT32_MAX};
 }
@@ -287,14 +289,15 @@ uint32_t gb_level_find_block(struct gb_level_cursor *cursor, const struct gb_lev
 }
 
 /* Moves to the next entry, and then past those with a lower key that are at hand. A lookup passes
- * hundreds in a large run, and needs only their heads. */
+ * hundreds in a large level, and needs only their heads. */
 static void skip_below(struct gb_level_cursor *cursor, uint64_t key)
 {
-    const struct gb_level *run = cursor->run;
+    const struct gb_level *level = cursor->level;
     const struct gb_level_window *window = &cursor->window;
-    const bool is_whole = run->bytes != NULL;
+    const bool is_whole = level->bytes != NULL;
     const unsigned char *bytes =
-        is_whole ? run->bytes + gb_level_entries_at(&run->header, cursor->order) : window->bytes;
+        is_whole ? level->bytes + gb_level_entries_at(&level->header, cursor->order)
+                 : window->bytes;
     const uint32_t start = is_whole ? 0 : window->offset;
     const uint32_t len = is_whole ? section_of(cursor)->bytes : window->len;
     GB_DEV_ASSERT(cursor->entry.name.data != NULL && cursor->end >= start);

@@ -1,8 +1,8 @@
 /*
- * Reads the runs of a large collection (proto/redis/levels.h) in bounded memory.
+ * Reads the levels of a large collection (proto/redis/levels.h) in bounded memory.
  *
- * Problem: A run may be on the drive, and far larger than a command's memory. A lookup should read
- * little of it, and a listing or many sorted lookups should need few reads.
+ * Problem: A level may be on the drive, and far larger than a command's memory. A lookup should
+ * read little of it, and a listing or many sorted lookups should need few reads.
  *
  * Method: A cursor loads the index of its section, and reads entries through a *window*. That
  * starts as the block between two marks, and doubles while the cursor moves forward through it.
@@ -22,7 +22,7 @@
 /* The drive transfers about this much in the time that it takes to start a read. */
 #define GB_LEVEL_READ_BYTES      (128 * GB_KIB)
 
-/* A run, and where its bytes are. */
+/* A level, and where its bytes are. */
 struct gb_level {
     struct gb_redis_call *call;
     struct gb_level_header header;
@@ -35,9 +35,9 @@ struct gb_level {
     uint64_t jumps;  /* reads of this command that did not continue another */
 };
 
-/* Set `run` and `order`, and zero the rest. Then seek or rewind. */
+/* Set `level` and `order`, and zero the rest. Then seek or rewind. */
 struct gb_level_cursor {
-    struct gb_level *run;
+    struct gb_level *level;
     enum gb_order order;
     struct gb_level_entry entry; /* valid until the cursor moves; its name is NULL at the end */
     struct goblin_slice encoded; /* its bytes, without a long value */
@@ -77,22 +77,22 @@ void gb_level_reset(struct gb_level_cursor *cursor);
 
 /* Where a long value is. */
 struct gb_level_value {
-    struct gb_level *run;
+    struct gb_level *level;
     uint32_t offset;
 };
 
 static inline struct gb_level_value gb_level_value_of(const struct gb_level_cursor *cursor)
 {
-    return (struct gb_level_value){cursor->run,
-                                   gb_level_entries_at(&cursor->run->header, cursor->order) +
+    return (struct gb_level_value){cursor->level,
+                                   gb_level_entries_at(&cursor->level->header, cursor->order) +
                                        cursor->end - (uint32_t)cursor->entry.value.len};
 }
 
 /* Passes `len` bytes to `take`, a window at a time. */
 void gb_level_copy(struct gb_level_value value, size_t len,
-                   void (*take)(void *arg, struct goblin_slice bytes), void *arg);
-bool gb_level_read(struct gb_level *run, uint32_t offset, void *to, size_t len);
-/* Frees the cached blocks of a run that a merge has replaced. */
-void gb_level_forget(const struct gb_level *run);
+                   void (*consume)(void *arg, struct goblin_slice bytes), void *arg);
+bool gb_level_read(struct gb_level *level, uint32_t offset, void *to, size_t len);
+/* Frees the cached blocks of a level that a merge has replaced. */
+void gb_level_forget(const struct gb_level *level);
 
 #endif

@@ -59,7 +59,7 @@ bool gb_name_spool_add(struct gb_name_spool *spool, const struct gb_compact *nam
     return rc == 0;
 }
 
-struct window {
+struct name_spool_window {
     unsigned char *bytes;
     size_t capacity;
     uint64_t offset;
@@ -67,7 +67,7 @@ struct window {
 };
 
 /* Returns `len` bytes of the spool, or NULL if the attempt has ended. */
-static const unsigned char *view(struct gb_name_spool *spool, struct window *window,
+static const unsigned char *view(struct gb_name_spool *spool, struct name_spool_window *window,
                                  uint64_t offset, size_t len)
 {
     struct gb_txn *txn = spool->call->txn;
@@ -89,7 +89,7 @@ static const unsigned char *view(struct gb_name_spool *spool, struct window *win
 
 /* Returns whether the scan continues. */
 static bool scan_batch(struct gb_name_spool *spool, struct gb_name_batch *batch,
-                       struct window *window, const struct gb_collection_scan *scan)
+                       struct name_spool_window *window, const struct gb_collection_scan *scan)
 {
     for (uint64_t at = batch->start; at < batch->end;) {
         struct head head;
@@ -122,7 +122,7 @@ static bool scan_batch(struct gb_name_spool *spool, struct gb_name_batch *batch,
 
 void gb_name_spool_scan(struct gb_name_spool *spool, struct gb_collection_scan scan)
 {
-    struct window window = {0};
+    struct name_spool_window window = {0};
     struct gb_name_batch *batch = spool->batches;
     while (batch != NULL && scan_batch(spool, batch, &window, &scan)) {
         batch = batch->next;

@@ -10,7 +10,7 @@
 #include "server/redis/core/slot_manager.h"
 
 /* The servers as Redis Cluster describes them. Each *shard* has a master and its slots. */
-struct layout {
+struct shard_layout {
     struct gb_redis_call *call;
     struct gb_redis_server *servers; /* the masters, and then the replicas of the only shard */
     unsigned count;
@@ -21,14 +21,14 @@ struct layout {
     uint16_t *owners; /* as in struct gb_slot_map; NULL: the first shard has all slots */
 };
 
-static void *allocate(struct layout *layout, size_t bytes)
+static void *allocate(struct shard_layout *layout, size_t bytes)
 {
     return gb_txn_alloc(layout->call->txn, &layout->call->heap, bytes);
 }
 
 /* A server that the map leaves out is a master without slots. The memory is taken without the lock,
  * because that may wait. */
-static void copy_map(struct layout *layout)
+static void copy_map(struct shard_layout *layout)
 {
     struct gb_slot_manager *manager = layout->call->redis->slot_manager;
     unsigned count = gb_slot_manager_lock(manager, &layout->own)->server_count;
@@ -79,9 +79,9 @@ static void name_substitute(const struct gb_redis_call *call, struct gb_redis_me
     }
 }
 
-static bool find_layout(struct layout *layout, struct gb_redis_call *call)
+static bool find_layout(struct shard_layout *layout, struct gb_redis_call *call)
 {
-    *layout = (struct layout){.call = call};
+    *layout = (struct shard_layout){.call = call};
     if (call->redis->slot_manager != NULL) {
         copy_map(layout);
         return gb_txn_is_running(call->txn);
@@ -99,17 +99,17 @@ static bool find_layout(struct layout *layout, struct gb_redis_call *call)
     if (!members->has_leader) {
         name_substitute(call, members);
     }
-    *layout = (struct layout){.call = call,
-                              .servers = members->list,
-                              .count = members->count,
-                              .shards = 1,
-                              .is_down = !members->has_leader,
-                              .own = members->own,
-                              .epoch = members->term};
+    *layout = (struct shard_layout){.call = call,
+                                    .servers = members->list,
+                                    .count = members->count,
+                                    .shards = 1,
+                                    .is_down = !members->has_leader,
+                                    .own = members->own,
+                                    .epoch = members->term};
     return true;
 }
 
-struct range {
+struct shard_range {
     unsigned first;
     unsigned end; /* after the last */
     unsigned shard;
@@ -118,7 +118,7 @@ struct range {
 #define ANY_SHARD UINT_MAX
 
 /* Moves to the next range of a shard. Begin with a zeroed one. */
-static bool next_range(const struct layout *layout, unsigned shard, struct range *range)
+static bool next_range(const struct shard_layout *layout, unsigned shard, struct shard_range *range)
 {
     while (range->end < GB_SLOTS) {
         const uint16_t *owners = layout->owners;
@@ -132,10 +132,10 @@ static bool next_range(const struct layout *layout, unsigned shard, struct range
     return false;
 }
 
-static unsigned count_ranges(const struct layout *layout, unsigned shard)
+static unsigned count_ranges(const struct shard_layout *layout, unsigned shard)
 {
     unsigned count = 0;
-    for (struct range range = {0}; next_range(layout, shard, &range);) {
+    for (struct shard_range range = {0}; next_range(layout, shard, &range);) {
         count++;
     }
     return count;
@@ -154,12 +154,12 @@ static void reply_endpoint(struct gb_redis_call *call, const struct gb_redis_ser
 
 static void run_slots(struct gb_redis_call *call)
 {
-    struct layout layout;
+    struct shard_layout layout;
     if (!find_layout(&layout, call)) {
         return;
     }
     gb_reply_array(call, count_ranges(&layout, ANY_SHARD));
-    for (struct range range = {0}; next_range(&layout, ANY_SHARD, &range);) {
+    for (struct shard_range range = {0}; next_range(&layout, ANY_SHARD, &range);) {
         gb_reply_array(call, 3 + layout.count - layout.shards);
         gb_reply_integer(call, range.first);
         gb_reply_integer(call, range.end - 1);
@@ -170,7 +170,7 @@ static void run_slots(struct gb_redis_call *call)
     }
 }
 
-static void reply_node(const struct layout *layout, unsigned i)
+static void reply_node(const struct shard_layout *layout, unsigned i)
 {
     struct gb_redis_call *call = layout->call;
     const struct gb_redis_server *server = &layout->servers[i];
@@ -192,7 +192,7 @@ static void reply_node(const struct layout *layout, unsigned i)
 
 static void run_shards(struct gb_redis_call *call)
 {
-    struct layout layout;
+    struct shard_layout layout;
     if (!gb_txn_require(call->txn, GB_TXN_ON_WORKER) || !find_layout(&layout, call)) {
         return;
     }
@@ -201,7 +201,7 @@ static void run_shards(struct gb_redis_call *call)
         gb_reply_map(call, 2);
         gb_reply_text(call, "slots");
         gb_reply_array(call, 2 * (uint64_t)count_ranges(&layout, shard));
-        for (struct range range = {0}; next_range(&layout, shard, &range);) {
+        for (struct shard_range range = {0}; next_range(&layout, shard, &range);) {
             gb_reply_integer(call, range.first);
             gb_reply_integer(call, range.end - 1);
         }
@@ -219,13 +219,14 @@ static void run_shards(struct gb_redis_call *call)
 #define LINE_BYTES  (GB_SLOTS_ADDRESS_MAX + 2 * GB_REDIS_ID_BYTES + 80)
 #define RANGE_BYTES 12u
 
-struct text {
+struct cluster_reply_text {
     char *bytes;
     size_t size;
     size_t len;
 };
 
-__attribute__((format(printf, 2, 3))) static void print(struct text *text, const char *format, ...)
+__attribute__((format(printf, 2, 3))) static void print(struct cluster_reply_text *text,
+                                                        const char *format, ...)
 {
     va_list arguments;
     va_start(arguments, format);
@@ -234,7 +235,8 @@ __attribute__((format(printf, 2, 3))) static void print(struct text *text, const
     text->len = gb_min(text->len + (size_t)len, text->size - 1);
 }
 
-static void print_node(struct text *text, const struct layout *layout, unsigned i)
+static void print_node(struct cluster_reply_text *text, const struct shard_layout *layout,
+                       unsigned i)
 {
     const struct gb_redis_server *server = &layout->servers[i];
     const bool is_master = i < layout->shards;
@@ -243,7 +245,7 @@ static void print_node(struct text *text, const struct layout *layout, unsigned 
           i + 1 == layout->own ? "myself," : "", is_master ? "master" : "slave");
     print(text, "%s 0 0 %" PRIu64 " connected",
           is_master ? "-" : gb_redis_server_id(layout->servers, id), layout->epoch);
-    for (struct range range = {0}; is_master && next_range(layout, i, &range);) {
+    for (struct shard_range range = {0}; is_master && next_range(layout, i, &range);) {
         print(text, " %u", range.first);
         if (range.end > range.first + 1) {
             print(text, "-%u", range.end - 1);
@@ -254,12 +256,12 @@ static void print_node(struct text *text, const struct layout *layout, unsigned 
 
 static void run_nodes(struct gb_redis_call *call)
 {
-    struct layout layout;
+    struct shard_layout layout;
     if (!gb_txn_require(call->txn, GB_TXN_ON_WORKER) || !find_layout(&layout, call)) {
         return;
     }
-    struct text text = {.size = 1 + layout.count * LINE_BYTES +
-                                count_ranges(&layout, ANY_SHARD) * RANGE_BYTES};
+    struct cluster_reply_text text = {.size = 1 + layout.count * LINE_BYTES +
+                                              count_ranges(&layout, ANY_SHARD) * RANGE_BYTES};
     text.bytes = allocate(&layout, text.size);
     for (unsigned i = 0; text.bytes != NULL && i < layout.count; i++) {
         print_node(&text, &layout, i);
@@ -269,9 +271,9 @@ static void run_nodes(struct gb_redis_call *call)
 
 static void run_info(struct gb_redis_call *call)
 {
-    struct layout layout;
+    struct shard_layout layout;
     char bytes[512];
-    struct text text = {bytes, sizeof(bytes), 0};
+    struct cluster_reply_text text = {bytes, sizeof(bytes), 0};
     if (!find_layout(&layout, call)) {
         return;
     }
@@ -289,7 +291,7 @@ static void run_info(struct gb_redis_call *call)
 
 static void run_myid(struct gb_redis_call *call)
 {
-    struct layout layout;
+    struct shard_layout layout;
     char id[GB_REDIS_ID_BYTES];
     if (!find_layout(&layout, call)) {
         return;

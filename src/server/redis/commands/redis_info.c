@@ -16,7 +16,7 @@
 
 #define REPORT_BYTES (32 * GB_KIB)
 
-struct report {
+struct info_report {
     struct gb_redis_call *call;
     struct gb_loop *loop;
     struct goblin_stats stats;
@@ -25,8 +25,8 @@ struct report {
     char text[REPORT_BYTES];
 };
 
-__attribute__((format(printf, 2, 3))) static void print(struct report *report, const char *format,
-                                                        ...)
+__attribute__((format(printf, 2, 3))) static void print(struct info_report *report,
+                                                        const char *format, ...)
 {
     va_list arguments;
     va_start(arguments, format);
@@ -35,19 +35,20 @@ __attribute__((format(printf, 2, 3))) static void print(struct report *report, c
     report->len = gb_min(report->len + (size_t)len, REPORT_BYTES - 1);
 }
 
-static void print_number(struct report *report, const char *name, uint64_t number)
+static void print_number(struct info_report *report, const char *name, uint64_t number)
 {
     print(report, "%s:%" PRIu64 "\r\n", name, number);
 }
 
-static void print_size(struct report *report, const char *name, uint64_t bytes)
+static void print_size(struct info_report *report, const char *name, uint64_t bytes)
 {
     print_number(report, name, bytes);
     print(report, "%s_human:%.2f%c\r\n", name,
           (double)bytes / (double)(bytes < GB_GIB ? GB_MIB : GB_GIB), bytes < GB_GIB ? 'M' : 'G');
 }
 
-static void print_counter(struct report *report, const char *name, enum gb_metrics_counter counter)
+static void print_counter(struct info_report *report, const char *name,
+                          enum gb_metrics_counter counter)
 {
     const struct gb_context *context = report->loop->context;
     uint64_t sum = 0;
@@ -65,7 +66,7 @@ static const char *policy_of(const struct gb_loop *loop)
     return policies[loop->context->mode];
 }
 
-static void print_server(struct report *report)
+static void print_server(struct info_report *report)
 {
     const struct gb_listener *listener = gb_conn_listener(report->call->peer->conn);
     uint64_t uptime_s = (uint64_t)gb_context_uptime_ms(report->loop->context) / 1000;
@@ -79,7 +80,7 @@ static void print_server(struct report *report)
     print_number(report, "uptime_in_days", uptime_s / 86400);
 }
 
-static void print_clients(struct report *report)
+static void print_clients(struct info_report *report)
 {
     print_number(report, "connected_clients", report->gauges.connections);
     print_number(report, "maxclients", report->gauges.connections_limit);
@@ -87,7 +88,7 @@ static void print_clients(struct report *report)
     print(report, "tracking_clients:0\r\npubsub_clients:0\r\n");
 }
 
-static void print_memory(struct report *report)
+static void print_memory(struct info_report *report)
 {
     /* The store counts what the pool has borrowed. */
     uint64_t pool_bytes =
@@ -109,7 +110,7 @@ static void print_memory(struct report *report)
     print(report, "maxmemory_policy:%s\r\n", policy_of(report->loop));
 }
 
-static void print_persistence(struct report *report)
+static void print_persistence(struct info_report *report)
 {
     print(report, "loading:0\r\nasync_loading:0\r\nrdb_bgsave_in_progress:0\r\naof_enabled:0\r\n");
     print_number(report, "aof_rewrite_in_progress", 0);
@@ -118,7 +119,7 @@ static void print_persistence(struct report *report)
 }
 
 /* The store's own counts would include the attempts that were repeated. */
-static uint64_t count_gets(const struct report *report, enum gb_metrics_tier tier)
+static uint64_t count_gets(const struct info_report *report, enum gb_metrics_tier tier)
 {
     const struct gb_context *context = report->loop->context;
     uint64_t sum = 0;
@@ -128,7 +129,7 @@ static uint64_t count_gets(const struct report *report, enum gb_metrics_tier tie
     return sum;
 }
 
-static void print_stats(struct report *report)
+static void print_stats(struct info_report *report)
 {
     const struct goblin_stats *stats = &report->stats;
     print_counter(report, "total_connections_received", GB_METRICS_accepted);
@@ -147,7 +148,7 @@ static void print_stats(struct report *report)
     print(report, "pubsub_channels:0\r\npubsub_patterns:0\r\nlatest_fork_usec:0\r\n");
 }
 
-static void print_replication(struct report *report)
+static void print_replication(struct info_report *report)
 {
     struct gb_redis_members members = {.count = 0};
     if (report->call->redis->options.is_node) {
@@ -172,7 +173,7 @@ static void print_replication(struct report *report)
     print_number(report, "master_repl_offset", members.applied_index);
 }
 
-static void print_cpu(struct report *report)
+static void print_cpu(struct info_report *report)
 {
     struct rusage usage = {0};
     (void)getrusage(RUSAGE_SELF, &usage);
@@ -181,7 +182,7 @@ static void print_cpu(struct report *report)
     print(report, "used_cpu_sys_children:0.000000\r\nused_cpu_user_children:0.000000\r\n");
 }
 
-static void print_commands(struct report *report)
+static void print_commands(struct info_report *report)
 {
     const struct gb_redis *redis = report->call->redis;
     for (size_t i = 0; i < redis->command_count; i++) {
@@ -203,12 +204,12 @@ static void print_commands(struct report *report)
     }
 }
 
-static void print_cluster(struct report *report)
+static void print_cluster(struct info_report *report)
 {
     print_number(report, "cluster_enabled", report->call->redis->options.speaks_cluster);
 }
 
-static void print_keyspace(struct report *report)
+static void print_keyspace(struct info_report *report)
 {
     for (unsigned i = 0; i < GOBLIN_GROUPS; i++) {
         uint64_t expiring = 0;
@@ -220,7 +221,7 @@ static void print_keyspace(struct report *report)
     }
 }
 
-static void print_sentinel(struct report *report)
+static void print_sentinel(struct info_report *report)
 {
     struct gb_redis_members members;
     struct gb_redis_server others[GB_KV_MEMBERS_MAX];
@@ -252,7 +253,7 @@ static void run_info(struct gb_redis_call *call)
     enum { DATA = 1, SENTINEL = 2, BOTH = DATA | SENTINEL };
     static const struct {
         const char *name;
-        void (*print)(struct report *report);
+        void (*print)(struct info_report *report);
         unsigned listeners; /* the kinds that have this section */
     } sections[] = {{"Server", print_server, BOTH},
                     {"Clients", print_clients, BOTH},
@@ -266,7 +267,7 @@ static void run_info(struct gb_redis_call *call)
                     {"Keyspace", print_keyspace, DATA},
                     {"Sentinel", print_sentinel, SENTINEL}};
     const unsigned listener = gb_redis_is_at_sentinel(call->redis, call->peer) ? SENTINEL : DATA;
-    struct report *report = gb_txn_alloc(call->txn, &call->heap, sizeof(*report));
+    struct info_report *report = gb_txn_alloc(call->txn, &call->heap, sizeof(*report));
     if (report == NULL) {
         return;
     }

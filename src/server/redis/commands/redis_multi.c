@@ -9,17 +9,18 @@
 #define SEARCHED_WATCHES 128u
 
 /* A record in gb_redis_peer.watches. The store's key follows. */
-struct watch {
+struct watched_key {
     uint64_t version; /* 0: the key was absent */
     int64_t expires_ms;
     uint64_t size;
     uint64_t key_len;
 };
 
-static struct watch describe(struct gb_txn *txn, struct gb_txn_key *key)
+static struct watched_key describe(struct gb_txn *txn, struct gb_txn_key *key)
 {
     const struct gb_txn_object object = gb_txn_stat(txn, key);
-    return (struct watch){object.version, object.expires_ms, object.size, gb_txn_name(key).len};
+    return (struct watched_key){object.version, object.expires_ms, object.size,
+                                gb_txn_name(key).len};
 }
 
 static bool refuse_in_multi(struct gb_redis_call *call)
@@ -33,7 +34,7 @@ static bool refuse_in_multi(struct gb_redis_call *call)
 static bool is_watched(const struct gb_spoolbuf *watches, struct goblin_slice name)
 {
     const unsigned char *records = gb_spoolbuf_peek(watches, 0);
-    struct watch watch;
+    struct watched_key watch;
     for (size_t i = 0, at = 0;
          records != NULL && i < SEARCHED_WATCHES && at < gb_spoolbuf_len(watches); i++) {
         memcpy(&watch, records + at, sizeof(watch));
@@ -57,7 +58,7 @@ static void run_watch(struct gb_redis_call *call)
     for (size_t i = 1; i < call->argc && gb_txn_trim(call->txn); i++) {
         struct gb_txn_key *key = gb_redis_open(call, i);
         if (key != NULL && !is_watched(watches, gb_txn_name(key))) {
-            const struct watch watch = describe(call->txn, key);
+            const struct watched_key watch = describe(call->txn, key);
             gb_txn_append(call->txn, watches, &watch, sizeof(watch));
             gb_txn_append(call->txn, watches, gb_txn_name(key).data, watch.key_len);
         }
@@ -69,7 +70,7 @@ static void run_watch(struct gb_redis_call *call)
 static bool are_watches_unchanged(struct gb_redis_call *call, uint64_t watched_bytes)
 {
     const struct gb_bytes watches = {.kind = GB_BYTES_SPOOLED, .buffer = &call->peer->watches};
-    struct watch then = {0};
+    struct watched_key then = {0};
     for (uint64_t at = 0; at < watched_bytes && gb_txn_trim(call->txn);
          at += sizeof(then) + then.key_len) {
         unsigned char name[GOBLIN_KEY_MAX];
@@ -77,7 +78,8 @@ static bool are_watches_unchanged(struct gb_redis_call *call, uint64_t watched_b
         size_t len = gb_min(then.key_len, sizeof(name));
         gb_txn_copy(call->txn, &watches, at + sizeof(then), name, len);
         struct gb_txn_key *key = gb_txn_open(call->txn, (struct goblin_slice){name, len});
-        const struct watch now = key != NULL ? describe(call->txn, key) : (struct watch){0};
+        const struct watched_key now =
+            key != NULL ? describe(call->txn, key) : (struct watched_key){0};
         if (now.version == GB_TXN_PENDING_VERSION || memcmp(&now, &then, sizeof(now)) != 0) {
             return false;
         }
@@ -193,8 +195,8 @@ static void refuse(struct gb_redis_call *call, enum gb_redis_match match)
     }
 }
 
-/* Returns whether the command belongs on this server. A leader runs one that may write in a round
- * at once, but for a flush. */
+/* Returns whether the command belongs on this server. A leader runs one that may write in a commit
+ * group at once, but for a flush. */
 static bool route(struct gb_redis_call *call, bool is_queued)
 {
     struct gb_redis_multi *multi = &call->client->multi;

@@ -14,7 +14,7 @@ struct bound {
     char prefix; /* ( excludes the bound; before a name also [, or alone - and + */
 };
 
-struct range {
+struct zset_range {
     int kind;
     bool with_scores;
     int64_t skip;
@@ -24,7 +24,7 @@ struct range {
     size_t end;
 };
 
-static bool parse_options(struct gb_redis_call *call, struct range *range)
+static bool parse_options(struct gb_redis_call *call, struct zset_range *range)
 {
     static const char *const words[] = {"byscore", "bylex", "rev", NULL};
     for (size_t i = 4; i < call->argc; i++) {
@@ -85,7 +85,7 @@ static bool parse_bound(struct gb_redis_call *call, size_t i, int kind, struct b
 }
 
 /* Returns the number of members below a bound, or with `is_after` up to it. */
-static size_t rank_of(struct range *range, const struct bound *bound, bool is_after)
+static size_t rank_of(struct zset_range *range, const struct bound *bound, bool is_after)
 {
     const bool by_score = (range->kind & BY_SCORE) != 0;
     if (!by_score && (bound->prefix == '-' || bound->prefix == '+')) {
@@ -96,7 +96,7 @@ static size_t rank_of(struct range *range, const struct bound *bound, bool is_af
                                                    bound->score, bound->name, is_after});
 }
 
-static void select_by_rank(struct range *range, int64_t first, int64_t last)
+static void select_by_rank(struct zset_range *range, int64_t first, int64_t last)
 {
     const size_t count = range->zset.count;
     first += first < 0 ? (int64_t)count : 0;
@@ -107,10 +107,10 @@ static void select_by_rank(struct range *range, int64_t first, int64_t last)
     range->end = range->start + (end - start);
 }
 
-static bool select_range(struct gb_redis_call *call, struct range *range)
+static bool select_range(struct gb_redis_call *call, struct zset_range *range)
 {
     struct bound bounds[2];
-    *range = (struct range){.kind = call->command->variant, .limit = -1};
+    *range = (struct zset_range){.kind = call->command->variant, .limit = -1};
     if (!parse_options(call, range) || !parse_bound(call, 2, range->kind, &bounds[0]) ||
         !parse_bound(call, 3, range->kind, &bounds[1]) ||
         !gb_collection_open(&range->zset, call, 1, GB_REDIS_ZSET)) {
@@ -127,7 +127,7 @@ static bool select_range(struct gb_redis_call *call, struct range *range)
     return true;
 }
 
-static void reply_member(const struct range *range, struct gb_member member)
+static void reply_member(const struct zset_range *range, struct gb_member member)
 {
     struct gb_redis_call *call = range->zset.call;
     if (range->with_scores && call->client->protocol == 3) {
@@ -140,7 +140,7 @@ static void reply_member(const struct range *range, struct gb_member member)
 }
 
 /* Runs can only be read forwards, so this takes a page at a time. Long names shorten the pages. */
-static void reply_reversed(struct range *range, size_t start, size_t end)
+static void reply_reversed(struct zset_range *range, size_t start, size_t end)
 {
     struct gb_txn *txn = range->zset.call->txn;
     for (size_t page = PAGE_MEMBERS; start < end && gb_txn_is_running(txn);) {
@@ -159,7 +159,7 @@ static void reply_reversed(struct range *range, size_t start, size_t end)
 
 static void run_list(struct gb_redis_call *call)
 {
-    struct range range;
+    struct zset_range range;
     if (!select_range(call, &range)) {
         return;
     }
@@ -179,7 +179,7 @@ static void run_list(struct gb_redis_call *call)
 
 static void run_count(struct gb_redis_call *call)
 {
-    struct range range;
+    struct zset_range range;
     if (select_range(call, &range)) {
         gb_reply_integer(call, (int64_t)(range.end - range.start));
     }
@@ -187,7 +187,7 @@ static void run_count(struct gb_redis_call *call)
 
 static void run_remove(struct gb_redis_call *call)
 {
-    struct range range;
+    struct zset_range range;
     if (!select_range(call, &range)) {
         return;
     }

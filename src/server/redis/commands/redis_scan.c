@@ -27,7 +27,7 @@ static bool begin_walk(struct gb_redis_call *call)
 
 /* ---- listings ------------------------------------------------------------------------------- */
 
-struct listing {
+struct scan_listing {
     struct gb_redis_walk walk;
     struct goblin_slice pattern;
     size_t type_at; /* the argument with the type; 0: any */
@@ -37,7 +37,7 @@ struct listing {
     int64_t steps;        /* that are left for the pattern */
 };
 
-static bool parse_pattern(struct listing *listing, size_t i)
+static bool parse_pattern(struct scan_listing *listing, size_t i)
 {
     listing->pattern = gb_redis_arg(listing->walk.call, i);
     listing->steps = MATCH_STEPS;
@@ -48,13 +48,13 @@ static bool parse_pattern(struct listing *listing, size_t i)
     return true;
 }
 
-static bool parse_cursor(struct listing *listing, struct gb_redis_call *call, size_t i)
+static bool parse_cursor(struct scan_listing *listing, struct gb_redis_call *call, size_t i)
 {
     char text[GB_RESP_NUMBER_MAX] = "";
     char *end = NULL;
     size_t len = call->argv[i].len;
     *listing =
-        (struct listing){.walk = {.call = call, .count = 10}, .pattern = GOBLIN_LITERAL("*")};
+        (struct scan_listing){.walk = {.call = call, .count = 10}, .pattern = GOBLIN_LITERAL("*")};
     memcpy(text, call->argv[i].data, gb_min(len, sizeof(text) - 1));
     errno = 0;
     listing->walk.cursor = strtoull(text, &end, 10);
@@ -66,7 +66,7 @@ static bool parse_cursor(struct listing *listing, struct gb_redis_call *call, si
     return true;
 }
 
-static bool parse_value(struct listing *listing, size_t i)
+static bool parse_value(struct scan_listing *listing, size_t i)
 {
     static const char *const types[] = {"string", "hash", "set", "zset", "list", "stream", NULL};
     struct gb_redis_call *call = listing->walk.call;
@@ -91,7 +91,7 @@ static bool parse_value(struct listing *listing, size_t i)
     return true;
 }
 
-static bool parse_options(struct listing *listing, size_t first)
+static bool parse_options(struct scan_listing *listing, size_t first)
 {
     struct gb_redis_call *call = listing->walk.call;
     bool is_valid = true;
@@ -117,7 +117,7 @@ static bool parse_options(struct listing *listing, size_t first)
     return is_valid;
 }
 
-static bool matches(struct listing *listing, struct goblin_slice name)
+static bool matches(struct scan_listing *listing, struct goblin_slice name)
 {
     listing->steps += BYTE_STEPS * (int64_t)name.len;
     bool is_match = gb_glob_match(listing->pattern, name, &listing->steps);
@@ -130,7 +130,7 @@ static bool matches(struct listing *listing, struct goblin_slice name)
 static void list_key(struct gb_redis_walk *walk, struct goblin_slice key,
                      const struct goblin_info *info)
 {
-    struct listing *listing = GB_CONTAINER_OF(walk, struct listing, walk);
+    struct scan_listing *listing = GB_CONTAINER_OF(walk, struct scan_listing, walk);
     if ((listing->type_at == 0 ||
          gb_redis_arg_is(walk->call, listing->type_at, gb_redis_type_name(info->marks))) &&
         matches(listing, key)) {
@@ -140,7 +140,7 @@ static void list_key(struct gb_redis_walk *walk, struct goblin_slice key,
 }
 
 /* The keys are collected aside, because their number and the cursor come first. */
-static void list_keys(struct listing *listing, bool with_cursor)
+static void list_keys(struct scan_listing *listing, bool with_cursor)
 {
     struct gb_redis_call *call = listing->walk.call;
     struct gb_redis_reply *reply = call->reply;
@@ -165,7 +165,7 @@ static void list_keys(struct listing *listing, bool with_cursor)
 
 static void run_scan(struct gb_redis_call *call)
 {
-    struct listing listing;
+    struct scan_listing listing;
     if (parse_cursor(&listing, call, 1) && parse_options(&listing, 2)) {
         list_keys(&listing, true);
     }
@@ -173,7 +173,7 @@ static void run_scan(struct gb_redis_call *call)
 
 static void run_keys(struct gb_redis_call *call)
 {
-    struct listing listing = {.walk = {.call = call, .count = INT64_MAX}};
+    struct scan_listing listing = {.walk = {.call = call, .count = INT64_MAX}};
     if (parse_pattern(&listing, 1)) {
         list_keys(&listing, false);
     }
@@ -181,7 +181,7 @@ static void run_keys(struct gb_redis_call *call)
 
 static bool list_member(void *arg, const struct gb_member *member)
 {
-    struct listing *listing = arg;
+    struct scan_listing *listing = arg;
     struct gb_redis_call *call = listing->walk.call;
     const enum gb_redis_type type = (enum gb_redis_type)call->command->variant;
     listing->worst_steps += (member->name.len + 1) * listing->pattern.len;
@@ -210,7 +210,7 @@ static bool list_member(void *arg, const struct gb_member *member)
 static void run_scan_members(struct gb_redis_call *call)
 {
     const enum gb_redis_type type = (enum gb_redis_type)call->command->variant;
-    struct listing listing;
+    struct scan_listing listing;
     struct gb_collection members;
     if (!parse_cursor(&listing, call, 2) || !gb_collection_open(&members, call, 1, type) ||
         (members.count > 0 && !parse_options(&listing, 3))) {

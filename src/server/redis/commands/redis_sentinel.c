@@ -8,7 +8,7 @@
 
 #define NO_SUCH_MASTER "ERR No such master with that name"
 
-enum role { MASTER, REPLICA, SENTINEL };
+enum sentinel_role { MASTER, REPLICA, SENTINEL };
 
 static void reply_field(struct gb_redis_call *call, const char *name, const char *text)
 {
@@ -22,8 +22,8 @@ static void reply_count(struct gb_redis_call *call, const char *name, uint64_t n
     gb_reply_digits(call, (int64_t)number);
 }
 
-static void describe(struct gb_redis_call *call, const struct gb_redis_members *members,
-                     const struct gb_redis_server *server, enum role role)
+static void describe_server(struct gb_redis_call *call, const struct gb_redis_members *members,
+                            const struct gb_redis_server *server, enum sentinel_role role)
 {
     static const char *const flags[] = {"master", "slave", "sentinel"};
     const bool is_presumed = role == MASTER && !members->has_leader;
@@ -32,7 +32,8 @@ static void describe(struct gb_redis_call *call, const struct gb_redis_members *
     (void)snprintf(address, sizeof(address), "%s:%u", server->host, server->port);
     const char *const names[] = {call->redis->options.name, address,
                                  gb_redis_server_id(server, id)};
-    gb_reply_map(call, role == SENTINEL ? 5 : 10);
+    const unsigned field_count = role == SENTINEL ? 5 : 10;
+    gb_reply_map(call, field_count);
     reply_field(call, "name", names[role]);
     reply_field(call, "ip", server->host);
     reply_count(call, "port", server->port);
@@ -71,19 +72,19 @@ static bool names_other_master(const struct gb_redis_call *call)
 static const struct gb_redis_server *find_master(struct gb_redis_call *call,
                                                  struct gb_redis_members *members)
 {
-    const bool is_first_question = !call->client->uses_sentinel;
+    const bool is_first_query = !call->client->uses_sentinel;
     call->client->uses_sentinel = true;
     gb_redis_find_members(call, members);
     if (members->has_leader) {
         return &members->list[0];
     }
-    if (is_first_question && members->presumed.port != 0) {
+    if (is_first_query && members->presumed.port != 0) {
         return &members->presumed;
     }
     return NULL;
 }
 
-static void run_address(struct gb_redis_call *call)
+static void run_master_address(struct gb_redis_call *call)
 {
     struct gb_redis_members members;
     const struct gb_redis_server *master = find_master(call, &members);
@@ -105,7 +106,7 @@ static void run_masters(struct gb_redis_call *call)
         return;
     }
     gb_reply_array(call, 1);
-    describe(call, &members, master, MASTER);
+    describe_server(call, &members, master, MASTER);
 }
 
 static void run_master(struct gb_redis_call *call)
@@ -117,13 +118,13 @@ static void run_master(struct gb_redis_call *call)
     } else if (master == NULL) {
         gb_reply_error(call, GB_REDIS_CLUSTER_DOWN);
     } else {
-        describe(call, &members, master, MASTER);
+        describe_server(call, &members, master, MASTER);
     }
 }
 
-static void run_others(struct gb_redis_call *call)
+static void run_list_servers(struct gb_redis_call *call)
 {
-    const enum role role = (enum role)call->command->variant;
+    const enum sentinel_role role = (enum sentinel_role)call->command->variant;
     struct gb_redis_members members;
     call->client->uses_sentinel = true;
     if (names_other_master(call)) {
@@ -136,14 +137,14 @@ static void run_others(struct gb_redis_call *call)
         const unsigned count = gb_redis_list_sentinels(call, &members, others);
         gb_reply_array(call, count);
         for (unsigned i = 0; i < count; i++) {
-            describe(call, &members, &others[i], SENTINEL);
+            describe_server(call, &members, &others[i], SENTINEL);
         }
         return;
     }
     const unsigned first = members.has_leader ? 1 : 0;
     gb_reply_array(call, members.count - first);
     for (unsigned i = first; i < members.count; i++) {
-        describe(call, &members, &members.list[i], REPLICA);
+        describe_server(call, &members, &members.list[i], REPLICA);
     }
 }
 
@@ -229,15 +230,15 @@ const char *gb_redis_mode_name(const struct gb_redis_call *call)
 
 const struct gb_redis_command gb_redis_sentinel_commands[] = {
     {"sentinel", NULL, -2, 0, GB_REDIS_NO_KEY, 0},
-    COMMAND("get-master-addr-by-name", run_address, 3, 0),
-    COMMAND("get-primary-addr-by-name", run_address, 3, 0),
+    COMMAND("get-master-addr-by-name", run_master_address, 3, 0),
+    COMMAND("get-primary-addr-by-name", run_master_address, 3, 0),
     COMMAND("master", run_master, 3, 0),
     COMMAND("masters", run_masters, 2, 0),
     COMMAND("primaries", run_masters, 2, 0),
     COMMAND("primary", run_master, 3, 0),
-    COMMAND("replicas", run_others, 3, REPLICA),
-    COMMAND("sentinels", run_others, 3, SENTINEL),
-    COMMAND("slaves", run_others, 3, REPLICA),
+    COMMAND("replicas", run_list_servers, 3, REPLICA),
+    COMMAND("sentinels", run_list_servers, 3, SENTINEL),
+    COMMAND("slaves", run_list_servers, 3, REPLICA),
     {0},
 };
 

@@ -72,7 +72,7 @@ static void visit_slice(struct slices *slices, struct gb_collection *set,
         set, (struct gb_collection_scan){slices->from, slices->to, UINT64_MAX, visit, slices});
 }
 
-static void apply(struct slices *slices, struct gb_collection *set)
+static void combine_with_set(struct slices *slices, struct gb_collection *set)
 {
     const enum operation operation = (enum operation)slices->call->command->variant;
     struct gb_compact *result = &slices->result;
@@ -119,7 +119,7 @@ static bool compute_slice(struct slices *slices)
         if (i == slices->first) {
             visit_slice(slices, &set, add_new);
         } else {
-            apply(slices, &set);
+            combine_with_set(slices, &set);
         }
         members += set.count;
         gb_collection_close(&set);
@@ -277,7 +277,7 @@ static void reopen(struct gb_collection *set)
 {
     set->key.handle = gb_redis_find(set->call, 1).handle;
     for (uint32_t i = 0; set->large != NULL && i < set->large->tables; i++) {
-        set->large->runs[i].owner = set->key.handle;
+        set->large->levels[i].owner = set->key.handle;
     }
 }
 

@@ -10,12 +10,12 @@
 #define NAME_BYTES        40u
 #define MATCH_STEPS       10000
 
-enum kind { CHANNEL, PATTERN };
+enum subscription_kind { CHANNEL, PATTERN };
 
 struct gb_redis_subscriptions {
     unsigned count;
     struct subscription {
-        enum kind kind;
+        enum subscription_kind kind;
         size_t len;
         char name[NAME_BYTES];
     } list[SUBSCRIPTIONS_MAX];
@@ -31,7 +31,8 @@ static bool is_equal(struct goblin_slice a, struct goblin_slice b)
     return a.len == b.len && memcmp(a.data, b.data, a.len) == 0;
 }
 
-static bool covers(enum kind kind, struct goblin_slice name, const char *channel)
+static bool matches_channel(enum subscription_kind kind, struct goblin_slice name,
+                            const char *channel)
 {
     const struct goblin_slice text = {channel, strlen(channel)};
     int64_t steps = MATCH_STEPS;
@@ -39,7 +40,7 @@ static bool covers(enum kind kind, struct goblin_slice name, const char *channel
 }
 
 /* Some clients subscribe to a name without its sign. */
-static bool is_event(enum kind kind, struct goblin_slice name)
+static bool is_event(enum subscription_kind kind, struct goblin_slice name)
 {
     static const char *const events[] = {"+switch-master",
                                          "+switch-primary",
@@ -56,15 +57,15 @@ static bool is_event(enum kind kind, struct goblin_slice name)
                                          "+replica-reconf-done",
                                          "+convert-to-slave"};
     for (size_t i = 0; name.len <= NAME_BYTES && i < GB_ARRAY_LEN(events); i++) {
-        if (covers(kind, name, events[i]) || covers(kind, name, events[i] + 1)) {
+        if (matches_channel(kind, name, events[i]) || matches_channel(kind, name, events[i] + 1)) {
             return true;
         }
     }
     return false;
 }
 
-static unsigned find(const struct gb_redis_subscriptions *all, enum kind kind,
-                     struct goblin_slice name)
+static unsigned find_subscription(const struct gb_redis_subscriptions *all,
+                                  enum subscription_kind kind, struct goblin_slice name)
 {
     unsigned i = 0;
     while (i < all->count &&
@@ -91,7 +92,7 @@ void gb_redis_free_subscriptions(struct gb_redis_peer *peer)
 /* ---- commands ------------------------------------------------------------------------------- */
 
 /* They change the peer, which a discarded attempt does not undo. None is discarded on a worker. */
-static bool begin(struct gb_redis_call *call)
+static bool prepare_subscriptions(struct gb_redis_call *call)
 {
     struct gb_redis_peer *peer = call->peer;
     if (call->origin != GB_REDIS_FROM_CLIENT) {
@@ -126,14 +127,14 @@ static void confirm(struct gb_redis_call *call, struct goblin_slice name)
 
 static void run_subscribe(struct gb_redis_call *call)
 {
-    const enum kind kind = (enum kind)call->command->variant;
-    if (!begin(call)) {
+    const enum subscription_kind kind = (enum subscription_kind)call->command->variant;
+    if (!prepare_subscriptions(call)) {
         return;
     }
     struct gb_redis_subscriptions all = *call->peer->subscriptions;
     for (size_t i = 1; i < call->argc; i++) {
         const struct goblin_slice name = gb_redis_arg(call, i);
-        const unsigned at = find(&all, kind, name);
+        const unsigned at = find_subscription(&all, kind, name);
         if (!is_event(kind, name) || at == SUBSCRIPTIONS_MAX) {
             gb_reply_error(call,
                            "ERR Goblin has no pub/sub, apart from %u subscriptions to Sentinel's "
@@ -150,7 +151,8 @@ static void run_subscribe(struct gb_redis_call *call)
     struct gb_redis_subscriptions *own = call->peer->subscriptions;
     memcpy(own->list, all.list, sizeof(all.list));
     for (size_t i = 1; i < call->argc; i++) {
-        own->count = (unsigned)gb_max(own->count, find(&all, kind, gb_redis_arg(call, i)) + 1);
+        own->count =
+            (unsigned)gb_max(own->count, find_subscription(&all, kind, gb_redis_arg(call, i)) + 1);
         confirm(call, gb_redis_arg(call, i));
     }
 }
@@ -158,7 +160,8 @@ static void run_subscribe(struct gb_redis_call *call)
 static void unsubscribe(struct gb_redis_call *call, struct goblin_slice name)
 {
     struct gb_redis_subscriptions *all = call->peer->subscriptions;
-    const unsigned at = find(all, (enum kind)call->command->variant, name);
+    const unsigned at =
+        find_subscription(all, (enum subscription_kind)call->command->variant, name);
     if (at < all->count) {
         all->list[at] = all->list[--all->count];
     }
@@ -167,7 +170,7 @@ static void unsubscribe(struct gb_redis_call *call, struct goblin_slice name)
 
 static void run_unsubscribe(struct gb_redis_call *call)
 {
-    if (!begin(call)) {
+    if (!prepare_subscriptions(call)) {
         return;
     }
     const struct gb_redis_subscriptions before = *call->peer->subscriptions;
@@ -175,7 +178,7 @@ static void run_unsubscribe(struct gb_redis_call *call)
         unsubscribe(call, gb_redis_arg(call, i));
     }
     for (unsigned i = 0; call->argc == 1 && i < before.count; i++) {
-        if (before.list[i].kind == (enum kind)call->command->variant) {
+        if (before.list[i].kind == (enum subscription_kind)call->command->variant) {
             unsubscribe(call, name_of(&before.list[i]));
         }
     }
@@ -209,7 +212,7 @@ void gb_redis_send_event(const struct gb_redis_peer *peer, const struct gb_redis
         const struct subscription *subscription = &peer->subscriptions->list[i];
         const bool is_pattern = subscription->kind == PATTERN;
         char header[GB_REPLY_HEADER_MAX];
-        if (!covers(subscription->kind, name_of(subscription), channel)) {
+        if (!matches_channel(subscription->kind, name_of(subscription), channel)) {
             continue;
         }
         gb_conn_append(

@@ -56,7 +56,7 @@ static void reply_copies(struct gb_redis_call *call, struct copies copies)
 }
 
 /* With `synced`, this reply cannot leave before those of the earlier writes, which await a sync. */
-static bool count_alone(struct gb_redis_call *call, struct copies wanted, struct copies *out)
+static bool count_standalone(struct gb_redis_call *call, struct copies wanted, struct copies *out)
 {
     if (gb_local_of(call->txn->loop->backend)->durability == GOBLIN_DURABILITY_SYNCED) {
         out->local = 1;
@@ -151,7 +151,7 @@ static void run_wait(struct gb_redis_call *call)
     if (call->redis->options.is_node) {
         is_counted = count_on_node(call, &copies);
     } else {
-        is_counted = count_alone(call, wanted, &copies);
+        is_counted = count_standalone(call, wanted, &copies);
     }
     if (!is_counted) {
         return;

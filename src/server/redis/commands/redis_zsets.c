@@ -39,10 +39,10 @@ static bool parse_zadd(struct gb_redis_call *call, unsigned *options, size_t *fi
     return true;
 }
 
-enum outcome { SKIPPED, UNCHANGED, UPDATED, ADDED, NOT_A_NUMBER };
+enum zadd_outcome { SKIPPED, UNCHANGED, UPDATED, ADDED, NOT_A_NUMBER };
 
-static enum outcome set_score(struct gb_collection *zset, unsigned options,
-                              struct goblin_slice name, double *score)
+static enum zadd_outcome set_score(struct gb_collection *zset, unsigned options,
+                                   struct goblin_slice name, double *score)
 {
     const struct gb_member member = gb_collection_find(zset, name);
     if ((options & (member.name.data == NULL ? XX : NX)) != 0) {
@@ -71,7 +71,7 @@ static void run_zadd(struct gb_redis_call *call)
         !gb_collection_expect_arguments(&zset, first + 1, 2)) {
         return;
     }
-    enum outcome outcome = SKIPPED;
+    enum zadd_outcome outcome = SKIPPED;
     int64_t count = 0;
     double score = 0;
     for (size_t i = 0; (i = gb_collection_next_argument(&zset)) != 0;) {

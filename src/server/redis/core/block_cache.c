@@ -19,26 +19,26 @@
 #define CHUNK_BLOCKS     (CHUNK_BYTES / BLOCK_BYTES - 1) /* the rest has their headers */
 #define TICK_MS          100
 #define IDLE_TICK_MS     1000
-#define TICKS_PER_ROUND  300u
+#define TICKS_PER_PASS   300u
 #define MARGIN_MAX_BYTES (4 * GB_MIB) /* the largest step of the network pool's loan */
 
-struct block {
+struct cached_block {
     struct gb_block_source source;
     uint64_t number;
     bool is_used;
     _Atomic bool was_read; /* relaxed; readers set it under the shared lock */
     unsigned char *bytes;
-    LIST_ENTRY(block) in_bucket;
-    TAILQ_ENTRY(block) in_queue;
+    LIST_ENTRY(cached_block) in_bucket;
+    TAILQ_ENTRY(cached_block) in_queue;
 };
 
-LIST_HEAD(bucket, block);
-TAILQ_HEAD(queue, block);
+LIST_HEAD(bucket, cached_block);
+TAILQ_HEAD(queue, cached_block);
 
 /* Is at the start of its mapping. */
 struct chunk {
     struct chunk *older;
-    struct block blocks[CHUNK_BLOCKS];
+    struct cached_block blocks[CHUNK_BLOCKS];
 };
 
 _Static_assert(sizeof(struct chunk) <= BLOCK_BYTES / 2, "the headers take the place of one block");
@@ -68,10 +68,10 @@ static struct bucket *bucket_of(struct gb_block_cache *cache, struct gb_block_so
     return &cache->buckets[hash % cache->bucket_count];
 }
 
-static struct block *find_locked(struct gb_block_cache *cache, struct gb_block_source source,
-                                 uint64_t number)
+static struct cached_block *find_locked(struct gb_block_cache *cache, struct gb_block_source source,
+                                        uint64_t number)
 {
-    struct block *block = LIST_FIRST(bucket_of(cache, source, number));
+    struct cached_block *block = LIST_FIRST(bucket_of(cache, source, number));
     while (block != NULL && (block->number != number || block->source.version != source.version ||
                              block->source.name_hash != source.name_hash)) {
         block = LIST_NEXT(block, in_bucket);
@@ -79,7 +79,7 @@ static struct block *find_locked(struct gb_block_cache *cache, struct gb_block_s
     return block;
 }
 
-static void free_block_locked(struct gb_block_cache *cache, struct block *block)
+static void free_block_locked(struct gb_block_cache *cache, struct cached_block *block)
 {
     GB_ASSERT(block->is_used);
     LIST_REMOVE(block, in_bucket);
@@ -92,7 +92,7 @@ static void free_block_locked(struct gb_block_cache *cache, struct block *block)
 /* Frees the first block of the queue, or gives it another round. */
 static void step_locked(struct gb_block_cache *cache)
 {
-    struct block *block = TAILQ_FIRST(&cache->used);
+    struct cached_block *block = TAILQ_FIRST(&cache->used);
     if (!atomic_exchange_explicit(&block->was_read, false, memory_order_relaxed)) {
         free_block_locked(cache, block);
         return;
@@ -203,8 +203,8 @@ static void on_tick(struct gb_deadline *timer)
     struct gb_block_cache *cache = GB_CONTAINER_OF(timer, struct gb_block_cache, timer);
     (void)pthread_rwlock_wrlock(&cache->lock);
     cache->owed_steps += cache->used_count;
-    for (; cache->owed_steps >= TICKS_PER_ROUND && cache->used_count > 0;
-         cache->owed_steps -= TICKS_PER_ROUND) {
+    for (; cache->owed_steps >= TICKS_PER_PASS && cache->used_count > 0;
+         cache->owed_steps -= TICKS_PER_PASS) {
         step_locked(cache);
     }
     const uint64_t chunks = cache->chunks;
@@ -274,7 +274,7 @@ bool gb_block_cache_read(struct gb_block_cache *cache, struct gb_block_source so
     size_t done = 0;
     (void)pthread_rwlock_rdlock(&cache->lock);
     while (done < len) {
-        struct block *block = find_locked(cache, source, (offset + done) / BLOCK_BYTES);
+        struct cached_block *block = find_locked(cache, source, (offset + done) / BLOCK_BYTES);
         if (block == NULL) {
             break;
         }
@@ -301,7 +301,7 @@ static void add_block_locked(struct gb_block_cache *cache, struct gb_block_sourc
     while (TAILQ_EMPTY(&cache->free)) {
         step_locked(cache);
     }
-    struct block *block = TAILQ_FIRST(&cache->free);
+    struct cached_block *block = TAILQ_FIRST(&cache->free);
     TAILQ_REMOVE(&cache->free, block, in_queue);
     block->source = source;
     block->number = number;
@@ -332,7 +332,7 @@ void gb_block_cache_forget(struct gb_block_cache *cache, struct gb_block_source 
 {
     (void)pthread_rwlock_wrlock(&cache->lock);
     for (uint64_t number = 0; cache->used_count > 0 && number * BLOCK_BYTES < size; number++) {
-        struct block *block = find_locked(cache, source, number);
+        struct cached_block *block = find_locked(cache, source, number);
         if (block != NULL) {
             free_block_locked(cache, block);
         }

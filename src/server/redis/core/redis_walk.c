@@ -8,7 +8,7 @@
 #define STOP         2      /* a result of a visitor */
 #define FOREIGN_KEYS 10000u /* of other databases, that one step may pass beyond its count */
 
-struct step {
+struct redis_walk_step {
     struct gb_redis_walk *walk;
     uint64_t own;
     uint64_t passed;
@@ -16,14 +16,14 @@ struct step {
     unsigned char last[GOBLIN_KEY_MAX];
 };
 
-static bool is_enough(const struct step *step)
+static bool is_enough(const struct redis_walk_step *step)
 {
     return step->own >= step->walk->count || step->passed >= step->walk->count + FOREIGN_KEYS;
 }
 
 static int visit_any(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
-    struct step *step = arg;
+    struct redis_walk_step *step = arg;
     struct goblin_info shown = *info;
     step->passed++;
     if (gb_backend_is_visible(step->walk->call->txn->loop->backend, key, &shown) &&
@@ -45,7 +45,7 @@ static uint64_t reverse_bits(uint64_t bits)
     return reversed;
 }
 
-static int step_hashed(struct step *step)
+static int step_hashed(struct redis_walk_step *step)
 {
     struct gb_redis_walk *walk = step->walk;
     uint64_t cursor = reverse_bits(walk->cursor);
@@ -60,7 +60,7 @@ static int step_hashed(struct step *step)
 
 static int visit_in_order(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
-    struct step *step = arg;
+    struct redis_walk_step *step = arg;
     if (is_enough(step)) {
         return STOP;
     }
@@ -70,7 +70,7 @@ static int visit_in_order(void *arg, struct goblin_slice key, const struct gobli
 }
 
 /* Database 0 has keys on both sides of the other databases. */
-static int step_packed(struct step *step, struct goblin_slice after)
+static int step_packed(struct redis_walk_step *step, struct goblin_slice after)
 {
     struct gb_redis_walk *walk = step->walk;
     struct gb_redis_call *call = walk->call;
@@ -100,7 +100,7 @@ static int step_packed(struct step *step, struct goblin_slice after)
 static bool walk_store(struct gb_redis_walk *walk)
 {
     struct gb_redis_call *call = walk->call;
-    struct step step = {.walk = walk};
+    struct redis_walk_step step = {.walk = walk};
     unsigned char key[GOBLIN_KEY_MAX];
     struct goblin_slice after = {key, 0};
     if (goblin_group_count(call->txn->loop->store, call->client->database, NULL) == 0) {

@@ -35,7 +35,7 @@ struct gb_script_state {
     enum { GB_SCRIPT_NEW, GB_SCRIPT_REUSED, GB_SCRIPT_SPOILED } history;
     unsigned reached; /* a bit for each library of which the run has a copy */
     uint64_t used_bytes;
-    uint64_t paid_bytes;        /* to the network pool */
+    uint64_t reserved_bytes;    /* to the network pool */
     const struct gb_loop *loop; /* of its last run */
     struct gb_script_state *next;
 };
@@ -77,7 +77,7 @@ void gb_script_hash(struct goblin_slice bytes, char sha[GB_SCRIPT_SHA_BYTES]);
 
 /* The kept states. Threads: any. */
 struct gb_script_states *gb_script_states_create(
-    _Atomic uint64_t *paid_bytes); /* NULL: no memory */
+    _Atomic uint64_t *reserved_bytes); /* NULL: no memory */
 /* Closes those that are not running. Call it after gb_txns_cancel, before the loop ends. */
 void gb_script_states_clear(struct gb_script_states *states, struct gb_loop *loop);
 void gb_script_states_destroy(struct gb_script_states *states);

@@ -41,8 +41,8 @@ static bool charge_up_to(struct gb_script *script, uint64_t total)
 {
     struct gb_txn *txn = script->call->txn;
     uint64_t covered = script->memory.charged;
-    if (script->state != NULL && script->state->paid_bytes > 0) {
-        covered += script->state->paid_bytes - GB_SCRIPT_JSON_BYTES;
+    if (script->state != NULL && script->state->reserved_bytes > 0) {
+        covered += script->state->reserved_bytes - GB_SCRIPT_JSON_BYTES;
     }
     if (total > script->memory.limit) {
         gb_txn_fail(txn, GB_SCRIPT_EMEMORY);
@@ -245,7 +245,7 @@ static void run_in_state(struct gb_script *script)
     if (lua_cpcall(state->lua, run_protected, NULL) != 0) {
         gb_txn_fail(txn, GB_SCRIPT_EMEMORY);
     }
-    GB_DEV_ASSERT(state->used_bytes <= state->paid_bytes + script->memory.charged);
+    GB_DEV_ASSERT(state->used_bytes <= state->reserved_bytes + script->memory.charged);
     (void)lua_sethook(state->lua, NULL, 0, 0);
     lua_settop(state->lua, 0);
     state->script = NULL;

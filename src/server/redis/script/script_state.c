@@ -33,7 +33,7 @@
 struct gb_script_states {
     pthread_mutex_t lock; /* a leaf lock */
     struct gb_script_state *first;
-    _Atomic uint64_t *paid_bytes; /* also by those that are running */
+    _Atomic uint64_t *reserved_bytes; /* also by those that are running */
 };
 
 /* The first two name the same table. */
@@ -308,8 +308,8 @@ static void close_state(struct gb_script_states *states, struct gb_script_state 
         lua_close(state->lua);
     }
     GB_ASSERT(state->used_bytes == 0);
-    atomic_fetch_sub(states->paid_bytes, state->paid_bytes);
-    gb_loop_give_bytes(loop, state->paid_bytes);
+    atomic_fetch_sub(states->reserved_bytes, state->reserved_bytes);
+    gb_loop_give_bytes(loop, state->reserved_bytes);
     free(state);
 }
 
@@ -330,11 +330,11 @@ struct gb_script_state *gb_script_state_open(struct gb_script_states *states, st
 
 /* ---- kept states ---------------------------------------------------------------------------- */
 
-struct gb_script_states *gb_script_states_create(_Atomic uint64_t *paid_bytes)
+struct gb_script_states *gb_script_states_create(_Atomic uint64_t *reserved_bytes)
 {
     struct gb_script_states *states = calloc(1, sizeof(*states));
     if (states != NULL) {
-        states->paid_bytes = paid_bytes;
+        states->reserved_bytes = reserved_bytes;
         (void)pthread_mutex_init(&states->lock, NULL);
     }
     return states;
@@ -351,7 +351,7 @@ void gb_script_states_clear(struct gb_script_states *states, struct gb_loop *loo
 void gb_script_states_destroy(struct gb_script_states *states)
 {
     if (states != NULL) {
-        GB_ASSERT(states->first == NULL && atomic_load(states->paid_bytes) == 0);
+        GB_ASSERT(states->first == NULL && atomic_load(states->reserved_bytes) == 0);
         (void)pthread_mutex_destroy(&states->lock);
         free(states);
     }
@@ -370,28 +370,28 @@ struct gb_script_state *gb_script_state_acquire(struct gb_script_states *states,
     if (state != NULL) {
         *link = state->next;
         GB_ASSERT(state->script == NULL && state->reached == 0);
-        GB_ASSERT(state->used_bytes <= state->paid_bytes);
+        GB_ASSERT(state->used_bytes <= state->reserved_bytes);
     }
     (void)pthread_mutex_unlock(&states->lock);
     return state;
 }
 
 /* Returns false if the state is too large to keep, or the pool cannot spare its memory. */
-static bool pay_for(struct gb_script_states *states, struct gb_script_state *state,
-                    struct gb_limits *limits)
+static bool reserve_memory(struct gb_script_states *states, struct gb_script_state *state,
+                           struct gb_limits *limits)
 {
     const uint64_t bytes = gb_align_up(state->used_bytes + GB_SCRIPT_JSON_BYTES, STEP_BYTES);
-    if (bytes <= state->paid_bytes) {
+    if (bytes <= state->reserved_bytes) {
         return true;
     }
-    const uint64_t more = bytes - state->paid_bytes;
-    if (atomic_fetch_add(states->paid_bytes, more) + more >
+    const uint64_t more = bytes - state->reserved_bytes;
+    if (atomic_fetch_add(states->reserved_bytes, more) + more >
             gb_limits_share(limits, GB_SHARE_LUA_STATES) ||
         bytes > KEPT_MAX_BYTES || !gb_limits_take_spare(limits, more, GB_LIMITS_FOR_SPEED)) {
-        atomic_fetch_sub(states->paid_bytes, more);
+        atomic_fetch_sub(states->reserved_bytes, more);
         return false;
     }
-    state->paid_bytes = bytes;
+    state->reserved_bytes = bytes;
     return true;
 }
 
@@ -401,7 +401,7 @@ void gb_script_state_release(struct gb_script_states *states, struct gb_script_s
     GB_ASSERT(state->script == NULL && lua_gettop(state->lua) == 0);
     bool keeps = state->history != GB_SCRIPT_SPOILED &&
                  lua_cpcall(state->lua, drop_copies, state) == 0 &&
-                 pay_for(states, state, txn->loop->limits);
+                 reserve_memory(states, state, txn->loop->limits);
     (void)pthread_mutex_lock(&states->lock);
     keeps = keeps && !atomic_load(&txn->txns->is_cancelled); /* no clear may follow then */
     if (keeps) {

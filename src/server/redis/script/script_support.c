@@ -11,8 +11,9 @@ bool gb_script_is_supported(void)
 
 #else
 
-struct gb_script_states {
-    _Atomic uint64_t *paid_bytes; /* stays 0 */
+/* Stands in for the opaque struct gb_script_states. */
+struct script_states_stub {
+    _Atomic uint64_t *reserved_bytes; /* stays 0 */
 };
 
 bool gb_script_is_supported(void)
@@ -20,13 +21,13 @@ bool gb_script_is_supported(void)
     return false;
 }
 
-struct gb_script_states *gb_script_states_create(_Atomic uint64_t *paid_bytes)
+struct gb_script_states *gb_script_states_create(_Atomic uint64_t *reserved_bytes)
 {
-    struct gb_script_states *states = malloc(sizeof(*states));
+    struct script_states_stub *states = malloc(sizeof(*states));
     if (states != NULL) {
-        states->paid_bytes = paid_bytes;
+        states->reserved_bytes = reserved_bytes;
     }
-    return states;
+    return (struct gb_script_states *)states;
 }
 
 void gb_script_states_clear(struct gb_script_states *states, struct gb_loop *loop)

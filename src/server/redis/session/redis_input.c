@@ -43,14 +43,14 @@ static void collect(struct gb_redis_session *session, struct goblin_slice bytes)
 
 /* ---- uploads -------------------------------------------------------------------------------- */
 
-struct upload {
+struct redis_value_upload {
     struct gb_stream stream;
     unsigned char key[];
 };
 
 static void free_upload(struct gb_stream *stream)
 {
-    free(GB_CONTAINER_OF(stream, struct upload, stream));
+    free(GB_CONTAINER_OF(stream, struct redis_value_upload, stream));
 }
 
 static void on_uploaded(struct gb_conn *conn, struct gb_stream *stream, int result)
@@ -101,7 +101,7 @@ static size_t try_upload(struct gb_redis_session *session, struct goblin_slice i
         gb_redis_encode_key(session->client.database, scan->words[1], buffer);
     session->peer.slot = gb_slots_of_key(scan->words[1]);
     size_t used = (size_t)((const char *)value.data - (const char *)input.data);
-    struct upload *upload = malloc(sizeof(*upload) + key.len);
+    struct redis_value_upload *upload = malloc(sizeof(*upload) + key.len);
     if (upload == NULL || !gb_spoolbuf_try_append(&session->peer.input, input.data, used)) {
         free(upload);
         return 0;

@@ -25,10 +25,10 @@
 #define VALUES_MAX_BYTES  (2 * GB_TXN_BATCH_BYTES)
 
 /* The writes that remain. */
-struct plan {
+struct commit_plan {
     struct gb_txn_key **keys;
     size_t count;
-    uint64_t member_max; /* the highest cost of a member of a batch */
+    uint64_t change_cost_max; /* the highest cost of a member of a batch */
     size_t unsynced_puts;
 };
 
@@ -50,7 +50,7 @@ static bool begin_pieces(struct gb_txn *txn)
 }
 
 /* Acts on the result of writing the first `count` keys of the plan. */
-static void finish_step(struct gb_txn *txn, struct plan *plan, size_t count, int result)
+static void finish_step(struct gb_txn *txn, struct commit_plan *plan, size_t count, int result)
 {
     if (result == GOBLIN_OK) {
         gb_txn_drop_parts(txn, plan->keys, count);
@@ -107,13 +107,13 @@ bool gb_txn_fits(const struct gb_txn *txn, uint64_t bytes)
 }
 
 /* Returns how many keys the next step writes. */
-static size_t step_len(const struct gb_txn *txn, const struct plan *plan)
+static size_t step_len(const struct gb_txn *txn, const struct commit_plan *plan)
 {
     uint64_t space = gb_txn_batch_bytes(txn);
     size_t count = 0;
     for (; count < plan->count; count++) {
         uint64_t cost = cost_of(txn, plan->keys[count]);
-        if (cost > gb_min(space, plan->member_max)) {
+        if (cost > gb_min(space, plan->change_cost_max)) {
             break;
         }
         space -= cost;
@@ -142,8 +142,8 @@ static bool is_stored(const struct goblin_change *changes, size_t count)
     return count > 0;
 }
 
-static void commit_on_worker(struct gb_txn *txn, struct plan *plan, struct goblin_change *changes,
-                             size_t count)
+static void commit_on_worker(struct gb_txn *txn, struct commit_plan *plan,
+                             struct goblin_change *changes, size_t count)
 {
     bool has_put = false;
     for (size_t i = 0; i < count; i++) {
@@ -156,13 +156,13 @@ static void commit_on_worker(struct gb_txn *txn, struct plan *plan, struct gobli
         gb_txn_defers(txn) ? GOBLIN_DURABILITY_NONE : GOBLIN_DURABILITY_DEFAULT;
     int rc = goblin_batch_commit(txn->loop->store, changes, count, durability, &which);
     /* Single writes can use the last space, and in a cache evict for their keys one by one. */
-    bool is_short =
+    bool lacks_space =
         (rc == -ENOSPC || rc == -ENOMEM) && !is_stored(changes, count) &&
         (!has_put || txn->joined.count > 0 || txn->loop->context->mode == GOBLIN_MODE_CACHE);
     if (rc == GOBLIN_ETOOBIG && which < count) {
-        plan->member_max = cost_of(txn, plan->keys[which]) - 1;
-    } else if (rc == GOBLIN_ETOOBIG || is_short) {
-        plan->member_max = 0;
+        plan->change_cost_max = cost_of(txn, plan->keys[which]) - 1;
+    } else if (rc == GOBLIN_ETOOBIG || lacks_space) {
+        plan->change_cost_max = 0;
     } else {
         finish_step(txn, plan, count, rc);
     }
@@ -178,8 +178,8 @@ bool gb_txn_move_commit(struct gb_txn *txn)
     return true;
 }
 
-static void commit_on_loop(struct gb_txn *txn, struct plan *plan, struct goblin_change *changes,
-                           size_t count)
+static void commit_on_loop(struct gb_txn *txn, struct commit_plan *plan,
+                           struct goblin_change *changes, size_t count)
 {
     GB_ASSERT(count == plan->count && txn->mode == GB_TXN_LOCKING);
     const int rc = goblin_batch_try_commit(txn->loop->store, changes, count, NULL);
@@ -192,7 +192,7 @@ static void commit_on_loop(struct gb_txn *txn, struct plan *plan, struct goblin_
     finish_step(txn, plan, count, rc);
 }
 
-static void write_batch(struct gb_txn *txn, struct plan *plan, size_t count)
+static void write_batch(struct gb_txn *txn, struct commit_plan *plan, size_t count)
 {
     struct gb_txn_heap heap = {0};
     struct goblin_change few_changes[GOBLIN_BATCH_SHORT_MAX];
@@ -222,7 +222,7 @@ static void write_batch(struct gb_txn *txn, struct plan *plan, size_t count)
 }
 
 /* Writes the one batch of joined transactions, or ends the attempt. */
-static void write_joined(struct gb_txn *txn, struct plan *plan)
+static void write_joined(struct gb_txn *txn, struct commit_plan *plan)
 {
     if (!gb_txn_fits(txn, gb_txn_batch_bytes(txn))) {
         gb_txn_fail(txn, GB_TXN_ETOOLARGE);
@@ -236,7 +236,7 @@ static void write_joined(struct gb_txn *txn, struct plan *plan)
 
 /* ---- all writes ----------------------------------------------------------------------------- */
 
-static void list_writes(const struct gb_txn *txn, struct plan *plan)
+static void order_writes(const struct gb_txn *txn, struct commit_plan *plan)
 {
     static const enum gb_txn_write writes[] = {GB_TXN_PUT, GB_TXN_EXPIRY, GB_TXN_DELETE};
     for (enum gb_txn_order order = GB_TXN_EARLY; order <= GB_TXN_LATE; order++) {
@@ -250,7 +250,7 @@ static void list_writes(const struct gb_txn *txn, struct plan *plan)
     }
 }
 
-static bool has_delete(const struct plan *plan, size_t count)
+static bool has_delete(const struct commit_plan *plan, size_t count)
 {
     while (count > 0 && plan->keys[count - 1]->write != GB_TXN_DELETE) {
         count--;
@@ -258,7 +258,7 @@ static bool has_delete(const struct plan *plan, size_t count)
     return count > 0;
 }
 
-static void sync_puts(struct gb_txn *txn, struct plan *plan)
+static void sync_puts(struct gb_txn *txn, struct commit_plan *plan)
 {
     GB_ASSERT(txn->place != GB_TXN_ON_LOOP);
     int rc = 0;
@@ -301,14 +301,14 @@ static bool write_all(struct gb_txn *txn)
         return false;
     }
     struct gb_txn_key *few[GOBLIN_BATCH_SHORT_MAX];
-    struct plan plan = {.keys = few, .member_max = GB_TXN_BATCH_BYTES};
+    struct commit_plan plan = {.keys = few, .change_cost_max = GB_TXN_BATCH_BYTES};
     void *list = NULL;
     if (writes > GOBLIN_BATCH_SHORT_MAX) {
         list = gb_txn_alloc(txn, NULL, writes * sizeof(struct gb_txn_key *));
         plan.keys = list;
     }
     if (plan.keys != NULL) {
-        list_writes(txn, &plan);
+        order_writes(txn, &plan);
     }
     while (plan.count > 0 && gb_txn_is_running(txn)) {
         size_t count = plan.count > 1 ? step_len(txn, &plan) : 1;

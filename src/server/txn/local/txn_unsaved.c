@@ -15,7 +15,7 @@
  */
 #include "server/txn/local/local_internal.h"
 
-static struct gb_save_mark *stamp_of(const struct gb_txn *txn, const struct gb_txn_key *key)
+static struct gb_save_mark *mark_of(const struct gb_txn *txn, const struct gb_txn_key *key)
 {
     return &txn->txns->unsaved[gb_locks_number(key->hash)];
 }
@@ -25,7 +25,7 @@ void gb_txn_note_unsaved_batch(struct gb_txn *txn)
     const struct gb_save_mark mark = gb_loop_mark_save(txn->loop);
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
         if (key->write != GB_TXN_NO_WRITE) {
-            *stamp_of(txn, key) = mark;
+            *mark_of(txn, key) = mark;
         }
     }
 }
@@ -33,7 +33,7 @@ void gb_txn_note_unsaved_batch(struct gb_txn *txn)
 bool gb_txn_rests_on_unsaved_batch(const struct gb_txn *txn)
 {
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
-        if (key->seen != GB_TXN_UNSEEN && !gb_save_mark_has_passed(*stamp_of(txn, key))) {
+        if (key->seen != GB_TXN_UNSEEN && !gb_save_mark_has_passed(*mark_of(txn, key))) {
             /* Another thread may have saved it, and its loop then has nothing to list. */
             return goblin_list_changes(txn->loop->store, true) != GOBLIN_OK;
         }

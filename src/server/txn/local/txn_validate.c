@@ -11,7 +11,7 @@ struct observation {
     uint32_t existed;
 };
 
-enum verdict { UNCHANGED, EXPIRED, CHANGED };
+enum validation_verdict { UNCHANGED, EXPIRED, CHANGED };
 
 static struct observation observation_of(const struct gb_txn_key *key)
 {
@@ -19,7 +19,8 @@ static struct observation observation_of(const struct gb_txn_key *key)
                                 (uint32_t)key->name_len, key->seen == GB_TXN_PRESENT};
 }
 
-static enum verdict compare(const struct gb_txn *txn, struct observation then, const void *name)
+static enum validation_verdict compare(const struct gb_txn *txn, struct observation then,
+                                       const void *name)
 {
     struct goblin_info now;
     if (goblin_stat(txn->loop->store, (struct goblin_slice){name, then.name_len}, &now) ==
@@ -95,7 +96,7 @@ bool gb_txn_validate(struct gb_txn *txn)
         return true;
     }
     for (struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
-        enum verdict verdict =
+        enum validation_verdict verdict =
             key->seen != GB_TXN_UNSEEN ? compare(txn, observation_of(key), key->name) : UNCHANGED;
         /* An expiry is no conflict, or a long transaction might never find all its keys alive. */
         if (verdict == CHANGED || (verdict == EXPIRED && needs_stored_value(key))) {

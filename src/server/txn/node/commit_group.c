@@ -1,4 +1,4 @@
-/* Collects the keys of one round: see committer.h. */
+/* Collects the keys of one group: see committer.h. */
 #include <string.h>
 
 #include "base/assert.h"
@@ -6,8 +6,8 @@
 #include "server/txn/node/node_parts.h"
 #include "server/txn/node/node_reads.h"
 
-#define PART_EFFECT_BYTES                                                                          \
-    16u /* that the last part of a value takes in an entry, besides its bytes */
+/* The bytes that the last part of an uploaded value takes in a log entry, besides its data. */
+#define PART_EFFECT_BYTES 16u
 
 static struct gb_txn_key **find_link(struct gb_commit_group *group, struct goblin_slice name,
                                      uint64_t hash)
@@ -44,14 +44,14 @@ void gb_commit_group_inherit(struct gb_txn *txn, struct gb_txn_key *key)
     if (key->write == GB_TXN_PUT) {
         GB_ASSERT(earlier->value.kind < GB_BYTES_SPOOLED);
         key->value = earlier->value;
-        key->value.kind = GB_BYTES_LASTING; /* its member keeps it until the round ends */
+        key->value.kind = GB_BYTES_LASTING; /* its transaction keeps it until the group ends */
     }
     if (key->write != GB_TXN_NO_WRITE && key->object.exists) {
         key->object.version = GB_TXN_PENDING_VERSION;
     }
 }
 
-/* ---- members -------------------------------------------------------------------------------- */
+/* ---- transactions ---------------------------------------------------------------------------- */
 
 static struct gb_commit_group_size size_with(const struct gb_commit_group *group,
                                              const struct gb_txn *txn)
@@ -83,7 +83,7 @@ static void load_values(const struct gb_commit_group *group, struct gb_txn *txn)
 
 bool gb_commit_group_leave(struct gb_txn *txn)
 {
-    txn->node.members_max = 1;
+    txn->node.group_size_max = 1;
     return gb_txn_stop(txn, GB_TXN_NEEDS_WORKER);
 }
 
@@ -151,7 +151,7 @@ static bool check_entry(const struct gb_commit_group *group, struct gb_txn *txn)
     return true;
 }
 
-/* Prepares the first member of a round for a request with several fragments. */
+/* Prepares the first transaction of a group for a request with several fragments. */
 static bool prepare_large(struct gb_commit_group *group, struct gb_txn *txn,
                           struct gb_commit_group_size size)
 {
@@ -162,7 +162,7 @@ static bool prepare_large(struct gb_commit_group *group, struct gb_txn *txn,
     return check_entry(group, txn);
 }
 
-/* Makes the keys of an attempt those of the round, which ends their use in its own table. */
+/* Makes the keys of an attempt those of the group, which ends their use in its own table. */
 static void add_keys(struct gb_commit_group *group, struct gb_txn *txn)
 {
     struct gb_txn_attempt *attempt = &txn->attempt;
@@ -183,9 +183,9 @@ static void add_keys(struct gb_commit_group *group, struct gb_txn *txn)
     }
 }
 
-/* Makes the attempt fit the round's request, and pays for its commit. Returns gb_txn_is_running. */
-static bool prepare_member(struct gb_commit_group *group, struct gb_txn *txn,
-                           struct gb_commit_group_size *size)
+/* Makes the attempt fit the group's request, and pays for its commit. Returns gb_txn_is_running. */
+static bool prepare_transaction(struct gb_commit_group *group, struct gb_txn *txn,
+                                struct gb_commit_group_size *size)
 {
     if (gb_commit_group_is_large(*size) && !gb_commit_group_is_empty(group)) {
         return gb_commit_group_leave(txn);
@@ -225,20 +225,20 @@ bool gb_commit_group_add(struct gb_commit_group *group, struct gb_txn *txn)
         return true;
     }
     struct gb_commit_group_size size = size_with(group, txn);
-    if (!prepare_member(group, txn, &size)) {
+    if (!prepare_transaction(group, txn, &size)) {
         group->long_put = NULL;
         return !gb_commit_group_is_large(size);
     }
     add_keys(group, txn);
     group->size = size;
-    group->members++;
+    group->txn_count++;
     if (txn->attempt.write_count > 0) {
         group->has_writes = true;
     }
     if (txn->attempt.has_wall_time) {
         group->has_wall_time = true;
     }
-    /* The other half is left for the next member, whose size is unknown. */
+    /* The other half is left for the next transaction, whose size is unknown. */
     return gb_txn_keep_in_commit_group(txn) && size.keys <= GB_KV_ITEMS_MAX / 2 &&
            size.bytes <= GB_KV_BYTES_MAX / 2;
 }

@@ -7,7 +7,7 @@
  *
  * Method: The next attempt runs alone, and *ahead* of the clock, by twice as long as the last one
  * took. It sees the time of that future moment, and the keys that expire by then are absent for it.
- * The round waits for the moment, and the leader holds cluster time there while the request
+ * The group waits for the moment, and the leader holds cluster time there while the request
  * arrives.
  *
  * For example, an attempt of 300 ms has failed at 12:00:00. The next one does not see the keys that

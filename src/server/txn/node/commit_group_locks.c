@@ -1,4 +1,4 @@
-/* Locks keys for the rounds of two threads: see commit_group_locks.h. */
+/* Locks keys for the groups of two threads: see commit_group_locks.h. */
 #include "server/txn/node/commit_group_locks.h"
 
 #include "base/assert.h"
@@ -40,7 +40,7 @@ void gb_commit_group_locks_end(struct gb_commit_group_locks *locks, enum gb_comm
     (void)pthread_mutex_unlock(&locks->lock);
 }
 
-/* Returns once the short round with that number is not running. */
+/* Returns once the short group with that number is not running. */
 static void await_short_group(struct gb_commit_group_locks *locks, uint16_t number)
 {
     if (number == 0 || locks->running[GB_COMMIT_GROUP_SHORT] != number) {
@@ -53,7 +53,7 @@ static void await_short_group(struct gb_commit_group_locks *locks, uint16_t numb
     (void)pthread_mutex_unlock(&locks->lock);
 }
 
-/* Takes a slot for the short round. Returns 0, or the number of the long round that has it. */
+/* Takes a slot for the short group. Returns 0, or the number of the long group that has it. */
 static uint16_t try_slot(struct gb_commit_group_locks *locks, _Atomic uint16_t *slot)
 {
     for (;;) {

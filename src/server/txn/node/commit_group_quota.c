@@ -1,13 +1,13 @@
 /*
- * Refuses the members of a round that the quota cannot take.
+ * Refuses the transactions of a group that the quota cannot take.
  *
- * Problem: The leader refuses a request as a whole. If rounds had to find each write that is too
+ * Problem: The leader refuses a request as a whole. If groups had to find each write that is too
  * much by halving, a crowd of refused clients would delay all others by a commit each.
  *
- * Method: A member's growth is computed as the leader will, from the keys as the earlier members
- * have left them. The leader still decides, because other protocols write meanwhile.
+ * Method: A transaction's growth is computed as the leader will, from the keys as the earlier
+ * transactions have left them. The leader still decides, because other protocols write meanwhile.
  *
- * Invariant: A member that grows in no measure is never refused.
+ * Invariant: A transaction that grows in no measure is never refused.
  */
 #include "backup/effect.h"
 #include "base/parts.h"
@@ -20,8 +20,8 @@ static bool changes_size(const struct gb_txn_key *key)
     return key->write == GB_TXN_PUT || key->write == GB_TXN_DELETE;
 }
 
-/* Returns `info` with the key's object before this member's write, or NULL if there is none. An
- * expired one counts until it is removed. */
+/* Returns `info` with the key's object before this transaction's write, or NULL if there is none.
+ * An expired one counts until it is removed. */
 static const struct goblin_info *find_before(struct gb_commit_group *group,
                                              const struct gb_txn *txn, const struct gb_txn_key *key,
                                              struct goblin_info *info)
@@ -51,8 +51,8 @@ static void count_write(struct gb_quota_use *use, const struct gb_txn_key *key,
     count_change(use, key, before, key->write == GB_TXN_PUT ? &after : NULL);
 }
 
-/* Starts the count with the members that have joined without one. */
-static void count_earlier_members(struct gb_commit_group *group, struct goblin *store)
+/* Starts the count with the transactions that have joined without one. */
+static void count_earlier_transactions(struct gb_commit_group *group, struct goblin *store)
 {
     for (size_t i = 0; i < group->bucket_count; i++) {
         for (const struct gb_txn_key *key = group->buckets[i]; key != NULL;
@@ -115,7 +115,7 @@ bool gb_commit_group_check_quota(struct gb_commit_group *group, struct gb_txn *t
 {
     struct gb_backend *backend = txn->loop->backend;
     if (!group->quota.is_counted) {
-        count_earlier_members(group, txn->loop->store);
+        count_earlier_transactions(group, txn->loop->store);
     }
     struct gb_quota_use sum = group->quota.growth;
     struct gb_quota_use own = {0};

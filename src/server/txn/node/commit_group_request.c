@@ -1,7 +1,7 @@
 /*
- * Commits the keys of a round as one request: see committer.h.
+ * Commits the keys of a group as one request: see committer.h.
  *
- * A large round is described one fragment at a time, so that it needs no array of all its keys. If
+ * A large group is described one fragment at a time, so that it needs no array of all its keys. If
  * it has a long value, all parts but the last are logged first. The last part is the first fragment
  * of the request, so the value becomes visible with the other writes, or not at all.
  */
@@ -85,7 +85,7 @@ static enum stage stage_of(const struct gb_txn_key *key)
 
 /* ---- fragments ------------------------------------------------------------------------------- */
 
-/* A position in the round's keys, which are visited once for each stage. */
+/* A position in the group's keys, which are visited once for each stage. */
 struct fragments {
     const struct gb_commit_group *group;
     int64_t now_ms;
@@ -119,7 +119,7 @@ static void advance(struct fragments *fragments)
         }
         if (key == NULL) {
             fragments->stage++;
-            /* Most rounds have no parts, and skip the walks for those. */
+            /* Most groups have no parts, and skip the walks for those. */
             bucket = group->has_parts || fragments->stage == OTHER_KEYS ? 0 : group->bucket_count;
         } else if (is_in_stage(fragments, key)) {
             break;
@@ -172,7 +172,7 @@ static void next_fragment(struct gb_kv_request *fragment)
 
 /* ---- the request ---------------------------------------------------------------------------- */
 
-/* Returns whether the times that the members have read and written are still right. */
+/* Returns whether the times that the transactions have read and written are still right. */
 static bool is_clock_valid(const struct gb_commit_group *group, const struct gb_txn *txn,
                            const struct gb_replica *replica)
 {
@@ -214,7 +214,7 @@ static int cancel_upload(const struct gb_commit_group *group, struct gb_txn *txn
     return GOBLIN_CHANGED;
 }
 
-/* Sends the round's request. If it has a long value, `last` has the last part of that. */
+/* Sends the group's request. If it has a long value, `last` has the last part of that. */
 static int send_request(struct gb_commit_group *group, struct gb_txn *txn,
                         const struct gb_kv_part *last, const void *last_bytes)
 {

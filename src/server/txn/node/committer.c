@@ -1,4 +1,4 @@
-/* The queues and the threads of the rounds: see committer.h. */
+/* The queues and the threads of the groups: see committer.h. */
 #include "server/txn/node/committer.h"
 
 #include <stdlib.h>
@@ -9,17 +9,17 @@
 #include "server/txn/node/node_calls.h"
 #include "server/txn/node/node_parts.h"
 
-TAILQ_HEAD(members, gb_txn);
+TAILQ_HEAD(txn_queue, gb_txn);
 
-/* A thread that runs one kind of round. It is not one of the workers, because an upload waits for
- * those. The lock of the rounds guards `waiting`, the holds, `begun` and `is_running`. */
+/* A thread that runs one kind of group. It is not one of the workers, because an upload waits for
+ * those. The lock of the groups guards `waiting`, the holds, `begun` and `is_running`. */
 struct runner {
     struct gb_committer *committer;
     enum gb_commit_group_kind kind;
-    struct members waiting;
-    struct gb_key_filter held; /* against other protocols, by its round */
-    int64_t held_time_ms;      /* the moment of a round that runs ahead, or 0 */
-    uint64_t begun;            /* counts its rounds */
+    struct txn_queue waiting;
+    struct gb_key_filter held; /* against other protocols, by its group */
+    int64_t held_time_ms;      /* the moment of a group that runs ahead, or 0 */
+    uint64_t begun;            /* counts its groups */
     bool is_running;
     pthread_cond_t wake;
     pthread_t thread;
@@ -28,23 +28,23 @@ struct runner {
 };
 
 struct gb_committer {
-    pthread_mutex_t lock;   /* guards the next three members; a leaf lock */
-    struct members blocked; /* short transactions that need a key of the long round */
-    uint64_t unblocked_for; /* the short round that takes those of the last long round */
+    pthread_mutex_t lock;     /* guards the next three transactions; a leaf lock */
+    struct txn_queue blocked; /* short transactions that need a key of the long group */
+    uint64_t unblocked_for;   /* the short group that takes those of the last long group */
     bool is_ending;
     struct runner runners[GB_COMMIT_GROUP_KINDS];
     struct gb_commit_group_locks locks;
 };
 
-static unsigned limit_of(const struct gb_txn *txn)
+static unsigned group_size_limit(const struct gb_txn *txn)
 {
     if (txn->node.is_long || txn->node.ahead_ms != 0) {
         return 1;
     }
-    return txn->node.members_max != 0 ? txn->node.members_max : GB_KV_ITEMS_MAX;
+    return txn->node.group_size_max != 0 ? txn->node.group_size_max : GB_KV_ITEMS_MAX;
 }
 
-/* The transactions that a long round has blocked run before the next one, which could otherwise
+/* The transactions that a long group has blocked run before the next one, which could otherwise
  * take their keys again. */
 static bool may_begin_locked(const struct runner *runner)
 {
@@ -58,7 +58,7 @@ static bool may_begin_locked(const struct runner *runner)
     return other->begun >= runner->committer->unblocked_for || TAILQ_EMPTY(&other->waiting);
 }
 
-/* Waits for the first transaction of a round. Returns NULL only at the end. */
+/* Waits for the first transaction of a group. Returns NULL only at the end. */
 static struct gb_txn *take_first(struct runner *runner)
 {
     struct gb_committer *committer = runner->committer;
@@ -80,12 +80,12 @@ static struct gb_txn *take_first(struct runner *runner)
     return txn;
 }
 
-/* Returns the next transaction if it accepts a round with `count` earlier ones, or NULL. */
+/* Returns the next transaction if it accepts a group with `count` earlier ones, or NULL. */
 static struct gb_txn *take_next(struct runner *runner, unsigned count)
 {
     (void)pthread_mutex_lock(&runner->committer->lock);
     struct gb_txn *txn = TAILQ_FIRST(&runner->waiting);
-    txn = txn != NULL && count < limit_of(txn) ? txn : NULL;
+    txn = txn != NULL && count < group_size_limit(txn) ? txn : NULL;
     if (txn != NULL) {
         TAILQ_REMOVE(&runner->waiting, txn, node.link);
     }
@@ -93,7 +93,7 @@ static struct gb_txn *take_next(struct runner *runner, unsigned count)
     return txn;
 }
 
-/* Puts the transactions that have waited for the long round at the front of their queue. */
+/* Puts the transactions that have waited for the long group at the front of their queue. */
 static void unblock(struct gb_committer *committer)
 {
     struct runner *runner = &committer->runners[GB_COMMIT_GROUP_SHORT];
@@ -120,34 +120,34 @@ static bool has_changed(struct gb_txn *txn, const struct gb_txn_key *key)
 }
 
 /* Notes the keys that have changed. If holding some was not enough, notes all that were read. The
- * filter may then match most other keys too, so the round must be short. */
+ * filter may then match most other keys too, so the group must be short. */
 static void note_conflict(struct gb_txn *txn)
 {
     struct gb_key_filter *contended = &txn->node.contended;
     const bool was_held = !gb_key_filter_is_empty(contended);
     /* The expiry of a hot key fails all its writers at once. Their first repeat is shared again,
-     * because a round for each would stall everyone. */
-    if (was_held || txn->node.group->members <= 1) {
+     * because a group for each would stall everyone. */
+    if (was_held || txn->node.group->txn_count <= 1) {
         gb_commit_group_plan_ahead(txn->node.group, txn);
     }
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
         if (key->seen != GB_TXN_UNSEEN && !gb_key_filter_has(contended, key->hash) &&
             (was_held || has_changed(txn, key))) {
             gb_key_filter_add(contended, key->hash);
-            txn->node.members_max = was_held ? 1 : txn->node.members_max;
+            txn->node.group_size_max = was_held ? 1 : txn->node.group_size_max;
         }
     }
 }
 
-/* Returns the contended keys of all transactions that may join the round of `first`. */
+/* Returns the contended keys of all transactions that may join the group of `first`. */
 static struct gb_key_filter collect_contended(struct runner *runner, const struct gb_txn *first)
 {
     struct gb_committer *committer = runner->committer;
     struct gb_key_filter keys = first->node.contended;
     (void)pthread_mutex_lock(&committer->lock);
     const struct gb_txn *txn = TAILQ_FIRST(&runner->waiting);
-    for (unsigned count = 1; txn != NULL && count < gb_min(limit_of(first), limit_of(txn));
-         count++) {
+    for (unsigned count = 1;
+         txn != NULL && count < gb_min(group_size_limit(first), group_size_limit(txn)); count++) {
         gb_key_filter_add_all(&keys, &txn->node.contended);
         txn = TAILQ_NEXT(txn, node.link);
     }
@@ -185,7 +185,7 @@ static void hold_time(struct runner *runner, struct gb_backend *backend, int64_t
 }
 
 /* Returns once the store has every write that the leader evaluated before the hold. That takes a
- * write without an effect: no object has version 0. After an error, the round just conflicts. */
+ * write without an effect: no object has version 0. After an error, the group just conflicts. */
 static void hold_writes(struct runner *runner, struct gb_loop *loop, struct gb_key_filter keys)
 {
     const struct gb_kv_op barrier = {
@@ -196,9 +196,9 @@ static void hold_writes(struct runner *runner, struct gb_loop *loop, struct gb_k
                   .ops = &barrier, .op_count = 1, .leader_only = true, .ends_with_term = true});
 }
 
-/* ---- rounds --------------------------------------------------------------------------------- */
+/* ---- groups --------------------------------------------------------------------------------- */
 
-/* A script starts in a round because it may write. If it has only read so far, it can be repeated
+/* A script starts in a group because it may write. If it has only read so far, it can be repeated
  * outside as a read, which forgets its keys and pauses the log. */
 static void retry_as_read(struct gb_txn *txn)
 {
@@ -209,8 +209,8 @@ static void retry_as_read(struct gb_txn *txn)
     }
 }
 
-/* Runs the body. Returns whether other members may follow. */
-static bool run_member(struct gb_commit_group *group, struct gb_txn *txn)
+/* Runs the body. Returns whether other transactions may follow. */
+static bool run_transaction(struct gb_commit_group *group, struct gb_txn *txn)
 {
     GB_ASSERT(txn->place == GB_TXN_IN_COMMIT_GROUP);
     txn->node.group = group;
@@ -235,24 +235,24 @@ static bool run_member(struct gb_commit_group *group, struct gb_txn *txn)
     return has_space;
 }
 
-/* Gives a member the status of the round's request. */
-static void settle(const struct gb_commit_group *group, struct gb_txn *txn, int status)
+/* Gives a transaction the status of the group's request. */
+static void apply_group_status(const struct gb_commit_group *group, struct gb_txn *txn, int status)
 {
-    const bool is_shared = group->members > 1 || txn->joined.count > 0;
+    const bool is_shared = group->txn_count > 1 || txn->joined.count > 0;
     /* Near the quota, a repeat stores its parts in another way. */
-    const bool is_surprise = !group->quota.is_counted;
+    const bool is_unexpected = !group->quota.is_counted;
     if (status == GOBLIN_OK) {
         txn->joined.total_max = 0;
-    } else if (status == GOBLIN_CHANGED || (status == -ENOSPC && (is_shared || is_surprise))) {
+    } else if (status == GOBLIN_CHANGED || (status == -ENOSPC && (is_shared || is_unexpected))) {
         if (status == -ENOSPC || txn->deadline_ms != 0) {
-            txn->node.members_max = (group->members + 1) / 2;
+            txn->node.group_size_max = (group->txn_count + 1) / 2;
         }
         const bool was_held = !gb_key_filter_is_empty(&txn->node.contended);
         if (status == GOBLIN_CHANGED) {
             note_conflict(txn);
         }
         gb_txn_stop(txn, GB_TXN_CONFLICT);
-        if (group->members <= 1) {
+        if (group->txn_count <= 1) {
             gb_txn_split(txn);
         }
         if (status == GOBLIN_CHANGED && was_held && !is_shared) {
@@ -280,8 +280,8 @@ static void on_group_ended(struct gb_post *post)
 static void run_group(struct runner *runner, struct gb_txn *txn)
 {
     struct gb_commit_group *group = &runner->group;
-    struct members members = TAILQ_HEAD_INITIALIZER(members);
-    struct gb_txn *committer = NULL;
+    struct txn_queue transactions = TAILQ_HEAD_INITIALIZER(transactions);
+    struct gb_txn *last_added = NULL;
     struct gb_backend *backend = txn->loop->backend;
     const struct gb_key_filter contended = collect_contended(runner, txn);
     if (!gb_key_filter_is_empty(&contended)) {
@@ -297,11 +297,11 @@ static void run_group(struct runner *runner, struct gb_txn *txn)
     }
     gb_commit_group_locks_begin(group->locks, runner->kind);
     for (unsigned count = 1, max = UINT_MAX; txn != NULL; count++) {
-        max = (unsigned)gb_min(max, limit_of(txn));
-        TAILQ_INSERT_TAIL(&members, txn, node.link);
-        const bool has_space = run_member(group, txn);
+        max = (unsigned)gb_min(max, group_size_limit(txn));
+        TAILQ_INSERT_TAIL(&transactions, txn, node.link);
+        const bool has_space = run_transaction(group, txn);
         if (gb_txn_is_running(txn)) {
-            committer = txn;
+            last_added = txn;
         }
         if (!has_space || count >= max) {
             break;
@@ -309,8 +309,8 @@ static void run_group(struct runner *runner, struct gb_txn *txn)
         txn = take_next(runner, count);
     }
     int status = GOBLIN_OK;
-    if (committer != NULL) {
-        status = gb_commit_group_submit(group, committer);
+    if (last_added != NULL) {
+        status = gb_commit_group_submit(group, last_added);
     }
     if (!gb_key_filter_is_empty(&contended)) {
         set_held(runner, backend, (struct gb_key_filter){{0}});
@@ -322,10 +322,10 @@ static void run_group(struct runner *runner, struct gb_txn *txn)
     if (runner->kind == GB_COMMIT_GROUP_LONG) {
         unblock(runner->committer);
     }
-    while ((txn = TAILQ_FIRST(&members)) != NULL) {
-        TAILQ_REMOVE(&members, txn, node.link);
-        if (gb_txn_is_running(txn) || txn == committer) {
-            settle(group, txn, status);
+    while ((txn = TAILQ_FIRST(&transactions)) != NULL) {
+        TAILQ_REMOVE(&transactions, txn, node.link);
+        if (gb_txn_is_running(txn) || txn == last_added) {
+            apply_group_status(group, txn, status);
         }
         txn->job.post.run = on_group_ended;
         gb_loop_post(txn->loop, &txn->job.post);
@@ -348,7 +348,7 @@ void gb_committer_submit(struct gb_txn *txn)
     const uint16_t awaited = txn->node.awaited_group;
     txn->node.awaited_group = 0;
     (void)pthread_mutex_lock(&committer->lock);
-    /* A long round ends its locks before it takes this lock to unblock the others. */
+    /* A long group ends its locks before it takes this lock to unblock the others. */
     if (awaited != 0 && awaited == committer->locks.running[GB_COMMIT_GROUP_LONG]) {
         TAILQ_INSERT_TAIL(&committer->blocked, txn, node.link);
     } else {

@@ -4,26 +4,27 @@
  * Problem: A commit takes a round trip and a sync. With one for each write, the clients of a hot
  * key would take turns at that pace.
  *
- * Method: One thread runs the waiting transactions, the *members* of a *round*, one after another.
- * Each has an attempt of its own, whose keys start as the earlier members have left them. So a
- * member that fails is simply left out. The round is then one request, with a condition for each
- * key that was read from the store, and the last write of each key. If that fails, all members are
- * repeated. A second failure, or a full quota, halves their next rounds until the cause is alone.
- * The quota rarely causes that, because a member that exceeds it is refused before it joins.
+ * Method: One thread runs the waiting transactions, the *transactions* of a *group*, one after
+ * another. Each has an attempt of its own, whose keys start as the earlier transactions have left
+ * them. So a transaction that fails is simply left out. The group is then one request, with a
+ * condition for each key that was read from the store, and the last write of each key. If that
+ * fails, all transactions are repeated. A second failure, or a full quota, halves their next groups
+ * until the cause is alone. The quota rarely causes that, because a transaction that exceeds it is
+ * refused before it joins.
  *
- * Other protocols could change a hot key before every commit. So during a round that repeats a
+ * Other protocols could change a hot key before every commit. So during a group that repeats a
  * conflict, the leader *holds* their writes of the keys that had changed.
  *
  * An upload can take a second. So a *long* transaction, which writes more than one request takes or
- * uploads a table, leaves its round. It is repeated on a second thread, in a round of its own,
+ * uploads a table, leaves its group. It is repeated on a second thread, in a group of its own,
  * while the first continues with the transactions that use other keys (commit_group_locks.h).
  *
  * For example, three INCRs of a key at version 7 with the value 10 give the replies 11, 12 and 13,
  * and the request "if its version is 7, put 13".
  *
- * Invariants: No member ends before its round. A thread's next round begins only after the node has
- * applied this one, and the two threads use different keys, so Redis clients cause no conflicts
- * among themselves. A hold ends with its round, and only progress depends on it.
+ * Invariants: No transaction ends before its group. A thread's next group begins only after the
+ * node has applied this one, and the two threads use different keys, so Redis clients cause no
+ * conflicts among themselves. A hold ends with its group, and only progress depends on it.
  */
 #ifndef GB_SERVER_TXN_COMMITTER_H
 #define GB_SERVER_TXN_COMMITTER_H
@@ -36,10 +37,10 @@
 int gb_committer_create(struct gb_committer **out);
 /* No transaction may be running. */
 void gb_committer_destroy(struct gb_committer *committer);
-/* Queues an attempt. gb_txn_conclude follows its round. Threads: the transaction's loop. */
+/* Queues an attempt. gb_txn_conclude follows its group. Threads: the transaction's loop. */
 void gb_committer_submit(struct gb_txn *txn);
 
-/* ---- commit_group.c. Threads: that of the round ---------------------------------------------- */
+/* ---- commit_group.c. Threads: that of the group ---------------------------------------------- */
 
 #define GB_COMMIT_GROUP_BUCKETS 1024u
 
@@ -47,26 +48,27 @@ struct gb_commit_group {
     struct gb_commit_group_size {
         size_t keys;
         uint64_t bytes;
-    } size; /* of the request at most: keys that several members use count for each */
+    } size; /* of the request at most: keys that several transactions use count for each */
     struct {
         bool is_counted; /* only near the quota, because it takes a lookup of each key */
         struct gb_quota_use growth;
     } quota;
-    struct gb_replica start; /* the round's clock continues from here, whatever steps follow */
+    struct gb_replica start; /* the group's clock continues from here, whatever steps follow */
     int64_t moment_ms;       /* the steady time at which it runs, if that is ahead; or else 0 */
-    unsigned members;        /* whose keys are in the buckets */
-    bool has_wall_time;      /* of any member's attempt */
+    unsigned txn_count;      /* whose keys are in the buckets */
+    bool has_wall_time;      /* of any transaction's attempt */
     bool has_writes;
     bool has_parts; /* some key is that of a part */
     struct gb_commit_group_locks *locks;
-    /* Each key as its last member has left it. A member with many keys brings a larger table. */
+    /* Each key as its last transaction has left it. A transaction with many keys brings a larger
+     * table. */
     struct gb_txn_key **buckets;
     size_t bucket_count; /* a power of two */
     struct gb_txn_key *own_buckets[GB_COMMIT_GROUP_BUCKETS];
     struct gb_txn_key *long_put; /* the key whose value is uploaded, or NULL */
 };
 
-/* Returns whether the request of such a round needs several fragments. */
+/* Returns whether the request of such a group needs several fragments. */
 static inline bool gb_commit_group_is_large(struct gb_commit_group_size size)
 {
     return size.keys > GB_KV_ITEMS_MAX || size.bytes > GB_KV_BYTES_MAX;
@@ -74,7 +76,7 @@ static inline bool gb_commit_group_is_large(struct gb_commit_group_size size)
 
 static inline bool gb_commit_group_is_empty(const struct gb_commit_group *group)
 {
-    return group->members == 0;
+    return group->txn_count == 0;
 }
 
 static inline int64_t gb_commit_group_time_ms(const struct gb_commit_group *group,
@@ -86,46 +88,46 @@ static inline int64_t gb_commit_group_time_ms(const struct gb_commit_group *grou
     return group->start.now_ms + (steady_ms - group->start.steady_ms);
 }
 
-/* Returns the key of that name as the round's members have left it, or NULL. */
+/* Returns the key of that name as the group's transactions have left it, or NULL. */
 const struct gb_txn_key *gb_commit_group_find(struct gb_commit_group *group,
                                               struct goblin_slice name, uint64_t hash);
-/* Gives a key that has just been opened the state that it has in the round. */
+/* Gives a key that has just been opened the state that it has in the group. */
 void gb_commit_group_inherit(struct gb_txn *txn, struct gb_txn_key *key);
 /* Adds an attempt whose body has run, or ends that attempt. Returns whether others may follow. */
 bool gb_commit_group_add(struct gb_commit_group *group, struct gb_txn *txn);
-/* Ends an attempt, so that the next one has a round of its own. Returns false. */
+/* Ends an attempt, so that the next one has a group of its own. Returns false. */
 bool gb_commit_group_leave(struct gb_txn *txn);
 /* Returns whether the attempt runs on the thread for long transactions. If not, it ends. */
 bool gb_commit_group_require_long(struct gb_txn *txn);
 
-/* ---- commit_group_ahead.c. Threads: that of the round ---------------------------------------- */
+/* ---- commit_group_ahead.c. Threads: that of the group ---------------------------------------- */
 
-/* After a conflict: makes the next round run ahead if a key that was read has expired. */
+/* After a conflict: makes the next group run ahead if a key that was read has expired. */
 void gb_commit_group_plan_ahead(const struct gb_commit_group *group, struct gb_txn *txn);
-/* Returns whether an object will have expired at the moment of a round that runs ahead. */
+/* Returns whether an object will have expired at the moment of a group that runs ahead. */
 bool gb_commit_group_hides(const struct gb_commit_group *group, const struct goblin_info *info);
 /* Blocks until the clock has reached that moment. */
 void gb_commit_group_await_moment(const struct gb_commit_group *group, const struct gb_txn *txn);
 
-/* ---- commit_group_request.c. Threads: that of the round -------------------------------------- */
+/* ---- commit_group_request.c. Threads: that of the group -------------------------------------- */
 
 #define GB_COMMIT_GROUP_PART_BYTES (512 * GB_KIB) /* of an uploaded value, in each request */
 
-/* Returns the memory that the commit needs for a member with that many keys. */
+/* Returns the memory that the commit needs for a transaction with that many keys. */
 uint64_t gb_commit_group_request_bytes(const struct gb_commit_group *group,
                                        struct gb_commit_group_size size, size_t key_count);
-/* Returns the status of the round's request. `txn` is any of its members. */
+/* Returns the status of the group's request. `txn` is any of its transactions. */
 int gb_commit_group_submit(struct gb_commit_group *group, struct gb_txn *txn);
 
-/* ---- commit_group_quota.c. Threads: that of the round ---------------------------------------- */
+/* ---- commit_group_quota.c. Threads: that of the group ---------------------------------------- */
 
-/* Returns false if a round of that size surely fits. */
+/* Returns false if a group of that size surely fits. */
 bool gb_commit_group_is_near_quota(const struct gb_commit_group *group, const struct gb_txn *txn,
                                    struct gb_commit_group_size size);
 /* Returns whether the quota can take a new part under `key`, after the attempt's pending ones. */
 bool gb_commit_group_admits_part(const struct gb_txn *txn, const struct gb_txn_key *key,
                                  const struct gb_txn_new_part *part);
-/* Fails an attempt with -ENOSPC if the quota cannot take it after the earlier members.
+/* Fails an attempt with -ENOSPC if the quota cannot take it after the earlier transactions.
  * Returns gb_txn_is_running. */
 bool gb_commit_group_check_quota(struct gb_commit_group *group, struct gb_txn *txn);
 

@@ -7,14 +7,14 @@
 #include "server/txn/txn_internal.h"
 
 /* It is on the caller's stack, so the loop must not use it after end_call. */
-struct call {
+struct loop_call {
     struct gb_loop *loop;
     struct gb_post post;
     sem_t ended;
     int result;
 };
 
-static int run_call(struct call *call, void (*begin)(struct gb_post *post))
+static int run_call(struct loop_call *call, void (*begin)(struct gb_post *post))
 {
     (void)sem_init(&call->ended, 0, 0);
     call->post.run = begin;
@@ -25,7 +25,7 @@ static int run_call(struct call *call, void (*begin)(struct gb_post *post))
     return call->result;
 }
 
-static void end_call(struct call *call, int result)
+static void end_call(struct loop_call *call, int result)
 {
     call->result = result;
     (void)sem_post(&call->ended);
@@ -33,8 +33,8 @@ static void end_call(struct call *call, int result)
 
 /* ---- requests ------------------------------------------------------------------------------- */
 
-struct request {
-    struct call call;
+struct loop_call_request {
+    struct loop_call call;
     struct gb_transaction transaction;
 };
 
@@ -45,7 +45,7 @@ static void on_response(struct gb_transaction *transaction, const struct gb_kv_r
 
 static void send_request(struct gb_post *post)
 {
-    struct request *request = GB_CONTAINER_OF(post, struct request, call.post);
+    struct loop_call_request *request = GB_CONTAINER_OF(post, struct loop_call_request, call.post);
     struct gb_loop *loop = request->call.loop;
     const int rc = loop->backend->ops->replicated->transact(loop, &request->transaction);
     if (rc != GB_PENDING) {
@@ -55,7 +55,7 @@ static void send_request(struct gb_post *post)
 
 int gb_node_transact(struct gb_loop *loop, const struct gb_kv_request *request)
 {
-    struct request pending = {
+    struct loop_call_request pending = {
         .call.loop = loop,
         .transaction = {.request = *request, .done = on_response, .arg = &pending.call}};
     return run_call(&pending.call, send_request);
@@ -63,17 +63,17 @@ int gb_node_transact(struct gb_loop *loop, const struct gb_kv_request *request)
 
 /* ---- long puts ------------------------------------------------------------------------------ */
 
-struct upload {
-    struct call call;
+struct loop_call_upload {
+    struct loop_call call;
     struct gb_stream stream;
     unsigned char *window;
     size_t window_bytes;
     size_t len; /* in the window */
 };
 
-static struct upload *upload_of(struct gb_post *post)
+static struct loop_call_upload *upload_of(struct gb_post *post)
 {
-    return GB_CONTAINER_OF(post, struct upload, call.post);
+    return GB_CONTAINER_OF(post, struct loop_call_upload, call.post);
 }
 
 static void on_stream_done(struct gb_stream *stream)
@@ -88,7 +88,7 @@ static void begin_stream(struct gb_post *post)
 
 static void write_window(struct gb_post *post)
 {
-    struct upload *upload = upload_of(post);
+    struct loop_call_upload *upload = upload_of(post);
     gb_backend_stream_write(&upload->stream, upload->window, upload->len);
 }
 
@@ -102,7 +102,7 @@ static void abort_stream(struct gb_post *post)
     gb_backend_stream_abort(&upload_of(post)->stream);
 }
 
-static int flush_window(struct upload *upload)
+static int flush_window(struct loop_call_upload *upload)
 {
     int rc = 0;
     if (upload->len > 0) {
@@ -112,9 +112,9 @@ static int flush_window(struct upload *upload)
     return rc;
 }
 
-static int take_bytes(void *arg, const void *data, size_t len)
+static int write_to_window(void *arg, const void *data, size_t len)
 {
-    struct upload *upload = arg;
+    struct loop_call_upload *upload = arg;
     int rc = 0;
     for (size_t at = 0, step = 0; rc >= 0 && at < len; at += step) {
         step = gb_min(len - at, upload->window_bytes - upload->len);
@@ -130,22 +130,22 @@ static int take_bytes(void *arg, const void *data, size_t len)
 
 int gb_node_put(struct gb_txn *txn, struct gb_node_put *put)
 {
-    struct upload upload = {.call.loop = txn->loop,
-                            .stream = {.key = put->key,
-                                       .size = put->size,
-                                       .options = put->options,
-                                       .keeps = put->keeps | GB_BACKEND_ENDS_WITH_TERM,
-                                       .done = on_stream_done,
-                                       .gone = on_stream_done,
-                                       .arg = &upload.call},
-                            .window_bytes = gb_min(put->size + 1, GB_TXN_WINDOW_BYTES)};
+    struct loop_call_upload upload = {.call.loop = txn->loop,
+                                      .stream = {.key = put->key,
+                                                 .size = put->size,
+                                                 .options = put->options,
+                                                 .keeps = put->keeps | GB_BACKEND_ENDS_WITH_TERM,
+                                                 .done = on_stream_done,
+                                                 .gone = on_stream_done,
+                                                 .arg = &upload.call},
+                                      .window_bytes = gb_min(put->size + 1, GB_TXN_WINDOW_BYTES)};
     upload.window = gb_txn_alloc(txn, NULL, upload.window_bytes);
     int rc = -ECANCELED;
     if (upload.window != NULL) {
         rc = run_call(&upload.call, begin_stream);
     }
     if (rc >= 0) {
-        rc = put->fill(put->arg, &(struct gb_txn_sink){take_bytes, &upload});
+        rc = put->fill(put->arg, &(struct gb_txn_sink){write_to_window, &upload});
         if (rc >= 0) {
             rc = flush_window(&upload);
         }

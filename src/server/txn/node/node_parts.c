@@ -29,8 +29,8 @@ const struct gb_txn_key *gb_node_parts_find_pending(struct gb_txn *txn,
 }
 
 /* Deletes a part that an abandoned attempt has left, unless the owner lists it by now. Returns
- * -ENOSPC if an earlier member of the round depends on it. */
-static int empty_slot(struct gb_txn *txn, struct goblin_slice name)
+ * -ENOSPC if an earlier transaction of the group depends on it. */
+static int delete_leftover_part(struct gb_txn *txn, struct goblin_slice name)
 {
     if (goblin_stat(txn->loop->store, name, NULL) != GOBLIN_OK) {
         return GOBLIN_OK;
@@ -78,7 +78,7 @@ static int repeat_if_transient(struct gb_txn *txn, int rc)
     if (rc == GB_KV_ENOTLEADER || rc == GB_KV_EUNKNOWN || rc == -EBUSY) {
         gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);
     } else if (rc == -ENOSPC && !gb_commit_group_is_empty(txn->node.group)) {
-        gb_commit_group_leave(txn); /* the earlier members may hold the reserve */
+        gb_commit_group_leave(txn); /* the earlier transactions may hold the reserve */
     } else if (rc >= 0 && rc != GOBLIN_OK) {
         gb_txn_stop(txn, GB_TXN_CONFLICT);
     }
@@ -87,8 +87,8 @@ static int repeat_if_transient(struct gb_txn *txn, int rc)
 
 /* ---- during the body ------------------------------------------------------------------------ */
 
-static int upload(struct gb_txn *txn, struct gb_txn_key *key, const struct gb_txn_new_part *part,
-                  struct gb_txn_part *out)
+static int upload_part(struct gb_txn *txn, struct gb_txn_key *key,
+                       const struct gb_txn_new_part *part, struct gb_txn_part *out)
 {
     struct gb_node_put put = {.key = gb_txn_name(key),
                               .size = part->size,
@@ -102,7 +102,7 @@ static int upload(struct gb_txn *txn, struct gb_txn_key *key, const struct gb_tx
     if (!gb_commit_group_require_long(txn)) {
         return -ECANCELED;
     }
-    int rc = empty_slot(txn, put.key);
+    int rc = delete_leftover_part(txn, put.key);
     if (rc == GOBLIN_OK) {
         rc = gb_node_put(txn, &put);
     }
@@ -164,13 +164,13 @@ int gb_node_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
         }
         return -ENOSPC;
     }
-    const bool may_wait =
+    const bool may_keep_in_memory =
         part->size <= GB_TXN_BATCH_BYTES && gb_txn_try_reserve(txn, part->size + part->fill_bytes);
     int rc = GOBLIN_OK;
-    if (may_wait) {
+    if (may_keep_in_memory) {
         rc = keep_pending(txn, key, part, out);
     } else {
-        rc = upload(txn, key, part, out);
+        rc = upload_part(txn, key, part, out);
     }
     if (rc == GOBLIN_OK && part->effect == GB_TXN_PART_REPLACES) {
         txn->attempt.reserve_parts++;
@@ -184,7 +184,7 @@ int gb_node_parts_delete(struct gb_txn *txn, struct goblin_slice name)
     if (key == NULL) {
         return GOBLIN_EKEY;
     }
-    const int rc = empty_slot(txn, name);
+    const int rc = delete_leftover_part(txn, name);
     gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
     gb_txn_look_up(txn, key);
     return repeat_if_transient(txn, rc);
@@ -197,10 +197,14 @@ void gb_node_parts_drop(struct gb_txn *txn)
     gb_txn_find_unseen_parts(txn);
     /* The keys of the parts are added in front. */
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
-        const bool is_judged = key->write != GB_TXN_NO_WRITE || key->seen != GB_TXN_UNSEEN;
-        unsigned slots = key->write != GB_TXN_NO_WRITE ? gb_txn_dropped_slots(key)
-                                                       : key->new_slots & ~gb_txn_seen_slots(key);
-        for (; is_judged && slots != 0; slots &= slots - 1) {
+        const bool is_owner_known = key->write != GB_TXN_NO_WRITE || key->seen != GB_TXN_UNSEEN;
+        unsigned slots = 0;
+        if (key->write != GB_TXN_NO_WRITE) {
+            slots = gb_txn_dropped_slots(key);
+        } else {
+            slots = key->new_slots & ~gb_txn_seen_slots(key);
+        }
+        for (; is_owner_known && slots != 0; slots &= slots - 1) {
             unsigned char buffer[GB_PARTS_KEY_BYTES];
             gb_txn_delete(txn, gb_txn_open(txn, gb_parts_key(gb_txn_name(key),
                                                              gb_txn_lowest_slot(slots), buffer)));
@@ -210,8 +214,8 @@ void gb_node_parts_drop(struct gb_txn *txn)
 
 /* Stores as many pending parts as a request takes, from *next on, and advances that. They may use
  * the reserve, because the quota has admitted each. */
-static int store_some(struct gb_txn *txn, struct gb_txn_key **next, struct gb_kv_op *ops,
-                      struct gb_kv_condition *conditions)
+static int store_one_request(struct gb_txn *txn, struct gb_txn_key **next, struct gb_kv_op *ops,
+                             struct gb_kv_condition *conditions)
 {
     struct gb_txn_key *key = *next;
     size_t count = 0;
@@ -232,7 +236,7 @@ static int store_some(struct gb_txn *txn, struct gb_txn_key **next, struct gb_kv
                                          .value = {(*next)->value.data, (*next)->value.len},
                                          .flags = (*next)->object.flags,
                                          .marks = GB_PARTS_MARKS};
-        rc = empty_slot(txn, name);
+        rc = delete_leftover_part(txn, name);
     }
     if (rc == GOBLIN_OK && count > 0) {
         rc = gb_node_transact(txn->loop, &(struct gb_kv_request){.conditions = conditions,
@@ -265,7 +269,7 @@ bool gb_node_parts_store(struct gb_txn *txn)
     int rc = GOBLIN_OK;
     for (struct gb_txn_key *next = txn->attempt.keys;
          ops != NULL && rc == GOBLIN_OK && next != NULL;) {
-        rc = store_some(txn, &next, ops, (void *)(ops + count));
+        rc = store_one_request(txn, &next, ops, (void *)(ops + count));
     }
     gb_txn_free(txn, ops);
     rc = repeat_if_transient(txn, rc);
@@ -281,7 +285,7 @@ void gb_node_parts_abandon(struct gb_txn *txn)
         for (unsigned slots = key->new_slots; slots != 0; slots &= slots - 1) {
             unsigned char buffer[GB_PARTS_KEY_BYTES];
             const unsigned slot = (unsigned)__builtin_ctz(slots);
-            const int rc = empty_slot(txn, gb_parts_key(gb_txn_name(key), slot, buffer));
+            const int rc = delete_leftover_part(txn, gb_parts_key(gb_txn_name(key), slot, buffer));
             if (rc < 0 && rc != -ENOSPC) {
                 return;
             }

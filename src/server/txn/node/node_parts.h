@@ -4,16 +4,18 @@
  * Problem: A transaction can write hundreds of parts, and supersede most of them itself. A commit
  * for each would delay all writers by as many round trips.
  *
- * Method: A short part is a pending put, which the attempt and the later members of its round read
- * from memory. It normally commits with its owner. If the request or the quota may be too small for
- * that, the parts that remain at the end of the body are stored first, many in one request. A long
- * part, or one for which memory is short, is uploaded at once, by the thread for long transactions.
+ * Method: A short part is a pending put, which the attempt and the later transactions of its group
+ * read from memory. It normally commits with its owner. If the request or the quota may be too
+ * small for that, the parts that remain at the end of the body are stored first, many in one
+ * request. A long part, or one for which memory is short, is uploaded at once, by the thread for
+ * long transactions.
  *
  * Invariants: The request that puts a pending part writes its owner, or shows that it is unchanged.
- * Any other part is put only into an empty slot, and the commit depends on its version. No member
- * deletes a stored part on which an earlier one depends, because it may yet leave the round.
+ * Any other part is put only into an empty slot, and the commit depends on its version. No
+ * transaction deletes a stored part on which an earlier one depends, because it may yet leave the
+ * group.
  *
- * Threads: that of the round.
+ * Threads: that of the group.
  */
 #ifndef GB_SERVER_NODE_PARTS_H
 #define GB_SERVER_NODE_PARTS_H
@@ -22,7 +24,7 @@
 
 /* Returns the size that a part may have. */
 uint64_t gb_node_parts_max_bytes(const struct gb_txn *txn);
-/* Returns the key of a part that the attempt or its round has yet to commit, or NULL. */
+/* Returns the key of a part that the attempt or its group has yet to commit, or NULL. */
 const struct gb_txn_key *gb_node_parts_find_pending(struct gb_txn *txn,
                                                     const struct gb_txn_key *owner, unsigned slot);
 /* Like gb_txn_write_part, for the slot in `out`. */

@@ -1,4 +1,4 @@
-/* Runs the transactions of a node that need no round: see node_reads.h. */
+/* Runs the transactions of a node that need no commit group: see node_reads.h. */
 #include "server/txn/node/node_reads.h"
 
 #include "base/assert.h"
@@ -134,8 +134,8 @@ struct gb_kv_condition gb_txn_condition(const struct gb_txn_key *key, unsigned c
                                     .meta = {expiry, 8}};
 }
 
-/* Chooses how the next attempt avoids another conflict. At the leader, a round delays only Redis
- * writers, but it needs a condition for each key. */
+/* Chooses how the next attempt avoids another conflict. At the leader, a commit group delays only
+ * Redis writers, but it needs a condition for each key. */
 static void prepare_repeat(struct gb_txn *txn, bool has_conditions)
 {
     if (txn->status != GB_TXN_CONFLICT) {

@@ -1,5 +1,5 @@
 /*
- * Isolates the transactions of a node that only read, and run outside a round.
+ * Isolates the transactions of a node that only read, and run outside a commit group.
  *
  * Problem: The node applies entries while a body reads its store. The body must see the state
  * between two entries, however many keys it reads and however busy they are.
@@ -10,7 +10,8 @@
  * It is valid if the node has applied no entry since its first read.
  *
  * After a conflict, the next attempt *pauses* the log: the node applies no entry until the attempt
- * ends, so it cannot conflict again. A leader prefers a round for the reads that a check can cover.
+ * ends, so it cannot conflict again. A leader prefers a commit group for the reads that a check can
+ * cover.
  *
  * Invariants: A pause lies within one attempt on a worker, so it never waits in a queue. Only
  * progress depends on it.
@@ -28,7 +29,7 @@ void gb_node_reads_end(struct gb_txn *txn);
 bool gb_node_reads_await_fence(struct gb_txn *txn);
 bool gb_node_reads_check(struct gb_txn *txn);
 
-/* Bounds the memory for the keys of an attempt outside a round. */
+/* Bounds the memory for the keys of an attempt outside a commit group. */
 void gb_node_reads_trim(struct gb_txn *txn);
 /* Blocks until the store has every acknowledged write. Returns gb_txn_is_running. */
 bool gb_node_reads_await_store(struct gb_txn *txn);

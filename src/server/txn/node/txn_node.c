@@ -32,7 +32,7 @@ static bool trim(struct gb_txn *txn)
     return gb_txn_check(txn);
 }
 
-/* A walk adds no conditions to its round. So the store must be current, the round must have no
+/* A walk adds no conditions to its group. So the store must be current, the group must have no
  * earlier writes, and the other thread must not commit meanwhile. */
 static bool prepare_walk_in_commit_group(struct gb_txn *txn)
 {
@@ -115,7 +115,7 @@ static bool shares_wait(const struct gb_txn *txn)
            txn->attempt.value_bytes < GB_TXN_WINDOW_BYTES;
 }
 
-/* The earlier members of its round keep their memory until it has ended. */
+/* The earlier transactions of its group keep their memory until it has ended. */
 static bool prepare_memory_wait(struct gb_txn *txn)
 {
     if (txn->node.group != NULL && !gb_commit_group_is_empty(txn->node.group)) {

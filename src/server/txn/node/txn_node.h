@@ -4,7 +4,7 @@
  * Problem: A node's store may lag, and any node may believe that it leads. Commands must still be
  * strictly serializable, also beside the writes of other protocols.
  *
- * Method: The body reads the node's own store, and takes no locks. One that writes runs in a round
+ * Method: The body reads the node's own store, and takes no locks. One that writes runs in a group
  * at the leader (committer.h), whose request has a condition for each key that was read. One that
  * only reads needs no entry in the log (node_reads.h).
  *
