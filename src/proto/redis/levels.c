@@ -1,4 +1,17 @@
-/* Encodes and decodes large collections: see levels.h. */
+/*
+ * Encodes and decodes the stored form of a large Redis hash, set or sorted set, and does no I/O.
+ * Such a collection is a stack of sorted *levels* of changes, which are described by the *root*,
+ * the object under the user's key. levels.h shows the layout of both.
+ *
+ * Each change is an *entry*: a *head*, the member's name, and its value. The head has the sort key
+ * (4 bytes of the name's hash, or 8 for a score) and then these numbers, each in 7 bits a byte:
+ *
+ *     name length << 2 | (effect + 1)       the effect is -1 to remove, 0 to replace, 1 to add
+ *     value length << 1 | has a serial
+ *     serial, if it has one                 the order in which a hash's fields were inserted
+ *
+ * The decoders do not trust their input.
+ */
 #include "proto/redis/levels.h"
 
 #include <string.h>

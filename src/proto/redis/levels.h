@@ -1,12 +1,16 @@
 /*
- * The stored form of a large hash, set or sorted set (docs/internals/server-format.md).
+ * The stored form of a large Redis hash, set or sorted set (docs/internals/server-format.md).
  *
- * Such a collection is a stack of *levels*. Each holds changes to those below it, in sorted order:
+ * As in an LSM tree, such a collection is a stack of *levels*. Each level is a sorted list of
+ * *entries*, which add, replace or remove a member of the levels below it. The newest level is in
+ * the *root*, the object under the user's key. The older ones, the *tables*, are separate objects
+ * (base/parts.h).
  *
  *     root    version (2)   totals   a header for each level   the newest level   padding
- *     level     id   entries by name   entries by score   their two indexes   padding
+ *     level   id   entries by name   entries by score   their two indexes   padding
  *
- * Only a sorted set has entries by score. An index has a *mark* for every few entries.
+ * A level has a *section* of entries for each of the two orders, but only a sorted set has entries
+ * by score. The index of a section has a *mark* for every few entries, at which a search can begin.
  */
 #ifndef GB_PROTO_LEVELS_H
 #define GB_PROTO_LEVELS_H
@@ -42,7 +46,7 @@ struct gb_level_entry {
 struct gb_level_mark {
     uint64_t key;
     uint32_t offset; /* of an entry in its section; never the first */
-    int32_t below;   /* the sum of the effects before it */
+    int32_t below;   /* the sum of the effects of all earlier entries */
 };
 
 struct gb_level_section {
@@ -63,7 +67,7 @@ struct gb_level_totals {
     uint32_t bytes[GB_ORDERS]; /* that the members' entries would take in a single level */
     uint32_t last_serial;
     uint32_t last_id;
-    uint32_t copied_bytes; /* that small changes have rewritten since the last large one */
+    uint32_t copied_bytes; /* rewritten by small changes since the last large change */
 };
 
 struct gb_root {
@@ -86,11 +90,12 @@ uint32_t gb_level_marks_at(const struct gb_level_header *level, enum gb_order or
 void gb_level_encode_mark(unsigned char *to, struct gb_level_mark mark);
 struct gb_level_mark gb_level_decode_mark(const unsigned char *from);
 
-/* Writes the part of an entry that precedes its name and its value, and returns its length. That
- * does not depend on the effect. */
+/* Writes the *head* of an entry, which precedes its name and its value, and returns the head's
+ * length. The length does not depend on the effect. */
 uint32_t gb_level_encode_head(unsigned char to[GB_LEVELS_ENTRY_HEAD_MAX], enum gb_order order,
                               const struct gb_level_entry *entry);
-/* The reverse, which sets no pointers. Returns 0 for invalid bytes. */
+/* Decodes a head, and returns its length, or 0 for invalid bytes. Sets the lengths of the name and
+ * the value, but not their pointers. */
 uint32_t gb_level_decode_head(struct gb_level_entry *out, enum gb_order order,
                               struct goblin_slice encoded);
 uint32_t gb_level_entry_size(enum gb_order order, const struct gb_level_entry *entry);

@@ -1,4 +1,9 @@
-/* Computes the slots of keys, and parses the slot map: see slots.h. */
+/*
+ * Computes the Redis Cluster slot of a key, and parses the *slot map*, the text file that assigns
+ * each slot to a server. The file has one line `generation NUMBER`, and for each server a line with
+ * its HOST:PORT and its slots. A valid map gives every slot to exactly one server. slots.h has an
+ * example.
+ */
 #include "proto/redis/slots.h"
 
 #include <ctype.h>

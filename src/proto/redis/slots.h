@@ -1,5 +1,7 @@
 /*
- * The slots of a Redis Cluster, and the file that assigns them to servers:
+ * The slots of a Redis Cluster, and the *slot map*: the file that assigns them to servers. A key
+ * belongs to one of 16,384 slots, by its hash. An operator gives the same file to each of several
+ * independent caches, and raises its *generation* with every change:
  *
  *     generation 2
  *     10.0.0.1:6379 0-8191          # ranges or single slots, between blanks or commas
@@ -28,7 +30,8 @@ struct gb_slot_map {
     char servers[GB_SLOTS_SERVERS_MAX][GB_SLOTS_ADDRESS_MAX];
 };
 
-/* Returns the CRC-16 of the key, or of its hash tag, modulo GB_SLOTS. */
+/* Returns the CRC-16 of the key modulo GB_SLOTS. If the key has a hash tag, a nonempty text between
+ * its first `{` and the next `}`, only that text counts. */
 unsigned gb_slots_of_key(struct goblin_slice key);
 /* Returns the last slot of the range that starts at `first` and has one owner. */
 unsigned gb_slots_range_end(const uint16_t owners[GB_SLOTS], unsigned first);

@@ -1,4 +1,14 @@
-/* Removes unused parts: see sweep.h. Each step is a transaction. */
+/*
+ * Removes the remains of incomplete values in the background. A large Redis collection consists of
+ * an *owner* under the user's key, and hidden *parts* in numbered slots that the owner lists.
+ * Eviction, a crash or another protocol can leave parts without an owner, or an owner without one
+ * of its parts.
+ *
+ * A timer on an event loop starts each *step*, which is a transaction (txn.h). On a worker thread
+ * it walks some more of the store's index, and notes the owners that look wrong as *suspects*. It
+ * then opens those keys, which isolates them from commands, checks them again, and deletes the
+ * remains. sweep.h says when nothing may be removed.
+ */
 #include "server/txn/sweep.h"
 
 #include <stdlib.h>
@@ -15,9 +25,10 @@
 
 #define STEP_KEYS    20000u
 #define SUSPECTS_MAX 64u
+/* After a step, the sweep rests for this many times the CPU time that the step took. */
 #define REST_FACTOR  50
 #define PERIOD_MS    1000 /* between two walks */
-#define STOP         2    /* a result of the visitor */
+#define STOP         2    /* from `examine`: the list of suspects is full */
 
 struct suspects {
     unsigned count;
@@ -48,7 +59,8 @@ static bool is_cache(const struct gb_part_sweep *sweep)
     return sweep->txn.loop->context->mode == GOBLIN_MODE_CACHE;
 }
 
-/* A program could give the flags of an owner to another object, and store mode must keep that. */
+/* A program could give the flags of an owner to an ordinary object, which store mode must keep. A
+ * real owner is padded to a multiple of GB_TXN_OWNER_BYTES. */
 static bool may_remove_owner(const struct gb_part_sweep *sweep, const struct goblin_info *info)
 {
     return is_cache(sweep) || (info->size > 0 && info->size % GB_TXN_OWNER_BYTES == 0);
@@ -116,7 +128,10 @@ static void remove_unused(struct gb_part_sweep *sweep)
         if (!gb_txn_is_running(txn)) {
             return;
         }
+        /* The suspect slots count as parts that this transaction has written, so they are deleted
+         * unless the owner lists them by now. */
         keys[i]->new_slots |= suspects->of[i].slots;
+        /* An owner that is stored but does not "exist" lacks one of its parts. */
         if (!exists && keys[i]->seen == GB_TXN_PRESENT && may_remove_owner(sweep, &keys[i]->info)) {
             gb_txn_delete(txn, keys[i]);
         }

@@ -79,7 +79,7 @@ enum goblin_durability gb_txn_upload_durability(const struct gb_txn *txn);
 
 /* Runs a transaction. Set the first five members and zero the others; the struct can then be used
  * again. Returns true if it has ended, and otherwise calls `done` later. If it ends on the loop,
- * the caller must await the listing of its changes (gb_conn_await_save). */
+ * the caller must wait until its changes are saved (gb_conn_await_save). */
 bool gb_txn_start(struct gb_txn *txn);
 
 /* Call before each start. `own_end` is where the transaction ends in the client's input, of which

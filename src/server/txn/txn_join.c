@@ -1,10 +1,17 @@
-/* Decides how many transactions share a batch: see txn_join.h. */
+/*
+ * Decides how many transactions of a client's pipeline are *joined*: run in one attempt and
+ * committed as one batch, so that they wait for the drive or the cluster only once. An attempt is
+ * one execution that can still be discarded. If a joined attempt fails, it is *split*: gb_txn_split
+ * lowers `joined.total_max`, and the attempt is repeated with fewer transactions, until only the
+ * cause gets the error. txn_join.h has an example.
+ */
 #include "server/txn/txn_join.h"
 
 #include "base/assert.h"
 #include "server/txn/txn_internal.h"
 
-/* The attempt keeps what it has seen of a key, so a later transaction would still find it. */
+/* The attempt remembers what it has seen of a key, so a transaction that joined now would still
+ * find a key that has expired since. */
 static bool has_expired_key(const struct gb_txn *txn, int64_t now_ms)
 {
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {

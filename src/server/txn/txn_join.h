@@ -1,9 +1,12 @@
 /*
- * Lets the transactions of a pipeline share one batch, and so one wait for the drive.
+ * Lets the transactions that a client has sent in a pipeline share one batch, and so one wait for
+ * the drive. A transaction runs its commands, the *body*, in *attempts*, which keep their writes in
+ * memory and can be discarded and repeated (txn.h).
  *
- * Problem: With `written` or `synced`, a batch must be durable before anything builds on it
- * (txn_flush.c). Tagged saves all read and write their tag, so each would wait for the last. On a
- * cluster node, every write waits for its commit group.
+ * Problem: With the durability `written` or `synced`, a batch must be durable before anything
+ * builds on it (local/txn_flush.c). An application that stores cache entries with a tag reads and
+ * writes the tag's set in each transaction, so each would wait for the previous one. On a cluster
+ * node, every write waits for its commit group.
  *
  * Method: If an attempt is going to wait on its own, its body may *join* the client's next
  * transactions to it. They see its pending writes, and a crash keeps all of them or none. If they
@@ -12,10 +15,10 @@
  * For example, the fourth of five scripts exceeds its memory. The first three are repeated, and
  * commit together. The fourth then starts a transaction of its own, and only it gets the error.
  *
- * Invariants: An attempt with joined transactions commits as exactly one batch. One whose batch may
- * have been stored is not repeated, so its error is that of all its transactions.
+ * Invariants: An attempt with joined transactions commits as exactly one batch. An attempt whose
+ * batch may have been stored is not repeated, so all its transactions get its error.
  *
- * Threads: the body's.
+ * Threads: the thread that runs the body.
  */
 #ifndef GB_SERVER_TXN_JOIN_H
 #define GB_SERVER_TXN_JOIN_H
@@ -24,7 +27,8 @@
 
 /* Returns whether another transaction would share the attempt's wait. */
 bool gb_txn_may_join(const struct gb_txn *txn);
-/* Call after that, and then run the further transaction. Returns gb_txn_is_running. */
+/* Call if gb_txn_may_join allows it, and then run the further transaction. Returns
+ * gb_txn_is_running. */
 bool gb_txn_join(struct gb_txn *txn);
 
 #endif

@@ -1,5 +1,8 @@
-/* Passes the calls that differ between a standalone server and a cluster node to the table of
- * operations: see txn_ops.h. */
+/*
+ * The functions of txn.h and txn_parts.h whose work differs between a standalone server and a
+ * cluster node. Each passes its call on to the server's table of operations (txn_ops.h), so that
+ * the Redis commands need not know on which kind of server they run.
+ */
 #include "server/txn/txn_ops.h"
 
 #include "base/assert.h"
@@ -33,7 +36,7 @@ bool gb_txn_prepare_writes(struct gb_txn *txn)
         return true;
     }
     if (txn->node.pauses_log) {
-        return true; /* it has been a read so far, and moves only if it does write */
+        return true; /* it is being repeated as a read, and moves only if it does write */
     }
     return gb_txn_require(txn, place);
 }

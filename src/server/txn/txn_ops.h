@@ -1,9 +1,14 @@
 /*
- * A standalone server and a cluster node isolate and commit a transaction in different ways. Each
- * fills in this table, in local/local.c and node/txn_node.c. The other files of this folder reach
- * them only through it, and the Redis commands only through txn.h.
+ * A standalone server and a cluster node isolate and commit a Redis transaction in different ways.
+ * Each fills in this table, in local/local.c and node/txn_node.c. The other files of this folder
+ * reach the two implementations only through the table, and the Redis commands only through txn.h.
  *
- * Threads: the body's, unless stated.
+ * A transaction runs its commands, the *body*, in *attempts*, which keep their writes in memory and
+ * can be discarded and repeated (txn.h). A *place* is the kind of thread on which an attempt runs.
+ * A *part* is a hidden object that holds some of a large collection, whose *owner* is the object
+ * under the user's key (txn_parts.h).
+ *
+ * Threads: the thread that runs the body, unless stated.
  */
 #ifndef GB_SERVER_TXN_OPS_H
 #define GB_SERVER_TXN_OPS_H

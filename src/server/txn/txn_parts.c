@@ -1,4 +1,13 @@
-/* Finds, writes and deletes the parts of values: see txn_parts.h. txn_read.c reads them. */
+/*
+ * Finds, writes and deletes the parts of long values, for a standalone server and a cluster node
+ * alike.
+ *
+ * A large Redis collection consists of an *owner*, the object under the user's key, and hidden
+ * *parts* in numbered *slots*. The owner's flags have a bit for each of its slots and the sum of
+ * its parts' ids, so the index alone shows whether a value is whole. Sets of slots are passed
+ * around as such bitmaps. A *pending* part or owner is one that a transaction has written but not
+ * yet committed. txn_parts.h has the rules for changing a value, and txn_read.c reads the parts.
+ */
 #include "server/txn/txn_parts.h"
 
 #include <goblin/groups.h>
@@ -78,6 +87,8 @@ bool gb_txn_find_part(struct gb_txn *txn, const struct gb_txn_key *owner, uint32
         part->info.flags == gb_parts_flags(id)) {
         return true;
     }
+    /* The owner may have changed meanwhile, so the transaction is repeated, unless it is a repeat
+     * already or has committed some writes. */
     if (txn->deadline_ms == 0 && txn->mode != GB_TXN_IN_PIECES) {
         gb_txn_stop(txn, GB_TXN_CONFLICT);
     }
@@ -117,7 +128,8 @@ void gb_txn_use_parts(struct gb_txn *txn, const struct gb_txn_key *key)
 
 /* ---- writes --------------------------------------------------------------------------------- */
 
-/* Deletes parts that the transaction has written and superseded, which may hold the reserve. */
+/* Deletes parts that the transaction has written and then superseded. In a full store they may
+ * occupy the reserve that the next part needs. */
 static int delete_own_parts(struct gb_txn *txn, struct gb_txn_key *owner, unsigned slots)
 {
     int rc = GOBLIN_OK;

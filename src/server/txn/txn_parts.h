@@ -1,21 +1,24 @@
 /*
- * Values with parts (base/parts.h) in transactions.
+ * Lets transactions use values that consist of several objects, as large Redis collections do. The
+ * *owner* is the object under the user's key. Its flags list numbered *slots*, and each listed slot
+ * has a *part*, a hidden object that never changes (base/parts.h).
  *
- * Problem: A part is too large for a batch, and the engine evicts each object on its own. A value
- * must still be whole or absent, and leave nothing behind.
+ * Problem: A part is too large for an atomic batch, and the engine evicts each object on its own. A
+ * value must still be whole or absent, and leave nothing behind.
  *
- * Method: The owner's lock also guards its parts. A body writes a new part at once, into a slot
+ * Method: The owner's lock also guards its parts. A command writes a new part at once, into a slot
  * that is not in use, and then puts an owner that lists it. The commit of that put makes the change
- * visible, and deletes the parts that are no longer listed. Any others are left to sweep.h. An
- * owner that lacks a part counts as absent, and each use of an owner counts for its parts too.
+ * visible, and deletes the parts that are no longer listed. A background task removes any others
+ * (sweep.h). An owner that lacks a part counts as absent. Each use of an owner counts as a use of
+ * its parts too, so that eviction treats them alike.
  *
  * Invariants: No part that the stored owner lists is replaced or deleted. Where a power loss must
- * not lose a value, it keeps no owner without the parts that it lists, and no removal of a part
- * without the owner that drops it. The store orders these writes (ADR 67), or a sync separates
- * them.
+ * not lose a value, it never keeps an owner and loses a part that the owner lists, and never keeps
+ * the removal of a part and loses the owner's write that dropped it. The store orders these writes
+ * (ADR 67), or a sync separates them.
  *
- * On a node, conditions replace the lock (node_parts.h). A part is deleted only in a request that
- * also shows that its owner does not list it.
+ * On a cluster node, the conditions of a request replace the lock (node/node_parts.h). A part is
+ * deleted only in a request that also shows that its owner does not list it.
  */
 #ifndef GB_SERVER_TXN_PARTS_H
 #define GB_SERVER_TXN_PARTS_H
@@ -39,13 +42,14 @@ uint64_t gb_txn_stored_size(const struct gb_txn_key *key);
  * attempt may then be repeated, because the owner may have changed. */
 bool gb_txn_find_part(struct gb_txn *txn, const struct gb_txn_key *owner, uint32_t id,
                       struct gb_txn_part *part);
-/* Counts nothing. */
+/* Reads a range of a part, without counting an access. */
 bool gb_txn_read_part(struct gb_txn *txn, struct gb_txn_key *owner, const struct gb_txn_part *part,
                       struct gb_txn_range range, void *to);
 /* Reads and discards a part, so that the engine may keep it in RAM. Updates part->info. */
 void gb_txn_warm_part(struct gb_txn *txn, const struct gb_txn_key *owner, struct gb_txn_part *part);
 
-/* A part that replaces at least as much may use the reserves of a full store. */
+/* A part that replaces at least as much data may use the reserve: the space that a full store keeps
+ * back so that values can still shrink. */
 enum gb_txn_part_effect { GB_TXN_PART_ADDS, GB_TXN_PART_REPLACES };
 
 /* Takes the bytes of a new part. `write` returns 0 or an error. */
@@ -57,18 +61,18 @@ struct gb_txn_sink {
 struct gb_txn_new_part {
     uint32_t id;
     uint64_t size;
-    unsigned busy_slots; /* besides those of the stored and the pending owner */
+    unsigned busy_slots; /* to avoid, besides those of the stored and the pending owner */
     enum gb_txn_part_effect effect;
     int (*fill)(void *arg, const struct gb_txn_sink *sink);
     void *arg;
-    uint64_t fill_bytes; /* its memory, which it should not wait for while it holds a writer */
+    uint64_t fill_bytes; /* memory for `fill`, which is reserved before a writer is held */
 };
 
 /* Writes a part, on a worker. Returns GOBLIN_OK or an error, which need not end the attempt. */
 int gb_txn_write_part(struct gb_txn *txn, struct gb_txn_key *owner,
                       const struct gb_txn_new_part *new_part, struct gb_txn_part *out);
 
-/* Returns the size that a part may have. */
+/* Returns the largest size that a part may have. */
 uint64_t gb_txn_part_max_bytes(const struct gb_txn *txn);
 /* Returns whether the parts that a transaction replaces keep their space until it commits. */
 bool gb_txn_holds_reserve(const struct gb_txn *txn);

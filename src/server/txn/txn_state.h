@@ -1,4 +1,13 @@
-/* The state of transactions. txn.h has their functions, and includes this file. */
+/*
+ * The structs and enums of Redis transactions. txn.h has their functions, describes the method, and
+ * includes this file.
+ *
+ * A transaction runs its commands, the *body*, in *attempts*. An attempt keeps its writes in memory
+ * until it commits. If it lacks something, it records that as its status and is discarded, to be
+ * repeated later. A transaction whose writes exceed one atomic batch commits in several *pieces*,
+ * and cannot be repeated after the first. On a cluster node, the leader commits several
+ * transactions together as a *commit group* (node/committer.h).
+ */
 #ifndef GB_SERVER_TXN_STATE_H
 #define GB_SERVER_TXN_STATE_H
 
@@ -19,8 +28,8 @@ struct gb_txns {
     /* Transactions that have begun their pieces, and ended them. Sequentially consistent. */
     _Atomic uint64_t pieces_begun;
     _Atomic uint64_t pieces_ended;
-    _Atomic(struct gb_txn *) privileged; /* the one that may wait for memory while it holds some */
-    sem_t writers;                       /* limits their use of the engine's write blocks */
+    _Atomic(struct gb_txn *) privileged; /* may wait for memory while it holds some */
+    sem_t writers;                       /* limits how many stream values into the store at once */
     _Atomic bool is_cancelled;
     struct { /* see local/txn_flush.c; sequentially consistent */
         _Atomic uint64_t last;
@@ -30,6 +39,7 @@ struct gb_txns {
     struct gb_save_mark unsaved[GB_LOCKS_COUNT]; /* see local/txn_unsaved.c; guarded likewise */
 };
 
+/* Whether an attempt is still running, and otherwise what the next attempt needs. */
 enum gb_txn_status {
     GB_TXN_RUNNING, /* after the commit: finished */
     GB_TXN_NEEDS_WORKER,
@@ -53,9 +63,10 @@ enum gb_txn_place {
     GB_TXN_IN_COMMIT_GROUP, /* only on a node */
 };
 
+/* How an attempt is isolated from other transactions. */
 enum gb_txn_mode {
     GB_TXN_LOCKING,     /* on a node there are no locks, and the commit's conditions isolate it */
-    GB_TXN_SINGLE_READ, /* takes no lock, and is valid unless another one has pieces meanwhile */
+    GB_TXN_SINGLE_READ, /* takes no lock; valid unless another transaction is in pieces meanwhile */
     GB_TXN_FIRST_PIECE,
     GB_TXN_IN_PIECES, /* some writes are committed */
 };
@@ -91,10 +102,10 @@ struct gb_txn_attempt {
     uint32_t new_parts;     /* since the last commit */
     uint32_t reserve_parts; /* on a node: stored with the right to exceed the quota */
     int64_t growth_bytes;   /* the body counts here how it changes values with parts */
-    bool has_extended;      /* an expiry, ahead of its pieces */
+    bool has_extended;      /* it has stored a later expiry ahead of its pieces */
     enum gb_txn_renames renames;
     uint64_t pieces_ended; /* of gb_txns, when a single read began */
-    uint64_t epoch;        /* of struct gb_replica, at the first read; 0 before */
+    uint64_t epoch;        /* the node's epoch (gb_replica) at the first read; 0 before */
     struct {
         /* The last applied log entry at the first read; 0: an entry was being applied. */
         uint64_t index;
@@ -108,17 +119,19 @@ struct gb_txn_attempt {
 
 /* The state of a transaction on a cluster node. */
 struct gb_txn_node {
-    /* Positions in the client's input, so that one fence serves a pipeline. gb_txn_set_input sets
-     * the first two. */
+    /* Positions in the client's input: the end of this transaction, the end of all that has
+     * arrived, and the end of what the last *fence* covers. A fence is a wait until the store has
+     * every acknowledged write, and one serves a whole pipeline. gb_txn_set_input sets the first
+     * two. */
     uint64_t own_end;
     uint64_t received;
     uint64_t fenced;
     struct gb_fence fence;
     struct gb_transaction check;
-    struct gb_commit_group *group;  /* while it runs in one */
+    struct gb_commit_group *group;  /* NULL unless it runs in a commit group */
     unsigned group_size_max;        /* of its next commit group; 0: no limit */
     uint32_t ahead_ms;              /* how far its next commit group runs ahead of the clock */
-    bool pauses_log;                /* its next attempt does, unless that runs in a commit group */
+    bool pauses_log;                /* its next attempt pauses the log, unless in a group */
     bool is_long;                   /* its commit groups run on the thread for long transactions */
     uint16_t awaited_group;         /* the long commit group that has one of its keys; 0: none */
     struct gb_key_filter contended; /* the keys that may have caused its conflicts */

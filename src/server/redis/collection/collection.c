@@ -1,4 +1,14 @@
-/* Opens, changes and saves a collection in either form: see collection.h. */
+/*
+ * Opens, changes and saves a Redis hash, set or sorted set for one command. A small collection is
+ * *compact*: one list of name-value pairs, which is read and rewritten whole (compact.h). Above 16
+ * KiB it becomes *large*: a stack of sorted *levels* of changes, of which a command reads and
+ * writes little (large.h). The newest level is in the *root*, the object under the user's key, and
+ * the older ones are separate objects, the *tables*.
+ *
+ * The functions here choose between the two forms, convert a collection that has grown, and enforce
+ * the limits on its size. For a large collection they also sort a command's arguments, so that each
+ * level is searched in one pass. collection.h describes how commands use them.
+ */
 #include "server/redis/collection/collection.h"
 
 #include <stdlib.h>
@@ -52,7 +62,8 @@ static bool open_large(struct gb_collection *out, unsigned char *bytes, size_t l
     return gb_txn_is_running(out->call->txn);
 }
 
-/* Reads the key's own value at once if it has at most `whole_max` bytes, or if that saves reads. */
+/* Opens the collection at argument `i`. Reads the object under the key whole if it has at most
+ * `whole_max` bytes, or if that saves reads from the drive; otherwise only its start. */
 static bool open_key(struct gb_collection *out, struct gb_redis_call *call, size_t i,
                      enum gb_redis_type type, size_t whole_max)
 {
@@ -162,11 +173,14 @@ static bool sort_arguments(struct gb_collection *collection)
     return true;
 }
 
+/* Returns the size that a large collection would have in the compact form. The limits refer to
+ * that. */
 static uint64_t compact_size_of(const struct gb_level_totals *totals)
 {
     return 1 + totals->bytes[GB_BY_NAME] - (uint64_t)totals->count * HASH_BYTES;
 }
 
+/* Returns whether the command names this member, by a binary search of the sorted arguments. */
 static bool is_argument(void *arg, struct goblin_slice name, uint64_t score_key)
 {
     (void)score_key;
@@ -216,6 +230,8 @@ bool gb_collection_expect_arguments(struct gb_collection *collection, size_t fir
     if (large == NULL || first + step >= call->argc) {
         return true;
     }
+    /* The command may remove most members, so the remaining ones are rewritten (struct
+     * gb_omission). */
     if (!adds && bytes >= compact_size_of(&large->totals) / 2) {
         GB_ASSERT(step == 1);
         large->omission = (struct gb_omission){is_argument, collection};
@@ -223,7 +239,7 @@ bool gb_collection_expect_arguments(struct gb_collection *collection, size_t fir
     return sort_arguments(collection);
 }
 
-/* Makes one change of all that the arguments have done to their current name. */
+/* Records what all the arguments with the current name have done to that member, as one change. */
 static void end_name(struct gb_collection *collection)
 {
     const struct gb_member *stored = &collection->current.stored;
@@ -290,7 +306,8 @@ struct gb_member gb_collection_find(struct gb_collection *collection, struct gob
                                                     : (struct gb_member){.score = 0};
 }
 
-/* Returns the serial of a new member. */
+/* Returns the serial of a new member. Serials keep the order in which the fields of a hash were
+ * inserted; 0 means none. */
 static uint32_t take_serial(struct gb_collection *collection)
 {
     struct gb_large *large = collection->large;
@@ -302,7 +319,8 @@ static uint32_t take_serial(struct gb_collection *collection)
     return serial;
 }
 
-/* Returns about the bytes that a member takes, for the decisions of a full store. */
+/* Returns about the bytes that a member takes. A full store still accepts a transaction whose total
+ * does not grow. */
 static int64_t weight_of(const struct gb_collection *collection, const struct gb_member *member)
 {
     const size_t value_len = type_of(collection) == GB_REDIS_HASH ? member->value.len : 0;
@@ -371,6 +389,7 @@ static bool is_between(void *arg, struct goblin_slice name, uint64_t score_key)
            gb_level_compare(&entry, &ends->of[1]) <= 0;
 }
 
+/* Makes the next merge of levels leave out the members from rank `first` to `last`. */
 static void omit_ranks(struct gb_collection *zset, size_t first, size_t last)
 {
     struct gb_redis_call *call = zset->call;

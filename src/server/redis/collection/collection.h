@@ -1,14 +1,17 @@
 /*
- * A hash, set or sorted set while one command works on it, in either of its two forms. It is
- * *compact* (compact.h) until a change leaves it above 16 KiB, and *large* (large.h) from then on.
+ * A Redis hash, set or sorted set while one command works on it. The commands use this interface
+ * for both stored forms. A collection is *compact*, one list of all its members (compact.h), until
+ * a change leaves it above 16 KiB. From then on it is *large*, a stack of sorted levels (large.h).
  *
  * A command opens a collection, changes it in one of three ways, and saves it:
- * - one member, after gb_collection_find;
- * - the members in its arguments, in the order of gb_collection_next_argument;
- * - by removing members that gb_collection_at returns, in rising order of their ranks, or a range.
+ * - It changes one member, after gb_collection_find.
+ * - It changes the members that its arguments name, in the order of gb_collection_next_argument.
+ * - It removes members that gb_collection_at returns, in rising order of their ranks, or a range.
  *
- * Once the attempt has ended, members appear absent and changes do nothing. After a result of
- * false, the reply has been written.
+ * The command runs in an *attempt* of a transaction (txn/txn.h), which can end at any call, to be
+ * repeated or to fail. From then on members appear absent, and changes do nothing. If a function
+ * that opens, checks or saves a collection returns false, the command just returns: its error reply
+ * has been written, or its attempt has ended.
  */
 #ifndef GB_SERVER_COLLECTION_H
 #define GB_SERVER_COLLECTION_H
@@ -21,7 +24,8 @@
 #define GB_COLLECTION_TAKE_BYTES (256 * GB_KIB)
 #define GB_COLLECTION_HASHES     (UINT64_C(1) << 32)
 
-/* The name at which the sorted arguments are. Its repeats become one change. */
+/* The member that the current argument names, when the arguments are visited in sorted order.
+ * Several arguments with the same name become one change, from `stored` to `latest`. */
 struct gb_current_name {
     struct goblin_slice name; /* NULL: none */
     struct gb_member stored;
@@ -36,7 +40,7 @@ struct gb_collection {
     struct gb_compact compact;
     struct gb_large *large; /* NULL: it is compact */
     struct {
-        uint64_t *sorted; /* the hash of each name above its position; NULL: in their own order */
+        uint64_t *sorted; /* hash << 32 | position, for each name; NULL: they are not sorted */
         size_t first;
         size_t step;
         size_t taken;
@@ -54,25 +58,27 @@ bool gb_collection_open(struct gb_collection *out, struct gb_redis_call *call, s
 /* The same, for a command that reads all members. */
 bool gb_collection_open_all(struct gb_collection *out, struct gb_redis_call *call, size_t i,
                             enum gb_redis_type type);
-/* Frees the memory of one that has only been read, before the end of the command. */
+/* Frees the memory of a collection that has only been read, before the end of the command. */
 void gb_collection_close(struct gb_collection *collection);
-/* Stores any changes, or deletes it if it is empty. Only `count` is valid afterwards. */
+/* Stores any changes, or deletes the key if no member is left. Only `count` is valid afterwards. */
 bool gb_collection_save(struct gb_collection *collection);
 /* Stores the large collection at argument 1 under another key. */
 bool gb_collection_copy(struct gb_redis_call *call, enum gb_redis_type type, struct gb_txn_key *to,
                         enum gb_large_use use);
 /* Gives a compact collection the large form, with its members as changes. */
 bool gb_collection_convert(struct gb_collection *collection, enum gb_large_use use);
-/* Checks the size of a large collection. */
+/* Replies with an error and returns false if a large collection has grown beyond its limit. */
 bool gb_collection_check_size(struct gb_collection *collection);
 
-/* Announces changes of the names at every `step`th argument from `first`. */
+/* Announces that the command will change the members named by every `step`th argument from `first`
+ * on. */
 bool gb_collection_expect_arguments(struct gb_collection *collection, size_t first, size_t step);
-/* Returns the position of the next, or 0. Those with equal names keep their order. Call it until
- * it returns 0. */
+/* Returns the position of the next such argument, or 0 after the last. They may come in any order,
+ * but those with equal names keep theirs. Call it until it returns 0. */
 size_t gb_collection_next_argument(struct gb_collection *collection);
 
-/* After a change, only for the name of the current argument. */
+/* Looks up a member. Once the command has changed the collection, `name` must be the current
+ * argument. */
 struct gb_member gb_collection_find(struct gb_collection *collection, struct goblin_slice name);
 /* Replaces `old`, which may be absent. A hash's value must last as long as the command. */
 void gb_collection_set(struct gb_collection *collection, const struct gb_member *old,
@@ -84,7 +90,8 @@ void gb_collection_remove_ranks(struct gb_collection *zset, size_t start, size_t
 
 /* ---- order (collection_order.c) ------------------------------------------------------------- */
 
-/* Ranks are those from before the command's removals. The next rank is cheap. */
+/* Returns the member at a rank. Ranks are those from before the command's removals. Reading
+ * consecutive ranks is cheap. */
 struct gb_member gb_collection_at(struct gb_collection *collection, size_t rank);
 /* Returns *count members from `rank` on that stay valid until `heap` is freed, or NULL. Lowers
  * *count if their names exceed GB_COLLECTION_TAKE_BYTES. */
@@ -96,7 +103,7 @@ struct gb_collection_bound {
     enum { GB_BOUND_SCORE, GB_BOUND_NAME, GB_BOUND_MEMBER } kind; /* the last has both */
     double score;
     struct goblin_slice name;
-    bool is_after; /* the members that equal it */
+    bool is_after; /* the point is after the members that equal it, and not before them */
 };
 
 /* Returns the number of members before a point. A name alone assumes that all scores are equal. */

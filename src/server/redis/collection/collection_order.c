@@ -1,4 +1,10 @@
-/* Reads the members of a collection by rank, by score and by hash: see collection.h. */
+/*
+ * Reads the members of a Redis hash, set or sorted set in some order: by rank, from a score or name
+ * on, or by the hashes of their names, as HSCAN, SSCAN and ZSCAN do. Each function serves both
+ * stored forms. A *compact* collection is one list in memory. A *large* one is a stack of sorted
+ * *levels* that may be on the drive, and are read through a small buffer (large.h), so its members
+ * must be copied to stay valid. collection.h describes the functions.
+ */
 #include <stdlib.h>
 
 #include "base/assert.h"
@@ -11,7 +17,8 @@ struct gb_member gb_collection_at(struct gb_collection *collection, size_t rank)
         return (struct gb_member){.score = 0};
     }
     if (large != NULL) {
-        /* The levels lack the members whose removal has been flushed. All had lower ranks. */
+        /* Ranks count from before the command's removals, but some of those have been merged into
+         * the levels by now. All removed members had lower ranks. */
         GB_ASSERT(large->merged_count <= large->opened.count);
         return gb_large_at(large, rank - (large->opened.count - large->merged_count));
     }
@@ -115,7 +122,8 @@ static int compare_hashes(const void *left, const void *right)
     return gb_order_u64(a, b);
 }
 
-/* Returns the hash before which the scan of a compact collection has its count. */
+/* Returns the hash at which the scan of a compact collection must stop to visit scan->count
+ * members. */
 static uint64_t find_end(struct gb_collection *collection, const struct gb_collection_scan *scan)
 {
     struct gb_txn *txn = collection->call->txn;

@@ -1,12 +1,15 @@
 /*
- * A hash, set or sorted set that is one list of pairs, while one command works on it.
+ * A Redis hash, set or sorted set in the *compact* form, while one command works on it. The stored
+ * value is one list of name-value pairs (proto/redis/pairs.h), which a command reads and rewrites
+ * whole. Commands reach it through collection.h.
  *
- * Problem: One from 0.5 can have 200,000 members, and one command can name as many. Its
- * time must not grow with their product, nor its memory far beyond the stored size.
+ * Problem: A compact collection that release 0.5 has written can have 200,000 members, and one
+ * command can name as many. The command's time must not grow with the product of the two, nor its
+ * memory far beyond the stored size.
  *
- * Method: The pairs stay encoded (proto/redis/pairs.h), and new ones are appended. An array has the
- * offset of each *position*. A hash table of positions is built once a command has searched a few
- * times.
+ * Method: The pairs stay encoded in one buffer, and new ones are appended. Each member has a
+ * *position* in an array of offsets into that buffer. A hash table of positions is built once a
+ * command has searched a few times.
  *
  * Invariants: A removed member keeps its position until the collection is saved. Stored hashes are
  * in order of insertion, and sorted sets by score and name.

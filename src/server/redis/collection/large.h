@@ -1,17 +1,19 @@
 /*
- * A large hash, set or sorted set while one command works on it (ADR 63).
+ * A large Redis hash, set or sorted set while one command works on it (ADR 63). Commands reach it
+ * through collection.h.
  *
  * Problem: A command on one member must neither read nor write a million of them.
  *
- * Method: The collection is a stack of sorted levels (proto/redis/levels.h), of which the newest
- * wins. The top one, the *journal*, is in the *root* under the user's key. The others, the
- * *tables*, are its parts (txn/txn_parts.h). A change rewrites the root, mostly of 4 KiB. A full
- * journal is merged with the tables up to its own *class* of size into a new table; each class is
- * 16 times the last.
+ * Method: As in an LSM tree, the collection is a stack of sorted *levels* (proto/redis/levels.h),
+ * and the newest entry for a name wins. The top level, the *journal*, is in the *root*, the object
+ * under the user's key. The other levels, the *tables*, are separate objects (txn/txn_parts.h). A
+ * change rewrites only the root, which mostly has 4 KiB. Tables belong to *classes* of size, each
+ * 16 times the previous one. A full journal is merged with the tables up to its own class into a
+ * new table.
  *
- * Each entry says whether it adds a member, replaces it or removes it. The number of members below
- * any point is thus a sum over the levels, which gives ranks without a walk. For example, a table
- * {+a +b +c} under a journal {-a +d} has 2 - 1 members below c.
+ * Each entry has an *effect*: it adds a member (+1), replaces it (0) or removes it (-1). The number
+ * of members below any point is thus a sum over the levels, which gives ranks without a walk. For
+ * example, a table {+a +b +c} under a journal {-a +d} has 2 - 1 members below c.
  *
  * Invariants: There are at most four tables. Older ones have higher classes, unless a full store
  * has postponed a merge. The effects of the entries for one name add up to 1 if it is a member, and
@@ -61,8 +63,8 @@ struct gb_merge {
 /* What the command does to the collection, which decides what it may do in a full store. */
 enum gb_large_use {
     GB_LARGE_CHANGES,
-    GB_LARGE_CONVERTS, /* from a compact one, which can stay as it is */
-    GB_LARGE_REPLACES, /* one that has tables, by new members */
+    GB_LARGE_CONVERTS, /* from the compact form, in which it can stay if need be */
+    GB_LARGE_REPLACES, /* replaces a collection that has tables by new members */
     GB_LARGE_COPIES,
     GB_LARGE_RENAMES,
 };
@@ -119,13 +121,14 @@ struct gb_member gb_large_at(struct gb_large *large, uint64_t rank);
  * number of members before it. */
 uint64_t gb_large_seek(struct gb_large *large, enum gb_order order,
                        const struct gb_level_entry *target);
-/* Moves them to the last mark of any level that has at most `rank` members below it, and returns
- * their number. */
+/* Moves the cursors to the last mark (index entry) of any level that has at most `rank` members
+ * below it, and returns their number. */
 uint64_t gb_large_seek_near(struct gb_large *large, enum gb_order order, uint64_t rank);
 struct gb_member gb_large_member_of(const struct gb_large *large,
                                     const struct gb_level_cursor *cursor);
 
-/* Set the first five members, with the cursors at their start. The first call finds that entry. */
+/* Moves to the next name, and returns false at the end. Before the first call, set the struct's
+ * first five members, and move the cursors to where the walk begins. */
 bool gb_merge_next(struct gb_merge *merge);
 
 /* ---- large_change.c ------------------------------------------------------------------------- */

@@ -1,4 +1,19 @@
-/* Collects the changes of a large collection, and decides which levels they are merged with. */
+/*
+ * Collects a command's changes to a large Redis hash, set or sorted set, and decides with which of
+ * its levels they are merged. large_write.c performs the merge.
+ *
+ * The collection is a stack of sorted *levels* (large.h). The newest, the *journal*, is in the
+ * *root* under the user's key. The older ones, the *tables*, are separate objects. Changes gather
+ * in memory until the command ends or they are too many, and are then *flushed*:
+ * - If they fit the root together with the journal, only the root is rewritten.
+ * - Otherwise the changes, the journal and all tables of no higher size *class* become one new
+ *   table.
+ * - If the tables are mostly garbage, all levels are merged.
+ * - A collection of few members that are mostly set at once stays *flat*, entirely in its root.
+ *
+ * A store that is full refuses a new table. A change that adds no data must still succeed, so its
+ * table may use the *reserve*, space that the store keeps back for writes that replace other data.
+ */
 #include <stdlib.h>
 
 #include "base/assert.h"
@@ -14,8 +29,9 @@
 #define CHANGES_MAX      4096u
 #define COPIED_MAX_BYTES (256 * GB_KIB)
 
-/* The members of the average size for which a store's root has space. Each change rewrites the
- * root, so few of them write the fewest bytes. More of them share the syncs of a table. */
+/* In store mode, the journal has space for this many members of average size. Each change rewrites
+ * the root, so a short journal writes the fewest bytes. With the durability `synced`, a longer one
+ * lets more changes share the syncs that a new table costs. */
 #define JOURNAL_MEMBERS        2u
 #define SYNCED_JOURNAL_MEMBERS 10u
 
@@ -212,8 +228,9 @@ static uint32_t choose_padded_size(const struct gb_large *large, enum gb_txn_par
 static int merge_into_table(struct gb_large *large, uint32_t first, enum gb_txn_part_effect effect)
 {
     GB_ASSERT(first < GB_LEVELS_TABLES_MAX);
-    /* The lower bits count, so that the sum in the owner's flags changes. The others are random, so
- * that no table of an abandoned attempt or an earlier collection matches. */
+    /* The low 11 bits of a table's id count up, so that the sum of the ids in the root's flags
+     * changes. The other bits are random, so that no table of an abandoned attempt or an earlier
+     * collection matches. */
     const uint32_t random = (uint32_t)gb_rng_mix(gb_clock_ns());
     large->totals.last_id += large->totals.last_id != 0 ? random << 11 | 1 : random;
     struct gb_new_level level = {large, first, gb_large_plan_level(large, first), NULL};
@@ -233,7 +250,8 @@ static int merge_into_table(struct gb_large *large, uint32_t first, enum gb_txn_
     table.header = level.header;
     table.header.slot = table.part.slot;
     if (table.part.info.resident < table.header.size && table.header.size <= GB_LEVEL_READ_BYTES) {
-        gb_txn_warm_part(large->call->txn, table.owner, &table.part); /* saves the next hand-over */
+        /* With the table in RAM, the next command needs no worker thread. */
+        gb_txn_warm_part(large->call->txn, table.owner, &table.part);
     }
     for (uint32_t i = first; i <= large->tables && large->use != GB_LARGE_COPIES; i++) {
         gb_level_forget(&large->levels[i]);
@@ -295,9 +313,9 @@ static bool may_stay_flat(const struct gb_large *large)
            gb_large_plan_level(large, 0).size <= FLAT_MAX_BYTES;
 }
 
-/* Returns whether everything goes into the root. Caches keep an entry as a hash of a few fields,
- * and mostly set all at once. One object serves that best, until small changes have copied more
- * than a table and its syncs cost. */
+/* Returns whether everything goes into the root. Applications often keep a cache entry as a hash of
+ * a few fields, and mostly set all of them at once. One object serves that best, until small
+ * changes have copied more bytes than a table and its syncs would cost. */
 static bool choose_flat(struct gb_large *large)
 {
     const uint32_t size = gb_large_plan_level(large, 0).size;
@@ -325,9 +343,10 @@ static int merge(struct gb_large *large, uint32_t first, enum gb_txn_part_effect
     return merge_into_table(large, first, effect);
 }
 
-/* Only a merge of all tables frees space, but the stored ones stay until the commit, and the
- * reserve holds one copy of them. So a command *postpones* that merge to its end, with tables of
- * only its changes, or until the result would leave half of the reserve to the next. */
+/* Merges with the help of the store's reserve. Only a merge of all tables frees space. But the
+ * stored tables stay until the commit, and the reserve holds only one copy of them. So a command
+ * *postpones* that merge, and meanwhile writes tables of only its changes: until its end, or until
+ * the merged table would leave half of the reserve for the next one. */
 static int merge_into_reserve(struct gb_large *large, int error, enum flush flush)
 {
     if (large->omission.selects != NULL) {
@@ -369,8 +388,9 @@ static int merge_in_full_store(struct gb_large *large, int error, enum flush flu
         return error;
     }
     if (has_grown(large) && large->call->txn->attempt.growth_bytes > 0) {
-        /* A removal may follow in this transaction. If none does, the store judges the longer
-         * root. */
+        /* The data has grown, but a removal may follow in this transaction, so the changes go into
+         * a longer root for now. If none follows, the store decides at the commit whether that root
+         * fits. */
         if (flags_of(large) == 0 ||
             gb_large_plan_level(large, large->tables).size > CLASS_BYTES - ROOT_BYTES) {
             return error;

@@ -1,4 +1,16 @@
-/* Opens a large collection, and finds members by name or rank: see large.h. */
+/*
+ * Opens a large Redis hash, set or sorted set, and finds its members by name or by rank.
+ *
+ * The collection is a stack of sorted *levels*, whose entries add, replace or remove a member
+ * (large.h). The newest level is in the *root* under the user's key, and the others, the *tables*,
+ * are separate objects. Each level is read through a cursor (level_cursor.h). A lookup by name
+ * tries the levels from the newest down. A walk merges all cursors, and yields the newest entry of
+ * each name.
+ *
+ * Each entry has an *effect* of +1, 0 or -1 on the number of members, and each *mark* of a level's
+ * index has the sum of the effects before it. The rank of any point is therefore a sum over the
+ * levels, and the member at a given rank is found by binary searches over the marks.
+ */
 #include "base/assert.h"
 #include "server/redis/collection/large.h"
 
@@ -32,7 +44,8 @@ void gb_large_destroy(struct gb_large *large)
     gb_txn_free(large->call->txn, large);
 }
 
-/* Finds a table of a collection that has been restored from its joined form. */
+/* Finds a table of a collection that has been restored in its *joined* form: as one object with the
+ * root, and then the tables in the order of their slots (base/parts.h). */
 static int locate_joined(struct gb_level *table, const struct gb_root *root)
 {
     unsigned char id[GB_LEVELS_ID_BYTES];
@@ -215,7 +228,8 @@ static const struct gb_level_entry *entry_at(struct point point)
                                                                          : &lowest;
 }
 
-/* Each level narrows the interval that the larger ones have left. */
+/* A binary search over the marks of each level in turn, from the oldest and largest. Each narrows
+ * the interval from `from` to `to` that the earlier levels have left. */
 uint64_t gb_large_seek_near(struct gb_large *large, enum gb_order order, uint64_t rank)
 {
     struct point from = {NULL, 0};

@@ -1,14 +1,19 @@
 /*
- * Merges levels into a new one, in a single pass.
+ * Writes a new level of a large Redis hash, set or sorted set. Such a collection is a stack of
+ * sorted *levels* of changes (large.h). This file merges a command's changes with the levels from
+ * `first` up, in a single pass; large_change.c chooses those levels. A level has a *section* of
+ * entries for each order, and for each section an index of *marks* (proto/redis/levels.h).
  *
  * Problem: The engine needs a value's size before its first byte, and the level need not fit in
  * RAM.
  *
- * Method: The totals give the exact size of a merge of all levels. Any other is no larger than its
- * inputs, and is padded. The indexes are collected in memory, and follow the entries.
+ * Method: The collection's totals give the exact size of a merge of all levels. Any other merge is
+ * no larger than its inputs, and is padded to their size. The indexes are collected in memory, and
+ * follow the entries.
  *
- * Invariant: The planned size grows only with the bytes and the number of the entries, so a removal
- * never enlarges a single level. A full store depends on that.
+ * Invariant: The planned size grows only with the bytes and the number of the entries, so removing
+ * a member never enlarges the merge of all levels. A full store, which refuses longer values,
+ * depends on that.
  */
 #include "base/assert.h"
 #include "server/redis/collection/large.h"

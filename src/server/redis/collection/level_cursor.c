@@ -1,4 +1,16 @@
-/* Reads the entries of one level: see level_cursor.h. */
+/*
+ * A cursor over one *level* of a large Redis collection: a sorted list of entries, which may be on
+ * the drive and far larger than a command's memory.
+ *
+ * A seek searches the level's index of *marks* for the right *block* of entries, and then steps
+ * through that block. Entries are read into a buffer, the *window*, which grows while the cursor
+ * moves forward. The bytes come from the first place that has them: the command's own memory, the
+ * engine's RAM, the block cache (core/block_cache.h), or the drive. Only a worker thread may wait
+ * for the drive, so a command that needs it on an event loop is repeated on a worker.
+ *
+ * A level in an object of its own is a *table*. To *warm* a table is to read it whole, which lets
+ * the engine keep it in RAM. level_cursor.h describes the interface.
+ */
 #include "server/redis/collection/level_cursor.h"
 
 #include "base/assert.h"
@@ -32,8 +44,8 @@ static bool prefers_whole(const struct gb_level *level)
            level->part.info.size <= level->call->txn->loop->context->memory_bytes / RESIDENT_SHARE;
 }
 
-/* The engine keeps only an object in RAM that is read whole. The chance of such a read is set so
- * that they cost the drive no more than the lookups do. */
+/* The engine keeps an object in RAM only if it is read whole. The chance of such a read is set so
+ * that these reads cost the drive no more than the lookups do. */
 static void consider_warming(struct gb_level *level)
 {
     const struct goblin_info *info = &level->part.info;
@@ -102,7 +114,8 @@ bool gb_level_read(struct gb_level *level, uint32_t offset, void *to, size_t len
     struct gb_txn *txn = level->call->txn;
     const struct gb_txn_range range = {level->offset + offset, len, 0};
     GB_ASSERT(level->bytes == NULL && offset + len <= level->header.size);
-    /* The bytes count as memory on the loop, so that a long walk leaves it. */
+    /* On an event loop the bytes are charged as memory, so that a long walk exceeds the loop's
+     * limit and moves to a worker. */
     if (!gb_txn_check(txn) || (txn->place == GB_TXN_ON_LOOP && !gb_txn_charge(txn, len))) {
         return false;
     }

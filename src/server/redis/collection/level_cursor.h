@@ -1,14 +1,18 @@
 /*
- * Reads the levels of a large collection (proto/redis/levels.h) in bounded memory.
+ * Reads the levels of a large Redis hash, set or sorted set in bounded memory. A *level* is a
+ * sorted list of entries that add, replace or remove members. It has one *section* for each order,
+ * by name and by score. The index of a section has a *mark* at the start of each *block* of entries
+ * but the first (proto/redis/levels.h).
  *
  * Problem: A level may be on the drive, and far larger than a command's memory. A lookup should
  * read little of it, and a listing or many sorted lookups should need few reads.
  *
- * Method: A cursor loads the index of its section, and reads entries through a *window*. That
- * starts as the block between two marks, and doubles while the cursor moves forward through it.
+ * Method: A cursor loads the index of its section, and reads entries through a buffer, its
+ * *window*. The window starts with the size of a block, and doubles while the cursor moves forward
+ * through it.
  *
- * Invariants: Stored bytes are not trusted. After an invalid entry or a failed read, the attempt
- * has ended and the cursor is at its end.
+ * Invariants: Stored bytes are not trusted. After an invalid entry or a failed read, the
+ * transaction's attempt (txn/txn.h) has ended, and the cursor is at its end.
  */
 #ifndef GB_SERVER_LEVEL_CURSOR_H
 #define GB_SERVER_LEVEL_CURSOR_H
@@ -17,7 +21,8 @@
 #include "server/redis/core/redis_reply.h"
 #include "server/txn/txn_parts.h"
 
-/* A cursor leaves the pointer of a longer value NULL. No number is that long. */
+/* A cursor does not read a longer value, and leaves its pointer NULL. Any value that is a number is
+ * short enough, so the commands that increment one always have it. */
 #define GB_LEVEL_SHORT_VALUE_MAX GB_RESP_DECIMAL_MAX
 /* The drive transfers about this much in the time that it takes to start a read. */
 #define GB_LEVEL_READ_BYTES      (128 * GB_KIB)

@@ -1,4 +1,10 @@
-/* Writes and reads sorted batches of names: see name_spool.h. */
+/*
+ * Writes the names of set members to the *spool*, the server's temporary space on the drive, and
+ * reads them back for one range of hashes at a time. A union or difference of many sets thus need
+ * not open every set for every range. Each *batch* of names is sorted by hash, and each name is
+ * preceded by its hash and length. Scans move only upwards, so a batch remembers where the last
+ * scan began. name_spool.h describes the interface.
+ */
 #include "server/redis/collection/name_spool.h"
 
 #include <stdlib.h>

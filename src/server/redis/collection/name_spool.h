@@ -1,8 +1,10 @@
 /*
- * Keeps the names of many small sets in the spool, ordered by their hashes.
+ * Keeps the members' names of many small sets in the *spool*, the server's temporary space on the
+ * drive, ordered by their hashes. SUNION, SDIFF and their STORE forms use it
+ * (commands/redis_set_algebra.c).
  *
- * Problem: A union is computed for one range of hashes at a time. Opening each of thousands of sets
- * again for every range takes time in proportion to the square of their size.
+ * Problem: A large union is computed for one range of hashes at a time. Opening each of thousands
+ * of sets again for every range takes time in proportion to the square of their total size.
  *
  * Method: As in an external sort, the names are written in sorted *batches*, each as large as
  * memory allows. A scan then reads only its own range of each batch.

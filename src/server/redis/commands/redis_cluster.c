@@ -1,4 +1,15 @@
-/* CLUSTER, through which clients learn the server of each slot. */
+/*
+ * The CLUSTER command, through which Redis Cluster clients learn the server of each slot. Its
+ * replies describe *shards*, each with a master, that master's replicas, and slots. Goblin's three
+ * kinds of deployment appear as follows:
+ * - Under a slot map (core/slot_manager.h), each cache is a shard without replicas.
+ * - A Raft cluster is one shard with all slots. Its leader is the master, and the other nodes are
+ *   replicas.
+ * - A single server is one shard with all slots.
+ *
+ * Every subcommand that describes servers first takes a snapshot of this layout, and then formats
+ * it.
+ */
 #include <inttypes.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -9,13 +20,13 @@
 #include "server/redis/core/redis_route.h"
 #include "server/redis/core/slot_manager.h"
 
-/* The servers as Redis Cluster describes them. Each *shard* has a master and its slots. */
+/* The servers as Redis Cluster describes them. */
 struct shard_layout {
     struct gb_redis_call *call;
     struct gb_redis_server *servers; /* the masters, and then the replicas of the only shard */
     unsigned count;
     unsigned shards;
-    unsigned own; /* a position plus one */
+    unsigned own; /* this server's position in `servers` plus one; 0: it is not listed */
     uint64_t epoch;
     bool is_down;
     uint16_t *owners; /* as in struct gb_slot_map; NULL: the first shard has all slots */
@@ -26,8 +37,9 @@ static void *allocate(struct shard_layout *layout, size_t bytes)
     return gb_txn_alloc(layout->call->txn, &layout->call->heap, bytes);
 }
 
-/* A server that the map leaves out is a master without slots. The memory is taken without the lock,
- * because that may wait. */
+/* Fills the layout from the slot map. If the map leaves this server out, it is a master without
+ * slots. Allocating may wait, so it is done without the map's lock; if the number of servers has
+ * changed meanwhile, the command is repeated. */
 static void copy_map(struct shard_layout *layout)
 {
     struct gb_slot_manager *manager = layout->call->redis->slot_manager;
@@ -53,8 +65,9 @@ static void copy_map(struct shard_layout *layout)
     gb_slot_manager_unlock(manager);
 }
 
-/* Puts a substitute for the missing leader first. Clients that are given no master lose all their
- * addresses, and the substitute redirects them as soon as it can. */
+/* Puts a substitute for the missing leader first: a node that may know the leader, or else this
+ * node. Clients that are given no master lose all their addresses, and the substitute redirects
+ * them as soon as it can. */
 static void name_substitute(const struct gb_redis_call *call, struct gb_redis_members *members)
 {
     const bool is_own = members->elsewhere.port == 0;

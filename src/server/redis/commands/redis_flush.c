@@ -1,7 +1,9 @@
 /*
- * FLUSHDB and FLUSHALL. Each is one clear of the engine, which visits no key and is atomic across a
- * crash (ADR 59). It runs under all locks, so no transaction reads before it and writes after it.
- * A cluster deletes the keys in many requests instead.
+ * FLUSHDB and FLUSHALL. On a standalone server each is one *clear* of the engine, which visits no
+ * key and is atomic across a crash (ADR 59). A Redis database is a *group* of keys in the engine,
+ * which can be cleared by itself. The clear runs under the locks of all keys, so no transaction
+ * reads before it and writes after it. A cluster has no clear, and deletes the keys in many
+ * requests instead.
  */
 #include <goblin/groups.h>
 
@@ -10,8 +12,9 @@
 
 enum { ONE_DATABASE, ALL_DATABASES };
 
-/* Returns whether the whole store may be cleared, which frees its space without a sweep. Other
- * protocols write to database 0 without the locks, so that one never counts as empty. */
+/* Returns whether the whole store may be cleared, which frees its space without a later pass over
+ * the keys. Other protocols write to database 0 without the locks, so that database never counts as
+ * empty. */
 static bool covers_store(const struct gb_redis_call *call)
 {
     bool is_alone = call->client->database == 0;

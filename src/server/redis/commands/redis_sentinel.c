@@ -1,6 +1,21 @@
-/* SENTINEL and ROLE, through which clients find the leader of a cluster. Every node is also a
- * Sentinel, at the same address. Some clients insist that a Sentinel is nothing else, so a node can
- * also have listeners that offer only a Sentinel's commands. */
+/*
+ * The commands SENTINEL and ROLE, through which Redis clients find the leader of a Goblin cluster.
+ *
+ * In Redis, a client asks a monitoring process, a *Sentinel*, for the address of the *master* with
+ * a given name, and sends its writes there. A Goblin cluster elects its leader by Raft and needs no
+ * such process, so it only imitates one. The leader is reported as the master, and the other
+ * *members* (nodes) of the cluster as its replicas. Every node is also reported as a Sentinel, at
+ * the same address. Some clients insist that a Sentinel is nothing else, so a node can also have
+ * listeners that offer only a Sentinel's commands.
+ *
+ * The replies are built from a struct gb_redis_members (core/redis_route.h), this node's view of
+ * the cluster. If it has a leader, that is list[0]. During an election it may have a *presumed*
+ * leader, the node that most likely leads. A node is *cut off* if it does not lead and reaches no
+ * majority.
+ *
+ * redis_subscribe.c and session/redis_leader.c send a Sentinel's events. Lettuce, named below, is a
+ * Java client.
+ */
 #include <stdio.h>
 
 #include "server/redis/commands/commands.h"
@@ -16,12 +31,15 @@ static void reply_field(struct gb_redis_call *call, const char *name, const char
     gb_reply_text(call, text);
 }
 
+/* Writes a field whose value is a number. Sentinel sends those as text. */
 static void reply_count(struct gb_redis_call *call, const char *name, uint64_t number)
 {
     gb_reply_text(call, name);
     gb_reply_digits(call, (int64_t)number);
 }
 
+/* Writes the map of fields with which Sentinel describes a server. A master that is only presumed
+ * gets the flag s_down, which means that this Sentinel considers it down. */
 static void describe_server(struct gb_redis_call *call, const struct gb_redis_members *members,
                             const struct gb_redis_server *server, enum sentinel_role role)
 {
@@ -55,6 +73,7 @@ static void describe_server(struct gb_redis_call *call, const struct gb_redis_me
     }
 }
 
+/* Returns whether the command's argument is a master's name other than this cluster's. */
 static bool names_other_master(const struct gb_redis_call *call)
 {
     const char *name = call->redis->options.name;
@@ -62,13 +81,10 @@ static bool names_other_master(const struct gb_redis_call *call)
                                memcmp(call->argv[2].data, name, strlen(name)) != 0);
 }
 
-/*
- * Lists the members, and returns the one to name as the master, or NULL.
- *
- * During an election, a node names the presumed leader, but only for a connection's first question.
- * Some clients ask only one Sentinel, on a new connection each time, and fail without an address.
- * Those that keep their connection turn to another Sentinel instead, which may know better.
- */
+/* Fills `members`, and returns the server to name as the master, or NULL. During an election, a
+ * node names the presumed leader, but only in reply to a connection's first query. Some clients ask
+ * only one Sentinel, on a new connection each time, and fail without an address. Clients that keep
+ * their connection get no address, and so turn to another Sentinel, which may know better. */
 static const struct gb_redis_server *find_master(struct gb_redis_call *call,
                                                  struct gb_redis_members *members)
 {
@@ -84,6 +100,7 @@ static const struct gb_redis_server *find_master(struct gb_redis_call *call,
     return NULL;
 }
 
+/* SENTINEL GET-MASTER-ADDR-BY-NAME name */
 static void run_master_address(struct gb_redis_call *call)
 {
     struct gb_redis_members members;
@@ -97,6 +114,7 @@ static void run_master_address(struct gb_redis_call *call)
     gb_reply_digits(call, master->port);
 }
 
+/* SENTINEL MASTERS */
 static void run_masters(struct gb_redis_call *call)
 {
     struct gb_redis_members members;
@@ -109,6 +127,7 @@ static void run_masters(struct gb_redis_call *call)
     describe_server(call, &members, master, MASTER);
 }
 
+/* SENTINEL MASTER name */
 static void run_master(struct gb_redis_call *call)
 {
     struct gb_redis_members members;
@@ -122,6 +141,8 @@ static void run_master(struct gb_redis_call *call)
     }
 }
 
+/* SENTINEL REPLICAS name, and SENTINEL SENTINELS name. The command's variant is the role to
+ * list. */
 static void run_list_servers(struct gb_redis_call *call)
 {
     const enum sentinel_role role = (enum sentinel_role)call->command->variant;
@@ -148,6 +169,8 @@ static void run_list_servers(struct gb_redis_call *call)
     }
 }
 
+/* ROLE, which a standalone server answers too. The index of the last applied log entry serves as
+ * Redis's replication offset. */
 static void run_role(struct gb_redis_call *call)
 {
     if (gb_redis_is_at_sentinel(call->redis, call->peer)) {
@@ -183,6 +206,7 @@ static void run_role(struct gb_redis_call *call)
     }
 }
 
+/* Returns whether a listener that is only a Sentinel offers the call's command. */
 bool gb_redis_sentinel_offers(const struct gb_redis_call *call)
 {
     static const char *const names[] = {"acl",       "auth",        "client",     "hello",
@@ -192,14 +216,12 @@ bool gb_redis_sentinel_offers(const struct gb_redis_call *call)
     return gb_redis_arg_among(call, 0, names) >= 0;
 }
 
-/*
- * A node that does not lead and reaches no majority cannot learn of a new leader. It then behaves
- * like a Sentinel that is down, which every client can handle. HELLO is included, because only a
- * failed handshake sends Lettuce to the next Sentinel.
- *
- * A node that has known no leader since its start still answers SENTINEL on a port for data, with
- * no master. Its clients can then subscribe, and hear of the first leader without delay.
- */
+/* Returns whether the connection should be closed instead of getting a reply to this command. A
+ * node that is cut off cannot learn of a new leader. It then behaves like a Sentinel that is down,
+ * which every client can handle. HELLO is included, because only a failed handshake sends Lettuce
+ * to the next Sentinel. One exception: a node that has known no leader since its start still
+ * answers SENTINEL on an ordinary listener, with no master. Its clients can then subscribe, and
+ * hear of the first leader without delay. */
 bool gb_redis_sentinel_is_down_for(const struct gb_redis_call *call)
 {
     if (!call->redis->options.is_node || call->redis->options.speaks_cluster) {

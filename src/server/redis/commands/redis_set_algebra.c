@@ -1,11 +1,14 @@
 /*
- * The commands that list or store the union, the intersection or the difference of sets.
+ * The commands that list or store the union, the intersection or the difference of sets: SUNION,
+ * SINTER, SDIFF and their STORE forms.
  *
  * Problem: There may be thousands of sets, and neither they nor the result need fit in memory.
  *
- * Method: Compute the result for one *slice* of the names' hashes at a time, with one set open. The
- * first slice has all hashes. One whose result grows too large is halved. Once there are many
- * slices, the small sets are copied to the spool, so that no further slice has to open them.
+ * Method: Compute the result for one *slice* at a time, with one set open. A slice is a range of
+ * the hashes of the members' names, so a name is in the same slice in every set. The first slice
+ * has all hashes, and a slice whose result grows too large is halved and computed again. Once there
+ * are many slices, the small sets are copied to the *spool*, the server's temporary space on the
+ * drive, so that no further slice has to open them (collection/name_spool.h).
  *
  * Invariants: The slices cover each hash once, and all of them see the same sets.
  */
@@ -24,7 +27,7 @@ struct slices {
     struct gb_redis_call *call;
     size_t first;   /* argument */
     size_t start;   /* the argument with which a slice begins */
-    size_t counted; /* the steps below this have been counted as reads */
+    size_t counted; /* the sets before this step have been counted as reads */
     uint64_t from;
     uint64_t to;
     uint64_t members; /* of all sets together */
@@ -112,6 +115,7 @@ static bool compute_slice(struct slices *slices)
             continue;
         }
         struct gb_collection set;
+        /* The sets at `first` and `start` change places, so that the slice begins with `start`. */
         const size_t swapped = i == slices->start ? slices->first : i;
         if (!open_set(slices, &set, i, i == slices->first ? slices->start : swapped)) {
             return false;
@@ -244,7 +248,8 @@ static bool advance(struct slices *slices)
     return false;
 }
 
-/* The members are collected aside, because their number comes first. */
+/* SUNION, SINTER and SDIFF. The members are collected in a second reply, because the real one
+ * begins with their number. */
 static void run_list(struct gb_redis_call *call)
 {
     struct slices slices = begin_slices(call, 1);
@@ -286,8 +291,9 @@ static void run_store(struct gb_redis_call *call)
     struct slices slices = begin_slices(call, 2);
     struct gb_collection set;
     gb_collection_init(&set, call, NULL, GB_REDIS_SET);
-    /* A full store takes a smaller set in place of tables, but not a longer value in place of their
-     * root. */
+    /* A large set has further objects, its tables, and only a short root under its key
+     * (collection/large.h). A full store accepts smaller tables in place of those, but no longer
+     * value in place of the root. So the result gets tables too, if it is longer than a root. */
     const struct gb_redis_key old = gb_redis_find(call, 1);
     const bool had_tables = gb_parts_slots(old.object.marks, old.object.flags) != 0;
     call->txn->attempt.growth_bytes -= had_tables ? stored_bytes(call, old) : 0;

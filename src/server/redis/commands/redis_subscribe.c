@@ -1,5 +1,9 @@
-/* Subscriptions to the events of Sentinel. A subscription to any other channel is refused, because
- * nothing would ever arrive there. */
+/*
+ * SUBSCRIBE, PSUBSCRIBE and their opposites, for the events of Redis Sentinel only. Clients of a
+ * cluster subscribe to +switch-master to learn of a new leader; session/redis_leader.c decides when
+ * to send an event. Goblin has no general pub/sub, so a subscription to any other channel is
+ * refused, because nothing would ever arrive there.
+ */
 #include <stdlib.h>
 
 #include "proto/redis/glob.h"
@@ -39,7 +43,8 @@ static bool matches_channel(enum subscription_kind kind, struct goblin_slice nam
     return kind == PATTERN ? gb_glob_match(name, text, &steps) && steps >= 0 : is_equal(name, text);
 }
 
-/* Some clients subscribe to a name without its sign. */
+/* Returns whether a channel or pattern matches an event of Sentinel. Some clients subscribe to an
+ * event's name without its + or -. */
 static bool is_event(enum subscription_kind kind, struct goblin_slice name)
 {
     static const char *const events[] = {"+switch-master",
@@ -91,7 +96,10 @@ void gb_redis_free_subscriptions(struct gb_redis_peer *peer)
 
 /* ---- commands ------------------------------------------------------------------------------- */
 
-/* They change the peer, which a discarded attempt does not undo. None is discarded on a worker. */
+/* Allocates the connection's list of subscriptions, and returns whether the command may continue. A
+ * command that has to be repeated normally has its changes discarded, but changes to this list
+ * would stay. So these commands first move to a worker thread, where they are not repeated once
+ * they have begun. */
 static bool prepare_subscriptions(struct gb_redis_call *call)
 {
     struct gb_redis_peer *peer = call->peer;
@@ -131,6 +139,7 @@ static void run_subscribe(struct gb_redis_call *call)
     if (!prepare_subscriptions(call)) {
         return;
     }
+    /* All names are tried on a copy first, so that an error changes nothing. */
     struct gb_redis_subscriptions all = *call->peer->subscriptions;
     for (size_t i = 1; i < call->argc; i++) {
         const struct goblin_slice name = gb_redis_arg(call, i);

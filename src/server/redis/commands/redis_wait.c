@@ -1,10 +1,13 @@
 /*
- * WAIT and WAITAOF tell a client how many servers have its earlier writes.
+ * WAIT and WAITAOF tell a client how many servers have its earlier writes. A standalone server has
+ * no replicas, and counts itself only with the durability `synced`.
  *
  * A cluster acknowledges a write only after a majority has synced it, so most calls need not wait.
- * A call that asks for more is repeated until the leader knows that enough members have synced the
- * log as far as it was applied when the call arrived. As in Redis, it waits for its whole timeout
- * even if so many replicas do not exist, and it never waits within a MULTI or a script.
+ * A call that asks for more servers waits until the leader knows that enough members have synced
+ * the log as far as it was applied when the call arrived. It blocks no thread for that: it ends
+ * with GB_TXN_NEEDS_PAUSE, and is run again a few milliseconds later. As in Redis, it waits for its
+ * whole timeout even if so many replicas do not exist, and it never waits within a MULTI or a
+ * script.
  */
 #include <poll.h>
 

@@ -1,4 +1,14 @@
-/* Caches blocks of tables: see block_cache.h. */
+/*
+ * A cache in RAM for 16 KiB blocks of *tables*, the long, unchanging objects in which large Redis
+ * collections keep their members. collection/level_cursor.c looks here before it reads from the
+ * drive.
+ *
+ * A hash table finds a block by its object, version and number, and a queue evicts by the CLOCK
+ * algorithm. The cache has no memory of its own. It borrows *chunks* of 512 KiB from the store, or
+ * on a cluster node from the *network pool*, the memory for connections. A timer ages the blocks,
+ * and returns the chunks that are unused or that the store needs back. block_cache.h gives the
+ * reasons.
+ */
 #include "server/redis/core/block_cache.h"
 
 #include <stdlib.h>
@@ -54,7 +64,7 @@ struct gb_block_cache {
     struct queue used;
     struct queue free;
     uint64_t used_count;
-    uint64_t owed_steps; /* of the queue, times TICKS_PER_ROUND */
+    uint64_t owed_steps; /* steps of the queue that are due, times TICKS_PER_PASS */
     uint64_t bucket_count;
     struct bucket buckets[];
 };
@@ -89,7 +99,7 @@ static void free_block_locked(struct gb_block_cache *cache, struct cached_block 
     cache->used_count--;
 }
 
-/* Frees the first block of the queue, or gives it another round. */
+/* Frees the first block of the queue, or moves it to the back if it has been read. */
 static void step_locked(struct gb_block_cache *cache)
 {
     struct cached_block *block = TAILQ_FIRST(&cache->used);
@@ -108,7 +118,8 @@ static bool is_node(const struct gb_block_cache *cache)
     return gb_backend_is_replicated(cache->loop->backend);
 }
 
-/* Returns whether the store could lend so many margins more, to its keys or to the network pool. */
+/* Returns whether the store could still lend this many *margins*, to its keys or to the network
+ * pool. The cache grows only while two margins are left, and shrinks when not even one is. */
 static bool store_can_spare(const struct gb_block_cache *cache, unsigned margins)
 {
     const uint64_t margin =

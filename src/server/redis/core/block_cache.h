@@ -1,17 +1,20 @@
 /*
- * Keeps the blocks of large collections that are read often in RAM (ADR 63).
+ * Keeps the often-read blocks of large Redis collections in RAM (ADR 63). Such a collection stores
+ * most of its members in *tables*, long objects that never change (collection/large.h).
  *
- * Problem: The engine keeps an object in RAM from its start, and a long one only whole. A table may
- * be larger than the memory, and its readers mostly want a few places in it.
+ * Problem: The engine keeps an object in RAM from its start, and a long object only whole. A table
+ * may be larger than the memory, and its readers mostly want a few places in it.
  *
- * Method: A hash table finds blocks of 16 KiB. They wait in a queue, where one that was read gets a
- * second round (CLOCK). New blocks displace the first, and a timer turns the queue once in half a
+ * Method: A hash table finds blocks of 16 KiB. They wait in a queue. The block at its front is
+ * freed, unless it has been read since it was last there; then it moves to the back (CLOCK). New
+ * blocks displace old ones in this way, and a timer passes through the whole queue in half a
  * minute, so that unused blocks leave. The memory is borrowed from the store in *chunks*, and is
  * returned when it is unused, or when the store has little left to lend. A cluster node's quota
- * counts on the store's memory, so a node takes its chunks from the network pool.
+ * counts on the store's memory, so a node takes its chunks from the *network pool*, the memory for
+ * connections.
  *
- * Invariants: A block belongs to one version of an object, and so is never outdated. Each chunk is
- * paid for while it is mapped.
+ * Invariants: A block belongs to one version of an object, and so is never outdated. The memory of
+ * each chunk is reserved for as long as it is mapped.
  *
  * Threads: any, unless stated. No call waits for a drive.
  */

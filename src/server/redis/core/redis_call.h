@@ -81,7 +81,7 @@ struct gb_redis {
     struct gb_block_cache *blocks; /* its timer is on the first loop */
     struct gb_redis_scripts *scripts;
     struct gb_script_states *states;
-    _Atomic uint64_t lua_bytes;  /* that those have paid the pool; guards no other data */
+    _Atomic uint64_t lua_bytes;  /* that those reserve in the pool; guards no other data */
     struct gb_redis_loop *loops; /* a list, constant while any of them runs */
     pthread_mutex_t passwords_lock;
     struct gb_passwords *passwords; /* NULL: no login */

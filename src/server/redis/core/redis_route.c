@@ -1,4 +1,14 @@
-/* Sends commands to the server that has their keys: see redis_route.h. */
+/*
+ * Decides whether a Redis command may run on this server, and otherwise tells the client where to
+ * send it. Under a slot map, a command belongs to the cache that owns its keys' slot. In a Raft
+ * cluster, writes belong to the leader, and with the Redis Cluster protocol so do reads, unless the
+ * client has sent READONLY.
+ *
+ * The first half of the file turns the Raft node's status into a struct gb_redis_members: the
+ * addresses of the cluster's members, with the leader first. CLUSTER, SENTINEL, ROLE and INFO reply
+ * from that too. A node is *cut off* if it does not lead and reaches no majority of the voters.
+ * redis_route.h describes the interface.
+ */
 #include "server/redis/core/redis_route.h"
 
 #include <inttypes.h>
@@ -179,8 +189,9 @@ bool gb_redis_is_at_sentinel(const struct gb_redis *redis, const struct gb_redis
     return redis->options.is_node && gb_conn_listener(peer->conn)->sentinel;
 }
 
-/* Redisson forgets the Sentinels that are not listed, so a list of a minority could keep it there.
- * If `members` may lack a majority of the voters, this replaces its list by all known members. */
+/* The Java client Redisson forgets the Sentinels that are not listed, so a list of only a minority
+ * could tie it to that minority. If `members` may lack a majority of the voters, this replaces its
+ * list by all known members. */
 static void ensure_majority(const struct gb_redis_call *call, struct gb_redis_members *members)
 {
     struct gb_backend *backend = call->txn->loop->backend;
@@ -283,12 +294,13 @@ void gb_redis_route_add(struct gb_redis_needs *needs, const struct gb_redis_call
     } else if ((command->flags & (GB_REDIS_COUNTED_KEYS | GB_REDIS_READS)) ==
                    GB_REDIS_COUNTED_KEYS &&
                needs->access == GB_REDIS_ONLY_READS) {
+        /* A script that is not declared read-only may write. */
         needs->access = GB_REDIS_MAY_WRITE;
     }
 }
 
-/* Returns whether the map gives the slot to this server. If it is not served yet, the attempt
- * ends. */
+/* Returns whether the map gives the slot to this server. If the server must still delete the slot's
+ * stale keys, this also ends the attempt, so that the command is repeated after a pause. */
 static bool owns_slot(struct gb_redis_call *call, unsigned slot)
 {
     const struct gb_loop *loop = call->txn->loop;

@@ -1,12 +1,13 @@
 /*
- * Decides which server may run a command, and describes the servers to clients.
+ * Decides which server may run a Redis command, and describes the servers to clients.
  *
- * A server is alone, a cache under a slot map (slot_manager.h), or a node of a Raft cluster. Each
- * can speak Redis Cluster, where the leader has all slots; a node otherwise speaks as a Redis with
- * its Sentinel.
+ * A server is alone, one of several caches that share the keys by a slot map (slot_manager.h), or a
+ * *node* of a Raft cluster. Each can speak the Redis Cluster protocol, in which a Raft leader has
+ * all slots. A node that does not speak it acts as a Redis master or replica together with its
+ * Sentinel (commands/redis_sentinel.c).
  *
- * Invariant: After READONLY, MOVED, CLUSTERDOWN or TRYAGAIN, nothing was written. Clients repeat
- * such commands.
+ * Invariant: After the errors READONLY, MOVED, CLUSTERDOWN or TRYAGAIN, nothing was written,
+ * because clients repeat such commands.
  */
 #ifndef GB_SERVER_REDIS_ROUTE_H
 #define GB_SERVER_REDIS_ROUTE_H
@@ -30,8 +31,8 @@ struct gb_redis_members {
     unsigned count;
     unsigned own; /* this node's position plus one; 0: it is not listed */
     bool has_leader;
-    bool has_lost_leader;    /* it is cut off, and has known a leader since its start */
-    bool is_cut_off;         /* it does not lead, and reaches no majority */
+    bool has_lost_leader;    /* this node is cut off, and has known a leader since its start */
+    bool is_cut_off;         /* this node does not lead, and reaches no majority */
     bool is_majority_recent; /* as in struct gb_kv_status */
     /* A member that may know a leader, if this node has none and is cut off; otherwise port 0. */
     struct gb_redis_server elsewhere;
@@ -42,9 +43,9 @@ struct gb_redis_members {
     uint64_t applied_index;
 };
 
-/* Threads: any. */
+/* Fills `out` with this node's current view of its cluster. Threads: any. */
 void gb_redis_list_members(const struct gb_loop *loop, struct gb_redis_members *out);
-/* The same, with the ports for this client. */
+/* The same, but each `port` is the one for this client: with or without TLS. */
 void gb_redis_find_members(const struct gb_redis_call *call, struct gb_redis_members *out);
 unsigned gb_redis_port_for(const struct gb_redis_peer *peer, const struct gb_redis_server *server);
 /* Returns whether the peer has connected to a listener that is only a Sentinel. */
@@ -56,7 +57,7 @@ unsigned gb_redis_list_sentinels(const struct gb_redis_call *call,
                                  struct gb_redis_server out[GB_KV_MEMBERS_MAX]);
 /* Parses an address in the form of gb_kv_member_status.redis. */
 struct gb_redis_server gb_redis_server_at(const char *address);
-/* Returns the address of a server that is no node, as this client can reach it. */
+/* Returns this server's own address, as the client can reach it. */
 struct gb_redis_server gb_redis_own_server(const struct gb_redis_call *call);
 
 /* Writes a server's name in Redis Cluster and Sentinel, which follows from its address. */

@@ -1,4 +1,13 @@
-/* Applies slot maps to a cache: see slot_manager.h. */
+/*
+ * Applies a *slot map*, the file that divides the slots of Redis Cluster among independent caches,
+ * at the start of the server and at each reload.
+ *
+ * The server *owns* the slots that the map gives it, but *serves* only those whose stored keys are
+ * known to be current. A slot that it gains may still have stale keys from an earlier time. So a
+ * background job *cleans* the store: it records the served slots in the file SLOTS (slot_record.h),
+ * deletes all keys outside them, and then records all owned slots, which are served from then on.
+ * After a kill, the record tells which slots can be trusted. slot_manager.h has an example.
+ */
 #include "server/redis/core/slot_manager.h"
 
 #include <inttypes.h>
@@ -15,7 +24,8 @@
 #define STEP_KEYS 20000u
 #define RETRY_MS  5000 /* after an error of the drive */
 
-/* Each step is a job, so that other walks and scripts can run in between. */
+/* One cleaning, from the served slots `before` to the owned slots `after`. Each of its steps is a
+ * job of its own, so that other walks and scripts can run in between. */
 struct cleaning {
     struct gb_job job;
     struct gb_slot_record before;
@@ -50,7 +60,7 @@ static int load_map(struct gb_slot_map **out, const char *path, struct goblin_er
     return GOBLIN_OK;
 }
 
-/* Returns the record of a store that has the keys of all its slots. */
+/* Returns the record that lists all owned slots. */
 static struct gb_slot_record describe_map(const struct gb_slot_manager *manager)
 {
     struct gb_slot_record record = {manager->map->generation, gb_slots_hash(manager->map), {0}};
@@ -225,7 +235,8 @@ static void keep_slots(struct gb_slot_manager *manager, const struct gb_slot_rec
     }
 }
 
-/* Unless the map has changed, a server that is not in it was probably given a wrong address. */
+/* Refuses to start if the map lacks this server, and the cache would lose its keys. Unless the map
+ * has changed, the server was then probably given a wrong address. */
 static int check_listed(const struct gb_slot_manager *manager, const struct gb_slot_record *last,
                         bool has_objects, struct goblin_error *error)
 {

@@ -1,19 +1,23 @@
 /*
- * Keeps a cache's keys in line with the slot map (docs/adr/0065).
+ * Keeps a cache's keys in line with the *slot map* (docs/adr/0065). That file divides the slots of
+ * Redis Cluster among independent caches, and has a *generation* that rises with each change
+ * (proto/redis/slots.h).
  *
- * Problem: Servers do not talk to each other. While a slot is elsewhere, its keys change there, so
- * the copies here become stale. A kill may come at any moment, and a server may miss a map.
+ * Problem: Servers do not talk to each other. While a slot is on another server, its keys change
+ * there, so the copies here become stale. A kill may come at any moment, and a server may miss a
+ * map.
  *
- * Method: A new map at once ends the service of the slots that it takes away; after a skipped
- * generation, of all slots. A job then *cleans*: it deletes every key outside the served slots,
- * and syncs. Only then are the gained slots recorded (slot_record.h) and served.
+ * Method: With a new map, the server at once stops serving the slots that it loses; if it has
+ * skipped a generation, all slots. A background job then *cleans* the store: it deletes every key
+ * outside the served slots, and syncs. Only then are the gained slots recorded (slot_record.h) and
+ * served.
  *
  * For example, a server with slots A and B gets a map with B and C. It keeps serving B, redirects
  * A, and lets the commands for C wait until the keys of both A and C are gone.
  *
  * Invariant: The keys of a served slot were written since this server last gained it.
  *
- * Threads: the first loop's, unless stated.
+ * Threads: the first event loop, unless stated.
  */
 #ifndef GB_SERVER_SLOT_MANAGER_H
 #define GB_SERVER_SLOT_MANAGER_H
@@ -30,8 +34,8 @@ int gb_slot_manager_create(struct gb_slot_manager **out, const char *path,
 int gb_slot_manager_check(struct gb_slot_manager *manager, const struct gb_context *context,
                           const char *const *addresses, bool has_objects,
                           struct goblin_error *error);
-/* Checks, and sets the backend's slots. Call it before the loops start. Errors: also those of
- * writing the record. */
+/* Makes the same check, begins to serve the slots whose keys are current, and schedules a cleaning.
+ * Call it before the loops start. Errors: also those of writing the record. */
 int gb_slot_manager_start(struct gb_slot_manager *manager, struct gb_loop *loop,
                           const char *const *addresses, struct goblin_error *error);
 /* Reads the map again. Logs a faulty one, and keeps the old. */

@@ -1,4 +1,10 @@
-/* Reads and writes the file SLOTS: see slot_record.h. */
+/*
+ * Reads and writes the file SLOTS, in which a cache records the Redis Cluster slots whose stored
+ * keys are current (slot_record.h). Every directory of the store has a copy, and the valid copy
+ * with the highest generation counts. The file consists of little-endian 64-bit words:
+ *
+ *     magic   the slot map's generation   the map's hash   a bit for each slot   checksum
+ */
 #include "server/redis/core/slot_record.h"
 
 #include <errno.h>

@@ -1,7 +1,8 @@
 /*
- * The file SLOTS in a cache's directories, which lists the slots whose keys are current. A key
- * could not hold that, because it could be evicted. docs/internals/server-format.md defines the
- * bytes.
+ * The file SLOTS in each directory of a cache that runs under a slot map (slot_manager.h). It lists
+ * the Redis Cluster slots whose stored keys are current, so that a restart knows which keys it must
+ * delete. An object in the cache could not hold this list, because it could be evicted.
+ * docs/internals/server-format.md defines the bytes.
  *
  * Blocks: on the drives.
  */

@@ -35,7 +35,7 @@ struct gb_script_state {
     enum { GB_SCRIPT_NEW, GB_SCRIPT_REUSED, GB_SCRIPT_SPOILED } history;
     unsigned reached; /* a bit for each library of which the run has a copy */
     uint64_t used_bytes;
-    uint64_t reserved_bytes;    /* to the network pool */
+    uint64_t reserved_bytes;    /* in the network pool */
     const struct gb_loop *loop; /* of its last run */
     struct gb_script_state *next;
 };

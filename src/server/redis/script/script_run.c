@@ -8,7 +8,7 @@
  * for some at every instruction. Lua calls no handler for that error. A run that must leave
  * the loop is stopped in the same way.
  *
- * Invariant: The memory of a running state is paid for by the state or charged to the transaction.
+ * Invariant: The memory of a running state is reserved by the state or charged to the transaction.
  */
 #include <stdlib.h>
 

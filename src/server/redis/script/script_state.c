@@ -1,23 +1,26 @@
 /*
- * Keeps Lua states between runs, with the scripts that they have compiled.
+ * Keeps Lua interpreters, or *states*, with the scripts that they have compiled, for later EVAL
+ * commands. A *run* is one execution of a script.
  *
  * Problem: A new state costs ten times as much as a short script. But a script may change the
- * libraries, and no later one may see that.
+ * libraries, and no later script may see that.
  *
- * Method: Besides its own values, a script can change only _G, the tables of `shared_names`, the
- * metatable of strings and some settings. Undoing a change is not enough, because a table keeps the
- * slots of removed names, which `next` reveals. So each run gets a new _G, and a library is missing
- * from the globals until the run *reaches* it, and gets a copy. A function that changes a setting
- * *spoils* the state, which is then closed.
+ * Method: Besides its own values, a script can change only _G, the library tables of
+ * `shared_names`, the metatable of strings and some settings. Undoing a change is not enough,
+ * because a table keeps the slots of removed names, which `next` reveals. So each run gets a new
+ * _G, and a library is missing from the globals until the run first *reaches* for it, and gets a
+ * copy. A function that changes a setting *spoils* the state, which is then closed. A global name
+ * is looked up like this:
  *
  *   _G, always empty  --__index-->  the real globals  --__index-->  read_missing
  *
  * Most scripts only call commands. If its text proves that a script never has _G or `redis` as a
- * value, it cannot change or list them, so it runs in the *shared environment* and copies neither.
+ * value, it cannot change or list them. It then runs in the *shared environment*, one table of
+ * globals for all such scripts, and copies neither.
  *
  * Invariants: One run at a time has a state. No table that a script has had is used again. A kept
- * state has paid the network pool for all of its memory. A run charges only the excess to its
- * transaction.
+ * state holds a reservation for all its memory in the network pool, the server's memory for
+ * connections. A run charges only the excess to its transaction.
  */
 #include <ctype.h>
 
@@ -59,7 +62,8 @@ static void record_table(lua_State *lua, int i)
         lua_pushvalue(lua, -1);
         lua_rawseti(lua, -3, at);
     }
-    /* That of a missing module, which is protected from scripts, so copies can share it. */
+    /* Only the stand-in for a module that is not installed has a metatable. Scripts cannot get at
+     * it, so the copies can share it. */
     if (lua_getmetatable(lua, -2)) {
         lua_rawseti(lua, -2, 0);
     }
@@ -403,7 +407,8 @@ void gb_script_state_release(struct gb_script_states *states, struct gb_script_s
                  lua_cpcall(state->lua, drop_copies, state) == 0 &&
                  reserve_memory(states, state, txn->loop->limits);
     (void)pthread_mutex_lock(&states->lock);
-    keeps = keeps && !atomic_load(&txn->txns->is_cancelled); /* no clear may follow then */
+    /* During a shutdown, gb_script_states_clear may have run already, and would miss this state. */
+    keeps = keeps && !atomic_load(&txn->txns->is_cancelled);
     if (keeps) {
         state->history = GB_SCRIPT_REUSED;
         state->loop = txn->loop;

@@ -1,4 +1,8 @@
-/* The check for Lua, and what replaces the files that call it in a build without Lua. */
+/*
+ * Lua is optional at build time. This file is in every build, and tells whether scripts are
+ * supported. In a build without Lua it also has stubs for the functions of script.h whose real
+ * files are left out.
+ */
 #include "base/assert.h"
 #include "server/redis/script/script.h"
 

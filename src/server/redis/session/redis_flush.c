@@ -1,21 +1,25 @@
 /*
- * Holds back replies until their deferred writes are durable (server/txn/local/txn_flush.c).
+ * Holds back a Redis connection's replies until its writes are durable. With the durability
+ * `written` or `synced`, a command may *defer* the wait for the drive: it only buffers its write,
+ * and a later *flush* makes the writes of many commands durable at once
+ * (server/txn/local/txn_flush.c).
  *
- * Method: A connection's output is held, while its commands continue. When it has no more to run,
- * it joins the loop's next flush, which runs on a worker. Long values arrive slowly, so commands
- * may still follow during that flush, and then all wait for a second one. From that one on the
- * connection is paused, or a client that keeps sending would never be answered.
+ * Method: A connection's output is held, while its commands continue. When it has no more commands
+ * to run, it joins its event loop's next flush, which runs on a worker thread. Long values arrive
+ * slowly, so further commands may still end during that flush, and then all replies wait for a
+ * second flush. From the second flush on the connection is paused, or a client that keeps sending
+ * would never be answered. The states of a connection are:
  *
  *   NONE -> GATHERING -> FLUSHING -> NONE
  *                          ^   |  another transaction ends
  *                          |   v
  *                        OVERTAKEN
  *
- * The held replies claim success, so a failed flush replaces each with an error. Closing the
+ * The held replies report success, so a failed flush replaces each with an error. Closing the
  * connection is the last resort, because clients then repeat their commands.
  *
  * Invariants: Output is released only by a flush that began after the connection's last deferred
- * write. A session is in the list unless its state is NONE.
+ * write. A session is in its loop's list unless its state is NONE.
  */
 #include "base/assert.h"
 #include "server/redis/session/redis_session.h"
@@ -43,7 +47,8 @@ void gb_redis_flush_count(struct gb_redis_session *session, size_t replies)
     }
     session->hold.replies += replies;
     session->hold.is_in_multi = session->client.multi.state != GB_REDIS_MULTI_NONE;
-    /* After an error for SELECT or HELLO, the client would assume its old setting. */
+    /* The reply to SELECT or HELLO must not be replaced: after an error, the client would assume
+     * its old setting. */
     if (session->client.database != before->database ||
         session->client.protocol != before->protocol) {
         session->hold.earlier_bytes = SIZE_MAX;
@@ -77,7 +82,8 @@ static bool replace_replies(struct gb_redis_session *session)
         session->repeats.count = 0;
     }
     uint64_t errors = hold->replies;
-    /* After commands were queued without an error, some clients expect a reply for each. */
+    /* The first held reply may be that of an EXEC. Its commands were queued without an error, so
+     * some clients expect an array with a reply for each. */
     if (hold->first_queued > 0) {
         char header[GB_REPLY_HEADER_MAX];
         gb_conn_append(conn, header,

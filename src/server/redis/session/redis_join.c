@@ -1,12 +1,16 @@
 /*
- * Runs the next commands of a pipeline within the current command's transaction, so that they share
- * its wait for the drive (server/txn/txn_join.h).
+ * Runs the next commands of a client's pipeline within the transaction of the current command. They
+ * are then *joined*: they commit as one batch, and share one wait for the drive or the cluster
+ * (server/txn/txn_join.h).
  *
- * Method: The commands stay in the connection's buffer, and are consumed with the current one.
- * Their replies follow its reply. Their records wait until the attempt has its result.
+ * Method: The further commands stay in the connection's input buffer, and are consumed together
+ * with the current one. Their replies follow its reply. The transaction may be discarded and
+ * repeated, so their *records* for the metrics and the access log are kept aside until its result
+ * is known.
  *
- * Invariants: Only whole transactions are joined, so no MULTI is open before or after. No WATCH is
- * active either, because the versions that it compares do not show pending writes.
+ * Invariants: Only whole transactions are joined, each a single command or a MULTI with its EXEC,
+ * so no MULTI is open before or after. No WATCH is active either, because the versions that it
+ * compares do not show uncommitted writes.
  */
 #include "base/assert.h"
 #include "server/redis/commands/commands.h"
@@ -70,7 +74,8 @@ static void run_command(struct gb_redis_session *session)
     const struct gb_redis_multi before = session->client.multi;
     const struct goblin_slice input = skip(joined->input, joined->used_bytes);
     const size_t len = scan_command(input, &(struct goblin_slice){0});
-    /* The queued commands precede it, as they would in the peer's own input. */
+    /* EXEC expects the queued commands of its MULTI before it in the peer's input. They precede it
+     * in the buffer too, so a temporary peer gets that range as its input. */
     const uintptr_t start = (uintptr_t)input.data - before.queued_bytes;
     struct gb_redis_peer peer = {
         .conn = session->peer.conn,
@@ -108,7 +113,8 @@ void gb_redis_join_run(struct gb_redis_session *session)
     struct gb_txn *txn = &session->txn;
     const struct gb_reply_reads own_reads = session->reply.reads;
     joined->used_bytes = joined->records.tail_len = 0;
-    /* No reply leaves before the last, so they must not pile up in the spool. */
+    /* No reply leaves before the last one, so joining stops once the replies overflow from RAM to
+     * the spool on the drive. */
     while (joined->used_bytes < joined->input.len && session->client.multi.watched_bytes == 0 &&
            session->reply.text.spooled.len == 0 && gb_txn_may_join(txn)) {
         GB_ASSERT(session->client.multi.state == GB_REDIS_MULTI_NONE);

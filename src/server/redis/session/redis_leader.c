@@ -1,5 +1,8 @@
 /*
- * Leads the clients of a node that speaks Sentinel to the leader.
+ * Steers Redis clients to the leader of a Raft cluster, on a node that imitates Redis Sentinel
+ * (commands/redis_sentinel.c). Such clients ask a Sentinel for the master's address, and then
+ * connect there for their data. Lettuce, Jedis and StackExchange.Redis, named below, are client
+ * libraries.
  *
  * Problem: Clients keep an address until something makes them ask again. Some wait for their data
  * connection to close (Lettuce), and others for the event +switch-master (Jedis). Neither kind

@@ -1,5 +1,12 @@
-/* Fills in the table of operations for a standalone server, and ends each attempt there: it commits
- * the writes and releases the locks. local.h has the overview. */
+/*
+ * The table of operations (txn_ops.h) through which the general transaction code works on a
+ * standalone server. txn_ops.h and txn.h say what each operation must do.
+ *
+ * A transaction runs its commands, the *body*, in *attempts*, on an event loop or a worker thread.
+ * This file locks each key that an attempt opens, and ends the attempt: it commits the writes and
+ * releases the locks. A transaction whose writes exceed one atomic batch commits them in several
+ * *pieces*, and cannot be repeated after the first. local.h has the overview.
+ */
 #include "server/txn/local/local.h"
 
 #include "base/assert.h"
@@ -39,12 +46,15 @@ static struct gb_txn_key *open_key(struct gb_txn *txn, struct goblin_slice name,
     return gb_txn_add_key(txn, name, hash);
 }
 
+/* Asks the store and not the backend, which hides the keys of Redis Cluster slots that this server
+ * does not serve. A transaction that was admitted keeps its keys if their slot leaves meanwhile. */
 static int stat_key(struct gb_txn *txn, struct goblin_slice name, struct goblin_info *info)
 {
     return goblin_stat(txn->loop->store, name, info);
 }
 
-/* In pieces the attempt cannot be repeated if the object expires before the commit. */
+/* Stores a later expiry at once. A transaction in pieces could not be repeated if the object
+ * expired before the commit. */
 static void write_expiry_now(struct gb_txn *txn, struct gb_txn_key *key)
 {
     GB_ASSERT(txn->mode == GB_TXN_IN_PIECES && txn->place != GB_TXN_ON_LOOP);
@@ -72,14 +82,16 @@ static void write_expiry(struct gb_txn *txn, struct gb_txn_key *key)
     }
 }
 
-/* Most of a batch is left for the next transaction, whose size is unknown. */
+/* Returns whether the client's next transaction should join this attempt, to share its wait for the
+ * drive (txn_join.h). Its size is unknown, so half of a batch must still be free. */
 static bool shares_wait(const struct gb_txn *txn)
 {
     return gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE &&
            gb_txn_commit_blocks(txn) && gb_txn_fits(txn, gb_txn_batch_bytes(txn) / 2);
 }
 
-/* Commits. Returns false if only that needs a worker, which then need not repeat the body. */
+/* Commits on this thread and returns true. If the commit would block the event loop, it may instead
+ * hand the attempt to a worker, which need not repeat the body, and return false. */
 static bool commit_here(struct gb_txn *txn)
 {
     const bool may_move = gb_txn_is_running(txn) && txn->place == GB_TXN_ON_LOOP;
@@ -103,7 +115,7 @@ static void commit(struct gb_txn *txn)
         atomic_fetch_add(&txn->txns->pieces_ended, 1);
     }
     if (txn->status == GB_TXN_FAILED && txn->attempt.has_extended) {
-        txn->mode = GB_TXN_IN_PIECES; /* so that its error mentions that write */
+        txn->mode = GB_TXN_IN_PIECES; /* so that its error says that an expiry was written */
     }
     if (gb_txn_resume(txn)) {
         gb_txn_fail(txn, GB_TXN_EBUSY);
@@ -121,8 +133,8 @@ static void finish_job(struct gb_txn *txn)
     if (txn->mode == GB_TXN_SINGLE_READ || txn->awaits_flush) {
         return;
     }
-    /* The result may depend on a change that is not on the change list yet. Reads go on while
-     * writes fail, as they do on the loop. */
+    /* The reply may depend on a change that is not saved yet, and that a kill could undo. If saving
+     * fails, only a writer fails: reads continue, as they do on the loop. */
     const int rc = goblin_list_changes(txn->loop->store, false);
     if (rc < 0 && txn->is_writer && gb_txn_is_running(txn)) {
         gb_txn_fail(txn, rc);

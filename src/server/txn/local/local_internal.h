@@ -1,4 +1,13 @@
-/* Declares the functions that the files of the standalone commit share. local.h describes it. */
+/*
+ * Declares the functions that the files of this folder share. Together they commit the Redis
+ * transactions of a standalone server (local.h). The comments use these terms:
+ * - An *attempt* is one execution of a transaction's commands. Its writes are *pending*, in memory,
+ *   until the commit. An attempt that *ends* early is discarded, and usually repeated.
+ * - Writes that exceed one atomic batch are committed in several *pieces*.
+ * - A *part* is a hidden object that holds some of a large collection (txn_parts.h).
+ * - A *flush* makes all earlier writes durable (txn_flush.c). *Saving* only makes them survive a
+ *   kill of the process (txn_unsaved.c).
+ */
 #ifndef GB_SERVER_TXN_LOCAL_INTERNAL_H
 #define GB_SERVER_TXN_LOCAL_INTERNAL_H
 
@@ -25,11 +34,13 @@ bool gb_txn_commit(struct gb_txn *txn);
  * false, and changes nothing, if the pool has no memory for that. */
 bool gb_txn_move_commit(struct gb_txn *txn);
 
-/* Call after a key's write. A put resets the count of accesses, so a cache would evict a tag before
- * any item that was read once. This counts one for a set that has changed, and its new parts. */
+/* Call after a key's write. A put resets the count of accesses, so a cache would evict a set that
+ * lists other keys, such as a tag, before any key that was read once. This counts one access for a
+ * set that has changed, and for its new parts. */
 void gb_txn_use_changed(struct gb_txn *txn, const struct gb_txn_key *key);
-/* Call these before the pending writes are made, and after those of `keys` have succeeded. The
- * first returns false if it has ended the attempt. */
+/* Call the first before the pending writes are made: it makes sure that no crash keeps them without
+ * their new parts, and returns false if it has ended the attempt. Call the second after the writes
+ * of `keys` have succeeded: it deletes the parts that these keys no longer list. */
 bool gb_txn_prepare_parts(struct gb_txn *txn);
 void gb_txn_drop_parts(struct gb_txn *txn, struct gb_txn_key *const *keys, size_t count);
 /* In pieces, gives a stored object the later expiry of its pending write at once. Otherwise the
@@ -47,11 +58,13 @@ bool gb_txn_validate(struct gb_txn *txn);
 
 /* Returns whether the pending writes leave their durability to a flush. */
 bool gb_txn_defers(const struct gb_txn *txn);
-/* Call before any write. Makes durable what it may depend on, or ends the attempt. */
+/* Call before any write. Makes durable the writes of others that the attempt may have read, or ends
+ * the attempt. */
 bool gb_txn_flush_sources(struct gb_txn *txn);
 /* Call after a write or a batch has been made. */
 void gb_txn_note_write(struct gb_txn *txn);
-/* Call at the end of an attempt, before its locks are released. */
+/* Call at the end of an attempt, before its locks are released. Flushes after pieces, and otherwise
+ * decides whether the reply must wait for a flush. */
 void gb_txn_settle(struct gb_txn *txn);
 
 /* Call after a batch has been made on the loop. */
@@ -62,8 +75,10 @@ bool gb_txn_rests_on_unsaved_batch(const struct gb_txn *txn);
  * the attempt. */
 bool gb_txn_save_sources(struct gb_txn *txn);
 
+/* Returns the size of the largest batch that a transaction commits. */
 uint64_t gb_txn_batch_bytes(const struct gb_txn *txn);
-/* Returns whether the pending writes suit a joined batch of at most `bytes`, in any store. */
+/* Returns whether the pending writes fit one batch of at most `bytes`, with values that are short
+ * enough for a batch of any store. */
 bool gb_txn_fits(const struct gb_txn *txn, uint64_t bytes);
 /* Returns whether the pending writes are known to need a worker. */
 bool gb_txn_commit_blocks(const struct gb_txn *txn);

@@ -1,5 +1,18 @@
-/* Writes the parts of values straight to the store of a standalone server, and deletes those that
- * a commit has made unnecessary. txn_parts.h explains the order of these writes. */
+/*
+ * Writes and deletes the parts of long values on a standalone server.
+ *
+ * A value such as a large Redis hash is stored as several objects. The *owner* is the object under
+ * the user's key. Its flags list numbered *slots*, and each listed slot has a *part*, a hidden
+ * object. A transaction writes a new part straight to the store, into a slot that is not listed.
+ * Its commit then puts the owner that lists the new part, and finally deletes the parts that the
+ * owner has *dropped*. A part that no owner lists is a *leftover*, which the background sweep
+ * removes (sweep.h).
+ *
+ * A crash must not keep a later one of these steps without the earlier ones. Where the store can
+ * order writes (GOBLIN_IN_ORDER, see gb_txn_uses_order), that costs no wait. Otherwise the steps
+ * are *separated* by a sync or, in a cache, by saving the changes. txn_parts.h gives the
+ * invariants.
+ */
 #include <goblin/peek.h>
 
 #include "base/assert.h"
@@ -38,8 +51,9 @@ static enum goblin_condition condition_of_parts(const struct gb_txn *txn)
     return gb_txn_uses_order(txn) ? GOBLIN_IN_ORDER : GOBLIN_ALWAYS;
 }
 
-/* Keeps a crash from keeping later writes without any earlier one. A cache may lose a value with
- * the power, so it needs that only for a kill. */
+/* Makes sure that no crash keeps a later write and loses an earlier one. A cache may lose a value
+ * in a power failure, so it needs this only for a kill of the process, unless its durability is
+ * `synced`. */
 static int separate_writes(const struct gb_txn *txn)
 {
     GB_DEV_ASSERT(txn->place != GB_TXN_ON_LOOP);
@@ -120,8 +134,9 @@ static int release_slot(struct gb_txn *txn, const struct gb_txn_key *owner, unsi
     return separate_writes(txn);
 }
 
-/* Moves a new part to a slot without a leftover if that saves the sync of release_slot. The sweep
- * then deletes the leftover. A full store cannot wait for that. */
+/* Moves a new part to a slot without a leftover if that avoids the sync in release_slot. The sweep
+ * then deletes the leftover. A part that replaces others in a full store cannot wait for that
+ * space, and keeps its slot. */
 static void avoid_leftovers(const struct gb_txn *txn, const struct gb_txn_key *owner,
                             const struct gb_txn_new_part *part, struct gb_txn_part *out)
 {
@@ -155,7 +170,7 @@ int gb_local_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
     gb_txn_enter_writers(txn);
     rc = stream_part(txn, gb_parts_key(gb_txn_name(owner), out->slot, buffer), part);
     gb_txn_leave_writers(txn);
-    /* A small cache may have evicted it already. */
+    /* A small cache may have evicted the new part already. */
     if (rc >= 0 && !gb_txn_stat_part(store, gb_txn_name(owner), out, GOBLIN_GET_QUIET)) {
         return -ENOSPC;
     }
@@ -245,7 +260,8 @@ void gb_txn_drop_parts(struct gb_txn *txn, struct gb_txn_key *const *keys, size_
     for (size_t i = 0; i < count; i++) {
         dropped |= gb_txn_dropped_slots(keys[i]);
     }
-    /* If a crash undoes a lone delete, the missing parts complete it. */
+    /* A lone delete needs no separation. If a crash undoes it, the owner lacks its parts, and so
+     * still counts as absent. */
     const bool is_lone_delete =
         count == 1 && keys[0]->write == GB_TXN_DELETE && txn->mode == GB_TXN_LOCKING;
     if (dropped != 0 && (is_lone_delete || separate_own_writes(txn) >= 0)) {

@@ -1,18 +1,25 @@
 /*
- * Commits the writes of a transaction.
+ * Commits the writes of a Redis transaction to the store of a standalone server. The transaction
+ * has run its commands, holds the locks of its keys, and has one pending write for each changed
+ * key: a put, a delete or a new expiry.
  *
- * Problem: Only a batch is atomic. It has a limited size, no streamed values, and no members that
- * only check a version or set an expiry.
+ * Problem: Only a batch of the store is atomic. A batch has a limited size and no streamed values,
+ * and it cannot merely check a version or set an expiry.
  *
  * Method: Check all versions first; the locks keep other transactions from changing them. Then fill
- * batches with the writes, and make any write that fits in none on its own. A new expiry joins a
- * batch as a copy of its value, if that is short. If the first step leaves writes over, the
- * transaction is in pieces. The loop commits a single write or a short batch itself, unless the
- * store would have to wait.
+ * batches with the writes, and make any write that fits in no batch on its own. A new expiry joins
+ * a batch as a copy of its value, if that is short. If the first step leaves writes over, the
+ * transaction is *in pieces*: it is no longer atomic across a crash, and cannot be repeated. The
+ * event loop commits a single write or a short batch itself, unless the store would have to wait;
+ * everything else needs a worker thread.
  *
- * Invariants: Late deletes come last, and in store mode no crash keeps one without the earlier
- * pieces, so that a RENAME cannot lose its value. For the same reason, a put to the old name is in
- * the rename's batch or follows its commit. Only the first piece has conditions.
+ * Several transactions of one client's pipeline may be *joined*, to commit together (txn_join.h).
+ * They must fit one batch.
+ *
+ * Invariants: Deletes that are marked *late* (enum gb_txn_order) come last. In store mode no crash
+ * keeps such a delete without the earlier pieces, so that a RENAME cannot lose its value. For the
+ * same reason, a put to the old name is in the rename's batch or follows its commit. Only the first
+ * piece has conditions.
  */
 #include <goblin/batch.h>
 
@@ -28,7 +35,7 @@
 struct commit_plan {
     struct gb_txn_key **keys;
     size_t count;
-    uint64_t change_cost_max; /* the highest cost of a member of a batch */
+    uint64_t change_cost_max; /* a write that costs more is made outside any batch */
     size_t unsynced_puts;
 };
 
@@ -236,6 +243,8 @@ static void write_joined(struct gb_txn *txn, struct commit_plan *plan)
 
 /* ---- all writes ----------------------------------------------------------------------------- */
 
+/* Fills the plan with the early, the usual and the late writes. Within each class, puts come first
+ * and deletes last. */
 static void order_writes(const struct gb_txn *txn, struct commit_plan *plan)
 {
     static const enum gb_txn_write writes[] = {GB_TXN_PUT, GB_TXN_EXPIRY, GB_TXN_DELETE};
@@ -258,6 +267,8 @@ static bool has_delete(const struct commit_plan *plan, size_t count)
     return count > 0;
 }
 
+/* Makes the puts so far durable before a delete follows, unless the store orders the writes or is a
+ * cache. */
 static void sync_puts(struct gb_txn *txn, struct commit_plan *plan)
 {
     GB_ASSERT(txn->place != GB_TXN_ON_LOOP);
@@ -345,7 +356,9 @@ bool gb_txn_commit(struct gb_txn *txn)
     return write_all(txn);
 }
 
-/* The rest of the body may replace any value that it has pinned, and cannot be repeated then. */
+/* Begins the pieces while commands are still to run. Those may replace a value that the reply has
+ * pinned and not copied, and the transaction cannot be repeated then. So an attempt with such pins
+ * is repeated now, with copies. */
 static bool begin_pieces_early(struct gb_txn *txn)
 {
     if (txn->mode != GB_TXN_IN_PIECES) {

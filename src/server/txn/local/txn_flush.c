@@ -1,17 +1,23 @@
 /*
- * Lets writes share their wait for the drive, with the durability `written` or `synced`.
+ * Lets the Redis writes of a standalone server share their wait for the drive. This matters with
+ * the durability `written` or `synced`, where a reply may be sent only once the write is on the
+ * drive.
  *
- * Problem: A write that waits on its own costs a worker and a block of the drive. One that does not
- * wait releases its lock before it is durable, so another transaction can build on it.
+ * Problem: A write that waits on its own costs a worker thread and a block of the drive. A write
+ * that does not wait releases its key's lock before it is durable, so another transaction can build
+ * on it.
  *
- * Method: A transaction on one key *defers* its durability. It only buffers its write, and stamps
- * its lock with a rising number. A *flush* makes all earlier writes durable, and so covers the
- * stamps that existed at its start. A transaction in pieces flushes once, at its end. Any other
- * waits for its own write or batch, which a pipeline shares (txn_join.h).
+ * Method: A transaction on one key *defers* its durability. It only buffers its write, and *stamps*
+ * its key's lock with a rising number. A *flush* makes all earlier writes durable, and so *covers*
+ * the stamps that existed at its start. The connection holds the reply back until then
+ * (redis/session/redis_flush.c). A transaction that commits in several batches, called *pieces*,
+ * flushes once, at its end. Any other transaction waits for its own write or batch, which a
+ * pipeline shares (txn_join.h).
  *
  * Invariants: A transaction that holds a lock with an uncovered stamp is answered only after a
  * flush. If it has several keys, it also flushes before it writes, so no crash keeps a write and
- * loses what that was computed from. The writes of one key need no such flush: the log orders them.
+ * loses a value from which that write was computed. The writes of one key need no such flush,
+ * because the store's log orders them.
  */
 #include "base/assert.h"
 #include "server/backend/backend_local.h"
@@ -37,7 +43,8 @@ int gb_local_txn_flush(struct gb_txns *txns, const struct gb_loop *loop)
 
 static bool is_enabled(const struct gb_txn *txn)
 {
-    /* Admission could keep a buffered value in RAM only, where no flush finds it. */
+    /* A cache that does not admit every value to the drive could keep a buffered value in RAM only,
+     * where no flush finds it. */
     const struct gb_context *context = txn->loop->context;
     return gb_local_of(txn->loop->backend)->durability > GOBLIN_DURABILITY_NONE &&
            context->admit != GOBLIN_ADMIT_SECOND && context->write_budget_day_bytes == 0;

@@ -1,17 +1,21 @@
 /*
- * Keeps a kill from undoing a batch while it keeps a write that was computed from it.
+ * Keeps a kill of the process from undoing a transaction while it keeps a later write that was
+ * computed from it.
  *
- * Problem: A batch that a loop commits is saved only at the end of the iteration, lane by lane.
- * Meanwhile an APPEND can change one of its keys. A kill could keep that lane and not the other,
- * and so leave half of the transaction. The store prevents that for conditional changes of those
- * keys, but it cannot see what a transaction has read.
+ * Problem: An event loop that commits a batch does not wait for it. The batch is *saved*, so that
+ * it survives a kill, only at the end of the loop's iteration, and separately for each *lane*
+ * (stream of the store's log) that it has touched. Meanwhile an APPEND can change one of the
+ * batch's keys. A kill could keep that key's lane and not the other, and so leave half of the
+ * transaction. The store prevents that for conditional changes of those keys, but it cannot see
+ * what a transaction has read.
  *
- * Method: Such a batch stamps its locks with its loop's next listing of changes. A transaction that
- * has read a key under a stamp whose listing is still to come commits on a worker, which first
- * saves all changes. A write that has read nothing needs no such care.
+ * Method: Such a batch leaves a *mark* on the locks of its keys, which names its loop's next save.
+ * A transaction that has read a key under a mark whose save is still to come commits on a worker
+ * thread, which first saves all changes (goblin_list_changes). A write that has read nothing needs
+ * no such care.
  *
- * Invariant: A listing saves all batches that were complete at its start, those of other loops too.
- * So a lock needs only its latest stamp.
+ * Invariant: A save includes all batches that were complete at its start, also those of other
+ * loops. So a lock needs only its latest mark.
  */
 #include "server/txn/local/local_internal.h"
 
@@ -34,7 +38,8 @@ bool gb_txn_rests_on_unsaved_batch(const struct gb_txn *txn)
 {
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
         if (key->seen != GB_TXN_UNSEEN && !gb_save_mark_has_passed(*mark_of(txn, key))) {
-            /* Another thread may have saved it, and its loop then has nothing to list. */
+            /* Another thread may have saved the batch, and the loop of the mark then has nothing to
+             * save. So ask the store, without waiting. */
             return goblin_list_changes(txn->loop->store, true) != GOBLIN_OK;
         }
     }

@@ -1,4 +1,17 @@
-/* Collects the keys of one group: see committer.h. */
+/*
+ * Builds a *commit group*: the Redis transactions that the leader of a Raft cluster commits as one
+ * request.
+ *
+ * The committer thread (committer.c) runs each transaction's commands in an *attempt*, which
+ * records the keys that it reads and keeps its writes in memory. The group is a hash table with the
+ * latest state of each of these keys. A key that a later attempt opens starts from that state
+ * (gb_commit_group_inherit). When the commands have run, gb_commit_group_add checks that the
+ * request and the cluster's storage quota can take the attempt, and enters its keys in the table.
+ *
+ * A transaction that is too large to share a request is repeated in a group of its own. If its
+ * values are also too long for one request, it is *long*: it runs on a second thread, and its
+ * longest value, the `long_put`, is uploaded in several requests. committer.h has the whole method.
+ */
 #include <string.h>
 
 #include "base/assert.h"
@@ -53,6 +66,8 @@ void gb_commit_group_inherit(struct gb_txn *txn, struct gb_txn_key *key)
 
 /* ---- transactions ---------------------------------------------------------------------------- */
 
+/* Returns the size that the group's request would have with this transaction. A key that was read
+ * needs a condition with its name and 8 bytes of expiry. */
 static struct gb_commit_group_size size_with(const struct gb_commit_group *group,
                                              const struct gb_txn *txn)
 {
@@ -66,6 +81,8 @@ static struct gb_commit_group_size size_with(const struct gb_commit_group *group
     return size;
 }
 
+/* Copies the values that are in the spool (temporary space on the drive) into memory, because the
+ * request needs them there. Only the uploaded value may stay. */
 static void load_values(const struct gb_commit_group *group, struct gb_txn *txn)
 {
     for (struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
@@ -93,7 +110,8 @@ bool gb_commit_group_require_long(struct gb_txn *txn)
         return gb_txn_is_running(txn);
     }
     if (txn->joined.count > 0) {
-        /* Any of the joined transactions may be the long one. */
+        /* The attempt runs several transactions of one client's pipeline (txn_join.h). Any of them
+         * may be the long one, so it is repeated with half as many. */
         txn->joined.total_max = (txn->joined.count + 1) / 2;
         return gb_txn_stop(txn, GB_TXN_NEEDS_SPLIT);
     }
@@ -151,7 +169,8 @@ static bool check_entry(const struct gb_commit_group *group, struct gb_txn *txn)
     return true;
 }
 
-/* Prepares the first transaction of a group for a request with several fragments. */
+/* Prepares the first transaction of a group whose request exceeds the usual limits, and so is
+ * passed to the node in several fragments. */
 static bool prepare_large(struct gb_commit_group *group, struct gb_txn *txn,
                           struct gb_commit_group_size size)
 {
@@ -162,7 +181,8 @@ static bool prepare_large(struct gb_commit_group *group, struct gb_txn *txn,
     return check_entry(group, txn);
 }
 
-/* Makes the keys of an attempt those of the group, which ends their use in its own table. */
+/* Moves the keys of an attempt into the group's hash table, where they replace earlier states of
+ * the same keys. The attempt's own hash table cannot be used afterwards. */
 static void add_keys(struct gb_commit_group *group, struct gb_txn *txn)
 {
     struct gb_txn_attempt *attempt = &txn->attempt;
@@ -183,7 +203,8 @@ static void add_keys(struct gb_commit_group *group, struct gb_txn *txn)
     }
 }
 
-/* Makes the attempt fit the group's request, and pays for its commit. Returns gb_txn_is_running. */
+/* Makes the attempt fit the group's request, and reserves the memory for its commit. Returns
+ * gb_txn_is_running. */
 static bool prepare_transaction(struct gb_commit_group *group, struct gb_txn *txn,
                                 struct gb_commit_group_size *size)
 {
@@ -238,7 +259,8 @@ bool gb_commit_group_add(struct gb_commit_group *group, struct gb_txn *txn)
     if (txn->attempt.has_wall_time) {
         group->has_wall_time = true;
     }
-    /* The other half is left for the next transaction, whose size is unknown. */
+    /* A group that is more than half full ends, because the size of the next transaction is
+     * unknown. */
     return gb_txn_keep_in_commit_group(txn) && size.keys <= GB_KV_ITEMS_MAX / 2 &&
            size.bytes <= GB_KV_BYTES_MAX / 2;
 }

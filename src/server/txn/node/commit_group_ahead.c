@@ -1,20 +1,23 @@
 /*
- * Lets a long transaction commit although the keys that it reads keep expiring.
+ * Lets a slow transaction commit on a cluster node although the keys that it reads keep expiring.
+ * The leader commits transactions in groups, each as one request with a condition on every key that
+ * was read, and repeats them after a failed condition (committer.h).
  *
- * Problem: A key that expires between its read and the commit fails its condition. Among the
- * 100,000 items of a tag, some key does so during every attempt. The expiry cannot be ignored,
+ * Problem: A key that expires between its read and the commit fails its condition. When a script
+ * reads 100,000 cache entries, some key does so during every attempt. The expiry cannot be ignored,
  * because another client may have seen the key absent before the commit.
  *
- * Method: The next attempt runs alone, and *ahead* of the clock, by twice as long as the last one
- * took. It sees the time of that future moment, and the keys that expire by then are absent for it.
- * The group waits for the moment, and the leader holds cluster time there while the request
+ * Method: The next attempt runs in a group of its own, and *ahead* of the clock, by twice as long
+ * as the last attempt took. It sees the time of that future *moment*, and the keys that expire by
+ * then are absent for it. The group waits for the moment before it sends its request, and the
+ * leader keeps evaluating requests as of that moment for a short while, in which the request
  * arrives.
  *
  * For example, an attempt of 300 ms has failed at 12:00:00. The next one does not see the keys that
  * expire by 12:00:00.600, and commits at exactly that time.
  *
- * Invariants: The request has the usual conditions, so only progress depends on the prediction and
- * on the hold. No reply leaves before the moment that it describes.
+ * Invariants: The request has the usual conditions, so a wrong prediction can only cause another
+ * repeat. No reply leaves before the moment that it describes.
  */
 #include <time.h>
 
@@ -38,8 +41,8 @@ void gb_commit_group_plan_ahead(const struct gb_commit_group *group, struct gb_t
 
 bool gb_commit_group_hides(const struct gb_commit_group *group, const struct goblin_info *info)
 {
-    /* A collection with parts stays visible. A new one under its key would upload over those parts,
-     * which readers still need. */
+    /* A large collection, which has parts in further objects, stays visible. A new collection under
+     * its key would upload over those parts, which readers still need. */
     return group->moment_ms != 0 && info->expires_ms != 0 &&
            info->expires_ms <= gb_commit_group_time_ms(group, group->start.steady_ms) &&
            gb_parts_slots(info->marks, info->flags) == 0;

@@ -1,9 +1,18 @@
-/* Locks keys for the groups of two threads: see commit_group_locks.h. */
+/*
+ * Key locks between the two threads that commit Redis transactions at a cluster's leader. Each
+ * thread runs one *group* of transactions at a time: ordinary *short* groups on one thread, and
+ * *long* groups, which upload much data, on the other. A group locks a key by writing its own
+ * number into the slot of the key's hash, and the lock lasts as long as that number is in
+ * `running`. A long group waits for a lock, whereas a short transaction leaves its group and is
+ * repeated later. commit_group_locks.h gives the reasons and the invariants.
+ */
 #include "server/txn/node/commit_group_locks.h"
 
 #include "base/assert.h"
 #include "server/txn/node/committer.h"
 
+/* A short transaction that lists the store's keys locks this hash, and so does a long one for its
+ * commit. The keys therefore do not change during the listing. */
 #define WALK_HASH 0u
 
 void gb_commit_group_locks_init(struct gb_commit_group_locks *locks)
@@ -23,6 +32,7 @@ void gb_commit_group_locks_begin(struct gb_commit_group_locks *locks,
                                  enum gb_commit_group_kind kind)
 {
     GB_ASSERT(locks->running[kind] == 0);
+    /* Steps of two keep short groups odd and long groups even. The number 0 means no group. */
     do {
         locks->last[kind] = (uint16_t)(locks->last[kind] + 2);
     } while (locks->last[kind] == 0);

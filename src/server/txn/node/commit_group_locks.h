@@ -1,22 +1,27 @@
 /*
- * Keeps the groups of the two threads (committer.h) from using the same keys.
+ * Keeps the two committer threads of a cluster's leader from using the same keys at once. Each
+ * thread commits one *group* of transactions at a time. One thread runs ordinary, *short* groups.
+ * The other runs *long* groups, each a single transaction that uploads much data (committer.h).
  *
- * Problem: The conditions of a group make it safe beside the other thread's. But a long transaction
- * would lose against every short one on a busy key, and upload its value again each time.
+ * Problem: Each group's request has conditions on the keys that it has read, so it is correct
+ * without any lock. But a long transaction would lose against every short one on a busy key, and
+ * upload its value again each time.
  *
- * Method: Each group has a number, which it writes into a table at the hash of each key that it
- * opens. A slot with the number of a running group is that group's lock, so no lock is released
- * one by one. A short transaction that meets a lock leaves its group, and waits for the long one's
- * end. A long one takes the slot anyway, and waits for the end of the short group that had it.
+ * Method: Each group has a number, which it writes into a table of slots, at the hash of each key
+ * that it opens. A slot with the number of a running group is locked by that group, so the end of a
+ * group releases all its locks at once. A short transaction that meets a lock leaves its group, and
+ * is queued until the long group ends. A long transaction takes the slot anyway, and waits for the
+ * end of the short group that had it.
  *
- * A walk of the store depends on all keys. A short one takes a slot that the long group needs for
- * its commit, and a long one locks every slot.
+ * A *walk*, which lists the store's keys, depends on all keys. A short transaction that walks takes
+ * one fixed slot, which the long group needs for its commit. A long transaction that walks locks
+ * every slot.
  *
  * Invariants: Only the thread for long transactions blocks here, so there is no deadlock. Short
- * groups have odd numbers, and long ones even numbers above 0. A collision of hashes or numbers
+ * groups have odd numbers, and long groups even numbers above 0. A collision of hashes or numbers
  * only causes a wait.
  *
- * Threads: that of the group. All atomics are sequentially consistent.
+ * Threads: the thread that runs the group. All atomics are sequentially consistent.
  */
 #ifndef GB_SERVER_COMMIT_GROUP_LOCKS_H
 #define GB_SERVER_COMMIT_GROUP_LOCKS_H
@@ -32,7 +37,7 @@ enum gb_commit_group_kind { GB_COMMIT_GROUP_SHORT, GB_COMMIT_GROUP_LONG, GB_COMM
 struct gb_commit_group_locks {
     /* The number of each thread's current group; 0: none. */
     _Atomic uint16_t running[GB_COMMIT_GROUP_KINDS];
-    uint16_t last[GB_COMMIT_GROUP_KINDS]; /* each used by that thread */
+    uint16_t last[GB_COMMIT_GROUP_KINDS]; /* each thread's latest number; private to it */
     _Atomic bool long_has_all;
     pthread_mutex_t lock; /* for `short_ended`; a leaf lock */
     pthread_cond_t short_ended;
@@ -51,7 +56,7 @@ void gb_commit_group_locks_end(struct gb_commit_group_locks *locks, enum gb_comm
  * attempt, and gets an `awaited_group`. They return gb_txn_is_running. */
 bool gb_commit_group_lock_key(struct gb_txn *txn, uint64_t hash);
 bool gb_commit_group_lock_walk(struct gb_txn *txn);
-/* Only for a long transaction. */
+/* Call before a long transaction commits. Waits for a short group that is walking the store. */
 void gb_commit_group_lock_commit(struct gb_txn *txn);
 
 #endif

@@ -1,11 +1,18 @@
 /*
- * Refuses the transactions of a group that the quota cannot take.
+ * Refuses the transactions that would exceed the cluster's storage quota, before they join a
+ * *commit group*: the transactions that the leader commits as one request (committer.h). The quota
+ * has three measures: the number of keys, their bytes, and the bytes of all objects.
  *
- * Problem: The leader refuses a request as a whole. If groups had to find each write that is too
- * much by halving, a crowd of refused clients would delay all others by a commit each.
+ * Problem: The leader refuses a request as a whole. If groups had to find each excessive write by
+ * being repeated in halves, a crowd of refused clients would delay all others by a commit each.
  *
- * Method: A transaction's growth is computed as the leader will, from the keys as the earlier
- * transactions have left them. The leader still decides, because other protocols write meanwhile.
+ * Method: Near the quota, a transaction's growth is computed as the leader will compute it, from
+ * the keys as the earlier transactions of the group have left them. The leader still has the last
+ * word, because other protocols write meanwhile.
+ *
+ * A large collection keeps its data in further objects, its *parts*. A part that replaces at least
+ * as much data may exceed the quota by a *reserve*, so that a full cluster can still shrink a
+ * collection.
  *
  * Invariant: A transaction that grows in no measure is never refused.
  */
@@ -13,7 +20,7 @@
 #include "base/parts.h"
 #include "server/txn/node/committer.h"
 
-#define OBJECT_BYTES_MAX (8 * GB_KIB) /* that the quota charges besides a key and its value */
+#define OBJECT_BYTES_MAX (8 * GB_KIB) /* the most that the quota adds for each object */
 
 static bool changes_size(const struct gb_txn_key *key)
 {
@@ -51,7 +58,8 @@ static void count_write(struct gb_quota_use *use, const struct gb_txn_key *key,
     count_change(use, key, before, key->write == GB_TXN_PUT ? &after : NULL);
 }
 
-/* Starts the count with the transactions that have joined without one. */
+/* Starts the count of the group's growth with the transactions that joined while the quota still
+ * seemed far away. */
 static void count_earlier_transactions(struct gb_commit_group *group, struct goblin *store)
 {
     for (size_t i = 0; i < group->bucket_count; i++) {
@@ -126,14 +134,15 @@ bool gb_commit_group_check_quota(struct gb_commit_group *group, struct gb_txn *t
         struct goblin_info info;
         const struct goblin_info *before = find_before(group, txn, key, &info);
         count_write(&sum, key, before);
-        /* Old parts only make up for new ones, which are stored already. */
+        /* If the transaction has put new parts into the reserve, the deletes of its old parts only
+         * make up for those. They must not excuse growth of its other keys. */
         if (txn->attempt.reserve_parts == 0 || gb_parts_slot_of(gb_txn_name(key)) < 0) {
             count_write(&own, key, before);
         }
     }
     if (gb_kv_quota_refuses(own, sum, read_left(txn))) {
         if (txn->joined.count > 0) {
-            return gb_txn_stop(txn, GB_TXN_CONFLICT); /* halves them until the cause is alone */
+            return gb_txn_stop(txn, GB_TXN_CONFLICT); /* repeats with half of the pipeline */
         }
         backend->ops->replicated->count_refusal(backend);
         return gb_txn_fail(txn, -ENOSPC);

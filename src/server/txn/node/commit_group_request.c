@@ -1,8 +1,11 @@
 /*
- * Commits the keys of a group as one request: see committer.h.
+ * Turns a *commit group*, the Redis transactions that a cluster's leader commits together
+ * (committer.h), into one request to the cluster, and sends it. The request has a condition for
+ * each key that was read from the store, and an operation for the last write of each key.
  *
- * A large group is described one fragment at a time, so that it needs no array of all its keys. If
- * it has a long value, all parts but the last are logged first. The last part is the first fragment
+ * A large request is handed to the node one *fragment* at a time, through a callback, so that it
+ * needs no array of all its keys. One value that is too long for a request, the group's `long_put`,
+ * is uploaded in parts: all but its last part are logged first. The last part is the first fragment
  * of the request, so the value becomes visible with the other writes, or not at all.
  */
 #include <stdlib.h>
@@ -44,7 +47,7 @@ static bool keeps_expiry(const struct gb_txn_key *key)
     return key->seen == GB_TXN_PRESENT && key->object.expires_ms == key->info.expires_ms;
 }
 
-/* A negative TTL has passed. */
+/* Returns the TTL for a key's write: 0 if it never expires, and -1 if its time has passed. */
 static int64_t ttl_of(const struct gb_txn_key *key, int64_t now_ms)
 {
     const int64_t expires_ms = key->object.expires_ms;
@@ -71,8 +74,9 @@ static struct gb_kv_op describe_write(const struct gb_txn_key *key, int64_t now_
     return op;
 }
 
-/* Readers see each write as it is applied, so an owner changes after its new parts are put, and
- * before its old ones are deleted. */
+/* The order of a request. A large collection is an *owner* under the user's key, and hidden objects
+ * that it lists; those are the parts meant here (txn_parts.h). Readers see each write as it is
+ * applied, so an owner changes after its new parts are put, and before its old ones are deleted. */
 enum stage { CONDITIONS, NEW_PARTS, OTHER_KEYS, OLD_PARTS, STAGES };
 
 static enum stage stage_of(const struct gb_txn_key *key)
@@ -188,8 +192,8 @@ static bool is_clock_valid(const struct gb_commit_group *group, const struct gb_
            llabs(replica->now_ms - gb_loop_read_wall_ms(txn->loop)) <= WALL_DRIFT_MS;
 }
 
-/* Sends a part that cannot complete the value, so the transaction can be repeated after any
- * error. */
+/* Sends a part of an upload that cannot complete the value. It makes nothing visible, so the
+ * transaction can be repeated after any error, even if the outcome is unknown. */
 static int send_part(struct gb_txn *txn, const struct gb_kv_part *part, const struct gb_kv_op *put)
 {
     const int rc = gb_node_transact(txn->loop, &(struct gb_kv_request){.ops = put,
@@ -201,8 +205,8 @@ static int send_part(struct gb_txn *txn, const struct gb_kv_part *part, const st
     return rc == GB_KV_EUNKNOWN ? -EAGAIN : rc;
 }
 
-/* Ends an upload without a write, so that the leader can admit the next one at once. No object has
- * version 0. Returns GOBLIN_CHANGED. */
+/* Ends an upload without a write, so that the leader can admit the next one at once. Its last part
+ * has a condition that must fail, because no object has version 0. Returns GOBLIN_CHANGED. */
 static int cancel_upload(const struct gb_commit_group *group, struct gb_txn *txn,
                          const struct gb_kv_part *last, const void *last_bytes)
 {
@@ -263,6 +267,8 @@ static int send_request(struct gb_commit_group *group, struct gb_txn *txn,
 
 /* ---- uploads -------------------------------------------------------------------------------- */
 
+/* Uploads the group's long value through the buffer `window`, and sends the group's request with
+ * its last part. The first part is empty, and is repeated until the leader admits the upload. */
 static int upload(struct gb_commit_group *group, struct gb_txn *txn, unsigned char *window)
 {
     const struct gb_bytes *value = &group->long_put->value;

@@ -1,4 +1,18 @@
-/* The queues and the threads of the groups: see committer.h. */
+/*
+ * The two threads that commit Redis transactions at the leader of a Raft cluster, and their queues.
+ *
+ * A thread takes transactions from its queue and runs them one after another, each on top of the
+ * pending writes of the earlier ones. It then sends this *commit group* to the cluster as one
+ * conditional request, and returns every transaction to its event loop, to be answered or repeated.
+ * One thread serves ordinary, *short* transactions. The other serves *long* ones, which upload much
+ * data, one at a time.
+ *
+ * Two measures keep a transaction from failing again and again. The keys that caused its conflicts
+ * are *contended*, and during its next group the leader *holds* (delays) the writes of other
+ * protocols to them. If keys keep expiring under it, its group runs *ahead*, as of a moment in the
+ * near future, at which the leader holds the cluster's clock (commit_group_ahead.c). committer.h
+ * has the whole method.
+ */
 #include "server/txn/node/committer.h"
 
 #include <stdlib.h>
@@ -11,13 +25,14 @@
 
 TAILQ_HEAD(txn_queue, gb_txn);
 
-/* A thread that runs one kind of group. It is not one of the workers, because an upload waits for
- * those. The lock of the groups guards `waiting`, the holds, `begun` and `is_running`. */
+/* A thread that runs one kind of group. It is not one of the server's worker threads, because an
+ * upload waits for those. gb_committer.lock guards `waiting`, `held`, `held_time_ms`, `begun` and
+ * `is_running`. */
 struct runner {
     struct gb_committer *committer;
     enum gb_commit_group_kind kind;
     struct txn_queue waiting;
-    struct gb_key_filter held; /* against other protocols, by its group */
+    struct gb_key_filter held; /* the keys that its group holds against other protocols */
     int64_t held_time_ms;      /* the moment of a group that runs ahead, or 0 */
     uint64_t begun;            /* counts its groups */
     bool is_running;
@@ -30,12 +45,13 @@ struct runner {
 struct gb_committer {
     pthread_mutex_t lock;     /* guards the next three transactions; a leaf lock */
     struct txn_queue blocked; /* short transactions that need a key of the long group */
-    uint64_t unblocked_for;   /* the short group that takes those of the last long group */
+    uint64_t unblocked_for;   /* `begun` of the short group that runs those last unblocked */
     bool is_ending;
     struct runner runners[GB_COMMIT_GROUP_KINDS];
     struct gb_commit_group_locks locks;
 };
 
+/* Returns the most transactions that a group with this one may have. */
 static unsigned group_size_limit(const struct gb_txn *txn)
 {
     if (txn->node.is_long || txn->node.ahead_ms != 0) {
@@ -44,8 +60,8 @@ static unsigned group_size_limit(const struct gb_txn *txn)
     return txn->node.group_size_max != 0 ? txn->node.group_size_max : GB_KV_ITEMS_MAX;
 }
 
-/* The transactions that a long group has blocked run before the next one, which could otherwise
- * take their keys again. */
+/* Returns whether the thread may begin a group. The transactions that a long group has blocked run
+ * before the next long group, which could otherwise take their keys again. */
 static bool may_begin_locked(const struct runner *runner)
 {
     if (TAILQ_EMPTY(&runner->waiting) || runner->kind == GB_COMMIT_GROUP_SHORT) {
@@ -58,7 +74,7 @@ static bool may_begin_locked(const struct runner *runner)
     return other->begun >= runner->committer->unblocked_for || TAILQ_EMPTY(&other->waiting);
 }
 
-/* Waits for the first transaction of a group. Returns NULL only at the end. */
+/* Waits for the first transaction of a group. Returns NULL only when the committer shuts down. */
 static struct gb_txn *take_first(struct runner *runner)
 {
     struct gb_committer *committer = runner->committer;
@@ -119,14 +135,16 @@ static bool has_changed(struct gb_txn *txn, const struct gb_txn_key *key)
            info.expires_ms != key->info.expires_ms;
 }
 
-/* Notes the keys that have changed. If holding some was not enough, notes all that were read. The
- * filter may then match most other keys too, so the group must be short. */
+/* After a conflict, adds the keys that have changed to the transaction's contended keys. If holding
+ * some keys was not enough last time, adds all keys that were read. The filter is approximate and
+ * may then match most other keys too, so the transaction runs alone to keep the hold brief. */
 static void note_conflict(struct gb_txn *txn)
 {
     struct gb_key_filter *contended = &txn->node.contended;
     const bool was_held = !gb_key_filter_is_empty(contended);
-    /* The expiry of a hot key fails all its writers at once. Their first repeat is shared again,
-     * because a group for each would stall everyone. */
+    /* A group that runs ahead has only one transaction. The expiry of a hot key fails all its
+     * writers at once, and a group for each would stall everyone, so their first repeat is shared
+     * again. */
     if (was_held || txn->node.group->txn_count <= 1) {
         gb_commit_group_plan_ahead(txn->node.group, txn);
     }
@@ -184,8 +202,9 @@ static void hold_time(struct runner *runner, struct gb_backend *backend, int64_t
     (void)pthread_mutex_unlock(&committer->lock);
 }
 
-/* Returns once the store has every write that the leader evaluated before the hold. That takes a
- * write without an effect: no object has version 0. After an error, the group just conflicts. */
+/* Begins to hold the keys, and returns once the store has every write that the leader accepted
+ * before the hold. To wait for that, it sends a write that has no effect, because no object has
+ * version 0. After an error, the group just meets another conflict. */
 static void hold_writes(struct runner *runner, struct gb_loop *loop, struct gb_key_filter keys)
 {
     const struct gb_kv_op barrier = {
@@ -199,7 +218,8 @@ static void hold_writes(struct runner *runner, struct gb_loop *loop, struct gb_k
 /* ---- groups --------------------------------------------------------------------------------- */
 
 /* A script starts in a group because it may write. If it has only read so far, it can be repeated
- * outside as a read, which forgets its keys and pauses the log. */
+ * outside any group as a read. Such a read needs no memory for its keys and cannot conflict,
+ * because the node applies no log entry meanwhile (node_reads.h). */
 static void retry_as_read(struct gb_txn *txn)
 {
     if (!txn->is_writer && !txn->node.pauses_log) {
@@ -209,7 +229,7 @@ static void retry_as_read(struct gb_txn *txn)
     }
 }
 
-/* Runs the body. Returns whether other transactions may follow. */
+/* Runs a transaction's commands, and adds it to the group. Returns whether others may follow. */
 static bool run_transaction(struct gb_commit_group *group, struct gb_txn *txn)
 {
     GB_ASSERT(txn->place == GB_TXN_IN_COMMIT_GROUP);
@@ -235,11 +255,13 @@ static bool run_transaction(struct gb_commit_group *group, struct gb_txn *txn)
     return has_space;
 }
 
-/* Gives a transaction the status of the group's request. */
+/* Decides from the status of the group's request whether one of its transactions has committed, has
+ * failed or will be repeated. */
 static void apply_group_status(const struct gb_commit_group *group, struct gb_txn *txn, int status)
 {
     const bool is_shared = group->txn_count > 1 || txn->joined.count > 0;
-    /* Near the quota, a repeat stores its parts in another way. */
+    /* The group did not know that the quota was near. A repeat that knows it stores the parts of
+     * large collections in another way, and may fit. */
     const bool is_unexpected = !group->quota.is_counted;
     if (status == GOBLIN_OK) {
         txn->joined.total_max = 0;
@@ -256,7 +278,7 @@ static void apply_group_status(const struct gb_commit_group *group, struct gb_tx
             gb_txn_split(txn);
         }
         if (status == GOBLIN_CHANGED && was_held && !is_shared) {
-            retry_as_read(txn); /* a pause needs no prediction */
+            retry_as_read(txn); /* pausing the log is surer than running ahead */
         }
     } else if (status == -EBUSY || status == GB_KV_ENOTLEADER) {
         gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);
@@ -266,6 +288,7 @@ static void apply_group_status(const struct gb_commit_group *group, struct gb_tx
     gb_txn_free_attempt(txn);
 }
 
+/* Runs on the transaction's event loop. */
 static void on_group_ended(struct gb_post *post)
 {
     struct gb_txn *txn = GB_CONTAINER_OF(post, struct gb_txn, job.post);
@@ -277,6 +300,7 @@ static void on_group_ended(struct gb_post *post)
     gb_txn_conclude(txn);
 }
 
+/* Runs and commits one group, whose first transaction is `txn`. */
 static void run_group(struct runner *runner, struct gb_txn *txn)
 {
     struct gb_commit_group *group = &runner->group;
@@ -348,7 +372,8 @@ void gb_committer_submit(struct gb_txn *txn)
     const uint16_t awaited = txn->node.awaited_group;
     txn->node.awaited_group = 0;
     (void)pthread_mutex_lock(&committer->lock);
-    /* A long group ends its locks before it takes this lock to unblock the others. */
+    /* A long group releases its keys before it takes this lock to unblock the others, so a
+     * transaction that joins `blocked` here is never forgotten. */
     if (awaited != 0 && awaited == committer->locks.running[GB_COMMIT_GROUP_LONG]) {
         TAILQ_INSERT_TAIL(&committer->blocked, txn, node.link);
     } else {

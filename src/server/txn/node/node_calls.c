@@ -1,4 +1,10 @@
-/* Makes calls to the replicated backend for other threads: see node_calls.h. */
+/*
+ * Lets a worker or committer thread send a request to the cluster and wait for the result. Only an
+ * event loop may call the replicated backend, the server's asynchronous interface to its cluster
+ * node. So the thread posts each call to a loop, and sleeps on a semaphore until the loop reports
+ * the result. A long put is a series of such calls: one to begin a stream, one for each buffer
+ * (*window*) of data, and one to commit or abort. node_calls.h says which threads may do this.
+ */
 #include "server/txn/node/node_calls.h"
 
 #include <string.h>
@@ -6,7 +12,8 @@
 #include "base/macros.h"
 #include "server/txn/txn_internal.h"
 
-/* It is on the caller's stack, so the loop must not use it after end_call. */
+/* One call in progress. It is on the waiting thread's stack, so the loop must not use it after
+ * end_call. */
 struct loop_call {
     struct gb_loop *loop;
     struct gb_post post;
@@ -14,6 +21,7 @@ struct loop_call {
     int result;
 };
 
+/* Has the loop run `begin`, and returns the result that is later passed to end_call. */
 static int run_call(struct loop_call *call, void (*begin)(struct gb_post *post))
 {
     (void)sem_init(&call->ended, 0, 0);

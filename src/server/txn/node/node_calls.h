@@ -1,18 +1,20 @@
 /*
- * Blocking calls to the replicated backend. Each has the transaction's loop make the call, and
- * waits for the result.
+ * Blocking calls to the replicated backend, which is the server's interface to its cluster node.
+ * That interface is asynchronous and belongs to the event loops, but transactions also run on other
+ * threads. So each function here has the transaction's event loop make the call, and waits for the
+ * result.
  *
- * Threads: any but a loop. A put waits for workers, so it must not run on one.
+ * Threads: any but an event loop. A put waits for worker threads, so it must not run on one.
  */
 #ifndef GB_SERVER_NODE_CALLS_H
 #define GB_SERVER_NODE_CALLS_H
 
 #include "server/txn/txn_parts.h"
 
-/* Returns the status of the response. */
+/* Sends a request to the cluster, and returns the status of the response. */
 int gb_node_transact(struct gb_loop *loop, const struct gb_kv_request *request);
 
-/* A put of a value that need not fit one request. */
+/* A put of a value that need not fit one request. `fill` writes its `size` bytes to the sink. */
 struct gb_node_put {
     struct goblin_slice key;
     uint64_t size;

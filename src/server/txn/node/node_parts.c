@@ -1,4 +1,24 @@
-/* Keeps, uploads and commits the parts of values on a node: see node_parts.h. */
+/*
+ * Writes and deletes the parts of long values on a node of a Raft cluster.
+ *
+ * A value such as a large Redis hash is stored as several objects. The *owner* is the object under
+ * the user's key. Its flags list numbered *slots*, and each listed slot has a *part*: a hidden
+ * object whose key follows from the owner's key and the slot. A part that no owner lists is
+ * invisible to clients, so it is safe to store a part first and to commit its owner later.
+ *
+ * A transaction runs its commands, the *body*, in *attempts*; an attempt that meets a conflict is
+ * discarded and repeated. The leader commits several transactions as one request, a *commit group*.
+ * A new part reaches the cluster in one of three ways:
+ * - A short part stays *pending*, as a put in the attempt's memory (keep_pending), and commits in
+ *   the group's request together with its owner.
+ * - If that request would be too long, or the cluster's storage quota is nearly used up, the
+ *   pending parts are stored just before it, in requests of their own (gb_node_parts_store).
+ * - A long part is uploaded while the body runs (upload_part).
+ *
+ * In the last two cases the commit gets a condition on the stored part's version, so an owner never
+ * lists a part that has disappeared meanwhile. The quota has a *reserve*, some extra space for
+ * parts that replace at least as much data. node_parts.h gives the invariants.
+ */
 #include "server/txn/node/node_parts.h"
 
 #include <string.h>
@@ -28,8 +48,10 @@ const struct gb_txn_key *gb_node_parts_find_pending(struct gb_txn *txn,
     return key != NULL && key->write == GB_TXN_PUT ? key : NULL;
 }
 
-/* Deletes a part that an abandoned attempt has left, unless the owner lists it by now. Returns
- * -ENOSPC if an earlier transaction of the group depends on it. */
+/* Empties the slot of the part `name`, in which an abandoned attempt may have left a part. The
+ * delete has the condition that the owner is unchanged. Returns GOBLIN_OK if the slot is now empty,
+ * GOBLIN_CHANGED if the owner lists the slot or has changed, and -ENOSPC if an earlier transaction
+ * of the commit group has read the part and so still needs it. */
 static int delete_leftover_part(struct gb_txn *txn, struct goblin_slice name)
 {
     if (goblin_stat(txn->loop->store, name, NULL) != GOBLIN_OK) {
@@ -64,7 +86,9 @@ static int delete_leftover_part(struct gb_txn *txn, struct goblin_slice name)
                                                                .ends_with_term = true});
 }
 
-/* Makes the commit depend on a part that has just been stored with these flags. */
+/* Call after a part has been stored with these flags. Replaces any pending put of the part by a
+ * lookup, because the commit has a condition on each key that was looked up. Returns GOBLIN_CHANGED
+ * if the part is gone, or is another one. */
 static int depend_on(struct gb_txn *txn, struct gb_txn_key *key, uint32_t flags)
 {
     gb_txn_set_write(txn, key, GB_TXN_NO_WRITE);
@@ -72,13 +96,16 @@ static int depend_on(struct gb_txn *txn, struct gb_txn_key *key, uint32_t flags)
     return key->seen == GB_TXN_PRESENT && key->info.flags == flags ? GOBLIN_OK : GOBLIN_CHANGED;
 }
 
-/* Whatever became of a part, no owner lists it yet, so the attempt can be repeated. */
+/* Takes the result of storing or deleting a part. If the cause of a failure may pass, this ends the
+ * attempt so that it is repeated. That is safe even if the part was stored, because no owner lists
+ * it yet. Returns -ECANCELED if the attempt has ended, and otherwise `rc`. */
 static int repeat_if_transient(struct gb_txn *txn, int rc)
 {
     if (rc == GB_KV_ENOTLEADER || rc == GB_KV_EUNKNOWN || rc == -EBUSY) {
         gb_txn_stop(txn, GB_TXN_NEEDS_PAUSE);
     } else if (rc == -ENOSPC && !gb_commit_group_is_empty(txn->node.group)) {
-        gb_commit_group_leave(txn); /* the earlier transactions may hold the reserve */
+        /* The earlier transactions of the group may occupy the reserve, so it tries again alone. */
+        gb_commit_group_leave(txn);
     } else if (rc >= 0 && rc != GOBLIN_OK) {
         gb_txn_stop(txn, GB_TXN_CONFLICT);
     }
@@ -87,6 +114,8 @@ static int repeat_if_transient(struct gb_txn *txn, int rc)
 
 /* ---- during the body ------------------------------------------------------------------------ */
 
+/* Streams a part to the cluster now, in requests of its own. Only the thread for long transactions
+ * may wait for that, so an attempt that runs elsewhere ends, and is repeated there. */
 static int upload_part(struct gb_txn *txn, struct gb_txn_key *key,
                        const struct gb_txn_new_part *part, struct gb_txn_part *out)
 {
@@ -123,6 +152,7 @@ static int write_to_memory(void *arg, const void *data, size_t len)
     return 0;
 }
 
+/* Builds a part in memory, and makes it a pending put of the attempt. */
 static int keep_pending(struct gb_txn *txn, struct gb_txn_key *key,
                         const struct gb_txn_new_part *part, struct gb_txn_part *out)
 {
@@ -152,6 +182,7 @@ int gb_node_parts_write(struct gb_txn *txn, struct gb_txn_key *owner,
         return -ECANCELED;
     }
     unsigned char buffer[GB_PARTS_KEY_BYTES];
+    /* The lookup makes the commit depend on the owner, unless the attempt has written it. */
     (void)gb_txn_stat(txn, owner);
     struct gb_txn_key *key = gb_txn_open(txn, gb_parts_key(gb_txn_name(owner), out->slot, buffer));
     if (key == NULL) {
@@ -195,8 +226,11 @@ int gb_node_parts_delete(struct gb_txn *txn, struct goblin_slice name)
 void gb_node_parts_drop(struct gb_txn *txn)
 {
     gb_txn_find_unseen_parts(txn);
-    /* The keys of the parts are added in front. */
+    /* Opening the key of a part adds it to the front of this list, so the loop does not visit
+     * it. */
     for (const struct gb_txn_key *key = txn->attempt.keys; key != NULL; key = key->next) {
+        /* A part may be deleted only by a request that writes its owner or has a condition on
+         * it. */
         const bool is_owner_known = key->write != GB_TXN_NO_WRITE || key->seen != GB_TXN_UNSEEN;
         unsigned slots = 0;
         if (key->write != GB_TXN_NO_WRITE) {
@@ -212,8 +246,9 @@ void gb_node_parts_drop(struct gb_txn *txn)
     }
 }
 
-/* Stores as many pending parts as a request takes, from *next on, and advances that. They may use
- * the reserve, because the quota has admitted each. */
+/* Stores as many pending parts as fit one request, beginning at *next in the attempt's list of
+ * keys, and advances *next past them. `ops` and `conditions` are scratch arrays. The puts may use
+ * the quota's reserve, because each part was checked against the quota when it was written. */
 static int store_one_request(struct gb_txn *txn, struct gb_txn_key **next, struct gb_kv_op *ops,
                              struct gb_kv_condition *conditions)
 {

@@ -1,4 +1,17 @@
-/* Runs the transactions of a node that need no commit group: see node_reads.h. */
+/*
+ * Gives a read-only Redis transaction on a cluster node a consistent view, while the node keeps
+ * applying entries of the Raft log to its store.
+ *
+ * Each *attempt* to run the transaction has three steps. It waits for a *fence*, after which the
+ * local store has every acknowledged write. It runs its commands, the *body*. Then it is *checked*:
+ * either the node confirms that each key that was read is unchanged, or the index of the last
+ * applied entry must still be the same. After a conflict, the next attempt *pauses* the applying of
+ * entries, or at the leader runs among the writers in a *commit group* (committer.h).
+ *
+ * Reads of the store are valid only while the node's *epoch* stays the same and is not 0. It
+ * changes when the node loses its data, which fails the attempt. node_reads.h has the method in
+ * full.
+ */
 #include "server/txn/node/node_reads.h"
 
 #include "base/assert.h"
@@ -30,8 +43,9 @@ bool gb_node_reads_await_store(struct gb_txn *txn)
     return call_node(txn, (struct gb_kv_request){.ends_with_term = gb_txn_replica(txn).leads});
 }
 
-/* The store first catches up, so that overlapping pauses cannot stop it permanently. The second
- * call returns once the node has finished any entry that it had begun. */
+/* Stops the node from applying entries. The store first catches up, so that overlapping pauses
+ * cannot stop it permanently. The last call returns once the node has finished any entry that it
+ * had begun. */
 static bool pause_log(struct gb_txn *txn)
 {
     if (!gb_txn_require(txn, GB_TXN_ON_WORKER) || !gb_node_reads_await_store(txn)) {
@@ -49,6 +63,8 @@ bool gb_node_reads_begin(struct gb_txn *txn)
     if (txn->attempt.epoch != 0 || !gb_txn_is_running(txn)) {
         return gb_txn_is_running(txn);
     }
+    /* Both are positions in the client's input: a fence covers the commands that had arrived before
+     * it. */
     if (txn->node.group == NULL && txn->node.fenced < txn->node.own_end) {
         return gb_txn_stop(txn, GB_TXN_NEEDS_FENCE);
     }
@@ -84,7 +100,8 @@ void gb_node_reads_trim(struct gb_txn *txn)
 bool gb_txn_check_epoch(struct gb_txn *txn)
 {
     const struct gb_replica replica = gb_txn_replica(txn);
-    /* If it has seen the start of an entry, the pipeline's next read must wait for the rest. */
+    /* If the attempt may have seen part of an entry, the pipeline's next read needs a new fence, so
+     * that it sees the rest. */
     txn->node.fenced = replica.is_applying ? 0 : txn->node.fenced;
     if (txn->attempt.epoch != 0 && txn->attempt.epoch != replica.epoch) {
         return gb_txn_fail(txn, GB_KV_EUNAVAILABLE);
@@ -159,6 +176,7 @@ static bool fits_check(const struct gb_txn *txn)
            bytes <= GB_KV_BYTES_MAX;
 }
 
+/* Prepares the request of the check: one condition for each key that was read. */
 static void describe_reads(struct gb_txn *txn)
 {
     const size_t count = txn->attempt.key_count;

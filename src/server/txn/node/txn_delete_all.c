@@ -1,6 +1,10 @@
 /*
- * Deletes many keys of a cluster, which has no clear. A worker walks the leader's store, and sends
- * one request after another. Each deletes owners together with their parts, so no value is torn.
+ * Implements FLUSHDB and FLUSHALL on a cluster node. A standalone server clears its store in one
+ * step, but a cluster has no such operation. So a worker thread walks the leader's store, and sends
+ * one request of deletes after another; the whole is not atomic.
+ *
+ * A large collection consists of an *owner* under the user's key and hidden *parts* (txn_parts.h).
+ * One request deletes an owner together with its parts, so no value is left incomplete.
  */
 #include <string.h>
 
@@ -11,8 +15,10 @@
 #define OPS_MAX     512u
 #define NAMES_BYTES (32 * GB_KIB)
 #define STEP_KEYS   20000u
-#define STOP        2 /* a result of the visitor */
+#define STOP        2 /* from `collect`: the request is full */
 
+/* The next request. Its arrays have space beyond the limits for one more owner with all its
+ * parts. */
 struct deletes {
     struct gb_backend *backend;
     bool (*selects)(void *arg, struct goblin_slice key);

@@ -1,4 +1,12 @@
-/* Fills in the table of operations for a cluster node: see txn_node.h. */
+/*
+ * The table of operations (txn_ops.h) through which the general transaction code works on a node of
+ * a Raft cluster. txn_ops.h and txn.h say what each operation must do.
+ *
+ * Most operations here distinguish two cases. If txn->node.group is set, the transaction runs at
+ * the leader in a *commit group*, on top of the pending writes of the group's earlier transactions
+ * (committer.h). Otherwise it has only read so far (node_reads.h), and its first write ends the
+ * attempt, which is then repeated in a group. txn_node.h states the guarantees.
+ */
 #include "server/txn/node/txn_node.h"
 
 #include "server/txn/node/committer.h"
@@ -6,7 +14,7 @@
 #include "server/txn/node/node_parts.h"
 #include "server/txn/node/node_reads.h"
 
-#define JOINED_MAX 254u /* other clients wait meanwhile */
+#define JOINED_MAX 254u /* pipelined transactions in one attempt; other clients wait meanwhile */
 
 static bool expect_writes(struct gb_txn *txn)
 {
@@ -32,8 +40,9 @@ static bool trim(struct gb_txn *txn)
     return gb_txn_check(txn);
 }
 
-/* A walk adds no conditions to its group. So the store must be current, the group must have no
- * earlier writes, and the other thread must not commit meanwhile. */
+/* A walk lists the store's keys, and adds no conditions to the group's request. So the store must
+ * be current, the group must have no earlier transactions, and the other committer thread must not
+ * commit meanwhile. */
 static bool prepare_walk_in_commit_group(struct gb_txn *txn)
 {
     if (!gb_commit_group_is_empty(txn->node.group)) {
@@ -96,7 +105,8 @@ static bool hides(const struct gb_txn *txn, const struct goblin_info *info)
     return txn->node.group != NULL && gb_commit_group_hides(txn->node.group, info);
 }
 
-/* A transaction that was admitted keeps its keys if their slot leaves meanwhile. */
+/* Looks an object up. A group that runs ahead of the clock does not see the objects that will have
+ * expired by then (commit_group_ahead.c). */
 static int stat_key(struct gb_txn *txn, struct goblin_slice name, struct goblin_info *info)
 {
     const int rc = gb_backend_stat(txn->loop, name, info);
@@ -107,7 +117,8 @@ static int stat_key(struct gb_txn *txn, struct goblin_slice name, struct goblin_
     return rc;
 }
 
-/* Most of a request is left for the next transaction, whose size is unknown. */
+/* Returns whether the client's next transaction may join this attempt (txn_join.h). Its size is
+ * unknown, so most of a request must still be free. */
 static bool shares_wait(const struct gb_txn *txn)
 {
     return txn->node.group != NULL && !txn->node.is_long && txn->joined.count < JOINED_MAX &&
@@ -115,7 +126,8 @@ static bool shares_wait(const struct gb_txn *txn)
            txn->attempt.value_bytes < GB_TXN_WINDOW_BYTES;
 }
 
-/* The earlier transactions of its group keep their memory until it has ended. */
+/* The earlier transactions of a group keep their memory until the group has ended, so a later one
+ * must not wait for memory within that group. */
 static bool prepare_memory_wait(struct gb_txn *txn)
 {
     if (txn->node.group != NULL && !gb_commit_group_is_empty(txn->node.group)) {
