@@ -202,7 +202,11 @@ static int64_t try_elements(struct trial *trial, const unsigned char *pattern, i
 
 static int64_t try_rest(struct trial *trial, const unsigned char *pattern, int64_t at)
 {
-    int64_t result = ++trial->depth <= DEPTH_MAX ? try_elements(trial, pattern, at) : EXCESSIVE;
+    int64_t result = EXCESSIVE;
+    trial->depth++;
+    if (trial->depth <= DEPTH_MAX) {
+        result = try_elements(trial, pattern, at);
+    }
     trial->depth--;
     return trial->steps_left > 0 ? result : EXCESSIVE;
 }

@@ -86,9 +86,10 @@ static bool open_key(struct gb_collection *out, struct gb_redis_call *call, size
     }
     if (len < object->size) {
         gb_txn_free(call->txn, bytes);
-        bytes = object->size <= GB_PAIRS_MAX_BYTES
-                    ? read_start(out, object->size, GOBLIN_GET_AUXILIARY)
-                    : NULL;
+        bytes = NULL;
+        if (object->size <= GB_PAIRS_MAX_BYTES) {
+            bytes = read_start(out, object->size, GOBLIN_GET_AUXILIARY);
+        }
     }
     out->count = bytes != NULL ? gb_compact_load(&out->compact, type, bytes, object->size) : 0;
     if (out->count == 0) {

@@ -122,9 +122,10 @@ bool gb_level_read(struct gb_level *level, uint32_t offset, void *to, size_t len
     if (range.offset + len <= level->part.info.resident) {
         return gb_txn_read_part(txn, level->owner, &level->part, range, to);
     }
-    return gb_block_cache_read(level->call->redis->blocks, source_of(level), range.offset, to,
-                               len) ||
-           read_from_drive(level, range, to);
+    if (gb_block_cache_read(level->call->redis->blocks, source_of(level), range.offset, to, len)) {
+        return true;
+    }
+    return read_from_drive(level, range, to);
 }
 
 void gb_level_copy(struct gb_level_value value, size_t len,
@@ -203,7 +204,10 @@ static inline const unsigned char *view(struct gb_level_cursor *cursor, uint32_t
         return level->bytes + gb_level_entries_at(&level->header, cursor->order) + offset;
     }
     bool is_inside = offset >= window->offset && offset + len <= window->offset + window->len;
-    return is_inside ? window->bytes + (offset - window->offset) : fill_window(cursor, offset, len);
+    if (is_inside) {
+        return window->bytes + (offset - window->offset);
+    }
+    return fill_window(cursor, offset, len);
 }
 
 static void read_entry(struct gb_level_cursor *cursor, uint32_t offset)

@@ -84,8 +84,9 @@ const char *gb_reply_explain(int error)
     case GB_KV_EUNKNOWN:
         return "ERR the node lost its quorum; the command may or may not have taken effect";
     default:
-        return NULL;
+        break;
     }
+    return NULL;
 }
 
 /* ---- elements ------------------------------------------------------------------------------- */

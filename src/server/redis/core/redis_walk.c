@@ -92,8 +92,11 @@ static int step_packed(struct redis_walk_step *step, struct goblin_slice after)
         rc = goblin_scan(call->txn->loop->store, &ranges[i], visit_in_order, step);
     }
     const struct goblin_slice last = {step->last, step->last_len};
-    walk->cursor =
-        rc == STOP ? gb_cursors_save(call->redis->cursors, last, gb_txn_now_ms(call->txn)) : 0;
+    if (rc == STOP) {
+        walk->cursor = gb_cursors_save(call->redis->cursors, last, gb_txn_now_ms(call->txn));
+    } else {
+        walk->cursor = 0;
+    }
     return rc == STOP && walk->cursor == 0 ? -ENOMEM : rc;
 }
 

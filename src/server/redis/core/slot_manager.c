@@ -50,8 +50,10 @@ struct gb_slot_manager {
 static int load_map(struct gb_slot_map **out, const char *path, struct goblin_error *error)
 {
     struct gb_slot_map *map = calloc(1, sizeof(*map));
-    const int rc = map != NULL ? gb_slots_load(map, path, error)
-                               : gb_explain_fail(error, -ENOMEM, "%s: %s", path, strerror(ENOMEM));
+    if (map == NULL) {
+        return gb_explain_fail(error, -ENOMEM, "%s: %s", path, strerror(ENOMEM));
+    }
+    const int rc = gb_slots_load(map, path, error);
     if (rc < 0) {
         free(map);
         return rc;
@@ -265,7 +267,10 @@ int gb_slot_manager_check(struct gb_slot_manager *manager, const struct gb_conte
     manager->own = find_own(manager, manager->map);
     const struct gb_slot_record last = gb_slot_record_read(context, &(bool){false});
     const int rc = check_order(manager, manager->map, &last, error);
-    return rc < 0 ? rc : check_listed(manager, &last, has_objects, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return check_listed(manager, &last, has_objects, error);
 }
 
 int gb_slot_manager_start(struct gb_slot_manager *manager, struct gb_loop *loop,
@@ -327,9 +332,11 @@ int gb_slot_manager_create(struct gb_slot_manager **out, const char *path,
                            struct goblin_error *error)
 {
     struct gb_slot_manager *manager = calloc(1, sizeof(*manager));
-    const int rc = manager != NULL ? load_map(&manager->map, path, error)
-                                   : gb_explain_fail(error, -ENOMEM, "%s", strerror(ENOMEM));
-    if (manager == NULL || rc < 0) {
+    if (manager == NULL) {
+        return gb_explain_fail(error, -ENOMEM, "%s", strerror(ENOMEM));
+    }
+    const int rc = load_map(&manager->map, path, error);
+    if (rc < 0) {
         free(manager);
         return rc;
     }

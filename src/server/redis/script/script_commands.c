@@ -150,7 +150,10 @@ static void run_evalsha(struct gb_redis_call *call)
         return;
     }
     int64_t len = gb_script_cache_find(call->redis->scripts, script.sha, NULL, 0);
-    void *source = len >= 0 ? gb_txn_alloc(call->txn, &call->heap, (size_t)len) : NULL;
+    void *source = NULL;
+    if (len >= 0) {
+        source = gb_txn_alloc(call->txn, &call->heap, (size_t)len);
+    }
     script.source = (struct goblin_slice){source, (size_t)len};
     if (source == NULL ||
         gb_script_cache_find(call->redis->scripts, script.sha, source, (size_t)len) != len) {

@@ -71,9 +71,10 @@ int gb_redis_create(struct gb_redis **out, const struct gb_redis_options *option
     redis->cursors = gb_cursors_create();
     redis->scripts = gb_script_cache_create();
     redis->states = gb_script_states_create(&redis->lua_bytes);
-    int result = redis->cursors != NULL && redis->scripts != NULL && redis->states != NULL
-                     ? GOBLIN_OK
-                     : fail_no_memory(error);
+    int result = GOBLIN_OK;
+    if (redis->cursors == NULL || redis->scripts == NULL || redis->states == NULL) {
+        result = fail_no_memory(error);
+    }
     if (result >= 0 && options->auth_file != NULL) {
         result = gb_passwords_load(&redis->passwords, options->auth_file, error);
     }
@@ -118,7 +119,10 @@ static int load_tls(struct gb_loop *loop, struct gb_redis_loop *redis_loop,
     struct gb_tls_options options = redis_loop->redis->options.tls;
     struct gb_tls *tls = NULL;
     options.ticket_key = loop->context->ticket_key;
-    int result = options.certificate_count > 0 ? gb_tls_load(&tls, &options, error) : GOBLIN_OK;
+    int result = GOBLIN_OK;
+    if (options.certificate_count > 0) {
+        result = gb_tls_load(&tls, &options, error);
+    }
     if (result >= 0) {
         gb_tls_unref(redis_loop->tls);
         redis_loop->tls = tls;
@@ -218,7 +222,10 @@ static int start_shared(struct gb_redis *redis, struct gb_loop *loop, struct gob
     }
     redis->sweep = gb_part_sweep_start(&redis->txns, loop);
     redis->blocks = gb_block_cache_start(loop);
-    return redis->sweep != NULL && redis->blocks != NULL ? result : fail_no_memory(error);
+    if (redis->sweep == NULL || redis->blocks == NULL) {
+        return fail_no_memory(error);
+    }
+    return result;
 }
 
 /* The state lasts until gb_redis_destroy, because INFO on any loop reads it. */

@@ -204,7 +204,10 @@ static bool receive_directly(struct gb_redis_session *session, struct goblin_sli
         return true;
     }
     size_t used = try_upload(session, input, scan);
-    bool is_handled = used > 0 || await_rest(session, scan->used);
+    bool is_handled = true;
+    if (used == 0) {
+        is_handled = await_rest(session, scan->used);
+    }
     scan->used = is_handled ? used : scan->used;
     return is_handled;
 }

@@ -43,8 +43,10 @@ struct goblin_put_options gb_txn_options(const struct gb_txn *txn, const struct 
 static int set_options(struct goblin_writer *writer, const struct goblin_put_options *options)
 {
     int rc = goblin_writer_amend(writer, 0, options->expires_ms, options->flags, options->marks);
-    return rc < 0 ? rc
-                  : goblin_writer_set_condition(writer, options->condition, options->if_version);
+    if (rc < 0) {
+        return rc;
+    }
+    return goblin_writer_set_condition(writer, options->condition, options->if_version);
 }
 
 /* Commits an upload that has its writer. That cannot be repeated after a conflict. */
@@ -70,9 +72,11 @@ static int fill_writer(struct gb_txn *txn, const struct gb_txn_key *key,
     int rc = set_options(writer, options);
     for (uint64_t at = 0; rc >= 0 && at < size; at += GB_TXN_WINDOW_BYTES) {
         size_t len = gb_min(size - at, GB_TXN_WINDOW_BYTES);
-        rc = gb_txn_copy(txn, &key->value, at, window, len)
-                 ? goblin_writer_write(writer, window, len)
-                 : -EIO;
+        if (gb_txn_copy(txn, &key->value, at, window, len)) {
+            rc = goblin_writer_write(writer, window, len);
+        } else {
+            rc = -EIO;
+        }
     }
     if (rc < 0) {
         goblin_writer_abort(writer);

@@ -60,8 +60,10 @@ bool gb_node_delete_all(struct gb_txn *txn, bool (*selects)(void *arg, struct go
                         void *arg)
 {
     GB_ASSERT(txn->attempt.key_count == 0);
-    const bool may_begin = gb_txn_begin_reads(txn) && gb_txn_require(txn, GB_TXN_ON_LONG_WORKER);
-    struct deletes *deletes = may_begin ? gb_txn_alloc(txn, NULL, sizeof(*deletes)) : NULL;
+    if (!gb_txn_begin_reads(txn) || !gb_txn_require(txn, GB_TXN_ON_LONG_WORKER)) {
+        return false;
+    }
+    struct deletes *deletes = gb_txn_alloc(txn, NULL, sizeof(*deletes));
     if (deletes == NULL) {
         return false;
     }
