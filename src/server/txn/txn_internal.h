@@ -78,7 +78,7 @@ bool gb_txn_keep_attempt(struct gb_txn *txn);
 /* The same for one in a commit group, which then keeps its memory while others run. */
 bool gb_txn_keep_in_commit_group(struct gb_txn *txn);
 /* Returns 1 if an attempt after GB_TXN_NEEDS_MEMORY would get further, 0 if not yet, or the error
- * that ends the wait. Threads: the loop's. */
+ * that ends the wait. Threads: the event loop. */
 int gb_txn_check_memory(struct gb_txn *txn);
 
 /* Call before a key's value is replaced or deleted: see gb_txn_must_copy. */

@@ -69,10 +69,11 @@ struct gb_txn_ops {
     bool (*prepare_memory_wait)(struct gb_txn *txn);
     /* Follows `commit` on a worker, and may block. */
     void (*finish_job)(struct gb_txn *txn);
-    /* Queues an attempt at GB_TXN_IN_COMMIT_GROUP. gb_txn_conclude follows. Threads: the loop's. */
+    /* Queues an attempt at GB_TXN_IN_COMMIT_GROUP. gb_txn_conclude follows. Threads: the event
+     * loop. */
     void (*submit)(struct gb_txn *txn);
     /* These serve GB_TXN_NEEDS_FENCE and GB_TXN_NEEDS_CHECK. They return true if gb_txn_conclude
-     * will follow. Otherwise they have updated the status. Threads: the loop's. */
+     * will follow. Otherwise they have updated the status. Threads: the event loop. */
     bool (*await_fence)(struct gb_txn *txn);
     bool (*check_reads)(struct gb_txn *txn);
     void (*fini)(struct gb_txns *txns);

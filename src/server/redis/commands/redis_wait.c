@@ -6,7 +6,7 @@
  * A call that asks for more servers waits until the leader knows that enough members have synced
  * the log as far as it was applied when the call arrived. It blocks no thread for that: it ends
  * with GB_TXN_NEEDS_PAUSE, and is run again a few milliseconds later. As in Redis, it waits for its
- * whole timeout even if so many replicas do not exist, and it never waits within a MULTI or a
+ * whole timeout even if there are too few replicas, and it never waits within a MULTI or a
  * script.
  */
 #include <poll.h>

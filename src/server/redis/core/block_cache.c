@@ -155,7 +155,7 @@ static void free_chunk(const struct gb_block_cache *cache, struct chunk *chunk)
     give_memory(cache);
 }
 
-/* Adds a chunk if no block is free, and memory can be had. */
+/* Adds a chunk if no block is free, and memory is available. */
 static void grow(struct gb_block_cache *cache)
 {
     (void)pthread_rwlock_rdlock(&cache->lock);

@@ -34,7 +34,7 @@ struct gb_block_source {
 };
 
 /* Returns NULL without memory. Destroy the result after all loops have ended.
- * Threads: the loop's, for the first two. */
+ * Threads: the event loop, for the first two. */
 struct gb_block_cache *gb_block_cache_start(struct gb_loop *loop);
 void gb_block_cache_stop(struct gb_block_cache *cache);
 void gb_block_cache_destroy(struct gb_block_cache *cache); /* takes NULL */

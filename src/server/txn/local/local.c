@@ -1,6 +1,6 @@
 /*
  * The table of operations (txn_ops.h) through which the general transaction code works on a
- * standalone server. txn_ops.h and txn.h say what each operation must do.
+ * standalone server. txn_ops.h and txn.h describe the operations.
  *
  * A transaction runs its commands, the *body*, in *attempts*, on an event loop or a worker thread.
  * This file locks each key that an attempt opens, and ends the attempt: it commits the writes and

@@ -85,7 +85,7 @@ static inline bool gb_commit_group_is_empty(const struct gb_commit_group *group)
     return group->txn_count == 0;
 }
 
-/* Converts a reading of the steady clock to the time by which the group's transactions judge
+/* Converts a reading of the steady clock to the time by which the group's transactions evaluate
  * expiry. */
 static inline int64_t gb_commit_group_time_ms(const struct gb_commit_group *group,
                                               int64_t steady_ms)

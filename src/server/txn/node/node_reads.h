@@ -15,8 +15,8 @@
  * ends, so it cannot conflict again. At the leader, reads that a check can cover are repeated in a
  * commit group instead, which delays only Redis writers.
  *
- * Invariants: A pause lies within one attempt on a worker thread, so the log is never paused for an
- * attempt that waits in a queue. Only progress depends on a pause, not correctness.
+ * Invariants: A pause begins and ends within one attempt on a worker thread, so the log is never
+ * paused for an attempt that waits in a queue. Only progress depends on a pause, not correctness.
  *
  * Threads: the thread that runs the body, unless stated.
  */

@@ -1,6 +1,6 @@
 /*
  * The table of operations (txn_ops.h) through which the general transaction code works on a node of
- * a Raft cluster. txn_ops.h and txn.h say what each operation must do.
+ * a Raft cluster. txn_ops.h and txn.h describe the operations.
  *
  * Most operations here distinguish two cases. If txn->node.group is set, the transaction runs at
  * the leader in a *commit group*, on top of the pending writes of the group's earlier transactions

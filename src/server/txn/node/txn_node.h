@@ -3,7 +3,7 @@
  * general, and local/local.h those of a standalone server.
  *
  * Problem: A node's store may lag, and any node may believe that it leads. Commands must still be
- * strictly serializable, also beside the writes of other protocols.
+ * strictly serializable, also during the writes of other protocols.
  *
  * Method: A transaction's commands, its *body*, read the node's own store, and take no locks. A
  * transaction that writes runs at the leader, in a *commit group* with others (committer.h). The
