@@ -6,7 +6,8 @@ import http.client
 import os
 import subprocess
 
-from harness import GOBLIN, PATIENCE_S, Case, Process, read, write
+from harness import GOBLIN, PATIENCE_S, Case, read, write
+from launch import Server
 
 DISK = os.environ["DISK"]
 
@@ -15,7 +16,7 @@ class Changes(Case):
     def check(self, change, success, error):
         """`change` sets a key over a new connection, and returns the response, or "" for none."""
         ports = os.path.join(self.work, "ports")
-        server = Process(
+        server = Server(
             ["setarch", "--uname-2.6", GOBLIN, "serve", "--port-file", ports, "--store", f"{DISK}/store",
              "--store-size", "64M", "--store-mode", "store", "--memory", "32M", "--threads", "1",
              "--lanes", "2", "--flush", "60s", "--memcache", "127.0.0.1:0", "--redis", "127.0.0.1:0",

@@ -16,7 +16,6 @@ import os
 import shlex
 import socket
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
@@ -26,7 +25,7 @@ from concurrent.futures import ThreadPoolExecutor
 from multiprocessing.connection import Connection
 
 sys.path.append(os.path.join(os.path.dirname(__file__), "../e2e/lib"))
-from launch import FOREVER, Process
+import launch
 
 SERVER_CPU, CLIENT_CPU = (sorted(os.sched_getaffinity(0)) * 2)[:2]
 BATCH = 5000
@@ -76,8 +75,7 @@ class Server:
         self.start()
 
     def start(self) -> None:
-        self.process = Process(self.command, self.ports, FOREVER, stdout=subprocess.DEVNULL,
-                               stderr=subprocess.DEVNULL)
+        self.process = launch.Server(self.command, self.ports, launch.FOREVER, log=os.devnull)
         self.stack.callback(self.process.end)
         self.sock = self.stack.enter_context(
             socket.create_connection(("127.0.0.1", self.process.ports["memcache"])))

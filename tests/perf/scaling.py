@@ -22,7 +22,7 @@ import urllib.error
 import urllib.request
 
 sys.path.append(os.path.join(os.path.dirname(__file__), "../e2e/lib"))
-from launch import FOREVER, Process, metric_in
+from launch import FOREVER, Server, metric_in
 
 SERVER_OBJECTS = (250_000, 1_000_000)
 CLUSTER_OBJECTS = (120_000, 240_000)
@@ -33,7 +33,7 @@ Figures = dict[str, float]
 
 def start(stack: contextlib.ExitStack, *command: str, port_file: str = "") -> subprocess.Popen:
     quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
-    process = (Process([*command, "--port-file", port_file], port_file, FOREVER, **quiet)
+    process = (Server([*command, "--port-file", port_file], port_file, FOREVER, **quiet)
                if port_file else subprocess.Popen(command, **quiet))
     stack.callback(process.wait)
     stack.callback(process.terminate)

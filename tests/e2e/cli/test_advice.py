@@ -8,7 +8,7 @@ import shutil
 import subprocess
 import tempfile
 
-from launch import Process
+from launch import Server
 from resp import new_site
 from testbed import skip
 
@@ -21,8 +21,8 @@ def run(*words):
     """Returns the output. A server is ended as soon as it listens."""
     with tempfile.TemporaryFile("w+") as output, tempfile.TemporaryDirectory() as place:
         env = dict(os.environ, GOBLIN_PORT_FILE=place + "/ports", MEMCACHED_PORT_FILENAME=place + "/ports")
-        Process([GOBLIN, *words], place + "/ports", may_end=True, stdin=subprocess.DEVNULL, stdout=output,
-                stderr=output, env=env).end()
+        Server([GOBLIN, *words], place + "/ports", may_end=True, stdin=subprocess.DEVNULL, stdout=output,
+               stderr=output, env=env).end()
         output.seek(0)
         return output.read()
 

@@ -7,7 +7,7 @@ import re
 import shutil
 import subprocess
 
-from launch import Process, metric_in, until
+from launch import Server, metric_in, until
 from resp import expect, new_site
 
 BATCH = 1000
@@ -92,9 +92,9 @@ def test_memcached_logs_it(site):
     os.chmod(site.directory, 0o777)  # it gives up root
     ports = site.directory + "/ports"
     with open(site.directory + "/log", "w") as log:
-        site.process = Process([os.environ["GOBLIN"], "memcached", "-u", "nobody", "-l", "127.0.0.1", "-p", "-1"],
-                               ports, stderr=log, env=dict(os.environ, MEMCACHED_PORT_FILENAME=ports,
-                                                           TMPDIR=site.directory))
+        site.process = Server([os.environ["GOBLIN"], "memcached", "-u", "nobody", "-l", "127.0.0.1", "-p", "-1"],
+                              ports, stderr=log, env=dict(os.environ, MEMCACHED_PORT_FILENAME=ports,
+                                                          TMPDIR=site.directory))
     site.process.stop()
     expect(len(logged(site)), 1)
 

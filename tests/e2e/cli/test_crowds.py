@@ -15,7 +15,8 @@ import ssl
 import subprocess
 import time
 
-from launch import FOREVER, Process, scratch, until
+import launch
+from launch import FOREVER, scratch, until
 from testbed import need_open_files
 
 MIB = 1 << 20
@@ -29,10 +30,10 @@ TLS.check_hostname = False
 TLS.verify_mode = ssl.CERT_NONE
 
 
-class Server:
-    def __init__(self, pid, ports):
-        self.pid = pid
-        self.memcache, self.http, self.https = ports
+class Server(launch.Server):
+    def start(self):
+        super().start()
+        self.memcache, self.http, self.https = self.all_ports
 
     def connect(self, port, narrow=False):
         """A narrow connection has the small buffers of a slow network."""
@@ -77,19 +78,17 @@ def serve(*options):
                         "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=localhost", "-keyout",
                         d + "/key", "-out", d + "/pem"], check=True, capture_output=True)
         any_port = "127.0.0.1:0"
-        process = Process(
-            [os.environ["GOBLIN"], "serve", "--quiet", "--store", d + "/store", "--store-size", "1G",
-             "--memcache", any_port, "--http", any_port, "--https", any_port, "--certificate",
-             f"{d}/pem:{d}/key", "--port-file", d + "/ports", "--drain-timeout", "1s",
-             "--request-timeout", "10m", "--stall-timeout", "10m",
-             "--log-file", d + "/log", *options], d + "/ports", FOREVER)
+        server = Server.serve(
+            d, "--store", d + "/store", "--store-size", "1G", "--memcache", any_port, "--http", any_port,
+            "--https", any_port, "--certificate", f"{d}/pem:{d}/key", "--drain-timeout", "1s",
+            "--request-timeout", "10m", "--stall-timeout", "10m", "--log-file", d + "/log", *options,
+            patience_s=FOREVER)
         try:
-            server = Server(process.pid, process.all_ports)
             assert server.ask("PUT", "/big", VALUE).status == 201
             assert server.ask("PUT", "/object", VALUE[:MIB]).status == 201
             yield server
         finally:
-            process.stop(patience_s=None)
+            server.stop(patience_s=None)
 
 
 def head(method, path, length=0):

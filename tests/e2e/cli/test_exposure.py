@@ -7,7 +7,7 @@ import signal
 import subprocess
 import urllib.request
 
-from launch import Process, until
+from launch import Server, until
 from resp import expect, new_site
 from testbed import isolate, need_tools, skip
 
@@ -59,7 +59,7 @@ def prepare(site):
 
 def start(site, *command, **how):
     with open("errors", "w") as errors:
-        site.process = Process([GOBLIN, *command], "ports", stderr=errors, **how)
+        site.process = Server([GOBLIN, *command], "ports", stderr=errors, **how)
     return pathlib.Path("errors").read_text
 
 

@@ -10,7 +10,7 @@ import ssl
 import subprocess
 import unittest
 
-from launch import Process, reserved_port, scratch
+from launch import Server, reserved_port, scratch
 
 GOBLIN = os.environ["GOBLIN"]
 SERVE = "serve --store store --store-size 32M --memory 32M --port-file ports --http 127.0.0.1:0"
@@ -50,8 +50,8 @@ class Case(unittest.TestCase):
     @contextlib.contextmanager
     def server(self, line, stdout=subprocess.DEVNULL):
         with open("log", "w") as log:
-            process = Process([GOBLIN, *line.split()], "ports", stdout=stdout, stderr=log,
-                              env=self.environment)
+            process = Server([GOBLIN, *line.split()], "ports", stdout=stdout, stderr=log,
+                             env=self.environment)
         self.addCleanup(process.end)
         yield process
         process.stop()

@@ -15,12 +15,11 @@ import os
 import random
 import signal
 import socket
-import subprocess
 import threading
 import time
 
+import launch
 from launch import scratch
-from testbed import GOBLIN
 
 PATIENCE_S = 60
 CLIENTS = 3  # of each protocol
@@ -102,35 +101,16 @@ class Http:
         self.connection.close()
 
 
-class Server:
-    def __init__(self, goblin, directory, options):
-        self.command = [goblin, "serve", "--store", os.path.join(directory, "store"),
-                        "--memcache", "127.0.0.1:0", "--http", "127.0.0.1:0", "--quiet",
-                        "--port-file", os.path.join(directory, "ports")] + options
-        self.ports = os.path.join(directory, "ports")
-        self.process = None
-        self.addresses = {}
-
-    def start(self):
-        if os.path.exists(self.ports):
-            os.remove(self.ports)
-        self.process = subprocess.Popen(self.command)
-        until = time.monotonic() + PATIENCE_S
-        while not os.path.exists(self.ports):
-            if self.process.poll() is not None or time.monotonic() > until:
-                raise AssertionError("the server did not start")
-            time.sleep(0.01)
-        with open(self.ports) as file:
-            self.addresses = dict(line.split() for line in file)
-
+class Server(launch.Server):
     def client(self, kind):
         if kind == "http":
             return Http(self.addresses["http"])
         return Memcache(self.addresses["memcache"])
 
-    def end(self, number):
-        self.process.send_signal(number)
-        return self.process.wait(PATIENCE_S)
+
+def serve(directory, options):
+    return Server.serve(directory, "--store", os.path.join(directory, "store"),
+                        "--memcache", "127.0.0.1:0", "--http", "127.0.0.1:0", *options)
 
 
 # ---- kills ---------------------------------------------------------------------------------------
@@ -204,12 +184,11 @@ def look_over(server, states):
         client.close()
 
 
-def kill_it(goblin, directory, kills, draw):
-    server = Server(goblin, directory, ["--store-mode", "store", "--store-size", "1G", "--memory",
-                                        "64M", "--durability", "written", "--threads", "2"])
+def kill_it(directory, kills, draw):
+    server = serve(directory, ["--store-mode", "store", "--store-size", "1G", "--memory",
+                               "64M", "--durability", "written", "--threads", "2"])
     states = {}
     writes = 0
-    server.start()
     for life in range(kills):
         workers = []
         for i in range(CLIENTS * 2):
@@ -225,7 +204,7 @@ def kill_it(goblin, directory, kills, draw):
             time.sleep(0.01)
         time.sleep(draw.random() * 0.3)
         if draw.random() < 0.25:
-            server.process.send_signal(signal.SIGTERM)
+            server.send_signal(signal.SIGTERM)
             time.sleep(draw.random() * 0.02)
         status = server.end(signal.SIGKILL)
         if status not in (0, -signal.SIGKILL):
@@ -271,9 +250,8 @@ class Reader(threading.Thread):
             pass  # it has ended
 
 
-def roll_it(goblin, directory, rolls, objects, draw):
-    server = Server(goblin, directory, ["--store-size", "1G", "--memory", "64M", "--threads", "2"])
-    server.start()
+def roll_it(directory, rolls, objects, draw):
+    server = serve(directory, ["--store-size", "1G", "--memory", "64M", "--threads", "2"])
     sizes = [draw.randrange(4000) if draw.random() < 0.95 else draw.randrange(400000)
              for _ in range(objects)]
     clients = [server.client("memcache"), server.client("http")]
@@ -316,6 +294,6 @@ def test_kills_and_rolls():
     print("seed %d" % seed, flush=True)
     draw = random.Random(seed)
     with scratch("kills") as directory:
-        kill_it(GOBLIN, directory, int(os.environ.get("GOBLIN_KILLS", 4)), draw)
+        kill_it(directory, int(os.environ.get("GOBLIN_KILLS", 4)), draw)
     with scratch("rolls") as directory:
-        roll_it(GOBLIN, directory, 2, 2000, draw)
+        roll_it(directory, 2, 2000, draw)

@@ -3,12 +3,13 @@ import contextlib
 import http.client
 import itertools
 import os
+import pathlib
 import resource
 import socket
 import subprocess
 import unittest
 
-from launch import FOREVER, Process, scratch
+from launch import FOREVER, Server, scratch
 
 GOBLIN = os.environ["GOBLIN"]
 BENCH = os.environ["GOBLIN_BENCH"]
@@ -38,15 +39,11 @@ class Case(unittest.TestCase):
     def server(self, arguments, **limits):
         """Yields the process and its ports, then checks that SIGTERM ends it cleanly."""
         environment = dict(os.environ, MEMCACHED_PORT_FILENAME="ports", TMPDIR=os.getcwd())
-        with open("log", "w") as log:
-            process = Process([GOBLIN, *arguments], "ports", FOREVER, stdout=log, stderr=log,
-                              env=environment, preexec_fn=restrict(**limits))
-        try:
+        pathlib.Path("log").unlink(missing_ok=True)
+        with Server([GOBLIN, *arguments], "ports", FOREVER, log="log", env=environment,
+                    preexec_fn=restrict(**limits)) as process:
             yield process, process.ports
-        finally:
-            process.terminate()
-            process.wait()
-        self.assertEqual(process.returncode, 0, self.log())
+            process.stop(patience_s=None)
 
     def log(self):
         with open("log") as log:

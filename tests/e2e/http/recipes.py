@@ -15,7 +15,7 @@ import threading
 import unittest
 import urllib.request
 
-from launch import Process, scratch
+from launch import Server, scratch
 
 MANUAL = pathlib.Path(__file__).parent.joinpath("../../../docs/guide/recipes.md").read_text()
 MODULES = os.environ["NODE_MODULES"]
@@ -41,7 +41,7 @@ class Recipes(unittest.TestCase):
         script = blocks("A server for build caches")[0].replace("/var/cache/goblin", "store")
         script = script.replace(":8080", "127.0.0.1:0 --port-file ports --quiet")
         script = script.replace("goblin serve", f"echo read {READ_TOKEN} >>tokens; exec goblin serve")
-        server = Process(["bash", "-ec", script], self.work + "/ports", cwd=self.work, env=ENVIRONMENT)
+        server = Server(["bash", "-ec", script], self.work + "/ports", cwd=self.work, env=ENVIRONMENT)
         self.addCleanup(server.stop)
         self.address = server.addresses["http"]
         self.token = re.search(r"write (\w+)", pathlib.Path(self.work, "tokens").read_text())[1]
@@ -94,7 +94,7 @@ class Recipes(unittest.TestCase):
         script = script.replace("/var/cache/goblin-maven", "mirror").replace("50G", "64M")
         script = script.replace(":8081", "127.0.0.1:0 --port-file mirror-ports --quiet")
         script = script.replace("https://repo.maven.apache.org", f"http://127.0.0.1:{origin.server_port}")
-        mirror = Process(["bash", "-ec", "exec " + script], self.work + "/mirror-ports", cwd=self.work, env=ENVIRONMENT)
+        mirror = Server(["bash", "-ec", "exec " + script], self.work + "/mirror-ports", cwd=self.work, env=ENVIRONMENT)
         self.addCleanup(mirror.stop)
         files = {"settings.xml": settings.replace("cache.example:8081", mirror.addresses["http"]),
                  "pom.xml": project.format(f"<parent>{parent}<relativePath/></parent><artifactId>a</artifactId>")}

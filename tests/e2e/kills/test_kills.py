@@ -25,6 +25,7 @@ import threading
 import time
 
 from clients import EXPIRY_STEP_S, Filler, Http, Memcached, Reader, Redis, Request, holds_set
+from launch import Server
 from model import ABSENT, Model, State, delete
 from resp import Error, encode, expect, in_parallel, new_site
 
@@ -169,10 +170,9 @@ class Scenario:
         goblin("resize", self.store, "--size", f"{self.size_mib}M", "--lanes", str(self.lanes))
 
     def kill_recovery(self):
-        with subprocess.Popen(self.site.process.args) as process:
-            time.sleep(self.random.uniform(0.005, 0.08))
-            process.kill()
-        expect(process.returncode, -signal.SIGKILL)
+        process = Server(self.site.process.args)
+        time.sleep(self.random.uniform(0.005, 0.08))
+        process.stop(signal.SIGKILL)
 
     def run(self, kills):
         """A flush or a resize would end a store's being full, so a full one gets them at the last kill."""

@@ -153,7 +153,7 @@ def check_logs(work, status):
     """Some tests expect servers to die, so one that a sanitizer has stopped could go unnoticed."""
     logs = sorted(path for path in pathlib.Path(work).rglob("*.log") if path.is_file())
     for log in logs:
-        if report := sanitizer_report(log):
+        if report := sanitizer_report(log.read_text(errors="replace")):
             print(f"FAILED: {log}:\n{report}")
             return FAILED
     if logs and status not in (0, SKIPPED):

@@ -148,7 +148,7 @@ def test_flush_all_outlives_the_process():
     with start() as server:
         assert has(server, b'old')
         ask(server, b'flush_all\r\n', b'OK')
-        server.kill()
+        server.end()
     with start() as server:
         assert not has(server, b'old')
         fill(server)
@@ -156,7 +156,7 @@ def test_flush_all_outlives_the_process():
         with start() as server:
             ask(server, b'flush_all 1000\r\n', b'OK')
             if kill:
-                server.kill()
+                server.end()
         with start() as server:
             assert has(server, b'old')
             ask(server, b'debugtime 1002\r\n', b'OK')
@@ -165,7 +165,7 @@ def test_flush_all_outlives_the_process():
     with start() as server:  # it has come while no server ran: this clock is behind
         assert has(server, b'old')
         ask(server, b'debugtime -2000\r\nflush_all 1000\r\n', b'OK', b'OK')
-        server.kill()
+        server.end()
     subprocess.run([GOBLIN, 'backup', STORE, f'{WORK}/backup'], check=True)
     with start() as server:
         assert not has(server, b'old')

@@ -3,8 +3,8 @@ import collections
 import os
 import socket
 import struct
-import subprocess
-import time
+
+import launch
 
 (GET, SET, ADD, REPLACE, DELETE, INCR, DECR, QUIT, FLUSH, GETQ, NOOP, VERSION, GETK, GETKQ, APPEND,
  PREPEND, STAT, SETQ, ADDQ, REPLACEQ, DELETEQ, INCRQ, DECRQ, QUITQ, FLUSHQ, APPENDQ, PREPENDQ,
@@ -85,35 +85,18 @@ class Connection:
         return dict(line.decode().split(' ', 2)[1:] for line in lines[:-1])
 
 
-class Server:
-    """memcached, or Goblin with memcached's command line."""
+class Server(launch.Server):
+    """memcached, or Goblin with memcached's command line, on a unix socket."""
 
     def __init__(self, program, path, *options):
         self.path = path
         user = ['-u', 'root'] if os.getuid() == 0 else []
-        self.process = subprocess.Popen([*program, *user, '-s', path, *options])
-        deadline = time.monotonic() + 60
-        while True:
-            try:
-                self.connect().close()
-                return
-            except OSError:
-                if self.process.poll() is not None or time.monotonic() > deadline:
-                    self.kill()
-                    raise
-                time.sleep(0.01)
+        super().__init__([*program, *user, '-s', path, *options])
+        self.await_start(self.accepts)
+
+    def accepts(self):
+        with socket.socket(socket.AF_UNIX) as probe:
+            return probe.connect_ex(self.path) == 0
 
     def connect(self):
         return Connection(self.path)
-
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, failure, *_):
-        if self.process.poll() is None:
-            self.process.terminate()
-            assert self.process.wait(60) == 0 or failure, 'the server did not end cleanly'

@@ -8,7 +8,7 @@ import subprocess
 import unittest
 
 import wire
-from launch import Process, scratch, until
+from launch import Server, scratch, until
 
 GOBLIN = os.environ["GOBLIN"]
 MIB = 1 << 20
@@ -55,10 +55,9 @@ class Case(unittest.TestCase):
         self.random = random.Random(os.environ.get("GOBLIN_SEED", "1"))
 
     def serve(self, *options, size="64M", memory="16M", store="store"):
-        self.server = Process(
-            [GOBLIN, "serve", "--quiet", "--threads", "1", "--store", store, "--store-size", size,
-             "--memory", memory, "--http", "127.0.0.1:0", "--memcache", "127.0.0.1:0",
-             "--port-file", "ports", *options], self.work + "/ports", cwd=self.work)
+        self.server = Server.serve(
+            self.work, "--threads", "1", "--store", store, "--store-size", size, "--memory", memory,
+            "--http", "127.0.0.1:0", "--memcache", "127.0.0.1:0", *options, cwd=self.work)
         self.addCleanup(self.server.end)
         self.port = next(port for words, port in zip(self.server.lines, self.server.all_ports)
                          if words[0] == "http")

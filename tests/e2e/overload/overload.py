@@ -22,7 +22,7 @@ import urllib.request
 
 from clients import ACCESS_KEY, CONTENT_BYTES, TIMEOUT_S, S3, SECRET_KEY, Client, Http, Memcached, Redis, content
 from container import MIB, Container
-from launch import Process, metric_in, scratch, until
+from launch import Server, metric_in, scratch, until
 from links import Links
 from testbed import need_open_files
 
@@ -128,12 +128,10 @@ class Deployment:
         d = self.directory
         environment = {**os.environ, "AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY,
                        "AWS_SHARED_CREDENTIALS_FILE": os.devnull}
-        self.process = Process(
-            [os.environ["GOBLIN"], "serve", "--quiet", "--http", ANY_PORT, "--https", ANY_PORT, "--admin", ANY_PORT,
-             "--certificate", f"{d}/pem:{d}/key", "--port-file", d + "/ports", "--drain-timeout", "1s",
-             "--request-timeout", "10m", "--stall-timeout", "10m", "--log-file", d + "/log",
-             "--access-log", d + "/access", *options],
-            d + "/ports", preexec_fn=self.container.enter, env=environment)
+        self.process = Server.serve(
+            d, "--http", ANY_PORT, "--https", ANY_PORT, "--admin", ANY_PORT, "--certificate", f"{d}/pem:{d}/key",
+            "--drain-timeout", "1s", "--request-timeout", "10m", "--stall-timeout", "10m", "--log-file", d + "/log",
+            "--access-log", d + "/access", *options, preexec_fn=self.container.enter, env=environment)
         self.stack.callback(self.process.end)
 
     def options(self):
@@ -187,8 +185,8 @@ class Proxy(Deployment):
 
     def origin(self):
         port_file = self.directory + "/origin"
-        origin = Process([sys.executable, "-B", os.path.join(os.path.dirname(__file__), "origin.py"),
-                          port_file], port_file)
+        origin = Server([sys.executable, "-B", os.path.join(os.path.dirname(__file__), "origin.py"),
+                         port_file], port_file)
         self.stack.callback(origin.end)
         self.origin_port = origin.ports["http"]
         return f"http://{self.origin_host}:{self.origin_port}"

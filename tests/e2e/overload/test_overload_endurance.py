@@ -23,7 +23,7 @@ import time
 import resp
 from clients import Client, Http
 from container import MIB, Container
-from launch import Process, metric_in, scratch, until
+from launch import Server, metric_in, scratch, until
 from ledger import FILE, TAG, Ledger, has_expiry, value_of
 from links import far
 from model import ABSENT, add_member, assign, delete
@@ -272,9 +272,8 @@ class DefaultServer(Deployment):
     def start(self, *options):
         d = self.directory
         listeners = (word for kind in ("http", "memcache", "redis", "admin") for word in (f"--{kind}", ANY_PORT))
-        self.process = Process([os.environ["GOBLIN"], "serve", "--quiet", "--store", d + "/store", *listeners,
-                                "--port-file", d + "/ports", "--log-file", d + "/log", *options],
-                               d + "/ports", preexec_fn=self.container.enter)
+        self.process = Server.serve(d, "--store", d + "/store", *listeners, "--log-file", d + "/log", *options,
+                                    preexec_fn=self.container.enter)
         self.stack.callback(self.process.end)
 
 

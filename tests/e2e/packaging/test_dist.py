@@ -13,7 +13,7 @@ import subprocess
 import threading
 import urllib.request
 
-from launch import Process
+from launch import Server
 from testbed import IS_ROOT, SOURCE, WORK, isolate, skip
 
 if not (IS_ROOT and isolate("-mn")):
@@ -45,7 +45,7 @@ def run(*words):
 
 @contextlib.contextmanager
 def running(*words):
-    process = Process([*words, "--port-file=ports"], ROOT / "data/ports", **INSIDE)
+    process = Server([*words, "--port-file=ports"], ROOT / "data/ports", **INSIDE)
     try:
         yield process
         process.stop()

@@ -4,7 +4,7 @@ import pathlib
 import socket
 import subprocess
 
-from launch import Process
+from launch import Server
 from testbed import BUILD, WORK
 
 
@@ -42,10 +42,10 @@ def check_cmake(work):
 def check_program(work, name, exchanges):
     """Checks that each command's reply has the given text. Returns the log."""
     with open(work / "log", "w") as log:
-        server = Process([f"{BUILD}/tests/{name}", "serve", "--store",
-                          work / name, "--store-size=64M", "--redis=127.0.0.1:0", "--port-file",
-                          work / "ports"], work / "ports", stderr=log, stdout=log,
-                         env={**os.environ, "NOTIFY_SOCKET": str(work / "notify")})
+        server = Server([f"{BUILD}/tests/{name}", "serve", "--store",
+                         work / name, "--store-size=64M", "--redis=127.0.0.1:0", "--port-file",
+                         work / "ports"], work / "ports", stderr=log, stdout=log,
+                        env={**os.environ, "NOTIFY_SOCKET": str(work / "notify")})
     try:
         with socket.create_connection(("127.0.0.1", server.ports["redis"])) as client:
             replies = client.makefile()

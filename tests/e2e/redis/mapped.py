@@ -7,7 +7,7 @@ import signal
 import subprocess
 
 from resp import ANY_PORT, Client
-from launch import Process, reserved_port, until
+from launch import Server, reserved_port, until
 
 SLOTS = 16384
 
@@ -40,7 +40,7 @@ class Cache:
         self.process = self.redis = None
 
     def start(self, *options):
-        self.process = Process([*self.line, "--memcache", ANY_PORT, "--http", ANY_PORT, *options], self.base + ".ports")
+        self.process = Server([*self.line, "--memcache", ANY_PORT, "--http", ANY_PORT, *options], self.base + ".ports")
         self.redis = Client(self.port)
 
     def kill(self):

@@ -2,11 +2,10 @@
 import collections
 import concurrent.futures
 import contextlib
-import os
 import socket
 import urllib.request
 
-from launch import Process, metric_in, scratch
+from launch import Server, metric_in, scratch
 
 ANY_PORT = "127.0.0.1:0"
 MIB = 1 << 20
@@ -87,10 +86,9 @@ class Site:
 
     def start(self, *options, size="256M", store="store", env=None, redis=True):
         d, listener = self.directory, ["--redis", ANY_PORT] * redis
-        self.process = Process(
-            [os.environ["GOBLIN"], "serve", "--quiet", "--store", f"{d}/{store}", "--store-size", size,
-             *listener, "--memcache", ANY_PORT, "--http", ANY_PORT, "--port-file", d + "/ports",
-             "--log-file", d + "/log", "--drain-timeout", "20s", *options], d + "/ports", env=env)
+        self.process = Server.serve(
+            d, "--store", f"{d}/{store}", "--store-size", size, *listener, "--memcache", ANY_PORT,
+            "--http", ANY_PORT, "--log-file", d + "/log", "--drain-timeout", "20s", *options, env=env)
         self.redis = self.connect() if redis else None
         return self.redis
 

@@ -7,7 +7,7 @@ import subprocess
 
 from differ import start_peer
 from resp import MIB, Client, expect, new_site
-from launch import Process, until
+from launch import Server, until
 from testbed import need_tools
 
 need_tools("redis-server", "redis-cli", "memcached", "nc.openbsd")
@@ -76,7 +76,7 @@ def test_from_memcached(site):
     port_file = site.directory + "/memcached"
     line = ["memcached", "-l", "127.0.0.1", "-p", "-1", "-U", "0", *["-u", "root"] * (os.getuid() == 0)]
     with contextlib.ExitStack() as stack:
-        process = Process(line, port_file, env={**os.environ, "MEMCACHED_PORT_FILENAME": port_file})
+        process = Server(line, port_file, env={**os.environ, "MEMCACHED_PORT_FILENAME": port_file})
         stack.callback(process.end)
         old, values = Client(process.all_ports[0]), {b"k%d" % n: os.urandom(n) for n in range(2000)}
         for number, (key, value) in enumerate(values.items()):

@@ -10,7 +10,7 @@ import grpc
 
 from clients import TIMEOUT_S
 from grpc_client import KV, Call, entry, field, is_ok, unary, watch_of
-from launch import Process, metric_in, reserved_port, until
+from launch import Server, metric_in, reserved_port, until
 from testbed import GOBLIN, WORK
 
 
@@ -28,10 +28,10 @@ class Node:
         self.address = f'127.0.0.1:{self.port}'
         run('cluster', 'init', self.work + '/node', '--id=1', '--size=1G' if memory == '256M' else '--size=256M', '--memory', memory,
             f'--member=1=127.0.0.1:{peer},{self.address}')
-        self.process = Process(
-            [GOBLIN, 'serve', '--quiet', '--cluster', self.work + '/node', '--memory', memory, '--grpc', self.address,
-             '--http', '127.0.0.1:0', '--memcache', '127.0.0.1:0', '--port-file', self.work + '/ports', '--threads', '2',
-             '--election-timeout', '10s', '--stall-timeout', '10m', '--request-timeout', '10m', *options], self.work + '/ports')
+        self.process = Server.serve(
+            self.work, '--cluster', self.work + '/node', '--memory', memory, '--grpc', self.address,
+            '--http', '127.0.0.1:0', '--memcache', '127.0.0.1:0', '--threads', '2',
+            '--election-timeout', '10s', '--stall-timeout', '10m', '--request-timeout', '10m', *options)
         stack.callback(self.process.end)
         until(lambda: json.loads(self.page('_cluster'))['ready'], 'the node', TIMEOUT_S)
 

@@ -34,7 +34,7 @@ class Cluster:
         self.dev, self.nodes = start_dev(self.program, self.work, '--nodes', '3')
 
     def stop_dev(self):
-        self.dev.stop(PATIENCE_S)
+        self.dev.stop(patience_s=PATIENCE_S)
 
     def restart_steady(self):
         leader = self.leader()

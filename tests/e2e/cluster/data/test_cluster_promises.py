@@ -5,11 +5,11 @@ import pathlib
 import re
 import shutil
 import signal
-import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+from launch import Server
 from nodes import (STEADY, Memcache, Node, Program, expect, free_ports, make_leader, settle,
                    start_steady, until)
 from observe import await_line, default_log_level, metric
@@ -54,12 +54,10 @@ def transcript(client):
 
 def edits_answer_as_on_one_server(follower):
     port = next(ports)
-    with subprocess.Popen([program.path, 'serve', '--quiet', '--store', f'{work}/single',
-                           '--store-size', '64M', '--memcache', f'127.0.0.1:{port}']) as server:
+    with Server.serve(work, '--store', f'{work}/single', '--store-size', '64M', '--memcache', f'127.0.0.1:{port}'):
         with until('the server', lambda: Memcache(port)) as single, follower.memcache() as client:
             for ours, theirs in zip(transcript(client), transcript(single)):
                 expect(ours, theirs)
-        server.terminate()
     with follower.memcache() as client:
         version = client.ask(b'ma m c').split()[1]
         expect(client.ask(b'mg m c'), b'HD ' + version)

@@ -11,6 +11,7 @@ import subprocess
 import textwrap
 import urllib.request
 
+from launch import Server
 from nodes import PATIENCE_S, UNKNOWN_OUTCOME, expect, free_ports, until
 from testbed import GOBLIN, WORK, need_tools
 
@@ -79,8 +80,7 @@ def prepare_host(number):
 
 
 def start(number, script):
-    with open(f'node-{number}.log', 'ab') as log:
-        return subprocess.Popen(['bash', '-c', 'exec ' + on_host(number, script)], stdout=log, stderr=log)
+    return Server(['bash', '-c', 'exec ' + on_host(number, script)], log=f'node-{number}.log')
 
 
 def request(number, method, path, body=None):
@@ -141,8 +141,7 @@ def test_set_up_replace_and_back_up():
     insist(command('cluster-recovery.md', 'Backup and restore', 'goblin cluster backup'))
     run('goblin restore --verify nightly.backup')
     for node in nodes.values():
-        node.terminate()
-        expect(node.wait(PATIENCE_S), 0)
+        node.stop(patience_s=PATIENCE_S)
 
 
 def setUpModule():

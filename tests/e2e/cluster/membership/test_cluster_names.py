@@ -4,11 +4,13 @@ Runs in network and mount namespaces of its own.
 """
 import json
 import os
+import pathlib
 import subprocess
 import types
 import urllib.request
 
-from nodes import ELECTION, PATIENCE_S, expect, until
+from launch import Server
+from nodes import ELECTION, PATIENCE_S, until
 from observe import await_line
 from testbed import GOBLIN, WORK, isolate, skip
 
@@ -23,18 +25,17 @@ def start(name, listed, etc_hosts, size='128M', prefix=()):
     host = types.SimpleNamespace(id=name, dir=f'{work}/{name}')
     with open(host.dir + '.hosts', 'w', encoding='utf-8') as file:
         file.write(etc_hosts)
-    with open(host.dir + '.log', 'wb') as log:
-        host.process = subprocess.Popen(
-            [*prefix, 'unshare', '-m', 'sh', '-c', MOUNT_HOSTS, host.dir + '.hosts', goblin,
-             'cluster', 'start', host.dir, '--hosts', listed, '--size', size, '--memory=64M', '--',
-             '--peer-plain', '--threads=1', f'--election-timeout={ELECTION}'],
-            env={**os.environ, 'HOSTNAME': name}, stdout=log, stderr=log)
+    pathlib.Path(host.dir + '.log').unlink(missing_ok=True)
+    host.process = Server(
+        [*prefix, 'unshare', '-m', 'sh', '-c', MOUNT_HOSTS, host.dir + '.hosts', goblin,
+         'cluster', 'start', host.dir, '--hosts', listed, '--size', size, '--memory=64M', '--',
+         '--peer-plain', '--threads=1', f'--election-timeout={ELECTION}'],
+        env={**os.environ, 'HOSTNAME': name}, log=host.dir + '.log')
     return host
 
 
 def stop(host):
-    host.process.terminate()
-    expect(host.process.wait(PATIENCE_S), 0)
+    host.process.stop(patience_s=PATIENCE_S)
 
 
 def request(address, path, body=None):

@@ -7,6 +7,7 @@ import subprocess
 import time
 
 from hosts import NET, documented_script
+from launch import Server
 from nodes import ELECTION, PATIENCE_S, Program, expect, is_temporary, until
 from testbed import GOBLIN, SOURCE, WORK
 
@@ -21,16 +22,12 @@ def start(number, size, tls=()):
     environment = {'PATH': f'{work}/bin:{os.environ["PATH"]}', 'HOSTNAME': f'goblin-{number - 1}.dc-7',
                    'HOSTS': ' '.join(hosts.values()), 'DIR': f'{work}/{number}', 'NAME': 'orders',
                    'SIZE': size, 'MEMORY': '64M', 'TLS': 'yes' if tls else ''}
-    with open(f'{work}/{number}.log', 'ab') as log:
-        running[number] = subprocess.Popen(
-            ['sh', f'{work}/start', '--threads', '1', '--election-timeout', ELECTION, *tls],
-            env={**os.environ, **environment}, stdout=log, stderr=log)
+    running[number] = Server(['sh', f'{work}/start', '--threads', '1', '--election-timeout', ELECTION, *tls],
+                             env={**os.environ, **environment}, log=f'{work}/{number}.log')
 
 
 def stop(number):
-    process = running.pop(number)
-    process.terminate()
-    expect(process.wait(PATIENCE_S), 0)
+    running.pop(number).stop(patience_s=PATIENCE_S)
 
 
 def server(number):

@@ -2,6 +2,7 @@
 import json
 import random
 import re
+import signal
 import subprocess
 import time
 import urllib.error
@@ -9,6 +10,7 @@ import urllib.parse
 import urllib.request
 from pathlib import Path
 
+from launch import Server
 from testbed import GOBLIN, SOURCE, WORK, need_tools
 
 need_tools('promtool', 'prometheus')
@@ -32,8 +34,7 @@ def wait_for(what, probe):
 
 
 def start(name, *command):
-    with open(work / f'{name}.log', 'w') as log:
-        children.append(subprocess.Popen(command, cwd=work, stdout=log, stderr=log))
+    children.append(Server(command, cwd=work, log=work / f'{name}.log'))
 
 
 def find(file, pattern):
@@ -194,6 +195,5 @@ def test_rules_and_dashboard_name_what_servers_export():
         for failure in failures:
             print('FAILED:', failure)
         for child in reversed(children):
-            child.terminate()
-            child.wait()
+            child.end(signal.SIGTERM)
     assert not any(child.returncode for child in children)

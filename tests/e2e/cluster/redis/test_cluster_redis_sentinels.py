@@ -4,6 +4,7 @@ import signal
 import ssl
 import subprocess
 
+from launch import Server
 from nodes import Node, Program, free_ports, make_leader, settle, until
 from resp import MIB, Client, expect, expect_error
 from setups import start_dev
@@ -93,20 +94,15 @@ def test_cluster_dev_has_sentinels():
     dev, nodes = start_dev(program, work)
     sentinel = Client(nodes[0].ports['redis-sentinel'])
     until('the other Sentinels', lambda: other_ports(sentinel) == {node.ports['redis-sentinel'] for node in nodes[1:]})
-    dev.terminate()
-    dev.wait()
+    dev.end(signal.SIGTERM)
 
 
 def test_cluster_start_has_a_sentinel():
     ports = free_ports()
     own = {name: next(ports) for name in ('peer', 'grpc', 'http', 'redis', 'redis-sentinel')}
-    with open(f'{work}/start.log', 'wb') as log:
-        node = subprocess.Popen([program.path, 'cluster', 'start', f'{work}/start', '--hosts=127.0.0.1', '--id=1',
-                                 '--size=128M', '--memory=128M',
-                                 *(f'--{name}=:{port}' for name, port in own.items())], stdout=log, stderr=log)
-    until('the leader', lambda: master_port(Client(own['redis-sentinel'])) == own['redis'])
-    node.terminate()
-    node.wait()
+    with Server([program.path, 'cluster', 'start', f'{work}/start', '--hosts=127.0.0.1', '--id=1', '--size=128M',
+                 '--memory=128M', *(f'--{name}=:{port}' for name, port in own.items())], log=f'{work}/start.log'):
+        until('the leader', lambda: master_port(Client(own['redis-sentinel'])) == own['redis'])
 
 
 def test_sentinel_listeners():

@@ -4,9 +4,9 @@ import json
 import os
 import re
 import signal
-import subprocess
 import textwrap
 
+from launch import Server
 from nodes import ELECTION, NETWORK_ERRORS, PATIENCE_S, expect, reserve, until
 from observe import await_line
 
@@ -58,15 +58,12 @@ class Host:
             'NAME': 'orders', 'SIZE': f'{site.size_mib}M', 'MEMORY': '64M', 'TLS': ''}
         if os.path.exists(self.dir + '.log'):
             os.rename(self.dir + '.log', f'{self.dir}-{os.urandom(4).hex()}.log')
-        with open(self.dir + '.log', 'wb') as log:
-            self.process = subprocess.Popen(
-                ['sh', '-c', script or site.script, 'start', '--threads=1',
-                 f'--election-timeout={ELECTION}', *site.options, *options],
-                env={**os.environ, **environment}, stdout=log, stderr=log)
+        self.process = Server(['sh', '-c', script or site.script, 'start', '--threads=1',
+                               f'--election-timeout={ELECTION}', *site.options, *options],
+                              env={**os.environ, **environment}, log=self.dir + '.log')
 
     def stop(self, number=signal.SIGTERM):
-        self.process.send_signal(number)
-        expect(self.process.wait(PATIENCE_S), 0 if number == signal.SIGTERM else -number)
+        self.process.stop(number, PATIENCE_S)
         self.process = None
 
     def request(self, method, path, body=None):

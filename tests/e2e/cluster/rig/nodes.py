@@ -184,10 +184,9 @@ class Node:
         return f'127.0.0.1:{self.ports[name]}'
 
     def start(self, *options, environment=None):
-        with open(self.dir + '.log', 'ab') as log:
-            self.process = subprocess.Popen(
-                [self.program.path, 'serve', '--quiet', '--config', self.dir + '.ini', *options],
-                stdout=log, stderr=log, env={**os.environ, **(environment or {})})
+        self.process = launch.Server(
+            [self.program.path, 'serve', '--quiet', '--config', self.dir + '.ini', *options],
+            log=self.dir + '.log', env={**os.environ, **(environment or {})})
         self.pid = self.process.pid
 
     def send(self, number):
@@ -195,12 +194,11 @@ class Node:
 
     def end(self, number, codes=(0,)):
         """Signals the node and waits for its end, by that signal or, at SIGTERM, with a code."""
-        self.send(number)
         if self.process is None:
+            self.send(number)
             until(f'the end of node {self.id}', lambda: not os.path.exists(f'/proc/{self.pid}'))
         else:
-            code = self.process.wait(PATIENCE_S)
-            assert code in (codes if number == signal.SIGTERM else (-number,)), (self.id, code)
+            self.process.stop(number, PATIENCE_S, codes)
         self.pid = self.process = None
 
     def request(self, method, path, body=None, headers=None, timeout=PATIENCE_S):

@@ -3,7 +3,7 @@ import contextlib
 import signal
 import subprocess
 
-from launch import Process
+from launch import Server
 from nodes import ELECTION, PATIENCE_S, STEADY, Node, expect, free_ports, settle, start_steady
 
 TOKENS = {role: f'{role}-0123456789abcdef' for role in ('read', 'write', 'admin')}
@@ -12,9 +12,8 @@ TOKENS = {role: f'{role}-0123456789abcdef' for role in ('read', 'write', 'admin'
 def start_dev(program, work, *options):
     """The process of `goblin cluster dev`, and its three nodes in the order of their ids."""
     port_file = f'{work}/ports'
-    with open(f'{work}/dev.log', 'ab') as log:
-        dev = Process([program.path, 'cluster', 'dev', '--dir', f'{work}/dev', '--port-file',
-                       port_file, *options], port_file, PATIENCE_S, stdout=log, stderr=log)
+    dev = Server([program.path, 'cluster', 'dev', '--dir', f'{work}/dev', '--port-file', port_file, *options],
+                 port_file, PATIENCE_S, log=f'{work}/dev.log')
     nodes = [Node(program, number, f'{work}/dev/node-{number}') for number in (1, 2, 3)]
     for number, pid, protocol, address in dev.lines:
         node = nodes[int(number) - 1]
@@ -29,8 +28,7 @@ def dev_cluster(program, work, election=ELECTION):
     dev, nodes = start_dev(program, work, '--election-timeout', election)
     leader = settle(nodes)
     yield sorted(nodes, key=lambda node: node is not leader)
-    dev.terminate()
-    dev.wait(PATIENCE_S)
+    dev.end(signal.SIGTERM, PATIENCE_S)
 
 
 @contextlib.contextmanager

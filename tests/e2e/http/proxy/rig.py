@@ -2,12 +2,11 @@
 import contextlib
 import http.client
 import http.server
-import os
 import threading
 import time
 import unittest
 
-from launch import FOREVER, Process, metric_in, scratch, until
+from launch import FOREVER, Server, metric_in, scratch, until
 
 
 def attempts():
@@ -100,11 +99,9 @@ class Rig(unittest.TestCase):
 
     @classmethod
     def start(cls, *more):
-        cls.server = Process(
-            [*cls.wrapper, os.environ["GOBLIN"], "serve", "--quiet", "--store", cls.work + "/store",
-             "--store-size", cls.size_option, "--memory", "64M", "--http", "127.0.0.1:0",
-             "--port-file", cls.work + "/ports", cls.mode, cls.there + cls.base, *more],
-            cls.work + "/ports", FOREVER)
+        cls.server = Server.serve(
+            cls.work, "--store", cls.work + "/store", "--store-size", cls.size_option, "--memory", "64M",
+            "--http", "127.0.0.1:0", cls.mode, cls.there + cls.base, *more, prefix=cls.wrapper, patience_s=FOREVER)
         cls.ports = cls.server.all_ports
 
     @classmethod

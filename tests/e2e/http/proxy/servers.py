@@ -1,11 +1,10 @@
 """Servers that a test starts and stops itself."""
 import http.client
 import os
-import socket
 import subprocess
 import unittest
 
-from launch import Process, scratch, until
+from launch import Server, reserved_port, scratch, until
 
 __all__ = ["Servers", "ask", "until"]
 
@@ -26,12 +25,7 @@ class Servers(unittest.TestCase):
         self.work = self.enterContext(scratch("http"))
 
     def reserve_port(self):
-        """Returns a port that the kernel gives to no other socket until the test ends. A server
-        that sets SO_REUSEADDR can listen on it."""
-        holder = self.enterContext(socket.socket())
-        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        holder.bind(("127.0.0.1", 0))
-        return holder.getsockname()[1]
+        return self.enterContext(reserved_port())
 
     def run_goblin(self, *words):
         subprocess.run([os.environ["GOBLIN"], *words], cwd=self.work, check=True,
@@ -42,8 +36,6 @@ class Servers(unittest.TestCase):
         return self.launch("--store", store, *size, "--memory", "64M", *more)
 
     def launch(self, *options):
-        path = self.work + "/ports"
-        server = Process([os.environ["GOBLIN"], "serve", "--quiet", "--threads", "2",
-                          "--port-file", path, *options], path, cwd=self.work)
+        server = Server.serve(self.work, "--threads", "2", *options, cwd=self.work)
         self.addCleanup(server.stop)
         return server

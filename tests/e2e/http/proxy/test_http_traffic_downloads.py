@@ -25,7 +25,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from launch import Process, scratch, until
+from launch import Server, scratch, until
 from traffic_client import PATIENCE_S, Connection, Cut, Gauges
 from traffic_files import KINDS, Download, File, FileOrigin, spans_of
 
@@ -176,21 +176,16 @@ class Site:
 
 @contextlib.contextmanager
 def serve(origin, *options):
-    with scratch("downloads") as work, Process(
-            [os.environ["GOBLIN"], "serve", "--quiet", "--store", f"{work}/store", "--store-size", "1G",
-             "--threads", "2", "--origin-page", str(PAGE), "--origin-object", str(WHOLE_MAX),
-             "--origin-timeout", "10m", "--http", "127.0.0.1:0", "--admin", "127.0.0.1:0",
-             "--port-file", f"{work}/ports", "--proxy", f"http://127.0.0.1:{origin.server_port}", *options],
-            f"{work}/ports", PATIENCE_S) as server:
-        try:
-            site = Site(origin, server)
-            yield site
-            site.await_rest()
-            site.gauges.check_nothing_remains()
-        except BaseException:
-            server.end()
-            raise
-        server.stop(PATIENCE_S)
+    with scratch("downloads") as work, Server.serve(
+            work, "--store", f"{work}/store", "--store-size", "1G", "--threads", "2", "--origin-page", str(PAGE),
+            "--origin-object", str(WHOLE_MAX), "--origin-timeout", "10m", "--http", "127.0.0.1:0",
+            "--admin", "127.0.0.1:0", "--proxy", f"http://127.0.0.1:{origin.server_port}", *options,
+            patience_s=PATIENCE_S) as server:
+        site = Site(origin, server)
+        yield site
+        site.await_rest()
+        site.gauges.check_nothing_remains()
+        server.stop(patience_s=PATIENCE_S)
     origin.downloads.clear()
 
 

@@ -18,7 +18,7 @@ import uuid
 import zlib
 from concurrent.futures import ThreadPoolExecutor
 
-from launch import Process, scratch, until
+from launch import Server, scratch, until
 from traffic_client import PATIENCE_S, Connection, Cut, Gauges
 from traffic_origin import KINDS, SigningOrigin, body_of, etag_of, kind_of, page_for, page_of
 
@@ -213,19 +213,13 @@ def check_traffic(page, host="127.0.0.1"):
     """`page` is the page size, or "0" for no pages. Clients and the proxy connect to `host`."""
     origin = SigningOrigin(SEED)
     threading.Thread(target=origin.serve_forever, daemon=True).start()
-    with scratch("traffic") as work:
-        with Process(
-                [os.environ["GOBLIN"], "serve", "--quiet", "--store", f"{work}/store",
-                 "--store-size", "64M", "--memory", "128M", "--threads", "2",
-                 "--origin-page", page, *["--origin-object", "1M"] * (page != "0"),
-                 "--http", "127.0.0.1:0", "--admin", "127.0.0.1:0", "--port-file", f"{work}/ports",
-                 "--proxy", f"http://{host}:{origin.server_port}"],
-                f"{work}/ports", PATIENCE_S) as server:
-            try:
-                site = Site(origin, server.ports["http"], page != "0", host)
-                gauges = Gauges(server.ports["admin"])
-                run_rounds(site)
-                check_end(site, gauges)
-            finally:
-                server.terminate()
-    assert server.returncode == 0
+    with scratch("traffic") as work, Server.serve(
+            work, "--store", f"{work}/store", "--store-size", "64M", "--memory", "128M", "--threads", "2",
+            "--origin-page", page, *["--origin-object", "1M"] * (page != "0"), "--http", "127.0.0.1:0",
+            "--admin", "127.0.0.1:0", "--proxy", f"http://{host}:{origin.server_port}",
+            patience_s=PATIENCE_S) as server:
+        site = Site(origin, server.ports["http"], page != "0", host)
+        gauges = Gauges(server.ports["admin"])
+        run_rounds(site)
+        check_end(site, gauges)
+        server.stop(patience_s=None)

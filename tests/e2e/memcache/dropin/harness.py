@@ -7,7 +7,8 @@ import signal
 import socket
 import unittest
 
-from launch import Process, reserved_port, scratch, until
+import launch
+from launch import reserved_port, scratch, until
 
 GOBLIN = os.path.abspath(os.environ["GOBLIN"])
 OURS = [GOBLIN, "memcached"]
@@ -89,18 +90,16 @@ class Server:
         ports = os.path.join(self.dir, "ports")
         environment = dict(os.environ, MEMCACHED_PORT_FILENAME=ports, TMPDIR=case.tmp)
         environment.update(how.pop("environment", {}))
-        with open(os.path.join(self.dir, "log"), "w") as log:
-            self.process = Process(command, ports, may_end=True, stdout=log, stderr=log,
-                                   cwd=self.dir, env=environment, **how)
-        case.addCleanup(self.stop, signal.SIGKILL)
+        self.process = launch.Server(command, ports, may_end=True, log=os.path.join(self.dir, "log"),
+                                     cwd=self.dir, env=environment, **how)
+        case.addCleanup(self.process.end)
         self.port = next(iter(self.process.all_ports), None)
 
     def log(self):
-        return read(os.path.join(self.dir, "log"))
+        return self.process.log()
 
     def stop(self, how=signal.SIGTERM):
-        self.process.send_signal(how)
-        return self.process.wait(PATIENCE_S)
+        return self.process.end(how, PATIENCE_S)
 
 
 class Case(unittest.TestCase):
@@ -134,7 +133,7 @@ class Case(unittest.TestCase):
     def spawn(self, *options, **how):
         """Starts `goblin serve` in the test's directory, and kills it when the test ends."""
         ports = os.path.join(self.work, "ports")
-        process = Process([GOBLIN, "serve", "--port-file", ports, *options], ports, cwd=self.work, **how)
+        process = launch.Server([GOBLIN, "serve", "--port-file", ports, *options], ports, cwd=self.work, **how)
         self.addCleanup(process.end)
         return process
 
