@@ -15,7 +15,7 @@
 
 static struct {
     struct goblin_client_watch watch;
-    struct key key;
+    struct client_watched_key key;
     struct key_read key_read;
     char versions[16]; /* one digit for each event; 0: the key is absent */
 } test;
@@ -36,7 +36,7 @@ static void note(void *arg, const struct goblin_client_event *event)
 static void begin(void)
 {
     memset(&test, 0, sizeof(test));
-    test.key = (struct key){.key = gb_rpc_text("k"), .reported = {UNREPORTED, 0}};
+    test.key = (struct client_watched_key){.key = gb_rpc_text("k"), .reported = {UNREPORTED, 0}};
     test.key_read.watch = &test.watch;
     test.watch = (struct goblin_client_watch){.on_event = note,
                                               .state = WATCH_KEY_BY_KEY,
