@@ -1,0 +1,14 @@
+#!/usr/bin/env bash
+# scripts/check-structs refuses two structs of one name.
+# shellcheck source=tests/checks/lib.sh
+. "$(dirname "$0")/lib.sh"
+check=("$house/scripts/check-structs" "$root")
+
+fresh src/base bench
+printf 'struct plan {\n    int a;\n};\nstruct step;\n' >"$root/src/base/f.c"
+printf 'struct step {\n    struct plan *plan;\n};\n' >"$root/bench/g.c"
+passes 'two names' "${check[@]}"
+for definition in 'struct plan {' 'enum plan {' 'static const struct plan {'; do
+    echo "$definition" >"$root/bench/g.c"
+    refuses "$definition" 'plan is defined more than once' "${check[@]}"
+done
