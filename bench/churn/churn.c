@@ -69,10 +69,18 @@ static int churn_prepare(struct gb_churn *churn, struct goblin_error *error)
 {
     const struct gb_churn_options *options = &churn->options;
     int rc = gb_scratch_make(options->out, error);
-    rc = rc < 0 ? rc : gb_scratch_make(options->dir, error);
-    rc = rc < 0 ? rc : churn_check_resources(churn, error);
-    rc = rc < 0 ? rc : gb_churn_corpus(options, &churn->corpus, error);
-    rc = rc < 0 ? rc : gb_content_init(&churn->content, &churn->corpus, error);
+    if (rc >= 0) {
+        rc = gb_scratch_make(options->dir, error);
+    }
+    if (rc >= 0) {
+        rc = churn_check_resources(churn, error);
+    }
+    if (rc >= 0) {
+        rc = gb_churn_corpus(options, &churn->corpus, error);
+    }
+    if (rc >= 0) {
+        rc = gb_content_init(&churn->content, &churn->corpus, error);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -124,7 +132,10 @@ static int churn_start_worker(struct gb_churn *churn, size_t i, struct goblin_er
         .workers = FILL_WORKERS,
     };
     int rc = gb_scratch_make(worker->dir, error);
-    return rc < 0 ? rc : gb_worker_start(worker, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_worker_start(worker, error);
 }
 
 /* ---- orders to the workers ------------------------------------------------------------------ */
@@ -181,7 +192,9 @@ static int churn_run_order(struct gb_churn *churn, size_t i, const struct gb_wor
     snprintf(label, sizeof(label), "%s %s", activity, churn->workers[i].ops->name);
     gb_progress_init(&progress, label, bytes);
     int rc = gb_worker_send(&churn->workers[i], order, error);
-    rc = rc < 0 ? rc : churn_wait(churn, i, &progress, reply, error);
+    if (rc >= 0) {
+        rc = churn_wait(churn, i, &progress, reply, error);
+    }
     gb_progress_clear(&progress);
     return rc;
 }
@@ -227,7 +240,9 @@ static int churn_fill_and_age(struct gb_churn *churn, size_t i, struct goblin_er
     if (outcome->size_bytes > churn->options.size_bytes) {
         order.count += outcome->size_bytes;
     }
-    rc = rc < 0 ? rc : churn_run_order(churn, i, &order, "age", &reply, error);
+    if (rc >= 0) {
+        rc = churn_run_order(churn, i, &order, "age", &reply, error);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -264,10 +279,16 @@ static int churn_run_round(struct gb_churn *churn, size_t i, uint64_t round,
     int rc = churn_run_order(churn, i, &order, "idle", &reply, error);
     const struct gb_churn_counts before = store->counts;
     order = (struct gb_worker_order){GB_WORKER_PHASE, GB_CHURN_BUSY, busy_s};
-    rc = rc < 0 ? rc : churn_run_order(churn, i, &order, "overwrite", &reply, error);
+    if (rc >= 0) {
+        rc = churn_run_order(churn, i, &order, "overwrite", &reply, error);
+    }
     order = (struct gb_worker_order){GB_WORKER_PHASE, GB_CHURN_AFTER, idle_s};
-    rc = rc < 0 ? rc : churn_run_order(churn, i, &order, "after", &reply, error);
-    rc = rc < 0 ? rc : churn_wait_for_writes(churn, i, error);
+    if (rc >= 0) {
+        rc = churn_run_order(churn, i, &order, "after", &reply, error);
+    }
+    if (rc >= 0) {
+        rc = churn_wait_for_writes(churn, i, error);
+    }
     if (rc == 0) {
         gb_churn_counts_gain(&churn->outcomes[i].written, &before, &store->counts);
     }
@@ -295,7 +316,10 @@ static int churn_finish(struct gb_churn *churn, size_t i, struct goblin_error *e
     struct gb_worker_order order = {.verb = GB_WORKER_INSPECT};
     int rc = churn_run_order(churn, i, &order, "inspect", &reply, error);
     order.verb = GB_WORKER_END;
-    return rc < 0 ? rc : churn_run_order(churn, i, &order, "close", &reply, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return churn_run_order(churn, i, &order, "close", &reply, error);
 }
 
 /* ---- the command ---------------------------------------------------------------------------- */
@@ -347,12 +371,19 @@ static int churn_run_equal_space(struct gb_churn *churn, struct goblin_error *er
     churn->equal_space_engine.name = GB_CHURN_EQUAL_SPACE;
     options->engines[options->engine_count++] = &churn->equal_space_engine;
     rc = churn_start_worker(churn, i, error);
-    rc = rc < 0 ? rc : churn_wait_ready(churn, i, error);
-    rc = rc < 0 ? rc : churn_fill_and_age(churn, i, error);
+    if (rc >= 0) {
+        rc = churn_wait_ready(churn, i, error);
+    }
+    if (rc >= 0) {
+        rc = churn_fill_and_age(churn, i, error);
+    }
     for (uint64_t round = 0; round < options->rounds && rc == 0; round++) {
         rc = churn_run_round(churn, i, round, error);
     }
-    return rc < 0 ? rc : churn_finish(churn, i, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return churn_finish(churn, i, error);
 }
 
 /* Returns true if `dir` is on the root file system's device, or if that cannot be determined. Other
@@ -406,11 +437,21 @@ static int churn_report(struct gb_churn *churn, struct goblin_error *error)
 static int churn_run(struct gb_churn *churn, struct goblin_error *error)
 {
     int rc = churn_prepare(churn, error);
-    rc = rc < 0 ? rc : churn_for_each_engine(churn, churn_start_worker, error);
-    rc = rc < 0 ? rc : churn_for_each_engine(churn, churn_wait_ready, error);
-    rc = rc < 0 ? rc : churn_for_each_engine(churn, churn_fill_and_age, error);
-    rc = rc < 0 ? rc : churn_run_rounds(churn, error);
-    rc = rc < 0 ? rc : churn_for_each_engine(churn, churn_finish, error);
+    if (rc >= 0) {
+        rc = churn_for_each_engine(churn, churn_start_worker, error);
+    }
+    if (rc >= 0) {
+        rc = churn_for_each_engine(churn, churn_wait_ready, error);
+    }
+    if (rc >= 0) {
+        rc = churn_for_each_engine(churn, churn_fill_and_age, error);
+    }
+    if (rc >= 0) {
+        rc = churn_run_rounds(churn, error);
+    }
+    if (rc >= 0) {
+        rc = churn_for_each_engine(churn, churn_finish, error);
+    }
     if (rc == 0 && churn->options.equal_space) {
         rc = churn_run_equal_space(churn, error);
     }
@@ -420,7 +461,10 @@ static int churn_run(struct gb_churn *churn, struct goblin_error *error)
     if (churn->scratch[0] && !churn->options.keep) {
         gb_scratch_remove(churn->scratch);
     }
-    return rc < 0 ? rc : churn_report(churn, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return churn_report(churn, error);
 }
 
 static void churn_fini(struct gb_churn *churn)

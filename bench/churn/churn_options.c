@@ -137,10 +137,15 @@ int gb_churn_options_parse(struct gb_churn_options *options, int argc, char **ar
     };
     gb_flags_command(options->command, sizeof(options->command), argc, argv);
     int rc = parse_engines(options, "goblin,rocksdb,rocksdb-blob", error);
-    rc = rc < 0 ? rc : gb_flags_parse(churn_flags, options, argc, argv, error);
+    if (rc >= 0) {
+        rc = gb_flags_parse(churn_flags, options, argc, argv, error);
+    }
     if (rc == 1) {
         churn_help();
         return 1;
     }
-    return rc < 0 ? rc : churn_check(options, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return churn_check(options, error);
 }

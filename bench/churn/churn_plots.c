@@ -130,7 +130,11 @@ int gb_churn_plots(const struct gb_churn_report *report, struct goblin_error *er
     struct heading heading;
     make_heading(report, &heading);
     int rc = write_time_data(report, error);
-    rc = rc < 0 ? rc : write_cdf_data(report, error);
-    rc = rc < 0 ? rc : draw_time(report, &heading, error);
+    if (rc >= 0) {
+        rc = write_cdf_data(report, error);
+    }
+    if (rc >= 0) {
+        rc = draw_time(report, &heading, error);
+    }
     return rc <= 0 ? rc : draw_cdf(report, &heading, error);
 }

@@ -392,8 +392,13 @@ int gb_churn_report_write(const struct gb_churn_report *report, struct goblin_er
 {
     /* The plots are drawn before churn.md, which links only to those that exist. */
     int rc = write_json(report, error);
-    rc = rc < 0 ? rc : gb_churn_plots(report, error);
-    return rc < 0 ? rc : write_markdown(report, error);
+    if (rc >= 0) {
+        rc = gb_churn_plots(report, error);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return write_markdown(report, error);
 }
 
 void gb_churn_report_print(const struct gb_churn_report *report, FILE *out)

@@ -94,7 +94,9 @@ static int run_cluster(struct bench *bench, struct gb_cbench_nodes nodes, unsign
     nodes.size_bytes = nodes.event_case == GB_CBENCH_MEMORY ? gb_cbench_memory_size(&bench->options)
                                                             : bench->options.size_bytes;
     int rc = gb_cbench_nodes_start(&nodes, error);
-    rc = rc < 0 ? rc : run_cases(&nodes, cases, bench, error);
+    if (rc >= 0) {
+        rc = run_cases(&nodes, cases, bench, error);
+    }
     gb_cbench_nodes_stop(&nodes);
     if (rc < 0) {
         gb_explain_wrap(error, "%s, %s", gb_cbench_system_names[nodes.system_id],
@@ -122,7 +124,9 @@ static int run_event_case(struct bench *bench, enum gb_cbench_topology topology,
         rc = run_cluster(bench, nodes, cases, error);
     }
     nodes.system_id = GB_CBENCH_ETCD;
-    rc = rc < 0 ? rc : run_cluster(bench, nodes, cases, error);
+    if (rc >= 0) {
+        rc = run_cluster(bench, nodes, cases, error);
+    }
     if (rc < 0) {
         gb_explain_wrap(error, "%s", gb_cbench_case_names[which]);
     }
@@ -139,9 +143,13 @@ static int run_topology(struct bench *bench, enum gb_cbench_topology topology,
         .system_id = GB_CBENCH_GOBLIN, .topology = topology, .leader_reads = GB_CBENCH_LEASE};
     int rc = run_cluster(bench, nodes, cases, error);
     nodes.leader_reads = GB_CBENCH_QUORUM;
-    rc = rc < 0 ? rc : run_cluster(bench, nodes, cases & 1u << GB_CBENCH_LEADER_READ, error);
+    if (rc >= 0) {
+        rc = run_cluster(bench, nodes, cases & 1u << GB_CBENCH_LEADER_READ, error);
+    }
     nodes.system_id = GB_CBENCH_ETCD;
-    rc = rc < 0 ? rc : run_cluster(bench, nodes, cases, error);
+    if (rc >= 0) {
+        rc = run_cluster(bench, nodes, cases, error);
+    }
     for (unsigned which = GB_CBENCH_FAILOVER; rc >= 0 && which < GB_CBENCH_WATCH_START; which++) {
         rc = run_event_case(bench, topology, which, error);
     }
@@ -157,7 +165,9 @@ static int run_all(struct bench *bench, struct goblin_error *error)
 {
     const struct gb_cbench_options *options = &bench->options;
     int rc = gb_scratch_make(options->dir, error);
-    rc = rc < 0 ? rc : gb_scratch_make(options->out, error);
+    if (rc >= 0) {
+        rc = gb_scratch_make(options->out, error);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -259,7 +269,10 @@ static int write_reports(const struct bench *bench, struct goblin_error *error)
     gb_cbench_print_tables(file, &bench->options, &bench->rows);
     gb_scale_print(file, &bench->scale);
     rc = gb_report_finish(bench->options.out, file, "cluster.md", error);
-    return rc < 0 ? rc : gb_cbench_draw_plots(bench->options.out, &bench->rows, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_cbench_draw_plots(bench->options.out, &bench->rows, error);
 }
 
 /* Returns whether `rc` is a success. Prints the error otherwise. */

@@ -96,9 +96,13 @@ static int measure_one_kill(struct gb_cbench_nodes *nodes, uint64_t number,
     gb_histogram_add(&kills->latency_ns, (uint64_t)(probe.succeeded_ns - killed_ns));
     kills->failed += probe.failed;
     rc = gb_cbench_nodes_spawn(nodes, victim, error);
-    rc =
-        rc < 0 ? rc : send_until_success(nodes, victim, GB_CBENCH_GET_STALE, number, &probe, error);
-    return rc < 0 ? rc : gb_cbench_nodes_place(nodes, error);
+    if (rc >= 0) {
+        rc = send_until_success(nodes, victim, GB_CBENCH_GET_STALE, number, &probe, error);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_cbench_nodes_place(nodes, error);
 }
 
 int gb_cbench_failover(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
@@ -108,10 +112,15 @@ int gb_cbench_failover(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *row
     struct gb_cbench_group kills = {.clients = 1};
     gb_histogram_init(&kills.latency_ns);
     int rc = gb_cbench_send_to_all_keys(nodes, GB_CBENCH_PUT, options->keys, error);
-    rc = rc < 0 ? rc : gb_cbench_nodes_place(nodes, error);
+    if (rc >= 0) {
+        rc = gb_cbench_nodes_place(nodes, error);
+    }
     for (uint64_t i = 0; rc >= 0 && i < options->kills; i++) {
         rc = measure_one_kill(nodes, options->keys + i, &kills, error);
     }
     kills.longest_gap_ns = (int64_t)kills.latency_ns.most;
-    return rc < 0 ? rc : gb_cbench_rows_add_event(rows, nodes, GB_CBENCH_KILL, &kills, 0, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_cbench_rows_add_event(rows, nodes, GB_CBENCH_KILL, &kills, 0, error);
 }

@@ -208,7 +208,9 @@ static int measure_once(struct case_measurement *run, unsigned clients, struct g
     for (int tries = 1;; tries++) {
         unsigned leader = run->nodes->leader;
         rc = warm_up_and_measure(run, clients, error);
-        rc = rc < 0 ? rc : gb_cbench_nodes_place(run->nodes, error);
+        if (rc >= 0) {
+            rc = gb_cbench_nodes_place(run->nodes, error);
+        }
         if (rc < 0 || run->nodes->leader == leader) {
             break;
         }

@@ -62,9 +62,13 @@ int gb_cbench_memory(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
     double seconds = send_for_all_keys(nodes, GB_CBENCH_PUT, writers, error);
     rc = seconds < 0 || send_for_all_keys(nodes, GB_CBENCH_GET, readers, error) < 0 ? -EIO : 0;
     (void)kill(nodes->servers[nodes->far_id].pid, SIGCONT);
-    rc = rc < 0 ? rc : gb_cbench_http_wait_applied(nodes, nodes->far_id, error);
+    if (rc >= 0) {
+        rc = gb_cbench_http_wait_applied(nodes, nodes->far_id, error);
+    }
     rc = rc < 0 ? rc : gb_cbench_nodes_place(nodes, error); /* fails if a node has exited */
-    return rc < 0 ? rc
-                  : gb_cbench_rows_add_event(rows, nodes, GB_CBENCH_STOPPED_FOLLOWER, &writers[0],
-                                             seconds, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_cbench_rows_add_event(rows, nodes, GB_CBENCH_STOPPED_FOLLOWER, &writers[0], seconds,
+                                    error);
 }

@@ -46,8 +46,13 @@ static int start_node(struct gb_cbench_nodes *nodes, unsigned id, struct goblin_
     (void)snprintf(server->dir, sizeof(server->dir), "%s/node-%u", nodes->scratch, id);
     gb_net_argv_add(argv, "%s", nodes->program);
     int rc = gb_scratch_make(server->dir, error);
-    rc = rc < 0 ? rc : nodes->system->prepare(nodes, id, argv, error);
-    return rc < 0 ? rc : gb_cbench_nodes_spawn(nodes, id, error);
+    if (rc >= 0) {
+        rc = nodes->system->prepare(nodes, id, argv, error);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_cbench_nodes_spawn(nodes, id, error);
 }
 
 int gb_cbench_nodes_start(struct gb_cbench_nodes *nodes, struct goblin_error *error)
@@ -56,7 +61,10 @@ int gb_cbench_nodes_start(struct gb_cbench_nodes *nodes, struct goblin_error *er
     for (unsigned id = 1; rc >= 0 && id <= nodes->options->nodes; id++) {
         rc = start_node(nodes, id, error);
     }
-    return rc < 0 ? rc : gb_cbench_nodes_place(nodes, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_cbench_nodes_place(nodes, error);
 }
 
 int gb_cbench_nodes_check(const struct gb_cbench_nodes *nodes, struct goblin_error *error)

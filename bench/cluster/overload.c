@@ -226,7 +226,9 @@ int gb_cbench_overload(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *row
                                 .router_cpu_us_per_op = NAN,
                                 .round_trip_ms = NAN};
     int rc = gb_cbench_send_to_all_keys(nodes, GB_CBENCH_PUT, nodes->options->keys, error);
-    rc = rc < 0 ? rc : gb_cbench_nodes_place(nodes, error);
+    if (rc >= 0) {
+        rc = gb_cbench_nodes_place(nodes, error);
+    }
     if (rc < 0) {
         return rc;
     }

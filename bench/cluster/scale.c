@@ -102,9 +102,14 @@ static int settle(struct gb_scale_run *run)
     int rc = 0;
     for (unsigned id = 1; rc >= 0 && id <= nodes->options->nodes; id++) {
         rc = nodes->servers[id].pid == 0 ? gb_cbench_nodes_spawn(nodes, id, &run->error) : 0;
-        rc = rc < 0 ? rc : gb_scale_wait_current(run, id);
+        if (rc >= 0) {
+            rc = gb_scale_wait_current(run, id);
+        }
     }
-    return rc < 0 ? rc : gb_cbench_nodes_place(nodes, &run->error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_cbench_nodes_place(nodes, &run->error);
 }
 
 static int run_case(struct gb_cbench_nodes *nodes, struct gb_scale_runs *runs, const char *name,

@@ -30,8 +30,12 @@ static void report_latency(struct gb_scale_run *run, const char *group,
 static int write_for_duration(struct gb_scale_run *run, struct gb_scale_writer *writer)
 {
     int rc = gb_cbench_nodes_place(run->nodes, &run->error);
-    rc = rc < 0 ? rc : gb_scale_writer_start(writer, run, run->nodes->leader);
-    rc = rc < 0 ? rc : gb_scale_sleep(run, run->nodes->options->duration_s);
+    if (rc >= 0) {
+        rc = gb_scale_writer_start(writer, run, run->nodes->leader);
+    }
+    if (rc >= 0) {
+        rc = gb_scale_sleep(run, run->nodes->options->duration_s);
+    }
     gb_scale_writer_finish(writer);
     return rc;
 }
@@ -45,9 +49,13 @@ static int compare_writes(struct gb_scale_run *run,
     struct gb_scale_writer during = before;
     struct gb_scale_writer after = before;
     int rc = write_for_duration(run, &before);
-    rc = rc < 0 ? rc : event(run, &during);
+    if (rc >= 0) {
+        rc = event(run, &during);
+    }
     gb_scale_writer_finish(&during);
-    rc = rc < 0 ? rc : write_for_duration(run, &after);
+    if (rc >= 0) {
+        rc = write_for_duration(run, &after);
+    }
     report_latency(run, "before", &before);
     report_latency(run, "during", &during);
     gb_scale_report(run, "during", "writes", (double)during.latency_ns.count);
@@ -76,7 +84,9 @@ static int take_backup(struct gb_scale_run *run, struct gb_scale_writer *writer)
     gb_scale_report(run, "resident", "share", gb_scale_resident_share(nodes));
     int64_t start_ns = gb_now_ns();
     int rc = gb_scale_writer_start(writer, run, nodes->leader);
-    rc = rc < 0 ? rc : nodes->system->scale->backup(run, &bytes);
+    if (rc >= 0) {
+        rc = nodes->system->scale->backup(run, &bytes);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -127,8 +137,12 @@ static int take_copy(struct gb_scale_run *run, struct gb_scale_writer *writer)
     (void)gb_net_server_stop(&nodes->servers[id]);
     gb_scale_report(run, "resident", "share", gb_scale_resident_share(nodes));
     int rc = nodes->system->scale->force_copy(run, id);
-    rc = rc < 0 ? rc : gb_cbench_nodes_spawn(nodes, id, &run->error);
-    rc = rc < 0 ? rc : wait_for_copy(run, id, &start_ns);
+    if (rc >= 0) {
+        rc = gb_cbench_nodes_spawn(nodes, id, &run->error);
+    }
+    if (rc >= 0) {
+        rc = wait_for_copy(run, id, &start_ns);
+    }
     if (rc >= 0 && writer != NULL) {
         rc = gb_scale_writer_start(writer, run, nodes->leader);
     }
@@ -136,7 +150,9 @@ static int take_copy(struct gb_scale_run *run, struct gb_scale_writer *writer)
         return gb_explain_fail(&run->error, -EIO,
                                "the copy was too short to measure: raise --keys");
     }
-    rc = rc < 0 ? rc : gb_scale_wait_current(run, id);
+    if (rc >= 0) {
+        rc = gb_scale_wait_current(run, id);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -181,17 +197,25 @@ static int restart_node(struct gb_scale_run *run, unsigned id, struct restarts *
     struct gb_cbench_nodes *nodes = run->nodes;
     int rc = gb_cbench_nodes_place(nodes, &run->error);
     unsigned target = id == nodes->leader ? nodes->near_id : nodes->leader;
-    rc = rc < 0 ? rc : gb_scale_writer_start(&restarts->writer, run, target);
+    if (rc >= 0) {
+        rc = gb_scale_writer_start(&restarts->writer, run, target);
+    }
     if (rc < 0) {
         return rc;
     }
     rc = gb_scale_sleep(run, nodes->options->duration_s / 5);
     (void)gb_net_server_stop(&nodes->servers[id]);
     double copies = count_all_copies(run);
-    rc = rc < 0 ? rc : gb_scale_sleep(run, nodes->options->down_s);
+    if (rc >= 0) {
+        rc = gb_scale_sleep(run, nodes->options->down_s);
+    }
     int64_t start_ns = gb_now_ns();
-    rc = rc < 0 ? rc : gb_cbench_nodes_spawn(nodes, id, &run->error);
-    rc = rc < 0 ? rc : gb_scale_wait_current(run, id);
+    if (rc >= 0) {
+        rc = gb_cbench_nodes_spawn(nodes, id, &run->error);
+    }
+    if (rc >= 0) {
+        rc = gb_scale_wait_current(run, id);
+    }
     double seconds = gb_scale_seconds_since(start_ns);
     restarts->count++;
     restarts->catch_up_sum_s += seconds;

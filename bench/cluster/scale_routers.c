@@ -119,7 +119,9 @@ static int measure_sets(struct gb_scale_run *run, const struct gb_net_server *ro
     gb_rng_init(&rng, (uint64_t)start_ns);
     for (size_t i = 0; i < count; i++) {
         clients[i] = (struct pollfd){.fd = gb_net_socket_open(router, false), .events = POLLIN};
-        rc = rc < 0 ? rc : send_set(run, clients[i].fd, &rng);
+        if (rc >= 0) {
+            rc = send_set(run, clients[i].fd, &rng);
+        }
     }
     for (size_t pending = count; rc == 0 && pending > 0;) {
         int ready = poll(clients, count, 100);
@@ -169,8 +171,12 @@ int gb_scale_routers(struct gb_scale_run *run)
     int rc = start_router(run, &haproxy);
     for (size_t i = 0; rc >= 0 && i < rounds; i++) {
         rc = start_router(run, &twemproxy);
-        rc = rc < 0 ? rc : measure_sets(run, &haproxy, &direct[i]);
-        rc = rc < 0 ? rc : measure_sets(run, &twemproxy, &pipelined[i]);
+        if (rc >= 0) {
+            rc = measure_sets(run, &haproxy, &direct[i]);
+        }
+        if (rc >= 0) {
+            rc = measure_sets(run, &twemproxy, &pipelined[i]);
+        }
         (void)gb_net_server_stop(&twemproxy);
     }
     (void)gb_net_server_stop(&haproxy);

@@ -161,7 +161,9 @@ int gb_scale_writer_run(struct gb_scale_writer *writer, struct gb_scale_run *run
 {
     int rc = gb_scale_writer_start(writer, run, run->nodes->leader);
     gb_scale_writer_finish(writer);
-    rc = rc < 0 ? rc : gb_cbench_nodes_check(run->nodes, &run->error);
+    if (rc >= 0) {
+        rc = gb_cbench_nodes_check(run->nodes, &run->error);
+    }
     if (rc >= 0 && writer->failed > 0) {
         return gb_explain_fail(&run->error, -EIO, "a write failed after %" PRIu64 " requests: %s",
                                writer->latency_ns.count, writer->last_error.text);

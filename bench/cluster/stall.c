@@ -44,10 +44,12 @@ static int force_copy(struct gb_cbench_nodes *nodes, struct goblin_error *error)
     (void)snprintf(store, sizeof(store), "%s/data/data", nodes->servers[id].dir);
     (void)gb_scratch_remove(store);
     int rc = gb_cbench_nodes_spawn(nodes, id, error);
-    rc = rc < 0 ? rc : gb_cbench_http_wait_applied(nodes, id, error);
-    rc = rc < 0
-             ? rc
-             : gb_cbench_http(id, "GET /_cluster", (struct goblin_slice){NULL, 0}, response, error);
+    if (rc >= 0) {
+        rc = gb_cbench_http_wait_applied(nodes, id, error);
+    }
+    if (rc >= 0) {
+        rc = gb_cbench_http(id, "GET /_cluster", (struct goblin_slice){NULL, 0}, response, error);
+    }
     if (rc >= 0 &&
         (strstr(response, "\"copies\": ") == NULL || strstr(response, "\"copies\": 0") != NULL)) {
         return gb_explain_fail(
@@ -125,19 +127,30 @@ static int write_during_event(struct gb_cbench_nodes *nodes, enum gb_cbench_even
     atomic_store_explicit(&writers.stop, true, memory_order_relaxed);
     (void)pthread_join(thread, NULL);
     if (writers.seconds < 0) {
-        return rc < 0 ? rc : gb_explain_fail(error, -EIO, "%s", writers.error.text);
+        if (rc < 0) {
+            return rc;
+        }
+        return gb_explain_fail(error, -EIO, "%s", writers.error.text);
     }
     nodes->system->close(writers.connection);
-    return rc < 0 ? rc
-                  : gb_cbench_rows_add_event(rows, nodes, event, &writers.groups[0],
-                                             writers.seconds, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_cbench_rows_add_event(rows, nodes, event, &writers.groups[0], writers.seconds, error);
 }
 
 int gb_cbench_stall(struct gb_cbench_nodes *nodes, struct gb_cbench_rows *rows,
                     struct goblin_error *error)
 {
     int rc = gb_cbench_send_to_all_keys(nodes, GB_CBENCH_PUT, nodes->options->keys, error);
-    rc = rc < 0 ? rc : gb_cbench_http_wait_applied(nodes, nodes->far_id, error);
-    rc = rc < 0 ? rc : write_during_event(nodes, GB_CBENCH_COPY, rows, error);
-    return rc < 0 ? rc : write_during_event(nodes, GB_CBENCH_LARGE_VALUE, rows, error);
+    if (rc >= 0) {
+        rc = gb_cbench_http_wait_applied(nodes, nodes->far_id, error);
+    }
+    if (rc >= 0) {
+        rc = write_during_event(nodes, GB_CBENCH_COPY, rows, error);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return write_during_event(nodes, GB_CBENCH_LARGE_VALUE, rows, error);
 }

@@ -281,7 +281,9 @@ static int control_read_tail(struct control *control, uint64_t file_offset, uint
         uint64_t done = 0;
         unsigned len = 0;
         int rc = io_uring_submit(&control->ring);
-        rc = rc < 0 ? rc : control_wait_completion(control, &done, &len);
+        if (rc >= 0) {
+            rc = control_wait_completion(control, &done, &len);
+        }
         if (rc < 0 || len < chunk_len(tail, done)) {
             return rc < 0 ? rc : -EIO;
         }

@@ -347,7 +347,9 @@ static int measure_workload(const struct gb_hit_options *options, enum gb_hit_wo
     if (rc == 0 && percent > 0) {
         gb_hit_trace_scale(&trace, options->size_bytes, percent);
     }
-    rc = rc < 0 ? rc : measure_trace(options, &trace, table, error);
+    if (rc >= 0) {
+        rc = measure_trace(options, &trace, table, error);
+    }
     gb_hit_trace_fini(&trace);
     return rc;
 }
@@ -360,7 +362,9 @@ static int measure_all(const struct gb_hit_options *options, const char *command
     const int count = options->workload == 0 && options->trace == NULL ? GB_HIT_SMALL : 1;
     uint64_t free_bytes = 0;
     int rc = gb_scratch_make(options->dir, error);
-    rc = rc < 0 ? rc : gb_scratch_free_space(options->dir, &free_bytes);
+    if (rc >= 0) {
+        rc = gb_scratch_free_space(options->dir, &free_bytes);
+    }
     if (rc == 0 && free_bytes < options->size_bytes) {
         return gb_explain_fail(error, -ENOSPC,
                                "--dir %s has only %" PRIu64 " MiB free: give a smaller --size",

@@ -126,8 +126,9 @@ static int measure(const struct gb_hit_run *run, enum goblin_index index, struct
         return rc;
     }
     rc = goblin_reader_create(&cache.reader, cache.store, &one_client);
-    rc =
-        rc < 0 ? rc : gb_hit_replay_part(run, &(struct gb_hit_cache){get, put, count, &cache}, row);
+    if (rc >= 0) {
+        rc = gb_hit_replay_part(run, &(struct gb_hit_cache){get, put, count, &cache}, row);
+    }
     complete_row(&cache, row);
     goblin_buffer_free(&cache.value);
     goblin_reader_destroy(cache.reader);

@@ -97,7 +97,10 @@ static int start_server(struct gb_hit_client *client, enum gb_hit_extstore extst
     if (rc == 0 && extstore != GB_HIT_EXTSTORE_OFF) {
         rc = add_extstore(client->run, extstore == GB_HIT_EXTSTORE_EAGER, &argv, &client->error);
     }
-    return rc < 0 ? rc : gb_hit_client_open(client, &argv);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_hit_client_open(client, &argv);
 }
 
 /* Returns true if the last line is `expected` or a refusal, which is counted. memcached refuses
@@ -169,7 +172,8 @@ int gb_hit_memcached_run(const struct gb_hit_run *run, enum gb_hit_extstore exts
         .version = "?",
     };
     int rc = start_server(&cache.client, extstore);
-    rc =
-        rc < 0 ? rc : gb_hit_replay_part(run, &(struct gb_hit_cache){get, put, count, &cache}, row);
+    if (rc >= 0) {
+        rc = gb_hit_replay_part(run, &(struct gb_hit_cache){get, put, count, &cache}, row);
+    }
     return gb_hit_client_close(&cache.client, rc, cache.version, row);
 }

@@ -49,10 +49,18 @@ int gb_hit_replay_part(const struct gb_hit_run *run, const struct gb_hit_cache *
     struct gb_hit_row warm_up = {0};
     struct gb_hit_row sample = {0};
     int rc = replay_range(trace, 0, trace->warm_up_count, cache, &warm_up);
-    rc = rc < 0 ? rc : cache->count(cache->arg, &warm_up.counters);
-    rc = rc < 0 ? rc : replay_range(trace, trace->warm_up_count, sample_at, cache, row);
-    rc = rc < 0 ? rc : cache->count(cache->arg, &row->counters);
-    rc = rc < 0 ? rc : replay_range(trace, sample_at, trace->count, cache, &sample);
+    if (rc >= 0) {
+        rc = cache->count(cache->arg, &warm_up.counters);
+    }
+    if (rc >= 0) {
+        rc = replay_range(trace, trace->warm_up_count, sample_at, cache, row);
+    }
+    if (rc >= 0) {
+        rc = cache->count(cache->arg, &row->counters);
+    }
+    if (rc >= 0) {
+        rc = replay_range(trace, sample_at, trace->count, cache, &sample);
+    }
     row->counters.drive_hits -= warm_up.counters.drive_hits;
     row->counters.written_bytes -= warm_up.counters.written_bytes;
     row->hits_before_kill = sample.hits;

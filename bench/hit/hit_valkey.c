@@ -92,7 +92,8 @@ int gb_hit_valkey_run(const struct gb_hit_run *run, struct gb_hit_row *row)
 {
     struct valkey_cache cache = {.client = {.run = run, .server.name = "Valkey"}, .version = "?"};
     int rc = start_server(&cache.client);
-    rc =
-        rc < 0 ? rc : gb_hit_replay_part(run, &(struct gb_hit_cache){get, put, count, &cache}, row);
+    if (rc >= 0) {
+        rc = gb_hit_replay_part(run, &(struct gb_hit_cache){get, put, count, &cache}, row);
+    }
     return gb_hit_client_close(&cache.client, rc, cache.version, row);
 }

@@ -122,7 +122,9 @@ static int prepare(struct kv *kv, struct goblin_error *error)
         columns += gb_max(count_given_builds(options, options->engines[i]), 1);
     }
     int rc = gb_scratch_make(options->dir, error);
-    rc = rc < 0 ? rc : gb_scratch_check(options->dir, live * DISK_FACTOR * columns, error);
+    if (rc >= 0) {
+        rc = gb_scratch_check(options->dir, live * DISK_FACTOR * columns, error);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -137,7 +139,10 @@ static int prepare(struct kv *kv, struct goblin_error *error)
     }
     snprintf(kv->scratch, sizeof(kv->scratch), "%s/goblin-kv-%d", options->dir, (int)getpid());
     rc = gb_scratch_make(kv->scratch, error);
-    return rc < 0 ? rc : add_columns(kv, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return add_columns(kv, error);
 }
 
 /* ---- one step of one engine ---------------------------------------------------------------- */
@@ -265,9 +270,13 @@ static int run_step(struct kv *kv, struct kv_column *column, enum gb_kv_workload
     int rc = 0;
     if (step->kind == GB_KV_FILL) {
         rc = gb_scratch_remove(column->dir);
-        rc = rc < 0 ? rc : gb_scratch_make(column->dir, error);
+        if (rc >= 0) {
+            rc = gb_scratch_make(column->dir, error);
+        }
     }
-    rc = rc < 0 ? rc : run_task(column, &task, error);
+    if (rc >= 0) {
+        rc = run_task(column, &task, error);
+    }
     if (rc < 0 && rc != -EINTR) {
         char where[128];
         snprintf(where, sizeof(where), "%s, %s, %s", gb_kv_workload_names[workload],

@@ -294,17 +294,24 @@ int gb_kv_options_parse(struct gb_kv_options *options, int argc, char **argv,
         .seed = 1,
     };
     int rc = parse_engines(options, "goblin,rocksdb", error);
-    rc = rc < 0 ? rc : parse_workloads(options, "byrx,iobuf,iodir", error);
-    rc = rc < 0
-             ? rc
-             : parse_steps(options, "fillseq,overwritesome,revrangeww,fwdrangeww,readww,overwrite",
-                           error);
-    rc = rc < 0 ? rc : gb_flags_parse(kv_flags, options, argc, argv, error);
+    if (rc >= 0) {
+        rc = parse_workloads(options, "byrx,iobuf,iodir", error);
+    }
+    if (rc >= 0) {
+        rc = parse_steps(options, "fillseq,overwritesome,revrangeww,fwdrangeww,readww,overwrite",
+                         error);
+    }
+    if (rc >= 0) {
+        rc = gb_flags_parse(kv_flags, options, argc, argv, error);
+    }
     if (rc == 1) {
         print_help();
         return 1;
     }
-    return rc < 0 ? rc : check_options(options, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return check_options(options, error);
 }
 
 uint64_t gb_kv_options_memory(const struct gb_kv_options *options, enum gb_kv_workload workload)

@@ -297,11 +297,15 @@ static int execute_task(struct task *task)
         gb_kv_zipf_init(&task->run.zipf, atomic_load(&shared->keys), spec->zipf);
     }
     int rc = warm_up(task);
-    rc = rc < 0 ? rc : run_threads(task, spec->seconds, true);
+    if (rc >= 0) {
+        rc = run_threads(task, spec->seconds, true);
+    }
     if (rc == 0 && spec->step->kind == GB_KV_FILL) {
         atomic_store(&shared->keys, spec->keys);
     }
-    rc = rc < 0 ? rc : wait_until_settled(task);
+    if (rc >= 0) {
+        rc = wait_until_settled(task);
+    }
     if (rc == 0) {
         measure_space(task);
     }

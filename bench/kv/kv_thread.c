@@ -303,7 +303,10 @@ static int run_mix_operation(struct gb_kv_thread *thread)
     if (draw < mix->modify) {
         number = nearest_owned_key(thread, number);
         int rc = read_one(thread, number);
-        return rc < 0 ? rc : update(thread, number);
+        if (rc < 0) {
+            return rc;
+        }
+        return update(thread, number);
     }
     return read_one(thread, number);
 }

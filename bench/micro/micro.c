@@ -81,7 +81,9 @@ static int open_with_arena_ratio(struct gb_micro_store *store,
     for (int i = 0;; i++) {
         struct goblin_stats stats;
         int rc = gb_micro_store_open(store, options, scaled(options, put_count), error);
-        rc = rc < 0 ? rc : gb_micro_store_load(store, 0, store->objects, error);
+        if (rc >= 0) {
+            rc = gb_micro_store_load(store, 0, store->objects, error);
+        }
         if (rc < 0) {
             return rc;
         }
@@ -143,7 +145,9 @@ static int measure_crowded_puts(const struct gb_micro_options *options, struct m
     double fill = 0.8 * (double)store.memory_bytes / object_bytes;
     store.objects = (double)store.objects < fill ? (uint64_t)fill : store.objects;
     int rc = gb_micro_store_open(&store, options, count, error);
-    rc = rc < 0 ? rc : gb_micro_store_load(&store, 0, store.objects, error);
+    if (rc >= 0) {
+        rc = gb_micro_store_load(&store, 0, store.objects, error);
+    }
     if (rc == 0) {
         object_bytes = gb_micro_store_object_bytes(&store, &stats);
         result->crowded_share =
@@ -169,16 +173,26 @@ static int measure_gets(const struct gb_micro_options *options, struct micro_res
     double loaded = 0;
     store.memory_bytes = clamp_memory((double)store.objects * ITEM_GUESS_BYTES * 1.5 + 32.0 * MIB);
     int rc = gb_micro_store_open(&store, options, 0, error);
-    rc = rc < 0 ? rc : gb_micro_store_load(&store, 0, store.objects, error);
-    rc = rc < 0 ? rc : gb_micro_store_get(&store, &gets, &one, error);
+    if (rc >= 0) {
+        rc = gb_micro_store_load(&store, 0, store.objects, error);
+    }
+    if (rc >= 0) {
+        rc = gb_micro_store_get(&store, &gets, &one, error);
+    }
     gets.threads = 2;
-    rc = rc < 0 ? rc : gb_micro_store_get(&store, &gets, &two, error);
+    if (rc >= 0) {
+        rc = gb_micro_store_get(&store, &gets, &two, error);
+    }
     gets.threads = 1;
     gets.batch = GB_MICRO_BATCH_MAX;
-    rc = rc < 0 ? rc : gb_micro_store_get(&store, &gets, &hinted, error);
+    if (rc >= 0) {
+        rc = gb_micro_store_get(&store, &gets, &hinted, error);
+    }
     gets.batch = 1;
     gets.load = true;
-    rc = rc < 0 ? rc : gb_micro_store_get(&store, &gets, &loaded, error);
+    if (rc >= 0) {
+        rc = gb_micro_store_get(&store, &gets, &loaded, error);
+    }
     if (rc == 0) {
         goblin_stats(store.goblin, &stats);
         result->get_one_per_s = (double)gets.count / one;
@@ -250,9 +264,15 @@ static int measure_open(const struct gb_micro_options *options, struct micro_res
                                    .value_bytes = GB_MICRO_LARGE_BYTES,
                                    .memory_bytes = UINT64_C(1024) * MIB};
     int rc = gb_micro_store_open(&store, options, 0, error);
-    rc = rc < 0 ? rc : gb_micro_store_load(&store, 0, store.objects, error);
-    rc = rc < 0 ? rc : gb_micro_store_reopen(&store, true, &result->open_checkpoint_s, error);
-    rc = rc < 0 ? rc : gb_micro_store_reopen(&store, false, &result->open_summaries_s, error);
+    if (rc >= 0) {
+        rc = gb_micro_store_load(&store, 0, store.objects, error);
+    }
+    if (rc >= 0) {
+        rc = gb_micro_store_reopen(&store, true, &result->open_checkpoint_s, error);
+    }
+    if (rc >= 0) {
+        rc = gb_micro_store_reopen(&store, false, &result->open_summaries_s, error);
+    }
     gb_micro_store_close(&store);
     return rc;
 }
@@ -357,13 +377,21 @@ static int run_cases(const struct gb_micro_options *options, struct goblin_error
 {
     struct micro_result result = {0};
     int rc = measure_ram(options, &result, error);
-    rc = rc < 0 ? rc : measure_puts(options, &result, error);
-    rc = rc < 0 ? rc : measure_crowded_puts(options, &result, error);
-    rc = rc < 0 ? rc : measure_gets(options, &result, error);
+    if (rc >= 0) {
+        rc = measure_puts(options, &result, error);
+    }
+    if (rc >= 0) {
+        rc = measure_crowded_puts(options, &result, error);
+    }
+    if (rc >= 0) {
+        rc = measure_gets(options, &result, error);
+    }
     if (rc == 0) {
         rc = measure_pinned_gets(options, &result, error);
     }
-    rc = rc < 0 ? rc : measure_open(options, &result, error);
+    if (rc >= 0) {
+        rc = measure_open(options, &result, error);
+    }
     if (rc < 0) {
         return rc;
     }

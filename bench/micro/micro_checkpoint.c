@@ -89,7 +89,10 @@ static int run_round(struct checkpoint_bench_run *run)
     rc = measure_puts(run, "checkpoint", &len_ns);
     pthread_join(thread, NULL);
     rc = rc < 0 ? rc : run->result;
-    return rc < 0 ? rc : measure_puts(run, "none", &len_ns);
+    if (rc < 0) {
+        return rc;
+    }
+    return measure_puts(run, "none", &len_ns);
 }
 
 /* Loads all objects, then overwrites them until the cache has written its own size and reclaimed a
@@ -119,7 +122,9 @@ static int close_and_open(struct gb_micro_store *store, struct goblin_error *err
     int rc = goblin_close(store->goblin);
     store->goblin = NULL;
     const uint64_t closed_ns = gb_clock_ns();
-    rc = rc < 0 ? rc : goblin_open(&store->goblin, &options, error);
+    if (rc >= 0) {
+        rc = goblin_open(&store->goblin, &options, error);
+    }
     const uint64_t opened_ns = gb_clock_ns();
     if (rc >= 0) {
         goblin_stats(store->goblin, &stats);
@@ -142,7 +147,9 @@ static int measure(const struct checkpoint_bench_settings *settings, struct gobl
     gb_rng_init(&run.rng, 1);
     int rc =
         gb_micro_store_open(&run.store, &(struct gb_micro_options){.dir = settings->dir}, 0, error);
-    rc = rc < 0 ? rc : fill(&run.store, error);
+    if (rc >= 0) {
+        rc = fill(&run.store, error);
+    }
     if (rc >= 0) {
         printf("%-12s %9s %10s %16s %15s %10s\n", "puts beside", "seconds", "puts",
                "longest put, ms", "segments freed", "objects");
@@ -150,7 +157,9 @@ static int measure(const struct checkpoint_bench_settings *settings, struct gobl
     for (uint64_t i = 0; rc >= 0 && i < settings->rounds; i++) {
         rc = run_round(&run);
     }
-    rc = rc < 0 ? rc : close_and_open(&run.store, error);
+    if (rc >= 0) {
+        rc = close_and_open(&run.store, error);
+    }
     gb_micro_store_close(&run.store);
     return rc;
 }
@@ -192,7 +201,9 @@ int gb_cmd_checkpoint(int argc, char **argv)
             gb_explain_fail(&error, -EINVAL, "--dir is missing: name a directory on a local drive");
     }
     int status = rc < 0 ? 2 : 1;
-    rc = rc < 0 ? rc : measure(&settings, &error);
+    if (rc >= 0) {
+        rc = measure(&settings, &error);
+    }
     if (rc < 0) {
         fprintf(stderr, "goblin-bench checkpoint: %s\n",
                 error.text[0] ? error.text : goblin_strerror(rc));

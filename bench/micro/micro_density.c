@@ -62,7 +62,10 @@ static int open_loaded(struct gb_micro_store *store, const struct density_settin
     store->mode = GOBLIN_MODE_STORE;
     store->checkpoint_s = UINT32_MAX;
     int rc = gb_micro_store_open(store, &settings->micro, 0, error);
-    return rc < 0 ? rc : gb_micro_store_load(store, 0, store->objects, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_micro_store_load(store, 0, store->objects, error);
 }
 
 /* ---- capacity ------------------------------------------------------------------------------ */
@@ -209,7 +212,9 @@ static int measure_capacity(const struct density_settings *settings, struct gobl
                 .index = i < 2 ? GOBLIN_INDEX_HASHED : GOBLIN_INDEX_PACKED,
                 .ordered = i == 0 ? GOBLIN_ORDERED_OFF : GOBLIN_ORDERED_ALWAYS};
             rc = open_loaded(&store, settings, error);
-            rc = rc < 0 ? rc : fill_to_capacity(&store, &set, error);
+            if (rc >= 0) {
+                rc = fill_to_capacity(&store, &set, error);
+            }
             gb_micro_store_close(&store);
         }
     }
@@ -255,8 +260,12 @@ static int measure_rates(const struct density_settings *settings, enum goblin_in
     pthread_t thread;
     double seconds = 0;
     int rc = open_loaded(&store, settings, error);
-    rc = rc < 0 ? rc : goblin_sync(store.goblin);
-    rc = rc < 0 ? rc : gb_micro_store_get(&store, &gets, &seconds, error);
+    if (rc >= 0) {
+        rc = goblin_sync(store.goblin);
+    }
+    if (rc >= 0) {
+        rc = gb_micro_store_get(&store, &gets, &seconds, error);
+    }
     if (rc >= 0) {
         *gets_per_s = (double)gets.count / seconds;
         goblin_stats(store.goblin, &stats);
@@ -266,7 +275,9 @@ static int measure_rates(const struct density_settings *settings, enum goblin_in
         }
     }
     const uint64_t started_ns = gb_clock_ns();
-    rc = rc < 0 ? rc : gb_thread_start(&thread, "overwrite", overwrite_in_thread, &job);
+    if (rc >= 0) {
+        rc = gb_thread_start(&thread, "overwrite", overwrite_in_thread, &job);
+    }
     if (rc >= 0) {
         rc = gb_micro_store_overwrite(&store, store.objects / 2, &seconds, error);
         pthread_join(thread, NULL);
@@ -363,7 +374,9 @@ static int measure_walk(struct gb_micro_store *store, const char *name, void *(*
     int rc = goblin_reader_create(&reader, store->goblin, NULL);
     (void)gb_procfs_reset_peak();
     const uint64_t started_ns = gb_clock_ns();
-    rc = rc < 0 ? rc : gb_thread_start(&thread, name, walk, &job);
+    if (rc >= 0) {
+        rc = gb_thread_start(&thread, name, walk, &job);
+    }
     if (rc >= 0) {
         do {
             gb_micro_store_key(gb_rng_below(&rng, store->objects), key);
@@ -371,7 +384,9 @@ static int measure_walk(struct gb_micro_store *store, const char *name, void *(*
             rc = gb_micro_store_put(store, gb_rng_below(&rng, store->objects), value);
             const uint64_t between_ns = gb_clock_ns();
             const struct goblin_slice slice = {key, GB_MICRO_KEY_BYTES};
-            rc = rc < 0 ? rc : goblin_load(reader, slice, &buffer, NULL, NULL);
+            if (rc >= 0) {
+                rc = goblin_load(reader, slice, &buffer, NULL, NULL);
+            }
             rc = rc == GOBLIN_MISS ? -ENOENT : rc;
             put_ns = gb_max(put_ns, between_ns - before_ns);
             get_ns = gb_max(get_ns, gb_clock_ns() - between_ns);
@@ -400,7 +415,9 @@ static int measure_open(struct gb_micro_store *store, struct goblin_error *error
     store->goblin = NULL;
     (void)gb_procfs_reset_peak();
     const uint64_t started_ns = gb_clock_ns();
-    rc = rc < 0 ? rc : goblin_open(&store->goblin, &options, error);
+    if (rc >= 0) {
+        rc = goblin_open(&store->goblin, &options, error);
+    }
     if (rc >= 0) {
         print_step(store, "open", (double)(gb_clock_ns() - started_ns) / 1e9);
         printf("\n");
@@ -426,9 +443,15 @@ static int measure_scale(const struct density_settings *settings, struct goblin_
                                        .index = i == 0 ? GOBLIN_INDEX_HASHED : GOBLIN_INDEX_PACKED,
                                        .ordered = GOBLIN_ORDERED_ALWAYS};
         rc = open_loaded(&store, settings, error);
-        rc = rc < 0 ? rc : measure_open(&store, error);
-        rc = rc < 0 ? rc : measure_walk(&store, "checkpoint", write_checkpoint);
-        rc = rc < 0 ? rc : measure_walk(&store, "backup", write_backup);
+        if (rc >= 0) {
+            rc = measure_open(&store, error);
+        }
+        if (rc >= 0) {
+            rc = measure_walk(&store, "checkpoint", write_checkpoint);
+        }
+        if (rc >= 0) {
+            rc = measure_walk(&store, "backup", write_backup);
+        }
         gb_micro_store_close(&store);
     }
     return rc;
@@ -481,7 +504,9 @@ int gb_cmd_density(int argc, char **argv)
         rc = gb_explain_fail(&error, -EINVAL, GB_FLAG_DIR_MISSING);
     }
     int status = rc < 0 ? 2 : 1;
-    rc = rc < 0 ? rc : gb_scratch_make(settings.micro.dir, &error);
+    if (rc >= 0) {
+        rc = gb_scratch_make(settings.micro.dir, &error);
+    }
     for (int part = PART_CAPACITY; rc == 0 && part <= PART_SCALE; part++) {
         if (settings.part == PART_ALL || settings.part == part) {
             rc = parts[part](&settings, &error);

@@ -40,7 +40,9 @@ static int get_middle_object(const struct gb_micro_store *store)
     struct goblin_request request = {
         .key = {key, GB_MICRO_KEY_BYTES}, .on_chunk = on_chunk, .arg = &bytes};
     int rc = goblin_reader_create(&reader, store->goblin, NULL);
-    rc = rc < 0 ? rc : goblin_get(reader, &request);
+    if (rc >= 0) {
+        rc = goblin_get(reader, &request);
+    }
     goblin_reader_destroy(reader);
     if (rc == GOBLIN_MISS || (rc > 0 && bytes != store->value_bytes)) {
         return -ENOENT;
@@ -61,8 +63,12 @@ int gb_micro_store_reopen(struct gb_micro_store *store, bool checkpoint, double 
         rc = remove_checkpoint(store->dir, error);
     }
     uint64_t started_ns = gb_clock_ns();
-    rc = rc < 0 ? rc : goblin_open(&store->goblin, &options, error);
-    rc = rc < 0 ? rc : get_middle_object(store);
+    if (rc >= 0) {
+        rc = goblin_open(&store->goblin, &options, error);
+    }
+    if (rc >= 0) {
+        rc = get_middle_object(store);
+    }
     *seconds = (double)(gb_clock_ns() - started_ns) / 1e9;
     return rc;
 }

@@ -85,8 +85,12 @@ int gb_micro_store_open(struct gb_micro_store *store, const struct gb_micro_opti
     }
     gb_micro_store_options(store, dirs, &store_options);
     int rc = gb_scratch_check(options->dir, store_options.size_bytes, error);
-    rc = rc < 0 ? rc : gb_scratch_make(store->dir, error);
-    rc = rc < 0 ? rc : goblin_open(&store->goblin, &store_options, error);
+    if (rc >= 0) {
+        rc = gb_scratch_make(store->dir, error);
+    }
+    if (rc >= 0) {
+        rc = goblin_open(&store->goblin, &store_options, error);
+    }
     return rc < 0 ? rc : 0;
 }
 

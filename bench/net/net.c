@@ -42,7 +42,9 @@ static int make_scratch(struct gb_net *net, struct goblin_error *error)
     char dir[PATH_MAX];
     double needed = net->options.scale * (double)disk_bytes;
     int rc = gb_scratch_make(net->options.dir, error);
-    rc = rc < 0 ? rc : gb_scratch_check(net->options.dir, (uint64_t)needed, error);
+    if (rc >= 0) {
+        rc = gb_scratch_check(net->options.dir, (uint64_t)needed, error);
+    }
     if (rc == 0 && !realpath(net->options.dir, dir)) { /* servers change their directory */
         rc = -errno;
         gb_explain_set(error, "--dir %s: %s", net->options.dir, strerror(-rc));
@@ -88,7 +90,9 @@ static int write_reports(const struct gb_net *net, struct goblin_error *error)
     int rc = net->options.json ? gb_net_report_json(net, net->options.json, error) : 0;
     if (rc == 0 && net->options.out) {
         rc = gb_net_plots(net, error);
-        rc = rc < 0 ? rc : gb_net_report_markdown(net, error);
+        if (rc >= 0) {
+            rc = gb_net_report_markdown(net, error);
+        }
     }
     if (rc == 0 && gb_net_is_void(net)) {
         gb_explain_set(error, "values were wrong, replies made no sense, a proxy failed requests, "
@@ -105,7 +109,9 @@ static int run_benchmark(struct gb_net *net, struct goblin_error *error)
     struct goblin_error report_error = {{0}};
     find_goblin(net, goblin);
     int rc = make_scratch(net, error);
-    rc = rc < 0 ? rc : run_cases(net, error);
+    if (rc >= 0) {
+        rc = run_cases(net, error);
+    }
     if (net->scratch[0] && !net->options.keep) {
         gb_scratch_remove(net->scratch);
     }

@@ -89,8 +89,13 @@ static int run_zipf_rounds(struct flash *flash, struct goblin_error *error)
         .name = "warm", .keys = KEYS, .requests = fixture->set.corpus.count / 2, .is_setup = true};
     flash->set.zipf = fixture->net->options.zipf;
     int rc = gb_net_set_reorder(&fixture->set, &flash->set, error);
-    rc = rc < 0 ? rc : gb_net_fixture_run_each(fixture, &warm, error);
-    return rc < 0 ? rc : gb_net_fixture_run_rounds(fixture, &get, 1, error);
+    if (rc >= 0) {
+        rc = gb_net_fixture_run_each(fixture, &warm, error);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_net_fixture_run_rounds(fixture, &get, 1, error);
 }
 
 int gb_net_case_flash(struct gb_net *net, struct goblin_error *error)
@@ -106,10 +111,18 @@ int gb_net_case_flash(struct gb_net *net, struct goblin_error *error)
     };
     int rc = gb_net_fixture_open(&flash.fixture, net, "flash", peers, error);
     flash.fixture.check_keys = KEYS;
-    rc = rc < 0 ? rc : gb_net_set_init(&flash.fixture.set, &flash.set, error);
-    rc = rc < 0 ? rc : start_and_fill(&flash, error);
-    rc = rc < 0 ? rc : run_uniform_rounds(&flash.fixture, error);
-    rc = rc < 0 ? rc : run_zipf_rounds(&flash, error);
+    if (rc >= 0) {
+        rc = gb_net_set_init(&flash.fixture.set, &flash.set, error);
+    }
+    if (rc >= 0) {
+        rc = start_and_fill(&flash, error);
+    }
+    if (rc >= 0) {
+        rc = run_uniform_rounds(&flash.fixture, error);
+    }
+    if (rc >= 0) {
+        rc = run_zipf_rounds(&flash, error);
+    }
     for (size_t i = 0; i < flash.fixture.count && rc == 0; i++) {
         rc = gb_net_fixture_check(&flash.fixture, &flash.fixture.instances[i], error);
     }

@@ -76,7 +76,10 @@ static int start_null_server(struct gb_net_fixture *fixture, const char *peer,
     null->engine = engine;
     null->rocksdb_lib = fixture->net->options.rocksdb_lib;
     null->memory_bytes = engine_memory_bytes(fixture);
-    return rc < 0 ? rc : start_instance(fixture, instance, null, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return start_instance(fixture, instance, null, error);
 }
 
 /* Starts and fills Goblin first, because the null servers fetch their response header from it. */
@@ -88,14 +91,22 @@ static int start_all(struct gb_net_fixture *fixture, struct null_servers *null_s
         struct gb_net_instance *ours = &fixture->instances[i];
         if (gb_net_peer_is_goblin(ours->peer)) {
             rc = start_instance(fixture, ours, NULL, error);
-            rc = rc < 0 ? rc : gb_net_fixture_fill(fixture, ours, 1, error);
-            rc = rc < 0 ? rc : gb_net_fixture_check(fixture, ours, error);
+            if (rc >= 0) {
+                rc = gb_net_fixture_fill(fixture, ours, 1, error);
+            }
+            if (rc >= 0) {
+                rc = gb_net_fixture_check(fixture, ours, error);
+            }
         }
     }
-    rc = rc < 0 ? rc
-                : start_null_server(fixture, "rocksdb", &gb_engine_rocksdb_cached,
-                                    &null_servers->rocksdb, error);
-    return rc < 0 ? rc : start_null_server(fixture, "null", NULL, &null_servers->null, error);
+    if (rc >= 0) {
+        rc = start_null_server(fixture, "rocksdb", &gb_engine_rocksdb_cached,
+                               &null_servers->rocksdb, error);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return start_null_server(fixture, "null", NULL, &null_servers->null, error);
 }
 
 /* Every peer gets the same requests in a round. In rounds of equal time they would drift apart in
@@ -116,7 +127,10 @@ static int warm_and_measure(struct gb_net_fixture *fixture, struct goblin_error 
         get.link_rate_bps = rate_bps;
     }
     int rc = gb_net_fixture_run_each(fixture, &warm, error);
-    return rc < 0 ? rc : gb_net_fixture_run_rounds(fixture, &get, 1, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_net_fixture_run_rounds(fixture, &get, 1, error);
 }
 
 /* Returns true if rocksdb is selected and its library loads. */
@@ -144,11 +158,16 @@ static int run_link_case(struct gb_net *net, const char *name, const struct gb_n
     struct gb_net_fixture fixture;
     int rc = gb_net_fixture_open(&fixture, net, name, peers, error);
     fixture.wire = wire;
-    rc = rc < 0 ? rc
-                : gb_net_set_study(&fixture.set, net->options.scale * study_scale,
-                                   net->options.zipf, net->options.seed, error);
-    rc = rc < 0 ? rc : start_all(&fixture, &null_servers, error);
-    rc = rc < 0 ? rc : warm_and_measure(&fixture, error);
+    if (rc >= 0) {
+        rc = gb_net_set_study(&fixture.set, net->options.scale * study_scale, net->options.zipf,
+                              net->options.seed, error);
+    }
+    if (rc >= 0) {
+        rc = start_all(&fixture, &null_servers, error);
+    }
+    if (rc >= 0) {
+        rc = warm_and_measure(&fixture, error);
+    }
     gb_net_fixture_close(&fixture);
     return rc;
 }

@@ -98,7 +98,10 @@ static int start_and_fill(struct gb_net_fixture *fixture, struct gb_net_instance
             rc = gb_net_fixture_fill(fixture, instance, FILL_DEPTH, error);
         }
     }
-    return rc < 0 ? rc : gb_net_fixture_check(fixture, instance, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_net_fixture_check(fixture, instance, error);
 }
 
 /* Finishes the rounds of each workload before the next begins, because sets can make extstore drop
@@ -126,7 +129,9 @@ int gb_net_case_mixed(struct gb_net *net, struct goblin_error *error)
     const uint64_t memory = scaled_memory(net, 2 * GB_GIB, 256 * GB_MIB);
     struct gb_net_fixture fixture;
     int rc = gb_net_fixture_open(&fixture, net, "mixed", peers, error);
-    rc = rc < 0 ? rc : make_set(&fixture, memory / 2, error);
+    if (rc >= 0) {
+        rc = make_set(&fixture, memory / 2, error);
+    }
     for (size_t i = 0; i < fixture.count && rc == 0; i++) {
         struct gb_net_instance *instance = &fixture.instances[i];
         bool is_ours = gb_net_peer_is_goblin(instance->peer);
@@ -137,7 +142,9 @@ int gb_net_case_mixed(struct gb_net *net, struct goblin_error *error)
         };
         rc = start_and_fill(&fixture, instance, error);
     }
-    rc = rc < 0 ? rc : gb_net_fixture_run_rounds(&fixture, workloads, WORKLOADS, error);
+    if (rc >= 0) {
+        rc = gb_net_fixture_run_rounds(&fixture, workloads, WORKLOADS, error);
+    }
     gb_net_fixture_close(&fixture);
     return rc;
 }
@@ -160,13 +167,17 @@ int gb_net_case_extstore(struct gb_net *net, struct goblin_error *error)
     struct gb_net_fixture fixture;
     int rc = gb_net_fixture_open(&fixture, net, "extstore", peers, error);
     fixture.check_connections = 1; /* extstore needs RAM for every read in flight */
-    rc = rc < 0 ? rc : make_set(&fixture, data_bytes, error);
+    if (rc >= 0) {
+        rc = make_set(&fixture, data_bytes, error);
+    }
     for (size_t i = 0; i < fixture.count && rc == 0; i++) {
         struct gb_net_instance *instance = &fixture.instances[i];
         instance->plan = strcmp(instance->peer->name, "memcached") == 0 ? in_ram : on_drive;
         rc = start_and_fill(&fixture, instance, error);
     }
-    rc = rc < 0 ? rc : run_extstore_rounds(&fixture, error);
+    if (rc >= 0) {
+        rc = run_extstore_rounds(&fixture, error);
+    }
     if (rc == 0 &&
         gb_net_row_derive_limit(net, fixture.name, workloads[GET].name, "memcached") < 0) {
         rc = gb_explain_fail(error, -ENOMEM, "no memory for figures");

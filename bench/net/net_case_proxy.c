@@ -57,7 +57,10 @@ static int start_origin_and_proxies(struct gb_net_fixture *fixture, struct gb_ne
     plan.protocol = GB_NET_HTTP;
     plan.threads = (unsigned)options->server_threads;
     plan.proxied_port = fixture->origin.server.port;
-    return rc < 0 ? rc : gb_net_fixture_start_all(fixture, &plan, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_net_fixture_start_all(fixture, &plan, error);
 }
 
 /* ---- proxy --------------------------------------------------------------------------------- */
@@ -111,7 +114,9 @@ static int run_proxy_rounds(struct gb_net_fixture *fixture, struct goblin_error 
         .name = "fetch", .each_object_once = true, .verify_all = true, .is_setup = true};
     int rc = gb_net_fixture_run_each(fixture, &fetch, error);
     fetch.http.tls = true; /* the scheme may be part of a cache's key */
-    rc = rc < 0 ? rc : gb_net_fixture_run_each(fixture, &fetch, error);
+    if (rc >= 0) {
+        rc = gb_net_fixture_run_each(fixture, &fetch, error);
+    }
     char wrk[PATH_MAX];
     const bool has_wrk = gb_net_helper_find(fixture, GB_NET_PROGRAM_wrk, "wrk", wrk);
     for (size_t i = 0; i < GB_ARRAY_LEN(proxy_workloads) && rc == 0; i++) {
@@ -146,10 +151,18 @@ int gb_net_case_proxy(struct gb_net *net, struct goblin_error *error)
     };
     int rc = gb_net_fixture_open(&fixture, net, "proxy", peers, error);
     snprintf(certificate, sizeof(certificate), "%.*s/tls.pem", PATH_MAX - 64, fixture.dir);
-    rc = rc < 0 ? rc : gb_net_tls_certificate(certificate, error);
-    rc = rc < 0 ? rc : make_set(&fixture, proxy_sizes, GB_ARRAY_LEN(proxy_sizes), error);
-    rc = rc < 0 ? rc : start_origin_and_proxies(&fixture, plan, error);
-    rc = rc < 0 ? rc : run_proxy_rounds(&fixture, error);
+    if (rc >= 0) {
+        rc = gb_net_tls_certificate(certificate, error);
+    }
+    if (rc >= 0) {
+        rc = make_set(&fixture, proxy_sizes, GB_ARRAY_LEN(proxy_sizes), error);
+    }
+    if (rc >= 0) {
+        rc = start_origin_and_proxies(&fixture, plan, error);
+    }
+    if (rc >= 0) {
+        rc = run_proxy_rounds(&fixture, error);
+    }
     gb_net_fixture_close(&fixture);
     return rc;
 }
@@ -224,9 +237,16 @@ static int run_ranges_rounds(struct gb_net_fixture *fixture, uint64_t range_byte
         .http = {.range_bytes = RANDOM_BYTES, .random = true},
     };
     int rc = gb_net_fixture_run_rounds(fixture, &cold, 1, error);
-    rc = rc < 0 ? rc : gb_net_fixture_run_each(fixture, &fetch, error);
-    rc = rc < 0 ? rc : gb_net_fixture_run_rounds(fixture, &sequential, 1, error);
-    return rc < 0 ? rc : gb_net_fixture_run_rounds(fixture, &scattered, 1, error);
+    if (rc >= 0) {
+        rc = gb_net_fixture_run_each(fixture, &fetch, error);
+    }
+    if (rc >= 0) {
+        rc = gb_net_fixture_run_rounds(fixture, &sequential, 1, error);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_net_fixture_run_rounds(fixture, &scattered, 1, error);
 }
 
 /* Measures one cold range from an origin that limits each connection, under a new URL each time. */
@@ -264,11 +284,18 @@ static int run_ranges_part(struct gb_net *net, const struct ranges_part *part,
     const uint64_t fio_bytes = gb_min(part->object_bytes, SEQUENTIAL_MAX * part->range_bytes);
     struct gb_net_fixture fixture;
     int rc = gb_net_fixture_open(&fixture, net, "ranges", peers, error);
-    rc = rc < 0 ? rc
-                : gb_scratch_check(fixture.dir, plan.store_bytes + stored_bytes + fio_bytes, error);
-    rc = rc < 0 ? rc : make_set(&fixture, &part->object_bytes, 1, error);
-    rc = rc < 0 ? rc : start_origin_and_proxies(&fixture, plan, error);
-    rc = rc < 0 ? rc : part->run(&fixture, part->range_bytes, error);
+    if (rc >= 0) {
+        rc = gb_scratch_check(fixture.dir, plan.store_bytes + stored_bytes + fio_bytes, error);
+    }
+    if (rc >= 0) {
+        rc = make_set(&fixture, &part->object_bytes, 1, error);
+    }
+    if (rc >= 0) {
+        rc = start_origin_and_proxies(&fixture, plan, error);
+    }
+    if (rc >= 0) {
+        rc = part->run(&fixture, part->range_bytes, error);
+    }
     gb_net_fixture_close(&fixture);
     return rc;
 }
@@ -298,6 +325,11 @@ int gb_net_case_ranges(struct gb_net *net, struct goblin_error *error)
     const uint64_t stored_bytes = gb_max((options->rounds + 1) * cold.object_bytes,
                                          rest.object_bytes + options->rounds * range_bytes);
     int rc = run_ranges_part(net, &cold, stored_bytes, error);
-    rc = rc < 0 ? rc : run_ranges_part(net, &limited, stored_bytes, error);
-    return rc < 0 ? rc : run_ranges_part(net, &rest, stored_bytes, error);
+    if (rc >= 0) {
+        rc = run_ranges_part(net, &limited, stored_bytes, error);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return run_ranges_part(net, &rest, stored_bytes, error);
 }

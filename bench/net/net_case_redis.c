@@ -69,9 +69,15 @@ static int compare(struct gb_net *net, const char *name, const char *peer, uint6
                                  error);
     drop_old_baseline(&fixture);
     fixture.check_connections = value_bytes > GB_MIB ? 1 : 0;
-    rc = rc < 0 ? rc : gb_net_set_init(&fixture.set, &set, error);
-    rc = rc < 0 ? rc : gb_net_fixture_start_all(&fixture, &plan, error);
-    rc = rc < 0 ? rc : gb_net_fixture_run_each(&fixture, &fill, error);
+    if (rc >= 0) {
+        rc = gb_net_set_init(&fixture.set, &set, error);
+    }
+    if (rc >= 0) {
+        rc = gb_net_fixture_start_all(&fixture, &plan, error);
+    }
+    if (rc >= 0) {
+        rc = gb_net_fixture_run_each(&fixture, &fill, error);
+    }
     for (size_t i = 0; i < fixture.count && rc == 0; i++) {
         rc = gb_net_fixture_check(&fixture, &fixture.instances[i], error);
     }

@@ -105,7 +105,10 @@ static int run_small_workloads(struct gb_net_fixture *fixture, struct goblin_err
     int rc = gb_net_fixture_run_rounds(fixture, closed, GB_ARRAY_LEN(closed), error);
     const struct gb_net_workload open = {.name = "get, open loop",
                                          .rate_per_s = common_rate(fixture)};
-    return rc < 0 ? rc : gb_net_fixture_run_rounds(fixture, &open, 1, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_net_fixture_run_rounds(fixture, &open, 1, error);
 }
 
 static int run_binary_workloads(struct gb_net_fixture *fixture, struct goblin_error *error)
@@ -134,18 +137,26 @@ static int run_small_case(struct gb_net *net, const char *name,
     static const char *const peers[] = {"goblin", "goblin-ram", "memcached", NULL};
     struct gb_net_fixture fixture;
     int rc = gb_net_fixture_open(&fixture, net, name, peers, error);
-    rc = rc < 0 ? rc : make_small_set(&fixture, SMALL_OBJECTS, error);
+    if (rc >= 0) {
+        rc = make_small_set(&fixture, SMALL_OBJECTS, error);
+    }
     if (rc == 0) {
         struct gb_net_plan plan = small_plan(&fixture);
         gb_net_plan_default_segments(&plan, net->options.scale);
         rc = gb_net_fixture_start_all(&fixture, &plan, error);
     }
-    rc = rc < 0 ? rc : fill_all(&fixture, error);
+    if (rc >= 0) {
+        rc = fill_all(&fixture, error);
+    }
     if (rc == 0) {
         rc = gb_net_fixture_wrap_logs(&fixture, error);
     }
-    rc = rc < 0 ? rc : workloads(&fixture, error);
-    rc = rc < 0 ? rc : check_all(&fixture, error);
+    if (rc >= 0) {
+        rc = workloads(&fixture, error);
+    }
+    if (rc >= 0) {
+        rc = check_all(&fixture, error);
+    }
     gb_net_fixture_close(&fixture);
     return rc;
 }
@@ -169,9 +180,15 @@ static int measure_ram_per_object(struct gb_net_fixture *fixture, struct gb_net_
     struct gb_net_usage before;
     struct gb_net_usage after;
     int rc = gb_net_server_usage(&instance->server, &before);
-    rc = rc < 0 ? rc : gb_net_fixture_fill(fixture, instance, FILL_DEPTH, error);
-    rc = rc < 0 ? rc : gb_net_fixture_check(fixture, instance, error);
-    rc = rc < 0 ? rc : gb_net_server_usage(&instance->server, &after);
+    if (rc >= 0) {
+        rc = gb_net_fixture_fill(fixture, instance, FILL_DEPTH, error);
+    }
+    if (rc >= 0) {
+        rc = gb_net_fixture_check(fixture, instance, error);
+    }
+    if (rc >= 0) {
+        rc = gb_net_server_usage(&instance->server, &after);
+    }
     struct gb_net_row *row = gb_net_row(fixture->net, fixture->name, "check", instance->peer->name);
     if (rc == 0 && row && row->counters.hits > 0) {
         double grown = (double)after.rss_bytes - (double)before.rss_bytes;
@@ -185,7 +202,9 @@ static int case_ram(struct gb_net *net, struct goblin_error *error)
     static const char *const peers[] = {"goblin", "goblin-ram", "memcached", NULL};
     struct gb_net_fixture fixture;
     int rc = gb_net_fixture_open(&fixture, net, "ram", peers, error);
-    rc = rc < 0 ? rc : make_small_set(&fixture, RAM_OBJECTS, error);
+    if (rc >= 0) {
+        rc = make_small_set(&fixture, RAM_OBJECTS, error);
+    }
     if (rc == 0) {
         const struct gb_net_plan plan = small_plan(&fixture);
         rc = gb_net_fixture_start_all(&fixture, &plan, error);
@@ -217,13 +236,19 @@ static int case_burst(struct gb_net *net, struct goblin_error *error)
     };
     struct gb_net_fixture fixture;
     int rc = gb_net_fixture_open(&fixture, net, "burst", peers, error);
-    rc = rc < 0 ? rc : gb_net_set_init(&fixture.set, &set, error);
+    if (rc >= 0) {
+        rc = gb_net_set_init(&fixture.set, &set, error);
+    }
     for (size_t i = 0; i < fixture.count && rc == 0; i++) {
         struct gb_net_instance *instance = &fixture.instances[i];
         instance->plan = plan;
         rc = gb_net_fixture_start(&fixture, instance, error);
-        rc = rc < 0 ? rc : gb_net_fixture_fill(&fixture, instance, pipeline_depth(net), error);
-        rc = rc < 0 ? rc : gb_net_fixture_check(&fixture, instance, error);
+        if (rc >= 0) {
+            rc = gb_net_fixture_fill(&fixture, instance, pipeline_depth(net), error);
+        }
+        if (rc >= 0) {
+            rc = gb_net_fixture_check(&fixture, instance, error);
+        }
     }
     gb_net_fixture_close(&fixture);
     return rc;

@@ -52,10 +52,17 @@ static int start_origin(struct gb_net_fixture *fixture, struct gb_net_server *or
         return -ENOENT;
     }
     int rc = gb_scratch_make(origin->dir, error);
-    rc = rc < 0 ? rc : gb_net_server_port(&origin->port, error);
+    if (rc >= 0) {
+        rc = gb_net_server_port(&origin->port, error);
+    }
     gb_net_argv_add(&argv, "%s", program);
-    rc = rc < 0 ? rc : gb_net_peer_find("nginx")->command(&plan, origin, &argv, error);
-    return rc < 0 ? rc : gb_net_server_start(origin, &argv, 0, error);
+    if (rc >= 0) {
+        rc = gb_net_peer_find("nginx")->command(&plan, origin, &argv, error);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_net_server_start(origin, &argv, 0, error);
 }
 
 /* Loads the corpus into the instance. Goblin gets it by PUT. The others get one GET for each
@@ -67,7 +74,10 @@ static int load_corpus(struct gb_net_fixture *fixture, struct gb_net_instance *i
         .name = "fetch", .each_object_once = true, .verify_all = true, .is_setup = true};
     if (gb_net_peer_is_goblin(instance->peer)) {
         int rc = gb_net_fixture_fill(fixture, instance, FILL_DEPTH, error);
-        return rc < 0 ? rc : gb_net_fixture_check(fixture, instance, error);
+        if (rc < 0) {
+            return rc;
+        }
+        return gb_net_fixture_check(fixture, instance, error);
     }
     return gb_net_fixture_run(fixture, instance, &fetch, error);
 }
@@ -88,7 +98,10 @@ static int write_files(const struct gb_net_fixture *fixture, const char *owner,
 {
     snprintf(files, PATH_MAX, "%.*s/%s-files", PATH_MAX - 64, fixture->dir, owner);
     int rc = gb_scratch_make(files, error);
-    return rc < 0 ? rc : gb_net_set_write(&fixture->set, files, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_net_set_write(&fixture->set, files, error);
 }
 
 /* Removes the memory limit if the instance is the nginx that serves everything from RAM. */
@@ -124,9 +137,14 @@ static int static_start(struct gb_net_fixture *fixture, struct gb_net_instance *
         instance->plan.files = own_files;
         rc = write_files(fixture, instance->peer->name, own_files, error);
     }
-    rc = rc < 0 ? rc : gb_net_fixture_start(fixture, instance, error);
+    if (rc >= 0) {
+        rc = gb_net_fixture_start(fixture, instance, error);
+    }
     instance->plan.files = NULL;
-    return rc < 0 ? rc : load_corpus(fixture, instance, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return load_corpus(fixture, instance, error);
 }
 
 /* Starts and loads all instances, varnish first. Its origin reads the files into the page cache,
@@ -139,8 +157,12 @@ static int static_start_all(struct gb_net_fixture *fixture, struct gb_net_server
     int rc = 0;
     if (varnish) {
         rc = start_origin(fixture, origin, files, error);
-        rc = rc < 0 ? rc : static_start(fixture, varnish, files, origin->port, error);
-        rc = rc < 0 ? rc : gb_net_set_forget(&fixture->set, files, error);
+        if (rc >= 0) {
+            rc = static_start(fixture, varnish, files, origin->port, error);
+        }
+        if (rc >= 0) {
+            rc = gb_net_set_forget(&fixture->set, files, error);
+        }
     }
     for (size_t i = 0; i < fixture->count && rc == 0; i++) {
         if (&fixture->instances[i] != varnish) {
@@ -161,17 +183,23 @@ int gb_net_case_static(struct gb_net *net, struct goblin_error *error)
     struct gb_net_fixture fixture;
     char files[PATH_MAX];
     int rc = gb_net_fixture_open(&fixture, net, "static", peers, error);
-    rc = rc < 0 ? rc
-                : gb_net_set_study(&fixture.set, net->options.scale * study_scale,
-                                   net->options.zipf, net->options.seed, error);
-    rc = rc < 0 ? rc : write_files(&fixture, "nginx", files, error);
-    rc = rc < 0 ? rc : static_start_all(&fixture, &origin, files, error);
+    if (rc >= 0) {
+        rc = gb_net_set_study(&fixture.set, net->options.scale * study_scale, net->options.zipf,
+                              net->options.seed, error);
+    }
+    if (rc >= 0) {
+        rc = write_files(&fixture, "nginx", files, error);
+    }
+    if (rc >= 0) {
+        rc = static_start_all(&fixture, &origin, files, error);
+    }
     for (size_t i = 0; i < fixture.count && rc == 0; i++) {
         static const struct gb_net_workload warm = {.name = "warm", .is_setup = true};
         rc = gb_net_fixture_run(&fixture, &fixture.instances[i], &warm, error);
     }
-    rc = rc < 0 ? rc
-                : gb_net_fixture_run_rounds(&fixture, workloads, GB_ARRAY_LEN(workloads), error);
+    if (rc >= 0) {
+        rc = gb_net_fixture_run_rounds(&fixture, workloads, GB_ARRAY_LEN(workloads), error);
+    }
     gb_net_server_stop(&origin);
     gb_net_fixture_close(&fixture);
     return rc;
@@ -196,10 +224,15 @@ static int start_and_load(struct gb_net_fixture *fixture, struct gb_net_plan pla
             instance->plan.files = files;
             rc = write_files(fixture, instance->peer->name, files, error);
         }
-        rc = rc < 0 ? rc : gb_net_fixture_start(fixture, instance, error);
+        if (rc >= 0) {
+            rc = gb_net_fixture_start(fixture, instance, error);
+        }
         instance->plan.files = NULL;
     }
-    return rc < 0 ? rc : load_corpus_into_all(fixture, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return load_corpus_into_all(fixture, error);
 }
 
 int gb_net_case_hot(struct gb_net *net, struct goblin_error *error)
@@ -220,9 +253,15 @@ int gb_net_case_hot(struct gb_net *net, struct goblin_error *error)
     };
     struct gb_net_fixture fixture;
     int rc = gb_net_fixture_open(&fixture, net, "hot", peers, error);
-    rc = rc < 0 ? rc : gb_net_set_init(&fixture.set, &set, error);
-    rc = rc < 0 ? rc : start_and_load(&fixture, plan, error);
-    rc = rc < 0 ? rc : gb_net_fixture_run_rounds(&fixture, &get, 1, error);
+    if (rc >= 0) {
+        rc = gb_net_set_init(&fixture.set, &set, error);
+    }
+    if (rc >= 0) {
+        rc = start_and_load(&fixture, plan, error);
+    }
+    if (rc >= 0) {
+        rc = gb_net_fixture_run_rounds(&fixture, &get, 1, error);
+    }
     gb_net_fixture_close(&fixture);
     return rc;
 }
@@ -252,9 +291,15 @@ int gb_net_case_disk(struct gb_net *net, struct goblin_error *error)
     };
     struct gb_net_fixture fixture;
     int rc = gb_net_fixture_open(&fixture, net, "disk", drive_peers, error);
-    rc = rc < 0 ? rc : gb_net_set_init(&fixture.set, &set, error);
-    rc = rc < 0 ? rc : start_and_load(&fixture, plan, error);
-    rc = rc < 0 ? rc : gb_net_fixture_run_rounds(&fixture, &get, 1, error);
+    if (rc >= 0) {
+        rc = gb_net_set_init(&fixture.set, &set, error);
+    }
+    if (rc >= 0) {
+        rc = start_and_load(&fixture, plan, error);
+    }
+    if (rc >= 0) {
+        rc = gb_net_fixture_run_rounds(&fixture, &get, 1, error);
+    }
     gb_net_fixture_close(&fixture);
     return rc;
 }
@@ -316,15 +361,21 @@ static int run_large_case(struct gb_net *net, const char *const *peers,
 {
     struct gb_net_fixture fixture;
     int rc = gb_net_fixture_open(&fixture, net, "large", peers, error);
-    rc = rc < 0 ? rc : make_large_set(&fixture, error);
+    if (rc >= 0) {
+        rc = make_large_set(&fixture, error);
+    }
     const struct gb_net_plan plan = {
         .protocol = protocol,
         .memory_bytes = gb_net_memory_within(large_cap_bytes),
         .cap_bytes = large_cap_bytes,
         .store_bytes = gb_max(4 * fixture.set.corpus.total_bytes, 256 * GB_MIB),
     };
-    rc = rc < 0 ? rc : start_and_load(&fixture, plan, error);
-    rc = rc < 0 ? rc : run_large_rounds(&fixture, workloads, error);
+    if (rc >= 0) {
+        rc = start_and_load(&fixture, plan, error);
+    }
+    if (rc >= 0) {
+        rc = run_large_rounds(&fixture, workloads, error);
+    }
     gb_net_fixture_close(&fixture);
     return rc;
 }
@@ -360,5 +411,8 @@ int gb_net_case_large(struct gb_net *net, struct goblin_error *error)
     if (gb_net_is_peer_selected(net, "goblin")) {
         rc = run_large_case(net, ours, GB_NET_MEMCACHE, memcache, error);
     }
-    return rc < 0 ? rc : run_large_case(net, drive_peers, GB_NET_HTTP, http, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return run_large_case(net, drive_peers, GB_NET_HTTP, http, error);
 }

@@ -72,7 +72,10 @@ static int open_socket(struct gb_net_conn *conn)
     conn->fd = fd;
     gb_net_reply_init(&conn->reply, conn->thread->load->protocol);
     int rc = conn->thread->load->http.tls ? gb_net_tls_open(&conn->tls, fd) : 0;
-    return rc < 0 ? rc : update_epoll(conn, EPOLL_CTL_ADD, false);
+    if (rc < 0) {
+        return rc;
+    }
+    return update_epoll(conn, EPOLL_CTL_ADD, false);
 }
 
 int gb_net_conn_open(struct gb_net_conn *conn, struct gb_net_thread *thread)

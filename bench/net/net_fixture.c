@@ -101,7 +101,9 @@ int gb_net_fixture_start(struct gb_net_fixture *fixture, struct gb_net_instance 
     snprintf(server->dir, sizeof(server->dir), "%.*s/%s", PATH_MAX - 64, fixture->dir,
              server->name);
     int rc = gb_scratch_make(server->dir, error);
-    rc = rc < 0 ? rc : gb_net_server_port(&server->port, error);
+    if (rc >= 0) {
+        rc = gb_net_server_port(&server->port, error);
+    }
     if (rc == 0 && plan->certificate) {
         rc = gb_net_server_port(&server->tls_port, error);
     }
@@ -131,7 +133,10 @@ int gb_net_fixture_start(struct gb_net_fixture *fixture, struct gb_net_instance 
         rc = instance->peer->command(plan, server, &argv, error);
     }
     unsigned cores = options->pin ? plan->threads : 0;
-    return rc < 0 ? rc : gb_net_server_start(server, &argv, cores, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_net_server_start(server, &argv, cores, error);
 }
 
 int gb_net_fixture_start_all(struct gb_net_fixture *fixture, const struct gb_net_plan *plan,
@@ -336,7 +341,10 @@ int gb_net_fixture_run_round(struct gb_net_fixture *fixture, const struct gb_net
         size_t chosen = (size_t)(slot + round) % fixture->count;
         rc = gb_net_fixture_run(fixture, &fixture->instances[chosen], workload, error);
     }
-    return rc < 0 ? rc : gb_net_helper_fio(fixture, workload, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_net_helper_fio(fixture, workload, error);
 }
 
 int gb_net_fixture_run_rounds(struct gb_net_fixture *fixture,

@@ -253,7 +253,9 @@ static int run_loop(struct gb_net_thread *thread)
         if (thread->load->rate_per_s > 0) {
             rc = send_due_requests(thread, now_ns);
         }
-        rc = rc < 0 ? rc : handle_events(thread, gb_clock_ns());
+        if (rc >= 0) {
+            rc = handle_events(thread, gb_clock_ns());
+        }
     }
     if (rc < 0) {
         return rc;
@@ -453,7 +455,9 @@ int gb_net_load_run(const struct gb_net_load *load, struct gb_net_counters *coun
     for (unsigned i = 0; i < load->threads && rc == 0; i++) {
         rc = thread_open(generator, i);
     }
-    rc = rc < 0 ? rc : run_threads(generator);
+    if (rc >= 0) {
+        rc = run_threads(generator);
+    }
     if (rc == 0) {
         collect_results(generator, counters);
     } else {

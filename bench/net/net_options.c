@@ -197,5 +197,8 @@ int gb_net_options_parse(struct gb_net_options *options, int argc, char **argv,
         print_help();
         return 1;
     }
-    return rc < 0 ? rc : check_options(options, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return check_options(options, error);
 }

@@ -180,7 +180,9 @@ static int accept_connection(const struct gb_net_origin *origin, int listener)
     *connection =
         (struct net_origin_connection){.origin = origin, .fd = gb_net_socket_accept(listener)};
     int rc = connection->fd;
-    rc = rc < 0 ? rc : -pthread_create(&thread, NULL, serve_connection, connection);
+    if (rc >= 0) {
+        rc = -pthread_create(&thread, NULL, serve_connection, connection);
+    }
     if (rc < 0) {
         free(connection);
         return rc;
@@ -219,8 +221,13 @@ int gb_net_origin_start(struct gb_net_origin *origin, const char *dir, struct go
     *server = (struct gb_net_server){.name = "origin", .own = origin_main, .own_arg = origin};
     snprintf(server->dir, sizeof(server->dir), "%.*s/origin", PATH_MAX - 64, dir);
     int rc = gb_scratch_make(server->dir, error);
-    rc = rc < 0 ? rc : gb_net_server_port(&server->port, error);
-    return rc < 0 ? rc : gb_net_server_start(server, NULL, 0, error);
+    if (rc >= 0) {
+        rc = gb_net_server_port(&server->port, error);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_net_server_start(server, NULL, 0, error);
 }
 
 void gb_net_origin_stop(struct gb_net_origin *origin)

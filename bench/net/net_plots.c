@@ -258,8 +258,13 @@ static int plot_case(const struct gb_net *net, const char *case_name, struct gob
         return 0;
     }
     int rc = write_bars_data(net, case_name, &plot.workloads, &plot.peers, error);
-    rc = rc < 0 ? rc : draw_bars(&plot, error);
-    return rc < 0 ? rc : draw_ccdf(&plot, error);
+    if (rc >= 0) {
+        rc = draw_bars(&plot, error);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return draw_ccdf(&plot, error);
 }
 
 int gb_net_plots(const struct gb_net *net, struct goblin_error *error)

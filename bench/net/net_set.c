@@ -100,8 +100,12 @@ int gb_net_set_init(struct gb_net_set *set, const struct gb_net_set_options *opt
 {
     *set = (struct gb_net_set){0};
     int rc = make_corpus(&set->corpus, options);
-    rc = rc < 0 ? rc : make_schedule(set, options);
-    rc = rc < 0 ? rc : gb_payload_init(&set->payload, options->seed, GB_PAYLOAD_POOL_BYTES);
+    if (rc >= 0) {
+        rc = make_schedule(set, options);
+    }
+    if (rc >= 0) {
+        rc = gb_payload_init(&set->payload, options->seed, GB_PAYLOAD_POOL_BYTES);
+    }
     return release_on_error(set, rc, error);
 }
 

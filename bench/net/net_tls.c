@@ -18,13 +18,28 @@ static int make_self_signed(gnutls_x509_crt_t certificate, gnutls_x509_privkey_t
 {
     time_t now = time(NULL);
     int rc = gnutls_x509_privkey_generate(key, GNUTLS_PK_ECDSA, 256, 0);
-    rc = rc < 0 ? rc : gnutls_x509_crt_set_version(certificate, 3);
-    rc = rc < 0 ? rc : gnutls_x509_crt_set_serial(certificate, "\1", 1);
-    rc = rc < 0 ? rc : gnutls_x509_crt_set_dn(certificate, "CN=localhost", NULL);
-    rc = rc < 0 ? rc : gnutls_x509_crt_set_activation_time(certificate, now - VALID_S);
-    rc = rc < 0 ? rc : gnutls_x509_crt_set_expiration_time(certificate, now + VALID_S);
-    rc = rc < 0 ? rc : gnutls_x509_crt_set_key(certificate, key);
-    return rc < 0 ? rc : gnutls_x509_crt_sign2(certificate, certificate, key, GNUTLS_DIG_SHA256, 0);
+    if (rc >= 0) {
+        rc = gnutls_x509_crt_set_version(certificate, 3);
+    }
+    if (rc >= 0) {
+        rc = gnutls_x509_crt_set_serial(certificate, "\1", 1);
+    }
+    if (rc >= 0) {
+        rc = gnutls_x509_crt_set_dn(certificate, "CN=localhost", NULL);
+    }
+    if (rc >= 0) {
+        rc = gnutls_x509_crt_set_activation_time(certificate, now - VALID_S);
+    }
+    if (rc >= 0) {
+        rc = gnutls_x509_crt_set_expiration_time(certificate, now + VALID_S);
+    }
+    if (rc >= 0) {
+        rc = gnutls_x509_crt_set_key(certificate, key);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return gnutls_x509_crt_sign2(certificate, certificate, key, GNUTLS_DIG_SHA256, 0);
 }
 
 int gb_net_tls_certificate(const char *path, struct goblin_error *error)
@@ -34,10 +49,18 @@ int gb_net_tls_certificate(const char *path, struct goblin_error *error)
     char pem[2][PEM_BYTES] = {"", ""};
     size_t len[2] = {PEM_BYTES - 1, PEM_BYTES - 1};
     int rc = gnutls_x509_crt_init(&certificate);
-    rc = rc < 0 ? rc : gnutls_x509_privkey_init(&key);
-    rc = rc < 0 ? rc : make_self_signed(certificate, key);
-    rc = rc < 0 ? rc : gnutls_x509_crt_export(certificate, GNUTLS_X509_FMT_PEM, pem[0], &len[0]);
-    rc = rc < 0 ? rc : gnutls_x509_privkey_export(key, GNUTLS_X509_FMT_PEM, pem[1], &len[1]);
+    if (rc >= 0) {
+        rc = gnutls_x509_privkey_init(&key);
+    }
+    if (rc >= 0) {
+        rc = make_self_signed(certificate, key);
+    }
+    if (rc >= 0) {
+        rc = gnutls_x509_crt_export(certificate, GNUTLS_X509_FMT_PEM, pem[0], &len[0]);
+    }
+    if (rc >= 0) {
+        rc = gnutls_x509_privkey_export(key, GNUTLS_X509_FMT_PEM, pem[1], &len[1]);
+    }
     gnutls_x509_privkey_deinit(key);
     gnutls_x509_crt_deinit(certificate);
     if (rc < 0) {
@@ -55,10 +78,15 @@ int gb_net_tls_open(struct gb_net_tls *tls, int fd)
 {
     static const char priority[] = "NORMAL:-VERS-ALL:+VERS-TLS1.3:-CIPHER-ALL:+AES-128-GCM";
     int rc = gnutls_certificate_allocate_credentials(&tls->credentials);
-    rc = rc < 0 ? rc : gnutls_init(&tls->session, GNUTLS_CLIENT | GNUTLS_NO_SIGNAL);
-    rc = rc < 0 ? rc : gnutls_priority_set_direct(tls->session, priority, NULL);
-    rc = rc < 0 ? rc
-                : gnutls_credentials_set(tls->session, GNUTLS_CRD_CERTIFICATE, tls->credentials);
+    if (rc >= 0) {
+        rc = gnutls_init(&tls->session, GNUTLS_CLIENT | GNUTLS_NO_SIGNAL);
+    }
+    if (rc >= 0) {
+        rc = gnutls_priority_set_direct(tls->session, priority, NULL);
+    }
+    if (rc >= 0) {
+        rc = gnutls_credentials_set(tls->session, GNUTLS_CRD_CERTIFICATE, tls->credentials);
+    }
     if (rc < 0) {
         return -EPROTO;
     }

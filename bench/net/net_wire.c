@@ -83,8 +83,13 @@ static int set_up_end(int netns, const char *name, const char *address, struct g
     int rc = run_tool(netns, text, error);
     /* Disable segmentation offload, so that packets are sent one by one as on a real link. */
     snprintf(text, sizeof(text), "ip link set dev %s gso_max_segs 1 up", name);
-    rc = rc < 0 ? rc : run_tool(netns, text, error);
-    return rc < 0 ? rc : run_tool(netns, "ip link set dev lo up", error);
+    if (rc >= 0) {
+        rc = run_tool(netns, text, error);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return run_tool(netns, "ip link set dev lo up", error);
 }
 
 /* Creates the veth pair, configures both ends, and limits the rate of the servers' end. */
@@ -96,12 +101,19 @@ static int set_up_link(const struct gb_net_wire *wire, uint64_t rate_bps, unsign
              "ip link add %s mtu %u type veth peer name %s mtu %u netns /proc/%d/fd/%d", client_end,
              mtu_bytes, server_end, mtu_bytes, (int)getpid(), wire->server);
     int rc = run_tool(wire->client, text, error);
-    rc = rc < 0 ? rc : set_up_end(wire->client, client_end, GB_NET_WIRE_CLIENT, error);
-    rc = rc < 0 ? rc : set_up_end(wire->server, server_end, GB_NET_WIRE_SERVER, error);
+    if (rc >= 0) {
+        rc = set_up_end(wire->client, client_end, GB_NET_WIRE_CLIENT, error);
+    }
+    if (rc >= 0) {
+        rc = set_up_end(wire->server, server_end, GB_NET_WIRE_SERVER, error);
+    }
     snprintf(text, sizeof(text), "tc qdisc add dev %s root tbf rate %llubit burst %u latency %dms",
              server_end, (unsigned long long)rate_bps, mtu_bytes + HEADER_BYTES + SLACK_BYTES,
              LATENCY_MS);
-    return rc < 0 ? rc : run_tool(wire->server, text, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return run_tool(wire->server, text, error);
 }
 
 int gb_net_wire_open(struct gb_net_wire *wire, uint64_t rate_bps, unsigned mtu_bytes,

@@ -136,7 +136,9 @@ int gb_net_wrk_run(const struct gb_net_wrk *wrk, const struct gb_net_load *load,
     snprintf(log, sizeof(log), "%s/wrk.log", wrk->dir);
     make_command(wrk->program, script_path, load, &argv);
     int rc = write_script(script_path);
-    rc = rc < 0 ? rc : run_pinned(load, &argv, log, output);
+    if (rc >= 0) {
+        rc = run_pinned(load, &argv, log, output);
+    }
     rc = gb_interrupt_seen() ? -EINTR : rc;
     if (rc < 0) {
         return gb_explain_fail(error, rc, "wrk: %s", strerror(-rc));

@@ -113,7 +113,9 @@ static int read_and_compare(const struct relative_options *options, int argc, ch
     const char *names[GB_RELATIVE_SOURCES_MAX] = {NULL};
     struct gb_relative_rows rows = {0};
     int rc = read_sources(argc, argv, names, &rows, error);
-    rc = rc < 0 ? rc : compare_versions(options, &rows, names, error);
+    if (rc >= 0) {
+        rc = compare_versions(options, &rows, names, error);
+    }
     gb_relative_rows_fini(&rows);
     return rc;
 }

@@ -121,7 +121,9 @@ static int parse_result_row(struct tsv_report *report, struct goblin_error *erro
         return 0;
     }
     int rc = gb_csv_check_width(csv, report->width, error);
-    rc = rc < 0 ? rc : read_rate(report, &row.qps, error);
+    if (rc >= 0) {
+        rc = read_rate(report, &row.qps, error);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -180,7 +182,9 @@ int gb_relative_tsv(const char *text, size_t len, const char *path, unsigned sou
         }
         rc = parse_line(&report, error);
     }
-    rc = rc < 0 ? rc : end_group(&report, error);
+    if (rc >= 0) {
+        rc = end_group(&report, error);
+    }
     if (rc == 0 && rows->count == before) {
         rc = gb_csv_fail(&report.csv, error,
                          "no results under a header with ops_sec, test and version");

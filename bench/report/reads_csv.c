@@ -234,10 +234,11 @@ static int find_header(struct gb_reads_reader *reader, struct goblin_error *erro
         }
     }
     csv->line = error_line;
-    return result < 0
-               ? result
-               : gb_csv_fail(csv, error, "expected the header \"%s\" or that of the original study",
-                             header);
+    if (result < 0) {
+        return result;
+    }
+    return gb_csv_fail(csv, error, "expected the header \"%s\" or that of the original study",
+                       header);
 }
 
 int gb_reads_reader_open(const char *path, struct gb_reads_reader **out, struct goblin_error *error)
@@ -435,16 +436,23 @@ static int parse_row(struct gb_reads_reader *reader, struct gb_read *out,
         [BYTES] = &out->bytes, [FIRST_NS] = &out->first_ns, [LAST_NS] = &out->last_ns};
     *out = (struct gb_read){0};
     int result = gb_csv_check_width(csv, reader->width, error);
-    result = result < 0 ? result : parse_engine(reader, out, error);
+    if (result >= 0) {
+        result = parse_engine(reader, out, error);
+    }
     for (int i = 0; i < COLUMNS && result == 0; i++) {
         if (numbers[i] != NULL && reader->positions[i] >= 0) {
             result = gb_csv_parse_uint(csv, reader->positions[i], column_names[reader->layout][i],
                                        numbers[i], error);
         }
     }
-    result = result < 0 ? result : parse_source(reader, out, error);
+    if (result >= 0) {
+        result = parse_source(reader, out, error);
+    }
     if (result < 0 || reader->layout == ORIGINAL) {
-        return result < 0 ? result : assume_chunks(reader, out, error);
+        if (result < 0) {
+            return result;
+        }
+        return assume_chunks(reader, out, error);
     }
     result = parse_chunks(reader, field(reader, CHUNKS), out, error);
     /* A final row without a newline may be truncated inside its last number. Accept it only if the

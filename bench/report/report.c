@@ -302,5 +302,8 @@ int gb_report_write(const struct gb_bench_report *report, const char *const *ver
     if (result == 0) {
         result = gb_report_write_plots(report, error);
     }
-    return result < 0 ? result : gb_report_write_markdown(report, error);
+    if (result < 0) {
+        return result;
+    }
+    return gb_report_write_markdown(report, error);
 }

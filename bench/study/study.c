@@ -153,10 +153,18 @@ static int study_prepare(struct gb_study *study, struct goblin_error *error)
         study->options.slices = study->schedule.count ? study->schedule.count : 1;
     }
     rc = gb_content_init(&study->content, &study->corpus, error);
-    rc = rc < 0 ? rc : study_create_shared(study, error);
-    rc = rc < 0 ? rc : gb_scratch_make(options->out, error);
-    rc = rc < 0 ? rc : gb_scratch_make(options->dir, error);
-    rc = rc < 0 ? rc : study_check_resources(study, error);
+    if (rc >= 0) {
+        rc = study_create_shared(study, error);
+    }
+    if (rc >= 0) {
+        rc = gb_scratch_make(options->out, error);
+    }
+    if (rc >= 0) {
+        rc = gb_scratch_make(options->dir, error);
+    }
+    if (rc >= 0) {
+        rc = study_check_resources(study, error);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -165,7 +173,9 @@ static int study_prepare(struct gb_study *study, struct goblin_error *error)
     rc = gb_scratch_make(study->scratch, error);
     snprintf(reads, sizeof(reads), "%s/reads.csv", options->out);
     unlink(reads);
-    rc = rc < 0 ? rc : gb_reads_writer_open(reads, 0, &study->csv);
+    if (rc >= 0) {
+        rc = gb_reads_writer_open(reads, 0, &study->csv);
+    }
     if (rc < 0 && !error->text[0]) {
         gb_explain_set(error, "--out %s: %s", options->out, strerror(-rc));
     }
@@ -203,7 +213,10 @@ static int study_start_worker(struct gb_study *study, size_t i, struct goblin_er
         .size_arg = &study->corpus,
     };
     int rc = gb_scratch_make(worker->dir, error);
-    return rc < 0 ? rc : gb_worker_start(worker, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_worker_start(worker, error);
 }
 
 /* ---- orders to the workers ------------------------------------------------------------------ */
@@ -264,7 +277,9 @@ static int study_run_order(struct gb_study *study, size_t i, const struct gb_wor
     }
     gb_progress_init(&progress, label, bytes);
     int rc = gb_worker_send(&study->workers[i], order, error);
-    rc = rc < 0 ? rc : study_wait(study, i, &progress, reply, error);
+    if (rc >= 0) {
+        rc = study_wait(study, i, &progress, reply, error);
+    }
     gb_progress_clear(&progress);
     return rc;
 }
@@ -446,13 +461,27 @@ static int study_release(struct gb_study *study, size_t i, struct goblin_error *
 static int study_measure_group(struct gb_study *study, size_t count, struct goblin_error *error)
 {
     int rc = study_for_each_engine(study, count, study_start_worker, error);
-    rc = rc < 0 ? rc : study_for_each_engine(study, count, study_wait_ready, error);
-    rc = rc < 0 ? rc : study_for_each_engine(study, count, study_populate, error);
-    rc = rc < 0 ? rc : study_for_each_engine(study, count, study_reopen, error);
-    rc = rc < 0 ? rc : study_replay(study, count, error);
-    rc = rc < 0 ? rc : study_for_each_engine(study, count, study_verify, error);
-    rc = rc < 0 ? rc : study_for_each_engine(study, count, study_end, error);
-    rc = rc < 0 ? rc : study_for_each_engine(study, count, study_release, error);
+    if (rc >= 0) {
+        rc = study_for_each_engine(study, count, study_wait_ready, error);
+    }
+    if (rc >= 0) {
+        rc = study_for_each_engine(study, count, study_populate, error);
+    }
+    if (rc >= 0) {
+        rc = study_for_each_engine(study, count, study_reopen, error);
+    }
+    if (rc >= 0) {
+        rc = study_replay(study, count, error);
+    }
+    if (rc >= 0) {
+        rc = study_for_each_engine(study, count, study_verify, error);
+    }
+    if (rc >= 0) {
+        rc = study_for_each_engine(study, count, study_end, error);
+    }
+    if (rc >= 0) {
+        rc = study_for_each_engine(study, count, study_release, error);
+    }
     study->finished += rc < 0 ? 0 : count;
     return rc;
 }
@@ -497,7 +526,10 @@ static int study_run(struct gb_study *study, struct goblin_error *error)
         fprintf(stderr, "reporting the %zu engines that finished\n", study->finished);
         (void)gb_study_report(study, &ignored);
     }
-    return rc < 0 ? rc : gb_study_report(study, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_study_report(study, error);
 }
 
 /* With --cap, moves this process into cgroups that have the original study's limits. The workers
@@ -514,10 +546,14 @@ static int study_apply_limits(const struct gb_study *study, struct gb_cgroup *gr
         return 0;
     }
     int rc = gb_scratch_make(study->options.dir, error);
-    rc = rc < 0 ? rc
-                : gb_cgroup_device(study->options.dir, &limits.device_major, &limits.device_minor,
-                                   error);
-    return rc < 0 ? rc : gb_cgroup_enter(group, NULL, &limits, error);
+    if (rc >= 0) {
+        rc =
+            gb_cgroup_device(study->options.dir, &limits.device_major, &limits.device_minor, error);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_cgroup_enter(group, NULL, &limits, error);
 }
 
 static int study_init(struct gb_study *study)
@@ -564,8 +600,12 @@ int gb_cmd_study(int argc, char **argv)
     }
     gb_interrupt_catch();
     rc = study_init(study);
-    rc = rc < 0 ? rc : study_apply_limits(study, group, &error);
-    rc = rc < 0 ? rc : study_run(study, &error);
+    if (rc >= 0) {
+        rc = study_apply_limits(study, group, &error);
+    }
+    if (rc >= 0) {
+        rc = study_run(study, &error);
+    }
     status = rc < 0;
     if (gb_cgroup_leave(group) < 0) {
         fprintf(stderr, "goblin-bench study: a cgroup of --cap could not be removed\n");

@@ -78,7 +78,10 @@ int gb_study_counters_slice(struct gb_study_counters *counters, const struct gb_
         chunks += record->chunk_count;
         rc = gb_reads_writer_add(csv, &read);
     }
-    return rc < 0 ? rc : gb_reads_writer_flush(csv);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_reads_writer_flush(csv);
 }
 
 int gb_study_counters_sample_rss(struct gb_study_counters *counters, const struct gb_worker *worker,

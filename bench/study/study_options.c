@@ -202,6 +202,11 @@ int gb_study_options_parse(struct gb_study_options *options, int argc, char **ar
         study_help();
         return 1;
     }
-    rc = rc < 0 ? rc : study_check(options, error);
-    return rc < 0 ? rc : study_add_controls(options, error);
+    if (rc >= 0) {
+        rc = study_check(options, error);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return study_add_controls(options, error);
 }

@@ -272,7 +272,9 @@ int gb_study_report(struct gb_study *study, struct goblin_error *error)
                                  &results[i]);
         failures += results[i].verify_failures;
     }
-    rc = rc < 0 ? rc : compute_baselines(study, results, &baselines);
+    if (rc >= 0) {
+        rc = compute_baselines(study, results, &baselines);
+    }
     if (rc == 0) {
         add_method_notes(notes, study);
         for (size_t i = 0; i < count; i++) {

@@ -295,7 +295,10 @@ static int find_memory_parent_dir(const char *root, char *parent, size_t parent_
     }
     *limit = "memory.max";
     int rc = find_parent_dir(root, "", parent, parent_len);
-    return rc < 0 ? rc : cgroup_write(parent, "cgroup.subtree_control", "+memory");
+    if (rc < 0) {
+        return rc;
+    }
+    return cgroup_write(parent, "cgroup.subtree_control", "+memory");
 }
 
 int gb_cgroup_make(char path[PATH_MAX], const char *root, const char *name, uint64_t memory_bytes,
@@ -342,7 +345,9 @@ static int throttle_v1(char path[PATH_MAX], const char *name, const char *device
     snprintf(value, sizeof(value), "%s %d", device, GB_CGROUP_READ_IOPS);
     rc = cgroup_write(path, "blkio.throttle.read_iops_device", value);
     snprintf(value, sizeof(value), "%s %d", device, GB_CGROUP_WRITE_IOPS);
-    rc = rc < 0 ? rc : cgroup_write(path, "blkio.throttle.write_iops_device", value);
+    if (rc >= 0) {
+        rc = cgroup_write(path, "blkio.throttle.write_iops_device", value);
+    }
     if (rc < 0) {
         rmdir(path);
     }
@@ -357,7 +362,10 @@ static int throttle_v2(char path[PATH_MAX], const char *group, const char *devic
     snprintf(value, sizeof(value), "%s riops=%d wiops=%d", device, GB_CGROUP_READ_IOPS,
              GB_CGROUP_WRITE_IOPS);
     int rc = cgroup_write(path, "../cgroup.subtree_control", "+io");
-    return rc < 0 ? rc : cgroup_write(path, "io.max", value);
+    if (rc < 0) {
+        return rc;
+    }
+    return cgroup_write(path, "io.max", value);
 }
 
 int gb_cgroup_throttle(char path[PATH_MAX], const char *memory_group, const char *dir,

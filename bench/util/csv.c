@@ -120,7 +120,10 @@ static int read_continuation_lines(struct gb_csv *csv, struct goblin_error *erro
         csv->raw[csv->raw_len++] = '\n';
         int rc = read_line(csv, error);
         if (rc <= 0) {
-            return rc < 0 ? rc : gb_csv_fail(csv, error, "a quote is never closed");
+            if (rc < 0) {
+                return rc;
+            }
+            return gb_csv_fail(csv, error, "a quote is never closed");
         }
         if (strchr(csv->raw + from, '"') != NULL) {
             return 0;

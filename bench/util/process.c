@@ -82,5 +82,8 @@ int gb_process_run(const struct gb_process *process)
 {
     pid_t pid = 0;
     int rc = gb_process_start(process, &pid);
-    return rc < 0 ? rc : gb_process_wait(pid);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_process_wait(pid);
 }

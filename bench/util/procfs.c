@@ -150,7 +150,9 @@ int gb_procfs_cost(pid_t pid, struct gb_procfs_cost *cost)
     uint64_t user = 0;
     uint64_t system = 0;
     int rc = read_stat_field(pid, STAT_USER_TICKS, &user);
-    rc = rc < 0 ? rc : read_stat_field(pid, STAT_SYSTEM_TICKS, &system);
+    if (rc >= 0) {
+        rc = read_stat_field(pid, STAT_SYSTEM_TICKS, &system);
+    }
     if (rc < 0) {
         return rc;
     }

@@ -294,7 +294,9 @@ static int find_layout(struct gb_trace_columns *columns, struct goblin_error *er
         /* The data begins without a header. */
         if (looks_like_data(csv)) {
             rc = reject_misread_title(csv, &preamble, error);
-            rc = rc < 0 ? rc : infer_layout(columns, error);
+            if (rc >= 0) {
+                rc = infer_layout(columns, error);
+            }
             return rc < 0 ? rc : 1;
         }
         /* The row is neither a header nor data: skip it as a title. */
@@ -368,7 +370,9 @@ static int read_entry(struct gb_trace_columns *columns, struct gb_trace_entry *e
         layout->is_object_greedy && csv->used > layout->width ? csv->used - layout->width : 0;
     *entry = (struct gb_trace_entry){.repeats = 1};
     int rc = gb_csv_check_width(csv, layout->width + extra, error);
-    rc = rc < 0 ? rc : read_numbers(columns, extra, entry, error);
+    if (rc >= 0) {
+        rc = read_numbers(columns, extra, entry, error);
+    }
     if (rc < 0) {
         return rc;
     }

@@ -131,8 +131,12 @@ int goblin_restore_sized(struct goblin *store, const struct goblin_restore_optio
     } else if (rc == 0) {
         struct gb_restore restore;
         rc = gb_restore_init(&restore, store, own.overwrite, error);
-        rc = rc < 0 ? rc : read_pages(&restore.parser, &own, error);
-        rc = rc < 0 ? rc : gb_restore_finish(&restore, &found, error);
+        if (rc >= 0) {
+            rc = read_pages(&restore.parser, &own, error);
+        }
+        if (rc >= 0) {
+            rc = gb_restore_finish(&restore, &found, error);
+        }
         gb_restore_fini(&restore);
     }
     return export_result(result, result_size, &found, rc);

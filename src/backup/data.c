@@ -33,7 +33,10 @@ int gb_data_init(struct gb_data *data, struct goblin *store)
     const struct goblin_reader_options options = {.buffers = 2, .requests = 2};
     *data = (struct gb_data){.store = store};
     int rc = goblin_reader_create(&data->reader, store, &options);
-    return rc < 0 ? rc : compute_totals(data);
+    if (rc < 0) {
+        return rc;
+    }
+    return compute_totals(data);
 }
 
 void gb_data_abort(struct gb_data_partial *partial)

@@ -128,7 +128,9 @@ int gb_dump_create(struct gb_dump **out, struct goblin *store, size_t page_bytes
         rc = goblin_reader_create(&dump->reader, store, &options);
     }
     uint64_t cursor = 0;
-    rc = rc < 0 ? rc : goblin_iterate(store, &cursor, 0, add_to_estimate, &dump->page.state.totals);
+    if (rc >= 0) {
+        rc = goblin_iterate(store, &cursor, 0, add_to_estimate, &dump->page.state.totals);
+    }
     if (rc < 0) {
         gb_dump_destroy(dump);
         return rc;

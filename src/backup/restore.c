@@ -61,10 +61,14 @@ static int on_effect(void *arg, const struct gb_effect *effect, struct goblin_er
         return gb_explain_fail(error, rc, "marking the store: %s", goblin_strerror(rc));
     }
     rc = skip_versions(restore, page->state.version);
-    rc = rc < 0 ? rc : skip_versions(restore, effect->info.version);
+    if (rc >= 0) {
+        rc = skip_versions(restore, effect->info.version);
+    }
     struct gb_effect shifted = *effect;
     gb_effect_shift_expiry(&shifted.info, restore->parser.clock_offset_ms);
-    rc = rc < 0 ? rc : gb_data_apply_one(&restore->data, &shifted);
+    if (rc >= 0) {
+        rc = gb_data_apply_one(&restore->data, &shifted);
+    }
     return rc >= 0 ? 0
                    : gb_explain_fail(error, rc, "storing an object of %" PRIu64 " bytes: %s",
                                      effect->info.size, goblin_strerror(rc));

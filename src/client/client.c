@@ -127,7 +127,10 @@ static int init_client(struct goblin_client *client, struct goblin_error *error)
         rc = gb_transport_credentials(&client->credentials, options->ca_file, options->cert_file,
                                       options->key_file, insecure, error);
     }
-    return rc < 0 ? rc : gb_nodes_init(client, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_nodes_init(client, error);
 }
 
 int goblin_client_open_sized(struct goblin_client **out,

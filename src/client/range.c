@@ -87,7 +87,10 @@ int goblin_client_read_range_sized(struct goblin_client *client,
     struct gb_client_response *response = NULL;
     int rc = gb_blocking_call(client, &call, &message.base, &response);
     if (response == NULL) {
-        return rc < 0 ? rc : gb_client_fail(client, -EPROTO);
+        if (rc < 0) {
+            return rc;
+        }
+        return gb_client_fail(client, -EPROTO);
     }
     rc = gb_range_decode(page, response);
     if (rc < 0) {

@@ -106,7 +106,10 @@ int goblin_client_renew_sized(struct goblin_client *client,
     }
     gb_rpc_arena_fini(&arena);
     if (response == NULL) {
-        return rc < 0 ? rc : gb_client_fail(client, -EPROTO);
+        if (rc < 0) {
+            return rc;
+        }
+        return gb_client_fail(client, -EPROTO);
     }
     rc = gb_renew_decode(response, count);
     if (rc >= 0 && answer != NULL) {

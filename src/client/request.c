@@ -172,7 +172,9 @@ static int to_transaction(Goblin__Proto__Transaction__Request *out,
     for (size_t i = 0; rc >= 0 && i < request->op_count; i++) {
         struct goblin_client_op op;
         rc = gb_client_import(&op, sizeof(op), (const char *)request->ops + i * sizes.op, sizes.op);
-        rc = rc < 0 ? rc : to_entry(&entries[i], &op, arena);
+        if (rc >= 0) {
+            rc = to_entry(&entries[i], &op, arena);
+        }
         if (op.kind == GOBLIN_CLIENT_GET_WITH_META) {
             out->ismetareturned = true;
         }
@@ -183,7 +185,9 @@ static int to_transaction(Goblin__Proto__Transaction__Request *out,
         rc = gb_client_import(&condition, sizeof(condition),
                               (const char *)request->conditions + i * sizes.condition,
                               sizes.condition);
-        rc = rc < 0 ? rc : to_condition(&conditions[i], &condition, arena);
+        if (rc >= 0) {
+            rc = to_condition(&conditions[i], &condition, arena);
+        }
         out->preconds[out->n_preconds++] = &conditions[i].condition;
     }
     return rc;
@@ -379,7 +383,9 @@ static int submit_request(struct goblin_client *client, const struct goblin_clie
     bool writes = false;
     gb_rpc_arena_init(&arena, GB_RPC_REQUEST_MAX);
     int rc = gb_client_import(&ours, sizeof(ours), given, sizes.request);
-    rc = rc < 0 ? rc : to_transaction(&message, &ours, sizes, &arena);
+    if (rc >= 0) {
+        rc = to_transaction(&message, &ours, sizes, &arena);
+    }
     for (size_t i = 0; rc >= 0 && i < message.n_entries; i++) {
         if (message.entries[i]->kind_case != GOBLIN__PROTO__READ_WRITE__ENTRY__KIND_READ_ENTRY) {
             writes = true;
@@ -390,7 +396,9 @@ static int submit_request(struct goblin_client *client, const struct goblin_clie
     header.knownversion = client->known_version;
     message.allowstale = ours.allow_stale && !writes;
     message.header = message.allowstale ? &header : NULL;
-    rc = rc < 0 ? rc : encode_request(&request, &message);
+    if (rc >= 0) {
+        rc = encode_request(&request, &message);
+    }
     gb_rpc_arena_fini(&arena);
     if (rc < 0) {
         return gb_client_fail(client, rc);

@@ -12,7 +12,10 @@ static int execute_op(struct goblin_client *client, const struct goblin_client_o
     int rc = goblin_client_execute(
         client, &(struct goblin_client_request){.ops = op, .op_count = 1}, answer);
     if (rc != GOBLIN_OK) {
-        return rc < 0 ? rc : gb_client_fail(client, -EPROTO);
+        if (rc < 0) {
+            return rc;
+        }
+        return gb_client_fail(client, -EPROTO);
     }
     if (version != NULL) {
         *version = (*answer)->results[0]->version;

@@ -153,7 +153,10 @@ static int begin_tls(struct gb_transport *transport)
         inet_pton(AF_INET6, host, &number) != 1) {
         rc = gnutls_server_name_set(tls, GNUTLS_NAME_DNS, host, strlen(host));
     }
-    return rc < 0 ? rc : gnutls_alpn_set_protocols(tls, &h2, 1, 0);
+    if (rc < 0) {
+        return rc;
+    }
+    return gnutls_alpn_set_protocols(tls, &h2, 1, 0);
 }
 
 short gb_transport_events(const struct gb_transport *transport)

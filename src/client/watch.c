@@ -280,7 +280,10 @@ static int restart_key_by_key(struct goblin_client_watch *watch)
     watch->key_read->watch = watch;
     int rc = encode_watch(watch);
     watch->call.client = client;
-    return rc < 0 ? rc : gb_retry_start(client, &watch->call);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_retry_start(client, &watch->call);
 }
 
 /* Handles the final end of the streaming call; retry.c handles broken connections. -EINVAL may mean

@@ -391,7 +391,9 @@ int gb_hit_report_init(struct goblin *store)
         return 0;
     }
     int rc = gb_hot_keys_create(store, store->budget.plan.hot_keys);
-    rc = rc < 0 ? rc : gb_key_sample_init(store, store->budget.plan.sample_keys);
+    if (rc >= 0) {
+        rc = gb_key_sample_init(store, store->budget.plan.sample_keys);
+    }
     struct gb_hit_history *history = rc < 0 ? NULL : calloc(1, sizeof(*history));
     if (history == NULL) {
         return -ENOMEM;

@@ -176,7 +176,10 @@ static int reclaim_or_evict(struct goblin *store)
 {
     (void)gb_footers_settle(store, has_garbage(store) && may_wait_for_lanes(store));
     int rc = gb_reclaim_some(store, GB_EFFORT_MOVE);
-    return rc != 0 ? rc : gb_evict_volatile_for_disk(store, count_unwritable(store));
+    if (rc != 0) {
+        return rc;
+    }
+    return gb_evict_volatile_for_disk(store, count_unwritable(store));
 }
 
 /* Returns whether fewer segments than the target are free. Emptied segments count as free, but
@@ -224,12 +227,18 @@ static void collect_garbage(struct goblin *store)
                           gb_reclaim_target(store));
         /* Try the least harmful way first. Each returns 0 if it finds nothing to do. */
         int rc = free_pinned_segment(store, false);
-        rc = rc != 0 ? rc : gb_reclaim_some(store, GB_EFFORT_MOVE);
+        if (rc == 0) {
+            rc = gb_reclaim_some(store, GB_EFFORT_MOVE);
+        }
         if (rc == 0 && store->options.mode == GOBLIN_MODE_VOLATILE) {
             rc = reclaim_or_evict(store);
         }
-        rc = rc != 0 ? rc : seal_and_reclaim(store);
-        rc = rc != 0 ? rc : free_pinned_segment(store, true);
+        if (rc == 0) {
+            rc = seal_and_reclaim(store);
+        }
+        if (rc == 0) {
+            rc = free_pinned_segment(store, true);
+        }
         found = rc > 0;
         if (!found) {
             found = resume_if_none_free(store);
@@ -539,8 +548,12 @@ int gb_maintenance_start(struct goblin *store)
 {
     (void)pthread_mutex_lock(&store->wake_lock);
     int rc = start_worker(&store->maintenance, store, run_maintenance, "goblin-keeper");
-    rc = rc == 0 ? start_worker(&store->sealer, store, run_sealer, "goblin-sealer") : rc;
-    rc = rc == 0 ? start_worker(&store->cleaner, store, run_cleaner, "goblin-cleaner") : rc;
+    if (rc == 0) {
+        rc = start_worker(&store->sealer, store, run_sealer, "goblin-sealer");
+    }
+    if (rc == 0) {
+        rc = start_worker(&store->cleaner, store, run_cleaner, "goblin-cleaner");
+    }
     if (rc == 0 && store->options.checkpoint_s != UINT32_MAX) {
         rc = start_worker(&store->checkpointer, store, run_checkpointer, "goblin-checkpt");
     }

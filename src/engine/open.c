@@ -139,7 +139,9 @@ static int build_queues(struct goblin *store, struct goblin_error *error)
 {
     struct gb_io *io = store->io;
     int rc = io->ops->queue_create(io, GB_IO_MANY_MAX, &store->footers.queue);
-    rc = rc < 0 ? rc : io->ops->queue_create(io, GB_IO_MANY_MAX, &store->cleaning.queue);
+    if (rc >= 0) {
+        rc = io->ops->queue_create(io, GB_IO_MANY_MAX, &store->cleaning.queue);
+    }
     if (rc < 0) {
         gb_explain_set(error, "I/O queues: %s", goblin_strerror(rc));
     }
@@ -317,7 +319,9 @@ static int recover_and_repair(struct goblin *store, const struct gb_refusals *re
                                  goblin_strerror(completed));
         }
         gb_epochs_advance_sequence(store);
-        rc = rc == 0 ? apply_repairs(store, discards, error) : rc;
+        if (rc == 0) {
+            rc = apply_repairs(store, discards, error);
+        }
     }
     gb_discards_free(discards);
     return rc;
@@ -354,7 +358,9 @@ static int build_store(struct goblin *store, const struct goblin_options *option
     }
     struct goblin_options adopted = *options;
     rc = gb_config_adopt_superblock(&adopted, &store->drives[0].identity, error);
-    rc = rc < 0 ? rc : gb_run_state_load(store, &adopted, error);
+    if (rc >= 0) {
+        rc = gb_run_state_load(store, &adopted, error);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -364,17 +370,27 @@ static int build_store(struct goblin *store, const struct goblin_options *option
     store->options.heads_dir = NULL;
     warn_of_buffering(store);
     rc = build_memory(store, error);
-    rc = rc == 0 ? build_segments(store, error) : rc;
-    rc = rc == 0 ? build_catalog(store, error) : rc;
-    rc = rc == 0 ? build_lanes(store, options->lanes == 0, error) : rc;
+    if (rc == 0) {
+        rc = build_segments(store, error);
+    }
+    if (rc == 0) {
+        rc = build_catalog(store, error);
+    }
+    if (rc == 0) {
+        rc = build_lanes(store, options->lanes == 0, error);
+    }
     if (rc == GOBLIN_EOPTION) {
         gb_drives_undo_create(store->drives, store->drive_count);
     }
     if (rc == 0 && !options->read_only) {
         rc = build_queues(store, error);
     }
-    rc = rc == 0 ? gb_admission_init(store) : rc;
-    rc = rc == 0 ? recover_and_repair(store, refusals, error) : rc;
+    if (rc == 0) {
+        rc = gb_admission_init(store);
+    }
+    if (rc == 0) {
+        rc = recover_and_repair(store, refusals, error);
+    }
     if (rc > 0) {
         return OPEN_AGAIN;
     }
@@ -548,7 +564,9 @@ int gb_native_open(struct goblin **out, const struct goblin_options *options,
 {
     struct gb_io *io = NULL;
     int rc = gb_native_options_check(options, error);
-    rc = rc < 0 ? rc : gb_drives_choose_io(&io, options, error);
+    if (rc >= 0) {
+        rc = gb_drives_choose_io(&io, options, error);
+    }
     if (rc < 0) {
         gb_explain_wrap(error, "open store");
         return rc;

@@ -176,7 +176,9 @@ int gb_server_check_files(const struct gb_server_options *options, struct goblin
     for (size_t i = 0; rc >= 0 && i < GB_ARRAY_LEN(logs); i++) {
         if (logs[i] != NULL && strcmp(logs[i], "-") != 0) {
             rc = explain_file(logs[i], check_log(logs[i]), error);
-            rc = rc < 0 ? rc : check_outside_new_store(logs[i], store, error);
+            if (rc >= 0) {
+                rc = check_outside_new_store(logs[i], store, error);
+            }
         }
     }
     for (size_t i = 0; rc >= 0 && i < GB_ARRAY_LEN(published); i++) {

@@ -60,7 +60,10 @@ static int try_open(struct goblin_options options, bool read_only, struct goblin
     options.heads_dir = NULL;
     options.on_loss = NULL;
     int rc = goblin_open(&store, &options, error);
-    return rc < 0 ? rc : goblin_close(store);
+    if (rc < 0) {
+        return rc;
+    }
+    return goblin_close(store);
 }
 
 /* ---- the model ------------------------------------------------------------------------------ */
@@ -386,5 +389,8 @@ int gb_server_check_store(const struct gb_server_options *options, struct goblin
             rc = drive_rc;
         }
     }
-    return rc < 0 ? rc : check_opening(options, state, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return check_opening(options, state, error);
 }

@@ -362,7 +362,9 @@ static int write_pid_or_port_file(const char *name, const struct gb_server *serv
     if (rc == 0 && !ports) {
         (void)fprintf(out.file, "%ld\n", (long)getpid());
     }
-    rc = rc < 0 ? rc : gb_publish_close(&out);
+    if (rc >= 0) {
+        rc = gb_publish_close(&out);
+    }
     if (rc < 0) {
         gb_explain_set(error, "%s: %s", name, goblin_strerror(rc));
         return rc;
@@ -458,10 +460,16 @@ static int open_store_and_listeners(struct gb_server *server, struct goblin_erro
 {
     if (server->options.store.max_downtime_ms != 0) {
         int rc = gb_server_open_store(server, error);
-        return rc < 0 ? rc : open_listeners(server, error);
+        if (rc < 0) {
+            return rc;
+        }
+        return open_listeners(server, error);
     }
     int rc = open_listeners(server, error);
-    return rc < 0 ? rc : gb_server_open_store(server, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_server_open_store(server, error);
 }
 
 /* Creates and starts the parts in dependency order, and stops at the first error. The caller then

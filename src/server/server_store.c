@@ -125,7 +125,10 @@ static int adopt_new_drives(const struct goblin_options *options, struct goblin_
     unchanged.readd_drives = true;
     unchanged.mode = GOBLIN_MODE_CACHE;
     const int rc = goblin_open(&store, &unchanged, error);
-    return rc < 0 ? rc : goblin_close(store);
+    if (rc < 0) {
+        return rc;
+    }
+    return goblin_close(store);
 }
 
 /* Resizes a cache to the size, drives and mode in the options. Returns GOBLIN_MISS if there is no

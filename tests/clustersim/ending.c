@@ -98,10 +98,12 @@ static int restore(struct world *world, struct machine *machine)
     head.snapshot.state = last.state;
     head.snapshot.state.version =
         gb_bootstrap_version(&last.state, WORLD_EPOCH_MS + world_real_ms(world));
-    rc = rc < 0 ? rc : goblin_sync(machine->stores[GB_NODE_DATA]);
-    rc = rc < 0 ? rc
-                : gb_bootstrap_journal(machine->stores[GB_NODE_JOURNAL], &head, 2,
-                                       last.clock_offset_ms);
+    if (rc >= 0) {
+        rc = goblin_sync(machine->stores[GB_NODE_DATA]);
+    }
+    if (rc >= 0) {
+        rc = gb_bootstrap_journal(machine->stores[GB_NODE_JOURNAL], &head, 2, last.clock_offset_ms);
+    }
     machine_crash(machine, false);
     return rc;
 }

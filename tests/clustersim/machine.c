@@ -254,7 +254,9 @@ void machine_start(struct machine *machine)
     struct world *world = machine->world;
     struct goblin_error error = {"a store does not open"};
     int rc = machine_open(machine, GB_NODE_JOURNAL);
-    rc = rc < 0 ? rc : machine_open(machine, GB_NODE_DATA);
+    if (rc >= 0) {
+        rc = machine_open(machine, GB_NODE_DATA);
+    }
     struct gb_node_options options = world->node;
     options.election_ms = machine->election_ms != 0 ? machine->election_ms : options.election_ms;
     options.host =
@@ -272,7 +274,9 @@ void machine_start(struct machine *machine)
     options.wall_ms = wall_ms(machine);
     watch_reset(machine);
     prefix_reset(machine);
-    rc = rc < 0 ? rc : gb_node_create(&machine->node, &options, &error);
+    if (rc >= 0) {
+        rc = gb_node_create(&machine->node, &options, &error);
+    }
     world_trace(world, "node %llu starts: %d", (unsigned long long)machine->id, rc);
     machine->checked = machine->repairs = 0;
     if (rc < 0 && !machine->disk_will_fail &&

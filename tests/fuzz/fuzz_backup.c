@@ -12,7 +12,9 @@ static int take(struct goblin_slice bytes, size_t step)
     while (rc == 0 && in.left > 0) {
         rc = gb_backup_parser_feed(&intake, gb_codec_get_raw(&in, gb_min(step, in.left)), NULL);
     }
-    rc = rc < 0 ? rc : gb_backup_parser_finish(&intake, NULL, NULL);
+    if (rc >= 0) {
+        rc = gb_backup_parser_finish(&intake, NULL, NULL);
+    }
     gb_backup_parser_fini(&intake);
     return rc;
 }

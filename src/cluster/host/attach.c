@@ -93,9 +93,15 @@ int gb_cluster_attach(struct gb_cluster **out, const struct gb_cluster_options *
     TAILQ_INIT(&cluster->local_calls);
     gb_stall_init(&cluster->stall);
     int rc = gb_peers_prepare_options(&cluster->options, error);
-    rc = rc < 0 ? rc : gb_layout_load(&cluster->plan, options->dir, server->memory_bytes, error);
-    rc = rc < 0 ? rc : gb_layout_check_no_resize(options->dir, error);
-    rc = rc < 0 ? rc : gb_summary_find_journal(&cluster->plan, error);
+    if (rc >= 0) {
+        rc = gb_layout_load(&cluster->plan, options->dir, server->memory_bytes, error);
+    }
+    if (rc >= 0) {
+        rc = gb_layout_check_no_resize(options->dir, error);
+    }
+    if (rc >= 0) {
+        rc = gb_summary_find_journal(&cluster->plan, error);
+    }
     if (rc < 0) {
         gb_cluster_destroy(cluster);
         return rc;
@@ -133,7 +139,9 @@ int gb_cluster_check(const struct gb_cluster *cluster, char *peer, size_t peer_s
      * then unknown, and only an explicit --peer-listen is checked. */
     if (rc == GOBLIN_OK) {
         rc = check_quota(&summary.quota, &plan->capacity, error);
-        rc = rc < 0 ? rc : gb_summary_listen_address(&listen, &summary, &cluster->options, error);
+        if (rc >= 0) {
+            rc = gb_summary_listen_address(&listen, &summary, &cluster->options, error);
+        }
     }
     (void)snprintf(peer, peer_size, "%s", listen != NULL ? listen : "");
     return rc < 0 || listen == NULL ? rc : gb_peers_check_address(&cluster->options, listen, error);

@@ -94,7 +94,9 @@ static int begin_admin(struct gb_loop *loop, struct gb_admin *admin)
         return -ENOMEM;
     }
     int rc = gb_call_init_admin(&local_call->call, &admin->request);
-    rc = rc < 0 ? rc : gb_local_call_send(local_call);
+    if (rc >= 0) {
+        rc = gb_local_call_send(local_call);
+    }
     if (rc != GB_PENDING) {
         gb_local_call_destroy(local_call);
     }

@@ -53,7 +53,10 @@ static int edit_locally(struct gb_loop *loop, struct gb_edit *edit)
     }
     free(work);
     edit->result = rc;
-    return rc < 0 ? rc : gb_local_edit(loop->backend, loop, edit);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_local_edit(loop->backend, loop, edit);
 }
 
 /* ---- editing at the leader ------------------------------------------------------------------ */

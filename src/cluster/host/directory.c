@@ -229,7 +229,10 @@ static int create_marker_and_dirs(int dir_fd)
     } else {
         rc = -errno;
     }
-    return rc < 0 ? rc : make_directory(dir_fd, GB_LAYOUT_JOURNAL);
+    if (rc < 0) {
+        return rc;
+    }
+    return make_directory(dir_fd, GB_LAYOUT_JOURNAL);
 }
 
 int gb_directory_begin(struct gb_directory *directory, const char *path, struct goblin_error *error)
@@ -244,7 +247,9 @@ int gb_directory_begin(struct gb_directory *directory, const char *path, struct 
         return fail_with_path(error, -errno, path);
     }
     rc = lock_directory(directory, error);
-    rc = rc < 0 ? rc : check_vacant(directory->fd, path, error);
+    if (rc >= 0) {
+        rc = check_vacant(directory->fd, path, error);
+    }
     if (rc < 0) {
         (void)close(directory->fd);
         return rc;

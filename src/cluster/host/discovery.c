@@ -266,9 +266,15 @@ int gb_cluster_discover(struct gb_cluster_init_options *options,
     if (rc == -EEXIST) {
         return GOBLIN_EXISTS;
     }
-    rc = rc < 0 ? rc : gb_directory_check_no_store(options->dir, error);
-    rc = rc < 0 ? rc : gb_setup_make_greeting(&discovery.own, options, error);
-    rc = rc < 0 ? rc : gb_peers_prepare_options(&settings, error);
+    if (rc >= 0) {
+        rc = gb_directory_check_no_store(options->dir, error);
+    }
+    if (rc >= 0) {
+        rc = gb_setup_make_greeting(&discovery.own, options, error);
+    }
+    if (rc >= 0) {
+        rc = gb_peers_prepare_options(&settings, error);
+    }
     /* The cluster id stays 0, so every connection is closed after the greetings. */
     const struct gb_peers_options peer_options = {.settings = &settings,
                                                   .listen = settings.peer_listen,
@@ -279,7 +285,9 @@ int gb_cluster_discover(struct gb_cluster_init_options *options,
                                                   .on_refused = on_refused,
                                                   .log = ignore_log};
     struct gb_peers *peers = NULL;
-    rc = rc < 0 ? rc : gb_peers_create(&peers, &peer_options, error);
+    if (rc >= 0) {
+        rc = gb_peers_create(&peers, &peer_options, error);
+    }
     if (rc < 0) {
         return rc;
     }

@@ -493,7 +493,9 @@ static int create_peers(struct gb_cluster *cluster, struct goblin_error *error)
         .log = log_peer_message,
     };
     int rc = gb_summary_listen_address(&options.listen, &summary, &cluster->options, error);
-    rc = rc < 0 ? rc : gb_peers_create(&cluster->peers, &options, error);
+    if (rc >= 0) {
+        rc = gb_peers_create(&cluster->peers, &options, error);
+    }
     if (rc >= 0) {
         gb_peers_set_members(cluster->peers, &cluster->members);
         publish_status(cluster);
@@ -521,15 +523,24 @@ int gb_node_host_start(struct gb_cluster *cluster, struct goblin_error *error)
         helper->wake_fd = cluster->wake_fd;
         rc = gb_helper_thread_start(helper, names[store]);
     }
-    rc = rc < 0 ? rc : create_node(cluster, error);
-    rc = rc < 0 ? rc : start_job_threads(cluster);
+    if (rc >= 0) {
+        rc = create_node(cluster, error);
+    }
+    if (rc >= 0) {
+        rc = start_job_threads(cluster);
+    }
     if (rc >= 0) {
         publish_status(cluster);
         rc = create_peers(cluster, error);
     }
-    rc = rc < 0 ? rc : gb_thread_start(&cluster->thread, "goblin-node", run_node, cluster);
+    if (rc >= 0) {
+        rc = gb_thread_start(&cluster->thread, "goblin-node", run_node, cluster);
+    }
     cluster->running = rc >= 0;
-    return rc < 0 ? rc : gb_stall_start(cluster);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_stall_start(cluster);
 }
 
 void gb_node_host_stop(struct gb_cluster *cluster)

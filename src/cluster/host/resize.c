@@ -232,7 +232,9 @@ static int plan_resize(struct resize *resize, const struct gb_cluster_resizing *
     rc = gb_layout_make(&resize->to, resizing->dir, resizing->size_bytes, record.memory_bytes,
                         error);
     resize->to.record = record;
-    rc = rc < 0 ? rc : read_quota(resize, error);
+    if (rc >= 0) {
+        rc = read_quota(resize, error);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -305,7 +307,9 @@ static int resize_stores(struct resize *resize, const struct gb_layout_plan *pla
     result = (struct goblin_resize_result){0};
     options.store = &plan->data;
     resize->progress.store = "data";
-    rc = rc < 0 ? rc : goblin_resize(&options, error);
+    if (rc >= 0) {
+        rc = goblin_resize(&options, error);
+    }
     resize->damaged += result.damaged;
     return rc;
 }
@@ -340,7 +344,10 @@ static int restore_stores(struct resize *resize, struct goblin_error *error)
 {
     gb_space_release(&resize->from);
     int rc = resize_stores(resize, &resize->from, error);
-    return rc < 0 ? rc : gb_space_allocate(&resize->from, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_space_allocate(&resize->from, error);
 }
 
 static const char *advise_on_unfinished(int code)
@@ -368,10 +375,16 @@ static int execute_resize(struct resize *resize, struct goblin_error *error)
     int dir_fd = resize->directory.fd;
     report_plan(resize);
     int rc = write_marker(resize, error);
-    rc = rc < 0 ? rc : trim_journal(resize, error);
+    if (rc >= 0) {
+        rc = trim_journal(resize, error);
+    }
     if (resize->work != WORK_RECORD) {
-        rc = rc < 0 ? rc : resize_stores(resize, &resize->to, error);
-        rc = rc < 0 ? rc : gb_space_allocate(&resize->to, error);
+        if (rc >= 0) {
+            rc = resize_stores(resize, &resize->to, error);
+        }
+        if (rc >= 0) {
+            rc = gb_space_allocate(&resize->to, error);
+        }
         resize->sparse = rc == GB_SPACE_SPARSE;
         /* Sparse stores are accepted only on the way back to the old size. */
         rc = resize->sparse && resize->work != WORK_REVERT ? -ENOSPC : rc;

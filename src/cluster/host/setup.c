@@ -149,7 +149,9 @@ static int adopt_backup(struct gb_journal_head *head, const struct gb_cluster_in
                                  (unsigned long long)snapshot->quota.keys,
                                  (unsigned long long)snapshot->quota.bytes);
     }
-    rc = rc < 0 ? rc : draw_id(&head->cluster_id);
+    if (rc >= 0) {
+        rc = draw_id(&head->cluster_id);
+    }
     snapshot->state.version = gb_bootstrap_version(&snapshot->state, gb_wall_ms());
     return rc;
 }
@@ -191,13 +193,17 @@ static int create_stores(struct gb_layout_plan *plan, struct gb_journal_head *he
         return gb_explain_fail(error, closed, "%s: %s", plan->data_dir, goblin_strerror(closed));
     }
     plan->journal.create = true;
-    rc = rc < 0 ? rc : goblin_open(&store, &plan->journal, error);
+    if (rc >= 0) {
+        rc = goblin_open(&store, &plan->journal, error);
+    }
     if (rc < 0) {
         return rc;
     }
     uint64_t incarnation = 0;
     rc = draw_id(&incarnation);
-    rc = rc < 0 ? rc : gb_bootstrap_journal(store, head, incarnation, last.clock_offset_ms);
+    if (rc >= 0) {
+        rc = gb_bootstrap_journal(store, head, incarnation, last.clock_offset_ms);
+    }
     closed = goblin_close(store);
     rc = rc < 0 ? rc : closed;
     if (rc < 0) {
@@ -283,7 +289,9 @@ static int match_existing_node(const char *dir, struct gb_journal_head *head, ui
         rc = gb_summary_open_journal(&journal, &plan.journal, error);
         (void)goblin_close(journal);
     }
-    rc = rc < 0 ? rc : gb_summary_load(&summary, &plan, dir, error);
+    if (rc >= 0) {
+        rc = gb_summary_load(&summary, &plan, dir, error);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -331,7 +339,9 @@ int gb_setup_make_greeting(struct gb_greeting *greeting,
     struct gb_layout_plan plan;
     struct gb_journal_head head = {.id = options->id};
     int rc = gb_layout_make(&plan, options->dir, options->size_bytes, options->memory_bytes, error);
-    rc = rc < 0 ? rc : init_founding_head(&head, options, &plan.capacity, error);
+    if (rc >= 0) {
+        rc = init_founding_head(&head, options, &plan.capacity, error);
+    }
     *greeting = (struct gb_greeting){.sender.id = options->id,
                                      .phase = GB_PHASE_BLANK,
                                      .name_hash = hash_name(options->name),
@@ -353,13 +363,19 @@ int gb_cluster_init(const struct gb_cluster_init_options *options, uint64_t *clu
         rc = init_founding_head(&head, options, &plan.capacity, error);
     }
     plan.record.name_hash = hash_name(options->name);
-    rc = rc < 0 ? rc : gb_directory_check_vacant(options->dir, error);
+    if (rc >= 0) {
+        rc = gb_directory_check_vacant(options->dir, error);
+    }
     rc = rc < 0 || !options->if_absent ? rc : gb_directory_check_no_store(options->dir, error);
-    rc = rc < 0 ? rc : check_addresses(&head.snapshot.members, error);
+    if (rc >= 0) {
+        rc = check_addresses(&head.snapshot.members, error);
+    }
     if (rc >= 0 && options->backup != NULL) {
         rc = adopt_backup(&head, options, error);
     }
-    rc = rc < 0 ? rc : create_node_dir(&plan, &head, options, error);
+    if (rc >= 0) {
+        rc = create_node_dir(&plan, &head, options, error);
+    }
     if (rc == -EEXIST && options->if_absent) {
         rc = match_existing_node(options->dir, &head, plan.record.name_hash, error);
     }
@@ -378,8 +394,12 @@ static int recover_stores(struct goblin *journal, struct goblin *data,
     struct gb_bootstrap_recovery found = {
         .member = recovery->member, .wall_ms = gb_wall_ms(), .force = recovery->force};
     int rc = draw_id(&found.cluster_id);
-    rc = rc < 0 ? rc : draw_id(&found.incarnation);
-    rc = rc < 0 ? rc : gb_bootstrap_recover(journal, data, &found);
+    if (rc >= 0) {
+        rc = draw_id(&found.incarnation);
+    }
+    if (rc >= 0) {
+        rc = gb_bootstrap_recover(journal, data, &found);
+    }
     recovery->cluster_id = found.cluster_id;
     recovery->keys = found.keys;
     recovery->logged_keys = found.logged_keys;
@@ -423,11 +443,21 @@ int gb_cluster_recover(struct gb_cluster_recovery *recovery, struct goblin_error
     /* The memory that the node ran with is not given here, so allow the data store a generous
      * budget. */
     plan.data.memory_bytes = gb_max(plan.data.memory_bytes, gb_min(plan.size_bytes, 256 * GB_GIB));
-    rc = rc < 0 ? rc : gb_layout_check_no_resize(recovery->dir, error);
-    rc = rc < 0 ? rc : gb_summary_open_journal(&journal, &plan.journal, error);
-    rc = rc < 0 ? rc : gb_directory_ensure_data(recovery->dir, error);
-    rc = rc < 0 ? rc : goblin_open(&data, &plan.data, error);
-    rc = rc < 0 ? rc : recover_stores(journal, data, recovery, error);
+    if (rc >= 0) {
+        rc = gb_layout_check_no_resize(recovery->dir, error);
+    }
+    if (rc >= 0) {
+        rc = gb_summary_open_journal(&journal, &plan.journal, error);
+    }
+    if (rc >= 0) {
+        rc = gb_directory_ensure_data(recovery->dir, error);
+    }
+    if (rc >= 0) {
+        rc = goblin_open(&data, &plan.data, error);
+    }
+    if (rc >= 0) {
+        rc = recover_stores(journal, data, recovery, error);
+    }
     (void)goblin_close(data); /* errors are harmless: both stores were synced */
     (void)goblin_close(journal);
     return rc;

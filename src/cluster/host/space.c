@@ -114,15 +114,22 @@ int gb_space_check(const struct gb_layout_plan *plan, const char *dir, struct go
     struct disk_space_demand journal = {.device = 0};
     struct disk_space_demand data = {.device = 0};
     int rc = measure_store(&journal, &plan->journal, dir, error);
-    rc = rc < 0 ? rc : measure_store(&data, &plan->data, dir, error);
+    if (rc >= 0) {
+        rc = measure_store(&data, &plan->data, dir, error);
+    }
     /* Two stores on one file system share its free space. */
     if (rc >= 0 && journal.device == data.device) {
         data.held_bytes += journal.held_bytes;
         data.wanted_bytes += journal.wanted_bytes;
         return check_demand(&data, dir, error);
     }
-    rc = rc < 0 ? rc : check_demand(&journal, plan->journal_dir, error);
-    return rc < 0 ? rc : check_demand(&data, plan->data_dir, error);
+    if (rc >= 0) {
+        rc = check_demand(&journal, plan->journal_dir, error);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return check_demand(&data, plan->data_dir, error);
 }
 
 /* ---- releasing and allocating -------------------------------------------------------------- */
@@ -186,7 +193,9 @@ static int allocate_store(const struct goblin_options *options, struct goblin_er
 int gb_space_allocate(const struct gb_layout_plan *plan, struct goblin_error *error)
 {
     int rc = allocate_store(&plan->journal, error);
-    rc = rc < 0 ? rc : allocate_store(&plan->data, error);
+    if (rc >= 0) {
+        rc = allocate_store(&plan->data, error);
+    }
     for (unsigned i = 0; rc >= 0 && i < 2; i++) {
         rc = visit_segments(plan->dirs[i], O_RDWR, fill_holes, NULL);
         if (rc < 0) {

@@ -59,7 +59,9 @@ static int run_probe(void *arg)
                                      .on_chunk = ignore_chunk};
     struct goblin_reader *reader = NULL;
     int rc = goblin_reader_create(&reader, cluster->data, &small);
-    rc = rc < 0 ? rc : goblin_get(reader, &request);
+    if (rc >= 0) {
+        rc = goblin_get(reader, &request);
+    }
     goblin_reader_destroy(reader);
     return rc;
 }
@@ -178,7 +180,9 @@ int gb_stall_start(struct gb_cluster *cluster)
     stall->probe.helper =
         (struct gb_helper_thread){.run = run_probe, .arg = cluster, .wake_fd = cluster->wake_fd};
     int rc = gb_helper_thread_start(&stall->probe.helper, "goblin-probe");
-    rc = rc < 0 ? rc : gb_thread_start(&stall->thread, "goblin-monitor", run_monitor, cluster);
+    if (rc >= 0) {
+        rc = gb_thread_start(&stall->thread, "goblin-monitor", run_monitor, cluster);
+    }
     stall->started = rc >= 0;
     return rc;
 }

@@ -64,8 +64,9 @@ int gb_summary_from_journal(struct gb_summary *summary, struct gb_journal *journ
         if (type == GB_ENTRY_MEMBERS || type == GB_ENTRY_QUOTA) {
             struct gb_message_entry entry;
             rc = gb_journal_read(journal, index, &entry);
-            rc =
-                rc < 0 ? rc : gb_data_apply_entry(NULL, type, entry.term, entry.payload, &snapshot);
+            if (rc >= 0) {
+                rc = gb_data_apply_entry(NULL, type, entry.term, entry.payload, &snapshot);
+            }
         }
     }
     summary->id = journal->head.id;

@@ -131,7 +131,9 @@ static void write_entries(struct gb_node *node, const struct gb_consensus_event 
         const struct gb_message_entry barrier = {.type = GB_ENTRY_BARRIER,
                                                  .term = update->entries.batch->term};
         raft_free(update->entries.batch->batch);
-        rc = rc < 0 ? rc : gb_journal_append(journal, &barrier);
+        if (rc >= 0) {
+            rc = gb_journal_append(journal, &barrier);
+        }
     }
     /* libraft's batch points into step->entries, which is parallel to step->full_entries. */
     for (unsigned i = 0; rc == 0 && step->entries != NULL && i < update->entries.n; i++) {

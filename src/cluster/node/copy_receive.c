@@ -163,7 +163,10 @@ static int save_without_progress(struct gb_node *node)
 {
     node->copy_in.saved = (struct gb_journal_copy){.sections = 0};
     int rc = gb_journal_put_copy(&node->journal, node->copy_in.saved);
-    return rc < 0 ? rc : gb_journal_save(&node->journal);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_journal_save(&node->journal);
 }
 
 bool gb_copy_forget(struct gb_node *node)
@@ -201,7 +204,9 @@ static int prepare_store(struct gb_node *node, bool resumes)
     if (!resumes) {
         copy->reached = copy->saved;
         gb_repair_reset(node);
-        rc = rc < 0 ? rc : gb_data_clear(&node->data);
+        if (rc >= 0) {
+            rc = gb_data_clear(&node->data);
+        }
     }
     gb_apply_rewind(node);
     return rc;

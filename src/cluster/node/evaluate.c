@@ -135,7 +135,10 @@ int gb_evaluate_emit(struct gb_evaluation *eval, struct gb_effect *effect,
     struct gb_effect removal = {.kind = GB_EFFECT_DELETE, .key = effect->key, .info = before->info};
     eval->expired_deletes++;
     int rc = add_effect(eval, &removal, before);
-    return rc < 0 ? rc : add_effect(eval, effect, &(struct gb_overlay_object){.stored = false});
+    if (rc < 0) {
+        return rc;
+    }
+    return add_effect(eval, effect, &(struct gb_overlay_object){.stored = false});
 }
 
 /* ---- requests ------------------------------------------------------------------------------- */
@@ -200,7 +203,9 @@ void gb_evaluate_read(struct gb_node *node, struct gb_call *call)
     struct gb_evaluation eval = {
         .node = node, .call = call, .time_ms = node->applied.state.time_ms};
     int rc = decode_first(&eval, &request, &rest);
-    rc = rc < 0 ? rc : evaluate_fragments(&eval, &request, rest);
+    if (rc >= 0) {
+        rc = evaluate_fragments(&eval, &request, rest);
+    }
     if (rc < 0) {
         gb_call_set_status(call, rc);
     }
@@ -241,7 +246,10 @@ static int evaluate_once(struct gb_evaluation *eval, struct gb_kv_request *reque
     if (rc >= 0 && has_client_id) {
         rc = gb_evaluate_store_response(eval, key);
     }
-    return rc < 0 ? rc : gb_evaluate_check_quota(eval, before);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_evaluate_check_quota(eval, before);
 }
 
 /* Returns the context for the leader's next write, with the current time and the next version. */

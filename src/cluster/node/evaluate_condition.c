@@ -202,7 +202,9 @@ int gb_evaluate_conditions(struct gb_evaluation *eval)
             } else {
                 status = GOBLIN_OK;
             }
-            status = status < 0 ? status : check_meta_condition(eval, &keys, i);
+            if (status >= 0) {
+                status = check_meta_condition(eval, &keys, i);
+            }
         }
     }
     free(keys.list);

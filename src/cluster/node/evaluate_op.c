@@ -151,7 +151,9 @@ static int emit_put(struct op_context *ctx, struct goblin_info *info)
         effect.meta.len =
             gb_kv_meta_stamp(meta, op->meta, wall_ms, ttl_ms > 0 ? (uint64_t)ttl_ms : 0);
     }
-    rc = rc < 0 ? rc : emit(ctx, &effect);
+    if (rc >= 0) {
+        rc = emit(ctx, &effect);
+    }
     *info = effect.info;
     return rc;
 }
@@ -226,7 +228,9 @@ static int transfer(struct gb_evaluation *eval, const struct gb_kv_op *op)
     } else {
         rc = update_balance(eval, op, false, &result.info);
     }
-    rc = rc < 0 ? rc : update_balance(eval, op, true, &result.info);
+    if (rc >= 0) {
+        rc = update_balance(eval, op, true, &result.info);
+    }
     gb_call_add_result(eval->call, &result);
     return rc;
 }

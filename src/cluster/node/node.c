@@ -145,7 +145,9 @@ static int open_stores(struct gb_node *node, struct goblin_error *error)
     int rc = gb_journal_init(&node->journal, options->journal, options->window_bytes);
     node->journal.wait = options->host.wait_for_disk;
     node->journal.wait_arg = options->host.arg;
-    rc = rc < 0 ? rc : gb_roster_load(&node->roster, &node->journal);
+    if (rc >= 0) {
+        rc = gb_roster_load(&node->roster, &node->journal);
+    }
     if (rc == GOBLIN_ECORRUPT) {
         return gb_explain_fail(error, rc, GB_NODE_JOURNAL_DAMAGED);
     }

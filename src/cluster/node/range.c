@@ -100,7 +100,9 @@ static int scan_range(struct range_listing *listing)
     };
     /* Without the order, a scan would stop the node's thread for a walk of all keys. */
     int rc = goblin_sort_keys(listing->node->data.store);
-    rc = rc < 0 ? rc : goblin_scan(listing->node->data.store, &keys, add_key, listing);
+    if (rc >= 0) {
+        rc = goblin_scan(listing->node->data.store, &keys, add_key, listing);
+    }
     if (rc < 0) {
         return rc == -ENOMEM ? GOBLIN_EUNORDERED : rc;
     }
@@ -113,7 +115,9 @@ void gb_range_read(struct gb_node *node, struct gb_call *call)
     struct range_listing listing = {.node = node, .call = call};
     gb_call_set_status(call, GOBLIN_OK);
     int rc = gb_call_decode_range(&listing.range, gb_codec_slice(&call->request));
-    rc = rc < 0 ? rc : scan_range(&listing);
+    if (rc >= 0) {
+        rc = scan_range(&listing);
+    }
     if (rc < 0) {
         gb_call_set_status(call, rc);
     }

@@ -545,7 +545,9 @@ int gb_peers_create(struct gb_peers **out, const struct gb_peers_options *option
         peers->connections[i].link.fd = -1;
     }
     int rc = load_identity(peers, error);
-    rc = rc < 0 ? rc : open_listener(peers, error);
+    if (rc >= 0) {
+        rc = open_listener(peers, error);
+    }
     if (rc < 0) {
         gb_peers_destroy(peers);
         return rc;

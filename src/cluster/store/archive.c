@@ -134,7 +134,9 @@ int gb_archive_load(struct gb_archive *archive, uint64_t last)
         archive->bundles[i] = archive->bundles[archive->count - 1 - i];
         archive->bundles[archive->count - 1 - i] = newer;
     }
-    rc = rc < 0 ? rc : goblin_iterate(archive->store, &cursor, 0, delete_unlisted, archive);
+    if (rc >= 0) {
+        rc = goblin_iterate(archive->store, &cursor, 0, delete_unlisted, archive);
+    }
     return rc < 0 ? rc : 0;
 }
 

@@ -50,7 +50,9 @@ int gb_backup_file_read(FILE *file, const char *name, struct gb_data *data,
                           : gb_backup_parser_feed(&restore.parser,
                                                   (struct goblin_slice){buffer, got}, error);
     }
-    rc = rc < 0 ? rc : gb_backup_parser_finish(&restore.parser, NULL, error);
+    if (rc >= 0) {
+        rc = gb_backup_parser_finish(&restore.parser, NULL, error);
+    }
     *last = restore.parser.page;
     last->effects = (struct goblin_slice){NULL, 0};
     last->clock_offset_ms = restore.parser.clock_offset_ms;

@@ -19,8 +19,13 @@ int gb_bootstrap_journal(struct goblin *store, const struct gb_journal_head *hea
 {
     struct gb_roster roster = {.incarnation = incarnation};
     int rc = gb_journal_put_clock(store, (struct gb_journal_clock){clock_offset_ms, head->term});
-    rc = rc < 0 ? rc : gb_roster_save(&roster, store, head->cluster_id);
-    return rc < 0 ? rc : gb_journal_create(store, head);
+    if (rc >= 0) {
+        rc = gb_roster_save(&roster, store, head->cluster_id);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_journal_create(store, head);
 }
 
 /* Normally the version is derived from the wall clock. The old version can be ahead of that if it
@@ -52,8 +57,9 @@ static int replay_journal(struct gb_journal *journal, struct gb_data *data, bool
         if (rc == GOBLIN_ECORRUPT) {
             return force ? 0 : GB_BOOTSTRAP_EFORGOTTEN;
         }
-        rc = rc < 0 ? rc
-                    : gb_data_apply_entry(data, entry.type, entry.term, entry.payload, snapshot);
+        if (rc >= 0) {
+            rc = gb_data_apply_entry(data, entry.type, entry.term, entry.payload, snapshot);
+        }
     }
     return rc;
 }
@@ -128,7 +134,9 @@ static int form_new_cluster(struct gb_journal *journal, struct gb_data *data,
     }
     rc = goblin_sync(data->store);
     /* Without a checkpoint, recovery after a crash may discard the damaged objects. */
-    rc = rc < 0 ? rc : goblin_checkpoint(data->store);
+    if (rc >= 0) {
+        rc = goblin_checkpoint(data->store);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -146,8 +154,13 @@ static int form_new_cluster(struct gb_journal *journal, struct gb_data *data,
     struct gb_journal_clock clock = journal->clock;
     clock.term = head->term;
     rc = gb_journal_install_snapshot(journal, &snapshot);
-    rc = rc < 0 ? rc : gb_journal_put_clock(journal->store, clock);
-    return rc < 0 ? rc : gb_roster_save(&roster, journal->store, head->cluster_id);
+    if (rc >= 0) {
+        rc = gb_journal_put_clock(journal->store, clock);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_roster_save(&roster, journal->store, head->cluster_id);
 }
 
 int gb_bootstrap_recover(struct goblin *journal_store, struct goblin *data_store,
@@ -164,8 +177,12 @@ int gb_bootstrap_recover(struct goblin *journal_store, struct goblin *data_store
         }
     }
     rc = rc >= 0 && journal.head.snapshot.index == 0 ? -ENODATA : rc;
-    rc = rc < 0 ? rc : gb_data_init(&data, data_store);
-    rc = rc < 0 ? rc : form_new_cluster(&journal, &data, recovery);
+    if (rc >= 0) {
+        rc = gb_data_init(&data, data_store);
+    }
+    if (rc >= 0) {
+        rc = form_new_cluster(&journal, &data, recovery);
+    }
     gb_data_fini(&data);
     gb_journal_fini(&journal);
     return rc;

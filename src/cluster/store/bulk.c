@@ -72,7 +72,9 @@ void gb_bulk_read(struct gb_bulk *bulk, struct gb_bulk_item *items, size_t count
     if (bulk->reader == NULL) {
         rc = create_reader(bulk);
     }
-    rc = rc < 0 ? rc : goblin_get_many(bulk->reader, requests, count, results);
+    if (rc >= 0) {
+        rc = goblin_get_many(bulk->reader, requests, count, results);
+    }
     for (size_t i = 0; rc < 0 && i < count; i++) {
         items[i].result = rc;
     }

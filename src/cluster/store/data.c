@@ -44,8 +44,12 @@ int gb_data_put_damaged(struct gb_data *data, struct goblin_slice key,
     /* The intact first pieces of this value may have arrived already; discard them. */
     gb_data_abort(&data->pieces);
     int rc = gb_data_apply_one(data, &removal);
-    rc = rc < 0 ? rc : goblin_writer_begin(&writer, data->store, key, info->size, &options);
-    rc = rc < 0 ? rc : goblin_writer_mark_damaged(writer);
+    if (rc >= 0) {
+        rc = goblin_writer_begin(&writer, data->store, key, info->size, &options);
+    }
+    if (rc >= 0) {
+        rc = goblin_writer_mark_damaged(writer);
+    }
     for (uint64_t at = 0; rc >= 0 && at < info->size; at += sizeof(zeros)) {
         rc = goblin_writer_write(writer, zeros, gb_min(sizeof(zeros), info->size - at));
     }

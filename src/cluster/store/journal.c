@@ -271,7 +271,9 @@ static int remove_entries(struct gb_journal *journal, uint64_t from, uint64_t en
         uncache_entry(journal, index);
         GB_DEV_ASSERT(journal->bytes >= gb_journal_cost(gb_journal_slot(journal, index)->len));
         journal->bytes -= gb_journal_cost(gb_journal_slot(journal, index)->len);
-        rc = rc < 0 ? rc : delete_with_retry(journal, entry_key(key, index));
+        if (rc >= 0) {
+            rc = delete_with_retry(journal, entry_key(key, index));
+        }
     }
     return rc < 0 ? rc : 0;
 }
@@ -376,11 +378,18 @@ int gb_journal_drop_tail(struct gb_journal *journal)
     struct orphan_scan orphan_scan = {.journal = journal, .remove = true};
     uint64_t cursor = 0;
     int rc = goblin_iterate(journal->store, &cursor, 0, visit_orphan, &orphan_scan);
-    rc = rc < 0 ? rc : load_archive(journal);
-    rc = rc < 0 ? rc : sync_store(journal);
+    if (rc >= 0) {
+        rc = load_archive(journal);
+    }
+    if (rc >= 0) {
+        rc = sync_store(journal);
+    }
     journal->synced = journal->last;
     journal->cached_from = journal->last + 1;
-    return rc < 0 ? rc : save_head(journal, 0);
+    if (rc < 0) {
+        return rc;
+    }
+    return save_head(journal, 0);
 }
 
 int gb_journal_init(struct gb_journal *journal, struct goblin *store, uint64_t cache_limit_bytes)
@@ -390,16 +399,31 @@ int gb_journal_init(struct gb_journal *journal, struct goblin *store, uint64_t c
     uint64_t cursor = 0;
     *journal = (struct gb_journal){.store = store, .cache_limit_bytes = cache_limit_bytes};
     int rc = goblin_reader_create(&journal->reader, store, &options);
-    rc = rc < 0 ? rc : load_head(journal, 0, &orphan_scan.truncate_from);
-    rc = rc < 0 ? rc : load_head(journal, 1, &orphan_scan.truncate_from);
+    if (rc >= 0) {
+        rc = load_head(journal, 0, &orphan_scan.truncate_from);
+    }
+    if (rc >= 0) {
+        rc = load_head(journal, 1, &orphan_scan.truncate_from);
+    }
     rc = rc >= 0 && journal->serial == 0 ? GOBLIN_ECORRUPT : rc;
-    rc = rc < 0 ? rc : load_mark(journal);
-    rc = rc < 0 ? rc : load_clock(journal);
-    rc = rc < 0 ? rc : load_entries(journal, orphan_scan.truncate_from);
+    if (rc >= 0) {
+        rc = load_mark(journal);
+    }
+    if (rc >= 0) {
+        rc = load_clock(journal);
+    }
+    if (rc >= 0) {
+        rc = load_entries(journal, orphan_scan.truncate_from);
+    }
     /* Look for evidence that entries after `last` were synced, before anything is deleted. */
-    rc = rc < 0 ? rc : goblin_iterate(store, &cursor, 0, visit_orphan, &orphan_scan);
+    if (rc >= 0) {
+        rc = goblin_iterate(store, &cursor, 0, visit_orphan, &orphan_scan);
+    }
     rc = rc >= 0 && journal->synced > journal->last ? GOBLIN_ECORRUPT : rc;
-    return rc < 0 ? rc : gb_journal_drop_tail(journal);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_journal_drop_tail(journal);
 }
 
 void gb_journal_fini(struct gb_journal *journal)
@@ -506,7 +530,9 @@ int gb_journal_append(struct gb_journal *journal, const struct gb_message_entry 
     unsigned char key[KEY_BYTES];
     make_space(journal, entry);
     int rc = put_with_retry(journal, entry_key(key, index), entry->payload, &options);
-    rc = rc < 0 ? rc : add_slot(journal, &slot);
+    if (rc >= 0) {
+        rc = add_slot(journal, &slot);
+    }
     if (rc == 0) {
         cache_last_entry(journal, entry->payload);
     }
@@ -520,10 +546,17 @@ int gb_journal_truncate(struct gb_journal *journal, uint64_t index)
     GB_DEV_ASSERT(index >= journal->first);
     journal->synced = gb_min(journal->synced, index - 1);
     int rc = save_head(journal, index);
-    rc = rc < 0 ? rc : remove_entries(journal, index, journal->last + 1);
+    if (rc >= 0) {
+        rc = remove_entries(journal, index, journal->last + 1);
+    }
     journal->last = index - 1;
-    rc = rc < 0 ? rc : sync_store(journal);
-    return rc < 0 ? rc : save_head(journal, 0);
+    if (rc >= 0) {
+        rc = sync_store(journal);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return save_head(journal, 0);
 }
 
 int gb_journal_trim(struct gb_journal *journal, uint64_t first)
@@ -537,7 +570,10 @@ int gb_journal_trim(struct gb_journal *journal, uint64_t first)
     }
     journal->first = first;
     int rc = save_head(journal, 0);
-    return rc < 0 ? rc : remove_entries(journal, from, first);
+    if (rc < 0) {
+        return rc;
+    }
+    return remove_entries(journal, from, first);
 }
 
 int gb_journal_install_snapshot(struct gb_journal *journal, const struct gb_snapshot *snapshot)
@@ -550,7 +586,14 @@ int gb_journal_install_snapshot(struct gb_journal *journal, const struct gb_snap
     journal->last = journal->synced = snapshot->index;
     /* As in gb_journal_truncate: after a crash, old entries must not follow the new snapshot. */
     int rc = save_head(journal, journal->first);
-    rc = rc < 0 ? rc : remove_entries(journal, from, end);
-    rc = rc < 0 ? rc : sync_store(journal);
-    return rc < 0 ? rc : save_head(journal, 0);
+    if (rc >= 0) {
+        rc = remove_entries(journal, from, end);
+    }
+    if (rc >= 0) {
+        rc = sync_store(journal);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return save_head(journal, 0);
 }

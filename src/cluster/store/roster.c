@@ -43,7 +43,10 @@ int gb_roster_load(struct gb_roster *roster, struct gb_journal *journal)
 {
     *roster = (struct gb_roster){.serial = 0};
     int rc = load_copy(roster, journal, 0);
-    return rc < 0 ? rc : load_copy(roster, journal, 1);
+    if (rc < 0) {
+        return rc;
+    }
+    return load_copy(roster, journal, 1);
 }
 
 int gb_roster_save(struct gb_roster *roster, struct goblin *store, uint64_t cluster_id)

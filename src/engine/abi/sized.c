@@ -69,7 +69,10 @@ int goblin_options_check_sized(const struct goblin_options *options, struct gobl
 {
     struct goblin_options own;
     int rc = import_options(&own, sizeof(own), options, options_size, error);
-    return rc < 0 ? rc : gb_native_options_check(&own, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_native_options_check(&own, error);
 }
 
 int goblin_open_sized(struct goblin **out, const struct goblin_options *options,
@@ -77,8 +80,13 @@ int goblin_open_sized(struct goblin **out, const struct goblin_options *options,
 {
     struct goblin_options own;
     int rc = import_options(&own, sizeof(own), options, options_size, error);
-    rc = rc < 0 ? rc : gb_resize_recover(&own, error);
-    return rc < 0 ? rc : gb_native_open(out, &own, error);
+    if (rc >= 0) {
+        rc = gb_resize_recover(&own, error);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_native_open(out, &own, error);
 }
 
 int goblin_open_directory(struct goblin **out, const char *dir, uint64_t size_bytes,
@@ -105,9 +113,14 @@ int goblin_resize_sized(const struct goblin_resize_options *options, struct gobl
     struct goblin_resize_options own;
     struct goblin_options store;
     int rc = import_options(&own, sizeof(own), options, options_size, error);
-    rc = rc < 0 ? rc : import_options(&store, sizeof(store), own.store, store_size, error);
+    if (rc >= 0) {
+        rc = import_options(&store, sizeof(store), own.store, store_size, error);
+    }
     own.store = &store;
-    return rc < 0 ? rc : gb_native_resize(&own, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_native_resize(&own, error);
 }
 
 void goblin_stats_sized(struct goblin *store, struct goblin_stats *stats, size_t stats_size)
@@ -137,7 +150,10 @@ int goblin_capacity_sized(struct goblin *store, const struct goblin_workload *wo
 {
     struct goblin_workload own;
     int rc = import_struct(&own, sizeof(own), workload, workload_size);
-    return rc < 0 ? rc : gb_native_capacity(store, &own, objects);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_native_capacity(store, &own, objects);
 }
 
 int goblin_check_sized(const struct goblin_check_options *options,
@@ -148,7 +164,9 @@ int goblin_check_sized(const struct goblin_check_options *options,
     struct goblin_options store;
     struct goblin_check_result found = {0};
     int rc = import_options(&own, sizeof(own), options, options_size, error);
-    rc = rc < 0 ? rc : import_options(&store, sizeof(store), own.store, store_size, error);
+    if (rc >= 0) {
+        rc = import_options(&store, sizeof(store), own.store, store_size, error);
+    }
     own.store = &store;
     if (rc == 0) {
         int settled = gb_resize_recover(&store, error);
@@ -157,7 +175,9 @@ int goblin_check_sized(const struct goblin_check_options *options,
     if (rc == 0 && result_size == sizeof(*result)) {
         return gb_native_check(&own, result, error);
     }
-    rc = rc < 0 ? rc : gb_native_check(&own, &found, error);
+    if (rc >= 0) {
+        rc = gb_native_check(&own, &found, error);
+    }
     copy_resized(result, result_size, &found, sizeof(found));
     return rc;
 }
@@ -173,7 +193,10 @@ int goblin_put_sized(struct goblin *store, struct goblin_slice key, struct gobli
     }
     struct goblin_put_options own;
     int rc = import_struct(&own, sizeof(own), options, options_size);
-    return rc < 0 ? rc : gb_native_put(store, key, value, &own, version);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_native_put(store, key, value, &own, version);
 }
 
 int goblin_delete_sized(struct goblin *store, struct goblin_slice key,
@@ -184,7 +207,10 @@ int goblin_delete_sized(struct goblin *store, struct goblin_slice key,
     }
     struct goblin_put_options own;
     int rc = import_struct(&own, sizeof(own), options, options_size);
-    return rc < 0 ? rc : gb_native_delete(store, key, &own);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_native_delete(store, key, &own);
 }
 
 int goblin_amend_sized(struct goblin *store, struct goblin_slice key,
@@ -197,7 +223,9 @@ int goblin_amend_sized(struct goblin *store, struct goblin_slice key,
     struct goblin_amendment own;
     struct goblin_info info = {0};
     int rc = import_struct(&own, sizeof(own), amendment, amendment_size);
-    rc = rc < 0 ? rc : gb_native_amend(store, key, &own, &info);
+    if (rc >= 0) {
+        rc = gb_native_amend(store, key, &own, &info);
+    }
     if (before != NULL && (rc == GOBLIN_OK || rc == GOBLIN_CHANGED)) {
         copy_resized(before, info_size, &info, sizeof(info));
     }
@@ -210,7 +238,10 @@ int goblin_writer_begin_sized(struct goblin_writer **out, struct goblin *store,
 {
     struct goblin_put_options own;
     int rc = import_struct(&own, sizeof(own), options, options_size);
-    return rc < 0 ? rc : gb_native_writer_begin(out, store, key, size, &own);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_native_writer_begin(out, store, key, size, &own);
 }
 
 /* A batch in the library's layout. */
@@ -350,7 +381,10 @@ int goblin_reader_create_sized(struct goblin_reader **out, struct goblin *store,
 {
     struct goblin_reader_options own;
     int rc = import_struct(&own, sizeof(own), options, options_size);
-    return rc < 0 ? rc : gb_native_reader_create(out, store, &own);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_native_reader_create(out, store, &own);
 }
 
 /* Validates a request, which is used in place instead of being converted. */
@@ -364,21 +398,30 @@ int goblin_submit_sized(struct goblin_reader *reader, struct goblin_request *req
                         size_t request_size)
 {
     int rc = check_request(request, request_size);
-    return rc < 0 ? rc : gb_native_submit(reader, request);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_native_submit(reader, request);
 }
 
 int goblin_submit_pinned_sized(struct goblin_reader *reader, struct goblin_request *request,
                                const struct goblin_pin *pin, size_t request_size)
 {
     int rc = check_request(request, request_size);
-    return rc < 0 ? rc : gb_native_submit_pinned(reader, request, pin);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_native_submit_pinned(reader, request, pin);
 }
 
 int goblin_get_sized(struct goblin_reader *reader, struct goblin_request *request,
                      size_t request_size)
 {
     int rc = check_request(request, request_size);
-    return rc < 0 ? rc : gb_native_get(reader, request);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_native_get(reader, request);
 }
 
 int goblin_get_many_sized(struct goblin_reader *reader, struct goblin_request *requests,
@@ -388,7 +431,10 @@ int goblin_get_many_sized(struct goblin_reader *reader, struct goblin_request *r
     for (size_t i = 0; rc == 0 && request_size != sizeof(*requests) && i < count; i++) {
         rc = check_request((void *)((unsigned char *)requests + i * request_size), request_size);
     }
-    return rc < 0 ? rc : gb_native_get_many(reader, requests, count, results, request_size);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_native_get_many(reader, requests, count, results, request_size);
 }
 
 int goblin_scan_sized(struct goblin *store, const struct goblin_range *range,
@@ -396,7 +442,10 @@ int goblin_scan_sized(struct goblin *store, const struct goblin_range *range,
 {
     struct goblin_range own;
     int rc = import_struct(&own, sizeof(own), range, range_size);
-    return rc < 0 ? rc : gb_native_scan(store, &own, visit, arg);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_native_scan(store, &own, visit, arg);
 }
 
 int goblin_scan_values_sized(struct goblin_reader *reader, const struct goblin_range *range,
@@ -404,5 +453,8 @@ int goblin_scan_values_sized(struct goblin_reader *reader, const struct goblin_r
 {
     struct goblin_range own;
     int rc = import_struct(&own, sizeof(own), range, range_size);
-    return rc < 0 ? rc : gb_native_scan_values(reader, &own, flags, visit, arg);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_native_scan_values(reader, &own, flags, visit, arg);
 }

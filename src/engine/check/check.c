@@ -195,8 +195,13 @@ static int open_store(struct gb_check *check, const struct goblin_options *optio
 {
     int rc = gb_native_options_check(options, error);
     struct gb_io *io = NULL;
-    rc = rc < 0 ? rc : gb_drives_choose_io(&io, options, error);
-    return rc < 0 ? rc : gb_store_load(&check->store, options, io, error);
+    if (rc >= 0) {
+        rc = gb_drives_choose_io(&io, options, error);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_store_load(&check->store, options, io, error);
 }
 
 /* Opens the store read-only, collects the findings and closes it. Returns 0, or the error that kept

@@ -161,7 +161,9 @@ static int start_read(void *arg, struct goblin_slice key, const struct goblin_in
     while (rc == -EAGAIN) {
         /* A failed request keeps its slot in the reader until its other device reads complete. */
         rc = goblin_poll(pass->reader, -1);
-        rc = rc < 0 ? rc : gb_native_submit(pass->reader, &object->request);
+        if (rc >= 0) {
+            rc = gb_native_submit(pass->reader, &object->request);
+        }
     }
     if (rc < 0) {
         object->busy = false;

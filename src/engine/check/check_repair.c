@@ -40,7 +40,9 @@ static int patch_segment(const struct gb_segment *segment, uint64_t offset,
         bytes += n;
         len -= n;
     }
-    rc = rc < 0 ? rc : ops->file_sync(segment->file);
+    if (rc >= 0) {
+        rc = ops->file_sync(segment->file);
+    }
     free(block);
     return rc;
 }
@@ -81,7 +83,10 @@ static int rewrite_header(struct goblin *store, const struct gb_segment *segment
                           const struct gb_finding *finding)
 {
     int rc = gb_headers_write(store, segment, finding->offset == 0 ? 0 : 1);
-    return rc < 0 ? rc : store->io->ops->file_sync(segment->file);
+    if (rc < 0) {
+        return rc;
+    }
+    return store->io->ops->file_sync(segment->file);
 }
 
 /* Repairs a finding in a segment file. Returns 0, also if there is nothing to do, or an error. */
@@ -100,10 +105,16 @@ static int repair_segment(struct goblin *store, const struct gb_finding *finding
     case GB_PROBLEM_SHORT:
     case GB_PROBLEM_SHORT_FREE:
         rc = ops->file_allocate(segment->file, store->segments.segment_bytes);
-        return rc < 0 ? rc : ops->file_sync(segment->file);
+        if (rc < 0) {
+            return rc;
+        }
+        return ops->file_sync(segment->file);
     case GB_PROBLEM_LONG:
         rc = ops->file_truncate(segment->file, store->segments.segment_bytes);
-        return rc < 0 ? rc : ops->file_sync(segment->file);
+        if (rc < 0) {
+            return rc;
+        }
+        return ops->file_sync(segment->file);
     case GB_PROBLEM_HEADER:
     case GB_PROBLEM_HEADER_EMPTY:
         return rewrite_header(store, segment, finding);

@@ -185,7 +185,10 @@ int gb_native_options_check(const struct goblin_options *options, struct goblin_
         return GOBLIN_EOPTION;
     }
     int rc = check_enums(options, error);
-    return rc < 0 ? rc : check_admission(options, options->mode, error);
+    if (rc < 0) {
+        return rc;
+    }
+    return check_admission(options, options->mode, error);
 }
 
 /* ---- defaults ------------------------------------------------------------------------------ */

@@ -285,7 +285,10 @@ static int write_block(struct gb_drive *drive, const struct gb_identity *identit
     drive->writes++;
     drive->syncs++;
     int rc = io->ops->file_sync(drive->identity_file);
-    return rc < 0 ? rc : io->ops->sync_dir(io, drive->dir);
+    if (rc < 0) {
+        return rc;
+    }
+    return io->ops->sync_dir(io, drive->dir);
 }
 
 int gb_drive_write_identity(struct gb_drive *drive)
@@ -311,7 +314,9 @@ static int remove_file(struct gb_drive *drive, const char *name)
     char path[PATH_MAX];
     struct gb_io *io = drive->io;
     int rc = path_in(drive->dir, name, path, sizeof(path));
-    rc = rc == 0 ? io->ops->unlink(io, path) : rc;
+    if (rc == 0) {
+        rc = io->ops->unlink(io, path);
+    }
     return rc == -ENOENT ? 0 : rc;
 }
 
@@ -333,15 +338,32 @@ int gb_drive_erase(struct gb_drive *drive)
         (void)snprintf(name, sizeof(name), GB_SEGMENT_NAME, identity->first_slot + i);
         rc = remove_file(drive, name);
     }
-    rc = rc < 0 ? rc : remove_file(drive, GB_CHECKPOINT_NAME);
-    rc = rc < 0 ? rc : remove_file(drive, GB_CHECKPOINT_NAME GB_CHECKPOINT_NEW);
-    rc = rc < 0 ? rc : remove_file(drive, GB_BATCHES_NAME);
-    rc = rc < 0 ? rc : remove_file(drive, GB_CLEARS_NAME);
-    rc = rc < 0 ? rc : remove_file(drive, GB_STATE_NAME);
-    rc = rc < 0 ? rc : remove_file(drive, GB_PENDING_NAME);
-    rc = rc < 0 ? rc : remove_file(drive, GB_BLOCKS_NAME);
+    if (rc >= 0) {
+        rc = remove_file(drive, GB_CHECKPOINT_NAME);
+    }
+    if (rc >= 0) {
+        rc = remove_file(drive, GB_CHECKPOINT_NAME GB_CHECKPOINT_NEW);
+    }
+    if (rc >= 0) {
+        rc = remove_file(drive, GB_BATCHES_NAME);
+    }
+    if (rc >= 0) {
+        rc = remove_file(drive, GB_CLEARS_NAME);
+    }
+    if (rc >= 0) {
+        rc = remove_file(drive, GB_STATE_NAME);
+    }
+    if (rc >= 0) {
+        rc = remove_file(drive, GB_PENDING_NAME);
+    }
+    if (rc >= 0) {
+        rc = remove_file(drive, GB_BLOCKS_NAME);
+    }
     struct gb_io *io = drive->io;
-    return rc < 0 ? rc : io->ops->sync_dir(io, drive->dir);
+    if (rc < 0) {
+        return rc;
+    }
+    return io->ops->sync_dir(io, drive->dir);
 }
 
 void gb_drive_probe_direct(struct gb_drive *drive, const struct goblin_options *options)

@@ -61,7 +61,9 @@ static int check_mounted(const struct gb_drive *drive)
     struct gb_fingerprint found = {0};
     struct gb_fingerprint own = {0};
     rc = ops->file_fingerprint(file, &found);
-    rc = rc < 0 ? rc : ops->file_fingerprint(drive->identity_file, &own);
+    if (rc >= 0) {
+        rc = ops->file_fingerprint(drive->identity_file, &own);
+    }
     ops->file_close(file);
     return rc == 0 && (found.inode != own.inode || found.born_ns != own.born_ns) ? -ENOENT : rc;
 }
@@ -73,7 +75,9 @@ static int create_if_mounted(const struct gb_drive *drive, const char *path, uns
 {
     struct gb_file *file = NULL;
     int rc = check_mounted(drive);
-    rc = rc < 0 ? rc : drive->io->ops->file_open(drive->io, path, flags, &file);
+    if (rc >= 0) {
+        rc = drive->io->ops->file_open(drive->io, path, flags, &file);
+    }
     if (rc < 0) {
         return rc;
     }

@@ -89,7 +89,9 @@ static int create_superblocks(struct drive_set *set)
         drive->identity.drive = i;
         drive->identity.first_slot = i * identity.slot_count;
         int rc = gb_drive_sync_parents(set->io, drive->dir);
-        rc = rc == 0 ? gb_drive_write_identity(drive) : rc;
+        if (rc == 0) {
+            rc = gb_drive_write_identity(drive);
+        }
         if (rc < 0) {
             gb_explain_set(set->error, "%s: %s", drive->dir, goblin_strerror(rc));
             return rc;
@@ -211,7 +213,9 @@ static int reuse_stale_drive(struct drive_set *set, struct gb_drive *drive)
         return continue_without(set, drive, why, advice);
     }
     int rc = gb_drive_erase(drive);
-    rc = rc < 0 ? rc : write_provisional_superblock(set, drive);
+    if (rc >= 0) {
+        rc = write_provisional_superblock(set, drive);
+    }
     if (rc < 0) {
         char reason[160];
         (void)snprintf(reason, sizeof(reason), "%s and cannot be erased: %s", why,
@@ -235,10 +239,16 @@ static int use_replacement_drive(struct drive_set *set, struct gb_drive *drive)
     }
     gb_drive_release(drive);
     int rc = gb_drive_claim(drive, set->io, set->options, true);
-    rc = rc < 0 ? rc : gb_drive_sync_parents(set->io, drive->dir);
-    rc = rc < 0 ? rc : write_provisional_superblock(set, drive);
+    if (rc >= 0) {
+        rc = gb_drive_sync_parents(set->io, drive->dir);
+    }
+    if (rc >= 0) {
+        rc = write_provisional_superblock(set, drive);
+    }
     /* Write both blocks, so that the next write cannot tear the only valid one. */
-    rc = rc < 0 ? rc : gb_drive_write_block(drive, 0);
+    if (rc >= 0) {
+        rc = gb_drive_write_block(drive, 0);
+    }
     if (rc < 0) {
         return continue_without(set, drive, goblin_strerror(rc), "repair or replace it");
     }
@@ -389,7 +399,9 @@ static int open_all(struct drive_set *set)
         return rc;
     }
     int rc = retry_failed_claims(set, claims);
-    rc = rc < 0 ? rc : find_newest_superblock(set, claims);
+    if (rc >= 0) {
+        rc = find_newest_superblock(set, claims);
+    }
     for (unsigned i = 0; rc == 0 && i < set->count; i++) {
         rc = evaluate_drive(set, &set->drives[i], claims[i]);
     }
@@ -644,7 +656,9 @@ int gb_drives_write_mode(struct gb_drive *drives, unsigned count, enum goblin_mo
         if (!drive->missing) {
             /* Both blocks, so that damage to the newer one cannot restore the old mode. */
             rc = write_other_block(drive, drive->identity.epoch - 1, NULL);
-            rc = rc < 0 ? rc : gb_drive_write_identity(drive);
+            if (rc >= 0) {
+                rc = gb_drive_write_identity(drive);
+            }
         }
     }
     return rc;

@@ -424,9 +424,9 @@ static int visit_summaries(struct gb_segment_reader *reader, const struct gb_seg
     int rc = verify_pieces(reader, pieces, count);
     for (uint32_t i = 0; i < count; i++) {
         rc = rc == 0 && pieces[i].entries == NULL ? reload_piece(reader, &pieces[i]) : rc;
-        rc = rc == 0
-                 ? visit_piece(reader, pieces[i].entries, pieces[i].len, whole_segment, visit, arg)
-                 : rc;
+        if (rc == 0) {
+            rc = visit_piece(reader, pieces[i].entries, pieces[i].len, whole_segment, visit, arg);
+        }
         unload_piece(&pieces[i]);
     }
     free(pieces);
@@ -620,7 +620,9 @@ static int scan_records(struct gb_segment_reader *reader, struct gb_stretch stre
             } else if (reader->discarded != NULL && offset == expected) {
                 rc = report_gap(reader, offset, last_sequence, arg);
             }
-            rc = rc < 0 ? rc : find_magic(reader, &offset, stretch.to);
+            if (rc >= 0) {
+                rc = find_magic(reader, &offset, stretch.to);
+            }
             if (rc < 0) {
                 return rc;
             }
@@ -676,9 +678,13 @@ static int visit_piece_at(struct gb_segment_reader *reader, uint64_t offset,
 {
     struct piece piece = {.offset = offset};
     int rc = load_piece(reader, &piece);
-    rc = rc < 0 ? rc : check_entries(reader, piece.entries, piece.len);
+    if (rc >= 0) {
+        rc = check_entries(reader, piece.entries, piece.len);
+    }
     rc = is_unusable(reader, rc) ? GOBLIN_ECORRUPT : rc;
-    rc = rc < 0 ? rc : visit_piece(reader, piece.entries, piece.len, stretch, visit, arg);
+    if (rc >= 0) {
+        rc = visit_piece(reader, piece.entries, piece.len, stretch, visit, arg);
+    }
     unload_piece(&piece);
     return rc;
 }

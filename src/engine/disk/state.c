@@ -28,7 +28,10 @@ static int open_state(const struct gb_drive *drive, unsigned flags, struct gb_fi
         return -ENAMETOOLONG;
     }
     int rc = io->ops->file_fingerprint(drive->identity_file, fingerprint);
-    return rc < 0 ? rc : gb_drive_open_file(drive, path, flags, file);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_drive_open_file(drive, path, flags, file);
 }
 
 /* Reads the block of STATE at `offset`. Returns 1, 0 if the file or the block does not exist, or an
@@ -119,7 +122,9 @@ int gb_state_read(struct gb_drive *drives, unsigned count, struct gb_state_info 
     *state = (struct gb_state_info){.memory_bytes = 0};
     for (unsigned i = 0; i < count; i++) {
         int rc = drives[i].missing ? 0 : merge_drive_state(&drives[i], state);
-        rc = rc < 0 ? rc : read_boot(&drives[i]);
+        if (rc >= 0) {
+            rc = read_boot(&drives[i]);
+        }
         if (rc < 0) {
             return gb_explain_fail(error, rc,
                                    "%s/" GB_STATE_NAME ": could not be read: %s; if that persists, "
@@ -210,8 +215,12 @@ int gb_state_erase_files(const struct gb_drive *drive)
         return rc;
     }
     rc = drive->io->ops->file_truncate(file, GB_BLOCK);
-    rc = rc < 0 ? rc : drive->io->ops->file_truncate(file, UINT64_C(2) * GB_BLOCK);
-    rc = rc < 0 ? rc : drive->io->ops->file_sync(file);
+    if (rc >= 0) {
+        rc = drive->io->ops->file_truncate(file, UINT64_C(2) * GB_BLOCK);
+    }
+    if (rc >= 0) {
+        rc = drive->io->ops->file_sync(file);
+    }
     drive->io->ops->file_close(file);
     return rc;
 }

@@ -31,7 +31,9 @@ static int read_unit(struct goblin *store, struct gb_segment_reader *reader,
     unsigned char stored[GB_SUM_SIZE];
     uint64_t table = gb_table_offset(part->offset, part->len);
     int rc = copy_out(reader, part->offset + at, len, out);
-    rc = rc < 0 ? rc : copy_out(reader, table + at / GB_UNIT * GB_SUM_SIZE, sizeof(stored), stored);
+    if (rc >= 0) {
+        rc = copy_out(reader, table + at / GB_UNIT * GB_SUM_SIZE, sizeof(stored), stored);
+    }
     if (rc < 0) {
         return rc;
     }

@@ -79,7 +79,9 @@ static int collect_segments(struct goblin *store, const struct stale_segment *li
         if (segment->status == GB_SEGMENT_SEALED && segment->generation == list[i].generation) {
             rc = gb_reclaim_segment(store, segment);
         }
-        rc = rc < 0 ? rc : gb_footers_settle(store, true);
+        if (rc >= 0) {
+            rc = gb_footers_settle(store, true);
+        }
     }
     return rc;
 }
@@ -99,7 +101,9 @@ int gb_dropped_keys_collect(struct goblin *store, uint64_t max_sequence,
     for (unsigned i = 0; rc >= 0 && i < store->lane_count; i++) {
         rc = gb_lane_roll(&store->lanes[i]);
     }
-    rc = rc < 0 ? rc : gb_footers_settle(store, true);
+    if (rc >= 0) {
+        rc = gb_footers_settle(store, true);
+    }
     for (uint32_t i = 0; rc >= 0 && i < segments->count; i++) {
         struct gb_segment *segment = &segments->table[i];
         if (segment->status == GB_SEGMENT_SEALED && segment->generation <= max_sequence &&
@@ -112,5 +116,8 @@ int gb_dropped_keys_collect(struct goblin *store, uint64_t max_sequence,
         rc = collect_segments(store, list, count, on_progress, arg);
     }
     free(list);
-    return rc < 0 ? rc : goblin_sync(store);
+    if (rc < 0) {
+        return rc;
+    }
+    return goblin_sync(store);
 }

@@ -298,7 +298,9 @@ static int on_record(void *arg, const struct gb_entry *entry)
     mover->sequence = entry->record.type != GB_RECORD_EXTENT ? entry->record.sequence : 0;
     int rc = collect_record(emptying, entry);
     mover->sequence = 0;
-    rc = rc < 0 ? rc : gb_relocate_write_standin(mover);
+    if (rc >= 0) {
+        rc = gb_relocate_write_standin(mover);
+    }
     mover->member = (struct gb_record){.sequence = 0};
     emptying->entry_error = rc;
     return rc;

@@ -214,8 +214,13 @@ static void evict_victims(struct key_eviction_step *step)
 int gb_evict_keys_sync_replacements(struct goblin *store, struct gb_lane *lane)
 {
     int rc = gb_segments_sync_streams(&store->segments);
-    rc = rc < 0 ? rc : gb_lane_synced(lane, gb_lane_serial(lane));
-    return rc < 0 ? rc : gb_batches_make_durable(store, GOBLIN_DURABILITY_SYNCED);
+    if (rc >= 0) {
+        rc = gb_lane_synced(lane, gb_lane_serial(lane));
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_batches_make_durable(store, GOBLIN_DURABILITY_SYNCED);
 }
 
 static int reinsert_and_evict(struct key_eviction_step *step)
@@ -271,8 +276,9 @@ int gb_evict_keys_advance_end(struct goblin *store, struct gb_segment *segment,
     /* The step does without the cleaner's buffers, whose memory an overfull cache may lack. */
     unsigned char buffer[GB_PACKED_MAX];
     step.mover.buffer = buffer;
-    rc = rc < 0 ? rc
-                : gb_segment_reader_open_narrow(&step.mover.payloads, &store->segments, segment);
+    if (rc >= 0) {
+        rc = gb_segment_reader_open_narrow(&step.mover.payloads, &store->segments, segment);
+    }
     if (rc < 0) {
         return rc;
     }

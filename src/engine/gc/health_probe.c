@@ -73,7 +73,10 @@ static int rewrite_header(struct goblin *store, struct gb_segment *segment)
 {
     int rc = gb_headers_write(store, segment, 1);
     if (rc < 0 || !atomic_load(&segment->health.unsafe)) {
-        return rc < 0 ? rc : gb_segment_sync(&store->segments, segment);
+        if (rc < 0) {
+            return rc;
+        }
+        return gb_segment_sync(&store->segments, segment);
     }
     gb_store_count_sync(store);
     /* gb_segment_sync would fail without trying. The segment stays unsafe. */
@@ -281,7 +284,9 @@ static void check_writes(struct goblin *store, unsigned number)
     gb_counters_add_shared(&store->counters, GB_COUNT_drive_trials, retired);
     int rc = probe_writes(store, number);
     bool returning = retired ? scheduled : state >= GB_OUTAGE_CONFIRMED;
-    rc = rc == 0 ? rewrite_superblock(store, drive, returning) : rc;
+    if (rc == 0) {
+        rc = rewrite_superblock(store, drive, returning);
+    }
     end_probe(store, drive, outage, "writes", rc);
     /* Drives often fail together. At the start of an outage, have the others probed before a cache
      * evicts to make space on them. */

@@ -63,9 +63,9 @@ int gb_lost_changes_rewrite(struct gb_mover *mover)
         uint64_t used = 0;
         bool sealed = false;
         rc = gb_segment_reader_open_narrow(&records, segments, segment);
-        rc = rc < 0
-                 ? rc
-                 : gb_segment_reader_records(&records, rewrite_if_changed, mover, &used, &sealed);
+        if (rc >= 0) {
+            rc = gb_segment_reader_records(&records, rewrite_if_changed, mover, &used, &sealed);
+        }
         gb_segment_reader_close(&records);
         segment = gb_segments_visit(segments, segment->slot + 1, is_same_or_older, mover->segment);
     }

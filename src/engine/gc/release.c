@@ -43,7 +43,9 @@ static int sync_lane(struct goblin *store, struct gb_lane *lane)
     }
     int rc = gb_segments_sync_streams(segments);
     /* Write and sync every block that the lane has begun so far. */
-    rc = rc < 0 ? rc : gb_lane_synced(lane, gb_lane_serial(lane));
+    if (rc >= 0) {
+        rc = gb_lane_synced(lane, gb_lane_serial(lane));
+    }
     for (uint32_t i = 0; dead != NULL && rc >= 0 && i < segments->count; i++) {
         if (dead[i]) { /* other threads may be using the other segments, so do not write to those */
             segments->table[i].cleaning.replacements_synced = true;

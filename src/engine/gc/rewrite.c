@@ -25,7 +25,9 @@ static int write_in_place(struct goblin *store, const struct gb_segment *segment
     const struct gb_io_ops *ops = store->io->ops;
     uint64_t end = gb_align_up(segment->used_bytes, GB_BLOCK);
     int rc = gb_headers_write(store, segment, 0);
-    rc = rc < 0 ? rc : gb_headers_write(store, segment, 1);
+    if (rc >= 0) {
+        rc = gb_headers_write(store, segment, 1);
+    }
     for (uint64_t at = GB_SEGMENT_HEADER; rc == 0 && at < end; at += STEP_BYTES) {
         uint32_t len = (uint32_t)gb_min(STEP_BYTES, end - at);
         const unsigned char *bytes = NULL;
@@ -113,8 +115,12 @@ static void rewrite_segment(struct goblin *store, struct gb_segment *segment)
     atomic_store(&segment->cleaning.stream_error, gb_segment_error(segment));
     struct gb_segment_reader reader;
     int rc = gb_segment_reader_open(&reader, &store->segments, segment);
-    rc = rc < 0 ? rc : write_in_place(store, segment, &reader);
-    rc = rc < 0 ? rc : verify_segment(store, segment, &reader);
+    if (rc >= 0) {
+        rc = write_in_place(store, segment, &reader);
+    }
+    if (rc >= 0) {
+        rc = verify_segment(store, segment, &reader);
+    }
     gb_segment_reader_close(&reader);
     if (rc == GOBLIN_ECORRUPT && segment->cleaning.rewrite.pause_ms == 0) {
         gb_store_log(store, GOBLIN_LOG_ERROR,

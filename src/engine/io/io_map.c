@@ -91,8 +91,12 @@ int gb_io_map_prepare(struct gb_file *file, uint64_t len)
     if (rc == 0 && size != len) {
         uint64_t kept = size < KEPT_BYTES ? size : KEPT_BYTES;
         rc = ops->file_truncate(file, kept);
-        rc = rc < 0 ? rc : write_zeros(file, kept, len);
-        rc = rc < 0 ? rc : ops->file_sync(file);
+        if (rc >= 0) {
+            rc = write_zeros(file, kept, len);
+        }
+        if (rc >= 0) {
+            rc = ops->file_sync(file);
+        }
     }
     rc = rc < 0 ? rc : ops->file_allocate(file, len); /* a sparse copy has holes */
     return rc < 0 ? rc : 0;

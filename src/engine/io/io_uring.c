@@ -463,7 +463,9 @@ static int enter_and_wait(struct uring_queue *queue, const struct timespec *dead
         struct io_uring_cqe *cqe;
 #ifdef OLD_LIBURING
         rc = io_uring_submit(&queue->ring);
-        rc = rc < 0 ? rc : io_uring_wait_cqe_timeout(&queue->ring, &cqe, &left);
+        if (rc >= 0) {
+            rc = io_uring_wait_cqe_timeout(&queue->ring, &cqe, &left);
+        }
 #else
         rc = io_uring_submit_and_wait_timeout(&queue->ring, &cqe, 1, &left, NULL);
 #endif
@@ -722,7 +724,9 @@ int gb_io_uring_create(struct gb_io **out, const char *probe_dir, char *why, siz
         static const int none = -1;
         step = "io_uring_register"; /* hold_locks depends on it */
         rc = io_uring_register_files(&uring_of(queue)->ring, &none, 1);
-        rc = rc == 0 ? run_self_test(io, queue, probe_dir, &step) : rc;
+        if (rc == 0) {
+            rc = run_self_test(io, queue, probe_dir, &step);
+        }
     }
     queue_destroy(queue);
     if (rc != 0) {

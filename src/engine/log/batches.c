@@ -297,7 +297,9 @@ static int write_batches_file(struct goblin *store, const struct gb_drive *drive
     char path[PATH_MAX];
     struct gb_file *file = NULL;
     int rc = gb_batches_path(drive, path, sizeof(path));
-    rc = rc == 0 ? gb_drive_open_file(drive, path, GB_OPEN_CREATE, &file) : rc;
+    if (rc == 0) {
+        rc = gb_drive_open_file(drive, path, GB_OPEN_CREATE, &file);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -379,7 +381,9 @@ static int settle_locked(struct goblin *store)
         return 0;
     }
     int rc = goblin_sync(store);
-    rc = rc < 0 ? rc : write_batches_files(store, settle_up_to);
+    if (rc >= 0) {
+        rc = write_batches_files(store, settle_up_to);
+    }
     if (rc < 0) {
         return rc;
     }

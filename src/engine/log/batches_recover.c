@@ -41,7 +41,9 @@ static int read_batches_file(struct goblin *store, const struct gb_drive *drive,
     char path[PATH_MAX];
     struct gb_file *file = NULL;
     int rc = gb_batches_path(drive, path, sizeof(path));
-    rc = rc == 0 ? gb_drive_open_file(drive, path, GB_OPEN_READ_ONLY, &file) : rc;
+    if (rc == 0) {
+        rc = gb_drive_open_file(drive, path, GB_OPEN_READ_ONLY, &file);
+    }
     if (rc < 0) {
         return rc == -ENOENT ? 0 : rc;
     }
@@ -187,7 +189,10 @@ int gb_batches_replay(struct goblin *store, const struct gb_record *record, unsi
     if (record->type == GB_RECORD_VOID) {
         /* The members of a settled batch are not remembered, so its VOID stands for them. */
         int rc = record->link <= batches->known ? remember_member(batches, record, lane) : 0;
-        return rc < 0 ? rc : remember_void(batches, record->link);
+        if (rc < 0) {
+            return rc;
+        }
+        return remember_void(batches, record->link);
     }
     if (!gb_record_is_member(record)) {
         return GB_VERDICT_COUNTS;

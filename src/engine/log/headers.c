@@ -483,7 +483,9 @@ static void rewrite_headers(struct goblin *store, struct gb_segment *segment)
             rc = gb_headers_write(store, segment, copy);
         }
     }
-    rc = rc < 0 ? rc : gb_segment_sync(&store->segments, segment);
+    if (rc >= 0) {
+        rc = gb_segment_sync(&store->segments, segment);
+    }
     if (rc < 0) {
         gb_device_write_failed(store, segment, at, rc);
     }
@@ -495,7 +497,9 @@ static void rewrite_headers(struct goblin *store, struct gb_segment *segment)
 static int wipe_or_set_aside(struct goblin *store, struct gb_segment *segment)
 {
     int rc = gb_segment_open_file(&store->segments, segment, false);
-    rc = rc < 0 ? rc : gb_headers_wipe(store, segment);
+    if (rc >= 0) {
+        rc = gb_headers_wipe(store, segment);
+    }
     if (gb_error_is_resource(rc) && !gb_error_is_no_space(rc)) {
         return rc;
     }

@@ -313,7 +313,10 @@ static int append_unit(struct gb_lane *lane, const struct gb_append *append, uin
     gb_store_le64(checksum, gb_unit_sum2(piece[0], size[0], piece[1], size[1], lane->segment->salt,
                                          layout->payload_offset + at));
     int rc = append_bytes(lane, piece[0], size[0]);
-    return rc < 0 ? rc : append_bytes(lane, piece[1], size[1]);
+    if (rc < 0) {
+        return rc;
+    }
+    return append_bytes(lane, piece[1], size[1]);
 }
 
 /* Appends the payload and its checksum table, each with the padding that precedes it. */
@@ -334,7 +337,10 @@ static int append_payload(struct gb_lane *lane, const struct gb_append *append)
     if (append->damaged != NULL && gb_damaged_units_mark(append->damaged, 0, units, table)) {
         atomic_store(&lane->segment->marked_end, layout->end); /* before an item points here */
     }
-    return rc < 0 ? rc : append_bytes(lane, table, units * GB_SUM_SIZE);
+    if (rc < 0) {
+        return rc;
+    }
+    return append_bytes(lane, table, units * GB_SUM_SIZE);
 }
 
 /* Ensures that the current block has `head_len` bytes left before its cut, for a header and key.
@@ -720,7 +726,9 @@ static int ensure_stream_space(struct gb_lane *lane, uint64_t need, enum gb_prio
     while (rc >= 0 && lane->header != NULL && lane->header->state == GB_WRITE_IN_FLIGHT &&
            lane->header->segment == lane->segment) {
         rc = gb_lane_reap(lane, -1);
-        rc = rc < 0 ? rc : gb_lane_ensure_space(lane, need, priority);
+        if (rc >= 0) {
+            rc = gb_lane_ensure_space(lane, need, priority);
+        }
     }
     return rc;
 }

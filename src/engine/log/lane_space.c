@@ -126,7 +126,9 @@ int gb_lane_wait_for_space(struct gb_lane *lane, enum gb_priority priority)
         /* The cleaner found nothing to evict, so the open segment is the only candidate. Close
          * it. */
         rc = gb_lane_seal(lane);
-        rc = rc < 0 ? rc : wait_for_free_segment(lane, priority);
+        if (rc >= 0) {
+            rc = wait_for_free_segment(lane, priority);
+        }
         /* If the cleaner has opened a segment for the records it kept, that one will serve too. */
         rc = rc == -ENOSPC && lane->segment != NULL ? 0 : rc;
     }
@@ -285,7 +287,9 @@ int gb_lane_ensure_space(struct gb_lane *lane, uint64_t need, enum gb_priority p
         int rc = -ENOSPC;
         if (gb_lane_may_switch(lane, priority)) {
             rc = gb_lane_seal(lane);
-            rc = rc < 0 ? rc : gb_lane_open_segment(lane, priority, false);
+            if (rc >= 0) {
+                rc = gb_lane_open_segment(lane, priority, false);
+            }
         }
         /* If no drive accepts writes, return their error. Only the next health probe can help, and
          * -ENOSPC would hide the cause. */
@@ -360,5 +364,8 @@ int gb_lane_make_space(struct gb_lane *lane, const struct gb_load *load, enum gb
     if (lane->footer.piece_count + 2 + count_pieces(lane, load) >= GB_PIECES_MAX) {
         rc = gb_lane_seal(lane);
     }
-    return rc < 0 ? rc : gb_lane_ensure_space(lane, load_space_needed(lane, load), priority);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_lane_ensure_space(lane, load_space_needed(lane, load), priority);
 }

@@ -187,7 +187,9 @@ static int map_file(struct goblin *store)
     struct gb_pending_list *pending = &store->pending;
     uint64_t len = gb_pending_bytes(store->lane_count, pending->ring);
     int rc = gb_io_map_prepare(pending->file, len);
-    rc = rc < 0 ? rc : gb_io_map(pending->file, len, &store->options, &pending->mapping);
+    if (rc >= 0) {
+        rc = gb_io_map(pending->file, len, &store->options, &pending->mapping);
+    }
     if (rc == 0) {
         (void)gb_budget_take(store, GB_ACCOUNT_OTHER, len, UINT64_MAX);
     }

@@ -531,7 +531,9 @@ static int check_blocking(struct goblin_reader *reader, const struct goblin_requ
             break;
         }
         rc = goblin_poll(reader, -1);
-        rc = rc < 0 ? rc : check_request(reader, request);
+        if (rc >= 0) {
+            rc = check_request(reader, request);
+        }
     }
     return rc;
 }

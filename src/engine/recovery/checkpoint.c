@@ -317,9 +317,16 @@ static int finish_copy(struct goblin *store, struct checkpoint_copy *copy)
         (void)ops->unlink(store->io, path_new); /* free the space for the log */
     }
     rc = rc < 0 ? rc : path_rc;
-    rc = rc < 0 ? rc : gb_checkpoint_path(copy->drive, "", path, sizeof(path));
-    rc = rc < 0 ? rc : ops->rename(store->io, path_new, path);
-    return rc < 0 ? rc : ops->sync_dir(store->io, copy->drive->dir);
+    if (rc >= 0) {
+        rc = gb_checkpoint_path(copy->drive, "", path, sizeof(path));
+    }
+    if (rc >= 0) {
+        rc = ops->rename(store->io, path_new, path);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return ops->sync_dir(store->io, copy->drive->dir);
 }
 
 /* Opens a copy on each of the first GB_CHECKPOINT_COPIES drives that are present. */

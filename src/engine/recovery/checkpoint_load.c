@@ -363,7 +363,9 @@ int gb_checkpoint_load(struct goblin *store, bool *covered, bool *exact, int *un
         /* The whole file has been verified, so this second pass can change the index. */
         gb_catalog_reserve(store, input.contents.objects, input.contents.bytes);
         rc = open_input(&input, drive);
-        rc = rc == 0 ? read_chunks(&input, true) : rc;
+        if (rc == 0) {
+            rc = read_chunks(&input, true);
+        }
     }
     if (rc == 0) {
         atomic_store(&store->sequence, gb_max(atomic_load(&store->sequence), input.head.sequence));

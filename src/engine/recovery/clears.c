@@ -110,7 +110,9 @@ static int append_clear(struct gb_lane *lane, uint64_t sequence)
     int rc = gb_lane_begin(lane, &append);
     uint64_t serial = rc == 0 ? gb_lane_commit(lane, &append, sequence) : 0;
     gb_lane_unlock(lane);
-    rc = rc < 0 ? rc : gb_lane_synced(lane, serial);
+    if (rc >= 0) {
+        rc = gb_lane_synced(lane, serial);
+    }
     gb_lane_lock(lane);
     lane->owed_clear = rc < 0 ? sequence : 0;
     gb_lane_unlock(lane);

@@ -133,7 +133,9 @@ static int verify_overlay(struct goblin *store, struct gb_segment *segment)
     int rc = gb_segment_reader_open_narrow(&reader, &store->segments, segment);
     /* Drop the cached pages. As in the replay of the log, only bytes on the device count. */
     (void)store->io->ops->file_advise_away(segment->file);
-    rc = rc < 0 ? rc : gb_segment_reader_has_footer(&reader);
+    if (rc >= 0) {
+        rc = gb_segment_reader_has_footer(&reader);
+    }
     if (rc > 0) {
         gb_segment_overlay_free(&segment->overlay);
     }
@@ -215,7 +217,9 @@ static int empty_file(struct goblin *store, const struct gb_drive *drive)
     if (ops->file_write(file, empty_table, sizeof(empty_table), 0) < 0) {
         rc = ops->file_truncate(file, 0);
     }
-    rc = rc < 0 ? rc : ops->file_sync(file);
+    if (rc >= 0) {
+        rc = ops->file_sync(file);
+    }
     gb_store_count_sync(store);
     ops->file_close(file);
     return rc;
@@ -231,7 +235,10 @@ static int sync_file(struct goblin *store, const struct gb_drive *drive)
     rc = store->io->ops->file_sync(file);
     gb_store_count_sync(store);
     store->io->ops->file_close(file);
-    return rc < 0 ? rc : store->io->ops->sync_dir(store->io, drive->dir);
+    if (rc < 0) {
+        return rc;
+    }
+    return store->io->ops->sync_dir(store->io, drive->dir);
 }
 
 /* Keeps the file BLOCKS unchanged for this run, because the next open needs its records again. */

@@ -201,7 +201,9 @@ int gb_heads_write(struct goblin *store, uint64_t salt)
     }
     if (rc == 0) {
         rc = ops->file_truncate(dump.stream.file, 0);
-        rc = rc == 0 ? dump_all(&dump) : rc;
+        if (rc == 0) {
+            rc = dump_all(&dump);
+        }
         atomic_store(&store->heads_bytes, dump.stream.offset);
         if (rc == 0) {
             rc = ops->file_sync(dump.stream.file);

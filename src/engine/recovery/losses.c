@@ -42,9 +42,9 @@ static bool is_missing_or_short(struct goblin *store, const struct gb_segment *s
     struct gb_file *file = NULL;
     uint64_t bytes = 0;
     int rc = gb_segment_path(&store->segments, segment->slot, path, sizeof(path));
-    rc = rc < 0
-             ? rc
-             : gb_drive_open_file(gb_store_drive(store, segment), path, GB_OPEN_READ_ONLY, &file);
+    if (rc >= 0) {
+        rc = gb_drive_open_file(gb_store_drive(store, segment), path, GB_OPEN_READ_ONLY, &file);
+    }
     if (rc < 0) {
         return rc == -ENOENT;
     }

@@ -201,7 +201,9 @@ static int parse_entries(struct goblin *store, const unsigned char *bytes, size_
                 list->all = true;
             }
             rc = add_change(list, hash, sequence);
-            rc = rc < 0 ? rc : append_bytes(&list->sequences, &sequence, sizeof(sequence));
+            if (rc >= 0) {
+                rc = append_bytes(&list->sequences, &sequence, sizeof(sequence));
+            }
         }
     }
     return rc;
@@ -435,7 +437,10 @@ static int write_tombstones(struct goblin *store, const struct bytes *keys)
         rc = gb_native_delete(store, (struct goblin_slice){keys->data + at, len}, &buffered);
         at += len;
     }
-    return rc < 0 ? rc : goblin_sync(store);
+    if (rc < 0) {
+        return rc;
+    }
+    return goblin_sync(store);
 }
 
 void gb_unwritten_persist_drops(struct goblin *store)

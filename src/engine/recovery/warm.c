@@ -341,7 +341,9 @@ static int warm_batch(struct warming *warming)
             together = near >= NEAR_COUNT_MIN ? near : 0;
         }
         rc = together > 0 ? warm_from_segment(warming, candidate) : 0;
-        rc = rc == 0 ? warm_with_get(warming, candidate) : rc;
+        if (rc == 0) {
+            rc = warm_with_get(warming, candidate);
+        }
         if (together > 0) {
             together--;
         }

@@ -118,7 +118,10 @@ static int create_new(struct resize_job *job)
     options.lanes = job->target.lanes;
     options.mode = job->target.mode;
     int rc = open_store(job, &job->copy.to, &options, GB_RESIZE_PREFIX);
-    return rc < 0 ? rc : gb_epochs_inherit(job->copy.to, old);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_epochs_inherit(job->copy.to, old);
 }
 
 /* Gives the new store the old one's run state, its share of the memory, and its threads. */
@@ -136,7 +139,9 @@ static int close_store(struct goblin **store, int rc)
     if (rc < 0 && *store != NULL) {
         gb_store_abandon(*store);
     }
-    rc = rc < 0 ? rc : goblin_close(*store);
+    if (rc >= 0) {
+        rc = goblin_close(*store);
+    }
     *store = NULL;
     return rc;
 }
@@ -315,9 +320,14 @@ static int choose_method(struct resize_job *job)
 static int prepare_to_consume(struct resize_job *job)
 {
     int rc = close_store(&job->copy.from, 0);
-    rc = rc < 0 ? rc : open_old(job, false);
+    if (rc >= 0) {
+        rc = open_old(job, false);
+    }
     rc = close_store(&job->copy.from, rc);
-    return rc < 0 ? rc : open_old(job, true);
+    if (rc < 0) {
+        return rc;
+    }
+    return open_old(job, true);
 }
 
 /* ---- steps --------------------------------------------------------------------------------- */
@@ -340,7 +350,9 @@ static int rebuild_index(struct resize_job *job, bool resumes)
 {
     struct gb_copy_job *copy = &job->copy;
     int rc = close_store(&copy->from, close_new(job, gb_resize_shed(copy)));
-    rc = rc < 0 ? rc : reopen_new(job);
+    if (rc >= 0) {
+        rc = reopen_new(job);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -372,7 +384,9 @@ static int copy_objects(struct resize_job *job)
     job->copy.consumes = resumes;
     int rc = resumes ? reopen_new(job) : 0;
     rc = rc < 0 || !resumes ? rc : gb_resize_yield_memory(&job->copy);
-    rc = rc < 0 ? rc : open_old(job, true);
+    if (rc >= 0) {
+        rc = open_old(job, true);
+    }
     if (rc >= 0 && !resumes) {
         gb_resize_count_losses(&job->result, job->copy.from);
         rc = choose_method(job);
@@ -465,7 +479,10 @@ static int continue_plan(struct resize_job *job)
         }
     }
     int rc = plan->phase == GB_RESIZE_CONSUMING ? copy_objects(job) : 0;
-    return rc < 0 ? rc : gb_resize_replace(plan);
+    if (rc < 0) {
+        return rc;
+    }
+    return gb_resize_replace(plan);
 }
 
 int gb_resize_recover_on(struct gb_io *io, const struct goblin_resize_options *options,
@@ -501,7 +518,9 @@ static struct attempt try_resize(struct gb_io *io, const struct gb_resize_inspec
     }
     job->target = inspection->target;
     int rc = gb_plan_create(&job->plan, inspection);
-    rc = rc < 0 ? rc : copy_objects(job);
+    if (rc >= 0) {
+        rc = copy_objects(job);
+    }
     bool undoes = rc < 0 && job->plan.phase == GB_RESIZE_TENTATIVE;
     if (undoes) {
         (void)gb_resize_undo(&job->plan);
@@ -528,7 +547,9 @@ int gb_resize_on(struct gb_io *io, const struct goblin_resize_options *options, 
             return GOBLIN_EXISTS;
         }
     }
-    rc = rc < 0 ? rc : gb_resize_inspect(&inspection, io, options, error);
+    if (rc >= 0) {
+        rc = gb_resize_inspect(&inspection, io, options, error);
+    }
     if (rc == GOBLIN_OK && inspection.work == GB_RESIZE_MODE_ONLY) {
         return gb_resize_mode(io, &inspection, options, error);
     }

@@ -55,7 +55,9 @@ static int on_chunk(void *arg, const struct goblin_chunk *chunk)
         rc = gb_native_writer_begin(&copying->writer, copying->copy->to, copying->key,
                                     chunk->info->size, &options);
     }
-    rc = rc < 0 ? rc : goblin_writer_write(copying->writer, chunk->data, chunk->len);
+    if (rc >= 0) {
+        rc = goblin_writer_write(copying->writer, chunk->data, chunk->len);
+    }
     copying->write_error = rc < 0 ? rc : 0;
     return rc < 0 ? GOBLIN_CHUNK_STOP : GOBLIN_CHUNK_DONE;
 }
@@ -108,7 +110,9 @@ static int copy_as_damaged(struct copying *copying, const struct goblin_info *in
     struct goblin_writer *writer = NULL;
     memset(copying->buffer, 0, SMALL_BYTES);
     int rc = gb_native_writer_begin(&writer, copying->copy->to, copying->key, info->size, &options);
-    rc = rc < 0 ? rc : goblin_writer_mark_damaged(writer);
+    if (rc >= 0) {
+        rc = goblin_writer_mark_damaged(writer);
+    }
     for (uint64_t at = 0; rc >= 0 && at < info->size; at += SMALL_BYTES) {
         rc = goblin_writer_write(writer, copying->buffer, gb_min(SMALL_BYTES, info->size - at));
     }
@@ -273,7 +277,9 @@ static int copy_object(struct copying *copying, struct goblin_slice key)
         rc = drive_works ? copy_value(copying, item, &info) : rc;
         copy_access_count(copying, item);
         rc = handle_copy_result(copying, &info, rc, drive_works && rc == -EIO);
-        rc = rc < 0 ? rc : gb_resize_count_key(copying->copy, key.len, info.size);
+        if (rc >= 0) {
+            rc = gb_resize_count_key(copying->copy, key.len, info.size);
+        }
     }
     if (rc == 0) {
         (void)find_item(from, key, true, &lookup);
@@ -381,7 +387,9 @@ static int remove_copied_segments(const struct gb_copy_job *copy)
             io->ops->file_close(segment->file);
             segment->file = NULL;
             rc = gb_segment_path(segments, i, path, sizeof(path));
-            rc = rc < 0 ? rc : io->ops->unlink(io, path);
+            if (rc >= 0) {
+                rc = io->ops->unlink(io, path);
+            }
         }
     }
     /* Let the new store retry drives that were full. */
@@ -443,7 +451,9 @@ int gb_resize_copy(struct gb_copy_job *copy)
     if (copying != NULL && order != NULL) {
         copying->copy = copy;
         rc = gb_native_reader_create(&copying->reader, copy->from, &options);
-        rc = rc < 0 ? rc : copy_in_order(copying, order);
+        if (rc >= 0) {
+            rc = copy_in_order(copying, order);
+        }
         goblin_reader_destroy(copying->reader);
     }
     free(order);

@@ -200,7 +200,10 @@ static int remove_or_rename(struct gb_io *io, const char *dir, const char *prefi
             }
         }
     } while (rc >= 0 && names.count > 0);
-    return rc < 0 ? rc : io->ops->sync_dir(io, dir);
+    if (rc < 0) {
+        return rc;
+    }
+    return io->ops->sync_dir(io, dir);
 }
 
 /* Removes the RESIZE files, in two passes. The directories that stay in use come last: after a
@@ -216,8 +219,12 @@ static int remove_plan(struct gb_plan *plan, bool keeps_old)
         char path[PATH_MAX];
         if (dir->file != NULL && stays == (i >= plan->count)) {
             rc = gb_resize_path(path, dir->path, GB_RESIZE_NAME);
-            rc = rc < 0 ? rc : io->ops->unlink(io, path);
-            rc = rc < 0 ? rc : io->ops->sync_dir(io, dir->path);
+            if (rc >= 0) {
+                rc = io->ops->unlink(io, path);
+            }
+            if (rc >= 0) {
+                rc = io->ops->sync_dir(io, dir->path);
+            }
         }
     }
     return rc;
@@ -232,7 +239,10 @@ int gb_resize_undo(struct gb_plan *plan)
             rc = remove_or_rename(plan->io, plan->dirs[i].path, GB_RESIZE_PREFIX, false);
         }
     }
-    return rc < 0 ? rc : remove_plan(plan, true);
+    if (rc < 0) {
+        return rc;
+    }
+    return remove_plan(plan, true);
 }
 
 /* Records the phase and does its work, unless the plan is already past it. Repeating a phase after
@@ -259,7 +269,14 @@ static int run_phase(struct gb_plan *plan, enum gb_resize_phase phase)
 int gb_resize_replace(struct gb_plan *plan)
 {
     int rc = run_phase(plan, GB_RESIZE_REMOVING);
-    rc = rc < 0 ? rc : run_phase(plan, GB_RESIZE_RENAMING);
-    rc = rc < 0 ? rc : run_phase(plan, GB_RESIZE_DONE);
-    return rc < 0 ? rc : remove_plan(plan, false);
+    if (rc >= 0) {
+        rc = run_phase(plan, GB_RESIZE_RENAMING);
+    }
+    if (rc >= 0) {
+        rc = run_phase(plan, GB_RESIZE_DONE);
+    }
+    if (rc < 0) {
+        return rc;
+    }
+    return remove_plan(plan, false);
 }

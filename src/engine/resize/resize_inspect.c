@@ -37,7 +37,9 @@ static int read_superblock(struct gb_io *io, const char *dir, struct gb_identity
     unsigned char blocks[2][GB_BLOCK] = {{0}};
     struct gb_file *file = NULL;
     int64_t rc = gb_resize_path(path, dir, "GOBLIN");
-    rc = rc < 0 ? rc : io->ops->file_open(io, path, GB_OPEN_READ_ONLY, &file);
+    if (rc >= 0) {
+        rc = io->ops->file_open(io, path, GB_OPEN_READ_ONLY, &file);
+    }
     if (rc < 0) {
         return rc == -ENOENT ? GOBLIN_ENOTSTORE : (int)rc;
     }
@@ -45,7 +47,9 @@ static int read_superblock(struct gb_io *io, const char *dir, struct gb_identity
     io->ops->file_close(file);
     /* The file exists, so this must not look like an absent one. */
     rc = rc == -ENOENT ? -EAGAIN : rc;
-    rc = rc < 0 ? rc : gb_identity_decode(identity, blocks[0]);
+    if (rc >= 0) {
+        rc = gb_identity_decode(identity, blocks[0]);
+    }
     struct gb_identity second;
     if (gb_identity_decode(&second, blocks[1]) == 0 && (rc < 0 || second.epoch > identity->epoch)) {
         *identity = second;
@@ -186,10 +190,11 @@ static int check_new_drives(const struct inspect_context *context)
                      ? GOBLIN_MISS
                      : inspect_dir(context->io, dir, &identity, context->error);
         if (rc != GOBLIN_MISS) {
-            return rc < 0 ? rc
-                          : gb_explain_fail(context->error, GOBLIN_EIDENTITY,
-                                            "%s: a new drive must be empty, but this holds a store",
-                                            dir);
+            if (rc < 0) {
+                return rc;
+            }
+            return gb_explain_fail(context->error, GOBLIN_EIDENTITY,
+                                   "%s: a new drive must be empty, but this holds a store", dir);
         }
     }
     return 0;
@@ -263,7 +268,9 @@ static int compare_with_options(const struct inspect_context *context)
     target->segment_bytes = resolved.segment_bytes;
     target->lanes = resolved.lanes;
     int rc = gb_native_options_check(target, context->error);
-    rc = rc < 0 ? rc : check_new_drives(context);
+    if (rc >= 0) {
+        rc = check_new_drives(context);
+    }
     return rc < 0 ? rc : GOBLIN_OK;
 }
 
@@ -282,5 +289,8 @@ int gb_resize_inspect(struct gb_resize_inspection *inspection, struct gb_io *io,
     for (size_t i = 0; rc >= 0 && i < inspection->from_count; i++) {
         rc = check_drive(&context, i);
     }
-    return rc < 0 ? rc : compare_with_options(&context);
+    if (rc < 0) {
+        return rc;
+    }
+    return compare_with_options(&context);
 }

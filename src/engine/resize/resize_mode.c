@@ -55,7 +55,9 @@ int gb_resize_mode(struct gb_io *io, const struct gb_resize_inspection *inspecti
         rc = gb_dropped_keys_collect(store, UINT64_MAX, GB_DROPPED_MOVE_STALE, options->on_progress,
                                      options->arg);
     }
-    rc = rc < 0 ? rc : gb_drives_write_mode(store->drives, store->drive_count, mode);
+    if (rc >= 0) {
+        rc = gb_drives_write_mode(store->drives, store->drive_count, mode);
+    }
     if (rc < 0) {
         gb_store_abandon(store);
         return explain_error(rc, error);

@@ -111,13 +111,19 @@ int gb_native_resize(const struct goblin_resize_options *options, struct goblin_
     if (rc >= 0 && options->from_dirs != NULL) {
         rc = gb_config_check_dirs("from_dirs", options->from_dirs, from_count, error);
     }
-    rc = rc < 0 ? rc : resolve_paths(paths[0], options->from_dirs, from_count);
-    rc = rc < 0 ? rc : resolve_paths(paths[1], store.dirs, store.dir_count);
+    if (rc >= 0) {
+        rc = resolve_paths(paths[0], options->from_dirs, from_count);
+    }
+    if (rc >= 0) {
+        rc = resolve_paths(paths[1], store.dirs, store.dir_count);
+    }
     store.dirs = (const char *const *)paths[1];
     resolved.store = &store;
     resolved.from_dirs = from_count > 0 ? (const char *const *)paths[0] : NULL;
     resolved.from_dir_count = from_count;
-    rc = rc < 0 ? rc : resize_if_needed(&resolved, error);
+    if (rc >= 0) {
+        rc = resize_if_needed(&resolved, error);
+    }
     for (size_t i = 0; i < GB_DRIVES_MAX; i++) {
         free(paths[0][i]);
         free(paths[1][i]);

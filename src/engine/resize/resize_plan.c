@@ -70,7 +70,9 @@ static int lock_plan_file(struct gb_io *io, struct gb_plan_dir *dir, unsigned fl
     GB_DEV_ASSERT(dir->file == NULL);
     char path[PATH_MAX];
     int rc = gb_resize_path(path, dir->path, GB_RESIZE_NAME);
-    rc = rc < 0 ? rc : io->ops->file_open(io, path, flags, &dir->file);
+    if (rc >= 0) {
+        rc = io->ops->file_open(io, path, flags, &dir->file);
+    }
     if (rc < 0) {
         return rc;
     }
@@ -81,7 +83,9 @@ static int lock_plan_file(struct gb_io *io, struct gb_plan_dir *dir, unsigned fl
     }
     /* Check that the file still exists: the previous holder may have finished and removed it. */
     struct gb_file *reopened = NULL;
-    rc = rc < 0 ? rc : io->ops->file_open(io, path, GB_OPEN_READ_ONLY, &reopened);
+    if (rc >= 0) {
+        rc = io->ops->file_open(io, path, GB_OPEN_READ_ONLY, &reopened);
+    }
     io->ops->file_close(rc < 0 ? dir->file : reopened);
     dir->file = rc < 0 ? NULL : dir->file;
     return rc == -EWOULDBLOCK ? -EBUSY : rc;
@@ -116,7 +120,9 @@ static int write_copy(struct gb_plan *plan, unsigned self)
     int64_t rc = plan->io->ops->file_write(dir->file, bytes, len, 0);
     free(bytes);
     dir->len = len;
-    rc = rc < 0 ? rc : plan->io->ops->file_sync(dir->file);
+    if (rc >= 0) {
+        rc = plan->io->ops->file_sync(dir->file);
+    }
     return rc < 0 ? (int)rc : plan->io->ops->sync_dir(plan->io, dir->path);
 }
 
@@ -171,8 +177,12 @@ int gb_plan_create(struct gb_plan *plan, const struct gb_resize_inspection *insp
     for (unsigned i = 0; rc >= 0 && i < plan->count; i++) {
         struct gb_plan_dir *dir = &plan->dirs[i];
         rc = dir->old_position != 0 ? 0 : make_dir(plan->io, dir->path);
-        rc = rc < 0 ? rc : lock_plan_file(plan->io, dir, GB_OPEN_CREATE | GB_OPEN_EXCLUSIVE);
-        rc = rc < 0 ? rc : write_copy(plan, i);
+        if (rc >= 0) {
+            rc = lock_plan_file(plan->io, dir, GB_OPEN_CREATE | GB_OPEN_EXCLUSIVE);
+        }
+        if (rc >= 0) {
+            rc = write_copy(plan, i);
+        }
     }
     return rc == -EEXIST ? -EBUSY : rc;
 }
@@ -186,7 +196,9 @@ int gb_plan_enter_phase(struct gb_plan *plan, enum gb_resize_phase phase)
         const struct gb_plan_dir *dir = &plan->dirs[i];
         if (dir->file != NULL) {
             rc = plan->io->ops->file_write(dir->file, &PHASE_BYTES[phase - 1], 1, dir->len);
-            rc = rc < 0 ? rc : plan->io->ops->file_sync(dir->file);
+            if (rc >= 0) {
+                rc = plan->io->ops->file_sync(dir->file);
+            }
         }
     }
     return rc < 0 ? (int)rc : 0;
@@ -246,8 +258,12 @@ static int merge_copy(struct gb_plan *plan, struct gb_plan_dir *found)
     unsigned char *bytes = malloc(PLAN_MAX);
     unsigned self = 0;
     int64_t rc = copy != NULL && bytes != NULL ? 0 : -ENOMEM;
-    rc = rc < 0 ? rc : plan->io->ops->file_read(found->file, bytes, PLAN_MAX, 0);
-    rc = rc < 0 ? rc : gb_plan_decode(copy, (struct goblin_slice){bytes, (size_t)rc}, &self);
+    if (rc >= 0) {
+        rc = plan->io->ops->file_read(found->file, bytes, PLAN_MAX, 0);
+    }
+    if (rc >= 0) {
+        rc = gb_plan_decode(copy, (struct goblin_slice){bytes, (size_t)rc}, &self);
+    }
     free(bytes);
     /* This is the first copy, so the plan takes over its paths. */
     if (rc >= 0 && plan->count == 0) {

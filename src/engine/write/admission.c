@@ -118,7 +118,10 @@ int gb_admission_publish(struct goblin *store, struct gb_publication *publicatio
     }
     if (publication->object_size > admission->ram_max || gb_parts_slot_of(key) >= 0) {
         int rc = gb_admission_allow(store, key, publication->options);
-        return rc < 0 ? rc : gb_publish(store, publication);
+        if (rc < 0) {
+            return rc;
+        }
+        return gb_publish(store, publication);
     }
     publication->ram_only =
         gb_write_budget_is_spent(store) ||

@@ -513,7 +513,9 @@ static int write_members(struct gb_batch *batch)
     struct goblin *store = batch->store;
     uint64_t first = 0;
     int rc = append_records(batch, &first);
-    rc = rc < 0 ? rc : gb_batch_publish(batch);
+    if (rc >= 0) {
+        rc = gb_batch_publish(batch);
+    }
     release_items(batch);
     if (rc < 0) {
         void_attempt(batch, first);
@@ -554,7 +556,9 @@ static int commit_locked(struct gb_batch *batch)
     }
     prepare_records(batch);
     int rc = check_index_memory(batch);
-    rc = rc < 0 ? rc : alloc_items(batch);
+    if (rc >= 0) {
+        rc = alloc_items(batch);
+    }
     if (rc < 0) {
         return rc;
     }

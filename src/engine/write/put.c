@@ -330,7 +330,9 @@ int gb_publish(struct goblin *store, struct gb_publication *publication)
     append->nowait = nowait;
     bool keeps = (publication->options->condition & KEEP_BITS) != 0;
     int rc = publication->index_memory < 0 && !keeps ? predict_refusal(store, publication) : 0;
-    rc = rc < 0 ? rc : gb_growth_begin_append(lane, append);
+    if (rc >= 0) {
+        rc = gb_growth_begin_append(lane, append);
+    }
     if (rc < 0) {
         return rc;
     }

@@ -280,7 +280,9 @@ static int sync_or_flag_extents(struct goblin_writer *writer)
             atomic_store(&segment->stream_dirty, true);
         }
         /* Read this last: gc/rewrite.c sets it before it marks the segment as safe again. */
-        rc = rc < 0 ? rc : atomic_load(&segment->cleaning.stream_error);
+        if (rc >= 0) {
+            rc = atomic_load(&segment->cleaning.stream_error);
+        }
         last = segment;
     }
     return rc;
@@ -291,7 +293,9 @@ static int sync_or_flag_extents(struct goblin_writer *writer)
 static int finish_extents(struct goblin_writer *writer)
 {
     int rc = gb_writer_drain(writer, true);
-    rc = rc == 0 ? gb_writer_close_extent(writer) : rc;
+    if (rc == 0) {
+        rc = gb_writer_close_extent(writer);
+    }
     return rc == 0 ? sync_or_flag_extents(writer) : rc;
 }
 
@@ -585,7 +589,9 @@ int goblin_writer_begin_copy(struct goblin_writer **out, struct goblin *store,
 {
     static const struct goblin_put_options none;
     int rc = gb_check_put(store, key, size == GOBLIN_SIZE_UNKNOWN ? 0 : size, &none);
-    rc = rc < 0 ? rc : begin_put(out, store, key, size, &none);
+    if (rc >= 0) {
+        rc = begin_put(out, store, key, size, &none);
+    }
     if (rc >= 0) {
         give_to_caller(*out);
     }

@@ -134,7 +134,9 @@ static int open_extent(struct goblin_writer *writer)
     bool first = writer->queue == NULL && writer->kind != GB_WRITER_MOVE;
     const struct goblin_slice key = {writer->key, writer->key_len};
     int rc = first ? gb_admission_allow(store, key, &writer->options) : 0;
-    rc = rc == 0 ? gb_writer_grow_extents(writer, 1) : rc;
+    if (rc == 0) {
+        rc = gb_writer_grow_extents(writer, 1);
+    }
     if (rc == 0 && writer->queue == NULL) {
         rc = store->io->ops->queue_create(store->io, 2, &writer->queue);
     }

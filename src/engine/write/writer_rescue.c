@@ -120,9 +120,15 @@ static int try_rescue(struct goblin_writer *writer, unsigned char *buffer, bool 
     }
     carrier->priority = writer->priority; /* a stream may not use the cleaner's last free segment */
     rc = copy_to_carrier(writer, carrier, buffer, lost);
-    rc = rc == 0 ? gb_writer_drain(carrier, true) : rc;
-    rc = rc == 0 ? gb_writer_close_extent(carrier) : rc;
-    rc = rc == 0 ? adopt_extents(writer, carrier) : rc;
+    if (rc == 0) {
+        rc = gb_writer_drain(carrier, true);
+    }
+    if (rc == 0) {
+        rc = gb_writer_close_extent(carrier);
+    }
+    if (rc == 0) {
+        rc = adopt_extents(writer, carrier);
+    }
     goblin_writer_abort(carrier);
     return rc;
 }

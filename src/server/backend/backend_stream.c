@@ -251,7 +251,9 @@ static int copy_spooled(struct gb_stream *stream)
     for (uint64_t at = 0; rc == GOBLIN_OK && at < stream->spooled.len; at += sizeof(bytes)) {
         size_t len = (size_t)gb_min(sizeof(bytes), stream->spooled.len - at);
         rc = gb_spool_read(&stream->loop->backend->spool, &stream->spooled, at, bytes, len);
-        rc = rc < 0 ? rc : goblin_writer_write(stream->writer, bytes, len);
+        if (rc >= 0) {
+            rc = goblin_writer_write(stream->writer, bytes, len);
+        }
     }
     return rc;
 }

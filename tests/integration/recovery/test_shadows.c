@@ -281,7 +281,10 @@ static int delete_in_outage(struct gb_simstore *sim, bool nowait)
     gb_simstore_put(sim, 0, 10); /* so that the lane has a write block */
     simdisk_outage(sim->disk, 1u << SIMDISK_WRITE, -EIO);
     int rc = goblin_delete(sim->store, gb_key_at(&key, 0), &options);
-    return rc < 0 ? rc : goblin_list_changes(sim->store, false);
+    if (rc < 0) {
+        return rc;
+    }
+    return goblin_list_changes(sim->store, false);
 }
 
 static void change__that_is_neither_saved_nor_written_is_an_error(void **state)

@@ -346,7 +346,10 @@ int gb_catalog_set_locked(struct goblin *store, struct gb_locked *locked,
     } else if (old_item != NULL) {
         gb_index_remove_locked(locked);
     }
-    return rc < 0 ? rc : record_new_item(store, old_item, item);
+    if (rc < 0) {
+        return rc;
+    }
+    return record_new_item(store, old_item, item);
 }
 
 bool gb_catalog_adopt_locked(struct goblin *store, const struct gb_item *item)

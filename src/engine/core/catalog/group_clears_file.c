@@ -148,7 +148,9 @@ static int write_drive(struct goblin *store, const struct gb_drive *drive,
     }
     struct clears_copy copies[2] = {{.state = COPY_ABSENT}, {.state = COPY_ABSENT}};
     rc = sync_file(store, file);
-    rc = rc < 0 ? rc : read_copies(store, drive, file, copies);
+    if (rc >= 0) {
+        rc = read_copies(store, drive, file, copies);
+    }
     uint64_t older = is_more_recent(&copies[0], &copies[1]) ? 1 : 0;
     for (uint64_t i = 0; rc >= 0 && i < 2; i++) {
         int64_t n = io->ops->file_write(file, block, GB_BLOCK, (older + i) % 2 * GB_BLOCK);
@@ -156,7 +158,10 @@ static int write_drive(struct goblin *store, const struct gb_drive *drive,
         rc = n < 0 ? (int)n : sync_file(store, file);
     }
     io->ops->file_close(file);
-    return rc < 0 ? rc : io->ops->sync_dir(io, drive->dir);
+    if (rc < 0) {
+        return rc;
+    }
+    return io->ops->sync_dir(io, drive->dir);
 }
 
 int gb_group_clears_save_locked(struct goblin *store, unsigned group, uint64_t sequence)

@@ -121,5 +121,8 @@ int gb_pending_file_persist_watermark(struct goblin *store, unsigned drive, unsi
     rc = n < 0 ? (int)n : ops->file_sync(file);
     gb_store_count_sync(store);
     ops->file_close(file);
-    return rc < 0 ? rc : ops->sync_dir(store->io, store->drives[drive].dir);
+    if (rc < 0) {
+        return rc;
+    }
+    return ops->sync_dir(store->io, store->drives[drive].dir);
 }
