@@ -402,5 +402,5 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(write_budget__lets_moves_use_what_the_day_has_left),
         GB_ON_A_SIMULATED_DISK(write_budget__covers_the_moves),
     };
-    return cmocka_run_group_tests_name("rounds", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("reinsertion", tests, NULL, NULL);
 }

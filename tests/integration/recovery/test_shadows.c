@@ -450,5 +450,5 @@ int main(void)
         GB_ON_A_SIMULATED_DISK(cache__serves_nothing_stale_without_its_first_drive),
         GB_ON_A_SIMULATED_DISK(cache__serves_nothing_stale_if_its_changes_cannot_be_read),
     };
-    return cmocka_run_group_tests_name("twins", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("shadows", tests, NULL, NULL);
 }

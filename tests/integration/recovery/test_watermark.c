@@ -292,5 +292,5 @@ int main(void)
         ON_FILES(store__keeps_the_older_value),
         ON_FILES(store__that_is_never_stale_drops_it_whoever_opens_it),
     };
-    return gb_fixture_run("horizon", tests);
+    return gb_fixture_run("watermark", tests);
 }

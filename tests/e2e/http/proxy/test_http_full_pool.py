@@ -138,7 +138,7 @@ class SyncedCommands(UnfinishedCommands):
 
 class Listings(SmallPool):
     def test_a_listing_without_memory_is_refused(self):
-        # The values leave enough for the request's price, but not for its page.
+        # The values leave enough for the request's reservation, but not for its page.
         while self.metric("server_network_bytes") < MIB * 13 // 16:
             client = self.crowd(1, lambda _: "mn\r\nappend a 0 0 7000\r\nx")[0]
             self.assertEqual(client.recv(100), b"MN\r\n")

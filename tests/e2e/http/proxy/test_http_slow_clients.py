@@ -261,7 +261,7 @@ class SlowRoutes(Crowd):
     more = *PATIENT, "--threads", "2"
 
     def setUp(self):
-        self.stop()  # the gate remembers routes
+        self.stop()  # the admission queue remembers routes
         self.start(*self.more)
         super().setUp()
         self.path, self.size, self.lines = "/", 10, ["Cache-Control: no-store"]
