@@ -1,4 +1,15 @@
-"""The clients of test_kills.py. Each draws requests for keys of its own, and reports the replies to the model."""
+"""The clients that write to a server while test_kills.py kills it at a random moment.
+
+There is a client for each protocol (Redis, memcached and HTTP), a Reader that keeps its keys in
+use, and a Filler that adds new keys to keep the store full. Each has keys of its own. A subclass of
+Base draws random requests with draw(), and parses a reply with receive().
+
+A request carries its effects: for each key, a function from the old state to the new one.
+Base.exchange sends requests in a pipeline, and reports them to the model (model.py), which predicts
+the states that a key may have after the kill. An acknowledged request must survive. A request that
+a full store has refused must change nothing. A request without a reply is left open, which means
+that it may or may not have happened.
+"""
 import collections
 import contextlib
 import random

@@ -1,9 +1,16 @@
-"""The oracle of test_kills.py: the states that each key may have after a kill.
+"""Predicts the states that each key may have after a server was killed, for test_kills.py.
 
-Method: A write is a function from a key's state to its next. Only one connection writes to a key, so
-its writes take effect in the order in which they were sent. An acknowledgement applies the function.
-Each write without a reply adds one more permitted state. What a restarted server shows is the
-acknowledged state from then on.
+A key's state is its value and its expiry. A write is described by its effect, a function from the
+old state to the new one, such as assign(b"a") or increment. Only one connection writes to a key, so
+its writes take effect in the order in which they were sent.
+
+An acknowledged write must survive, so acknowledge() applies its effect. A write that got no reply
+before the kill may or may not have happened, so leave_open() only adds a permitted state. For
+example, after an acknowledged SET to 1 and two INCRs without a reply, the key may be 1, 2 or 3.
+With `may_refuse`, the store is full and may also have skipped any write without a reply.
+
+After the restart, check() compares the keys with their permitted states. settle() then makes the
+states that were found the acknowledged ones for the next kill.
 
 Threads: clients share a model, but not keys.
 """

@@ -1,15 +1,18 @@
-"""A server with default options that is killed loses no acknowledged write.
+"""Tests that a server with the default durability loses no acknowledged write when it is killed.
 
-A scenario is one store: a mode, an index, and what is full (nothing, the memory or the disk). Clients of
-three protocols write to it at once, until SIGKILL arrives at a random moment. After the restart, each
-key must have a state that model.py permits. Some kills are followed by an offline backup, export or
-resize, which must show the same, or by another kill during the recovery.
+A scenario is one store, with a name such as "disk-cache-packed". The name gives what is full
+(nothing, the memory or the disk), the mode (a full cache evicts, and a full store refuses writes),
+and the kind of index. Clients of three protocols write to the store at once, until SIGKILL arrives
+at a random moment. After the restart, each key must have the state of its last acknowledged write,
+or of a later write that got no reply (model.py). Some kills are followed by an offline backup,
+export or resize, which must show the same states, or by another kill during the recovery.
 
-Only a cache that has evicted may miss a key, and only one of the filler's from before the last start.
-The clients write a small part of the capacity between two starts.
+One client, the filler, keeps adding new keys. A cache that is full may evict those, but no other
+key, and none that was written since the last start. That is a fair demand, because the clients
+write only a small part of the capacity between two starts.
 
-GOBLIN_KILLS sets the number of kills, and GOBLIN_SEED the choices. GOBLIN_SCENARIOS is an expression that
-selects among SCENARIOS. GOBLIN_MORE_OPTIONS go to goblin serve.
+GOBLIN_KILLS sets the number of kills, and GOBLIN_SEED the random choices. GOBLIN_SCENARIOS is a
+regular expression that selects among SCENARIOS. GOBLIN_MORE_OPTIONS are passed to goblin serve.
 """
 import contextlib
 import functools

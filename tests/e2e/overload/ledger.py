@@ -1,14 +1,17 @@
-"""The oracle of test_overload_endurance.py: the states that each key of a cache may have, and the keys that it has lost.
+"""Checks every read of test_overload_endurance.py, which keeps killing a cache that is under load.
 
-Method: kills/model.py has each key's last acknowledged state, and those of the writes that a kill left
-without a reply. A read must show one of them, which is the key's state from then on. So a key that was
-deleted, or once seen absent, must never return. A miss has two excuses:
+The ledger knows the permitted states of each key (kills/model.py): the state after its last
+acknowledged write, and those after the writes that a kill left without a reply. A read must show
+one of them, which is the key's state from then on. So a key that was deleted, or once seen absent,
+must never return. A miss of a key that should exist has only two excuses:
 
 - Expiry. Within GRACE_S of that time, both a hit and a miss are correct.
-- Eviction. A cache evicts its oldest objects, so `young` writes must have followed the key's own. The
-  caller compares the number of such losses with the server's count of evictions.
+- Eviction. A cache evicts its oldest objects, so at least `young` writes must have followed the
+  key's own. The caller compares the number of such losses with the server's count of evictions.
 
-A state's value is the serial number of its write, from which its bytes follow, or a tag's frozenset.
+The ledger keeps no bytes. A state's value is the serial number of its write, from which value_of
+computes the bytes. Keys that begin with FILE have large values. Keys that begin with TAG are Redis
+sets that list other keys, and their state's value is a frozenset of the members.
 
 Threads: clients share a ledger, but not keys.
 """

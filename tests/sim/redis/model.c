@@ -1,10 +1,16 @@
 /*
  * Checks one *trial* of the Redis simulator: a few concurrent transactions, after which all keys
- * were read back. model.h describes the model.
+ * were read back. The check decides whether a correct server could have given the replies that the
+ * clients got. model.h has the interface.
+ *
+ * A crash, an expiry or an eviction can leave a key's value uncertain, so the model keeps a list of
+ * the values that each key may have, its *choices*. A command is applied to every choice, and the
+ * choices that contradict its reply are dropped.
  *
  * `explain` searches depth-first through the orders of the transactions, and through the *fates* of
  * each: it took effect wholly, not at all, or in part. The search succeeds if some path agrees with
- * every reply and with the keys that were read back.
+ * every reply and with the keys that were read back. After a crash, model_check also tries orders
+ * whose last transactions ran but were then undone.
  *
  * A transaction can take effect in part only if the server writes it in *pieces*, as it does when
  * one atomic batch cannot hold it (docs/adr/0060). A crash or an error can then *tear* it. Some
@@ -148,6 +154,8 @@ static void pass_expiry(struct choices *passed, const struct model_op *op)
     }
 }
 
+/* Applies a whole transaction to `state`, and collects in search->passed each value that a key has
+ * on the way. Returns false if a reply cannot be explained. */
 static bool apply_txn(struct search *search, struct state *state, const struct model_txn *txn)
 {
     copy_state(&search->passed, state);
@@ -312,6 +320,8 @@ static bool try_fate(struct search *search, const struct model_txn *txn, struct 
 
 /* ---- all transactions ----------------------------------------------------------------------- */
 
+/* Returns whether `state` agrees with the keys that were read back. If so, the model takes over
+ * their values for the next trial. */
 static bool explains_read_back(struct search *search, struct state *state)
 {
     for (unsigned key = 0; key < MODEL_KEYS; key++) {

@@ -27,6 +27,7 @@ struct model_text model_text_of(const void *data, size_t len)
     return text;
 }
 
+/* Computes hash(head + tail) as hash(head) * FACTOR^len(tail) + hash(tail). */
 static struct model_text concatenate(struct model_text head, struct model_text tail)
 {
     uint64_t power = FACTOR;
@@ -97,6 +98,7 @@ static uint64_t list_members(const struct model *model, const struct model_value
     return model_digest('*', sum);
 }
 
+/* Adds members, or removes them if op->version is 0. The reply is the change in their number. */
 static uint64_t change_members(const struct model_op *op, struct model_value *value)
 {
     const uint64_t before = count_members(value);

@@ -171,6 +171,8 @@ static void fill_store(void)
     sim.trial.is_full = !is_evictable;
 }
 
+/* Checks one object of the store. A table (a `part`) must be listed by its collection, and any
+ * other object must have all the tables that it lists. */
 static int check_object(void *arg, struct goblin_slice key, const struct goblin_info *info)
 {
     (void)arg;
@@ -223,6 +225,10 @@ static void prepare_loss_of_writes(void)
     simdisk_cut_at_nth(sim.disk, SIMDISK_ANY, 1 + sim_below(60));
 }
 
+/* Schedules at most one fault for the next trial. In the order of the branches, these are: a crash
+ * at a disk operation, a kill between two steps of the server, a series of I/O errors, a lack of
+ * network memory, and a power loss that may undo writes. Independently, keys may expire or be
+ * evicted. */
 static void draw_fault(void)
 {
     const unsigned roll = sim_below(100);
@@ -292,6 +298,7 @@ static void repeat_deletes(void)
 
 /* ---- trials --------------------------------------------------------------------------------- */
 
+/* Fails the run unless a disk error, a crash or a full store explains a client's error. */
 static void check_failure(const struct model_txn *txn, const char *failure, bool has_disk_error)
 {
     if (has_disk_error || (sim_host_is_dead() && strcmp(failure, "no reply") == 0)) {

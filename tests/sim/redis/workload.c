@@ -91,6 +91,7 @@ static void add_random_op(struct model_txn *txn)
     }
 }
 
+/* Returns whether the key is a large tag that will expire with the next advance of the clock. */
 static bool is_due_for_renewal(unsigned key)
 {
     const struct model_value *value = &sim.model.values[key];
@@ -232,6 +233,7 @@ static void draw_short_txn(struct model_txn *txn, unsigned client)
     }
 }
 
+/* Reads every key as every type, and its expiry, so that the replies determine its whole value. */
 static void draw_read_back(struct model_txn *txn)
 {
     *txn = (struct model_txn){.form = MODEL_ALONE};

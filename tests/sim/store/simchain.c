@@ -25,6 +25,8 @@ static void maybe_fail_next_write(struct simrun *run)
     }
 }
 
+/* Makes one random change of the key. If the seed uses batches, the change is part of one with a
+ * chance of `batch_percent`. */
 static bool change(struct simrun *run, unsigned key, unsigned batch_percent)
 {
     if (simrun_dark(run)) {

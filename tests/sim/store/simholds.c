@@ -44,6 +44,7 @@ static bool has_right_bytes(const struct reading *reading, const struct goblin_c
                             simrun_value_seed(reading->key, reading->flags), chunk->offset);
 }
 
+/* Checks a delivered chunk, and then pins the value or holds the chunk if the step wants that. */
 static int take_chunk(void *arg, const struct goblin_chunk *chunk)
 {
     struct reading *reading = arg;
@@ -139,6 +140,9 @@ static bool has_pinned_value(struct simrun *run, const struct simpin *pin)
            info.flags == pin->flags && info.version == pin->pin->info.version;
 }
 
+/* Reads the pinned value from a random offset to its end. Returns false for wrong bytes, and for a
+ * miss or an error that has no excuse. simrun_dark means that the simulated process has crashed,
+ * after which any result is acceptable. */
 static bool read_through_pin(struct simrun *run, const struct simpin *pin)
 {
     struct reading reading;

@@ -28,6 +28,7 @@ static void take_servers_options(struct goblin_options *options, struct gb_rng *
     options->clock = clock;
 }
 
+/* Draws at random the options that a server would choose by itself. */
 static void draw_servers_options(struct goblin_options *options, struct gb_rng *rng)
 {
     options->catch_sigbus = chance(rng, 50);
@@ -83,6 +84,8 @@ void simoptions_draw(struct simrun *run)
                  (int)options->ordered, run->has_groups, is_mapped);
 }
 
+/* For half of the seeds with `kill_safe`, lets the write blocks of each lane (one of the store's
+ * parallel logs) take no further record beyond 32 KiB. */
 void simoptions_shrink_cut(struct simrun *run)
 {
     if (!run->options.kill_safe || gb_rng_mix(run->seed ^ SEED_SALT) % 2 == 0) {

@@ -17,6 +17,7 @@
 
 /* ---- durability ---------------------------------------------------------------------------- */
 
+/* Returns whether a crash or an injected error explains `rc`. If not, it fails the run. */
 static bool may_fail(struct simrun *run, const char *what, int rc)
 {
     return simrun_dark(run) || simoutage_explains_sync(run, rc) ||

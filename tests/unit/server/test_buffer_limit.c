@@ -1,4 +1,19 @@
-/* Socket buffer limits, against a model of a kernel with the stock rmem_max and wmem_max. */
+/*
+ * Tests how a server keeps the kernel's buffers of a socket within its memory budget
+ * (server/loop/buffer_limit.h).
+ *
+ * Each direction of a socket has a *buffer limit*, the most that the kernel may hold. It is a small
+ * minimum plus an allocation from a budget that all sockets share. The limit must grow for a fast
+ * or distant peer, which needs a large TCP window, and its memory must return to the budget when
+ * the peer pauses.
+ *
+ * A stock kernel's rmem_max and wmem_max put a *cap* on the buffer size that a program can set.
+ * Only the kernel's own tuning goes beyond the cap. Setting a size locks the buffer against that
+ * tuning, and SO_BUF_LOCK, which old kernels lack, unlocks it.
+ *
+ * The linker (--wrap) redirects the socket calls to the fake_* functions below, which model such a
+ * kernel in `kernel`. With `is_real`, getsockopt and setsockopt go to the host's kernel instead.
+ */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -1,7 +1,25 @@
-"""Redis clients that append unique tokens, and the check that their history is strictly serializable.
+"""Runs Redis clients against a cluster while a test injects faults, and checks their history.
 
-A transaction appends one token to both keys of a pair, and adds it to a set. memcached clients append to
-the first key only. The final value of that key is the order of all writes, so no search is needed.
+The history must be strictly serializable: the transactions appear to run one at a time, in an order
+that agrees with real time.
+
+Each write has a unique word, its token. A Redis transaction appends its token to two strings,
+`first` and `second`, and adds it to a set. These three keys are called a pair, and the clients move
+to a new pair after WRITES_PER_PAIR writes. memcached clients append only to `first`, and their
+tokens begin with "m". The final value of `first` thus lists all writes in their order, so the check
+needs no search. For example, if it is "a m b ", a read may have seen "a m ", but never "a b ".
+
+A write's outcome is OK (acknowledged), REFUSED (certainly not made) or UNKNOWN. The check reports:
+
+    repeated   a token appears twice
+    lost       an acknowledged write is missing
+    refused    a refused write is present
+    moved      a token does not end at the length that its APPEND returned
+    torn       the keys of a pair show only a part of a transaction
+    invented   a read saw a value that is no prefix of the final one
+
+history.violations then checks the order against real time, with the length of `first` as the
+version. A test creates Appends, calls progress() after its faults, and finally calls finish().
 """
 import collections
 import random

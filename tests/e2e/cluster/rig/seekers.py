@@ -1,8 +1,19 @@
-"""Writers that look for the master as five common libraries do. Each must reach the leader after a fault.
+"""Checks that Redis clients find a cluster's new leader after a fault, and that no write is lost.
 
-None of them reacts to READONLY, as most versions of the libraries do not. The libraries' own pauses, such as
-the 5 s before Jedis subscribes again, are cut to PAUSE_S, because the server cannot shorten them.
-Each writer appends numbers to keys of its own, so the final values show whether a write was lost.
+Redis libraries find the server for writes, the master, by asking a Sentinel: a service that names
+the master and announces each change with the event +switch-master. Goblin's nodes act as Sentinels
+themselves, and name their leader. The libraries differ in when they ask, so each subclass of
+Strategy imitates one of five common libraries. A Writer is a thread that keeps writing with one
+strategy.
+
+No strategy reacts to the error READONLY, because most versions of the libraries do not. The
+libraries' own pauses, such as the 5 s before Jedis subscribes again, are cut to PAUSE_S, because
+the server cannot shorten them.
+
+Each writer appends consecutive numbers to keys of its own. The final values must contain every
+acknowledged number, no refused one, and none twice. A test creates Seekers, calls expect_writes()
+after each fault, and finally calls finish(). With GOBLIN_TIME_BOUNDS=1, a writer that reaches the
+leader late is a violation too.
 """
 import contextlib
 import os
