@@ -1,10 +1,16 @@
-"""Goblin from Python, on ctypes. Copy this file into your project.
+"""Uses the Goblin library, an object store and cache on disk, from Python through ctypes.
+
+Copy this file into your project. Keys and values are bytes:
 
     with goblin.Store("thumbnails", size_bytes=1 << 30) as store:
         store.put(b"a.jpg", picture)
         picture = store.get(b"a.jpg")   # None for a miss
 
-Any number of threads may use one Store. GOBLIN_LIBRARY names the library if the system does not find it.
+The `mode` decides what a full store does. CACHE evicts objects, STORE refuses new data, and
+VOLATILE evicts only objects that have an expiry.
+
+Any number of threads may use one Store. Set GOBLIN_LIBRARY to the path of libgoblin.so if the
+system does not find it.
 """
 import ctypes
 import os

@@ -1,10 +1,15 @@
-"""Repeats the published benchmarks with goblin-bench, and writes their pages in docs/benchmarks.
+"""Repeats benchmarks that others have published, and writes the results to docs/benchmarks.
 
     python3 -B scripts/studies measure PAGE [PART...]   measure, keep the results, and write
     python3 -B scripts/studies write PAGE [PART...]     write from the kept results
     python3 -B scripts/studies check PAGE [PART...]     fail if a published row or plot is missing
 
-Without a PART, all parts of the page are used.
+PAGE is cluster, study or kv, and stands for the file PAGE-benchmarks.md. A part is one experiment
+of a page. It runs goblin-bench, usually several times, and generates one block of the page; the
+text outside the blocks is left alone. Without a PART, all parts of the page are used.
+
+A published row is a table row of the original benchmark. The page must show each such row, with our
+figures next to the original's, so that no unfavourable result can be left out unnoticed.
 """
 import argparse
 import re

@@ -1,4 +1,16 @@
-"""The three tables and two plots that eBay published for its Goblin, with etcd as the peer."""
+"""Repeats the benchmark that eBay published for its replicated key-value store, also named Goblin.
+
+measure() runs goblin-bench on a cluster of this Goblin, and on etcd for comparison. write() turns
+the JSON results into three tables and two plots for docs/benchmarks/cluster-benchmarks.md. The
+tables show both systems next to eBay's figures, which are in TABLES. __main__.py calls both
+functions through PARTS.
+
+A table has a topology and a pressure. The topology places the nodes in one data centre (same-dc) or
+in several (cross-dc). Low pressure means few clients. Extreme pressure is measured with several
+numbers of clients, and the table shows the smallest number that saturates the system, that is,
+reaches 95 % of its best rate. A case is one workload; a mixed case writes and reads at once, and
+has a row for each.
+"""
 import statistics
 from collections.abc import Sequence
 from dataclasses import dataclass

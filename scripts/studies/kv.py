@@ -1,4 +1,14 @@
-"""Mark Callaghan's study of RocksDB: its three workloads with Goblin, and its comparison of releases."""
+"""Repeats Mark Callaghan's benchmark of RocksDB, for docs/benchmarks/kv-benchmarks.md.
+
+The benchmark has three workloads, which differ in how the data is read (WORKLOADS). Each runs the
+same five steps, such as a load or point reads (STEPS). The names of both are Callaghan's, and "the
+original" is his publication.
+
+PARTS lists the experiments for __main__.py. Each has a measure_* function, which runs goblin-bench,
+and a write_* function, which turns the JSON results into Markdown. One part for each workload
+compares Goblin with RocksDB. The part "releases" compares releases of RocksDB with each other, as
+the original did.
+"""
 import statistics
 from functools import partial
 from typing import Any

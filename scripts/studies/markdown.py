@@ -1,6 +1,11 @@
-"""Formats figures and tables, and finds the generated blocks of a page.
+"""Formats benchmark results as Markdown, and puts them into the pages in docs/benchmarks.
 
-A block is the text between the lines `<!-- studies: NAME -->` and `<!-- end -->`.
+A page mixes written text with generated blocks. A block is the text between the lines `<!--
+studies: NAME -->` and `<!-- end -->`, and replace_block changes nothing outside it.
+
+A figure is usually the median of several runs, followed by their range, as in "29.0k (14.5k to
+58.0k)". Bold marks a loss: a figure in which Goblin does worse than the system that it is compared
+with.
 """
 import math
 import re

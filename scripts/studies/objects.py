@@ -1,4 +1,15 @@
-"""The study of an object cache against RocksDB: at a sixteenth, at full size, and behind a real link."""
+"""Repeats a published study of large objects, for docs/benchmarks/study-benchmarks.md.
+
+"The study" compared another object cache with RocksDB. It loaded a set of objects, replayed
+requests for them, and computed the throughput through an ideal network link. That link's total time
+is the time in storage, plus the time on the wire, minus the time in which both overlap. The tables
+here show the study's figures next to ours. An engine is one configuration of Goblin or of RocksDB.
+
+PARTS lists three experiments for __main__.py: the study at a sixteenth of its size, the study at
+full size (or as large as the disk allows), and servers behind a real, rate-limited link. Each has a
+measure_* function, which runs goblin-bench, and a write_* function, which turns the JSON results
+into Markdown.
+"""
 import math
 import shutil
 from collections.abc import Callable, Sequence

@@ -1,4 +1,14 @@
-"""A page consists of parts. A part measures, keeps its results, and writes one block from them."""
+"""Defines the types with which scripts/studies describes and runs its benchmarks.
+
+The script repeats benchmarks that others have published, and writes pages in docs/benchmarks. A
+Part is one experiment, which generates one block of a page. Its `measure` function is called once
+for each repetition, with a Run through which it starts goblin-bench. Its `write` function gets the
+Results of all runs, and returns the block as pieces of Markdown. A Published is a table row of the
+original benchmark, which the block must contain.
+
+Commands are written with the placeholders SCRATCH, RESULTS and LIBS instead of paths, so that a
+page can show them without the paths of one machine.
+"""
 import json
 import os
 import re
