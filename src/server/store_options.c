@@ -1,7 +1,17 @@
 /*
- * Sets the options of the storage engine that a server chooses itself (store_options.h). Some
- * differ between a standalone server and a node of a cluster. <goblin/options.h> describes each
- * option.
+ * Sets the options of the storage engine that a server chooses itself, and that its user cannot
+ * set. Some differ between a standalone server and a node of a cluster. <goblin/options.h>
+ * describes each in full; in short:
+ * - catch_sigbus lets the engine install a SIGBUS handler, so that it can memory-map the files in
+ *   which it records buffered changes.
+ * - defer_listing makes non-blocking writes leave that recording to a later call, because it can
+ *   block an event loop.
+ * - kill_safe makes buffered writes survive a kill of the process.
+ * - shrink_reserve keeps space in a full store for changes that add no data, such as new expiries.
+ * - record_bytes is the usual size of large values, which the write buffers should hold in one
+ *   piece.
+ * - admitted_marks selects the values that a cache always writes to the drive.
+ * - steady_expiry lets objects keep their remaining lifetime when the wall clock is stepped.
  */
 #include "server/store_options.h"
 

@@ -5,12 +5,14 @@
  * All connections and requests take their memory from one *pool* (limits.h). The pool's smallest
  * size is its *floor*. It grows by a *loan* of memory that the object store does not need, and its
  * present size is its *budget*. Each share is a fraction of one such size, its *base*. For example,
- * the row X(TRANSFER, FLOOR, 1, 16) lets one upload hold a sixteenth of the floor.
+ * the row X(TRANSFER, FLOOR, 1, 16) lets one upload hold a sixteenth of the floor. With --memory 1
+ * GiB, the floor is 128 MiB by default, so that is 8 MiB.
  *
  * Two more scales decide which use fails first when the pool fills. A *reservation* is the memory
- * that a connection or request sets aside when it is admitted, so that it can finish; each kind is
- * granted up to a *level*. An optional buffer, which only makes work faster, is granted according
- * to its *need*.
+ * that a connection or request sets aside when it is admitted, so that it can finish. Each kind is
+ * granted until the pool has filled up to its *level*: new connections up to 24/32, for example,
+ * and new requests up to 28/32. An optional buffer, which only makes work faster, is granted
+ * according to its *need*.
  *
  * No other file computes a fraction of the pool (scripts/check-shares), so test_shares.c can check
  * that the shares add up. limits.c applies them; docs/adr/0024 gives the reasons.

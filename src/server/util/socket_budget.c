@@ -3,7 +3,9 @@
  *
  * Each connection has a *slot*, which includes the memory for its smallest buffers. Memory that
  * belongs to no slot is *spare*. What one direction of a socket has beyond its slot is its
- * *allocation*. loop/buffer_limit.h asks for allocations and enforces them.
+ * *allocation*. A receive *window* is the amount of data that a socket has offered to accept from
+ * its peer. This file only does the accounting; loop/buffer_limit.h asks for allocations and
+ * enforces them.
  *
  * Problem: A transfer to a distant peer needs megabytes, but most of a small budget is promised to
  * slots. Peers that pause or stay idle keep what they were given, and the server cannot recognize
@@ -97,6 +99,9 @@ static uint64_t burst_bytes(const struct gb_socket_budget *budget)
                   budget->spare_bytes - standing_output_limit(budget));
 }
 
+/* Changes `allocation` to `wanted`, as far as the other sockets leave memory for that. The standing
+ * bytes are granted first, and the moving bytes get a fraction of the rest. The result is at least
+ * `used_bytes`, which the kernel holds already. */
 void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_direction direction,
                              struct gb_socket_allocation *allocation,
                              struct gb_socket_allocation wanted, uint64_t used_bytes)
@@ -142,15 +147,17 @@ void gb_socket_budget_resize(struct gb_socket_budget *budget, enum gb_socket_dir
     (void)pthread_mutex_unlock(&budget->lock);
 }
 
+/* Returns the standing bytes to which one socket's receive window may grow. */
 uint64_t gb_socket_budget_small_share(const struct gb_socket_budget *budget)
 {
     return left_of(level_of(budget, LEVEL_GROWING), load(&budget->standing_bytes[GB_SOCKET_IN])) /
            BURST_WINDOWS;
 }
 
-/* A relay's input stays unread whenever the peer that it feeds pauses. So relays get the same two
- * fractions as any allocation, but of lower thresholds, and other input always has its large
- * fraction. */
+/* Returns the moving bytes that a *relay* may have: an input that is read only as fast as another
+ * peer takes it, such as a proxy's input from its origin. That input stays unread whenever the
+ * other peer pauses. So relays get the same two fractions as any allocation, but of lower
+ * thresholds, which leaves other input its large fraction. */
 uint64_t gb_socket_budget_relay_share(const struct gb_socket_budget *budget,
                                       struct gb_socket_allocation allocation)
 {
@@ -165,11 +172,14 @@ bool gb_socket_budget_may_relay(const struct gb_socket_budget *budget, uint64_t 
            left_of(moving_level_of(budget, LEVEL_HALF), load(&budget->relayed_bytes));
 }
 
+/* Returns whether output to unreachable peers holds more than half of the memory for moving
+ * bytes. */
 bool gb_socket_budget_has_lost_much(const struct gb_socket_budget *budget)
 {
     return load(&budget->lost_bytes) > moving_level_of(budget, LEVEL_HALF);
 }
 
+/* Returns the receive buffer with which new connections may start, or 0 while memory is short. */
 uint32_t gb_socket_budget_first_window(const struct gb_socket_budget *budget)
 {
     if (load(&budget->standing_bytes[GB_SOCKET_IN]) > level_of(budget, LEVEL_HALF) ||
@@ -179,6 +189,7 @@ uint32_t gb_socket_budget_first_window(const struct gb_socket_budget *budget)
     return (uint32_t)gb_align_down(burst_bytes(budget) / BURST_WINDOWS, GB_KIB);
 }
 
+/* Returns the part of an input's `allocation` that it may keep while no data arrives. */
 struct gb_socket_allocation gb_socket_budget_idle_input(const struct gb_socket_budget *budget,
                                                         struct gb_socket_allocation allocation)
 {
@@ -192,6 +203,8 @@ struct gb_socket_allocation gb_socket_budget_idle_input(const struct gb_socket_b
     return allocation;
 }
 
+/* Returns how many slots cannot take a connection now, because allocations have borrowed their
+ * memory. */
 unsigned gb_socket_budget_lent_slots(const struct gb_socket_budget *budget)
 {
     const uint64_t lent = left_of(load(&budget->allocated_bytes), budget->spare_bytes);

@@ -1,7 +1,8 @@
 /*
- * Reads the state of a TCP connection with the socket option TCP_INFO; tcp_state.h describes the
- * fields. An older kernel fills in only the start of the struct, so the newest fields are preset to
- * "unknown".
+ * Reads the state of a TCP connection with the socket option TCP_INFO: its windows, packet sizes
+ * and round-trip time, by which the server sizes socket buffers. An older kernel fills in only the
+ * start of the struct, so the two newest fields, the peer's receive window (tcpi_snd_wnd) and the
+ * socket's own (tcpi_rcv_wnd), are preset to "unknown".
  *
  * The C library's struct tcp_info lacks the newer fields, and its header conflicts with the
  * kernel's. This file therefore includes the kernel's header, and nothing of libuv.
@@ -13,7 +14,8 @@
 #include <stddef.h>
 #include <sys/socket.h>
 
-/* tcpi_rcv_wnd follows tcpi_snd_wnd from Linux 6.2 on, which may be newer than the headers. */
+/* tcpi_rcv_wnd follows tcpi_snd_wnd from Linux 6.2 on. The headers of the build may be older than
+ * the running kernel and lack that field, so it is read by its position, as a 32-bit word. */
 #define RCV_WND_WORD (offsetof(struct tcp_info, tcpi_snd_wnd) / sizeof(uint32_t) + 1)
 
 bool gb_tcp_state_read(struct gb_tcp_state *state, int fd)

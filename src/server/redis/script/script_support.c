@@ -1,7 +1,11 @@
 /*
- * Lua is optional at build time. This file is in every build, and tells whether scripts are
- * supported. In a build without Lua it also has stubs for the functions of script.h whose real
- * files are left out.
+ * Redis scripts (EVAL and its relatives) need Lua, which is optional at build time. This file is in
+ * every build, and reports whether scripts are supported.
+ *
+ * A build without Lua leaves out the files that run scripts, so this file then supplies stubs for
+ * their functions in script.h. With Lua, a struct gb_script_states keeps interpreters for reuse
+ * between scripts. The stub keeps none, and exists so that the server starts and stops in the same
+ * way in both builds.
  */
 #include "base/assert.h"
 #include "server/redis/script/script.h"
@@ -45,6 +49,8 @@ void gb_script_states_destroy(struct gb_script_states *states)
     free(states);
 }
 
+/* Is never called, because the script commands first check gb_script_is_supported and reply with an
+ * error. The assertion fails if a caller forgets that. */
 void gb_script_run(struct gb_script *script)
 {
     (void)script;

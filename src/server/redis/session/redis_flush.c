@@ -1,8 +1,9 @@
 /*
- * Holds back a Redis connection's replies until its writes are durable. With the durability
- * `written` or `synced`, a command may *defer* the wait for the drive: it only buffers its write,
- * and a later *flush* makes the writes of many commands durable at once
- * (server/txn/local/txn_flush.c).
+ * Holds back a Redis connection's replies until its writes are durable. With the server's
+ * durability set to `written` or `synced`, a write may be acknowledged only once it is on the
+ * drive. So that commands need not wait one by one, a command may *defer* the wait: it only buffers
+ * its write, and a later *flush* makes the writes of many commands durable at once
+ * (server/txn/local/txn_flush.c). A *session* is the Redis state of one connection.
  *
  * Method: A connection's output is held, while its commands continue. When it has no more commands
  * to run, it joins its event loop's next flush, which runs on a worker thread. Long values arrive
@@ -15,6 +16,11 @@
  *                          |   v
  *                        OVERTAKEN
  *
+ * - NONE: No output is held.
+ * - GATHERING: Output is held, and no flush has begun for it yet.
+ * - FLUSHING: The running flush includes all the connection's writes, and will release its output.
+ * - OVERTAKEN: The connection has written since its flush began, and needs another one.
+ *
  * The held replies report success, so a failed flush replaces each with an error. Closing the
  * connection is the last resort, because clients then repeat their commands.
  *
@@ -24,8 +30,10 @@
 #include "base/assert.h"
 #include "server/redis/session/redis_session.h"
 
+/* A connection is paused when its replies begin to wait for this flush, counted from 1. */
 #define PAUSING_FLUSH 2u
 
+/* Holds the connection's output until a flush has made all writes so far durable. */
 void gb_redis_flush_await(struct gb_redis_session *session)
 {
     struct gb_redis_hold *hold = &session->hold;
@@ -39,6 +47,8 @@ void gb_redis_flush_await(struct gb_redis_session *session)
     }
 }
 
+/* Counts the held replies of a transaction that has ended, so that a failed flush can send as many
+ * errors. An `earlier_bytes` of SIZE_MAX means that the replies cannot be replaced. */
 void gb_redis_flush_count(struct gb_redis_session *session, size_t replies)
 {
     const struct gb_redis_client *before = &session->client_before;
@@ -63,15 +73,17 @@ void gb_redis_flush_leave(struct gb_redis_session *session)
     }
 }
 
-/* Returns false if the replies cannot be taken back. */
+/* After a failed flush, replaces each held reply with an error. Returns false if the replies cannot
+ * be taken back. */
 static bool replace_replies(struct gb_redis_session *session)
 {
     static const char text[] = "-ERR writing to the drive failed; a crash may undo the command\r\n";
     const struct gb_redis_hold *hold = &session->hold;
     struct gb_conn *conn = session->peer.conn;
     const bool is_replying = session->phase == GB_REDIS_REPLYING;
-    /* A job may be reading a reply from the spool. And a client that gets an error for MULTI or for
-     * a queued command would not expect that command to run later. */
+    /* A worker may still be reading a long reply from the spool (a temporary file). And a client
+     * that gets an error for MULTI or for a queued command would not expect that command to run
+     * later. */
     if ((is_replying && session->reply.text.spooled.len > 0) || hold->is_in_multi ||
         !gb_conn_retract_output(conn, hold->earlier_bytes)) {
         return false;
@@ -96,12 +108,15 @@ static bool replace_replies(struct gb_redis_session *session)
     return true;
 }
 
+/* Runs on a worker thread, and blocks until the drive has the writes. */
 static void run_flush(struct gb_job *job)
 {
     struct gb_redis_loop *redis_loop = GB_CONTAINER_OF(job, struct gb_redis_loop, flush.job);
     redis_loop->flush.result = gb_txns_flush(&redis_loop->redis->txns, job->loop);
 }
 
+/* Runs on the event loop after a flush. Releases the output of the connections whose writes it has
+ * made durable. If it failed, all connections that have taken part in a flush get errors. */
 static void end_flush(struct gb_job *job)
 {
     struct gb_redis_flush *flush = GB_CONTAINER_OF(job, struct gb_redis_flush, job);
@@ -131,7 +146,9 @@ static void end_flush(struct gb_job *job)
     }
 }
 
-/* Runs before the loop sleeps. A connection that is ready keeps the loop awake. */
+/* Runs before the event loop sleeps, and starts a flush if a connection waits for one. A gathering
+ * connection that is ready to run more commands is left out. It keeps the loop awake, so this
+ * function will soon be called again. */
 static void start_flush(struct gb_hook *hook)
 {
     struct gb_redis_flush *flush = GB_CONTAINER_OF(hook, struct gb_redis_flush, hook);

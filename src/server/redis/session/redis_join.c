@@ -1,12 +1,15 @@
 /*
- * Runs the next commands of a client's pipeline within the transaction of the current command. They
- * are then *joined*: they commit as one batch, and share one wait for the drive or the cluster
- * (server/txn/txn_join.h).
+ * Runs the next commands of a Redis client's pipeline (commands sent without waiting for replies)
+ * within the transaction of the current command. They are then *joined*: they commit as one atomic
+ * batch, and share one wait for the drive or the cluster (server/txn/txn_join.h). For example, if
+ * three SETs arrive together at a cluster's leader, the first one's transaction also runs the other
+ * two.
  *
- * Method: The further commands stay in the connection's input buffer, and are consumed together
- * with the current one. Their replies follow its reply. The transaction may be discarded and
- * repeated, so their *records* for the metrics and the access log are kept aside until its result
- * is known.
+ * Method: After the current command has run, gb_redis_join_run parses and runs further commands
+ * directly from the connection's input buffer. They stay there, and are later consumed together
+ * with the current one. Their replies follow its reply. Each command has a *record*, its entry for
+ * the metrics and the access log. The transaction may be discarded and repeated, so the records are
+ * kept aside until its result is known, and gb_redis_join_end then counts each of them once.
  *
  * Invariants: Only whole transactions are joined, each a single command or a MULTI with its EXEC,
  * so no MULTI is open before or after. No WATCH is active either, because the versions that it
@@ -22,8 +25,9 @@ static struct goblin_slice skip(struct goblin_slice input, size_t len)
     return (struct goblin_slice){(const char *)input.data + len, input.len - len};
 }
 
-/* Returns the length of the first command, or 0 if it is incomplete. The name of an inline command
- * is its text up to the first blank. */
+/* Returns the length of the first command in `input`, or 0 if it is incomplete, and sets `*name`. A
+ * command is normally an array of strings. An *inline* command is a plain line of text, and its
+ * name ends at the first blank. */
 static size_t scan_command(struct goblin_slice input, struct goblin_slice *name)
 {
     struct gb_resp_scanner scanner = {0};
@@ -107,14 +111,16 @@ static void run_command(struct gb_redis_session *session)
     joined->used_bytes += len;
 }
 
+/* Joins transactions from the input for as long as that is allowed. Each attempt to run the current
+ * command calls this again, so it first forgets those of an earlier attempt. */
 void gb_redis_join_run(struct gb_redis_session *session)
 {
     struct gb_redis_joined *joined = &session->joined;
     struct gb_txn *txn = &session->txn;
     const struct gb_reply_reads own_reads = session->reply.reads;
     joined->used_bytes = joined->records.tail_len = 0;
-    /* No reply leaves before the last one, so joining stops once the replies overflow from RAM to
-     * the spool on the drive. */
+    /* No reply is sent before the last joined command has run, so joining stops once the replies
+     * overflow from RAM to the spool, a temporary file. */
     while (joined->used_bytes < joined->input.len && session->client.multi.watched_bytes == 0 &&
            session->reply.text.spooled.len == 0 && gb_txn_may_join(txn)) {
         GB_ASSERT(session->client.multi.state == GB_REDIS_MULTI_NONE);
@@ -131,6 +137,8 @@ void gb_redis_join_run(struct gb_redis_session *session)
     session->reply.reads = own_reads;
 }
 
+/* Adds the joined commands to the metrics and the access log, as refused if the transaction has
+ * failed. Returns their number. */
 size_t gb_redis_join_end(struct gb_redis_session *session)
 {
     struct gb_redis_joined *joined = &session->joined;

@@ -9,7 +9,9 @@
  * reacts to READONLY. A client can also have an outdated address without any change at this node,
  * for example from a Sentinel that is cut off, or that has not noticed this node's restart.
  *
- * Method: Each loop polls the cluster's state.
+ * Method: Each event loop polls the cluster's state, and acts on its own connections. To *announce*
+ * the leader is to send +switch-master to the clients that have subscribed to that event. A *term*
+ * is Raft's number of an election.
  *
  * - The leader of each new term is announced to the subscribers, also the first after a start.
  * - A node that loses the leadership closes all connections except those used only for Sentinel.
@@ -26,14 +28,16 @@
 #include "server/redis/commands/commands.h"
 #include "server/redis/session/redis_session.h"
 
-#define PERIOD_MS  50
-#define DISMISS_MS 250
+#define PERIOD_MS  50  /* between two polls of the cluster's state */
+#define DISMISS_MS 250 /* how long a misdirected client stays connected */
 
 static bool is_same_server(const struct gb_redis_server *a, const struct gb_redis_server *b)
 {
     return a->port == b->port && strcmp(a->host, b->host) == 0;
 }
 
+/* Sends Sentinel's events for a change of master: +sdown ("it is down") for the former leader if
+ * that is another server, and then +switch-master with the old and the new address. */
 static void send_events(struct gb_redis_session *session)
 {
     const struct gb_redis_leader *leader = &session->redis_loop->leader;
@@ -51,8 +55,9 @@ static void send_events(struct gb_redis_session *session)
     gb_redis_send_event(&session->peer, &session->client, "+switch-master", text);
 }
 
-/* A client may ask for the master first, and subscribe afterwards. An announcement between the two
- * is kept for it. */
+/* Sends the latest announcement to a subscriber that has not seen it. A client may ask for the
+ * master first and subscribe afterwards, so an announcement between the two steps stays pending for
+ * that client. A subscriber whose output is full is disconnected instead. */
 static void pass_announcement(struct gb_redis_session *session)
 {
     const uint32_t announcements = session->redis_loop->leader.changes.announcements;
@@ -99,6 +104,7 @@ static void dismiss_when_due(struct gb_redis_session *session)
     }
 }
 
+/* Applies the rules above to one connection, which must be between two commands. */
 void gb_redis_leader_notify(struct gb_redis_session *session)
 {
     const struct gb_redis_leader *leader = &session->redis_loop->leader;
@@ -118,6 +124,7 @@ void gb_redis_leader_notify(struct gb_redis_session *session)
     }
 }
 
+/* Notifies the Redis connections of this loop that are not running a command or replying to one. */
 static void notify_idle_clients(struct gb_loop *loop)
 {
     for (struct gb_conn *conn = gb_conn_next(loop, NULL), *next = NULL; conn != NULL; conn = next) {
@@ -132,7 +139,8 @@ static void notify_idle_clients(struct gb_loop *loop)
     }
 }
 
-/* Decides whether there is a leader to announce. */
+/* Counts a new announcement if the leader or its term has changed, or if any loop has dismissed a
+ * client since the last announcement. */
 static void follow_leader(struct gb_redis_leader *leader, const struct gb_redis *redis)
 {
     struct gb_redis_members members;
@@ -153,6 +161,7 @@ static void follow_leader(struct gb_redis_leader *leader, const struct gb_redis 
     leader->changes.announcements++;
 }
 
+/* The periodic poll. `leader->is_own` records whether this node was the leader at the last poll. */
 static void check_leader(struct gb_deadline *timer)
 {
     struct gb_redis_loop *redis_loop = GB_CONTAINER_OF(timer, struct gb_redis_loop, leader.timer);

@@ -1,11 +1,18 @@
 /*
- * The table of operations (txn_ops.h) through which the general transaction code works on a
- * standalone server. txn_ops.h and txn.h describe the operations.
+ * Isolates and commits Redis transactions on a standalone server. The general transaction code is
+ * shared with cluster nodes, and calls the functions here through the table at the end of this file
+ * (txn_ops.h).
  *
- * A transaction runs its commands, the *body*, in *attempts*, on an event loop or a worker thread.
- * This file locks each key that an attempt opens, and ends the attempt: it commits the writes and
- * releases the locks. A transaction whose writes exceed one atomic batch commits them in several
- * *pieces*, and cannot be repeated after the first. local.h has the overview.
+ * A transaction runs its commands, the *body*, in *attempts*. An attempt keeps its writes in
+ * memory, so it can be discarded and repeated, for example on a worker thread if it would block the
+ * event loop. This file locks each key that an attempt opens, and ends the attempt: it commits the
+ * writes and releases the locks. The transaction's `mode` selects how it is isolated:
+ * - GB_TXN_LOCKING is the usual case, in which it holds the locks of its keys.
+ * - GB_TXN_SINGLE_READ reads only one key, and takes no lock.
+ * - GB_TXN_FIRST_PIECE and GB_TXN_IN_PIECES mean that its writes exceed one atomic batch, and are
+ *   committed in several *pieces*. Once the first piece is stored, it cannot be repeated.
+ *
+ * local.h has the overview.
  */
 #include "server/txn/local/local.h"
 
@@ -19,12 +26,14 @@ static bool may_write(const struct gb_txn *txn)
     return true;
 }
 
-/* The store is always current, and a body may write wherever it runs. */
+/* Serves as the operations that prepare for reads and writes. There is nothing to prepare, because
+ * a standalone store is always current, and a body may write on any thread. */
 static bool proceed(struct gb_txn *txn)
 {
     return gb_txn_is_running(txn);
 }
 
+/* The parts (hidden objects) of a large collection have no size limit of their own here. */
 static uint64_t part_max_bytes(const struct gb_txn *txn)
 {
     (void)txn;
@@ -36,6 +45,8 @@ static int64_t read_clock_ms(const struct gb_txn *txn)
     return gb_loop_read_wall_ms(txn->loop);
 }
 
+/* Locks a key and adds it to the attempt. If the lock is not free, the attempt ends, and is
+ * repeated once it has the locks. */
 static struct gb_txn_key *open_key(struct gb_txn *txn, struct goblin_slice name, uint64_t hash)
 {
     if (txn->mode != GB_TXN_SINGLE_READ && !gb_locks_want(&txn->locks, hash) &&
@@ -46,8 +57,9 @@ static struct gb_txn_key *open_key(struct gb_txn *txn, struct goblin_slice name,
     return gb_txn_add_key(txn, name, hash);
 }
 
-/* Asks the store and not the backend, which hides the keys of Redis Cluster slots that this server
- * does not serve. A transaction that was admitted keeps its keys if their slot leaves meanwhile. */
+/* Looks a key up in the store itself. The usual lookup, through the server's backend, hides the
+ * keys of the Redis Cluster hash slots that this server does not serve. A transaction that has been
+ * admitted must still see its keys if their slot moves to another server meanwhile. */
 static int stat_key(struct gb_txn *txn, struct goblin_slice name, struct goblin_info *info)
 {
     return goblin_stat(txn->loop->store, name, info);
@@ -68,6 +80,8 @@ static void write_expiry_now(struct gb_txn *txn, struct gb_txn_key *key)
     }
 }
 
+/* Makes the new expiry in key->object a pending write. In pieces, an expiry that lengthens the
+ * object's life is stored at once. */
 static void write_expiry(struct gb_txn *txn, struct gb_txn_key *key)
 {
     const int64_t expires_ms = key->object.expires_ms;
@@ -102,11 +116,16 @@ static bool commit_here(struct gb_txn *txn)
     return txn->status != GB_TXN_NEEDS_COMMIT;
 }
 
+/* Ends an attempt after its body, whether or not that has succeeded. It commits the writes, and
+ * frees the attempt's memory. The locks are released here only after a success; otherwise the
+ * caller (txn.c) decides about them. */
 static void commit(struct gb_txn *txn)
 {
     if (!commit_here(txn)) {
         return;
     }
+    /* If several pipelined transactions shared a failed attempt, the repeat gets fewer of them.
+     * That is not done after an error with which their batch may have been stored. */
     if (txn->status != GB_TXN_FAILED || txn->error == GB_TXN_ETOOLARGE) {
         gb_txn_split(txn);
     }
@@ -117,6 +136,7 @@ static void commit(struct gb_txn *txn)
     if (txn->status == GB_TXN_FAILED && txn->attempt.has_extended) {
         txn->mode = GB_TXN_IN_PIECES; /* so that its error says that an expiry was written */
     }
+    /* A conflict normally repeats the transaction, but after its first piece it can only fail. */
     if (gb_txn_resume(txn)) {
         gb_txn_fail(txn, GB_TXN_EBUSY);
     }
@@ -128,6 +148,9 @@ static void commit(struct gb_txn *txn)
     gb_txn_free_attempt(txn);
 }
 
+/* Runs on a worker after `commit`, and *saves* the store's buffered changes, which makes them
+ * survive a kill of the process. That is unnecessary if the reply will wait for a flush to the
+ * drive. */
 static void finish_job(struct gb_txn *txn)
 {
     if (txn->mode == GB_TXN_SINGLE_READ || txn->awaits_flush) {

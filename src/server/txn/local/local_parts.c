@@ -8,10 +8,18 @@
  * owner has *dropped*. A part that no owner lists is a *leftover*, which the background sweep
  * removes (sweep.h).
  *
- * A crash must not keep a later one of these steps without the earlier ones. Where the store can
- * order writes (GOBLIN_IN_ORDER, see gb_txn_uses_order), that costs no wait. Otherwise the steps
- * are *separated* by a sync or, in a cache, by saving the changes. txn_parts.h gives the
- * invariants.
+ * A crash must not keep a later one of these steps without the earlier ones, or an owner would list
+ * a missing part. Where the store can order writes (GOBLIN_IN_ORDER, see gb_txn_uses_order), that
+ * costs no wait. Otherwise the steps are *separated* by a sync or, in a cache, by *saving* the
+ * buffered changes so that they survive a kill of the process.
+ *
+ * For example, a transaction replaces the part in slot 0. It writes a part into slot 1, puts an
+ * owner that lists slot 1 instead of slot 0, and deletes the part in slot 0. A crash after the
+ * first or second step leaves a whole value and one leftover.
+ *
+ * An *attempt* is one execution of a transaction, whose puts of owners are *pending* in memory
+ * until the commit. A transaction is *in pieces* if its writes need several atomic batches. Sets of
+ * slots are bitmaps. txn_parts.h gives the invariants.
  */
 #include <goblin/peek.h>
 
@@ -19,6 +27,9 @@
 #include "server/backend/backend_local.h"
 #include "server/txn/local/local_internal.h"
 
+/* Counts one access for a set that has been rewritten, and for its new parts. A put resets the
+ * count by which a cache evicts, so a set that lists other keys would otherwise be evicted before
+ * them. An order other than GB_TXN_USUAL identifies a set that has gained or lost members. */
 void gb_txn_use_changed(struct gb_txn *txn, const struct gb_txn_key *key)
 {
     struct goblin *store = txn->loop->store;
@@ -78,6 +89,8 @@ static int write_to_store(void *writer, const void *data, size_t len)
     return goblin_writer_write(writer, data, len);
 }
 
+/* Writes the part `name` to the store, with the bytes that its `fill` callback produces. A part
+ * that replaces others may use the space that a full store keeps in reserve. */
 static int stream_part(const struct gb_txn *txn, struct goblin_slice name,
                        const struct gb_txn_new_part *part)
 {
@@ -111,7 +124,9 @@ static bool has_leftover(const struct gb_txn *txn, const struct gb_txn_key *owne
 }
 
 /* Call before a part is written into a slot that the stored owner does not list. If the slot has a
- * leftover, a crash could still bring back an owner that lists it. This rules that out. */
+ * leftover, the write of the owner that dropped it may not be durable yet. A crash could then bring
+ * back the older owner, which lists the slot, after its part has been overwritten. So this makes
+ * sure that the owner's write is ordered or separated before the new part. */
 static int release_slot(struct gb_txn *txn, const struct gb_txn_key *owner, unsigned slot)
 {
     if (!has_leftover(txn, owner, slot)) {
@@ -120,11 +135,12 @@ static int release_slot(struct gb_txn *txn, const struct gb_txn_key *owner, unsi
     if (!gb_txn_uses_order(txn)) {
         return separate_writes(txn);
     }
-    /* Only transactions write an owner with parts, so that was an ordered write. */
+    /* Only transactions write an owner that has parts, and they order that write. */
     if (gb_txn_stored_slots(txn, owner) != 0) {
         return 0;
     }
-    /* No object has the version 0, so this only repeats the removal of an absent owner. */
+    /* If the owner is absent, its removal is repeated as an ordered write. No object has the
+     * version 0, so this cannot delete an existing one. */
     const struct goblin_put_options options = {.condition = GOBLIN_IF_VERSION | GOBLIN_OR_ABSENT |
                                                             GOBLIN_IN_ORDER,
                                                .durability = GOBLIN_DURABILITY_NONE};
@@ -193,6 +209,8 @@ static bool needs_stored_object(const struct gb_txn_key *key)
     return key->write == GB_TXN_EXPIRY;
 }
 
+/* A transaction in pieces cannot be repeated, so an object that its pending write needs must not
+ * expire before the commit. If that write has a later expiry, this stores the expiry now. */
 void gb_txn_extend_expiry(struct gb_txn *txn, struct gb_txn_key *key)
 {
     const int64_t expires_ms = key->object.expires_ms;
@@ -219,6 +237,9 @@ void gb_txn_extend_expiry(struct gb_txn *txn, struct gb_txn_key *key)
     }
 }
 
+/* Precedes the commit of the owners, and separates it from the writes of their new parts. If parts
+ * will be deleted afterwards, the attempt must run on a worker thread. Returns false if it has
+ * ended. */
 bool gb_txn_prepare_parts(struct gb_txn *txn)
 {
     unsigned dropped = 0;
@@ -254,14 +275,15 @@ static void delete_dropped(struct gb_txn *txn, struct gb_txn_key *const *keys, s
     }
 }
 
+/* Follows the commit of the owners `keys`, and deletes the parts that they have dropped. */
 void gb_txn_drop_parts(struct gb_txn *txn, struct gb_txn_key *const *keys, size_t count)
 {
     unsigned dropped = 0;
     for (size_t i = 0; i < count; i++) {
         dropped |= gb_txn_dropped_slots(keys[i]);
     }
-    /* A lone delete needs no separation. If a crash undoes it, the owner lacks its parts, and so
-     * still counts as absent. */
+    /* A transaction's single delete needs no separation. If a crash undoes the delete of the owner
+     * but not those of its parts, the owner still counts as absent, because it lacks a part. */
     const bool is_lone_delete =
         count == 1 && keys[0]->write == GB_TXN_DELETE && txn->mode == GB_TXN_LOCKING;
     if (dropped != 0 && (is_lone_delete || separate_own_writes(txn) >= 0)) {
@@ -281,6 +303,7 @@ static bool has_dropped_part(const struct gb_txn *txn, const struct gb_txn_key *
     return false;
 }
 
+/* Deletes the leftovers that the background sweep has found for the owners `keys`. */
 void gb_local_parts_sweep(struct gb_txn *txn, struct gb_txn_key *const *keys, size_t count)
 {
     bool has_work = false;

@@ -1,7 +1,8 @@
 /*
  * Commits the writes of a Redis transaction to the store of a standalone server. The transaction
- * has run its commands, holds the locks of its keys, and has one pending write for each changed
- * key: a put, a delete or a new expiry.
+ * has run its commands in an *attempt*, which can still be discarded and repeated. It holds the
+ * locks of its keys, and has one pending write in memory for each changed key: a put, a delete or a
+ * new expiry.
  *
  * Problem: Only a batch of the store is atomic. A batch has a limited size and no streamed values,
  * and it cannot merely check a version or set an expiry.
@@ -16,10 +17,12 @@
  * Several transactions of one client's pipeline may be *joined*, to commit together (txn_join.h).
  * They must fit one batch.
  *
- * Invariants: Deletes that are marked *late* (enum gb_txn_order) come last. In store mode no crash
- * keeps such a delete without the earlier pieces, so that a RENAME cannot lose its value. For the
- * same reason, a put to the old name is in the rename's batch or follows its commit. Only the first
- * piece has conditions.
+ * Invariants: A command can mark a write as *early* or *late* (enum gb_txn_order), and late deletes
+ * come last. For example, RENAME puts the new name and marks the delete of the old name as late. In
+ * store mode (as opposed to a cache), no crash keeps such a delete without the earlier pieces, so
+ * the value cannot be lost. For the same reason, a later put to the old name is in the rename's
+ * batch or follows its commit. Only the first piece is conditional on the versions that were read,
+ * because a later one could not be repeated after a conflict.
  */
 #include <goblin/batch.h>
 
@@ -27,19 +30,20 @@
 #include "server/backend/backend_local.h"
 #include "server/txn/local/local_internal.h"
 
-#define REWRITE_MAX_BYTES (64 * GB_KIB)
+#define REWRITE_MAX_BYTES (64 * GB_KIB) /* the longest value that is copied for a new expiry */
 #define KEYS_MAX          4096u /* reads that an attempt keeps in memory, and as many writes */
-#define VALUES_MAX_BYTES  (2 * GB_TXN_BATCH_BYTES)
+#define VALUES_MAX_BYTES  (2 * GB_TXN_BATCH_BYTES) /* of pending values; more are committed early */
 
 /* The writes that remain. */
 struct commit_plan {
     struct gb_txn_key **keys;
     size_t count;
     uint64_t change_cost_max; /* a write that costs more is made outside any batch */
-    size_t unsynced_puts;
+    size_t unsynced_puts;     /* the puts that have been made since the last sync_puts */
 };
 
-/* Returns gb_txn_is_running. */
+/* Prepares to commit in pieces. Joined transactions must not do that, and fail. Returns
+ * gb_txn_is_running. */
 static bool begin_pieces(struct gb_txn *txn)
 {
     GB_ASSERT(txn->place != GB_TXN_ON_LOOP && txn->mode != GB_TXN_SINGLE_READ);
@@ -56,7 +60,9 @@ static bool begin_pieces(struct gb_txn *txn)
     return gb_txn_is_running(txn);
 }
 
-/* Acts on the result of writing the first `count` keys of the plan. */
+/* Acts on the store's result for the first `count` keys of the plan. A success removes them from
+ * the plan. Any other result that is not negative is a failed condition, which repeats the attempt.
+ * -EAGAIN means that the event loop would have blocked, and repeats the attempt on a worker. */
 static void finish_step(struct gb_txn *txn, struct commit_plan *plan, size_t count, int result)
 {
     if (result == GOBLIN_OK) {
@@ -82,7 +88,8 @@ static void finish_step(struct gb_txn *txn, struct commit_plan *plan, size_t cou
 
 /* ---- batches -------------------------------------------------------------------------------- */
 
-/* Returns what a write counts against goblin_batch_room; UINT64_MAX if it must be made alone. */
+/* Returns the bytes that a write counts against the size limit of a batch, by the formula of
+ * goblin_batch_room. Returns UINT64_MAX if the write must be made alone. */
 static uint64_t cost_of(const struct gb_txn *txn, const struct gb_txn_key *key)
 {
     uint64_t size = key->object.size;
@@ -128,6 +135,8 @@ static size_t step_len(const struct gb_txn *txn, const struct commit_plan *plan)
     return gb_max(count, 1);
 }
 
+/* Returns the value that a batch writes for a key. If it is not in memory, it is read into
+ * `heap`. */
 static struct goblin_slice load_value(struct gb_txn *txn, struct gb_txn_heap *heap,
                                       struct gb_txn_key *key)
 {
@@ -149,6 +158,9 @@ static bool is_stored(const struct goblin_change *changes, size_t count)
     return count > 0;
 }
 
+/* Commits one batch, and may block. If the store refuses the batch for its size, or for a lack of
+ * space that single writes may overcome, this only lowers plan->change_cost_max. The caller then
+ * tries again, with the largest writes or all writes outside batches. */
 static void commit_on_worker(struct gb_txn *txn, struct commit_plan *plan,
                              struct goblin_change *changes, size_t count)
 {
@@ -185,6 +197,7 @@ bool gb_txn_move_commit(struct gb_txn *txn)
     return true;
 }
 
+/* Commits the transaction's only batch without blocking, or hands the attempt to a worker. */
 static void commit_on_loop(struct gb_txn *txn, struct commit_plan *plan,
                            struct goblin_change *changes, size_t count)
 {
@@ -199,6 +212,7 @@ static void commit_on_loop(struct gb_txn *txn, struct commit_plan *plan,
     finish_step(txn, plan, count, rc);
 }
 
+/* Writes the first `count` keys of the plan as one atomic batch. */
 static void write_batch(struct gb_txn *txn, struct commit_plan *plan, size_t count)
 {
     struct gb_txn_heap heap = {0};
@@ -300,6 +314,9 @@ bool gb_txn_commit_blocks(const struct gb_txn *txn)
            !gb_txn_fits(txn, gb_min(GOBLIN_BATCH_SHORT_BYTES, gb_txn_batch_bytes(txn)));
 }
 
+/* Makes all pending writes, in as many steps as they need. First it makes sure that the data which
+ * they depend on survives a crash, and that no key which was read has changed. Returns
+ * gb_txn_is_running. */
 static bool write_all(struct gb_txn *txn)
 {
     size_t writes = txn->attempt.write_count;
@@ -326,6 +343,8 @@ static bool write_all(struct gb_txn *txn)
         if (txn->joined.count > 0) {
             write_joined(txn, &plan);
         } else if (count < plan.count && txn->attempt.renames == GB_TXN_NAME_REUSED) {
+            /* The put to a renamed key's old name could reach the drive before the put to its new
+             * name. So the repeat commits each rename before it runs the next command. */
             GB_DEV_ASSERT(txn->mode != GB_TXN_IN_PIECES);
             txn->grouping = GB_TXN_COMMITS_EACH_RENAME;
             gb_txn_stop(txn, GB_TXN_CONFLICT);
@@ -346,6 +365,7 @@ static bool write_all(struct gb_txn *txn)
 
 bool gb_txn_commit(struct gb_txn *txn)
 {
+    /* A read of one key takes no lock, so it may have seen half of a transaction in pieces. */
     if (txn->mode == GB_TXN_SINGLE_READ &&
         atomic_load(&txn->txns->pieces_begun) != txn->attempt.pieces_ended) {
         return gb_txn_stop(txn, GB_TXN_CONFLICT);
@@ -356,8 +376,9 @@ bool gb_txn_commit(struct gb_txn *txn)
     return write_all(txn);
 }
 
-/* Begins the pieces while commands are still to run. Those may replace a value that the reply has
- * pinned and not copied, and the transaction cannot be repeated then. So an attempt with such pins
+/* Begins the pieces while commands are still to run. The reply so far may have *pinned* stored
+ * values, which means that it refers to them instead of holding copies. A later command could
+ * replace such a value when the transaction can no longer be repeated. So an attempt with such pins
  * is repeated now, with copies. */
 static bool begin_pieces_early(struct gb_txn *txn)
 {
@@ -367,6 +388,8 @@ static bool begin_pieces_early(struct gb_txn *txn)
     return gb_txn_is_running(txn) && begin_pieces(txn);
 }
 
+/* Takes all locks and commits the writes so far as a piece, so that the next command can read the
+ * store directly, as KEYS in a script does. */
 bool gb_local_txn_publish(struct gb_txn *txn)
 {
     if (gb_txn_lock_all(txn) && txn->attempt.write_count > 0 &&
@@ -377,6 +400,8 @@ bool gb_local_txn_publish(struct gb_txn *txn)
     return gb_txn_is_running(txn);
 }
 
+/* Does the same before a command changes the store directly, as FLUSHALL does. The transaction
+ * cannot be repeated afterwards. */
 bool gb_local_txn_write_through(struct gb_txn *txn)
 {
     if (gb_txn_require(txn, GB_TXN_ON_WORKER) && gb_local_txn_publish(txn) &&
@@ -387,6 +412,9 @@ bool gb_local_txn_write_through(struct gb_txn *txn)
     return gb_txn_is_running(txn);
 }
 
+/* Is called between the steps of a long transaction, to bound its memory. Frees the keys that were
+ * only read if there are many, and commits a piece if there are many writes or a rename needs
+ * that. */
 bool gb_local_txn_trim(struct gb_txn *txn)
 {
     const struct gb_txn_attempt *attempt = &txn->attempt;

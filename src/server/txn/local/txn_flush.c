@@ -14,6 +14,10 @@
  * flushes once, at its end. Any other transaction waits for its own write or batch, which a
  * pipeline shares (txn_join.h).
  *
+ * For example, an INCR stamps its key's lock with 7 while the stamps up to 6 are covered. An MGET
+ * that takes the same lock finds 7 uncovered, so its reply waits too. A flush that starts now
+ * covers 7, and both replies are sent.
+ *
  * Invariants: A transaction that holds a lock with an uncovered stamp is answered only after a
  * flush. If it has several keys, it also flushes before it writes, so no crash keeps a write and
  * loses a value from which that write was computed. The writes of one key need no such flush,
@@ -23,6 +27,7 @@
 #include "server/backend/backend_local.h"
 #include "server/txn/local/local_internal.h"
 
+/* Performs a flush, and blocks until it has finished. Returns the result of the store. */
 int gb_local_txn_flush(struct gb_txns *txns, const struct gb_loop *loop)
 {
     const uint64_t stamp = atomic_load(&txns->stamps.last);
@@ -33,7 +38,8 @@ int gb_local_txn_flush(struct gb_txns *txns, const struct gb_loop *loop)
     } else {
         rc = goblin_flush(loop->store);
     }
-    /* Also after an error: the values stay readable, and each writer awaits a flush of its own. */
+    /* The stamps count as covered even after an error. The values stay readable, and each writer
+     * learns of the error from the flush that its own reply waits for. */
     uint64_t covered = atomic_load(&txns->stamps.covered);
     while (covered < stamp &&
            !atomic_compare_exchange_weak(&txns->stamps.covered, &covered, stamp)) {
@@ -41,6 +47,7 @@ int gb_local_txn_flush(struct gb_txns *txns, const struct gb_loop *loop)
     return rc;
 }
 
+/* Returns whether this server's settings let writes defer their durability. */
 static bool is_enabled(const struct gb_txn *txn)
 {
     /* A cache that does not admit every value to the drive could keep a buffered value in RAM only,
@@ -50,6 +57,8 @@ static bool is_enabled(const struct gb_txn *txn)
            context->admit != GOBLIN_ADMIT_SECOND && context->write_budget_day_bytes == 0;
 }
 
+/* Returns whether the transaction has used only one key, and holds at most one lock. `old_reads`
+ * describes the keys that it has read and since freed. */
 static bool has_one_key(const struct gb_txn *txn)
 {
     return txn->attempt.key_count == 1 && gb_spoolbuf_len(&txn->old_reads) == 0 &&
@@ -91,6 +100,8 @@ static bool flush_now(struct gb_txn *txn)
     return true;
 }
 
+/* Precedes a transaction's writes. If it has several keys and may have read a deferred write, this
+ * flushes. Returns false if that has failed. */
 bool gb_txn_flush_sources(struct gb_txn *txn)
 {
     if (is_enabled(txn) && !has_one_key(txn) && holds_uncovered_stamp(txn)) {
@@ -99,6 +110,7 @@ bool gb_txn_flush_sources(struct gb_txn *txn)
     return true;
 }
 
+/* Follows a write. If the write was deferred, this stamps its key's lock. */
 void gb_txn_note_write(struct gb_txn *txn)
 {
     if (txn->mode == GB_TXN_LOCKING && gb_txn_defers(txn)) {
@@ -109,6 +121,8 @@ void gb_txn_note_write(struct gb_txn *txn)
     }
 }
 
+/* Runs at the end of a transaction, before its locks are released. One in pieces flushes now. For
+ * any other, this decides whether its reply must wait for a flush. */
 void gb_txn_settle(struct gb_txn *txn)
 {
     if (!is_enabled(txn)) {
